@@ -1,0 +1,202 @@
+import { chooseListeners, type CredentialSource, fetchCredential } from './credentials.js';
+import { InboxClient, Unauthorized, type WakeAddress } from './inbox-client.js';
+import { isId, NO_ID, parseEnvelope, parseWake, type Push, type Signal } from './push.js';
+import { type Handlers, Receiver, warn } from './receiver.js';
+import { flushReports, queueReport } from './reports.js';
+import { type InboxAccess, readState, updateState } from './state.js';
+import { locked, type Store } from './store.js';
+import { sleep } from './time.js';
+
+const PAGES_MAX = 1000;
+
+/** Returns the address to register. With `newKeys`, the user may have changed, so earlier wakes must become unreadable. */
+export type AddressSource = (request: { vapidKey?: string; newKeys: boolean }) => WakeAddress | Promise<WakeAddress>;
+
+/** Receives pushes over HTTP, for woken code that must not take over its app's connection. */
+export class Inbox {
+  private readonly client = new InboxClient();
+  private readonly receiver: Receiver;
+
+  constructor(
+    private readonly store: Store,
+    private readonly handlers: Handlers,
+  ) {
+    this.receiver = new Receiver(store, handlers);
+  }
+
+  async isRegistered(): Promise<boolean> {
+    return (await readState(this.store)).inbox !== undefined;
+  }
+
+  /** Registers the wake address, and fetches what was missed. Call it at each start, because addresses change. */
+  async register(credential: CredentialSource, address: AddressSource): Promise<void> {
+    const { logouts } = await readState(this.store);
+    try {
+      await this.registerOnce(credential, address, logouts);
+    } catch (error) {
+      if (!(error instanceof Unauthorized)) throw error;
+      // After a logout, the secret is void, and so is a credential that was issued in the same second.
+      await sleep(1000);
+      await this.registerOnce(credential, address, logouts);
+    }
+    await this.fetch().catch((error) => warn(this.handlers, error));
+  }
+
+  /** Replaces the registered address, without a credential, and fetches what the old one has missed. */
+  async changeAddress(address: AddressSource): Promise<void> {
+    await locked(this.store, 'address', async () => this.putAddress(await this.access(), address, false));
+    await this.fetch();
+  }
+
+  /** Handles the pending pushes and recalls, and sends the queued reports. */
+  fetch(): Promise<void> {
+    return this.fetchPages();
+  }
+
+  /**
+   * Handles a decrypted wake, then fetches, and returns whether the fetch succeeded.
+   * Calls `showPlaceholder` for a signal whose push could not be fetched. With `alone`, other pushes stay pending.
+   */
+  async wake(body: string, showPlaceholder?: (signal: Signal) => unknown, { alone = false } = {}): Promise<boolean> {
+    const { signal, push } = parseWake(body);
+    if (!(await this.isRegistered())) return false;
+    // The clock may be wrong, so the fetch decides about a push that seems to have expired.
+    if (push && (push.id === NO_ID || (push.expires ?? Infinity) > Date.now())) {
+      await this.deliver(push).catch((error) => warn(this.handlers, error));
+    }
+    try {
+      await this.fetchPages(signal, alone);
+      return true;
+    } catch (error) {
+      warn(this.handlers, error);
+      if (!push && (await this.isRegistered())) await this.receiver.ifNew(signal, () => showPlaceholder?.(signal));
+      return false;
+    }
+  }
+
+  /** Stores a report. A connected `Terminal` sends it, or else the next `flush`, `fetch` or `wake`. */
+  report(kind: 'displayed' | 'opened', id: string): Promise<void> {
+    return queueReport(this.store, kind, id);
+  }
+
+  /** Sends the queued reports. */
+  async flush(): Promise<void> {
+    await this.sendReports(await this.access());
+  }
+
+  /** Forgets the secret and removes the address. If no node is reachable it rejects, but later wakes are still ignored. */
+  async logOut(): Promise<void> {
+    const access = await updateState(this.store, (state) => {
+      const { inbox, logouts = 0 } = state;
+      delete state.inbox;
+      state.logouts = logouts + 1;
+      return inbox;
+    });
+    if (!access) return;
+    await this.sendReports(access).catch(() => {
+      // They stay queued for the terminal's next connection.
+    });
+    await this.removeAddress(access);
+  }
+
+  private registerOnce(source: CredentialSource, address: AddressSource, logouts?: number): Promise<void> {
+    const signedOut = new Error('cannot register a wake address: the user is signed out');
+    return locked(this.store, 'address', async () => {
+      const credential = await fetchCredential(source);
+      if (!credential || (await readState(this.store)).logouts !== logouts) throw signedOut;
+      await this.receiver.setOwner(credential);
+      const urls = chooseListeners(credential, ['ws']).map((url) => new URL('/inbox', url.replace(/^ws/, 'http')).href);
+      // Using the credential would void the secret, which a worker may be using right now.
+      const known = (await readState(this.store)).inbox?.token;
+      const { secret = known } = await this.putAddress({ urls, token: known ?? credential.token }, address, !known);
+      if (typeof secret !== 'string') throw new Error('the inbox returned no secret for the wake address');
+
+      const access = { urls, token: secret };
+      const stored = await updateState(this.store, (state) => {
+        if (state.logouts === logouts) state.inbox = access;
+        return state.inbox === access;
+      });
+      if (stored) return;
+      await this.removeAddress(access);
+      throw signedOut;
+    });
+  }
+
+  private async removeAddress(access: InboxAccess): Promise<void> {
+    await this.call(access, 'DELETE', '/address').catch((error) => {
+      if (!(error instanceof Unauthorized)) throw error;
+    });
+  }
+
+  private async putAddress(
+    access: InboxAccess,
+    address: AddressSource,
+    newKeys: boolean,
+  ): Promise<{ secret?: unknown }> {
+    const { vapid_public_key: key } = await this.call(access, 'GET', '/address');
+    const vapidKey = typeof key === 'string' ? key : undefined;
+    return this.call(access, 'PUT', '/address', await address({ vapidKey, newKeys }));
+  }
+
+  private async fetchPages(wake?: Signal, alone = false): Promise<void> {
+    const access = await this.access();
+    // Reports go first, because a cluster whose delivery is paused refuses only the fetch.
+    await this.sendReports(access);
+    const shown = await this.receiver.shown();
+    let query = shown.length > 0 ? `?shown=${shown.join(',')}` : '';
+    // A failing handler must not hold up the other pushes.
+    let failure: { error: unknown } | undefined;
+    const note = (error: unknown): void => void (failure ??= { error });
+
+    for (let page = 0; page < PAGES_MAX; page++) {
+      const { pushes, recalled, next } = await this.call(access, 'GET', query);
+      if (Array.isArray(recalled)) await this.receiver.recall(recalled.filter(isId)).catch(note);
+      for (const push of Array.isArray(pushes) ? pushes.map(parseEnvelope) : []) {
+        if ((await this.access()).token !== access.token) throw new Error('the user has changed during the fetch');
+        if (push.id === wake?.id) push.placeholder = wake.placeholder;
+        else if (alone) continue;
+        await this.deliver(push).catch(note);
+      }
+      await this.sendReports(access);
+      if (typeof next !== 'string' || !next) break;
+      query = `?cursor=${encodeURIComponent(next)}`;
+    }
+    if (failure) throw failure.error;
+  }
+
+  private async deliver(push: Push): Promise<void> {
+    if ((await this.receiver.receive(push)) !== 'obsolete') await queueReport(this.store, 'delivered', push.id);
+  }
+
+  private sendReports(access: InboxAccess): Promise<void> {
+    return flushReports(this.store, ['delivered', 'displayed', 'opened'], (batch) =>
+      this.call(access, 'POST', ':report', Object.fromEntries(batch)),
+    );
+  }
+
+  private async access(): Promise<InboxAccess> {
+    const { inbox } = await readState(this.store);
+    if (!inbox) throw new Error('this terminal has no inbox secret; register a wake address');
+    return inbox;
+  }
+
+  private async call(
+    access: InboxAccess,
+    method: string,
+    path: string,
+    body?: object,
+  ): Promise<Record<string, unknown>> {
+    try {
+      return await this.client.call(access, method, path, body);
+    } catch (error) {
+      if (error instanceof Unauthorized) await this.forget(access);
+      throw error;
+    }
+  }
+
+  private forget({ token }: InboxAccess): Promise<void> {
+    return updateState(this.store, (state) => {
+      if (state.inbox?.token === token) delete state.inbox;
+    });
+  }
+}

@@ -1,0 +1,84 @@
+// What the library keeps in a store.
+
+import { members, parseJson, type Push } from './push.js';
+import { locked, type Store } from './store.js';
+
+const VERSION = 1;
+
+export type ReportKind = 'delivered' | 'displayed' | 'opened';
+
+export interface Handled extends Pick<Push, 'id' | 'wave' | 'tag' | 'expires'> {
+  /** Why its notification is no longer shown. */
+  gone?: 'recalled' | 'replaced';
+}
+
+export interface InboxAccess {
+  urls: string[];
+  token: string;
+}
+
+/** Lists have their oldest element first. */
+export interface State {
+  version: number;
+  /** The app and terminal that the rest belongs to. */
+  owner?: string;
+  handled: Handled[];
+  /** Kept because a wake can arrive after its recall. */
+  recalled: string[];
+  reports: Record<ReportKind, string[]>;
+  /** Present while a wake address is registered. */
+  inbox?: InboxAccess;
+  /** Lets a slow registration notice that a logout has overtaken it. */
+  logouts?: number;
+}
+
+function emptyState(): State {
+  return {
+    version: VERSION,
+    handled: [],
+    recalled: [],
+    reports: { delivered: [], displayed: [], opened: [] },
+    inbox: undefined,
+  };
+}
+
+export async function readState(store: Store): Promise<State> {
+  const content = await store.load();
+  if (content === undefined) return emptyState();
+  const state = parseJson(content);
+  if (members(state).version !== VERSION) {
+    throw new Error(`the store ${store.name} is damaged or from a newer library; upgrade, or delete the store`);
+  }
+  return state as State;
+}
+
+/** Changes the state atomically, and writes only if it has changed. */
+export function updateState<T>(store: Store, change: (state: State) => T): Promise<T> {
+  return locked(store, 'state', async () => {
+    const state = await readState(store);
+    const before = JSON.stringify(state);
+    const result = change(state);
+    const after = JSON.stringify(state);
+    if (after !== before) await store.save(after);
+    return result;
+  });
+}
+
+/** Empties the store and returns true if it was another terminal's, whose reports and wakes are not this one's. */
+export function setOwner(
+  store: Store,
+  { username, terminal }: { username: string; terminal: string },
+): Promise<boolean> {
+  const owner = `${username}/${terminal}`;
+  return updateState(store, (state) => {
+    const changed = state.owner !== undefined && state.owner !== owner;
+    if (changed) Object.assign(state, emptyState());
+    state.owner = owner;
+    return changed;
+  });
+}
+
+/** Appends the ids that are new, and drops the oldest beyond 1,000. */
+export function appendIds(list: string[], ids: string[]): string[] {
+  return [...new Set([...list, ...ids])].slice(-1000);
+}

@@ -1,0 +1,173 @@
+import { type DisplayOptions, mayNotify, Notifier } from './browser/notifier.js';
+import { subscribe, unsubscribe } from './browser/subscription.js';
+import type { CredentialSource } from './credentials.js';
+import { Inbox } from './inbox.js';
+import { type Handlers, warn } from './receiver.js';
+import { Session, type SessionOptions, type SessionState } from './session.js';
+import { broadcast, openChannel, type TabMessage } from './tabs.js';
+
+type FinalState = 'signed-out' | 'taken-over' | 'closed';
+
+/** `standby`: another tab may hold the connection. `offline`: retrying. A final state needs a new `Terminal`. */
+export type TerminalState = 'standby' | 'connecting' | 'online' | 'offline' | FinalState;
+
+export interface TerminalOptions extends SessionOptions, Handlers, DisplayOptions {
+  /** A worker that calls `handleWakes`. With it, notifications are shown unless `onPush` returns false. */
+  serviceWorker?: ServiceWorkerRegistration;
+  onState?(state: TerminalState): void;
+}
+
+/** A device that receives pushes. It connects immediately; of all that share a store, one is connected at a time. */
+export class Terminal {
+  private current: TerminalState = 'standby';
+  private readonly notifier?: Notifier;
+  private readonly handlers: Handlers;
+  private readonly inbox: Inbox;
+  private readonly channel: BroadcastChannel;
+  private readonly lifetime = new AbortController();
+  /** Aborts when this tab stops holding or awaiting the connection. */
+  private turn = new AbortController();
+  private running: Promise<void>;
+  private session?: Session;
+  private isAddressCurrent = false;
+
+  constructor(private readonly options: TerminalOptions) {
+    const { store, serviceWorker } = options;
+    if (!store || typeof options.credential !== 'function' || typeof options.onPush !== 'function') {
+      throw new TypeError('a Terminal needs a store, and the functions credential and onPush');
+    }
+    this.notifier = serviceWorker && new Notifier(serviceWorker, store, options);
+    this.handlers = this.notifier ?? options;
+    this.inbox = new Inbox(store, this.handlers);
+    this.channel = openChannel(store);
+    this.channel.onmessage = ({ data }: MessageEvent<TabMessage>) => {
+      if (data === 'report-queued') this.session?.sendReports();
+      else if (data === 'signed-out' || data === 'taken-over') this.finish(data);
+    };
+    this.running = this.takeTurn();
+
+    if (typeof document === 'undefined') return;
+    const { signal } = this.lifetime;
+    window.addEventListener('online', () => this.session?.interrupt(), { signal });
+    // A frozen tab would keep the connection from the others without reading it.
+    document.addEventListener('freeze', () => this.turn.abort(), { signal });
+    document.addEventListener('resume', () => (this.running = this.takeTurn()), { signal });
+  }
+
+  get state(): TerminalState {
+    return this.current;
+  }
+
+  /** Reports that the push was shown. Resolves once the report is stored, also while offline. */
+  displayed(id: string): Promise<void> {
+    return this.inbox.report('displayed', id);
+  }
+
+  /** Reports that the user opened the push. Resolves once the report is stored, also while offline. */
+  opened(id: string): Promise<void> {
+    return this.inbox.report('opened', id);
+  }
+
+  /** Asks for permission and subscribes to Web Push. Call it from a click. Returns false if the user declines. */
+  async enableWake(): Promise<boolean> {
+    const { serviceWorker } = this.options;
+    if (!serviceWorker) throw new Error('enableWake needs the option serviceWorker');
+    if (!serviceWorker.pushManager)
+      throw new Error('this browser has no Web Push; on iOS, add the page to the Home Screen');
+    if ((await Notification.requestPermission()) !== 'granted') return false;
+    await this.registerAddress(serviceWorker);
+    return true;
+  }
+
+  /** Stops all tabs, and removes the wake address, the subscription and the notifications. It succeeds while offline. */
+  async logOut(): Promise<void> {
+    const { serviceWorker } = this.options;
+    if (this.lifetime.signal.aborted) broadcast(this.options.store, 'signed-out');
+    else this.finishAllTabs('signed-out');
+    try {
+      await this.inbox.logOut();
+    } catch (error) {
+      if (await this.inbox.isRegistered()) throw error;
+      warn(this.options, error);
+    } finally {
+      await Promise.all([this.notifier?.closeAll(), serviceWorker && unsubscribe(serviceWorker)]);
+    }
+  }
+
+  /** Disconnects, so that another tab can connect. Wakes continue. */
+  async close(): Promise<void> {
+    this.finish('closed');
+    await this.running;
+  }
+
+  private async takeTurn(): Promise<void> {
+    this.turn.abort();
+    this.turn = new AbortController();
+    const { signal } = this.turn;
+    const aborted = new Promise((resolve) => signal.addEventListener('abort', resolve));
+    this.setState('standby');
+    let run: Promise<void> | undefined;
+    try {
+      await this.options.store.lock('connection', signal, async () => {
+        if (signal.aborted) return;
+        this.setState('connecting');
+        this.session = new Session(this.options, this.handlers, signal, (state) => this.onSessionState(state));
+        run = this.session.run();
+        // A tab that is being frozen cannot wait for its socket to close.
+        await aborted;
+      });
+      await run;
+    } catch (error) {
+      if (signal.aborted) return;
+      warn(this.options, error);
+      this.finish('closed');
+    }
+  }
+
+  private onSessionState(state: SessionState): void {
+    if (this.lifetime.signal.aborted) return;
+    if (state === 'taken-over') return this.finishAllTabs(state);
+    // Otherwise wakes would go on showing the last user's pushes.
+    if (state === 'signed-out') return void this.logOut().catch((error) => warn(this.options, error));
+    this.setState(state);
+    if (state === 'online') this.refreshInbox().catch((error) => warn(this.options, error));
+  }
+
+  private async refreshInbox(): Promise<void> {
+    const { serviceWorker } = this.options;
+    const isCurrent = this.isAddressCurrent && (await this.inbox.isRegistered());
+    if (!isCurrent && serviceWorker?.pushManager && mayNotify()) await this.registerAddress(serviceWorker);
+    // MQTT cannot report the delivery of a push that came in a wake.
+    if (await this.inbox.isRegistered()) await this.inbox.flush();
+  }
+
+  private async registerAddress(serviceWorker: ServiceWorkerRegistration): Promise<void> {
+    // A registration that starts after a logout must not undo it.
+    const credential: CredentialSource = () => (this.current === 'signed-out' ? null : this.options.credential());
+    await this.inbox.register(credential, (request) => subscribe(serviceWorker, request));
+    this.isAddressCurrent = true;
+  }
+
+  private finishAllTabs(state: FinalState & TabMessage): void {
+    this.channel.postMessage(state);
+    this.finish(state);
+  }
+
+  private finish(state: FinalState): void {
+    if (this.lifetime.signal.aborted) return;
+    this.lifetime.abort();
+    this.turn.abort();
+    this.channel.close();
+    if (this.notifier) this.notifier.isMuted = state === 'signed-out';
+    this.setState(state);
+  }
+
+  private setState(state: TerminalState): void {
+    if (state === this.current) return;
+    this.current = state;
+    // Deferred, so that a callback that throws or closes the terminal finds it consistent.
+    Promise.resolve()
+      .then(() => this.options.onState?.(state))
+      .catch((error) => warn(this.options, error));
+  }
+}
