@@ -1,0 +1,3 @@
+import { handleWakes } from 'carillon-client/worker';
+
+handleWakes({ notificationOptions: () => ({ requireInteraction: true }) });
