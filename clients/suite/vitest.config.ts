@@ -1,0 +1,15 @@
+import { defineConfig } from 'vitest/config';
+
+export default defineConfig({
+  test: {
+    globalSetup: 'src/setup.ts',
+    // All files share one cluster, and one of them kills its nodes.
+    fileParallelism: false,
+    isolate: false,
+    maxConcurrency: 4,
+    // Only a failing test waits this long.
+    testTimeout: 240_000,
+    hookTimeout: 240_000,
+    reporters: 'dot',
+  },
+});
