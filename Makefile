@@ -23,7 +23,7 @@ MINUTES ?= 5
 FUZZ_TARGETS := $(notdir $(wildcard tests/fuzz/corpus/*))
 MQTT_FUZZ_TARGETS := decode_v3 decode_v5 session
 
-.PHONY: help setup build package image demo test interop differential load-test bench bench-wire bench-status bench-growth bench-wakes bench-guard million released cluster cluster-down simulate simulate-bugs chaos soak test-upgrade fuzz fuzz-smoke ci fix fmt-check clippy layers deny lint-scripts docs reference links check-guide console check-console check-deploy doc
+.PHONY: help setup build package image demo demo-web test interop differential load-test bench bench-wire bench-status bench-growth bench-wakes bench-guard million released cluster cluster-down simulate simulate-bugs chaos soak test-upgrade fuzz fuzz-smoke ci fix fmt-check clippy layers deny lint-scripts docs reference links check-guide console check-console check-clients check-deploy doc
 
 help: ## this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -52,6 +52,11 @@ demo: ## start three nodes, send pushes, kill the leader, and check that no push
 	@$(SETUP)
 	@$(DEBUG)
 	@scripts/demo.sh
+
+demo-web: ## a page that gets notifications while its tab is closed: examples/web
+	@$(SETUP) --web
+	@$(DEBUG)
+	@. scripts/env.sh && CARILLON=$${CARILLON:-$$CARGO_TARGET_DIR/debug/carillon} scripts/demo-web.sh
 
 cluster: build ## a three-node cluster left running in DIR (default .cluster); EDGES=n BASE_PORT=p ANONYMOUS=1
 	@scripts/cluster.sh up --dir $(DIR) $(if $(EDGES),--edges $(EDGES)) $(if $(BASE_PORT),--base-port $(BASE_PORT)) $(if $(ANONYMOUS),--anonymous)
@@ -203,14 +208,19 @@ check-console: ## the console's types, tests and build, and a walk through it in
 	@$(DEBUG)
 	@. scripts/env.sh && CARILLON=$${CARILLON:-$$CARGO_TARGET_DIR/debug/carillon} scripts/check-console.sh
 
+check-clients: ## the client libraries: types, lints, unit tests, the suite against three nodes, and browsers; ONLY=typescript or kotlin
+	@$(SETUP) --clients
+	@$(DEBUG)
+	@. scripts/env.sh && CARILLON=$${CARILLON:-$$CARGO_TARGET_DIR/debug/carillon} scripts/check-clients.sh $(ONLY)
+
 doc:
 	@$(SETUP)
 	@. scripts/env.sh && RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps
 
 # The last checks mostly wait for nodes, containers and a browser, so they run side by side.
-ci: fmt-check links layers deny lint-scripts clippy doc test ## the gate: formatting, links, layers, licences, lints, tests, the manual's commands, the console, packages and brief fuzzing; changes nothing
-	@$(SETUP) --console --deploy
-	@CONSOLE_BASE_PORT=22000 $(MAKE) --no-print-directory PARALLEL=1 --jobs 3 --output-sync check-deploy check-console fuzz-smoke check-guide
+ci: fmt-check links layers deny lint-scripts clippy doc test ## the gate: formatting, links, layers, licences, lints, tests, the manual's commands, the console, the client libraries, packages and brief fuzzing; changes nothing
+	@$(SETUP) --console --clients --deploy
+	@CONSOLE_BASE_PORT=22000 SUITE_BASE_PORT=23000 $(MAKE) --no-print-directory PARALLEL=1 --jobs 3 --output-sync check-deploy check-clients check-console fuzz-smoke check-guide
 
 fix: ## apply formatting and clippy's suggestions
 	@$(SETUP)

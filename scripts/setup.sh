@@ -2,20 +2,21 @@
 # Prepares a machine to build and try Carillon: system packages, and RocksDB compiled once for all later builds.
 # Safe to run again: when nothing is missing it says so and ends in well under a second.
 #
-#   scripts/setup.sh [--quiet] [--interop] [--bench] [--guard] [--wire] [--package] [--deploy] [--console] [--deny] [--lint] [--docs]
+#   scripts/setup.sh [--quiet] [--interop] [--bench] [--guard] [--wire] [--package] [--deploy] [--console] [--web] [--clients] [--deny] [--lint] [--docs]
 #
 # --quiet: no word when there is nothing to do. --interop: also MQTT and push clients of other vendors, ntfy and OpenAPI generators, for tests.
 # --guard: also valgrind, which counts instructions. --bench: that, and the brokers that Carillon is compared with.
 # --wire: also nginx with nchan, and prosody, whose bytes on the wire it is compared with.
 # --package: also what makes the package and the image. --deploy: that, and what tries them, the manifests and the boards.
 # --console: also Node.js, which builds the console, and Chromium, which tries it.
+# --web: also Node.js and the npm packages of clients/. --clients: that, and Firefox, Chromium, Kotlin, ktlint and JUnit.
 # --deny: also cargo-deny, which checks the licences and sources of dependencies.
 # --lint: also the linters and type checkers of shell, Python and TypeScript. --docs: also mdBook, which builds the manual.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
 cache=${CARILLON_CACHE:-$HOME/.cache/carillon}
-quiet=false interop=false bench=false guard=false wire=false package=false deploy=false console=false deny=false lint=false docs=false
+quiet=false interop=false bench=false guard=false wire=false package=false deploy=false console=false web=false clients=false deny=false lint=false docs=false
 for argument in "$@"; do
   case $argument in
     --quiet) quiet=true ;;
@@ -26,10 +27,12 @@ for argument in "$@"; do
     --package) package=true ;;
     --deploy) package=true deploy=true ;;
     --console) console=true ;;
+    --web) web=true ;;
+    --clients) web=true clients=true ;;
     --deny) deny=true ;;
     --lint) lint=true ;;
     --docs) docs=true ;;
-    *) printf 'setup: unknown option %s (there are --quiet, --interop, --bench, --guard, --wire, --package, --deploy, --console, --deny, --lint and --docs)\n' "$argument" >&2; exit 2 ;;
+    *) printf 'setup: unknown option %s (there are --quiet, --interop, --bench, --guard, --wire, --package, --deploy, --console, --web, --clients, --deny, --lint and --docs)\n' "$argument" >&2; exit 2 ;;
   esac
 done
 
@@ -70,9 +73,14 @@ missing_packages() {
     [ -f /usr/lib/nginx/modules/ngx_nchan_module.so ] || echo libnginx-mod-nchan
     command -v prosody >/dev/null || echo prosody
   fi
-  if $console; then command -v chromium >/dev/null || echo chromium; fi
+  if $console || $clients; then command -v chromium >/dev/null || echo chromium; fi
   if $lint; then command -v shellcheck >/dev/null || echo shellcheck; fi
-  if $console || $interop || $lint; then command -v npm >/dev/null || echo npm; fi
+  if $clients; then
+    command -v firefox-esr >/dev/null || echo firefox-esr
+    [ -f /usr/share/java/com.android.json.jar ] || echo libandroid-json-java
+    [ -f /usr/share/java/junit4.jar ] || echo junit4
+  fi
+  if $console || $web || $interop || $lint; then command -v npm >/dev/null || echo npm; fi
   if $deploy || $interop || $lint; then python3 -c 'import ensurepip' 2>/dev/null || echo python3-venv; fi
   if $package; then
     command -v dh >/dev/null || echo debhelper
@@ -242,10 +250,30 @@ ensure_tool() {
   printf '%s' "$version" > "$dir/.installed"
 }
 
-ensure_console_packages() {
-  cmp -s console/package-lock.json console/node_modules/.installed && return
-  (cd console && npm ci --silent --ignore-scripts --no-audit) || fail "npm could not install the console's packages: is there a network?"
-  cp console/package-lock.json console/node_modules/.installed
+# ---- the console and the client libraries ------------------------------------------------------------------------
+
+ensure_npm_packages() {
+  local dir=$1
+  cmp -s "$dir/package-lock.json" "$dir/node_modules/.installed" && return
+  (cd "$dir" && npm ci --silent --ignore-scripts --no-audit) || fail "npm could not install the packages of $dir: is there a network?"
+  cp "$dir/package-lock.json" "$dir/node_modules/.installed"
+}
+
+kotlin_tools=(kotlin==2.3.20 ktlint==1.8.0 openjdk=21)
+
+# Debian 12 has no current Kotlin.
+ensure_kotlin() {
+  local dir=$1
+  have_stamp "$dir/.installed" "${kotlin_tools[*]}" && return
+  if ! command -v micromamba >/dev/null; then
+    command -v kotlinc >/dev/null && command -v ktlint >/dev/null && return
+    fail "--clients needs micromamba, or else these on PATH: ${kotlin_tools[*]}"
+  fi
+  say "installing ${kotlin_tools[*]} into $dir"
+  rm -rf "$dir"
+  micromamba create --yes --quiet --prefix "$dir" --override-channels --channel conda-forge "${kotlin_tools[@]}" \
+    || fail "micromamba could not install ${kotlin_tools[*]}: is there a network?"
+  printf '%s' "${kotlin_tools[*]}" > "$dir/.installed"
 }
 
 # ---- main --------------------------------------------------------------------------------------------------------
@@ -259,16 +287,18 @@ mapfile -t wanted < <(missing_packages)
 [ "${#wanted[@]}" -eq 0 ] || fail "still missing after the installation: ${wanted[*]}"
 ensure_rocksdb
 if $interop; then ensure_interop; fi
-if $console; then
+if $console || $web; then
   node -e 'const [major, minor] = process.versions.node.split(".").map(Number); process.exit(major * 100 + minor < 2019 ? 1 : 0)' \
-    || fail "the console is built with Node.js 20.19 or newer, and this is $(node -v): see https://nodejs.org"
+    || fail "the console and the client libraries are built with Node.js 20.19 or newer, and this is $(node -v): see https://nodejs.org"
 fi
+if $web; then ensure_npm_packages clients; fi
+if $clients; then ensure_kotlin "$cache/kotlin"; fi
 if $bench; then ensure_bench; fi
 if $deny; then ensure_tool "$cache/deny" cargo-deny 0.19.0; fi
 if $docs; then ensure_tool "$cache/mdbook" mdbook 0.5.2; fi
 if $lint; then
   install_python "$cache/lint" ruff==0.16.9 mypy==2.3.0
-  ensure_console_packages
+  ensure_npm_packages console
 fi
 # It brings the published schemas of Kubernetes.
 if $deploy; then install_python "$cache/deploy" kubernetes-validate==1.37.0; fi

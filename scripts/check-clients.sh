@@ -1,0 +1,40 @@
+#!/usr/bin/env bash
+# Checks the client libraries: format, types, unit tests, and the suite against real nodes. scripts/lint-scripts.sh runs
+# ESLint. `scripts/setup.sh --clients` installs the tools.
+#
+#   CARILLON=PROGRAM scripts/check-clients.sh [typescript|kotlin]
+#
+# SUITE_BASE_PORT is the first port of the suite's cluster; without it, free ones are found.
+set -euo pipefail
+
+fail() { printf 'clients: %s\n' "$*" >&2; exit 1; }
+
+only=${1:-}
+[[ $only =~ ^(typescript|kotlin)?$ ]] || fail "unknown library '$only': there are typescript and kotlin"
+program=$(command -v "${CARILLON:-}") || fail "set CARILLON to the carillon program, or run 'make check-clients'"
+CARILLON=$(realpath "$program")
+cd "$(dirname "$0")/../clients"
+
+# run WORKSPACE SCRIPT
+run() { npm run --silent --workspace "$1" "$2"; }
+
+check_typescript() {
+  local script
+  for script in build types test test:package test:firefox test:chromium; do run typescript $script; done
+  DRIVER='node typescript/build/driver.js' run suite test
+}
+
+check_kotlin() {
+  local tools=${CARILLON_CACHE:-$HOME/.cache/carillon}/kotlin driver
+  if [ -d "$tools" ]; then export CONDA_PREFIX=$tools JAVA_HOME=$tools/lib/jvm PATH=$tools/bin:$PATH; fi
+  (cd kotlin && JAVA_TOOL_OPTIONS=-XX:TieredStopAtLevel=1 ktlint --relative 'src/**/*.kt')
+  make --silent --no-print-directory -C kotlin test
+  driver=$(make --silent --no-print-directory -C kotlin driver)
+  DRIVER="cd kotlin && exec $driver" run suite test
+}
+
+node_modules/.bin/prettier --log-level warn --config .prettierrc.json --check . ../examples/web
+run suite types
+if [ "$only" != kotlin ]; then check_typescript; fi
+if [ "$only" != typescript ]; then check_kotlin; fi
+echo "clients: all checks passed"
