@@ -4,7 +4,7 @@
 use cluster_proto::{Audience, DropReason, PushId, PushKind, State, TerminalSet, rows::AudienceFilterRow};
 use roaring::RoaringBitmap;
 
-use super::{frozen, resolved::Resolved, sets::PushSets};
+use super::{deadlines, frozen, resolved::Resolved, sets::PushSets};
 use crate::tables::{
     storage::{db::Read as _, error::StoreError, keys, txn::Txn},
     terminal::opt_out,
@@ -33,6 +33,7 @@ impl AudienceFilter {
         txn.put(keys::audience_filter(sets.id), &AudienceFilterRow { awaits_audience: false, ..filter });
         (sets.row.audience_len, sets.row.shown) = (meant.len(), meant.shown);
         frozen::store(txn, sets, meant)?;
+        deadlines::start_for_over_quota(txn, sets)?;
         Ok(Self { ignores_opt_out, meant: None })
     }
 
