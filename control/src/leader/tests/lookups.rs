@@ -4,6 +4,12 @@ use cluster_proto::command::{Pace, PushOptions, ReleasePlan};
 
 use super::*;
 
+fn world() -> World {
+    let mut w = World::new();
+    w.apply(CommandBody::Raise { level: Level::V0_3, settings: ClusterSettings::default() });
+    w
+}
+
 fn replies(w: &mut World, link: LinkId) -> Vec<LookupReply> {
     let reply = |sent| if let Sent::Deliver(Deliver::Lookup(reply)) = sent { Some(reply) } else { None };
     w.take(link).into_iter().filter_map(reply).collect()
@@ -26,7 +32,7 @@ fn cancel(w: &mut World, push: PushId) {
 
 #[test]
 fn a_waiting_edge_gets_the_recall_of_a_settled_push_once_and_only_for_its_audience() {
-    let mut w = World::new();
+    let mut w = world();
     let no = w.register(&["a", "b"])[0];
     let [link, other] = [1, 2].map(|edge| w.link_edge(edge));
     w.online(link, "a");
@@ -46,7 +52,7 @@ fn a_waiting_edge_gets_the_recall_of_a_settled_push_once_and_only_for_its_audien
 
 #[test]
 fn edges_that_wait_at_different_positions_each_get_their_own_terminals() {
-    let mut w = World::new();
+    let mut w = world();
     let edges = [(1, "a"), (2, "b")].map(|(edge, name)| {
         let (no, link) = (w.register(&[name])[0], w.link_edge(edge));
         w.online(link, name);
@@ -63,7 +69,7 @@ fn edges_that_wait_at_different_positions_each_get_their_own_terminals() {
 
 #[test]
 fn a_new_leader_sends_the_recalls_that_an_edge_has_missed_page_by_page() {
-    let mut w = World::new();
+    let mut w = world();
     w.register(&["a"]);
     let link = w.link_edge(1);
     let client = w.connect(link, w.bind("a"));
@@ -83,7 +89,7 @@ fn a_new_leader_sends_the_recalls_that_an_edge_has_missed_page_by_page() {
 
 #[test]
 fn only_terminals_of_released_waves_learn_of_a_recall() {
-    let mut w = World::new();
+    let mut w = world();
     let nos = w.register(&["released", "held", "outside"]);
     let link = w.link_edge(1);
     w.online(link, "released");
@@ -107,7 +113,7 @@ fn only_terminals_of_released_waves_learn_of_a_recall() {
 
 #[test]
 fn recalls_are_purged_with_their_pushes() {
-    let mut w = World::new();
+    let mut w = world();
     w.register(&["a"]);
     for _ in 0..40 {
         let push = w.push_to(&["a"]);
