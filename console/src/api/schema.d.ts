@@ -2232,8 +2232,6 @@ export interface components {
              * @description The time from the release to a terminal until its deadline: from 1 second to 30 days.
              */
             afterMs?: string;
-            /** @description Hands over at most one terminal of an alias, and none if the push has reached one of them. */
-            perAlias?: boolean;
             /** @description Also hands over the terminals that have the push, but have not reported it as opened. */
             unlessOpened?: boolean;
         };
@@ -4096,12 +4094,14 @@ export interface components {
              *     SEALED: The message, encrypted for the terminal. An address without keys gets a signal instead.
              *     SIGNAL: Only the push's id. The terminal fetches the message from its inbox.
              *     PLAIN: The message, which FCM and APNs can read. Web Push is always encrypted.
+             *     DECLARATIVE: Like `SEALED`, but Safari shows a notification with a link by itself, and does not report that it was opened.
              * @enum {string}
              */
-            form?: "SEALED" | "SIGNAL" | "PLAIN";
+            form?: "SEALED" | "SIGNAL" | "PLAIN" | "DECLARATIVE";
             /**
              * Format: uint64
-             * @description How long a connected terminal has to acknowledge before it is woken. Absent means 5 seconds; at most one hour.
+             * @description How long a connected terminal has to acknowledge before it is woken. At most one hour, and less than `ttl_ms` and
+             *     `fallback.after_ms`. Absent means 5 seconds, or half of either if that is less.
              */
             graceMs?: string;
             /**
@@ -4203,7 +4203,7 @@ export interface components {
             /**
              * Format: uint64
              * @description The number of items that were skipped because the receiver refused them as too large, even alone. The count lasts
-             *     until the webhook is removed.
+             *     until the webhook is removed. For fallbacks, the number of pushes whose items were discarded after 30 days.
              */
             skipped?: string;
             /** @description As in `SetWebhookRequest`. */
