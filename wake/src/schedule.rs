@@ -145,7 +145,15 @@ impl Schedule {
                 self.unrouted.add(job, terminals);
             }
         }
-        self.unrouted.take(limit)
+        let mut taken = self.unrouted.take(limit);
+        // Paused destinations get only what is left of the limit, so that they delay no new wake.
+        let mut left = limit - queue::count(&taken);
+        for destination in self.destinations.values_mut() {
+            let page = destination.take_to_reroute(now_ms, left);
+            left -= queue::count(&page);
+            taken.extend(page);
+        }
+        taken
     }
 
     /// Queues a terminal at its destination.

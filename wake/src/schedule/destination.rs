@@ -7,7 +7,7 @@ use super::{
     RETRY_MIN_MS,
     fcm_quota::FcmQuota,
     millis,
-    queue::{Evicted, JobKey, Queue},
+    queue::{Evicted, JobKey, Queue, count},
 };
 use crate::Verdict;
 
@@ -20,6 +20,8 @@ const DOUBLINGS_MAX: u32 = 6;
 const FAILING_MIN: usize = 3;
 /// After this long without work, a destination starts slowly again.
 const IDLE_MS: u64 = 60_000;
+/// While a destination is paused, a page of its queue is routed again this often.
+const REROUTE_EVERY_MS: u64 = 5_000;
 
 #[derive(Debug)]
 pub(super) struct Destination {
@@ -34,6 +36,9 @@ pub(super) struct Destination {
     /// The first terminals that failed since the last final response.
     failing: Vec<TerminalNo>,
     pub(super) paused_until_ms: u64,
+    reroute_at_ms: u64,
+    /// The job and terminal number at which the last page ended, unless it reached the end of the queue.
+    rerouted_upto: Option<(JobKey, u32)>,
     pub(super) quota: Option<FcmQuota>,
 }
 
@@ -49,6 +54,8 @@ impl Destination {
             failures: 0,
             failing: Vec::new(),
             paused_until_ms: 0,
+            reroute_at_ms: now_ms + REROUTE_EVERY_MS,
+            rerouted_upto: None,
             quota: (service == Service::Fcm).then(|| FcmQuota::new(now_ms)),
         }
     }
@@ -74,10 +81,21 @@ impl Destination {
             return Vec::new();
         }
         let taken = self.queue.take(limit);
-        let count = taken.iter().map(|(_, terminals)| terminals.len()).sum::<u64>();
-        self.in_flight += count;
+        self.in_flight += count(&taken);
         self.served_at_ms = Some(now_ms);
         taken
+    }
+
+    /// Takes the next page of a paused queue, whose terminals may have registered addresses elsewhere.
+    pub(super) fn take_to_reroute(&mut self, now_ms: u64, limit: u64) -> Vec<(JobKey, RoaringBitmap)> {
+        if limit == 0 || !(self.reroute_at_ms..self.paused_until_ms).contains(&now_ms) {
+            return Vec::new();
+        }
+        let page = self.queue.take_after(self.rerouted_upto, limit);
+        let last = page.last().filter(|_| count(&page) == limit);
+        self.rerouted_upto = last.and_then(|(job, terminals)| Some((*job, terminals.max()?)));
+        self.reroute_at_ms = now_ms + REROUTE_EVERY_MS;
+        page
     }
 
     /// Frees the places and quota of wakes that were not sent.

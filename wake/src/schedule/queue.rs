@@ -1,6 +1,10 @@
 //! A queue of wakes: urgent jobs first, then in the order of release.
 
-use std::{cmp::Reverse, collections::BTreeMap};
+use std::{
+    cmp::Reverse,
+    collections::BTreeMap,
+    ops::Bound::{Included, Unbounded},
+};
 
 use cluster_proto::{PushId, TerminalNo};
 use roaring::{RoaringBitmap, RoaringTreemap};
@@ -72,9 +76,39 @@ impl Queue {
         taken
     }
 
+    /// Removes and returns the first `limit` wakes after the one for a job and terminal number.
+    pub(super) fn take_after(
+        &mut self,
+        after: Option<(JobKey, u32)>,
+        mut limit: u64,
+    ) -> Vec<(JobKey, RoaringBitmap)> {
+        let mut taken = Vec::new();
+        for (job, queued) in self.0.range_mut((after.map_or(Unbounded, |(job, _)| Included(job)), Unbounded))
+        {
+            if limit == 0 {
+                break;
+            }
+            let passed = after.filter(|(of, _)| of == job).map(|(_, no)| no);
+            let rest = queued.range(passed.unwrap_or(0)..).filter(|no| Some(*no) != passed);
+            let terminals: RoaringBitmap = rest.take(limit as usize).collect();
+            if !terminals.is_empty() {
+                limit -= terminals.len();
+                *queued -= &terminals;
+                taken.push((*job, terminals));
+            }
+        }
+        self.0.retain(|_, queued| !queued.is_empty());
+        taken
+    }
+
     pub(super) fn retain(&mut self, keep: impl Fn(&JobKey) -> bool) {
         self.0.retain(|job, _| keep(job));
     }
+}
+
+/// Counts the wakes that were taken from a queue.
+pub(super) fn count(taken: &[(JobKey, RoaringBitmap)]) -> u64 {
+    taken.iter().map(|(_, terminals)| terminals.len()).sum()
 }
 
 /// Jobs of which only the ids are in memory: the urgent ones, and then the others.

@@ -98,6 +98,19 @@ fn retry_after_pauses_its_host_and_no_other() {
 }
 
 #[test]
+fn a_terminal_that_moves_to_another_host_leaves_the_queue_of_a_paused_one() {
+    let mut world = World::new(Service::WebPush, |_| 0);
+    (1..=2).for_each(|id| world.add(id, false, 0..12_000));
+    world.run(12_000, |_| Some(Verdict::RetryService(MINUTE)));
+    world.attempts.clear();
+    world.host_of = |no| u32::from(no == 11_000);
+    world.run(15_000, |_| ACCEPTED);
+    assert_eq!(world.attempts, [(15_000, 2, 11_000), (25_000, 1, 11_000)]);
+    world.run(60_000, |_| ACCEPTED);
+    assert_eq!((world.marks.len(), world.schedule.waiting()), (24_000, 0));
+}
+
+#[test]
 fn a_thousand_silent_hosts_do_not_delay_one_that_responds() {
     let mut world = World::new(Service::WebPush, |no| if no < 5_000 { 0 } else { 1 + no % 1_000 });
     world.add(1, false, 0..1);
