@@ -42,7 +42,12 @@ pub(super) fn expire_pushes(
 
 /// A deadline waits for the receipts from before it, or a terminal that acknowledged in time would be handed over.
 pub(super) fn hand_over(cx: &Context, edges: &Edges, limit: u32) -> Option<CommandBody> {
-    let wait_ms = edges.longest_silence_ms(cx.now).map_or(EDGES_WAIT_MAX_MS, |ms| ms + RECEIPTS_LAG_MS);
+    let wait_ms = match edges.longest_silence_ms(cx.now) {
+        Some(silence_ms) => silence_ms + RECEIPTS_LAG_MS,
+        // A long time without a leader uses up the wait before any edge can report.
+        None if edges.are_returning(cx.now) => return None,
+        None => EDGES_WAIT_MAX_MS,
+    };
     let due_before_ms = cx.now.wall_ms.saturating_sub(wait_ms);
     cx.tables.earliest(Queue::Fallback, due_before_ms)?;
     (!cx.is_anything_paused())

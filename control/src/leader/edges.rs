@@ -183,6 +183,8 @@ pub(super) struct Edges {
     pub(super) reports_until_ms: u64,
     /// No majority answers: edges are not greeted.
     cut_off: bool,
+    /// Since when this leader has had a majority, so that edges could link, in monotonic time.
+    reachable_since_ms: u64,
 }
 
 impl Edges {
@@ -195,7 +197,14 @@ impl Edges {
             (node, Edge { lost_at_ms, reports_until_ms, ..Edge::new(incarnation, cx.now) })
         };
         let edges = cx.tables.edges().into_iter().map(expected).collect();
-        Self { edges, links: BTreeMap::new(), ticked_ms: cx.now.mono_ms, reports_until_ms, cut_off: false }
+        Self {
+            edges,
+            links: BTreeMap::new(),
+            ticked_ms: cx.now.mono_ms,
+            reports_until_ms,
+            cut_off: false,
+            reachable_since_ms: cx.now.mono_ms,
+        }
     }
 
     pub(super) fn get(&self, node: NodeId) -> Option<&Edge> {
@@ -232,6 +241,11 @@ impl Edges {
             let is_steady = edge.is_live() && !edge.has_just_resumed(now);
             is_steady.then(|| longest.max(now.mono_ms.saturating_sub(edge.heard_ms)))
         })
+    }
+
+    /// Returns whether edges may still be linking and reporting after an election, or a time without a majority.
+    pub(super) fn are_returning(&self, now: Now) -> bool {
+        now.mono_ms < self.reachable_since_ms + RESUME_GRACE_MS + LEASE_MS
     }
 
     /// Whether every edge has told this leader whom it holds, even if it has lost its link since.
@@ -468,6 +482,7 @@ impl Edges {
     /// Proposes the end of those that have been without a link for too long.
     pub(super) fn end_lost(&mut self, cx: &mut Context) {
         if self.cut_off {
+            self.reachable_since_ms = cx.now.mono_ms;
             // They cannot link, and have as long as with a new leader when a majority is back.
             for edge in self.edges.values_mut().filter(|edge| edge.link.is_none() && !edge.draining) {
                 edge.lost_at_ms = edge.lost_at_ms.max(cx.now.mono_ms + RESUME_GRACE_MS);

@@ -2,7 +2,7 @@
 
 use cluster_proto::{
     Level,
-    command::{AcceptOption, Webhook},
+    command::{AcceptOption, AcceptPush, Webhook},
     fallback::{FallbackChange, FallbackOptions, Unless},
 };
 
@@ -20,7 +20,7 @@ fn world() -> (World, PushId, Vec<TerminalNo>) {
     w.online(link, "tv-1");
     let options = FallbackOptions { after_ms: 1_000, unless: Unless::Delivered };
     w.apply(CommandBody::accept_push(
-        accept(Audience::All, Qos::AtLeastOnce),
+        AcceptPush { ttl_ms: 3_600_000, ..accept(Audience::All, Qos::AtLeastOnce) },
         vec![AcceptOption::Fallback(options)],
     ));
     let push = w.tables.applied().last_push;
@@ -28,15 +28,19 @@ fn world() -> (World, PushId, Vec<TerminalNo>) {
 }
 
 #[test]
-fn a_receipt_that_an_edge_kept_during_a_failover_prevents_the_hand_over() {
-    let (mut w, push, nos) = world();
-    w.change_leader();
-    w.pass(3_000);
-    let link = w.relink(1, Vec::new(), Vec::new());
-    w.pass(200);
-    w.answer(link, push, nos[0], Outcome::Delivered);
-    w.pass(5_000);
-    assert_eq!(w.tables.handed_over(push), TerminalSet::one(nos[1]));
+fn a_receipt_that_an_edge_kept_during_a_failover_of_any_length_prevents_the_hand_over() {
+    for outage_ms in [0, 61_000] {
+        let (mut w, push, nos) = world();
+        w.now.mono_ms += outage_ms;
+        w.now.wall_ms += outage_ms;
+        w.change_leader();
+        w.pass(3_000);
+        let link = w.relink(1, Vec::new(), Vec::new());
+        w.pass(200);
+        w.answer(link, push, nos[0], Outcome::Delivered);
+        w.pass(5_000);
+        assert_eq!(w.tables.handed_over(push), TerminalSet::one(nos[1]));
+    }
 }
 
 #[test]
@@ -53,7 +57,6 @@ fn an_edge_that_keeps_losing_its_link_delays_a_deadline_by_a_minute_at_most() {
     let (mut w, push, _) = world();
     for (rounds, handed_over) in [(20, 0), (1, 2)] {
         for _ in 0..rounds {
-            w.change_leader();
             w.relink(1, Vec::new(), Vec::new());
             w.pass(3_000);
         }
