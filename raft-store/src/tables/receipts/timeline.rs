@@ -3,7 +3,9 @@
 
 use cluster_proto::{
     PushId, State,
+    fallback::FallbackRow,
     receipts::{At, ReceiptKind, StreamCursor},
+    wake::WakePushRow,
 };
 
 use super::deltas;
@@ -11,7 +13,7 @@ use crate::tables::{
     Tables,
     push::sets::PushSets,
     storage::{
-        db::{Read, first_not_early},
+        db::{Read, first_not_early, read},
         error::StoreError,
         keys,
     },
@@ -66,15 +68,17 @@ fn turn(
             ((first_not_early(tables, (kept.begin.0, end), first_of, is_early)?, 0), 0)
         }
     };
-    // Stop reading once all receipts are found. A terminal that acknowledges a withdrawn push may count twice.
-    let all = counts.audience - counts.of(State::Pending) + counts.reported.iter().sum::<u64>();
+    // Stop reading once all receipts are found. A terminal that acknowledges a withdrawn push may count twice, so the
+    // count cannot show that its marks, which may follow the settlement, have all been found.
+    let marks = count_marks(tables, sets.id)?;
+    let all = counts.audience - counts.of(State::Pending) + counts.reported.iter().sum::<u64>() + marks;
     let is_taken_back = sets.row.withdrawn.is_some() || sets.row.replaced_by.is_some();
     let is_over = |told, at_ms| {
         let is_past = sets.row.settled_at_ms.is_some_and(|settled_ms| at_ms > settled_ms);
         if has_missed {
-            is_past && counts.reported == [0; 2]
+            is_past && counts.reported == [0; 2] && marks == 0
         } else {
-            told >= all && (is_past || !is_taken_back)
+            told >= all && (!is_taken_back || is_past && marks == 0)
         }
     };
     let mut gained = Vec::new();
@@ -98,4 +102,11 @@ fn turn(
     let (index, part) = stopped_at.unwrap_or((end, 0));
     let next = StreamCursor::deltas(app, index, part).skipping(told);
     Ok(Timeline { gained, next, has_more: stopped_at.is_some(), has_missed })
+}
+
+/// Returns how many wake and fallback marks a push has given. Each is a receipt too.
+fn count_marks(tables: &impl Read, push: PushId) -> Result<u64, StoreError> {
+    let wakes = read::<WakePushRow>(tables, &keys::wake_push(push))?.unwrap_or_default().counts;
+    let handed_over = read::<FallbackRow>(tables, &keys::fallback(push))?.map_or(0, |row| row.handed_over);
+    Ok(wakes.iter().map(|(_, count)| count).sum::<u64>() + handed_over)
 }
