@@ -1,10 +1,18 @@
-//! Tests which ids apply assigns after `cluster accept-loss`.
+//! Tests what apply does after `cluster accept-loss`.
 
-use cluster_proto::{Audience, Level, PushId, PushKind, State, TerminalNo};
+use cluster_proto::{
+    AppId, Audience, Level, PushId, PushKind, State, TerminalNo,
+    command::AcceptOption,
+    fallback::{FallbackChange, FallbackOptions, Unless},
+};
 use fabric_core::era::Era;
 use raft_store::{ClusterSettings, CommandBody};
 
-use crate::world::store::{Store, create, terminals};
+use crate::world::{
+    fallback::set_webhook,
+    message,
+    store::{Store, accept, create, terminals},
+};
 
 const NOW_MS: u64 = 1_800_000_000_000;
 
@@ -70,4 +78,26 @@ fn below_level_8_ids_continue_as_on_released_members() {
     let before = push(&mut store);
     store.elect(term_after_loss(NOW_MS));
     assert_eq!(push(&mut store), PushId(before.0 + 1));
+}
+
+#[test]
+fn a_loss_restarts_fallback_deadlines_at_the_end_of_the_outage() {
+    for is_reopened in [false, true] {
+        let mut store = store(Level::V0_3);
+        store.apply(set_webhook(AppId::DEFAULT));
+        let fallback = AcceptOption::Fallback(FallbackOptions { after_ms: 1_000, unless: Unless::Delivered });
+        let request = accept(message(PushKind::Identity, "a", None), Audience::All);
+        store.apply(CommandBody::accept_push(request, vec![fallback]));
+        let push = store.tables.applied().last_push;
+        store.elect(term_after_loss(NOW_MS));
+        if is_reopened {
+            store = store.reopened();
+        }
+        for (passed_ms, is_handed_over) in [(60_000, false), (999, false), (1, true)] {
+            store.at_ms += passed_ms;
+            let step = FallbackChange::HandOver { due_before_ms: store.at_ms + 1, limit: 100 };
+            store.apply(CommandBody::Fallback(step));
+            assert_eq!(store.tables.is_handed_over(push, TerminalNo(1)), is_handed_over);
+        }
+    }
 }

@@ -45,6 +45,9 @@ pub(super) fn entry(
     if let Some(batch) = batch {
         // Leaders never propose an earlier time. If one did, log time would still not go back.
         txn.head.at_ms = txn.head.at_ms.max(batch.at_ms);
+        if txn.agreed.must_restart_deadlines {
+            restoration::restart_deadlines(txn);
+        }
         results.reserve(batch.commands.len());
         for command in batch.commands {
             results.push(self::command(txn, command)?);

@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 
 use super::{
     app,
+    cluster::restoration::RESTART_REQUESTED,
     storage::{
         cache::{blocks::BlockCache, digests::RecentDigests, shares::ShareIndex},
         db::{Db, read},
@@ -63,6 +64,7 @@ pub(super) fn view(db: Db, options: &TablesOptions) -> Result<View, OpenError> {
             has_labels: false,
             has_wakes: false,
             has_fallbacks: false,
+            must_restart_deadlines: false,
         },
         digests: RecentDigests::new(0, 0),
         cache: Mutex::new(BlockCache::new(options.cache_bytes)),
@@ -84,6 +86,8 @@ pub(super) fn view(db: Db, options: &TablesOptions) -> Result<View, OpenError> {
     view.agreed.has_labels = read::<()>(&view, &keys::has_labels())?.is_some();
     view.agreed.has_wakes = read::<()>(&view, &keys::has_wakes())?.is_some();
     view.agreed.has_fallbacks = read::<()>(&view, &keys::has_fallbacks())?.is_some();
+    view.agreed.must_restart_deadlines =
+        read::<u64>(&view, &keys::deadlines_restarted())? == Some(RESTART_REQUESTED);
     view.agreed.time = read(&view, &keys::time())?.unwrap_or_default();
     match read(&view, &keys::head())? {
         Some(head) => view.head = head,

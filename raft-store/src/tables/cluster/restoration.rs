@@ -20,6 +20,9 @@ use crate::{
     },
 };
 
+/// Stored under [`keys::deadlines_restarted`] until the time of the restart is known.
+pub(crate) const RESTART_REQUESTED: u64 = u64::MAX;
+
 impl Tables {
     /// What the last restore or recovery left, if there was one.
     pub fn restoration(&self) -> Option<Restoration> {
@@ -68,9 +71,19 @@ pub(crate) fn change(txn: &mut Txn<'_>, change: RestorationChange) -> Result<App
 }
 
 /// Gives terminals the whole time of each open fallback again: their receipts may be lost, or delivery was paused.
-fn restart_deadlines(txn: &mut Txn<'_>) {
+pub(crate) fn restart_deadlines(txn: &mut Txn<'_>) {
     if txn.agreed.has_fallbacks {
+        txn.agreed.must_restart_deadlines = false;
         txn.put(keys::deadlines_restarted(), &txn.now_ms());
+    }
+}
+
+/// Restarts the deadlines at the next entry that has a time. In a leader's blank entry, log time is still that from
+/// before the outage.
+pub(crate) fn request_deadline_restart(txn: &mut Txn<'_>) {
+    if txn.agreed.has_fallbacks {
+        txn.agreed.must_restart_deadlines = true;
+        txn.put(keys::deadlines_restarted(), &RESTART_REQUESTED);
     }
 }
 

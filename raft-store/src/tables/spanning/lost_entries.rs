@@ -29,8 +29,8 @@ pub(crate) struct LostPeriod {
     pub(crate) wall_ms: u64,
 }
 
-/// Called before each entry. The first one after `cluster accept-loss` advances the counters, and records the gap for the
-/// readers of events and receipts.
+/// Called before each entry. The first one after `cluster accept-loss` advances the counters, restarts fallback
+/// deadlines, and records the gap for the readers of events and receipts.
 pub(crate) fn begin_entry(txn: &mut Txn<'_>, position: EntryPosition) -> Result<(), StoreError> {
     let era = Era::of(position.term);
     if era <= Era::of(txn.head.term) || txn.level() < Level::V0_3 {
@@ -38,6 +38,7 @@ pub(crate) fn begin_entry(txn: &mut Txn<'_>, position: EntryPosition) -> Result<
     }
     let from_ms = txn.true_ms();
     skip_numbers(&mut txn.head, LostPeriod { from_ms, wall_ms: era.began_ms() });
+    restoration::request_deadline_restart(txn);
     let event = txn.head.commands - 1;
     restoration::add_gap(
         txn,

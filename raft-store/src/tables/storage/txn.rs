@@ -577,4 +577,6 @@ pub(crate) struct Agreed {
     pub(crate) has_wakes: bool,
     /// The same for fallbacks.
     pub(crate) has_fallbacks: bool,
+    /// Whether fallback deadlines restart at the next entry that has a time.
+    pub(crate) must_restart_deadlines: bool,
 }
