@@ -9,6 +9,7 @@ use cluster_proto::{
         TerminalChange,
     },
     fallback::{FallbackChange, FallbackOptions, Unless},
+    limits::SMALL_AUDIENCE_MAX,
     link::{AppReceipts, PushName},
     receipts::{Feed, ReceiptKind},
 };
@@ -365,6 +366,7 @@ fn only_the_last_of_a_long_series_with_one_collapse_key_is_handed_over() {
     let mut push = to_all();
     push.options.collapse_key = Some("score".to_owned());
     let series = [(); 40].map(|()| send(&mut store, push.clone(), LACKING));
+    assert!(fallback_rows(&store).contains(&(0xc4, 1)), "the others have left the index");
     pass(&mut store, AFTER_MS);
     assert_eq!(post(&mut store).iter().map(|item| item.push).collect::<Vec<_>>(), [series[39]; 100]);
 }
@@ -453,4 +455,56 @@ fn a_late_audience_hands_over_the_user_whom_it_selected_over_quota() {
     pass(&mut store, AFTER_MS);
     let items: Vec<_> = post(&mut store).into_iter().map(|item| (item.alias, item.state)).collect();
     assert_eq!(items, [(Some("second".to_owned()), State::Dropped(DropReason::OverQuota))]);
+}
+
+#[test]
+fn the_timeline_has_the_marks_and_the_receipts_after_them() {
+    let mut store = store(3);
+    let push = send(&mut store, to_all(), LACKING);
+    pass(&mut store, AFTER_MS);
+    store.deliver(push, TerminalNo(1));
+    let gained = store.tables.timeline(push, None).unwrap().gained;
+    let gained: Vec<_> = gained.into_iter().map(|(_, kind, count)| (kind, count)).collect();
+    assert_eq!(gained, [(ReceiptKind::HandedOver, 3), (ReceiptKind::State(State::Delivered), 1)]);
+}
+
+#[test]
+fn a_release_supersedes_more_pushes_than_one_entry_examines_even_if_it_is_purged_first() {
+    let small = SMALL_AUDIENCE_MAX as u32;
+    let keyed = |ids: Vec<u32>| {
+        let mut push =
+            AcceptPush { audience: Audience::Terminals(ids.into_iter().map(id).collect()), ..to_all() };
+        push.options.collapse_key = Some("score".to_owned());
+        push
+    };
+    // The older pushes have disjoint audiences of `size`, and the newer one goes to `taken` terminals of each.
+    for (count, size, taken) in [(40, small + 1, 1), (40, small + 1, 5), (17_000 / small, small, small - 1)] {
+        let mut store = store(count * size);
+        for n in 0..count {
+            send(&mut store, keyed((n * size..(n + 1) * size).collect()), LACKING);
+        }
+        let (superseded, others): (Vec<u32>, Vec<u32>) = (0..count * size).partition(|n| n % size < taken);
+        let newer = send_with(&mut store, keyed(superseded), Vec::new());
+        assert!(store.tables.earliest(Queue::Fallback, store.at_ms + 1).is_some(), "the search continues");
+        expire(&mut store, newer);
+        store.purge();
+
+        let mut store = store.reopened();
+        pass(&mut store, AFTER_MS);
+        assert_eq!(posted(&mut store), set(others.into_iter().map(|n| n + 1)));
+        assert!(fallback_rows(&store).iter().all(|(tag, _)| !matches!(tag, 0xc1 | 0xc4)));
+    }
+}
+
+#[test]
+fn a_late_acknowledgement_hides_no_mark_from_the_timeline() {
+    let mut store = store(2);
+    let push = send(&mut store, to_all(), LACKING);
+    store.receipt(push, Outcome::Sent, set([1]));
+    expire(&mut store, push);
+    pass(&mut store, 1);
+    store.deliver(push, TerminalNo(1));
+    pass(&mut store, AFTER_MS);
+    let gained = store.tables.timeline(push, None).unwrap().gained;
+    assert_eq!(gained.last(), Some(&(store.at_ms, ReceiptKind::HandedOver, 1)));
 }

@@ -13,7 +13,7 @@ use super::{selection::Selection, stream};
 use crate::{
     Applied,
     tables::{
-        push::{broad, deadlines, sets::PushSets},
+        push::{broad, deadlines, sets::PushSets, supersede::Search},
         storage::{db::Read as _, error::StoreError, keys, txn::Txn, value::Stored as _},
     },
 };
@@ -21,19 +21,32 @@ use crate::{
 /// A deadline counts as at least this many terminals of a step. Apply depends on this.
 const DEADLINE_COST: u64 = 8;
 
+/// An item in the queue of deadlines.
+enum Due {
+    Deadline(u64, DeadlineRow),
+    Search(Search),
+}
+
 pub(super) fn step(txn: &mut Txn<'_>, due_before_ms: u64, limit: u64) -> Result<Applied, StoreError> {
     let mut due = Vec::new();
     txn.scan(&keys::deadlines(), keys::deadline(due_before_ms, PushId(0), 0), &mut |key, bytes| {
         let due_ms = keys::time_of(key).ok_or_else(|| StoreError::damaged("deadline key", key))?;
-        due.push((due_ms, DeadlineRow::decode(key, bytes)?));
+        due.push(match Search::of_key(key) {
+            Some(search) => Due::Search(search),
+            None => Due::Deadline(due_ms, DeadlineRow::decode(key, bytes)?),
+        });
         Ok(due.len() as u64 * DEADLINE_COST < limit)
     })?;
     let mut left = limit;
-    for (due_ms, deadline) in due {
+    for item in due {
         if left == 0 {
             break;
         }
-        left = left.saturating_sub(process(txn, due_ms, deadline, left)?.max(DEADLINE_COST));
+        let cost = match item {
+            Due::Deadline(due_ms, deadline) => process(txn, due_ms, deadline, left)?,
+            Due::Search(search) => search.resume(txn, left)?,
+        };
+        left = left.saturating_sub(cost.max(DEADLINE_COST));
     }
     Ok(Applied::Done)
 }

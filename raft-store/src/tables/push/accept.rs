@@ -18,6 +18,7 @@ use super::{
     release,
     resolved::Resolved,
     sets::{Home, PushSets},
+    supersede,
 };
 use crate::{
     Effect,
@@ -179,7 +180,7 @@ fn update_fallbacks(
         return deadlines::start_for_over_quota(txn, sets);
     }
     if !is_online_only {
-        deadlines::supersede_older(txn, sets, &pending.bitmap())?;
+        supersede::start(txn, sets, &pending.bitmap())?;
     }
     deadlines::start(txn, sets, Slice::All)
 }

@@ -1,33 +1,23 @@
 //! Queues a fallback deadline whenever a push or wave is released.
 //!
-//! A newer push with the same collapse key ends the fallback for its terminals. Their states cannot show that, because
-//! only a pending terminal becomes collapsed, so pushes with an open deadline have an index of their own.
+//! Pushes with an open deadline are indexed by their collapse key, for [`super::supersede`].
 
 use cluster_proto::{
     PushId, TerminalNo,
     fallback::{DeadlineRow, FallbackOptions, FallbackRow},
-    limits::SMALL_AUDIENCE_MAX,
     rows::{AudienceFilterRow, AudienceRow, Slice},
 };
-use roaring::RoaringBitmap;
 
 use super::{
     collapse_keys::{BROAD, Keyed},
     sets::PushSets,
     small::OVER_QUOTA,
-    wake_sets::WakeSet,
 };
 use crate::tables::storage::{
-    db::Read as _,
     error::StoreError,
     keys::{self, Key},
     txn::Txn,
 };
-
-/// One release reads at most this many index entries of small pushes, and as many of broad ones. Apply depends on this.
-const ENTRIES_MAX: usize = 16 * 1024;
-/// One release supersedes at most this many broad pushes, the newest ones. Apply depends on this.
-const BROAD_PUSHES_MAX: usize = 32;
 
 /// Returns a push's row, without a read in a cluster that never used fallbacks.
 pub(crate) fn row(txn: &Txn<'_>, push: PushId) -> Result<Option<FallbackRow>, StoreError> {
@@ -95,37 +85,4 @@ fn index_keys(push: &PushSets) -> Vec<Key> {
         AudienceRow::Small(targets) => targets.iter().map(|target| key_of(TerminalNo(target.no))).collect(),
         AudienceRow::Broad(_) => vec![key_of(BROAD)],
     }
-}
-
-/// Must be called when a push that waits for offline terminals is released to `terminals`.
-pub(super) fn supersede_older(
-    txn: &mut Txn<'_>,
-    newer: &PushSets,
-    terminals: &RoaringBitmap,
-) -> Result<(), StoreError> {
-    let Some(Keyed { app, key }) = newer.keyed().filter(|_| txn.agreed.has_fallbacks) else { return Ok(()) };
-    let prefixes = if terminals.len() <= SMALL_AUDIENCE_MAX as u64 {
-        terminals.iter().map(|no| keys::fallback_keys_of(app, key, TerminalNo(no))).collect()
-    } else {
-        vec![keys::fallback_keys(app, key)]
-    };
-    let mut small = Vec::new();
-    for prefix in prefixes {
-        small.extend(txn.keys(&prefix, ENTRIES_MAX - small.len())?);
-    }
-    for entry in small {
-        let (no, older) =
-            keys::collapse_key_of(&entry).ok_or_else(|| StoreError::damaged("collapse key", &entry))?;
-        if older < newer.id && terminals.contains(no.0) {
-            WakeSet::Superseded.add(txn, older, &RoaringBitmap::from([no.0]))?;
-            txn.delete(entry);
-        }
-    }
-    let broad = txn.keys(&keys::fallback_keys_of(app, key, BROAD), ENTRIES_MAX)?;
-    let newest_first = broad.iter().rev().filter_map(|entry| keys::push_of(entry));
-    for older in newest_first.filter(|older| *older < newer.id).take(BROAD_PUSHES_MAX) {
-        let gained = terminals - WakeSet::Superseded.among(txn, older, terminals)?;
-        WakeSet::Superseded.add(txn, older, &gained)?;
-    }
-    Ok(())
 }

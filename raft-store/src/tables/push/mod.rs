@@ -36,6 +36,7 @@ mod small;
 mod spread;
 pub(super) mod status;
 pub(super) mod stored;
+pub(super) mod supersede;
 pub(super) mod wake_sets;
 mod waves;
 pub(super) mod withdraw;

@@ -20,7 +20,7 @@ use super::{
     audience_filter::{AudienceFilter, Resolve},
     broad, collapse_keys, deadlines,
     sets::PushSets,
-    spread, wake_sets,
+    spread, supersede, wake_sets,
 };
 use crate::{
     Applied, Effect, Refusal,
@@ -451,7 +451,7 @@ fn release_wave(
     let marked = slice.of(&sets.marked(txn)?);
     if let Some(message) = txn.read::<Message>(&keys::payload(sets.id))? {
         if message.qos != Qos::AtMostOnce {
-            deadlines::supersede_older(txn, sets, &pending)?;
+            supersede::start(txn, sets, &pending)?;
         }
         txn.effects.push(Effect::Accepted(Arc::new(AcceptedPush {
             head: sets.row.options.head(wave, sets.row.expires_at_ms),

@@ -24,7 +24,23 @@ pub(crate) fn deadline(due_ms: u64, push: PushId, ordinal: u32) -> Key {
     Builder(deadlines()).u64(due_ms).u64(push.0).u32(ordinal).done()
 }
 
-/// When delivery last began again after a restore, in log time.
+/// (time, push, next [`fallback_key`]) → the terminals of a release that has more fallbacks to supersede. It is queued
+/// among the [`deadline`] keys, which are shorter.
+pub(crate) fn supersede_search(released_ms: u64, push: PushId, from: &[u8]) -> Key {
+    let mut key = Builder(deadlines()).u64(released_ms).u64(push.0).done();
+    key.extend(from);
+    key
+}
+
+/// Returns the fields of a [`supersede_search`] key, or `None` for a [`deadline`] key.
+pub(crate) fn supersede_search_of(key: &[u8]) -> Option<(u64, PushId, Key)> {
+    let (time, rest) = key.get(1..)?.split_first_chunk::<8>()?;
+    let (push, from) = rest.split_first_chunk::<8>()?;
+    (from.len() > size_of::<u32>())
+        .then(|| (u64::from_be_bytes(*time), PushId(u64::from_be_bytes(*push)), Key::from(from)))
+}
+
+/// When delivery last began again after a restore or a loss, in log time.
 pub(crate) fn deadlines_restarted() -> Key {
     Builder::new(tag::DEADLINES_RESTARTED).done()
 }
@@ -44,19 +60,15 @@ pub(crate) fn next_hand_over(app: AppId) -> Key {
     Builder::new(tag::HAND_OVER_COUNT).u32(app.0).done()
 }
 
-/// The prefix of all [`fallback_key`] keys with one collapse key.
-pub(crate) fn fallback_keys(app: AppId, key: &str) -> Key {
-    Builder::new(tag::FALLBACK_KEY).u32(app.0).text(key).done()
-}
-
-/// The same for one terminal.
-pub(crate) fn fallback_keys_of(app: AppId, key: &str, no: TerminalNo) -> Key {
-    Builder(fallback_keys(app, key)).u32(no.0).done()
-}
-
 /// (app, collapse key, terminal, push): the push has an open deadline. Laid out like the collapse index.
 pub(crate) fn fallback_key(app: AppId, key: &str, no: TerminalNo, push: PushId) -> Key {
-    Builder(fallback_keys_of(app, key, no)).u64(push.0).done()
+    Builder::new(tag::FALLBACK_KEY).u32(app.0).text(key).u32(no.0).u64(push.0).done()
+}
+
+/// The [`fallback_key`] with the same app and collapse key as `other`.
+pub(crate) fn fallback_key_beside(other: &[u8], no: TerminalNo, push: PushId) -> Key {
+    let prefix_len = other.len().saturating_sub(size_of::<u32>() + size_of::<u64>());
+    Builder(Key::from(&other[..prefix_len])).u32(no.0).u64(push.0).done()
 }
 
 /// terminal → the count of commands when its last user left.
