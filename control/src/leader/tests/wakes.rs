@@ -15,19 +15,23 @@ fn world(phones: &[&str]) -> (World, WakeSender) {
     w.apply(CommandBody::Raise { level: Level::V0_3, settings: ClusterSettings::default() });
     set_service(&mut w);
     for no in w.register(phones) {
-        let address = Some(Box::new(Address { target: Target::Apns(no.0.to_string()), key: None }));
-        let by = Registrant::BackEnd;
-        w.apply(CommandBody::Wake(WakeChange::SetAddress {
-            app: APP,
-            no,
-            by,
-            signed_by: None,
-            address,
-            secret_hash: None,
-        }));
+        set_address(&mut w, no, &no.0.to_string());
     }
     let sender = WakeSender::new(w.tables.clone(), APP);
     (w, sender)
+}
+
+fn set_address(w: &mut World, no: TerminalNo, token: &str) {
+    let address = Some(Box::new(Address { target: Target::Apns(token.to_owned()), key: None }));
+    let by = Registrant::BackEnd;
+    w.apply(CommandBody::Wake(WakeChange::SetAddress {
+        app: APP,
+        no,
+        by,
+        signed_by: None,
+        address,
+        secret_hash: None,
+    }));
 }
 
 fn set_service(w: &mut World) {
@@ -87,4 +91,16 @@ fn a_new_leader_continues_a_pause_until_the_service_is_set_again() {
     assert!(round(&mut w, &mut next, 30_000).is_empty());
     set_service(&mut w);
     assert_eq!(round(&mut w, &mut next, 30_000).len(), 4);
+}
+
+#[test]
+fn an_address_that_is_registered_after_a_claim_needs_a_new_claim() {
+    let (mut w, mut sender) = world(&["a", "b"]);
+    let woken = |wakes: Vec<Wake>| wakes.iter().map(|wake| wake.ticket.attempt.no.0).collect::<Vec<_>>();
+    push(&mut w, &["a", "b"], None);
+    sender.load_jobs(Some(&TerminalSet::new()));
+    let applied = sender.next_round(0).into_iter().map(|command| w.apply(command.body)).collect();
+    set_address(&mut w, TerminalNo(1), "ff");
+    assert_eq!(woken(sender.committed(applied)), [2]);
+    assert_eq!(woken(round(&mut w, &mut sender, 1_000)), [1]);
 }
