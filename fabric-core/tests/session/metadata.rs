@@ -135,3 +135,14 @@ fn only_a_list_of_up_to_100_ids_from_a_terminal_that_asked_is_checked() {
     assert_eq!(Terminal::live(V5).publish(list("7")), puback(Reason::NOT_AUTHORIZED));
     assert_eq!(Terminal::live_with(asking(256), bound_clean()).publish(list("7")), puback(Reason::SUCCESS));
 }
+
+#[test]
+fn an_imported_subscription_passes_no_false_notice_to_a_terminal_that_asked() {
+    let message = message_on("$carillon/recalled", QOS0);
+    for (connect, is_written) in [(asking(256), false), (connect(V5), true)] {
+        let subscriptions = vec![replicated(&message.topic, QOS0)];
+        let mut terminal = Terminal::live_with(connect, Bound { subscriptions, ..bound() });
+        let result = terminal.session.show(terminal.at(), &message, false, Matching::Any, None);
+        assert_eq!(matches!(result, Shown::Deliver(_)), is_written);
+    }
+}

@@ -164,6 +164,7 @@ impl<M: MessageHandle> Session<M> {
         }
         if at.room == 0
             || is_ruled_out(cx, message.message(), false)
+            || live.extras.reserves(&message.message().topic)
             || expires_at_ms.is_some_and(|expires| expires <= at.ms)
         {
             return Shown::Dropped;
