@@ -46,7 +46,7 @@ public class Terminal internal constructor(
             val secret = inbox(credential).register(address.toJson(keys.subscription))
             store.update { it.ownedBy(owner).copy(registration = Registration(credential.inboxUrls, secret, keys)) }
         }
-// No wake comes for what was pushed while the terminal had no address.
+        // No wake comes for what was pushed while the terminal had no address.
         fetch()
     }
 
@@ -97,11 +97,15 @@ public class Terminal internal constructor(
      * Handles a message from your own MQTT client; acknowledge it afterwards. Returns false if it is not a push.
      *
      * @param metadata the message's first user property `carillon-metadata`.
+     * @throws NotRegisteredException unless [isRegistered]. Do not acknowledge the push then, so that it stays pending.
      */
     @Throws(IOException::class)
     public fun onMqttMessage(metadata: String?, topic: String, contentType: String?, payload: ByteArray): Boolean {
         val push = parseOrNull(metadata.orEmpty()) { readMqttPush(it, topic, contentType, payload) } ?: return false
-        synchronized(handling) { deliver(push) }
+        synchronized(handling) {
+            if (!isRegistered) throw NotRegisteredException("push ${push.id} was not handled: call register first")
+            if (!store.state.isOvertaken(push.id, push.tag)) deliver(push)
+        }
         return true
     }
 

@@ -63,6 +63,11 @@ class TerminalTest : PushHandler {
         assertThrows(IOException::class.java) { terminal.onFcmMessage(data.toMap()) }
     }
 
+    private fun receiveOverMqtt(metadata: JSONObject): Boolean {
+        val type = "application/vnd.carillon.notification+json"
+        return terminal.onMqttMessage("$metadata", "news", type, """{"title":"Live"}""".toByteArray())
+    }
+
     private fun sentFcmAddress() = JSONObject(transport.requests.first().body.orEmpty()).getJSONObject("fcm")
 
     @Test
@@ -88,10 +93,28 @@ class TerminalTest : PushHandler {
 
     @Test
     fun `a push from the app's MQTT client is not shown again by a wake`() {
-        val type = "application/vnd.carillon.notification+json"
-        assertTrue(terminal.onMqttMessage("${metadata(7)}", "news", type, """{"title":"First"}""".toByteArray()))
+        assertTrue(receiveOverMqtt(metadata(7)))
         wakeOffline("carillon" to "${envelope(7)}")
-        assertEquals(listOf("7 First"), shown)
+        assertEquals(listOf("7 Live"), shown)
+    }
+
+    @Test
+    fun `a push over MQTT after a logout is refused, and left for the next registration`() {
+        respond("{}")
+        terminal.logout()
+        assertThrows(NotRegisteredException::class.java) { receiveOverMqtt(metadata(7)) }
+        assertTrue(shown.isEmpty() && store.state.reports.isEmpty())
+
+        respond("""{"secret":"next"}""", page(envelope(7)), CONFIRMED)
+        terminal.register(Credential("phone", "shop", "token", listOf("ws://localhost/mqtt")), Address.Fcm("token"))
+        assertEquals(listOf("7 Goal"), shown)
+    }
+
+    @Test
+    fun `a push over MQTT does not replace a newer one with its tag`() {
+        wakeOffline("carillon" to "${envelope(8)}")
+        for (id in listOf(7, 9)) assertTrue(receiveOverMqtt(metadata(id).put("tag", "t8")))
+        assertEquals(listOf("8 Goal", "9 Live"), shown)
     }
 
     @Test
