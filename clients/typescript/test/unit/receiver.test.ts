@@ -42,6 +42,14 @@ test.each([
   expect(onPush).toHaveBeenCalledOnce();
 });
 
+test('pushes of a collapse key are ordered by their own ids, not by those of their waves', async () => {
+  const { receiver, onPush } = setUp();
+  await receiver.receive(push('1', { tag: 'score', wave: '8' }));
+  await receiver.receive(push('3', { tag: 'score' }));
+  await receiver.receive(push('2', { tag: 'score', wave: '9' }));
+  expect(onPush.mock.calls.map(([{ id }]) => id)).toEqual(['1', '3']);
+});
+
 test('a push that arrives after its recall is not handled', async () => {
   const { receiver, onPush, onRecall } = setUp();
   await receiver.recall(['1']);
