@@ -54,14 +54,14 @@ export class InboxClient {
       if (response.ok && json) return members(json);
 
       const { status } = response;
-      failure = new Error(
-        `${method} ${url} returned ${status}: ${members(json).error ?? 'not a response of an inbox'}`,
-      );
+      const { error } = members(json);
+      const isInbox = typeof error === 'string';
+      failure = new Error(`${method} ${url} returned ${status}: ${isInbox ? error : 'not a response of an inbox'}`);
       // A proxy's or captive portal's 401 must not cost the terminal its secret.
-      if (status === 401 && json) throw new Unauthorized(failure.message);
+      if (status === 401 && isInbox) throw new Unauthorized(failure.message);
       if (status === 429) {
         this.obeyRetryAfter(response);
-      } else if (status === 408 || status >= 500 || !json) {
+      } else if (status === 408 || status >= 500 || !isInbox) {
         this.edge = ++edge;
         // An election is short, and the next wake may be days away.
         if (status === 503 && edge === end && mayRepeat) {
