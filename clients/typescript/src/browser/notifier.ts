@@ -1,6 +1,7 @@
 import { isId, members, NO_ID, type Push, type Recall, type Signal } from '../push.js';
 import { type Handlers, warn } from '../receiver.js';
 import { queueReport } from '../reports.js';
+import { readState } from '../state.js';
 import type { Store } from '../store.js';
 
 export interface DisplayOptions {
@@ -28,7 +29,7 @@ export function shownIn(notification: Notification): Shown | undefined {
 export class Notifier implements Handlers {
   /** The pushes that the browser is about to show by itself, with declarative Web Push. */
   readonly declared = new Set<string>();
-  /** Set at a logout, so that a handler that is still running shows nothing to the next user. */
+  /** Set at a logout, so that a push that still waits for its handler is not shown to the next user. */
   isMuted = false;
 
   constructor(
@@ -40,7 +41,7 @@ export class Notifier implements Handlers {
   async onPush(push: Push): Promise<void> {
     const { id, tag, notification } = push;
     const title = notification?.title ?? push.placeholder;
-    if ((await this.app.onPush?.(push)) === false || title === undefined || this.isMuted || !mayNotify()) {
+    if (!(await this.askApp(push)) || title === undefined || this.isMuted || !mayNotify()) {
       return this.close((shown) => shown.tag === tag && shown.unfetched === true);
     }
     const [visible] = (await this.find((shown) => shown.id === id && id !== NO_ID)).map(shownIn);
@@ -90,6 +91,14 @@ export class Notifier implements Handlers {
 
   closeAll(): Promise<void> {
     return this.close(() => true);
+  }
+
+  /** Runs the app's handler, and returns whether to show the push. A tab may change the user meanwhile. */
+  private async askApp(push: Push): Promise<boolean> {
+    const before = await readState(this.store);
+    if ((await this.app.onPush?.(push)) === false) return false;
+    const { owner, logouts } = await readState(this.store);
+    return owner === before.owner && logouts === before.logouts;
   }
 
   private async close(matches: (shown: Shown) => boolean): Promise<void> {

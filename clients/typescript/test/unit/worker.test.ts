@@ -2,6 +2,7 @@
 
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { handleWakes, type WorkerOptions } from '../../src/browser/worker.js';
+import { Inbox } from '../../src/inbox.js';
 import { readState, updateState } from '../../src/state.js';
 import { credentialFor, envelope, memoryStore } from '../support/fixtures.js';
 
@@ -195,6 +196,24 @@ test("a credential for another terminal removes the last one's notifications", a
     () => credentialFor(['wss://a.example']),
     () => ({ webpush: {} }),
   );
+  expect(worker.titles()).toEqual([]);
+});
+
+test.each(['logout', 'change of terminal'])('a handler that outlasts a %s shows nothing', async (change) => {
+  const onPush = vi.fn();
+  const worker = await setUp({ onPush });
+  await updateState(worker.store, (state) => (state.owner = 'default/tv-1'));
+  worker.respond({ secret: 'next' });
+  const page = new Inbox(worker.store, { onPush: () => {} });
+  onPush.mockImplementation(async () => {
+    if (change === 'logout') await page.logOut();
+    await page.register(
+      () => ({ ...credentialFor(['wss://a.example']), terminal: change === 'logout' ? 'tv-1' : 'tv-2' }),
+      () => ({ webpush: {} }),
+    );
+  });
+  await worker.wake(envelope('1'));
+  expect(onPush).toHaveResolvedTimes(1);
   expect(worker.titles()).toEqual([]);
 });
 
