@@ -4,7 +4,7 @@
 #
 #   CARILLON=PROGRAM scripts/check-clients.sh [typescript|kotlin]
 #
-# SUITE_BASE_PORT is the first port of the suite's cluster; without it, free ones are found.
+# SUITE_BASE_PORT is the first of 200 ports for the suite's clusters; without it, free ones are found.
 set -euo pipefail
 
 fail() { printf 'clients: %s\n' "$*" >&2; exit 1; }
@@ -30,6 +30,8 @@ check_kotlin() {
   (cd kotlin && JAVA_TOOL_OPTIONS=-XX:TieredStopAtLevel=1 ktlint --relative 'src/**/*.kt')
   make --silent --no-print-directory -C kotlin test
   driver=$(make --silent --no-print-directory -C kotlin driver)
+  # The last cluster's closed connections keep its ports in use for a minute.
+  if [ -n "${SUITE_BASE_PORT:-}" ]; then SUITE_BASE_PORT=$((SUITE_BASE_PORT + 100)); fi
   DRIVER="cd kotlin && exec $driver" run suite test
 }
 
