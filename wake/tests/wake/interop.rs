@@ -113,5 +113,5 @@ async fn ntfy_takes_a_unified_push_message() {
     let stored: Value = serde_json::from_slice(&get("upCarillonTest/json?poll=1")).unwrap();
     let text =
         f.device.decrypt(&BASE64_STANDARD.decode(stored["message"].as_str().unwrap()).unwrap()).unwrap();
-    assert_eq!(serde_json::from_slice::<Value>(&text).unwrap()["notification"]["data"], f.envelope.to_json());
+    assert_eq!(serde_json::from_slice::<Value>(&text).unwrap(), f.envelope.to_json());
 }
