@@ -4,9 +4,12 @@ use cluster_proto::{
     login::Secret,
     wake::{Address, Target, TerminalKey},
 };
-use ring::rand::SystemRandom;
 
-use crate::{Invalid, encryption, endpoint::Endpoint, keys};
+use crate::{
+    Invalid, encryption,
+    endpoint::{Endpoint, origin_of},
+    keys,
+};
 
 /// Parses the JSON of a browser's `PushSubscription`.
 pub fn web_push(subscription_json: &[u8]) -> Result<Address, Invalid> {
@@ -60,15 +63,17 @@ pub fn key(p256dh: &str, auth: &str) -> Result<TerminalKey, Invalid> {
     let p256dh = keys::from_base64(p256dh).filter(|point| point.len() == 65).ok_or_else(no_point)?;
     let key = TerminalKey { p256dh, auth: Secret(auth?) };
     // ring checks that a point is on the curve only when it is used.
-    encryption::encrypt(&key, b"", &SystemRandom::new()).map_err(|_| no_point())?;
+    encryption::encrypt(&key, b"").map_err(|_| no_point())?;
     Ok(key)
 }
 
 /// Returns the unit of queueing: `fcm`, `apns`, `apns-sandbox`, or the endpoint's `host:port`.
 pub fn destination(target: &Target) -> String {
     match target {
-        Target::WebPush(url) => Endpoint::parse(url)
-            .map_or_else(|_| "invalid".to_owned(), |endpoint| format!("{}:{}", endpoint.host, endpoint.port)),
+        Target::WebPush(url) => {
+            let authority = origin_of(url).trim_start_matches("https://");
+            [authority, if authority.contains(':') { "" } else { ":443" }].concat()
+        }
         Target::FcmToken(_) | Target::FcmInstallation(_) => "fcm".to_owned(),
         Target::Apns(_) => "apns".to_owned(),
         Target::ApnsSandbox(_) => "apns-sandbox".to_owned(),

@@ -6,24 +6,32 @@ use ring::{
     agreement::{self, ECDH_P256, EphemeralPrivateKey, UnparsedPublicKey},
     error::Unspecified,
     hkdf::{HKDF_SHA256, Prk, Salt},
-    rand::SecureRandom,
+    rand::SystemRandom,
 };
 
 /// The bytes that encryption adds: the header, the padding delimiter and the authentication tag.
-pub const OVERHEAD: usize = 86 + 1 + 16;
+pub const OVERHEAD: usize = HEADER_LEN + 1 + 16;
+const HEADER_LEN: usize = 86;
 const RECORD_LEN: u32 = 4096;
 const LAST_RECORD: u8 = 2;
 
 /// Returns an `aes128gcm` body of one record. Fails if the key is not on the curve, or the body would exceed 4,096 bytes.
-pub fn encrypt(to: &TerminalKey, text: &[u8], random: &dyn SecureRandom) -> Result<Vec<u8>, Unspecified> {
+pub fn encrypt(to: &TerminalKey, text: &[u8]) -> Result<Vec<u8>, Unspecified> {
+    let private = EphemeralPrivateKey::generate(&ECDH_P256, &SystemRandom::new())?;
+    encrypt_with(private, rand::random(), to, text)
+}
+
+/// Like [`encrypt`], with the given key and salt.
+pub fn encrypt_with(
+    private: EphemeralPrivateKey,
+    salt: [u8; 16],
+    to: &TerminalKey,
+    text: &[u8],
+) -> Result<Vec<u8>, Unspecified> {
     if text.len() + OVERHEAD > RECORD_LEN as usize {
         return Err(Unspecified);
     }
-    let private = EphemeralPrivateKey::generate(&ECDH_P256, random)?;
     let public = private.compute_public_key()?;
-    let mut salt = [0; 16];
-    random.fill(&mut salt)?;
-
     let shared =
         agreement::agree_ephemeral(private, &UnparsedPublicKey::new(&ECDH_P256, &to.p256dh), |secret| {
             Salt::new(HKDF_SHA256, &to.auth.0).extract(secret)
@@ -34,10 +42,15 @@ pub fn encrypt(to: &TerminalKey, text: &[u8], random: &dyn SecureRandom) -> Resu
     let nonce =
         Nonce::try_assume_unique_for_key(&expand(&salted, &[b"Content-Encoding: nonce\0"])?[..NONCE_LEN])?;
 
-    let mut record = [text, &[LAST_RECORD]].concat();
-    let tag = LessSafeKey::new(key).seal_in_place_separate_tag(nonce, Aad::empty(), &mut record)?;
     let public = public.as_ref();
-    Ok([&salt[..], &RECORD_LEN.to_be_bytes(), &[public.len() as u8], public, &record, tag.as_ref()].concat())
+    let mut body = Vec::with_capacity(text.len() + OVERHEAD);
+    for part in [&salt[..], &RECORD_LEN.to_be_bytes(), &[public.len() as u8], public, text, &[LAST_RECORD]] {
+        body.extend_from_slice(part);
+    }
+    let tag =
+        LessSafeKey::new(key).seal_in_place_separate_tag(nonce, Aad::empty(), &mut body[HEADER_LEN..])?;
+    body.extend_from_slice(tag.as_ref());
+    Ok(body)
 }
 
 /// A shorter output of HKDF is a prefix of this one.

@@ -62,6 +62,11 @@ impl Endpoint {
     }
 }
 
+/// Returns the origin of a URL that [`Endpoint::url`] has normalised, without parsing it again.
+pub(crate) fn origin_of(url: &str) -> &str {
+    url.match_indices('/').nth(2).map_or(url, |(path, _)| &url[..path])
+}
+
 /// The last label must begin with a letter, because resolvers also read `0x7f.1` and `2130706433` as addresses.
 pub(crate) fn is_host_name(host: &str) -> bool {
     rustls::pki_types::DnsName::try_from(host).is_ok()

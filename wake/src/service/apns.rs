@@ -46,13 +46,16 @@ impl Apns {
             if attempt.texts.is_visible { ("alert", "10") } else { ("background", "5") };
         let expiration = if attempt.ttl_s() == 0 { 0 } else { now_s + attempt.ttl_s() };
         let post = |authorization: &str| {
-            let request = Request::post(server.url.join(&format!("3/device/{device}")))
-                .header(header::AUTHORIZATION, authorization)
-                .header("apns-topic", &self.topic)
-                .header("apns-push-type", push_type)
-                .header("apns-priority", priority)
-                .header("apns-expiration", expiration)
-                .header("apns-collapse-id", &attempt.texts.tag);
+            let authorization = authorization.to_owned();
+            let request = move || {
+                Request::post(server.url.join(&format!("3/device/{device}")))
+                    .header(header::AUTHORIZATION, &authorization)
+                    .header("apns-topic", &self.topic)
+                    .header("apns-push-type", push_type)
+                    .header("apns-priority", priority)
+                    .header("apns-expiration", expiration)
+                    .header("apns-collapse-id", &attempt.texts.tag)
+            };
             server.pool.send(request, body.clone())
         };
         let authorization = self.authorization(now_s, TOKEN_RENEWAL_S)?;

@@ -2,7 +2,6 @@
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use cluster_proto::wake::{AddressRow, Unwakeable};
-use ring::rand::SystemRandom;
 
 use crate::{Envelope, Response, Verdict, encryption, texts::Texts};
 
@@ -24,12 +23,10 @@ impl Attempt<'_> {
 
     pub(super) fn encrypt(&self, text: &str) -> Result<Vec<u8>, Response> {
         let key = self.to.address.key.as_ref();
-        key.and_then(|key| encryption::encrypt(key, text.as_bytes(), &SystemRandom::new()).ok()).ok_or_else(
-            || {
-                Verdict::Failed(Unwakeable::MessageRejected)
-                    .because("cannot encrypt the message: it is too large, or the terminal's key is invalid")
-            },
-        )
+        key.and_then(|key| encryption::encrypt(key, text.as_bytes()).ok()).ok_or_else(|| {
+            Verdict::Failed(Unwakeable::MessageRejected)
+                .because("cannot encrypt the message: it is too large, or the terminal's key is invalid")
+        })
     }
 
     /// Returns the encrypted envelope for FCM and APNs, if the form has one.

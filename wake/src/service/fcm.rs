@@ -38,9 +38,12 @@ impl Fcm {
         let body = Bytes::from(body);
         let url = self.server.url.join(&format!("v1/projects/{}/messages:send", self.project));
         let post = |authorization: &HeaderValue| {
-            let request = Request::post(&url)
-                .header(header::AUTHORIZATION, authorization)
-                .header(header::CONTENT_TYPE, "application/json");
+            let (url, authorization) = (&url, authorization.clone());
+            let request = move || {
+                Request::post(url)
+                    .header(header::AUTHORIZATION, &authorization)
+                    .header(header::CONTENT_TYPE, "application/json")
+            };
             self.server.pool.send(request, body.clone())
         };
         let mut reply = post(&authorization).await?;

@@ -79,8 +79,10 @@ impl OAuth {
         }
         let claims = json!({ "iss": self.email, "scope": SCOPE, "aud": AUDIENCE, "iat": now_s, "exp": now_s + LIFE_S });
         let jwt = self.key.jwt(&head, &claims).map_err(replies::cannot_sign)?;
-        let request = Request::post(self.server.url.join("token"))
-            .header(header::CONTENT_TYPE, "application/x-www-form-urlencoded");
+        let request = || {
+            Request::post(self.server.url.join("token"))
+                .header(header::CONTENT_TYPE, "application/x-www-form-urlencoded")
+        };
         let body = format!("grant_type={GRANT_TYPE}&assertion={jwt}");
         let reply = self.server.pool.send(request, body.into()).await.map_err(|failure| {
             Verdict::RetryService(OUTAGE_RETRY).because(format!("cannot log in to Google: {}", failure.text))

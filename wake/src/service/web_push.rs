@@ -3,7 +3,7 @@
 use std::{num::NonZeroUsize, sync::Arc};
 
 use cluster_proto::wake::Unwakeable;
-use http::{Request, header};
+use http::{HeaderName, HeaderValue, Request, header};
 use lru::LruCache;
 use parking_lot::Mutex;
 use serde_json::json;
@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     Response, Verdict,
-    endpoint::Endpoint,
+    endpoint::{Endpoint, origin_of},
     keys::EcKey,
     transport::{AccountLimits, Connector, Peer, Pool, Reply},
 };
@@ -24,6 +24,10 @@ const ORIGINS_MAX: NonZeroUsize = NonZeroUsize::new(256).expect("not zero");
 const TOKEN_LIFE_S: u64 = 12 * 3600;
 /// Apple asks for at most one new token an hour.
 const TOKEN_RENEWAL_S: u64 = 6 * 3600;
+
+const TTL: HeaderName = HeaderName::from_static("ttl");
+const URGENCY: HeaderName = HeaderName::from_static("urgency");
+const TOPIC: HeaderName = HeaderName::from_static("topic");
 
 pub(super) struct WebPush {
     subject: String,
@@ -36,7 +40,7 @@ pub(super) struct WebPush {
 struct Origin {
     pool: Arc<Pool>,
     /// When it was signed, and the header's value.
-    authorization: Option<(u64, String)>,
+    authorization: Option<(u64, HeaderValue)>,
 }
 
 impl WebPush {
@@ -50,41 +54,43 @@ impl WebPush {
     }
 
     pub(super) async fn send(&self, url: &str, attempt: &Attempt<'_>) -> Result<Response, Response> {
-        let endpoint = Endpoint::parse_untrusted(url)
-            .map_err(|why| Verdict::Failed(Unwakeable::AddressForbidden).because(why))?;
-        let (pool, authorization) = self.origin(&endpoint, attempt.now_ms / 1000)?;
+        let (pool, authorization) = self.origin(origin_of(url), attempt.now_ms / 1000)?;
         let body = attempt.encrypt(attempt.texts.web_push())?;
         // Android holds back messages of normal urgency while it dozes.
         let is_high = attempt.texts.is_visible || attempt.envelope.urgent;
-        let request = Request::post(endpoint.url())
-            .header(header::AUTHORIZATION, authorization)
-            .header(header::CONTENT_ENCODING, "aes128gcm")
-            .header(header::CONTENT_TYPE, "application/octet-stream")
-            // Microsoft's service refuses 0.
-            .header("ttl", attempt.ttl_s().max(1))
-            .header("urgency", if is_high { "high" } else { "normal" })
-            .header("topic", &attempt.texts.tag);
+        let request = || {
+            Request::post(url)
+                .header(header::AUTHORIZATION, &authorization)
+                .header(header::CONTENT_ENCODING, HeaderValue::from_static("aes128gcm"))
+                .header(header::CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"))
+                // Microsoft's service refuses 0.
+                .header(TTL, attempt.ttl_s().max(1))
+                .header(URGENCY, HeaderValue::from_static(if is_high { "high" } else { "normal" }))
+                .header(TOPIC, &attempt.texts.tag)
+        };
         let reply = pool.send(request, body.into()).await?;
         // A terminal chose this server, so only the status is shown.
         Ok(replies::describe("the Web Push service", &reply, "", meaning(&reply, attempt.now_ms)))
     }
 
-    fn origin(&self, endpoint: &Endpoint, now_s: u64) -> Result<(Arc<Pool>, String), Response> {
+    fn origin(&self, name: &str, now_s: u64) -> Result<(Arc<Pool>, HeaderValue), Response> {
         let mut origins = self.origins.lock();
-        let origin = origins.get_or_insert_mut_ref(&endpoint.origin, || Origin {
-            pool: Pool::new(&self.connector, endpoint, Peer::Untrusted, &self.limits),
-            authorization: None,
-        });
+        let origin = origins.try_get_or_insert_mut_ref(name, || {
+            let endpoint = Endpoint::parse_untrusted(name)
+                .map_err(|why| Verdict::Failed(Unwakeable::AddressForbidden).because(why))?;
+            let pool = Pool::new(&self.connector, &endpoint, Peer::Untrusted, &self.limits);
+            Ok(Origin { pool, authorization: None })
+        })?;
         let (_, authorization) = match &mut origin.authorization {
             Some(kept) if kept.0.abs_diff(now_s) < TOKEN_RENEWAL_S => kept,
             stale => {
-                let claims =
-                    json!({ "aud": endpoint.origin, "exp": now_s + TOKEN_LIFE_S, "sub": self.subject });
+                let claims = json!({ "aud": name, "exp": now_s + TOKEN_LIFE_S, "sub": self.subject });
                 let jwt = self
                     .key
                     .jwt(&json!({ "typ": "JWT", "alg": "ES256" }), &claims)
                     .map_err(replies::cannot_sign)?;
-                stale.insert((now_s, format!("vapid t={jwt}, k={}", self.key.public_base64())))
+                let value = format!("vapid t={jwt}, k={}", self.key.public_base64());
+                stale.insert((now_s, value.try_into().expect("base64 is valid in a header")))
             }
         };
         Ok((origin.pool.clone(), authorization.clone()))

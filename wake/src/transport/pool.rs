@@ -6,7 +6,7 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use cluster_proto::wake::Unwakeable;
-use http::{header, request};
+use http::{HeaderValue, header, request};
 use parking_lot::Mutex;
 use tokio::{
     sync::{Notify, OwnedSemaphorePermit, Semaphore},
@@ -98,19 +98,22 @@ impl Pool {
     /// Sends a request, and sends it again only if the server certainly did not process it.
     pub(crate) async fn send(
         self: &Arc<Self>,
-        request: request::Builder,
+        build: impl Fn() -> request::Builder,
         body: Bytes,
     ) -> Result<Reply, Response> {
-        let request =
-            request.header(header::CONTENT_LENGTH, body.len()).header(header::USER_AGENT, "carillon");
-        let request = request.body(()).map_err(|_| {
-            Verdict::Failed(Unwakeable::AddressRejected).because("the address cannot be used in a request")
-        })?;
+        // Built for each send, because a copy that is kept for a rare retry costs more.
+        let request = || {
+            let request = build().header(header::CONTENT_LENGTH, body.len());
+            request.header(header::USER_AGENT, HeaderValue::from_static("carillon")).body(()).map_err(|_| {
+                Verdict::Failed(Unwakeable::AddressRejected)
+                    .because("the address cannot be used in a request")
+            })
+        };
         let deadline = Instant::now() + WAIT_MAX;
         for _ in 0..SENDS_MAX {
             let Ok(lease) = timeout_at(deadline, self.lease()).await else { break };
             let lease = lease?;
-            let why = match Box::pin(lease.connection.send(request.clone(), body.clone())).await {
+            let why = match Box::pin(lease.connection.send(request()?, body.clone())).await {
                 Ok(reply) => return Ok(reply),
                 Err(Lost::Unprocessed) if Instant::now() < deadline => continue,
                 Err(Lost::Unprocessed) => break,

@@ -21,6 +21,9 @@ fn an_address_has_one_spelling() {
         (target.as_str(), &*wake::destination(&target)),
         ("https://push.test/upA?up=1", "push.test:443")
     );
+    for url in ["https://push.test:08443", "https://push.test:8443?a=/b", "HTTPS://push.test:8443//a:1"] {
+        assert_eq!(wake::destination(&subscription(url).unwrap().target), "push.test:8443", "{url}");
+    }
     assert_eq!(address::apns(&"AB".repeat(32), false, None).unwrap().target.as_str(), "ab".repeat(32));
 }
 

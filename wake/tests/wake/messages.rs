@@ -5,19 +5,22 @@ use cluster_proto::{
     PushId,
     wake::{Form, NOTIFICATION_TYPE},
 };
+use ring::agreement::{ECDH_P256, EphemeralPrivateKey};
 use serde_json::json;
 use wake_mocks::{Condition, Kind};
 
 use crate::fixture::{Fixture, SERVICES, message, notification, rfc};
 
 #[test]
-#[expect(deprecated, reason = "the example needs a fixed key and salt")]
+#[expect(deprecated, reason = "the example needs a fixed key")]
 fn encryption_reproduces_the_example_of_rfc_8291() {
     let [key, salt] = ["yfWPiYE-n46HLnH0KqZOF1fJJU3MYrct3AELtAQ-oRw", "DGv6ra1nlYgDCS1FRnbzlw"]
         .map(|text| BASE64_URL_SAFE_NO_PAD.decode(text).unwrap());
-    let random = ring::test::rand::FixedSliceSequenceRandom { bytes: &[&key, &salt], current: 0.into() };
+    let random = ring::test::rand::FixedSliceRandom { bytes: &key };
+    let key = EphemeralPrivateKey::generate(&ECDH_P256, &random).unwrap();
     let to = wake::address::key(rfc::PUBLIC, rfc::AUTH).unwrap();
-    let body = wake::encryption::encrypt(&to, b"When I grow up, I want to be a watermelon", &random).unwrap();
+    let text = b"When I grow up, I want to be a watermelon";
+    let body = wake::encryption::encrypt_with(key, salt.try_into().unwrap(), &to, text).unwrap();
     assert_eq!(
         BASE64_URL_SAFE_NO_PAD.encode(body),
         "DGv6ra1nlYgDCS1FRnbzlwAAEABBBP4z9KsN6nGRTbVYI_c7VJSPQTBtkgcy27mlmlMoZIIgDll6e3vCYLocInmYWAmS6Tlz\
