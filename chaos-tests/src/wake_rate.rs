@@ -1,6 +1,6 @@
 //! Measures how fast one node sends encrypted wakes to a mock Web Push service in this process.
 
-use std::{fs, path::Path, sync::Arc, time::Duration};
+use std::{fs, num::NonZero, path::Path, sync::Arc, thread, time::Duration};
 
 use anyhow::{Context as _, Result, ensure};
 use cluster_proto::admin::{
@@ -10,6 +10,11 @@ use cluster_proto::admin::{
 use harness::{
     back_end::{BackEnd, expression},
     cluster::{Cluster, Listeners, Node},
+};
+use ring::{
+    agreement::{ECDH_P256, EphemeralPrivateKey, UnparsedPublicKey, agree_ephemeral},
+    error::Unspecified,
+    rand::SystemRandom,
 };
 use tokio::{
     task::JoinSet,
@@ -21,6 +26,7 @@ use crate::phones;
 
 const CALLERS: usize = 200;
 const ROUNDS: u64 = 2;
+const AGREEMENTS_PER_CORE: usize = 20_000;
 const LIMIT: Duration = Duration::from_secs(1_800);
 
 /// Pushes twice to all addresses: first without connections to the service, and then with them.
@@ -55,8 +61,26 @@ pub async fn run(dir: &Path, addresses: u64, tell: impl Fn(String)) -> Result<()
             addresses as f64 / (node.cpu()? - cpu_before).as_secs_f64(),
             first.as_millis(),
         ));
+        let ceiling = tokio::task::spawn_blocking(key_agreement_rate).await?;
+        tell(format!("key agreement alone, on all cores: {ceiling:.0} per second"));
     }
     cluster.stop().await
+}
+
+/// RFC 8291 needs a new key and an agreement for each message, so this rate is the machine's ceiling.
+fn key_agreement_rate() -> f64 {
+    let agree = || -> Result<(), Unspecified> {
+        let key = EphemeralPrivateKey::generate(&ECDH_P256, &SystemRandom::new())?;
+        let peer = UnparsedPublicKey::new(&ECDH_P256, key.compute_public_key()?);
+        agree_ephemeral(key, &peer, |_| ())
+    };
+    let (cores, began) = (thread::available_parallelism().map_or(1, NonZero::get), Instant::now());
+    thread::scope(|scope| {
+        for _ in 0..cores {
+            scope.spawn(|| (0..AGREEMENTS_PER_CORE).try_for_each(|_| agree()).expect("valid keys"));
+        }
+    });
+    (cores * AGREEMENTS_PER_CORE) as f64 / began.elapsed().as_secs_f64()
 }
 
 /// The addresses share one key, which saves the node nothing: each wake has its own key agreement.
