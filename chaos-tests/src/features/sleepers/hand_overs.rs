@@ -1,8 +1,7 @@
 //! **Invariant.** The fallback webhook gets every terminal that lacked a push at its deadline, always under the key
 //! `PUSH/TERMINAL`. It gets nobody who had acknowledged the push by then, and nobody for a push that was recalled by then.
 //!
-//! Tolerance: items may be repeated. Where an acknowledgement races with the deadline, the webhook must get at least as
-//! many terminals as the status counts; a rollback may have undone further hand-overs.
+//! Tolerance: items may be repeated. A terminal that acknowledges between the deadline and the post may be left out.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -40,18 +39,13 @@ impl HandOvers {
         }
     }
 
-    /// `listed` has pushes, each with the number of hand-overs in its status.
-    pub(super) fn missing(&self, listed: &BTreeSet<(u64, u64)>) -> Vec<String> {
-        let unposted = self.expected.iter().filter(|pair| !self.posted.contains_key(*pair));
-        let mut found: Vec<_> =
-            unposted.map(|(push, terminal)| format!("push {push} has not handed over {terminal}")).collect();
-        for (push, count) in listed {
-            let posted = self.posted.keys().filter(|(other, _)| other == push).count() as u64;
-            found.extend(
-                (posted < *count).then(|| format!("push {push} has posted {posted} of {count} hand-overs")),
-            );
-        }
-        found
+    pub(super) fn missing(&self) -> Vec<String> {
+        self.expected.iter().filter_map(|(push, terminal)| self.missing_one(*push, terminal)).collect()
+    }
+
+    pub(super) fn missing_one(&self, push: u64, terminal: &str) -> Option<String> {
+        let is_posted = self.posted.contains_key(&(push, terminal.to_owned()));
+        (!is_posted).then(|| format!("push {push} has not handed over {terminal}"))
     }
 
     pub(super) fn violations(&self) -> Vec<String> {
@@ -106,9 +100,6 @@ mod tests {
     fn a_missing_and_a_needless_hand_over_are_found() {
         let hand_overs = after(&[("tv", "7/tv")]);
         assert_eq!(hand_overs.violations(), ["push 7 wrongly handed over tv"]);
-        assert_eq!(
-            hand_overs.missing(&[(7, 2)].into()),
-            ["push 7 has not handed over absent", "push 7 has posted 1 of 2 hand-overs"]
-        );
+        assert_eq!(hand_overs.missing(), ["push 7 has not handed over absent"]);
     }
 }

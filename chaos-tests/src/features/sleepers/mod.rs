@@ -11,7 +11,7 @@ mod phone;
 mod television;
 mod wakes;
 
-use std::{collections::BTreeSet, time::Duration};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use harness::cluster::{Cluster, READY_LIMIT, wait_until};
@@ -117,10 +117,21 @@ impl Sleepers {
 
     /// After each fault, when all nodes are ready.
     pub(crate) async fn after(&mut self, cluster: &Cluster, api: &Api, fault: Fault) -> Result<()> {
+        self.wait_phones_posted(cluster).await?;
         if fault == Fault::RotateKey {
             self.sign_in(cluster).await?;
         }
         self.use_inboxes(cluster, api).await
+    }
+
+    /// No phone has reported the last push yet, so the webhook must get each one that has the mark.
+    async fn wait_phones_posted(&self, cluster: &Cluster) -> Result<()> {
+        let Some(&push) = self.waking.last() else { return Ok(()) };
+        let listed = command(cluster, &format!("status {push} --terminals handed-over")).await?;
+        let marked = listed["terminals"].as_array().context("the list has no terminals")?;
+        let phones = || marked.iter().filter_map(Value::as_str).filter(|id| *id != television::ID);
+        wait_for_none(|| phones().filter_map(|id| self.hand_overs.borrow().missing_one(push, id)).collect())
+            .await
     }
 
     async fn use_inboxes(&mut self, cluster: &Cluster, api: &Api) -> Result<()> {
@@ -139,17 +150,16 @@ impl Sleepers {
         self.wait_woken().await?;
         self.use_inboxes(cluster, api).await?;
         wait_for_none(|| self.television.missing()).await?;
-        let mut listed = BTreeSet::new();
         for push in &self.waking {
             let what = format!("push {push} is delivered to all but {ABSENT}, and past its deadlines");
-            let count = wait_until(&what, READY_LIMIT, async || {
+            wait_until(&what, READY_LIMIT, async || {
                 let status = command(cluster, &format!("status {push}")).await?;
                 let is_done = status["delivered"] == PHONES + 1 && status["fallback"]["waiting"] == false;
-                is_done.then(|| handed_over(&status)).transpose()
-            });
-            listed.insert((*push, count.await?));
+                Ok(is_done.then_some(()))
+            })
+            .await?;
         }
-        wait_for_none(|| self.hand_overs.borrow().missing(&listed)).await?;
+        wait_for_none(|| self.hand_overs.borrow().missing()).await?;
 
         let hand_overs = self.hand_overs.borrow();
         let mut found =
