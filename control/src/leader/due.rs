@@ -133,7 +133,7 @@ fn fitting(cx: &Context, pushes: impl Iterator<Item = PushId>) -> usize {
     pushes.take_while(has_room).count()
 }
 
-/// How many could have got a push that is released in parts: who answered it, is connected, or was handed it and left.
+/// Counts the terminals that could have acknowledged a staged push: they responded, are connected, or were sent it.
 fn reached(cx: &Context, flight: &InFlightPushes<'_>, push: PushId) -> u64 {
     let answers = [
         State::Delivered,
@@ -145,7 +145,8 @@ fn reached(cx: &Context, flight: &InFlightPushes<'_>, push: PushId) -> u64 {
         cx.tables.counts(push).map_or(0, |counts| answers.iter().map(|state| counts.of(*state)).sum());
     let online = flight.online().unwrap_or_default();
     let silent = |(wave, pending): (PushId, TerminalSet)| {
-        pending.intersection_len(&(flight.handed.of(wave) | &online))
+        let sent = flight.handed.of(wave) | &cx.tables.sent_outside_mqtt(push, &pending);
+        pending.intersection_len(&(sent | &online))
     };
     answered + cx.tables.pending_by_id(push).into_iter().map(silent).sum::<u64>()
 }

@@ -115,7 +115,16 @@ pub(super) fn may_have_message(
     if row(txn, push)?.is_none() {
         return Ok(RoaringBitmap::new());
     }
-    Ok(WakeSet::Claimed.among(txn, push, terminals)? | WakeSet::Exposed.among(txn, push, terminals)?)
+    claimed_or_exposed(txn, push, terminals)
+}
+
+/// Like [`may_have_message`], outside a transaction.
+pub(crate) fn claimed_or_exposed(
+    tables: &impl Read,
+    push: PushId,
+    terminals: &RoaringBitmap,
+) -> Result<RoaringBitmap, StoreError> {
+    Ok(WakeSet::Claimed.among(tables, push, terminals)? | WakeSet::Exposed.among(tables, push, terminals)?)
 }
 
 /// Queues a job if the push wakes. `id` is the push, or the wave that is being released.

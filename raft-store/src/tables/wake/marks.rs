@@ -39,6 +39,11 @@ impl Tables {
         self.ask_snapshot(|tables| WakeSet::Marked(mark).all(tables, push)).into()
     }
 
+    /// Returns those of `terminals` that a wake or their inbox may have given a push's message.
+    pub fn sent_outside_mqtt(&self, push: PushId, terminals: &TerminalSet) -> TerminalSet {
+        self.ask(|view| wake_sets::claimed_or_exposed(view, push, &terminals.bitmap())).into()
+    }
+
     /// Returns a terminal's mark.
     pub fn wake_mark_of(&self, push: PushId, no: TerminalNo) -> Option<Mark> {
         let has = |mark: &Mark| {
