@@ -29,6 +29,16 @@ pub enum Verdict {
 }
 
 impl Verdict {
+    /// Returns whether the attempt failed because of the address, so that another address may succeed.
+    pub fn blames_address(self) -> bool {
+        matches!(
+            self,
+            Self::Failed(
+                Unwakeable::AddressGone | Unwakeable::AddressRejected | Unwakeable::AddressForbidden
+            )
+        )
+    }
+
     pub(crate) fn because(self, text: impl Into<String>) -> Response {
         Response { verdict: self, text: text.into() }
     }

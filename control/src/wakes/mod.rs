@@ -9,7 +9,7 @@
 mod claims;
 mod results;
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use cluster_proto::{
     AppId, PushId, TerminalNo, TerminalSet,
@@ -138,8 +138,9 @@ impl WakeSender {
     pub fn next_round(&mut self, now_ms: u64) -> Vec<Command> {
         self.now_ms = now_ms;
         self.reload_evicted();
+        let previous = std::mem::replace(&mut self.settings, self.tables.wake_settings(self.app));
         self.collect();
-        self.load_settings();
+        self.resume_replaced(&previous);
         self.route();
         if now_ms >= self.sweep_at_ms {
             self.sweep_at_ms = now_ms + SWEEP_EVERY_MS;
@@ -159,7 +160,11 @@ impl WakeSender {
     }
 
     fn collect(&mut self) {
-        for (Ticket { attempt, destination, job, collapse_key, .. }, verdict) in self.responses.drain(..) {
+        for (ticket, mut verdict) in std::mem::take(&mut self.responses) {
+            let Ticket { attempt, destination, job, collapse_key, .. } = ticket;
+            if verdict.blames_address() && self.is_outdated(attempt) {
+                verdict = Verdict::RetryAddress(Duration::ZERO);
+            }
             if let Some(key) = collapse_key {
                 self.collapsing.remove(&(attempt.no, key));
             }
@@ -170,14 +175,21 @@ impl WakeSender {
         }
     }
 
-    fn load_settings(&mut self) {
-        let settings = self.tables.wake_settings(self.app);
+    /// Returns whether the terminal can now be woken with another address or account than an attempt used.
+    fn is_outdated(&self, attempt: Attempt) -> bool {
+        self.tables.wake_addresses(self.app, [attempt.no]).pop().is_some_and(|(_, row)| {
+            self.account_for(&row)
+                .is_ok_and(|account| (row.version, account) != (attempt.address, attempt.account))
+        })
+    }
+
+    /// Ends the pauses of the services whose accounts have changed.
+    fn resume_replaced(&mut self, previous: &WakeAppRow) {
         for service in Service::ALL {
-            if settings.version(service) != self.settings.version(service) {
+            if previous.version(service) != self.settings.version(service) {
                 self.schedule.resume(service);
             }
         }
-        self.settings = settings;
     }
 
     /// Queues terminals at their destinations, and marks those that have none.

@@ -2,7 +2,12 @@
 
 use std::time::Duration;
 
-use cluster_proto::{command::AcceptOption, login::Secret, wake::*};
+use cluster_proto::{
+    command::{AcceptOption, OnLow, Pace, ReleasePlan, Stage},
+    login::Secret,
+    wake::*,
+};
+use raft_store::tables::ReleasePhase;
 use wake::Verdict;
 
 use super::*;
@@ -42,6 +47,10 @@ fn set_service(w: &mut World) {
 fn push(w: &mut World, to: &[&str], collapse_key: Option<&str>) {
     let mut push = accept(Audience::Terminals(to.iter().map(|id| terminal(id)).collect()), Qos::AtLeastOnce);
     push.options.collapse_key = collapse_key.map(str::to_owned);
+    accept_waking(w, push);
+}
+
+fn accept_waking(w: &mut World, push: AcceptPush) {
     let options = WakeOptions { form: Form::Plain, grace_ms: 0, placeholder: String::new() };
     w.apply(CommandBody::accept_push(push, vec![AcceptOption::Wake(options)]));
 }
@@ -103,4 +112,39 @@ fn an_address_that_is_registered_after_a_claim_needs_a_new_claim() {
     set_address(&mut w, TerminalNo(1), "ff");
     assert_eq!(woken(sender.committed(applied)), [2]);
     assert_eq!(woken(round(&mut w, &mut sender, 1_000)), [1]);
+}
+
+#[test]
+fn the_refusal_of_an_address_is_final_unless_the_address_or_account_was_replaced_meanwhile() {
+    for reason in [Unwakeable::AddressGone, Unwakeable::AddressRejected, Unwakeable::AddressForbidden] {
+        let retries_after = |change: fn(&mut World)| {
+            let (mut w, mut sender) = world(&["a"]);
+            push(&mut w, &["a"], None);
+            let wakes = round(&mut w, &mut sender, 0);
+            change(&mut w);
+            respond(&mut sender, wakes, Verdict::Failed(reason));
+            round(&mut w, &mut sender, 0);
+            round(&mut w, &mut sender, 2_000).len()
+        };
+        assert_eq!(retries_after(|_| {}), 0, "{reason:?}");
+        assert_eq!(retries_after(|w| set_address(w, TerminalNo(1), "ff")), 1, "{reason:?}");
+        assert_eq!(retries_after(set_service), 1, "{reason:?}");
+    }
+}
+
+#[test]
+fn woken_terminals_that_do_not_acknowledge_count_against_a_stage() {
+    let (mut w, mut sender) = world(&["a", "b"]);
+    let stages = [9_999, 10_000].map(|upto| Stage { upto, wait_ms: 2_000, delivered_min: 5_000 }).into();
+    let pace = Pace::StagesOfReached { stages, on_low: OnLow::Hold };
+    let mut push = accept(Audience::Terminals(vec![terminal("a"), terminal("b")]), Qos::AtLeastOnce);
+    push.options.release = Some(ReleasePlan { not_before_ms: 0, pace });
+    accept_waking(&mut w, AcceptPush { ttl_ms: 60_000, ..push });
+    w.pass(200);
+    let wakes = round(&mut w, &mut sender, 0);
+    let push = wakes[0].content.envelope.id;
+    respond(&mut sender, wakes, Verdict::Accepted);
+    round(&mut w, &mut sender, 0);
+    w.pass(2_100);
+    assert_eq!(w.tables.push(push).unwrap().release.unwrap().phase, ReleasePhase::HeldLow(0));
 }

@@ -147,11 +147,12 @@ impl Oracle {
             self.phones.addresses.note_used(terminal, &wake.address.address.target, wake.address.version);
         let is_deposed = term < self.phones.term;
         let (sent_at_ms, responded_at_ms) = (wall_ms(now), wall_ms(now + responds_after));
+        let versions = (wake.ticket.attempt.address, wake.ticket.attempt.account);
         let mut last_term = None;
         self.judge("wakes", wake.content.envelope.id, terminal, |it| {
             require(is_current || is_deposed, "was sent to an address that the terminal does not have")?;
             last_term = it.wakes()?.attempts.last().map(|last| last.term);
-            it.wakes()?.attempt(Attempt { term, sent_at_ms, verdict, responded_at_ms })
+            it.wakes()?.attempt(Attempt { term, versions, sent_at_ms, verdict, responded_at_ms })
         });
         if let Some(last) = last_term {
             self.coverage.reach(if last == term { Branch::WakeRetried } else { Branch::WakeInherited });

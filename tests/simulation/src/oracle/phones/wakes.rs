@@ -17,6 +17,8 @@ const ARRIVALS_MAX: usize = 3;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Attempt {
     pub(super) term: u64,
+    /// The versions of the address and of the account.
+    pub(super) versions: (u64, u64),
     pub(super) sent_at_ms: u64,
     pub(super) verdict: Verdict,
     pub(super) responded_at_ms: u64,
@@ -44,7 +46,10 @@ impl Wakes {
             self.mark.is_none_or(|(_, term)| attempt.term < term),
             "was sent after its result was recorded",
         )?;
-        if let Some(last) = self.attempts.iter().rfind(|it| it.term == attempt.term) {
+        let is_outdated = |last: &Attempt| last.verdict.blames_address() && last.versions != attempt.versions;
+        if let Some(last) = self.attempts.iter().rfind(|it| it.term == attempt.term)
+            && !is_outdated(last)
+        {
             let (Verdict::RetryAddress(wait) | Verdict::RetryService(wait) | Verdict::Unknown(wait)) =
                 last.verdict
             else {
@@ -88,7 +93,7 @@ mod tests {
 
     const UNKNOWN: Verdict = Verdict::Unknown(Duration::ZERO);
     const ATTEMPT: Attempt =
-        Attempt { term: 1, sent_at_ms: 0, verdict: Verdict::Accepted, responded_at_ms: 0 };
+        Attempt { term: 1, versions: (1, 1), sent_at_ms: 0, verdict: Verdict::Accepted, responded_at_ms: 0 };
 
     /// Takes the term and the verdict of each attempt.
     fn after(attempts: &[(u64, Verdict)]) -> Result<Wakes, String> {
