@@ -75,7 +75,9 @@ impl Reader<'_> {
         if let Some(push) = self.tables.push(row.of) {
             let size = push.message.size();
             self.read_size += size;
-            if push.message.kind == PushKind::Identity && push.message.qos != Qos::AtMostOnce {
+            // Only an edge can check the ACL rules for a terminal that a subscription selected.
+            let is_for_subscriber = push.message.kind == PushKind::Topic || row.marked;
+            if !is_for_subscriber && push.message.qos != Qos::AtMostOnce {
                 if !self.pushes.is_empty() && self.page_size + size > PAGE_SIZE_MAX {
                     return false;
                 }

@@ -1,6 +1,6 @@
 //! Records what a terminal fetches from its inbox, and what it reports there.
 //!
-//! The inbox has no topic pushes: those are owed to sessions, and ACL rules decide on them at the edge.
+//! The inbox returns nothing that only a subscription selected, because ACL rules decide on that at the edge.
 
 use cluster_proto::{
     AppReceipt, PushId, PushKind, State,
@@ -37,7 +37,7 @@ pub(super) fn fetch(
     let mut fetched = Vec::new();
     for id in pushes {
         let Some(push) = open(txn, id)? else { continue };
-        if jobs::deliverable(txn, id, &push, &terminal)?.is_empty() {
+        if jobs::deliverable(txn, id, &push, &terminal)?.is_empty() || push.is_marked(txn, access.no)? {
             continue;
         }
         if wake_sets::row(txn, push.id)?.is_none() {

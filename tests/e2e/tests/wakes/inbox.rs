@@ -388,3 +388,17 @@ fn a_credential_gets_no_secret_until_its_app_uses_wakes() {
     assert!(put("").ok()["secret"].is_string());
     assert_eq!(put(&format!("Origin: {LISTED}\r\n")).status, 403, "only another app lists it");
 }
+
+#[test]
+fn the_inbox_does_not_bypass_the_rules_for_a_subscription() {
+    let site = Site::start();
+    let [(credential, subscriber), (_, named)] = ["subscriber", "named"].map(|id| site.enrol(id));
+    let mut client = Client::over(Box::new(WebSocket::open(site.nodes.ws(EDGE))), V5);
+    client.login(&Connect::new(V5, "subscriber").lasting().login("default", &credential));
+    assert_eq!(client.subscribe("news", 1), 1);
+    client.bye();
+    site.nodes.command(&["login", "rules", "set", "allow subscribe other"]);
+    let push = site.push("topic or terminal:named", &[]);
+    assert_eq!(site.nodes.count(push, "audience"), 2);
+    assert_eq!([site.owed(&subscriber), site.owed(&named)], [vec![], vec![push]]);
+}
