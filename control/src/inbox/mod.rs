@@ -1,6 +1,6 @@
 //! Serves the inbox requests that edges forward.
 //!
-//! They bypass the leader's actor, because they need none of its state: apply decides which pushes may be returned, and
+//! They only notify the leader's actor, and need none of its state: apply decides which pushes may be returned, and
 //! records that in the tables for later recalls.
 //!
 //! - [`plan`]: authorises a request, and turns it into a reply or a command.
@@ -15,7 +15,7 @@ use std::{sync::Arc, time::Duration};
 
 use cluster_proto::{
     PushId, TerminalNo,
-    link::{InboxRefusal, InboxReply, InboxRequest},
+    link::{InboxCaller, InboxRefusal, InboxReply, InboxRequest},
 };
 use raft_store::{Applied, Command, CommandBody, ControlGroup, ProposeError, Tables};
 use tokio::{
@@ -66,11 +66,18 @@ impl Inboxes {
         self.group.linearize().await.ok()?;
         let now = Now { mono_ms: self.group.boot_ms(), wall_ms: self.group.now_ms() };
         let rates = Arc::clone(&self.rates);
-        let (change, pending) =
-            match self.read(move |tables| plan_inbox(tables, &rates, now, request)).await? {
-                InboxPlan::Reply(reply) => return Some(reply),
-                InboxPlan::Commit(change, pending) => (change, pending),
-            };
+        let no = match request.caller {
+            InboxCaller::Secret(access) => access.no,
+            InboxCaller::Credential { no, .. } => no,
+        };
+        let plan = self.read(move |tables| plan_inbox(tables, &rates, now, request)).await?;
+        if !matches!(plan, InboxPlan::Reply(InboxReply::Refused(_))) {
+            self.actor.send(Question::SeenAtInbox(no)).await.ok()?;
+        }
+        let (change, pending) = match plan {
+            InboxPlan::Reply(reply) => return Some(reply),
+            InboxPlan::Commit(change, pending) => (change, pending),
+        };
         let command = Command::own(CommandBody::Wake(change));
         let applied = match pending.delivered() {
             None => self.group.propose(command).await.ok()?,

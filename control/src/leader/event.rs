@@ -131,6 +131,8 @@ impl From<Effect> for Event {
 pub enum Question {
     /// A terminal has reported these pushes or waves to its inbox as delivered. There is no response.
     DeliveredByInbox(TerminalNo, Vec<PushId>),
+    /// A terminal has used its inbox. There is no response.
+    SeenAtInbox(TerminalNo),
     /// Where is this terminal?
     Presence(AppId, TerminalId, oneshot::Sender<Option<NodeId>>),
     /// Which numbered terminals are bound to any edge? `None` while some edge has not told.

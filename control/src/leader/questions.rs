@@ -27,6 +27,7 @@ impl Leader {
                 self.recaller().cancel(app, push, act.map(|act| *act), reply)
             }
             Question::DeliveredByInbox(no, waves) => self.recaller().withdraw_delivered(no, &waves),
+            Question::SeenAtInbox(no) => self.roster.seen.note(no),
             Question::LogOut(no, pushes, reply) => self.recaller().log_out(no, pushes, reply),
             Question::Holding(app, terminal, push, reply) => {
                 let _ = reply.send(flight.holding(&cx.tables, app, &terminal, push));

@@ -25,7 +25,7 @@ impl Seen {
         Self { day, ..Self::default() }
     }
 
-    /// A terminal is bound.
+    /// A terminal is connected, or has used its inbox.
     pub(super) fn note(&mut self, no: TerminalNo) {
         if no.is_registered() && !self.recorded.contains(no) {
             self.fresh.insert(no);

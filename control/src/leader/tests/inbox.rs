@@ -146,3 +146,14 @@ fn long_lists_of_ids_use_up_the_rate_sooner() {
     };
     assert_eq!([1, 80].map(admitted), [60, 10]);
 }
+
+#[test]
+fn a_terminal_that_uses_only_its_inbox_counts_as_seen() {
+    let (mut w, no) = world();
+    w.now.wall_ms += 3 * 24 * 3_600_000;
+    w.pass(200);
+    w.event(Event::Ask(Question::SeenAtInbox(no)));
+    w.pass(61_000);
+    let last_seen = w.tables.last_seen(&TerminalSet::one(no), w.now.wall_ms);
+    assert_eq!(last_seen[&no], w.tables.day(w.now.wall_ms));
+}
