@@ -8,6 +8,8 @@ use cluster_proto::{
         AcceptOption, AcceptPush, AudienceChange, NewTerminal, Pace, PushOptions, ReleasePlan, TerminalChange,
     },
     link::{OutboundStage, Step},
+    login::LoginChange,
+    owner::Owner,
     wake::{
         Address, Attempt, AttemptResult, Form, InboxAccess, InboxReport, Mark, Registrant, Target,
         Unwakeable, WakeChange, WakeOptions,
@@ -192,6 +194,26 @@ fn logout_revocation_and_deletion_end_the_address_and_the_inbox() {
         store.apply(ending);
         assert_eq!((store.address_version(1), store.wake(WakeChange::Fetch(ACCESS, vec![]))), (None, ENDED));
         assert_eq!(store.set_address(1, "again", Registrant::Inbox(ACCESS.secret_hash)), ENDED);
+    }
+}
+
+#[test]
+fn a_former_owner_loses_the_address_and_the_inbox() {
+    let user = |name: &str| Some(Owner::User { realm: None, name: name.to_owned() });
+    for (next, keeps) in
+        [(user("ada"), true), (Some(Owner::Shared), true), (user("bob"), false), (None, false)]
+    {
+        let mut store = store(3);
+        let terminal = store.tables.terminal_ids(&[ACCESS.no]).pop().unwrap().unwrap();
+        store.apply(CommandBody::Login(LoginChange::AddOwners(
+            APP,
+            vec![(terminal.clone(), user("ada").unwrap())],
+        )));
+        store.apply(CommandBody::Login(LoginChange::SetOwner(APP, terminal, next)));
+        assert_eq!(
+            [store.address_version(1).is_some(), store.tables.inbox_app(&ACCESS).is_some()],
+            [keeps; 2]
+        );
     }
 }
 

@@ -111,7 +111,7 @@ pub(super) fn change(
         LoginChange::Admit { login, is_connected } => admit(txn, &login, is_connected),
         LoginChange::AddOwners(app, all) => owners::add(txn, app, all),
         LoginChange::ProveIds(app, ids) => owners::prove(txn, app, &ids),
-        LoginChange::SetOwner(app, id, owner) => Ok(owners::set(txn, app, &id, owner)),
+        LoginChange::SetOwner(app, id, owner) => owners::replace(txn, app, &id, owner),
         LoginChange::RemoveStep(name) => edit(txn, |logins, _| {
             logins.steps.remove(place(&logins.steps, &name)?);
             Ok(())

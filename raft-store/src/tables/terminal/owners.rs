@@ -9,7 +9,7 @@ use cluster_proto::{
     owner::{Claimant, Owner, OwnerRow, UNUSED_OWNER_KEPT_MS},
 };
 
-use super::numbers;
+use super::{numbers, wake_address};
 use crate::{
     Applied,
     tables::{
@@ -107,6 +107,25 @@ pub(crate) fn prove(txn: &mut Txn<'_>, app: AppId, ids: &[TerminalId]) -> Result
         }
     }
     Ok(Applied::Done)
+}
+
+/// Sets the owner for an operator. A device that may no longer log in must not be woken or read the inbox either.
+pub(crate) fn replace(
+    txn: &mut Txn<'_>,
+    app: AppId,
+    id: &TerminalId,
+    owner: Option<Owner>,
+) -> Result<Applied, StoreError> {
+    let before = txn.read::<OwnerRow>(&keys::owner(app, id))?.map(|row| row.owner);
+    let keeps_access = match (&before, &owner) {
+        (_, Some(Owner::Shared)) => true,
+        (Some(Owner::User { name: old, .. }), Some(Owner::User { name: new, .. })) => old == new,
+        _ => before == owner,
+    };
+    if !keeps_access && let Some(no) = numbers::find(txn, app, id)? {
+        wake_address::forget(txn, app, no)?;
+    }
+    Ok(set(txn, app, id, owner))
 }
 
 pub(crate) fn set(txn: &mut Txn<'_>, app: AppId, id: &TerminalId, owner: Option<Owner>) -> Applied {
