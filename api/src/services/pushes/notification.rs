@@ -61,6 +61,15 @@ fn check(notification: &admin::Notification) -> Result<(), Status> {
 /// Accepts unknown schemes, because applications define their own for deep links.
 fn is_absolute_url(url: &str) -> bool {
     let Some((scheme, rest)) = url.split_once(':') else { return false };
+    let is_web = ["http", "https"].iter().any(|web| scheme.eq_ignore_ascii_case(web));
+    let has_host = rest.strip_prefix("//").is_some_and(|host| host.starts_with(|c| !"/?#:".contains(c)));
+    // `example.com:80/a` and `C:\a.png` only seem to have a scheme.
+    let is_host_and_port =
+        scheme.contains('.') && rest.split('/').next().is_some_and(|port| port.parse::<u16>().is_ok());
+    let is_drive = scheme.len() == 1;
+    if (is_web && !has_host) || is_host_and_port || is_drive {
+        return false;
+    }
     scheme.starts_with(|c: char| c.is_ascii_alphabetic())
         && scheme.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '+' | '-' | '.'))
         && !scheme.eq_ignore_ascii_case("javascript")
@@ -81,4 +90,20 @@ pub(in crate::services) fn encode(
         members.insert("data".to_owned(), data.into_iter().collect());
     }
     Value::Object(members).to_string().into_bytes()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::is_absolute_url;
+
+    #[test]
+    fn deep_links_are_absolute_urls_but_paths_and_bare_hosts_are_not() {
+        for url in ["HTTPS://a.example", "http://[::1]:80/", "shop://orders/7", "com.shop:/a", "tel:112"] {
+            assert!(is_absolute_url(url), "{url}");
+        }
+        for url in ["https://", "https:/a", "http:///a", "a.example:80/x", r"C:\a.png", "JavaScript:a", "/a"]
+        {
+            assert!(!is_absolute_url(url), "{url}");
+        }
+    }
 }
