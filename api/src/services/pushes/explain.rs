@@ -1,7 +1,7 @@
 //! `Pushes/Explain`: explains why one terminal has or has not received a push.
 
 use cluster_proto::{
-    AppId, AppReceipt, DropReason, PushId, Qos, State, TerminalId, TerminalNo,
+    AppId, AppReceipt, DropReason, PushId, Qos, State, TerminalId, TerminalNo, TerminalSet,
     admin::{ExplainResponse, Explanation, TargetState, WakeMark},
     limits::OWED_PER_TERMINAL_MAX,
 };
@@ -89,12 +89,14 @@ impl Services {
         words: &mut String,
     ) -> Option<WakeMark> {
         let (_, whole) = self.tables.whole_push(push)?;
-        self.tables.wake_status(whole).options?;
-        if explanation == Explanation::WrittenUnanswered {
+        if explanation == Explanation::WrittenUnanswered
+            && self.tables.sent_outside_mqtt(whole, &TerminalSet::one(no)).contains(no)
+        {
             *words = "the push may have reached the terminal by a wake, its inbox or its connection, and was withdrawn \
                       or expired before the terminal acknowledged it"
                 .to_owned();
         }
+        self.tables.wake_status(whole).options?;
         let mark = self.tables.wake_mark_of(whole, no);
         match mark {
             Some(mark) => *words += &format!("; {}", marks::words(mark)),
