@@ -4,6 +4,7 @@
 //! [`Mock::node_config`], give it the credentials files, and register a [`Device`].
 
 mod apns;
+mod counting;
 mod crypto;
 mod device;
 mod exchange;

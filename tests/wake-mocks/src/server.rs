@@ -21,7 +21,7 @@ use tokio::{
 use tokio_rustls::TlsAcceptor;
 
 use crate::{
-    Device, Kind, Received, Script, apns,
+    Device, Kind, Received, Script, apns, counting,
     exchange::{Login, Refusal, Request, Valid, refusal, violation},
     fcm, first_stream,
     state::State,
@@ -86,6 +86,8 @@ impl Connection {
             let (near, far) = tokio::io::duplex(64 * 1024);
             tokio::spawn(self.clone().serve_http2(far));
             let _ = first_stream::relay(tls, near, &self.state, &self.login).await;
+        } else if self.port == Port::WebPush && self.state.settings.only_counts {
+            let _ = counting::serve(Box::new(tls), &self.state).await;
         } else if tls.get_ref().1.alpn_protocol() == Some(b"h2") {
             self.serve_http2(Box::new(tls)).await;
         } else {
@@ -109,10 +111,6 @@ impl Connection {
     async fn respond(self: Arc<Self>, request: http::Request<Incoming>) -> Result<Response, h2::Error> {
         let (head, body) = request.into_parts();
         let body = Limited::new(body, 64 * 1024).collect().await.map_err(|_| h2::Reason::CANCEL)?.to_bytes();
-        if self.state.settings.only_counts && matches!(self.port, Port::WebPush | Port::UnifiedPush) {
-            self.state.counts.lock().accepted += 1;
-            return Ok(response(201, String::new()));
-        }
         let text = |value: &http::HeaderValue| String::from_utf8_lossy(value.as_bytes()).into_owned();
         let authority = head.uri.authority().map(ToString::to_string);
         let request = Request {

@@ -86,3 +86,13 @@ async fn no_response_is_an_unknown_outcome_and_replaces_the_connection() {
         assert_eq!(f.mock.counts().connections, 2);
     }
 }
+
+#[tokio::test]
+async fn the_mock_for_benchmarks_counts_each_wake_once_even_beyond_its_first_window() {
+    let f = Fixture::with(Kind::WebPush, Settings { only_counts: true, ..Settings::default() });
+    for _ in 0..80 {
+        let responses = join_all((0..50).map(|_| f.send())).await;
+        assert!(responses.iter().all(|response| response.verdict == Verdict::Accepted), "{responses:?}");
+    }
+    assert_eq!(f.mock.counts().accepted, 4_000);
+}
