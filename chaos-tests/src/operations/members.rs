@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use harness::cluster::{READY_LIMIT, wait_until};
 use rand::{Rng, seq::IndexedRandom};
 use tokio::time::sleep;
 
@@ -90,6 +91,12 @@ async fn add_learner(run: &mut Run) -> Result<u64> {
     node.start()?;
     node.wait_live().await?;
     let described = node.described();
-    run.cluster.command(&["cluster", "add", "--node", &described]).await?;
+    // If the node was killed a moment ago, the leader's connection to its last process has not timed out yet.
+    let is_stale = |error: &str| error.contains("did not respond in time") || error.contains(" broke: ");
+    let add = async || match run.cluster.command(&["cluster", "add", "--node", &described]).await {
+        Err(error) if is_stale(&error.to_string()) => Ok(None),
+        result => Ok(Some(result)),
+    };
+    wait_until("the new node responds to the leader", READY_LIMIT, add).await??;
     Ok(id)
 }
