@@ -64,8 +64,9 @@ fn is_absolute_url(url: &str) -> bool {
     let is_web = ["http", "https"].iter().any(|web| scheme.eq_ignore_ascii_case(web));
     let has_host = rest.strip_prefix("//").is_some_and(|host| host.starts_with(|c| !"/?#:".contains(c)));
     // `example.com:80/a` and `C:\a.png` only seem to have a scheme.
+    let is_host = scheme.contains('.') || scheme.eq_ignore_ascii_case("localhost");
     let is_host_and_port =
-        scheme.contains('.') && rest.split('/').next().is_some_and(|port| port.parse::<u16>().is_ok());
+        is_host && rest.split(['/', '?', '#']).next().is_some_and(|port| port.parse::<u16>().is_ok());
     let is_drive = scheme.len() == 1;
     if (is_web && !has_host) || is_host_and_port || is_drive {
         return false;
@@ -105,5 +106,6 @@ mod tests {
         {
             assert!(!is_absolute_url(url), "{url}");
         }
+        assert!(!is_absolute_url("localhost:8080/x") && !is_absolute_url("a.example:80?x"));
     }
 }
