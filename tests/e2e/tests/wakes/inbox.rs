@@ -266,6 +266,8 @@ fn a_terminal_learns_only_of_its_own_recalls_and_a_fetched_push_never_counts_as_
     assert_eq!(page["recalled"], json!([delivered.to_string(), fetched.to_string()]));
     assert_eq!(ids(&page), [kept]);
     assert_eq!([site.nodes.count(fetched, "sent"), site.nodes.count(unseen, "cancelled")], [1, 1]);
+    let explanation = site.nodes.command(&["explain", &fetched.to_string(), "phone"]);
+    assert!(explanation.contains("its inbox"), "{explanation}");
 }
 
 #[test]
