@@ -62,6 +62,8 @@ pub enum InboxCall {
     SetAddress(Address, Option<[u8; 32]>),
     /// Removes the address and the inbox secret. Returns [`InboxReply::Done`].
     RemoveAddress,
+    /// Changes the language or time zone. Returns [`InboxReply::Done`].
+    SetProfile(crate::profile::ProfileChange),
 }
 
 /// The leader's response to an [`InboxRequest`].

@@ -17,6 +17,9 @@ pub enum Lookup {
     /// The recalls after this position. The leader responds once there is one. Without a position, it responds at once
     /// with the current one.
     Recalls(Option<u64>),
+    /// Compares what terminals report with their profiles, and commits what differs. An edge has one of these under way
+    /// at a time, with at most [`LOOKUP_IDS_MAX`] reports.
+    Profiles(crate::AppId, Vec<(TerminalNo, crate::profile::ProfileChange)>),
 }
 
 /// The response to a [`Lookup`]. It travels among the deliveries, so a recall never overtakes older metadata.
@@ -26,6 +29,11 @@ pub enum LookupReply {
     Metadata(Vec<(PushId, Option<PushMetadata>)>),
     /// A list for each terminal of the request, in the same order.
     Shown(Vec<Vec<Recall>>),
+    /// The outcome of all reports of the request.
+    Profiles {
+        /// If `false`, they may or may not be committed.
+        are_stored: bool,
+    },
     /// The next recalls.
     Recalls {
         /// The position for the next request.

@@ -48,6 +48,8 @@ pub enum WakeChange {
     Report(InboxAccess, InboxReport),
     /// Replaces the stored pauses of an app's sender.
     SetPauses(AppId, Vec<WakePause>),
+    /// Records the language or time zone that a terminal reports to its inbox.
+    SetProfile(InboxAccess, crate::profile::ProfileChange),
 }
 
 /// The versions that an attempt used.
@@ -74,6 +76,8 @@ pub enum AttemptResult {
     Rejected(Attempt),
     /// Makes an address wait until this log time.
     BackOff(Attempt, u64),
+    /// Records which service accepted the wakes of these terminals.
+    AcceptedBy(Service, TerminalSet),
 }
 
 /// The pushes that a terminal reports on.

@@ -1,0 +1,215 @@
+//! Parses languages, time zones and quiet hours into their canonical forms.
+//!
+//! Apply must not use this module, because the bundled zone database differs between versions.
+
+use cluster_proto::profile::{ProfileChange, QuietHours};
+use jiff::tz::{TimeZone, TimeZoneDatabase};
+
+/// The longest language tag or zone name, before it is made canonical.
+const TEXT_LEN_MAX: usize = 255;
+
+/// Codes that Java, Android or browsers still report.
+const RENAMED_LANGUAGES: [(&str, &str); 5] =
+    [("in", "id"), ("iw", "he"), ("ji", "yi"), ("no", "nb"), ("tl", "fil")];
+
+/// Names that browsers or operating systems still report. Other links of the database are kept as they are.
+const RENAMED_ZONES: [(&str, &str); 21] = [
+    ("Africa/Asmera", "Africa/Asmara"),
+    ("America/Buenos_Aires", "America/Argentina/Buenos_Aires"),
+    ("America/Catamarca", "America/Argentina/Catamarca"),
+    ("America/Coral_Harbour", "America/Atikokan"),
+    ("America/Cordoba", "America/Argentina/Cordoba"),
+    ("America/Godthab", "America/Nuuk"),
+    ("America/Indianapolis", "America/Indiana/Indianapolis"),
+    ("America/Jujuy", "America/Argentina/Jujuy"),
+    ("America/Louisville", "America/Kentucky/Louisville"),
+    ("America/Mendoza", "America/Argentina/Mendoza"),
+    ("Asia/Calcutta", "Asia/Kolkata"),
+    ("Asia/Katmandu", "Asia/Kathmandu"),
+    ("Asia/Rangoon", "Asia/Yangon"),
+    ("Asia/Saigon", "Asia/Ho_Chi_Minh"),
+    ("Atlantic/Faeroe", "Atlantic/Faroe"),
+    ("Etc/UTC", "UTC"),
+    ("Europe/Kiev", "Europe/Kyiv"),
+    ("GMT", "UTC"),
+    ("Pacific/Enderbury", "Pacific/Kanton"),
+    ("Pacific/Ponape", "Pacific/Pohnpei"),
+    ("Pacific/Truk", "Pacific/Chuuk"),
+];
+
+/// The kind of value that could not be parsed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Invalid {
+    /// A malformed language tag.
+    #[error("not a language tag: use one such as en, pt-BR or zh-Hant")]
+    Language,
+    /// A zone that the database lacks.
+    #[error("not a known time zone: use an IANA name such as Europe/Berlin or UTC")]
+    TimeZone,
+    /// Malformed quiet hours.
+    #[error("not a period of the day: use two different times such as 22:00-07:00, or off")]
+    QuietHours,
+}
+
+impl Invalid {
+    /// Returns the name of the profile's field in the API.
+    pub fn field(self) -> &'static str {
+        match self {
+            Self::Language => "language",
+            Self::TimeZone => "time_zone",
+            Self::QuietHours => "quiet_hours",
+        }
+    }
+}
+
+/// Parses the fields of a request. An absent field keeps its value, and an empty one removes it.
+pub fn parse_change(
+    language: Option<&str>,
+    time_zone: Option<&str>,
+    quiet_hours: Option<&str>,
+) -> Result<ProfileChange, Invalid> {
+    fn field<T>(text: &str, parse: fn(&str) -> Result<T, Invalid>) -> Result<Option<T>, Invalid> {
+        if text.is_empty() { Ok(None) } else { parse(text).map(Some) }
+    }
+    Ok(ProfileChange {
+        language: language.map(|text| field(text, parse_language)).transpose()?,
+        time_zone: time_zone.map(|text| field(text, parse_time_zone)).transpose()?,
+        quiet_hours: quiet_hours.map(|text| field(text, parse_quiet_hours)).transpose()?,
+    })
+}
+
+/// Reduces a BCP 47 tag or a POSIX locale to `language[-Script][-REGION]`.
+pub fn parse_language(text: &str) -> Result<String, Invalid> {
+    let text = text.trim();
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.@=".contains(&byte);
+    if text.len() > TEXT_LEN_MAX || !text.bytes().all(is_allowed) {
+        return Err(Invalid::Language);
+    }
+    // A POSIX locale may end with an encoding and a modifier.
+    let lower = text.split(['.', '@']).next().unwrap_or_default().to_ascii_lowercase();
+    let mut parts = lower.split(['-', '_']).peekable();
+    let is_primary = |part: &&str| (is_letters(part, 2) || is_letters(part, 3)) && *part != "und";
+    let primary = parts.next_if(is_primary).ok_or(Invalid::Language)?;
+    let mut tag = renamed(&RENAMED_LANGUAGES, primary);
+    if let Some(script) = parts.next_if(|part| is_letters(part, 4)) {
+        let (first, rest) = script.split_at(1);
+        tag = format!("{tag}-{}{rest}", first.to_ascii_uppercase());
+    }
+    if let Some(region) = parts.next_if(|part| is_letters(part, 2) || is_digits(part, 3)) {
+        tag = format!("{tag}-{}", region.to_ascii_uppercase());
+    }
+    are_variants_and_extensions(&parts.collect::<Vec<_>>()).then_some(tag).ok_or(Invalid::Language)
+}
+
+fn are_variants_and_extensions(parts: &[&str]) -> bool {
+    let is_subtag = |part: &&str| (1..=8).contains(&part.len()) && !part.contains('=');
+    let is_variant =
+        |part: &&str| part.len() >= 5 || (part.len() == 4 && part.starts_with(|c: char| c.is_ascii_digit()));
+    let extensions_at = parts.iter().position(|part| part.len() == 1).unwrap_or(parts.len());
+    let (variants, extensions) = parts.split_at(extensions_at);
+    parts.iter().all(is_subtag) && variants.iter().all(is_variant) && extensions.len() != 1
+}
+
+fn is_letters(text: &str, len: usize) -> bool {
+    text.len() == len && text.bytes().all(|byte| byte.is_ascii_alphabetic())
+}
+
+fn is_digits(text: &str, len: usize) -> bool {
+    text.len() == len && text.bytes().all(|byte| byte.is_ascii_digit())
+}
+
+fn renamed(names: &[(&str, &str)], name: &str) -> String {
+    names.iter().find(|(old, _)| *old == name).map_or(name, |(_, new)| new).to_owned()
+}
+
+/// Returns the current IANA name of a zone, whatever the case of `text`.
+pub fn parse_time_zone(text: &str) -> Result<String, Invalid> {
+    let zone = (text.len() <= TEXT_LEN_MAX).then(|| time_zone(&text.trim().replace(' ', "_"))).flatten();
+    // `Factory` is the database's name for a zone that nobody has set.
+    let name = zone.as_ref().and_then(TimeZone::iana_name).filter(|name| *name != "Factory");
+    name.map(|name| renamed(&RENAMED_ZONES, name)).ok_or(Invalid::TimeZone)
+}
+
+/// Looks a zone up in the bundled database, which may lack a name that a newer version has stored.
+pub fn time_zone(name: &str) -> Option<TimeZone> {
+    TimeZoneDatabase::bundled().get(name).ok().filter(|zone| !zone.is_unknown())
+}
+
+/// Parses `22:00-07:00` or `off`. Equal times are refused, because they could mean always or never.
+pub fn parse_quiet_hours(text: &str) -> Result<QuietHours, Invalid> {
+    if ["off", "none"].iter().any(|word| text.trim().eq_ignore_ascii_case(word)) {
+        return Ok(QuietHours::OFF);
+    }
+    text.split_once(['-', '–'])
+        .and_then(|(from, to)| Some(QuietHours { from_minute: minute(from)?, to_minute: minute(to)? }))
+        .filter(|hours| !hours.is_off())
+        .ok_or(Invalid::QuietHours)
+}
+
+/// Parses `7:00` or `07:00` into minutes since midnight.
+fn minute(time: &str) -> Option<u16> {
+    let (hour, minute) = time.trim().split_once(':')?;
+    let is_well_formed = (is_digits(hour, 1) || is_digits(hour, 2)) && is_digits(minute, 2);
+    match (is_well_formed, hour.parse::<u16>().ok()?, minute.parse::<u16>().ok()?) {
+        (true, 24, 0) => Some(0),
+        (true, hour @ 0..24, minute @ 0..60) => Some(hour * 60 + minute),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn common_spellings_of_a_language_give_one_tag() {
+        for (tag, spellings) in [
+            ("pt-BR", ["pt_BR", "PT-br", "pt_BR.UTF-8"]),
+            ("zh-Hant-TW", ["zh-hant-tw", "ZH_HANT_TW", "zh-Hant-TW-u-ca-roc"]),
+            ("de-DE", ["de-DE-1996", "de_DE@euro", "de-DE-u-co-phonebk-x-a"]),
+            ("es-419", ["es_419", " es-419\n", "es-419-u-nu-latn"]),
+            ("he", ["iw", "HE", "he-u-rg-uszzzz"]),
+        ] {
+            for text in spellings.into_iter().chain([tag]) {
+                assert_eq!(parse_language(text).as_deref(), Ok(tag), "{text}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_malformed_language_is_refused() {
+        let long = format!("en-x{}", "-a".repeat(TEXT_LEN_MAX));
+        for text in ["", "C", "und", "english", "en-", "en-USA", "en-US-GB", "en-u", "en,de", "en-éé", &long]
+        {
+            assert_eq!(parse_language(text), Err(Invalid::Language), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_zone_gets_its_current_name() {
+        let spellings = [("europe/berlin", "Europe/Berlin"), ("America/New York", "America/New_York")];
+        for (given, name) in spellings.into_iter().chain(RENAMED_ZONES) {
+            for text in [given, &given.to_lowercase(), name] {
+                assert_eq!(parse_time_zone(text).as_deref(), Ok(name), "{text}");
+            }
+        }
+    }
+
+    #[test]
+    fn an_offset_or_an_unknown_zone_is_refused() {
+        for text in ["", "Berlin", "Europe", "+01:00", "UTC+1", "Etc/Unknown", "Factory"] {
+            assert_eq!(parse_time_zone(text), Err(Invalid::TimeZone), "{text}");
+        }
+    }
+
+    #[test]
+    fn quiet_hours_are_two_different_times_or_off() {
+        for (text, shown) in [("22:00 – 7:05", "22:00-07:05"), ("21:30-24:00", "21:30-00:00"), ("OFF", "off")]
+        {
+            assert_eq!(parse_quiet_hours(text).map(|hours| hours.to_string()).as_deref(), Ok(shown));
+        }
+        for text in ["", "22:00", "10-7", "00:00-24:00", "24:01-07:00", "22:60-07:00", "+2:00-07:00"] {
+            assert_eq!(parse_quiet_hours(text), Err(Invalid::QuietHours), "{text}");
+        }
+    }
+}
