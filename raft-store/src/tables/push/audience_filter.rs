@@ -63,7 +63,10 @@ pub(super) fn drop_opted_out(
     sets: &mut PushSets,
     pending: &mut TerminalSet,
 ) -> Result<(), StoreError> {
-    let out = opt_out::among(txn, sets.row.app, pending)?;
+    if !opt_out::may_apply(txn, sets.row.app)? {
+        return Ok(());
+    }
+    let out = opt_out::of_push(txn, sets.row.app, sets.id, pending)?;
     if !out.is_empty() {
         sets.settle(txn, &out, State::Dropped(DropReason::OptedOut))?;
         *pending -= &out.into();

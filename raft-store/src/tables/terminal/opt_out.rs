@@ -1,18 +1,20 @@
 //! Stores the opt-out list of an app, and an index of the terminals that the list currently matches.
 //!
 //! The list holds terminal ids and aliases, and its entries outlive the terminals. From level 8 on, an alias on the
-//! list matches all its [spellings].
+//! list matches all its [spellings]. Besides this general list, each of the app's [categories] has one.
 //!
 //! # Limit
-//! Removing an alias from the list reads all its terminals in one entry.
+//! Removing an alias from a list, or adding it to a category's, reads all its terminals in one entry.
 
 use std::collections::BTreeSet;
 
-use cluster_proto::{AppId, TerminalId, TerminalNo, TerminalSet, audience::OptOut, rows::TerminalRow};
+use cluster_proto::{
+    AppId, PushId, TerminalId, TerminalNo, TerminalSet, audience::OptOut, rows::TerminalRow,
+};
 use fabric_core::unicode;
 use roaring::RoaringBitmap;
 
-use super::{attributes, numbers, spellings};
+use super::{attributes, categories, numbers, spellings};
 use crate::{
     Applied, Refusal,
     tables::{
@@ -29,14 +31,20 @@ use crate::{
 };
 
 impl Tables {
-    /// The names after `after`: terminals, then aliases.
-    pub fn opt_outs(&self, app: AppId, after: Option<&OptOut>, limit: usize) -> Vec<OptOut> {
+    /// Returns the names after `after` on the general list or a category's: terminals, then aliases.
+    pub fn opt_outs(
+        &self,
+        app: AppId,
+        category: Option<&str>,
+        after: Option<&OptOut>,
+        limit: usize,
+    ) -> Vec<OptOut> {
         self.ask(|view| {
-            let all = keys::opt_outs(app);
-            let from = after.map_or(all.clone(), |after| keys::after(keys::opt_out(app, after)));
+            let all = category.map_or_else(|| keys::opt_outs(app), |name| keys::category_list(app, name));
+            let from = after.map_or(all.clone(), |after| keys::after(keys::opt_out_in(all.clone(), after)));
             let mut names = Vec::new();
             view.scan(&from, keys::prefix_end(&all), &mut |key, _| {
-                names.push(keys::opt_out_of(key).ok_or_else(|| StoreError::damaged("opt-out", key))?);
+                names.push(keys::opt_out_of(&all, key).ok_or_else(|| StoreError::damaged("opt-out", key))?);
                 Ok(names.len() < limit)
             })?;
             Ok(names)
@@ -45,8 +53,42 @@ impl Tables {
 
     /// Those of a set that the list means.
     pub fn opted_out(&self, app: AppId, terminals: &TerminalSet) -> TerminalSet {
-        self.ask_snapshot(|tables| Ok(among(tables, app, terminals)?.into()))
+        self.opted_out_of(app, None, terminals)
     }
+
+    /// Returns those of the terminals for which a push with this category would be dropped.
+    pub fn opted_out_of(&self, app: AppId, category: Option<&str>, terminals: &TerminalSet) -> TerminalSet {
+        self.ask_snapshot(|tables| Ok(on_either_list(tables, app, category, terminals)?.into()))
+    }
+}
+
+/// Returns those of the terminals that the general list, or the list of a whole push's category, matches.
+pub(crate) fn of_push(
+    tables: &impl Read,
+    app: AppId,
+    push: PushId,
+    terminals: &TerminalSet,
+) -> Result<RoaringBitmap, StoreError> {
+    let category = if categories::is_used(tables, app)? { categories::of_push(tables, push)? } else { None };
+    on_either_list(tables, app, category.as_deref(), terminals)
+}
+
+fn on_either_list(
+    tables: &impl Read,
+    app: AppId,
+    category: Option<&str>,
+    terminals: &TerminalSet,
+) -> Result<RoaringBitmap, StoreError> {
+    let mut out = among(tables, app, terminals)?;
+    if let Some(category) = category {
+        out |= categories::among(tables, app, category, terminals)?;
+    }
+    Ok(out)
+}
+
+/// Returns `false` if [`of_push`] certainly finds nobody in this app.
+pub(crate) fn may_apply(txn: &Txn<'_>, app: AppId) -> Result<bool, StoreError> {
+    Ok(txn.agreed.has_categories || is_used(txn, app)?)
 }
 
 /// Those of a set that the list means.
@@ -90,12 +132,7 @@ pub(crate) fn set(
         }
         changed += 1;
         spellings::follow_opt_out(txn, app, name, is_out);
-        match name {
-            OptOut::Terminal(id) => {
-                concerned.extend(numbers::find(txn, app, id)?.filter(|no| no.is_registered()).map(|no| no.0));
-            }
-            OptOut::Alias(alias) => concerned |= aliased(txn, app, alias)?,
-        }
+        concerned |= named(txn, app, name)?;
     }
     if is_out {
         add_to_index(txn, app, &std::mem::take(&mut concerned))?;
@@ -112,6 +149,51 @@ pub(crate) fn set(
         count => txn.put(keys::opt_out_count(app), &count),
     }
     Ok(Applied::Changed { changed, full: 0, next: None })
+}
+
+pub(crate) fn set_for_category(
+    txn: &mut Txn<'_>,
+    app: AppId,
+    category: &str,
+    names: &[OptOut],
+    is_out: bool,
+) -> Result<Applied, StoreError> {
+    if !app::exists(txn, app)? {
+        return Ok(Applied::Refused(Refusal::UnknownApp));
+    }
+    if is_out && !categories::has_room(txn, app, category)? {
+        return Ok(Applied::Refused(Refusal::TooManyCategories));
+    }
+    let mut changed = 0;
+    let mut concerned = RoaringBitmap::new();
+    for name in names {
+        if categories::set(txn, app, category, name, is_out)? {
+            changed += 1;
+            concerned |= named(txn, app, name)?;
+        }
+    }
+    for no in concerned.iter().map(TerminalNo) {
+        if let Some(row) = txn.read::<TerminalRow>(&keys::terminal(no))? {
+            categories::index(txn, app, no, &entries(Some((&row.id, row.attributes.alias.as_ref()))))?;
+        }
+    }
+    Ok(Applied::Changed { changed, full: 0, next: None })
+}
+
+/// Returns the registered terminals that have an id or alias.
+fn named(txn: &Txn<'_>, app: AppId, name: &OptOut) -> Result<RoaringBitmap, StoreError> {
+    match name {
+        OptOut::Terminal(id) => {
+            Ok(numbers::find(txn, app, id)?.iter().filter(|no| no.is_registered()).map(|no| no.0).collect())
+        }
+        OptOut::Alias(alias) => aliased(txn, app, alias),
+    }
+}
+
+/// Returns the entries under which a list may have a terminal.
+fn entries(names: Names<'_>) -> Vec<OptOut> {
+    let Some((id, alias)) = names else { return Vec::new() };
+    alias.cloned().map(OptOut::Alias).into_iter().chain([OptOut::Terminal(id.clone())]).collect()
 }
 
 /// The names, and every other spelling of their aliases that may be on the list.
@@ -151,7 +233,7 @@ pub(crate) fn index_spellings(txn: &mut Txn<'_>) -> Result<(), StoreError> {
     for app in txn.keys(&keys::apps(), usize::MAX)?.iter().filter_map(|key| keys::app_of(key)) {
         let mut aliases = Vec::new();
         txn.scan_prefix(&keys::opt_out(app, &OptOut::Alias(String::new())), &mut |key, _| {
-            if let Some(OptOut::Alias(alias)) = keys::opt_out_of(key)
+            if let Some(OptOut::Alias(alias)) = keys::opt_out_of(&keys::opt_outs(app), key)
                 && !alias.is_ascii()
             {
                 aliases.push(alias);
@@ -177,6 +259,9 @@ pub(super) fn follow(
     no: TerminalNo,
     names: Names<'_>,
 ) -> Result<(), StoreError> {
+    if txn.agreed.has_categories && categories::is_used(txn, app)? {
+        categories::index(txn, app, no, &entries(names))?;
+    }
     if is_used(txn, app)? { index(txn, app, no, names) } else { Ok(()) }
 }
 

@@ -97,8 +97,8 @@ pub(super) fn claim(
     let Some(row) = wake_sets::row(txn, push.id)?.filter(|row| row.options.is_some()) else { return nobody };
     let mut claimed =
         marks::unmarked(txn, push.id, &row, deliverable(txn, job, &push, &(with_message | with_signal))?)?;
-    if !row.ignores_opt_out && opt_out::is_used(txn, push.row.app)? {
-        let opted_out = opt_out::among(txn, push.row.app, &claimed.clone().into())?;
+    if !row.ignores_opt_out && opt_out::may_apply(txn, push.row.app)? {
+        let opted_out = opt_out::of_push(txn, push.row.app, push.id, &claimed.clone().into())?;
         claimed -= &opted_out;
         marks::add(txn, push.row.app, push.id, Mark::Unwakeable(Unwakeable::OptedOut), opted_out)?;
     }
@@ -126,11 +126,11 @@ pub(super) fn deliverable(
     terminals: &RoaringBitmap,
 ) -> Result<RoaringBitmap, StoreError> {
     let is_released = push.row.release.is_none() || id != push.id;
-    let is_live = push.row.withdrawn.is_none() && push.row.expires_at_ms > txn.now_ms();
+    let is_live = push.row.withdrawn.is_none() && push.expires_at_ms() > txn.now_ms();
     if !is_released || !is_live || !app::exists(txn, push.row.app)? {
         return Ok(RoaringBitmap::new());
     }
-    let in_wave = terminals.iter().filter(|no| push.part.contains(*no)).collect();
+    let in_wave = push.in_part(txn, terminals)?;
     Ok(push.pending_of(txn, &in_wave)? - push.collapsing(txn)?)
 }
 

@@ -14,9 +14,14 @@ pub(crate) fn saved_audience(app: AppId, name: &str) -> Key {
 
 /// (app, terminal id or alias): an entry of the opt-out list.
 pub(crate) fn opt_out(app: AppId, name: &OptOut) -> Key {
+    opt_out_in(opt_outs(app), name)
+}
+
+/// Appends a terminal id or alias to the prefix of a list.
+pub(crate) fn opt_out_in(list: Key, name: &OptOut) -> Key {
     match name {
-        OptOut::Terminal(id) => Builder(opt_outs(app)).u8(TERMINAL).tail(id.as_str()),
-        OptOut::Alias(alias) => Builder(opt_outs(app)).u8(ALIAS).tail(alias),
+        OptOut::Terminal(id) => Builder(list).u8(TERMINAL).tail(id.as_str()),
+        OptOut::Alias(alias) => Builder(list).u8(ALIAS).tail(alias),
     }
 }
 
@@ -25,9 +30,9 @@ pub(crate) fn opt_outs(app: AppId) -> Key {
     Builder::new(tag::OPT_OUT).u32(app.0).done()
 }
 
-/// Returns the terminal id or alias in an [`opt_out`] key.
-pub(crate) fn opt_out_of(key: &[u8]) -> Option<OptOut> {
-    let (kind, name) = key.get(5..)?.split_first()?;
+/// Returns the terminal id or alias in an [`opt_out_in`] key.
+pub(crate) fn opt_out_of(list: &[u8], key: &[u8]) -> Option<OptOut> {
+    let (kind, name) = key.strip_prefix(list)?.split_first()?;
     let name = str::from_utf8(name).ok()?;
     if *kind == ALIAS {
         Some(OptOut::Alias(name.to_owned()))
