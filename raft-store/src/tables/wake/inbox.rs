@@ -5,6 +5,7 @@
 use cluster_proto::{
     AppReceipt, PushId, PushKind, State,
     link::{AppReceipts, PushName},
+    profile::ProfileChange,
     wake::{InboxAccess, InboxReport, WakePushRow},
 };
 use roaring::RoaringBitmap;
@@ -20,7 +21,7 @@ use crate::{
         receipts::reported,
         session::exchanges,
         storage::{error::StoreError, keys, txn::Txn},
-        terminal::wake_address::inbox_app,
+        terminal::{profile, wake_address::inbox_app},
     },
 };
 
@@ -44,6 +45,7 @@ pub(super) fn fetch(
             txn.put(keys::wake_push(push.id), &WakePushRow::default());
         }
         WakeSet::Exposed.add(txn, push.id, &terminal)?;
+        WakeSet::Fetched.add(txn, push.id, &terminal)?;
         fetched.push(id);
     }
     Ok(Applied::Fetched(fetched))
@@ -83,6 +85,17 @@ pub(super) fn report(
         }
     }
     Ok(Applied::Reported { known })
+}
+
+pub(super) fn set_profile(
+    txn: &mut Txn<'_>,
+    access: &InboxAccess,
+    change: &ProfileChange,
+) -> Result<Applied, StoreError> {
+    match inbox_app(txn, access)? {
+        Some(app) => profile::change(txn, app, access.no, change).map(|_| Applied::Done),
+        None => Ok(Applied::Refused(Refusal::TerminalAccessEnded)),
+    }
 }
 
 fn open(txn: &Txn<'_>, id: PushId) -> Result<Option<PushSets>, StoreError> {

@@ -28,5 +28,6 @@ pub(super) fn change(txn: &mut Txn<'_>, change: WakeChange) -> Result<Applied, S
         WakeChange::Finish(app, ids) => jobs::finish(txn, app, &ids),
         WakeChange::Fetch(access, pushes) => inbox::fetch(txn, &access, pushes),
         WakeChange::Report(access, report) => inbox::report(txn, &access, report),
+        WakeChange::SetProfile(access, change) => inbox::set_profile(txn, &access, &change),
     }
 }
