@@ -64,6 +64,7 @@ fn size(body: &CommandBody) -> usize {
                     .sum::<usize>()
         }
         CommandBody::Terminal(TerminalChange::LogOut { pushes, .. }) => 16 + pushes.len() * 12,
+        CommandBody::Terminal(TerminalChange::RecordProfiles(_, reports)) => 16 + reports.len() * 64,
         CommandBody::RecordSeen { terminals, .. } => terminals.serialized_size(),
         CommandBody::CancelPush { in_flight, .. } => 256 + in_flight.serialized_size(),
         CommandBody::Collapse { pushes, .. } => {

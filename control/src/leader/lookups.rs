@@ -31,6 +31,7 @@ impl Lookups {
                 };
                 LookupReply::Shown(lists.into_iter().map(recalled).collect())
             }
+            Lookup::Profiles(app, reports) => return super::profiles::record(cx, link, app, reports),
             Lookup::Recalls(None) => {
                 LookupReply::Recalls { upto: tables.applied().commands, recalls: Vec::new() }
             }

@@ -3,6 +3,7 @@
 use cluster_proto::{
     PushId,
     link::{After, INBOX_IDS_MAX, InboxCall, InboxRefusal},
+    profile::ProfileChange,
     wake::{Address, InboxReport},
 };
 use hyper::{HeaderMap, Method, header::AUTHORIZATION};
@@ -17,6 +18,7 @@ pub(super) enum Route {
     GetAddress,
     SetAddress,
     RemoveAddress,
+    SetProfile,
     Preflight,
     /// With the methods that the path allows.
     WrongMethod(&'static str),
@@ -56,10 +58,17 @@ struct Keys {
     auth: String,
 }
 
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct ProfileBody {
+    language: Option<String>,
+    time_zone: Option<String>,
+}
+
 impl Route {
     pub(super) fn of(method: &Method, path: &str) -> Self {
         match (path, method.as_str()) {
-            ("/inbox" | "/inbox:report" | "/inbox/address", "OPTIONS") => Self::Preflight,
+            ("/inbox" | "/inbox:report" | "/inbox/address" | "/inbox/profile", "OPTIONS") => Self::Preflight,
             ("/inbox", "GET") => Self::Fetch,
             ("/inbox", _) => Self::WrongMethod("GET"),
             ("/inbox:report", "POST") => Self::Report,
@@ -68,6 +77,8 @@ impl Route {
             ("/inbox/address", "PUT") => Self::SetAddress,
             ("/inbox/address", "DELETE") => Self::RemoveAddress,
             ("/inbox/address", _) => Self::WrongMethod("GET, PUT, DELETE"),
+            ("/inbox/profile", "POST") => Self::SetProfile,
+            ("/inbox/profile", _) => Self::WrongMethod("POST"),
             _ => Self::Unknown,
         }
     }
@@ -78,6 +89,7 @@ impl Route {
             Self::Fetch => "fetch",
             Self::Report => "report",
             Self::GetAddress | Self::SetAddress | Self::RemoveAddress => "address",
+            Self::SetProfile => "profile",
             Self::Preflight => "preflight",
             Self::WrongMethod(_) | Self::Unknown => "other",
         }
@@ -91,6 +103,7 @@ impl Route {
             Self::GetAddress => InboxCall::GetAddress,
             Self::SetAddress => InboxCall::SetAddress(address(body)?, None),
             Self::RemoveAddress => InboxCall::RemoveAddress,
+            Self::SetProfile => InboxCall::SetProfile(profile(body)?),
             Self::Preflight => return Ok(None),
             Self::WrongMethod(allowed) => return Err(Failure::WrongMethod(allowed)),
             Self::Unknown => return Err(Failure::NotFound),
@@ -148,6 +161,13 @@ fn report(body: &[u8]) -> Result<InboxReport, Failure> {
         displayed: ids("displayed", displayed)?,
         opened: ids("opened", opened)?,
     })
+}
+
+fn profile(body: &[u8]) -> Result<ProfileChange, Failure> {
+    let ProfileBody { language, time_zone } =
+        json(body, "an object with the strings `language` or `time_zone`")?;
+    fabric_core::profile::parse_change(language.as_deref(), time_zone.as_deref(), None)
+        .map_err(|invalid| Failure::Invalid(format!("{}: {invalid}", invalid.field())))
 }
 
 fn address(body: &[u8]) -> Result<Address, Failure> {
@@ -209,6 +229,14 @@ mod tests {
         for body in [r#"{"opened":[1]}"#, r#"{"open":["1"]}"#, r#"{"opened":"1"}"#, ""] {
             assert!(report(body.as_bytes()).is_err(), "{body}");
         }
+    }
+
+    #[test]
+    fn a_terminal_sets_its_language_and_zone_but_not_its_quiet_hours() {
+        let change = profile(br#"{"language":"pt_br","time_zone":""}"#).unwrap();
+        assert_eq!((change.language, change.time_zone), (Some(Some("pt-BR".to_owned())), Some(None)));
+        assert!(profile(br#"{"quiet_hours":"off"}"#).is_err());
+        assert!(profile(br#"{"time_zone":"Berlin"}"#).unwrap_err().response().body().contains("time_zone: "));
     }
 
     #[test]

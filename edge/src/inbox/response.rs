@@ -58,9 +58,10 @@ impl Failure {
     fn describe(&self) -> (StatusCode, String) {
         let (status, message) = match self {
             Self::Invalid(why) => (StatusCode::BAD_REQUEST, why.as_str()),
-            Self::NotFound => {
-                (StatusCode::NOT_FOUND, "the paths are /inbox, /inbox:report and /inbox/address")
-            }
+            Self::NotFound => (
+                StatusCode::NOT_FOUND,
+                "the paths are /inbox, /inbox:report, /inbox/address and /inbox/profile",
+            ),
             Self::WrongMethod(allowed) => {
                 return (StatusCode::METHOD_NOT_ALLOWED, format!("this path allows only {allowed}"));
             }

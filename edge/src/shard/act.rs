@@ -78,6 +78,7 @@ impl<T: Transport> Shard<T> {
             Action::Accept(incoming) => self.accept(slot, *incoming),
             Action::AppReceipts { request, receipts } => self.app_receipts(slot, request, receipts),
             Action::FetchMetadata(push) => self.fetch_metadata(slot, push),
+            Action::ReportProfile { request, change } => self.report_profile(slot, request, *change),
             Action::CheckShown { request, pushes } => self.check_shown(slot, request, pushes),
             Action::PublishDenied { topic } => self.publish_denied(slot, &topic),
             Action::PubRel { request, packet_id } => self.pubrel(slot, request, packet_id),

@@ -52,6 +52,7 @@ impl<T: Transport> Shard<T> {
             ToShard::Withdrawn(push, targets) => self.withdraw(push, &targets),
             ToShard::Payload(push, message) => self.payload(push, message),
             ToShard::Metadata(push, metadata) => self.metadata_fetched(push, metadata.as_ref()),
+            ToShard::ProfileStored(conn, request, result) => self.profile_stored(conn, request, result),
             ToShard::ShownChecked(conn, request, result) => self.shown_checked(conn, request, result),
             ToShard::Recalled(recall, targets) => self.recalled(recall, &targets),
             ToShard::Transient(message) => self.gather(Transient::from_elsewhere(message)),

@@ -49,6 +49,7 @@ mod noted;
 mod opening;
 mod out_buffer;
 mod poller;
+mod profiles;
 mod proxy;
 mod publishing;
 mod ready;

@@ -85,3 +85,16 @@ fn lookups_are_repeated_on_a_new_link_but_not_in_a_new_incarnation() {
     ask(&mut script, 1);
     assert_eq!(script.lookups, [Lookup::Recalls(None)]);
 }
+
+#[test]
+fn a_reported_language_is_repeated_on_a_new_link_and_acknowledged_once_it_is_stored() {
+    let mut script = Script::new();
+    let (terminal, _) = ask(&mut script, 1);
+    script.send(&terminal, b"\x32\x19\0\x12$carillon/language\0\x09\0de");
+    script.run();
+    script.redirect();
+    assert_eq!(script.lookups.iter().filter(|it| matches!(it, Lookup::Profiles(..))).count(), 2);
+    assert!(terminal.read().is_empty());
+    reply(&mut script, LookupReply::Profiles { are_stored: true });
+    assert_eq!(terminal.read(), pubacks([9]));
+}

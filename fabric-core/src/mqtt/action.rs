@@ -83,6 +83,13 @@ pub enum Action<M> {
         /// The pushes that the terminal shows.
         pushes: Vec<PushId>,
     },
+    /// Store what a registered terminal reports about itself, then call `handle_published` if there is a request.
+    ReportProfile {
+        /// For the response; `None` with QoS 0.
+        request: Option<RequestNo>,
+        /// The new language or time zone.
+        change: Box<cluster_proto::profile::ProfileChange>,
+    },
     /// The terminal may not publish to the topic of a PUBLISH or of its will: count and log that.
     PublishDenied {
         /// Valid.

@@ -88,3 +88,17 @@ fn a_terminal_that_asks_is_told_push_ids() {
     assert_eq!(asks("1"), Some(PushId(9)));
     assert_eq!(asks("0"), None);
 }
+
+#[test]
+fn a_time_zone_needs_no_permission_and_an_unknown_one_keeps_the_connection() {
+    let zone =
+        |name: &'static str| Publish { payload: name.into(), ..publish(QOS1, 1, "$carillon/time-zone") };
+    for (version, refusal) in [(V311, Reason::SUCCESS), (V5, Reason::PAYLOAD_FORMAT_INVALID)] {
+        let nothing = Permissions::new(&TerminalId::new("t").unwrap(), Some(&[]), Some(&[]));
+        let mut terminal = Terminal::restricted(version, nothing);
+        assert_eq!(terminal.publish(zone("Berlin")), [puback(refusal)]);
+        let asked = terminal.publish(zone("asia/calcutta"));
+        let [Action::ReportProfile { change, .. }] = &asked[..] else { panic!("{asked:?}") };
+        assert_eq!(change.time_zone, Some(Some("Asia/Kolkata".to_owned())));
+    }
+}

@@ -124,3 +124,19 @@ fn recalls_are_purged_with_their_pushes() {
         assert_eq!(w.tables.recalls_after(0).map(|(_, recalls)| recalls.len()), left);
     }
 }
+
+#[test]
+fn the_last_reported_language_counts_and_an_unchanged_one_is_not_logged() {
+    let mut w = world();
+    let no = w.register(&["a"])[0];
+    let link = w.link_edge(1);
+    for (languages, is_logged) in [(["en", "de"], true), (["de", "de"], false), (["fr", "de"], true)] {
+        let before = w.tables.applied().commands;
+        let reports =
+            languages.map(|tag| (no, fabric_core::profile::parse_change(Some(tag), None, None).unwrap()));
+        let replies = look_up(&mut w, link, Lookup::Profiles(APP, reports.to_vec()));
+        assert_eq!(replies, [LookupReply::Profiles { are_stored: true }]);
+        assert_eq!(w.tables.applied().commands > before, is_logged);
+        assert_eq!(w.tables.profile(no).language.as_deref(), Some("de"));
+    }
+}

@@ -3,16 +3,20 @@
 //! Metadata is not cached, because it also says whether the push has been recalled. The position among the recalls
 //! outlives the link, so that terminals that stay connected miss none.
 
-mod shown;
+mod profiles;
+mod queue;
 
 use std::collections::{BTreeMap, VecDeque};
 
 use cluster_proto::{
-    Level, PushId,
+    AppId, Level, PushId, TerminalNo,
     link::{LOOKUP_IDS_MAX, Lookup, LookupReply, RefuseReason, SessionRequestBody},
 };
 
-use self::shown::ShownQueue;
+use self::{
+    profiles::Profiles,
+    queue::{Queue, Request},
+};
 use super::{bindings::Bindings, context::Context, link::Link};
 use crate::messages::{ShownList, ToShard};
 
@@ -26,7 +30,8 @@ pub(super) struct Lookups {
     /// Those of the pushes that were not requested on this link.
     unsent: VecDeque<PushId>,
     metadata_under_way: usize,
-    shown: ShownQueue,
+    pub(super) profiles: Profiles,
+    shown: Queue<ShownList>,
     /// The leader responds in this order.
     shown_under_way: VecDeque<Vec<ShownList>>,
     /// Set once a client has asked for metadata.
@@ -40,9 +45,19 @@ struct RecallWatch {
     is_requested: bool,
 }
 
+impl Request for ShownList {
+    fn sender(&self) -> (AppId, TerminalNo) {
+        (self.app, self.no)
+    }
+
+    fn weight(&self) -> usize {
+        self.pushes.len()
+    }
+}
+
 impl Lookups {
     pub(super) fn len(&self) -> usize {
-        self.awaited.len() + self.shown.len() + self.shown_under_way.len()
+        self.awaited.len() + self.profiles.len() + self.shown.len() + self.shown_under_way.len()
     }
 
     pub(super) fn watch_recalls(&mut self) {
@@ -66,6 +81,7 @@ impl Lookups {
 
     /// Queues the unanswered lookups for the next link.
     pub(super) fn link_lost(&mut self) {
+        self.profiles.link_lost();
         self.unsent = self.awaited.keys().copied().collect();
         self.metadata_under_way = 0;
         self.shown_under_way.drain(..).flatten().for_each(|list| self.shown.push(list));
@@ -73,6 +89,7 @@ impl Lookups {
     }
 
     pub(super) fn send(&mut self, link: &mut Link) {
+        self.profiles.send(link);
         let Some(watch) = &mut self.watch else { return };
         if !link.machine.is_live() || !link.speaks(Level::V0_3) {
             return;
@@ -104,6 +121,7 @@ impl Lookups {
                     }
                 }
             }
+            LookupReply::Profiles { are_stored } => self.profiles.handle_reply(cx, are_stored),
             LookupReply::Shown(all) => {
                 let lists = self.shown_under_way.pop_front().unwrap_or_default();
                 for (ShownList { conn, request, .. }, recalls) in lists.into_iter().zip(all) {

@@ -31,6 +31,10 @@ impl<M: MessageHandle> Live<M> {
                 self.check_shown(&publish, None, out);
                 return Ok(());
             }
+            if super::profile::is_report(&publish) {
+                self.report_profile(cx, &publish, None, out);
+                return Ok(());
+            }
             // Neither version can refuse a QoS 0 PUBLISH: accepting it in silence would be a lie ([MQTT-3.3.5-2]
             // allows to close).
             if let Some(reason) = reported_refusal(cx, &publish, out) {
@@ -79,6 +83,11 @@ impl<M: MessageHandle> Live<M> {
         let request = self.requests.next();
         if self.is_shown_list(&publish) {
             let reason = self.check_shown(&publish, Some(request), out);
+            self.inbound.push(packet_id, qos, request, reason);
+            return self.acknowledge(cx, out);
+        }
+        if super::profile::is_report(&publish) {
+            let reason = self.report_profile(cx, &publish, Some(request), out);
             self.inbound.push(packet_id, qos, request, reason);
             return self.acknowledge(cx, out);
         }

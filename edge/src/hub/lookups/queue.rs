@@ -1,22 +1,28 @@
-//! Limits and queues the lists that terminals publish to `$carillon/shown`. Apps take turns.
+//! Limits and queues what terminals ask the leader to look up. Apps take turns.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use cluster_proto::{AppId, EdgeMs, TerminalNo, link::LOOKUP_IDS_MAX};
 use fabric_core::token_bucket::{Rate, TokenBucket};
 
-use crate::messages::ShownList;
-
 const TERMINAL_PER_S: u64 = 1;
 const TERMINAL_BURST: u64 = 32;
-/// The most lists of one app that wait, each of up to about 1 KiB. Further ones are refused.
+/// The most requests of one app that wait, each of up to about 1 KiB. Further ones are refused.
 const QUEUED_PER_APP_MAX: usize = 32 * 1024;
 /// Full buckets are removed this often.
 const SWEEP_EVERY_MS: u64 = 1_000;
 
-#[derive(Debug, Default)]
-pub(super) struct ShownQueue {
-    by_app: BTreeMap<AppId, VecDeque<ShownList>>,
+/// A terminal's request that becomes part of a lookup.
+pub(super) trait Request {
+    fn sender(&self) -> (AppId, TerminalNo);
+
+    /// Returns how much of [`LOOKUP_IDS_MAX`] the request takes.
+    fn weight(&self) -> usize;
+}
+
+#[derive(Debug)]
+pub(super) struct Queue<R> {
+    by_app: BTreeMap<AppId, VecDeque<R>>,
     /// The keys of `by_app`, in the order of their turns.
     turns: VecDeque<AppId>,
     /// By terminal, so that reconnecting gains nothing.
@@ -24,17 +30,24 @@ pub(super) struct ShownQueue {
     sweep_at_ms: u64,
 }
 
-impl ShownQueue {
+impl<R> Default for Queue<R> {
+    fn default() -> Self {
+        Self { by_app: BTreeMap::new(), turns: VecDeque::new(), buckets: BTreeMap::new(), sweep_at_ms: 0 }
+    }
+}
+
+impl<R: Request> Queue<R> {
     pub(super) fn len(&self) -> usize {
         self.by_app.values().map(VecDeque::len).sum()
     }
 
-    /// Queues a list. Returns `false` if its terminal or app is over its limit.
-    pub(super) fn admit(&mut self, now_ms: EdgeMs, list: ShownList) -> bool {
-        let has_room = self.by_app.get(&list.app).is_none_or(|queue| queue.len() < QUEUED_PER_APP_MAX);
-        let is_admitted = has_room && self.take_token(list.no, now_ms.0);
+    /// Queues a request. Returns `false` if its terminal or app is over its limit.
+    pub(super) fn admit(&mut self, now_ms: EdgeMs, request: R) -> bool {
+        let (app, no) = request.sender();
+        let has_room = self.by_app.get(&app).is_none_or(|queue| queue.len() < QUEUED_PER_APP_MAX);
+        let is_admitted = has_room && self.take_token(no, now_ms.0);
         if is_admitted {
-            self.push(list);
+            self.push(request);
         }
         is_admitted
     }
@@ -51,23 +64,24 @@ impl ShownQueue {
         has_token
     }
 
-    /// Queues a list that has been admitted.
-    pub(super) fn push(&mut self, list: ShownList) {
-        let queue = self.by_app.entry(list.app).or_default();
+    /// Queues a request that has been admitted.
+    pub(super) fn push(&mut self, request: R) {
+        let (app, _) = request.sender();
+        let queue = self.by_app.entry(app).or_default();
         if queue.is_empty() {
-            self.turns.push_back(list.app);
+            self.turns.push_back(app);
         }
-        queue.push_back(list);
+        queue.push_back(request);
     }
 
-    /// Takes the lists for one lookup from the app whose turn it is.
-    pub(super) fn next_batch(&mut self) -> Option<Vec<ShownList>> {
+    /// Takes the requests for one lookup from the app whose turn it is.
+    pub(super) fn next_batch(&mut self) -> Option<Vec<R>> {
         let app = self.turns.pop_front()?;
         let queue = self.by_app.get_mut(&app)?;
         let (mut batch, mut room) = (Vec::new(), LOOKUP_IDS_MAX);
-        while let Some(list) = queue.pop_front_if(|list| list.pushes.len() <= room) {
-            room -= list.pushes.len();
-            batch.push(list);
+        while let Some(request) = queue.pop_front_if(|request| request.weight() <= room) {
+            room -= request.weight();
+            batch.push(request);
         }
         if queue.is_empty() {
             self.by_app.remove(&app);
@@ -83,7 +97,7 @@ mod tests {
     use cluster_proto::{PushId, link::INBOX_IDS_MAX};
 
     use super::*;
-    use crate::messages::ConnId;
+    use crate::messages::{ConnId, ShownList};
 
     fn list(app: u32, no: u32) -> ShownList {
         let (conn, pushes) = (ConnId { shard: 0, slot: 0, serial: 0 }, vec![PushId(1); INBOX_IDS_MAX]);
@@ -92,7 +106,7 @@ mod tests {
 
     #[test]
     fn a_terminal_gets_its_burst_and_then_its_rate_and_is_forgotten_when_idle() {
-        let mut queue = ShownQueue::default();
+        let mut queue = Queue::<ShownList>::default();
         let mut flood = |no, ms| (0..100).filter(|_| queue.admit(EdgeMs(ms), list(1, no))).count() as u64;
         assert_eq!(
             [flood(1, 0), flood(1, 1_000), flood(2, 60_000)],
@@ -103,7 +117,7 @@ mod tests {
 
     #[test]
     fn an_app_with_a_full_queue_delays_another_by_one_lookup() {
-        let mut queue = ShownQueue::default();
+        let mut queue = Queue::<ShownList>::default();
         assert_eq!((1..).take_while(|no| queue.admit(EdgeMs(0), list(1, *no))).count(), QUEUED_PER_APP_MAX);
         assert!(queue.admit(EdgeMs(0), list(2, 0)));
         let batches = [(); 3].map(|()| queue.next_batch().map(|batch| (batch[0].app.0, batch.len())));

@@ -1,0 +1,85 @@
+//! Sends the languages and time zones that terminals report to the leader.
+//!
+//! One batch is under way at a time. That keeps a terminal's reports in order, and bounds the log writes of an edge.
+
+use cluster_proto::{
+    AppId, Level, TerminalNo,
+    link::{Lookup, PublishOutcome, RefuseReason, SessionRequestBody},
+};
+
+use super::queue::{Queue, Request};
+use crate::{
+    hub::{context::Context, link::Link},
+    messages::{ProfileReport, ToShard},
+};
+
+#[derive(Debug, Default)]
+pub(in crate::hub) struct Profiles {
+    queue: Queue<ProfileReport>,
+    /// Reports of one app, kept until the leader responds.
+    batch: Vec<ProfileReport>,
+    /// Whether the batch was sent on the current link.
+    is_sent: bool,
+}
+
+impl Request for ProfileReport {
+    fn sender(&self) -> (AppId, TerminalNo) {
+        (self.app, self.no)
+    }
+
+    fn weight(&self) -> usize {
+        1
+    }
+}
+
+impl Profiles {
+    pub(super) fn len(&self) -> usize {
+        self.queue.len() + self.batch.len()
+    }
+
+    pub(in crate::hub) fn add(&mut self, cx: &mut Context, link: &Link, report: ProfileReport) {
+        let ProfileReport { conn, request, .. } = report;
+        let result = if !link.shared.has_level_8() {
+            // An error would disconnect an MQTT 3 client again and again.
+            Ok(PublishOutcome::NoSubscribers)
+        } else if self.queue.admit(cx.now_ms, report) {
+            return;
+        } else {
+            Err(RefuseReason::Quota)
+        };
+        if let Some(request) = request {
+            cx.respond(conn, ToShard::ProfileStored(conn, request, result));
+        }
+    }
+
+    pub(super) fn link_lost(&mut self) {
+        self.is_sent = false;
+    }
+
+    pub(super) fn send(&mut self, link: &mut Link) {
+        if self.is_sent {
+            return;
+        }
+        if self.batch.is_empty() {
+            self.batch = self.queue.next_batch().unwrap_or_default();
+        }
+        if let Some(first) = self.batch.first()
+            && link.machine.is_live()
+            && link.speaks(Level::V0_3)
+        {
+            let reports = self.batch.iter().map(|report| (report.no, report.change.clone())).collect();
+            link.machine.request(SessionRequestBody::Lookup(Lookup::Profiles(first.app, reports)));
+            self.is_sent = true;
+        }
+    }
+
+    pub(super) fn handle_reply(&mut self, cx: &mut Context, are_stored: bool) {
+        self.is_sent = false;
+        let result = if are_stored { Ok(PublishOutcome::Accepted) } else { Err(RefuseReason::Unavailable) };
+        for ProfileReport { conn, request, .. } in self.batch.drain(..) {
+            if let Some(request) = request {
+                cx.respond(conn, ToShard::ProfileStored(conn, request, result));
+            }
+        }
+    }
+}

@@ -1,0 +1,30 @@
+//! Passes the languages and time zones that terminals report to the hub.
+
+use cluster_proto::{link::PublishResult, profile::ProfileChange};
+use fabric_core::mqtt::RequestNo;
+
+use super::{GATHERED_TRANSIENT_MAX, Shard, Transport};
+use crate::messages::{ConnId, ProfileReport, ToHub};
+
+impl<T: Transport> Shard<T> {
+    /// A report with QoS 0 is dropped while too much waits for the hub, like other QoS 0 messages.
+    pub(super) fn report_profile(&mut self, slot: u32, request: Option<RequestNo>, change: ProfileChange) {
+        let Some(no) = self.no_of(slot) else { return };
+        if request.is_some() || self.to_hub.len() < GATHERED_TRANSIENT_MAX {
+            self.ask(slot, |conn, app, _| {
+                ToHub::ReportProfile(Box::new(ProfileReport { conn, request, app, no, change }))
+            });
+        }
+    }
+
+    pub(super) fn profile_stored(&mut self, conn: ConnId, request: RequestNo, result: PublishResult) {
+        if self.connection(conn.slot, conn.serial).is_none() {
+            return;
+        }
+        self.with_session(conn.slot, |session, at, out| session.handle_published(at, request, result, out));
+        // The packets that waited may have had messages for this shard.
+        self.show_burst();
+        self.read_on(conn.slot);
+        self.show_burst();
+    }
+}
