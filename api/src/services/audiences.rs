@@ -11,7 +11,7 @@ use fabric_core::audience::Text;
 use raft_store::{Applied, CommandBody};
 use tonic::{Request, Response, Status};
 
-use super::{Services, audience_request, page, validate};
+use super::{Services, audience_request, category, page, validate};
 use crate::{reason::Reason, status};
 
 /// Of saved audiences, each of which may be large.
@@ -110,6 +110,7 @@ impl Audiences for Services {
         let caller = self.authorizer.allow(&request)?;
         let asked = request.into_inner();
         let (app, _) = self.app_for(&caller, &asked.app).await?;
+        let category = category::read(&asked.category)?;
         let after = match asked.after.split_once(':') {
             None if asked.after.is_empty() => None,
             Some(("terminal", id)) => Some(OptOut::Terminal(validate::id("after", id.to_owned())?)),
@@ -123,9 +124,10 @@ impl Audiences for Services {
             }
         };
         self.linearize().await?;
-        let mut names = self.tables.opt_outs(app, after.as_ref(), page::ITEMS_MAX + 1);
+        let mut names = self.tables.opt_outs(app, category.as_deref(), after.as_ref(), page::ITEMS_MAX + 1);
         let next = last_before_more(&mut names, page::ITEMS_MAX).map(written).unwrap_or_default();
-        let mut answer = admin::ListOptOutsResponse { next, ..Default::default() };
+        let categories = self.tables.opt_out_categories(app).into_iter().collect();
+        let mut answer = admin::ListOptOutsResponse { next, categories, ..Default::default() };
         for name in names {
             match name {
                 OptOut::Terminal(id) => answer.ids.push(id.into()),
@@ -150,11 +152,15 @@ impl Services {
             names.iter().filter_map(|name| if let OptOut::Terminal(id) = name { Some(id) } else { None });
         self.refuse_bridges(app, ids.filter(|_| is_out))?;
         let what = names.iter().map(written).collect::<Vec<_>>().join(", ");
+        let (what, change) = match category::read(&asked.category)? {
+            None => (what, AudienceChange::SetOptOuts { app, names, is_out }),
+            Some(category) => (
+                format!("category {category}: {what}"),
+                AudienceChange::SetCategoryOptOuts { app, category, names, is_out },
+            ),
+        };
         let act = caller.routine(if is_out { "opt-out.add" } else { "opt-out.remove" }, app_name, what);
-        match self
-            .propose_as(act, CommandBody::Audience(AudienceChange::SetOptOuts { app, names, is_out }))
-            .await?
-        {
+        match self.propose_as(act, CommandBody::Audience(change)).await? {
             Applied::Changed { changed, .. } => Ok(admin::OptOutResponse { changed }),
             other => Err(status::unexpected(&other)),
         }

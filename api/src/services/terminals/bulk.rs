@@ -7,6 +7,7 @@ use cluster_proto::{
     AppId, Audience, TerminalNo, TerminalSet, admin,
     audit::Act,
     command::{AttributeChange, TerminalChange, ValueChange},
+    profile::ProfileChange,
 };
 use fabric_core::audience::Text;
 use raft_store::{Applied, CommandBody, Tables};
@@ -15,7 +16,7 @@ use tonic::Status;
 use crate::{
     auth::Caller,
     reason::Reason,
-    services::{Services, audience_request, spelling, validate},
+    services::{Services, audience_request, profile, spelling, validate},
     status,
 };
 
@@ -43,16 +44,27 @@ impl Services {
         mut request: admin::UpdateTerminalsRequest,
     ) -> Result<admin::UpdateTerminalsResponse, Status> {
         let (change, values) = validate::attribute_change(&mut request)?;
+        let admin::UpdateTerminalsRequest { language, time_zone, quiet_hours, .. } = &request;
+        let profile = profile::change("", language.as_deref(), time_zone.as_deref(), quiet_hours.as_deref())?;
         let audience = audience_request::of_terminals(request.audience)?;
         let act = caller.routine(
             "terminal.update",
             name,
-            format_args!("{} of {}", attributes(&change, &values), Text(&audience)),
+            format_args!("{} of {}", attributes(&change, &values, &profile), Text(&audience)),
         );
         let warnings = spelling::of_update(&self.tables, app, &audience, &change, &values);
         let meant = self.resolve_audience(app, audience, String::new()).await?;
         let body = |terminals| {
             let change = AttributeChange::clone(&change);
+            if !profile.is_empty() {
+                let (attributes, profile) = (Box::new((change, values.clone())), profile.clone());
+                return CommandBody::Terminal(TerminalChange::UpdateProfiles {
+                    app,
+                    terminals,
+                    attributes,
+                    profile,
+                });
+            }
             match values == ValueChange::default() {
                 true => CommandBody::UpdateTerminals { app, terminals, change },
                 false => CommandBody::Terminal(TerminalChange::UpdateTagValues {
@@ -63,7 +75,10 @@ impl Services {
                 }),
             }
         };
-        let size = StepSize { terminals: UPDATED_AT_ONCE, added: cost(&change.set) + cost(&values.add) };
+        // A sign-out costs about as much as a deletion.
+        let signs_out = change.alias.is_some() && self.tables.alias_change_logs_out(app);
+        let terminals = if signs_out { DELETED_AT_ONCE } else { UPDATED_AT_ONCE };
+        let size = StepSize { terminals, added: cost(&change.set) + cost(&values.add) };
         let (changed, left) = self.in_steps(act, &meant, size, "changed", body).await?;
         Ok(admin::UpdateTerminalsResponse { changed, left, warnings })
     }
@@ -152,8 +167,14 @@ fn cost(tags: &[(String, String)]) -> usize {
 }
 
 /// Names the attributes that change, without their values, which may be personal data.
-fn attributes(change: &AttributeChange, values: &ValueChange) -> String {
+fn attributes(change: &AttributeChange, values: &ValueChange, profile: &ProfileChange) -> String {
     let tags = change.set.iter().chain(&values.add).chain(&values.remove);
     let keys = tags.map(|(key, _)| key).chain(&change.remove).map(|key| format!("tag {key}"));
-    keys.chain(change.alias.iter().map(|_| "alias".to_owned())).collect::<Vec<_>>().join(", ")
+    let others = [
+        change.alias.is_some().then_some("alias"),
+        profile.language.is_some().then_some("language"),
+        profile.time_zone.is_some().then_some("time zone"),
+        profile.quiet_hours.is_some().then_some("quiet hours"),
+    ];
+    keys.chain(others.into_iter().flatten().map(str::to_owned)).collect::<Vec<_>>().join(", ")
 }

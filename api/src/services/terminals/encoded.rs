@@ -2,7 +2,7 @@
 //! bounded size.
 
 use bytes::Bytes;
-use cluster_proto::command::NewTerminal;
+use cluster_proto::{limits::TAGS_MAX, profile::Registration};
 use prost::Message as _;
 use tonic::Status;
 
@@ -13,7 +13,7 @@ const CHUNK_TERMINALS: usize = 5_000;
 const CHUNK_BYTES: usize = 512 * 1024;
 const CHUNK_TAGS: usize = 32 * 1024;
 const CHUNK_READ_BYTES: usize = 2 * CHUNK_BYTES;
-/// Estimated memory of a terminal or a tag, beside its text.
+/// Estimated memory of a terminal, its profile or a tag, beside its text.
 const ITEM_COST: usize = 96;
 
 /// [`cluster_proto::admin::RegisterRequest`] with its terminals still encoded.
@@ -35,7 +35,7 @@ impl EncodedRequest {
 /// The terminals of one command.
 #[derive(Default)]
 pub(super) struct Chunk {
-    pub terminals: Vec<NewTerminal>,
+    pub terminals: Vec<Registration>,
     bytes: usize,
     tags: usize,
     /// Of the request. Reading them blocks the runtime, and repeated tags make them far more than `bytes`.
@@ -45,8 +45,8 @@ pub(super) struct Chunk {
 impl Chunk {
     /// The next terminals, each given with its encoded length; none at the end.
     pub(super) fn next_of(
-        rest: &mut impl Iterator<Item = Result<(NewTerminal, usize), Status>>,
-    ) -> Result<Vec<NewTerminal>, Status> {
+        rest: &mut impl Iterator<Item = Result<(Registration, usize), Status>>,
+    ) -> Result<Vec<Registration>, Status> {
         let mut chunk = Self::default();
         while !chunk.is_full()
             && let Some(terminal) = rest.next()
@@ -57,13 +57,15 @@ impl Chunk {
         Ok(chunk.terminals)
     }
 
-    pub(super) fn push(&mut self, new: NewTerminal, encoded_len: usize) {
+    pub(super) fn push(&mut self, registration: Registration, encoded_len: usize) {
+        let new = &registration.terminal;
         self.read_bytes += encoded_len;
         let tags = new.tags.as_deref().unwrap_or_default();
-        self.tags += tags.len();
+        // A merge also rewrites the tags that are kept.
+        self.tags += if registration.merges_tags { TAGS_MAX } else { tags.len() };
         self.bytes += tags.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>();
         self.bytes += new.id.as_str().len() + new.alias.as_ref().map_or(0, String::len);
-        self.terminals.push(new);
+        self.terminals.push(registration);
     }
 
     pub(super) fn is_full(&self) -> bool {
@@ -75,20 +77,20 @@ impl Chunk {
 
     /// Its estimated memory.
     pub(super) fn cost(&self) -> usize {
-        self.bytes + ITEM_COST * (self.terminals.len() + self.tags)
+        self.bytes + ITEM_COST * (2 * self.terminals.len() + self.tags)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use cluster_proto::{TerminalId, admin};
+    use cluster_proto::{TerminalId, admin, command::NewTerminal};
 
     use super::*;
 
     #[test]
     fn small_terminals_with_a_long_encoding_fill_a_chunk() {
         let terminal = NewTerminal { id: TerminalId::new("tv").expect("an id"), tags: None, alias: None };
-        let mut all = std::iter::repeat_n(Ok((terminal, CHUNK_READ_BYTES / 2)), 5);
+        let mut all = std::iter::repeat_n(Ok((Registration::from(terminal), CHUNK_READ_BYTES / 2)), 5);
         assert_eq!(Chunk::next_of(&mut all).expect("valid").len(), 2);
     }
 

@@ -7,7 +7,8 @@ use bytes::Bytes;
 use cluster_proto::{
     AppId, TerminalNo,
     admin::{self, RegisterStreamResponse, Stop},
-    command::NewTerminal,
+    command::TerminalChange,
+    profile::Registration,
 };
 use futures_util::{
     FutureExt as _, StreamExt as _,
@@ -56,7 +57,7 @@ impl Services {
         let mut warning = None;
         let terminals = all.iter().enumerate().map(|(at, encoded)| {
             let terminal = Requested::read(at, encoded)?.into_owned();
-            warning = warning.take().or_else(|| spelling::of_terminal(&terminal));
+            warning = warning.take().or_else(|| spelling::of_terminal(&terminal.terminal));
             Ok((terminal, encoded.len()))
         });
         let (_, registered) = self.register_all(app, all.len(), terminals).await?;
@@ -85,7 +86,7 @@ impl Services {
         &self,
         app: AppId,
         len: usize,
-        mut rest: impl Iterator<Item = Result<(NewTerminal, usize), Status>>,
+        mut rest: impl Iterator<Item = Result<(Registration, usize), Status>>,
     ) -> Result<(Vec<TerminalNo>, u64), Status> {
         if self.group().disk_full() {
             return Err(status::disk_full());
@@ -97,7 +98,7 @@ impl Services {
             if terminals.is_empty() {
                 return Ok((all, registered));
             }
-            let failed = match self.propose(CommandBody::RegisterTerminals { app, terminals }).await {
+            let failed = match self.propose(command(app, terminals)).await {
                 Ok(Applied::Registered { nos, new }) => {
                     all.extend(nos);
                     registered += new;
@@ -160,6 +161,14 @@ impl Services {
             return Ok(answer);
         }
     }
+}
+
+/// Uses the command that every level has, if that can express the registrations.
+fn command(app: AppId, all: Vec<Registration>) -> CommandBody {
+    if all.iter().any(|one| one.merges_tags || !one.profile.is_empty()) {
+        return CommandBody::Terminal(TerminalChange::Register(app, all));
+    }
+    CommandBody::RegisterTerminals { app, terminals: all.into_iter().map(|one| one.terminal).collect() }
 }
 
 /// The message that the server has just announced with an empty one, and its memory.
@@ -265,9 +274,12 @@ impl Run {
                 self.take(answer)?;
             }
         }
-        self.warning = self.warning.take().or_else(|| terminals.iter().find_map(spelling::of_terminal));
+        self.warning = self
+            .warning
+            .take()
+            .or_else(|| terminals.iter().find_map(|one| spelling::of_terminal(&one.terminal)));
         // The command is encoded at once, so that no answer holds its terminals.
-        let body = CommandBody::RegisterTerminals { app: self.app, terminals };
+        let body = command(self.app, terminals);
         let proposed = self.services.group().propose_all(&[Command::own(body)]);
         self.in_flight
             .push_back(Box::pin(async move { (first, len, proposed.one().await.map_err(status::propose)) }));

@@ -5,13 +5,22 @@
 
 use std::fmt::Display;
 
-use cluster_proto::{TerminalId, audience::check_alias, command::NewTerminal, limits::TAGS_MAX};
+use cluster_proto::{
+    TerminalId,
+    audience::check_alias,
+    command::NewTerminal,
+    limits::TAGS_MAX,
+    profile::{ProfileChange, Registration},
+};
 use tonic::Status;
 
 use crate::{
     intake::wire::{Value, next_field},
     reason::Reason,
-    services::validate::{check_tags, too_much, wrong},
+    services::{
+        profile,
+        validate::{check_tags, too_much, wrong},
+    },
 };
 
 type Tag<'a> = (&'a str, &'a str);
@@ -22,12 +31,15 @@ pub(super) struct Requested<'a> {
     /// Sorted, each once.
     tags: Vec<Tag<'a>>,
     alias: Option<&'a str>,
+    merges_tags: bool,
+    profile: ProfileChange,
 }
 
 impl<'a> Requested<'a> {
     /// `at`: its place in the request or stream, for messages.
     pub(super) fn read(at: usize, encoded: &'a [u8]) -> Result<Self, Status> {
-        let Fields { id, mut tags, alias, listed } = Fields::decode(encoded).ok_or_else(|| malformed(at))?;
+        let Fields { id, mut tags, alias, listed, merges_tags, language, time_zone, quiet_hours } =
+            Fields::decode(encoded).ok_or_else(|| malformed(at))?;
         let wrong =
             |reason, field, error: &dyn Display| wrong(reason, &format!("terminals[{at}].{field}"), error);
         let id = TerminalId::new(id).map_err(|error| wrong(Reason::TerminalIdInvalid, "id", &error))?;
@@ -44,16 +56,18 @@ impl<'a> Requested<'a> {
         if let Some(alias) = alias.filter(|alias| !alias.is_empty()) {
             check_alias(alias).map_err(|error| wrong(Reason::LabelInvalid, "alias", &error))?;
         }
-        Ok(Self { id, tags, alias })
+        let profile = profile::change(format_args!("terminals[{at}]."), language, time_zone, quiet_hours)?;
+        Ok(Self { id, tags, alias, merges_tags, profile })
     }
 
-    pub(super) fn into_owned(self) -> NewTerminal {
+    pub(super) fn into_owned(self) -> Registration {
         let tags: Vec<_> = self.tags.iter().map(|&(key, value)| (key.to_owned(), value.to_owned())).collect();
-        NewTerminal {
+        let terminal = NewTerminal {
             id: self.id,
             tags: Some(tags).filter(|tags| !tags.is_empty()),
             alias: self.alias.map(str::to_owned),
-        }
+        };
+        Registration { terminal, merges_tags: self.merges_tags, profile: self.profile }
     }
 }
 
@@ -72,32 +86,42 @@ struct Fields<'a> {
     alias: Option<&'a str>,
     /// Each value of `tag_lists` with its key.
     listed: Vec<Tag<'a>>,
+    merges_tags: bool,
+    language: Option<&'a str>,
+    time_zone: Option<&'a str>,
+    quiet_hours: Option<&'a str>,
 }
 
 impl<'a> Fields<'a> {
     /// Returns `None` if the message is malformed.
-    fn decode(message: &'a [u8]) -> Option<Self> {
+    fn decode(mut message: &'a [u8]) -> Option<Self> {
         let mut fields = Self::default();
         let mut lists = Vec::new();
         let mut values = Vec::new();
-        for_each_field(message, 4, |number, bytes| {
-            match number {
-                1 => fields.id = text(bytes)?,
-                2 => {
+        while !message.is_empty() {
+            match next_field(&mut message)? {
+                (1, Value::Delimited(bytes)) => fields.id = text(bytes)?,
+                (2, Value::Delimited(bytes)) => {
                     let mut value = "";
                     let key = map_entry(bytes, |bytes| text(bytes).map(|text| value = text))?;
                     fields.tags.push((key, value));
                 }
-                3 => fields.alias = Some(text(bytes)?),
-                _ => {
+                (3, Value::Delimited(bytes)) => fields.alias = Some(text(bytes)?),
+                (4, Value::Delimited(bytes)) => {
                     let first = values.len();
                     let mut add = |_, bytes| text(bytes).map(|text| values.push(text));
                     let key = map_entry(bytes, |list| for_each_field(list, 1, &mut add))?;
                     lists.push((key, first..values.len()));
                 }
+                (40, Value::Delimited(bytes)) => fields.language = Some(text(bytes)?),
+                (41, Value::Delimited(bytes)) => fields.time_zone = Some(text(bytes)?),
+                (42, Value::Delimited(bytes)) => fields.quiet_hours = Some(text(bytes)?),
+                (55, Value::Varint(number)) => fields.merges_tags = number != 0,
+                // A known field with the wrong wire type.
+                (1..=4 | 40..=42 | 55, _) => return None,
+                _ => {}
             }
-            Some(())
-        })?;
+        }
         keep_last_of_each_key(&mut fields.tags);
         keep_last_of_each_key(&mut lists);
         for (key, range) in lists {
@@ -154,7 +178,7 @@ mod tests {
     use crate::reason;
 
     fn read(terminal: &admin::NewTerminal) -> Result<NewTerminal, Status> {
-        Requested::read(0, &terminal.encode_to_vec()).map(Requested::into_owned)
+        Requested::read(0, &terminal.encode_to_vec()).map(|read| read.into_owned().terminal)
     }
 
     #[test]
@@ -192,6 +216,10 @@ mod tests {
             tags: [(text(), text()), (text(), text())].into(),
             alias: Some(text()).filter(|alias| alias != "a"),
             tag_lists: [(text(), admin::TagValues { values: vec![text(), text()] })].into(),
+            merge_tags: text().is_empty(),
+            language: Some(text()),
+            time_zone: Some(text()),
+            quiet_hours: Some(text()),
         }
     }
 
@@ -215,6 +243,9 @@ mod tests {
             listed.sort_by_key(|&(key, _)| key);
             let wanted = (&*generated.id, tags, generated.alias.as_deref(), listed);
             assert_eq!((ours.id, ours.tags, ours.alias, ours.listed), wanted, "{bytes:02x?}");
+            let profile = [&generated.language, &generated.time_zone, &generated.quiet_hours];
+            assert_eq!([ours.language, ours.time_zone, ours.quiet_hours], profile.map(Option::as_deref));
+            assert_eq!(ours.merges_tags, generated.merge_tags);
         }
     }
 }
