@@ -40,6 +40,10 @@ export class Backend {
     return this.api.get(`/pushes/${push}/terminals/${this.terminal}`);
   }
 
+  profile(): Promise<{ language: string; timeZone: string }> {
+    return this.api.get(`/terminals/${this.terminal}`);
+  }
+
   async hasAddress(): Promise<boolean> {
     const terminal = await this.api.get<{ wakeAddress?: { service: string } }>(`/terminals/${this.terminal}`);
     return Boolean(terminal.wakeAddress?.service);

@@ -99,10 +99,10 @@ export class Connection {
     });
   }
 
-  /** Resolves when the node has confirmed the ids. */
-  async publish(name: string, ids: string[]): Promise<void> {
+  /** Resolves when the node has confirmed the lines. */
+  async publish(name: string, lines: string[]): Promise<void> {
     this.signal.throwIfAborted();
-    await this.client.publishAsync(`$carillon/${name}`, ids.join('\n'), { qos: 1 });
+    await this.client.publishAsync(`$carillon/${name}`, lines.join('\n'), { qos: 1 });
   }
 
   /** The node disconnects if it refuses the credential. */

@@ -1,5 +1,6 @@
 import { chooseListeners, type CredentialSource, fetchCredential } from './credentials.js';
 import { InboxClient, Unauthorized, type WakeAddress } from './inbox-client.js';
+import { type Profile, resolveProfile } from './profile.js';
 import { isId, NO_ID, parseEnvelope, parseWake, type Push, type Signal } from './push.js';
 import { type Handlers, Receiver, warn } from './receiver.js';
 import { flushReports, queueReport } from './reports.js';
@@ -77,6 +78,13 @@ export class Inbox {
   /** Stores a report. A connected `Terminal` sends it, or else the next `flush`, `fetch` or `wake`. */
   report(kind: 'displayed' | 'opened', id: string): Promise<void> {
     return queueReport(this.store, kind, id);
+  }
+
+  /** Reports the language and time zone, and resolves once the cluster has stored them. */
+  async setProfile(profile: Profile): Promise<void> {
+    const { language, timeZone } = resolveProfile(profile);
+    if (language === undefined && timeZone === undefined) return;
+    await this.call(await this.access(), 'POST', '/profile', { language, time_zone: timeZone });
   }
 
   /** Sends the queued reports. */

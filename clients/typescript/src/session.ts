@@ -6,6 +6,8 @@ import {
   fetchCredential,
   renewalTime,
 } from './credentials.js';
+import { type Profile, resolveProfile } from './profile.js';
+import { members } from './push.js';
 import { type Handlers, Receiver, warn } from './receiver.js';
 import { flushReports } from './reports.js';
 import type { Store } from './store.js';
@@ -14,12 +16,15 @@ import { backoff, sleep } from './time.js';
 const BAD_CREDENTIAL = 0x86;
 const NOT_AUTHORIZED = 0x87;
 const TAKEN_OVER = 0x8e;
+const INVALID_PAYLOAD = 0x99;
 
 /** Only a connection that lasts this long resets the backoff, so that an edge that accepts and drops is not hammered. */
 const STABLE_MS = 5_000;
 const REDELIVERY_MAX_MS = 300_000;
 /** After this many failures the edges may have moved, and a new credential names the current ones. */
 const FAILURES_PER_CREDENTIAL = 10;
+/** No event tells of a new time zone. */
+const PROFILE_CHECK_MS = 60_000;
 
 export interface SessionOptions {
   store: Store;
@@ -43,10 +48,12 @@ export class Session {
   private reporting = Promise.resolve();
   private isReportDue = false;
   private isOnline = false;
+  private profilePause = new AbortController();
 
   constructor(
     private readonly options: SessionOptions,
     private readonly handlers: Handlers,
+    private readonly profile: Readonly<Profile>,
     private readonly signal: AbortSignal,
     private readonly onState: (state: SessionState) => void,
   ) {
@@ -69,6 +76,11 @@ export class Session {
   interrupt(): void {
     this.pause.abort();
     this.connection?.close();
+  }
+
+  /** Call it after changing the profile. */
+  sendProfile(): void {
+    this.profilePause.abort();
   }
 
   sendReports(): void {
@@ -122,6 +134,7 @@ export class Session {
         this.onState('online');
         this.sendReports();
         void this.keepRenewing(connection, credential);
+        if (connection.hasMetadata) void this.keepReportingProfile(connection);
         void this.retry(connection, async () => {
           await earlierHandlers;
           const shown = await this.receiver.shown();
@@ -154,6 +167,28 @@ export class Session {
         if (renewed?.terminal === terminal && renewed.username === username) connection.renew(renewed);
         else connection.close();
       });
+    }
+  }
+
+  /** Reports on every connection, because the cluster may have lost or replaced the values. */
+  private async keepReportingProfile(connection: Connection): Promise<void> {
+    const sent: Record<string, string> = {};
+    connection.signal.addEventListener('abort', () => this.profilePause.abort());
+    while (!connection.signal.aborted) {
+      const { signal } = (this.profilePause = new AbortController());
+      await this.retry(connection, async () => {
+        const { language, timeZone } = resolveProfile(this.profile);
+        for (const [name, value] of Object.entries({ language, 'time-zone': timeZone })) {
+          if (typeof value !== 'string' || value === sent[name]) continue;
+          delete sent[name];
+          await connection.publish(name, [value]).catch((error: unknown) => {
+            if (members(error).code !== INVALID_PAYLOAD) throw error;
+            warn(this.handlers, new Error(`the ${name} "${value}" was refused; use a value like pt-BR or Asia/Tokyo`));
+          });
+          sent[name] = value;
+        }
+      });
+      await sleep(PROFILE_CHECK_MS, signal);
     }
   }
 

@@ -2,6 +2,7 @@ import { type DisplayOptions, mayNotify, Notifier } from './browser/notifier.js'
 import { subscribe, unsubscribe } from './browser/subscription.js';
 import type { CredentialSource } from './credentials.js';
 import { Inbox } from './inbox.js';
+import type { Profile } from './profile.js';
 import { type Handlers, warn } from './receiver.js';
 import { Session, type SessionOptions, type SessionState } from './session.js';
 import { broadcast, openChannel, type TabMessage } from './tabs.js';
@@ -11,7 +12,7 @@ type FinalState = 'signed-out' | 'taken-over' | 'closed';
 /** `standby`: another tab may hold the connection. `offline`: retrying. A final state needs a new `Terminal`. */
 export type TerminalState = 'standby' | 'connecting' | 'online' | 'offline' | FinalState;
 
-export interface TerminalOptions extends SessionOptions, Handlers, DisplayOptions {
+export interface TerminalOptions extends SessionOptions, Handlers, DisplayOptions, Profile {
   /** A worker that calls `handleWakes`. With it, notifications are shown unless `onPush` returns false. */
   serviceWorker?: ServiceWorkerRegistration;
   onState?(state: TerminalState): void;
@@ -23,6 +24,7 @@ export class Terminal {
   private readonly notifier?: Notifier;
   private readonly handlers: Handlers;
   private readonly inbox: Inbox;
+  private readonly profile: Profile;
   private readonly channel: BroadcastChannel;
   private readonly lifetime = new AbortController();
   /** Aborts when this tab stops holding or awaiting the connection. */
@@ -39,10 +41,12 @@ export class Terminal {
     this.notifier = serviceWorker && new Notifier(serviceWorker, store, options);
     this.handlers = this.notifier ?? options;
     this.inbox = new Inbox(store, this.handlers);
+    this.profile = { language: options.language, timeZone: options.timeZone };
     this.channel = openChannel(store);
-    this.channel.onmessage = ({ data }: MessageEvent<TabMessage>) => {
+    this.channel.onmessage = ({ data }: MessageEvent<TabMessage | Profile>) => {
       if (data === 'report-queued') this.session?.sendReports();
       else if (data === 'signed-out' || data === 'taken-over') this.finish(data);
+      else if (typeof data === 'object') this.changeProfile(data);
     };
     this.running = this.takeTurn();
 
@@ -66,6 +70,13 @@ export class Terminal {
   /** Reports that the user opened the push. Resolves once the report is stored, also while offline. */
   opened(id: string): Promise<void> {
     return this.inbox.report('opened', id);
+  }
+
+  /** Changes the options `language` and `timeZone` in all open tabs. They are reported once the terminal is online. */
+  setProfile({ language, timeZone }: Profile): void {
+    if (this.lifetime.signal.aborted) return;
+    this.channel.postMessage({ language, timeZone });
+    this.changeProfile({ language, timeZone });
   }
 
   /** Asks for permission and subscribes to Web Push. Call it from a click. Returns false if the user declines. */
@@ -100,6 +111,11 @@ export class Terminal {
     await this.running;
   }
 
+  private changeProfile({ language = this.profile.language, timeZone = this.profile.timeZone }: Profile): void {
+    Object.assign(this.profile, { language, timeZone });
+    this.session?.sendProfile();
+  }
+
   private async takeTurn(): Promise<void> {
     this.turn.abort();
     this.turn = new AbortController();
@@ -111,7 +127,9 @@ export class Terminal {
       await this.options.store.lock('connection', signal, async () => {
         if (signal.aborted) return;
         this.setState('connecting');
-        this.session = new Session(this.options, this.handlers, signal, (state) => this.onSessionState(state));
+        this.session = new Session(this.options, this.handlers, this.profile, signal, (state) =>
+          this.onSessionState(state),
+        );
         run = this.session.run();
         // A tab that is being frozen cannot wait for its socket to close.
         await aborted;

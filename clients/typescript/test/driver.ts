@@ -9,6 +9,7 @@ const requests = new Map<number, { resolve(result: unknown): void; reject(error:
 let lastId = 0;
 let store: Store;
 let inbox: Inbox;
+let terminal: Terminal | undefined;
 
 function send(message: object): void {
   console.log(JSON.stringify(message));
@@ -46,10 +47,12 @@ const methods = {
     return { capabilities: ['mqtt', 'inbox', 'wake'] };
   },
   connect(): void {
-    new Terminal({ store, credential, ...handlers, onState: (state) => ask('state', { state }) });
+    terminal = new Terminal({ store, credential, ...handlers, onState: (state) => ask('state', { state }) });
   },
   report: (params: { kind: 'displayed' | 'opened'; push: string }) => inbox.report(params.kind, params.push),
   register: (webpush: PushSubscriptionJSON) => inbox.register(credential, () => ({ webpush })),
+  profile: (params: { language?: string; time_zone?: string }) =>
+    (terminal ?? inbox).setProfile({ language: params.language, timeZone: params.time_zone }),
   fetch: () => inbox.fetch(),
   logout: () => inbox.logOut(),
   async wake(params: { body: string }): Promise<object> {

@@ -1,6 +1,7 @@
 // The entry point for service workers. It must not import MQTT.js: a worker that connects would evict its page.
 
 import { Inbox } from '../inbox.js';
+import type { Profile } from '../profile.js';
 import { type Handlers, warn } from '../receiver.js';
 import type { Store } from '../store.js';
 import { indexedDbStore } from './indexed-db-store.js';
@@ -11,7 +12,7 @@ export { indexedDbStore };
 
 declare const self: ServiceWorkerGlobalScope;
 
-export interface WorkerOptions extends Partial<Handlers>, DisplayOptions {
+export interface WorkerOptions extends Partial<Handlers>, DisplayOptions, Profile {
   /** The store of the page's `Terminal`. The default is `indexedDbStore()`. */
   store?: Store;
   /** Called for a click on a notification, instead of opening its link. */
@@ -37,6 +38,7 @@ export function handleWakes(options: WorkerOptions = {}): Inbox {
       const fetched = await inbox.wake(body, (signal) => notifier.showPlaceholder(signal), { alone });
       // Those that are left stand for pushes that were recalled or have expired.
       if (fetched && !alone) await notifier.closePlaceholders();
+      if (fetched) await inbox.setProfile(options).catch((error) => warn(options, error));
     } finally {
       if (declared) notifier.declared.delete(declared.id);
     }

@@ -23,6 +23,10 @@ internal class Inbox(private val failover: Failover, private val urls: List<Stri
 
     fun removeAddress(): Unit = call("DELETE", "/inbox/address") {}
 
+    fun setProfile(language: String?, timeZone: String?) {
+        call("POST", "/inbox/profile", JSONObject().putOpt("language", language).putOpt("time_zone", timeZone)) {}
+    }
+
     fun firstPage(shown: List<String>): Page = page("shown=${shown.joinToString(",")}")
 
     fun nextPage(cursor: String): Page = page("cursor=${URLEncoder.encode(cursor, "UTF-8")}")

@@ -3,6 +3,8 @@ package carillon
 import java.io.Closeable
 import java.io.File
 import java.io.IOException
+import java.util.Locale
+import java.util.TimeZone
 
 /**
  * Receives the pushes of one installation, each once.
@@ -56,6 +58,18 @@ public class Terminal internal constructor(
         inbox(it).updateAddress(address.toJson(it.keys.subscription))
         fetch()
     }
+
+    /**
+     * Reports the language and time zone, by default the device's. Null keeps a value, and "" removes it.
+     *
+     * A failed call is not queued, so repeat it.
+     */
+    @JvmOverloads
+    @Throws(IOException::class)
+    public fun setProfile(
+        language: String? = Locale.getDefault().toLanguageTag(),
+        timeZone: String? = TimeZone.getDefault().id,
+    ): Unit = withRegistration { inbox(it).setProfile(language, timeZone) }
 
     /** Handles all pending pushes and recalls, and sends the queued reports. */
     @Throws(IOException::class)

@@ -69,6 +69,7 @@ private class Driver : PushHandler {
             "open" -> open(File(params.getString("store")))
             "register" -> terminal.register(credential(), Address.WebPush(params.getString("endpoint")))
             "report" -> report(params.getString("kind"), params.getString("push"))
+            "profile" -> terminal.setProfile(params.optString("language", null), params.optString("time_zone", null))
             "fetch" -> terminal.fetch()
             "wake" -> wake(Base64.getDecoder().decode(params.getString("body")))
             "logout" -> terminal.logout()
