@@ -56,6 +56,7 @@ pub(in crate::cli) struct List<'a> {
     /// The separator that a first line `sep=` named.
     separator: Option<u8>,
     is_at_its_begin: bool,
+    has_profile_columns: bool,
     /// The line number of the last terminal.
     line: usize,
 }
@@ -68,6 +69,11 @@ struct JsonTerminal {
     #[serde(default, deserialize_with = "distinct_tags")]
     tags: HashMap<String, Values>,
     alias: Option<String>,
+    language: Option<String>,
+    #[serde(alias = "timeZone")]
+    time_zone: Option<String>,
+    #[serde(alias = "quietHours")]
+    quiet_hours: Option<String>,
 }
 
 #[derive(Clone, Deserialize, PartialEq)]
@@ -96,8 +102,8 @@ fn distinct_tags<'de, D: Deserializer<'de>>(json: D) -> Result<HashMap<String, V
 }
 
 impl From<JsonTerminal> for NewTerminal {
-    fn from(JsonTerminal { id, tags, alias }: JsonTerminal) -> Self {
-        let mut terminal = Self { id, alias, ..Self::default() };
+    fn from(JsonTerminal { id, tags, alias, language, time_zone, quiet_hours }: JsonTerminal) -> Self {
+        let mut terminal = Self { id, alias, language, time_zone, quiet_hours, ..Self::default() };
         for (key, values) in tags {
             match values {
                 Values::One(value) => drop(terminal.tags.insert(key, value)),
@@ -141,8 +147,14 @@ impl<'a> List<'a> {
             columns: None,
             separator: None,
             is_at_its_begin: true,
+            has_profile_columns: false,
             line: 0,
         })
+    }
+
+    /// Reads the columns `language`, `time_zone` and `quiet_hours` as the profile. By default they are tags, as in 0.2.0.
+    pub(in crate::cli) fn with_profile_columns(self, has_profile_columns: bool) -> Self {
+        Self { has_profile_columns, ..self }
     }
 
     /// Returns the line number of the last terminal that was read.
@@ -210,6 +222,8 @@ impl Iterator for List<'_> {
             };
             self.line = line;
             if let Some(terminal) = self.terminal(record).transpose() {
+                let terminal =
+                    if self.has_profile_columns { terminal.and_then(tags_to_profile) } else { terminal };
                 return Some(terminal.and_then(checked).map_err(|why| format!("line {line}: {why}")));
             }
         }
@@ -332,6 +346,22 @@ fn is_decoration(id: &str) -> bool {
         || id.eq_ignore_ascii_case("total")
 }
 
+/// Also recognises headers such as `Time Zone`.
+fn tags_to_profile(mut terminal: NewTerminal) -> Result<NewTerminal, String> {
+    for (key, value) in Vec::from_iter(terminal.tags.drain()) {
+        let earlier = match key.to_ascii_lowercase().replace([' ', '_', '-'], "").as_str() {
+            "language" => terminal.language.replace(value),
+            "timezone" => terminal.time_zone.replace(value),
+            "quiethours" => terminal.quiet_hours.replace(value),
+            _ => terminal.tags.insert(key.clone(), value),
+        };
+        if earlier.is_some() {
+            return Err(format!("{:?} is given twice: remove one", excerpt(&key)));
+        }
+    }
+    Ok(terminal)
+}
+
 /// Validates a terminal as the cluster will, so that a list is not refused after half of it is registered.
 fn checked(terminal: NewTerminal) -> Result<NewTerminal, String> {
     TerminalId::new(&terminal.id).map_err(|error| error.to_string())?;
@@ -345,6 +375,9 @@ fn checked(terminal: NewTerminal) -> Result<NewTerminal, String> {
         let checked = check_tag_key(key).and_then(|()| check_tag_value(value));
         checked.map_err(|error| format!("{:?}: {error}", excerpt(key)))?;
     }
+    let NewTerminal { language, time_zone, quiet_hours, .. } = &terminal;
+    fabric_core::profile::parse_change(language.as_deref(), time_zone.as_deref(), quiet_hours.as_deref())
+        .map_err(|invalid| format!("{}: {invalid}", invalid.field()))?;
     let alias = terminal.alias.as_deref().filter(|alias| !alias.is_empty());
     alias.map_or(Ok(()), check_alias).map_err(|error| error.to_string())?;
     Ok(terminal)
@@ -384,6 +417,19 @@ mod tests {
         ] {
             assert_eq!(read(text).expect(text), meant, "{text}");
         }
+    }
+
+    #[test]
+    fn a_column_is_part_of_the_profile_only_on_request() {
+        let text = "id,language,Time Zone,os\na,de,UTC,tv\nb,de,Berlin,tv";
+        assert_eq!(
+            read(text).expect("read")[0],
+            r#"a None {"Time Zone": "UTC", "language": "de", "os": "tv"}"#
+        );
+        let mut list = List::new(text.as_bytes(), None).expect("open").with_profile_columns(true);
+        let NewTerminal { language, time_zone, tags, .. } = list.next().expect("a").expect("valid");
+        assert_eq!((language.as_deref(), time_zone.as_deref(), tags.len()), (Some("de"), Some("UTC"), 1));
+        assert!(list.next().expect("b").expect_err("refused").starts_with("line 3: time_zone: "));
     }
 
     #[test]

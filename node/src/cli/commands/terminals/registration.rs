@@ -14,7 +14,7 @@ use tonic::Request;
 
 use crate::cli::{
     Failure,
-    client::{self, Client, rpc},
+    client::{self, Client, level, rpc},
     input::{format::Format, terminal_list::List},
     output::{Out, warn},
 };
@@ -22,23 +22,40 @@ use crate::cli::{
 /// The number of terminals in one message of the stream.
 const MESSAGE_LEN: usize = 1_000;
 
+/// How the terminals of a file are read and registered.
+#[derive(Clone, Copy, Default)]
+pub(super) struct FileOptions {
+    pub format: Option<Format>,
+    pub merge_tags: bool,
+    pub profile_columns: bool,
+}
+
+impl FileOptions {
+    fn open(self, path: &Path) -> Result<List<'static>, String> {
+        Ok(open(path, self.format)?.with_profile_columns(self.profile_columns))
+    }
+}
+
 #[expect(clippy::disallowed_methods, reason = "a local error, not a response of the API")]
 pub(super) async fn register_all(
     file: &Path,
-    format: Option<Format>,
+    options: FileOptions,
     client: &mut Client,
     out: &mut Out,
 ) -> Result<(), Failure> {
     // Report an invalid line before anything is registered.
-    let total = check(file, format)
+    let (total, has_profiles) = check(file, options)
         .map_err(|why| Failure::Refused(format!("{}: {why}\nNothing is registered.", file.display())))?;
+    let newer =
+        [("--merge-tags", options.merge_tags), ("a language, time zone or quiet hours", has_profiles)];
+    level::require_level_8(&newer, client).await?;
     let sent = (file.to_path_buf(), client.app.clone());
     let answer = client.call(
         sent,
         rpc!(terminals.register_stream, |channel, request: Request<(PathBuf, String)>| async move {
             let (metadata, extensions, (file, app)) = request.into_parts();
-            let terminals = open(&file, format).map_err(tonic::Status::aborted)?;
-            let messages = stream::iter(Messages { terminals, app });
+            let terminals = options.open(&file).map_err(tonic::Status::aborted)?;
+            let messages = stream::iter(Messages { terminals, app, merge_tags: options.merge_tags });
             let request = Request::from_parts(metadata, extensions, messages);
             client::terminals(channel).register_stream(request).await
         }),
@@ -70,16 +87,22 @@ pub(super) fn open(path: &Path, format: Option<Format>) -> Result<List<'static>,
     List::new(File::open(path).map_err(|error| error.to_string())?, format)
 }
 
-/// Validates the file and returns its number of terminals.
-fn check(path: &Path, format: Option<Format>) -> Result<usize, String> {
+/// Validates the file. Returns its number of terminals, and whether any of them has a profile.
+fn check(path: &Path, options: FileOptions) -> Result<(usize, bool), String> {
     if path.metadata().is_ok_and(|found| !found.is_file()) {
         return Err(
             "the input must be a regular file, because it is read twice: save it to a file first".to_owned()
         );
     }
-    match open(path, format)?.try_fold(0, |total, terminal| terminal.map(|_| total + 1))? {
+    let (mut total, mut has_profiles) = (0, false);
+    for terminal in options.open(path)? {
+        let admin::NewTerminal { language, time_zone, quiet_hours, .. } = terminal?;
+        has_profiles |= language.or(time_zone).or(quiet_hours).is_some();
+        total += 1;
+    }
+    match total {
         0 => Err("the file contains no terminal".to_owned()),
-        total => Ok(total),
+        total => Ok((total, has_profiles)),
     }
 }
 
@@ -88,13 +111,16 @@ fn check(path: &Path, format: Option<Format>) -> Result<usize, String> {
 struct Messages {
     terminals: List<'static>,
     app: String,
+    merge_tags: bool,
 }
 
 impl Iterator for Messages {
     type Item = admin::RegisterRequest;
 
     fn next(&mut self) -> Option<Self::Item> {
-        let terminals: Vec<_> = self.terminals.by_ref().map_while(Result::ok).take(MESSAGE_LEN).collect();
+        let merge_tags = self.merge_tags;
+        let next = self.terminals.by_ref().map_while(Result::ok).take(MESSAGE_LEN);
+        let terminals: Vec<_> = next.map(|terminal| admin::NewTerminal { merge_tags, ..terminal }).collect();
         (!terminals.is_empty()).then(|| admin::RegisterRequest { app: self.app.clone(), terminals })
     }
 }
@@ -109,12 +135,13 @@ mod tests {
     fn a_wrong_line_is_told_with_its_place_and_a_long_file_in_messages() {
         let mut file = tempfile::NamedTempFile::new().expect("temp");
         (0..2_500).for_each(|n| writeln!(file, "t{n}").expect("write"));
-        assert_eq!(check(file.path(), None).expect("valid"), 2_500);
+        assert_eq!(check(file.path(), FileOptions::default()).expect("valid"), (2_500, false));
         let terminals = open(file.path(), None).expect("open");
-        let lens: Vec<_> =
-            Messages { terminals, app: String::new() }.map(|message| message.terminals.len()).collect();
+        let lens: Vec<_> = Messages { terminals, app: String::new(), merge_tags: false }
+            .map(|message| message.terminals.len())
+            .collect();
         assert_eq!(lens, [1_000, 1_000, 500]);
         writeln!(file, "\nt t").expect("write");
-        assert!(check(file.path(), None).expect_err("refused").starts_with("line 2502"));
+        assert!(check(file.path(), FileOptions::default()).expect_err("refused").starts_with("line 2502"));
     }
 }
