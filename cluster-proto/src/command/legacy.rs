@@ -11,7 +11,7 @@ use super::{
     ImportedSession, NewTerminal, TerminalChange, ValueChange,
 };
 use crate::{
-    AppId, Audience, Message, PushId, TerminalId, TerminalNo, TerminalSet,
+    AppId, Audience, Level, Message, PushId, TerminalId, TerminalNo, TerminalSet,
     audience::OptOut,
     bridge::{Bridge, Protocol},
     campaign::PushLabels,
@@ -98,7 +98,9 @@ impl CommandBody {
                 FleetChange::ClearAlias { app, no, only }
             }
             Self::Terminal(TerminalChange::LogOut { no, pushes }) => FleetChange::LogOut { no, pushes },
-            Self::Audience(AudienceChange::Save { app, name, audience }) => {
+            Self::Audience(AudienceChange::Save { app, name, audience })
+                if audience.as_ref().is_none_or(|audience| audience.since() <= Level::V0_2) =>
+            {
                 FleetChange::SaveAudience { app, name, audience }
             }
             Self::Audience(AudienceChange::SetOptOuts { app, names, is_out }) => {
@@ -160,8 +162,8 @@ fn push_of_level_7(push: AcceptPush, all: Vec<AcceptOption>) -> CommandBody {
         is_late: all.contains(&AcceptOption::LateAudience),
     };
     let labels = AcceptOption::labels(&all).cloned();
-    // An option that was added after level 7 does not survive the conversion.
-    if options(terms, labels.clone()).len() != all.len() {
+    // An option or audience that was added after level 7 does not survive the conversion.
+    if options(terms, labels.clone()).len() != all.len() || push.since() > Level::V0_2 {
         return CommandBody::AcceptPushWith(push, all);
     }
     match labels {
