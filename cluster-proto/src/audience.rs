@@ -67,6 +67,14 @@ pub enum Audience {
     Unwakeable(PushId),
     /// The terminals that this push of the same app handed over to the fallback webhook.
     HandedOver(PushId),
+    /// All devices of the users of an audience. A user is an alias, or a terminal without one.
+    Users(Box<Self>),
+    /// The terminals that have a tag with this key.
+    HasTag(String),
+    /// The terminals that a text in this canonical language suits.
+    Language(String),
+    /// The terminals that have this canonical time zone.
+    Zone(String),
 }
 
 /// An entry of an app's opt-out list.
@@ -98,8 +106,8 @@ pub enum AudienceTooLarge {
     /// The expression costs more than [`AUDIENCE_SCANS_MAX`] scans.
     #[error(
         "the expression needs {0} scans, the maximum is {AUDIENCE_SCANS_MAX}: sample, delivered, pending, displayed, \
-         opened, woken, unwakeable and handed-over each count as 1, seen and a comparison as {SEEN_SCANS}, and a \
-         push label as {CAMPAIGN_SCANS}"
+         opened, woken, unwakeable and handed-over each count as 1, users as {USERS_SCANS}, seen, has and a \
+         comparison as {SEEN_SCANS}, and a push label as {CAMPAIGN_SCANS}"
     )]
     Scans(usize),
     /// The expression lists more than [`TERMINALS_PER_CALL_MAX`] terminals and aliases.
@@ -113,6 +121,8 @@ const SEEN_SCANS: usize = 4;
 /// The number of scans that a campaign counts as, because each of its pushes is read. Two campaigns fit into an
 /// expression, with room to spare.
 const CAMPAIGN_SCANS: usize = 6;
+/// The number of scans that `users` adds to its operand: one finds the users, and one their devices.
+const USERS_SCANS: usize = 2;
 
 impl Audience {
     /// Returns the kind of a push to this audience.
@@ -158,12 +168,20 @@ impl Audience {
         is_such(self) || self.members().iter().any(|member| member.mentions(is_such))
     }
 
-    /// Returns the leaves that add terminals: all leaves that are not below a `not`.
+    /// Returns the leaves that add terminals: all leaves that are not below a `not`. A `users` counts as a leaf.
     pub fn included(&self) -> Vec<&Self> {
         match self {
             Self::And(members) | Self::Or(members) => members.iter().flat_map(Self::included).collect(),
             Self::Not(_) => Vec::new(),
             leaf => vec![leaf],
+        }
+    }
+
+    /// Returns all leaves.
+    pub fn leaves(&self) -> Vec<&Self> {
+        match self.members() {
+            [] => vec![self],
+            members => members.iter().flat_map(Self::leaves).collect(),
         }
     }
 
@@ -178,6 +196,7 @@ impl Audience {
                 members.iter_mut().for_each(|member| member.change_below(is_negated, change));
             }
             Self::Not(member) => member.change_below(true, change),
+            Self::Users(member) => member.change_below(is_negated, change),
             leaf => change(leaf, is_negated),
         }
     }
@@ -200,6 +219,8 @@ impl Audience {
                 Level::V0_2
             }
             Self::Woken(_) | Self::Unwakeable(_) | Self::HandedOver(_) => Level::V0_3,
+            Self::HasTag(_) | Self::Language(_) | Self::Zone(_) => Level::V0_3,
+            Self::Users(member) => member.since().max(Level::V0_3),
             Self::And(_) | Self::Or(_) | Self::Not(_) => {
                 self.members().iter().map(Self::since).fold(Level::V0_1, Level::max)
             }
@@ -210,7 +231,7 @@ impl Audience {
     fn members(&self) -> &[Self] {
         match self {
             Self::And(members) | Self::Or(members) => members,
-            Self::Not(member) => std::slice::from_ref(member),
+            Self::Not(member) | Self::Users(member) => std::slice::from_ref(member),
             _ => &[],
         }
     }
@@ -227,7 +248,8 @@ impl Audience {
         match self {
             Self::Sample(_) | Self::Delivered(_) | Self::Pending(_) | Self::Reported(..) => 1,
             Self::Woken(_) | Self::Unwakeable(_) | Self::HandedOver(_) => 1,
-            Self::Seen(_) | Self::Compared(_) => SEEN_SCANS,
+            Self::Seen(_) | Self::Compared(_) | Self::HasTag(_) => SEEN_SCANS,
+            Self::Users(member) => USERS_SCANS + member.scans(),
             Self::Campaign(..) => CAMPAIGN_SCANS,
             _ => self.members().iter().map(Self::scans).sum(),
         }

@@ -23,6 +23,7 @@ fn leaf() -> impl Strategy<Value = Audience> {
         (key(), prop_oneof![label(), Just(String::new())])
             .prop_map(|(key, value)| Audience::Tag { key, value }),
         Just(Audience::All),
+        key().prop_map(Audience::HasTag),
         Just(Audience::Topic),
         Just(Audience::Online),
         Just(Audience::Offline),
@@ -39,6 +40,7 @@ fn audience() -> impl Strategy<Value = Audience> {
         prop_oneof![
             vec(inner.clone(), 2..4).prop_map(Audience::And),
             vec(inner.clone(), 2..4).prop_map(Audience::Or),
+            inner.clone().prop_map(|member| Audience::Users(Box::new(member))),
             inner.prop_map(|member| Audience::Not(Box::new(member))),
         ]
     });

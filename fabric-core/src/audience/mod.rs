@@ -3,12 +3,14 @@
 //! ```text
 //! or      = and { "or" and }
 //! and     = not { "and" not }
-//! not     = "not" not | "(" or ")" | leaf
-//! leaf    = "terminal:" value { "," value } | "alias:" value { "," value } | "tag:" value "=" value
+//! not     = "not" not | "(" or ")" | "users(" or ")" | leaf
+//! leaf    = "terminal:" values | "alias:" values | "tag:" value "=" values
 //!         | "topic" | "all" | "online" | "offline"
 //!         | "delivered:" push | "pending:" push | "sample:" percent "-" percent "%" | "seen:" days "d"
 //!         | "displayed:" push | "opened:" push | "saved:" value | "tag:" value ( "<" | "<=" | ">=" | ">" ) bound
 //!         | "woken:" push | "unwakeable:" push | "handed-over:" push
+//!         | "has:" value | "language:" values | "zone:" values
+//! values  = value { "," value }
 //! value   = characters without spaces, parentheses and commas | '"' any characters, \" and \\ '"'
 //! percent = digits [ "." digit [ digit ] ]
 //! ```

@@ -11,6 +11,7 @@ use cluster_proto::{
 };
 
 use super::ends_value;
+use crate::profile::{parse_language, parse_time_zone};
 
 /// What is wrong, and where.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,7 +29,7 @@ pub struct ParseError {
 
 /// Characters shown on each side of the place.
 const SHOWN_MAX: usize = 60;
-const LEAVES: [&str; 17] = [
+const LEAVES: [&str; 20] = [
     "terminal:",
     "alias:",
     "tag:",
@@ -46,6 +47,9 @@ const LEAVES: [&str; 17] = [
     "woken:",
     "unwakeable:",
     "handed-over:",
+    "has:",
+    "language:",
+    "zone:",
 ];
 
 /// Reads an audience expression.
@@ -102,6 +106,14 @@ impl<'a> Parser<'a> {
             self.nested(start, Self::parenthesised)?
         } else if self.takes_word("not") {
             Audience::Not(Box::new(self.nested(start, Self::one)?))
+        } else if self.takes_word("users") {
+            self.skip_spaces();
+            if !self.takes("(") {
+                return Err(
+                    self.error("expected `(`, as in users(opened:7); to name a user, write alias:NAME")
+                );
+            }
+            Audience::Users(Box::new(self.nested(start, Self::parenthesised)?))
         } else {
             self.leaf()?
         };
@@ -132,14 +144,19 @@ impl<'a> Parser<'a> {
         if self.takes(")") { Ok(inside) } else { Err(self.error("expected `and`, `or` or `)`")) }
     }
 
-    fn leaf(&mut self) -> Result<Audience, ParseError> {
-        let start = self.at;
+    fn count_leaf(&mut self) -> Result<(), ParseError> {
         self.leaves += 1;
         if self.leaves > AUDIENCE_NODES_MAX {
             return Err(
                 self.too_large(self.at, format!("the expression has more than {AUDIENCE_NODES_MAX} parts"))
             );
         }
+        Ok(())
+    }
+
+    fn leaf(&mut self) -> Result<Audience, ParseError> {
+        let start = self.at;
+        self.count_leaf()?;
         let word = if self.rest().starts_with("handed-over") { "handed-over" } else { self.word() };
         let bare = match word {
             "topic" => Some(Audience::Topic),
@@ -166,6 +183,13 @@ impl<'a> Parser<'a> {
                 self.list::<_, LabelError>(alias).map(Audience::Aliases)
             }
             "tag" => self.tag(),
+            "has" => self.checked(|key| check_tag_key(&key).map(|()| Audience::HasTag(key))),
+            "language" => {
+                self.alternatives(|it, _| it.checked(|tag| parse_language(&tag).map(Audience::Language)))
+            }
+            "zone" => {
+                self.alternatives(|it, _| it.checked(|name| parse_time_zone(&name).map(Audience::Zone)))
+            }
             "delivered" => self.of_pushes(Who::Delivered),
             "pending" => self.of_pushes(Who::Pending),
             "sample" => self.sample().map(Audience::Sample),
@@ -199,7 +223,6 @@ impl<'a> Parser<'a> {
     ) -> Result<Vec<T>, ParseError> {
         let mut list = Vec::new();
         loop {
-            let at = self.at;
             self.names += 1;
             if self.names > TERMINALS_PER_CALL_MAX {
                 return Err(self.too_large(
@@ -207,12 +230,33 @@ impl<'a> Parser<'a> {
                     format!("the expression lists more than {TERMINALS_PER_CALL_MAX} terminals and aliases"),
                 ));
             }
-            let (value, _) = self.value(&[])?;
-            list.push(check(value).map_err(|error| self.error_at(at, error))?);
+            list.push(self.checked(&check)?);
             if !self.takes(",") {
                 return Ok(list);
             }
         }
+    }
+
+    fn checked<T, E: fmt::Display>(
+        &mut self,
+        check: impl Fn(String) -> Result<T, E>,
+    ) -> Result<T, ParseError> {
+        let at = self.at;
+        let (value, _) = self.value(&[])?;
+        check(value).map_err(|error| self.error_at(at, error))
+    }
+
+    /// Reads values separated by commas as an `or` of leaves. `leaf` is told whether its value is the first.
+    fn alternatives(
+        &mut self,
+        leaf: impl Fn(&mut Self, bool) -> Result<Audience, ParseError>,
+    ) -> Result<Audience, ParseError> {
+        let mut members = vec![leaf(self, true)?];
+        while self.takes(",") {
+            self.count_leaf()?;
+            members.push(leaf(self, false)?);
+        }
+        Ok(if members.len() == 1 { members.remove(0) } else { Audience::Or(members) })
     }
 
     fn tag(&mut self) -> Result<Audience, ParseError> {
@@ -223,23 +267,40 @@ impl<'a> Parser<'a> {
             Some(Err(error)) if !self.text[at..self.at].contains('=') => return Err(error),
             _ => self.at = at,
         }
-        self.key_and_value().map(|(key, value)| Audience::Tag { key, value })
+        let key = self.tag_key()?;
+        self.alternatives(|it, is_first| {
+            let (at, is_quoted) = (it.at, it.rest().starts_with('"'));
+            let value = it.tag_value()?;
+            // `tag:os=tv,lang=es` is meant as two tags.
+            if !is_first && !is_quoted && value.contains('=') {
+                return Err(it.error_at(
+                    at,
+                    "a comma separates values of one tag: join tags with `and`, or quote this value",
+                ));
+            }
+            Ok(Audience::Tag { key: key.clone(), value })
+        })
     }
 
-    fn key_and_value(&mut self) -> Result<(String, String), ParseError> {
+    /// Reads a key and the `=` after it.
+    fn tag_key(&mut self) -> Result<String, ParseError> {
         let at = self.at;
         let (key, _) = self.value(&['='])?;
         check_tag_key(&key).map_err(|error| self.error_at(at, error))?;
         if !self.takes("=") {
-            return Err(self.error("expected `=` and the value of the tag, or <, <=, >= or > and a bound"));
+            return Err(self.error("expected `=` and the value of the tag, or <, <=, >= or > and a bound; for any value, write has:KEY"));
         }
+        Ok(key)
+    }
+
+    fn tag_value(&mut self) -> Result<String, ParseError> {
         let at = self.at;
         let (value, quoted) = self.value(&[])?;
         if value.is_empty() && !quoted {
             return Err(self.error_at(at, "the value is missing: write \"\" for an empty value"));
         }
         check_tag_value(&value).map_err(|error| self.error_at(at, error))?;
-        Ok((key, value))
+        Ok(value)
     }
 
     /// `None`: no relation follows the key.
@@ -270,7 +331,7 @@ impl<'a> Parser<'a> {
         let is_label = self.value(&['=']).is_ok() && self.takes("=");
         self.at = at;
         if is_label {
-            let (key, value) = self.key_and_value()?;
+            let (key, value) = (self.tag_key()?, self.tag_value()?);
             return Ok(Audience::Campaign(Box::new(PushLabel { key, value }), who));
         }
         let push = self.digits().parse().map(PushId);
@@ -418,7 +479,7 @@ impl<'a> Parser<'a> {
 }
 
 fn expected() -> String {
-    format!("expected {}, `not` or `(`", LEAVES.join(", "))
+    format!("expected {}, `users(`, `not` or `(`", LEAVES.join(", "))
 }
 
 impl ParseError {
@@ -496,6 +557,33 @@ mod tests {
         reads("pending:18446744073709551615", Audience::Pending(PushId(u64::MAX)));
         reads("sample:0-100%", sample(0, 10_000));
         reads("sample:12.5-33.33%", sample(1_250, 3_333));
+    }
+
+    #[test]
+    fn users_takes_any_audience_in_parentheses() {
+        let inside = Audience::Or(vec![tag("os", "tv"), Audience::HasTag("beta".to_owned())]);
+        reads("not users (tag:os=tv or has:beta)", not(Audience::Users(Box::new(inside))));
+        assert!(parse("users(delivered:c=sale) and not users(opened:c=sale)").is_ok());
+        assert!(wrong("users:ada").contains("write alias:NAME"));
+        assert!(wrong(&"users(".repeat(100_000)).contains("levels deep"));
+    }
+
+    #[test]
+    fn commas_separate_alternative_values_of_one_tag() {
+        reads("not tag:lang=es,fr", not(Audience::Or(vec![tag("lang", "es"), tag("lang", "fr")])));
+        reads("tag:lang=\"es,fr\"", tag("lang", "es,fr"));
+        reads("tag:k=a,\"b=c\"", Audience::Or(vec![tag("k", "a"), tag("k", "b=c")]));
+        assert!(wrong("tag:os=tv,lang=es").starts_with("a comma separates values of one tag"));
+        assert!(wrong("tag:lang=es,").starts_with("the value is missing"));
+        assert!(wrong(&format!("tag:k=a{}", ",a".repeat(100_000))).contains("more than 256 parts"));
+    }
+
+    #[test]
+    fn languages_and_zones_are_checked_and_made_canonical() {
+        let languages = ["pt-BR", "es"].map(|tag| Audience::Language(tag.to_owned()));
+        reads("language:PT_br,es", Audience::Or(languages.to_vec()));
+        reads("zone:europe/berlin", Audience::Zone("Europe/Berlin".to_owned()));
+        assert!(wrong("zone:Europe/Nowhere").contains(" at character 6\n"));
     }
 
     #[test]

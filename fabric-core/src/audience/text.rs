@@ -36,6 +36,10 @@ impl fmt::Display for Text<'_> {
                 value(f, &label.value)
             }
             Audience::Saved(name) => list(f, "saved:", [name.as_str()].into_iter()),
+            Audience::Users(member) => write!(f, "users({})", Text(member)),
+            Audience::HasTag(key) => list(f, "has:", [key.as_str()].into_iter()),
+            Audience::Language(language) => write!(f, "language:{language}"),
+            Audience::Zone(zone) => write!(f, "zone:{zone}"),
             Audience::Online => f.write_str("online"),
             Audience::Offline => f.write_str("offline"),
             Audience::Delivered(push) => write!(f, "delivered:{push}"),
