@@ -100,6 +100,24 @@ fn lent_numbers_are_freed_though_they_outnumber_the_pushes_that_they_waited_for(
 }
 
 #[test]
+fn former_users_are_forgotten_once_their_pushes_are_purged() {
+    let mut w = World::new();
+    w.apply(CommandBody::Raise { level: Level::V0_3, settings: Default::default() });
+    let no = w.register(&["tv"])[0];
+    push_to_nobody(&mut w, 1);
+    for alias in ["first", "second"] {
+        let change =
+            cluster_proto::command::AttributeChange { alias: Some(alias.to_owned()), ..Default::default() };
+        w.apply(CommandBody::UpdateTerminals { app: APP, terminals: TerminalSet::one(no), change });
+    }
+    let remembered = |w: &World| w.tables.rows_by_tag().expect("rows").get(&0xd3).copied();
+    assert_eq!(remembered(&w), Some(1));
+    w.pass(SETTINGS.retention_ms + 1);
+    w.pass(1_000);
+    assert_eq!(remembered(&w), None);
+}
+
+#[test]
 fn a_new_leader_finds_a_qos_0_push_behind_many_others_with_its_first_tick() {
     let mut w = World::new();
     let no = w.register(&["tv"])[0];

@@ -1,0 +1,65 @@
+//! Keys for the index of an app's users, which are its aliases.
+
+use cluster_proto::{AppId, PushId, TerminalNo};
+
+use super::{Builder, Key, tag};
+
+const ALIAS: u8 = 0;
+const LAST_USER: u8 = 1;
+const COLUMN: u8 = 2;
+const FORMER: u8 = 3;
+const UNINDEXED: u8 = 4;
+
+fn of_app(kind: u8, app: AppId) -> Builder {
+    Builder::new(tag::USER_INDEX).u8(kind).u32(app.0)
+}
+
+/// (app, alias) → the user's number and device count.
+pub(crate) fn alias(app: AppId, alias: &str) -> Key {
+    of_app(ALIAS, app).tail(alias)
+}
+
+/// app → the last user number that was assigned.
+pub(crate) fn last_user_no(app: AppId) -> Key {
+    of_app(LAST_USER, app).done()
+}
+
+/// (app, first terminal) → the user numbers of consecutive terminals.
+pub(crate) fn user_column(app: AppId, first: TerminalNo) -> Key {
+    of_app(COLUMN, app).u32(first.0).done()
+}
+
+/// (app, terminal, last push before the change) → the user who left.
+pub(crate) fn former_user(app: AppId, no: TerminalNo, last_push: PushId) -> Key {
+    Builder(former_users(app)).u32(no.0).u64(last_push.0).done()
+}
+
+/// The prefix of an app's [`former_user`] keys.
+pub(crate) fn former_users(app: AppId) -> Key {
+    of_app(FORMER, app).done()
+}
+
+/// Returns the push and the terminal in a [`former_user`] key.
+pub(crate) fn former_user_of(key: &[u8]) -> Option<(PushId, TerminalNo)> {
+    super::push_of(key).zip(super::no_of(key.split_last_chunk::<8>()?.0))
+}
+
+/// (last push before the change, terminal) → the same as [`former_user`], in the order of the changes.
+pub(crate) fn departure(last_push: PushId, no: TerminalNo) -> Key {
+    Builder(departures()).u64(last_push.0).u32(no.0).done()
+}
+
+/// The prefix of all [`departure`] keys.
+pub(crate) fn departures() -> Key {
+    Builder::new(tag::DEPARTURE).done()
+}
+
+/// Returns the push and the terminal in a [`departure`] key.
+pub(crate) fn departure_of(key: &[u8]) -> Option<(PushId, TerminalNo)> {
+    super::time_of(key).map(PushId).zip(super::no_of(key))
+}
+
+/// → the first terminal whose alias may be missing from the index. Absent once the index is complete.
+pub(crate) fn first_unindexed() -> Key {
+    Builder::new(tag::USER_INDEX).u8(UNINDEXED).done()
+}
