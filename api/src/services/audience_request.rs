@@ -2,14 +2,18 @@
 //! field at fault.
 
 use cluster_proto::{
-    AppReceipt, Audience, PushId, Sample,
+    AppId, AppReceipt, Audience, PushId, Sample,
     admin::{self, audience::Of},
     audience::{AudienceTooLarge, check_alias, check_tag_key, check_tag_value},
     campaign::Who,
     compare::{Comparison, Relation},
     limits::{AUDIENCE_NODES_MAX, SEEN_DAYS_MAX, TERMINALS_PER_CALL_MAX},
 };
-use fabric_core::audience::{ParseError, parse};
+use fabric_core::{
+    audience::{ParseError, parse},
+    profile::{parse_language, parse_time_zone},
+};
+use raft_store::Tables;
 use tonic::Status;
 
 use super::validate::{self, ids, invalid, some};
@@ -23,6 +27,16 @@ pub(super) fn read(asked: Option<admin::Audience>) -> Result<Audience, Status> {
     let audience = Reader { messages: 0, names: 0 }.read_at("audience", asked)?;
     audience.check_size().map_err(|error| wrong("audience", error))?;
     Ok(audience)
+}
+
+/// Returns a warning for each tag key in the audience that no terminal has.
+pub(super) fn tag_warnings(tables: &Tables, app: AppId, audience: &Audience) -> Vec<String> {
+    let warning = |key: String| {
+        format!(
+            "no terminal has a tag with the key {key:?}, so it selects nobody, or everybody after `not`: check its spelling"
+        )
+    };
+    tables.unknown_tag_keys(app, audience).into_iter().map(warning).collect()
 }
 
 /// Reads a tree of messages, as long as there are no more than an expression may have parts: a request has room for
@@ -78,6 +92,19 @@ impl Reader {
             Of::Not(member) => self
                 .read_at(&format!("{path}.not"), Some(*member))
                 .map(|member| Audience::Not(Box::new(member))),
+            Of::Users(member) => self
+                .read_at(&format!("{path}.users"), Some(*member))
+                .map(|member| Audience::Users(Box::new(member))),
+            Of::HasTag(key) => match check_tag_key(&key) {
+                Ok(()) => Ok(Audience::HasTag(key)),
+                Err(error) => Err(validate::wrong(Reason::LabelInvalid, &format!("{path}.has_tag"), error)),
+            },
+            Of::Language(tag) => parse_language(&tag)
+                .map(Audience::Language)
+                .map_err(|error| wrong(&format!("{path}.language"), error)),
+            Of::TimeZone(name) => parse_time_zone(&name)
+                .map(Audience::Zone)
+                .map_err(|error| wrong(&format!("{path}.time_zone"), error)),
             Of::Expression(text) => self.expression(&format!("{path}.expression"), &text),
         }
     }

@@ -93,7 +93,8 @@ fn collect<'a>(audience: &'a Audience, names: &mut Vec<Name<'a>>) {
         Audience::Compared(comparison) => names.push(Name::Tag(&comparison.key, &comparison.bound)),
         Audience::Campaign(label, _) => names.push(Name::Label(label)),
         Audience::And(members) | Audience::Or(members) => members.iter().for_each(|it| collect(it, names)),
-        Audience::Not(member) => collect(member, names),
+        Audience::HasTag(key) => names.push(Name::Tag(key, "")),
+        Audience::Not(member) | Audience::Users(member) => collect(member, names),
         _ => {}
     }
 }

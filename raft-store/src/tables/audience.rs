@@ -13,10 +13,14 @@
 //! - Apply resolves a whole audience in one entry. It holds all subscribers of the topic in memory, and reads all
 //!   pushes of a label that the expression names.
 //! - A late audience is resolved again for every wave.
+//! - `users` is evaluated as a whole, whatever narrows it, and may read the user of each of the app's terminals.
 //! - Every broad push stores its own audience, even if that is all terminals.
 //! - A push that depends on who is online writes that set to the log for all apps, up to 8 KiB per block.
 //!
 //! A dry run reads a RocksDB snapshot, so commits do not wait for it.
+
+mod unknown_tags;
+mod users;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -31,7 +35,7 @@ use cluster_proto::{
     rows::AudienceRow,
     wake::{Mark, Unwakeable},
 };
-use roaring::RoaringBitmap;
+use roaring::{MultiOps as _, RoaringBitmap};
 
 use super::{
     Tables,
@@ -47,7 +51,7 @@ use super::{
         value,
     },
     subscription::filters,
-    terminal::{attributes::aliased, seen},
+    terminal::{attributes::aliased, profile, seen},
 };
 use crate::Refusal;
 
@@ -241,11 +245,11 @@ pub(super) fn check_campaigns(
 }
 
 fn planned(source: &mut impl Source, audience: &Audience, about: &About<'_>) -> Result<Resolved, Stop> {
-    let plan = Plan::new(source, audience, about)?;
     let mentioned = if audience.mentions_topic() { subscribers(source, about)? } else { Resolved::default() };
     let online = about.online.map(blocks_of).unwrap_or_default();
     let given =
         Given { app: about.app, subscribers: blocks_of(&mentioned.any), online, now_ms: about.now_ms };
+    let plan = Plan::new(source, audience, about, &given)?;
     let resolved = match about.kind {
         PushKind::Topic => {
             let any = plan.among_subscribers(source, &given)?.into();
@@ -255,26 +259,32 @@ fn planned(source: &mut impl Source, audience: &Audience, about: &About<'_>) -> 
             let mut resolved = Resolved::of(plan.among_registered(source, &given)?.into());
             if !given.subscribers.is_empty() && source.marks_subscribers() {
                 let given = Given { subscribers: BTreeMap::new(), ..given };
+                // A plan has already evaluated its `users`, with the subscribers.
+                let is_stale =
+                    audience.mentions(&|part| matches!(part, Audience::Users(of) if of.mentions_topic()));
+                let fresh = is_stale.then(|| Plan::new(source, audience, about, &given)).transpose()?;
+                let plan = fresh.as_ref().unwrap_or(&plan);
                 resolved.marked = resolved.any.clone() - &plan.among_registered(source, &given)?.into();
             }
             resolved
         }
     };
-    let personal = by_alias(source, about.app, audience, &resolved.any)?;
+    let personal = by_alias(source, about.app, audience, &plan, &resolved.any)?;
     Ok(Resolved { personal, ..resolved })
 }
 
-/// Returns those of the `meant` terminals that the audience names by alias.
+/// Returns those of the `meant` terminals that the audience names by alias or through `users`.
 fn by_alias(
     tables: &impl Read,
     app: AppId,
     audience: &Audience,
+    plan: &Plan,
     meant: &TerminalSet,
 ) -> Result<TerminalSet, StoreError> {
     if matches!(audience, Audience::Aliases(_)) {
         return Ok(meant.clone());
     }
-    let mut named = RoaringBitmap::new();
+    let mut named = plan.included_users();
     for leaf in audience.included() {
         if let Audience::Aliases(aliases) = leaf {
             aliased(tables, app, aliases)?.into_values().for_each(|part| named |= part);
@@ -344,12 +354,16 @@ enum Plan {
     Not(Box<Self>),
     /// Within so many days.
     Seen(u8),
+    /// The devices of some users.
+    Users(BTreeMap<u16, RoaringBitmap>),
+    Language(String),
+    Zone(String),
 }
 
 impl Plan {
-    fn new(tables: &impl Read, audience: &Audience, about: &About<'_>) -> Result<Self, Stop> {
+    fn new(tables: &impl Read, audience: &Audience, about: &About<'_>, given: &Given) -> Result<Self, Stop> {
         let app = about.app;
-        let one = |member: &Audience| Self::new(tables, member, about);
+        let one = |member: &Audience| Self::new(tables, member, about, given);
         Ok(match audience {
             Audience::Terminals(ids) => Self::Set(blocks_of(&named(tables, app, ids)?)),
             Audience::Aliases(aliases) => Self::Set(aliased(tables, app, aliases)?),
@@ -375,45 +389,56 @@ impl Plan {
                     AudienceRow::Broad(_) => Self::Reported(sets.id, *what),
                 }
             }
-            Audience::Woken(push) => Self::marked(tables, app, *push, &[Mark::Woken])?,
-            Audience::Unwakeable(push) => {
-                Self::marked(tables, app, *push, &Unwakeable::ALL.map(Mark::Unwakeable))?
-            }
-            Audience::HandedOver(push) => {
-                let whole = push_of(tables, app, *push)?.id;
-                Self::Set(not_deleted(tables, app, &WakeSet::HandedOver.all(tables, whole)?)?)
+            Audience::Woken(push) | Audience::Unwakeable(push) | Audience::HandedOver(push) => {
+                let marked = with_status(tables, &push_of(tables, app, *push)?, audience)?;
+                Self::Set(not_deleted(tables, app, &marked)?)
             }
             Audience::Compared(comparison) => Self::compared(tables, app, comparison)?,
             Audience::Campaign(label, who) => {
-                let meant =
-                    labels::resolve_audience(tables, app, label, *who, about.own)?.map_err(Stop::Refused)?;
+                let mut meant = RoaringBitmap::new();
+                let visited = labels::visit_audience(tables, app, label, *who, about.own, |_, terminals| {
+                    meant |= terminals;
+                    Ok(())
+                });
+                visited?.map_err(Stop::Refused)?;
                 Self::Set(not_deleted(tables, app, &meant)?)
             }
+            Audience::Users(of) => {
+                Self::Users(by_block(&users::devices(tables, of, about, given)?).into_iter().collect())
+            }
+            Audience::HasTag(key) => Self::with_value(tables, app, key, |_| true)?,
+            Audience::Language(language) => Self::Language(language.clone()),
+            Audience::Zone(zone) => Self::Zone(zone.clone()),
             Audience::Saved(name) => return Err(Stop::Refused(Refusal::UnknownAudience(name.clone()))),
         })
     }
 
     fn compared(tables: &impl Read, app: AppId, comparison: &Comparison) -> Result<Self, Stop> {
-        let Comparison { key, relation, bound } = comparison;
-        // `tag:a<=1` is also how the tag with the key `a<` is written, in an app that has one.
-        if matches!(relation, Relation::AtMost | Relation::AtLeast) {
-            let key = format!("{key}{}", relation.sign().trim_end_matches('='));
-            if !tables.keys(&keys::tag_values(app, &key), 1)?.is_empty() {
-                return Ok(Self::Rows(keys::tagged_blocks(app, &key, bound)));
-            }
+        match key_with_sign(tables, app, comparison)? {
+            Some(key) => Ok(Self::Rows(keys::tagged_blocks(app, &key, &comparison.bound))),
+            None => Self::with_value(tables, app, &comparison.key, |value| comparison.holds_for(value)),
         }
+    }
+
+    /// Selects the terminals that have a matching value for a tag key.
+    fn with_value(
+        tables: &impl Read,
+        app: AppId,
+        key: &str,
+        matches: impl Fn(&str) -> bool,
+    ) -> Result<Self, Stop> {
         let (values, mut sets, mut rows) =
             (keys::tag_values(app, key), BTreeMap::<_, RoaringBitmap>::new(), 0);
         tables.scan_prefix(&values, &mut |key, bytes| {
             let value = keys::tag_value_of(&values, key).ok_or_else(|| StoreError::damaged("tag", key))?;
-            if comparison.holds_for(value) {
+            if matches(value) {
                 *sets.entry(block_of(key)?).or_default() |= value::decode_set(key, bytes)?;
             }
             rows += 1;
             Ok(rows <= COMPARED_ROWS_MAX)
         })?;
         if rows > COMPARED_ROWS_MAX {
-            return Err(Stop::Refused(Refusal::TooManyValues(key.clone())));
+            return Err(Stop::Refused(Refusal::TooManyValues(key.to_owned())));
         }
         Ok(Self::Set(sets))
     }
@@ -426,13 +451,13 @@ impl Plan {
         })
     }
 
-    fn marked(tables: &impl Read, app: AppId, push: PushId, marks: &[Mark]) -> Result<Self, Stop> {
-        let whole = push_of(tables, app, push)?.id;
-        let mut marked = RoaringBitmap::new();
-        for mark in marks {
-            marked |= WakeSet::Marked(*mark).all(tables, whole)?;
+    /// Returns the terminals of every `users` that is not below a `not`.
+    fn included_users(&self) -> RoaringBitmap {
+        match self {
+            Self::Users(sets) => sets.values().union(),
+            Self::And(members) | Self::Or(members) => members.iter().map(Self::included_users).union(),
+            _ => RoaringBitmap::new(),
         }
-        Ok(Self::Set(not_deleted(tables, app, &marked)?))
     }
 
     fn among_subscribers(&self, tables: &impl Read, given: &Given) -> Result<RoaringBitmap, StoreError> {
@@ -462,7 +487,7 @@ impl Plan {
     /// Returns the blocks in which the expression can match, or `None` if it can match in any block.
     fn blocks(&self, tables: &impl Read, given: &Given) -> Result<Option<BTreeSet<u16>>, StoreError> {
         Ok(match self {
-            Self::Set(set) => Some(set.keys().copied().collect()),
+            Self::Set(set) | Self::Users(set) => Some(set.keys().copied().collect()),
             Self::Rows(prefix) => Some(row_blocks(tables, prefix)?),
             Self::Push(push, _) | Self::Reported(push, _) => {
                 Some(broad::blocks(tables, *push)?.into_iter().collect())
@@ -470,6 +495,7 @@ impl Plan {
             Self::Subscribers => Some(given.subscribers.keys().copied().collect()),
             Self::Online => Some(given.online.keys().copied().collect()),
             Self::Registered | Self::Sample(_) | Self::Not(_) | Self::Seen(_) => None,
+            Self::Language(_) | Self::Zone(_) => None,
             Self::And(members) => {
                 let mut all = None::<BTreeSet<u16>>;
                 for member in members {
@@ -506,7 +532,11 @@ impl Plan {
         let of =
             |sets: &BTreeMap<u16, RoaringBitmap>| sets.get(&block).map(|set| part & set).unwrap_or_default();
         Ok(match self {
-            Self::Set(sets) => of(sets),
+            Self::Set(sets) | Self::Users(sets) => of(sets),
+            Self::Language(tag) => {
+                profile::by_language(tables, given.app, part, &[tag])?.pop().unwrap_or_default()
+            }
+            Self::Zone(zone) => part & profile::in_zone(tables, given.app, zone, block)?,
             Self::Online => of(&given.online),
             Self::Rows(prefix) => part & row(tables, prefix, block)?,
             Self::Push(push, state) => part & tables.block(*push, block)?.in_state(*state),
@@ -538,9 +568,36 @@ impl Plan {
     }
 }
 
+/// `tag:a<=1` is also how the tag with the key `a<` is written. Returns that key if the app has it.
+fn key_with_sign(
+    tables: &impl Read,
+    app: AppId,
+    comparison: &Comparison,
+) -> Result<Option<String>, StoreError> {
+    if !matches!(comparison.relation, Relation::AtMost | Relation::AtLeast) {
+        return Ok(None);
+    }
+    let key = format!("{}{}", comparison.key, comparison.relation.sign().trim_end_matches('='));
+    Ok((!tables.keys(&keys::tag_values(app, &key), 1)?.is_empty()).then_some(key))
+}
+
 fn push_of(tables: &impl Read, app: AppId, push: PushId) -> Result<PushSets, Stop> {
     let sets = PushSets::open(tables, push)?.filter(|sets| sets.row.app == app);
     sets.ok_or(Stop::Refused(Refusal::UnknownPush(push)))
+}
+
+/// Returns the terminals of a push, deleted ones too, that have the status which `leaf` names.
+fn with_status(tables: &impl Read, push: &PushSets, leaf: &Audience) -> Result<RoaringBitmap, StoreError> {
+    let marked = |mark| WakeSet::Marked(mark).all(tables, push.id);
+    match leaf {
+        Audience::Delivered(_) => push.whole(tables, State::Delivered),
+        Audience::Pending(_) => push.whole(tables, State::Pending),
+        Audience::Reported(_, what) => push.reported(tables, *what),
+        Audience::Woken(_) => marked(Mark::Woken),
+        Audience::Unwakeable(_) => Unwakeable::ALL.into_iter().map(Mark::Unwakeable).map(marked).union(),
+        Audience::HandedOver(_) => WakeSet::HandedOver.all(tables, push.id),
+        _ => Ok(RoaringBitmap::new()),
+    }
 }
 
 /// Who of a push's audience is still there, by block.

@@ -1,0 +1,132 @@
+//! Evaluates `users(X)`: the current devices of the users that X selects.
+//!
+//! X selects pairs of a terminal and a user. Usually that is the terminal's current user. But a status such as
+//! `opened:P` belongs to the user that the terminal had when P was released to it, so the next user of a shared device
+//! does not inherit it, and the previous one does not lose it.
+
+use cluster_proto::{Audience, rows::FormerUser};
+use roaring::{MultiOps as _, RoaringBitmap};
+
+use super::{About, Given, Plan, Stop, push_of, with_status};
+use crate::{
+    Refusal,
+    tables::{
+        push::{
+            labels,
+            recipients::{Departed, LOOKUPS_MAX, Recipients},
+        },
+        storage::{blocks::by_block, db::Read},
+        terminal::users::{
+            self,
+            column::{Span, UserSet},
+            history::History,
+        },
+    },
+};
+
+pub(super) fn devices(
+    tables: &impl Read,
+    of: &Audience,
+    about: &About<'_>,
+    given: &Given,
+) -> Result<RoaringBitmap, Stop> {
+    if !users::is_complete(tables)? {
+        return Err(Stop::Refused(Refusal::UsersNotIndexed));
+    }
+    let operand = Operand::new(tables, of, about, given)?;
+    let registered = Plan::Registered.among_registered(tables, given)?;
+    let selected = Recipients { current: operand.current(&registered), departed: operand.departed() };
+    if selected.current.len() + selected.departed.len() as u64 <= LOOKUPS_MAX {
+        return Ok(selected.look_up_devices(tables, about.app)?);
+    }
+    let mut users = UserSet::default();
+    selected.departed.iter().for_each(|(_, former)| users.insert(former.user));
+    for (_, part) in by_block(&selected.current) {
+        let span = Span::load(tables, about.app, &part)?;
+        part.iter().for_each(|no| users.insert(span.user(no)));
+    }
+    let mut devices = selected.current;
+    for (_, part) in by_block(&(registered - &devices)) {
+        let span = Span::load(tables, about.app, &part)?;
+        devices |= part.iter().filter(|no| users.contains(span.user(*no))).collect::<RoaringBitmap>();
+    }
+    Ok(devices)
+}
+
+/// The operand of `users`, with its leaves evaluated.
+enum Operand {
+    /// A status for a push or campaign.
+    Status(Recipients),
+    /// Any other leaf.
+    Terminals(RoaringBitmap),
+    And(Vec<Self>),
+    Or(Vec<Self>),
+    Not(Box<Self>),
+}
+
+impl Operand {
+    fn new(tables: &impl Read, audience: &Audience, about: &About<'_>, given: &Given) -> Result<Self, Stop> {
+        let one = |member: &Audience| Self::new(tables, member, about, given);
+        Ok(match audience {
+            Audience::And(members) => Self::And(members.iter().map(one).collect::<Result<_, _>>()?),
+            Audience::Or(members) => Self::Or(members.iter().map(one).collect::<Result<_, _>>()?),
+            Audience::Not(member) => Self::Not(Box::new(one(member)?)),
+            Audience::Delivered(push)
+            | Audience::Pending(push)
+            | Audience::Reported(push, _)
+            | Audience::Woken(push)
+            | Audience::Unwakeable(push)
+            | Audience::HandedOver(push) => {
+                let push = push_of(tables, about.app, *push)?;
+                Self::Status(Recipients::of(tables, &push, with_status(tables, &push, audience)?)?)
+            }
+            Audience::Campaign(label, who) => {
+                let (mut recipients, mut history) = (Recipients::default(), None::<History>);
+                let visited =
+                    labels::visit_audience(tables, about.app, label, *who, about.own, |push, terminals| {
+                        let history = match &mut history {
+                            Some(history) => history,
+                            unread => unread.insert(History::of_app(tables, about.app, push.id)?),
+                        };
+                        recipients.add(tables, history, push, terminals)
+                    });
+                visited?.map_err(Stop::Refused)?;
+                Self::Status(recipients)
+            }
+            leaf => Self::Terminals(Plan::new(tables, leaf, about, given)?.among_registered(tables, given)?),
+        })
+    }
+
+    /// Returns the terminals in `among` that are selected with their current user.
+    fn current(&self, among: &RoaringBitmap) -> RoaringBitmap {
+        match self {
+            Self::Status(Recipients { current: terminals, .. }) | Self::Terminals(terminals) => {
+                among & terminals
+            }
+            Self::And(members) => members.iter().fold(among.clone(), |left, member| member.current(&left)),
+            Self::Or(members) => members.iter().map(|member| member.current(among)).union(),
+            Self::Not(member) => among - member.current(among),
+        }
+    }
+
+    /// Returns the terminals that are selected with a former user. Only a status adds one; other leaves can remove it.
+    fn departed(&self) -> Departed {
+        match self {
+            Self::Status(recipients) => recipients.departed.clone(),
+            Self::Terminals(_) | Self::Not(_) => Departed::new(),
+            Self::And(members) | Self::Or(members) => {
+                members.iter().flat_map(Self::departed).filter(|pair| self.holds_for(pair)).collect()
+            }
+        }
+    }
+
+    fn holds_for(&self, pair: &(u32, FormerUser)) -> bool {
+        match self {
+            Self::Status(recipients) => recipients.departed.contains(pair),
+            Self::Terminals(terminals) => terminals.contains(pair.0),
+            Self::And(members) => members.iter().all(|member| member.holds_for(pair)),
+            Self::Or(members) => members.iter().any(|member| member.holds_for(pair)),
+            Self::Not(member) => !member.holds_for(pair),
+        }
+    }
+}
