@@ -79,6 +79,11 @@ pub(super) fn record(
             AttemptResult::Unclaimed(terminals) => {
                 WakeSet::Claimed.remove(txn, push.id, &terminals.bitmap())?
             }
+            AttemptResult::AcceptedBy(service, terminals) => {
+                if wake_sets::row(txn, push.id)?.is_some() {
+                    WakeSet::AcceptedBy(service).add(txn, push.id, &terminals.bitmap())?;
+                }
+            }
             AttemptResult::Gone(attempt) => remove_address(txn, attempt)?,
             AttemptResult::Rejected(attempt) => {
                 update_address(txn, attempt, |row| row.suspended_for = Some(attempt.account))?

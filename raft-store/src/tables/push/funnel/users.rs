@@ -1,0 +1,68 @@
+//! Counts the stages of a funnel by user.
+
+use cluster_proto::AppId;
+use roaring::{MultiOps as _, RoaringBitmap};
+
+use super::stages::{FunnelCounts, STAGES, Stages, absorb};
+use crate::tables::{
+    push::{recipients::Recipients, sets::PushSets},
+    storage::{blocks::by_block, db::Read, error::StoreError},
+    terminal::users::{
+        column::{NO_USER, Span, UserSet},
+        history::History,
+    },
+};
+
+/// The recipients in each stage.
+#[derive(Debug, Default)]
+pub(super) struct UserStages {
+    stages: [Recipients; STAGES],
+    /// The changes of user since the first push.
+    history: Option<History>,
+}
+
+#[derive(Debug, Default)]
+struct Users {
+    with_alias: UserSet,
+    /// The terminals that are their own user.
+    without_alias: RoaringBitmap,
+}
+
+impl UserStages {
+    /// Adds a push. The oldest must come first.
+    pub(super) fn add(
+        &mut self,
+        tables: &impl Read,
+        push: &PushSets,
+        stages: Stages,
+    ) -> Result<(), StoreError> {
+        let history = match &mut self.history {
+            Some(history) => history,
+            unread => unread.insert(History::of_app(tables, push.row.app, push.id)?),
+        };
+        for (recipients, terminals) in self.stages.iter_mut().zip(stages.0) {
+            recipients.add(tables, history, push, terminals)?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn count(&self, tables: &impl Read, app: AppId) -> Result<FunnelCounts, StoreError> {
+        let mut all = <[Users; STAGES]>::default();
+        for (_, part) in by_block(&self.stages.iter().map(|stage| &stage.current).union()) {
+            let span = Span::load(tables, app, &part)?;
+            let without_alias: RoaringBitmap = part.iter().filter(|no| span.user(*no) == NO_USER).collect();
+            let with_alias = part - &without_alias;
+            for (users, stage) in all.iter_mut().zip(&self.stages) {
+                users.without_alias |= &without_alias & &stage.current;
+                (&with_alias & &stage.current).iter().for_each(|no| users.with_alias.insert(span.user(no)));
+            }
+        }
+        for (users, stage) in all.iter_mut().zip(&self.stages) {
+            stage.departed.iter().for_each(|(_, former)| users.with_alias.insert(former.user));
+        }
+        Ok(FunnelCounts::of(&all, |counted, more| {
+            counted.with_alias.absorb(&more.with_alias)
+                + absorb(&mut counted.without_alias, &more.without_alias)
+        }))
+    }
+}
