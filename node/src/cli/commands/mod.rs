@@ -9,15 +9,18 @@ mod audiences;
 mod audit;
 mod backup;
 mod bridges;
+mod campaigns;
 mod certs;
 mod cluster;
 mod config;
 mod describe;
 mod doctor;
 mod events;
+mod funnel;
 mod health;
 mod import;
 mod keys;
+mod lists;
 mod log_level;
 mod login;
 mod nodes;
@@ -30,6 +33,7 @@ mod status;
 mod terminals;
 mod tokens;
 mod trace;
+mod users;
 mod wakes;
 mod webhooks;
 
@@ -112,6 +116,11 @@ impl Cli {
             Command::Audit(args) if is_typed("app") => args.only_app.clone_from(&args.shared.app),
             _ => {}
         }
+        let csv_layout = lists::csv_layout(&typed)
+            .map_err(|why| clap::Error::raw(clap::error::ErrorKind::ArgumentConflict, format!("{why}\n")))?;
+        if let Some(shared) = cli.command.list_options() {
+            shared.csv_layout = csv_layout;
+        }
         Ok(cli)
     }
 }
@@ -154,6 +163,10 @@ enum Command {
     ///
     /// With --json, prints one line per push, in the format of `carillon status --json`.
     Pushes(PushesArgs),
+    /// List campaigns (pushes that share a label) with their totals, the latest first
+    ///
+    /// With --json, prints one line per campaign.
+    Campaigns(campaigns::CampaignsArgs),
     /// Show the delivery status of a push
     Status(StatusArgs),
     /// Explain why a terminal has or has not received a push
@@ -181,6 +194,8 @@ enum Command {
         #[command(subcommand)]
         command: AudienceCommand,
     },
+    /// List the users, which are the aliases of terminals, with the number of their devices
+    Users(users::UsersArgs),
     /// Manage the list of terminals and aliases that have opted out of pushes
     OptOut {
         #[command(flatten)]
@@ -332,6 +347,34 @@ enum Command {
     Describe(Describe),
 }
 
+impl Command {
+    /// Returns the client options of a command that can print one of the [`lists`].
+    fn list_options(&mut self) -> Option<&mut ClientArgs> {
+        match self {
+            Self::Cluster { shared, .. }
+            | Self::Terminal { shared, .. }
+            | Self::Events { shared, .. }
+            | Self::Audience { shared, .. }
+            | Self::OptOut { shared, .. }
+            | Self::Doctor { shared, .. }
+            | Self::Wake { shared, .. }
+            | Self::App { shared, .. }
+            | Self::Login { shared, .. }
+            | Self::Bridge { shared, .. }
+            | Self::Token { shared, .. }
+            | Self::Key { shared, .. }
+            | Self::Pushes(PushesArgs { shared, .. })
+            | Self::Campaigns(campaigns::CampaignsArgs { shared, .. })
+            | Self::Users(users::UsersArgs { shared, .. })
+            | Self::Status(StatusArgs { shared, .. })
+            | Self::Explain(ExplainArgs { shared, .. })
+            | Self::Receipts(ReceiptsArgs { shared, .. })
+            | Self::Audit(AuditArgs { shared, .. }) => Some(shared),
+            _ => None,
+        }
+    }
+}
+
 pub(super) fn run(cli: Cli) -> Result<(), Failure> {
     match cli.command {
         Command::Dev(args) => nodes::dev(args),
@@ -350,6 +393,7 @@ pub(super) fn run(cli: Cli) -> Result<(), Failure> {
         Command::Terminal { shared, command } => call(&shared, command, terminals::run),
         Command::Audience { shared, command } => call(&shared, command, audiences::run),
         Command::OptOut { shared, command } => call(&shared, command, opt_outs::run),
+        Command::Users(args) => call(&args.shared.clone(), args, users::list),
         Command::Bridge { shared, command } => call(&shared, command, bridges::run),
         Command::Import { args, shared } => call(&shared, args, import::run),
         Command::App { shared, command } => call(&shared, command, apps::run),
@@ -367,6 +411,7 @@ pub(super) fn run(cli: Cli) -> Result<(), Failure> {
         Command::Audit(args) => call(&args.shared.clone(), args, audit::run),
         Command::Push(args) => call(&args.shared.clone(), *args, push::run),
         Command::Pushes(args) => call(&args.shared.clone(), args, push_search::list),
+        Command::Campaigns(args) => call(&args.shared.clone(), args, campaigns::list),
         Command::Status(args) => call(&args.shared.clone(), args, status::status),
         Command::Explain(args) => call(&args.shared.clone(), args, status::explain),
         Command::Cancel(args) => call(&args.shared.clone(), args, status::cancel),
@@ -385,10 +430,11 @@ fn call<A>(
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
         let mut client = Client::new(shared)?;
-        let mut out = Out::new(shared.json);
+        let mut out = shared.csv_layout.map_or_else(|| Out::new(shared.json), Out::csv);
         tokio::select! {
             done = command(args, &mut client, &mut out) => done,
             _ = tokio::signal::ctrl_c() => Err(Failure::Refused("interrupted".to_owned())),
-        }
+        }?;
+        out.finish()
     })
 }
