@@ -28,7 +28,7 @@ const ROW_LEN_MORE: usize = 128;
 pub struct Timeline {
     /// When, by the time of the log, how many went to what; oldest first.
     pub gained: Vec<(u64, ReceiptKind, u64)>,
-    /// Where to continue. Its `skip` is the number of receipts that were returned so far.
+    /// Where to continue. Its `skip` is the number of receipts that were returned so far, without `sent`.
     pub next: StreamCursor,
     /// There is more already.
     pub has_more: bool,
@@ -68,17 +68,17 @@ fn turn(
             ((first_not_early(tables, (kept.begin.0, end), first_of, is_early)?, 0), 0)
         }
     };
-    // Stop reading once all receipts are found. A terminal that acknowledges a withdrawn push may count twice, so the
-    // count cannot show that its marks, which may follow the settlement, have all been found.
-    let marks = count_marks(tables, sets.id)?;
-    let all = counts.audience - counts.of(State::Pending) + counts.reported.iter().sum::<u64>() + marks;
-    let is_taken_back = sets.row.withdrawn.is_some() || sets.row.replaced_by.is_some();
+    // Stop reading once all receipts are found. A late acknowledgement removes its terminal from the count of sent, so
+    // those receipts are not counted. They all precede the settlement.
+    let (marks, sent) = (count_marks(tables, sets.id)?, counts.of(State::Sent));
+    let all =
+        counts.audience - counts.of(State::Pending) - sent + counts.reported.iter().sum::<u64>() + marks;
     let is_over = |told, at_ms| {
         let is_past = sets.row.settled_at_ms.is_some_and(|settled_ms| at_ms > settled_ms);
         if has_missed {
             is_past && counts.reported == [0; 2] && marks == 0
         } else {
-            told >= all && (!is_taken_back || is_past && marks == 0)
+            told >= all && (sent == 0 || is_past)
         }
     };
     let mut gained = Vec::new();
@@ -93,7 +93,9 @@ fn turn(
             len += bytes.len() + ROW_LEN_MORE;
             let (at_ms, deltas) = deltas::decode_of(key, bytes, Some(sets.id))?;
             for delta in deltas.into_iter().filter(|delta| delta.kind.has_set()) {
-                told += delta.len;
+                if delta.kind != ReceiptKind::State(State::Sent) {
+                    told += delta.len;
+                }
                 gained.push((at_ms, delta.kind, delta.len));
             }
             Ok(!is_over(told, at_ms))
