@@ -15,7 +15,7 @@
 use std::collections::BTreeSet;
 
 use cluster_proto::{
-    PushId, State, TerminalNo, TerminalSet,
+    DropReason, PushId, State, TerminalNo, TerminalSet,
     rows::{AudienceRow, CollapseRow},
 };
 use roaring::RoaringBitmap;
@@ -66,7 +66,7 @@ impl Tables {
 
     /// For whom a push is replaced, and pending because it is in flight.
     pub fn collapsing(&self, push: PushId) -> TerminalSet {
-        self.ask_push(push, |view, push| Ok(TerminalSet::from(push.collapsing(view)?))).unwrap_or_default()
+        self.ask_push(push, |view, push| Ok(TerminalSet::from(push.replaced(view)?))).unwrap_or_default()
     }
 }
 
@@ -161,11 +161,12 @@ fn to_collapse(tables: &impl Read, by: PushId, limit: usize) -> Result<Option<To
 /// Those who have the push or may still get it: whoever it was recalled from, or would not be kept for, keeps the older.
 fn gets(tables: &impl Read, push: &PushSets) -> Result<RoaringBitmap, StoreError> {
     let mut gets = RoaringBitmap::new();
-    for state in [State::Pending, State::Delivered, State::Sent] {
+    // A user who got the newer push on another device has no use for the older one.
+    for state in [State::Pending, State::Delivered, State::Sent, State::Dropped(DropReason::OtherDevice)] {
         gets |= push.whole(tables, state)?;
     }
     // What is not released replaces nothing yet.
-    Ok(if push.row.release.is_some() { push.waves(tables)?.released(&gets) } else { gets })
+    push.released(tables, &gets)
 }
 
 /// Pushes that are being collapsed somewhere, after `after`, in order.

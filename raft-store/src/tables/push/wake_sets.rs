@@ -3,7 +3,7 @@
 use cluster_proto::{
     AppId, PushId,
     receipts::ReceiptKind,
-    wake::{JobRow, Mark, WakePushRow},
+    wake::{JobRow, Mark, Service, WakePushRow},
 };
 use roaring::RoaringBitmap;
 
@@ -25,10 +25,18 @@ pub(crate) enum WakeSet {
     Exposed,
     /// The terminals with this mark.
     Marked(Mark),
+    /// The inbox returned the push.
+    Fetched,
+    /// This service accepted the terminal's wake.
+    AcceptedBy(Service),
     /// A newer push with the same collapse key was released to the terminal before its fallback deadline.
     Superseded,
     /// The terminal was handed over to the fallback webhook.
     HandedOver,
+    /// The terminal was the first device of its user to be [enough](super::enough).
+    First,
+    /// Another device of the terminal's user was enough.
+    Dismissed,
 }
 
 impl WakeSet {
@@ -38,6 +46,10 @@ impl WakeSet {
             Self::Exposed => 1,
             Self::Marked(mark) => mark.code(),
             Self::Superseded => 2,
+            Self::Fetched => 0x1f,
+            Self::AcceptedBy(service) => 0x20 + service as u8,
+            Self::First => 3,
+            Self::Dismissed => 4,
             Self::HandedOver => ReceiptKind::HandedOver.code(),
         };
         keys::wake_set(push, kind)

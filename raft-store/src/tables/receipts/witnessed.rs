@@ -85,6 +85,7 @@ fn not_written(txn: &mut Txn<'_>, push: &mut PushSets, receipt: &Receipt) -> Res
     // Not on this connection, but on the one before it.
     let handed_out = handed_out::targets(txn, receipt.push)? & &decided;
     push.settle(txn, &handed_out, State::Sent)?;
+    push.settle_taken_back(txn, &replaced)?;
     push.settle(txn, &replaced, State::Collapsed)?;
     if let Some(why) = push.row.withdrawn {
         push.settle(txn, &decided, why.state())?;
