@@ -46,6 +46,7 @@ pub(super) fn oldest(task: PeriodicTask, cx: &Context, settling: &Settling, seen
         ),
         PeriodicTask::PurgeReceipts => stream(cx, Feed::Receipts),
         PeriodicTask::PurgeEvents => stream(cx, Feed::Events),
+        PeriodicTask::IndexUsers => tables.user_index_due().map(Oldest::Undated),
         PeriodicTask::FreeNumbers => tables.numbers_due().as_ref().map(push),
         PeriodicTask::RecallHalted => tables.halted(1).first().map(|(_, halted)| push(halted)),
         PeriodicTask::Collapse => tables.collapses(1).first().map(push),
@@ -59,6 +60,8 @@ pub(super) fn oldest(task: PeriodicTask, cx: &Context, settling: &Settling, seen
             tables.apps_being_removed().first().map(|app| Oldest::Undated(app.0.into()))
         }
         PeriodicTask::EndLostConnections => tables.lost_connections_due().then_some(Oldest::Undated(0)),
+        // Its pushes count as collapsing, so they are in the backlog of `SettleLost`.
+        PeriodicTask::TakeBack => None,
         // They only refresh the leader's memory.
         PeriodicTask::ForgetHanded | PeriodicTask::CountTotals => None,
     }

@@ -49,7 +49,12 @@ impl Leader {
 
     pub(super) fn expired(&mut self, pushes: &[PushId], result: &Answer) {
         if result.is_ok() {
-            pushes.iter().for_each(|push| self.withdraw(*push));
+            for push in pushes {
+                // A push at a local time may have expired in some zones only.
+                if !self.cx.tables.is_deliverable(*push) {
+                    self.withdraw(*push);
+                }
+            }
         }
         self.step_answered(PeriodicTask::ExpirePushes, result);
     }
@@ -78,6 +83,7 @@ impl Leader {
             PeriodicTask::PublishWills => due::publish_wills(cx, limit).map(awaited),
             PeriodicTask::PurgePushes => due::purge_pushes(cx, limit).map(awaited),
             PeriodicTask::PurgePublishes => due::purge_publishes(cx, limit).map(awaited),
+            PeriodicTask::IndexUsers => due::index_users(cx, limit).map(awaited),
             PeriodicTask::FreeNumbers => due::free_numbers(cx, limit).map(awaited),
             PeriodicTask::PurgeReceipts => due::purge_receipts(cx, limit).map(awaited),
             PeriodicTask::PurgeEvents => due::purge_events(cx, limit).map(awaited),
@@ -89,6 +95,7 @@ impl Leader {
             PeriodicTask::Collapse => {
                 paged(collapse::begin_marked(cx, flight, &mut self.withheld, dispatched, page))
             }
+            PeriodicTask::TakeBack => self.taking_back.step(cx, flight, dispatched, page),
             PeriodicTask::SettleLost => paged(self.settling.settle_lost(cx, flight, page)),
             PeriodicTask::SettleOffline => {
                 paged(self.settling.settle_offline(cx, flight, &mut self.withheld, page))

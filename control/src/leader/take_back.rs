@@ -1,0 +1,126 @@
+//! Settles the terminals from which apply has taken a push back: another device was enough, or their wave has expired.
+//!
+//! The tables no longer offer the push to these terminals, so nothing has to be withheld. They also list them until they
+//! are settled, so the next step repeats whatever was lost, under any leader.
+
+use std::collections::BTreeMap;
+
+use cluster_proto::{
+    NodeId, Outcome, PushId, State, TerminalNo, TerminalSet,
+    link::{Deliver, Receipt},
+};
+use raft_store::{CommandBody, Tables, tables::TakenBack};
+
+use super::{context::Context, in_flight::InFlightPushes, output::Waiting, periodic_tasks::PeriodicTask};
+
+/// A step ends once its receipts have this many bytes of terminals.
+const STEP_SIZE_MAX: usize = 512 * 1024;
+/// The most records of last connections that one step reads.
+const READS_PER_STEP_MAX: usize = 1_024;
+
+/// Goes round the pushes that are being taken back.
+#[derive(Debug, Default)]
+pub(super) struct TakingBack {
+    after: PushId,
+}
+
+impl TakingBack {
+    /// Handles up to `limit` pushes, and returns one command with all their receipts.
+    pub(super) fn step(
+        &mut self,
+        cx: &mut Context,
+        flight: &InFlightPushes<'_>,
+        dispatched: PushId,
+        limit: usize,
+    ) -> Option<(CommandBody, Waiting)> {
+        if !flight.is_known() {
+            return None;
+        }
+        let mut step = Step::default();
+        for _ in 0..limit {
+            let Some(push) = cx.tables.next_taken_back(self.after) else {
+                self.after = PushId::default();
+                return step.into_proposal(false);
+            };
+            self.after = push;
+            // The hint of a later wave may still name these terminals, and hand them the push.
+            for part in cx.tables.taken_back(push).iter().filter(|part| part.wave <= dispatched) {
+                step.settle(cx, flight, part);
+            }
+            if step.is_full() {
+                break;
+            }
+        }
+        if step.is_full() && cx.tables.next_taken_back(self.after).is_none() {
+            // Some terminals may be left over, so the next round begins at once.
+            self.after = PushId::default();
+        }
+        step.into_proposal(true)
+    }
+}
+
+#[derive(Default)]
+struct Step {
+    items: Vec<Receipt>,
+    size: usize,
+    reads: usize,
+}
+
+impl Step {
+    /// Asks the edges about the connected terminals that may have the push, and adds receipts for the others.
+    fn settle(&mut self, cx: &mut Context, flight: &InFlightPushes<'_>, part: &TakenBack) {
+        let push = part.wave;
+        let is_inherited = push <= cx.term.inherited;
+        let unsent_outcome = match part.state {
+            State::Dropped(reason) => Outcome::Dropped(reason),
+            _ => Outcome::NotWritten,
+        };
+        let mut by_edge: BTreeMap<NodeId, TerminalSet> = BTreeMap::new();
+        let (mut sent, mut unsent) = (TerminalSet::new(), TerminalSet::new());
+        for no in part.terminals.iter() {
+            let mut may_have_it = flight.handed.holds(push, no) || part.handed_out.contains(no);
+            if let Some(edge) = flight.roster.edge_of(no).filter(|_| may_have_it || is_inherited) {
+                by_edge.entry(edge).or_default().insert(no);
+                continue;
+            }
+            // A drop promises that an earlier leader did not hand the push out either.
+            if !may_have_it && is_inherited && unsent_outcome != Outcome::NotWritten {
+                if self.reads == READS_PER_STEP_MAX {
+                    break;
+                }
+                self.reads += 1;
+                may_have_it = was_connected_since(&cx.tables, no, part.accepted_at_ms);
+            }
+            let set = if may_have_it { &mut sent } else { &mut unsent };
+            set.insert(no);
+        }
+        for (edge, targets) in by_edge {
+            if let Some(link) = flight.roster.edges.link(edge) {
+                cx.out.deliver(link, Deliver::Withdraw { push, targets });
+            }
+        }
+        for (outcome, terminals) in [(Outcome::Sent, sent), (unsent_outcome, unsent)] {
+            if !terminals.is_empty() {
+                self.size += terminals.serialized_size();
+                self.items.push(Receipt { push, outcome, terminals });
+            }
+        }
+    }
+
+    fn is_full(&self) -> bool {
+        self.size >= STEP_SIZE_MAX || self.reads == READS_PER_STEP_MAX
+    }
+
+    /// If `has_more`, the next step follows the commit, and otherwise the next tick.
+    fn into_proposal(self, has_more: bool) -> Option<(CommandBody, Waiting)> {
+        let task = PeriodicTask::TakeBack;
+        let waiting = if has_more { Waiting::Page(task) } else { Waiting::PeriodicTask(task) };
+        let is_needed = has_more || !self.items.is_empty();
+        is_needed.then_some((CommandBody::RecordReceipts { items: self.items, steps: Vec::new() }, waiting))
+    }
+}
+
+fn was_connected_since(tables: &Tables, no: TerminalNo, since_ms: u64) -> bool {
+    let last = tables.last_connection(no).connection;
+    last.is_some_and(|connection| connection.end.is_none_or(|(at_ms, _)| at_ms >= since_ms))
+}
