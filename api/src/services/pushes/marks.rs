@@ -2,6 +2,7 @@
 
 use cluster_proto::{
     PushId, TerminalSet, admin,
+    enough::Enough,
     fallback::FallbackRow,
     wake::{Mark, Unwakeable, WakePushRow},
 };
@@ -11,15 +12,19 @@ use raft_store::Tables;
 pub(in crate::services) struct Counts {
     wake: WakePushRow,
     fallback: Option<FallbackRow>,
+    enough: Option<Enough>,
 }
 
 impl Counts {
     pub(in crate::services) fn of(tables: &Tables, push: PushId) -> Self {
-        Self { wake: tables.wake_status(push), fallback: fallback(tables, push) }
+        Self { wake: tables.wake_status(push), fallback: fallback(tables, push), enough: tables.enough(push) }
     }
 
     pub(in crate::services) fn add_to(&self, status: &mut admin::StatusResponse) {
         count_wakes(status, &self.wake);
+        if let Some(enough) = self.enough {
+            status.set_enough(super::enough::to_proto(enough));
+        }
         if let Some(row) = self.fallback {
             let sums = status.fallback.get_or_insert_default();
             sums.handed_over += row.handed_over;

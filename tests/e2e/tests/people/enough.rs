@@ -1,0 +1,67 @@
+//! `push --enough`: one device of a user settles the others.
+
+use harness::{
+    V5,
+    build::{self, Connect},
+    client::Client,
+    eventually,
+    nodes::{EDGE, Nodes, nodes},
+    property, unique,
+};
+
+fn device(nodes: &Nodes, user: &str) -> String {
+    let id = unique("device");
+    nodes.command(&["terminal", "register", &id, "--alias", user]);
+    id
+}
+
+fn connect(nodes: &Nodes, id: &str) -> Client {
+    Client::open_with(nodes.mqtt(EDGE), &Connect::new(V5, id).with(property::user("carillon-metadata", "1")))
+        .0
+}
+
+#[track_caller]
+fn assert_dismissed(client: &mut Client, push: &str) {
+    let notice = client.message();
+    assert_eq!((notice.topic.as_str(), notice.text().as_str()), ("$carillon/recalled", push));
+}
+
+#[test]
+fn opening_on_one_device_dismisses_or_withdraws_the_push_on_the_others() {
+    let nodes = nodes();
+    let _steady = nodes.steady();
+    let user = unique("user");
+    let ids = [(); 4].map(|()| device(&nodes, &user));
+    let [mut phone, mut web, mut tablet] = [0, 1, 2].map(|n| connect(&nodes, &ids[n]));
+    let to = format!("alias:{user}");
+    let push = nodes.push(&to, &["--topic", "news", "--enough", "opened"]);
+    for client in [&mut phone, &mut web, &mut tablet] {
+        assert_eq!(client.take().topic, "news");
+    }
+    eventually("three devices have it", || nodes.count(push, "delivered") == 3);
+    tablet.bye();
+
+    let id = push.to_string();
+    assert_eq!(phone.publish("$carillon/opened", &id, 1), 0);
+    assert_dismissed(&mut web, &id);
+    eventually("the offline device is dropped", || nodes.count(push, "dropped") == 1);
+    let status = nodes.command(&["status", &id]);
+    assert!(status.contains("other-device") && status.contains("enough: opened"), "{status}");
+
+    let [mut tablet, mut tv] = [2, 3].map(|n| connect(&nodes, &ids[n]));
+    tablet.send(&build::Publish::new("$carillon/shown", &id).bytes(V5));
+    assert_dismissed(&mut tablet, &id);
+    nodes.push(&to, &["--topic", "next"]);
+    assert_eq!([phone.take().topic, tv.take().topic], ["next", "next"]);
+}
+
+#[test]
+fn the_option_is_refused_where_it_could_have_no_effect() {
+    let nodes = nodes();
+    let _steady = nodes.steady();
+    for (to, qos, why) in [("topic", "1", "not users"), ("alias:nobody", "0", "QoS 0")] {
+        let options = ["--topic", "news", "--payload", "x", "--enough", "delivered"];
+        let error = nodes.refused(&[&["push", "--to", to, "--qos", qos][..], &options[..]].concat());
+        assert!(error.contains(why), "{error}");
+    }
+}
