@@ -25,7 +25,7 @@ use crate::{
     control::Control,
     event::Event,
     links::Links,
-    message::{self, INBOX, Key, SAVED, SECRET, TAG},
+    message::{self, INBOX, Key, SAVED, SECRET, TAG, alias},
     plan::{
         operation::{BackEndOp, Manner, Push, Target, Waking},
         profile::Profile,
@@ -135,10 +135,6 @@ fn raise(profile: &Profile, level: Level) -> CommandBody {
     CommandBody::Raise { level, settings }
 }
 
-fn alias(terminal: usize) -> String {
-    format!("user-{terminal}")
-}
-
 impl BackEnd {
     pub(crate) fn is_idle(&self) -> bool {
         self.calls.iter().all(Option::is_none)
@@ -222,6 +218,10 @@ impl BackEnd {
             idempotency: Some(IdempotencyKey { key: key.0.to_string(), digest: key.0.into() }),
         };
         self.call(cx, Request::Push(key, Box::new(accept), more));
+    }
+
+    pub(crate) fn propose(&mut self, cx: &mut Context, body: CommandBody) {
+        self.call(cx, Request::Command(Box::new(body)));
     }
 
     /// Holds and resumes each push whose stage reaches nobody, as the manual advises.

@@ -76,6 +76,11 @@ branches! {
     HandedOver: "a terminal was handed over",
     PostRepeated: "a new leader posted a hand-over again",
     RecallNotice: "a client was told of a recall",
+    Translated: "a terminal received a translation",
+    HeldUntilMorning: "a push arrived after the quiet hours",
+    WaitedForDevice: "a waiting push got its device",
+    OtherDevice: "another device was enough",
+    OptedOut: "an opt-out dropped a push",
 }
 
 /// How often each [`Branch`] was reached.

@@ -66,6 +66,10 @@ pub(crate) fn id(terminal: usize) -> cluster_proto::TerminalId {
     cluster_proto::TerminalId::new(name(terminal)).expect("a valid id")
 }
 
+pub(crate) fn alias(terminal: usize) -> String {
+    format!("user-{terminal}")
+}
+
 /// Returns the node id of the edge with this index.
 pub(crate) fn edge_id(edge: usize) -> cluster_proto::NodeId {
     cluster_proto::NodeId(100 + edge as u64)

@@ -21,10 +21,12 @@ use crate::{
     links::Links,
     message::{self, Key, STATES},
     oracle::{Oracle, REACHED_WITHIN, Violation},
+    people,
     phone::Phone,
     plan::{
         Plan, Step,
         operation::{Manner, Operation, Push, Target, TerminalOp},
+        people::MORNING,
         profile::TerminalKind,
     },
     scheduler::{MS, Micros, SECOND, Scheduler},
@@ -213,6 +215,11 @@ impl World {
             }
             Operation::Phone(index, op) => self.phones[index].perform(&mut self.cx, op),
             Operation::BackEnd(op) => self.back_end.perform(&mut self.cx, number, op),
+            Operation::People(op) => {
+                if let Some(body) = people::command(&self.cx, number, op) {
+                    self.back_end.propose(&mut self.cx, body);
+                }
+            }
             Operation::Edge(index, fault) => self.edge(index, |edge, around| edge.inject(around, fault)),
             Operation::Control(fault) => self.control.inject(&mut self.cx, &mut self.links, fault),
         }
@@ -295,6 +302,9 @@ impl World {
         let Some((leader, _)) = self.control.leader(now) else {
             return Some("there is no leader".to_owned());
         };
+        if self.cx.profile.has_people && now < MORNING + REACHED_WITHIN {
+            return Some("quiet hours would hold the probe".to_owned());
+        }
         let for_phones =
             self.cx.oracle.owed_to_phones().or_else(|| self.phones.iter().find_map(Phone::unsettled));
         if for_phones.is_some() || self.has_sleepers {

@@ -72,7 +72,7 @@ struct Requested {
 pub(super) struct Connection {
     pub(super) terminal: usize,
     pub(super) edge: usize,
-    issued_at: Option<u64>,
+    pub(super) issued_at: Option<u64>,
     /// Its CONNECT asked for a session that outlives it.
     is_persistent: bool,
     /// Its credential was revoked before it was opened.

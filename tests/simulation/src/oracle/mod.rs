@@ -7,6 +7,7 @@ mod evidence;
 mod frames;
 mod ledger;
 mod notices;
+mod people;
 mod phones;
 mod promptness;
 mod receptions;
@@ -34,6 +35,7 @@ use self::{
     frames::Frames,
     ledger::{Ledger, Member, Sent},
     notices::Notices,
+    people::People,
     phones::Phones,
     promptness::Promptness,
     receptions::Receptions,
@@ -47,6 +49,7 @@ use crate::{
     message::{self, Key},
     plan::{
         operation::{Manner, Push, Target, Will},
+        people::TOPIC as PEOPLE_TOPIC,
         profile::Profile,
     },
     scheduler::{MS, Micros},
@@ -73,6 +76,7 @@ pub(crate) struct Oracle {
     frames: Frames,
     has_phones: bool,
     phones: Phones,
+    people: People,
     notices: Notices,
 }
 
@@ -93,6 +97,7 @@ impl Oracle {
             frames: Frames::default(),
             has_phones: profile.has_phones,
             phones: Phones::default(),
+            people: People::new(profile.terminals.len()),
             notices: Notices::default(),
         }
     }
@@ -242,6 +247,9 @@ impl Oracle {
 
     pub(crate) fn received(&mut self, conn: Conn, key: Key, publish: &Publish, handed: Handed) {
         self.promptness.reset(self.clients.connections[conn].terminal);
+        if publish.topic == PEOPLE_TOPIC {
+            return self.check(|it| it.received_personal(conn, key, publish, handed.1));
+        }
         self.check(|it| {
             it.receptions.add(&it.clients, (conn, handed), (key, &it.ledger.messages[&key]), publish)?;
             it.check_metadata(it.clients.connections[conn].terminal, key, publish)
@@ -404,6 +412,7 @@ impl Oracle {
             it.follow_wills(now, &bodies, hints)?;
             let marks = it.streams.follow(tables);
             it.ledger.follow(now, tables, false, &mut it.coverage)?;
+            it.follow_people(now, tables, &bodies, results)?;
             if it.has_phones {
                 it.follow_phones(tables, &bodies, results, &marks)?;
             }
@@ -448,6 +457,9 @@ impl Oracle {
         let grace = if self.are_hints_lost { NOTICED_WITHIN } else { 0 };
         self.clients.applied(Since { entry, at: now + grace }, level, body, result);
         let mut accept = |message: &Message, id| {
+            if message.topic == PEOPLE_TOPIC {
+                return Ok(());
+            }
             let key = message::key_of(&message.payload).expect("the log has only messages that were sent");
             self.ledger.accept(key, id, (entry, now), &self.clients)
         };
@@ -550,6 +562,7 @@ impl Oracle {
     pub(crate) fn unsettled(&self) -> Option<String> {
         self.ledger
             .pending()
+            .or_else(|| self.people.pending())
             .or_else(|| self.wills.overdue(&self.clients, &self.ledger))
             .or_else(|| self.notices.untold(&self.ledger.purged))
     }

@@ -2,6 +2,7 @@
 
 mod draw;
 pub(crate) mod operation;
+pub(crate) mod people;
 pub(crate) mod profile;
 
 use std::fmt;
@@ -13,6 +14,8 @@ use crate::scheduler::{Micros, SECOND};
 
 /// From this seed on, one in four has phones. Below it, only one in 20 has.
 const MORE_PHONES_FROM: u64 = 2_000_000;
+/// From this seed on, one in eight has people. Below it, only one in 40 has.
+const MORE_PEOPLE_FROM: u64 = 3_000_000;
 
 /// What a run does. The same plan gives the same run.
 #[derive(Clone, Debug)]
@@ -42,8 +45,13 @@ impl Plan {
             profile.focus_on_share();
         } else if seed % 20 == 7 || (seed >= MORE_PHONES_FROM && seed % 4 == 3) {
             profile.add_phones(random);
+        } else if seed % 40 == 2 || (seed >= MORE_PEOPLE_FROM && seed % 10 == 4) {
+            profile.add_people();
         }
-        let steps = draw::steps(random, &profile);
+        let mut steps = draw::steps(random, &profile);
+        if profile.has_people {
+            people::replace_workload(random, &profile, &mut steps);
+        }
         let calm_at = steps.last().map_or(0, |step| step.at) + 2 * SECOND;
         Self { seed, profile, steps, calm_at }
     }

@@ -3,6 +3,7 @@
 
 use cluster_proto::{
     Qos,
+    enough::Enough,
     fallback::FallbackOptions,
     wake::{Form, Service},
 };
@@ -12,6 +13,7 @@ pub(crate) enum Operation {
     Terminal(usize, TerminalOp),
     Phone(usize, PhoneOp),
     BackEnd(BackEndOp),
+    People(PeopleOp),
     Edge(usize, EdgeFault),
     Control(ControlFault),
 }
@@ -62,6 +64,48 @@ pub(crate) enum PhoneOp {
     IgnoreWakes {
         for_ms: u64,
     },
+}
+
+/// Zones and languages are indexes into `ZONES` and `LANGUAGES`.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum PeopleOp {
+    SignIn {
+        terminal: usize,
+        user: usize,
+    },
+    SignOut {
+        terminal: usize,
+    },
+    /// The quiet hours are those that last until `MORNING` in the zone `quiet_in`.
+    SetProfile {
+        terminal: usize,
+        language: usize,
+        zone: usize,
+        quiet_in: usize,
+    },
+    OptOut {
+        terminal: usize,
+        is_out: bool,
+    },
+    /// Reports the terminal's newest push as opened.
+    Open {
+        terminal: usize,
+    },
+    Push(PersonalPush),
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct PersonalPush {
+    /// `None` for everybody. A push to a user waits for a device, unless it has a local time.
+    pub(crate) user: Option<usize>,
+    pub(crate) qos: Qos,
+    pub(crate) ttl_ms: u64,
+    pub(crate) is_urgent: bool,
+    pub(crate) has_texts: bool,
+    pub(crate) has_category: bool,
+    /// Set for a local time: how much later it comes in each zone.
+    pub(crate) zones_apart_ms: Option<u64>,
+    pub(crate) enough: Option<Enough>,
 }
 
 /// How a terminal ends a connection.

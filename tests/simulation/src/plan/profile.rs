@@ -24,6 +24,8 @@ pub(crate) struct Profile {
     pub(super) is_share_only: bool,
     /// See [`Self::add_phones`].
     pub(crate) has_phones: bool,
+    /// See [`Self::add_people`].
+    pub(crate) has_people: bool,
     /// How many wakes the services do not simply accept, until the faults stop.
     pub(crate) wake_failure_percent: u64,
 }
@@ -124,6 +126,7 @@ impl Profile {
             terminals,
             is_share_only: false,
             has_phones: false,
+            has_people: false,
             wake_failure_percent: 0,
         }
     }
@@ -148,6 +151,14 @@ impl Profile {
         }
         for kind in &mut self.terminals {
             kind.has_metadata = kind.version == Version::V5 && random.random_ratio(4, 5);
+        }
+    }
+
+    /// Prepares for users who sign in and out. That ends sessions, so no terminal is durable.
+    pub(super) fn add_people(&mut self) {
+        (self.has_people, self.level, self.limits.owed_per_terminal) = (true, Level::V0_3, 10_000);
+        for kind in &mut self.terminals {
+            (kind.is_registered, kind.is_durable) = (true, false);
         }
     }
 

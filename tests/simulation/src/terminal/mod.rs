@@ -25,7 +25,7 @@ use crate::{
         operation::{Farewell, TerminalOp, Will},
         profile::TerminalKind,
     },
-    scheduler::{MS, Micros, SECOND},
+    scheduler::{MS, Micros, SECOND, wall_ms},
     sockets::Sockets,
     trace::brief,
 };
@@ -285,7 +285,9 @@ impl Terminal {
 /// Issues a credential as the API does, unless the terminal is anonymous.
 fn issue(around: &Around<'_>, terminal: usize) -> Option<(String, u64)> {
     let oracle = &around.cx.oracle;
-    let iat = (around.cx.time.wall_ms() / 1_000).max(oracle.revoked_until(terminal) + 1);
+    // The log dates a user's credential, so that a sign-out that is already proposed revokes it too.
+    let at = if around.cx.profile.has_people { 0 } else { around.cx.now() };
+    let iat = (wall_ms(at) / 1_000).max(oracle.revoked_until(terminal) + 1);
     let claims = TerminalClaims {
         aud: AUDIENCE_TERMINAL.to_owned(),
         app: "default".to_owned(),

@@ -1,0 +1,201 @@
+//! Checks the runs with people. Their pushes are not in the ledger, whose rules assume one user and one text.
+
+mod persons;
+mod pushes;
+
+use std::collections::BTreeMap;
+
+use cluster_proto::{
+    AppId, Audience, PushId, State, TerminalId,
+    audience::OptOut,
+    command::{AcceptOption, AcceptPush, AudienceChange, TerminalChange},
+    link::PushName,
+    sign_in::SignInChange,
+};
+use harness::packet::Publish;
+use raft_store::{Applied, CommandBody, Tables};
+
+use self::{
+    persons::History,
+    pushes::{Accepted, Reception, Recipient},
+};
+use super::{
+    NOTICED_WITHIN, Oracle,
+    clients::{Connection, Since},
+    violation::{Checked, ensure},
+};
+use crate::{
+    coverage::Branch,
+    event::Conn,
+    message::{self, Key, PADDING},
+    plan::people::TOPIC,
+    scheduler::Micros,
+};
+
+/// No run lasts this long.
+const NEVER_MS: u64 = 600_000;
+
+#[derive(Debug)]
+pub(super) struct People {
+    histories: Vec<History>,
+    pushes: BTreeMap<Key, Accepted>,
+}
+
+impl People {
+    pub(super) fn new(terminals: usize) -> Self {
+        Self { histories: (0..terminals).map(History::new).collect(), pushes: BTreeMap::new() }
+    }
+
+    /// Returns a push that is still owed, if there is one.
+    pub(super) fn pending(&self) -> Option<String> {
+        self.pushes.values().find_map(|push| {
+            let (terminal, _) = push.recipients.iter().find(|(_, it)| it.state == State::Pending)?;
+            Some(format!("push {} is pending for {}", push.id, message::name(*terminal)))
+        })
+    }
+}
+
+impl Oracle {
+    pub(crate) fn newest_personal_push(&self, terminal: usize) -> Option<PushId> {
+        let has_it = |push: &&Accepted| push.recipients.get(&terminal).is_some_and(|it| it.text.is_some());
+        self.people.pushes.values().rfind(has_it).map(|push| push.id)
+    }
+
+    pub(super) fn received_personal(
+        &mut self,
+        conn: Conn,
+        key: Key,
+        publish: &Publish,
+        at: Micros,
+    ) -> Checked {
+        let Connection { terminal, issued_at, .. } = self.clients.connections[conn];
+        let push = self.people.pushes.get_mut(&key).expect("only committed pushes are dispatched");
+        ensure(!self.clients.was_revoked_before(conn, push.at), "sign-out", || {
+            format!("connection {conn} received push {} after its user had left", push.id)
+        })?;
+        let text = publish.text().rsplit(PADDING).next().unwrap_or_default().to_owned();
+        let reception = Reception { terminal, text, issued_at: issued_at.unwrap_or(0), at };
+        push.received(&self.people.histories[terminal], reception, &mut self.coverage)
+    }
+
+    pub(super) fn follow_people(
+        &mut self,
+        now: Micros,
+        tables: &Tables,
+        bodies: &[CommandBody],
+        results: &[Applied],
+    ) -> Checked {
+        for (body, result) in bodies.iter().zip(results) {
+            match body {
+                CommandBody::AcceptPush(push) => self.accept_personal(now, tables, push, &[], result)?,
+                CommandBody::AcceptPushWith(push, options) => {
+                    self.accept_personal(now, tables, push, options, result)?
+                }
+                _ => self.follow_person(now, tables, body),
+            }
+        }
+        let People { histories, pushes } = &mut self.people;
+        for push in pushes.values_mut() {
+            push.follow(tables, histories, &self.ledger.acknowledged, &mut self.coverage)?;
+        }
+        Ok(())
+    }
+
+    fn accept_personal(
+        &mut self,
+        now: Micros,
+        tables: &Tables,
+        push: &AcceptPush,
+        options: &[AcceptOption],
+        result: &Applied,
+    ) -> Checked {
+        let Some(key) = message::key_of(&push.message.payload).filter(|_| push.message.topic == TOPIC) else {
+            return Ok(());
+        };
+        let Applied::Accepted { push: id, repeated: false, .. } = *result else {
+            return ensure(matches!(result, Applied::Accepted { .. }), "API", || {
+                format!("{key:?} got {result:?}")
+            });
+        };
+        let user = if let Audience::Aliases(users) = &push.audience { users.first().cloned() } else { None };
+        let persons = self.people.histories.iter().map(History::current).enumerate();
+        let recipients: BTreeMap<_, _> = persons
+            .filter(|(_, person)| user.is_none() || person.user == user)
+            .filter_map(|(terminal, person)| {
+                Some((terminal, Recipient::new(self.number_of(terminal)?, person)))
+            })
+            .collect();
+        let accepted = Accepted {
+            id,
+            key,
+            at: (self.entries, now),
+            term: tables.applied().term,
+            may_expire: push.ttl_ms < NEVER_MS,
+            options: options.to_vec(),
+            waits_for: user
+                .filter(|_| recipients.is_empty() && options.contains(&AcceptOption::WaitForDevice)),
+            recipients,
+            counts: None,
+        };
+        ensure(self.people.pushes.insert(key, accepted).is_none(), "I13", || {
+            format!("{key:?} was accepted twice")
+        })
+    }
+
+    fn follow_person(&mut self, now: Micros, tables: &Tables, body: &CommandBody) {
+        match body {
+            CommandBody::Terminal(TerminalChange::SignIn(SignInChange::In(it))) => {
+                self.change_user(now, tables, &it.terminal, Some(&it.user));
+            }
+            CommandBody::Terminal(TerminalChange::SignIn(SignInChange::Out(it))) => {
+                self.change_user(now, tables, &it.terminal, None);
+            }
+            CommandBody::Terminal(TerminalChange::UpdateProfiles { terminals, profile, .. }) => {
+                let Some(terminal) = terminals.only().and_then(|no| self.terminal_of(no)) else { return };
+                self.people.histories[terminal].change(now, |it| it.profile = it.profile.changed(profile));
+            }
+            CommandBody::Audience(AudienceChange::SetCategoryOptOuts { names, is_out, .. }) => {
+                let [OptOut::Terminal(id)] = &names[..] else { return };
+                let Some(terminal) = message::index_of(id) else { return };
+                self.people.histories[terminal].change(now, |it| it.is_opted_out = *is_out);
+            }
+            CommandBody::RecordAppReceipts(report) => {
+                let Some(terminal) = self.terminal_of(report.no) else { return };
+                for push in
+                    self.people.pushes.values_mut().filter(|it| report.pushes.contains(&PushName::Id(it.id)))
+                {
+                    push.recipients.entry(terminal).and_modify(|it| it.has_opened = true);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn change_user(&mut self, now: Micros, tables: &Tables, id: &TerminalId, user: Option<&str>) {
+        let Some((terminal, no)) = message::index_of(id).and_then(|it| Some((it, self.number_of(it)?)))
+        else {
+            return;
+        };
+        let history = &mut self.people.histories[terminal];
+        if user.is_some() && history.current().user.as_deref() == user {
+            return;
+        }
+        let issued_until = tables.revoked_until(AppId::DEFAULT, id);
+        history.change(now, |it| {
+            (it.user, it.revoked_until, it.profile.quiet_hours) =
+                (user.map(str::to_owned), issued_until, None);
+            it.changes_of_user += 1;
+        });
+        for push in self.people.pushes.values_mut() {
+            if push.waits_for.take_if(|awaited| Some(awaited.as_str()) == user).is_some() {
+                self.coverage.reach(Branch::WaitedForDevice);
+                push.recipients.insert(terminal, Recipient::new(no, history.current()));
+            }
+        }
+        // For connections, a change of user is a revocation.
+        let revoke = CommandBody::Revoke { app: AppId::DEFAULT, terminal: Some(id.clone()), issued_until };
+        let since =
+            Since { entry: self.entries, at: now + if self.are_hints_lost { NOTICED_WITHIN } else { 0 } };
+        self.clients.applied(since, self.level, &revoke, &Applied::Done);
+    }
+}

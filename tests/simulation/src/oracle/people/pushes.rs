@@ -1,0 +1,194 @@
+//! Checks each reception and each state of one push in a run with people.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cluster_proto::{DropReason, PushId, State, TerminalNo, command::AcceptOption, enough::Enough};
+use raft_store::{Tables, tables::Counts};
+
+use super::persons::{History, Person};
+use crate::{
+    coverage::{Branch, Coverage},
+    message::{self, Key},
+    oracle::violation::{Checked, ensure},
+    plan::people::MORNING,
+    scheduler::{Micros, wall_ms},
+};
+
+#[derive(Debug)]
+pub(super) struct Accepted {
+    pub(super) id: PushId,
+    pub(super) key: Key,
+    /// The entry that accepted it, and its time.
+    pub(super) at: (u64, Micros),
+    pub(super) term: u64,
+    pub(super) may_expire: bool,
+    pub(super) options: Vec<AcceptOption>,
+    /// The user for whose device it waits.
+    pub(super) waits_for: Option<String>,
+    pub(super) recipients: BTreeMap<usize, Recipient>,
+    pub(super) counts: Option<Counts>,
+}
+
+#[derive(Debug)]
+pub(super) struct Recipient {
+    no: TerminalNo,
+    /// Who used the terminal when it joined the audience.
+    person: Person,
+    pub(super) state: State,
+    /// Set once it has received the push.
+    pub(super) text: Option<String>,
+    pub(super) has_opened: bool,
+    /// Its state says that it never receives the push.
+    is_excluded: bool,
+}
+
+impl Recipient {
+    pub(super) fn new(no: TerminalNo, person: &Person) -> Self {
+        Self {
+            no,
+            person: person.clone(),
+            state: State::Pending,
+            text: None,
+            has_opened: false,
+            is_excluded: false,
+        }
+    }
+}
+
+/// A PUBLISH that a terminal has read.
+pub(super) struct Reception {
+    pub(super) terminal: usize,
+    pub(super) text: String,
+    /// The date of the connection's credential.
+    pub(super) issued_at: u64,
+    /// The latest time at which the edge can have written it.
+    pub(super) at: Micros,
+}
+
+impl Accepted {
+    fn has_category(&self) -> bool {
+        self.options.iter().any(|option| matches!(option, AcceptOption::Category(_)))
+    }
+
+    fn is_due(&self, person: &Person, now: Micros) -> bool {
+        self.options.iter().all(|option| match option {
+            AcceptOption::AtLocal(local) => local.groups[person.zone()].at_ms <= wall_ms(now),
+            _ => true,
+        })
+    }
+
+    /// A setting may change while the push is on its way, so any value since the push was accepted counts.
+    pub(super) fn received(
+        &mut self,
+        history: &History,
+        reception: Reception,
+        coverage: &mut Coverage,
+    ) -> Checked {
+        let Reception { terminal, text, issued_at, at } = reception;
+        let (id, (_, since)) = (self.id, self.at);
+        let check = |holds: bool, name: &'static str, how: &str| {
+            ensure(holds, name, || format!("{} received push {id} {how}", message::name(terminal)))
+        };
+        let Some(recipient) = self.recipients.get(&terminal) else {
+            return check(false, "I3", "outside its audience");
+        };
+        let next_users = recipient.person.revoked_until + 1..issued_at;
+        let is_next_user = history.ever(since, at, |it| next_users.contains(&it.revoked_until));
+        check(!is_next_user, "sign-out", "with the next user's credential")?;
+        check(!recipient.is_excluded, "status", "although it is dropped")?;
+
+        check(recipient.text.as_ref().is_none_or(|first| *first == text), "texts", "with two texts")?;
+        let has_texts = self.options.iter().any(|option| matches!(option, AcceptOption::Texts(_)));
+        check(!has_texts || history.ever(since, at, |it| it.text() == text), "texts", "in another language")?;
+        check(history.ever(since, at, |it| self.is_due(it, at)), "local time", "too early")?;
+        let is_wanted = !self.has_category() || history.ever(since, at, |it| !it.is_opted_out);
+        check(is_wanted, "opt-out", "despite its opt-out")?;
+
+        if !self.key.is_urgent()
+            && since < MORNING
+            && !history.ever(since, at, |it| !it.is_quiet_until_morning())
+        {
+            check(MORNING <= at, "quiet hours", "in its quiet hours")?;
+            coverage.reach(Branch::HeldUntilMorning);
+        }
+        if !text.is_empty() {
+            coverage.reach(Branch::Translated);
+        }
+        self.recipients.entry(terminal).and_modify(|it| it.text = Some(text));
+        Ok(())
+    }
+
+    /// Reads the states after an entry, and checks that each has a cause.
+    pub(super) fn follow(
+        &mut self,
+        tables: &Tables,
+        histories: &[History],
+        acknowledged: &BTreeSet<(Key, usize)>,
+        coverage: &mut Coverage,
+    ) -> Checked {
+        let id = self.id;
+        let Some(counts) = tables.counts(id).filter(|counts| self.counts.as_ref() != Some(counts)) else {
+            return Ok(());
+        };
+        let len = self.recipients.len() as u64;
+        let adds_up =
+            counts.audience == len && counts.by_state.iter().map(|(_, count)| count).sum::<u64>() == len;
+        ensure(adds_up, "I5", || format!("push {id} is for {len} terminals, but has {counts:?}"))?;
+        self.counts = Some(counts);
+        self.read_states(tables, coverage)?;
+        for (terminal, recipient) in &self.recipients {
+            let (history, state) = (&histories[*terminal], recipient.state);
+            let has_left = history.current().changes_of_user != recipient.person.changes_of_user;
+            let has_cause = match state {
+                State::Pending => true,
+                State::Delivered => acknowledged.contains(&(self.key, *terminal)),
+                State::Sent => has_left || self.may_expire || self.is_settled_by_another(recipient),
+                State::Expired => self.may_expire,
+                State::Dropped(DropReason::LoggedOut) => has_left,
+                State::Dropped(DropReason::OtherDevice) => self.is_settled_by_another(recipient),
+                State::Dropped(DropReason::OptedOut) => {
+                    self.has_category() && history.ever(self.at.1, Micros::MAX, |it| it.is_opted_out)
+                }
+                _ => false,
+            };
+            let is_refuted = recipient.is_excluded && recipient.text.is_some();
+            ensure(has_cause && !is_refuted, "status", || {
+                format!("push {id} is wrongly {state:?} for {}", message::name(*terminal))
+            })?;
+        }
+        Ok(())
+    }
+
+    fn read_states(&mut self, tables: &Tables, coverage: &mut Coverage) -> Checked {
+        let id = self.id;
+        for recipient in self.recipients.values_mut() {
+            let (no, before) = (recipient.no, recipient.state);
+            let Some(state) = tables.state_of(id, no).filter(|state| *state != before) else { continue };
+            let may_change = before == State::Pending || (before, state) == (State::Sent, State::Delivered);
+            ensure(may_change, "I4", || format!("push {id} changed from {before:?} to {state:?} for {no}"))?;
+            recipient.state = state;
+            if state == State::Dropped(DropReason::OptedOut) {
+                coverage.reach(Branch::OptedOut);
+                recipient.is_excluded = true;
+            } else if state == State::Dropped(DropReason::OtherDevice) {
+                coverage.reach(Branch::OtherDevice);
+                // A known weakness: a new leader relies on the records of connections, which can be lost.
+                recipient.is_excluded = tables.applied().term == self.term;
+            }
+        }
+        Ok(())
+    }
+
+    fn is_settled_by_another(&self, recipient: &Recipient) -> bool {
+        let has = |enough| self.options.contains(&AcceptOption::Enough(enough));
+        let user = &recipient.person.user;
+        // What a terminal did without a user belongs to the one who signs in next.
+        let may_share_user = |it: &Recipient| it.person.user.is_none() || it.person.user == *user;
+        let mut others = self.recipients.values().filter(|it| it.no != recipient.no && may_share_user(it));
+        user.is_some()
+            && others.any(|it| match has(Enough::Delivered) {
+                true => it.has_opened || it.state == State::Delivered,
+                false => it.has_opened && has(Enough::Opened),
+            })
+    }
+}

@@ -1,0 +1,64 @@
+//! Draws the operations of a run with people: users who sign in, travel and opt out, and the pushes that adapt to them.
+
+use cluster_proto::{Qos, enough::Enough};
+use rand::{Rng as _, rngs::StdRng};
+
+use super::{
+    Step,
+    operation::{Operation, PeopleOp, PersonalPush, TerminalOp},
+    profile::{Profile, one_of},
+};
+use crate::scheduler::{Micros, SECOND};
+
+/// Each zone with its minute of the day at the start of a run, from east to west.
+pub(crate) const ZONES: [(&str, u16); 3] =
+    [("Asia/Tokyo", 17 * 60), ("UTC", 8 * 60), ("America/Lima", 3 * 60)];
+/// Each language with the text that suits it. The default text is empty.
+pub(crate) const LANGUAGES: [(&str, &str); 4] =
+    [("es", "es"), ("pt-PT", "pt"), ("pt-BR", "pt-BR"), ("fr", "")];
+/// When all quiet hours end.
+pub(crate) const MORNING: Micros = 60 * SECOND;
+/// The topic of these pushes.
+pub(crate) const TOPIC: &str = "people";
+
+/// Replaces the messages and calls of a plan, and keeps its connections and faults.
+pub(super) fn replace_workload(random: &mut StdRng, profile: &Profile, steps: &mut [Step]) {
+    use TerminalOp::{Publish, Subscribe, Unsubscribe, Will};
+    for Step { operation, .. } in steps {
+        if matches!(
+            operation,
+            Operation::BackEnd(_)
+                | Operation::Terminal(_, Publish { .. } | Subscribe { .. } | Unsubscribe { .. } | Will(_))
+        ) {
+            *operation = Operation::People(draw(random, profile));
+        }
+    }
+}
+
+fn draw(random: &mut StdRng, profile: &Profile) -> PeopleOp {
+    let terminal = random.random_range(0..profile.active());
+    // User 9 has no device at the start.
+    let user = one_of(random, &[0, 0, 0, 1, 9]);
+    match random.random_range(0..24) {
+        0..3 => PeopleOp::SignIn { terminal, user },
+        3 => PeopleOp::SignOut { terminal },
+        4..9 => PeopleOp::SetProfile {
+            terminal,
+            language: random.random_range(0..LANGUAGES.len()),
+            zone: random.random_range(0..ZONES.len()),
+            quiet_in: random.random_range(0..ZONES.len()),
+        },
+        9 => PeopleOp::OptOut { terminal, is_out: random.random_ratio(2, 3) },
+        10..13 => PeopleOp::Open { terminal },
+        _ => PeopleOp::Push(PersonalPush {
+            user: one_of(random, &[None, None, Some(user)]),
+            qos: one_of(random, &[Qos::AtLeastOnce, Qos::AtLeastOnce, Qos::ExactlyOnce]),
+            ttl_ms: one_of(random, &[3_000, 3_600_000, 3_600_000, 3_600_000]),
+            is_urgent: random.random_ratio(1, 5),
+            has_texts: random.random(),
+            has_category: random.random_ratio(1, 3),
+            zones_apart_ms: one_of(random, &[None, None, None, Some(300), Some(4_000)]),
+            enough: one_of(random, &[None, None, Some(Enough::Delivered), Some(Enough::Opened)]),
+        }),
+    }
+}
