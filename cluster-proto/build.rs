@@ -24,6 +24,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     tonic_prost_build::configure()
         .btree_map(".carillon.v1.PushRequest.labels")
         .btree_map(".carillon.v1.Notification.data")
+        .btree_map(".carillon.v1.PushRequest.texts")
+        .btree_map(".carillon.v1.PushContent.texts")
         .btree_map(".carillon.v1.NodeReport.overdue_ms")
         // Boxed, so that pushes without them stay cheap to move.
         .boxed(".carillon.v1.PushRequest.notification")

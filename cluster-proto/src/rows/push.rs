@@ -1,9 +1,11 @@
 //! The rows that describe pushes: their audiences, releases and owed indexes.
 
-use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 
-use crate::{AppId, PushId, PushKind, Sample, State, TerminalNo, command::PushOptions};
+use crate::{
+    AppId, PushId, PushKind, State, TerminalNo,
+    command::{LocalTime, PushOptions},
+};
 
 /// The stored record of a push, without its message.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -68,7 +70,7 @@ pub struct ReleaseRow {
     /// In the phase `Waiting`, when the release continues, in milliseconds of log time.
     pub due_ms: u64,
     /// For a staged release, the number of released stages. Otherwise, the terminal numbers below this one are
-    /// released.
+    /// released. For a release at a local time, 1 once it has begun.
     pub next: u32,
     /// The number of terminals released so far.
     pub released: u64,
@@ -109,41 +111,58 @@ pub enum Slice {
     Numbers { first: u32, last: u32 },
     /// The terminals in the buckets `from..to`.
     Buckets { from: u16, to: u16 },
+    /// The terminals that are stored as the members of a wave. All waves of a push with a [`LocalizedRow`] are such.
+    Members {
+        /// The wave's id.
+        wave: PushId,
+        /// An index into [`LocalizedRow::languages`]; `None` for the default text.
+        text: Option<u8>,
+        /// When the push expires for these terminals, in log time.
+        expires_at_ms: u64,
+    },
 }
 
 impl Slice {
-    /// Returns whether the slice contains this terminal number.
-    #[inline]
-    pub fn contains(&self, no: u32) -> bool {
-        match *self {
-            Self::All => true,
-            Self::Numbers { first, last } => (first..=last).contains(&no),
-            Self::Buckets { from, to } => (from..to).contains(&Sample::bucket(TerminalNo(no))),
-        }
-    }
-
     /// Returns the highest number that the slice may contain. A push's waves by number are sorted by it.
     #[inline]
     pub fn last(&self) -> TerminalNo {
         match *self {
             Self::Numbers { last, .. } => TerminalNo(last),
-            Self::All | Self::Buckets { .. } => TerminalNo(u32::MAX),
+            Self::All | Self::Buckets { .. } | Self::Members { .. } => TerminalNo(u32::MAX),
         }
     }
 
-    /// Returns the members of `set` that are in the slice.
-    pub fn of(&self, set: &RoaringBitmap) -> RoaringBitmap {
-        match *self {
-            Self::All => set.clone(),
-            Self::Numbers { first, last } => {
-                let mut part = RoaringBitmap::new();
-                part.insert_range(first..=last);
-                part & set
-            }
-            Self::Buckets { .. } => set.iter().filter(|no| self.contains(*no)).collect(),
+    /// Returns the index of the translation that the slice gets, if it gets one.
+    #[inline]
+    pub fn text(&self) -> Option<u8> {
+        if let Self::Members { text, .. } = *self { text } else { None }
+    }
+
+    /// Returns when the slice expires, given when its push does.
+    #[inline]
+    pub fn expires_at_ms(&self, of_push_ms: u64) -> u64 {
+        if let Self::Members { expires_at_ms, .. } = *self {
+            expires_at_ms.min(of_push_ms)
+        } else {
+            of_push_ms
         }
     }
 }
+
+/// Exists for a push with translations or a local time, and never changes.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LocalizedRow {
+    /// The languages of the translations.
+    pub languages: Vec<String>,
+    /// When the push is released in each time zone.
+    pub local_time: Option<LocalTime>,
+    /// The time to live in each zone.
+    pub ttl_ms: u64,
+}
+
+/// For a paced release at a local time: when each group of zones gets its next wave, in log time.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ZonePaceRow(pub Vec<u64>);
 
 /// How the audience of a push and its states are stored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
