@@ -12,13 +12,15 @@
 //! their waves. In a sparse block, a terminal's row moves to the wave's id when it is released. Any other block keeps
 //! one row, however many waves there are, and the reader looks up the terminal's wave ([`waves::with_terminal`]).
 
+use std::collections::BTreeMap;
+
 use cluster_proto::{
     AppReceipt, PushId, State, TerminalNo,
-    rows::{KIND_AUDIENCE, OwedValue, Slice, WaveRow},
+    rows::{KIND_AUDIENCE, OwedValue, Slice},
 };
 use roaring::RoaringBitmap;
 
-use super::{prefetch::PrefetchedRows, resolved::Resolved, waves};
+use super::{members, prefetch::PrefetchedRows, resolved::Resolved, waves};
 use crate::tables::storage::{
     blocks::{BlockSets, Reported, Settled, by_block},
     db::Read,
@@ -55,13 +57,6 @@ impl Index {
         key(self.urgent, block, self.push)
     }
 
-    /// The row of a terminal in a sparse block, and the wave it is of.
-    fn of_terminal(self, tables: &impl Read, no: TerminalNo) -> Result<(Key, Option<WaveRow>), StoreError> {
-        let wave = if self.is_planned { waves::with_terminal(tables, self.push, no)? } else { None };
-        let (id, wave) = wave.map_or((self.push, None), |(id, wave)| (id, Some(wave)));
-        Ok((keys::owed_broad(self.urgent, no, id), wave))
-    }
-
     /// The rows of those who are `pending` in a sparse block.
     fn of_terminals(
         self,
@@ -70,12 +65,18 @@ impl Index {
         marked: &RoaringBitmap,
         value: OwedValue,
     ) -> Result<Vec<(Key, OwedValue)>, StoreError> {
-        let row = |no| {
-            let (key, wave) = self.of_terminal(tables, TerminalNo(no))?;
-            let held = self.is_planned && wave.is_none();
-            Ok((key, OwedValue { marked: marked.contains(no), held, wave, ..value }))
+        let waves = if self.is_planned {
+            waves::with_terminals(tables, self.push, pending)?
+        } else {
+            BTreeMap::new()
         };
-        pending.iter().map(row).collect()
+        let row = |no: u32| {
+            let (id, wave) = waves.get(&no).map_or((self.push, None), |(id, wave)| (*id, Some(*wave)));
+            let held = self.is_planned && wave.is_none();
+            let key = keys::owed_broad(self.urgent, TerminalNo(no), id);
+            (key, OwedValue { marked: marked.contains(no), held, wave, ..value })
+        };
+        Ok(pending.iter().map(row).collect())
     }
 }
 
@@ -143,8 +144,7 @@ fn follow_owed(
     let audience = sets.audience.len();
     let pending = sets.pending.len();
     if is_sparse(audience, pending + gone.len()) {
-        for no in gone {
-            let (key, _) = index.of_terminal(txn, TerminalNo(no))?;
+        for (key, _) in index.of_terminals(txn, gone, &sets.marked, value)? {
             txn.delete(key);
         }
     } else if is_sparse(audience, pending) {
@@ -254,16 +254,19 @@ pub(super) fn pending_in_slice(
     push: PushId,
     slice: Slice,
 ) -> Result<RoaringBitmap, StoreError> {
+    if let Slice::Members { wave, .. } = slice {
+        return pending_of(tables, push, &members::of_wave(tables, push, wave, |_| true)?);
+    }
     let mut all = RoaringBitmap::new();
     for block in blocks(tables, push)? {
         let touches = match slice {
             Slice::Numbers { first, last } => {
                 (TerminalNo(first).block()..=TerminalNo(last).block()).contains(&block)
             }
-            Slice::All | Slice::Buckets { .. } => true,
+            Slice::All | Slice::Buckets { .. } | Slice::Members { .. } => true,
         };
         if touches {
-            all |= slice.of(&tables.block(push, block)?.pending);
+            all |= waves::select(tables, push, slice, &tables.block(push, block)?.pending)?;
         }
     }
     Ok(all)

@@ -63,23 +63,25 @@ impl Tables {
         })
     }
 
+    /// Returns whether a push is neither settled nor withdrawn.
+    pub fn is_deliverable(&self, push: PushId) -> bool {
+        self.ask_push(push, |_, push| Ok(is_live(&push.row))).unwrap_or(false)
+    }
+
     /// Who must still get a push, by the ids under which it was handed out; without those it is not released to.
     pub fn pending_by_id(&self, push: PushId) -> Vec<(PushId, TerminalSet)> {
         self.ask_push(push, |view, push| {
             let pending = push.whole(view, State::Pending)?;
-            if push.row.release.is_none() {
-                return Ok(vec![(push.id, TerminalSet::from(pending))]);
-            }
-            // Read once, not once for each wave.
-            let parts =
-                push.waves(view)?.iter().map(|(id, slice)| (*id, slice.of(&pending))).collect::<Vec<_>>();
-            Ok(parts
-                .into_iter()
-                .filter(|(_, part)| !part.is_empty())
-                .map(|(id, part)| (id, TerminalSet::from(part)))
-                .collect())
+            let parts = push.by_wave(view, &pending)?;
+            Ok(parts.into_iter().map(|(id, part)| (id, TerminalSet::from(part))).collect())
         })
         .unwrap_or_default()
+    }
+
+    /// Returns whether quiet hours hold a push or wave: it is an identity push, and not urgent.
+    pub fn obeys_quiet_hours(&self, push: PushId) -> bool {
+        self.ask_push(push, |_, push| Ok(push.row.kind.obeys_quiet_hours(push.row.options.urgent)))
+            .unwrap_or(false)
     }
 
     /// The ids under which a push was handed out: its own, or those of its waves.
@@ -112,7 +114,6 @@ fn dispatched(
     if limit == 0 || after >= upto {
         return Ok((Vec::new(), after));
     }
-    let is_live = |row: &PushRow| row.settled_at_ms.is_none() && row.withdrawn.is_none();
     let mut seen = Vec::new();
     stored::scan(view, PushId(after.0 + 1)..=upto, &mut |PushSets { id, row, .. }| {
         seen.push((id, is_live(&row) && row.release.is_none()));
@@ -128,6 +129,10 @@ fn dispatched(
     Ok((seen.into_iter().filter(|(_, live)| *live).map(|(id, _)| id).collect(), looked_upto))
 }
 
+fn is_live(row: &PushRow) -> bool {
+    row.settled_at_ms.is_none() && row.withdrawn.is_none()
+}
+
 fn accepted_push(view: &View, id: PushId) -> Result<Option<Arc<AcceptedPush>>, StoreError> {
     let Some(push) = PushSets::open(view, id)? else { return Ok(None) };
     let Some(message) = push.message(view)? else { return Ok(None) };
@@ -135,7 +140,7 @@ fn accepted_push(view: &View, id: PushId) -> Result<Option<Arc<AcceptedPush>>, S
     let shown = push.row.shown
         && push.waves(view)?.iter().map(|(wave, _)| *wave).min().is_none_or(|first| first == id);
     Ok(Some(Arc::new(AcceptedPush {
-        head: push.row.options.head(id, push.row.expires_at_ms),
+        head: push.row.options.head(id, push.expires_at_ms()),
         of: push.id,
         accepted_at_ms: push.row.release.is_none().then_some(LeaderMs(push.row.accepted_at_ms)),
         message: Arc::new(message),

@@ -52,7 +52,7 @@ pub struct OwedRow {
 impl OwedRow {
     fn new(id: PushId, of: PushId, urgent: bool, value: OwedValue) -> Self {
         Self {
-            head: PushHead::new(id, LeaderMs(value.expires_at_ms)).with_urgency(urgent),
+            head: PushHead::new(id, LeaderMs(expires_at_ms(&value))).with_urgency(urgent),
             of,
             marked: value.marked,
             is_small: false,
@@ -348,13 +348,14 @@ impl<'a> Rows<'a> {
             let of = keys::push_in(key)?;
             let value = OwedValue::decode(key, bytes)?;
             if is_live(&value, now_ms)
-                && let Some((push, _)) = waves::with_terminal(view, of, no)?
+                && let Some((push, wave)) = waves::with_terminal(view, of, no)?
+                && wave.slice.expires_at_ms(value.expires_at_ms) > now_ms
                 && (first..=upto).contains(&push)
                 && !is_replaced(view, &value, of, no)?
             {
                 owed.push(OwedRow {
                     marked: sets.marked.contains(no.0),
-                    ..OwedRow::new(push, of, urgent, value)
+                    ..OwedRow::new(push, of, urgent, OwedValue { wave: Some(wave), ..value })
                 });
             }
             Ok(true)
@@ -363,7 +364,11 @@ impl<'a> Rows<'a> {
 }
 
 fn is_live(value: &OwedValue, now_ms: u64) -> bool {
-    !value.withdrawn && !value.held && value.expires_at_ms > now_ms
+    !value.withdrawn && !value.held && expires_at_ms(value) > now_ms
+}
+
+fn expires_at_ms(value: &OwedValue) -> u64 {
+    value.wave.map_or(value.expires_at_ms, |wave| wave.slice.expires_at_ms(value.expires_at_ms))
 }
 
 /// Whether it is handed out to the terminal no more, because a newer push replaces it.

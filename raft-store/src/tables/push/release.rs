@@ -7,33 +7,29 @@
 //! Waves are computed from the plan, the entry's time and the tables alone. The leader only proposes that it is time to
 //! continue.
 
-use std::sync::Arc;
-
 use cluster_proto::{
-    AppId, Level, Message, PushId, Qos, State, TerminalNo, TerminalSet,
+    AppId, Level, PushId, State, TerminalNo,
     command::{OnLow, Pace, ReleasePlan, Stage},
-    rows::{AudienceRow, ReleasePhase, ReleaseRow, Slice, WaveRow},
+    rows::{AudienceRow, ReleasePhase, ReleaseRow, Slice},
 };
 use roaring::RoaringBitmap;
 
 use super::{
     audience_filter::{AudienceFilter, Resolve},
-    broad, collapse_keys, deadlines,
+    broad,
+    local_time::{self, Schedule, Step},
+    localized,
     sets::PushSets,
-    spread, supersede, wake_sets,
+    spread, waiting,
+    wave_writer::WaveWriter,
 };
 use crate::{
-    Applied, Effect, Refusal,
-    effect::AcceptedPush,
+    Applied, Refusal,
     tables::{
         Tables,
         storage::{db::Read, error::StoreError, keys, txn::Txn},
     },
 };
-
-/// Most waves a plan by pace is cut into: one of very many terminals at a slow pace is released in larger parts, less
-/// often.
-const WAVES_MAX: u64 = 4_096;
 
 /// A pace is kept from second to second, not within one.
 const STEP_MS: u64 = 1_000;
@@ -122,7 +118,31 @@ pub(super) fn begin(txn: &Txn<'_>, plan: &ReleasePlan) -> Option<ReleaseRow> {
     if plan.pace == Pace::AtOnce && due_ms == txn.now_ms() {
         return None;
     }
-    Some(ReleaseRow { phase: ReleasePhase::Waiting, due_ms, next: 0, released: 0 })
+    Some(due_at(due_ms))
+}
+
+pub(super) fn due_at(due_ms: u64) -> ReleaseRow {
+    ReleaseRow { phase: ReleasePhase::Waiting, due_ms, next: 0, released: 0 }
+}
+
+/// Releases a new push that has waves only for its texts. That happens in the command that accepts it, so that it keeps
+/// its order among the pushes of a terminal.
+pub(crate) fn release_if_immediate(
+    txn: &mut Txn<'_>,
+    push: PushId,
+    is_online_only: bool,
+    resolve: Resolve,
+) -> Result<(), StoreError> {
+    let Some(mut sets) = PushSets::open(txn, push)? else { return Ok(()) };
+    let waits = sets.row.options.release.as_ref().is_some_and(|plan| begin(txn, plan).is_some());
+    if waits || sets.awaits_audience(txn)? {
+        return Ok(());
+    }
+    let localized = localized::row(txn, &sets)?;
+    let filter = AudienceFilter::new(txn, &mut sets, resolve)?;
+    WaveWriter { filter, localized: localized.as_ref(), is_online_only }.release_all(txn, &mut sets)?;
+    sets.set_phase(txn, ReleasePhase::Done);
+    sets.close(txn)
 }
 
 /// When the first wave is due: the plan says a true time.
@@ -197,7 +217,7 @@ pub(crate) fn advance_due(txn: &mut Txn<'_>, limit: u32, resolve: Resolve) -> Re
 }
 
 /// `reached`: how many could have got it so far. Where that is asked and not said, it stays due.
-fn advance_if_due(
+pub(crate) fn advance_if_due(
     txn: &mut Txn<'_>,
     push: PushId,
     reached: Option<u64>,
@@ -248,9 +268,9 @@ fn go_on(txn: &mut Txn<'_>, sets: &mut PushSets, resolve: Resolve) -> Result<(),
     }
 }
 
-/// The rows of its waves, when the push is purged. Returns how many waves it had.
+/// The rows of its waves, when the push is purged. Returns roughly how many there were.
 pub(crate) fn remove_waves(txn: &mut Txn<'_>, sets: &PushSets) -> Result<u64, StoreError> {
-    let mut waves = 0;
+    let mut waves = localized::forget(txn, sets)?;
     for (wave, slice) in sets.waves(txn)?.iter() {
         txn.delete(keys::wave(*wave));
         if txn.agreed.has_wakes {
@@ -271,20 +291,38 @@ fn advance(
     resolve: Resolve,
 ) -> Result<(), StoreError> {
     let Some((plan, release)) = sets.row.options.release.clone().zip(sets.row.release) else { return Ok(()) };
+    if waiting::park(txn, sets)? {
+        return Ok(());
+    }
+    let localized = localized::row(txn, sets)?;
+    let local = localized.as_ref().and_then(|row| Some((row.local_time.as_ref()?, row.ttl_ms)));
+    if let Some((local, _)) = local {
+        set_next(sets, 1);
+        // Checked first, so that a late audience is evaluated as late as possible.
+        if let Some(due_ms) = local_time::idle_until(txn, sets.row.app, local)? {
+            wait_until(txn, sets, due_ms);
+            return Ok(());
+        }
+    }
     let filter = AudienceFilter::new(txn, sets, resolve)?;
+    let writer = WaveWriter { filter, localized: localized.as_ref(), is_online_only: false };
+    let size_min = sets.row.audience_len.div_ceil(writer.steps_max()).max(1);
+    if let Some((local, ttl_ms)) = local {
+        return advance_by_zone(txn, sets, &writer, &Schedule { local, ttl_ms, pace: &plan.pace, size_min });
+    }
     match plan.pace {
         Pace::AtOnce => {
-            release_wave(txn, sets, &filter, Slice::All)?;
+            writer.release(txn, sets, Slice::All)?;
             sets.set_phase(txn, ReleasePhase::Done);
         }
         Pace::PerSecond(per_second) => {
-            let size = u64::from(per_second).max(sets.row.audience_len.div_ceil(WAVES_MAX)).max(1);
-            advance_by(txn, sets, &filter, size, size * STEP_MS / u64::from(per_second.max(1)))?;
+            let size = u64::from(per_second).max(size_min);
+            advance_by(txn, sets, &writer, size, size * STEP_MS / u64::from(per_second.max(1)))?;
         }
-        Pace::Over(period_ms) if txn.level() >= Level::V0_3 => advance_over(txn, sets, &filter, period_ms)?,
+        Pace::Over(period_ms) if txn.level() >= Level::V0_3 => advance_over(txn, sets, &writer, period_ms)?,
         Pace::Over(period_ms) => {
-            let waves = (period_ms / STEP_MS).clamp(1, WAVES_MAX);
-            advance_by(txn, sets, &filter, sets.row.audience_len.div_ceil(waves).max(1), period_ms / waves)?;
+            let waves = (period_ms / STEP_MS).clamp(1, writer.steps_max());
+            advance_by(txn, sets, &writer, sets.row.audience_len.div_ceil(waves).max(1), period_ms / waves)?;
         }
         Pace::Stages { stages, on_low } | Pace::StagesOfReached { stages, on_low } => {
             let at = release.next as usize;
@@ -303,10 +341,9 @@ fn advance(
                 sets.set_phase(txn, ReleasePhase::Done);
                 return Ok(());
             };
-            release_wave(
+            writer.release(
                 txn,
                 sets,
-                &filter,
                 Slice::Buckets { from: before.map_or(0, |stage| stage.upto), to: stage.upto },
             )?;
             set_next(sets, release.next + 1);
@@ -316,6 +353,24 @@ fn advance(
                 wait_until(txn, sets, txn.now_ms().saturating_add(stage.wait_ms));
             }
         }
+    }
+    Ok(())
+}
+
+fn advance_by_zone(
+    txn: &mut Txn<'_>,
+    sets: &mut PushSets,
+    writer: &WaveWriter<'_>,
+    schedule: &Schedule<'_>,
+) -> Result<(), StoreError> {
+    let Step { due, missed, next_ms } = schedule.step(txn, sets)?;
+    sets.settle(txn, &missed, State::Expired)?;
+    for (terminals, expires_at_ms) in due {
+        writer.release_until(txn, sets, terminals, expires_at_ms)?;
+    }
+    match next_ms {
+        Some(next_ms) => wait_until(txn, sets, next_ms),
+        None => sets.set_phase(txn, ReleasePhase::Done),
     }
     Ok(())
 }
@@ -331,29 +386,33 @@ fn too_low(sets: &PushSets, stage: &Stage, of: u64) -> Option<u16> {
 fn advance_over(
     txn: &mut Txn<'_>,
     sets: &mut PushSets,
-    filter: &AudienceFilter,
+    writer: &WaveWriter<'_>,
     period_ms: u64,
 ) -> Result<(), StoreError> {
     let Some(release) = sets.row.release else { return Ok(()) };
     let audience = sets.audience(txn)?;
     let passed = audience.range_cardinality(..release.next);
-    let wave =
-        spread::next_wave(audience.len(), passed, period_ms, period_ms.div_ceil(STEP_MS).min(WAVES_MAX));
+    let wave = spread::next_wave(
+        audience.len(),
+        passed,
+        period_ms,
+        period_ms.div_ceil(STEP_MS).min(writer.steps_max()),
+    );
     let (size, interval_ms) = wave.map_or((0, 0), |wave| (wave.upto - passed, wave.interval_ms));
-    advance_to(txn, sets, filter, nth(&audience, release.next, size), interval_ms)
+    advance_to(txn, sets, writer, nth(&audience, release.next, size), interval_ms)
 }
 
 /// The next `size` pending terminals by number.
 fn advance_by(
     txn: &mut Txn<'_>,
     sets: &mut PushSets,
-    filter: &AudienceFilter,
+    writer: &WaveWriter<'_>,
     size: u64,
     interval_ms: u64,
 ) -> Result<(), StoreError> {
     let Some(release) = sets.row.release else { return Ok(()) };
     let end = next_by_number(txn, sets, release.next, size)?;
-    advance_to(txn, sets, filter, end, interval_ms)
+    advance_to(txn, sets, writer, end, interval_ms)
 }
 
 /// Releases the terminals up to number `last`. Without a leader for a while the pace goes on as it was: what was missed is
@@ -361,20 +420,18 @@ fn advance_by(
 fn advance_to(
     txn: &mut Txn<'_>,
     sets: &mut PushSets,
-    filter: &AudienceFilter,
+    writer: &WaveWriter<'_>,
     (last, is_last): (Option<u32>, bool),
     interval_ms: u64,
 ) -> Result<(), StoreError> {
     let Some(release) = sets.row.release else { return Ok(()) };
     if let Some(last) = last {
-        release_wave(txn, sets, filter, Slice::Numbers { first: release.next, last })?;
+        writer.release(txn, sets, Slice::Numbers { first: release.next, last })?;
     }
     match last.and_then(|last| last.checked_add(1)).filter(|_| !is_last) {
         Some(next) => {
             set_next(sets, next);
-            let planned_ms = release.due_ms.saturating_add(interval_ms);
-            let next_ms = if planned_ms < txn.now_ms() { txn.now_ms() + interval_ms } else { planned_ms };
-            wait_until(txn, sets, next_ms);
+            wait_until(txn, sets, spread::next_due_ms(release.due_ms, interval_ms, txn.now_ms()));
         }
         None => sets.set_phase(txn, ReleasePhase::Done),
     }
@@ -416,56 +473,6 @@ fn nth(set: &RoaringBitmap, from: u32, size: u64) -> (Option<u32>, bool) {
     let upto = (below + size).min(set.len());
     let last = upto.checked_sub(1).filter(|_| upto > below).and_then(|rank| set.select(rank as u32));
     (last, upto == set.len())
-}
-
-/// Releases a slice: whoever is pending in it is owed the push from now on, under the id of the wave.
-fn release_wave(
-    txn: &mut Txn<'_>,
-    sets: &mut PushSets,
-    filter: &AudienceFilter,
-    slice: Slice,
-) -> Result<(), StoreError> {
-    let pending = match &sets.row.audience {
-        AudienceRow::Small(_) => slice.of(&sets.in_state(txn, State::Pending)?),
-        AudienceRow::Broad(_) => broad::pending_in_slice(txn, sets.id, slice)?,
-    };
-    let pending = filter.pass(txn, sets, pending)?;
-    let Some(release) = &mut sets.row.release else { return Ok(()) };
-    let is_first = release.released == 0;
-    release.released += pending.len();
-    if pending.is_empty() {
-        return Ok(());
-    }
-    let wave = txn.take_push_id();
-    let row = WaveRow { push: sets.id, slice };
-    txn.insert(keys::wave(wave), &row);
-    txn.insert(keys::wave_of(sets.id, slice.last(), wave), &row);
-    sets.owe_wave(txn, wave, row, &pending)?;
-    deadlines::start(txn, sets, slice)?;
-    wake_sets::queue(txn, sets.row.app, sets.id, wave, sets.row.options.urgent)?;
-    // Now it has come to them it replaces what is older.
-    let collapses = sets.keyed().is_some();
-    if collapses {
-        collapse_keys::mark_again(txn, sets.id, sets.row.release.map_or(0, |release| release.released));
-    }
-    let marked = slice.of(&sets.marked(txn)?);
-    if let Some(message) = txn.read::<Message>(&keys::payload(sets.id))? {
-        if message.qos != Qos::AtMostOnce {
-            supersede::start(txn, sets, &pending)?;
-        }
-        txn.effects.push(Effect::Accepted(Arc::new(AcceptedPush {
-            head: sets.row.options.head(wave, sets.row.expires_at_ms),
-            of: sets.id,
-            accepted_at_ms: None,
-            message: Arc::new(message),
-            pending: TerminalSet::from(pending),
-            shown: sets.row.shown && is_first,
-            marked: TerminalSet::from(marked),
-            collapses,
-            will_of: None,
-        })));
-    }
-    Ok(())
 }
 
 fn wait_until(txn: &mut Txn<'_>, sets: &mut PushSets, due_ms: u64) {

@@ -5,6 +5,7 @@
 
 use cluster_proto::{
     AppReceipt, Level, Message, PushId, PushKind, State, TerminalNo, TerminalSet,
+    command::Translation,
     rows::{
         AudienceFilterRow, AudienceRow, OwedValue, PushRow, ReleasePhase, Sender, Slice, WaveRow, Withdrawn,
     },
@@ -17,7 +18,7 @@ use super::{
     handed_out,
     prefetch::PrefetchedRows,
     small::{self, Of},
-    wake_sets,
+    taken_sets, wake_sets,
     waves::{self, Waves},
 };
 use crate::tables::{
@@ -51,9 +52,9 @@ pub(crate) enum Home {
     Row,
     /// In a bundle.
     Bundle {
-        /// The id in the key of the row with the bundle's messages, or `None` if the message has a row of its own. That
-        /// id grows while the bundle is open, so apply must not read messages then.
-        messages: Option<PushId>,
+        /// The id in the key of the row with its message: the bundle's last id, or its own once the messages are apart.
+        /// The last id grows while the bundle is open, so apply must not read messages then.
+        messages: PushId,
     },
 }
 
@@ -80,12 +81,36 @@ impl PushSets {
     }
 
     pub(super) fn in_bundle(bundle: &Bundle, id: PushId) -> Option<Self> {
-        let home = Home::Bundle { messages: (!bundle.are_messages_apart()).then_some(bundle.last()) };
+        let home = Home::Bundle { messages: if bundle.are_messages_apart() { id } else { bundle.last() } };
         Some(Self { id, row: bundle.push(id)?, part: Slice::All, home })
     }
 
+    /// Returns when the push expires for the part.
+    pub(crate) fn expires_at_ms(&self) -> u64 {
+        self.part.expires_at_ms(self.row.expires_at_ms)
+    }
+
+    /// Returns the message in the language of the part.
     pub(crate) fn message(&self, tables: &impl Read) -> Result<Option<Message>, StoreError> {
-        let Home::Bundle { messages: Some(last) } = self.home else {
+        self.message_in(tables, self.part.text())
+    }
+
+    /// Returns the message with one of its translations, or with its default text.
+    pub(super) fn message_in(
+        &self,
+        tables: &impl Read,
+        text: Option<u8>,
+    ) -> Result<Option<Message>, StoreError> {
+        let message = self.default_message(tables)?;
+        let Some(text) = text else { return Ok(message) };
+        let translation = read::<Translation>(tables, &keys::translation(self.id, text))?;
+        Ok(message
+            .zip(translation)
+            .map(|(message, Translation { payload, .. })| Message { payload, ..message }))
+    }
+
+    fn default_message(&self, tables: &impl Read) -> Result<Option<Message>, StoreError> {
+        let Home::Bundle { messages: last } = self.home else {
             return read(tables, &keys::payload(self.id));
         };
         let key = keys::payload(last);
@@ -218,8 +243,57 @@ impl PushSets {
     /// None, unless it has a plan.
     pub(crate) fn waves(&self, tables: &impl Read) -> Result<Waves, StoreError> {
         match self.row.release {
-            Some(_) => Waves::load(tables, self.id),
+            Some(_) => Waves::load(tables, self.id, matches!(self.row.audience, AudienceRow::Small(_))),
             None => Ok(Waves::default()),
+        }
+    }
+
+    /// Returns those of a set that the push is released to.
+    pub(crate) fn released(
+        &self,
+        tables: &impl Read,
+        set: &RoaringBitmap,
+    ) -> Result<RoaringBitmap, StoreError> {
+        match self.row.release {
+            Some(_) => waves::released(tables, self.id, set),
+            None => Ok(set.clone()),
+        }
+    }
+
+    /// Groups the released terminals of a set by the id under which they get the push.
+    pub(crate) fn by_wave(
+        &self,
+        tables: &impl Read,
+        set: &RoaringBitmap,
+    ) -> Result<Vec<(PushId, RoaringBitmap)>, StoreError> {
+        match self.row.release {
+            Some(_) => waves::group(tables, self.id, set),
+            None => Ok(vec![(self.id, set.clone())]),
+        }
+    }
+
+    /// Returns those of a set that are in the part.
+    pub(crate) fn in_part(
+        &self,
+        tables: &impl Read,
+        set: &RoaringBitmap,
+    ) -> Result<RoaringBitmap, StoreError> {
+        self.in_slice(tables, self.part, set)
+    }
+
+    pub(crate) fn in_slice(
+        &self,
+        tables: &impl Read,
+        slice: Slice,
+        set: &RoaringBitmap,
+    ) -> Result<RoaringBitmap, StoreError> {
+        waves::select(tables, self.id, slice, set)
+    }
+
+    pub(super) fn pending_in(&self, tables: &impl Read, slice: Slice) -> Result<RoaringBitmap, StoreError> {
+        match &self.row.audience {
+            AudienceRow::Small(_) => self.in_slice(tables, slice, &self.whole(tables, State::Pending)?),
+            AudienceRow::Broad(_) => broad::pending_in_slice(tables, self.id, slice),
         }
     }
 
@@ -244,6 +318,7 @@ impl PushSets {
             txn.delete(keys::release_due(release.due_ms, self.id));
         }
         release.phase = phase;
+        super::scheduled::remove_if_over(txn, self.id, &self.row);
     }
 
     /// Moves the start of a release that has not begun from `before_ms` to `from_ms`, and its expiry by the same
@@ -309,10 +384,10 @@ impl PushSets {
         let waves = self.waves(txn)?;
         let handed_out = self.handed_out(txn, &waves)?;
         // What is not released is in flight nowhere.
-        let in_flight = if self.row.release.is_some() { &waves.released(in_flight) } else { in_flight };
+        let in_flight = &self.released(txn, in_flight)?;
         self.settle(txn, &(handed_out - in_flight), State::Sent)?;
         // Replaced before it was taken back.
-        self.settle(txn, &(self.collapsing(txn)? - in_flight), State::Collapsed)?;
+        self.settle(txn, &(self.replaced(txn)? - in_flight), State::Collapsed)?;
         let left = self.whole(txn, State::Pending)? - in_flight;
         self.settle(txn, &left, reason.state())?;
         let pending = self.whole(txn, State::Pending)?;
@@ -338,7 +413,7 @@ impl PushSets {
         terminals: &RoaringBitmap,
         in_flight: &RoaringBitmap,
     ) -> Result<(), StoreError> {
-        let pending = self.pending_of(txn, terminals)?;
+        let pending = self.pending_of(txn, terminals)? - self.taken_back(txn)?;
         // Who is asked already because it was taken back keeps that reason.
         if pending.is_empty() || self.row.withdrawn.is_some() {
             return Ok(());
@@ -346,11 +421,16 @@ impl PushSets {
         self.row.replaced_by = self.row.replaced_by.max(Some(by));
         let waves = self.waves(txn)?;
         // What is not released is in flight nowhere.
-        let in_flight = if self.row.release.is_some() { &waves.released(in_flight) } else { in_flight };
+        let in_flight = &self.released(txn, in_flight)?;
         let held = &pending & in_flight;
         let free = &pending - in_flight;
         self.settle(txn, &(self.handed_out(txn, &waves)? & &free), State::Sent)?;
         self.settle(txn, &free, State::Collapsed)?;
+        self.suspend(txn, held)
+    }
+
+    /// Stops handing the push to these released terminals, which stay pending until a receipt arrives.
+    pub(super) fn suspend(&mut self, txn: &mut Txn<'_>, held: RoaringBitmap) -> Result<(), StoreError> {
         if held.is_empty() {
             return Ok(());
         }
@@ -359,6 +439,7 @@ impl PushSets {
         let owed = self.owed_value();
         // A row of a small push is one terminal's.
         let is_small = matches!(self.row.audience, AudienceRow::Small(_));
+        let waves = if is_small { self.waves(txn)? } else { Waves::default() };
         self.mark_owed(txn, &waves, &held, OwedValue { withdrawn: is_small, ..owed })
     }
 
@@ -387,7 +468,16 @@ impl PushSets {
         Ok(())
     }
 
-    /// Those for whom it is replaced, and who may have it in flight.
+    /// Returns the part of [`Self::collapsing`] that a newer push has replaced.
+    pub(super) fn replaced(&self, tables: &impl Read) -> Result<RoaringBitmap, StoreError> {
+        Ok(self.collapsing(tables)? - self.taken_back(tables)?)
+    }
+
+    fn taken_back(&self, tables: &impl Read) -> Result<RoaringBitmap, StoreError> {
+        if self.row.collapsing { taken_sets::all(tables, self.id) } else { Ok(RoaringBitmap::new()) }
+    }
+
+    /// Returns the pending terminals that are no longer handed the push, because it is replaced or taken back.
     pub(crate) fn collapsing(&self, tables: &impl Read) -> Result<RoaringBitmap, StoreError> {
         if !self.row.collapsing {
             return Ok(RoaringBitmap::new());
@@ -434,6 +524,7 @@ impl PushSets {
             let still = self.pending_of(txn, &before)?;
             self.row.collapsing = !still.is_empty();
             if still != before {
+                taken_sets::retain(txn, self.id, &still)?;
                 // Empty, the row goes.
                 *txn.set_mut(keys::collapsing(self.id))? = still;
             }
@@ -460,12 +551,11 @@ impl PushSets {
     }
 
     /// Whether nobody is pending only because its audience is still to be made.
-    fn awaits_audience(&self, txn: &Txn<'_>) -> Result<bool, StoreError> {
+    pub(super) fn awaits_audience(&self, tables: &impl Read) -> Result<bool, StoreError> {
         if self.row.release.is_none() || self.row.audience_len > 0 || self.row.withdrawn.is_some() {
             return Ok(false);
         }
-        Ok(txn
-            .read::<AudienceFilterRow>(&keys::audience_filter(self.id))?
+        Ok(read::<AudienceFilterRow>(tables, &keys::audience_filter(self.id))?
             .is_some_and(|filter| filter.awaits_audience))
     }
 
@@ -490,12 +580,10 @@ impl PushSets {
 
     /// Who of the part is in a state.
     pub(crate) fn in_state(&self, tables: &impl Read, state: State) -> Result<RoaringBitmap, StoreError> {
-        match (self.part, &self.row.audience) {
-            (Slice::All, _) => self.whole(tables, state),
-            (slice, AudienceRow::Broad(_)) if state == State::Pending => {
-                broad::pending_in_slice(tables, self.id, slice)
-            }
-            (slice, _) => Ok(slice.of(&self.whole(tables, state)?)),
+        match self.part {
+            Slice::All => self.whole(tables, state),
+            slice if state == State::Pending => self.pending_in(tables, slice),
+            slice => self.in_slice(tables, slice, &self.whole(tables, state)?),
         }
     }
 
@@ -566,7 +654,7 @@ impl PushSets {
     }
 
     pub(crate) fn is_pending(&self, tables: &impl Read, no: TerminalNo) -> Result<bool, StoreError> {
-        if !self.part.contains(no.0) {
+        if !waves::contains(tables, self.id, self.part, no.0)? {
             return Ok(false);
         }
         match &self.row.audience {

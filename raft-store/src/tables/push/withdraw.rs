@@ -4,7 +4,7 @@
 
 use cluster_proto::{AppId, PushId, TerminalSet, rows::Withdrawn};
 
-use super::{recalls, sets::PushSets, stored};
+use super::{local_time, recalls, sets::PushSets, stored};
 use crate::{
     Applied, Effect, Refusal,
     tables::{
@@ -55,7 +55,9 @@ impl Tables {
 pub(crate) fn expire(txn: &mut Txn<'_>, pushes: &[(PushId, TerminalSet)]) -> Result<Applied, StoreError> {
     for (push, in_flight) in pushes {
         let Some(mut push) = PushSets::open(txn, *push)? else { continue };
-        push.withdraw(txn, Withdrawn::Expired, &in_flight.bitmap())?;
+        if !local_time::expire_waves(txn, &mut push)? {
+            push.withdraw(txn, Withdrawn::Expired, &in_flight.bitmap())?;
+        }
         push.close(txn)?;
     }
     Ok(Applied::Done)

@@ -206,7 +206,7 @@ pub(super) fn outbound(tables: &impl Read, no: TerminalNo) -> Result<Vec<Outboun
             continue;
         }
         let push = PushSets::open(tables, row.push)?;
-        let expires_at_ms = Some(LeaderMs(push.as_ref().map_or(0, |push| push.row.expires_at_ms)));
+        let expires_at_ms = Some(LeaderMs(push.as_ref().map_or(0, PushSets::expires_at_ms)));
         let OutboundRow { push: id, target, stage, .. } = row;
         // Recalled: its exchange ends without it, as if PUBREC had come.
         let recalled = match &push {

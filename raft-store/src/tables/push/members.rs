@@ -1,0 +1,123 @@
+//! Stores the members of waves that were chosen by language or time zone. Those can change, so the choice cannot be
+//! computed again.
+//!
+//! A wave has one set in each block, keyed by its highest member. The search for a terminal begins at its own number,
+//! and so skips the earlier waves of a paced release. One more set for each block answers for unreleased terminals.
+
+use std::collections::BTreeMap;
+
+use cluster_proto::{
+    PushId, TerminalNo,
+    rows::{block_contains, encode_set},
+};
+use roaring::RoaringBitmap;
+
+use crate::tables::storage::{
+    blocks::by_block,
+    db::{Read, Visit},
+    error::StoreError,
+    keys::{self, Key},
+    txn::Txn,
+    value::decode_set,
+};
+
+/// Stores a new wave. None of its members may be in another wave of the push.
+pub(super) fn insert(
+    txn: &mut Txn<'_>,
+    push: PushId,
+    wave: PushId,
+    members: &RoaringBitmap,
+) -> Result<(), StoreError> {
+    let mut lasts = RoaringBitmap::new();
+    for (block, mut part) in by_block(members) {
+        let Some(last) = part.max() else { continue };
+        let released = txn.set_mut(keys::released_members(push, block))?;
+        debug_assert!(released.is_disjoint(&part), "push {push} is released twice to a terminal");
+        *released |= &part;
+        txn.insert_bytes(keys::wave_members(push, TerminalNo(last), wave), encode_set(&mut part));
+        lasts.insert(last);
+    }
+    txn.insert_bytes(keys::last_members(push, wave), encode_set(&mut lasts));
+    Ok(())
+}
+
+/// Returns a wave's members in the blocks that `wants` accepts.
+pub(super) fn of_wave(
+    tables: &impl Read,
+    push: PushId,
+    wave: PushId,
+    wants: impl Fn(u16) -> bool,
+) -> Result<RoaringBitmap, StoreError> {
+    let mut members = RoaringBitmap::new();
+    let lasts = set(tables, &keys::last_members(push, wave))?;
+    for last in lasts.iter().map(TerminalNo).filter(|last| wants(last.block())) {
+        members |= set(tables, &keys::wave_members(push, last, wave))?;
+    }
+    Ok(members)
+}
+
+/// Returns those of `terminals` that are in any wave.
+pub(super) fn released(
+    tables: &impl Read,
+    push: PushId,
+    terminals: &RoaringBitmap,
+) -> Result<RoaringBitmap, StoreError> {
+    let mut released = RoaringBitmap::new();
+    for (block, part) in by_block(terminals) {
+        released |= part & set(tables, &keys::released_members(push, block))?;
+    }
+    Ok(released)
+}
+
+/// Groups those of `terminals` that are in any wave.
+pub(super) fn by_wave(
+    tables: &impl Read,
+    push: PushId,
+    terminals: &RoaringBitmap,
+) -> Result<BTreeMap<PushId, RoaringBitmap>, StoreError> {
+    let mut waves = BTreeMap::<PushId, RoaringBitmap>::new();
+    for (_, part) in by_block(&released(tables, push, terminals)?) {
+        let Some(first) = part.min() else { continue };
+        let mut left = part.len();
+        scan_from(tables, push, TerminalNo(first), &mut |key, bytes| {
+            let found = decode_set(key, bytes)? & &part;
+            if !found.is_empty() {
+                left = left.saturating_sub(found.len());
+                *waves.entry(keys::push_in(key)?).or_default() |= found;
+            }
+            Ok(left > 0)
+        })?;
+    }
+    Ok(waves)
+}
+
+/// Returns a terminal's wave. Decodes no set, because every pull of a pending terminal asks this.
+pub(super) fn wave_of(
+    tables: &impl Read,
+    push: PushId,
+    no: TerminalNo,
+) -> Result<Option<PushId>, StoreError> {
+    let contains = |key: &[u8], bytes: &[u8]| {
+        block_contains(bytes, no.0).ok_or_else(|| StoreError::damaged("members of a wave", key))
+    };
+    let released = keys::released_members(push, no.block());
+    let mut wave = None;
+    if tables.show(&released, |bytes| contains(&released, bytes))?.transpose()? == Some(true) {
+        scan_from(tables, push, no, &mut |key, bytes| {
+            if contains(key, bytes)? {
+                wave = Some(keys::push_in(key)?);
+            }
+            Ok(wave.is_none())
+        })?;
+    }
+    Ok(wave)
+}
+
+fn scan_from(tables: &impl Read, push: PushId, no: TerminalNo, visit: Visit<'_>) -> Result<(), StoreError> {
+    let end = keys::prefix_end(&keys::in_block(keys::all_wave_members(push), no.block()));
+    tables.scan(&keys::wave_members(push, no, PushId(0)), end, visit)
+}
+
+fn set(tables: &impl Read, key: &Key) -> Result<RoaringBitmap, StoreError> {
+    Ok(tables.show(key, |bytes| decode_set(key, bytes))?.transpose()?.unwrap_or_default())
+}

@@ -1,0 +1,40 @@
+//! Keys for pushes with translations or a local time, and for the members of their waves.
+
+use cluster_proto::{PushId, TerminalNo};
+
+use super::{Builder, Key, tag};
+
+/// (push, index) → a translation.
+pub(crate) fn translation(push: PushId, text: u8) -> Key {
+    Builder::new(tag::TRANSLATION).u64(push.0).u8(text).done()
+}
+
+/// push → its languages and local time. Also the prefix of the next three keys.
+pub(crate) fn localized(push: PushId) -> Key {
+    Builder::new(tag::LOCALIZED).u64(push.0).done()
+}
+
+/// push → when each group of zones gets its next wave.
+pub(crate) fn zone_pace(push: PushId) -> Key {
+    Builder(localized(push)).u8(0).done()
+}
+
+/// (push, block) → the members of all its waves.
+pub(crate) fn released_members(push: PushId, block: u16) -> Key {
+    Builder(localized(push)).u8(1).u16(block).done()
+}
+
+/// (push, wave) → the wave's highest member in each block.
+pub(crate) fn last_members(push: PushId, wave: PushId) -> Key {
+    Builder(localized(push)).u8(2).u64(wave.0).done()
+}
+
+/// The prefix of a push's [`wave_members`] keys.
+pub(crate) fn all_wave_members(push: PushId) -> Key {
+    Builder::new(tag::WAVE_MEMBERS).u64(push.0).done()
+}
+
+/// (push, the wave's highest member in a block, wave) → its members in that block.
+pub(crate) fn wave_members(push: PushId, last: TerminalNo, wave: PushId) -> Key {
+    Builder(all_wave_members(push)).u32(last.0).u64(wave.0).done()
+}
