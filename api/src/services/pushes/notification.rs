@@ -28,7 +28,7 @@ pub(super) fn into_payload(
         let why = "a notification has its own content type: leave this property out";
         return Err(wrong(Reason::FieldsConflict, "properties.content_type", why));
     }
-    check(&notification)?;
+    check("notification", &notification)?;
     request.payload = encode(notification);
     if request.topic.is_empty() {
         TOPIC_DEFAULT.clone_into(&mut request.topic);
@@ -36,23 +36,21 @@ pub(super) fn into_payload(
     Ok(())
 }
 
-fn check(notification: &admin::Notification) -> Result<(), Status> {
+pub(super) fn check(field: &str, notification: &admin::Notification) -> Result<(), Status> {
     if notification.title.trim().is_empty() {
-        return Err(wrong(Reason::FieldMissing, "notification.title", "give the notification a title"));
+        return Err(wrong(Reason::FieldMissing, &format!("{field}.title"), "give the notification a title"));
     }
     if notification.data.len() > DATA_MAX {
-        return Err(too_much("notification.data", notification.data.len(), DATA_MAX, "values"));
+        return Err(too_much(&format!("{field}.data"), notification.data.len(), DATA_MAX, "values"));
     }
     // Checked before encoding, because JSON escapes can multiply the size.
     if notification.encoded_len() > PAYLOAD_LEN_MAX {
-        return Err(too_much("notification", notification.encoded_len(), PAYLOAD_LEN_MAX, "bytes"));
+        return Err(too_much(field, notification.encoded_len(), PAYLOAD_LEN_MAX, "bytes"));
     }
-    for (field, url) in
-        [("notification.link", &notification.link), ("notification.image", &notification.image)]
-    {
+    for (name, url) in [("link", &notification.link), ("image", &notification.image)] {
         if !url.is_empty() && !is_absolute_url(url) {
             let why = "give an absolute URL without spaces, such as https://example.com/a; javascript: is not allowed";
-            return Err(wrong(Reason::FieldInvalid, field, why));
+            return Err(wrong(Reason::FieldInvalid, &format!("{field}.{name}"), why));
         }
     }
     Ok(())

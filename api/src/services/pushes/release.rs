@@ -150,7 +150,11 @@ mod tests {
     use super::*;
 
     fn at(text: &str) -> Result<ReleasePlan, Status> {
-        plan(admin::Release { at: text.to_owned(), pace: None }, Qos::AtLeastOnce, 1_790_000_000_000)
+        plan(
+            admin::Release { at: text.to_owned(), pace: None, ..Default::default() },
+            Qos::AtLeastOnce,
+            1_790_000_000_000,
+        )
     }
 
     #[test]
@@ -178,7 +182,11 @@ mod tests {
         };
         let stages =
             admin::Stages { stages: stages.iter().map(stage).collect(), on_low: 0, count_offline: true };
-        plan(admin::Release { at: String::new(), pace: Some(Asked::Stages(stages)) }, qos, 0)
+        plan(
+            admin::Release { at: String::new(), pace: Some(Asked::Stages(stages)), ..Default::default() },
+            qos,
+            0,
+        )
     }
 
     #[test]
@@ -199,7 +207,13 @@ mod tests {
 
     #[test]
     fn a_pace_is_neither_nothing_nor_everything() {
-        let pace = |pace| plan(admin::Release { at: String::new(), pace: Some(pace) }, Qos::AtMostOnce, 0);
+        let pace = |pace| {
+            plan(
+                admin::Release { at: String::new(), pace: Some(pace), ..Default::default() },
+                Qos::AtMostOnce,
+                0,
+            )
+        };
         assert!(pace(Asked::PerSecond(0)).is_err() && pace(Asked::OverMs(999)).is_err());
         assert_eq!(pace(Asked::PerSecond(7)).expect("valid").pace, Pace::PerSecond(7));
         assert_eq!(pace(Asked::OverMs(60_000)).expect("valid").pace, Pace::Over(60_000));

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use cluster_proto::{
-    PushId, Qos, admin,
-    command::AcceptPush,
+    Message, PushId, Qos, admin,
+    command::{AcceptOption, AcceptPush, Translation},
     wake::{Form, WakeOptions},
 };
 use tonic::Status;
@@ -91,6 +91,26 @@ fn check_message(push: &AcceptPush, options: &WakeOptions) -> Result<(), Status>
         let why = "the subscribers of a topic cannot be woken: select terminals by id, alias or tag";
         return Err(wrong(Reason::FieldsConflict, "wake", why));
     }
+    check_size("wake", push, push.message.clone(), options)
+}
+
+/// Checks that every translation fits into a wake, if the push wakes.
+pub(super) fn check_texts(
+    push: &AcceptPush,
+    texts: &[Translation],
+    options: &[AcceptOption],
+) -> Result<(), Status> {
+    let wake = options
+        .iter()
+        .find_map(|option| if let AcceptOption::Wake(wake) = option { Some(wake) } else { None });
+    let Some(wake) = wake else { return Ok(()) };
+    texts.iter().try_for_each(|Translation { language, payload }| {
+        let message = Message { payload: payload.clone(), ..push.message.clone() };
+        check_size(&format!("texts.{language}"), push, message, wake)
+    })
+}
+
+fn check_size(field: &str, push: &AcceptPush, message: Message, options: &WakeOptions) -> Result<(), Status> {
     // `check_size` assumes the longest ids and times.
     let envelope = Envelope {
         id: PushId(0),
@@ -99,7 +119,7 @@ fn check_message(push: &AcceptPush, options: &WakeOptions) -> Result<(), Status>
         expires_at_ms: 0,
         urgent: push.options.urgent,
         collapse_key: push.options.collapse_key.clone(),
-        message: Arc::new(push.message.clone()),
+        message: Arc::new(message),
     };
-    envelope.check_size(options).map_err(|invalid| wrong(Reason::WakeTooLarge, "wake", invalid.why))
+    envelope.check_size(options).map_err(|invalid| wrong(Reason::WakeTooLarge, field, invalid.why))
 }

@@ -145,7 +145,10 @@ async fn callers_are_told_true_times_where_those_of_the_log_are_behind() {
             admin::StatusRequest { push: accepted.expect("push").get_ref().push, app: String::new() };
         pushes.status(admin(member, status)).await.expect("status").into_inner()
     };
-    let (now, later) = (status_of(None).await, status_of(Some(admin::Release { at, pace: None })).await);
+    let (now, later) = (
+        status_of(None).await,
+        status_of(Some(admin::Release { at, pace: None, ..Default::default() })).await,
+    );
     assert_eq!(
         [now.accepted_at_ms, now.expires_at_ms, later.release.expect("a plan").next_at_ms].map(hour),
         [5, 6, 8]

@@ -1,0 +1,140 @@
+//! Validates the translations of a push, and turns them into payloads.
+
+use cluster_proto::{
+    admin,
+    command::{TEXTS_MAX, Translation},
+    limits::PAYLOAD_LEN_MAX,
+};
+use fabric_core::profile::parse_language;
+use prost::Message as _;
+use tonic::Status;
+
+use super::notification;
+use crate::{
+    reason::Reason,
+    services::validate::{too_much, wrong},
+};
+
+pub(super) fn read(request: &admin::PushRequest) -> Result<Vec<Translation>, Status> {
+    if request.texts.len() > TEXTS_MAX {
+        return Err(too_much("texts", request.texts.len(), TEXTS_MAX, "languages"));
+    }
+    let mut len = request.payload.len()
+        + request.text.len()
+        + request.notification.as_ref().map_or(0, |it| it.encoded_len());
+    if len == 0 || request.texts.contains_key("default") {
+        let why =
+            "give the default text, for all other languages, as the push's own notification, payload or text";
+        return Err(wrong(Reason::FieldMissing, "texts", why));
+    }
+    if let Some(default) = &request.notification {
+        // First, so that a wrong link is not blamed on a text that inherits it.
+        notification::check("notification", default)?;
+    }
+    let mut texts = Vec::<Translation>::new();
+    for (tag, text) in &request.texts {
+        let language = parse_language(tag).map_err(|why| wrong(Reason::FieldInvalid, "texts", why))?;
+        let field = format!("texts.{language}");
+        if texts.iter().any(|other| other.language == language) {
+            return Err(wrong(
+                Reason::FieldsConflict,
+                &field,
+                "this language is given in two spellings: keep one",
+            ));
+        }
+        let payload = payload(&field, text, request)?;
+        len += payload.len();
+        if len > PAYLOAD_LEN_MAX {
+            return Err(too_much("texts", len, PAYLOAD_LEN_MAX, "bytes, with the default text"));
+        }
+        texts.push(Translation { language, payload: payload.into() });
+    }
+    Ok(texts)
+}
+
+/// All texts share the push's properties, and so must be of its kind.
+fn payload(field: &str, text: &admin::Text, request: &admin::PushRequest) -> Result<Vec<u8>, Status> {
+    let conflict = |why: &str| Err(wrong(Reason::FieldsConflict, field, why));
+    let must_be_utf8 = request.properties.as_ref().is_some_and(|it| it.payload_is_utf8 == Some(true));
+    match (request.notification.as_deref(), &text.notification, text.payload.as_slice(), text.text.as_bytes())
+    {
+        (_, None, [], []) => {
+            Err(wrong(Reason::FieldMissing, field, "the text is empty: fill it in, or leave it out"))
+        }
+        (Some(default), Some(given), [], []) => {
+            let whole = completed(given.clone(), default);
+            notification::check(&format!("{field}.notification"), &whole)?;
+            Ok(notification::encode(whole))
+        }
+        (Some(_), ..) => {
+            conflict("the push is a notification: give this text only as a notification, with a title")
+        }
+        (None, Some(_), ..) => conflict("the push is not a notification: give this text as payload or text"),
+        (None, None, bytes, []) if must_be_utf8 && str::from_utf8(bytes).is_err() => {
+            conflict("the payload is not UTF-8: encode it as UTF-8, or leave out properties.payload_is_utf8")
+        }
+        (None, None, bytes, []) | (None, None, [], bytes) => Ok(bytes.to_vec()),
+        (None, None, ..) => conflict("payload and text are both set: give only one of them"),
+    }
+}
+
+/// The body is not inherited, because it would be in another language than the title.
+fn completed(mut given: admin::Notification, default: &admin::Notification) -> admin::Notification {
+    for (own, inherited) in [(&mut given.link, &default.link), (&mut given.image, &default.image)] {
+        if own.is_empty() {
+            own.clone_from(inherited);
+        }
+    }
+    given.data = default.data.clone().into_iter().chain(given.data).collect();
+    given
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn request(texts: &[(&str, &str)]) -> admin::PushRequest {
+        let entry = |&(tag, text): &(&str, &str)| {
+            (tag.to_owned(), admin::Text { text: text.to_owned(), ..Default::default() })
+        };
+        admin::PushRequest {
+            text: "hello".to_owned(),
+            texts: texts.iter().map(entry).collect(),
+            ..Default::default()
+        }
+    }
+
+    #[test]
+    fn a_wrong_text_is_refused_with_its_field() {
+        let half = "x".repeat(PAYLOAD_LEN_MAX / 2);
+        for (request, start) in [
+            (request(&[("not a tag", "a")]), "texts: "),
+            (request(&[("default", "a")]), "texts: give the default"),
+            (
+                admin::PushRequest { text: String::new(), ..request(&[("es", "a")]) },
+                "texts: give the default",
+            ),
+            (request(&[("es", "")]), "texts.es: "),
+            (request(&[("pt_BR", "a"), ("PT-br", "b")]), "texts.pt-BR: "),
+            (request(&[("es", &half), ("fr", &half)]), "texts has "),
+        ] {
+            let refusal = read(&request).unwrap_err();
+            assert!(refusal.message().starts_with(start), "{}", refusal.message());
+        }
+    }
+
+    #[test]
+    fn a_translated_notification_inherits_the_link_but_not_the_body() {
+        let titled = |title: &str| admin::Notification { title: title.to_owned(), ..Default::default() };
+        let default =
+            admin::Notification { body: "Today".to_owned(), link: "shop:sale".to_owned(), ..titled("Sale") };
+        let text = admin::Text { notification: Some(titled("Rebajas")), ..Default::default() };
+        let request = admin::PushRequest {
+            notification: Some(Box::new(default)),
+            texts: [("es".to_owned(), text)].into(),
+            ..Default::default()
+        };
+        let sent: serde_json::Value = serde_json::from_slice(&read(&request).unwrap()[0].payload).unwrap();
+        assert_eq!(sent, serde_json::json!({ "title": "Rebajas", "link": "shop:sale" }));
+    }
+}

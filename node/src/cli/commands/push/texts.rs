@@ -1,0 +1,91 @@
+//! Reads the translations of a push, from `--texts` or from a batch line.
+
+use std::{collections::BTreeMap, fmt, path::Path};
+
+use cluster_proto::admin;
+use serde::{
+    Deserialize, Deserializer,
+    de::{Error as _, MapAccess, Visitor},
+};
+use serde_json::Value;
+
+use crate::cli::input::files;
+
+/// Translations by language. In JSON, each is a payload as a string, or a notification as an object.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Texts(pub(super) BTreeMap<String, admin::Text>);
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields, expecting = "a string, or an object with a title")]
+struct Notification {
+    title: String,
+    body: String,
+    link: String,
+    image: String,
+    data: BTreeMap<String, String>,
+}
+
+impl Texts {
+    /// Parses a JSON object, or the file with this name.
+    pub(super) fn parse(argument: &str) -> Result<Self, String> {
+        if argument.trim_start().starts_with('{') {
+            return files::json(argument);
+        }
+        files::json(&files::read_text(Path::new(argument)).map_err(|error| error.to_string())?)
+    }
+}
+
+impl<'de> Deserialize<'de> for Texts {
+    fn deserialize<D: Deserializer<'de>>(json: D) -> Result<Self, D::Error> {
+        json.deserialize_map(Self::default())
+    }
+}
+
+/// A derived map would silently keep only the last text of a repeated language.
+impl<'de> Visitor<'de> for Texts {
+    type Value = Self;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(r#"texts by language, such as {"es": {"title": "Hola"}}"#)
+    }
+
+    fn visit_map<A: MapAccess<'de>>(mut self, mut map: A) -> Result<Self, A::Error> {
+        while let Some((language, given)) = map.next_entry::<String, Value>()? {
+            if self.0.contains_key(&language) {
+                return Err(A::Error::custom(format!("the language {language:?} is given twice")));
+            }
+            let text = text(given).map_err(|why| A::Error::custom(format!("{language:?}: {why}")))?;
+            self.0.insert(language, text);
+        }
+        Ok(self)
+    }
+}
+
+fn text(given: Value) -> Result<admin::Text, serde_json::Error> {
+    if let Value::String(text) = given {
+        return Ok(admin::Text { text, ..Default::default() });
+    }
+    let Notification { title, body, link, image, data } = serde_json::from_value(given)?;
+    Ok(admin::Text {
+        notification: Some(admin::Notification { title, body, link, image, data }),
+        ..Default::default()
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_string_is_a_payload_and_an_object_is_a_notification() {
+        let Texts(texts) = Texts::parse(r#"{"es": "hola", "fr": {"title": "Salut"}}"#).unwrap();
+        assert_eq!(texts["es"].text, "hola");
+        assert_eq!(texts["fr"].notification.as_ref().unwrap().title, "Salut");
+    }
+
+    #[test]
+    fn a_repeated_language_or_a_misspelt_key_is_refused() {
+        assert!(Texts::parse(r#"{"es": "a", "es": "b"}"#).unwrap_err().contains("twice"));
+        assert!(Texts::parse(r#"{"es": {"titel": "a"}}"#).unwrap_err().contains("titel"));
+    }
+}
