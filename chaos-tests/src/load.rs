@@ -89,7 +89,7 @@ impl Plan {
         let from_ms = now_ms() + in_ms;
         let at = jiff::Timestamp::from_millisecond(from_ms.try_into()?).context("a time")?.to_string();
         self.push.released_from_ms = Some(from_ms);
-        self.release = Some(Release { at, pace });
+        self.release = Some(Release { at, pace, ..Default::default() });
         Ok(self)
     }
 

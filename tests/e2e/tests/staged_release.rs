@@ -134,7 +134,8 @@ async fn pushes_are_released_at_their_time_at_their_pace_and_in_stages() {
 
 async fn a_schedule_survives_the_leader(world: &mut World, online: &mut [UnboundedReceiver<(String, u64)>]) {
     let at_ms = (now_ms() + 6_000).div_ceil(1_000) * 1_000;
-    let scheduled = world.push("later", Release { at: rfc_3339(at_ms), pace: None }).await;
+    let scheduled =
+        world.push("later", Release { at: rfc_3339(at_ms), pace: None, ..Default::default() }).await;
     let status = world.back_end.status(scheduled).await.unwrap();
     assert_eq!((status.audience, status.pending), (TERMINALS as u64, TERMINALS as u64));
     let release = status.release.unwrap();
@@ -156,7 +157,9 @@ async fn a_schedule_survives_the_leader(world: &mut World, online: &mut [Unbound
 
 async fn a_pace_is_kept(world: &World) {
     let began_ms = now_ms();
-    let paced = world.push("slowly", Release { at: String::new(), pace: Some(Pace::PerSecond(10)) }).await;
+    let paced = world
+        .push("slowly", Release { at: String::new(), pace: Some(Pace::PerSecond(10)), ..Default::default() })
+        .await;
     let half = world.until(paced, "half is released", |status| status.release.unwrap().released >= 20).await;
     assert!(half.release.unwrap().released < TERMINALS as u64, "not all at once");
     let held = world.hold(paced).await;
@@ -176,6 +179,7 @@ async fn a_roll_out_is_held_resumed_and_halted(world: &World) {
         Release {
             at: String::new(),
             pace: Some(Pace::Stages(Stages { stages, on_low: on_low as i32, count_offline: true })),
+            ..Default::default()
         }
     };
     let is = |phase: ReleasePhase| move |status: &StatusResponse| status.release.unwrap().phase() == phase;

@@ -1,0 +1,215 @@
+//! Tests pushes with translations or a local time, for small and for broad audiences.
+
+use cluster_proto::{
+    AppId, Audience, DropReason, Level, Outcome, PushId, PushKind, State, TerminalNo, TerminalSet,
+    command::{AcceptOption, AcceptPush, OnLow, Pace, ReleasePlan, Stage},
+    fallback::{FallbackChange, FallbackOptions, Unless},
+};
+use raft_store::{Applied, ClusterSettings, CommandBody, tables::OwedRow};
+
+use crate::world::{
+    fallback::set_webhook,
+    localized::{ZONES, local_time, set_profiles, texts},
+    message,
+    store::{Store, accept, set},
+};
+
+const SIZES: [u32; 2] = [10, 300];
+const HOUR_MS: u64 = 3_600_000;
+const TOKYO: &str = ZONES[0];
+const LIMA: &str = ZONES[2];
+
+/// Terminals 1 and 2 are in Tokyo, 3 and 4 in Lima, and the others have no profile.
+fn store(size: u32) -> Store {
+    let mut store = Store::new();
+    store.apply(CommandBody::Raise { level: Level::V0_3, settings: ClusterSettings::default() });
+    store.at_ms += 24 * HOUR_MS;
+    store.register(size);
+    for (no, language, zone) in
+        [(1, "pt-BR", TOKYO), (2, "pt-PT", TOKYO), (3, "es-PE", LIMA), (4, "qu", LIMA)]
+    {
+        store.apply(set_profiles([no], language, zone));
+    }
+    store
+}
+
+fn to_all(ttl_ms: u64, pace: Option<Pace>) -> AcceptPush {
+    let mut push = AcceptPush { ttl_ms, ..accept(message(PushKind::Identity, "a", None), Audience::All) };
+    push.options.release = pace.map(|pace| ReleasePlan { not_before_ms: 0, pace });
+    push
+}
+
+fn send(store: &mut Store, push: AcceptPush, options: Vec<AcceptOption>) -> PushId {
+    match store.apply(CommandBody::accept_push(push, options)) {
+        Applied::Accepted { push, .. } => push,
+        other => panic!("{other:?}"),
+    }
+}
+
+/// The time comes in Tokyo after one hour, in UTC after two, and in Lima after three.
+fn send_local(store: &mut Store, push: AcceptPush, mut options: Vec<AcceptOption>) -> PushId {
+    options.extend([texts(), AcceptOption::AtLocal(local_time(store.at_ms + HOUR_MS, HOUR_MS))]);
+    send(store, push, options)
+}
+
+fn pass(store: &mut Store, ms: u64) {
+    store.at_ms += ms;
+    store.apply(CommandBody::ReleasePushes { limit: 9 });
+}
+
+fn owed(store: &Store, no: u32) -> Vec<OwedRow> {
+    store.tables.owed(TerminalNo(no), PushId(0), PushId(u64::MAX), store.at_ms, 9)
+}
+
+/// Returns the payloads that each of the first five terminals is owed.
+fn payloads(store: &Store) -> [String; 5] {
+    let payload = |row: &OwedRow| {
+        String::from_utf8(store.tables.message(row.head.id()).unwrap().payload.into()).unwrap()
+    };
+    [1, 2, 3, 4, 5].map(|no| owed(store, no).iter().map(payload).collect::<Vec<_>>().join(" "))
+}
+
+fn released(store: &Store, push: PushId) -> u64 {
+    store.tables.push(push).unwrap().release.unwrap().released
+}
+
+#[test]
+fn each_terminal_gets_its_best_text_at_once_and_before_later_pushes() {
+    for size in SIZES {
+        let mut store = store(size);
+        let push = send(&mut store, to_all(HOUR_MS, None), vec![texts()]);
+        send(&mut store, to_all(HOUR_MS, None), Vec::new());
+        store.apply(set_profiles([1], "es", TOKYO));
+        assert_eq!(payloads(&store), ["pt-BR hello", "pt hello", "es hello", "hello hello", "hello hello"]);
+        let of = |language: &str, no: u32| (Some(language.to_owned()), set([no]));
+        assert_eq!(
+            store.tables.by_language(push),
+            [(None, set(4..=size)), of("es", 3), of("pt", 2), of("pt-BR", 1)]
+        );
+        assert_eq!(store.tables.push(push).unwrap().release, None);
+    }
+}
+
+#[test]
+fn a_paced_or_staged_push_uses_the_language_at_the_release() {
+    let stages = [5_000, 10_000].map(|upto| Stage { upto, wait_ms: 1_000, delivered_min: 0 }).into();
+    for pace in [Pace::Over(2_000), Pace::Stages { stages, on_low: OnLow::Hold }] {
+        let mut store = store(300);
+        let push = send(&mut store, to_all(HOUR_MS, Some(pace)), vec![texts()]);
+        store.apply(set_profiles([5], "es", LIMA));
+        pass(&mut store, 0);
+        assert!((1..300).contains(&released(&store, push)));
+        pass(&mut store, 1_000);
+        assert_eq!(payloads(&store), ["pt-BR", "pt", "es", "hello", "es"]);
+        assert!((1..=300).all(|no| owed(&store, no).len() == 1));
+    }
+}
+
+#[test]
+fn a_now_or_never_push_with_texts_is_released_to_connected_terminals_only() {
+    let mut store = store(10);
+    let push = AcceptPush { online: Some(set([3])), ..to_all(HOUR_MS, None) };
+    let push = send(&mut store, push, vec![texts(), AcceptOption::NowOrNever]);
+    assert_eq!(payloads(&store), ["", "", "es", "", ""]);
+    assert_eq!(store.count(push, State::Dropped(DropReason::Offline)), 9);
+}
+
+#[test]
+fn a_traveller_gets_the_push_once_in_either_direction() {
+    for size in SIZES {
+        let mut store = store(size);
+        let push = send_local(&mut store, to_all(9 * HOUR_MS, None), Vec::new());
+        pass(&mut store, HOUR_MS);
+        assert_eq!(payloads(&store), ["pt-BR", "pt", "", "", ""]);
+        store.apply(set_profiles([1], "es", LIMA));
+        store.apply(set_profiles([3], "es", TOKYO));
+        pass(&mut store, HOUR_MS);
+        assert_eq!(payloads(&store), ["pt-BR", "pt", "es", "", "hello"]);
+        pass(&mut store, HOUR_MS);
+        assert_eq!(payloads(&store), ["pt-BR", "pt", "es", "hello", "hello"]);
+        assert_eq!(released(&store, push), u64::from(size));
+    }
+}
+
+#[test]
+fn a_zone_that_is_skipped_or_past_its_time_to_live_counts_as_expired() {
+    for (ttl_ms, is_skipped, expired) in
+        [(HOUR_MS / 2, false, 2), (2 * HOUR_MS, true, 2), (2 * HOUR_MS, false, 0)]
+    {
+        let mut store = store(10);
+        let mut local = local_time(store.at_ms - HOUR_MS, 5 * HOUR_MS);
+        local.groups[0].is_skipped = is_skipped;
+        let push = send(&mut store, to_all(ttl_ms, None), vec![AcceptOption::AtLocal(local)]);
+        pass(&mut store, 1_000);
+        assert_eq!((store.count(push, State::Expired), released(&store, push)), (expired, 2 - expired));
+    }
+}
+
+#[test]
+fn the_time_to_live_ends_zone_by_zone_and_a_purge_leaves_nothing() {
+    for size in SIZES {
+        let mut store = store(size);
+        let push = send_local(&mut store, to_all(HOUR_MS / 2, None), Vec::new());
+        pass(&mut store, HOUR_MS);
+        pass(&mut store, HOUR_MS);
+        assert_eq!(payloads(&store), ["", "", "", "", "hello"]);
+        assert_eq!(store.tables.due(store.at_ms, 9), [push]);
+        store.apply(CommandBody::ExpirePushes { pushes: vec![(push, TerminalSet::new())] });
+        assert_eq!(store.tables.collapsing(push), set([1, 2]));
+        assert!(store.tables.due(store.at_ms, 9).is_empty());
+
+        // The few that remain get owed rows of their own.
+        store.receipt(push, Outcome::Delivered, set(6..=size));
+        pass(&mut store, HOUR_MS);
+        assert_eq!(payloads(&store), ["", "", "es", "hello", ""]);
+        store.apply(CommandBody::CancelPush { app: AppId::DEFAULT, push, in_flight: TerminalSet::new() });
+        store.apply(CommandBody::PurgePushes { settled_before_ms: u64::MAX, limit: 9 });
+        let rows = store.tables.rows_by_tag().unwrap();
+        assert!(!rows.keys().any(|tag| matches!(tag, 0x30..0x70 | 0xcd | 0xce)), "{rows:x?}");
+    }
+}
+
+#[test]
+fn a_pace_starts_again_in_each_zone() {
+    for pace in [Pace::PerSecond(1), Pace::Over(2_000)] {
+        let mut store = store(4);
+        let push = send_local(&mut store, to_all(HOUR_MS, Some(pace)), Vec::new());
+        for (ms, expected) in [(HOUR_MS, 1), (1_000, 2), (HOUR_MS, 2), (HOUR_MS - 1_000, 3), (1_000, 4)] {
+            pass(&mut store, ms);
+            assert_eq!(released(&store, push), expected);
+        }
+    }
+}
+
+#[test]
+fn a_reminder_leaves_out_who_acknowledged_before_the_time_in_their_zone() {
+    let mut store = store(10);
+    let first = send(&mut store, to_all(9 * HOUR_MS, None), Vec::new());
+    let reminder = AcceptPush { audience: Audience::Pending(first), ..to_all(9 * HOUR_MS, None) };
+    send_local(&mut store, reminder, vec![AcceptOption::LateAudience]);
+    for no in [1, 5, 3] {
+        store.deliver(first, TerminalNo(no));
+        pass(&mut store, HOUR_MS);
+    }
+    assert_eq!(payloads(&store), ["", "hello pt", "", "hello hello", ""]);
+}
+
+#[test]
+fn a_fallback_counts_from_the_time_in_each_zone() {
+    for size in SIZES {
+        let mut store = store(size);
+        store.apply(set_webhook(AppId::DEFAULT));
+        let fallback =
+            AcceptOption::Fallback(FallbackOptions { after_ms: 60_000, unless: Unless::Delivered });
+        let push = send_local(&mut store, to_all(9 * HOUR_MS, None), vec![fallback]);
+        pass(&mut store, HOUR_MS);
+        pass(&mut store, HOUR_MS);
+        let step = FallbackChange::HandOver {
+            due_before_ms: store.at_ms,
+            limit: 999,
+            local_minutes: Default::default(),
+        };
+        store.apply(CommandBody::Fallback(step));
+        assert_eq!(store.tables.handed_over(push), set([1, 2]));
+    }
+}
