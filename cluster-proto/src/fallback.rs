@@ -17,7 +17,7 @@ pub struct FallbackRow {
     pub ignores_opt_out: bool,
     /// The count of commands at acceptance; `None` if each wave evaluates the audience again.
     pub selected_at: Option<u64>,
-    /// How many deadlines the push has had, one for each wave.
+    /// How many deadlines the push has had: one for each wave, and those that quiet hours have added.
     pub deadlines: u32,
     /// How many of them are not processed yet.
     pub open_deadlines: u32,

@@ -1,5 +1,7 @@
 //! The fallback options of a push, and the commands for fallbacks.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use super::app::Webhook;
@@ -36,5 +38,8 @@ pub enum FallbackChange {
         due_before_ms: u64,
         /// Limits the work done in one log entry: roughly the number of terminals examined.
         limit: u32,
+        /// The minute of the day in the time zones of these deadlines' apps, because apply has no zone database. Empty
+        /// in a cluster without quiet hours.
+        local_minutes: BTreeMap<String, u16>,
     },
 }

@@ -85,6 +85,9 @@ pub enum Deliver {
     OwedMany(OwedMany),
     /// The response to [`super::SessionRequestBody::Lookup`].
     Lookup(LookupReply),
+    /// These terminals may have passed over pushes that quiet hours held, and must pull their ordinary pushes from the
+    /// start. Until they do, the leader ignores their pulls. Needs [`crate::Level::V0_3`].
+    Rewind(TerminalSet),
 }
 
 impl Deliver {
