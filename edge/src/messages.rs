@@ -64,6 +64,8 @@ pub(crate) enum ToShard {
     Retained(ConnId, RequestNo, Result<RetainedPage, RefuseReason>),
     /// The response to [`ToHub::FetchMetadata`]; `None` if the push is purged.
     Metadata(PushId, Option<PushMetadata>),
+    /// The response to [`ToHub::ReportProfile`].
+    ProfileStored(ConnId, RequestNo, PublishResult),
     /// The response to [`ToHub::CheckShown`].
     ShownChecked(ConnId, Option<RequestNo>, Result<Vec<Recall>, RefuseReason>),
     /// A push to these terminals is recalled. The hub does not repeat this, so it counts even without a lease.
@@ -149,6 +151,8 @@ pub(crate) enum ShardDelivery {
     Reclaim(SharedInFlight, Option<Assignment>),
     /// Terminals that have to pull.
     Behind(TerminalSet),
+    /// See [`cluster_proto::link::Deliver::Rewind`].
+    Rewind(TerminalSet),
 }
 
 /// A binding, and what the session goes on with.
@@ -276,6 +280,8 @@ pub(crate) enum ToHub {
     FetchMetadata { shard: u16, push: PushId },
     /// A terminal asks which of its pushes are recalled.
     CheckShown(Box<ShownList>),
+    /// Store a terminal's language or time zone.
+    ReportProfile(Box<ProfileReport>),
     /// First subscriber of this shard.
     FilterAdded(AppId, Box<str>, FilterUse),
     /// Last subscriber of this shard.
@@ -296,6 +302,16 @@ pub(crate) struct ShownList {
     pub(crate) app: AppId,
     pub(crate) no: TerminalNo,
     pub(crate) pushes: Vec<PushId>,
+}
+
+/// A PUBLISH to `$carillon/language` or `$carillon/time-zone`.
+#[derive(Debug)]
+pub(crate) struct ProfileReport {
+    pub(crate) conn: ConnId,
+    pub(crate) request: Option<RequestNo>,
+    pub(crate) app: AppId,
+    pub(crate) no: TerminalNo,
+    pub(crate) change: cluster_proto::profile::ProfileChange,
 }
 
 /// CONNECT, as the hub needs it.

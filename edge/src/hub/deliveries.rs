@@ -105,6 +105,11 @@ impl Deliverer<'_> {
         }
     }
 
+    pub(super) fn rewind(&mut self, targets: &TerminalSet) {
+        let link = self.link.no();
+        self.send_parts(targets, |part| ToShard::Deliver(link, ShardDelivery::Rewind(part)));
+    }
+
     /// There is no response for a terminal that has left, because it may have received the push. The leader settles the
     /// push when it learns that the connection has ended.
     pub(super) fn withdraw(&mut self, push: PushId, targets: &TerminalSet) {

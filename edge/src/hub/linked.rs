@@ -267,6 +267,7 @@ impl Linked {
             }
             ToHub::WatchRecalls => self.lookups.watch_recalls(),
             ToHub::FetchMetadata { shard, push } => self.lookups.fetch_metadata(shard, push),
+            ToHub::ReportProfile(report) => self.lookups.profiles.add(cx, &self.link, *report),
             ToHub::CheckShown(list) => self.lookups.check_shown(cx, *list),
             ToHub::FilterAdded(app, filter, used_for) => self.filters.add(app, filter, used_for),
             ToHub::FilterRemoved(app, filter, used_for) => self.filters.remove(app, filter, used_for),
@@ -337,6 +338,7 @@ impl Linked {
             Deliver::Owed(owed) => self.deliverer(cx).owed(owed),
             Deliver::OwedMany(many) => self.deliverer(cx).owed_many(many),
             Deliver::Lookup(reply) => self.lookups.handle_reply(cx, &self.bindings, reply),
+            Deliver::Rewind(targets) => self.deliverer(cx).rewind(&targets),
             Deliver::Behind(targets) => self.deliverer(cx).behind(&targets),
             Deliver::Withdraw { push, targets } => self.deliverer(cx).withdraw(push, &targets),
             Deliver::Shared(delivery) => self.deliverer(cx).shared(delivery, None),

@@ -36,6 +36,7 @@ impl<T: Transport> Shard<T> {
             ShardDelivery::Shared(member, queued) => self.deliver_shared(member, queued),
             ShardDelivery::WithdrawShared(held, assignment) => self.withdraw_shared(held, assignment),
             ShardDelivery::Reclaim(held, assignment) => self.reclaim(held, assignment),
+            ShardDelivery::Rewind(targets) => targets.iter().for_each(|no| self.rewind(no)),
             ShardDelivery::Behind(targets) => targets.iter().for_each(|no| self.fall_behind(no)),
         }
     }
@@ -104,6 +105,12 @@ impl<T: Transport> Shard<T> {
     fn fall_behind(&mut self, no: TerminalNo) {
         if let Some(slot) = self.linked.slot_of(no) {
             self.with_session(slot, |session, at, out| session.handle_owed(at, [], false, out));
+        }
+    }
+
+    fn rewind(&mut self, no: TerminalNo) {
+        if let Some(slot) = self.linked.slot_of(no) {
+            self.with_session(slot, |session, at, out| session.rewind(at, out));
         }
     }
 

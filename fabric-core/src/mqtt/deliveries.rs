@@ -143,7 +143,8 @@ pub(super) struct Deliveries<M> {
     pub(super) queue: LazyDeque<Waiting<M>>,
     pub(super) window: Window,
     /// Pushes this connection began with, beyond `after`: a page may bring one again that was acknowledged here, as long
-    /// as the receipt is not committed. Bounded by the window of the connection before.
+    /// as the receipt is not committed. Bounded by the window of the connection before. After [`Self::rewind`], the
+    /// pushes that were in the queue or the window then.
     resumed: LazyDeque<PushId>,
     /// Of the queue: pushes that [`QUEUED_PER_TERMINAL_MAX`] bounds.
     pushes: u16,
@@ -256,6 +257,23 @@ impl<M> Deliveries<M> {
     pub(super) fn fall_behind(&mut self) {
         self.feed = Feed::Behind;
         self.urgent_live = false;
+    }
+
+    /// Makes the next pull start at the first ordinary push. Returns whether that pull could find pushes that have left the
+    /// queue and the window.
+    pub(super) fn rewind(&mut self) -> bool {
+        // After a resume, urgent pushes may be missing too.
+        self.fall_behind();
+        if std::mem::take(&mut self.after.ordinary) == PushId(0) {
+            return false;
+        }
+        let queued = self.queue.iter().filter(|it| it.share().is_none()).map(|it| it.queued.head.id());
+        let in_window = self.window.iter().filter(|it| it.share.is_none()).map(|it| it.push);
+        self.resumed = LazyDeque::default();
+        for push in queued.chain(in_window).filter(|push| !push.is_retained()) {
+            self.resumed.to_mut().push_back(push);
+        }
+        true
     }
 
     fn has_passed(&self, head: PushHead<EdgeMs>) -> bool {

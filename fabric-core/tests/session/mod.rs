@@ -16,6 +16,7 @@ mod qos2_out;
 mod random;
 mod resume;
 mod retained;
+mod rewind;
 mod shared;
 mod show;
 mod skipped;

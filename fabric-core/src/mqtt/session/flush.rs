@@ -8,7 +8,7 @@ use super::{Context, Live, exchange::push_receipt, extras::Extras, order::awaits
 use crate::mqtt::{
     action::{Action, Delivery, MessageHandle, Moment, Queued, Shared},
     aliases,
-    deliveries::{Metadata, Origin, Waiting},
+    deliveries::{Feed, Metadata, Origin, Waiting},
     held::View,
     in_flight::Phase,
     size::{OwnProperties, publish_len},
@@ -42,8 +42,15 @@ impl<M: MessageHandle> Live<M> {
         }
     }
 
+    pub(super) fn is_pull_delayed(&self) -> bool {
+        self.skipped.as_ref().is_some_and(|skipped| skipped.delays_pull)
+    }
+
     pub(super) fn pull(&mut self, out: &mut Vec<Action<M>>) {
-        if let Some(max) = self.deliveries.next_pull() {
+        if self.deliveries.feed == Feed::Behind
+            && !self.is_pull_delayed()
+            && let Some(max) = self.deliveries.next_pull()
+        {
             out.push(Action::Pull { after: self.deliveries.after, max });
         }
     }

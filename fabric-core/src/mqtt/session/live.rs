@@ -67,12 +67,14 @@ pub(super) struct Live<M> {
     pub(super) requests: Requests,
 }
 
-/// Drops that are being committed: see [`super::skip`].
+/// Receipts whose commit the session waits for: see [`super::skip`] and [`super::rewind`].
 #[derive(Debug)]
 pub(super) struct Skipped {
     pub(super) request: RequestNo,
-    /// The earliest of their pushes. Earlier ones do not wait, so that urgent drops alone cannot starve them.
+    /// The earliest dropped push. Earlier ones do not wait, so that urgent drops alone cannot starve them.
     pub(super) first: PushId,
+    /// Whether the next pull waits too, because it would find the pushes of these receipts.
+    pub(super) delays_pull: bool,
 }
 
 /// How far the answer to an AUTH packet is.

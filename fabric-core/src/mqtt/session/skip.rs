@@ -51,7 +51,7 @@ impl<M: MessageHandle> Live<M> {
             first = first.min(push);
         }
         let request = self.requests.next();
-        self.skipped = Some(Box::new(Skipped { request, first }));
+        self.skipped = Some(Box::new(Skipped { request, first, delays_pull: self.is_pull_delayed() }));
         out.push(Action::AwaitReceipts(request));
     }
 
