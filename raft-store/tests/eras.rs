@@ -95,7 +95,11 @@ fn a_loss_restarts_fallback_deadlines_at_the_end_of_the_outage() {
         }
         for (passed_ms, is_handed_over) in [(60_000, false), (999, false), (1, true)] {
             store.at_ms += passed_ms;
-            let step = FallbackChange::HandOver { due_before_ms: store.at_ms + 1, limit: 100 };
+            let step = FallbackChange::HandOver {
+                due_before_ms: store.at_ms + 1,
+                limit: 100,
+                local_minutes: [].into(),
+            };
             store.apply(CommandBody::Fallback(step));
             assert_eq!(store.tables.is_handed_over(push, TerminalNo(1)), is_handed_over);
         }

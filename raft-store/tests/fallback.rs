@@ -67,7 +67,11 @@ fn send(store: &mut Store, push: AcceptPush, options: FallbackOptions) -> PushId
 }
 
 fn step(store: &mut Store, limit: u32) {
-    store.apply(CommandBody::Fallback(FallbackChange::HandOver { due_before_ms: store.at_ms + 1, limit }));
+    store.apply(CommandBody::Fallback(FallbackChange::HandOver {
+        due_before_ms: store.at_ms + 1,
+        limit,
+        local_minutes: [].into(),
+    }));
 }
 
 /// Lets time pass, and processes the deadlines in small steps.
@@ -507,4 +511,23 @@ fn a_late_acknowledgement_hides_no_mark_from_the_timeline() {
     pass(&mut store, AFTER_MS);
     let gained = store.tables.timeline(push, None).unwrap().gained;
     assert_eq!(gained.last(), Some(&(store.at_ms, ReceiptKind::HandedOver, 1)));
+}
+
+#[test]
+fn a_terminal_that_has_left_the_category_is_not_handed_over() {
+    let mut store = store(3);
+    let (category, names) = ("sales".to_owned(), vec![OptOut::Terminal(id(0))]);
+    send_with(
+        &mut store,
+        to_all(),
+        vec![AcceptOption::Category(category.clone()), AcceptOption::Fallback(LACKING)],
+    );
+    store.apply(CommandBody::Audience(AudienceChange::SetCategoryOptOuts {
+        app: APP,
+        category,
+        names,
+        is_out: true,
+    }));
+    pass(&mut store, AFTER_MS);
+    assert_eq!(posted(&mut store), set(2..=3));
 }

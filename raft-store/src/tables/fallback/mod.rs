@@ -2,11 +2,15 @@
 //!
 //! - `selection`: decides who is handed over.
 //! - `due`: processes deadlines in bounded steps.
+//! - `quiet`: postpones terminals that are in their quiet hours.
 //! - `stream`: keeps the results until the webhook has accepted them.
 
 mod due;
+mod quiet;
 mod selection;
 pub(super) mod stream;
+
+use std::collections::BTreeSet;
 
 use cluster_proto::{
     PushId, TerminalNo, TerminalSet,
@@ -28,6 +32,18 @@ impl Tables {
         self.ask(|view| if view.agreed.has_fallbacks { read(view, &keys::fallback(push)) } else { Ok(None) })
     }
 
+    /// Returns the time zones whose local time a [`FallbackChange::HandOver`] with these values needs.
+    pub fn zones_of_deadlines(&self, due_before_ms: u64, limit: u32) -> BTreeSet<String> {
+        if !self.has_quiet_hours() {
+            return BTreeSet::new();
+        }
+        let pushes = self.ask(|view| due::pushes(view, due_before_ms, limit.into()));
+        let apps: BTreeSet<_> =
+            pushes.into_iter().filter_map(|push| Some(self.whole_push(push)?.0)).collect();
+        let zones = |app| self.time_zones(app).into_iter().chain([self.profile_defaults(app).time_zone]);
+        apps.into_iter().flat_map(zones).collect()
+    }
+
     /// Returns the terminals that a push has handed over.
     pub fn handed_over(&self, push: PushId) -> TerminalSet {
         self.ask_snapshot(|tables| WakeSet::HandedOver.all(tables, push)).into()
@@ -43,6 +59,8 @@ pub(super) fn change(txn: &mut Txn<'_>, change: FallbackChange) -> Result<Applie
     match change {
         FallbackChange::SetWebhook(app, webhook) => webhooks::set(txn, (app, Feed::Fallback), webhook, None),
         FallbackChange::RemoveWebhook(app) => webhooks::remove(txn, app, Feed::Fallback),
-        FallbackChange::HandOver { due_before_ms, limit } => due::step(txn, due_before_ms, limit.into()),
+        FallbackChange::HandOver { due_before_ms, limit, local_minutes } => {
+            due::step(txn, due_before_ms, limit.into(), &local_minutes)
+        }
     }
 }

@@ -9,7 +9,7 @@ use roaring::RoaringBitmap;
 
 use crate::tables::{
     app,
-    push::{recalls, sets::PushSets, wake_sets::WakeSet},
+    push::{enough, recalls, sets::PushSets, wake_sets::WakeSet},
     storage::{
         blocks::by_block,
         db::{Read, read},
@@ -47,7 +47,7 @@ impl Selection<'_> {
         is_for_over_quota: bool,
     ) -> Result<Vec<(u8, TerminalSet)>, StoreError> {
         let unreached = terminals
-            - self.reached(tables, terminals)?
+            - self.reached_anywhere(tables, terminals)?
             - WakeSet::Superseded.among(tables, self.push.id, terminals)?;
         let has_this_deadline = |state: &State| {
             self.push.row.release.is_none()
@@ -70,7 +70,7 @@ impl Selection<'_> {
         tables: &impl Read,
         terminals: &RoaringBitmap,
     ) -> Result<Vec<(TerminalNo, TerminalRow)>, StoreError> {
-        self.contactable(tables, terminals - self.reached(tables, terminals)?)
+        self.contactable(tables, terminals - self.reached_anywhere(tables, terminals)?)
     }
 
     /// Returns those of `terminals` that still exist, have the same user, and have not opted out.
@@ -81,7 +81,7 @@ impl Selection<'_> {
     ) -> Result<Vec<(TerminalNo, TerminalRow)>, StoreError> {
         let mut terminals = TerminalSet::from(terminals);
         if !self.row.ignores_opt_out && !terminals.is_empty() {
-            terminals -= &opt_out::among(tables, self.push.row.app, &terminals)?.into();
+            terminals -= &opt_out::of_push(tables, self.push.row.app, self.push.id, &terminals)?.into();
         }
         let mut found = Vec::new();
         for no in terminals.iter().filter(|no| no.is_registered()) {
@@ -92,8 +92,17 @@ impl Selection<'_> {
         Ok(found)
     }
 
+    fn reached_anywhere(
+        &self,
+        tables: &impl Read,
+        terminals: &RoaringBitmap,
+    ) -> Result<RoaringBitmap, StoreError> {
+        enough::reached_on_any_device(tables, self.push, terminals, |set| self.reached(tables, set))
+    }
+
+    /// A command that changes the user releases waiting pushes afterwards, so those are for the new user.
     fn has_same_user(&self, tables: &impl Read, no: TerminalNo) -> Result<bool, StoreError> {
-        Ok(read::<u64>(tables, &keys::user_left(no))?.is_none_or(|left_at| left_at < self.selected_at))
+        Ok(read::<u64>(tables, &keys::user_left(no))?.is_none_or(|left_at| left_at <= self.selected_at))
     }
 
     fn reached(&self, tables: &impl Read, terminals: &RoaringBitmap) -> Result<RoaringBitmap, StoreError> {
@@ -149,6 +158,7 @@ fn is_still_meant(state: State) -> bool {
             | DropReason::TerminalDeleted
             | DropReason::LoggedOut
             | DropReason::OptedOut
+            | DropReason::OtherDevice
             | DropReason::LeftAudience => false,
         },
     }

@@ -140,7 +140,7 @@ fn read_batch(
     Ok(examined)
 }
 
-fn union(by_state: &[(u8, TerminalSet)]) -> TerminalSet {
+pub(super) fn union(by_state: &[(u8, TerminalSet)]) -> TerminalSet {
     by_state.iter().fold(TerminalSet::new(), |all, (_, set)| all | set)
 }
 

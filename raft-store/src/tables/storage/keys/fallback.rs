@@ -75,3 +75,13 @@ pub(crate) fn fallback_key_beside(other: &[u8], no: TerminalNo, push: PushId) ->
 pub(crate) fn user_left(no: TerminalNo) -> Key {
     Builder::new(tag::USER_LEFT).u32(no.0).done()
 }
+
+/// Exists once any terminal or app has had quiet hours.
+pub(crate) fn has_quiet_hours() -> Key {
+    Builder::new(tag::QUIET_HOURS).done()
+}
+
+/// (push, ordinal) → the terminals of a [`deadline`] that quiet hours have postponed.
+pub(crate) fn postponed_terminals(push: PushId, ordinal: u32) -> Key {
+    Builder(has_quiet_hours()).u64(push.0).u32(ordinal).done()
+}
