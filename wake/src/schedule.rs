@@ -138,6 +138,16 @@ impl Schedule {
         self.complete(job, 0);
     }
 
+    /// Adds terminals that are not in the schedule to a job, which may have finished. They wait until `until_ms`.
+    pub fn extend(&mut self, job: JobKey, terminals: RoaringBitmap, until_ms: u64) {
+        // An evicted job is read again as a whole.
+        if !self.destinations.values().any(|destination| destination.evicted.contains(job)) {
+            self.jobs.entry(job).or_default().waiting += terminals.len();
+            self.waiting += terminals.len();
+            self.delay(job, terminals, until_ms);
+        }
+    }
+
     /// Returns terminals whose addresses must be read. Each must be passed to [`Self::route`] or [`Self::complete`].
     pub fn take_unrouted(&mut self, now_ms: u64, limit: u64) -> Vec<(JobKey, RoaringBitmap)> {
         while let Some(due) = self.delayed.first_entry().filter(|first| *first.key() <= now_ms) {

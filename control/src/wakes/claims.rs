@@ -50,6 +50,11 @@ impl WakeSender {
             return self.schedule.release(&batch, RoaringBitmap::new(), &batch.terminals);
         };
         let collapse_key = content.envelope.collapse_key.as_deref().map(Arc::from);
+        // Quiet hours may have begun since these terminals were routed. Routing them again holds them.
+        let quiet = self.quiet_among(batch.job, &batch.terminals.clone().into());
+        if !quiet.is_empty() {
+            self.schedule.postpone(&mut batch, quiet.into_bitmap(), 0);
+        }
         let mut with_message = TerminalSet::new();
         let mut newest_address = 0;
         for (no, row) in self.tables.wake_addresses(self.app, batch.terminals.iter().map(TerminalNo)) {
@@ -69,12 +74,16 @@ impl WakeSender {
     fn wakes(&mut self, claim: &Claim, claimed: &TerminalSet) -> Vec<Wake> {
         let Claim { batch, content, collapse_key, newest_address, .. } = claim;
         let mut unsent = claimed.clone();
+        let quiet = self.quiet_among(batch.job, claimed);
         let mut wakes = Vec::new();
         for (no, row) in self.tables.wake_addresses(self.app, claimed.iter()) {
             let Ok(account) = self.account_for(&row) else { continue };
             let is_as_claimed = row.version <= *newest_address
                 && wake::destination(&row.address.target) == *batch.destination;
-            if !is_as_claimed || self.waits_until(no, &row, collapse_key.as_ref()).is_some() {
+            if !is_as_claimed
+                || quiet.contains(no)
+                || self.waits_until(no, &row, collapse_key.as_ref()).is_some()
+            {
                 continue;
             }
             unsent.remove(no);
@@ -102,7 +111,7 @@ impl WakeSender {
 
     fn content(&self, wave: PushId) -> Option<Content> {
         let (_, id) = self.tables.whole_push(wave)?;
-        let push = self.tables.push(id)?;
+        let push = self.tables.push(wave)?;
         let envelope = Envelope {
             id,
             wave,

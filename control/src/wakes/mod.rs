@@ -4,9 +4,11 @@
 //! message leaves before its claim is durable, and no more than [`wake::schedule::IN_FLIGHT_MAX`] results are unrecorded.
 //!
 //! - `claims`: turns the schedule's batches into claims, and committed claims into wakes.
+//! - `held`: keeps the wakes that wait for the end of quiet hours.
 //! - `results`: collects what the next log entry records.
 
 mod claims;
+mod held;
 mod results;
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
@@ -22,7 +24,7 @@ use wake::{
     schedule::{JobKey, Schedule},
 };
 
-use self::{claims::Claim, results::Results};
+use self::{claims::Claim, held::Held, results::Results};
 
 const JOBS_PER_ROUND: usize = 1_024;
 const ROUTED_PER_ROUND: u64 = 4_096;
@@ -59,6 +61,7 @@ pub struct WakeSender {
     app: AppId,
     settings: WakeAppRow,
     schedule: Schedule,
+    held: Held,
     /// When the last round began.
     now_ms: u64,
     /// All jobs up to this id have entered the schedule.
@@ -81,6 +84,7 @@ impl WakeSender {
             app,
             schedule: Schedule::with_pauses(&settings.pauses),
             settings,
+            held: Held::default(),
             now_ms: 0,
             loaded_upto: PushId(0),
             sweep_at_ms: 0,
@@ -103,6 +107,10 @@ impl WakeSender {
 
     /// Returns whether [`Self::load_jobs`] has work to do.
     pub fn has_new_jobs(&mut self) -> bool {
+        // Who is quiet depends on the time, which the first round brings.
+        if self.now_ms == 0 && self.tables.has_quiet_hours() {
+            return false;
+        }
         let last_push = self.tables.applied().last_push;
         if last_push <= self.loaded_upto || !self.schedule.has_room() {
             return false;
@@ -120,9 +128,10 @@ impl WakeSender {
             if !self.schedule.has_room() {
                 break;
             }
-            let all = self.tables.to_wake(job.id);
+            let key = JobKey::new(job.id, job.urgent);
+            let all = self.hold_quiet(key, self.tables.to_wake(job.id));
             let connected = &all & online.unwrap_or(&all);
-            let (key, offline) = (JobKey::new(job.id, job.urgent), all - &connected);
+            let offline = all - &connected;
             self.schedule.add(key, offline.into_bitmap(), connected.into_bitmap(), job.grace_until_ms);
             self.loaded_upto = job.id;
         }
@@ -138,6 +147,7 @@ impl WakeSender {
     pub fn next_round(&mut self, now_ms: u64) -> Vec<Command> {
         self.now_ms = now_ms;
         self.reload_evicted();
+        self.review_held();
         let previous = std::mem::replace(&mut self.settings, self.tables.wake_settings(self.app));
         self.collect();
         self.resume_replaced(&previous);
@@ -155,18 +165,23 @@ impl WakeSender {
     fn reload_evicted(&mut self) {
         for _ in 0..JOBS_PER_ROUND {
             let Some(job) = self.schedule.pop_evicted() else { return };
+            // The tables return its held terminals too.
+            self.held.jobs.remove(&job.id);
             self.schedule.add(job, self.tables.to_wake(job.id).into_bitmap(), RoaringBitmap::new(), 0);
         }
     }
 
     fn collect(&mut self) {
         for (ticket, mut verdict) in std::mem::take(&mut self.responses) {
-            let Ticket { attempt, destination, job, collapse_key, .. } = ticket;
+            let Ticket { attempt, service, destination, job, collapse_key } = ticket;
             if verdict.blames_address() && self.is_outdated(attempt) {
                 verdict = Verdict::RetryAddress(Duration::ZERO);
             }
             if let Some(key) = collapse_key {
                 self.collapsing.remove(&(attempt.no, key));
+            }
+            if matches!(verdict, Verdict::Accepted) {
+                self.results.accepted_by(job.id, attempt.no, service);
             }
             self.results.add_verdict(job.id, attempt, verdict, self.now_ms);
             if let Some(mark) = self.schedule.respond(&destination, job, attempt.no, verdict, self.now_ms) {
@@ -196,7 +211,7 @@ impl WakeSender {
     fn route(&mut self) {
         for (job, terminals) in self.schedule.take_unrouted(self.now_ms, ROUTED_PER_ROUND) {
             // Most connected terminals have acknowledged by the end of their grace period.
-            let lacking = self.tables.to_wake_among(job.id, &terminals);
+            let lacking = self.hold_quiet(job, self.tables.to_wake_among(job.id, &terminals));
             let mut addresses = self.tables.wake_addresses(self.app, lacking.iter()).into_iter().peekable();
             let mut done = terminals.len();
             for no in lacking.iter() {
@@ -227,7 +242,9 @@ impl WakeSender {
         if pauses != self.settings.pauses && self.tables.has_app(self.app) {
             changes.push(WakeChange::SetPauses(self.app, pauses));
         }
-        let finished: Vec<_> = self.schedule.take_finished().iter().map(|job| job.id).collect();
+        let mut finished: Vec<_> = self.schedule.take_finished().iter().map(|job| job.id).collect();
+        finished.retain(|job| !self.held.jobs.contains_key(job));
+        finished.append(&mut self.held.ended);
         if !finished.is_empty() {
             changes.push(WakeChange::Finish(self.app, finished));
         }

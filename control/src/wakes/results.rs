@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use cluster_proto::{
     PushId, TerminalNo, TerminalSet,
-    wake::{Attempt, AttemptResult, Mark, Unwakeable, WakeChange},
+    wake::{Attempt, AttemptResult, Mark, Service, Unwakeable, WakeChange},
 };
 use wake::Verdict;
 
@@ -14,6 +14,7 @@ pub(super) struct Results(BTreeMap<PushId, OfJob>);
 #[derive(Debug, Default)]
 struct OfJob {
     marked: BTreeMap<Mark, TerminalSet>,
+    accepted: BTreeMap<Service, TerminalSet>,
     unclaimed: TerminalSet,
     addresses: Vec<AttemptResult>,
 }
@@ -21,6 +22,10 @@ struct OfJob {
 impl Results {
     pub(super) fn mark(&mut self, job: PushId, no: TerminalNo, mark: Mark) {
         self.0.entry(job).or_default().marked.entry(mark).or_default().insert(no);
+    }
+
+    pub(super) fn accepted_by(&mut self, job: PushId, no: TerminalNo, service: Service) {
+        self.0.entry(job).or_default().accepted.entry(service).or_default().insert(no);
     }
 
     pub(super) fn unclaim(&mut self, job: PushId, no: TerminalNo) {
@@ -45,10 +50,13 @@ impl Results {
     }
 
     pub(super) fn take(&mut self) -> Vec<WakeChange> {
-        let record = |(job, OfJob { marked, unclaimed, addresses })| {
+        let record = |(job, OfJob { marked, accepted, unclaimed, addresses })| {
             let marked = marked.into_iter().map(|(mark, terminals)| AttemptResult::Marked(mark, terminals));
+            let accepted = accepted
+                .into_iter()
+                .map(|(service, terminals)| AttemptResult::AcceptedBy(service, terminals));
             let unclaimed = (!unclaimed.is_empty()).then_some(AttemptResult::Unclaimed(unclaimed));
-            WakeChange::Record(job, marked.chain(unclaimed).chain(addresses).collect())
+            WakeChange::Record(job, marked.chain(accepted).chain(unclaimed).chain(addresses).collect())
         };
         std::mem::take(&mut self.0).into_iter().map(record).collect()
     }

@@ -22,6 +22,11 @@ impl JobKey {
     pub fn new(id: PushId, urgent: bool) -> Self {
         Self { urgent: Reverse(urgent), id }
     }
+
+    /// Returns whether the push is urgent.
+    pub fn is_urgent(self) -> bool {
+        self.urgent.0
+    }
 }
 
 #[derive(Debug, Default)]
@@ -122,6 +127,10 @@ impl Evicted {
 
     pub(super) fn insert(&mut self, job: JobKey) {
         self.0[usize::from(!job.urgent.0)].insert(job.id.0);
+    }
+
+    pub(super) fn contains(&self, job: JobKey) -> bool {
+        self.0[usize::from(!job.urgent.0)].contains(job.id.0)
     }
 
     pub(super) fn pop(&mut self) -> Option<JobKey> {

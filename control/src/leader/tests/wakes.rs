@@ -148,3 +148,38 @@ fn woken_terminals_that_do_not_acknowledge_count_against_a_stage() {
     w.pass(2_100);
     assert_eq!(w.tables.push(push).unwrap().release.unwrap().phase, ReleasePhase::HeldLow(0));
 }
+
+#[test]
+fn quiet_terminals_take_no_room_in_the_schedule_and_any_leader_wakes_them_in_the_morning() {
+    for has_new_leader in [false, true] {
+        let (mut w, mut sender) = world(&["a", "b"]);
+        quiet_hours::begin_night(&mut w);
+        quiet_hours::move_to(&mut w, TerminalNo(1), "Asia/Tokyo");
+        for urgent in [false, true] {
+            accept_waking(&mut w, quiet_hours::lasting(Audience::All, urgent));
+        }
+        let wakes = round(&mut w, &mut sender, 0);
+        assert_eq!((wakes.len(), sender.waiting()), (3, 3));
+        respond(&mut sender, wakes, Verdict::Accepted);
+        assert!(round(&mut w, &mut sender, quiet_hours::MORNING_MS - 1).is_empty());
+        if has_new_leader {
+            sender = WakeSender::new(w.tables.clone(), APP);
+        }
+        let wakes = round(&mut w, &mut sender, quiet_hours::MORNING_MS);
+        assert_eq!(wakes.len(), 1);
+        respond(&mut sender, wakes, Verdict::Accepted);
+        round(&mut w, &mut sender, quiet_hours::MORNING_MS);
+        assert!(w.tables.wake_jobs(APP, PushId(0), 1).is_empty());
+    }
+}
+
+#[test]
+fn a_wake_is_not_retried_during_quiet_hours() {
+    let (mut w, mut sender) = world(&["a"]);
+    accept_waking(&mut w, quiet_hours::lasting(Audience::All, false));
+    let wakes = round(&mut w, &mut sender, 0);
+    respond(&mut sender, wakes, Verdict::RetryAddress(MINUTE));
+    quiet_hours::begin_night(&mut w);
+    let woken = [0, 120_000, quiet_hours::MORNING_MS].map(|now_ms| round(&mut w, &mut sender, now_ms).len());
+    assert_eq!(woken, [0, 0, 1]);
+}
