@@ -79,6 +79,7 @@ impl LeaderTracer<'_> {
                 vec![(held.push, Whom::One(held.member))]
             }
             Deliver::Behind(_)
+            | Deliver::Rewind(_)
             | Deliver::Wave { .. }
             | Deliver::UsersVoided(_)
             | Deliver::Attributes(_)

@@ -37,21 +37,26 @@ pub(super) fn read(
     after: After,
     mut shown: Vec<PushId>,
     now_ms: u64,
+    is_quiet: bool,
 ) -> (InboxPage, u64) {
-    shown.retain(|push| tables.is_recalled(*push) && tables.state_of(*push, no).is_some());
+    shown.retain(|push| {
+        tables.is_dismissed(*push, no) || tables.is_recalled(*push) && tables.state_of(*push, no).is_some()
+    });
     let mut reader = Reader { tables, pushes: Vec::new(), after, page_size: 0, read_size: 0, searches: 0 };
-    let next = reader.fill(no, now_ms).then_some(reader.after);
+    let next = reader.fill(no, now_ms, is_quiet).then_some(reader.after);
     let cost = reader.searches - 1 + reader.read_size / PAGE_SIZE_MAX;
     (InboxPage { pushes: reader.pushes, recalled: shown, next }, cost as u64)
 }
 
 impl Reader<'_> {
     /// Returns whether more pushes may be owed.
-    fn fill(&mut self, no: TerminalNo, now_ms: u64) -> bool {
+    fn fill(&mut self, no: TerminalNo, now_ms: u64, is_quiet: bool) -> bool {
         let upto = self.tables.applied().last_push;
         while self.searches < SEARCHES_MAX {
             self.searches += 1;
-            let search = |turn| self.tables.owed_page(no, self.after, upto, now_ms, OWED_PER_PULL_MAX, turn);
+            // An inbox has only identity pushes, so quiet hours hold all ordinary ones.
+            let after = if is_quiet { After { ordinary: upto, ..self.after } } else { self.after };
+            let search = |turn| self.tables.owed_page(no, after, upto, now_ms, OWED_PER_PULL_MAX, turn);
             let Some(rows) = (1..=TURNS_MAX).find_map(search) else { break };
             if !rows.iter().all(|row| self.take(row)) {
                 break;
@@ -72,7 +77,7 @@ impl Reader<'_> {
             return false;
         }
         let (wave, urgent) = (row.head.id(), row.head.is_urgent());
-        if let Some(push) = self.tables.push(row.of) {
+        if let Some(push) = self.tables.push(wave) {
             let size = push.message.size();
             self.read_size += size;
             // Only an edge can check the ACL rules for a terminal that a subscription selected.

@@ -10,7 +10,7 @@ use cluster_proto::{
 use raft_store::{Applied, Refusal, Tables, tables::Standing};
 
 use super::{page, rates::InboxRates};
-use crate::leader::Now;
+use crate::{leader::Now, quiet};
 
 /// This many ids in a request count as one more request.
 const IDS_PER_REQUEST: usize = 16;
@@ -33,6 +33,8 @@ pub enum PendingReply {
     Report(TerminalNo, Vec<PushId>),
     /// A change of the address.
     Address,
+    /// A change of the profile.
+    Profile,
 }
 
 impl PendingReply {
@@ -44,7 +46,7 @@ impl PendingReply {
                 InboxReply::Page(page)
             }
             (Self::Report(..), Applied::Reported { known }) => InboxReply::Reported { known },
-            (Self::Address, Applied::Done) => InboxReply::Done,
+            (Self::Address | Self::Profile, Applied::Done) => InboxReply::Done,
             (_, Applied::Refused(Refusal::TerminalAccessEnded | Refusal::UnknownApp)) => {
                 InboxReply::Refused(InboxRefusal::Unauthorized)
             }
@@ -112,9 +114,16 @@ fn try_plan(
         (InboxCall::SetAddress(address, secret_hash), _) => set_address(Some(Box::new(address)), secret_hash),
         (InboxCall::RemoveAddress, _) => set_address(None, None),
         (_, InboxCaller::Credential { .. }) => return Err(InboxRefusal::Unauthorized),
+        (InboxCall::SetProfile(change), _) if !tables.would_change_profile(no, &change) => {
+            InboxPlan::Reply(InboxReply::Done)
+        }
+        (InboxCall::SetProfile(change), InboxCaller::Secret(access)) => {
+            InboxPlan::Commit(WakeChange::SetProfile(access, change), PendingReply::Profile)
+        }
         (InboxCall::Fetch { .. }, _) if tables.is_delivery_paused() => return Err(InboxRefusal::Paused),
         (InboxCall::Fetch { after, shown }, InboxCaller::Secret(access)) => {
-            let (page, cost) = page::read(tables, no, after, shown, now.wall_ms);
+            let is_quiet = quiet::is_quiet(tables, app, no, now.wall_ms);
+            let (page, cost) = page::read(tables, no, after, shown, now.wall_ms, is_quiet);
             rates.charge(app, no, now.mono_ms, cost);
             if page.pushes.is_empty() {
                 return Ok(InboxPlan::Reply(InboxReply::Page(page)));

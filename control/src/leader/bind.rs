@@ -35,6 +35,7 @@ use super::{
     owners,
     postponed::Postponed,
     precedence::Slot,
+    quiet_gate,
     quotas::AppQuotas,
     resumed_order,
     roster::Roster,
@@ -202,6 +203,7 @@ impl Binder<'_> {
                 let numbered = no.or_else(|| self.cx.tables.terminal_no(key.0, &key.1));
                 if let Some(no) = numbered {
                     resumed_order::restore(self.cx, self.withheld, no, &mut outbound);
+                    quiet_gate::filter_resumed(self.cx, key.0, no, &mut outbound);
                 }
                 // The old session has ended, even if this connection is never bound.
                 if let Some(no) = numbered.filter(|_| !present) {

@@ -23,6 +23,7 @@ use super::{
     event::LinkId,
     in_flight::InFlightPushes,
     precedence::{Precedence, Slot},
+    quiet_gate::QuietGate,
     relay::Relay,
     withheld::{Offer, Withheld},
 };
@@ -48,6 +49,7 @@ pub(super) struct Dispatch {
     /// under way in their lanes and as requests.
     following: VecDeque<(PushId, Following)>,
     pub(super) precedence: Precedence,
+    pub(super) quiet: QuietGate,
 }
 
 /// What has a position among the pushes, and is in no table.
@@ -72,11 +74,13 @@ impl Dispatch {
             bound_early: Default::default(),
             following: VecDeque::new(),
             precedence: Precedence::after(last),
+            quiet: QuietGate::default(),
         }
     }
 
     /// Notes that a terminal is bound when the tables have the pushes up to `last_push`.
     pub(super) fn bound(&mut self, no: TerminalNo, last_push: PushId) {
+        self.quiet.forget(no);
         if last_push > self.last {
             let [_, (upto, nos)] = &mut self.bound_early;
             *upto = last_push;
@@ -301,7 +305,7 @@ impl Dispatcher<'_> {
 
     /// Each edge's part of the audience that takes it now: who is live, and of an urgent push also who is catching up on
     /// ordinary ones. With an empty part where only best-effort subscribers match.
-    fn targets_by_edge(&self, push: &AcceptedPush) -> BTreeMap<NodeId, TerminalSet> {
+    fn targets_by_edge(&mut self, push: &AcceptedPush) -> BTreeMap<NodeId, TerminalSet> {
         let roster = self.flight.roster;
         let mut parts: BTreeMap<NodeId, TerminalSet> = BTreeMap::new();
         if push.pending.len() <= SMALL_AUDIENCE_MAX as u64 {
@@ -320,6 +324,11 @@ impl Dispatcher<'_> {
                     parts.insert(*node, part);
                 }
             }
+        }
+        let obeys_quiet_hours = push.message.kind.obeys_quiet_hours(push.head.is_urgent());
+        if obeys_quiet_hours && !parts.is_empty() && self.cx.tables.has_quiet_hours() {
+            self.state.quiet.filter_targets(self.cx, push.message.app, &mut parts);
+            parts.retain(|_, part| !part.is_empty());
         }
         if push.shown {
             for node in self.relay.showing(push.message.app, &push.message.topic) {

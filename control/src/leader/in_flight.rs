@@ -22,7 +22,7 @@ use super::{
     shares::Shares,
     withheld::Withheld,
 };
-use crate::Holding;
+use crate::{Holding, quiet};
 
 /// A push is in flight to whoever was handed it and is still connected, itself or by a member of its share.
 pub(super) struct InFlightPushes<'a> {
@@ -130,7 +130,7 @@ impl<'a> InFlightPushes<'a> {
         cx.out.settle(items, Waiting::Nothing);
     }
 
-    /// A QoS 0 push is for those online; the others are settled at once.
+    /// A QoS 0 push is for those online and not in their quiet hours; the others are settled at once.
     pub(super) fn settle_offline(
         &self,
         cx: &mut Context,
@@ -138,7 +138,14 @@ impl<'a> InFlightPushes<'a> {
         push: PushId,
         pending: &TerminalSet,
     ) {
-        let offline: TerminalSet = pending.iter().filter(|no| !self.is_online(&cx.tables, *no)).collect();
+        let mut offline: TerminalSet = pending.iter().filter(|no| !self.is_online(&cx.tables, *no)).collect();
+        if cx.tables.has_quiet_hours()
+            && cx.tables.obeys_quiet_hours(push)
+            && let Some((app, _)) = cx.tables.whole_push(push)
+        {
+            let unsent = pending.clone() - &offline - &self.handed.of(push);
+            offline |= &quiet::among(&cx.tables, app, &unsent, cx.now.wall_ms);
+        }
         if !offline.is_empty() {
             drops::propose(cx, withheld, vec![Receipt { push, outcome: drops::OFFLINE, terminals: offline }]);
         }

@@ -1,12 +1,13 @@
 //! Serves paged reads from the tables: the pending pushes of a terminal that is catching up, and the retained messages
 //! for a new subscription.
 //!
-//! A pull waits at a push that is [withheld](super::withheld).
+//! A pull waits at a push that is [withheld](super::withheld), and passes over one that [quiet hours](super::quiet_gate)
+//! hold.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use cluster_proto::{
-    Epoch, Message, PushId, TerminalNo,
+    Epoch, Message, PushId, TerminalNo, TerminalSet,
     limits::OWED_PER_PULL_MAX,
     link::{
         After, Deliver, Owed, OwedMany, OwedPush, PAGES_MAX, PageRequest, RefuseReason, RetainedAsk,
@@ -19,7 +20,10 @@ use raft_store::{
     tables::{OwedRow, RetainedPage},
 };
 
-use super::{context::Context, dispatch::Dispatch, event::LinkId, roster::Roster, withheld::Offer};
+use super::{
+    context::Context, dispatch::Dispatch, event::LinkId, quiet_gate::QuietGate, roster::Roster,
+    withheld::Offer,
+};
 
 /// The most messages that the leader's thread reads for the pages of one turn: all that a single terminal needs. When many
 /// terminals return at once, their edges fetch the rest, which other threads read.
@@ -72,12 +76,13 @@ impl Pulls {
         cx: &mut Context,
         roster: &mut Roster,
         handed: &mut Handed,
+        quiet: &mut QuietGate,
         offer: Offer<'_>,
         pull: Pull,
     ) -> Option<(TerminalNo, bool)> {
         let PageRequest { no, after, max, .. } = pull.is_current(roster).then_some(pull.request)?;
-        let rows = cx.tables.owed_page(no, after, offer.upto, cx.now.wall_ms, max.into(), pull.turn);
-        let mut page = self.page(cx, roster, offer, pull, rows.as_deref())?;
+        let mut rows = cx.tables.owed_page(no, after, offer.upto, cx.now.wall_ms, max.into(), pull.turn);
+        let mut page = self.page(cx, roster, quiet, offer, pull, rows.as_mut())?;
         page.pushes.iter_mut().for_each(|owed| owed.dup = handed.add_one(owed.push, no));
         let live = page.live;
         cx.out.deliver(pull.link, Deliver::Owed(page));
@@ -98,6 +103,7 @@ impl Pulls {
         cx: &mut Context,
         roster: &mut Roster,
         handed: &mut Handed,
+        quiet: &mut QuietGate,
         offer: Offer<'_>,
     ) -> Vec<(TerminalNo, bool)> {
         let share = self.queued.drain(..self.queued.len().min(PAGES_MAX));
@@ -108,10 +114,10 @@ impl Pulls {
         for of_link in pulls.chunk_by(|one, other| one.link == other.link) {
             let requests: Vec<_> = of_link.iter().map(|pull| pull.request).collect();
             let (mut pages, mut small) = (Vec::new(), Vec::new());
-            for (pull, rows) in
+            for (pull, mut rows) in
                 of_link.iter().zip(cx.tables.owed_pages(&requests, offer.upto, cx.now.wall_ms))
             {
-                let Some(page) = self.page(cx, roster, offer, *pull, rows.as_deref()) else { continue };
+                let Some(page) = self.page(cx, roster, quiet, offer, *pull, rows.as_mut()) else { continue };
                 let sent = rows.iter().flatten().take(page.pushes.len());
                 small.extend(
                     sent.filter(|row| row.is_small).map(|row| row.head.id()).take(reads_left - small.len()),
@@ -135,16 +141,28 @@ impl Pulls {
         &mut self,
         cx: &Context,
         roster: &mut Roster,
+        quiet: &mut QuietGate,
         offer: Offer<'_>,
         pull: Pull,
-        rows: Option<&[OwedRow]>,
+        rows: Option<&mut Vec<OwedRow>>,
     ) -> Option<Owed> {
-        let PageRequest { no, epoch, max, .. } = pull.request;
+        let PageRequest { no, epoch, after, max } = pull.request;
+        if !quiet.admits(no, after) {
+            return None;
+        }
         let (_, linked) = roster.edges.on(pull.link)?;
         let Some(rows) = rows else {
             self.defer(pull);
             return None;
         };
+        let (is_last, last_read) = (rows.len() < max.into(), rows.last().map(|row| row.head.id()));
+        quiet.filter_page(cx, roster.presence().numbered(no)?.app, no, rows);
+        if let Some(ordinary) = last_read.filter(|_| rows.is_empty() && !is_last) {
+            // After an empty page, the edge would ask for the same rows again.
+            let request = PageRequest { after: After { ordinary, ..after }, ..pull.request };
+            self.defer(Pull { request, turn: 0, ..pull });
+            return None;
+        }
         // Passed over, a push could not come later on this connection: where it is not certain yet that it is taken back,
         // the page ends before it, and the next begins when that is decided.
         let undecided =
@@ -153,14 +171,14 @@ impl Pulls {
             self.waiting.insert((push, no), pull);
             return None;
         }
-        let live = undecided.is_none() && rows.len() < max.into();
+        let live = undecided.is_none() && is_last;
         let owed = |row: &OwedRow| {
             let marked =
                 row.marked && linked.knows_marks(|| cx.tables.push(row.of).map(|it| it.message.kind));
             OwedPush { marked, ..OwedPush::new(row.head) }
         };
         // What the session goes on with from an earlier connection is among them: it knows, and passes over it.
-        let pushes = undecided.map_or(rows, |(at, _)| &rows[..at]).iter().map(owed).collect();
+        let pushes = rows[..undecided.map_or(rows.len(), |(at, _)| at)].iter().map(owed).collect();
         roster.set_live(no, epoch, live);
         Some(Owed { no, epoch, pushes, live })
     }
@@ -169,6 +187,13 @@ impl Pulls {
         if self.long.insert(pull.request.no, pull).is_none() {
             self.turns.push_back(pull.request.no);
         }
+    }
+
+    /// Drops the postponed pulls of terminals that rewind, which could otherwise be served after their next pull.
+    pub(super) fn forget(&mut self, terminals: &TerminalSet) {
+        self.waiting.retain(|(_, no), _| !terminals.contains(*no));
+        self.long.retain(|no, _| !terminals.contains(*no));
+        self.turns.retain(|no| !terminals.contains(*no));
     }
 
     /// The long pull whose turn it is.

@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 
 use cluster_proto::{
-    AppId, NodeId, PushId, TerminalId, TerminalNo, TerminalSet,
+    AppId, Level, NodeId, PushId, TerminalId, TerminalNo, TerminalSet,
     limits::OWED_PER_PULL_MAX,
     link::{BindingReport, Deliver, HeldForShare, LeaderControl, UnbindReason},
 };
@@ -24,10 +24,12 @@ use super::{
     edges::Resume,
     event::{LinkId, Now},
     missed_logouts::MissedLogouts,
+    quiet_gate::QuietGate,
     roster::Roster,
     shares::Shares,
     withheld::Offer,
 };
+use crate::quiet::is_quiet;
 
 /// The terminals that are restored between two checks for heartbeats: some milliseconds.
 const RESTORED_TOGETHER_MAX: usize = 512;
@@ -53,6 +55,8 @@ pub(super) struct Restoring {
     missing: BTreeMap<PushId, TerminalSet>,
     /// Terminals that were live, and have to pull.
     behind: TerminalSet,
+    /// Terminals that have to pull from the start, because quiet hours may have held what they lack.
+    to_rewind: TerminalSet,
     missed: MissedLogouts,
 }
 
@@ -86,6 +90,7 @@ impl Restoring {
             before,
             missing: BTreeMap::new(),
             behind: TerminalSet::new(),
+            to_rewind: TerminalSet::new(),
         }
     }
 
@@ -96,6 +101,7 @@ impl Restoring {
         roster: &mut Roster,
         handed: &mut Handed,
         shares: &mut Shares,
+        quiet: &mut QuietGate,
         offer: Offer<'_>,
     ) -> bool {
         let reports: Vec<_> = self.bindings.by_ref().take(RESTORED_TOGETHER_MAX).collect();
@@ -107,6 +113,8 @@ impl Restoring {
         // Another connection has opened their session. If an edge has reported that connection, the epochs decide.
         let elsewhere = cx.tables.connected_elsewhere(&nos, self.node, incarnation);
         let taken_over: TerminalSet = elsewhere.iter().filter(|no| !roster.is_bound(*no)).collect();
+        let has_quiet_hours = cx.tables.has_quiet_hours();
+        let can_rewind = roster.edges.get(self.node).is_some_and(|edge| edge.speaks(Level::V0_3));
         for report in reports {
             let holder = report.no.and_then(|_| holders.next()?);
             let bound = admit(&cx.tables, roster, &report, holder, &taken_over)
@@ -119,8 +127,19 @@ impl Restoring {
                     }
                     shares.member_restored(cx, roster, handed, no);
                     let lacks_nothing = report.no == Some(no) && !owed.contains(no);
+                    quiet.forget(no);
+                    let must_rewind = has_quiet_hours
+                        && !lacks_nothing
+                        && no.is_registered()
+                        && (can_rewind || is_quiet(&cx.tables, report.app, no, cx.now.wall_ms))
+                        && self.may_lack_held_push(cx, offer, no);
+                    if must_rewind {
+                        self.to_rewind.insert(no);
+                    }
                     // Otherwise it pulls.
-                    let is_live = report.live && (lacks_nothing || self.note_what_it_lacks(cx, offer, no));
+                    let is_live = report.live
+                        && !must_rewind
+                        && (lacks_nothing || self.note_what_it_lacks(cx, offer, no));
                     roster.set_live(no, report.epoch, is_live);
                     shares.set_live(no, is_live);
                 }
@@ -155,12 +174,21 @@ impl Restoring {
         Ok(who)
     }
 
+    fn may_lack_held_push(&self, cx: &Context, offer: Offer<'_>, no: TerminalNo) -> bool {
+        let rows = cx.tables.owed(no, PushId(0), offer.upto, cx.now.wall_ms, OWED_PER_PULL_MAX);
+        rows.len() >= OWED_PER_PULL_MAX
+            || rows.iter().any(|row| !self.has(no, row) && cx.tables.obeys_quiet_hours(row.of))
+    }
+
+    fn has(&self, no: TerminalNo, row: &OwedRow) -> bool {
+        self.in_flight.get(&row.head.id()).is_some_and(|set| set.contains(no))
+    }
+
     /// Notes what a terminal that was live is owed and does not have. `false`: that is too much to sort out here, or not
     /// certain yet, and the terminal has to pull.
     fn note_what_it_lacks(&mut self, cx: &Context, offer: Offer<'_>, no: TerminalNo) -> bool {
         let rows = cx.tables.owed(no, PushId(0), offer.upto, cx.now.wall_ms, OWED_PER_PULL_MAX);
-        let has = |row: &&OwedRow| self.in_flight.get(&row.head.id()).is_some_and(|set| set.contains(no));
-        let lacks: Vec<_> = rows.iter().filter(|row| !has(row)).map(|row| row.head.id()).collect();
+        let lacks: Vec<_> = rows.iter().filter(|row| !self.has(no, row)).map(|row| row.head.id()).collect();
         let more = lacks.iter().filter(|push| !self.missing.contains_key(push)).count();
         let is_decided = rows.iter().all(|row| offer.withheld.awaited_by(row, no).is_none());
         if rows.len() >= OWED_PER_PULL_MAX || !is_decided || self.missing.len() + more > SENT_AGAIN_MAX {
@@ -180,8 +208,11 @@ impl Restoring {
         roster: &mut Roster,
         handed: &mut Handed,
         shares: &mut Shares,
+        quiet: &mut QuietGate,
     ) {
-        let Self { node, link, since_ms, in_flight, shared, before, missing, behind, missed, .. } = self;
+        let Self {
+            node, link, since_ms, in_flight, shared, before, missing, behind, to_rewind, missed, ..
+        } = self;
         shares.members_gone(roster, &before);
         let conflicts = shares.restore(cx, roster, handed, node, &in_flight, &shared);
         missed.withdraw(&mut cx.out, &roster.edges, link);
@@ -192,6 +223,7 @@ impl Restoring {
         if !behind.is_empty() {
             cx.out.deliver(link, Deliver::Behind(behind));
         }
+        quiet.rewind(cx, roster, shares, &to_rewind);
         for frame in conflicts {
             cx.out.deliver(link, frame);
         }

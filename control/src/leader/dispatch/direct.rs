@@ -26,8 +26,10 @@ enum Route {
 impl Dispatcher<'_> {
     pub(in crate::leader) fn accepted_direct(&mut self, all: &DirectPushes) {
         let mut unsent = Vec::with_capacity(all.pushes.len());
+        let has_quiet_hours = self.cx.tables.has_quiet_hours();
         for (index, (push, message)) in all.pushes.iter().enumerate() {
-            let Some(route) = self.is_next(push).then(|| self.route(push, message)).flatten() else {
+            let is_plain = self.is_next(push) && !(has_quiet_hours && self.is_held(push, message));
+            let Some(route) = is_plain.then(|| self.route(push, message)).flatten() else {
                 self.send_direct(all, &mut unsent);
                 self.accepted(&AcceptedPush::direct(all.accepted_at_ms, push, message));
                 continue;
@@ -54,6 +56,12 @@ impl Dispatcher<'_> {
             && self.state.following.front().is_none_or(|(after, _)| *after >= push)
             && !self.state.is_outdated(push, &target)
             && !self.withheld.is_from_any(push, &target)
+    }
+
+    fn is_held(&self, push: &DirectPush, message: EncodedMessage<'_>) -> bool {
+        message.fields().kind.obeys_quiet_hours(push.urgent)
+            && self.flight.roster.is_bound(push.target)
+            && self.state.quiet.is_closed(self.cx, message.app(), push.target)
     }
 
     /// Returns `None` if the push may be traced, is for a share, or must go to a second edge or to one that takes no bundle.

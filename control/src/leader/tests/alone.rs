@@ -76,7 +76,7 @@ impl Bench {
 
     fn pull(&mut self, pulls: &mut Pulls, pull: Pull) -> Option<(TerminalNo, bool)> {
         let offer = Offer { upto: self.cx.tables.applied().last_push, withheld: &self.withheld };
-        pulls.pull(&mut self.cx, &mut self.roster, &mut self.handed, offer, pull)
+        pulls.pull(&mut self.cx, &mut self.roster, &mut self.handed, &mut Default::default(), offer, pull)
     }
 }
 
@@ -370,7 +370,14 @@ fn the_terminals_of_a_resume_are_taken_in_step_by_step() {
     let mut restoring = Restoring::new(START, &mut b.roster, &mut b.handed, EDGE, LINK, resume);
     let offer = Offer { upto: PushId(0), withheld: &b.withheld };
     for expected in [(false, 512), (true, 600)] {
-        let is_done = restoring.step(&mut b.cx, &mut b.roster, &mut b.handed, &mut shares, offer);
+        let is_done = restoring.step(
+            &mut b.cx,
+            &mut b.roster,
+            &mut b.handed,
+            &mut shares,
+            &mut Default::default(),
+            offer,
+        );
         assert_eq!((is_done, b.roster.len_at(EDGE)), expected);
     }
 }

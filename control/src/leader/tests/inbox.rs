@@ -157,3 +157,28 @@ fn a_terminal_that_uses_only_its_inbox_counts_as_seen() {
     let last_seen = w.tables.last_seen(&TerminalSet::one(no), w.now.wall_ms);
     assert_eq!(last_seen[&no], w.tables.day(w.now.wall_ms));
 }
+
+#[test]
+fn during_quiet_hours_the_inbox_has_only_urgent_pushes() {
+    let (mut w, no) = world();
+    let [ordinary, urgent] = [false, true].map(|urgent| quiet_hours::push_to_all(&mut w, urgent));
+    quiet_hours::begin_night(&mut w);
+    for (now_ms, expected) in
+        [(START.wall_ms, vec![urgent]), (quiet_hours::MORNING_MS, vec![urgent, ordinary])]
+    {
+        w.now.wall_ms = now_ms;
+        assert!(
+            matches!(plan(&w, fetch(no)), InboxPlan::Commit(WakeChange::Fetch(_, ids), _) if ids == expected)
+        );
+    }
+}
+
+#[test]
+fn a_time_zone_is_committed_only_if_it_has_changed() {
+    let (mut w, no) = world();
+    let change = fabric_core::profile::parse_change(None, Some("Asia/Tokyo"), None).unwrap();
+    let report = request(no, InboxCall::SetProfile(change));
+    let planned = plan(&w, report.clone());
+    assert_eq!(commit(&mut w, planned), InboxReply::Done);
+    assert!(matches!(plan(&w, report), InboxPlan::Reply(InboxReply::Done)));
+}

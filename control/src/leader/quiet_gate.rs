@@ -1,0 +1,152 @@
+//! Holds pushes back from connected terminals during their quiet hours, and has them pull those pushes afterwards.
+//!
+//! ```text
+//!  open ──a push is held──► held ──not quiet at a review: Rewind──► rewinding ──pull from the start──► open
+//! ```
+//!
+//! A held push just stays pending. Its terminal stays live for urgent pushes and topic messages, so its session moves past
+//! the held ids, and must rewind to find them. Until then newer pushes are held too, which keeps the order.
+
+use std::collections::BTreeMap;
+
+use cluster_proto::{
+    AppId, Level, NodeId, PushId, TerminalNo, TerminalSet,
+    link::{After, Deliver, Outbound, OutboundStage, UnbindReason},
+};
+use raft_store::tables::OwedRow;
+use roaring::RoaringBitmap;
+
+use super::{context::Context, roster::Roster, shares::Shares};
+use crate::quiet;
+
+/// A tick ends its review once it has released this many terminals: a million take about 50 s.
+pub(super) const RELEASED_PER_TICK: usize = 4_096;
+/// The most pages of that size that a tick reviews.
+const PAGES_PER_TICK: usize = 8;
+
+/// Both sets are bounded by the registered terminals.
+#[derive(Debug, Default)]
+pub(super) struct QuietGate {
+    held: RoaringBitmap,
+    rewinding: RoaringBitmap,
+    /// Where the review under way continues.
+    review_from: Option<u32>,
+    next_review_ms: u64,
+}
+
+impl QuietGate {
+    /// Must be called when a terminal is bound or restored.
+    pub(super) fn forget(&mut self, no: TerminalNo) {
+        self.held.remove(no.0);
+        self.rewinding.remove(no.0);
+    }
+
+    pub(super) fn is_closed(&self, cx: &Context, app: AppId, no: TerminalNo) -> bool {
+        self.held.contains(no.0) || quiet::is_quiet(&cx.tables, app, no, cx.now.wall_ms)
+    }
+
+    /// Removes the terminals that must wait from the targets of a push that obeys quiet hours.
+    pub(super) fn filter_targets(
+        &mut self,
+        cx: &Context,
+        app: AppId,
+        by_edge: &mut BTreeMap<NodeId, TerminalSet>,
+    ) {
+        let all = by_edge.values().fold(TerminalSet::new(), |all, part| all | part).into_bitmap();
+        let open = TerminalSet::from(&all - &self.held);
+        self.held |= quiet::among(&cx.tables, app, &open, cx.now.wall_ms).into_bitmap();
+        let held = TerminalSet::from(all & &self.held);
+        by_edge.values_mut().for_each(|part| *part -= &held);
+    }
+
+    /// Removes the pushes that must wait from a terminal's page.
+    pub(super) fn filter_page(&mut self, cx: &Context, app: AppId, no: TerminalNo, rows: &mut Vec<OwedRow>) {
+        let len = rows.len();
+        if len > 0 && self.is_closed(cx, app, no) {
+            rows.retain(|row| !cx.tables.obeys_quiet_hours(row.of));
+        }
+        if rows.len() < len {
+            self.held.insert(no.0);
+        }
+    }
+
+    /// Returns `false` for a pull that has crossed a rewind, whose page would move the session past the held pushes again.
+    pub(super) fn admits(&mut self, no: TerminalNo, after: After) -> bool {
+        if after.ordinary == PushId(0) {
+            self.rewinding.remove(no.0);
+        }
+        !self.rewinding.contains(no.0)
+    }
+
+    /// Reviews one tick's share of the held terminals. Those that are returned must be passed to [`Self::rewind`].
+    pub(super) fn review(&mut self, cx: &Context, roster: &Roster) -> TerminalSet {
+        let now_ms = cx.now.wall_ms;
+        if self.review_from.is_none() && !self.held.is_empty() && now_ms >= self.next_review_ms {
+            self.review_from = Some(0);
+            self.next_review_ms = quiet::next_review_ms(&cx.tables, now_ms, self.held.len());
+        }
+        let mut released = TerminalSet::new();
+        for _ in 0..PAGES_PER_TICK {
+            let room = RELEASED_PER_TICK - released.len() as usize;
+            let Some(from) = self.review_from.filter(|_| room > 0) else { break };
+            let mut rest = self.held.range(from..);
+            let page: Vec<_> = rest.by_ref().take(room).map(TerminalNo).collect();
+            self.review_from = rest.next();
+            let mut by_app = BTreeMap::<AppId, TerminalSet>::new();
+            for no in page {
+                match roster.presence().numbered(no) {
+                    Some(binding) => by_app.entry(binding.app).or_default().insert(no),
+                    None => self.held.remove(no.0),
+                };
+            }
+            for (app, terminals) in by_app {
+                let still_quiet = quiet::among(&cx.tables, app, &terminals, now_ms);
+                released |= &(terminals - &still_quiet);
+            }
+        }
+        released
+    }
+
+    /// Has terminals pull their ordinary pushes from the start. If an edge misses this, its resume repeats it.
+    pub(super) fn rewind(
+        &mut self,
+        cx: &mut Context,
+        roster: &mut Roster,
+        shares: &mut Shares,
+        terminals: &TerminalSet,
+    ) {
+        let mut by_link = BTreeMap::<_, TerminalSet>::new();
+        for no in terminals.iter() {
+            let Some(binding) = roster.presence().numbered(no).copied() else { continue };
+            self.held.remove(no.0);
+            self.rewinding.insert(no.0);
+            roster.set_live(no, binding.epoch, false);
+            shares.set_live(no, false);
+            let Some(edge) = roster.edges.get(binding.edge) else { continue };
+            let Some(link) = edge.live_link() else { continue };
+            if edge.speaks(Level::V0_3) {
+                by_link.entry(link).or_default().insert(no);
+            } else if let Some(terminal) = cx.tables.terminal_by_no(no) {
+                // An older edge cannot rewind, but a new connection pulls from the start.
+                roster.ask_to_unbind(&mut cx.out, binding.app, &terminal.id, binding, UnbindReason::Kicked);
+            }
+        }
+        for (link, part) in by_link {
+            cx.out.deliver(link, Deliver::Rewind(part));
+        }
+    }
+}
+
+/// Removes the pushes that must wait from the deliveries that a resumed session repeats. They are pulled later.
+///
+/// A begun QoS 2 exchange is completed, because the terminal may hold its packet id; so are the pushes before it (I12).
+pub(super) fn filter_resumed(cx: &Context, app: AppId, no: TerminalNo, outbound: &mut Vec<Outbound>) {
+    if outbound.is_empty() || !quiet::is_quiet(&cx.tables, app, no, cx.now.wall_ms) {
+        return;
+    }
+    let obeys = |it: &Outbound, stage| {
+        it.stage == stage && it.target == no && !it.push.is_retained() && cx.tables.obeys_quiet_hours(it.push)
+    };
+    let last_begun = outbound.iter().filter(|it| obeys(it, OutboundStage::Begun)).map(|it| it.push).max();
+    outbound.retain(|it| Some(it.push) < last_begun || !obeys(it, OutboundStage::Sent));
+}
