@@ -1,7 +1,7 @@
 //! Reads the terminals that pushes have handed over, as items for the fallback webhook.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use cluster_proto::{PushId, State, wake::NOTIFICATION_TYPE};
+use cluster_proto::{Message, PushId, State, wake::NOTIFICATION_TYPE};
 use raft_store::{Tables, receipts::StreamCursor, tables::HandOver};
 use serde_json::{Value, json};
 
@@ -39,12 +39,19 @@ fn page(tables: &Tables, from: StreamCursor) -> (Vec<Item>, StreamCursor) {
 fn describe_push(tables: &Tables, push: PushId) -> Value {
     let mut entry = json!({ "push": push.0 });
     let Some(record) = tables.push(push) else { return entry };
-    let message = &record.message;
     entry["labels"] = record.labels.0.into_iter().map(|label| (label.key, label.value)).collect();
-    entry["expires_at_ms"] = tables.true_ms(record.expires_at_ms).into();
     if let Some(key) = record.idempotency_key {
         entry["idempotency_key"] = key.into();
     }
+    // Otherwise each item has its terminal's edition.
+    if !tables.is_localized(push) {
+        add_message(&mut entry, &record.message, tables.true_ms(record.expires_at_ms));
+    }
+    entry
+}
+
+fn add_message(entry: &mut Value, message: &Message, expires_at_ms: u64) {
+    entry["expires_at_ms"] = expires_at_ms.into();
     if message.topic.len() + message.payload.len() <= MESSAGE_LEN_MAX {
         entry["topic"] = json!(message.topic);
         let is_notification = message.properties.content_type.as_deref() == Some(NOTIFICATION_TYPE);
@@ -53,7 +60,6 @@ fn describe_push(tables: &Tables, push: PushId) -> Value {
             _ => entry["payload"] = STANDARD.encode(&message.payload).into(),
         }
     }
-    entry
 }
 
 fn item(tables: &Tables, hand_over: &HandOver, mut entry: Value) -> Item {
@@ -68,8 +74,23 @@ fn item(tables: &Tables, hand_over: &HandOver, mut entry: Value) -> Item {
     entry["terminal"] = terminal.as_str().into();
     entry["reason"] = reason.into();
     entry["at_ms"] = at_ms.into();
+    if entry.get("expires_at_ms").is_none()
+        && let Some(edition) = tables.edition(*push, *no)
+    {
+        add_message(&mut entry, &edition.message, tables.true_ms(edition.expires_at_ms));
+        if let Some(language) = edition.language {
+            entry["language"] = language.into();
+        }
+    }
     if let Some(alias) = alias {
         entry["alias"] = alias.as_str().into();
+    }
+    // An item may be posted long after its deadline, so the receiver needs these to keep the night quiet.
+    if let Some((hours, zone)) =
+        tables.quiet_hours_of(end.app(), *no).filter(|_| tables.obeys_quiet_hours(*push))
+    {
+        entry["quiet_hours"] = hours.to_string().into();
+        entry["time_zone"] = zone.into();
     }
     if let Some(mark) = tables.wake_mark_of(*push, *no) {
         let (name, reason) = mark.names();

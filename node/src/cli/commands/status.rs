@@ -4,7 +4,7 @@ use clap::{Args, ValueEnum};
 use cluster_proto::{admin, campaign::PushLabel};
 use serde::Serialize;
 
-use super::push_search;
+use super::{funnel, push_search};
 use crate::cli::{
     Failure,
     client::{Client, args::ClientArgs, refused, rpc},
@@ -30,6 +30,9 @@ pub(super) struct StatusArgs {
     /// Print every change until no terminal is pending
     #[arg(long, conflicts_with = "terminals")]
     pub watch: bool,
+    /// Count each terminal or user once, and show the open rate
+    #[arg(long, value_name = "WHAT", conflicts_with_all = ["watch", "terminals"])]
+    pub by: Option<funnel::By>,
     /// List the terminals that are in this state or reported it, in order of registration
     #[arg(long, value_name = "STATE")]
     pub terminals: Option<TargetState>,
@@ -95,6 +98,9 @@ pub(super) enum TargetState {
 }
 
 pub(super) async fn status(args: StatusArgs, client: &mut Client, out: &mut Out) -> Result<(), Failure> {
+    if let Some(by) = args.by {
+        return funnel::show(args.push, args.label, by, client, out).await;
+    }
     if let Some(label) = args.label {
         return push_search::campaign(&label, false, client, out).await;
     }
@@ -134,6 +140,9 @@ pub(super) async fn explain(args: ExplainArgs, client: &mut Client, out: &mut Ou
         edge: Some(answer.edge).filter(|edge| *edge != 0),
         offline_since_ms: Some(answer.offline_since_ms).filter(|since| *since != 0),
         owed_before: answer.owed_before,
+        language: answer.language,
+        release_at_ms: Some(answer.release_at_ms).filter(|at_ms| *at_ms != 0),
+        quiet_until_ms: Some(answer.quiet_until_ms).filter(|until| *until != 0),
         revoked: answer.revoked,
         refusal: answer.refusal.map(Into::into),
         displayed: answer.displayed,
@@ -158,6 +167,12 @@ struct Explained {
     edge: Option<u64>,
     offline_since_ms: Option<u64>,
     owed_before: u64,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    language: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    release_at_ms: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    quiet_until_ms: Option<u64>,
     revoked: bool,
     refusal: Option<super::terminals::connections::LastRefusal>,
     displayed: bool,
@@ -221,12 +236,13 @@ async fn watch(request: admin::StatusRequest, client: &mut Client, out: &mut Out
     loop {
         let mut stream = client.call(request.clone(), rpc!(pushes.watch)).await?;
         while let Ok(Some(now)) = stream.message().await {
+            let waits_for_device = now.waits_for_device;
             let status = PushStatus::from(now);
             if last.as_ref() != Some(&status) {
                 let line = status.line();
                 out.result(&status, || line)?;
             }
-            let settled = status.pending == 0;
+            let settled = status.pending == 0 && !waits_for_device && !status.audience_unknown;
             last = Some(status);
             if settled {
                 return Ok(());
@@ -244,9 +260,7 @@ async fn terminals(
     let push = request.push;
     let mut stream = client.call(request, rpc!(pushes.list_targets)).await?;
     let mut are_first = true;
-    if out.is_json() {
-        out.part(&format!(r#"{{"push":{push},"terminals":["#));
-    }
+    out.frame(&format!(r#"{{"push":{push},"terminals":["#));
     while let Some(page) = stream.message().await.map_err(|status| refused(&status))? {
         if out.is_json() {
             out.items(&page.ids, std::mem::take(&mut are_first))?;
@@ -254,9 +268,7 @@ async fn terminals(
             out.text(&page.ids.join("\n"));
         }
     }
-    if out.is_json() {
-        out.text("]}");
-    }
+    out.frame("]}\n");
     Ok(())
 }
 

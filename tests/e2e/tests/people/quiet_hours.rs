@@ -1,0 +1,49 @@
+//! Quiet hours hold pushes, and release them on the same connection.
+
+use harness::{
+    V5,
+    build::Connect,
+    client::Client,
+    eventually,
+    nodes::{EDGE, nodes},
+    unique,
+};
+use jiff::{Timestamp, tz::TimeZone};
+
+#[test]
+fn held_pushes_arrive_once_and_in_order_when_the_terminal_is_no_longer_quiet() {
+    let nodes = nodes();
+    let _steady = nodes.steady();
+    let hour = TimeZone::UTC.to_datetime(Timestamp::now()).hour();
+    let [from, to] = [22, 3].map(|later| format!("{:02}:00", (hour + later) % 24));
+    for qos in [1, 2] {
+        let (id, topic) = (nodes.registered("phone"), unique("chat"));
+        let set = |flag: &str, value: &str| nodes.command(&["terminal", "register", &id, flag, value]);
+        let push = |text: &str, more: &[&str]| {
+            let qos = qos.to_string();
+            let options = ["--topic", "news", "--payload", text, "--qos", &qos, "--ttl", "9h"];
+            nodes.push(&format!("terminal:{id}"), &[&options[..], more].concat())
+        };
+        let evening = push("evening", &[]);
+        set("--quiet-hours", &format!("{from}-{to}"));
+        let mut phone = Client::open_with(nodes.mqtt(EDGE), &Connect::new(V5, &id)).0;
+        phone.subscribe(&topic, 1);
+        push("night", &[]);
+        push("code", &["--urgent"]);
+        assert_eq!(phone.take().text(), "code");
+
+        // The message stays unacknowledged, so the rewind finds it again.
+        Client::open(nodes.mqtt(EDGE), V5).publish(&topic, "chat", 1);
+        assert_eq!(phone.message().text(), "chat");
+        let explained = nodes.command(&["explain", &evening.to_string(), &id]);
+        assert!(explained.contains(&format!("quiet until {to} (UTC)")), "{explained}");
+        assert_eq!(nodes.count(evening, "pending"), 1);
+
+        set("--time-zone", "Asia/Tokyo");
+        push("morning", &[]);
+        let received = [(); 3].map(|()| phone.message());
+        assert_eq!(received.each_ref().map(|message| message.text()), ["evening", "night", "morning"]);
+        phone.acknowledge(&received[0]);
+        eventually("the held push is delivered", || nodes.count(evening, "delivered") == 1);
+    }
+}
