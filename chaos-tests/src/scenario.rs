@@ -16,7 +16,7 @@ use crate::{
     api::Api,
     disturb::disturb,
     faults::{Fault, Kind, Schedule, Step},
-    features::Sleepers,
+    features::{People, Sleepers},
     operations::{Opening, issue_send_token},
     run::{Report, Run, setup},
 };
@@ -75,12 +75,14 @@ pub async fn run(options: &Options, mut tell: impl FnMut(String)) -> Result<Repo
     let started = Instant::now();
     let mut tell = |what: String| tell(format!("{:4} s  {what}", started.elapsed().as_secs()));
     open(&mut run, &opening, &mut tell).await.map_err(|error| run.explain(error))?;
-    let has_wakes = run.api.cluster_status().await?.level >= Level::V0_3.number();
-    let mut sleepers = if has_wakes {
+    let is_level_8 = run.api.cluster_status().await?.level >= Level::V0_3.number();
+    let mut sleepers = if is_level_8 {
         Some(Box::pin(Sleepers::start(&run.cluster, mock)).await.context("wakes")?)
     } else {
         None
     };
+    let mut people =
+        if is_level_8 { Some(Box::pin(People::start(&run.cluster)).await.context("people")?) } else { None };
     let mut schedule = Schedule::new(options.seed, &faults).beginning_with(opening.first_fault());
     let mut put_off = None;
     for faults in 0.. {
@@ -91,8 +93,9 @@ pub async fn run(options: &Options, mut tell: impl FnMut(String)) -> Result<Repo
         let is_early = matches!(options.length, Length::Time(time) if started.elapsed() < time / 2);
         let Some(step) = next(&mut schedule, &mut put_off, is_early).filter(|_| !over) else { break };
         run.set_restless();
-        let healed =
-            Box::pin(endure(&mut run, sleepers.as_mut(), step)).await.with_context(|| format!("{step}"));
+        let healed = Box::pin(endure(&mut run, sleepers.as_mut(), people.as_mut(), step))
+            .await
+            .with_context(|| format!("{step}"));
         tell(format!("{step}: {}", healed.map_err(|error| run.explain(error))?));
     }
     if let Some(sleepers) = sleepers {
@@ -146,9 +149,17 @@ async fn open(run: &mut Run, opening: &Opening, tell: impl FnMut(String)) -> Res
 }
 
 /// One fault, healed and probed. Says how it went.
-async fn endure(run: &mut Run, mut sleepers: Option<&mut Sleepers>, step: Step) -> Result<String> {
+async fn endure(
+    run: &mut Run,
+    mut sleepers: Option<&mut Sleepers>,
+    mut people: Option<&mut People>,
+    step: Step,
+) -> Result<String> {
     run.cluster.nodes.iter_mut().for_each(Node::must_stay);
     sleep(step.calm).await;
+    if let Some(people) = &mut people {
+        Box::pin(people.before(&run.cluster)).await.context("people")?;
+    }
     if let Some(sleepers) = &mut sleepers {
         sleepers.before(&run.cluster, &run.api, step.fault).await.context("wakes")?;
     }
@@ -156,6 +167,9 @@ async fn endure(run: &mut Run, mut sleepers: Option<&mut Sleepers>, step: Step) 
     let recovered = run.recover().await?;
     if let Some(sleepers) = sleepers {
         sleepers.after(&run.cluster, &run.api, step.fault).await.context("wakes")?;
+    }
+    if let Some(people) = people {
+        Box::pin(people.after(&run.cluster, step.fault)).await.context("people")?;
     }
     Ok(format!("{seen}; {recovered}"))
 }

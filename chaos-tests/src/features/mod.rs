@@ -3,7 +3,8 @@
 //! Messages that terminals publish to [`CHAT`] go to a shared subscription, over a bridge to mosquitto, into the event
 //! stream and to a webhook. Messages come in over the same bridge, receipts go to a second webhook, some terminals log in
 //! by password, an ACL rule forbids one topic, and pushes have labels. `Tenants` adds owners and a second app,
-//! and `Sleepers` adds wakes, inboxes, fallbacks and recall notices.
+//! `Sleepers` adds wakes, inboxes, fallbacks and recall notices, and `People` adds users, languages, local times and
+//! quiet hours.
 
 mod bridge;
 mod events;
@@ -11,6 +12,7 @@ mod intruder;
 mod labels;
 mod logins;
 mod owners;
+mod people;
 mod second_app;
 mod sleepers;
 mod subscriber;
@@ -27,6 +29,7 @@ use self::{bridge::Bridge, events::Reader, subscriber::Subscriber, user::User, w
 pub(crate) use self::{
     bridge::wait_passed,
     logins::check_guards,
+    people::{APP as PEOPLE_APP, People},
     sleepers::{APP as SLEEPERS_APP, Sleepers},
     tenants::Tenants,
 };

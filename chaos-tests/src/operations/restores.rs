@@ -13,6 +13,7 @@ use super::{
 };
 use crate::{
     evidence::now_ms,
+    features::{PEOPLE_APP, SLEEPERS_APP},
     long_log::APPLIED,
     run::{Run, pick},
 };
@@ -141,12 +142,13 @@ async fn resume(run: &Run) -> Result<String> {
     for push in held {
         // The status does not name a push's app.
         let push = push.to_string();
-        if let Err(error) = run.cluster.command(&["resume", &push]).await {
-            run.cluster
-                .command(&["resume", &push, "--app", crate::features::SLEEPERS_APP])
-                .await
-                .context(error)?;
+        let mut resumed = run.cluster.command(&["resume", &push]).await;
+        for app in [SLEEPERS_APP, PEOPLE_APP] {
+            if let Err(error) = resumed {
+                resumed = run.cluster.command(&["resume", &push, "--app", app]).await.context(error);
+            }
         }
+        resumed?;
     }
     if !held.is_empty() {
         said = format!("{} held releases were resumed; ", held.len());

@@ -1,0 +1,121 @@
+//! A terminal while one user is signed in, with a persistent session.
+//!
+//! **Invariant.** It receives a text only after the back-end has allowed that, and every text that it expects.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use anyhow::{Context as _, Result, ensure};
+use harness::cluster::{Cluster, READY_LIMIT, wait_until};
+use tokio::{sync::watch, task::JoinSet, time::sleep};
+
+use super::{TOPIC, command};
+use crate::{
+    features::user,
+    terminal::connection::{Connection, Incoming, Login},
+};
+
+const BETWEEN_CONNECTIONS: Duration = Duration::from_millis(100);
+
+#[derive(Debug)]
+pub(super) struct Device {
+    id: &'static str,
+    user: String,
+    screen: watch::Sender<Screen>,
+    connection: JoinSet<()>,
+}
+
+#[derive(Debug, Default)]
+struct Screen {
+    allowed: BTreeSet<String>,
+    missing: BTreeSet<String>,
+    forbidden: BTreeSet<String>,
+}
+
+impl Screen {
+    fn show(&mut self, text: &str) {
+        self.missing.remove(text);
+        if !self.allowed.contains(text) && text != TOPIC {
+            self.forbidden.insert(text.to_owned());
+        }
+    }
+}
+
+impl Device {
+    pub(super) fn new(id: &'static str, user: &str) -> Self {
+        let screen = watch::Sender::new(Screen::default());
+        Self { id, user: user.to_owned(), screen, connection: JoinSet::new() }
+    }
+
+    /// Signs the user in, and stays connected with the new credential.
+    pub(super) async fn sign_in(&mut self, cluster: &Cluster) -> Result<()> {
+        self.switch_off().await;
+        let id = self.id;
+        let issued =
+            command(cluster, &format!("terminal sign-in {id} --user {} --ttl 365d", self.user)).await?;
+        let token = issued["token"].as_str().context("the sign-in returned no token")?.to_owned();
+        let (screen, addresses) = (self.screen.clone(), user::addresses(cluster));
+        self.connection.spawn(async move {
+            for address in addresses.into_iter().cycle() {
+                let token = Some(token.clone());
+                let login = Login { id: id.to_owned(), token, address, persistent: true, will: None };
+                // Faults end connections.
+                let _ = receive(Connection::v5(&login), &screen).await;
+                sleep(BETWEEN_CONNECTIONS).await;
+            }
+        });
+        Ok(())
+    }
+
+    pub(super) async fn switch_off(&mut self) {
+        self.connection.shutdown().await;
+    }
+
+    pub(super) async fn set_profile(&self, cluster: &Cluster, flags: &str) -> Result<()> {
+        command(cluster, &format!("terminal register {} {flags}", self.id)).await.map(drop)
+    }
+
+    /// From now on, this text may arrive, and must.
+    pub(super) fn expect(&self, text: String) {
+        self.screen.send_modify(|screen| {
+            screen.allowed.insert(text.clone());
+            screen.missing.insert(text);
+        });
+    }
+
+    /// Waits for the expected texts, and fails if any other has arrived.
+    pub(super) async fn check(&self) -> Result<()> {
+        let is_decided = |screen: &Screen| screen.missing.is_empty() || !screen.forbidden.is_empty();
+        let decided = async || Ok(is_decided(&self.screen.borrow()).then_some(()));
+        let waited = wait_until("the expected texts arrive", READY_LIMIT, decided).await;
+        let (Self { id, user, .. }, screen) = (self, self.screen.borrow());
+        ensure!(screen.forbidden.is_empty(), "the {id} of {user} must not have got {:?}", screen.forbidden);
+        waited.with_context(|| format!("the {id} of {user} lacks {:?}", screen.missing))
+    }
+}
+
+async fn receive(mut connection: Connection, screen: &watch::Sender<Screen>) -> Result<()> {
+    connection.subscribe(&[TOPIC.to_owned()])?;
+    loop {
+        if let Incoming::Message { payload, receipt } = connection.next().await? {
+            screen.send_modify(|screen| screen.show(&String::from_utf8_lossy(&payload)));
+            connection.acknowledge(&receipt)?;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_text_that_arrives_before_it_is_expected_is_found() {
+        let device = Device::new("phone", "ada");
+        let show = |text| device.screen.send_modify(|screen| screen.show(text));
+        device.expect("code".to_owned());
+        show("code");
+        assert!(device.check().await.is_ok());
+        show("held");
+        device.expect("held".to_owned());
+        assert!(device.check().await.unwrap_err().to_string().contains("held"));
+    }
+}
