@@ -77,3 +77,17 @@ fn a_logout_withdraws_from_the_end_of_the_queue() {
     w.event(Event::Ask(Question::LogOut(no, vec![first, second, urgent], oneshot::channel().0)));
     assert_eq!(withdrawals(&w.take(link)), [second, first, urgent].map(|push| (push, TerminalSet::one(no))));
 }
+
+#[test]
+fn a_sign_out_closes_the_connection_and_concerns_no_other_edge() {
+    let mut w = World::new();
+    w.register(&["tv-1"]);
+    let [link, other] = [1, 2].map(|edge| w.link_edge(edge));
+    w.online(link, "tv-1");
+    w.take(other);
+    w.event(Event::SignedOut(vec![(AppId::DEFAULT, terminal("tv-1"))]));
+    let closes =
+        |frame: &LeaderControl| matches!(frame, LeaderControl::Unbind { reason: UnbindReason::Revoked, .. });
+    assert!(controls(&w.take(link)).iter().any(closes));
+    assert!(w.take(other).is_empty());
+}
