@@ -32,7 +32,8 @@ enum Next {
 /// Nobody is pending for a push whose audience is still to be made.
 fn is_to_come(status: &admin::StatusResponse) -> bool {
     use admin::ReleasePhase::{Held, WaitingForTime};
-    status.release.is_some_and(|release| matches!(release.phase(), WaitingForTime | Held))
+    status.waits_for_device
+        || status.release.is_some_and(|release| matches!(release.phase(), WaitingForTime | Held))
 }
 
 impl Watch {
