@@ -319,7 +319,8 @@ impl ControlGroup {
         self.inner.failed.subscribe()
     }
 
-    /// Whether an [`Effect::Revoked`], [`Effect::Deleted`], [`Effect::KeysChanged`] or [`Effect::AttributesChanged`]
+    /// Whether an [`Effect::Revoked`], [`Effect::Deleted`], [`Effect::SignedOut`],
+    /// [`Effect::KeysChanged`] or [`Effect::AttributesChanged`]
     /// was dropped since the last call because the queue was full.
     pub fn take_credentials_unknown(&self) -> bool {
         self.inner.progress.take_credentials_unknown()

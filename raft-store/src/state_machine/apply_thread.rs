@@ -236,6 +236,7 @@ impl Thread {
                 Effect::Revoked { .. }
                     | Effect::Deleted { .. }
                     | Effect::KeysChanged
+                    | Effect::SignedOut(_)
                     | Effect::AttributesChanged(_)
             );
             if !effect::try_send(&self.effects, hint) {

@@ -2,6 +2,7 @@
 //!
 //! Deleting an app only hides it. `spanning::remove_app` then removes its data in bounded steps.
 
+pub(super) mod alias_change;
 pub(super) mod denied_publish;
 pub(super) mod quotas;
 pub(super) mod unknown_ids;
@@ -25,6 +26,11 @@ use super::{
 use crate::{Applied, Effect, Refusal};
 
 impl Tables {
+    /// Returns the name of an app.
+    pub fn app_name(&self, app: AppId) -> Option<String> {
+        self.ask(|view| Ok(find(view, app)?.map(|row| row.name)))
+    }
+
     /// The app of a name.
     pub fn app_by_name(&self, name: &str) -> Option<AppId> {
         let view = self.view();

@@ -53,6 +53,23 @@ pub(crate) fn pending_for(
     Ok(pending)
 }
 
+/// Takes the pushes that [`pending_for`] finds, and returns their number.
+pub(crate) fn take_pending(
+    txn: &mut Txn<'_>,
+    no: TerminalNo,
+    everything: bool,
+    is_connected: bool,
+) -> Result<u64, StoreError> {
+    let young = txn.young_owed(no).into_iter().map(|(push, _)| push).collect();
+    let mut pushes = Vec::new();
+    for push in pending_for(txn, young, no, everything)? {
+        let Some(sets) = PushSets::open(txn, push)? else { continue };
+        pushes.push((push, is_connected && sets.is_released_to(txn, no)?));
+    }
+    take(txn, no, &pushes)?;
+    Ok(pushes.len() as u64)
+}
+
 pub(crate) fn take(
     txn: &mut Txn<'_>,
     no: TerminalNo,

@@ -8,14 +8,14 @@ use cluster_proto::{
     rows::{Attributes, TerminalRow},
 };
 
-use super::{log_out, terminals};
+use super::{log_out, sign_out, terminals};
 use crate::{
     Applied, Refusal,
     tables::{
         app,
         push::log_out::pending_for,
         storage::{error::StoreError, keys, txn::Txn},
-        terminal::{numbers, owners, registry},
+        terminal::{numbers, owners, registry, sign_ins},
     },
 };
 
@@ -48,7 +48,8 @@ fn relabel(
     is_connected: bool,
 ) -> Result<Applied, StoreError> {
     let Some(row) = txn.read::<TerminalRow>(&keys::terminal(no))? else { return Ok(Applied::Done) };
-    let Attributes { tags, alias } = login.attributes_after(&row.attributes);
+    let inherited = sign_ins::inherited(txn, no, &row.attributes, login.terminal.alias.as_deref())?;
+    let Attributes { tags, alias } = login.attributes_after(&inherited);
     if tags.len() > TAGS_MAX {
         return Ok(Applied::Refused(Refusal::TooManyTags));
     }
@@ -62,5 +63,9 @@ fn relabel(
     }
     let labelled = NewTerminal { id: row.id, tags: Some(tags), alias: Some(alias.unwrap_or_default()) };
     registry::update(txn, no, &labelled)?;
+    // The leader has closed the old connection, and a revocation would lock out the login that is being admitted.
+    if txn.users_left.pop().is_some() {
+        sign_out::end_deliveries(txn, no, true, is_connected)?;
+    }
     Ok(Applied::Done)
 }

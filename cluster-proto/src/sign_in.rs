@@ -1,0 +1,81 @@
+//! The commands and rows with which users sign in and out of terminals. All need [`Level::V0_3`](crate::Level::V0_3).
+
+use serde::{Deserialize, Serialize};
+
+use crate::{AppId, TerminalId, profile::ProfileChange};
+
+/// The most pushes that wait for one user's next device. Apply depends on this.
+pub const WAITING_PER_USER_MAX: usize = 100;
+
+/// A command about who is signed in.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SignInChange {
+    /// Returns `Applied::SignedIn`.
+    In(Box<SignIn>),
+    /// Returns `Applied::SignedOut`, or `Applied::Done` if the user has already left.
+    Out(SignOut),
+    /// Dates another credential, and returns `Applied::SignedIn`. It is a command and not a query, so that a concurrent
+    /// sign-out either refuses it or revokes its credential.
+    Renew {
+        /// The app of the terminal.
+        app: AppId,
+        /// The terminal.
+        terminal: TerminalId,
+        /// The user who must be signed in.
+        user: String,
+    },
+    /// Sets what a change of alias does in an app.
+    SetAliasChange {
+        /// The app to change.
+        app: AppId,
+        /// Whether the previous user is signed out.
+        logs_out: bool,
+    },
+}
+
+/// Gives a terminal to a user, and signs out any other.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SignIn {
+    /// The app of the terminal.
+    pub app: AppId,
+    /// The terminal, which is registered if necessary.
+    pub terminal: TerminalId,
+    /// The new alias; not empty.
+    pub user: String,
+    /// The user's tags, which replace those with the same keys.
+    pub tags: Vec<(String, String)>,
+    /// Applied after the previous user has left.
+    pub profile: ProfileChange,
+    /// The caller's time at its first attempt, which reveals a delayed call.
+    pub requested_at_ms: Option<u64>,
+    /// Whether the terminal is connected, so that its released pushes may have arrived.
+    pub is_connected: bool,
+}
+
+/// Removes everything of a user from a terminal.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SignOut {
+    /// The app of the terminal.
+    pub app: AppId,
+    /// The terminal.
+    pub terminal: TerminalId,
+    /// If set, another user stays signed in.
+    pub user: Option<String>,
+    /// As in [`SignIn::requested_at_ms`].
+    pub requested_at_ms: Option<u64>,
+    /// As in [`SignIn::is_connected`].
+    pub is_connected: bool,
+}
+
+/// What is kept of a terminal's sign-ins.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SignInRow {
+    /// The sorted keys of the tags that leave with the current user.
+    pub tag_keys: Vec<String>,
+    /// The date of the last credential since the last sign-out, in seconds since the Unix epoch.
+    pub issued_at: Option<u64>,
+    /// The latest [`SignIn::requested_at_ms`] that took effect.
+    pub requested_at_ms: Option<u64>,
+    /// The terminal has had no user since a sign-out.
+    pub is_signed_out: bool,
+}

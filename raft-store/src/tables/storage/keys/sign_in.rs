@@ -1,0 +1,20 @@
+//! Keys for sign-ins, and for the pushes that wait for one.
+
+use cluster_proto::{AppId, TerminalNo};
+
+use super::{Builder, Key, tag};
+
+/// (app): a change of alias signs the previous user out.
+pub(crate) fn alias_change_logs_out(app: AppId) -> Key {
+    Builder::new(tag::SIGN_IN).u8(0).u32(app.0).done()
+}
+
+/// terminal → what is kept of its sign-ins.
+pub(crate) fn sign_in(no: TerminalNo) -> Key {
+    Builder::new(tag::SIGN_IN).u8(1).u32(no.0).done()
+}
+
+/// (app, alias) → the pushes that wait or have waited for this user's next device, in id order.
+pub(crate) fn waiting_for_device(app: AppId, alias: &str) -> Key {
+    Builder::new(tag::WAITING_FOR_DEVICE).u32(app.0).tail(alias)
+}
