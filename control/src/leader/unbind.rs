@@ -58,6 +58,16 @@ impl Unbinder<'_> {
         self.cx.out.propose(Command::own(body), Waiting::Detached { link, request, discards });
     }
 
+    /// Closes the connections of users who were signed out, before anything for the next user is dispatched. Other edges
+    /// need not hear of the revocation, because a Bind and a resume check it here.
+    pub(super) fn signed_out(&mut self, terminals: &[(AppId, TerminalId)]) {
+        for (app, id) in terminals {
+            if let Some((_, binding)) = self.roster.bound_as(&self.cx.tables, *app, id) {
+                self.roster.shut_out(&mut self.cx.out, id, binding, UnbindReason::Revoked);
+            }
+        }
+    }
+
     /// Terminals were deleted: whoever of them is connected goes.
     pub(super) fn terminals_deleted(&mut self, app: AppId, terminals: Vec<(TerminalNo, TerminalId)>) {
         for (no, id) in terminals {
