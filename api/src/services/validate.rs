@@ -96,8 +96,16 @@ pub(crate) fn attribute_change(
         add: pairs("add_values", std::mem::take(&mut request.add_values))?,
         remove: pairs("remove_values", std::mem::take(&mut request.remove_values))?,
     };
-    if set.is_empty() && remove.is_empty() && alias.is_none() && values == ValueChange::default() {
-        let why = "nothing to change: give set_tags, remove_tags, add_values, remove_values or alias";
+    let has_profile =
+        request.language.is_some() || request.time_zone.is_some() || request.quiet_hours.is_some();
+    if !has_profile
+        && set.is_empty()
+        && remove.is_empty()
+        && alias.is_none()
+        && values == ValueChange::default()
+    {
+        let why = "nothing to change: give set_tags, remove_tags, add_values, remove_values, alias, language, \
+                   time_zone or quiet_hours";
         return Err(invalid(Reason::FieldMissing, "set_tags", why));
     }
     let change = AttributeChange { set, remove, alias };
@@ -119,7 +127,7 @@ fn check_agreement(change: &AttributeChange, values: &ValueChange) -> Result<(),
 }
 
 /// Each value with its key, sorted.
-fn pairs(
+pub(super) fn pairs(
     field: impl Display,
     lists: HashMap<String, admin::TagValues>,
 ) -> Result<Vec<(String, String)>, Status> {

@@ -38,40 +38,45 @@ impl Services {
         name: String,
         request: admin::IssueCredentialsRequest,
     ) -> Result<BoxStream<'static, Result<admin::IssueCredentialsResponse, Status>>, Status> {
-        let ttl_s = validate::credential_ttl(request.ttl_s)?;
-        let publish = validate::permissions("publish", request.publish)?;
-        let subscribe = validate::permissions("subscribe", request.subscribe)?;
         let ids = validate::ids("ids", request.ids)?;
-        if subscribe.iter().flatten().any(|filter| may_show_sys(filter, &ids)) {
-            caller.everywhere().map_err(|refused| {
-                let why = format!("subscribe: $SYS contains data of all apps, and {}", refused.message());
-                reason::reworded(&refused, why)
-            })?;
-        }
+        let grant = Grant::read(caller, &ids, request.ttl_s, request.publish, request.subscribe)?;
         let app = self.app(&name).await?;
         let numbered = self.numbered(app, ids).await?;
         self.add_owners(app, numbered.iter().map(|(id, _)| (id.clone(), Owner::Proven)).collect()).await?;
         self.outwait_logouts(app, &numbered).await;
         self.still_leads().await?;
+        let issuer = self.credential_issuer(app, &name, grant).await?;
+        tracing::info!(app = name, count = numbered.len(), caller = caller.name, "issuing credentials");
+        let now_s = self.authorizer.now_ms() / 1_000;
+        let issue = Issue { tables: self.tables.clone(), issuer, now_s, rest: numbered.into_iter() };
+        Ok(unfold(issue, Issue::next).boxed())
+    }
+
+    pub(super) async fn credential_issuer(
+        &self,
+        app: AppId,
+        name: &str,
+        grant: Grant,
+    ) -> Result<Issuer, Status> {
         let key = self.tables.signing_key().ok_or_else(status::not_initialised)?;
         let mut edges = self.edges().await;
         edges.retain(|edge| edge.takes_terminals);
         let listeners = urls(&edges);
         let edges =
             edges.into_iter().map(|edge| edge.addresses.mqtt).filter(|mqtt| !mqtt.is_empty()).collect();
-        tracing::info!(app = name, count = numbered.len(), caller = caller.name, "issuing credentials");
-        let now_s = self.authorizer.now_ms() / 1_000;
-        let issuer = Issuer { name, app, ttl_s, publish, subscribe, key, edges, listeners, now_s };
-        let issue = Issue { tables: self.tables.clone(), issuer, rest: numbered.into_iter() };
-        Ok(unfold(issue, Issue::next).boxed())
+        Ok(Issuer { name: name.to_owned(), app, grant, key, edges, listeners })
     }
 
     /// Credentials are dated in seconds, and the inbox takes those from the second of a logout for the previous user's.
-    async fn outwait_logouts(&self, app: AppId, terminals: &[(TerminalId, TerminalNo)]) {
+    pub(super) async fn outwait_logouts(&self, app: AppId, terminals: &[(TerminalId, TerminalNo)]) {
         let now_ms = self.authorizer.now_ms();
-        if self.tables.waking_apps().contains(&app)
-            && terminals.iter().any(|(_, no)| self.tables.logged_out_at(*no) >= Some(now_ms / 1_000))
-        {
+        // After a sign-out, the revocation already makes the date later.
+        let is_too_early = |(id, no): &(TerminalId, TerminalNo)| {
+            self.tables
+                .logged_out_at(*no)
+                .is_some_and(|at| at >= now_ms / 1_000 && at > self.tables.revoked_until(app, id))
+        };
+        if self.tables.waking_apps().contains(&app) && terminals.iter().any(is_too_early) {
             tokio::time::sleep(Duration::from_millis(1_000 - now_ms % 1_000)).await;
         }
     }
@@ -88,7 +93,7 @@ impl Services {
         };
         let missing: Vec<_> = ids.iter().filter(|id| known(id).is_none()).cloned().collect();
         self.refuse_bridges(app, missing.iter())?;
-        let without_attributes = |id| Ok((NewTerminal { id, tags: None, alias: None }, 0));
+        let without_attributes = |id| Ok((NewTerminal { id, tags: None, alias: None }.into(), 0));
         let (nos, _) = self
             .register_all(app, missing.len(), missing.clone().into_iter().map(without_attributes))
             .await?;
@@ -115,24 +120,51 @@ fn may_show_sys(filter: &str, ids: &[TerminalId]) -> bool {
         || (filter.starts_with("{terminal}") && ids.iter().any(|id| id.as_str().starts_with('$')))
 }
 
-/// What every credential of a call shares.
+/// How long a credential lasts, and which topics it allows.
 #[derive(Clone)]
-struct Issuer {
-    name: String,
-    app: AppId,
+pub(super) struct Grant {
     ttl_s: u64,
     publish: Option<Vec<String>>,
     subscribe: Option<Vec<String>>,
+}
+
+impl Grant {
+    pub(super) fn read(
+        caller: &Caller,
+        ids: &[TerminalId],
+        ttl_s: u64,
+        publish: Option<admin::Filters>,
+        subscribe: Option<admin::Filters>,
+    ) -> Result<Self, Status> {
+        let ttl_s = validate::credential_ttl(ttl_s)?;
+        let publish = validate::permissions("publish", publish)?;
+        let subscribe = validate::permissions("subscribe", subscribe)?;
+        if subscribe.iter().flatten().any(|filter| may_show_sys(filter, ids)) {
+            caller.everywhere().map_err(|refused| {
+                let why = format!("subscribe: $SYS contains data of all apps, and {}", refused.message());
+                reason::reworded(&refused, why)
+            })?;
+        }
+        Ok(Self { ttl_s, publish, subscribe })
+    }
+}
+
+/// What every credential of a call shares.
+#[derive(Clone)]
+pub(super) struct Issuer {
+    name: String,
+    app: AppId,
+    grant: Grant,
     key: SigningKey,
     edges: Vec<String>,
     listeners: Vec<String>,
-    now_s: u64,
 }
 
 /// Credentials in progress.
 struct Issue {
     tables: Tables,
     issuer: Issuer,
+    now_s: u64,
     rest: std::vec::IntoIter<(TerminalId, TerminalNo)>,
 }
 
@@ -145,6 +177,7 @@ impl Issue {
         }
         let tables = self.tables.clone();
         let issuer = self.issuer.clone();
+        let now_s = self.now_s;
         let mut rest = std::mem::take(&mut self.rest);
         let signed = tokio::task::spawn_blocking(move || {
             let mut credentials = Vec::new();
@@ -153,8 +186,9 @@ impl Issue {
                 && credentials.len() < CREDENTIALS_CHUNK
                 && let Some((id, no)) = rest.next()
             {
-                let revoked_until = tables.revoked_until(issuer.app, &id);
-                let credential = issuer.credential(id, no, revoked_until)?;
+                // One issued in the very second of a revocation is meant to be valid.
+                let iat = now_s.max(tables.revoked_until(issuer.app, &id) + 1);
+                let credential = issuer.credential(id, no, iat)?;
                 len += credential.encoded_len();
                 credentials.push(credential);
             }
@@ -173,14 +207,12 @@ impl Issue {
 }
 
 impl Issuer {
-    fn credential(
+    pub(super) fn credential(
         &self,
         id: TerminalId,
         no: TerminalNo,
-        revoked_until: u64,
+        iat: u64,
     ) -> Result<admin::Credential, tokens::IssueError> {
-        // One issued in the very second of a revocation is meant to be valid.
-        let iat = self.now_s.max(revoked_until + 1);
         let claims = TerminalClaims {
             aud: AUDIENCE_TERMINAL.to_owned(),
             app: self.name.clone(),
@@ -188,9 +220,9 @@ impl Issuer {
             sub: id.into(),
             no: no.0,
             iat,
-            exp: iat + self.ttl_s,
-            publish: self.publish.clone(),
-            subscribe: self.subscribe.clone(),
+            exp: iat + self.grant.ttl_s,
+            publish: self.grant.publish.clone(),
+            subscribe: self.grant.subscribe.clone(),
         };
         Ok(admin::Credential {
             token: tokens::issue_terminal(&self.key, &claims)?,

@@ -26,9 +26,13 @@ impl Services {
         let record = self.tables.terminal_by_id(app, &id).filter(|record| record.no.is_registered());
         let record = record.ok_or_else(|| status::no_terminal(&id))?;
         let no = record.no;
+        let act = caller.routine("terminal.logout", name, &id);
+        if self.tables.alias_change_logs_out(app) {
+            return Ok(self.commit_sign_out(act, app, id, asked.alias, 0).await?.taken);
+        }
         let only = Some(asked.alias).filter(|alias| !alias.is_empty());
         let body = CommandBody::Terminal(TerminalChange::ClearAlias { app, no, only });
-        let last = match self.propose_as(caller.routine("terminal.logout", name, &id), body).await? {
+        let last = match self.propose_as(act, body).await? {
             Applied::LastPush(last) => last,
             other => return Err(status::unexpected(&other)),
         };
