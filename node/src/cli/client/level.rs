@@ -18,6 +18,11 @@ pub(in crate::cli) async fn check_pushes(
     let pushes: Vec<_> = pushes.into_iter().collect();
     let newest = [
         ("--title", pushes.iter().any(|push| push.notification.is_some())),
+        ("--wait-for-device", pushes.iter().any(|push| push.wait_for_device)),
+        ("--enough", pushes.iter().any(|push| push.enough() != admin::Enough::Unspecified)),
+        ("--texts", pushes.iter().any(|push| !push.texts.is_empty())),
+        ("--at-local", pushes.iter().flat_map(|push| &push.release).any(|plan| !plan.at_local.is_empty())),
+        ("--category", pushes.iter().any(|push| !push.category.is_empty())),
         ("--wake", pushes.iter().any(|push| push.wake.is_some())),
         ("--fallback-after", pushes.iter().any(|push| push.fallback.is_some())),
     ];

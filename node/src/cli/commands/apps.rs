@@ -49,6 +49,35 @@ pub(super) enum DeniedPublish {
     Drop,
 }
 
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub(super) enum AliasChange {
+    /// The terminal keeps its pending pushes, credentials and session
+    Keep,
+    /// Sign the previous user out, like `terminal sign-out`
+    Logout,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct DefaultsArgs {
+    /// The time zone of terminals that have none, such as Europe/Berlin; a new app has UTC
+    #[arg(long = "time-zone", alias = "timezone", value_name = "ZONE")]
+    default_time_zone: Option<String>,
+    /// The quiet hours of terminals that have none of their own, such as 22:00-07:00, or off
+    #[arg(long, value_name = "FROM-TO")]
+    quiet_hours: Option<String>,
+}
+
+impl DefaultsArgs {
+    /// Fails if the cluster is too old, and would ignore an option.
+    async fn checked(self, client: &mut Client) -> Result<Self, Failure> {
+        let options = [
+            ("--time-zone", self.default_time_zone.is_some()),
+            ("--quiet-hours", self.quiet_hours.is_some()),
+        ];
+        level::require_level_8(&options, client).await.map(|()| self)
+    }
+}
+
 #[derive(Debug, Subcommand)]
 pub(super) enum AppCommand {
     /// Create an app
@@ -63,6 +92,11 @@ pub(super) enum AppCommand {
         /// What to do when a terminal publishes to a topic that its permissions deny
         #[arg(long, value_name = "disconnect|drop")]
         denied_publish: Option<DeniedPublish>,
+        /// What to do when a terminal's alias is replaced or removed
+        #[arg(long, value_name = "keep|logout")]
+        alias_change: Option<AliasChange>,
+        #[command(flatten)]
+        defaults: DefaultsArgs,
     },
     /// Show an app's usage, quotas and settings
     Get {
@@ -81,6 +115,11 @@ pub(super) enum AppCommand {
         /// What to do when a terminal publishes to a topic that its permissions deny
         #[arg(long, value_name = "disconnect|drop")]
         denied_publish: Option<DeniedPublish>,
+        /// What to do when a terminal's alias is replaced or removed
+        #[arg(long, value_name = "keep|logout")]
+        alias_change: Option<AliasChange>,
+        #[command(flatten)]
+        defaults: DefaultsArgs,
     },
     /// Delete an app and all its data
     Delete {
@@ -96,11 +135,21 @@ pub(super) enum AppCommand {
 
 pub(super) async fn run(command: AppCommand, client: &mut Client, out: &mut Out) -> Result<(), Failure> {
     match command {
-        AppCommand::Create { name, quotas, unknown_ids, denied_publish } => {
+        AppCommand::Create { defaults, name, quotas, alias_change, unknown_ids, denied_publish } => {
             let unknown_ids = to_proto(unknown_ids);
             let denied_publish = checked(denied_publish, client).await?;
             let quotas = Some(quotas.into());
-            let request = admin::CreateAppRequest { name, quotas, unknown_ids, denied_publish };
+            let alias_change = checked_alias_change(alias_change, client).await?;
+            let DefaultsArgs { default_time_zone, quiet_hours } = defaults.checked(client).await?;
+            let request = admin::CreateAppRequest {
+                default_time_zone,
+                quiet_hours,
+                alias_change,
+                name,
+                quotas,
+                unknown_ids,
+                denied_publish,
+            };
             let app = client.call(request, rpc!(apps.create)).await?;
             let app = confirm_setting(app, unknown_ids)?;
             out.result(&json(&app), || {
@@ -115,11 +164,21 @@ pub(super) async fn run(command: AppCommand, client: &mut Client, out: &mut Out)
             let app = client.call(request, rpc!(apps.get)).await?;
             show(&app, out)
         }
-        AppCommand::Update { name, quotas, unknown_ids, denied_publish } => {
+        AppCommand::Update { defaults, name, quotas, alias_change, unknown_ids, denied_publish } => {
             let unknown_ids = to_proto(unknown_ids);
             let denied_publish = checked(denied_publish, client).await?;
             let quotas = Some(quotas.into());
-            let request = admin::UpdateAppRequest { name, quotas, unknown_ids, denied_publish };
+            let alias_change = checked_alias_change(alias_change, client).await?;
+            let DefaultsArgs { default_time_zone, quiet_hours } = defaults.checked(client).await?;
+            let request = admin::UpdateAppRequest {
+                default_time_zone,
+                quiet_hours,
+                alias_change,
+                name,
+                quotas,
+                unknown_ids,
+                denied_publish,
+            };
             let app = client.call(request, rpc!(apps.update)).await?;
             show(&confirm_setting(app, unknown_ids)?, out)
         }
@@ -172,6 +231,20 @@ async fn checked(setting: Option<DeniedPublish>, client: &mut Client) -> Result<
     Ok(setting.into())
 }
 
+async fn checked_alias_change(setting: Option<AliasChange>, client: &mut Client) -> Result<i32, Failure> {
+    level::require_level_8(&[("--alias-change", setting.is_some())], client).await?;
+    let setting = match setting {
+        None => admin::AliasChange::Unspecified,
+        Some(AliasChange::Keep) => admin::AliasChange::Keep,
+        Some(AliasChange::Logout) => admin::AliasChange::Logout,
+    };
+    Ok(setting.into())
+}
+
+fn alias_change(app: &admin::App) -> &'static str {
+    if app.alias_change() == admin::AliasChange::Logout { "logout" } else { "keep" }
+}
+
 fn denied_publish(app: &admin::App) -> &'static str {
     if app.denied_publish() == admin::DeniedPublish::Drop { "drop" } else { "disconnect" }
 }
@@ -206,6 +279,9 @@ fn json(app: &admin::App) -> serde_json::Value {
         "stored_bytes": app.stored_bytes,
         "unknown_ids": unknown_ids(app),
         "denied_publish": denied_publish(app),
+        "alias_change": alias_change(app),
+        "default_time_zone": app.default_time_zone,
+        "quiet_hours": Some(&app.quiet_hours).filter(|hours| !hours.is_empty()),
         "quotas": {
             "terminals": quotas.terminals(),
             "connections": quotas.connections(),
@@ -215,6 +291,14 @@ fn json(app: &admin::App) -> serde_json::Value {
             "subscriptions": quotas.subscriptions(),
         },
     })
+}
+
+fn defaults(app: &admin::App) -> String {
+    let all = [("time zone", &app.default_time_zone), ("quiet hours", &app.quiet_hours)];
+    all.iter()
+        .filter(|(_, value)| !value.is_empty())
+        .map(|(name, value)| format!("\n{name}: {value}"))
+        .collect()
 }
 
 fn row(app: &admin::App) -> Vec<String> {
@@ -240,5 +324,8 @@ fn show(app: &admin::App, out: &mut Out) -> Result<(), Failure> {
             + &setting
             + "\ndenied publish: "
             + denied_publish(app)
+            + "\nalias change: "
+            + alias_change(app)
+            + &defaults(app)
     })
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use cluster_proto::admin;
 use serde::Serialize;
 
-use super::{table, time};
+use super::{push_origin::PushOrigin, table, time};
 
 /// The number of terminals in each delivery state. The states add up to the audience.
 #[derive(Debug, PartialEq, Eq, Serialize)]
@@ -13,6 +13,10 @@ pub(in crate::cli) struct PushStatus {
     push: u64,
     topic: String,
     audience: u64,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(in crate::cli) audience_unknown: bool,
+    #[serde(flatten)]
+    origin: PushOrigin,
     pub(in crate::cli) pending: u64,
     delivered: u64,
     sent: u64,
@@ -28,18 +32,31 @@ pub(in crate::cli) struct PushStatus {
     wake: Option<WakeCounts>,
     #[serde(skip_serializing_if = "Option::is_none")]
     fallback: Option<Fallback>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    enough: Option<&'static str>,
     accepted_at_ms: u64,
     expires_at_ms: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
     release: Option<Released>,
     labels: BTreeMap<String, String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    category: Option<String>,
     idempotency_key: String,
     recalled: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    waits_for_device: bool,
 }
 
 impl From<admin::StatusResponse> for PushStatus {
     fn from(answer: admin::StatusResponse) -> Self {
         Self {
+            enough: match admin::Enough::try_from(answer.enough) {
+                Ok(admin::Enough::Delivered) => Some("delivered"),
+                Ok(admin::Enough::Opened) => Some("opened"),
+                Ok(admin::Enough::Unspecified) | Err(_) => None,
+            },
+            origin: PushOrigin::of(&answer),
+            audience_unknown: answer.audience_unknown,
             push: answer.push,
             topic: answer.topic,
             audience: answer.audience,
@@ -65,8 +82,10 @@ impl From<admin::StatusResponse> for PushStatus {
             expires_at_ms: answer.expires_at_ms,
             release: answer.release.map(Released::from),
             labels: answer.labels.into_iter().collect(),
+            category: Some(answer.category).filter(|name| !name.is_empty()),
             idempotency_key: answer.idempotency_key,
             recalled: answer.recalled,
+            waits_for_device: answer.waits_for_device,
         }
     }
 }
@@ -86,6 +105,9 @@ impl PushStatus {
 
     /// Formats the audience as the sum of its states, omitting the empty ones.
     pub(in crate::cli) fn line(&self) -> String {
+        if self.waits_for_device {
+            return "waits for the user's next device".to_owned();
+        }
         let states = self.states().into_iter().filter(|(_, n)| *n > 0);
         let states: Vec<_> = states.map(|(name, n)| format!("{name} {n}")).collect();
         let sum = if states.is_empty() { "nobody".to_owned() } else { states.join(" + ") };
@@ -93,6 +115,9 @@ impl PushStatus {
             self.wake.as_ref().map(|wake| format!("; woken {}, unwakeable {}", wake.woken, wake.unwakeable));
         let fallback =
             self.fallback.as_ref().map(|fallback| format!("; handed-over {}", fallback.handed_over));
+        if self.audience_unknown {
+            return "audience unknown".to_owned();
+        }
         format!(
             "audience {} = {sum}{}{}",
             self.audience,
@@ -111,8 +136,24 @@ impl PushStatus {
         );
         let labels =
             if self.labels.is_empty() { String::new() } else { format!("labels: {}\n", self.labels()) };
+        let category = self.category.as_ref().map_or_else(String::new, |name| format!("category: {name}\n"));
+        let enough =
+            self.enough.map_or_else(String::new, |it| format!("enough: {it} on one device of each user\n"));
         let release = self.release.as_ref().map_or_else(String::new, |release| release.text() + "\n");
-        head + &labels + &release + &self.states_table()
+        let release = match self.waits_for_device {
+            true => "waits for the user's next device\n".to_owned(),
+            false => release,
+        };
+        head + &self.origin.lines() + &labels + &enough + &category + &release + &self.states_table()
+    }
+
+    /// Formats the size of the audience. A campaign's can be partly known.
+    pub(in crate::cli) fn audience(&self) -> String {
+        match (self.audience_unknown, self.audience) {
+            (false, known) => known.to_string(),
+            (true, 0) => "unknown".to_owned(),
+            (true, known) => format!("{known}+"),
+        }
     }
 
     pub(in crate::cli) fn labels(&self) -> String {
@@ -120,7 +161,7 @@ impl PushStatus {
     }
 
     pub(in crate::cli) fn states_table(&self) -> String {
-        let mut rows = vec![vec!["audience".to_owned(), self.audience.to_string()]];
+        let mut rows = vec![vec!["audience".to_owned(), self.audience()]];
         rows.extend(self.states().into_iter().map(|(name, n)| vec![format!("  {name}"), n.to_string()]));
         rows.extend(self.dropped_by_reason.iter().map(|(why, n)| vec![format!("    {why}"), n.to_string()]));
         let reported = [("displayed", self.displayed), ("opened", self.opened)];

@@ -2,6 +2,7 @@
 
 mod batch;
 mod options;
+mod texts;
 
 use std::path::PathBuf;
 
@@ -49,6 +50,7 @@ pub(super) async fn run(args: PushArgs, client: &mut Client, out: &mut Out) -> R
     let request = args.options.into_request(&client.app)?;
     level::check_pushes([&request], client).await?;
     let key = request.idempotency_key.clone();
+    let may_wait = request.wait_for_device;
     let answer = client.call(request, rpc!(pushes.push)).await.map_err(|failure| match failure {
         Failure::Unknown(why) => Failure::Unknown(format!(
             "{why}\nThe push was accepted either once or not at all. To retry safely, repeat the command with \
@@ -68,6 +70,9 @@ pub(super) async fn run(args: PushArgs, client: &mut Client, out: &mut Out) -> R
         let known = if answer.repeated { " (it was accepted before)" } else { "" };
         let s = if answer.audience == 1 { "" } else { "s" };
         let push = answer.push;
+        if may_wait && answer.audience == 0 {
+            return format!("push {push} is accepted for the user's next device{known}");
+        }
         let only =
             if answer.online_only { "; terminals that are not connected will not receive it" } else { "" };
         format!(
@@ -79,11 +84,13 @@ pub(super) async fn run(args: PushArgs, client: &mut Client, out: &mut Out) -> R
 }
 
 async fn dry_run(args: PushOptions, client: &mut Client, out: &mut Out) -> Result<(), Failure> {
+    level::require_level_8(&[("--category", args.category.is_some())], client).await?;
     let request = admin::DryRunRequest {
         app: client.app.clone(),
         audience: args.to.as_ref().map(to_audience),
         topic: args.topic.unwrap_or_default(),
         sample: SAMPLE,
+        category: args.category.unwrap_or_default(),
         refuse_unknown: args.refuse_unknown,
         skip_unknown: args.skip_unknown,
     };

@@ -2,7 +2,9 @@
 
 mod address;
 pub(super) mod connections;
+mod profile;
 mod registration;
+mod sign_in;
 
 use std::{
     collections::BTreeMap,
@@ -20,6 +22,8 @@ use serde_json::json;
 use self::{
     address::{AddressArgs, WakeAddress},
     connections::{LastConnection, LastRefusal, unregistered},
+    profile::{ProfileArgs, ProfileInfo},
+    registration::FileOptions,
 };
 use super::audiences::to_audience;
 use crate::{
@@ -70,18 +74,26 @@ pub(super) enum TerminalCommand {
         /// The alias, which all terminals of one user share; an empty value removes it
         #[arg(long, value_name = "NAME", conflicts_with = "from_file")]
         alias: Option<String>,
+        /// Keep the existing tags that have other keys
+        #[arg(long)]
+        merge_tags: bool,
+        #[command(flatten)]
+        profile: ProfileArgs,
+        /// Read the file's columns or tags language, time_zone and quiet_hours as those settings, not as tags
+        #[arg(long, requires = "from_file", conflicts_with = "id")]
+        profile_columns: bool,
         /// Register the terminals in this file: plain lines, JSON or CSV
         ///
         /// A plain line has an id and tags as KEY=VALUE, separated by spaces. A JSON object looks like {"id": "tv-1",
         /// "tags": {"os": "tv"}, "alias": "user 7"}. CSV needs a header with id, optionally alias, and the keys of the
         /// tags.
-        #[arg(long, value_name = "FILE")]
+        #[arg(long, value_name = "FILE", conflicts_with_all = ["language", "time_zone", "quiet_hours"])]
         from_file: Option<PathBuf>,
         /// The format of --from-file; without it, the format is detected and ambiguous lines are refused
         #[arg(long, value_name = "lines|csv|json", requires = "from_file", conflicts_with = "id")]
         format: Option<Format>,
     },
-    /// Change the tags and alias of all terminals in an audience
+    /// Change the tags, alias, language, time zone or quiet hours of all terminals in an audience
     Update {
         /// The terminals to change: an audience as for `carillon push --to`, without the term topic
         #[arg(long = "where", value_name = "AUDIENCE", value_parser = audience::parse)]
@@ -101,6 +113,8 @@ pub(super) enum TerminalCommand {
         /// Set the alias; an empty value removes it
         #[arg(long, value_name = "NAME")]
         alias: Option<String>,
+        #[command(flatten)]
+        profile: ProfileArgs,
     },
     /// Delete terminals and all their data; their pending pushes are dropped
     Delete {
@@ -124,8 +138,8 @@ pub(super) enum TerminalCommand {
         /// Continue from the cursor that an earlier list printed
         #[arg(long, value_name = "NEXT", default_value = "")]
         after: String,
-        /// Maximum number of entries to list; 0 lists all
-        #[arg(long, value_name = "N", default_value_t = 100)]
+        /// Maximum number of entries to list; 0 lists all, which is the default with --csv
+        #[arg(long, value_name = "N", default_value_t = 100, default_value_if("csv", "true", "0"))]
         limit: u32,
     },
     /// List registered terminals, sorted by id, or with --where in order of registration
@@ -136,8 +150,8 @@ pub(super) enum TerminalCommand {
         /// Continue the list after this id
         #[arg(long, value_name = "ID", default_value = "")]
         after: String,
-        /// Maximum number of entries to list; 0 lists all
-        #[arg(long, value_name = "N", default_value_t = 100)]
+        /// Maximum number of entries to list; 0 lists all, which is the default with --csv
+        #[arg(long, value_name = "N", default_value_t = 100, default_value_if("csv", "true", "0"))]
         limit: u32,
     },
     /// List a terminal's subscriptions
@@ -151,6 +165,12 @@ pub(super) enum TerminalCommand {
         /// The terminal id
         id: String,
     },
+    /// Sign a user in and print a credential; registers the terminal if necessary, and signs out any other user
+    SignIn(sign_in::SignInArgs),
+    /// Sign the user out: remove their alias, tags, pending pushes, credentials, session and wake address
+    SignOut(sign_in::SignOutArgs),
+    /// Print another credential for a user who is still signed in
+    Renew(sign_in::UserCredentialArgs),
     /// Log the user out of a terminal: remove its alias, and drop its pending pushes that were addressed to an alias
     Logout {
         /// The terminal id
@@ -219,16 +239,34 @@ pub(super) struct OwnerArgs {
 
 pub(super) async fn run(command: TerminalCommand, client: &mut Client, out: &mut Out) -> Result<(), Failure> {
     match command {
-        TerminalCommand::Register { from_file: Some(file), format, .. } => {
-            registration::register_all(&file, format, client, out).await
+        TerminalCommand::Register { from_file: Some(file), format, merge_tags, profile_columns, .. } => {
+            registration::register_all(
+                &file,
+                FileOptions { format, merge_tags, profile_columns },
+                client,
+                out,
+            )
+            .await
         }
-        TerminalCommand::Register { id, tags, add_tags, alias, .. } => {
+        TerminalCommand::Register { id, tags, add_tags, alias, merge_tags, profile, .. } => {
+            let ProfileArgs { language, time_zone, quiet_hours } = profile.checked(client).await?;
             let id = id.unwrap_or_default();
             let tags = single_values(tags).map_err(Failure::Usage)?;
-            register(admin::NewTerminal { id, tags, alias, tag_lists: tag_lists(add_tags) }, client, out)
-                .await
+            let tag_lists = tag_lists(add_tags);
+            let terminal = admin::NewTerminal {
+                id,
+                tags,
+                alias,
+                tag_lists,
+                merge_tags,
+                language,
+                time_zone,
+                quiet_hours,
+            };
+            register(terminal, client, out).await
         }
-        TerminalCommand::Update { meant, tags, remove_tags, add_tags, drop_tags, alias } => {
+        TerminalCommand::Update { meant, tags, remove_tags, add_tags, drop_tags, alias, profile } => {
+            let ProfileArgs { language, time_zone, quiet_hours } = profile.checked(client).await?;
             let request = admin::UpdateTerminalsRequest {
                 app: client.app.clone(),
                 audience: Some(to_audience(&meant)),
@@ -236,6 +274,9 @@ pub(super) async fn run(command: TerminalCommand, client: &mut Client, out: &mut
                 remove_tags,
                 add_values: tag_lists(add_tags),
                 remove_values: tag_lists(drop_tags),
+                language,
+                time_zone,
+                quiet_hours,
                 alias,
             };
             update(request, client, out).await
@@ -259,6 +300,9 @@ pub(super) async fn run(command: TerminalCommand, client: &mut Client, out: &mut
             log_out(admin::LogOutRequest { app: client.app.clone(), id, alias, everything }, client, out)
                 .await
         }
+        TerminalCommand::SignIn(args) => sign_in::sign_in(args, client, out).await,
+        TerminalCommand::SignOut(args) => sign_in::sign_out(args, client, out).await,
+        TerminalCommand::Renew(args) => sign_in::renew(args, client, out).await,
         TerminalCommand::Revoke { id } => revoke(id, client, out).await,
         TerminalCommand::Readmit { id } => readmit(id, client, out).await,
         TerminalCommand::Address(args) => address::run(args, client, out).await,
@@ -282,6 +326,7 @@ pub(super) async fn run(command: TerminalCommand, client: &mut Client, out: &mut
 }
 
 async fn register(terminal: admin::NewTerminal, client: &mut Client, out: &mut Out) -> Result<(), Failure> {
+    level::require_level_8(&[("--merge-tags", terminal.merge_tags)], client).await?;
     if !terminal.tag_lists.is_empty() {
         level::require_level_7("--list-tag", client).await?;
     }
@@ -314,6 +359,7 @@ async fn get(id: String, client: &mut Client, out: &mut Out) -> Result<(), Failu
             vec!["registered".to_owned(), time(terminal.registered_at_ms)],
             vec!["last seen".to_owned(), terminal.last_seen.clone().unwrap_or_else(|| "long ago".to_owned())],
         ];
+        rows.extend(terminal.profile.rows());
         rows.extend(terminal.wake_address.as_ref().map(WakeAddress::row));
         rows.extend(connections::rows(terminal.last_connection.as_ref(), terminal.last_refusal.as_ref()));
         table(&["", ""], &rows).trim_start().to_owned()
@@ -382,9 +428,7 @@ async fn list(
     let mut stream = client.call(request, rpc!(terminals.list)).await?;
     let mut table = Table::new(&["TERMINAL", "NUMBER", "ONLINE", "LAST SEEN", "OWED", "TAGS"]);
     let (mut count, mut last) = (0, None);
-    if out.is_json() {
-        out.part(r#"{"terminals":["#);
-    }
+    out.frame(r#"{"terminals":["#);
     while let Some(page) = stream.message().await.map_err(|status| refused(&status))? {
         let mut page: Vec<_> = page.terminals.into_iter().map(TerminalInfo::from).collect();
         match out.is_json() {
@@ -394,7 +438,8 @@ async fn list(
         (count, last) = (count + page.len(), page.pop());
     }
     match last {
-        _ if out.is_json() => out.text("]}"),
+        _ if !out.is_for_people() => out.frame("]}\n"),
+        None if out.is_csv() => {}
         None => out.text(&table.lines(&[])),
         Some(last) if count == limit as usize => {
             note(&format!("there may be more: continue with --after {}, or list all with --limit 0", last.id))
@@ -493,14 +538,18 @@ async fn credential(
     let mut issued = issue(vec![id], options, client).await?;
     let credential =
         issued.pop().ok_or_else(|| Failure::Refused("the node returned no credential".to_owned()))?;
-    out.json(&json!({
+    out.json(&credential_json(&credential))
+}
+
+fn credential_json(credential: &admin::Credential) -> serde_json::Value {
+    json!({
         "terminal": credential.terminal,
         "username": credential.username,
         "token": credential.token,
         "expires": credential.expires,
         "edges": credential.edges,
         "listeners": credential.listeners,
-    }))
+    })
 }
 
 async fn credentials(
@@ -582,6 +631,8 @@ struct TerminalInfo {
     tags: BTreeMap<String, String>,
     tag_lists: BTreeMap<String, Vec<String>>,
     opted_out: bool,
+    #[serde(flatten)]
+    profile: ProfileInfo,
     owner: Option<String>,
     online: bool,
     edge: Option<u64>,
@@ -599,6 +650,7 @@ struct TerminalInfo {
 impl From<admin::Terminal> for TerminalInfo {
     fn from(terminal: admin::Terminal) -> Self {
         Self {
+            profile: ProfileInfo::of(&terminal),
             id: terminal.id,
             app: terminal.app,
             no: terminal.no,
