@@ -132,7 +132,12 @@ fn bundle() {
 fn bundle_to(nos: &[u32]) -> Command {
     let mut open = OpenBundle::default();
     nos.iter().for_each(|no| to(Audience::Terminals(vec![id(*no)])).add_to(&mut open));
-    Command::own(CommandBody::AcceptBundle(AcceptBundle { pushes: open.close(), refused: 0 }))
+    Command::own(CommandBody::AcceptBundle(AcceptBundle {
+        pushes: open.close(),
+        refused: 0,
+        category: None,
+        sender: Some("shop".to_owned()),
+    }))
 }
 
 /// Encoding, compressing, batching and decoding those bundles, and a tenth as many single pushes.

@@ -263,7 +263,12 @@ pub(crate) mod tests {
             };
             open.push(head, &message);
         }
-        Command::own(CommandBody::AcceptBundle(AcceptBundle { pushes: open.close(), refused: 0 }))
+        Command::own(CommandBody::AcceptBundle(AcceptBundle {
+            pushes: open.close(),
+            refused: 0,
+            category: None,
+            sender: None,
+        }))
     }
 
     fn of_calls(commands: &[Command]) -> Proposal {

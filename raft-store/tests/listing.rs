@@ -185,6 +185,7 @@ fn tags_are_completed_whatever_their_lengths() {
     }
     assert_eq!(store.tables.tag_names(APP, Some("fw"), "1", 9), ["1", "10", "1.2", "1.10"]);
     assert_eq!(store.tables.tag_names(APP, Some("fw"), "", 2), ["1", "10"]);
+    assert_eq!(store.tables.tag_names_after(APP, Some("fw"), "1", Some("10"), 9), ["1.2", "1.10"]);
     assert_eq!(store.tables.tag_names(APP, None, "f", 9), ["fw"]);
     assert!(store.tables.tag_names(APP, None, "x", 9).is_empty());
 }

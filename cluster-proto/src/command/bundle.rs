@@ -2,10 +2,11 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{AcceptPush, CommandBody, EventChange, IdempotencyKey, PushOptions};
+use super::{AcceptOption, AcceptPush, CommandBody, EventChange, IdempotencyKey, PushOptions};
 use crate::{
     Audience, Message, TerminalId,
     bundle::{Bundle, OpenBundle, may_bundle},
+    provenance::SentBy,
 };
 
 /// Pushes that are accepted or refused one by one, exactly as by the commands of [`Self::unbundled`].
@@ -15,6 +16,10 @@ pub struct AcceptBundle {
     pub pushes: Bundle<BundledPush>,
     /// A bit for each message of an edge's bundle that the leader has refused, and left out of `pushes`.
     pub refused: u64,
+    /// The name of the token that sent all the pushes. `None` in an edge's bundle.
+    pub sender: Option<String>,
+    /// The category of all the pushes. Set only with `sender`.
+    pub category: Option<String>,
 }
 
 /// The head of a message in [`AcceptBundle`]. The fields mean the same as those of [`AcceptPush`].
@@ -39,7 +44,11 @@ impl AcceptBundle {
             let accept = push.with(message.decode());
             match push.event_of.clone() {
                 Some(terminal) => CommandBody::Events(EventChange::Publish(terminal, Box::new(accept))),
-                None => CommandBody::AcceptPush(accept),
+                None => {
+                    let sent_by = self.sender.as_deref().map(SentBy::new).map(AcceptOption::SentBy);
+                    let category = self.category.clone().map(AcceptOption::Category);
+                    CommandBody::accept_push(accept, sent_by.into_iter().chain(category).collect())
+                }
             }
         })
     }

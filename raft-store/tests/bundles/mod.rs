@@ -259,7 +259,12 @@ fn the_pushes_of_one_command_together_stay_within_the_storage_quota() {
     });
     let mut open = OpenBundle::default();
     (0..3).for_each(|n| to(n, b"").add_to(&mut open));
-    let result = store.apply(CommandBody::AcceptBundle(AcceptBundle { pushes: open.close(), refused: 0 }));
+    let result = store.apply(CommandBody::AcceptBundle(AcceptBundle {
+        pushes: open.close(),
+        refused: 0,
+        category: None,
+        sender: None,
+    }));
     let Applied::Bundle(each) = result else { panic!("{result:?}") };
     assert!(matches!(each[..], [Applied::Accepted { .. }, Applied::Accepted { .. }, Applied::Refused(_)]));
 }
@@ -311,8 +316,12 @@ fn a_bundle_finds_the_terminal_that_has_an_id_now_and_in_its_own_app() {
         let (mut push, mut open) = (to(0, b"x"), OpenBundle::default());
         push.message.app = app;
         push.add_to(&mut open);
-        let results =
-            store.apply(CommandBody::AcceptBundle(AcceptBundle { pushes: open.close(), refused: 0 }));
+        let results = store.apply(CommandBody::AcceptBundle(AcceptBundle {
+            pushes: open.close(),
+            refused: 0,
+            category: None,
+            sender: None,
+        }));
         matches!(results, Applied::Bundle(all) if matches!(all[..], [Applied::Accepted { .. }]))
     };
     assert!(accepted(&mut store, AppId::DEFAULT) && !accepted(&mut store, AppId(2)));

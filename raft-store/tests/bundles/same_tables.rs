@@ -53,7 +53,9 @@ fn bundle(rng: &mut impl Rng) -> AcceptBundle {
         let (ttl_ms, urgent) = (rng.random_range(0..5_000), rng.random());
         open.push(BundledPush { audience, ttl_ms, urgent, idempotency, event_of: None }, &message);
     }
-    AcceptBundle { pushes: open.close(), refused: 0 }
+    let sender = rng.random_ratio(3, 4).then(|| "shop".to_owned());
+    let category = (sender.is_some() && rng.random_ratio(1, 3)).then(|| "orders".to_owned());
+    AcceptBundle { pushes: open.close(), refused: 0, sender, category }
 }
 
 /// Applies an entry with more commands, and returns a result and a hint for each push.

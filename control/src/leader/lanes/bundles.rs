@@ -64,8 +64,12 @@ impl Lanes {
             };
             pushes.push((index, push));
         }
-        let body =
-            CommandBody::AcceptBundle(AcceptBundle { pushes: bundle.select(pushes), refused: refused_bits });
+        let body = CommandBody::AcceptBundle(AcceptBundle {
+            pushes: bundle.select(pushes),
+            refused: refused_bits,
+            category: None,
+            sender: None,
+        });
         let publishing = PublishingBundle { link, seq: origin.seq, messages: bundle.select(checked) };
         cx.out.propose(Command { origin: Some(origin), body }, Waiting::PublishedBundle(publishing));
     }

@@ -84,7 +84,7 @@ pub(super) fn of(tables: &impl Read, push: PushId) -> Result<PushLabels, StoreEr
 }
 
 /// The next pushes of a campaign, oldest first.
-fn campaign(
+pub(super) fn campaign(
     tables: &impl Read,
     app: AppId,
     label: &PushLabel,
@@ -100,21 +100,21 @@ fn campaign(
     Ok(pushes)
 }
 
-/// Returns the terminals that match `who` for any push of a campaign, except the push `own`.
-pub(crate) fn resolve_audience(
+/// Visits each push of a campaign except `own`, oldest first, with its terminals that match `who`.
+pub(crate) fn visit_audience(
     tables: &impl Read,
     app: AppId,
     label: &PushLabel,
     who: Who,
     own: Option<PushId>,
-) -> Result<Result<RoaringBitmap, Refusal>, StoreError> {
+    mut visit: impl FnMut(&PushSets, RoaringBitmap) -> Result<(), StoreError>,
+) -> Result<Result<(), Refusal>, StoreError> {
     let mut pushes = campaign(tables, app, label, PushId(0), PUSHES_IN_AUDIENCE_MAX + 2)?;
     pushes.retain(|push| Some(*push) != own);
     // Below a `not`, a mistyped label would mean everyone.
     if pushes.is_empty() {
         return Ok(Err(Refusal::UnknownLabel(label.to_string())));
     }
-    let mut all = RoaringBitmap::new();
     let mut work = pushes.len();
     for push in pushes {
         let Some(sets) = PushSets::open(tables, push)? else { continue };
@@ -124,11 +124,12 @@ pub(crate) fn resolve_audience(
         if work > PUSHES_IN_AUDIENCE_MAX {
             return Ok(Err(Refusal::CampaignTooLarge(label.to_string())));
         }
-        all |= match who {
+        let terminals = match who {
             Who::Pending => sets.whole(tables, State::Pending)?,
             Who::Delivered => sets.whole(tables, State::Delivered)?,
             Who::Reported(what) => sets.reported(tables, what)?,
         };
+        visit(&sets, terminals)?;
     }
-    Ok(Ok(all))
+    Ok(Ok(()))
 }

@@ -1,18 +1,18 @@
 //! Lists and searches an app's pushes, newest first.
 //!
-//! Apply keeps no index for this, except the one for labels. So a search scans push rows. Each call does a bounded
+//! Only labels and scheduled pushes have indexes; other searches scan push rows. Each call does a bounded
 //! amount of work, and returns where to continue.
 
 use cluster_proto::{
-    AppId, AppReceipt, Message, PushId, State, TerminalNo,
+    AppId, AppReceipt, Level, Message, PushId, State, TerminalNo,
     campaign::PushLabel,
-    rows::{AudienceRow, IdempotencyRow},
+    rows::{AudienceRow, IdempotencyRow, Sender},
 };
 use fabric_core::subscriptions::filter;
 
 use super::{
-    labels,
-    sets::{Counts, PushSets},
+    labels, provenance, scheduled,
+    sets::{Counts, Home, PushSets},
     status::{PushRecord, record},
     stored,
 };
@@ -55,6 +55,25 @@ pub struct PushQuery {
     pub reported: Option<AppReceipt>,
     /// One of these, ascending.
     pub among: Option<Vec<PushId>>,
+    /// It is of this kind.
+    pub kind: Option<ListKind>,
+    /// Its audience is evaluated, so its counts mean something.
+    pub needs_audience: bool,
+    /// Makes [`FoundPush::preview`], because a page cannot hold whole payloads.
+    pub preview: Option<fn(&Message) -> String>,
+}
+
+/// A kind of push that can be listed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ListKind {
+    /// From this kind of sender.
+    From(Sender),
+    /// With any label.
+    Labelled,
+    /// With a time, a pace or stages, and not fully released.
+    Scheduled,
+    /// Scheduled, and held.
+    Held,
 }
 
 /// A push that was asked for.
@@ -68,6 +87,8 @@ pub struct FoundPush {
     pub counts: Counts,
     /// That of [`PushQuery::terminal`].
     pub state: Option<State>,
+    /// The result of [`PushQuery::preview`], or empty.
+    pub preview: String,
 }
 
 /// One page of results.
@@ -92,6 +113,7 @@ impl Tables {
             let last = view.applied().last_push;
             (PushId::new(last.partition(), view.head.oldest_push), PushId(last.0 + 1))
         };
+        let level = self.level();
         self.answered(self.scan_all(|tables| {
             let mut end = query.before.map_or(next, |before| before.min(next));
             if let Some(until_ms) = query.until_ms {
@@ -111,6 +133,8 @@ impl Tables {
                 found: FoundPushes::default(),
                 work: 0,
                 last: None,
+                last_sender: None,
+                level,
             };
             search.run(oldest, end).map(|()| search.found)
         }))
@@ -131,6 +155,9 @@ struct Search<'a, F> {
     found: FoundPushes,
     work: u64,
     last: Option<(PushId, u64)>,
+    /// The last answer of [`Self::sender`], which holds for the rest of its bundle.
+    last_sender: Option<(Home, Sender)>,
+    level: Level,
 }
 
 impl<F: Fn(&Counts, Option<State>) -> bool> Search<'_, F> {
@@ -151,10 +178,47 @@ impl<F: Fn(&Counts, Option<State>) -> bool> Search<'_, F> {
                 let [from, end] = [oldest, end].map(|id| keys::labelled(query.app, label, id));
                 tables.scan_back(&from, end, &mut |key, _| self.look_up(keys::push_in(key)?))
             }
-            (None, None) => {
-                stored::scan_back(tables, oldest..=PushId(end.0 - 1), &mut |push| self.look_at(push))
-            }
+            (None, None) => match query.kind {
+                Some(ListKind::Labelled) => {
+                    let [from, end] = [oldest, end].map(keys::push_labels);
+                    tables.scan_back(&from, end, &mut |key, _| self.look_up(keys::push_in(key)?))
+                }
+                Some(ListKind::Scheduled | ListKind::Held) if self.level >= Level::V0_3 => {
+                    let [from, upto] = [oldest, end].map(|id| keys::scheduled(query.app, id));
+                    tables.scan_back(&from, upto, &mut |key, _| self.look_up(keys::push_in(key)?))?;
+                    // If the page is complete, this stops at its first push.
+                    self.scan(oldest, end.min(scheduled::first_indexed(tables)?))
+                }
+                _ => self.scan(oldest, end),
+            },
         }
+    }
+
+    fn scan(&mut self, oldest: PushId, end: PushId) -> Result<(), StoreError> {
+        let Some(last) = end.0.checked_sub(1) else { return Ok(()) };
+        stored::scan_back(self.tables, oldest..=PushId(last), &mut |push| self.look_at(push))
+    }
+
+    fn is_of_kind(&mut self, push: &PushSets) -> Result<bool, StoreError> {
+        Ok(match self.query.kind {
+            None => true,
+            Some(ListKind::From(sender)) => self.sender(push)? == sender,
+            Some(ListKind::Labelled) => !labels::of(self.tables, push.id)?.0.is_empty(),
+            Some(ListKind::Scheduled) => scheduled::is_scheduled(&push.row),
+            Some(ListKind::Held) => scheduled::is_scheduled(&push.row) && scheduled::is_held(&push.row),
+        })
+    }
+
+    fn sender(&mut self, push: &PushSets) -> Result<Sender, StoreError> {
+        if let Some((_, sender)) =
+            self.last_sender.filter(|(home, _)| *home == push.home && *home != Home::Row)
+        {
+            return Ok(sender);
+        }
+        self.work += WORK_OF_A_READ;
+        let sender = provenance::sender(self.tables, push)?;
+        self.last_sender = Some((push.home, sender));
+        Ok(sender)
     }
 
     fn look_up(&mut self, id: PushId) -> Result<bool, StoreError> {
@@ -182,6 +246,11 @@ impl<F: Fn(&Counts, Option<State>) -> bool> Search<'_, F> {
 
     /// The cheapest question first.
     fn examine(&mut self, sets: PushSets) -> Result<Option<FoundPush>, StoreError> {
+        // Any other push to nobody settles at once.
+        let awaits_audience = sets.row.audience_len == 0 && sets.row.settled_at_ms.is_none();
+        if (self.query.needs_audience && awaits_audience) || !self.is_of_kind(&sets)? {
+            return Ok(None);
+        }
         let id = sets.id;
         let counts = sets.counts();
         let mut state = None;
@@ -206,8 +275,9 @@ impl<F: Fn(&Counts, Option<State>) -> bool> Search<'_, F> {
         let message =
             message.filter(|it| self.query.topic.as_ref().is_none_or(|of| filter::matches(&it.topic, of)));
         Ok(message.map(|message| {
+            let preview = self.query.preview.map(|preview| preview(&message)).unwrap_or_default();
             let record = record(sets.row, Message { payload: Default::default(), ..message }, labels);
-            FoundPush { id, record, counts, state }
+            FoundPush { id, record, counts, state, preview }
         }))
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use cluster_proto::{
     AppId, AppReceipt, Message, PushId, State, TerminalNo, TerminalSet,
     campaign::PushLabels,
-    command::PushOptions,
+    command::{PushOptions, ReleasePlan},
     rows::{PushRow, ReleasePhase, Withdrawn},
 };
 use roaring::RoaringBitmap;
@@ -58,12 +58,12 @@ pub struct ReleaseRecord {
 }
 
 impl Tables {
-    /// Returns a push and its status.
+    /// Returns a push and its status. For the id of a wave, the message and the expiry are that wave's.
     pub fn push(&self, push: PushId) -> Option<PushRecord> {
         self.ask(|view| {
             let Some(push) = PushSets::open(view, push)? else { return Ok(None) };
             let message = push.message(view)?;
-            let PushSets { id, row, .. } = push;
+            let (id, row) = (push.id, PushRow { expires_at_ms: push.expires_at_ms(), ..push.row });
             let labels = if view.agreed.has_labels { labels::of(view, id)? } else { PushLabels::default() };
             Ok(message.map(|message| record(row, message, labels)))
         })
@@ -137,6 +137,9 @@ impl Tables {
 }
 
 pub(super) fn record(row: PushRow, message: Message, labels: PushLabels) -> PushRecord {
+    // The waves of a push that has them only for its texts are no release to report.
+    let is_immediate = row.options.release == Some(ReleasePlan::IMMEDIATE);
+    let release = row.release.filter(|release| !is_immediate || release.phase != ReleasePhase::Done);
     PushRecord {
         labels,
         idempotency_key: row.idempotency,
@@ -148,7 +151,7 @@ pub(super) fn record(row: PushRow, message: Message, labels: PushLabels) -> Push
         audience_len: row.audience_len,
         withdrawn: row.withdrawn,
         settled_at_ms: row.settled_at_ms,
-        release: row.release.map(|release| ReleaseRecord {
+        release: release.map(|release| ReleaseRecord {
             phase: release.phase,
             due_ms: release.due_ms,
             released: release.released,

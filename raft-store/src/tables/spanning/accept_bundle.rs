@@ -4,11 +4,12 @@
 //! pushes to one terminal share a hint.
 
 use cluster_proto::{
-    AppId, LeaderMs, Level, PushKind, Qos, TerminalNo,
+    AppId, LeaderMs, Level, PushId, PushKind, Qos, TerminalNo,
     bundle::Bundle,
-    command::{AcceptBundle, BundledPush},
+    command::{AcceptBundle, AcceptOption, BundledPush},
     encoded::{EncodedMessage, MessageRef},
     link::{DirectPush, DirectPushes, Origin},
+    provenance::{Provenance, SentBy},
     rows::{AppRow, AudienceFilterRow, Sender},
 };
 
@@ -31,7 +32,7 @@ use crate::{
 pub(crate) fn accept(
     txn: &mut Txn<'_>,
     origin: Option<&Origin>,
-    AcceptBundle { pushes, refused }: &AcceptBundle,
+    AcceptBundle { pushes, refused, sender, category }: &AcceptBundle,
 ) -> Result<Applied, StoreError> {
     // In a loop of their own, the lookups wait for memory side by side.
     let cached = pushes.iter().map(|(push, message)| {
@@ -42,6 +43,8 @@ pub(crate) fn accept(
         pushes,
         numbers: cached.collect(),
         origin,
+        token: sender.as_deref().filter(|_| origin.is_none()),
+        category: category.as_deref(),
         app: None,
         direct: Vec::with_capacity(pushes.len()),
     };
@@ -66,6 +69,9 @@ struct Accepting<'a> {
     /// For each push, the cached number of the terminal that it names.
     numbers: Vec<Option<TerminalNo>>,
     origin: Option<&'a Origin>,
+    /// The name of the token that sent the pushes.
+    token: Option<&'a str>,
+    category: Option<&'a str>,
     /// The app of the previous push.
     app: Option<App>,
     /// The pushes of the next hint, by their index.
@@ -92,6 +98,7 @@ impl Accepting<'_> {
         if push.event_of.is_some() || message.retain || message.kind != push.audience.kind() {
             return self.accept_decoded(txn, push, encoded);
         }
+        let category = self.category;
         let idempotency = push.idempotency.as_deref();
         let by_back_end = self.origin.is_none() || idempotency.is_some();
         let Some(app) = self.app(txn, message.app)? else { return Ok(Applied::Refused(Refusal::UnknownApp)) };
@@ -118,17 +125,23 @@ impl Accepting<'_> {
         let content = Content { app: app.id, kind, size, message: NewMessage::Encoded(encoded) };
         let sender = if by_back_end { Sender::BackEnd } else { Sender::Terminal };
         if message.qos != Qos::AtMostOnce
+            && category.is_none()
             && (kind == PushKind::Topic || !app.has_opt_outs)
             && txn.level() >= Level::V0_3
             && let Some(direct) = direct::insert(txn, content, &audience, push, sender)?
         {
+            self.add_provenance(txn, direct.push, push);
             self.direct.push((index, direct));
             return Ok(Applied::Accepted { push: direct.push, audience: len, repeated: false });
         }
-        let filter = AudienceFilterRow { ignores_opt_out: !app.has_opt_outs, ..AudienceFilterRow::default() };
-        let call = Call { idempotency, by_back_end, filter, ..Call::default() };
+        let filter = AudienceFilterRow {
+            ignores_opt_out: !app.has_opt_outs && category.is_none(),
+            ..AudienceFilterRow::default()
+        };
+        let call = Call { idempotency, by_back_end, filter, category, ..Call::default() };
         let new = accept::insert(txn, content, audience, push.ttl_ms, push.options(), call)?;
         let id = new.head.id();
+        self.add_provenance(txn, id, push);
         match as_direct(&new).filter(|_| message.qos != Qos::AtMostOnce) {
             Some(direct) => self.direct.push((index, direct)),
             None => {
@@ -137,6 +150,12 @@ impl Accepting<'_> {
             }
         }
         Ok(Applied::Accepted { push: id, audience: len, repeated: false })
+    }
+
+    fn add_provenance(&self, txn: &mut Txn<'_>, id: PushId, push: &BundledPush) {
+        if let Some(token) = self.token {
+            txn.add_provenance(id, &Provenance::plain(token, &push.audience, push.ttl_ms));
+        }
     }
 
     fn accept_decoded(
@@ -151,7 +170,14 @@ impl Accepting<'_> {
             (Some(terminal), Some(origin)) => accept_push::accept_as_event(txn, origin, terminal, accept),
             // Only an edge has terminals.
             (Some(_), None) => Ok(Applied::Refused(Refusal::Stale)),
-            (None, origin) => accept_push::accept(txn, origin, accept),
+            (None, origin) => match self.token.map(SentBy::new) {
+                Some(sent_by) => {
+                    let mut options = vec![AcceptOption::SentBy(sent_by)];
+                    options.extend(self.category.map(|name| AcceptOption::Category(name.to_owned())));
+                    accept_push::accept_with(txn, accept, options)
+                }
+                None => accept_push::accept(txn, origin, accept),
+            },
         }
     }
 

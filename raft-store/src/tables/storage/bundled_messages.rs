@@ -2,6 +2,8 @@
 //!
 //! The row is a version byte, followed by one record per push: the lowest byte of its id, the length of its message (4
 //! bytes), and the message in postcard. A bundle spans fewer than 256 ids, so that byte identifies the push.
+//!
+//! A second record with the same byte holds the push's [`Provenance`]. It omits a sender that equals the one before.
 
 use std::borrow::Cow;
 
@@ -9,6 +11,7 @@ use cluster_proto::{
     Message, PushId,
     codec::{append_value, decode_value},
     encoded::EncodedMessage,
+    provenance::{Provenance, WrittenRequest},
 };
 
 use super::{error::StoreError, value::Stored as _};
@@ -35,34 +38,82 @@ impl<'a> NewMessage<'a> {
 
 /// A row that is being written.
 #[derive(Debug)]
-pub(super) struct BundledMessages(Vec<u8>);
+pub(super) struct BundledMessages {
+    bytes: Vec<u8>,
+    /// The sender in the last provenance.
+    sender: String,
+}
 
 impl BundledMessages {
     pub(super) fn with_capacity(capacity: usize) -> Self {
         let mut bytes = Vec::with_capacity(capacity);
         bytes.push(VERSION);
-        Self(bytes)
+        Self { bytes, sender: String::new() }
     }
 
     pub(super) fn len(&self) -> usize {
-        self.0.len()
+        self.bytes.len()
     }
 
     pub(super) fn append(&mut self, id: PushId, message: NewMessage<'_>) {
-        let start = self.0.len() + HEADER_LEN;
-        self.0.extend([id.0 as u8, 0, 0, 0, 0]);
-        match message {
+        self.append_record(id, |bytes| match message {
             // Writing to a vector cannot fail, and a message contains nothing that postcard rejects.
-            NewMessage::Decoded(message) => drop(append_value(message, &mut self.0)),
-            NewMessage::Encoded(message) => self.0.extend_from_slice(message.as_bytes()),
+            NewMessage::Decoded(message) => drop(append_value(message, bytes)),
+            NewMessage::Encoded(message) => bytes.extend_from_slice(message.as_bytes()),
+        });
+    }
+
+    /// Adds the provenance of the push whose message was added last.
+    pub(super) fn append_provenance(&mut self, id: PushId, Provenance { sender, request }: &Provenance<'_>) {
+        let new_sender = Some(&**sender).filter(|sender| *sender != self.sender);
+        if let Some(sender) = new_sender {
+            sender.clone_into(&mut self.sender);
         }
-        let len = (self.0.len() - start) as u32;
-        self.0[start - size_of::<u32>()..start].copy_from_slice(&len.to_be_bytes());
+        self.append_record(id, |bytes| drop(append_value(&(new_sender, request), bytes)));
+    }
+
+    fn append_record(&mut self, id: PushId, write: impl FnOnce(&mut Vec<u8>)) {
+        let start = self.bytes.len() + HEADER_LEN;
+        self.bytes.extend([id.0 as u8, 0, 0, 0, 0]);
+        write(&mut self.bytes);
+        let len = (self.bytes.len() - start) as u32;
+        self.bytes[start - size_of::<u32>()..start].copy_from_slice(&len.to_be_bytes());
     }
 
     pub(super) fn into_bytes(self) -> Vec<u8> {
-        self.0
+        self.bytes
     }
+}
+
+/// Returns a row with only the records of one push.
+pub(super) fn extract(key: &[u8], row: &[u8], id: PushId) -> Result<Vec<u8>, StoreError> {
+    let message = find(key, row, id)?;
+    let mut alone = BundledMessages::with_capacity(message.size());
+    alone.append(id, NewMessage::Decoded(&message));
+    if let Some(provenance) = find_provenance(key, row, id)? {
+        alone.append_provenance(id, &provenance);
+    }
+    Ok(alone.into_bytes())
+}
+
+/// Decodes the provenance of a push, if it has one.
+pub(crate) fn find_provenance(
+    key: &[u8],
+    row: &[u8],
+    id: PushId,
+) -> Result<Option<Provenance<'static>>, StoreError> {
+    let damaged = || StoreError::damaged(Provenance::NAME, key);
+    let (mut previous_id, mut sender) = (None, "");
+    for record in records(row).filter(|record| previous_id.replace(record[0]) == Some(record[0])) {
+        let (new_sender, rest) =
+            postcard::take_from_bytes::<Option<&str>>(&record[HEADER_LEN..]).map_err(|_| damaged())?;
+        sender = new_sender.unwrap_or(sender);
+        if record[0] == id.0 as u8 {
+            let request: WrittenRequest<'_> = decode_value(rest).map_err(|_| damaged())?;
+            return Ok(Some(Provenance { sender: sender.to_owned().into(), request }));
+        }
+    }
+    Ok(None)
 }
 
 /// Decodes the message of a push that the bundle has.
@@ -84,7 +135,7 @@ fn records(row: &[u8]) -> impl Iterator<Item = &[u8]> {
 
 #[cfg(test)]
 mod tests {
-    use cluster_proto::{AppId, MessageProperties, PushKind, Qos};
+    use cluster_proto::{AppId, Audience, MessageProperties, PushKind, Qos};
 
     use super::*;
 
@@ -120,6 +171,25 @@ mod tests {
         let all = row(&[255, 256, 300]);
         assert_eq!(find(b"k", &all, PushId(256)), Ok(message(256)));
         assert_eq!(find(b"k", &all, PushId(255)), Ok(message(255)));
+    }
+
+    #[test]
+    fn a_run_of_pushes_stores_its_sender_once_and_an_extracted_push_keeps_it() {
+        let (mut row, audience) = (BundledMessages::with_capacity(0), Audience::All);
+        let pushes = [(1, Some("shop")), (2, None), (3, Some("shop")), (4, Some("crm"))]
+            .map(|(id, sender)| (PushId(id), sender.map(|sender| Provenance::plain(sender, &audience, id))));
+        for (id, provenance) in &pushes {
+            row.append(*id, NewMessage::Decoded(&message(id.0)));
+            provenance.iter().for_each(|provenance| row.append_provenance(*id, provenance));
+        }
+        let shared = row.into_bytes();
+        assert_eq!(shared.windows(4).filter(|bytes| bytes == b"shop").count(), 1);
+        for (id, provenance) in pushes {
+            for row in [&shared, &extract(b"k", &shared, id).expect("stored")] {
+                assert_eq!(find(b"k", row, id), Ok(message(id.0)));
+                assert_eq!(find_provenance(b"k", row, id).expect("readable"), provenance);
+            }
+        }
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use cluster_proto::{AppId, TerminalNo, rows::Attributes};
 use roaring::RoaringBitmap;
 
-use super::spellings;
+use super::{spellings, users};
 use crate::tables::{
     Tables,
     storage::{
@@ -20,15 +20,36 @@ use crate::tables::{
 impl Tables {
     /// The keys of the tags of an app, or the values of one, that begin so: at most `limit`, the shortest first.
     pub fn tag_names(&self, app: AppId, key: Option<&str>, beginning: &str, limit: usize) -> Vec<String> {
+        self.tag_names_after(app, key, beginning, None, limit)
+    }
+
+    /// Continues [`Self::tag_names`] after a name, which need not exist any more.
+    pub fn tag_names_after(
+        &self,
+        app: AppId,
+        key: Option<&str>,
+        beginning: &str,
+        after: Option<&str>,
+        limit: usize,
+    ) -> Vec<String> {
         let all = key.map_or_else(|| keys::tags_of(app), |key| keys::tag_values(app, key));
-        self.answered(self.scan_all(|tables| names(tables, &all, beginning, limit)))
+        self.answered(self.scan_all(|tables| names(tables, &all, beginning, after, limit)))
     }
 }
 
 /// One search for each name, and two for each length at most: texts lie by their length first.
-fn names(tables: &impl Read, all: &Key, beginning: &str, limit: usize) -> Result<Vec<String>, StoreError> {
+fn names(
+    tables: &impl Read,
+    all: &Key,
+    beginning: &str,
+    after: Option<&str>,
+    limit: usize,
+) -> Result<Vec<String>, StoreError> {
     let mut names = Vec::new();
     let mut from = keys::texts_from(all, beginning.len(), beginning);
+    if let Some(after) = after {
+        from = from.max(keys::prefix_end(&keys::texts_from(all, after.len(), after)));
+    }
     while names.len() < limit {
         let mut next = None;
         tables.scan(&from, keys::prefix_end(all), &mut |key, _| {
@@ -55,6 +76,7 @@ pub(super) fn follow(
     after: &Attributes,
 ) -> Result<(), StoreError> {
     spellings::follow_alias(txn, app, no, before.alias.as_deref(), after.alias.as_deref());
+    users::follow(txn, app, no, before.alias.as_deref(), after.alias.as_deref())?;
     let before = rows(app, no, before);
     let after = rows(app, no, after);
     for key in before.iter().filter(|key| !after.contains(key)) {

@@ -161,6 +161,21 @@ pub(crate) fn payload(push: PushId) -> Key {
     Builder::new(tag::PAYLOAD).u64(push.0).done()
 }
 
+/// push → its sender and request, if the push is in no bundle.
+pub(crate) fn provenance(push: PushId) -> Key {
+    Builder::new(tag::PROVENANCE).u64(push.0).done()
+}
+
+/// (app, push): the push has a schedule, and is not fully released.
+pub(crate) fn scheduled(app: AppId, push: PushId) -> Key {
+    Builder::new(tag::SCHEDULED).u32(app.0).u64(push.0).done()
+}
+
+/// → the first push id that can have a [`scheduled`] key. Absent if no push was stored when that index began.
+pub(crate) fn first_scheduled() -> Key {
+    Builder::new(tag::SCHEDULED).done()
+}
+
 /// (push, target, number, packet id): this delivery was handed out, and the session will resume it.
 pub(crate) fn handed_out(push: PushId, target: TerminalNo, no: TerminalNo, packet_id: u16) -> Key {
     Builder::new(tag::HANDED_OUT).u64(push.0).u32(target.0).u32(no.0).u16(packet_id).done()

@@ -7,6 +7,7 @@ use std::{cell::RefCell, collections::BTreeMap, sync::Arc};
 
 use cluster_proto::{
     AppId, PushId, State, TerminalNo,
+    provenance::Provenance,
     rows::{OwedValue, PushRow, Sender},
 };
 
@@ -189,6 +190,16 @@ impl Txn<'_> {
         }
     }
 
+    /// Stores the provenance of the push that was just stored: in its bundle, or else in a row of its own.
+    #[inline]
+    pub(crate) fn add_provenance(&mut self, id: PushId, provenance: &Provenance<'_>) {
+        // A push that gets rows of its own closes the bundle.
+        match &mut self.bundles.open {
+            Some(messages) => messages.append_provenance(id, provenance),
+            None => self.insert(keys::provenance(id), provenance),
+        }
+    }
+
     fn open_bundle(&mut self, app: AppId, sender: Sender, first: PushId) {
         let (mut bundle, mut capacity) = (Bundle::new(app, sender, first, self.now_ms()), 0);
         // The bundles of one entry tend to be equally large.
@@ -252,7 +263,7 @@ impl Txn<'_> {
         let row = self.get(&key)?.unwrap_or_default();
         self.delete(key.clone());
         for id in ids {
-            self.put(keys::payload(*id), &bundled_messages::find(&key, &row, *id)?);
+            self.insert_bytes(keys::payload(*id), bundled_messages::extract(&key, &row, *id)?);
         }
         self.bundles.change(bundle.last(), Bundle::set_messages_apart);
         Ok(())

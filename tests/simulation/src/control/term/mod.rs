@@ -310,7 +310,12 @@ impl Term {
         if open.is_full() {
             cx.reach(Branch::FullBundle);
         }
-        let body = CommandBody::AcceptBundle(AcceptBundle { pushes: open.close(), refused: 0 });
+        let body = CommandBody::AcceptBundle(AcceptBundle {
+            pushes: open.close(),
+            refused: 0,
+            category: None,
+            sender: Some("shop".to_owned()),
+        });
         self.propose(cx, &[Command::own(body)], vec![Proposer::Bundle(calls)]);
     }
 
@@ -396,7 +401,7 @@ impl Term {
                 Effect::Direct(all) if is_full => {
                     all.pushes.heads().for_each(|it| cx.oracle.hint_lost(it.push))
                 }
-                Effect::Revoked { .. } | Effect::AttributesChanged(_) if is_full => {
+                Effect::Revoked { .. } | Effect::AttributesChanged(_) | Effect::SignedOut(_) if is_full => {
                     self.are_credentials_unknown = true
                 }
                 Effect::Cancelled(_) | Effect::LoginsChanged | Effect::AgreementChanged if is_full => {}
