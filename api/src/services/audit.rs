@@ -91,18 +91,23 @@ pub(super) fn given<const N: usize>(values: [(&str, Option<u64>); N]) -> String 
 
 /// Its beginning; the rest is not even written.
 fn clipped(what: impl Display) -> String {
-    struct Bounded(String);
+    bounded(what, WHAT_LEN_MAX).unwrap_or_else(|beginning| beginning + "…")
+}
+
+/// Formats a value. If that takes more than `len_max` bytes, stops there and returns the beginning as an error.
+pub(super) fn bounded(what: impl Display, len_max: usize) -> Result<String, String> {
+    struct Bounded(String, usize);
     impl fmt::Write for Bounded {
         fn write_str(&mut self, more: &str) -> fmt::Result {
-            let fits = more.floor_char_boundary(WHAT_LEN_MAX - self.0.len());
+            let fits = more.floor_char_boundary(self.1 - self.0.len());
             self.0.push_str(&more[..fits]);
             if fits == more.len() { Ok(()) } else { Err(fmt::Error) }
         }
     }
-    let mut text = Bounded(String::new());
+    let mut text = Bounded(String::new(), len_max);
     match write!(text, "{what}") {
-        Ok(()) => text.0,
-        Err(_) => text.0 + "…",
+        Ok(()) => Ok(text.0),
+        Err(_) => Err(text.0),
     }
 }
 

@@ -33,7 +33,9 @@ async fn each_push_of_a_batch_is_answered_in_its_place() {
     let requests =
         vec![push("a"), push("a/#"), keyed("b"), keyed("b"), keyed("other"), urgent, of_other, push("e")];
     let request = with_admin(&leader.member, admin::PushBatchRequest { requests });
-    let results = client.push_batch(request).await.expect("answered").into_inner().results;
+    let admin::PushBatchResponse { results, failed } =
+        client.push_batch(request).await.expect("answered").into_inner();
+    assert_eq!((failed, results[0].code_name(), results[6].code_name()), (4, "", "NOT_FOUND"));
     let expected = [
         Code::Ok,
         Code::InvalidArgument,

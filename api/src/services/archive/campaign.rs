@@ -22,6 +22,16 @@ impl Services {
         label: PushLabel,
     ) -> Result<admin::CampaignStatus, Status> {
         self.linearize().await?;
+        let totals = self.campaign_totals(app, &label).await?;
+        totals.ok_or_else(|| status::refusal(&Refusal::UnknownLabel(label.to_string())))
+    }
+
+    /// Returns `None` if no stored push has the label.
+    pub(super) async fn campaign_totals(
+        &self,
+        app: AppId,
+        label: &PushLabel,
+    ) -> Result<Option<admin::CampaignStatus>, Status> {
         let log_index = self.tables.applied().index;
         let mut answer = admin::CampaignStatus::default();
         let mut sums = admin::StatusResponse { log_index, ..Default::default() };
@@ -42,14 +52,12 @@ impl Services {
             for push in &turn {
                 pushes::count(&mut sums, &push.counts);
                 sums.expires_at_ms = sums.expires_at_ms.max(self.tables.true_ms(push.expires_at_ms));
+                sums.audience_unknown |= push.counts.audience == 0 && !push.is_settled;
                 answer.pushes += 1;
                 answer.unsettled += u64::from(!push.is_settled);
             }
         }
-        match answer.pushes {
-            0 => Err(status::refusal(&Refusal::UnknownLabel(label.to_string()))),
-            _ => Ok(admin::CampaignStatus { status: Some(sums), ..answer }),
-        }
+        Ok((answer.pushes > 0).then_some(admin::CampaignStatus { status: Some(sums), ..answer }))
     }
 
     /// Of those that are there now: a back-end that goes on pushing must not keep it from ending.

@@ -1,17 +1,23 @@
 //! Searches for the pushes that match a request. Each page examines a bounded number of pushes.
 
-use cluster_proto::{AppReceipt, PushId, State, admin, campaign::LABELS_MAX};
+use cluster_proto::{AppReceipt, PushId, State, admin, campaign::LABELS_MAX, rows::Sender};
 use fabric_core::subscriptions::filter::{Filter, validate_filter};
-use raft_store::tables::{FoundPush, PushQuery};
+use raft_store::{
+    Tables,
+    tables::{FoundPush, ListKind, PushQuery},
+};
 use tonic::Status;
 
-use super::condition::Condition;
+use super::{condition::Condition, preview};
 use crate::{
     auth::Caller,
     reason::Reason,
     services::{Services, page, pushes, validate},
     status,
 };
+
+/// The longest audience expression in a list, in bytes. Whole ones could exceed the message size limit of gRPC clients.
+const TO_LEN_MAX: usize = 256;
 
 pub(super) struct Listing {
     services: Services,
@@ -46,6 +52,9 @@ impl Services {
             before: (asked.before > 0).then_some(PushId(asked.before)),
             topic: given(asked.topic).map(topic_filter).transpose()?,
             labels: asked.labels.iter().enumerate().map(label).collect::<Result<_, _>>()?,
+            kind: kind(asked.kind)?,
+            needs_audience: condition.is_some(),
+            preview: preview::for_caller(caller),
             ..PushQuery::default()
         };
         self.linearize().await?;
@@ -69,6 +78,19 @@ impl Services {
     }
 }
 
+fn kind(asked: i32) -> Result<Option<ListKind>, Status> {
+    let unknown =
+        |_| validate::wrong(Reason::FieldInvalid, "kind", "must be a ListKind, such as LIST_KIND_SCHEDULED");
+    Ok(match admin::ListKind::try_from(asked).map_err(unknown)? {
+        admin::ListKind::Any => None,
+        admin::ListKind::BackEnd => Some(ListKind::From(Sender::BackEnd)),
+        admin::ListKind::Campaign => Some(ListKind::Labelled),
+        admin::ListKind::Scheduled => Some(ListKind::Scheduled),
+        admin::ListKind::Held => Some(ListKind::Held),
+        admin::ListKind::Terminal => Some(ListKind::From(Sender::Terminal)),
+    })
+}
+
 fn topic_filter(text: String) -> Result<String, Status> {
     match validate_filter(&text) {
         Ok(Filter::Shared { .. }) => {
@@ -89,15 +111,11 @@ impl Listing {
             let found = tables.find_pushes(&query, limit, |counts, state| {
                 condition.is_none_or(|it| it.holds(counts, state))
             });
-            let listed = |FoundPush { id, record, counts, state }| admin::ListedPush {
-                status: Some(pushes::response(tables, id, &record, &counts, log_index)),
-                state: state.map(target_state).unwrap_or_default().into(),
-            };
             let (next, looked_until_ms) =
                 found.next.map_or((0, 0), |(push, at_ms)| (push.0, tables.true_ms(at_ms)));
             (
                 admin::PushesPage {
-                    pushes: found.pushes.into_iter().map(listed).collect(),
+                    pushes: found.pushes.into_iter().map(|push| listed(tables, push, log_index)).collect(),
                     next,
                     looked_until_ms,
                 },
@@ -109,6 +127,18 @@ impl Listing {
         self.query = (page.next > 0 && self.left > 0)
             .then_some(PushQuery { before: Some(PushId(page.next)), ..query });
         Ok(Some(page))
+    }
+}
+
+pub(super) fn listed(tables: &Tables, push: FoundPush, log_index: u64) -> admin::ListedPush {
+    let FoundPush { id, record, counts, state, preview } = push;
+    let mut status = pushes::response(tables, id, &record, &counts, log_index);
+    status.to_cut |= status.to.len() > TO_LEN_MAX;
+    status.to.truncate(status.to.floor_char_boundary(TO_LEN_MAX));
+    admin::ListedPush {
+        status: Some(status),
+        state: state.map(target_state).unwrap_or_default().into(),
+        preview,
     }
 }
 

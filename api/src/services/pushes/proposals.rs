@@ -7,17 +7,24 @@ use std::{
 };
 
 use cluster_proto::{
+    Level,
     bundle::OpenBundle,
     command::{AcceptBundle, AcceptOption, AcceptPush, BundledPush},
 };
-use raft_store::{Applied, Command, CommandBody, ControlGroup, ProposeError, Proposed};
+use raft_store::{Applied, Command, CommandBody, ProposeError, Proposed};
+
+use super::provenance;
+use crate::{auth::Caller, services::Services};
 
 pub(super) struct Proposals<'a> {
-    group: &'a ControlGroup,
+    services: &'a Services,
+    caller: &'a Caller,
     uses_bundles: bool,
     /// About how many more pushes will be added.
     expected: usize,
     open: Option<OpenBundle<BundledPush>>,
+    /// The category of all pushes in `open`.
+    category: Option<String>,
     /// Each command with its number of pushes.
     proposed: VecDeque<(Proposed, usize)>,
     /// The results of the last command that were not returned yet.
@@ -27,12 +34,19 @@ pub(super) struct Proposals<'a> {
 }
 
 impl<'a> Proposals<'a> {
-    pub(super) fn new(group: &'a ControlGroup, uses_bundles: bool, expected: usize) -> Self {
+    pub(super) fn new(
+        services: &'a Services,
+        caller: &'a Caller,
+        uses_bundles: bool,
+        expected: usize,
+    ) -> Self {
         Self {
-            group,
+            services,
+            caller,
             uses_bundles,
             expected,
             open: None,
+            category: None,
             proposed: VecDeque::new(),
             results: vec::IntoIter::default(),
             common: repeat_n(Err(ProposeError::Unknown), 0),
@@ -41,9 +55,14 @@ impl<'a> Proposals<'a> {
 
     /// Adds a push after all earlier ones. It is proposed at the latest by [`Self::next_result`].
     pub(super) fn add(&mut self, push: AcceptPush, options: Vec<AcceptOption>) {
-        if !(self.uses_bundles && options.is_empty() && push.may_bundle()) {
+        let category = if let [AcceptOption::Category(name)] = &options[..] { Some(name) } else { None };
+        if !(self.uses_bundles && (options.is_empty() || category.is_some()) && push.may_bundle()) {
             self.close_bundle();
-            return self.propose(CommandBody::accept_push(push, options));
+            return self.propose(self.unbundled(push, options));
+        }
+        if self.category.as_ref() != category {
+            self.close_bundle();
+            self.category = category.cloned();
         }
         let open = self.open.get_or_insert_with(|| OpenBundle::with_room(self.expected, &push.message));
         self.expected = self.expected.saturating_sub(1);
@@ -67,14 +86,30 @@ impl<'a> Proposals<'a> {
         self.results.next().map(Ok).or_else(|| self.common.next()).unwrap_or(Err(ProposeError::Unknown))
     }
 
+    fn unbundled(&self, push: AcceptPush, mut options: Vec<AcceptOption>) -> CommandBody {
+        let tables = &self.services.tables;
+        if tables.level() < Level::V0_3 {
+            return CommandBody::accept_push(push, options);
+        }
+        let act = provenance::audit(tables, self.caller, &push, &options);
+        options.push(AcceptOption::SentBy(provenance::sent_by(self.caller, &push.audience)));
+        CommandBody::accept_push(push, options).audited(act)
+    }
+
     fn close_bundle(&mut self) {
         if let Some(open) = self.open.take() {
-            self.propose(CommandBody::AcceptBundle(AcceptBundle { pushes: open.close(), refused: 0 }));
+            let sender = Some(self.caller.name.clone());
+            self.propose(CommandBody::AcceptBundle(AcceptBundle {
+                pushes: open.close(),
+                refused: 0,
+                sender,
+                category: self.category.clone(),
+            }));
         }
     }
 
     fn propose(&mut self, body: CommandBody) {
         let pushes = body.pushes();
-        self.proposed.push_back((self.group.propose_all(&[Command::own(body)]), pushes));
+        self.proposed.push_back((self.services.group().propose_all(&[Command::own(body)]), pushes));
     }
 }
