@@ -1,8 +1,10 @@
-//! Prints the results of commands as text, tables or JSON. No other module of the command line writes to standard
+//! Prints the results of commands as text, tables, JSON or CSV. No other module of the command line writes to standard
 //! output or standard error.
 //!
 //! Devices and users choose many of the printed names, so all control characters are escaped here.
 
+pub(super) mod csv;
+mod push_origin;
 pub(super) mod push_status;
 pub(super) mod restored;
 
@@ -17,15 +19,37 @@ use unicode_width::UnicodeWidthStr as _;
 
 use super::Failure;
 
-/// Standard output, as text or as JSON.
+/// Standard output, as text, as JSON, or as CSV that is made from the JSON.
 #[derive(Debug)]
 pub(super) struct Out {
     json: bool,
+    csv: Option<csv::Layout>,
+    has_headings: bool,
 }
 
 impl Out {
     pub(super) fn new(json: bool) -> Self {
-        Self { json }
+        Self { json, csv: None, has_headings: false }
+    }
+
+    pub(super) fn csv(layout: csv::Layout) -> Self {
+        Self { json: true, csv: Some(layout), has_headings: false }
+    }
+
+    /// Ends the output of a command that succeeded. An empty list gets its CSV headings here.
+    pub(super) fn finish(&mut self) -> Result<(), Failure> {
+        self.csv.map_or(Ok(()), |layout| self.records(layout, &[(); 0]))
+    }
+
+    fn records(&mut self, layout: csv::Layout, value: &impl Serialize) -> Result<(), Failure> {
+        let value = serde_json::to_value(value).map_err(|error| Failure::Refused(error.to_string()))?;
+        let line = |cells: &Vec<String>| harmless(&cells.join(",")) + "\r\n";
+        if !std::mem::replace(&mut self.has_headings, true) {
+            // Without a byte order mark, Excel does not read the file as UTF-8.
+            write(&format!("\u{feff}{}", line(&layout.headings())));
+        }
+        write(&layout.records(&value).iter().map(line).collect::<String>());
+        Ok(())
     }
 
     /// Prints `value` with `--json`, and otherwise the text that `human` returns.
@@ -44,11 +68,24 @@ impl Out {
 
     /// Prints JSON, even without `--json`.
     pub(super) fn json<T: Serialize>(&mut self, value: &T) -> Result<(), Failure> {
+        if let Some(layout) = self.csv {
+            return self.records(layout, value);
+        }
         let text = serde_json::to_string(value).map_err(|error| Failure::Refused(error.to_string()))?;
         self.text(&text);
         Ok(())
     }
 
+    pub(super) fn is_csv(&self) -> bool {
+        self.csv.is_some()
+    }
+
+    /// Returns whether cursors and gaps need a note, because the output has no place for them.
+    pub(super) fn is_for_people(&self) -> bool {
+        !self.json || self.is_csv()
+    }
+
+    /// Returns whether results must be passed as JSON values, which is also true for CSV.
     pub(super) fn is_json(&self) -> bool {
         self.json
     }
@@ -66,20 +103,41 @@ impl Out {
         }
     }
 
-    /// Prints the next items of a streamed JSON array, whose brackets the caller prints with [`Self::part`].
+    /// Prints the next items of a streamed JSON array, whose brackets the caller prints with [`Self::frame`].
     pub(super) fn items<T: Serialize>(&mut self, items: &[T], are_first: bool) -> Result<(), Failure> {
+        if let Some(layout) = self.csv {
+            return self.records(layout, &items);
+        }
         let array = serde_json::to_string(items).map_err(|error| Failure::Refused(error.to_string()))?;
         let comma = if are_first || items.is_empty() { "" } else { "," };
         self.part(&format!("{comma}{}", &array[1..array.len() - 1]));
         Ok(())
     }
 
+    /// Prints the JSON around [`Self::items`], and nothing in other formats.
+    pub(super) fn frame(&mut self, text: &str) {
+        if self.json && !self.is_csv() {
+            self.part(text);
+        }
+    }
+
     /// Prints text without a line ending.
     pub(super) fn part(&mut self, text: &str) {
-        let mut stdout = io::stdout().lock();
-        if stdout.write_all(harmless(text).as_bytes()).and_then(|()| stdout.flush()).is_err() {
-            // The reader has closed the pipe (`carillon … | head`), so there is no reason to continue.
-            process::exit(0);
+        write(&harmless(text));
+    }
+}
+
+fn write(text: &str) {
+    let mut stdout = io::stdout().lock();
+    match stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush()) {
+        Ok(()) => {}
+        // The reader has closed the pipe (`carillon … | head`), so there is no reason to continue.
+        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => process::exit(0),
+        // An export to a full disk must not look complete.
+        Err(error) => {
+            let failure = Failure::Unknown(format!("the output is incomplete: {error}"));
+            complain(&failure);
+            process::exit(failure.code().into());
         }
     }
 }

@@ -276,8 +276,8 @@ fn the_audit_log_says_who_changed_what_from_where() {
     actions.retain(|action| *action != "cluster.init");
     assert_eq!(
         actions.join(" "),
-        "token.issue app.create app.update webhook.set webhook.remove push.hold push.resume push.cancel terminal.update \
-         terminal.kick terminal.revoke terminal.delete cluster.settings app.delete token.revoke node.remove \
+        "token.issue app.create app.update push.schedule webhook.set webhook.remove push.hold push.resume \
+         push.cancel terminal.update terminal.kick terminal.revoke terminal.delete cluster.settings app.delete token.revoke node.remove \
          node.remove.failed leader.transfer"
     );
     let of = |action: &str| records.iter().find(|record| record["action"] == action).unwrap();

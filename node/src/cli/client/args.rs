@@ -38,4 +38,10 @@ pub(in crate::cli) struct ClientArgs {
     /// Print the result as JSON
     #[arg(long, global = true)]
     pub json: bool,
+    /// Print a list as CSV for spreadsheets
+    #[arg(long, global = true)]
+    pub csv: bool,
+    /// The columns for `--csv`.
+    #[arg(skip)]
+    pub csv_layout: Option<crate::cli::output::csv::Layout>,
 }

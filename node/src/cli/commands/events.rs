@@ -89,7 +89,7 @@ fn none_chosen(choice: &admin::EventChoice) -> String {
 /// Prints one line per event, or with `--json` one object per message. A broken stream is resumed after the last
 /// message.
 async fn follow(args: EventsArgs, client: &mut Client, out: &mut Out) -> Result<(), Failure> {
-    if !out.is_json() {
+    if out.is_for_people() {
         let choice = chosen(client).await?;
         if in_words(&choice).is_none() {
             note(&none_chosen(&choice));
@@ -102,7 +102,7 @@ async fn follow(args: EventsArgs, client: &mut Client, out: &mut Out) -> Result<
         until_now: !args.follow,
     };
     let read = read(&mut request, client, out).await;
-    if !out.is_json() && !request.cursor.is_empty() {
+    if out.is_for_people() && !request.cursor.is_empty() {
         note(&format!("continue with --from {}", request.cursor));
     }
     read
@@ -132,7 +132,7 @@ async fn read(request: &mut admin::EventsRequest, client: &mut Client, out: &mut
 }
 
 fn show(message: &admin::EventsResponse, out: &mut Out) -> Result<(), Failure> {
-    if out.is_json() {
+    if !out.is_for_people() {
         let events: Vec<_> = message.events.iter().map(api::event_as_json).collect();
         let mut json = json!({ "cursor": message.cursor, "missed": message.missed, "events": events });
         if let Some(gap) = message.lost {
@@ -144,6 +144,9 @@ fn show(message: &admin::EventsResponse, out: &mut Out) -> Result<(), Failure> {
         note(&restored::gap_words("events", gap));
     } else if message.missed {
         note("events were missed: they are no longer stored");
+    }
+    if out.is_csv() {
+        return out.json(&message.events.iter().map(api::event_as_json).collect::<Vec<_>>());
     }
     message.events.iter().for_each(|event| out.text(&line(event)));
     Ok(())

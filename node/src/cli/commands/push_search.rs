@@ -1,31 +1,44 @@
 //! Commands about many pushes or many terminals: `carillon pushes`, `status --label`, `cancel --label`, and `explain`
 //! without a terminal. They call the `Archive` service.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::BTreeMap;
 
-use clap::Args;
+use clap::{Args, ValueEnum};
 use cluster_proto::{admin, campaign::PushLabel};
+use jiff::{Timestamp, civil::Date, tz::TimeZone};
 use raft_store::{MachineClock as _, SystemClock};
 use serde_json::{Value, json};
 
 use crate::{
     cli::{
         Failure,
-        client::{Client, args::ClientArgs, rpc},
+        client::{Client, args::ClientArgs, level, rpc},
         output::{Out, Table, note, push_status::PushStatus, table, time},
     },
     config::parse_duration,
 };
 
 const PAGE_LEN: u64 = 1_000;
+const DAY_MS: u64 = 86_400_000;
+/// The longest audience or text in a table, in characters.
+const CELL_CHARS_MAX: usize = 40;
 /// The state columns of a breakdown by tag. A state without terminals is omitted.
 const STATES: [&str; 7] = ["delivered", "sent", "pending", "expired", "cancelled", "collapsed", "dropped"];
 
 #[derive(Debug, Args)]
 pub(super) struct PushesArgs {
-    /// Only pushes accepted within this duration [default: all stored pushes]
-    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
-    since: Option<Duration>,
+    /// Only pushes accepted within this duration, or from this date (UTC) or time on [default: all stored pushes]
+    #[arg(long, value_name = "DURATION", value_parser = |text: &str| parse_time(text, 0))]
+    since: Option<u64>,
+    /// Only pushes accepted up to and including this date (UTC), before this time, or at least this long ago
+    #[arg(long, value_name = "DATE", value_parser = |text: &str| parse_time(text, DAY_MS))]
+    until: Option<u64>,
+    /// Only pushes of this kind
+    #[arg(long, value_name = "KIND")]
+    kind: Option<Kind>,
+    /// The same as --kind scheduled
+    #[arg(long, conflicts_with = "kind")]
+    scheduled: bool,
     /// Only pushes to this topic, or to topics that match this filter with + and #
     #[arg(long, value_name = "TOPIC")]
     topic: Option<String>,
@@ -46,22 +59,65 @@ pub(super) struct PushesArgs {
     /// Continue an earlier list with the pushes older than this one
     #[arg(long, value_name = "PUSH")]
     before: Option<u64>,
-    /// Maximum number of pushes to list; 0 lists all
-    #[arg(long, value_name = "N", default_value_t = 100)]
+    /// Maximum number of pushes to list; 0 lists all, which is the default with --csv
+    #[arg(long, value_name = "N", default_value_t = 100, default_value_if("csv", "true", "0"))]
     limit: u64,
     #[command(flatten)]
     pub shared: ClientArgs,
 }
 
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum Kind {
+    /// Sent through the API
+    BackEnd,
+    /// With a label
+    Campaign,
+    /// With a time, pace or stages, and not fully released; includes held pushes
+    Scheduled,
+    /// With a release that is held
+    Held,
+    /// Published by a terminal or a bridge
+    Terminal,
+}
+
+/// Parses a duration before now, a time or a date, and returns milliseconds since the Unix epoch. A date stands for the
+/// time `into_day_ms` after its start.
+fn parse_time(text: &str, into_day_ms: u64) -> Result<u64, String> {
+    let ms = |time: Timestamp| u64::try_from(time.as_millisecond()).unwrap_or(0);
+    if let Ok(time) = text.parse() {
+        return Ok(ms(time));
+    }
+    // `str::parse` would drop a time of day that has no offset.
+    if let Ok(day) = Date::strptime("%F", text).and_then(|date| date.to_zoned(TimeZone::UTC)) {
+        return Ok(ms(day.timestamp()) + into_day_ms);
+    }
+    let ago = parse_duration(text)
+        .map_err(|why| format!("{why}; a date is written 2027-01-02, and a time 2027-01-02T09:00+01:00"))?;
+    Ok(SystemClock.read().wall_ms.saturating_sub(ago.as_millis().try_into().unwrap_or(u64::MAX)))
+}
+
 /// Lists the matching pushes page by page. With `--json`, prints one push per line.
 pub(super) async fn list(args: PushesArgs, client: &mut Client, out: &mut Out) -> Result<(), Failure> {
-    let back_ms = args.since.map_or(u64::MAX, |since| since.as_millis().try_into().unwrap_or(u64::MAX));
+    level::require_level_8(&[("--kind", args.kind.is_some()), ("--scheduled", args.scheduled)], client)
+        .await?;
+    let kind = match args.kind.or(args.scheduled.then_some(Kind::Scheduled)) {
+        None => admin::ListKind::Any,
+        Some(Kind::BackEnd) => admin::ListKind::BackEnd,
+        Some(Kind::Campaign) => admin::ListKind::Campaign,
+        Some(Kind::Scheduled) => admin::ListKind::Scheduled,
+        Some(Kind::Held) => admin::ListKind::Held,
+        Some(Kind::Terminal) => admin::ListKind::Terminal,
+    };
     let mut columns =
         vec!["PUSH", "ACCEPTED", "TOPIC", "AUDIENCE", "DELIVERED", "SENT", "PENDING", "OTHER", "LABELS"];
     columns.extend(args.terminal.as_ref().map(|_| "TERMINAL"));
+    columns.extend(["DUE", "SENDER", "TO", "TEXT"]);
     let mut request = admin::ListPushesRequest {
         app: client.app.clone(),
-        since_ms: SystemClock.read().wall_ms.saturating_sub(back_ms),
+        since_ms: args.since.unwrap_or_default(),
+        // 0 would mean no bound.
+        until_ms: args.until.map_or(0, |ms| ms.max(1)),
+        kind: kind.into(),
         topic: args.topic.unwrap_or_default(),
         labels: args.labels.iter().map(PushLabel::to_string).collect(),
         terminal: args.terminal.unwrap_or_default(),
@@ -100,9 +156,12 @@ fn terminal_state(push: &admin::ListedPush) -> Option<String> {
     (push.state() != admin::TargetState::Unspecified).then(|| push.state().as_str_name().to_ascii_lowercase())
 }
 
-fn as_json(push: admin::ListedPush) -> Value {
+pub(super) fn as_json(push: admin::ListedPush) -> Value {
     let state = terminal_state(&push);
     let mut json = json!(PushStatus::from(push.status.unwrap_or_default()));
+    if !push.preview.is_empty() {
+        json["preview"] = push.preview.into();
+    }
     if let Some(state) = state {
         json["terminal_state"] = state.into();
     }
@@ -110,19 +169,45 @@ fn as_json(push: admin::ListedPush) -> Value {
 }
 
 fn row(push: admin::ListedPush) -> Vec<String> {
-    let state = terminal_state(&push);
+    let (state, summary) = (terminal_state(&push), summary(&push));
     let status = push.status.unwrap_or_default();
     let admin::StatusResponse { audience, delivered, sent, pending, .. } = status;
     let mut row = vec![status.push.to_string(), time(status.accepted_at_ms), status.topic.clone()];
+    let status = PushStatus::from(status);
     let other = audience.saturating_sub(delivered + sent + pending);
-    row.extend([audience, delivered, sent, pending, other].map(|count| count.to_string()));
-    row.push(
-        Some(PushStatus::from(status).labels())
-            .filter(|text| !text.is_empty())
-            .unwrap_or_else(|| "-".to_owned()),
-    );
-    row.extend(state);
+    row.push(status.audience());
+    row.extend([delivered, sent, pending, other].map(|count| count.to_string()));
+    row.push(Some(status.labels()).filter(|text| !text.is_empty()).unwrap_or_else(|| "-".to_owned()));
+    row.extend(state.into_iter().chain(summary));
     row
+}
+
+/// Returns the cells DUE, SENDER, TO and TEXT.
+pub(super) fn summary(push: &admin::ListedPush) -> [String; 4] {
+    use admin::ReleasePhase::{Held, HeldLow, WaitingForTime};
+    let Some(status) = &push.status else { return Default::default() };
+    let due = match status.release.as_ref().map(|release| (release.phase(), release.next_at_ms)) {
+        Some((WaitingForTime, at_ms)) if !status.waits_for_device => time(at_ms),
+        Some((Held | HeldLow, _)) => "held".to_owned(),
+        _ => String::new(),
+    };
+    let sender = if status.from_terminal { "(terminal)" } else { &status.sender };
+    [due.as_str(), sender, &status.to, &push.preview].map(|text| {
+        match text.char_indices().nth(CELL_CHARS_MAX) {
+            Some((end, _)) => format!("{}…", &text[..end]),
+            None if text.is_empty() => "-".to_owned(),
+            None => text.to_owned(),
+        }
+    })
+}
+
+pub(super) fn sums_json(sums: &PushStatus) -> Value {
+    let mut status = json!(sums);
+    if let Some(status) = status.as_object_mut() {
+        // These fields make sense only for a single push.
+        status.retain(|name, _| !["push", "topic", "recalled"].contains(&name.as_str()));
+    }
+    status
 }
 
 pub(super) async fn campaign(
@@ -138,11 +223,7 @@ pub(super) async fn campaign(
         client.call(request, rpc!(archive.campaign)).await?
     };
     let sums = PushStatus::from(status.unwrap_or_default());
-    let mut status = json!(sums);
-    if let Some(status) = status.as_object_mut() {
-        // These fields make sense only for a single push.
-        status.retain(|name, _| !["push", "topic", "recalled"].contains(&name.as_str()));
-    }
+    let status = sums_json(&sums);
     let json =
         json!({ "label": label.to_string(), "pushes": pushes, "unsettled": unsettled, "status": status });
     out.result(&json, || {
@@ -185,4 +266,16 @@ fn tags_table(tags: &[admin::TagStates]) -> String {
         first.into_iter().chain(counts).collect()
     };
     table(&heads.iter().map(String::as_str).collect::<Vec<_>>(), &tags.iter().map(row).collect::<Vec<_>>())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_date_covers_its_whole_day_and_a_time_needs_an_offset() {
+        assert_eq!([0, DAY_MS].map(|ms| parse_time("1970-01-02", ms)), [Ok(DAY_MS), Ok(2 * DAY_MS)]);
+        assert_eq!(parse_time("1970-01-02T01:00+01:00", DAY_MS), Ok(DAY_MS));
+        assert!(parse_time("1970-01-02T01:00", 0).is_err() && parse_time("1970-02-30", 0).is_err());
+    }
 }

@@ -4,6 +4,7 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use clap::Args;
 use cluster_proto::admin;
 use serde::Serialize;
+use serde_json::{Value, json};
 
 use crate::cli::{
     Failure,
@@ -56,7 +57,7 @@ pub(super) async fn run(args: ReceiptsArgs, client: &mut Client, out: &mut Out) 
                     is_first = false;
                 }
                 Ok(None) if !args.follow => {
-                    if !out.is_json() {
+                    if out.is_for_people() {
                         note(&format!("continue with --from {}", request.cursor));
                     }
                     return Ok(());
@@ -79,7 +80,7 @@ struct Message {
     began_at: u64,
     deltas: Vec<Delta>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    lost: Option<serde_json::Value>,
+    lost: Option<Value>,
 }
 
 #[derive(Serialize)]
@@ -97,7 +98,7 @@ struct Delta {
 }
 
 fn show(message: admin::ReceiptsResponse, is_first: bool, out: &mut Out) -> Result<(), Failure> {
-    if out.is_json() {
+    if !out.is_for_people() {
         let deltas = message.deltas.into_iter().map(|delta| Delta {
             push: delta.push,
             state: delta.state,
@@ -132,6 +133,10 @@ fn show(message: admin::ReceiptsResponse, is_first: bool, out: &mut Out) -> Resu
             ));
             continue;
         }
+        if out.is_csv() {
+            out.json(&csv_rows(&delta, message.at_ms, message.coalesced))?;
+            continue;
+        }
         let reason = if delta.reason.is_empty() { String::new() } else { format!(" ({})", delta.reason) };
         let ids = if delta.ids.is_empty() { String::new() } else { format!(": {}", delta.ids.join(" ")) };
         let push = delta.push;
@@ -140,4 +145,19 @@ fn show(message: admin::ReceiptsResponse, is_first: bool, out: &mut Out) -> Resu
         out.text(&format!("{at}  push {push}  {state}{reason} {terminals}{ids}{how}"));
     }
     Ok(())
+}
+
+/// Returns one row for each terminal that a delta names, or else one with their number.
+fn csv_rows(delta: &admin::ReceiptDelta, at_ms: u64, coalesced: bool) -> Vec<Value> {
+    let row = |terminals: u64, terminal: &str| {
+        json!({
+            "at_ms": at_ms, "push": delta.push, "state": delta.state, "reason": delta.reason,
+            "terminals": terminals, "terminal": terminal, "coalesced": coalesced,
+        })
+    };
+    if delta.ids.is_empty() {
+        vec![row(delta.terminals, "")]
+    } else {
+        delta.ids.iter().map(|id| row(1, id)).collect()
+    }
 }

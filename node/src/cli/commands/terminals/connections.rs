@@ -97,7 +97,7 @@ pub(super) async fn unregistered(
             break;
         }
     }
-    if !after.is_empty() && !out.is_json() {
+    if !after.is_empty() && out.is_for_people() {
         note(&format!("there may be more: continue with --after {after:?}"));
     }
     let listed: Vec<_> =
