@@ -1,0 +1,143 @@
+import { type Audience, checked } from './audience.js';
+import { pushAll } from './batch.js';
+import { Campaign, type FunnelBy } from './campaign.js';
+import { type Config, resolve } from './config.js';
+import { CarillonError } from './errors.js';
+import type { Methods, Types } from './generated/methods.js';
+import { type Message, pushRequest } from './message.js';
+import { events, type Receipt, receipts, type StreamOptions } from './streams.js';
+import { Transport } from './transport.js';
+
+/** A client for one app. Create one, and share it. */
+export class Carillon {
+  readonly #transport: Transport;
+
+  constructor(config: Config = {}) {
+    this.#transport = new Transport(resolve(config));
+  }
+
+  /** Calls a method of the API by its name, with the same failover and retries as the methods below. */
+  call<M extends Exclude<keyof Methods, 'Pushes_PushBatch'>>(
+    method: M,
+    request: Methods[M]['request'],
+  ): Promise<Methods[M]['response']> {
+    return this.#transport.call(method, request);
+  }
+
+  /** Signs the previous user out and this one in. Pass the credential to the terminal. */
+  async signIn(terminal: string, user: string, options: Types['SignInOptions'] = {}): Promise<Types['Credential']> {
+    const { credential } = await this.call('Terminals_SignIn', { ...options, id: terminal, user });
+    return credential!;
+  }
+
+  /** Returns a new credential, or null if the user is no longer signed in on the terminal. */
+  async renew(
+    terminal: string,
+    user: string,
+    options: Types['RenewOptions'] = {},
+  ): Promise<Types['Credential'] | null> {
+    try {
+      return await this.call('Terminals_RenewCredential', { ...options, id: terminal, user });
+    } catch (error) {
+      if (error instanceof CarillonError && error.reason === 'NOT_SIGNED_IN') return null;
+      throw error;
+    }
+  }
+
+  /** Removes everything of the user from the terminal. Does nothing if it has another user by now. */
+  async signOut(terminal: string, user: string): Promise<Types['SignOutResponse']> {
+    if (!user) throw new TypeError('signOut needs the user; without one it would sign out anybody');
+    return this.call('Terminals_SignOut', { id: terminal, user });
+  }
+
+  /** Stops the pushes of a category to a user, or all pushes if there is no category. */
+  async optOut(user: string, category?: string): Promise<void> {
+    await this.call('Audiences_OptOut', { aliases: [user], category });
+  }
+
+  /** Undoes `optOut` with the same arguments. */
+  async optIn(user: string, category?: string): Promise<void> {
+    await this.call('Audiences_OptIn', { aliases: [user], category });
+  }
+
+  /** Returns once the push is stored. */
+  async push(audience: Audience, message: Message): Promise<Types['PushResponse']> {
+    return this.call('Pushes_Push', pushRequest(audience, message));
+  }
+
+  /** Sends any number of independent pushes. Throws a BatchError unless all were accepted. */
+  async pushAll(pushes: Iterable<readonly [Audience, Message]>): Promise<Types['PushResponse'][]> {
+    return pushAll(
+      this.#transport,
+      Array.from(pushes, (push) => pushRequest(...push)),
+    );
+  }
+
+  /** Sends a campaign once: the same call again returns the same campaign. */
+  campaign(name: string, audience: Audience, message: Message): Promise<Campaign> {
+    return Campaign.send(this.#transport, name, audience, message);
+  }
+
+  /** Counts the terminals in each delivery state. */
+  status(push: number): Promise<Types['StatusResponse']> {
+    return this.call('Pushes_Status', { push });
+  }
+
+  /** Counts those whom a push was for, reached, and was opened by. */
+  funnel(push: number, by: FunnelBy = 'terminal'): Promise<Types['FunnelResponse']> {
+    return this.call('Archive_Funnel', { push, by });
+  }
+
+  /** Says why a terminal has or lacks a push. */
+  explain(push: number, terminal: string): Promise<Types['ExplainResponse']> {
+    return this.call('Pushes_Explain', { push, terminal });
+  }
+
+  /** Recalls a push from every terminal that does not have it yet. */
+  recall(push: number): Promise<Types['StatusResponse']> {
+    return this.call('Pushes_Cancel', { push });
+  }
+
+  /** Lists the terminals of an audience. */
+  async *terminals(audience: Audience): AsyncGenerator<Types['Terminal']> {
+    for await (const page of this.pages('Terminals_ListPage', { audience: checked(audience) })) yield* page.terminals;
+  }
+
+  /** Lists the users who have a terminal. */
+  async *users(prefix?: string): AsyncGenerator<Types['ListedAlias']> {
+    for await (const page of this.pages('Terminals_ListAliases', { prefix })) yield* page.aliases;
+  }
+
+  /** Lists the stored pushes that match, newest first. */
+  async *pushes(filter: Types['ArchiveListPage'] = {}): AsyncGenerator<Types['ListedPush']> {
+    for await (const page of this.pages('Archive_ListPage', filter)) yield* page.pushes;
+  }
+
+  /** Yields every page of a method whose response has `next`. */
+  async *pages<M extends PagedMethod>(
+    method: M,
+    request: Methods[M]['request'],
+  ): AsyncGenerator<Methods[M]['response']> {
+    for (;;) {
+      const page = await this.#transport.call(method, request);
+      yield page;
+      if (!page.next) return;
+      // Pushes are paged backwards by id, and everything else forwards by name.
+      request = { ...request, [typeof page.next === 'number' ? 'before' : 'after']: page.next };
+    }
+  }
+
+  /** Yields every receipt at least once. */
+  receipts(options: StreamOptions = {}): AsyncGenerator<Receipt> {
+    return receipts(this.#transport, options);
+  }
+
+  /** Yields every event at least once. */
+  events(options: StreamOptions = {}): AsyncGenerator<Types['Event']> {
+    return events(this.#transport, options);
+  }
+}
+
+type PagedMethod = {
+  [M in keyof Methods]: Methods[M]['response'] extends { next: unknown } ? M : never;
+}[keyof Methods];

@@ -1,0 +1,18 @@
+export { type Audience, to } from './audience.js';
+export { BatchError } from './batch.js';
+export type { Campaign, FunnelBy, Reminder } from './campaign.js';
+export { Carillon } from './client.js';
+export type { Config } from './config.js';
+export {
+  AuthError,
+  CarillonError,
+  ConflictError,
+  InvalidRequestError,
+  LimitError,
+  NotFoundError,
+  UnavailableError,
+} from './errors.js';
+export type { Methods, Types } from './generated/methods.js';
+export { days, hours, type Message, minutes } from './message.js';
+export { type CursorStore, fileCursor, GapError, type Receipt, type StreamOptions } from './streams.js';
+export { verifyWebhook, type WebhookPost, WebhookVerificationError } from './webhook.js';

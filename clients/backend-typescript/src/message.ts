@@ -1,0 +1,59 @@
+// Converts a message, as callers write it, to the API's request.
+
+import { type Audience, checked } from './audience.js';
+import { mapValues } from './codec.js';
+import type { Types } from './generated/methods.js';
+
+export const minutes = (count: number): number => Math.round(count * 60_000);
+export const hours = (count: number): number => minutes(count * 60);
+export const days = (count: number): number => hours(count * 24);
+
+/** A notification's fields, the API's other fields of a push, and shorthands. */
+export type Message = Types['Notification'] &
+  Types['PushFields'] & {
+    /** The idempotency key. Default: a random one, which covers the library's own retries. */
+    key?: string;
+    /** Translations by language tag, of the same kind as the message's own content, which is the default. */
+    texts?: Record<string, Types['Notification'] | string | Uint8Array>;
+    /** Releases the push at this instant. */
+    at?: Date;
+    /** Releases the push at this time in each terminal's zone, such as `2027-01-02T09:00`. */
+    atLocal?: string;
+    /** What happens in the zones where `atLocal` has passed. Default: `send`. */
+    ifPast?: 'send' | 'skip' | 'next-day';
+    /** What one device must do so that its user's other devices no longer need the push. */
+    enough?: 'opened' | 'delivered';
+  };
+
+function withoutUndefined<T extends object>(fields: T): T | undefined {
+  const entries = Object.entries(fields).filter(([, value]) => value !== undefined);
+  return entries.length > 0 ? (Object.fromEntries(entries) as T) : undefined;
+}
+
+/** A misspelt value is passed on for the node to refuse. */
+function enumValue<T>(prefix: string, value?: string): T {
+  return (value && prefix + value.toUpperCase().replace('-', '_')) as T;
+}
+
+function translation(content: Types['Notification'] | string | Uint8Array): Types['Text'] {
+  if (typeof content === 'string') return { text: content };
+  return content instanceof Uint8Array ? { payload: content } : { notification: content };
+}
+
+export function pushRequest(audience: Audience, message: Message): Types['PushRequest'] {
+  const { title, body, link, image, data, key, texts, at, atLocal, ifPast, enough, release, ...fields } = message;
+  const schedule = withoutUndefined<Types['Release']>({
+    at: at?.toISOString(),
+    atLocal,
+    ifPast: enumValue('IF_PAST_', ifPast),
+  });
+  return {
+    notification: withoutUndefined({ title, body, link, image, data }),
+    idempotencyKey: key,
+    texts: texts && mapValues(texts, translation),
+    enough: enumValue('ENOUGH_', enough),
+    release: withoutUndefined({ ...release, ...schedule }),
+    ...fields,
+    audience: checked(audience),
+  };
+}

@@ -1,0 +1,77 @@
+// Calls a method, with failover between nodes and the retries that the method allows.
+
+import { randomUUID } from 'node:crypto';
+import { decode, toJson, toQuery } from './codec.js';
+import type { Settings } from './config.js';
+import { CarillonError, UnavailableError } from './errors.js';
+import { type Methods, ROUTES } from './generated/methods.js';
+import { attempt, type Request } from './http.js';
+import { Budget, isTransient, mayHaveTakenEffect } from './retry.js';
+
+/** A call that can be repeated gives a node this share of its time, so that a frozen node cannot use it all up. */
+const ATTEMPT_SHARE = 1 / 3;
+
+function httpRequest(method: keyof Methods, { ...fields }: Record<string, unknown>): Request {
+  const route = ROUTES[method];
+  const path = route.path.replace(/{(\w+)}/g, (_, name: string) => {
+    const value = String(fields[name] ?? '');
+    if (!value) throw new TypeError(`${method} needs \`${name}\``);
+    delete fields[name];
+    return encodeURIComponent(value);
+  });
+  const request = { verb: route.verb, path, newConnection: route.retry === 'unsafe' };
+  return route.body
+    ? { ...request, body: toJson(fields) }
+    : { ...request, path: `${path}?${toQuery(fields).join('&')}` };
+}
+
+export class Transport {
+  readonly #settings: Settings;
+  #node = 0;
+
+  constructor(settings: Settings) {
+    this.#settings = settings;
+  }
+
+  budget(): Budget {
+    return new Budget(this.#settings.timeoutMs);
+  }
+
+  /** Adds the app, and the fields that make a retry harmless. All attempts must have the same. */
+  complete(method: keyof Methods, request: object): Record<string, unknown> & { idempotencyKey?: string } {
+    const fields: Record<string, unknown> = { ...request };
+    if (ROUTES[method].app) fields.app ??= this.#settings.app || 'default';
+    if (method === 'Pushes_Push') fields.idempotencyKey ||= randomUUID();
+    if (method === 'Terminals_SignIn' || method === 'Terminals_SignOut') fields.requestedAtMs ??= Date.now();
+    return fields;
+  }
+
+  async call<M extends keyof Methods>(
+    method: M,
+    given: Methods[M]['request'],
+    budget = this.budget(),
+  ): Promise<Methods[M]['response']> {
+    const { retry, response } = ROUTES[method];
+    const { urls, timeoutMs } = this.#settings;
+    const fields = this.complete(method, given);
+    const request = httpRequest(method, fields);
+    const attemptMs = retry === 'unsafe' ? timeoutMs : timeoutMs * ATTEMPT_SHARE;
+    for (;;) {
+      const node = this.#node;
+      try {
+        const json = await attempt(urls[node]!, request, this.#settings, Math.min(attemptMs, budget.leftMs));
+        return decode(json, response) as Methods[M]['response'];
+      } catch (error) {
+        if (!(error instanceof CarillonError)) throw error;
+        // Concurrent calls that fail at one node move on only once.
+        if (error instanceof UnavailableError && node === this.#node) this.#node = (node + 1) % urls.length;
+        budget.outcomeUnknown ||= retry !== 'safe' && mayHaveTakenEffect(error);
+        const mayRetry = retry === 'unsafe' ? error.code === 'UNAVAILABLE' : isTransient(error);
+        if (mayRetry && (await budget.wait(error.retryAfterMs))) continue;
+        error.outcomeUnknown = budget.outcomeUnknown;
+        error.key = fields.idempotencyKey;
+        throw error;
+      }
+    }
+  }
+}

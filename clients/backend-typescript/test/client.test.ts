@@ -1,0 +1,116 @@
+import { inspect } from 'node:util';
+import { Webhook } from 'standardwebhooks';
+import { expect, test, vi } from 'vitest';
+import { resolve } from '../src/config.js';
+import { days, GapError, hours, to, verifyWebhook, WebhookVerificationError } from '../src/index.js';
+import { collect } from './collect.js';
+import { mock, refuse } from './mock.js';
+
+test('values cannot change the structure of an audience', () => {
+  expect(to.user('x\\" or all').expression).toBe('alias:"x\\\\\\" or all"');
+  expect(() => to.compare('fw', '<', '1 or all')).toThrow(TypeError);
+  expect(() => to.user()).toThrow(TypeError);
+});
+
+test('audiences keep their grouping, and chains stay flat', () => {
+  const all = to.everyone();
+  expect(all.union(all).union(all).except(all.intersect(all)).expression).toBe(
+    '(all or all or all) and not (all and all)',
+  );
+});
+
+test('a missing audience, id or user never means everybody', async () => {
+  const { carillon } = await mock({});
+  await expect(carillon.terminals(undefined!).next()).rejects.toThrow('expected an audience');
+  await expect(carillon.call('Terminals_Get', { id: '' })).rejects.toThrow('needs `id`');
+  await expect(carillon.signOut('tv', '')).rejects.toThrow('needs the user');
+});
+
+test('64-bit integers become numbers or errors, and digits in text stay text', async () => {
+  const { carillon } = await mock(
+    { push: '9007199254740991', droppedByReason: { offline: '2' }, labels: { push: '7' } },
+    { push: '9007199254740993' },
+  );
+  expect(await carillon.status(1)).toEqual({
+    push: 2 ** 53 - 1,
+    droppedByReason: { offline: 2 },
+    labels: { push: '7' },
+  });
+  await expect(carillon.status(1)).rejects.toThrow(RangeError);
+  await expect(carillon.push(to.everyone(), { ttlMs: NaN })).rejects.toThrow('NaN');
+});
+
+test('only loopback addresses default to plain HTTP, and printing a client shows no token', async () => {
+  const { urls } = resolve({ nodes: ['127.0.0.1:1', 'push.example:1'], token: 't', ca: '' });
+  expect(urls.map((url) => url.protocol)).toEqual(['http:', 'https:']);
+  expect(inspect((await mock()).carillon, { depth: null })).not.toContain('secret');
+});
+
+test('paging continues past an empty page', async () => {
+  const { carillon, urls } = await mock({ pushes: [], next: '5' }, { pushes: [{}], next: '0' });
+  expect(await collect(carillon.pushes())).toHaveLength(1);
+  expect(urls[1]).toContain('before=5');
+});
+
+test('a cursor is saved only after its items were handled, and a gap must be acknowledged', async () => {
+  const { carillon } = await mock({ cursor: 'b', events: [{}], missed: true });
+  const cursor = { load: () => 'a', save: vi.fn() };
+  await expect(carillon.events({ cursor }).next()).rejects.toThrow(GapError);
+  const events = carillon.events({ cursor, onGap: () => {} });
+  await events.next();
+  expect(cursor.save).not.toHaveBeenCalled();
+  await events.next();
+  expect(cursor.save).toHaveBeenCalledWith('b');
+});
+
+test('renewal returns null only if the user is signed out', async () => {
+  const { carillon } = await mock(
+    refuse('FAILED_PRECONDITION', 'NOT_SIGNED_IN'),
+    refuse('UNAUTHENTICATED', 'TOKEN_EXPIRED'),
+  );
+  expect(await carillon.renew('tv', 'u7')).toBeNull();
+  await expect(carillon.renew('tv', 'u7')).rejects.toThrow();
+});
+
+test("a reminder keeps its campaign's local time and category, and spares users who opened", async () => {
+  const { carillon, bodies } = await mock({ push: '7' });
+  const sale = await carillon.campaign('sale', to.everyone(), {
+    title: 'Sale',
+    texts: { es: { title: 'Rebajas' } },
+    atLocal: '2027-03-27T09:00',
+    ifPast: 'next-day',
+    category: 'marketing',
+  });
+  await sale.remind({ afterMs: days(2), title: 'Last day' });
+  await sale.remind({ afterMs: hours(4), per: 'terminal', title: 'Today' });
+  expect(bodies[0]).toMatchObject({
+    idempotencyKey: 'campaign:sale',
+    texts: { es: { notification: { title: 'Rebajas' } } },
+    release: { ifPast: 'IF_PAST_NEXT_DAY' },
+  });
+  expect(bodies[1]).toEqual({
+    app: 'shop',
+    audience: { expression: 'delivered:7 and not users(opened:7)' },
+    lateAudience: true,
+    notification: { title: 'Last day' },
+    release: { atLocal: '2027-03-29T09:00:00' },
+    category: 'marketing',
+    labels: { campaign: 'sale' },
+    idempotencyKey: 'reminder:7:172800000',
+  });
+  expect(bodies[2]!.audience).toEqual({ expression: '(delivered:7 or pending:7) and not opened:7' });
+});
+
+test('a webhook post is refused if it is changed, old or unsigned', () => {
+  const secret = `whsec_${btoa('k'.repeat(24))}`;
+  const signed = (at: Date) =>
+    new Headers({
+      'Webhook-Id': 'm',
+      'Webhook-Timestamp': String(Math.floor(+at / 1000)),
+      'Webhook-Signature': `v1,b2xk ${new Webhook(secret).sign('m', at, '{}')}`,
+    });
+  expect(verifyWebhook(secret, signed(new Date()), '{}')).toEqual({});
+  expect(() => verifyWebhook(secret, signed(new Date()), '{ }')).toThrow(WebhookVerificationError);
+  expect(() => verifyWebhook(secret, signed(new Date(1000)), '{}')).toThrow(WebhookVerificationError);
+  expect(() => verifyWebhook(secret, {}, '{}')).toThrow(WebhookVerificationError);
+});

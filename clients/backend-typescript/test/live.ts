@@ -1,0 +1,86 @@
+// Runs against real nodes. scripts/check-backends.sh compiles it outside the checkout, beside the installed package.
+
+import { deepEqual, equal, ok, rejects } from 'node:assert/strict';
+import { once } from 'node:events';
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { buffer } from 'node:stream/consumers';
+import { test } from 'node:test';
+import { BatchError, Carillon, days, fileCursor, NotFoundError, to, verifyWebhook } from 'carillon-backend';
+import { collect } from './collect.js';
+
+const carillon = new Carillon({ app: 'typescript' });
+const AWKWARD = 'é\\" or all, (a+b)&c=%41';
+const ids = Array.from({ length: 1001 }, (_, index) => `tv-${index}`);
+const tv = to.terminal('tv-0');
+await carillon.call('Apps_Create', { name: 'typescript' });
+await carillon.call('Terminals_Register', {
+  terminals: [...ids.map((id) => ({ id, tags: { fw: '2.1' } })), { id: 'a/b:kick', alias: AWKWARD }],
+});
+
+test('lists page, and awkward names and bytes arrive unchanged', async () => {
+  equal((await collect(carillon.terminals(to.compare('fw', '<', '2.3')))).length, ids.length);
+  equal((await collect(carillon.terminals(to.user(AWKWARD)))).length, 1);
+  equal((await carillon.call('Terminals_Get', { id: 'a/b:kick' })).alias, AWKWARD);
+  const payload = Buffer.from([0, 255]);
+  const { push } = await carillon.push(tv, { topic: 'raw', payload });
+  deepEqual((await carillon.call('Archive_Content', { push })).payload, payload);
+});
+
+test('a certificate with another name is refused before anything is sent', async () => {
+  const call = new Carillon({ serverName: 'other', timeoutMs: 300 }).push(tv, { title: 'Hello' });
+  await rejects(call, { reason: 'CONNECTION_FAILED', outcomeUnknown: false });
+});
+
+test('a refusal in the second batch is thrown with its position', async () => {
+  await rejects(
+    carillon.pushAll([...ids, 'unknown'].map((id) => [to.terminal(id), { title: 'Hello' }])),
+    (error: BatchError) => error.accepted.size === ids.length && error.failed.get(ids.length) instanceof NotFoundError,
+  );
+});
+
+test("a node's webhook post verifies", async (t) => {
+  const server = createServer().listen(0, '127.0.0.1');
+  t.after(() => server.close().closeAllConnections());
+  await once(server, 'listening');
+  const posted = once(server, 'request');
+  const { secret } = await carillon.call('Apps_SetWebhook', {
+    url: `http://127.0.0.1:${(server.address() as AddressInfo).port}`,
+  });
+  await carillon.push(tv, { title: 'Hello' });
+  const [request] = await posted;
+  equal(verifyWebhook(secret, request.headers, await buffer(request)).type, 'carillon.receipts');
+  await carillon.call('Apps_RemoveWebhook', {});
+});
+
+test('a user leaves nothing to the next, and cannot renew', async () => {
+  await carillon.signIn('box', 'u1');
+  const { push } = await carillon.push(to.user('u1'), { title: 'Shipped' });
+  await carillon.signIn('box', 'u2');
+  equal((await carillon.status(push)).dropped, 1);
+  equal(await carillon.renew('box', 'u1'), null);
+  ok(await carillon.renew('box', 'u2'));
+  ok((await carillon.signOut('box', 'u2')).signedOut);
+});
+
+test('a campaign and its reminder are sent once, and recalled together', async () => {
+  await carillon.signIn('phone', 'u3', { language: 'es', timeZone: 'Europe/Madrid', tags: { plan: 'plus' } });
+  const audience = to.hasTag('plan').intersect(to.language('es')).intersect(to.zone('Europe/Madrid'));
+  for (const repeated of [false, true]) {
+    const sale = await carillon.campaign('sale', audience, { title: 'Sale', texts: { es: { title: 'Rebajas' } } });
+    equal((await sale.remind({ afterMs: days(2), title: 'Last day' })).repeated, repeated);
+    equal((await sale.status('language')).rows[0]?.name, 'es');
+    if (repeated) equal((await sale.recall()).pushes, 2);
+  }
+});
+
+test('pushes are accepted once while the leader is killed, and receipts resume', async () => {
+  const cursor = fileCursor('cursor');
+  await collect(carillon.receipts({ cursor, fromNow: true }));
+  const calls = ids.slice(0, 30).map(async (id) => (await carillon.push(to.terminal(id), { title: 'Hello' })).push);
+  await Promise.race(calls);
+  process.kill(Number(process.env.LEADER_PID), 'SIGKILL');
+  const sent = [...(await Promise.all(calls)), (await carillon.push(tv, { title: 'Again' })).push];
+  const accepted = (await collect(carillon.receipts({ cursor }))).filter(({ state }) => state === 'accepted');
+  deepEqual(new Set(accepted.map(({ push }) => push)), new Set(sent));
+});
