@@ -1,0 +1,39 @@
+"""Send Carillon pushes from a back-end."""
+
+from . import to
+from .audience import Audience
+from .batch import BatchError
+from .campaign import Campaign
+from .client import Carillon
+from .errors import AuthError, CarillonError, ConflictError, InvalidRequestError, LimitError, NotFoundError, UnavailableError
+from .generated import types
+from .message import Message, days, hours, minutes
+from .streams import CursorStore, FileCursor, GapError, Receipt
+from .webhook import WebhookPost, WebhookVerificationError, verify_webhook
+
+__all__ = [
+    "Audience",
+    "AuthError",
+    "BatchError",
+    "Campaign",
+    "Carillon",
+    "CarillonError",
+    "ConflictError",
+    "CursorStore",
+    "FileCursor",
+    "GapError",
+    "InvalidRequestError",
+    "LimitError",
+    "Message",
+    "NotFoundError",
+    "Receipt",
+    "UnavailableError",
+    "WebhookPost",
+    "WebhookVerificationError",
+    "days",
+    "hours",
+    "minutes",
+    "to",
+    "types",
+    "verify_webhook",
+]

@@ -1,0 +1,82 @@
+"""Calls a method, with failover between nodes and the retries that the method allows."""
+
+import re
+import time
+import uuid
+from collections.abc import Mapping
+from typing import Any
+from urllib.parse import quote, urlencode
+
+from .codec import decode, to_json, to_query
+from .errors import CarillonError, UnavailableError
+from .generated.methods import ROUTES
+from .http import Node, Request
+from .retry import Budget, is_transient, may_have_taken_effect
+
+# A call that can be repeated gives a node this share of its time, so that a frozen node cannot use it all up.
+_ATTEMPT_SHARE = 1 / 3
+
+
+def _http_request(method: str, given: Mapping[str, Any]) -> Request:
+    route, fields = ROUTES[method], dict(given)
+
+    def take(name: re.Match[str]) -> str:
+        value = str(fields.pop(name[1], ""))
+        if not value:
+            raise ValueError(f"{method} needs `{name[1]}`")
+        return quote(value, safe="")
+
+    path = re.sub(r"{(\w+)}", take, route["path"])
+    if not route["body"]:
+        path += "?" + urlencode(list(to_query(fields)), quote_via=quote)
+    return Request(route["verb"], path, to_json(fields) if route["body"] else None, new_connection=route["retry"] == "unsafe")
+
+
+class Transport:
+    def __init__(self, nodes: list[Node], app: str, timeout_ms: int) -> None:
+        if timeout_ms <= 0:
+            raise ValueError("`timeout_ms` must be positive")
+        self._nodes = nodes
+        self._app = app
+        self._timeout_ms = timeout_ms
+        self._node = 0
+
+    def close(self) -> None:
+        for node in self._nodes:
+            node.close()
+
+    def budget(self) -> Budget:
+        return Budget(self._timeout_ms)
+
+    def complete(self, method: str, request: Mapping[str, Any]) -> dict[str, Any]:
+        """Adds the app, and the fields that make a retry harmless. All attempts must have the same."""
+        fields = {key: value for key, value in request.items() if value is not None}
+        if ROUTES[method]["app"]:
+            fields.setdefault("app", self._app)
+        if method == "Pushes_Push" and not fields.get("idempotency_key"):
+            fields["idempotency_key"] = str(uuid.uuid4())
+        if method in ("Terminals_SignIn", "Terminals_SignOut"):
+            fields.setdefault("requested_at_ms", time.time_ns() // 1_000_000)
+        return fields
+
+    def call(self, method: str, given: Mapping[str, Any], budget: Budget | None = None) -> Any:
+        budget = budget or self.budget()
+        retry, response = ROUTES[method]["retry"], ROUTES[method]["response"]
+        fields = self.complete(method, given)
+        request = _http_request(method, fields)
+        attempt_ms = self._timeout_ms if retry == "unsafe" else self._timeout_ms * _ATTEMPT_SHARE
+        while True:
+            node = self._node
+            try:
+                return decode(self._nodes[node].attempt(request, min(attempt_ms, budget.left_ms)), response)
+            except CarillonError as error:
+                # Concurrent calls that fail at one node move on only once.
+                if isinstance(error, UnavailableError) and node == self._node:
+                    self._node = (node + 1) % len(self._nodes)
+                budget.outcome_unknown |= retry != "safe" and may_have_taken_effect(error)
+                may_retry = error.code == "UNAVAILABLE" if retry == "unsafe" else is_transient(error)
+                if may_retry and budget.wait(error.retry_after_ms):
+                    continue
+                error.outcome_unknown = budget.outcome_unknown
+                error.key = fields.get("idempotency_key")
+                raise

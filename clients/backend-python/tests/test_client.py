@@ -1,0 +1,109 @@
+from datetime import UTC, datetime
+
+import pytest
+from carillon_backend import AuthError, FileCursor, GapError, WebhookVerificationError, config, days, hours, to, verify_webhook
+from servers import refuse
+from standardwebhooks.webhooks import Webhook
+
+ALL = to.everyone()
+
+
+def test_values_cannot_change_the_structure_of_an_audience():
+    assert to.user(r"x\" or all").expression == r'alias:"x\\\" or all"'
+    with pytest.raises(ValueError):
+        to.compare("fw", "<", "1 or all")
+
+
+def test_audiences_keep_their_grouping_and_chains_stay_flat():
+    assert ((ALL | ALL | ALL) - (ALL & ALL)).expression == "(all or all or all) and not (all and all)"
+
+
+@pytest.mark.parametrize(
+    "mistake",
+    [
+        lambda carillon: carillon.push(to.user("u7") and ALL),
+        lambda carillon: carillon.push(to.user()),
+        lambda carillon: carillon.push("all"),
+        lambda carillon: carillon.push(ALL, at=datetime(2027, 1, 2)),
+        lambda carillon: carillon.api.terminals_get(id=""),
+        lambda carillon: carillon.sign_out("tv", ""),
+    ],
+)
+def test_ambiguous_calls_are_not_sent(mock, mistake):
+    node = mock({})
+    with pytest.raises((TypeError, ValueError)):
+        mistake(node.carillon)
+    assert not node.urls
+
+
+def test_responses_have_exact_integers_and_snake_case_but_maps_keep_their_text(mock):
+    node = mock({"push": str(2**64 - 1), "droppedByReason": {"offline": "2"}, "labels": {"orderNo": "7"}})
+    assert node.carillon.status(1) == {"push": 2**64 - 1, "dropped_by_reason": {"offline": 2}, "labels": {"orderNo": "7"}}
+
+
+def test_only_loopback_addresses_default_to_plain_http():
+    nodes = config.resolve(["127.0.0.1:1", "push.example:1"], "secret", "", None)
+    assert [node.url for node in nodes] == ["http://127.0.0.1:1", "https://push.example:1"]
+
+
+def test_paging_continues_past_an_empty_page(mock):
+    node = mock({"pushes": [], "next": "5"}, {"pushes": [{}], "next": "0"})
+    assert list(node.carillon.pushes()) == [{}]
+    assert "before=5" in node.urls[1]
+
+
+def test_a_cursor_is_saved_only_after_its_items_were_handled_and_a_gap_must_be_acknowledged(mock, tmp_path):
+    carillon = mock({"cursor": "b", "events": [{}], "missed": True, "more": False}).carillon
+    cursor, gaps = FileCursor(tmp_path / "cursor"), []
+    with pytest.raises(GapError):
+        next(carillon.events(cursor=cursor))
+    assert [cursor.load() for _ in carillon.events(cursor=cursor, on_gap=gaps.append)] == [None]
+    assert (cursor.load(), len(gaps)) == ("b", 1)
+
+
+def test_renewal_returns_none_only_if_the_user_is_signed_out(mock):
+    carillon = mock(refuse("FAILED_PRECONDITION", "NOT_SIGNED_IN"), refuse("UNAUTHENTICATED", "TOKEN_EXPIRED")).carillon
+    assert carillon.renew("tv", "u7") is None
+    with pytest.raises(AuthError):
+        carillon.renew("tv", "u7")
+
+
+def test_a_reminder_keeps_the_local_time_and_category_of_its_campaign_and_spares_users_who_opened(mock):
+    node = mock({"push": "7"})
+    sale = node.carillon.campaign(
+        "sale",
+        ALL,
+        title="Sale",
+        texts={"es": {"title": "Rebajas"}},
+        at_local="2027-03-27T09:00",
+        if_past="next-day",
+        category="marketing",
+    )
+    sale.remind(after_ms=days(2), title="Last day")
+    sale.remind(after_ms=hours(4), per="terminal", title="Today")
+    assert node.bodies[0]["texts"] == {"es": {"notification": {"title": "Rebajas"}}}
+    assert node.bodies[0]["release"]["if_past"] == "IF_PAST_NEXT_DAY"
+    assert node.bodies[1] == {
+        "app": "shop",
+        "audience": {"expression": "delivered:7 and not users(opened:7)"},
+        "late_audience": True,
+        "notification": {"title": "Last day"},
+        "release": {"at_local": "2027-03-29T09:00:00"},
+        "category": "marketing",
+        "labels": {"campaign": "sale"},
+        "idempotency_key": "reminder:7:172800000",
+    }
+    assert node.bodies[2]["audience"] == {"expression": "(delivered:7 or pending:7) and not opened:7"}
+
+
+def test_a_webhook_post_is_refused_if_it_is_changed_old_or_unsigned():
+    secret, now = "whsec_" + "a2tr" * 8, datetime.now(UTC)
+
+    def signed(at):
+        signature = Webhook(secret).sign("m", at, "{}")
+        return {"Webhook-Id": "m", "Webhook-Timestamp": str(int(at.timestamp())), "Webhook-Signature": f"v1,b2xk {signature}"}
+
+    assert verify_webhook(secret, signed(now), b"{}") == {}
+    for headers, body in [(signed(now), b"{ }"), (signed(datetime.fromtimestamp(1, UTC)), b"{}"), ({}, b"{}")]:
+        with pytest.raises(WebhookVerificationError):
+            verify_webhook(secret, headers, body)

@@ -1,0 +1,85 @@
+"""Runs against the real nodes that scripts/check-backends.sh starts."""
+
+import os
+import signal
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from carillon_backend import BatchError, Carillon, FileCursor, NotFoundError, UnavailableError, days, to, verify_webhook
+
+pytestmark = pytest.mark.skipif("LEADER_PID" not in os.environ, reason="run `make check-backends`")
+
+AWKWARD = r"é\" or all, (a+b)&c=%41"
+IDS = [f"tv-{index}" for index in range(1001)]
+TV = to.terminal("tv-0")
+
+
+@pytest.fixture(scope="module")
+def carillon():
+    with Carillon(app="python") as carillon:
+        carillon.api.apps_create(name="python")
+        carillon.api.terminals_register(terminals=[{"id": id, "tags": {"fw": "2.1"}} for id in IDS])
+        carillon.api.terminals_register(terminals=[{"id": "a/b:kick", "alias": AWKWARD}])
+        yield carillon
+
+
+def test_lists_page_and_awkward_names_and_bytes_arrive_unchanged(carillon):
+    assert len(list(carillon.terminals(to.compare("fw", "<", "2.3")))) == len(IDS)
+    assert [terminal["id"] for terminal in carillon.terminals(to.user(AWKWARD))] == ["a/b:kick"]
+    assert carillon.api.terminals_get(id="a/b:kick")["alias"] == AWKWARD
+    push = carillon.push(TV, topic="raw", payload=b"\0\xff")["push"]
+    assert carillon.api.archive_content(push=push)["payload"] == b"\0\xff"
+
+
+def test_a_certificate_with_another_name_is_refused():
+    with pytest.raises(UnavailableError, match="CONNECTION_FAILED"):
+        Carillon(server_name="other", timeout_ms=300).status(1)
+
+
+def test_a_refusal_in_the_second_batch_is_raised_with_its_position(carillon):
+    with pytest.raises(BatchError) as raised:
+        carillon.push_all((to.terminal(id), {"title": "Hello"}) for id in [*IDS, "unknown"])
+    assert {index: type(error) for index, error in raised.value.failed.items()} == {len(IDS): NotFoundError}
+
+
+def test_the_webhook_post_of_a_node_verifies(carillon, mock):
+    receiver = mock({})
+    secret = carillon.api.apps_set_webhook(url=f"http://{receiver.address}")["secret"]
+    carillon.push(TV, title="Hello")
+    assert verify_webhook(secret, *receiver.posts.get())["type"] == "carillon.receipts"
+    carillon.api.apps_remove_webhook()
+
+
+def test_a_user_leaves_nothing_to_the_next_and_cannot_renew(carillon):
+    carillon.sign_in("box", "u1")
+    push = carillon.push(to.user("u1"), title="Shipped")["push"]
+    carillon.sign_in("box", "u2")
+    assert carillon.status(push)["dropped"] == 1
+    assert carillon.renew("box", "u1") is None
+    assert carillon.renew("box", "u2")
+    assert carillon.sign_out("box", "u2")["signed_out"]
+
+
+def test_a_campaign_and_its_reminder_are_sent_once_and_recalled_together(carillon):
+    carillon.sign_in("phone", "u3", language="es", time_zone="Europe/Madrid", tags={"plan": "plus"})
+    audience = to.has_tag("plan") & to.language("es") & to.zone("Europe/Madrid")
+    for repeated in (False, True):
+        sale = carillon.campaign("sale", audience, title="Sale", texts={"es": {"title": "Rebajas"}})
+        assert sale.remind(after_ms=days(2), title="Last day")["repeated"] == repeated
+    assert sale.status(by="language")["rows"][0]["name"] == "es"
+    assert sale.recall()["pushes"] == 2
+
+
+def test_pushes_are_accepted_once_while_the_leader_is_killed_and_receipts_resume(carillon, tmp_path):
+    cursor = FileCursor(tmp_path / "cursor")
+    list(carillon.receipts(cursor=cursor, from_now=True))
+
+    def push(id):
+        if id == "tv-15":
+            os.kill(int(os.environ["LEADER_PID"]), signal.SIGKILL)
+        return carillon.push(to.terminal(id), title="Hello")["push"]
+
+    with ThreadPoolExecutor(8) as threads:
+        sent = set(threads.map(push, IDS[:30]))
+    assert len(sent) == 30
+    assert {receipt["push"] for receipt in carillon.receipts(cursor=cursor) if receipt["state"] == "accepted"} == sent
