@@ -23,7 +23,7 @@ MINUTES ?= 5
 FUZZ_TARGETS := $(notdir $(wildcard tests/fuzz/corpus/*))
 MQTT_FUZZ_TARGETS := decode_v3 decode_v5 session
 
-.PHONY: help setup build package image demo demo-web test interop differential load-test bench bench-wire bench-status bench-growth bench-wakes bench-guard million released cluster cluster-down simulate simulate-bugs chaos soak test-upgrade fuzz fuzz-smoke ci fix fmt-check clippy layers deny lint-scripts docs reference links check-guide console check-console check-clients check-deploy doc
+.PHONY: help setup build package image demo demo-web test interop differential load-test bench bench-wire bench-status bench-growth bench-wakes bench-guard million released cluster cluster-down simulate simulate-bugs chaos soak test-upgrade fuzz fuzz-smoke ci fix fmt-check clippy layers deny lint-scripts docs reference links check-guide console check-console check-clients check-backends check-deploy doc
 
 help: ## this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -213,14 +213,19 @@ check-clients: ## the client libraries: types, lints, unit tests, the suite agai
 	@$(DEBUG)
 	@. scripts/env.sh && CARILLON=$${CARILLON:-$$CARGO_TARGET_DIR/debug/carillon} scripts/check-clients.sh $(ONLY)
 
+check-backends: ## the back-end libraries: generated types, unit tests, and their packages against three nodes; UPDATE=1 regenerates
+	@$(SETUP) --backends
+	@$(DEBUG)
+	@. scripts/env.sh && CARILLON=$${CARILLON:-$$CARGO_TARGET_DIR/debug/carillon} scripts/check-backends.sh $(if $(UPDATE),--update)
+
 doc:
 	@$(SETUP)
 	@. scripts/env.sh && RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps
 
 # The last checks mostly wait for nodes, containers and a browser, so they run side by side.
 ci: fmt-check links layers deny lint-scripts clippy doc test ## the gate: formatting, links, layers, licences, lints, tests, the manual's commands, the console, the client libraries, packages and brief fuzzing; changes nothing
-	@$(SETUP) --console --clients --deploy
-	@CONSOLE_BASE_PORT=22000 SUITE_BASE_PORT=23000 $(MAKE) --no-print-directory PARALLEL=1 --jobs 3 --output-sync check-deploy check-clients check-console fuzz-smoke check-guide
+	@$(SETUP) --console --clients --backends --deploy
+	@CONSOLE_BASE_PORT=22000 SUITE_BASE_PORT=23000 BACKENDS_BASE_PORT=24000 $(MAKE) --no-print-directory PARALLEL=1 --jobs 3 --output-sync check-deploy check-clients check-console check-backends fuzz-smoke check-guide
 
 fix: ## apply formatting and clippy's suggestions
 	@$(SETUP)

@@ -2,7 +2,7 @@
 # Prepares a machine to build and try Carillon: system packages, and RocksDB compiled once for all later builds.
 # Safe to run again: when nothing is missing it says so and ends in well under a second.
 #
-#   scripts/setup.sh [--quiet] [--interop] [--bench] [--guard] [--wire] [--package] [--deploy] [--console] [--web] [--clients] [--deny] [--lint] [--docs]
+#   scripts/setup.sh [--quiet] [--interop] [--bench] [--guard] [--wire] [--package] [--deploy] [--console] [--web] [--clients] [--backends] [--deny] [--lint] [--docs]
 #
 # --quiet: no word when there is nothing to do. --interop: also MQTT and push clients of other vendors, ntfy and OpenAPI generators, for tests.
 # --guard: also valgrind, which counts instructions. --bench: that, and the brokers that Carillon is compared with.
@@ -10,13 +10,14 @@
 # --package: also what makes the package and the image. --deploy: that, and what tries them, the manifests and the boards.
 # --console: also Node.js, which builds the console, and Chromium, which tries it.
 # --web: also Node.js and the npm packages of clients/. --clients: that, and Firefox, Chromium, Kotlin, ktlint and JUnit.
+# --backends: --web, and the tools that generate, build and test the Python library.
 # --deny: also cargo-deny, which checks the licences and sources of dependencies.
 # --lint: also the linters and type checkers of shell, Python and TypeScript. --docs: also mdBook, which builds the manual.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
 cache=${CARILLON_CACHE:-$HOME/.cache/carillon}
-quiet=false interop=false bench=false guard=false wire=false package=false deploy=false console=false web=false clients=false deny=false lint=false docs=false
+quiet=false interop=false bench=false guard=false wire=false package=false deploy=false console=false web=false clients=false backends=false deny=false lint=false docs=false
 for argument in "$@"; do
   case $argument in
     --quiet) quiet=true ;;
@@ -29,10 +30,11 @@ for argument in "$@"; do
     --console) console=true ;;
     --web) web=true ;;
     --clients) web=true clients=true ;;
+    --backends) web=true backends=true ;;
     --deny) deny=true ;;
     --lint) lint=true ;;
     --docs) docs=true ;;
-    *) printf 'setup: unknown option %s (there are --quiet, --interop, --bench, --guard, --wire, --package, --deploy, --console, --web, --clients, --deny, --lint and --docs)\n' "$argument" >&2; exit 2 ;;
+    *) printf 'setup: unknown option %s (there are --quiet, --interop, --bench, --guard, --wire, --package, --deploy, --console, --web, --clients, --backends, --deny, --lint and --docs)\n' "$argument" >&2; exit 2 ;;
   esac
 done
 
@@ -81,7 +83,7 @@ missing_packages() {
     [ -f /usr/share/java/junit4.jar ] || echo junit4
   fi
   if $console || $web || $interop || $lint; then command -v npm >/dev/null || echo npm; fi
-  if $deploy || $interop || $lint; then python3 -c 'import ensurepip' 2>/dev/null || echo python3-venv; fi
+  if $deploy || $interop || $lint || $backends; then python3 -c 'import ensurepip' 2>/dev/null || echo python3-venv; fi
   if $package; then
     command -v dh >/dev/null || echo debhelper
     [ -d /usr/share/ca-certificates/mozilla ] || echo ca-certificates
@@ -259,6 +261,10 @@ ensure_npm_packages() {
   cp "$dir/package-lock.json" "$dir/node_modules/.installed"
 }
 
+# What clients/backend-python imports. mypy needs their types too.
+python_dependencies=(urllib3==2.8.1 standardwebhooks==1.4.2)
+ruff='ruff==0.16.9'
+backend_tools=("$ruff" datamodel-code-generator==0.118.0 flit_core==4.2.0 pytest==9.2.0)
 kotlin_tools=(kotlin==2.3.20 ktlint==1.8.0 openjdk=21)
 
 # Debian 12 has no current Kotlin.
@@ -293,11 +299,12 @@ if $console || $web; then
 fi
 if $web; then ensure_npm_packages clients; fi
 if $clients; then ensure_kotlin "$cache/kotlin"; fi
+if $backends; then install_python "$cache/backends" "${backend_tools[@]}" "${python_dependencies[@]}"; fi
 if $bench; then ensure_bench; fi
 if $deny; then ensure_tool "$cache/deny" cargo-deny 0.19.0; fi
 if $docs; then ensure_tool "$cache/mdbook" mdbook 0.5.2; fi
 if $lint; then
-  install_python "$cache/lint" ruff==0.16.9 mypy==2.3.0
+  install_python "$cache/lint" "$ruff" mypy==2.3.0 "${python_dependencies[@]}"
   ensure_npm_packages console
 fi
 # It brings the published schemas of Kubernetes.
