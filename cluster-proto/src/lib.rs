@@ -7,6 +7,7 @@
 //! - [`head`], [`message`]: a push's id, expiry and priority, and the message that it carries.
 //! - [`bundle`], [`encoded`]: small messages that travel together, and stay encoded on the way.
 //! - [`audience`], [`compare`], [`campaign`]: the expressions that select a push's recipients.
+//! - [`provenance`]: who sent a push, and to whom.
 //! - [`set`]: sets of terminals.
 //! - [`status`]: the delivery states of a push for one terminal.
 //! - [`receipts`], [`event`]: the streams that back-ends read, and cursors into them.
@@ -14,9 +15,11 @@
 //! - [`credential`]: the claims of terminal credentials and API tokens.
 //! - [`access`]: the records of API tokens and signing keys.
 //! - [`login`], [`owner`]: login steps, users, ACL rules, and who may log in as a terminal.
+//! - [`profile`]: a terminal's language, time zone and quiet hours.
 //! - [`last_connection`]: a terminal's last connection and last refusal.
 //! - [`wake`]: waking terminals through push services, and their inboxes.
 //! - [`fallback`]: handing terminals that a push has not reached to a webhook.
+//! - [`enough`]: letting one device of a user settle a push for the others.
 //! - [`audit`]: the audit log.
 //! - [`link`]: the protocol between an edge and the leader.
 //! - [`command`], [`settings`]: the commands of the Raft log, and the cluster settings.
@@ -49,6 +52,7 @@ pub mod compare;
 pub mod credential;
 pub mod drain;
 pub mod encoded;
+pub mod enough;
 pub mod event;
 pub mod fallback;
 pub mod head;
@@ -61,12 +65,16 @@ mod listener;
 pub mod login;
 pub mod message;
 pub mod owner;
+pub mod profile;
+pub mod provenance;
+pub mod quiet;
 pub mod raft_rpc;
 pub mod receipts;
 pub mod restoration;
 pub mod rows;
 pub mod set;
 pub mod settings;
+pub mod sign_in;
 mod spelling;
 pub mod status;
 pub mod time;

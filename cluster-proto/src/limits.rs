@@ -104,3 +104,8 @@ pub const SAVED_AUDIENCES_MAX: usize = 1_000;
 
 /// The maximum length of a saved audience's text, in bytes.
 pub const SAVED_AUDIENCE_LEN_MAX: usize = 64 * 1024;
+
+/// The longest name of a category, in bytes.
+pub const CATEGORY_LEN_MAX: usize = 64;
+/// The most categories of one app that have opt-outs. Apply depends on this.
+pub const CATEGORIES_MAX: usize = 256;

@@ -57,11 +57,13 @@ pub enum DropReason {
     OptedOut,
     /// The terminal had left the audience by the time of its wave.
     LeftAudience,
+    /// Another device of the same user was [enough](crate::enough).
+    OtherDevice,
 }
 
 impl DropReason {
     /// All reasons, in stored order.
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 10] = [
         Self::SessionGone,
         Self::Offline,
         Self::Refused,
@@ -71,6 +73,7 @@ impl DropReason {
         Self::LoggedOut,
         Self::OptedOut,
         Self::LeftAudience,
+        Self::OtherDevice,
     ];
 
     /// Returns the name used in the CLI, metrics and docs.
@@ -85,13 +88,14 @@ impl DropReason {
             Self::LoggedOut => "logged-out",
             Self::OptedOut => "opted-out",
             Self::LeftAudience => "left-audience",
+            Self::OtherDevice => "other-device",
         }
     }
 }
 
 impl State {
     /// All states in stored order, with `Dropped` once per reason.
-    pub const ALL: [Self; 15] = [
+    pub const ALL: [Self; 16] = [
         Self::Pending,
         Self::Delivered,
         Self::Sent,
@@ -107,6 +111,7 @@ impl State {
         Self::Dropped(DropReason::LoggedOut),
         Self::Dropped(DropReason::OptedOut),
         Self::Dropped(DropReason::LeftAudience),
+        Self::Dropped(DropReason::OtherDevice),
     ];
 
     /// Returns the byte that represents this state in the tables. A code never changes its meaning.
@@ -127,6 +132,7 @@ impl State {
             Self::Dropped(DropReason::LoggedOut) => 22,
             Self::Dropped(DropReason::OptedOut) => 23,
             Self::Dropped(DropReason::LeftAudience) => 24,
+            Self::Dropped(DropReason::OtherDevice) => 25,
         }
     }
 

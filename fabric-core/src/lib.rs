@@ -2,6 +2,7 @@
 //!
 //! - [`mqtt`]: MQTT packet types, and the session machine of one connection.
 //! - [`audience`]: the text form of audience expressions.
+//! - [`profile`]: the text forms of languages, time zones and quiet hours.
 //! - [`subscriptions`]: topics, filters, and the tree that finds the filters matching a topic.
 //! - [`link`]: the state machines at both ends of the link between an edge and the leader.
 //! - [`era`]: how a Raft term shows that entries may have been lost.
@@ -24,6 +25,8 @@ pub mod audience;
 pub mod era;
 pub mod link;
 pub mod mqtt;
+pub mod profile;
+pub mod quiet;
 pub mod subscriptions;
 pub mod sys;
 pub mod token_bucket;

@@ -10,6 +10,7 @@ use crate::{
     bridge::{Bridge, BridgeReport, Protocol},
     last_connection::LastConnection,
     link::Subscription,
+    profile::{ProfileChange, Registration},
 };
 
 /// A change to registered terminals.
@@ -47,6 +48,25 @@ pub enum TerminalChange {
     },
     /// Merges reports into the last-connection records of terminals. Skips terminals that are not registered.
     RecordConnections(Vec<(TerminalNo, LastConnection)>),
+    /// Like [`super::CommandBody::RegisterTerminals`], with profiles or merged tags.
+    Register(AppId, Vec<Registration>),
+    /// Like [`Self::UpdateTagValues`], and then changes profiles.
+    UpdateProfiles {
+        /// The app of the terminals.
+        app: AppId,
+        /// The terminals to change.
+        terminals: TerminalSet,
+        /// Applied first.
+        attributes: Box<(AttributeChange, ValueChange)>,
+        /// Applied second.
+        profile: ProfileChange,
+    },
+    /// Records, in order, what terminals report about themselves. Skips those that are not registered in the app.
+    RecordProfiles(AppId, Vec<(TerminalNo, ProfileChange)>),
+    /// Changes an app's default time zone and quiet hours.
+    SetProfileDefaults(AppId, ProfileChange),
+    /// Signs a user in or out.
+    SignIn(crate::sign_in::SignInChange),
 }
 
 /// A change to an app's saved audiences or its opt-out list.
@@ -69,6 +89,22 @@ pub enum AudienceChange {
         names: Vec<OptOut>,
         /// `true` adds them to the list, `false` removes them.
         is_out: bool,
+    },
+    /// Like [`Self::SetOptOuts`], for the list of one category.
+    SetCategoryOptOuts {
+        /// The app that owns the list.
+        app: AppId,
+        /// The category, in lower case.
+        category: String,
+        /// The terminals and aliases to add or remove.
+        names: Vec<OptOut>,
+        /// `true` adds them to the list, `false` removes them.
+        is_out: bool,
+    },
+    /// Numbers the users of terminals from before level 8, and forgets former users whom no stored push concerns.
+    IndexUsers {
+        /// Limits the work done in one log entry.
+        limit: u32,
     },
 }
 

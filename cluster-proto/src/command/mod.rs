@@ -11,6 +11,7 @@ mod bundle;
 mod domains;
 pub(crate) mod fallback;
 pub mod legacy;
+mod localized;
 mod push;
 mod session;
 
@@ -23,6 +24,7 @@ pub use self::{
     app::{OldSecret, QuotaChange, Quotas, Webhook},
     bundle::{AcceptBundle, BundledPush},
     domains::{AudienceChange, BridgeChange, ImportChange, ImportedSession, TerminalChange},
+    localized::{IfPast, LocalTime, TEXTS_MAX, Translation, ZoneGroup, ZoneHash},
     push::{AcceptOption, AcceptPush, IdempotencyKey, OnLow, Pace, PushOptions, ReleasePlan, Stage},
     session::{Holder, OpenSession},
 };
@@ -504,7 +506,7 @@ impl CommandBody {
     pub fn pushes(&self) -> usize {
         match self {
             Self::AcceptBundle(bundle) => bundle.pushes.len(),
-            Self::AfterExchange(_, body) => body.pushes(),
+            Self::AfterExchange(_, body) | Self::Audited { body, .. } => body.pushes(),
             Self::AcceptPush(_)
             | Self::AcceptPushWith(..)
             | Self::AcceptPushNow(_)

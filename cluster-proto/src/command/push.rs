@@ -57,6 +57,18 @@ pub enum AcceptOption {
     Wake(crate::wake::WakeOptions),
     /// Terminals that the push has not reached by a deadline are handed over. Only for [`crate::PushKind::Identity`].
     Fallback(super::fallback::FallbackOptions),
+    /// The push is also dropped for terminals that have opted out of this category.
+    Category(String),
+    /// The sender and the audience expression are stored with the push.
+    SentBy(crate::provenance::SentBy),
+    /// Up to [`super::TEXTS_MAX`] translations of the payload, in distinct languages.
+    Texts(Vec<super::localized::Translation>),
+    /// Replaces the plan's time. The time to live and the pace count from the time in each zone.
+    AtLocal(super::localized::LocalTime),
+    /// One device of each user settles the others. Only for [`crate::PushKind::Identity`].
+    Enough(crate::enough::Enough),
+    /// The push waits until its audience, which must be one alias, has a terminal.
+    WaitForDevice,
 }
 
 impl AcceptOption {
@@ -70,8 +82,12 @@ impl AcceptOption {
 
     pub(super) fn since(&self) -> Level {
         match self {
+            Self::WaitForDevice => Level::V0_3,
+            Self::Texts(_) | Self::AtLocal(_) => Level::V0_3,
+            Self::SentBy(_) => Level::V0_3,
             Self::NowOrNever | Self::IgnoreOptOut | Self::LateAudience | Self::Labels(_) => Level::V0_3,
-            Self::Wake(_) | Self::Fallback(_) => Level::V0_3,
+            Self::Category(_) => Level::V0_3,
+            Self::Enough(_) | Self::Wake(_) | Self::Fallback(_) => Level::V0_3,
         }
     }
 }
@@ -103,6 +119,18 @@ pub struct ReleasePlan {
     pub not_before_ms: u64,
     /// How the release is spread over time.
     pub pace: Pace,
+}
+
+impl ReleasePlan {
+    /// The plan of a push that needs waves only because it has several texts.
+    pub const IMMEDIATE: Self = Self { not_before_ms: 0, pace: Pace::AtOnce };
+}
+
+impl ReleasePlan {
+    /// Returns whether the plan has a time, a pace or stages.
+    pub fn is_schedule(&self) -> bool {
+        self.not_before_ms > 0 || self.pace != Pace::AtOnce
+    }
 }
 
 /// How the release of a push is spread over time.

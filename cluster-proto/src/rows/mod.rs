@@ -14,20 +14,23 @@ mod session;
 mod set;
 mod subscription;
 mod terminal;
+mod user;
 
 pub use self::{
     app::{AppCount, AppRow, Removal},
     bundle::{BundleRow, Sender, Slot},
     cluster::{EdgeRow, Head, LANES, RefusedInBundles, RefusedRow, TimeRow},
     push::{
-        AudienceFilterRow, AudienceRow, CollapseRow, IdempotencyRow, KIND_AUDIENCE, KIND_MARKED, OwedValue,
-        PushRow, ReleasePhase, ReleaseRow, Slice, SmallTarget, WaveRow, Withdrawn,
+        AudienceFilterRow, AudienceRow, CollapseRow, IdempotencyRow, KIND_AUDIENCE, KIND_MARKED,
+        LocalizedRow, OwedValue, PushRow, ReleasePhase, ReleaseRow, Slice, SmallTarget, WaveRow, Withdrawn,
+        ZonePaceRow,
     },
     receipts::{OldSecrets, ReceiptCount, SkippedItems, WebhookRow},
     retained::{RetainedCount, RetainedRow, RetainedTopic},
     session::{InboundRow, OutboundRow, SessionRow, WillState},
-    set::{encode_set, parse_set, set_body},
+    set::{block_contains, encode_set, parse_set, set_body},
     subscription::{FilterChunk, ShareRow, SubscriptionRow},
     terminal::TerminalRow,
+    user::{AliasRow, FormerUser},
 };
 pub use crate::attributes::Attributes;
