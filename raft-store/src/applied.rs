@@ -90,6 +90,22 @@ pub enum Applied {
     },
     /// The last push that was accepted before the command.
     LastPush(PushId),
+    /// A user is signed in, and may be given a credential.
+    SignedIn {
+        /// The terminal's number.
+        no: TerminalNo,
+        /// The date that the credential must carry, in seconds since the Unix epoch. The next sign-out revokes it.
+        issued_at: u64,
+        /// The user whom the command signed out.
+        previous: Option<String>,
+        /// How many pending pushes the terminal lost.
+        taken: u64,
+    },
+    /// A user was signed out.
+    SignedOut {
+        /// How many pending pushes the terminal lost.
+        taken: u64,
+    },
     /// The terminals that may be woken.
     Claimed(TerminalSet),
     /// The pushes that an inbox may return.
@@ -206,7 +222,7 @@ pub enum Refusal {
     /// This tag has so many values that comparing them would stall apply.
     #[error(
         "the tag {0:?} has too many values to compare (more than {COMPARED_ROWS_MAX}, counting each value once per \
-         block of 65,536 terminals): store a rounded value in another tag, and compare that tag"
+         block of 65,536 terminals): store a rounded value in another tag, and select by that tag"
     )]
     TooManyValues(String),
     /// The terminal's alias is not the one that the command names.
@@ -214,6 +230,21 @@ pub enum Refusal {
         "nothing was done: the terminal has another alias than the one given; check the spelling, or whether another user has logged in"
     )]
     AliasChanged,
+    /// A renewal names a user who is not signed in on the terminal.
+    #[error(
+        "no credential was issued: this user is not signed in on the terminal, or it was revoked or deleted; have the \
+         user sign in again"
+    )]
+    NotSignedIn,
+    /// A sign-in or sign-out was overtaken by a later one.
+    #[error(
+        "nothing was done: the terminal has a sign-in or sign-out with a later requested_at_ms; if this call was not \
+         delayed, check the callers' clocks"
+    )]
+    SignInOutdated,
+    /// The maximum number of pushes already wait for this user's next device. Holds that number.
+    #[error("{0} pushes already wait for this user's next device: recall some, or use a collapse key")]
+    TooManyWaiting(u64),
     /// A login names a terminal that has another owner.
     #[error(
         "the login was refused, because the terminal has another owner: use another client id, or reassign the \
@@ -225,6 +256,17 @@ pub enum Refusal {
         "the login would give the terminal too many tags: remove tags from the terminal or from the login"
     )]
     TooManyTags,
+    /// Merging would give this terminal more than the maximum number of tags.
+    #[error("merging would give the terminal {0:?} too many tags: remove some of its tags first")]
+    TooManyMergedTags(String),
+    /// The app has the maximum number of distinct quiet hours that are not on quarter hours.
+    #[error(
+        "the app's terminals have too many different quiet hours: use quarter hours, such as 22:15-07:00"
+    )]
+    TooManyQuietHours,
+    /// The maximum number of the app's categories have opt-outs.
+    #[error("too many categories of the app have opt-outs: use one of them, or empty the list of one")]
+    TooManyCategories,
     /// No bridge has this name.
     #[error("there is no bridge {0:?}: `carillon bridge list` shows the existing bridges")]
     UnknownBridge(String),
@@ -271,6 +313,12 @@ pub enum Refusal {
          the pace and stages"
     )]
     CampaignInWaves,
+    /// The aliases from before level 8 are not all indexed yet.
+    #[error(
+        "users cannot be selected, counted or listed until the upgrade of the cluster is finished and the existing \
+         aliases are indexed: check `carillon cluster status`, and try again in a few minutes"
+    )]
+    UsersNotIndexed,
     /// The terminal is not registered, or its credential or inbox secret is void.
     #[error(
         "the terminal was deleted, revoked or logged out: register its address again with a new credential"

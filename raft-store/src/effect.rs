@@ -61,6 +61,8 @@ pub enum Effect {
     LoginsChanged,
     /// The alias or the tags of these terminals changed.
     AttributesChanged(Vec<TerminalNo>),
+    /// The users of these terminals were signed out, and their connections must be closed.
+    SignedOut(Vec<(AppId, TerminalId)>),
     /// The level or the settings of the cluster changed.
     AgreementChanged,
     /// Terminals were deleted, and their connections must be closed.

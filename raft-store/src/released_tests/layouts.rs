@@ -77,6 +77,7 @@ fn common() -> Layouts {
         .with::<wake::Form>()
         .with::<wake::Unwakeable>()
         .with::<wake::Mark>()
+        .with::<cluster_proto::enough::Enough>()
         .with::<cluster_proto::fallback::Unless>()
 }
 
@@ -107,7 +108,9 @@ fn commands() -> String {
         .with::<cluster_proto::login::WillRight>()
         .with::<LoginChange>()
         .with::<FleetChange>()
+        .with::<cluster_proto::command::IfPast>()
         .with::<AcceptOption>()
+        .with::<cluster_proto::sign_in::SignInChange>()
         .with::<TerminalChange>()
         .with::<AudienceChange>()
         .with::<BridgeChange>()
@@ -146,6 +149,7 @@ fn tables() -> String {
         .with::<Withdrawn>()
         .with::<ReleasePhase>()
         .with::<Sender>()
+        .with::<cluster_proto::provenance::WrittenAudience<'static>>()
         .with::<Slice>()
         .with::<AudienceRow>();
     tables::with_stored(enums).text()

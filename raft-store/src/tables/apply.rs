@@ -25,10 +25,10 @@ use super::{
     session::{connect, ending, exchanges, imported, retained_left, subscribe, wills},
     spanning::{
         accept_bundle, accept_push, admit, bridge_losses, bridges, edge_lives, import, log_out, lost_entries,
-        purge, raise, relay, remove_app, terminals, time,
+        profiles, purge, raise, relay, remove_app, sign_in, terminals, time,
     },
     storage::{error::StoreError, position::EntryPosition, txn::Txn},
-    terminal::{last_connection, opt_out, registry, seen},
+    terminal::{last_connection, opt_out, profile, registry, seen, users},
     wake,
 };
 use crate::{Applied, Command, CommandBatch, CommandBody, Refusal};
@@ -54,6 +54,7 @@ pub(super) fn entry(
         }
     }
     (txn.head.term, txn.head.index) = (position.term, position.index);
+    super::push::enough::settle_other_devices(txn)?;
     bridge_losses::count_dropped(txn)?;
     deltas::write(txn)?;
     txn.finish_entry();
@@ -71,6 +72,7 @@ fn command(txn: &mut Txn<'_>, command: Command) -> Result<Applied, StoreError> {
     }
     let is_used_up = body == CommandBody::Nothing;
     let answer = self::body(txn, origin, body)?;
+    sign_in::finish_command(txn)?;
     if let Some(origin) = origin
         && (is_used_up || matches!(answer, Applied::Refused(_)))
     {
@@ -205,14 +207,25 @@ fn terminal_change(txn: &mut Txn<'_>, change: TerminalChange) -> Result<Applied,
         TerminalChange::RegisterNew(app, terminal) => terminals::register_new(txn, app, terminal),
         TerminalChange::ClearAlias { app, no, only } => registry::clear_alias(txn, app, no, only.as_ref()),
         TerminalChange::LogOut { no, pushes } => log_out::apply(txn, no, &pushes),
+        TerminalChange::SignIn(change) => sign_in::change(txn, change),
         TerminalChange::RecordConnections(all) => last_connection::record(txn, all),
+        TerminalChange::Register(app, all) => profiles::register(txn, app, all),
+        TerminalChange::UpdateProfiles { app, terminals, attributes, profile } => {
+            profiles::update(txn, app, &terminals, &attributes, &profile)
+        }
+        TerminalChange::RecordProfiles(app, reports) => profiles::record(txn, app, &reports),
+        TerminalChange::SetProfileDefaults(app, change) => profile::set_defaults(txn, app, change),
     }
 }
 
 fn audience_change(txn: &mut Txn<'_>, change: AudienceChange) -> Result<Applied, StoreError> {
     match change {
+        AudienceChange::IndexUsers { limit } => users::step(txn, limit),
         AudienceChange::Save { app, name, audience } => saved::save(txn, app, name, audience.as_ref()),
         AudienceChange::SetOptOuts { app, names, is_out } => opt_out::set(txn, app, &names, is_out),
+        AudienceChange::SetCategoryOptOuts { app, category, names, is_out } => {
+            opt_out::set_for_category(txn, app, &category, &names, is_out)
+        }
     }
 }
 
@@ -260,8 +273,13 @@ fn audited(
     body: CommandBody,
 ) -> Result<Applied, StoreError> {
     let answer = self::body(txn, origin, body)?;
-    if !matches!(answer, Applied::Refused(_)) {
-        audit::record(txn, act)?;
+    match answer {
+        Applied::Refused(_) | Applied::Accepted { repeated: true, .. } => {}
+        // Whoever proposed the push could not know its id.
+        Applied::Accepted { push, .. } => {
+            audit::record(txn, Act { what: format!("push {push} {}", act.what), ..act })?
+        }
+        _ => audit::record(txn, act)?,
     }
     Ok(answer)
 }

@@ -62,8 +62,11 @@ pub(super) fn view(db: Db, options: &TablesOptions) -> Result<View, OpenError> {
             origin: None,
             choices_changed: 0,
             has_labels: false,
+            has_categories: false,
             has_wakes: false,
             has_fallbacks: false,
+            has_enough: false,
+            has_quiet_hours: false,
             must_restart_deadlines: false,
         },
         digests: RecentDigests::new(0, 0),
@@ -84,7 +87,10 @@ pub(super) fn view(db: Db, options: &TablesOptions) -> Result<View, OpenError> {
     view.agreed.origin = read(&view, &keys::origin())?;
     view.agreed.choices_changed = super::events::choices::all(&view)?.changes;
     view.agreed.has_labels = read::<()>(&view, &keys::has_labels())?.is_some();
+    view.agreed.has_categories = read::<()>(&view, &keys::has_categories())?.is_some();
     view.agreed.has_wakes = read::<()>(&view, &keys::has_wakes())?.is_some();
+    view.agreed.has_quiet_hours = read::<()>(&view, &keys::has_quiet_hours())?.is_some();
+    view.agreed.has_enough = read::<()>(&view, &keys::has_enough())?.is_some();
     view.agreed.has_fallbacks = read::<()>(&view, &keys::has_fallbacks())?.is_some();
     view.agreed.must_restart_deadlines =
         read::<u64>(&view, &keys::deadlines_restarted())? == Some(RESTART_REQUESTED);

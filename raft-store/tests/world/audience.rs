@@ -143,6 +143,10 @@ fn set(audience: &Audience, facts: &impl Facts, universe: &HashSet<u32>) -> Resu
         | Audience::HandedOver(_)
         | Audience::Compared(_)
         | Audience::Saved(_)
+        | Audience::Users(_)
+        | Audience::HasTag(_)
+        | Audience::Language(_)
+        | Audience::Zone(_)
         | Audience::Campaign(..) => {
             unreachable!("the audiences of this world are those of the first release")
         }

@@ -3,6 +3,7 @@
 use cluster_proto::{
     AppId, Audience, PushKind,
     command::{AcceptOption, Webhook},
+    enough::Enough,
     fallback::{FallbackChange, FallbackOptions, Unless},
 };
 use raft_store::CommandBody;
@@ -33,9 +34,15 @@ pub(super) fn change(turn: u64, now_ms: u64) -> CommandBody {
             push.options.collapse_key = round.is_multiple_of(2).then(|| "fallback".to_owned());
             let unless = if round.is_multiple_of(5) { Unless::Opened } else { Unless::Delivered };
             let options = FallbackOptions { after_ms: 5, unless };
-            CommandBody::accept_push(push, vec![AcceptOption::Fallback(options)])
+            let mut options = vec![AcceptOption::Fallback(options)];
+            options.extend((turn % 16 == 2).then_some(AcceptOption::Enough(Enough::Delivered)));
+            CommandBody::accept_push(push, options)
         }
         15 => CommandBody::Fallback(FallbackChange::RemoveWebhook(AppId::DEFAULT)),
-        _ => CommandBody::Fallback(FallbackChange::HandOver { due_before_ms: now_ms, limit: 50 }),
+        _ => CommandBody::Fallback(FallbackChange::HandOver {
+            due_before_ms: now_ms,
+            limit: 50,
+            local_minutes: [("UTC".to_owned(), (now_ms / 60_000 % 1_440) as u16)].into(),
+        }),
     }
 }

@@ -5,10 +5,13 @@
 pub mod audience;
 mod events;
 pub mod fallback;
+pub mod localized;
 pub(crate) mod logins;
 mod mqtt;
 mod operations;
+mod profiles;
 pub mod reach;
+pub mod sign_in;
 pub mod store;
 mod wakes;
 

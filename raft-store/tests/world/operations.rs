@@ -57,7 +57,9 @@ impl Generator {
                     .commands
                     .iter_mut()
                     .for_each(|command| super::mqtt::name_predecessor(&mut command.body));
+                batch.commands.push(Command::own(super::sign_in::change(self.index)));
                 batch.commands.push(Command::own(super::wakes::change(&self.tables, self.index)));
+                batch.commands.push(Command::own(super::localized::change(self.index, batch.at_ms)));
                 batch.commands.push(Command::own(super::fallback::change(self.index, batch.at_ms)));
             }
             if self.tables.level() >= Level::V0_3 && self.index.is_multiple_of(16) {
@@ -79,6 +81,9 @@ impl Generator {
                     .commands
                     .push(Command::own(super::reach::change(self.index / 16, batch.at_ms).into_current()));
                 batch.commands.push(Command::own(super::reach::connections(self.index / 16)));
+                batch.commands.extend(super::profiles::changes(self.index / 16).map(Command::own));
+                let index_users = cluster_proto::command::AudienceChange::IndexUsers { limit: 3 };
+                batch.commands.push(Command::own(CommandBody::Audience(index_users)));
                 let (message, ttl_ms) = (self.retained(), self.retained_ttl_ms());
                 batch.commands.push(Command::own(CommandBody::Relay {
                     publisher: cluster_proto::TerminalId::new("publisher").expect("an id"),
@@ -111,7 +116,15 @@ impl Generator {
         }
         let life = self.incarnations.get(&1).copied().unwrap_or_default();
         let origin = Some(self.number(1, life, Lane::Publish));
-        Command { origin, body: CommandBody::AcceptBundle(AcceptBundle { pushes: open.close(), refused: 1 }) }
+        Command {
+            origin,
+            body: CommandBody::AcceptBundle(AcceptBundle {
+                pushes: open.close(),
+                refused: 1,
+                category: None,
+                sender: origin.is_none().then(|| "shop".to_owned()),
+            }),
+        }
     }
 
     fn operation(&mut self) -> Command {

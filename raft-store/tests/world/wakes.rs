@@ -59,6 +59,7 @@ pub(super) fn change(tables: &Tables, turn: u64) -> CommandBody {
             job,
             vec![
                 AttemptResult::Marked(Mark::Woken, set([1, 2])),
+                AttemptResult::AcceptedBy(Service::Fcm, set([1, 2])),
                 AttemptResult::Unclaimed(set([4])),
                 AttemptResult::Rejected(attempt),
                 AttemptResult::BackOff(attempt, turn),

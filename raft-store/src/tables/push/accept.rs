@@ -7,14 +7,16 @@ use std::sync::Arc;
 use cluster_proto::{
     AppId, LeaderMs, Level, Message, PushHead, PushId, PushKind, TerminalId, TerminalSet,
     command::{IdempotencyKey, PushOptions},
+    enough::Enough,
     fallback::FallbackOptions,
     limits::SMALL_AUDIENCE_MAX,
     rows::{AudienceFilterRow, AudienceRow, IdempotencyRow, PushRow, Sender, Slice},
 };
 
 use super::{
-    audience_filter, deadlines,
+    audience_filter, deadlines, enough,
     frozen::store,
+    localized::Localized,
     release,
     resolved::Resolved,
     sets::{Home, PushSets},
@@ -40,9 +42,14 @@ pub(crate) fn is_kept(kind: PushKind, audience: u64, by_back_end: bool) -> bool 
 pub(crate) struct Call<'a> {
     pub(crate) idempotency: Option<&'a IdempotencyKey>,
     pub(crate) by_back_end: bool,
+    pub(crate) waits_for_device: bool,
+    pub(crate) sent_by: Option<&'a cluster_proto::provenance::SentBy>,
     pub(crate) filter: AudienceFilterRow,
+    pub(crate) localized: Option<&'a Localized>,
+    pub(crate) category: Option<&'a str>,
     pub(crate) will_of: Option<TerminalId>,
     pub(crate) fallback: Option<FallbackOptions>,
+    pub(crate) enough: Option<Enough>,
     /// The push is dropped for offline terminals.
     pub(crate) is_online_only: bool,
 }
@@ -98,6 +105,11 @@ pub(crate) fn push(
     call: Call<'_>,
 ) -> Result<PushId, StoreError> {
     let (app, kind, size) = (message.app, message.kind, message.size() as u64);
+    let size = size + call.localized.map_or(0, Localized::size);
+    let (options, ttl_ms) = match call.localized {
+        Some(localized) => localized.plan(txn, options),
+        None => (options, ttl_ms),
+    };
     if is_kept(kind, audience.len(), call.by_back_end) {
         quotas::count_bytes(txn, app, size as i64)?;
     }
@@ -115,10 +127,24 @@ pub(crate) fn insert(
     audience: Resolved,
     ttl_ms: u64,
     options: PushOptions,
-    Call { idempotency, by_back_end, filter, will_of, fallback, is_online_only }: Call<'_>,
+    Call {
+        idempotency,
+        localized,
+        by_back_end,
+        filter,
+        category,
+        will_of,
+        enough,
+        fallback,
+        is_online_only,
+        sent_by: _,
+        waits_for_device: _,
+    }: Call<'_>,
 ) -> Result<NewPush, StoreError> {
     let push = txn.take_push_id();
     let release = options.release.as_ref().and_then(|plan| release::begin(txn, plan));
+    let needs_waves = localized.is_some() || filter.awaits_audience;
+    let release = release.or_else(|| needs_waves.then(|| release::due_at(txn.now_ms())));
     let expires_at_ms = release.map_or(txn.now_ms(), |release| release.due_ms).saturating_add(ttl_ms);
     let head = options.head(push, expires_at_ms);
     let shown = audience.shown;
@@ -141,15 +167,24 @@ pub(crate) fn insert(
             release,
             audience: AudienceRow::Small(Vec::new()),
         };
+        if let Some(localized) = localized {
+            localized.insert(txn, push);
+        }
         if let Some(key) = idempotency {
             remember(txn, app, key, push, row.audience_len);
+        }
+        if let Some(receipt) = enough {
+            enough::attach(txn, push, receipt);
+        }
+        if let Some(category) = category {
+            crate::tables::terminal::categories::attach(txn, push, category);
         }
         if let Some(options) = fallback {
             deadlines::attach(txn, push, options, &filter);
         }
         // A fallback can delay the purge, which needs a place of its own in the retention queue.
-        let home = if is_plain(txn, &row) && fallback.is_none() {
-            Home::Bundle { messages: Some(push) }
+        let home = if is_plain(txn, &row) && fallback.is_none() && enough.is_none() {
+            Home::Bundle { messages: push }
         } else {
             Home::Row
         };
@@ -219,8 +254,9 @@ fn begin(
         txn.insert(keys::expiry(sets.row.expires_at_ms, sets.id), &());
     }
     if let Some(release) = sets.row.release {
+        super::scheduled::add(txn, sets.id, &sets.row);
         txn.insert(keys::release_due(release.due_ms, sets.id), &());
-        filter.awaits_audience = filter.late.is_some() && release.due_ms > txn.now_ms();
+        filter.awaits_audience |= filter.late.is_some() && release.due_ms > txn.now_ms();
         if filter != AudienceFilterRow::default() {
             txn.insert(keys::audience_filter(sets.id), &filter);
         }

@@ -22,7 +22,10 @@ use crate::{
         push::{
             accept::{self, Call},
             labels,
+            localized::Localized,
+            provenance, release,
             sets::PushSets,
+            waiting,
         },
         retained::{self, Live},
         session::{self, exchanges},
@@ -64,34 +67,67 @@ pub(crate) fn accept_as_event(
 /// Accepts a back-end's push that has options.
 pub(crate) fn accept_with(
     txn: &mut Txn<'_>,
-    push: AcceptPush,
+    mut push: AcceptPush,
     options: Vec<AcceptOption>,
 ) -> Result<Applied, StoreError> {
     let mut filter = AudienceFilterRow::default();
     let mut is_now_or_never = false;
+    let mut waits_for_device = false;
     let mut push_labels = None;
+    let mut sent_by = None;
     let mut wake_options = None;
+    let (mut texts, mut local_time) = (Vec::new(), None);
     let mut fallback = None;
+    let mut category = None;
+    let mut enough = None;
     for option in options {
         match option {
             AcceptOption::NowOrNever => is_now_or_never = true,
+            AcceptOption::WaitForDevice => waits_for_device = true,
             AcceptOption::IgnoreOptOut => filter.ignores_opt_out = true,
             AcceptOption::LateAudience => filter.late = Some(push.audience.clone()),
             AcceptOption::Labels(given) => push_labels = Some(given),
+            AcceptOption::SentBy(given) => sent_by = Some(given),
             AcceptOption::Wake(given) => wake_options = Some(given),
+            AcceptOption::Texts(given) => texts = given,
+            AcceptOption::AtLocal(given) => local_time = Some(given),
             AcceptOption::Fallback(given) => fallback = Some(given),
+            AcceptOption::Category(given) => category = Some(given),
+            AcceptOption::Enough(given) => enough = Some(given),
         }
     }
     let app = push.message.app;
+    let place = if waits_for_device { waiting::Place::find(txn, &mut push, &mut filter)? } else { None };
+    if let Some(refusal) = place.as_ref().and_then(waiting::Place::refusal) {
+        return Ok(answered_before(txn, app, push.idempotency.as_ref())?.unwrap_or(Applied::Refused(refusal)));
+    }
     let ignores_opt_out = filter.ignores_opt_out;
-    let call = Call { filter, fallback, is_online_only: is_now_or_never, ..Call::default() };
+    let localized = Localized::new(texts, local_time, push.ttl_ms);
+    let call = Call {
+        filter,
+        fallback,
+        enough,
+        is_online_only: is_now_or_never,
+        localized: localized.as_ref(),
+        category: category.as_deref(),
+        sent_by: sent_by.as_ref(),
+        waits_for_device,
+        ..Call::default()
+    };
     let applied =
         if is_now_or_never { accept_now(txn, push, call)? } else { accept_as(txn, None, push, call)? };
     if let (Applied::Accepted { push, repeated: false, .. }, Some(push_labels)) = (&applied, push_labels) {
         labels::attach(txn, app, *push, &push_labels);
     }
+    if let (Applied::Accepted { push, repeated: false, .. }, Some(place)) = (&applied, place) {
+        place.take(txn, *push)?;
+    }
     if let (Applied::Accepted { push, repeated: false, .. }, Some(options)) = (&applied, wake_options) {
         wake::jobs::attach(txn, app, *push, options, ignores_opt_out)?;
+    }
+    // Last, because waves depend on the other options.
+    if let (Applied::Accepted { push, repeated: false, .. }, Some(_)) = (&applied, &localized) {
+        release::release_if_immediate(txn, *push, is_now_or_never, audience::late)?;
     }
     Ok(applied)
 }
@@ -121,6 +157,7 @@ fn accept_as(
     {
         return Ok(Applied::Refused(refusal));
     }
+    let provenance = provenance::of_call(&call, &audience, ttl_ms);
     // Whom a push is owed to follows from its audience, whoever wrote the message.
     message.kind = audience.kind();
     let about = About { online: online.as_ref(), ..About::message(&message, txn.true_ms()) };
@@ -131,6 +168,7 @@ fn accept_as(
     let len = audience.len();
     let by_back_end = origin.is_none() || idempotency.is_some();
     let size = if accept::is_kept(message.kind, len, by_back_end) { message.size() as u64 } else { 0 };
+    let size = size + call.localized.map_or(0, Localized::size);
     if size > 0
         && let Err(refusal) = quotas::check_stored(txn, message.app, &app, size, None)?
     {
@@ -144,6 +182,9 @@ fn accept_as(
     let is_online_only = call.is_online_only || message.qos == Qos::AtMostOnce;
     let call = Call { idempotency: idempotency.as_ref(), by_back_end, is_online_only, ..call };
     let push = accept::push(txn, message, audience, ttl_ms, options, call)?;
+    if let Some(provenance) = &provenance {
+        txn.add_provenance(push, provenance);
+    }
     if let Some(exchange) = &exchange {
         exchanges::accept(txn, exchange, &InboundRow { push, audience: len });
     }

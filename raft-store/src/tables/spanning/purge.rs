@@ -13,9 +13,9 @@ use crate::{
         backlog::{PURGED_PER_STEP_MAX, ROWS_PER_STEP_MAX},
         fallback::stream as hand_overs,
         push::{
-            audience_filter, labels, recalls, release,
+            audience_filter, enough, labels, recalls, release,
             sets::{self, PushSets},
-            stored, wake_sets,
+            stored, waiting, wake_sets,
         },
         receipts::deltas,
         storage::{
@@ -149,7 +149,9 @@ impl Step {
         let Some(&(last, _)) = due.last() else { return Ok(()) };
         let mut index_rows = 0;
         for &(id, slot) in &due {
-            index_rows += remove_indexes(txn, bundle.app(), id, slot.idempotency.as_deref())?;
+            if bundle.row().sender == Sender::BackEnd {
+                index_rows += remove_indexes(txn, bundle.app(), id, slot.idempotency.as_deref())?;
+            }
             if slot.kind == PushKind::Identity {
                 index_rows += wake_sets::forget(txn, bundle.app(), id)?;
             }
@@ -187,6 +189,8 @@ fn remove_alone(txn: &mut Txn<'_>, push: &PushSets) -> Result<u64, StoreError> {
     let mut rows = release::remove_waves(txn, push)?;
     rows += wake_sets::forget(txn, row.app, id)? as u64;
     rows += hand_overs::forget(txn, push)?;
+    rows += enough::forget(txn, id)?;
+    waiting::forget(txn, push)?;
     audience_filter::forget(txn, push)?;
     if let AudienceRow::Broad(_) = row.audience {
         for key in txn.keys(&keys::set_blocks(id), usize::MAX)? {
@@ -207,6 +211,9 @@ fn remove_alone(txn: &mut Txn<'_>, push: &PushSets) -> Result<u64, StoreError> {
     if let Some(at_ms) = row.settled_at_ms {
         txn.delete(keys::retention(sender, at_ms, id));
     }
+    if sender == Sender::BackEnd && txn.level() >= Level::V0_3 {
+        txn.delete(keys::provenance(id));
+    }
     txn.delete(keys::payload(id));
     txn.delete(keys::push(id));
     Ok(rows)
@@ -217,7 +224,7 @@ fn remove_indexes(txn: &mut Txn<'_>, app: AppId, id: PushId, key: Option<&str>) 
     if let Some(key) = key {
         txn.delete(keys::idempotency(app, key));
     }
-    labels::forget(txn, app, id)
+    Ok(labels::forget(txn, app, id)? + crate::tables::terminal::categories::forget(txn, id)?)
 }
 
 /// Updates an app's quota and receipt stream for removed pushes, of which `last` has the highest id.

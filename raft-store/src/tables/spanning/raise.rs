@@ -6,8 +6,9 @@ use crate::{
     Applied,
     tables::{
         cluster,
+        push::scheduled,
         storage::{error::StoreError, txn::Txn},
-        terminal::opt_out,
+        terminal::{opt_out, users},
     },
 };
 
@@ -20,6 +21,8 @@ pub(crate) fn raise(
     let answer = cluster::raise(txn, level, settings)?;
     if before < Level::V0_3 && level >= Level::V0_3 {
         opt_out::index_spellings(txn)?;
+        users::begin(txn)?;
+        scheduled::begin_index(txn);
     }
     Ok(answer)
 }

@@ -31,7 +31,7 @@ use crate::{
             txn::Txn,
             value::Stored as _,
         },
-        terminal::numbers,
+        terminal::{numbers, users},
     },
 };
 
@@ -162,12 +162,13 @@ fn return_numbers(
 
 /// Whether nothing is left.
 fn remove_rest(txn: &mut Txn<'_>, app: AppId, limit: usize) -> Result<bool, StoreError> {
-    let mut left = limit;
+    let mut left = limit - users::forget_app(txn, app, limit)?;
     let of_terminals =
         [keys::revocations(app), keys::former_nos(app), keys::receipts_of(app), keys::events_of(app)];
     let by_name =
         [keys::user(app, ""), keys::readmissions(app), keys::saved_audience(app, ""), keys::opt_outs(app)];
-    let of_level_8 = [keys::owners(app), keys::owner_checks(app), keys::mixed_opt_outs(app)];
+    let of_level_8 =
+        [keys::owners(app), keys::owner_checks(app), keys::categories(app), keys::mixed_opt_outs(app)];
     for all in of_terminals.into_iter().chain(by_name).chain(of_level_8) {
         let some = txn.keys(&all, left)?;
         left -= some.len();
@@ -188,7 +189,9 @@ fn finish(txn: &mut Txn<'_>, app: AppId, name: &str) -> Result<Applied, StoreErr
     }
     if txn.level() >= Level::V0_3 {
         txn.delete(keys::unknown_ids(app));
+        txn.delete(keys::profile_defaults(app));
         txn.delete(keys::dropping_app(app));
+        txn.delete(keys::alias_change_logs_out(app));
         revocations::forget_app(txn, app)?;
         webhooks::remove(txn, app, Feed::Fallback)?;
         txn.delete(keys::next_hand_over(app));

@@ -81,6 +81,10 @@ pub(crate) struct Txn<'a> {
     work: &'a mut Workspace,
     /// The changes of delivery state in the current entry, for the receipt streams.
     pub(crate) noted: Noted,
+    /// The terminals whose previous users are signed out when the current command ends.
+    pub(crate) users_left: Vec<cluster_proto::TerminalNo>,
+    /// The pushes that waited for a user whom the current command has given a terminal.
+    pub(crate) users_found: Vec<PushId>,
     /// The blocks of broad pushes that this slice has read, with its changes. They enter the block cache at commit.
     blocks: RefCell<BTreeMap<(PushId, u16), Arc<BlockSets>>>,
     /// Changes to blocks that were not read. They are replayed if the slice reads the block later.
@@ -133,6 +137,8 @@ impl<'a> Txn<'a> {
             share_changes: Vec::new(),
             work,
             noted: Noted::default(),
+            users_left: Vec::new(),
+            users_found: Vec::new(),
             blocks: RefCell::default(),
             unread: RefCell::default(),
         }
@@ -205,6 +211,11 @@ impl<'a> Txn<'a> {
     pub(crate) fn put<T: Stored>(&mut self, key: Key, value: &T) {
         let value = self.encode(value);
         *self.work.changes.touch(key, false) = Change::Put(value);
+    }
+
+    /// Like `put`, for a value that is already encoded.
+    pub(crate) fn put_bytes(&mut self, key: Key, bytes: Vec<u8>) {
+        *self.work.changes.touch(key, false) = Change::Put(bytes.into());
     }
 
     /// Like `put`, for a key that certainly does not exist. If the key did exist, deleting it in the same slice would
@@ -573,10 +584,16 @@ pub(crate) struct Agreed {
     pub(crate) choices_changed: u64,
     /// Whether any push ever had labels. Until one has, lookups of labels are skipped.
     pub(crate) has_labels: bool,
+    /// The same for the categories of pushes and opt-outs.
+    pub(crate) has_categories: bool,
     /// Whether any app has ever used wakes or inboxes. Until then, their rows are not looked up.
     pub(crate) has_wakes: bool,
     /// The same for fallbacks.
     pub(crate) has_fallbacks: bool,
+    /// The same for the option `enough`.
+    pub(crate) has_enough: bool,
+    /// The same for quiet hours.
+    pub(crate) has_quiet_hours: bool,
     /// Whether fallback deadlines restart at the next entry that has a time.
     pub(crate) must_restart_deadlines: bool,
 }

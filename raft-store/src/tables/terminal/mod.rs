@@ -2,12 +2,18 @@
 //! ([`attributes`], [`seen`]), the [`revocations`] of their credentials, and each one's [`last_connection`].
 
 pub(super) mod attributes;
+pub(crate) mod categories;
 pub(crate) mod last_connection;
 pub(super) mod numbers;
 pub(crate) mod opt_out;
 pub(crate) mod owners;
+pub(crate) mod profile;
+pub(super) mod quiet;
+pub(super) mod quiet_flag;
 pub(crate) mod registry;
 pub(super) mod revocations;
 pub(super) mod seen;
+pub(super) mod sign_ins;
 mod spellings;
+pub(crate) mod users;
 pub(super) mod wake_address;

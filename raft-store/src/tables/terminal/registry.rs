@@ -10,7 +10,7 @@ use cluster_proto::{
 };
 use roaring::RoaringBitmap;
 
-use super::{attributes, numbers, opt_out, seen, wake_address};
+use super::{attributes, numbers, opt_out, seen, sign_ins, wake_address};
 use crate::{
     Applied, Effect, Refusal,
     tables::{
@@ -121,6 +121,7 @@ pub(crate) fn add(txn: &mut Txn<'_>, app: AppId, terminal: &NewTerminal) -> Resu
     let no = numbers::register(txn, app, &terminal.id, attributes.clone());
     attributes::follow(txn, app, no, &Attributes::default(), &attributes)?;
     opt_out::follow(txn, app, no, Some((&terminal.id, attributes.alias.as_ref())))?;
+    sign_ins::note_device(txn, app, &attributes)?;
     Ok(no)
 }
 
@@ -145,7 +146,8 @@ pub(crate) fn update(
     terminal: &NewTerminal,
 ) -> Result<TerminalNo, StoreError> {
     if let Some(row) = txn.read::<TerminalRow>(&keys::terminal(no))? {
-        let attributes = given(terminal, &row.attributes);
+        let inherited = sign_ins::inherited(txn, no, &row.attributes, terminal.alias.as_deref())?;
+        let attributes = given(terminal, &inherited);
         if attributes != row.attributes {
             relabel(txn, no, row, attributes)?;
         }
@@ -161,6 +163,7 @@ fn relabel(
 ) -> Result<(), StoreError> {
     attributes::follow(txn, row.app, no, &row.attributes, &attributes)?;
     if attributes.alias != row.attributes.alias {
+        sign_ins::alias_changed(txn, row.app, no, &row.attributes, &attributes)?;
         opt_out::follow(txn, row.app, no, Some((&row.id, attributes.alias.as_ref())))?;
         if row.attributes.alias.is_some() {
             log_out(txn, row.app, no)?;
@@ -179,7 +182,7 @@ fn relabel(
 }
 
 /// Returns the attributes that a command sets. Those that it does not mention stay as they are.
-fn given(terminal: &NewTerminal, before: &Attributes) -> Attributes {
+pub(crate) fn given(terminal: &NewTerminal, before: &Attributes) -> Attributes {
     let Attributes { tags, alias } = before.clone();
     Attributes {
         tags: terminal.tags.clone().unwrap_or(tags),
@@ -200,7 +203,8 @@ pub(crate) fn clear_alias(
         if only.is_some() && row.attributes.alias.as_ref() != only {
             return Ok(Applied::Refused(Refusal::AliasChanged));
         }
-        let attributes = Attributes { tags: row.attributes.tags.clone(), alias: None };
+        let attributes =
+            Attributes { alias: None, ..sign_ins::inherited(txn, no, &row.attributes, Some(""))? };
         relabel(txn, no, row, attributes)?;
     }
     // A retry that names the old alias must not remove the next user's address.
@@ -243,7 +247,8 @@ pub(crate) fn change_values(
     let (mut changed, mut full) = (0, 0);
     for no in registered_of(txn, app, terminals)? {
         let Some(row) = txn.read::<TerminalRow>(&keys::terminal(no))? else { continue };
-        let attributes = changed_by(change, values, &row.attributes);
+        let inherited = sign_ins::inherited(txn, no, &row.attributes, change.alias.as_deref())?;
+        let attributes = changed_by(change, values, &inherited);
         if attributes.tags.len() > TAGS_MAX && attributes.tags.len() > row.attributes.tags.len() {
             full += 1;
         } else if attributes != row.attributes {
@@ -284,7 +289,9 @@ pub(crate) fn remove(
         if txn.level() >= Level::V0_3 {
             txn.delete(keys::owner(app, &row.id));
             txn.delete(keys::last_connection(*no));
+            super::profile::forget(txn, app, *no)?;
             txn.delete(keys::logged_out_at(*no));
+            txn.delete(keys::sign_in(*no));
         }
         wake_address::forget(txn, app, *no)?;
         if txn.agreed.has_fallbacks {

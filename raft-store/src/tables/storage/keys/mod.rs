@@ -10,24 +10,31 @@
 mod access;
 mod app;
 mod audience;
+mod category;
 mod cluster;
+mod enough;
 mod event;
 mod fallback;
+mod localized;
 mod login;
 mod owed;
+mod profile;
 mod push;
 mod receipts;
 mod retained;
 mod session;
+mod sign_in;
 mod subscription;
 mod terminal;
+mod user;
 mod wake;
 
 use cluster_proto::{AppId, PushId, TerminalNo};
 
 pub(crate) use self::{
-    access::*, app::*, audience::*, cluster::*, event::*, fallback::*, login::*, owed::*, push::*,
-    receipts::*, retained::*, session::*, subscription::*, terminal::*, wake::*,
+    access::*, app::*, audience::*, category::*, cluster::*, enough::*, event::*, fallback::*, localized::*,
+    login::*, owed::*, profile::*, push::*, receipts::*, retained::*, session::*, sign_in::*,
+    subscription::*, terminal::*, user::*, wake::*,
 };
 use super::error::StoreError;
 pub(crate) use super::key::Key;
@@ -163,6 +170,8 @@ mod tag {
 
     pub(super) const PAYLOAD: u8 = 0x40;
     pub(super) const RETAINED_MESSAGE: u8 = 0x41;
+    pub(super) const PROVENANCE: u8 = 0x43;
+    pub(super) const TRANSLATION: u8 = 0x42;
 
     // Before version 6 of the tables, owed rows had the tags 0x50 to 0x57.
     pub(super) const OWED: u8 = 0x58;
@@ -249,6 +258,21 @@ mod tag {
     pub(super) const FALLBACK_WEBHOOK_PLACE: u8 = 0xc8;
     pub(super) const FALLBACK_WEBHOOK_OLD_SECRETS: u8 = 0xc9;
     pub(super) const FALLBACK_WEBHOOK_SKIPPED: u8 = 0xca;
+    pub(super) const USER_INDEX: u8 = 0xd2;
+    pub(super) const DEPARTURE: u8 = 0xd3;
+    pub(super) const PROFILE: u8 = 0xcb;
+    pub(super) const CATEGORY: u8 = 0xcc;
+    pub(super) const SCHEDULED: u8 = 0xd5;
+    pub(super) const LOCALIZED: u8 = 0xcd;
+    pub(super) const WAVE_MEMBERS: u8 = 0xce;
+
+    pub(super) const ENOUGH: u8 = 0xd4;
+    pub(super) const TAKEN_BACK: u8 = 0xd7;
+    pub(super) const DISMISSAL: u8 = 0xd8;
+    pub(super) const QUIET_HOURS: u8 = 0xcf;
+
+    pub(super) const SIGN_IN: u8 = 0xd0;
+    pub(super) const WAITING_FOR_DEVICE: u8 = 0xd1;
 }
 
 struct Builder(Key);
@@ -310,8 +334,11 @@ pub(crate) fn queue_of(key: &[u8]) -> Option<&[u8]> {
         | tag::WITHDRAWN
         | tag::COLLAPSE
         | tag::COLLAPSING
+        | tag::TAKEN_BACK
+        | tag::DISMISSAL
         | tag::RELEASE_DUE
         | tag::HALTED
+        | tag::DEPARTURE
         | tag::FALLBACK_DEADLINE
         | tag::RECALL
         | tag::RETAINED_EXPIRY => key.get(..1),
@@ -347,6 +374,7 @@ pub(crate) fn is_read_again(key: &[u8]) -> bool {
                     | tag::PERSONAL
                     | tag::PUSH_LABELS
                     | tag::LABELLED
+                    | tag::SCHEDULED
                     | tag::LAST_CONNECTION
                     | tag::WAKE_ADDRESS
                     | tag::WAKE_TARGET
@@ -354,6 +382,7 @@ pub(crate) fn is_read_again(key: &[u8]) -> bool {
                     | tag::FALLBACK_DEADLINE
                     | tag::HAND_OVER
                     | tag::USER_LEFT
+                    | tag::WAVE_MEMBERS
                     | tag::EVENT
                     | tag::OPEN_AT_EDGE)
             )
