@@ -6,6 +6,7 @@
 //! - `link`, `queues`: the connections from edges, over QUIC or within the process.
 //! - `inbox`: the HTTP requests of terminals, which edges forward.
 //! - `wakes`: which wakes are claimed and sent.
+//! - `quiet`: who is in their quiet hours.
 //! - `leadership`: which node is the leader, as far as recent evidence shows.
 //! - `handle`, `answers`: the API's queries to the leader, and their results.
 //! - `live_trace`: the leader's events for `carillon trace`.
@@ -24,6 +25,7 @@ mod leadership;
 mod link;
 mod live_trace;
 mod queues;
+mod quiet;
 pub mod raft;
 mod wakes;
 

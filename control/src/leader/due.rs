@@ -2,15 +2,20 @@
 //! the command of one task, if anything is due.
 
 use cluster_proto::{
-    DropReason, Level, PushId, State, TerminalSet, command::EventChange, fallback::FallbackChange,
+    DropReason, Level, PushId, State, TerminalSet,
+    command::{AudienceChange, EventChange},
+    fallback::FallbackChange,
+    quiet::CATCH_UP_MINUTES,
     rows::Sender,
 };
+use fabric_core::quiet::local_minute;
 use raft_store::{
     CommandBody,
     tables::{PURGED_PER_STEP_MAX, Queue, ROWS_PER_STEP_MAX, rows_of_push},
 };
 
 use super::{context::Context, edges::Edges, in_flight::InFlightPushes, output::Waiting};
+use crate::quiet;
 
 /// How far a stream may exceed its age and size.
 pub(super) struct Slack {
@@ -25,6 +30,9 @@ pub(super) const STREAM_SLACK: Slack = Slack { ms: 1_000, bytes: 64 * 1024 };
 pub(super) const RECEIPTS_LAG_MS: u64 = 500;
 /// A deadline waits at most this long for edges, so that one with an unstable link cannot stop all fallbacks.
 const EDGES_WAIT_MAX_MS: u64 = 60_000;
+/// A stage waits for terminals whose quiet hours have just ended, unless they are at most this share of it: in a large
+/// audience, there may always be some.
+const CATCHING_UP_MAX_PERCENT: u64 = 5;
 
 pub(super) fn expire_pushes(
     cx: &Context,
@@ -50,8 +58,13 @@ pub(super) fn hand_over(cx: &Context, edges: &Edges, limit: u32) -> Option<Comma
     };
     let due_before_ms = cx.now.wall_ms.saturating_sub(wait_ms);
     cx.tables.earliest(Queue::Fallback, due_before_ms)?;
-    (!cx.is_anything_paused())
-        .then_some(CommandBody::Fallback(FallbackChange::HandOver { due_before_ms, limit }))
+    if cx.is_anything_paused() {
+        return None;
+    }
+    let true_ms = cx.tables.true_ms(cx.now.wall_ms);
+    let zones = cx.tables.zones_of_deadlines(due_before_ms, limit);
+    let local_minutes = zones.iter().map(|zone| (zone.clone(), local_minute(zone, true_ms))).collect();
+    Some(CommandBody::Fallback(FallbackChange::HandOver { due_before_ms, limit, local_minutes }))
 }
 
 pub(super) fn expire_sessions(cx: &Context, limit: u32) -> Option<CommandBody> {
@@ -134,6 +147,7 @@ fn fitting(cx: &Context, pushes: impl Iterator<Item = PushId>) -> usize {
 }
 
 /// Counts the terminals that could have acknowledged a staged push: they responded, are connected, or were sent it.
+/// A connection does not count during quiet hours. Returning 0 postpones the check.
 fn reached(cx: &Context, flight: &InFlightPushes<'_>, push: PushId) -> u64 {
     let answers = [
         State::Delivered,
@@ -141,12 +155,25 @@ fn reached(cx: &Context, flight: &InFlightPushes<'_>, push: PushId) -> u64 {
         State::Dropped(DropReason::Refused),
         State::Dropped(DropReason::TooLarge),
     ];
-    let answered =
+    let answered: u64 =
         cx.tables.counts(push).map_or(0, |counts| answers.iter().map(|state| counts.of(*state)).sum());
     let online = flight.online().unwrap_or_default();
-    let silent = |(wave, pending): (PushId, TerminalSet)| {
-        let sent = flight.handed.of(wave) | &cx.tables.sent_outside_mqtt(push, &pending);
-        pending.intersection_len(&(sent | &online))
+    let (mut sent, mut silent) = (TerminalSet::new(), TerminalSet::new());
+    for (wave, pending) in cx.tables.pending_by_id(push) {
+        sent |= &(&pending & &(flight.handed.of(wave) | &cx.tables.sent_outside_mqtt(push, &pending)));
+        silent |= &(&pending & &online);
+    }
+    silent |= &sent;
+    let Some((app, _)) = cx.tables.whole_push(push).filter(|_| cx.tables.obeys_quiet_hours(push)) else {
+        return answered + silent.len();
     };
-    answered + cx.tables.pending_by_id(push).into_iter().map(silent).sum::<u64>()
+    let within = |minutes| quiet::recently_among(&cx.tables, app, &silent, cx.now.wall_ms, minutes);
+    let quiet = within(0);
+    let catching_up = (within(CATCH_UP_MINUTES) - &quiet).len();
+    let reached: u64 = answered + silent.len() - (quiet - &sent).len();
+    if catching_up * 100 > reached * CATCHING_UP_MAX_PERCENT { 0 } else { reached - catching_up }
+}
+
+pub(super) fn index_users(cx: &Context, limit: u32) -> Option<CommandBody> {
+    cx.tables.user_index_due().map(|_| CommandBody::Audience(AudienceChange::IndexUsers { limit }))
 }

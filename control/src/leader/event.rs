@@ -91,6 +91,8 @@ pub enum Event {
     LoginsChanged,
     /// The attributes of these terminals changed.
     AttributesChanged(Vec<TerminalNo>),
+    /// The users of these terminals were signed out.
+    SignedOut(Vec<(AppId, TerminalId)>),
     /// The level or the settings of the cluster changed.
     AgreementChanged,
     /// Terminals of an app were deleted.
@@ -115,6 +117,7 @@ impl From<Effect> for Event {
             Effect::Relayed(relayed) => Self::Relayed(relayed),
             Effect::Cancelled(push) => Self::Cancelled(push),
             Effect::Revoked { app, terminal, issued_until } => Self::Revoked { app, terminal, issued_until },
+            Effect::SignedOut(terminals) => Self::SignedOut(terminals),
             Effect::KeysChanged => Self::KeysChanged,
             // Edges learn new apps with their next Welcome; credentials carry the app's number.
             Effect::AppsChanged => Self::AppsChanged,

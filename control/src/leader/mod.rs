@@ -49,8 +49,10 @@ mod pace;
 mod periodic_tasks;
 mod postponed;
 mod precedence;
+mod profiles;
 mod pull;
 mod questions;
+mod quiet_gate;
 mod quotas;
 mod recall;
 mod relay;
@@ -61,6 +63,7 @@ mod seen;
 mod settle;
 mod share_queues;
 mod shares;
+mod take_back;
 #[cfg(test)]
 mod tests;
 mod timings;
@@ -137,6 +140,7 @@ pub struct Leader {
     periodic_tasks: PeriodicTasks,
     backlog: Backlog,
     settling: Settling,
+    taking_back: take_back::TakingBack,
 }
 
 impl Leader {
@@ -165,6 +169,7 @@ impl Leader {
             withheld: Withheld::default(),
             periodic_tasks: PeriodicTasks::new(now),
             backlog: Backlog::default(),
+            taking_back: take_back::TakingBack::default(),
             settling: Settling::new(cx.term.inherited),
             cx,
         }
@@ -211,6 +216,7 @@ impl Leader {
                 self.follow_pause();
             }
             Event::Deleted(app, terminals) => self.unbinder().terminals_deleted(app, terminals),
+            Event::SignedOut(terminals) => self.unbinder().signed_out(&terminals),
             Event::CredentialsUnknown => edges.close_all(&mut cx.out),
             Event::Applied(token, result) => self.applied(token, result),
             Event::Confirmed(at_ms) => self.cluster.confirmed(at_ms),
@@ -233,9 +239,9 @@ impl Leader {
         self.cx.now = now;
         let offer = self.dispatch.offer(&self.withheld);
         let Self { cx, roster, handed, shares, .. } = self;
-        if edge.step(cx, roster, handed, shares, offer) {
+        if edge.step(cx, roster, handed, shares, &mut self.dispatch.quiet, offer) {
             let node = edge.node;
-            edge.finish(cx, roster, handed, shares);
+            edge.finish(cx, roster, handed, shares, &mut self.dispatch.quiet);
             self.binder().edge_resumed(node);
             self.edges_changed();
             self.serve_shares();
@@ -434,6 +440,7 @@ impl Leader {
                 true => self.periodic_tasks.go_on(PeriodicTask::RecordSeen),
                 false => self.periodic_tasks.rest(cx.now, PeriodicTask::RecordSeen),
             },
+            Waiting::Profiles(link) => profiles::reply(cx, link, result.is_ok()),
             Waiting::Connections => self.unrecorded.answered(cx, &result),
             Waiting::PeriodicTask(task) => self.step_answered(task, &result),
             Waiting::Page(task) => self.page_answered(task, &result),
@@ -467,6 +474,7 @@ impl Leader {
         cx.timings.tick(now.wall_ms);
         self.drains.tick(cx, roster);
         self.bridges.tick(cx, &roster.edges);
+        self.end_quiet_hours();
         self.begin_periodic_tasks();
         self.cluster.sum_stats(&self.roster.edges);
     }
@@ -570,13 +578,21 @@ impl Leader {
         self.dispatch.reply_after(cx, &roster.edges, last_push, change.link, reply);
     }
 
+    fn end_quiet_hours(&mut self) {
+        let released = self.dispatch.quiet.review(&self.cx, &self.roster);
+        if !released.is_empty() {
+            self.pulls.forget(&released);
+            self.dispatch.quiet.rewind(&mut self.cx, &mut self.roster, &mut self.shares, &released);
+        }
+    }
+
     fn advance_pulls(&mut self) {
         if let Some(pull) = self.pulls.next_turn() {
             self.pull(pull);
         }
         let offer = self.dispatch.offer(&self.withheld);
         let Self { cx, roster, handed, .. } = self;
-        for (no, live) in self.pulls.pull_queued(cx, roster, handed, offer) {
+        for (no, live) in self.pulls.pull_queued(cx, roster, handed, &mut self.dispatch.quiet, offer) {
             self.shares.set_live(no, live);
         }
         self.serve_shares();
@@ -585,7 +601,7 @@ impl Leader {
     fn pull(&mut self, pull: Pull) {
         let offer = self.dispatch.offer(&self.withheld);
         let Self { cx, roster, handed, .. } = self;
-        if let Some((no, live)) = self.pulls.pull(cx, roster, handed, offer, pull) {
+        if let Some((no, live)) = self.pulls.pull(cx, roster, handed, &mut self.dispatch.quiet, offer, pull) {
             self.shares.set_live(no, live);
         }
     }

@@ -42,6 +42,8 @@ pub(super) enum Waiting {
     Collapsed(PushId),
     /// Who was seen on this day.
     Seen(u32, TerminalSet),
+    /// Languages and time zones that the terminals of an edge have reported.
+    Profiles(LinkId),
     /// Records of last connections.
     Connections,
     /// Housekeeping of one kind: no second while one is under way.

@@ -34,13 +34,15 @@ pub(super) enum PeriodicTask {
     PurgeEvents,
     EndLostConnections,
     FreeNumbers,
+    IndexUsers,
     PurgePublishes,
     HandOver,
+    TakeBack,
 }
 
 impl PeriodicTask {
     /// In the order in which a tick begins them.
-    pub(super) const ALL: [Self; 20] = [
+    pub(super) const ALL: [Self; 22] = [
         Self::ExpirePushes,
         Self::ExpireSessions,
         Self::ReleasePushes,
@@ -60,7 +62,9 @@ impl PeriodicTask {
         Self::PurgeEvents,
         Self::EndLostConnections,
         Self::FreeNumbers,
+        Self::IndexUsers,
         Self::HandOver,
+        Self::TakeBack,
     ];
 
     /// Its name in metrics and in `carillon doctor`, if it can have a backlog in the tables.
@@ -83,8 +87,9 @@ impl PeriodicTask {
             Self::PurgeEvents => "purge_events",
             Self::EndLostConnections => "end_lost_connections",
             Self::FreeNumbers => "free_numbers",
+            Self::IndexUsers => "index_users",
             Self::HandOver => "hand_over",
-            Self::ForgetHanded | Self::CountTotals => return None,
+            Self::ForgetHanded | Self::CountTotals | Self::TakeBack => return None,
         })
     }
 
@@ -104,12 +109,14 @@ impl PeriodicTask {
             // These propose a command for each item.
             Self::SettleOffline => Bounds { least: 256, doubled: 4_096, most: 4_096 },
             Self::Collapse => Bounds { least: 64, doubled: 256, most: 1_024 },
+            Self::TakeBack => Bounds { least: 256, doubled: 1_024, most: 4_096 },
             Self::RecallHalted => Bounds::from(1),
             // The cost of an item differs between the phases of a removal, so a quick step says nothing about the next.
             Self::RemoveApps => Bounds { least: 1_000, doubled: 1_000, most: 16_000 },
             Self::EndLostConnections | Self::HandOver => {
                 Bounds { least: 1_024, doubled: 4_096, most: 16_384 }
             }
+            Self::IndexUsers => Bounds { least: 1_024, doubled: 4_096, most: 8_192 },
             // A step also ends after 8 MiB.
             Self::PurgeReceipts | Self::PurgeEvents => Bounds { least: 4_096, doubled: 16_384, most: 65_536 },
             // They take no limit.
@@ -131,12 +138,14 @@ impl PeriodicTask {
             | Self::PurgePublishes
             | Self::RemoveApps
             | Self::HandOver
+            | Self::TakeBack
             | Self::Collapse => 0,
             Self::ForgetHanded
             | Self::CountTotals
             | Self::PurgeReceipts
             | Self::PurgeEvents
             | Self::EndLostConnections
+            | Self::IndexUsers
             | Self::FreeNumbers => 1_000,
             Self::SettleLost => 2_000,
             Self::RecordSeen => 60_000,
