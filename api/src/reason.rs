@@ -171,6 +171,10 @@ reasons! {
         KeyInUse = "KEY_IN_USE" => "Run `carillon key rotate` first.",
         /// The terminal to log out has a different alias than the request names.
         AliasChanged = "ALIAS_CHANGED" => "Do nothing, or omit `alias` to log out the current user.",
+        /// The user has signed out of the terminal, or the terminal was revoked or deleted.
+        NotSignedIn = "NOT_SIGNED_IN" => "Have the user sign in again.",
+        /// The terminal has a sign-in or sign-out with a later `requested_at_ms`.
+        SignInOutdated = "SIGN_IN_OUTDATED" => "Do nothing if the call was delayed; otherwise check your clocks.",
         /// A control node runs a version that lacks this feature.
         UpgradeUnfinished = "UPGRADE_UNFINISHED" => "Finish the upgrade: see docs/operate/upgrade.md.",
         /// The leader cannot read the stored keys of a push service.
@@ -186,6 +190,7 @@ reasons! {
         RequestTooLarge = "REQUEST_TOO_LARGE" => "Split the call.",
         /// The `quota` is used up: an app's `terminals`, `stored_bytes`, `retained`, `audiences` or `revocations`, or
         /// the cluster's `bridges`, `event_filters`, `keys` or `revocations`.
+        /// A user has the quota `waiting_pushes`.
         QuotaExceeded = "QUOTA_EXCEEDED" => "Make room, or raise the quota.",
         /// Login steps, ACL rules and revocation lists have together reached their size limit.
         LoginsFull = "LOGINS_FULL" => "Remove some: see docs/reference/limits.md.",

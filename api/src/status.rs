@@ -178,6 +178,7 @@ pub(crate) fn refusal(refusal: &Refusal) -> Status {
         Refusal::NoWebhook => Reason::WebhookNotFound,
         Refusal::UnknownLogin(_) => Reason::LoginNotFound,
         Refusal::UnknownLabel(_) => Reason::PushNotFound,
+        Refusal::UsersNotIndexed => Reason::UpgradeUnfinished,
         Refusal::UnknownAudience(_) => Reason::AudienceNotFound,
         Refusal::AudiencesFull => return over_quota("audiences", SAVED_AUDIENCES_MAX as u64, refusal),
         Refusal::AudienceTooLarge(_)
@@ -189,8 +190,23 @@ pub(crate) fn refusal(refusal: &Refusal) -> Status {
                 .status_with([("field", "audience".to_owned())], refusal.to_string());
         }
         Refusal::AliasChanged => Reason::AliasChanged,
-        // Only edges propose logins.
+        Refusal::NotSignedIn => Reason::NotSignedIn,
+        Refusal::SignInOutdated => Reason::SignInOutdated,
+        Refusal::TooManyWaiting(max) => return over_quota("waiting_pushes", *max, refusal),
         Refusal::OtherOwner | Refusal::TooManyTags => Reason::FieldInvalid,
+        Refusal::TooManyMergedTags(_) => {
+            return over_quota("tags", cluster_proto::limits::TAGS_MAX as u64, refusal);
+        }
+        Refusal::TooManyQuietHours => {
+            return over_quota(
+                "quiet_hours",
+                cluster_proto::profile::IRREGULAR_QUIET_HOURS_MAX as u64,
+                refusal,
+            );
+        }
+        Refusal::TooManyCategories => {
+            return over_quota("categories", cluster_proto::limits::CATEGORIES_MAX as u64, refusal);
+        }
         Refusal::UnknownBridge(_) => Reason::BridgeNotFound,
         Refusal::BridgeExists(_) | Refusal::BridgesOverlap(_) => Reason::BridgeExists,
         Refusal::BridgesFull => return over_quota("bridges", BRIDGES_MAX as u64, refusal),

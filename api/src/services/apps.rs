@@ -16,7 +16,7 @@ use tonic::{Request, Response, Status};
 use super::{
     Services,
     access::issue::outlives,
-    audit,
+    audit, profile,
     validate::{self, invalid},
 };
 use crate::{reason::Reason, status};
@@ -32,8 +32,18 @@ impl Apps for Services {
         request: Request<admin::CreateAppRequest>,
     ) -> Result<Response<admin::App>, Status> {
         let caller = self.authorizer.allow(&request)?;
-        let admin::CreateAppRequest { name, quotas, unknown_ids, denied_publish } = request.into_inner();
+        let admin::CreateAppRequest {
+            default_time_zone,
+            quiet_hours,
+            alias_change,
+            name,
+            quotas,
+            unknown_ids,
+            denied_publish,
+        } = request.into_inner();
         validate::new_app(&name)?;
+        let defaults = profile::defaults(default_time_zone.as_deref(), quiet_hours.as_deref())?;
+        let logs_out = self.read_alias_change(alias_change)?;
         let unknown_ids = read_unknown_ids(unknown_ids)?;
         let drops = self.read_denied_publish(denied_publish)?;
         let subscriptions = subscriptions(quotas)?.filter(|_| self.tables.app_by_name(&name).is_none());
@@ -44,6 +54,8 @@ impl Apps for Services {
             Applied::App(app) => {
                 self.limit_subscriptions(app, subscriptions).await.map_err(status::done_but)?;
                 self.set_unknown_ids(app, unknown_ids).await.map_err(status::done_but)?;
+                self.set_alias_change(&caller, (app, &name), logs_out).await.map_err(status::done_but)?;
+                self.set_profile_defaults(&caller, (app, &name), defaults).await.map_err(status::done_but)?;
                 self.set_denied_publish(app, drops).await.map_err(status::done_but)?;
                 self.describe_app(app, name).await.map(Response::new)
             }
@@ -65,17 +77,29 @@ impl Apps for Services {
         request: Request<admin::UpdateAppRequest>,
     ) -> Result<Response<admin::App>, Status> {
         let caller = self.authorizer.allow(&request)?;
-        let admin::UpdateAppRequest { name, quotas, unknown_ids, denied_publish } = request.into_inner();
+        let admin::UpdateAppRequest {
+            default_time_zone,
+            quiet_hours,
+            alias_change,
+            name,
+            quotas,
+            unknown_ids,
+            denied_publish,
+        } = request.into_inner();
         let name = validate::app_name(&name).to_owned();
         let app = self.app(&name).await?;
         let subscriptions = subscriptions(quotas)?;
         let unknown_ids = read_unknown_ids(unknown_ids)?;
         let drops = self.read_denied_publish(denied_publish)?;
+        let logs_out = self.read_alias_change(alias_change)?;
+        let defaults = profile::defaults(default_time_zone.as_deref(), quiet_hours.as_deref())?;
         let body = CommandBody::SetQuotas { app, change: change(quotas) };
         self.commit_as(caller.act("app.update", &name, changes_in_words(quotas, unknown_ids, drops)), body)
             .await?;
         self.limit_subscriptions(app, subscriptions).await.map_err(status::done_but)?;
         self.set_unknown_ids(app, unknown_ids).await.map_err(status::done_but)?;
+        self.set_alias_change(&caller, (app, &name), logs_out).await.map_err(status::done_but)?;
+        self.set_profile_defaults(&caller, (app, &name), defaults).await.map_err(status::done_but)?;
         self.set_denied_publish(app, drops).await.map_err(status::done_but)?;
         self.describe_app(app, name).await.map(Response::new)
     }
@@ -229,13 +253,17 @@ impl Services {
         let quotas = Some(quotas);
         let unknown_ids = unknown_ids.into();
         let denied_publish = denied_publish.into();
+        let defaults = self.tables.profile_defaults(app);
         Ok(admin::App {
+            default_time_zone: defaults.time_zone,
+            quiet_hours: profile::text(defaults.quiet_hours),
             id: app.0,
             name,
             quotas,
             terminals,
             stored_bytes,
             connections,
+            alias_change: self.alias_change(app).into(),
             unknown_ids,
             denied_publish,
         })

@@ -6,12 +6,14 @@
 //! The tables store log time. Responses give wall-clock time: see [`Tables::true_ms`].
 
 mod access;
+mod alias_change;
 pub(crate) mod apps;
 mod archive;
 mod audience_request;
 mod audiences;
 mod audit;
 mod bridges;
+mod category;
 pub(crate) mod cluster;
 pub mod diagnosis;
 mod events;
@@ -20,6 +22,7 @@ mod import;
 mod log_stream;
 mod logins;
 mod page;
+mod profile;
 pub(crate) mod pushes;
 mod spelling;
 mod terminals;

@@ -394,7 +394,7 @@ const WAKES: &[Metric] = &[
     gauge("carillon_wakes_waiting", "`app`", "Wakes that the leader has still to send, by app number."),
     counter(
         "carillon_edge_inbox_requests_total",
-        "`route`: `fetch`, `report`, `address`, `preflight`, `other`; `status`",
+        "`route`: `fetch`, `report`, `address`, `profile`, `preflight`, `other`; `status`",
         "HTTP requests to the inbox, by the status code of the response.",
     ),
 ];

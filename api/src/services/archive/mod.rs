@@ -5,8 +5,11 @@
 
 mod breakdown;
 mod campaign;
+mod campaigns;
 mod condition;
+mod funnel;
 mod list;
+mod preview;
 mod timeline;
 
 use cluster_proto::{
@@ -57,8 +60,12 @@ impl Archive for Services {
         request: Request<admin::StatusRequest>,
     ) -> Result<Response<admin::PushContent>, Status> {
         let asked = request.get_ref();
-        let (_, PushRecord { message, .. }) = self.kept_push(&request, &asked.app, asked.push).await?;
+        let (push, PushRecord { message, .. }) = self.kept_push(&request, &asked.app, asked.push).await?;
+        let texts = self.tables.translations(push).into_iter().map(|text| {
+            (text.language, admin::Text { payload: text.payload.to_vec(), ..Default::default() })
+        });
         Ok(Response::new(admin::PushContent {
+            texts: texts.collect(),
             topic: message.topic.clone(),
             payload: message.payload.to_vec(),
             qos: message.qos as u32,
@@ -99,6 +106,23 @@ impl Archive for Services {
         self.campaign_status(app, validate::push_label("label", &asked.label)?).await.map(Response::new)
     }
 
+    async fn campaigns(
+        &self,
+        request: Request<admin::ListCampaignsRequest>,
+    ) -> Result<Response<admin::CampaignsPage>, Status> {
+        let caller = self.authorizer.allow(&request)?;
+        self.campaigns_page(&caller, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn funnel(
+        &self,
+        request: Request<admin::FunnelRequest>,
+    ) -> Result<Response<admin::FunnelResponse>, Status> {
+        let caller = self.authorizer.allow(&request)?;
+        let (app, _) = self.app_for(&caller, &request.get_ref().app).await?;
+        self.count_funnel(app, request.into_inner()).await.map(Response::new)
+    }
+
     async fn cancel_campaign(
         &self,
         request: Request<admin::CampaignRequest>,
@@ -121,18 +145,20 @@ impl Archive for Services {
         let (app, _) = self.app_for(&caller, &asked.app).await?;
         self.linearize().await?;
         let names = self.read_long(move |tables| {
-            tables.tag_names(
+            tables.tag_names_after(
                 app,
                 Some(asked.key.as_str()).filter(|key| !key.is_empty()),
                 &asked.prefix,
+                Some(asked.after.as_str()).filter(|after| !after.is_empty()),
                 TAGS_MAX + 1,
             )
         });
         let mut names = names.await?;
         let more = names.len() > TAGS_MAX;
         names.truncate(TAGS_MAX);
+        let next = names.last().filter(|_| more).cloned().unwrap_or_default();
         names.sort_unstable();
-        Ok(Response::new(admin::TagsResponse { names, more }))
+        Ok(Response::new(admin::TagsResponse { names, more, next }))
     }
 }
 
@@ -147,6 +173,10 @@ impl Services {
         let (app, push) = self.push_for(&self.authorizer.allow(request)?, app, push).await?;
         self.linearize().await?;
         let record = self.push_of(app, push)?;
-        Ok((self.tables.whole_push(push).map_or(push, |(_, whole)| whole), record))
+        match self.tables.whole_push(push) {
+            // The record of a wave may have a translation.
+            Some((_, whole)) if whole != push => Ok((whole, self.push_of(app, whole)?)),
+            _ => Ok((push, record)),
+        }
     }
 }

@@ -67,7 +67,7 @@ impl Services {
     ) -> Result<admin::PushResponse, Status> {
         let checked = Checker::new(self, caller, trace).check(&mut request, qos_default).await;
         let checked = Online::default().fill_in(self, checked).await?;
-        let mut proposals = Proposals::new(self.group(), false, 1);
+        let mut proposals = Proposals::new(self, caller, false, 1);
         let push = self.propose_push(&mut proposals, checked);
         self.accepted(caller, &mut proposals, push).await
     }
@@ -81,6 +81,7 @@ impl Services {
         let named = Named::by(&accept.audience);
         let now_or_never = options.contains(&AcceptOption::NowOrNever);
         let warnings = spelling::of_push(&self.tables, app, &accept.audience, AcceptOption::labels(&options));
+        let warnings = warnings.into_iter().chain(self.quiet_hours_warning(&accept)).collect();
         proposals.add(accept, options);
         Accepting { app, qos, now_or_never, named, warnings, trace, commit }
     }
@@ -142,7 +143,7 @@ impl Services {
         let mut checked = checked.into_iter();
         while checked.len() > 0 {
             let mut proposals =
-                Proposals::new(self.group(), self.tables.level() >= Level::V0_3, checked.len());
+                Proposals::new(self, &caller, self.tables.level() >= Level::V0_3, checked.len());
             let mut begun = Vec::with_capacity(checked.len());
             let mut room = window.len();
             let mut online = Online::default();
@@ -183,8 +184,9 @@ impl Services {
             // Nothing of it was done: so the call is made again at whoever leads now.
             return Err(status.clone());
         }
+        let failed = results.iter().filter(|answer| answer.is_err()).count() as u32;
         let results = (0..).zip(results).map(|(index, answer)| result(index, answer)).collect();
-        Ok(admin::PushBatchResponse { results })
+        Ok(admin::PushBatchResponse { results, failed })
     }
 
     /// Works on a stream in a task of its own, which ends with the stream, its caller's patience, or this leadership.
@@ -299,6 +301,7 @@ fn result(index: u64, answer: Result<admin::PushResponse, Status>) -> PushResult
                 index,
                 response: None,
                 code: status.code() as u32,
+                code_name: Some(status::code_name(status.code()).to_owned()),
                 message: status.message().to_owned(),
                 reason,
                 metadata,

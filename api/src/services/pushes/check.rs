@@ -12,7 +12,7 @@ use tonic::Status;
 
 use super::{
     conflicts::Asked,
-    release,
+    local_time, release,
     request::{self, PushLimits},
     traced::{CallTrace, PushTrace},
     unknown, zero_ttl,
@@ -96,6 +96,7 @@ impl<'a> Checker<'a> {
         let unknown_ids = unknown::requested(request.refuse_unknown, request.skip_unknown)?;
         let options = request::accept_options(request)?;
         let asked = Asked::of(request);
+        let at_local = local_time::read(request.release.as_ref(), self.now_ms)?;
         let takes_publish_ttl = request.published && request.ttl_ms == 0 && !request.now_or_never;
         let limits = PushLimits { ttl_default, ttl_max: services.ttl_max, qos_default };
         let accept = request::push(request, app, limits, self.now_ms)?;
@@ -105,9 +106,18 @@ impl<'a> Checker<'a> {
             accept.ttl_ms = services.publish_ttl_ms(accept.message.kind);
         }
         services.reconcile(&asked, accept).await?;
+        if let Some(local) = at_local {
+            if let Err(conflict) = local_time::check_not_over(&local, accept.ttl_ms, self.now_ms) {
+                services.refuse_unless_repeated(accept, conflict).await?;
+            }
+            options.push(AcceptOption::AtLocal(local));
+        }
         for option in &*options {
             match option {
+                AcceptOption::WaitForDevice => super::waiting::check(accept, options)?,
                 AcceptOption::Wake(wake) => services.check_wake(accept, wake).await?,
+                AcceptOption::Enough(enough) => super::enough::check(accept, *enough)?,
+                AcceptOption::Texts(texts) => super::wake_options::check_texts(accept, texts, options)?,
                 AcceptOption::Fallback(_) => services.check_fallback(accept).await?,
                 _ => {}
             }
@@ -162,6 +172,10 @@ impl Services {
         let Err(conflict) = asked.reconcile(accept, || self.tables.true_ms(self.group().now_ms())) else {
             return Ok(());
         };
+        self.refuse_unless_repeated(accept, conflict).await
+    }
+
+    async fn refuse_unless_repeated(&self, accept: &AcceptPush, conflict: Status) -> Result<(), Status> {
         let Some(call) = &accept.idempotency else { return Err(conflict) };
         self.linearize().await?;
         if self.tables.knows_key(accept.message.app, &call.key) { Ok(()) } else { Err(conflict) }

@@ -121,7 +121,7 @@ mod tests {
         admin::PushRequest {
             audience: Some(admin::Audience { of: Some(admin::audience::Of::All(admin::Everyone {})) }),
             topic: "news".to_owned(),
-            release: Some(admin::Release { at: at.to_owned(), pace }),
+            release: Some(admin::Release { at: at.to_owned(), pace, ..Default::default() }),
             ttl_ms,
             ..Default::default()
         }

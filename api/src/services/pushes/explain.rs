@@ -6,7 +6,7 @@ use cluster_proto::{
     limits::OWED_PER_TERMINAL_MAX,
 };
 use control::Holding;
-use raft_store::tables::{ReleasePhase, ReleaseRecord};
+use raft_store::tables::{Edition, ReleasePhase, ReleaseRecord};
 use tonic::Status;
 
 use super::marks;
@@ -37,11 +37,16 @@ impl Services {
             (Place::Own(State::Pending), Some(id)) => self.owed_before(no, id).await?,
             _ => 0,
         };
+        let is_dismissed = self.tables.is_dismissed(push, no);
         let reported = self.tables.reported_by(push, no);
-        let (explanation, mut words) = match (&place, &record.release) {
+        let (mut explanation, mut words) = match (&place, &record.release) {
             (Place::Own(State::Pending), Some(release)) if dispatched_as.is_none() => {
                 (Explanation::NotReleased, not_released(release))
             }
+            (Place::Own(State::Pending), _) if is_dismissed => (
+                Explanation::OtherDevice,
+                "another device of the same user was enough, so the push is being withdrawn".to_owned(),
+            ),
             (Place::Own(State::Dropped(DropReason::Offline)), _) if record.message.qos != Qos::AtMostOnce => {
                 (
                     Explanation::WasOffline,
@@ -53,8 +58,28 @@ impl Services {
             }
             _ => explain(&place, &holding, owed_before),
         };
+        let edition = self.tables.edition(push, no).filter(|_| matches!(place, Place::Own(_)));
+        let expires_at_ms =
+            self.tables.true_ms(edition.as_ref().map_or(record.expires_at_ms, |it| it.expires_at_ms));
+        let is_unsent = matches!(explanation, Explanation::NotConnected | Explanation::Waiting);
+        let quiet =
+            self.quiet_until(app, push, no).filter(|_| is_unsent && !self.tables.is_delivery_paused());
+        if let Some(quiet) = &quiet {
+            explanation = Explanation::QuietHours;
+            words = quiet.explain(expires_at_ms);
+        } else if explanation == Explanation::WasOffline
+            && record.message.qos == Qos::AtMostOnce
+            && self.tables.quiet_hours_of(app, no).is_some()
+        {
+            words += "; unless the push is urgent, quiet hours count as not connected";
+        }
+        let (language, release_at_ms) =
+            edition.as_ref().map(|edition| self.explain_edition(edition, &mut words)).unwrap_or_default();
         let wake = self.explain_wake(push, no, explanation, &mut words);
         words += &reported_words(&reported);
+        if is_dismissed && matches!(place, Place::Own(State::Delivered | State::Sent)) {
+            words += "; it is dismissed here, because another device of the same user was enough";
+        }
         if let (Explanation::Replaced, Some(by)) = (explanation, record.replaced_by) {
             words += &format!("; the newest is push {by}");
         }
@@ -71,13 +96,29 @@ impl Services {
             edge: holding.edge.map_or(0, |edge| edge.0),
             offline_since_ms: offline_since_ms.map_or(0, |at_ms| self.tables.true_ms(at_ms)),
             owed_before: owed_before as u64,
-            expires_at_ms: self.tables.true_ms(record.expires_at_ms),
+            expires_at_ms,
+            language,
+            release_at_ms,
             log_index,
             displayed: reported.contains(&AppReceipt::Displayed),
             opened: reported.contains(&AppReceipt::Opened),
             wake,
             handed_over,
+            quiet_until_ms: quiet.map_or(0, |quiet| quiet.at_ms),
         })
+    }
+
+    /// Returns the terminal's language and release time, and adds them to the text, as far as the push has them.
+    fn explain_edition(&self, edition: &Edition, words: &mut String) -> (String, u64) {
+        let mut release_at_ms = 0;
+        if let Some((at_ms, zone)) = &edition.release {
+            release_at_ms = self.tables.true_ms(*at_ms);
+            *words += &format!("; local release time: {}", super::local_time::words(release_at_ms, zone));
+        }
+        if let Some(language) = &edition.language {
+            *words += &format!("; text: {language}");
+        }
+        (edition.language.clone().unwrap_or_default(), release_at_ms)
     }
 
     /// Returns the terminal's mark, and adds it to the text, if the push wakes.
@@ -238,7 +279,13 @@ fn dropped(reason: DropReason) -> (Explanation, &'static str) {
         DropReason::LoggedOut => {
             (Explanation::UserLoggedOut, "the terminal's user logged out before the push was sent")
         }
-        DropReason::OptedOut => (Explanation::OptedOut, "the terminal, or its alias, is on the opt-out list"),
+        DropReason::OptedOut => (
+            Explanation::OptedOut,
+            "the terminal, or its alias, is on the opt-out list, or has opted out of the push's category",
+        ),
+        DropReason::OtherDevice => {
+            (Explanation::OtherDevice, "another device of the same user was enough before the push was sent")
+        }
         DropReason::LeftAudience => (
             Explanation::LeftAudience,
             "the audience no longer selected the terminal when its wave was released",

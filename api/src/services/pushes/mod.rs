@@ -4,16 +4,22 @@ mod batches;
 mod check;
 mod conflicts;
 pub(crate) mod default_qos;
+mod enough;
 mod explain;
 mod fallback_options;
+mod local_time;
 pub(super) mod marks;
 pub(super) mod notification;
 mod proposals;
+mod provenance;
+mod quiet_hours;
 mod receipts;
 pub(super) mod release;
 pub(crate) mod request;
+mod texts;
 mod traced;
 mod unknown;
+mod waiting;
 mod wake_options;
 mod watch;
 mod window;
@@ -80,18 +86,29 @@ impl Pushes for Services {
         caller.in_app(name)?;
         let app = self.app(name).await?;
         let unknown_ids = unknown::requested(request.refuse_unknown, request.skip_unknown)?;
+        let category = super::category::read(&request.category)?;
         let mut trial = request::trial(request)?;
         unknown::apply_setting(&self.tables, app, unknown_ids, &mut trial.audience);
         let named = Named::by(&trial.audience);
         let kind = trial.audience.kind();
-        let warnings = super::spelling::of_push(&self.tables, app, &trial.audience, None);
+        super::category::check_kind(category.is_some(), kind)?;
+        let mut warnings = super::spelling::of_push(&self.tables, app, &trial.audience, None);
+        let audience = trial.audience.clone();
+        warnings.extend(
+            self.read_long(move |tables| super::audience_request::tag_warnings(tables, app, &audience))
+                .await?,
+        );
         let meant = self.resolve_audience(app, trial.audience, trial.topic).await?;
         let answer = self.read_long(move |tables| admin::DryRunResponse {
             audience: meant.len(),
             sample: shown(tables, &spread(&meant, trial.sample).collect::<Vec<_>>()),
             warnings,
             unknown: named.unknown(tables, app, None),
-            opted_out: if kind == PushKind::Identity { tables.opted_out(app, &meant).len() } else { 0 },
+            opted_out: if kind == PushKind::Identity {
+                tables.opted_out_of(app, category.as_deref(), &meant).len()
+            } else {
+                0
+            },
         });
         answer.await.map(Response::new)
     }
@@ -301,7 +318,7 @@ pub(super) fn response(
     counts: &Counts,
     log_index: u64,
 ) -> admin::StatusResponse {
-    let whole = record.release.as_ref().and_then(|_| tables.whole_push(push));
+    let whole = record.options.release.as_ref().and_then(|_| tables.whole_push(push));
     let mut answer = admin::StatusResponse {
         push: push.0,
         wave_of: whole.filter(|(_, own)| *own != push).map_or(0, |(_, own)| own.0),
@@ -310,12 +327,18 @@ pub(super) fn response(
         expires_at_ms: tables.true_ms(record.expires_at_ms),
         log_index,
         labels: record.labels.0.iter().map(|label| (label.key.clone(), label.value.clone())).collect(),
+        category: tables.category(whole.map_or(push, |(_, own)| own)).unwrap_or_default(),
         idempotency_key: record.idempotency_key.clone().unwrap_or_default(),
+        waits_for_device: counts.audience == 0 && tables.waits_for_device(push),
         recalled: record.withdrawn == Some(Withdrawn::Cancelled),
         release: record.release.as_ref().map(|release| release::status(tables, release)),
         ..Default::default()
     };
+    if let Some(release) = answer.release.as_mut().filter(|release| release.next_at_ms > 0) {
+        release.next_at_ms = tables.next_zone_time(push).unwrap_or(release.next_at_ms);
+    }
     count(&mut answer, counts);
+    provenance::describe(tables, whole.map_or(push, |(_, own)| own), record, &mut answer);
     marks::Counts::of(tables, whole.map_or(push, |(_, own)| own)).add_to(&mut answer);
     answer
 }

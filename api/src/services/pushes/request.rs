@@ -18,7 +18,7 @@ use super::{fallback_options, notification, release, wake_options};
 use crate::{
     reason::Reason,
     services::{
-        audience_request,
+        audience_request, category,
         validate::{APP_DEFAULT, invalid, lifetime, too_much, wrong},
     },
 };
@@ -82,6 +82,7 @@ pub(crate) fn push(
         let why = "late_audience cannot be combined with `online` or `offline`, which are evaluated when the push is accepted";
         return Err(invalid(Reason::FieldsConflict, "late_audience", why));
     }
+    category::check_kind(!request.category.is_empty(), audience.kind())?;
     check_topic("topic", &request.topic)?;
     if is_sys_topic(&request.topic) {
         return Err(wrong(
@@ -122,10 +123,17 @@ pub(super) fn accept_options(request: &admin::PushRequest) -> Result<Vec<AcceptO
     let options = [
         request.now_or_never.then_some(AcceptOption::NowOrNever),
         request.ignore_opt_out.then_some(AcceptOption::IgnoreOptOut),
-        (request.late_audience && request.release.is_some()).then_some(AcceptOption::LateAudience),
+        request.wait_for_device.then_some(AcceptOption::WaitForDevice),
+        ((request.late_audience || request.wait_for_device) && request.release.is_some())
+            .then_some(AcceptOption::LateAudience),
         (!labels.0.is_empty()).then_some(AcceptOption::Labels(labels)),
     ];
     let mut options: Vec<_> = options.into_iter().flatten().collect();
+    options.extend(super::enough::read(request)?.map(AcceptOption::Enough));
+    if !request.texts.is_empty() {
+        options.push(AcceptOption::Texts(super::texts::read(request)?));
+    }
+    options.extend(category::read(&request.category)?.map(AcceptOption::Category));
     if let Some(asked) = &request.wake {
         options.push(AcceptOption::Wake(wake_options::read(asked, request)?));
     }

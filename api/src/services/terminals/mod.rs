@@ -1,5 +1,6 @@
 //! The `Terminals` service: registers and describes terminals, and manages their credentials and connections.
 
+mod aliases;
 mod bulk;
 mod credentials;
 mod encoded;
@@ -9,6 +10,7 @@ mod log_out;
 pub(super) mod owner;
 mod register;
 mod requested;
+mod sign_in;
 mod unregistered;
 
 use std::collections::{BTreeMap, HashMap};
@@ -117,6 +119,16 @@ impl Terminals for Services {
         Ok(Response::new(admin::TerminalsPage { terminals, next }))
     }
 
+    async fn list_aliases(
+        &self,
+        request: Request<admin::ListAliasesRequest>,
+    ) -> Result<Response<admin::AliasesPage>, Status> {
+        let caller = self.authorizer.allow(&request)?;
+        let request = request.into_inner();
+        let (app, _) = self.app_for(&caller, &request.app).await?;
+        self.aliases_page(app, request).await.map(Response::new)
+    }
+
     async fn list_unregistered(
         &self,
         request: Request<admin::ListUnregisteredRequest>,
@@ -189,6 +201,30 @@ impl Terminals for Services {
             (credentials, false) => Ok(Response::new(admin::IssueCredentialsResponse { credentials })),
             (those_that_fit, true) => Err(too_many(those_that_fit.len())),
         }
+    }
+
+    async fn sign_in(
+        &self,
+        request: Request<admin::SignInRequest>,
+    ) -> Result<Response<admin::SignInResponse>, Status> {
+        let caller = self.authorizer.allow(&request)?;
+        self.sign_user_in(&caller, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn sign_out(
+        &self,
+        request: Request<admin::SignOutRequest>,
+    ) -> Result<Response<admin::SignOutResponse>, Status> {
+        let caller = self.authorizer.allow(&request)?;
+        self.sign_user_out(&caller, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn renew_credential(
+        &self,
+        request: Request<admin::RenewCredentialRequest>,
+    ) -> Result<Response<admin::Credential>, Status> {
+        let caller = self.authorizer.allow(&request)?;
+        self.renew_for_user(&caller, request.into_inner()).await.map(Response::new)
     }
 
     async fn log_out(
@@ -276,12 +312,17 @@ impl Services {
         let edge = self.control.where_is(app, &record.id).await;
         let (tags, tag_lists) = by_key(&record.tags);
         let last = self.tables.last_connection(record.no);
+        let profile = self.tables.profile(record.no);
         admin::Terminal {
             app: name.to_owned(),
             no: record.no.0,
             tags,
             tag_lists,
             opted_out: !self.tables.opted_out(app, &TerminalSet::one(record.no)).is_empty(),
+            opted_out_categories: self.tables.opted_out_categories(app, record.no).into_iter().collect(),
+            language: profile.language.unwrap_or_default(),
+            time_zone: profile.time_zone.unwrap_or_default(),
+            quiet_hours: super::profile::text(profile.quiet_hours),
             owner: self.tables.owner(app, &record.id).map(|row| row.owner.to_string()).unwrap_or_default(),
             online: edge.is_some(),
             edge: edge.map_or(0, |edge| edge.0),

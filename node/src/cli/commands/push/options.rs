@@ -16,6 +16,7 @@ use cluster_proto::{
 use fabric_core::audience;
 use serde::{Deserialize, Deserializer, de::Error as _};
 
+use super::texts::Texts;
 use crate::{
     cli::{
         Failure,
@@ -78,6 +79,11 @@ pub(super) struct PushOptions {
     #[arg(long, value_name = "KEY=VALUE", value_parser = key_value, requires = "title")]
     #[serde(default, deserialize_with = "read_data")]
     data: Vec<(String, String)>,
+    /// Translations by language, as JSON or in a file: `{"es": {"title": "Hola"}}`, or `{"es": "hola"}` for a payload
+    ///
+    /// A terminal gets the text for its language (`pt-BR`, then `pt`), or else the push's own title or payload.
+    #[arg(long, value_name = "JSON|FILE", value_parser = Texts::parse)]
+    texts: Option<Texts>,
     /// Wake the terminals that lack the push, through Web Push, FCM or APNs
     #[arg(long)]
     #[serde(default)]
@@ -102,6 +108,9 @@ pub(super) struct PushOptions {
     #[arg(long, value_name = "RECEIPT", requires = "fallback_after")]
     #[serde(alias = "fallback_unless", alias = "fallbackUnless")]
     fallback_unless: Option<FallbackUnless>,
+    /// Withdraw or dismiss the push on a user's other devices once one of them sends this receipt
+    #[arg(long, value_name = "RECEIPT")]
+    enough: Option<Enough>,
     /// The MIME type of the payload (MQTT 5)
     #[arg(long, value_name = "TYPE")]
     #[serde(alias = "content_type", alias = "contentType")]
@@ -130,6 +139,14 @@ pub(super) struct PushOptions {
     /// Schedule the push for this time: `2026-12-24T18:00:00+01:00` or `2026-12-24T18:00:00[Europe/Madrid]`
     #[arg(long, value_name = "TIME")]
     at: Option<String>,
+    /// Schedule the push for this time in each terminal's time zone: `2027-01-02T09:00`
+    #[arg(long, value_name = "TIME", conflicts_with_all = ["at", "stages"])]
+    #[serde(alias = "at_local", alias = "atLocal")]
+    at_local: Option<String>,
+    /// What to do in the zones where the time of --at-local has passed [default: send]
+    #[arg(long, value_name = "RULE", requires = "at_local")]
+    #[serde(alias = "if_past", alias = "ifPast")]
+    if_past: Option<IfPast>,
     /// Release the push to this many terminals per second
     #[arg(long, value_name = "N", conflicts_with_all = ["over", "stages"])]
     #[serde(alias = "per_second", alias = "perSecond")]
@@ -157,6 +174,10 @@ pub(super) struct PushOptions {
     #[arg(long)]
     #[serde(default, alias = "late_audience", alias = "lateAudience")]
     late_audience: bool,
+    /// If the user in --to alias:NAME has no terminal, wait for their next one until the push expires
+    #[arg(long)]
+    #[serde(default, alias = "wait_for_device", alias = "waitForDevice")]
+    wait_for_device: bool,
     /// Refuse the push if a listed terminal is not registered; overrides the app's --unknown-ids
     #[arg(long)]
     #[serde(default, alias = "refuse_unknown", alias = "refuseUnknown")]
@@ -165,6 +186,9 @@ pub(super) struct PushOptions {
     #[arg(long, conflicts_with = "refuse_unknown")]
     #[serde(default, alias = "skip_unknown", alias = "skipUnknown")]
     pub skip_unknown: bool,
+    /// The kind of message, such as marketing; the push is dropped for those who have opted out of it
+    #[arg(long, value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    pub category: Option<String>,
     /// Also push to terminals on the opt-out list
     #[arg(long)]
     #[serde(default, alias = "ignore_opt_out", alias = "ignoreOptOut")]
@@ -195,6 +219,28 @@ enum FallbackUnless {
     Delivered,
     /// The application has reported the push as opened
     Opened,
+}
+
+#[derive(Clone, Copy, Debug, Deserialize, ValueEnum)]
+#[serde(rename_all = "lowercase")]
+enum Enough {
+    /// One device has the push
+    #[serde(alias = "ENOUGH_DELIVERED")]
+    Delivered,
+    /// One device has reported the push as opened
+    #[serde(alias = "ENOUGH_OPENED")]
+    Opened,
+}
+
+#[derive(Clone, Copy, Debug, Deserialize, ValueEnum)]
+#[serde(rename_all = "kebab-case")]
+enum IfPast {
+    /// Send now, if any of the time to live is left
+    Send,
+    /// Send nothing, and count the terminals as expired
+    Skip,
+    /// Send when that time of day next comes
+    NextDay,
 }
 
 impl PushOptions {
@@ -230,14 +276,22 @@ impl PushOptions {
                 ..Default::default()
             }),
             labels: label_map(self.labels).map_err(Failure::Usage)?,
+            enough: i32::from(match self.enough {
+                None => admin::Enough::Unspecified,
+                Some(Enough::Delivered) => admin::Enough::Delivered,
+                Some(Enough::Opened) => admin::Enough::Opened,
+            }),
             priority: priority.into(),
             collapse_key: self.collapse_key.unwrap_or_default(),
             late_audience: self.late_audience,
+            wait_for_device: self.wait_for_device,
             refuse_unknown: self.refuse_unknown,
             skip_unknown: self.skip_unknown,
+            category: self.category.unwrap_or_default(),
             ignore_opt_out: self.ignore_opt_out,
             idempotency_key: self.idempotency_key.unwrap_or_else(random_key),
             text: String::new(),
+            texts: self.texts.unwrap_or_default().0,
             published: false,
         })
     }
@@ -319,7 +373,17 @@ impl PushOptions {
         if self.count_offline && self.stages.is_empty() {
             return Err("count-offline needs stages".to_owned());
         }
-        let release = admin::Release { at: self.at.clone().unwrap_or_default(), pace };
+        // An unset shell variable must not send a campaign at once.
+        if self.at_local.as_deref() == Some("") {
+            return Err("at-local is empty: give a time such as 2027-01-02T09:00".to_owned());
+        }
+        let if_past = match self.if_past {
+            None | Some(IfPast::Send) => admin::IfPast::Send,
+            Some(IfPast::Skip) => admin::IfPast::Skip,
+            Some(IfPast::NextDay) => admin::IfPast::NextDay,
+        };
+        let [at, at_local] = [&self.at, &self.at_local].map(|time| time.clone().unwrap_or_default());
+        let release = admin::Release { at, at_local, if_past: if_past.into(), pace };
         Ok((release != admin::Release::default()).then_some(release))
     }
 }
