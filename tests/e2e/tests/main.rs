@@ -14,6 +14,7 @@ mod error_reasons;
 mod fleet;
 mod http_json;
 mod monitoring;
+mod people;
 mod push_options;
 mod push_search;
 mod push_status;

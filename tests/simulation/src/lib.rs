@@ -21,6 +21,7 @@ mod event;
 mod links;
 mod message;
 mod oracle;
+mod people;
 mod phone;
 mod plan;
 mod scheduler;

@@ -108,6 +108,20 @@ fn seeds_with_phones_lose_no_wake_and_hand_over_exactly_who_lacks_a_push() {
 }
 
 #[test]
+fn people_get_one_text_outside_their_quiet_hours_and_nothing_of_the_last_user() {
+    let mut coverage = Coverage::default();
+    for seed in (42..).step_by(40).take(10) {
+        let report = run(&Plan::draw(seed), false);
+        assert_eq!(report.violation, None, "seed {seed}");
+        coverage += &report.coverage;
+    }
+    use Branch::{HeldUntilMorning, OptedOut, OtherDevice, Translated, WaitedForDevice};
+    for branch in [Translated, HeldUntilMorning, WaitedForDevice, OtherDevice, OptedOut] {
+        assert!(!coverage.missed().contains(&branch), "no seed reached {branch:?}");
+    }
+}
+
+#[test]
 fn fresh_seeds_keep_every_invariant() {
     assert_passes(SystemTime::UNIX_EPOCH.elapsed().unwrap().as_millis() as u64, 10);
 }

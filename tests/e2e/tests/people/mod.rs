@@ -1,0 +1,9 @@
+//! Pushes to people: users, languages, local time, categories and quiet hours.
+
+mod archive;
+mod enough;
+mod localized;
+mod profiles;
+mod quiet_hours;
+mod sign_in;
+mod users;
