@@ -9,8 +9,8 @@ use jiff::tz::{TimeZone, TimeZoneDatabase};
 const TEXT_LEN_MAX: usize = 255;
 
 /// Codes that Java, Android or browsers still report.
-const RENAMED_LANGUAGES: [(&str, &str); 5] =
-    [("in", "id"), ("iw", "he"), ("ji", "yi"), ("no", "nb"), ("tl", "fil")];
+const RENAMED_LANGUAGES: [(&str, &str); 6] =
+    [("cmn", "zh"), ("in", "id"), ("iw", "he"), ("ji", "yi"), ("no", "nb"), ("tl", "fil")];
 
 /// Names that browsers or operating systems still report. Other links of the database are kept as they are.
 const RENAMED_ZONES: [(&str, &str); 21] = [
@@ -78,20 +78,23 @@ pub fn parse_change(
     })
 }
 
-/// Reduces a BCP 47 tag or a POSIX locale to `language[-Script][-REGION]`.
+/// Reduces a BCP 47 tag, or a locale of POSIX, Apple or Java, to `language[-Script][-REGION]`.
 pub fn parse_language(text: &str) -> Result<String, Invalid> {
     let text = text.trim();
-    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.@=".contains(&byte);
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.@=;#".contains(&byte);
     if text.len() > TEXT_LEN_MAX || !text.bytes().all(is_allowed) {
         return Err(Invalid::Language);
     }
-    // A POSIX locale may end with an encoding and a modifier.
-    let lower = text.split(['.', '@']).next().unwrap_or_default().to_ascii_lowercase();
-    let mut parts = lower.split(['-', '_']).peekable();
+    let lower = text.to_ascii_lowercase().replace('_', "-");
+    let (subtags, suffix_script) = split_suffix(&lower);
+    let mut parts = subtags.split('-').peekable();
     let is_primary = |part: &&str| (is_letters(part, 2) || is_letters(part, 3)) && *part != "und";
     let primary = parts.next_if(is_primary).ok_or(Invalid::Language)?;
-    let mut tag = renamed(&RENAMED_LANGUAGES, primary);
-    if let Some(script) = parts.next_if(|part| is_letters(part, 4)) {
+    // An extended language replaces its prefix (RFC 5646, section 4.5).
+    let extended =
+        parts.next_if(|part| primary == "zh" && ["cmn", "hak", "nan", "wuu", "yue"].contains(part));
+    let mut tag = renamed(&RENAMED_LANGUAGES, extended.unwrap_or(primary));
+    if let Some(script) = parts.next_if(|part| is_letters(part, 4)).or(suffix_script) {
         let (first, rest) = script.split_at(1);
         tag = format!("{tag}-{}{rest}", first.to_ascii_uppercase());
     }
@@ -101,8 +104,24 @@ pub fn parse_language(text: &str) -> Result<String, Invalid> {
     are_variants_and_extensions(&parts.collect::<Vec<_>>()).then_some(tag).ok_or(Invalid::Language)
 }
 
+/// Returns a locale without its platform's suffix, and the script that the suffix names: Java writes `sr_RS_#Latn`, and
+/// POSIX `sr_RS.UTF-8@latin`. `locale` is in lower case, with hyphens.
+fn split_suffix(locale: &str) -> (&str, Option<&str>) {
+    if let Some((subtags, suffix)) = locale.split_once("-#") {
+        return (subtags.trim_end_matches('-'), suffix.split('-').next().filter(|part| is_letters(part, 4)));
+    }
+    let script = match locale.split_once('@') {
+        Some((_, "cyrillic")) => Some("cyrl"),
+        Some((_, "devanagari")) => Some("deva"),
+        Some((_, "latin" | "iqtelif")) => Some("latn"),
+        _ => None,
+    };
+    (locale.split(['.', '@']).next().unwrap_or_default(), script)
+}
+
 fn are_variants_and_extensions(parts: &[&str]) -> bool {
-    let is_subtag = |part: &&str| (1..=8).contains(&part.len()) && !part.contains('=');
+    let is_subtag =
+        |part: &&str| (1..=8).contains(&part.len()) && part.bytes().all(|byte| byte.is_ascii_alphanumeric());
     let is_variant =
         |part: &&str| part.len() >= 5 || (part.len() == 4 && part.starts_with(|c: char| c.is_ascii_digit()));
     let extensions_at = parts.iter().position(|part| part.len() == 1).unwrap_or(parts.len());
@@ -168,6 +187,9 @@ mod tests {
             ("zh-Hant-TW", ["zh-hant-tw", "ZH_HANT_TW", "zh-Hant-TW-u-ca-roc"]),
             ("de-DE", ["de-DE-1996", "de_DE@euro", "de-DE-u-co-phonebk-x-a"]),
             ("es-419", ["es_419", " es-419\n", "es-419-u-nu-latn"]),
+            ("zh-Hans-CN", ["zh_CN_#Hans", "zh_CN_#Hans_u-fw-mon", "zh-cmn-Hans-CN"]),
+            ("sr-Latn", ["sr__#Latn", "sr@latin", "sr.UTF-8@latin"]),
+            ("en-US", ["en_US_#u-mu-celsius", "en_US@calendar=japanese;rg=gbzzzz", "en_US_POSIX"]),
             ("he", ["iw", "HE", "he-u-rg-uszzzz"]),
         ] {
             for text in spellings.into_iter().chain([tag]) {
@@ -179,8 +201,10 @@ mod tests {
     #[test]
     fn a_malformed_language_is_refused() {
         let long = format!("en-x{}", "-a".repeat(TEXT_LEN_MAX));
-        for text in ["", "C", "und", "english", "en-", "en-USA", "en-US-GB", "en-u", "en,de", "en-éé", &long]
-        {
+        for text in [
+            "", "C", "und", "english", "en-", "en-USA", "en-US-GB", "en-u", "en,de", "en;q=0.9", "en-éé",
+            &long,
+        ] {
             assert_eq!(parse_language(text), Err(Invalid::Language), "{text}");
         }
     }
