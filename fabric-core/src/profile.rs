@@ -13,7 +13,7 @@ const RENAMED_LANGUAGES: [(&str, &str); 6] =
     [("cmn", "zh"), ("in", "id"), ("iw", "he"), ("ji", "yi"), ("no", "nb"), ("tl", "fil")];
 
 /// Names that browsers or operating systems still report. Other links of the database are kept as they are.
-const RENAMED_ZONES: [(&str, &str); 21] = [
+const RENAMED_ZONES: [(&str, &str); 32] = [
     ("Africa/Asmera", "Africa/Asmara"),
     ("America/Buenos_Aires", "America/Argentina/Buenos_Aires"),
     ("America/Catamarca", "America/Argentina/Catamarca"),
@@ -25,6 +25,9 @@ const RENAMED_ZONES: [(&str, &str); 21] = [
     ("America/Louisville", "America/Kentucky/Louisville"),
     ("America/Mendoza", "America/Argentina/Mendoza"),
     ("Asia/Calcutta", "Asia/Kolkata"),
+    ("Asia/Chongqing", "Asia/Shanghai"),
+    ("Asia/Harbin", "Asia/Shanghai"),
+    ("Asia/Istanbul", "Europe/Istanbul"),
     ("Asia/Katmandu", "Asia/Kathmandu"),
     ("Asia/Rangoon", "Asia/Yangon"),
     ("Asia/Saigon", "Asia/Ho_Chi_Minh"),
@@ -32,9 +35,17 @@ const RENAMED_ZONES: [(&str, &str); 21] = [
     ("Etc/UTC", "UTC"),
     ("Europe/Kiev", "Europe/Kyiv"),
     ("GMT", "UTC"),
+    ("PRC", "Asia/Shanghai"),
     ("Pacific/Enderbury", "Pacific/Kanton"),
     ("Pacific/Ponape", "Pacific/Pohnpei"),
     ("Pacific/Truk", "Pacific/Chuuk"),
+    ("US/Alaska", "America/Anchorage"),
+    ("US/Arizona", "America/Phoenix"),
+    ("US/Central", "America/Chicago"),
+    ("US/Eastern", "America/New_York"),
+    ("US/Hawaii", "Pacific/Honolulu"),
+    ("US/Mountain", "America/Denver"),
+    ("US/Pacific", "America/Los_Angeles"),
 ];
 
 /// The kind of value that could not be parsed.
@@ -143,10 +154,26 @@ fn renamed(names: &[(&str, &str)], name: &str) -> String {
 
 /// Returns the current IANA name of a zone, whatever the case of `text`.
 pub fn parse_time_zone(text: &str) -> Result<String, Invalid> {
-    let zone = (text.len() <= TEXT_LEN_MAX).then(|| time_zone(&text.trim().replace(' ', "_"))).flatten();
+    let text = text.trim();
+    if text.len() > TEXT_LEN_MAX {
+        return Err(Invalid::TimeZone);
+    }
+    let zone = time_zone(&fixed_zone(text).unwrap_or_else(|| text.replace(' ', "_")));
     // `Factory` is the database's name for a zone that nobody has set.
     let name = zone.as_ref().and_then(TimeZone::iana_name).filter(|name| *name != "Factory");
     name.map(|name| renamed(&RENAMED_ZONES, name)).ok_or(Invalid::TimeZone)
+}
+
+/// Returns the IANA name for what devices without a region report: `GMT+08:00` on Android, and `+00:00` in browsers.
+///
+/// Other offsets are more likely a region's current one, which daylight saving would make wrong.
+fn fixed_zone(text: &str) -> Option<String> {
+    if matches!(text, "+00:00" | "GMT+00:00") {
+        return Some("UTC".to_owned());
+    }
+    let hours = text.strip_prefix("GMT")?.strip_suffix(":00")?.parse::<i8>().ok()?;
+    // These names count hours to the west.
+    Some(format!("Etc/GMT{:+}", -i16::from(hours)))
 }
 
 /// Looks a zone up in the bundled database, which may lack a name that a newer version has stored.
@@ -220,8 +247,15 @@ mod tests {
     }
 
     #[test]
+    fn a_device_without_a_region_gets_a_fixed_zone() {
+        for (text, name) in [("GMT+08:00", "Etc/GMT-8"), ("GMT-03:00", "Etc/GMT+3"), ("+00:00", "UTC")] {
+            assert_eq!(parse_time_zone(text).as_deref(), Ok(name), "{text}");
+        }
+    }
+
+    #[test]
     fn an_offset_or_an_unknown_zone_is_refused() {
-        for text in ["", "Berlin", "Europe", "+01:00", "UTC+1", "Etc/Unknown", "Factory"] {
+        for text in ["", "Berlin", "Europe", "+01:00", "UTC+1", "GMT-128:00", "Etc/Unknown", "Factory"] {
             assert_eq!(parse_time_zone(text), Err(Invalid::TimeZone), "{text}");
         }
     }
