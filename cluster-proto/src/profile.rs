@@ -13,6 +13,12 @@ use crate::attributes::NewTerminal;
 /// depends on this.
 pub const IRREGULAR_QUIET_HOURS_MAX: usize = 1_024;
 
+/// The regions whose Spanish falls back to `es-419`, as in CLDR. Apply depends on this.
+const LATIN_AMERICA: [&str; 22] = [
+    "AR", "BO", "BR", "BZ", "CL", "CO", "CR", "CU", "DO", "EC", "GT", "HN", "MX", "NI", "PA", "PE", "PR",
+    "PY", "SV", "US", "UY", "VE",
+];
+
 /// What is known about the person who uses a registered terminal.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Profile {
@@ -137,6 +143,9 @@ pub fn fallbacks(language: &str) -> Vec<String> {
         region
             .filter(|_| usual_script.is_none() || script == usual_script)
             .map(|region| format!("{primary}-{region}")),
+        region
+            .filter(|region| primary == "es" && LATIN_AMERICA.contains(region))
+            .map(|_| "es-419".to_owned()),
         Some(primary.to_owned()),
     ];
     let mut tags: Vec<String> = all.into_iter().flatten().collect();
@@ -151,8 +160,9 @@ pub fn rank(tag: &str) -> u8 {
         // The region implies the script.
         ("zh", None, Some(_)) => 1,
         (_, Some(_), None) => 2,
-        (_, None, Some(_)) => 3,
-        (_, None, None) => 4,
+        (_, None, Some(region)) if region != "419" => 3,
+        (_, None, Some(_)) => 4,
+        (_, None, None) => 5,
     }
 }
 
@@ -171,6 +181,13 @@ mod tests {
         assert_eq!(fallbacks("pt"), ["pt"]);
         assert_eq!(fallbacks("pt-BR"), ["pt-BR", "pt"]);
         assert_eq!(fallbacks("sr-Latn-RS"), ["sr-Latn-RS", "sr-Latn", "sr-RS", "sr"]);
+    }
+
+    #[test]
+    fn latin_american_spanish_comes_between_the_country_and_the_language() {
+        assert_eq!(fallbacks("es-MX"), ["es-MX", "es-419", "es"]);
+        assert_eq!(fallbacks("es-ES"), ["es-ES", "es"]);
+        assert!(rank("es-MX") < rank("es-419"));
     }
 
     #[test]
