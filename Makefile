@@ -23,7 +23,7 @@ MINUTES ?= 5
 FUZZ_TARGETS := $(notdir $(wildcard tests/fuzz/corpus/*))
 MQTT_FUZZ_TARGETS := decode_v3 decode_v5 session
 
-.PHONY: help setup build package image demo demo-web test interop differential load-test bench bench-wire bench-status bench-growth bench-wakes bench-guard million released cluster cluster-down simulate simulate-bugs chaos soak test-upgrade fuzz fuzz-smoke ci fix fmt-check clippy layers deny lint-scripts docs reference links check-guide console check-console check-clients check-backends check-deploy doc
+.PHONY: help setup build package image demo demo-web test interop differential load-test bench bench-wire bench-status bench-growth bench-wakes bench-people bench-guard million released cluster cluster-down simulate simulate-bugs chaos soak test-upgrade fuzz fuzz-smoke ci fix fmt-check clippy layers deny lint-scripts docs reference links check-guide console check-console check-clients check-backends check-deploy doc
 
 help: ## this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -144,6 +144,11 @@ bench-wakes: ## encrypted wakes per second against a mock service: docs/referenc
 	@$(SETUP)
 	@$(RELEASE) --bin carillon --bin carillon-chaos
 	@. scripts/env.sh && "$$CARGO_TARGET_DIR/release/carillon-chaos" wakes $(if $(ADDRESSES),--addresses $(ADDRESSES))
+
+bench-people: ## a push in 10 languages and 30 zones, and its status by user: docs/reference/benchmarks.md; TERMINALS=10000000; CARILLON=PATH measures that program
+	@$(SETUP)
+	@$(RELEASE) $(if $(CARILLON),,--bin carillon) --bin carillon-chaos
+	@. scripts/env.sh && "$$CARGO_TARGET_DIR/release/carillon-chaos" people $(if $(TERMINALS),--terminals $(TERMINALS))
 
 bench-guard: ## instructions of the hot paths against the stored ones; UPDATE=1 stores new ones
 	@scripts/setup.sh --guard

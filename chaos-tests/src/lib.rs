@@ -14,11 +14,13 @@
 //! - [`soak`]: checks that nothing grows during a long run under load.
 //! - [`failover`]: measures how long pushes wait after the leader is killed.
 //! - [`wake_rate`]: measures how fast wakes are sent to the mock services, which [`phones`] sets up.
+//! - [`campaign_latency`]: measures a push with texts and a local time to millions of terminals.
 //! - [`distance`]: measures latency when nodes are far apart; [`slow_line`]: a follower catches up over a slow link.
 //!
 //! Like a user, this crate uses only the product's network protocols and its command line.
 
 pub mod api;
+pub mod campaign_latency;
 pub mod checks;
 pub mod distance;
 mod disturb;

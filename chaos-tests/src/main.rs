@@ -11,7 +11,7 @@ use std::{
 
 use anyhow::{Result, anyhow, bail, ensure};
 use chaos_tests::{
-    distance, failover,
+    campaign_latency, distance, failover,
     faults::{Fault, Kind, Selection},
     growth,
     run::Report,
@@ -100,6 +100,12 @@ enum Command {
         #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u64).range(1..))]
         addresses: u64,
     },
+    /// Measures how long one node takes to accept a push in 10 languages and 30 zones, and to count it by user.
+    People {
+        /// Number of terminals. Each user has two.
+        #[arg(long, default_value_t = 10_000_000, value_parser = clap::value_parser!(u64).range(1_000..))]
+        terminals: u64,
+    },
     /// Checks that idle stored data costs no CPU, by running each case at one size and at ten times that size.
     Growth {
         /// Run only these cases.
@@ -168,6 +174,12 @@ async fn work(command: Command) -> ExitCode {
                 let (dir, temporary) = directory(None);
                 Box::pin(wake_rate::run(&dir, addresses, |line| println!("{line}"))).await?;
                 remove(&dir, temporary)
+            }
+            Command::People { terminals } => {
+                let (dir, temporary) = directory(None);
+                let result =
+                    Box::pin(campaign_latency::run(&dir, terminals, |line| println!("{line}"))).await;
+                result.and(remove(&dir, temporary))
             }
             Command::Growth { only } => {
                 let (dir, temporary) = directory(None);

@@ -1,0 +1,149 @@
+//! Measures how long one node takes to accept a push with texts to millions of terminals, and to count it by user.
+
+use std::{
+    path::Path,
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context as _, Result, ensure};
+use cluster_proto::admin::{
+    FunnelRequest, FunnelRow, IfPast, NewTerminal, PushRequest, Release, Text, archive_client::ArchiveClient,
+};
+use harness::{
+    back_end::{BackEnd, push_to},
+    cluster::Cluster,
+};
+use jiff::{SignedDuration, Timestamp};
+use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+
+const LANGUAGES: [&str; 10] = ["ar", "de", "en", "es", "fr", "hi", "ja", "pt", "ru", "zh"];
+/// From west to east. No two have the same offset, in any season, so none share a release.
+const ZONES: [&str; 30] = [
+    "Pacific/Pago_Pago",
+    "Pacific/Honolulu",
+    "Pacific/Marquesas",
+    "Pacific/Gambier",
+    "Pacific/Pitcairn",
+    "America/Phoenix",
+    "America/Mexico_City",
+    "America/Lima",
+    "America/Caracas",
+    "America/Sao_Paulo",
+    "America/Noronha",
+    "Atlantic/Cape_Verde",
+    "UTC",
+    "Africa/Lagos",
+    "Africa/Johannesburg",
+    "Africa/Nairobi",
+    "Asia/Tehran",
+    "Asia/Dubai",
+    "Asia/Kabul",
+    "Asia/Karachi",
+    "Asia/Kolkata",
+    "Asia/Kathmandu",
+    "Asia/Dhaka",
+    "Asia/Yangon",
+    "Asia/Jakarta",
+    "Asia/Shanghai",
+    "Asia/Tokyo",
+    "Australia/Darwin",
+    "Australia/Brisbane",
+    "Pacific/Noumea",
+];
+const TERMINALS_PER_CALL: u64 = 20_000;
+const TEXT_LEN: usize = 200;
+const ROUNDS: usize = 5;
+const ACCEPT_TARGET: Duration = Duration::from_millis(200);
+const STATUS_TARGET: Duration = Duration::from_secs(1);
+
+/// Fails if a count is wrong, or if a median misses its target.
+pub async fn run(dir: &Path, terminals: u64, tell: impl Fn(String)) -> Result<()> {
+    let cluster = Cluster::start(dir, 1, 0).await?;
+    let back_end = BackEnd::new(&cluster)?;
+    let (users, began) = (terminals.div_ceil(2), Instant::now());
+    let east_of_utc = register(&back_end, terminals, users).await?;
+    tell(format!("registered {terminals} terminals of {users} users in {:.0?}", began.elapsed()));
+
+    let cases = [
+        ("at a local time to come", Some(local_time_in(SignedDuration::from_hours(24))), 0),
+        ("unscheduled", None, 0),
+        (
+            "at a local time that is past east of UTC",
+            Some(local_time_in(SignedDuration::from_mins(45))),
+            east_of_utc,
+        ),
+    ];
+    let mut is_met = true;
+    for (case, release, expired) in cases {
+        let (mut accepting, mut counting) = (Vec::new(), Vec::new());
+        for round in 0..ROUNDS {
+            let request = request(&format!("{case}, {round}"), release.clone());
+            let began = Instant::now();
+            let accepted = back_end.push(request).await?;
+            accepting.push(began.elapsed());
+            ensure!(accepted.audience == terminals, "the push is not for all terminals: {accepted:?}");
+            back_end.status_when(accepted.push, "past zones expire", |it| it.expired == expired).await?;
+
+            let began = Instant::now();
+            let counts = count_by_user(&back_end, accepted.push).await?;
+            counting.push(began.elapsed());
+            ensure!(counts.pending + counts.expired == users, "the states do not add up: {counts:?}");
+        }
+        is_met &= report(&format!("{case}: accepted"), accepting, ACCEPT_TARGET, &tell);
+        is_met &= report(&format!("{case}: status by user"), counting, STATUS_TARGET, &tell);
+    }
+    cluster.stop().await?;
+    ensure!(is_met, "a median misses its target");
+    Ok(())
+}
+
+/// Draws languages and zones at random, so that their sets do not compress. Returns how many are east of UTC.
+async fn register(back_end: &BackEnd, terminals: u64, users: u64) -> Result<u64> {
+    let utc = ZONES.iter().position(|zone| *zone == "UTC").context("UTC is not among the zones")?;
+    let (mut random, mut east_of_utc) = (StdRng::seed_from_u64(0), 0);
+    for first in (0..terminals).step_by(TERMINALS_PER_CALL as usize) {
+        let mut batch = Vec::new();
+        for no in first..terminals.min(first + TERMINALS_PER_CALL) {
+            let zone = random.random_range(0..ZONES.len());
+            east_of_utc += u64::from(zone > utc);
+            batch.push(NewTerminal {
+                id: format!("terminal-{no:08}"),
+                alias: Some(format!("user-{:08}", no % users)),
+                language: Some(LANGUAGES[random.random_range(0..LANGUAGES.len())].to_owned()),
+                time_zone: Some(ZONES[zone].to_owned()),
+                ..Default::default()
+            });
+        }
+        back_end.register(batch).await?;
+    }
+    Ok(east_of_utc)
+}
+
+/// The local time that comes in UTC after `delay`. Zones where it has passed are skipped.
+fn local_time_in(delay: SignedDuration) -> Release {
+    let at_local = (Timestamp::now() + delay).strftime("%Y-%m-%dT%H:%M").to_string();
+    Release { at_local, if_past: IfPast::Skip.into(), ..Default::default() }
+}
+
+fn request(key: &str, release: Option<Release>) -> PushRequest {
+    let texts = LANGUAGES.map(|language| {
+        (language.to_owned(), Text { text: language.repeat(TEXT_LEN / language.len()), ..Default::default() })
+    });
+    PushRequest { texts: texts.into(), release, ..push_to("all", key) }
+}
+
+async fn count_by_user(back_end: &BackEnd, push: u64) -> Result<FunnelRow> {
+    let request = FunnelRequest { push, by: "user".to_owned(), ..Default::default() };
+    let funnel = back_end
+        .call(request, |channel, request| async move { ArchiveClient::new(channel).funnel(request).await });
+    funnel.await?.total.context("the funnel has no total")
+}
+
+/// Returns whether the median meets the target.
+fn report(what: &str, mut times: Vec<Duration>, target: Duration, tell: impl Fn(String)) -> bool {
+    let first = times[0];
+    times.sort_unstable();
+    let (median, longest) = (times[ROUNDS / 2], times[ROUNDS - 1]);
+    tell(format!("{what} in {median:.1?} (first {first:.1?}, longest {longest:.1?}; target {target:?})"));
+    median < target
+}
