@@ -14,8 +14,17 @@ pub const WRITTEN_LEN_MAX: usize = 4_096;
 pub struct SentBy {
     /// The name of the caller's token.
     pub sender: String,
-    /// The beginning of the audience's text, if that is longer than [`WRITTEN_LEN_MAX`].
-    pub cut_audience: Option<String>,
+    /// If set, this is stored instead of the command's audience.
+    pub written: Option<AudienceText>,
+}
+
+/// An audience as its sender wrote it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AudienceText {
+    /// At most [`WRITTEN_LEN_MAX`] bytes.
+    pub text: String,
+    /// Whether the text was longer.
+    pub is_cut: bool,
 }
 
 /// The stored sender and request of a back-end's push. It can borrow from the command, so storing it allocates nothing.
@@ -45,16 +54,16 @@ pub struct WrittenRequest<'a> {
 /// An audience expression of bounded size.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum WrittenAudience<'a> {
-    /// The whole expression.
+    /// A short expression, parsed.
     Whole(Cow<'a, Audience>),
-    /// The beginning of its text.
-    Cut(Cow<'a, str>),
+    /// Any other expression.
+    Text(Cow<'a, AudienceText>),
 }
 
 impl SentBy {
     /// Creates the option for a push whose audience is stored whole.
     pub fn new(sender: &str) -> Self {
-        Self { sender: sender.to_owned(), cut_audience: None }
+        Self { sender: sender.to_owned(), written: None }
     }
 }
 

@@ -29,6 +29,18 @@ pub(super) fn read(asked: Option<admin::Audience>) -> Result<Audience, Status> {
     Ok(audience)
 }
 
+/// Like [`read`], for an audience that is one expression.
+pub(super) fn read_expression(text: &str) -> Result<Audience, Status> {
+    let audience = Reader { messages: 1, names: 0 }.expression("audience.expression", text)?;
+    audience.check_size().map_err(|error| wrong("audience", error))?;
+    Ok(audience)
+}
+
+/// Returns the text of an audience that is one expression.
+pub(super) fn text(asked: Option<&admin::Audience>) -> Option<&str> {
+    if let Some(Of::Expression(text)) = &asked?.of { Some(text) } else { None }
+}
+
 /// Returns a warning for each tag key in the audience that no terminal has.
 pub(super) fn tag_warnings(tables: &Tables, app: AppId, audience: &Audience) -> Vec<String> {
     let warning = |key: String| {

@@ -74,15 +74,16 @@ impl Services {
 
     /// Behind all that were proposed before.
     fn propose_push(&self, proposals: &mut Proposals<'_>, checked: Box<Checked>) -> Accepting {
-        let Checked { accept, options, trace } = *checked;
+        let Checked { accept, options, written, trace } = *checked;
         let app = accept.message.app;
         let qos = accept.message.qos;
         let commit = trace.commit();
         let named = Named::by(&accept.audience);
         let now_or_never = options.contains(&AcceptOption::NowOrNever);
-        let warnings = spelling::of_push(&self.tables, app, &accept.audience, AcceptOption::labels(&options));
-        let warnings = warnings.into_iter().chain(self.quiet_hours_warning(&accept)).collect();
-        proposals.add(accept, options);
+        let mut warnings =
+            spelling::of_push(&self.tables, app, &accept.audience, AcceptOption::labels(&options));
+        warnings.extend(self.quiet_hours_warning(&accept));
+        proposals.add(accept, options, written);
         Accepting { app, qos, now_or_never, named, warnings, trace, commit }
     }
 

@@ -6,13 +6,14 @@ use cluster_proto::{
     AppId, Audience, PushKind, Qos, TerminalSet, admin,
     command::{AcceptOption, AcceptPush},
     limits::SESSION_EXPIRY_MAX,
+    provenance::AudienceText,
     settings::publish_lifetime_ms,
 };
 use tonic::Status;
 
 use super::{
     conflicts::Asked,
-    local_time, release,
+    local_time, provenance, release,
     request::{self, PushLimits},
     traced::{CallTrace, PushTrace},
     unknown, zero_ttl,
@@ -27,6 +28,7 @@ use crate::{
 pub(super) struct Checked {
     pub(super) accept: AcceptPush,
     pub(super) options: Vec<AcceptOption>,
+    pub(super) written: Option<AudienceText>,
     pub(super) trace: PushTrace,
 }
 
@@ -100,7 +102,9 @@ impl<'a> Checker<'a> {
         let takes_publish_ttl = request.published && request.ttl_ms == 0 && !request.now_or_never;
         let limits = PushLimits { ttl_default, ttl_max: services.ttl_max, qos_default };
         let accept = request::push(request, app, limits, self.now_ms)?;
-        let mut checked = Box::new(Checked { accept, options, trace: PushTrace::default() });
+        let expression = audience_request::text(request.audience.as_ref());
+        let written = provenance::written(&accept.audience, expression);
+        let mut checked = Box::new(Checked { accept, options, written, trace: PushTrace::default() });
         let Checked { accept, options, .. } = &mut *checked;
         if takes_publish_ttl {
             accept.ttl_ms = services.publish_ttl_ms(accept.message.kind);

@@ -10,6 +10,7 @@ use cluster_proto::{
     Level,
     bundle::OpenBundle,
     command::{AcceptBundle, AcceptOption, AcceptPush, BundledPush},
+    provenance::{AudienceText, SentBy},
 };
 use raft_store::{Applied, Command, CommandBody, ProposeError, Proposed};
 
@@ -54,11 +55,16 @@ impl<'a> Proposals<'a> {
     }
 
     /// Adds a push after all earlier ones. It is proposed at the latest by [`Self::next_result`].
-    pub(super) fn add(&mut self, push: AcceptPush, options: Vec<AcceptOption>) {
+    pub(super) fn add(
+        &mut self,
+        push: AcceptPush,
+        options: Vec<AcceptOption>,
+        written: Option<AudienceText>,
+    ) {
         let category = if let [AcceptOption::Category(name)] = &options[..] { Some(name) } else { None };
         if !(self.uses_bundles && (options.is_empty() || category.is_some()) && push.may_bundle()) {
             self.close_bundle();
-            return self.propose(self.unbundled(push, options));
+            return self.propose(self.unbundled(push, options, written));
         }
         if self.category.as_ref() != category {
             self.close_bundle();
@@ -86,13 +92,18 @@ impl<'a> Proposals<'a> {
         self.results.next().map(Ok).or_else(|| self.common.next()).unwrap_or(Err(ProposeError::Unknown))
     }
 
-    fn unbundled(&self, push: AcceptPush, mut options: Vec<AcceptOption>) -> CommandBody {
+    fn unbundled(
+        &self,
+        push: AcceptPush,
+        mut options: Vec<AcceptOption>,
+        written: Option<AudienceText>,
+    ) -> CommandBody {
         let tables = &self.services.tables;
         if tables.level() < Level::V0_3 {
             return CommandBody::accept_push(push, options);
         }
         let act = provenance::audit(tables, self.caller, &push, &options);
-        options.push(AcceptOption::SentBy(provenance::sent_by(self.caller, &push.audience)));
+        options.push(AcceptOption::SentBy(SentBy { sender: self.caller.name.clone(), written }));
         CommandBody::accept_push(push, options).audited(act)
     }
 

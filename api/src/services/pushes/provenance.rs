@@ -5,7 +5,7 @@ use cluster_proto::{
     audit::Act,
     command::{AcceptOption, AcceptPush, OnLow, Pace, ReleasePlan},
     fallback::Unless,
-    provenance::{Provenance, SentBy, WRITTEN_LEN_MAX, WrittenAudience},
+    provenance::{AudienceText, Provenance, WRITTEN_LEN_MAX, WrittenAudience},
     wake::{Form, WakeOptions},
 };
 use fabric_core::audience::Text;
@@ -18,10 +18,17 @@ use crate::{auth::Caller, services::audit::bounded};
 /// Leaves room in an audit record for the push id, which apply adds.
 const AUDITED_LEN_MAX: usize = 480;
 
-pub(super) fn sent_by(caller: &Caller, audience: &Audience) -> SentBy {
-    let cut_audience =
-        if is_one_name(audience) { None } else { bounded(Text(audience), WRITTEN_LEN_MAX).err() };
-    SentBy { sender: caller.name.clone(), cut_audience }
+/// Returns the text to store for an audience, or `None` if the parsed audience is stored instead. That costs no
+/// allocation, so it is done for the audiences of bundled pushes, whose texts can differ only in punctuation.
+pub(super) fn written(audience: &Audience, expression: Option<&str>) -> Option<AudienceText> {
+    if is_one_name(audience) || matches!(audience, Audience::Topic | Audience::All) {
+        return None;
+    }
+    let text = match expression {
+        Some(text) => bounded(text, WRITTEN_LEN_MAX),
+        None => bounded(Text(audience), WRITTEN_LEN_MAX),
+    };
+    Some(AudienceText { is_cut: text.is_err(), text: text.unwrap_or_else(|beginning| beginning) })
 }
 
 /// Returns the audit record of a push with a schedule or a label. Pushes to one terminal or user get none, because a
@@ -79,7 +86,7 @@ pub(super) fn describe(
     status.sender = sender.into_owned();
     (status.to, status.to_cut) = match request.audience {
         WrittenAudience::Whole(audience) => (Text(&audience).to_string(), false),
-        WrittenAudience::Cut(text) => (text.into_owned(), true),
+        WrittenAudience::Text(written) => (written.text.clone(), written.is_cut),
     };
     status.options = Some(admin::SendOptions {
         qos: record.message.qos as u32,
@@ -133,4 +140,19 @@ fn wake_to_proto(WakeOptions { form, grace_ms, placeholder }: WakeOptions) -> ad
         Form::Declarative => admin::WakeForm::Declarative,
     };
     admin::WakeOptions { form: form.into(), grace_ms: Some(grace_ms), placeholder }
+}
+
+#[cfg(test)]
+mod tests {
+    use fabric_core::audience::parse;
+
+    use super::*;
+
+    #[test]
+    fn an_expression_keeps_its_text_unless_it_is_a_single_name() {
+        let stored = |text: &str| written(&parse(text).expect("valid"), Some(text));
+        let text = "(tag:a=1,2)  and language:PT_br";
+        assert_eq!(stored(text), Some(AudienceText { text: text.to_owned(), is_cut: false }));
+        assert_eq!(stored("alias:ada"), None);
+    }
 }

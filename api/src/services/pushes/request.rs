@@ -52,7 +52,7 @@ pub(crate) struct Trial {
     pub(crate) sample: usize,
 }
 
-/// Moves the content of a request into its command. Who is online is not filled in.
+/// Moves the content of a request into its command, but leaves the text of its audience. Who is online is not filled in.
 pub(crate) fn push(
     request: &mut admin::PushRequest,
     app: AppId,
@@ -77,7 +77,10 @@ pub(crate) fn push(
         notification::into_payload(*given, request)?;
     }
     let options = options(request)?;
-    let audience = audience_request::read(request.audience.take())?;
+    let audience = match audience_request::text(request.audience.as_ref()) {
+        Some(text) => audience_request::read_expression(text)?,
+        None => audience_request::read(request.audience.take())?,
+    };
     if request.late_audience && audience.mentions_online() {
         let why = "late_audience cannot be combined with `online` or `offline`, which are evaluated when the push is accepted";
         return Err(invalid(Reason::FieldsConflict, "late_audience", why));

@@ -2,6 +2,8 @@
 //!
 //! It is stored beside the message, which is written once, and not in the push's row, which every receipt rewrites.
 
+use std::borrow::Cow;
+
 use cluster_proto::{
     Audience, PushId,
     provenance::{Provenance, WrittenAudience},
@@ -59,8 +61,8 @@ pub(crate) fn of_call<'a>(call: &Call<'a>, audience: &'a Audience, ttl_ms: u64) 
     provenance.request.is_now_or_never = call.is_online_only;
     provenance.request.ignores_opt_out = call.filter.ignores_opt_out;
     provenance.request.waits_for_device = call.waits_for_device;
-    if let Some(text) = &sent_by.cut_audience {
-        provenance.request.audience = WrittenAudience::Cut(text.into());
+    if let Some(text) = &sent_by.written {
+        provenance.request.audience = WrittenAudience::Text(Cow::Borrowed(text));
     }
     Some(provenance)
 }
