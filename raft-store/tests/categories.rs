@@ -116,8 +116,11 @@ fn emptying_a_list_makes_room_for_another_category() {
 #[test]
 fn a_category_is_purged_with_its_push() {
     let mut store = store(0);
-    let push = send(&mut store, "sales", None, None);
-    assert_eq!(store.tables.category(push).as_deref(), Some("sales"));
-    store.apply(CommandBody::PurgePushes { settled_before_ms: store.at_ms + 1, limit: 10 });
-    assert_eq!(store.tables.category(push), None);
+    // A push with a plan is in no bundle.
+    for plan in [None, Some(ReleasePlan::IMMEDIATE)] {
+        let push = send(&mut store, "sales", plan, None);
+        assert_eq!(store.tables.category(push).as_deref(), Some("sales"));
+        store.apply(CommandBody::PurgePushes { settled_before_ms: store.at_ms + 1, limit: 10 });
+        assert_eq!(store.tables.category(push), None);
+    }
 }

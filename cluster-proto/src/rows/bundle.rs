@@ -49,6 +49,8 @@ pub struct Slot {
     pub urgent: bool,
     /// Whether a separate row lists terminals that the push names by their alias.
     pub has_personal: bool,
+    /// Whether a separate row holds the push's category.
+    pub has_category: bool,
     /// The size of the message, which counts against the app's storage quota.
     pub size: u64,
     /// How long after [`BundleRow::accepted_at_ms`] the push expires.

@@ -190,13 +190,13 @@ pub(crate) fn insert(
         };
         let mut sets = PushSets { id: push, row, part: Slice::All, home };
         let has_personal = !audience.personal.is_empty();
-        let stored = begin(txn, &mut sets, audience, filter)?;
+        let stored = begin(txn, &mut sets, audience, filter, category)?;
         if txn.agreed.has_fallbacks && home == Home::Row {
             update_fallbacks(txn, &sets, &stored.0, is_online_only)?;
         }
         let sender =
             if by_back_end || txn.level() < Level::V0_3 { Sender::BackEnd } else { Sender::Terminal };
-        sets.insert(txn, sender, message, has_personal)?;
+        sets.insert(txn, sender, message, has_personal, category.is_some())?;
         stored
     } else {
         (not_kept(txn), false)
@@ -249,6 +249,7 @@ fn begin(
     sets: &mut PushSets,
     audience: Resolved,
     mut filter: AudienceFilterRow,
+    category: Option<&str>,
 ) -> Result<(TerminalSet, bool), StoreError> {
     if sets.home == Home::Row {
         txn.insert(keys::expiry(sets.row.expires_at_ms, sets.id), &());
@@ -268,7 +269,7 @@ fn begin(
         store(txn, sets, audience)?
     };
     if sets.row.kind == PushKind::Identity && sets.row.release.is_none() && !filter.ignores_opt_out {
-        audience_filter::drop_opted_out(txn, sets, &mut pending)?;
+        audience_filter::drop_opted_out(txn, sets, category, &mut pending)?;
     }
     Ok((pending, collapses))
 }

@@ -7,7 +7,7 @@ use roaring::RoaringBitmap;
 use super::{deadlines, frozen, resolved::Resolved, sets::PushSets};
 use crate::tables::{
     storage::{db::Read as _, error::StoreError, keys, txn::Txn},
-    terminal::opt_out,
+    terminal::{categories, opt_out},
 };
 
 /// Resolves the late audience of a push. It is passed in, because the `audience` domain depends on this one.
@@ -52,7 +52,8 @@ impl AudienceFilter {
             pending -= &left;
         }
         if !self.ignores_opt_out {
-            drop_opted_out(txn, sets, &mut pending)?;
+            let category = if txn.agreed.has_categories { categories::of_push(txn, sets.id)? } else { None };
+            drop_opted_out(txn, sets, category.as_deref(), &mut pending)?;
         }
         Ok(pending.into_bitmap())
     }
@@ -61,12 +62,10 @@ impl AudienceFilter {
 pub(super) fn drop_opted_out(
     txn: &mut Txn<'_>,
     sets: &mut PushSets,
+    category: Option<&str>,
     pending: &mut TerminalSet,
 ) -> Result<(), StoreError> {
-    if !opt_out::may_apply(txn, sets.row.app)? {
-        return Ok(());
-    }
-    let out = opt_out::of_push(txn, sets.row.app, sets.id, pending)?;
+    let out = opt_out::on_either_list(txn, sets.row.app, category, pending)?;
     if !out.is_empty() {
         sets.settle(txn, &out, State::Dropped(DropReason::OptedOut))?;
         *pending -= &out.into();

@@ -42,6 +42,7 @@ pub(crate) fn insert(
         shown: audience.shown,
         urgent,
         has_personal: false,
+        has_category: false,
         size,
         ttl_ms: expires_at_ms - txn.now_ms(),
         withdrawn: None,

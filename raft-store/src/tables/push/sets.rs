@@ -502,6 +502,7 @@ impl PushSets {
         sender: Sender,
         message: NewMessage<'_>,
         has_personal: bool,
+        has_category: bool,
     ) -> Result<(), StoreError> {
         if self.home == Home::Row {
             txn.close_bundle();
@@ -512,7 +513,9 @@ impl PushSets {
             return self.close(txn);
         }
         self.finish(txn)?;
-        txn.add_to_bundle(NewSlot::of_row(self.id, &self.row, sender, has_personal), message);
+        let mut new = NewSlot::of_row(self.id, &self.row, sender, has_personal);
+        new.slot.has_category = has_category;
+        txn.add_to_bundle(new, message);
         Ok(())
     }
 

@@ -25,6 +25,7 @@ use crate::{
             keys::{self, Key},
             txn::Txn,
         },
+        terminal::categories,
         terminal::numbers,
     },
 };
@@ -155,6 +156,10 @@ impl Step {
             if slot.kind == PushKind::Identity {
                 index_rows += wake_sets::forget(txn, bundle.app(), id)?;
             }
+            if slot.has_category {
+                txn.delete(keys::push_category(id));
+                index_rows += 1;
+            }
             if slot.has_personal {
                 txn.delete(keys::personal(id));
             }
@@ -191,6 +196,7 @@ fn remove_alone(txn: &mut Txn<'_>, push: &PushSets) -> Result<u64, StoreError> {
     rows += hand_overs::forget(txn, push)?;
     rows += enough::forget(txn, id)?;
     waiting::forget(txn, push)?;
+    categories::forget(txn, id)?;
     audience_filter::forget(txn, push)?;
     if let AudienceRow::Broad(_) = row.audience {
         for key in txn.keys(&keys::set_blocks(id), usize::MAX)? {
@@ -224,7 +230,7 @@ fn remove_indexes(txn: &mut Txn<'_>, app: AppId, id: PushId, key: Option<&str>) 
     if let Some(key) = key {
         txn.delete(keys::idempotency(app, key));
     }
-    Ok(labels::forget(txn, app, id)? + crate::tables::terminal::categories::forget(txn, id)?)
+    labels::forget(txn, app, id)
 }
 
 /// Updates an app's quota and receipt stream for removed pushes, of which `last` has the highest id.

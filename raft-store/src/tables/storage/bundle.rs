@@ -83,6 +83,7 @@ impl<'a> NewSlot<'a> {
             shown: push.shown,
             urgent: push.options.urgent,
             has_personal,
+            has_category: false,
             size: push.size,
             ttl_ms: push.expires_at_ms - push.accepted_at_ms,
             withdrawn: push.withdrawn,

@@ -53,12 +53,12 @@ pub(crate) fn attach(txn: &mut Txn<'_>, push: PushId, category: &str) {
     txn.insert(keys::push_category(push), &category.to_owned());
 }
 
-/// Removes the category of a purged push, and returns the number of rows that it has looked up.
-pub(crate) fn forget(txn: &mut Txn<'_>, push: PushId) -> Result<usize, StoreError> {
+/// Removes the category of a purged push that is in no bundle.
+pub(crate) fn forget(txn: &mut Txn<'_>, push: PushId) -> Result<(), StoreError> {
     if txn.agreed.has_categories && of_push(txn, push)?.is_some() {
         txn.delete(keys::push_category(push));
     }
-    Ok(usize::from(txn.agreed.has_categories))
+    Ok(())
 }
 
 fn enable(txn: &mut Txn<'_>) {
@@ -67,7 +67,7 @@ fn enable(txn: &mut Txn<'_>) {
     }
 }
 
-pub(super) fn of_push(tables: &impl Read, push: PushId) -> Result<Option<String>, StoreError> {
+pub(crate) fn of_push(tables: &impl Read, push: PushId) -> Result<Option<String>, StoreError> {
     read(tables, &keys::push_category(push))
 }
 

@@ -73,7 +73,8 @@ pub(crate) fn of_push(
     on_either_list(tables, app, category.as_deref(), terminals)
 }
 
-fn on_either_list(
+/// Returns those of the terminals that the general list or the category's matches.
+pub(crate) fn on_either_list(
     tables: &impl Read,
     app: AppId,
     category: Option<&str>,
