@@ -61,6 +61,8 @@ impl ProfileChange {
 
 /// A terminal to register, with what [`NewTerminal`] cannot express.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+// The recorded layouts identify types by name, and `owner` has a `Registration` too.
+#[serde(rename = "TerminalRegistration")]
 pub struct Registration {
     /// The id, tags and alias.
     pub terminal: NewTerminal,
