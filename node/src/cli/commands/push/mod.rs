@@ -12,7 +12,6 @@ use serde::Serialize;
 use serde_json::json;
 
 use self::options::PushOptions;
-use super::audiences::to_audience;
 use crate::cli::{
     Failure,
     client::{Client, args::ClientArgs, level, rpc},
@@ -87,7 +86,7 @@ async fn dry_run(args: PushOptions, client: &mut Client, out: &mut Out) -> Resul
     level::require_level_8(&[("--category", args.category.is_some())], client).await?;
     let request = admin::DryRunRequest {
         app: client.app.clone(),
-        audience: args.to.as_ref().map(to_audience),
+        audience: args.to,
         topic: args.topic.unwrap_or_default(),
         sample: SAMPLE,
         category: args.category.unwrap_or_default(),

@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, fmt::Display, io::Read as _, path::PathBuf, tim
 
 use clap::{Args, Command, Id, ValueEnum};
 use cluster_proto::{
-    Audience,
+    Level,
     admin::{self, release::Pace},
     campaign::PushLabel,
     limits::{PAYLOAD_LEN_MAX, PUSH_TTL_NOW},
@@ -20,7 +20,6 @@ use super::texts::Texts;
 use crate::{
     cli::{
         Failure,
-        commands::audiences::to_audience,
         input::{files, key_value},
     },
     config::parse_duration,
@@ -37,12 +36,13 @@ pub(super) struct PushOptions {
     /// The terms are `terminal:ID[,ID...]`, `alias:NAME[,NAME...]`, `tag:KEY=VALUE`, `tag:KEY<2.3` (also `<=`, `>=`, `>`),
     /// `topic` (the subscribers of --topic), `all`, `online`, `offline`, `delivered:PUSH`, `pending:PUSH`, `displayed:PUSH`,
     /// `opened:PUSH`, `sample:A-B%`, `seen:DAYSd` and `saved:NAME`. A label KEY=VALUE may stand in place of PUSH.
-    /// `woken:PUSH`, `unwakeable:PUSH` and `handed-over:PUSH` take only an id.
+    /// `woken:PUSH`, `unwakeable:PUSH` and `handed-over:PUSH` take only an id. There are also `tag:KEY=A,B`, `has:KEY`,
+    /// `language:TAG`, `zone:ZONE` and `users(AUDIENCE)`.
     ///
     /// Combine terms with `not`, `and`, `or` and parentheses.
-    #[arg(long, value_name = "AUDIENCE", value_parser = audience::parse, required_unless_present = "batch")]
+    #[arg(long, value_name = "AUDIENCE", value_parser = parse_audience, required_unless_present = "batch")]
     #[serde(deserialize_with = "read_audience")]
-    pub to: Option<Audience>,
+    pub to: Option<admin::Audience>,
     /// The topic on which terminals receive the message, without wildcards [default with --title: notifications]
     #[arg(long, required_unless_present_any = ["batch", "title"])]
     #[serde(default, deserialize_with = "read_string")]
@@ -263,7 +263,7 @@ impl PushOptions {
             notification: self.notification().map_err(Failure::Usage)?.map(Box::new),
             wake: self.wake().map_err(Failure::Usage)?.map(Box::new),
             fallback: self.fallback().map_err(Failure::Usage)?.map(Box::new),
-            audience: self.to.as_ref().map(to_audience),
+            audience: self.to.clone(),
             topic: self.topic.unwrap_or_default(),
             qos: self.qos,
             // Send the TTL of a now-or-never push although it is implied: a node of 0.1.0 would keep the push for a day.
@@ -452,8 +452,18 @@ fn read_optional<'de, D: Deserializer<'de>, T, E: Display>(
     Option::<String>::deserialize(json)?.as_deref().map(parse).transpose().map_err(D::Error::custom)
 }
 
-fn read_audience<'de, D: Deserializer<'de>>(json: D) -> Result<Option<Audience>, D::Error> {
-    audience::parse(&String::deserialize(json)?).map(Some).map_err(D::Error::custom)
+/// Checks an expression. One that 0.2.0 understands is sent in the spelling that 0.2.0 sent, because a retry is
+/// recognised by a digest of its text. Any other is sent as written.
+fn parse_audience(text: &str) -> Result<admin::Audience, audience::ParseError> {
+    let parsed = audience::parse(text)?;
+    let standard = audience::Text(&parsed).to_string();
+    let has_value_list = text.matches(',').count() != standard.matches(',').count();
+    let text = if has_value_list || parsed.since() > Level::V0_2 { text.to_owned() } else { standard };
+    Ok(admin::Audience { of: Some(admin::audience::Of::Expression(text)) })
+}
+
+fn read_audience<'de, D: Deserializer<'de>>(json: D) -> Result<Option<admin::Audience>, D::Error> {
+    parse_audience(&String::deserialize(json)?).map(Some).map_err(D::Error::custom)
 }
 
 fn read_duration<'de, D: Deserializer<'de>>(json: D) -> Result<Option<Duration>, D::Error> {
@@ -501,6 +511,16 @@ fn read_labels<'de, D: Deserializer<'de>>(json: D) -> Result<Vec<PushLabel>, D::
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_audience_is_sent_as_written_unless_an_older_version_respelt_it() {
+        for (written, sent) in
+            [("tag:a=1,2", "tag:a=1,2"), ("zone:utc", "zone:utc"), ("(alias:a,b)", "alias:a,b")]
+        {
+            let expected = admin::audience::Of::Expression(sent.to_owned());
+            assert_eq!(parse_audience(written).expect("valid").of, Some(expected));
+        }
+    }
 
     #[test]
     fn stages_are_read() {
