@@ -242,7 +242,7 @@ async fn watch(request: admin::StatusRequest, client: &mut Client, out: &mut Out
                 let line = status.line();
                 out.result(&status, || line)?;
             }
-            let settled = status.pending == 0 && !waits_for_device && !status.audience_unknown;
+            let settled = status.pending == 0 && !waits_for_device;
             last = Some(status);
             if settled {
                 return Ok(());

@@ -53,6 +53,7 @@ fn tomorrows_campaign_can_be_checked_and_is_audited_once() {
         lines(&nodes, "pushes --scheduled --limit 0").into_iter().find(|it| it["push"] == push).unwrap();
     let told = ["to", "sender", "plan", "priority", "preview"].map(|field| listed[field].as_str().unwrap());
     assert_eq!(told, [to.as_str(), &name, &plan, "urgent", "Sale"]);
+    assert_eq!(lines(&nodes, &format!("status {push} --watch"))[0]["audience_unknown"], true);
     assert!(text(&nodes, &format!("status --label {name}=1")).contains("unknown"));
     assert!(lines(&nodes, &format!("pushes --label {name}=1 --state pending=0")).is_empty());
 
