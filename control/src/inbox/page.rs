@@ -58,7 +58,7 @@ impl Reader<'_> {
             let after = if is_quiet { After { ordinary: upto, ..self.after } } else { self.after };
             let search = |turn| self.tables.owed_page(no, after, upto, now_ms, OWED_PER_PULL_MAX, turn);
             let Some(rows) = (1..=TURNS_MAX).find_map(search) else { break };
-            if !rows.iter().all(|row| self.take(row)) {
+            if !rows.iter().all(|row| self.take(no, row)) {
                 break;
             }
             if rows.len() < OWED_PER_PULL_MAX {
@@ -69,7 +69,7 @@ impl Reader<'_> {
     }
 
     /// Adds or skips a push. Returns `false` if the page must end before it.
-    fn take(&mut self, row: &OwedRow) -> bool {
+    fn take(&mut self, no: TerminalNo, row: &OwedRow) -> bool {
         if self.pushes.len() == PUSHES_MAX
             || self.page_size >= PAGE_SIZE_MAX
             || self.read_size >= READ_SIZE_MAX
@@ -82,7 +82,10 @@ impl Reader<'_> {
             self.read_size += size;
             // Only an edge can check the ACL rules for a terminal that a subscription selected.
             let is_for_subscriber = push.message.kind == PushKind::Topic || row.marked;
-            if !is_for_subscriber && push.message.qos != Qos::AtMostOnce {
+            if !is_for_subscriber
+                && push.message.qos != Qos::AtMostOnce
+                && !self.tables.is_declined(push.message.app, row.of, no)
+            {
                 if !self.pushes.is_empty() && self.page_size + size > PAGE_SIZE_MAX {
                     return false;
                 }

@@ -27,6 +27,7 @@ mod bridges;
 mod cluster;
 mod collapse;
 mod context;
+mod declined;
 mod denial;
 mod dispatch;
 mod drains;
@@ -595,6 +596,7 @@ impl Leader {
         for (no, live) in self.pulls.pull_queued(cx, roster, handed, &mut self.dispatch.quiet, offer) {
             self.shares.set_live(no, live);
         }
+        self.pulls.declined.settle(&mut self.cx, &self.handed, &mut self.withheld);
         self.serve_shares();
     }
 
@@ -604,6 +606,7 @@ impl Leader {
         if let Some((no, live)) = self.pulls.pull(cx, roster, handed, &mut self.dispatch.quiet, offer, pull) {
             self.shares.set_live(no, live);
         }
+        self.pulls.declined.settle(&mut self.cx, &self.handed, &mut self.withheld);
     }
 
     /// When delivery is resumed, edges link again, and their terminals repeat what was left unanswered.

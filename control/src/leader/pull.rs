@@ -21,8 +21,8 @@ use raft_store::{
 };
 
 use super::{
-    context::Context, dispatch::Dispatch, event::LinkId, quiet_gate::QuietGate, roster::Roster,
-    withheld::Offer,
+    context::Context, declined::Declined, dispatch::Dispatch, event::LinkId, quiet_gate::QuietGate,
+    roster::Roster, withheld::Offer,
 };
 
 /// The most messages that the leader's thread reads for the pages of one turn: all that a single terminal needs. When many
@@ -58,6 +58,7 @@ impl Pull {
 /// Those that are not answered yet; a terminal has one at a time.
 #[derive(Debug, Default)]
 pub(super) struct Pulls {
+    pub(super) declined: Declined,
     /// They came in frames of many, and wait for their first turn.
     queued: VecDeque<Pull>,
     /// They came to a push that is being taken back, and wait until that is decided.
@@ -156,7 +157,9 @@ impl Pulls {
             return None;
         };
         let (is_last, last_read) = (rows.len() < max.into(), rows.last().map(|row| row.head.id()));
-        quiet.filter_page(cx, roster.presence().numbered(no)?.app, no, rows);
+        let app = roster.presence().numbered(no)?.app;
+        quiet.filter_page(cx, app, no, rows);
+        self.declined.filter_page(&cx.tables, app, no, rows);
         if let Some(ordinary) = last_read.filter(|_| rows.is_empty() && !is_last) {
             // After an empty page, the edge would ask for the same rows again.
             let request = PageRequest { after: After { ordinary, ..after }, ..pull.request };

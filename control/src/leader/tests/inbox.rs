@@ -182,3 +182,14 @@ fn a_time_zone_is_committed_only_if_it_has_changed() {
     assert_eq!(commit(&mut w, planned), InboxReply::Done);
     assert!(matches!(plan(&w, report), InboxPlan::Reply(InboxReply::Done)));
 }
+
+#[test]
+fn the_inbox_leaves_out_a_held_push_after_an_opt_out() {
+    let (mut w, no) = world();
+    quiet_hours::begin_night(&mut w);
+    let [_, order, forced] = quiet_hours::push_and_opt_out(&mut w, no);
+    w.now.wall_ms = quiet_hours::MORNING_MS;
+    assert!(
+        matches!(plan(&w, fetch(no)), InboxPlan::Commit(WakeChange::Fetch(_, ids), _) if ids == [order, forced])
+    );
+}

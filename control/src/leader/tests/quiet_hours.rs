@@ -2,9 +2,11 @@
 
 use cluster_proto::{
     DropReason,
-    command::{AcceptOption, OnLow, Pace, ReleasePlan, Stage, TerminalChange, Webhook},
+    audience::OptOut,
+    command::{AcceptOption, AudienceChange, OnLow, Pace, ReleasePlan, Stage, TerminalChange, Webhook},
     fallback::{FallbackChange, FallbackOptions, Unless},
     profile::{ProfileChange, QuietHours},
+    provenance::SentBy,
     quiet::MINUTE_MS,
 };
 use raft_store::tables::ReleasePhase;
@@ -37,6 +39,24 @@ pub(super) fn lasting(audience: Audience, urgent: bool) -> AcceptPush {
 pub(super) fn push_to_all(w: &mut World, urgent: bool) -> PushId {
     w.apply(CommandBody::AcceptPush(lasting(Audience::All, urgent)));
     w.tables.applied().last_push
+}
+
+/// Sends three pushes, of which the terminal then opts out of the first.
+pub(super) fn push_and_opt_out(w: &mut World, no: TerminalNo) -> [PushId; 3] {
+    let pushes = [("sales", None), ("orders", None), ("sales", Some(AcceptOption::IgnoreOptOut))].map(
+        |(category, more)| {
+            let mut options =
+                vec![AcceptOption::SentBy(SentBy::new("shop")), AcceptOption::Category(category.to_owned())];
+            options.extend(more);
+            w.apply(CommandBody::accept_push(lasting(Audience::All, false), options));
+            w.tables.applied().last_push
+        },
+    );
+    let names = vec![OptOut::Terminal(w.tables.terminal_by_no(no).unwrap().id)];
+    let change =
+        AudienceChange::SetCategoryOptOuts { app: APP, category: "sales".to_owned(), names, is_out: true };
+    w.apply(CommandBody::Audience(change));
+    pushes
 }
 
 fn world() -> World {
@@ -212,4 +232,15 @@ fn a_fallback_waits_until_the_push_has_had_its_time_in_the_morning() {
         assert_eq!(handed_over_at(&mut w, minute), [count, 3], "{minute}");
     }
     assert_eq!(w.tables.fallback(ordinary).unwrap().open_deadlines, 0);
+}
+
+#[test]
+fn an_opt_out_at_night_drops_the_held_pushes_that_it_covers() {
+    let (mut w, phone) = with_phone();
+    begin_night(&mut w);
+    let [sale, order, forced] = push_and_opt_out(&mut w, phone.no());
+    tick_at(&mut w, MORNING_MS);
+    assert_eq!(rewound(&mut w, phone.link), 1);
+    assert_eq!(pull_after(&mut w, &phone, PushId(0)), Some(vec![order, forced]));
+    assert!(w.state_has(sale, State::Dropped(DropReason::OptedOut), phone.no()));
 }

@@ -60,6 +60,18 @@ impl Tables {
     pub fn opted_out_of(&self, app: AppId, category: Option<&str>, terminals: &TerminalSet) -> TerminalSet {
         self.ask_snapshot(|tables| Ok(on_either_list(tables, app, category, terminals)?.into()))
     }
+
+    /// Returns whether an opt-out stops a whole push that is already released to a terminal. It does so only where quiet
+    /// hours can hold the push; other released pushes stay deliverable, as in 0.2.0.
+    pub fn is_declined(&self, app: AppId, push: PushId, no: TerminalNo) -> bool {
+        self.quiet_hours_of(app, no).is_some()
+            && self.ask(|view| Ok(!of_push(view, app, push, &TerminalSet::one(no))?.is_empty()))
+            && self.obeys_quiet_hours(push)
+            && self
+                .push_source(push)
+                .and_then(|source| source.provenance)
+                .is_some_and(|it| !it.request.ignores_opt_out)
+    }
 }
 
 /// Returns those of the terminals that the general list, or the list of a whole push's category, matches.

@@ -1,0 +1,55 @@
+//! Drops the pushes that a terminal with quiet hours has opted out of since their release.
+//!
+//! They are found when the terminal pulls them, so an opt-out does not have to read anybody's pending pushes.
+
+use std::collections::BTreeMap;
+
+use cluster_proto::{AppId, DropReason, Outcome, PushId, TerminalNo, TerminalSet, link::Receipt};
+use fabric_core::link::Handed;
+use raft_store::{Tables, tables::OwedRow};
+
+use super::{context::Context, drops, withheld::Withheld};
+
+/// The terminals by dispatched id. Bounded by the pages of one turn.
+#[derive(Debug, Default)]
+pub(super) struct Declined(BTreeMap<PushId, TerminalSet>);
+
+impl Declined {
+    /// Removes such pushes from a terminal's page. [`Self::settle`] must follow.
+    pub(super) fn filter_page(
+        &mut self,
+        tables: &Tables,
+        app: AppId,
+        no: TerminalNo,
+        rows: &mut Vec<OwedRow>,
+    ) {
+        if rows.is_empty() || !tables.has_quiet_hours() {
+            return;
+        }
+        rows.retain(|row| {
+            let is_declined = tables.is_declined(app, row.of, no);
+            if is_declined {
+                self.0.entry(row.head.id()).or_default().insert(no);
+            }
+            !is_declined
+        });
+    }
+
+    pub(super) fn settle(&mut self, cx: &mut Context, handed: &Handed, withheld: &mut Withheld) {
+        let mut receipts = Vec::new();
+        while let Some((push, terminals)) = self.0.pop_first() {
+            // A drop promises that no leader has handed the push out.
+            let sent: TerminalSet =
+                terminals.iter().filter(|no| push <= cx.term.inherited || handed.holds(push, *no)).collect();
+            let unsent = terminals - &sent;
+            for (outcome, terminals) in
+                [(Outcome::Sent, sent), (Outcome::Dropped(DropReason::OptedOut), unsent)]
+            {
+                if !terminals.is_empty() {
+                    receipts.push(Receipt { push, outcome, terminals });
+                }
+            }
+        }
+        drops::propose(cx, withheld, receipts);
+    }
+}
