@@ -244,3 +244,20 @@ fn an_opt_out_at_night_drops_the_held_pushes_that_it_covers() {
     assert_eq!(pull_after(&mut w, &phone, PushId(0)), Some(vec![order, forced]));
     assert!(w.state_has(sale, State::Dropped(DropReason::OptedOut), phone.no()));
 }
+
+#[test]
+fn a_push_of_the_evening_counts_as_sent_if_it_is_recalled_after_a_connection_at_night() {
+    let (mut w, phone) = with_phone();
+    let no = phone.no();
+    let unacknowledged = |push| vec![Unacknowledged { packet_id: 1, push, target: no }];
+    let push = push_to_all(&mut w, false);
+    w.unbind_with(&phone, 60, WillFate::Discard, unacknowledged(push));
+    begin_night(&mut w);
+    let phone = w.connect(phone.link, w.lasting("phone"));
+    // This one takes the packet id of the held push.
+    let urgent = push_to_all(&mut w, true);
+    w.unbind_with(&phone, 60, WillFate::Discard, unacknowledged(urgent));
+    assert_eq!(w.tables.outbound(no).len(), 2);
+    w.event(Event::Ask(Question::Cancel(APP, push, None, oneshot::channel().0)));
+    assert!(w.state_has(push, State::Sent, no));
+}

@@ -16,6 +16,8 @@
 //! ignored once another connection has taken over the session. So a row in [`OutboundStage::Sent`] of a detached
 //! session is newer than any step that can still arrive.
 
+use std::collections::BTreeSet;
+
 use cluster_proto::{
     DropReason, LeaderMs, Level, PushId, State, TerminalNo,
     link::{ExchangeStep, Inbound, Origin, Outbound, OutboundStage, Step, Unacknowledged},
@@ -96,13 +98,41 @@ pub(super) fn hand_on(
         }
         Ok(true)
     })?;
-    for (packet_id, row) in sent {
-        delete(txn, no, packet_id, &row);
+    for (packet_id, row) in &sent {
+        delete(txn, no, *packet_id, row);
     }
     for Unacknowledged { packet_id, push, target } in unacknowledged.iter().copied() {
         // A push that a member has for its share goes to another member instead: nobody knows when this one comes back.
         if target == no && !(is_own && row(txn, no, packet_id)?.is_some()) {
             put(txn, no, packet_id, push, target, OutboundStage::Sent)?;
+        }
+    }
+    if txn.agreed.has_quiet_hours && !sent.is_empty() {
+        keep_held(txn, no, sent)?;
+    }
+    Ok(())
+}
+
+/// Restores those of an earlier connection's QoS 1 deliveries that quiet hours may have kept from the last one. Without
+/// its row, such a push would count as never sent when it is withdrawn.
+fn keep_held(
+    txn: &mut Txn<'_>,
+    no: TerminalNo,
+    mut earlier: Vec<(u16, OutboundRow)>,
+) -> Result<(), StoreError> {
+    let (used, recorded): (BTreeSet<u16>, BTreeSet<PushId>) =
+        rows(txn, no)?.into_iter().map(|(packet_id, row)| (packet_id, row.push)).unzip();
+    let reserved: BTreeSet<u16> = earlier.iter().map(|(packet_id, _)| *packet_id).collect();
+    let mut free = (1..=u16::MAX).filter(|id| !used.contains(id) && !reserved.contains(id));
+    earlier.retain(|(_, row)| !row.push.is_retained() && !recorded.contains(&row.push));
+    earlier.sort_unstable_by_key(|(_, row)| row.order);
+    for (packet_id, OutboundRow { push, target, stage, .. }) in earlier {
+        if let Some(sets) = PushSets::open(txn, push)?
+            && sets.row.kind.obeys_quiet_hours(sets.row.options.urgent)
+            && sets.is_pending(txn, target)?
+            && let Some(packet_id) = if used.contains(&packet_id) { free.next() } else { Some(packet_id) }
+        {
+            put(txn, no, packet_id, push, target, stage)?;
         }
     }
     Ok(())
