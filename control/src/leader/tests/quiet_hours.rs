@@ -3,7 +3,10 @@
 use cluster_proto::{
     DropReason,
     audience::OptOut,
-    command::{AcceptOption, AudienceChange, OnLow, Pace, ReleasePlan, Stage, TerminalChange, Webhook},
+    bundle::OpenBundle,
+    command::{
+        AcceptBundle, AcceptOption, AudienceChange, OnLow, Pace, ReleasePlan, Stage, TerminalChange, Webhook,
+    },
     fallback::{FallbackChange, FallbackOptions, Unless},
     profile::{ProfileChange, QuietHours},
     provenance::SentBy,
@@ -260,4 +263,46 @@ fn a_push_of_the_evening_counts_as_sent_if_it_is_recalled_after_a_connection_at_
     assert_eq!(w.tables.outbound(no).len(), 2);
     w.event(Event::Ask(Question::Cancel(APP, push, None, oneshot::channel().0)));
     assert!(w.state_has(push, State::Sent, no));
+}
+
+#[test]
+fn of_a_bundle_only_the_urgent_push_is_sent_at_night() {
+    let (mut w, phone) = with_phone();
+    begin_night(&mut w);
+    let mut open = OpenBundle::default();
+    for urgent in [false, true, false] {
+        lasting(Audience::Terminals(vec![phone.id.clone()]), urgent).add_to(&mut open);
+    }
+    w.apply(CommandBody::AcceptBundle(AcceptBundle {
+        pushes: open.close(),
+        refused: 0,
+        sender: None,
+        category: None,
+    }));
+    let [first, urgent, last] = [1, 2, 3].map(PushId);
+    assert_eq!(
+        [first, urgent, last].map(|push| w.leader.handed.holds(push, phone.no())),
+        [false, true, false]
+    );
+    w.answer(phone.link, urgent, phone.no(), Outcome::Delivered);
+    tick_at(&mut w, MORNING_MS);
+    assert_eq!(rewound(&mut w, phone.link), 1);
+    assert_eq!(pull_after(&mut w, &phone, PushId(0)), Some(vec![first, last]));
+}
+
+#[test]
+fn a_session_resumed_at_night_completes_a_begun_qos_2_delivery_and_only_the_pushes_before_it() {
+    let (mut w, phone) = with_phone();
+    let no = phone.no();
+    let [before, begun, after] =
+        [Qos::AtLeastOnce, Qos::ExactlyOnce, Qos::AtLeastOnce].map(|qos| w.push(Audience::All, qos));
+    let step = Step::Begin { push: begun, target: no };
+    w.step(phone.link, ExchangeStep { no, bind_no: phone.bind_no, packet_id: 2, step });
+    let unacknowledged =
+        [(1, before), (3, after)].map(|(packet_id, push)| Unacknowledged { packet_id, push, target: no });
+    w.unbind_with(&phone, 60, WillFate::Discard, unacknowledged.into());
+    begin_night(&mut w);
+    let phone = w.connect(phone.link, w.lasting("phone"));
+    let resumed: Vec<_> = phone.bound.outbound.iter().map(|it| (it.packet_id, it.push)).collect();
+    assert_eq!(resumed, [(1, before), (2, begun)]);
 }
