@@ -28,6 +28,8 @@ pub struct Load {
     pub pushes_in_flight: u64,
     /// The receipts that they lack.
     pub deliveries_in_flight: u64,
+    /// Connected terminals with pushes that quiet hours hold.
+    pub quiet_terminals: u64,
     /// Terminals that are connected.
     pub bindings: BTreeMap<AppId, u64>,
     /// All edges that have not been declared dead.

@@ -152,6 +152,11 @@ const PUSHES: &[Metric] = &[
         "",
         "Leader only. Deliveries that were handed to edges and still lack a receipt.",
     ),
+    gauge(
+        "carillon_quiet_held_terminals",
+        "",
+        "Leader only. Connected terminals with pushes that are held until their quiet hours end.",
+    ),
     counter(
         "carillon_effects_dropped_total",
         "",

@@ -117,6 +117,7 @@ fn show_load(page: &mut Page, apps: &Apps, tables: &Tables, load: &Load) {
     position.with(&[("position", &"dispatched")], load.dispatched.0);
     page.gauge("carillon_in_flight_pushes").is(load.pushes_in_flight);
     page.gauge("carillon_in_flight_deliveries").is(load.deliveries_in_flight);
+    page.gauge("carillon_quiet_held_terminals").is(load.quiet_terminals);
     let linked = load.edges.iter().filter(|edge| edge.linked).count();
     let mut edges = page.gauge("carillon_edges");
     edges.with(&[("state", &"linked")], linked);

@@ -46,6 +46,7 @@ impl Leader {
                     dispatched: self.dispatch.last(),
                     pushes_in_flight: handed.len() as u64,
                     deliveries_in_flight: handed.deliveries(),
+                    quiet_terminals: self.dispatch.quiet.held_terminals(),
                     bindings: roster.presence().by_app().clone(),
                     edges: roster.edge_infos(),
                     overdue: self.backlog.overdue(cx, &self.settling, &roster.seen),

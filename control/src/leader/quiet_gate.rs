@@ -35,6 +35,10 @@ pub(super) struct QuietGate {
 }
 
 impl QuietGate {
+    pub(super) fn held_terminals(&self) -> u64 {
+        self.held.len()
+    }
+
     /// Must be called when a terminal is bound or restored.
     pub(super) fn forget(&mut self, no: TerminalNo) {
         self.held.remove(no.0);

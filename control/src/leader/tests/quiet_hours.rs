@@ -175,8 +175,9 @@ fn a_large_audience_is_held_by_zone_and_released_over_several_ticks() {
     move_to(&mut w, nos[7], "Asia/Tokyo");
     push_to_all(&mut w, false);
     assert_eq!(deliveries(&w.take(link))[0].targets, TerminalSet::one(nos[7]));
-    for count in [RELEASED_PER_TICK as u64, 2, 0] {
+    for (count, left) in [(RELEASED_PER_TICK as u64, 2), (2, 0), (0, 0)] {
         tick_at(&mut w, MORNING_MS);
+        assert_eq!(w.leader.dispatch.quiet.held_terminals(), left);
         assert_eq!(rewound(&mut w, link), count);
     }
 }
