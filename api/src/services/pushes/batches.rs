@@ -82,7 +82,7 @@ impl Services {
         let now_or_never = options.contains(&AcceptOption::NowOrNever);
         let mut warnings =
             spelling::of_push(&self.tables, app, &accept.audience, AcceptOption::labels(&options));
-        warnings.extend(self.quiet_hours_warning(&accept));
+        warnings.extend(self.quiet_hours_warning(&accept, &options));
         proposals.add(accept, options, written);
         Accepting { app, qos, now_or_never, named, warnings, trace, commit }
     }
