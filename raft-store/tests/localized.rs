@@ -4,6 +4,7 @@ use cluster_proto::{
     AppId, Audience, DropReason, Level, Outcome, PushId, PushKind, State, TerminalNo, TerminalSet,
     command::{AcceptOption, AcceptPush, OnLow, Pace, ReleasePlan, Stage},
     fallback::{FallbackChange, FallbackOptions, Unless},
+    wake::{Form, WakeChange, WakeOptions},
 };
 use raft_store::{Applied, ClusterSettings, CommandBody, tables::OwedRow};
 
@@ -11,6 +12,7 @@ use crate::world::{
     fallback::set_webhook,
     localized::{ZONES, local_time, set_profiles, texts},
     message,
+    sign_in::{sign_in, to_user},
     store::{Store, accept, set},
 };
 
@@ -211,5 +213,54 @@ fn a_fallback_counts_from_the_time_in_each_zone() {
         };
         store.apply(CommandBody::Fallback(step));
         assert_eq!(store.tables.handed_over(push), set([1, 2]));
+
+        // An item has the text and the expiry of the terminal's wave, whatever its profile is by then.
+        store.apply(set_profiles([2], "es", LIMA));
+        let edition = store.tables.edition(push, TerminalNo(2)).unwrap();
+        assert_eq!((edition.language.as_deref(), &edition.message.payload[..]), (Some("pt"), &b"pt"[..]));
+        assert!(edition.expires_at_ms <= store.at_ms + 8 * HOUR_MS);
     }
+}
+
+#[test]
+fn a_reminder_reaches_a_zone_that_gets_the_campaign_after_the_reminder_has_begun() {
+    for size in SIZES {
+        let mut store = store(size);
+        let first = send(&mut store, to_all(9 * HOUR_MS, None), Vec::new());
+        let reminder = AcceptPush { audience: Audience::Delivered(first), ..to_all(9 * HOUR_MS, None) };
+        let reminder = send_local(&mut store, reminder, vec![AcceptOption::LateAudience]);
+        for no in [1, 5, 3] {
+            store.deliver(first, TerminalNo(no));
+            pass(&mut store, HOUR_MS);
+        }
+        assert_eq!(store.tables.targets(reminder, State::Pending), Some(set([1, 3, 5])));
+        assert_eq!(released(&store, reminder), 3);
+    }
+}
+
+#[test]
+fn each_wake_job_has_one_text_and_claims_only_its_terminals() {
+    for size in SIZES {
+        let mut store = store(size);
+        let wake = WakeOptions { form: Form::Sealed, grace_ms: 5, placeholder: String::new() };
+        send(&mut store, to_all(HOUR_MS, None), vec![texts(), AcceptOption::Wake(wake)]);
+        let jobs = store.tables.wake_jobs(AppId::DEFAULT, PushId(0), 9);
+        let expected = [("hello", set(4..=size)), ("es", set([3])), ("pt", set([2])), ("pt-BR", set([1]))];
+        assert_eq!(jobs.len(), expected.len());
+        for (job, (text, terminals)) in jobs.iter().map(|job| job.id).zip(expected) {
+            assert_eq!(&store.tables.push(job).unwrap().message.payload[..], text.as_bytes());
+            let claim = WakeChange::Claim { job, with_message: set(1..=size), with_signal: set([]) };
+            assert_eq!(store.apply(CommandBody::Wake(claim)), Applied::Claimed(terminals));
+        }
+    }
+}
+
+#[test]
+fn a_waiting_push_takes_the_language_of_the_device_that_signs_in() {
+    let mut store = store(10);
+    let push = AcceptPush { ttl_ms: HOUR_MS, ..to_user("user-1") };
+    send(&mut store, push, vec![texts(), AcceptOption::WaitForDevice]);
+    pass(&mut store, 1_000);
+    store.apply(sign_in("user-1", &[], None));
+    assert_eq!(payloads(&store), ["pt-BR", "", "", "", ""]);
 }

@@ -19,6 +19,7 @@
 //!
 //! A dry run reads a RocksDB snapshot, so commits do not wait for it.
 
+mod eventual;
 mod unknown_tags;
 mod users;
 
@@ -39,7 +40,9 @@ use roaring::{MultiOps as _, RoaringBitmap};
 
 use super::{
     Tables,
-    push::{broad, labels, resolved::Resolved, sets::PushSets, wake_sets::WakeSet},
+    push::{
+        audience_filter::Matching, broad, labels, resolved::Resolved, sets::PushSets, wake_sets::WakeSet,
+    },
     saved,
     storage::{
         blocks::by_block,
@@ -217,10 +220,22 @@ fn resolve_any(
 
 /// Resolves the late audience of a push. The result is empty if a new push to that audience would be refused. Treating
 /// only the failing term as empty would select everyone under a `not`.
-pub(super) fn late(txn: &mut Txn<'_>, push: PushId, audience: &Audience) -> Result<Resolved, StoreError> {
+pub(super) fn late(
+    txn: &mut Txn<'_>,
+    push: PushId,
+    audience: &Audience,
+    matching: Matching,
+) -> Result<Resolved, StoreError> {
     let Some(message) = txn.read::<Message>(&keys::payload(push))? else { return Ok(Resolved::default()) };
     let about = About { own: Some(push), ..About::message(&message, txn.true_ms()) };
-    Ok(resolve(txn, audience, &about)?.unwrap_or_default())
+    let resolved = match matching {
+        Matching::Now => resolve(txn, audience, &about)?,
+        Matching::Eventually => match saved::expanded(txn, about.app, audience)? {
+            Ok(audience) => resolve(txn, &eventual::widened(&audience), &about)?,
+            Err(refusal) => Err(refusal),
+        },
+    };
+    Ok(resolved.unwrap_or_default())
 }
 
 /// Refuses the uses of a label in which its campaign would be read again and again.

@@ -4,14 +4,22 @@
 use cluster_proto::{Audience, DropReason, PushId, PushKind, State, TerminalSet, rows::AudienceFilterRow};
 use roaring::RoaringBitmap;
 
-use super::{deadlines, frozen, resolved::Resolved, sets::PushSets};
+use super::{deadlines, frozen, localized, resolved::Resolved, sets::PushSets};
 use crate::tables::{
     storage::{db::Read as _, error::StoreError, keys, txn::Txn},
     terminal::{categories, opt_out},
 };
 
 /// Resolves the late audience of a push. It is passed in, because the `audience` domain depends on this one.
-pub(crate) type Resolve = fn(&mut Txn<'_>, PushId, &Audience) -> Result<Resolved, StoreError>;
+pub(crate) type Resolve = fn(&mut Txn<'_>, PushId, &Audience, Matching) -> Result<Resolved, StoreError>;
+
+/// Which terminals of a late audience to resolve.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Matching {
+    Now,
+    /// Also those that may match once the pushes that the audience names have reached them.
+    Eventually,
+}
 
 /// What the next wave of a push goes by.
 pub(super) struct AudienceFilter {
@@ -26,15 +34,23 @@ impl AudienceFilter {
         let filter = txn.read::<AudienceFilterRow>(&keys::audience_filter(sets.id))?.unwrap_or_default();
         let ignores_opt_out = filter.ignores_opt_out || sets.row.kind == PushKind::Topic;
         let Some(late) = &filter.late else { return Ok(Self { ignores_opt_out, meant: None }) };
-        let meant = resolve(txn, sets.id, late)?;
+        let meant = resolve(txn, sets.id, late, Matching::Now)?;
         if !filter.awaits_audience {
             return Ok(Self { ignores_opt_out, meant: Some(meant.any) });
         }
+        // A stored audience cannot grow, and a reminder may begin in the east before its campaign has reached the west.
+        let has_local_time = localized::row(txn, sets)?.is_some_and(|row| row.local_time.is_some());
+        let eventual =
+            has_local_time.then(|| resolve(txn, sets.id, late, Matching::Eventually)).transpose()?;
+        let (audience, meant) = match eventual {
+            Some(eventual) if eventual.len() > meant.len() => (eventual, Some(meant.any)),
+            _ => (meant, None),
+        };
         txn.put(keys::audience_filter(sets.id), &AudienceFilterRow { awaits_audience: false, ..filter });
-        (sets.row.audience_len, sets.row.shown) = (meant.len(), meant.shown);
-        frozen::store(txn, sets, meant)?;
+        (sets.row.audience_len, sets.row.shown) = (audience.len(), audience.shown);
+        frozen::store(txn, sets, audience)?;
         deadlines::start_for_over_quota(txn, sets)?;
-        Ok(Self { ignores_opt_out, meant: None })
+        Ok(Self { ignores_opt_out, meant })
     }
 
     /// Drops the terminals of a wave that must not receive it, and returns the others.
