@@ -46,6 +46,10 @@ impl TakingBack {
             // The hint of a later wave may still name these terminals, and hand them the push.
             for part in cx.tables.taken_back(push).iter().filter(|part| part.wave <= dispatched) {
                 step.settle(cx, flight, part);
+                // A zone expires with a wave for each language, and each may take a megabyte.
+                if step.size >= STEP_SIZE_MAX {
+                    break;
+                }
             }
             if step.is_full() {
                 break;
