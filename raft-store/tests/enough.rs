@@ -8,6 +8,7 @@ use cluster_proto::{
     fallback::{FallbackChange, FallbackOptions, Unless},
     link::{AppReceipts, PushName},
     receipts::ReceiptKind,
+    wake::{Form, WakeChange, WakeOptions},
 };
 use raft_store::{Applied, ClusterSettings, CommandBody};
 
@@ -159,4 +160,43 @@ fn a_timeline_has_the_report_that_follows_a_late_acknowledgement() {
     open(&mut store, push, 1);
     let gained = store.tables.timeline(push, None).unwrap().gained;
     assert_eq!(gained.last().unwrap().1, ReceiptKind::Reported(AppReceipt::Opened.code()));
+}
+
+#[test]
+fn other_devices_are_not_woken_and_one_that_was_counts_as_sent() {
+    for size in SIZES {
+        let mut store = store(size);
+        let wake = WakeOptions { form: Form::Sealed, grace_ms: 5, placeholder: String::new() };
+        let job = send_with(
+            &mut store,
+            to_all(),
+            vec![AcceptOption::Enough(Enough::Opened), AcceptOption::Wake(wake)],
+        );
+        let claim =
+            |with_message| CommandBody::Wake(WakeChange::Claim { job, with_message, with_signal: set([]) });
+        store.apply(claim(set([2])));
+        open(&mut store, job, 1);
+        assert_eq!(store.apply(claim(set(2..=4))), Applied::Claimed(set([4])));
+        store.receipt(job, Outcome::Dropped(DropReason::OtherDevice), set([2, 3]));
+        assert_eq!(store.tables.targets(job, State::Sent), Some(set([2])));
+        assert_eq!(store.tables.targets(job, OTHER_DEVICE), Some(set([3])));
+    }
+}
+
+#[test]
+fn a_later_collapse_leaves_the_other_devices_their_reason() {
+    for size in SIZES {
+        let mut store = store(size);
+        let [older, by] = [(); 2].map(|()| {
+            let mut push = to_all();
+            push.options.collapse_key = Some("order".to_owned());
+            send_with(&mut store, push, vec![AcceptOption::Enough(Enough::Opened)])
+        });
+        store.deliver(older, TerminalNo(1));
+        open(&mut store, older, 1);
+        let released = store.tables.to_collapse(by, 999).unwrap().released;
+        store.apply(CommandBody::Collapse { by, pushes: vec![(older, set([]))], released, next: None });
+        assert_eq!(store.tables.targets(older, State::Collapsed), Some(set(4..=size)));
+        assert_eq!(store.tables.taken_back(older)[0].terminals, set([2, 3]));
+    }
 }

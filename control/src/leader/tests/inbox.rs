@@ -1,6 +1,10 @@
 //! Tests the inbox's decisions, and how they meet deliveries over MQTT.
 
-use cluster_proto::wake::*;
+use cluster_proto::{
+    command::{AcceptOption, AttributeChange, Translation},
+    enough::Enough,
+    wake::*,
+};
 
 use super::*;
 use crate::machine::{InboxPlan, InboxRates, delivered_waves, plan_inbox};
@@ -11,6 +15,11 @@ fn world() -> (World, TerminalNo) {
     let mut w = World::new();
     w.apply(CommandBody::Raise { level: Level::V0_3, settings: ClusterSettings::default() });
     let no = w.register(&["phone", "tv"])[0];
+    set_address(&mut w, no);
+    (w, no)
+}
+
+fn set_address(w: &mut World, no: TerminalNo) {
     let address = Some(Box::new(Address { target: Target::FcmToken("token".to_owned()), key: None }));
     let set = WakeChange::SetAddress {
         app: APP,
@@ -21,7 +30,6 @@ fn world() -> (World, TerminalNo) {
         secret_hash: Some(HASH),
     };
     assert_eq!(w.apply(CommandBody::Wake(set)), Applied::Done);
-    (w, no)
 }
 
 fn request(no: TerminalNo, call: InboxCall) -> InboxRequest {
@@ -192,4 +200,36 @@ fn the_inbox_leaves_out_a_held_push_after_an_opt_out() {
     assert!(
         matches!(plan(&w, fetch(no)), InboxPlan::Commit(WakeChange::Fetch(_, ids), _) if ids == [order, forced])
     );
+}
+
+#[test]
+fn the_inbox_has_the_text_in_the_language_of_its_terminal() {
+    let (mut w, no) = world();
+    let change = fabric_core::profile::parse_change(Some("es-PE"), None, None).unwrap();
+    let planned = plan(&w, request(no, InboxCall::SetProfile(change)));
+    commit(&mut w, planned);
+    let texts = AcceptOption::Texts(vec![Translation { language: "es".to_owned(), payload: "hola".into() }]);
+    w.apply(CommandBody::accept_push(accept(Audience::All, Qos::AtLeastOnce), vec![texts]));
+    let planned = plan(&w, fetch(no));
+    let InboxReply::Page(page) = commit(&mut w, planned) else { panic!("no page") };
+    assert_eq!(page.pushes.len(), 1);
+    assert_eq!(&page.pushes[0].message.payload[..], b"hola");
+}
+
+#[test]
+fn the_inbox_dismisses_a_push_for_which_another_device_was_enough() {
+    let (mut w, phone) = world();
+    let tv = TerminalNo(phone.0 + 1);
+    let change = AttributeChange { alias: Some("user-1".to_owned()), ..AttributeChange::default() };
+    w.apply(CommandBody::UpdateTerminals { app: APP, terminals: [phone, tv].into_iter().collect(), change });
+    // A change of user may end the access to the inbox.
+    set_address(&mut w, phone);
+    let enough = AcceptOption::Enough(Enough::Delivered);
+    w.apply(CommandBody::accept_push(accept(Audience::All, Qos::AtLeastOnce), vec![enough]));
+    let push = w.tables.applied().last_push;
+    let items = vec![Receipt { push, outcome: Outcome::Delivered, terminals: TerminalSet::one(tv) }];
+    w.apply(CommandBody::RecordReceipts { items, steps: Vec::new() });
+    let planned = plan(&w, request(phone, InboxCall::Fetch { after: After::default(), shown: vec![push] }));
+    let InboxPlan::Reply(InboxReply::Page(page)) = planned else { panic!("{planned:?}") };
+    assert_eq!(page, InboxPage { recalled: vec![push], ..InboxPage::default() });
 }
