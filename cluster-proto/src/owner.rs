@@ -97,9 +97,21 @@ pub struct Login {
     pub registration: Registration,
     /// The identity that the login has proven.
     pub claimant: Claimant,
+    /// Whether the client showed a JWT, which was issued for one sign-in rather than for the life of a device.
+    pub is_token: bool,
 }
 
 impl Login {
+    /// Returns whether this login stays valid after a sign-out, on a terminal that now has `alias`.
+    pub fn outlasts_sign_out(&self, is_dated: bool, alias: Option<&str>) -> bool {
+        match self.terminal.alias.as_deref() {
+            None => !self.is_token,
+            Some(named) if named == alias.unwrap_or_default() => true,
+            // It signs the current user out, and so gets nothing of theirs.
+            Some(_) => self.registration == Registration::Relabel && !(self.is_token && is_dated),
+        }
+    }
+
     /// Returns the attributes that a registered terminal has after this login.
     pub fn attributes_after(&self, before: &Attributes) -> Attributes {
         if self.registration != Registration::Relabel {

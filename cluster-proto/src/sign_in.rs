@@ -78,4 +78,6 @@ pub struct SignInRow {
     pub requested_at_ms: Option<u64>,
     /// The terminal has had no user since a sign-out.
     pub is_signed_out: bool,
+    /// Set while the terminal's last revocation is a sign-out: the date of its last other revocation, or 0.
+    pub device_revoked_until: Option<u64>,
 }

@@ -80,7 +80,8 @@ pub(crate) fn identity(
     let is_by_client_id = step.method == LoginMethod::Passwd { by_client_id: true };
     let login =
         LoggedIn { step: step.id, user, said, serial, is_by_client_id, is_superuser, rules: rules.into() };
-    Ok(Identity { app, terminal, register, relabels, claimant, issued_at, expires_at, login })
+    let is_token = matches!(step.method, LoginMethod::Jwt { .. });
+    Ok(Identity { app, terminal, register, relabels, claimant, is_token, issued_at, expires_at, login })
 }
 
 /// The app and the terminal that a proof names, whether or not it admits them.

@@ -98,6 +98,8 @@ pub struct Identity {
     pub relabels: Option<Vec<String>>,
     /// What the login proves, to be compared with the terminal's owner.
     pub claimant: Claimant,
+    /// Whether the client showed a JWT.
+    pub is_token: bool,
     /// Seconds since the epoch, if what it showed has a date.
     pub issued_at: Option<u64>,
     /// When its connection has to end, seconds since the epoch.
@@ -120,6 +122,7 @@ impl Identity {
             tag_keys: self.relabels.clone().unwrap_or_default(),
             registration,
             claimant: self.claimant.clone(),
+            is_token: self.is_token,
         }
     }
 }

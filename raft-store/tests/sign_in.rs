@@ -4,6 +4,8 @@ use cluster_proto::{
     AppId, Audience, DropReason, Level, PushId, PushKind, State, TerminalNo,
     command::{AcceptOption, AcceptPush, AttributeChange, NewTerminal, OpenSession, Pace, ReleasePlan},
     fallback::{FallbackChange, FallbackOptions, Unless},
+    login::LoginChange,
+    owner::{Claimant, Login, Registration},
     receipts::Feed,
     sign_in::{SignInChange, WAITING_PER_USER_MAX},
 };
@@ -259,4 +261,48 @@ fn only_the_new_users_push_falls_back() {
     let place = store.tables.webhook(APP, Feed::Fallback).unwrap().place;
     let posted: Vec<_> = store.tables.hand_overs(place, 10).items.iter().map(|item| item.push).collect();
     assert_eq!(posted, [for_ada]);
+}
+
+fn login(alias: Option<&str>, is_token: bool) -> Login {
+    let terminal = NewTerminal { id: id(0), tags: None, alias: alias.map(str::to_owned) };
+    let (registration, claimant) = (Registration::Relabel, Claimant::Proven);
+    Login { app: APP, terminal, tag_keys: Vec::new(), registration, claimant, is_token }
+}
+
+#[test]
+fn a_login_that_changes_the_alias_revokes_only_the_previous_user() {
+    let mut store = store();
+    store.apply(command(SignInChange::SetAliasChange { app: APP, logs_out: true }));
+    let date = enter(&mut store, "ada");
+    let tokens = [Some("bob"), Some("ada"), None].map(|alias| login(alias, true));
+    let admit = LoginChange::Admit { login: Box::new(tokens[0].clone()), is_connected: false };
+    let applied = store.apply(CommandBody::Login(admit));
+    assert!(matches!(applied, Applied::SignedIn { issued_at, .. } if is_valid(&store, issued_at)));
+    assert!(!is_valid(&store, date));
+    let admitted = tokens.map(|token| store.tables.login_admitted_since(&token, Some(date)).is_some());
+    assert_eq!(admitted, [true, false, false]);
+}
+
+#[test]
+fn the_password_or_certificate_of_a_device_outlasts_its_users_but_not_a_revocation() {
+    for date in [None, Some(1)] {
+        let mut store = store();
+        let since = |store: &Store| store.tables.login_admitted_since(&login(None, false), date);
+        enter(&mut store, "ada");
+        let during_ada = since(&store).unwrap();
+        let issued_until = enter(&mut store, "bob");
+        assert!(!is_valid(&store, during_ada) && is_valid(&store, since(&store).unwrap()));
+        store.apply(CommandBody::Revoke { app: APP, terminal: Some(id(0)), issued_until });
+        assert_eq!(since(&store), None);
+        store.apply(sign_out("bob", None));
+        assert_eq!(since(&store), None);
+    }
+}
+
+#[test]
+fn a_revoked_terminal_that_got_its_alias_without_a_sign_in_is_not_renewed() {
+    let mut store = store();
+    store.apply(set_alias("ada"));
+    store.apply(CommandBody::Revoke { app: APP, terminal: Some(id(0)), issued_until: 1 });
+    assert_eq!(store.apply(renew("ada")), Applied::Refused(Refusal::NotSignedIn));
 }

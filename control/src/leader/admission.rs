@@ -20,8 +20,8 @@ use super::{
 };
 
 pub(super) fn ask(cx: &mut Context, roster: &Roster, link: LinkId, request: u64, ask: LoginAsk) {
-    let admission = |tables: &Tables, app, terminal: &TerminalId, issued_at| {
-        let issued_at = tables.admitted_since(app, terminal, issued_at)?;
+    let admission = |tables: &Tables, app, terminal: &TerminalId, admitted_since: Option<u64>| {
+        let issued_at = admitted_since?;
         let admission = Admission { link, request, app, terminal: terminal.clone(), issued_at };
         tables.bridge_with(app, terminal).is_none().then_some(admission)
     };
@@ -42,7 +42,8 @@ pub(super) fn ask(cx: &mut Context, roster: &Roster, link: LinkId, request: u64,
             reply(cx, link, request, LoginAnswer::KnownElsewhere(is_elsewhere));
         }
         LoginAsk::Admit { app, terminal, issued_at, register } => {
-            match admission(&cx.tables, app, &terminal.id, issued_at) {
+            let since = cx.tables.admitted_since(app, &terminal.id, issued_at);
+            match admission(&cx.tables, app, &terminal.id, since) {
                 None => refuse(cx, app, &terminal.id, issued_at),
                 Some(admission) if register && attributes(&cx.tables, app, &terminal.id).is_none() => {
                     let body = CommandBody::Terminal(TerminalChange::RegisterNew(app, terminal));
@@ -52,7 +53,8 @@ pub(super) fn ask(cx: &mut Context, roster: &Roster, link: LinkId, request: u64,
             }
         }
         LoginAsk::AdmitLogin { login, issued_at } => {
-            match admission(&cx.tables, login.app, &login.terminal.id, issued_at) {
+            let since = cx.tables.login_admitted_since(&login, issued_at);
+            match admission(&cx.tables, login.app, &login.terminal.id, since) {
                 None if is_of_another(&cx.tables, &login) => {
                     cx.out.refuse(link, request, RefuseReason::NotAuthorized);
                 }
@@ -102,6 +104,13 @@ fn check_owner(cx: &mut Context, roster: &Roster, admission: Admission, login: L
 pub(super) fn committed(cx: &mut Context, admission: &Admission, result: &Answer) {
     let reason = match result {
         Ok(Applied::Registered { .. } | Applied::Done) => return admit(cx, admission),
+        // The login has revoked its own date together with the previous user's credentials.
+        Ok(Applied::SignedIn { issued_at, .. })
+            if cx.tables.is_only_signed_out(admission.app, &admission.terminal, admission.issued_at) =>
+        {
+            let terminal = admission.terminal.clone();
+            return admit(cx, &Admission { terminal, issued_at: *issued_at, ..*admission });
+        }
         Ok(Applied::Refused(Refusal::OtherOwner)) => {
             return reply(cx, admission.link, admission.request, LoginAnswer::OtherOwner);
         }

@@ -141,8 +141,10 @@ impl Decider {
         if job.purpose == Purpose::Connect && policy.must_record_owner(&grant) {
             let registration = Registration::Keep;
             let claimant = Claimant::Proven;
-            let login = Login { app, terminal, tag_keys: Vec::new(), registration, claimant };
-            (_, attributes) = self.admit(LoginAsk::AdmitLogin { login, issued_at }, &grant).await?;
+            let login =
+                Login { app, terminal, tag_keys: Vec::new(), registration, claimant, is_token: false };
+            (grant.credential_issued_at, attributes) =
+                self.admit(LoginAsk::AdmitLogin { login, issued_at }, &grant).await?;
         } else if policy.needs_attributes(&grant) {
             let ask = LoginAsk::Admit { app, terminal, issued_at, register: false };
             (_, attributes) = self.admit(ask, &grant).await?;

@@ -86,9 +86,27 @@ impl Tables {
 
     /// When a credential counts as issued, unless it is void. `issued_at` is absent if it has no date.
     pub fn admitted_since(&self, app: AppId, id: &TerminalId, issued_at: Option<u64>) -> Option<u64> {
-        let readmitted = || self.ask(|view| read(view, &keys::readmitted(app, id)));
-        let issued_at = issued_at.or_else(readmitted).unwrap_or(UNDATED_S);
+        let issued_at = self.login_date(app, id, issued_at);
         (self.standing(app, id, issued_at) == Standing::Admitted).then_some(issued_at)
+    }
+
+    /// Like [`Self::admitted_since`], but a login that outlasts a sign-out counts as issued after it. Connections from
+    /// before the sign-out keep their date, and stay revoked.
+    pub fn login_admitted_since(&self, login: &Login, issued_at: Option<u64>) -> Option<u64> {
+        let (app, id) = (login.app, &login.terminal.id);
+        self.admitted_since(app, id, issued_at).or_else(|| {
+            // Read first, so that a concurrent revocation covers the new date.
+            let date = self.revoked_until(app, id).saturating_add(1);
+            let alias = self.terminal_by_id(app, id)?.alias;
+            (login.outlasts_sign_out(issued_at.is_some(), alias.as_deref())
+                && self.is_only_signed_out(app, id, self.login_date(app, id, issued_at)))
+            .then_some(date)
+        })
+    }
+
+    fn login_date(&self, app: AppId, id: &TerminalId, issued_at: Option<u64>) -> u64 {
+        let readmitted = || self.ask(|view| read(view, &keys::readmitted(app, id)));
+        issued_at.or_else(readmitted).unwrap_or(UNDATED_S)
     }
 }
 

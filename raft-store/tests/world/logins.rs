@@ -72,7 +72,7 @@ pub(crate) fn login(app: AppId, id: &str, user: &str, registration: Registration
     };
     let claimant =
         Claimant::User { realm: "passwd".to_owned(), name: user.to_owned(), sharing: IdSharing::None };
-    let login = Login { app, terminal, tag_keys: Vec::new(), registration, claimant };
+    let login = Login { app, terminal, tag_keys: Vec::new(), registration, claimant, is_token: false };
     LoginChange::Admit { login: Box::new(login), is_connected: false }
 }
 

@@ -103,7 +103,7 @@ impl Services {
 
     fn admitted(&self, logins: &Logins, identity: &Identity) -> admin::TestLoginResponse {
         let Identity { app, terminal: NewTerminal { id, tags, alias }, issued_at, .. } = identity;
-        if self.tables.admitted_since(*app, id, *issued_at).is_none() {
+        if self.tables.login_admitted_since(&identity.to_login(), *issued_at).is_none() {
             let advice = if issued_at.is_some() {
                 "the terminal needs a newer credential"
             } else {

@@ -19,6 +19,7 @@ use crate::{
     },
 };
 
+/// Returns `Applied::SignedIn` if the login has signed another user out.
 pub(crate) fn admit(txn: &mut Txn<'_>, login: &Login, is_connected: bool) -> Result<Applied, StoreError> {
     let app = login.app;
     let id = &login.terminal.id;
@@ -37,7 +38,7 @@ pub(crate) fn admit(txn: &mut Txn<'_>, login: &Login, is_connected: bool) -> Res
         return Ok(applied);
     }
     owners::record(txn, app, id, owner)?;
-    Ok(Applied::Done)
+    Ok(if matches!(applied, Applied::SignedIn { .. }) { applied } else { Applied::Done })
 }
 
 /// A change of alias is a logout: what was pushed to the old alias must not reach the next user.
@@ -63,9 +64,11 @@ fn relabel(
     }
     let labelled = NewTerminal { id: row.id, tags: Some(tags), alias: Some(alias.unwrap_or_default()) };
     registry::update(txn, no, &labelled)?;
-    // The leader has closed the old connection, and a revocation would lock out the login that is being admitted.
-    if txn.users_left.pop().is_some() {
-        sign_out::end_deliveries(txn, no, true, is_connected)?;
+    if txn.users_left.pop().is_none() {
+        return Ok(Applied::Done);
     }
-    Ok(Applied::Done)
+    let taken = sign_out::end_deliveries(txn, no, true, is_connected)?;
+    sign_out::end_access(txn, no)?;
+    let issued_at = sign_out::credential_date(txn, login.app, &labelled.id, &sign_ins::row(txn, no)?)?;
+    Ok(Applied::SignedIn { no, issued_at, previous: row.attributes.alias, taken })
 }

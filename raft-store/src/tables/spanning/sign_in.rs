@@ -131,7 +131,8 @@ fn renew(txn: &mut Txn<'_>, app: AppId, id: &TerminalId, user: &str) -> Result<A
     };
     let row = sign_ins::row(txn, no)?;
     // A stolen device that was revoked must not renew its way back in.
-    if row.issued_at.is_some() && row.issued_at <= txn.read::<u64>(&keys::revoked(app, id))? {
+    let revoked_until = txn.read::<u64>(&keys::revoked(app, id))?;
+    if row.device_revoked_until.is_none() && revoked_until.is_some() && row.issued_at <= revoked_until {
         return Ok(Applied::Refused(Refusal::NotSignedIn));
     }
     let issued_at = credential_date(txn, app, id, &row)?;

@@ -38,9 +38,11 @@ pub(super) fn end_access(txn: &mut Txn<'_>, no: TerminalNo) -> Result<(), StoreE
     let Some(TerminalRow { app, id, attributes, .. }) = txn.read(&keys::terminal(no))? else { return Ok(()) };
     let row = sign_ins::row(txn, no)?;
     let issued_until = credential_date(txn, app, &id, &row)?;
+    let before = txn.read::<u64>(&keys::revoked(app, &id))?.unwrap_or(0);
+    let device_revoked_until = row.device_revoked_until.or(Some(before));
     txn.put(keys::revoked(app, &id), &issued_until);
     let is_signed_out = attributes.alias.is_none();
-    txn.put(keys::sign_in(no), &SignInRow { issued_at: None, is_signed_out, ..row });
+    txn.put(keys::sign_in(no), &SignInRow { issued_at: None, is_signed_out, device_revoked_until, ..row });
     wake_address::forget(txn, app, no)?;
     close_connection(txn.effects, (app, id));
     Ok(())

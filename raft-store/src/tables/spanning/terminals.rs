@@ -14,7 +14,7 @@ use crate::{
         push::abandon,
         session::{ending, wills},
         storage::{error::StoreError, keys, txn::Txn},
-        terminal::{numbers, registry, wake_address},
+        terminal::{numbers, registry, sign_ins, wake_address},
     },
 };
 
@@ -110,6 +110,7 @@ pub(crate) fn revoke(
             txn.put(key, &until);
             if let Some(no) = numbers::find(txn, app, id)? {
                 wake_address::forget(txn, app, no)?;
+                sign_ins::revoked(txn, no)?;
             }
             if txn.level() >= Level::V0_2 {
                 wills::discard_of_revoked(txn, app, id)?;

@@ -2,7 +2,7 @@
 //!
 //! A revocation is a time, stored per terminal id or per app. Credentials that were issued up to that time are invalid.
 
-use cluster_proto::{AppId, TerminalId, TerminalNo};
+use cluster_proto::{AppId, TerminalId, TerminalNo, sign_in::SignInRow};
 
 use crate::tables::{
     Tables,
@@ -26,6 +26,15 @@ impl Tables {
     /// Credentials of the terminal issued at or before this, seconds since the epoch, are void.
     pub fn revoked_until(&self, app: AppId, id: &TerminalId) -> u64 {
         self.ask(|view| revoked_until(view, app, id))
+    }
+
+    /// Returns whether nothing but sign-outs has revoked a credential of this date.
+    pub fn is_only_signed_out(&self, app: AppId, id: &TerminalId, issued_at: u64) -> bool {
+        let Some(no) = self.terminal_no(app, id) else { return false };
+        self.ask(|view| {
+            let until = read::<SignInRow>(view, &keys::sign_in(no))?.and_then(|row| row.device_revoked_until);
+            Ok(until.zip(view.app(app)).is_some_and(|(until, app)| issued_at > until.max(app.revoked_until)))
+        })
     }
 
     /// Whether a void credential belongs to a terminal that was deleted. `no` is the number in the credential, if any.

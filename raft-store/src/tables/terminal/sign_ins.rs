@@ -50,6 +50,14 @@ pub(super) fn alias_changed(
     note_device(txn, app, after)
 }
 
+/// Must be called when a terminal is revoked, which unlike a sign-out spares no login.
+pub(crate) fn revoked(txn: &mut Txn<'_>, no: TerminalNo) -> Result<(), StoreError> {
+    if let Some(row) = txn.read::<SignInRow>(&keys::sign_in(no))? {
+        txn.put(keys::sign_in(no), &SignInRow { device_revoked_until: None, ..row });
+    }
+    Ok(())
+}
+
 /// Notes that the user with these attributes has a terminal now.
 pub(super) fn note_device(txn: &mut Txn<'_>, app: AppId, attributes: &Attributes) -> Result<(), StoreError> {
     if let Some(alias) = &attributes.alias
