@@ -13,7 +13,7 @@ use std::{
 
 use cluster_proto::{
     Level, NodeId,
-    link::{EdgeControl, Hello},
+    link::{EdgeControl, Hello, SessionRequestBody},
 };
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use net::{live_trace::LiveTraces, tokens::Keyring};
@@ -206,6 +206,9 @@ impl Actor {
                     if n == 0 {
                         return;
                     }
+                    if events.iter().any(is_bind) {
+                        self.take_queued_effects(&mut effects).await;
+                    }
                     self.handle_all(events.drain(..));
                 }
                 1.. = self.effects.recv_many(&mut effects, EVENTS_PER_TURN) => self.effects(&mut effects).await,
@@ -368,6 +371,16 @@ impl Actor {
             // The links run on this thread, and take what was dispatched while the processor's cache has it.
             self.carry_out();
             yield_now().await;
+        }
+    }
+
+    /// Must precede a Bind. The hint of a sign-out is queued before the next user has a credential, and would close
+    /// that user's connection if the Bind overtook it.
+    async fn take_queued_effects(&mut self, effects: &mut Vec<Effect>) {
+        for _ in 0..self.effects.len().div_ceil(EVENTS_PER_TURN) {
+            effects.extend(std::iter::from_fn(|| self.effects.try_recv().ok()).take(EVENTS_PER_TURN));
+            self.effects(effects).await;
+            self.keep_links();
         }
     }
 
@@ -541,4 +554,9 @@ async fn next_answers(leading: &mut Option<Leading>) -> Answers {
         return answers;
     }
     std::future::pending().await
+}
+
+fn is_bind(event: &Event) -> bool {
+    let Event::Session(_, request) = event else { return false };
+    matches!(request.body, SessionRequestBody::Bind(_) | SessionRequestBody::BindWithRules(..))
 }
