@@ -13,7 +13,7 @@ use raft_store::{Applied, ClusterSettings, CommandBody, Effect, Refusal, tables:
 
 use crate::world::{
     fallback::set_webhook,
-    id,
+    id, reach,
     sign_in::{command, renew, sign_in, sign_out, to_user},
     store::{Store, connection, open, set, will},
 };
@@ -305,4 +305,17 @@ fn a_revoked_terminal_that_got_its_alias_without_a_sign_in_is_not_renewed() {
     store.apply(set_alias("ada"));
     store.apply(CommandBody::Revoke { app: APP, terminal: Some(id(0)), issued_until: 1 });
     assert_eq!(store.apply(renew("ada")), Applied::Refused(Refusal::NotSignedIn));
+}
+
+#[test]
+fn a_change_of_alias_counts_a_push_to_a_connection_without_a_session_as_sent() {
+    for (began_or_ended, state) in [(0, Some(State::Sent)), (1, LOGGED_OUT)] {
+        let mut store = store();
+        store.apply(command(SignInChange::SetAliasChange { app: APP, logs_out: true }));
+        enter(&mut store, "ada");
+        store.apply(reach::connections(began_or_ended));
+        let push = send(&mut store, to_user("ada"), Vec::new());
+        store.apply(set_alias("bob"));
+        assert_eq!(store.tables.state_of(push, BOX), state);
+    }
 }

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use cluster_proto::{
     AppId, TerminalId, TerminalNo,
     command::NewTerminal,
+    last_connection::LastConnection,
     limits::TAGS_MAX,
     owner::Owner,
     rows::{Attributes, TerminalRow},
@@ -45,7 +46,9 @@ pub(crate) fn change(txn: &mut Txn<'_>, change: SignInChange) -> Result<Applied,
 #[inline]
 pub(crate) fn finish_command(txn: &mut Txn<'_>) -> Result<(), StoreError> {
     while let Some(no) = txn.users_left.pop() {
-        end_deliveries(txn, no, true, false)?;
+        // These commands do not say who is connected, and a connection need not have a session.
+        let last = txn.read::<LastConnection>(&keys::last_connection(no))?.and_then(|row| row.connection);
+        end_deliveries(txn, no, true, last.is_some_and(|connection| connection.end.is_none()))?;
         end_access(txn, no)?;
     }
     if txn.users_found.is_empty() {
