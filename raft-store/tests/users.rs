@@ -267,3 +267,23 @@ fn a_deleted_app_leaves_no_users() {
     }
     assert_eq!(index_rows(&store), 0);
 }
+
+#[test]
+fn an_audience_that_names_a_user_selects_the_same_devices_as_a_scan() {
+    for size in SIZES {
+        let mut store = store(size);
+        let sent = push(&mut store, "all");
+        store.receipt(sent, Outcome::Delivered, set((2..=size).step_by(2)));
+        open(&mut store, sent, 1);
+        open(&mut store, sent, 5);
+        set_alias(&mut store, 1, "u2");
+        store.apply(CommandBody::DeleteTerminals { app: APP, terminals: set([5]) });
+        for users in ["not users(opened:P)", "users(not delivered:P)", "users(users(opened:P) and all)"] {
+            let users = users.replace('P', &sent.to_string());
+            for named in ["alias:u1", "alias:u2", "(alias:u2 or alias:u3)"] {
+                let expected = &select(&store, named).unwrap() & &select(&store, &users).unwrap();
+                assert_eq!(select(&store, &format!("{named} and {users}")), Ok(expected), "{named}: {users}");
+            }
+        }
+    }
+}

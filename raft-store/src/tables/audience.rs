@@ -13,7 +13,7 @@
 //! - Apply resolves a whole audience in one entry. It holds all subscribers of the topic in memory, and reads all
 //!   pushes of a label that the expression names.
 //! - A late audience is resolved again for every wave.
-//! - `users` is evaluated as a whole, whatever narrows it, and may read the user of each of the app's terminals.
+//! - Unless a few ids or aliases narrow it, `users` may read the user of each of the app's terminals.
 //! - Every broad push stores its own audience, even if that is all terminals.
 //! - A push that depends on who is online writes that set to the log for all apps, up to 8 KiB per block.
 //!
@@ -262,8 +262,9 @@ pub(super) fn check_campaigns(
 fn planned(source: &mut impl Source, audience: &Audience, about: &About<'_>) -> Result<Resolved, Stop> {
     let mentioned = if audience.mentions_topic() { subscribers(source, about)? } else { Resolved::default() };
     let online = about.online.map(blocks_of).unwrap_or_default();
+    let scope = users::scope(source, about.app, audience)?;
     let given =
-        Given { app: about.app, subscribers: blocks_of(&mentioned.any), online, now_ms: about.now_ms };
+        Given { app: about.app, scope, subscribers: blocks_of(&mentioned.any), online, now_ms: about.now_ms };
     let plan = Plan::new(source, audience, about, &given)?;
     let resolved = match about.kind {
         PushKind::Topic => {
@@ -326,8 +327,11 @@ pub(super) fn subscribers(source: &mut impl Source, about: &About<'_>) -> Result
 }
 
 /// What was read once for the whole expression.
+#[derive(Clone)]
 struct Given {
     app: AppId,
+    /// If set, `users` needs to be right only for these terminals, because no others can be selected.
+    scope: Option<RoaringBitmap>,
     /// Of the topic, where the expression mentions it.
     subscribers: BTreeMap<u16, RoaringBitmap>,
     online: BTreeMap<u16, RoaringBitmap>,

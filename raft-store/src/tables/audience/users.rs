@@ -4,18 +4,22 @@
 //! `opened:P` belongs to the user that the terminal had when P was released to it, so the next user of a shared device
 //! does not inherit it, and the previous one does not lose it.
 
-use cluster_proto::{Audience, rows::FormerUser};
+use cluster_proto::{
+    AppId, Audience, State,
+    rows::{AudienceRow, FormerUser},
+};
 use roaring::{MultiOps as _, RoaringBitmap};
 
-use super::{About, Given, Plan, Stop, push_of, with_status};
+use super::{About, Given, Plan, Stop, aliased, push_of, registered, with_status};
 use crate::{
     Refusal,
     tables::{
         push::{
             labels,
             recipients::{Departed, LOOKUPS_MAX, Recipients},
+            sets::PushSets,
         },
-        storage::{blocks::by_block, db::Read},
+        storage::{blocks::by_block, db::Read, error::StoreError},
         terminal::users::{
             self,
             column::{Span, UserSet},
@@ -23,6 +27,75 @@ use crate::{
         },
     },
 };
+
+/// Returns the few terminals to which an audience with `users` is limited, if it names them.
+pub(super) fn scope(
+    tables: &impl Read,
+    app: AppId,
+    audience: &Audience,
+) -> Result<Option<RoaringBitmap>, StoreError> {
+    if !audience.mentions(&|part| matches!(part, Audience::Users(_))) {
+        return Ok(None);
+    }
+    named_limit(tables, app, audience)
+}
+
+fn named_limit(
+    tables: &impl Read,
+    app: AppId,
+    audience: &Audience,
+) -> Result<Option<RoaringBitmap>, StoreError> {
+    let of = |member: &Audience| named_limit(tables, app, member);
+    let limit: Option<RoaringBitmap> = match audience {
+        Audience::Aliases(aliases) => Some(aliased(tables, app, aliases)?.into_values().union()),
+        Audience::Terminals(ids) | Audience::Known(ids) => {
+            Some(registered(tables, app, ids)?.0.into_bitmap())
+        }
+        Audience::And(members) => members.iter().find_map(|member| of(member).transpose()).transpose()?,
+        Audience::Or(members) => {
+            let parts = members.iter().map(of).collect::<Result<Option<Vec<_>>, _>>()?;
+            parts.map(|parts| parts.into_iter().union())
+        }
+        _ => None,
+    };
+    Ok(limit.filter(|limit| limit.len() <= LOOKUPS_MAX))
+}
+
+/// Returns the current and former devices of the users of `terminals`, which alone decide whether those are selected.
+fn related(tables: &impl Read, app: AppId, terminals: &RoaringBitmap) -> Result<RoaringBitmap, StoreError> {
+    let named = Recipients { current: terminals.clone(), departed: Departed::new() };
+    Ok(named.look_up_devices(tables, app)? | users::history::former_devices(tables, app, terminals)?)
+}
+
+/// Evaluates a plan for the registered terminals in the scope.
+fn in_scope(tables: &impl Read, plan: Plan, given: &Given) -> Result<RoaringBitmap, StoreError> {
+    let plan = match &given.scope {
+        Some(scope) => Plan::And(vec![Plan::Set(by_block(scope).into_iter().collect()), plan]),
+        None => plan,
+    };
+    plan.among_registered(tables, given)
+}
+
+/// Like [`with_status`], for the terminals in the scope.
+fn status_in_scope(
+    tables: &impl Read,
+    push: &PushSets,
+    leaf: &Audience,
+    given: &Given,
+) -> Result<RoaringBitmap, StoreError> {
+    let Some(scope) = &given.scope else { return with_status(tables, push, leaf) };
+    let plan = match (&push.row.audience, leaf) {
+        (AudienceRow::Broad(_), Audience::Delivered(_)) => Plan::Push(push.id, State::Delivered),
+        (AudienceRow::Broad(_), Audience::Pending(_)) => Plan::Push(push.id, State::Pending),
+        (AudienceRow::Broad(_), Audience::Reported(_, what)) => Plan::Reported(push.id, *what),
+        _ => return Ok(with_status(tables, push, leaf)? & scope),
+    };
+    let mut terminals = RoaringBitmap::new();
+    for (block, part) in by_block(scope) {
+        terminals |= plan.narrow(tables, given, block, &part)?;
+    }
+    Ok(terminals)
+}
 
 pub(super) fn devices(
     tables: &impl Read,
@@ -33,8 +106,11 @@ pub(super) fn devices(
     if !users::is_complete(tables)? {
         return Err(Stop::Refused(Refusal::UsersNotIndexed));
     }
+    let scope = given.scope.as_ref().filter(|scope| scope.len() <= LOOKUPS_MAX);
+    let scope = scope.map(|scope| related(tables, about.app, scope)).transpose()?;
+    let given = &Given { scope, ..given.clone() };
     let operand = Operand::new(tables, of, about, given)?;
-    let registered = Plan::Registered.among_registered(tables, given)?;
+    let registered = in_scope(tables, Plan::Registered, given)?;
     let selected = Recipients { current: operand.current(&registered), departed: operand.departed() };
     if selected.current.len() + selected.departed.len() as u64 <= LOOKUPS_MAX {
         return Ok(selected.look_up_devices(tables, about.app)?);
@@ -78,7 +154,8 @@ impl Operand {
             | Audience::Unwakeable(push)
             | Audience::HandedOver(push) => {
                 let push = push_of(tables, about.app, *push)?;
-                Self::Status(Recipients::of(tables, &push, with_status(tables, &push, audience)?)?)
+                let terminals = status_in_scope(tables, &push, audience, given)?;
+                Self::Status(Recipients::of(tables, &push, terminals)?)
             }
             Audience::Campaign(label, who) => {
                 let (mut recipients, mut history) = (Recipients::default(), None::<History>);
@@ -93,7 +170,7 @@ impl Operand {
                 visited?.map_err(Stop::Refused)?;
                 Self::Status(recipients)
             }
-            leaf => Self::Terminals(Plan::new(tables, leaf, about, given)?.among_registered(tables, given)?),
+            leaf => Self::Terminals(in_scope(tables, Plan::new(tables, leaf, about, given)?, given)?),
         })
     }
 

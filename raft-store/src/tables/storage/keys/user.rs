@@ -9,6 +9,7 @@ const LAST_USER: u8 = 1;
 const COLUMN: u8 = 2;
 const FORMER: u8 = 3;
 const UNINDEXED: u8 = 4;
+const FORMER_DEVICE: u8 = 5;
 
 fn of_app(kind: u8, app: AppId) -> Builder {
     Builder::new(tag::USER_INDEX).u8(kind).u32(app.0)
@@ -62,4 +63,14 @@ pub(crate) fn departure_of(key: &[u8]) -> Option<(PushId, TerminalNo)> {
 /// → the first terminal whose alias may be missing from the index. Absent once the index is complete.
 pub(crate) fn first_unindexed() -> Key {
     Builder::new(tag::USER_INDEX).u8(UNINDEXED).done()
+}
+
+/// (app, user, last push before the change, terminal): the user has left this terminal.
+pub(crate) fn former_device(app: AppId, user: u32, last_push: PushId, no: TerminalNo) -> Key {
+    Builder(former_devices(app, user)).u64(last_push.0).u32(no.0).done()
+}
+
+/// The prefix of a user's [`former_device`] keys.
+pub(crate) fn former_devices(app: AppId, user: u32) -> Key {
+    of_app(FORMER_DEVICE, app).u32(user).done()
 }

@@ -82,6 +82,25 @@ impl History {
     }
 }
 
+/// Returns the terminals that the current users of `terminals` have left.
+pub(crate) fn former_devices(
+    tables: &impl Read,
+    app: AppId,
+    terminals: &RoaringBitmap,
+) -> Result<RoaringBitmap, StoreError> {
+    let (mut users, mut devices) = (RoaringBitmap::new(), RoaringBitmap::new());
+    for no in terminals {
+        users.insert(column::get(tables, app, TerminalNo(no))?);
+    }
+    for user in users {
+        tables.scan_prefix(&keys::former_devices(app, user), &mut |key, _| {
+            devices.insert(keys::no_of(key).ok_or_else(|| damaged(key))?.0);
+            Ok(true)
+        })?;
+    }
+    Ok(devices)
+}
+
 /// Records that a user leaves a terminal, unless no push can concern the user's time there.
 pub(super) fn record(txn: &mut Txn<'_>, no: TerminalNo, former: &FormerUser) -> Result<(), StoreError> {
     let last_push = txn.push_id(txn.head.last_push);
@@ -90,6 +109,7 @@ pub(super) fn record(txn: &mut Txn<'_>, no: TerminalNo, former: &FormerUser) -> 
         return Ok(());
     }
     txn.put(key, former);
+    txn.put(keys::former_device(former.app, former.user, last_push, no), &());
     txn.put(keys::former_user(former.app, no, last_push), former);
     aliases::update(txn, former.app, &former.alias, |row| row.departures += 1)
 }
@@ -127,6 +147,7 @@ fn forget(txn: &mut Txn<'_>, (last_push, no): (PushId, TerminalNo)) -> Result<()
     let key = keys::departure(last_push, no);
     let former = txn.read::<FormerUser>(&key)?.ok_or_else(|| damaged(&key))?;
     txn.delete(key);
+    txn.delete(keys::former_device(former.app, former.user, last_push, no));
     txn.delete(keys::former_user(former.app, no, last_push));
     aliases::update(txn, former.app, &former.alias, |row| row.departures = row.departures.saturating_sub(1))
 }
