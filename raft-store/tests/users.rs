@@ -287,3 +287,18 @@ fn an_audience_that_names_a_user_selects_the_same_devices_as_a_scan() {
         }
     }
 }
+
+#[test]
+fn an_open_after_a_change_of_user_counts_for_the_terminal_but_for_neither_user() {
+    let mut store = store(4);
+    let sent = push(&mut store, "all");
+    store.receipt(sent, Outcome::Delivered, set(1..=4));
+    set_alias(&mut store, 1, "u2");
+    open(&mut store, sent, 1);
+    assert_eq!(select(&store, &format!("users(opened:{sent} or opened:c=sale)")), Ok(set([])));
+    assert_eq!([FunnelBy::Terminal, FunnelBy::User].map(|by| funnel(&store, by).total.opened), [1, 0]);
+    store.apply(CommandBody::DeleteTerminals { app: APP, terminals: set(1..=4) });
+    store.purge();
+    finish_indexing(&mut store);
+    assert_eq!(index_rows(&store), 1, "only the counter stays");
+}

@@ -6,6 +6,7 @@
 
 use cluster_proto::{
     AppId, Audience, State,
+    campaign::Who,
     rows::{AudienceRow, FormerUser},
 };
 use roaring::{MultiOps as _, RoaringBitmap};
@@ -15,7 +16,7 @@ use crate::{
     Refusal,
     tables::{
         push::{
-            labels,
+            labels, late_reports,
             recipients::{Departed, LOOKUPS_MAX, Recipients},
             sets::PushSets,
         },
@@ -97,6 +98,16 @@ fn status_in_scope(
     Ok(terminals)
 }
 
+/// Returns the terminals whose status belongs to no user.
+fn unattributed(tables: &impl Read, push: &PushSets, leaf: &Audience) -> Result<RoaringBitmap, StoreError> {
+    match leaf {
+        Audience::Reported(_, what) | Audience::Campaign(_, Who::Reported(what)) => {
+            late_reports::of(tables, push.id, *what)
+        }
+        _ => Ok(RoaringBitmap::new()),
+    }
+}
+
 pub(super) fn devices(
     tables: &impl Read,
     of: &Audience,
@@ -155,7 +166,11 @@ impl Operand {
             | Audience::HandedOver(push) => {
                 let push = push_of(tables, about.app, *push)?;
                 let terminals = status_in_scope(tables, &push, audience, given)?;
-                Self::Status(Recipients::of(tables, &push, terminals)?)
+                Self::Status(Recipients::of(
+                    tables,
+                    &push,
+                    terminals - unattributed(tables, &push, audience)?,
+                )?)
             }
             Audience::Campaign(label, who) => {
                 let (mut recipients, mut history) = (Recipients::default(), None::<History>);
@@ -165,7 +180,12 @@ impl Operand {
                             Some(history) => history,
                             unread => unread.insert(History::of_app(tables, about.app, push.id)?),
                         };
-                        recipients.add(tables, history, push, terminals)
+                        recipients.add(
+                            tables,
+                            history,
+                            push,
+                            terminals - unattributed(tables, push, audience)?,
+                        )
                     });
                 visited?.map_err(Stop::Refused)?;
                 Self::Status(recipients)

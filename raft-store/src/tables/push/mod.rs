@@ -24,6 +24,7 @@ mod frozen;
 pub(super) mod funnel;
 pub(super) mod handed_out;
 pub(super) mod labels;
+pub(super) mod late_reports;
 pub(super) mod listing;
 mod local_time;
 pub(super) mod localized;

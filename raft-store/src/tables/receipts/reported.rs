@@ -10,7 +10,7 @@ use roaring::RoaringBitmap;
 use crate::{
     Applied,
     tables::{
-        push::sets::PushSets,
+        push::{late_reports, sets::PushSets},
         storage::{error::StoreError, keys, txn::Txn},
     },
 };
@@ -26,6 +26,7 @@ pub(crate) fn record(txn: &mut Txn<'_>, receipts: &AppReceipts) -> Result<Applie
         let reported = push.report(txn, &terminal, receipts.what)?;
         known += reported.known;
         if !reported.gained.is_empty() {
+            late_reports::note(txn, &push, receipts.no, receipts.what)?;
             push.close(txn)?;
         }
     }

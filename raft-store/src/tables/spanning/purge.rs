@@ -2,7 +2,7 @@
 //! frees the temporary numbers that waited for them.
 
 use cluster_proto::{
-    AppId, Level, PushId, PushKind,
+    AppId, AppReceipt, Level, PushId, PushKind,
     rows::{AudienceRow, Sender, Slot},
 };
 
@@ -13,7 +13,7 @@ use crate::{
         backlog::{PURGED_PER_STEP_MAX, ROWS_PER_STEP_MAX},
         fallback::stream as hand_overs,
         push::{
-            audience_filter, enough, labels, recalls, release,
+            audience_filter, enough, labels, late_reports, recalls, release,
             sets::{self, PushSets},
             stored, waiting, wake_sets,
         },
@@ -149,7 +149,11 @@ impl Step {
             bundle.slots().partition(|(_, slot)| settled_before(slot, settled_before_ms));
         let Some(&(last, _)) = due.last() else { return Ok(()) };
         let mut index_rows = 0;
+        let has_reports = bundle.row().targets.iter().any(|target| target.reported != 0);
         for &(id, slot) in &due {
+            if has_reports {
+                late_reports::forget(txn, id)?;
+            }
             if bundle.row().sender == Sender::BackEnd {
                 index_rows += remove_indexes(txn, bundle.app(), id, slot.idempotency.as_deref())?;
             }
@@ -196,6 +200,9 @@ fn remove_alone(txn: &mut Txn<'_>, push: &PushSets) -> Result<u64, StoreError> {
     rows += hand_overs::forget(txn, push)?;
     rows += enough::forget(txn, id)?;
     waiting::forget(txn, push)?;
+    if AppReceipt::ALL.into_iter().any(|what| push.count_reported(what) > 0) {
+        late_reports::forget(txn, id)?;
+    }
     categories::forget(txn, id)?;
     audience_filter::forget(txn, push)?;
     if let AudienceRow::Broad(_) = row.audience {

@@ -1,11 +1,11 @@
 //! Counts the stages of a funnel by user.
 
-use cluster_proto::AppId;
+use cluster_proto::{AppId, AppReceipt};
 use roaring::{MultiOps as _, RoaringBitmap};
 
-use super::stages::{FunnelCounts, STAGES, Stages, absorb};
+use super::stages::{FunnelCounts, STAGES, Stage, Stages, absorb};
 use crate::tables::{
-    push::{recipients::Recipients, sets::PushSets},
+    push::{late_reports, recipients::Recipients, sets::PushSets},
     storage::{blocks::by_block, db::Read, error::StoreError},
     terminal::users::{
         column::{NO_USER, Span, UserSet},
@@ -34,12 +34,14 @@ impl UserStages {
         &mut self,
         tables: &impl Read,
         push: &PushSets,
-        stages: Stages,
+        mut stages: Stages,
     ) -> Result<(), StoreError> {
         let history = match &mut self.history {
             Some(history) => history,
             unread => unread.insert(History::of_app(tables, push.row.app, push.id)?),
         };
+        stages.0[Stage::Displayed as usize] -= late_reports::of(tables, push.id, AppReceipt::Displayed)?;
+        stages.0[Stage::Opened as usize] -= late_reports::of(tables, push.id, AppReceipt::Opened)?;
         for (recipients, terminals) in self.stages.iter_mut().zip(stages.0) {
             recipients.add(tables, history, push, terminals)?;
         }

@@ -1,6 +1,6 @@
 //! Keys for the index of an app's users, which are its aliases.
 
-use cluster_proto::{AppId, PushId, TerminalNo};
+use cluster_proto::{AppId, AppReceipt, PushId, TerminalNo};
 
 use super::{Builder, Key, tag};
 
@@ -10,6 +10,7 @@ const COLUMN: u8 = 2;
 const FORMER: u8 = 3;
 const UNINDEXED: u8 = 4;
 const FORMER_DEVICE: u8 = 5;
+const LATE_REPORTS: u8 = 6;
 
 fn of_app(kind: u8, app: AppId) -> Builder {
     Builder::new(tag::USER_INDEX).u8(kind).u32(app.0)
@@ -73,4 +74,9 @@ pub(crate) fn former_device(app: AppId, user: u32, last_push: PushId, no: Termin
 /// The prefix of a user's [`former_device`] keys.
 pub(crate) fn former_devices(app: AppId, user: u32) -> Key {
     of_app(FORMER_DEVICE, app).u32(user).done()
+}
+
+/// (push, kind of report) → the terminals that reported it after their user had left.
+pub(crate) fn late_reports(push: PushId, what: AppReceipt) -> Key {
+    Builder::new(tag::USER_INDEX).u8(LATE_REPORTS).u64(push.0).u8(what.code()).done()
 }
