@@ -264,3 +264,18 @@ fn a_waiting_push_takes_the_language_of_the_device_that_signs_in() {
     store.apply(sign_in("user-1", &[], None));
     assert_eq!(payloads(&store), ["pt-BR", "", "", "", ""]);
 }
+
+#[test]
+fn the_remaining_zones_follow_a_correction_of_the_clock() {
+    for size in SIZES {
+        for (ahead_ms, wait_ms) in [(-(HOUR_MS as i64), 0), (5 * HOUR_MS as i64, 6 * HOUR_MS)] {
+            let mut store = store(size);
+            send_local(&mut store, to_all(HOUR_MS / 2, None), Vec::new());
+            pass(&mut store, HOUR_MS);
+            store.apply(CommandBody::SetTime { ahead_ms, limit: 9 });
+            pass(&mut store, 0);
+            pass(&mut store, wait_ms);
+            assert_eq!([4, 5].map(|no| owed(&store, no).len()), [0, 1]);
+        }
+    }
+}

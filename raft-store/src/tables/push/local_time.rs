@@ -138,6 +138,19 @@ pub(super) fn idle_until(txn: &Txn<'_>, app: AppId, local: &LocalTime) -> Result
     Ok(next_group_ms(txn, local).filter(|_| is_idle))
 }
 
+/// Postpones a push's expiry if a correction of the clock has moved that of its last zone beyond it.
+pub(super) fn outlast_zones(
+    txn: &mut Txn<'_>,
+    push: &mut PushSets,
+    local: &LocalTime,
+    ttl_ms: u64,
+) -> Result<(), StoreError> {
+    let Some(last) = local.groups.last() else { return Ok(()) };
+    let before_ms = push.row.expires_at_ms;
+    let end_ms = txn.agreed.time.log_ms(last.at_ms).saturating_add(ttl_ms);
+    if end_ms > before_ms { push.live_from(txn, before_ms, end_ms) } else { Ok(()) }
+}
+
 fn next_group_ms(txn: &Txn<'_>, local: &LocalTime) -> Option<u64> {
     local.groups.iter().map(|group| txn.agreed.time.log_ms(group.at_ms)).find(|at_ms| *at_ms > txn.now_ms())
 }

@@ -175,6 +175,13 @@ pub(crate) fn follow_time(
         if !has_begun(&sets) && before_ms != Some(due_ms) {
             schedule(txn, &mut sets, due_ms)?;
             sets.close(txn)?;
+        } else if has_begun(&sets)
+            && before_ms > Some(txn.now_ms())
+            && localized::row(txn, &sets)?.is_some_and(|row| row.local_time.is_some())
+        {
+            // The next step computes the times of the remaining zones again.
+            wait_until(txn, &mut sets, txn.now_ms());
+            sets.close(txn)?;
         }
     }
     Ok(next)
@@ -296,8 +303,9 @@ fn advance(
     }
     let localized = localized::row(txn, sets)?;
     let local = localized.as_ref().and_then(|row| Some((row.local_time.as_ref()?, row.ttl_ms)));
-    if let Some((local, _)) = local {
+    if let Some((local, ttl_ms)) = local {
         set_next(sets, 1);
+        local_time::outlast_zones(txn, sets, local, ttl_ms)?;
         // Checked first, so that a late audience is evaluated as late as possible.
         if let Some(due_ms) = local_time::idle_until(txn, sets.row.app, local)? {
             wait_until(txn, sets, due_ms);
