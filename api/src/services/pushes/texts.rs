@@ -15,6 +15,9 @@ use crate::{
     services::validate::{too_much, wrong},
 };
 
+/// How many characters of a malformed tag an error repeats.
+const TAG_SHOWN_MAX: usize = 40;
+
 pub(super) fn read(request: &admin::PushRequest) -> Result<Vec<Translation>, Status> {
     if request.texts.len() > TEXTS_MAX {
         return Err(too_much("texts", request.texts.len(), TEXTS_MAX, "languages"));
@@ -33,7 +36,10 @@ pub(super) fn read(request: &admin::PushRequest) -> Result<Vec<Translation>, Sta
     }
     let mut texts = Vec::<Translation>::new();
     for (tag, text) in &request.texts {
-        let language = parse_language(tag).map_err(|why| wrong(Reason::FieldInvalid, "texts", why))?;
+        let language = parse_language(tag).map_err(|why| {
+            let shown: String = tag.chars().take(TAG_SHOWN_MAX).collect();
+            wrong(Reason::FieldInvalid, "texts", format!("{shown:?} is {why}"))
+        })?;
         let field = format!("texts.{language}");
         if texts.iter().any(|other| other.language == language) {
             return Err(wrong(
@@ -108,7 +114,7 @@ mod tests {
     fn a_wrong_text_is_refused_with_its_field() {
         let half = "x".repeat(PAYLOAD_LEN_MAX / 2);
         for (request, start) in [
-            (request(&[("not a tag", "a")]), "texts: "),
+            (request(&[("not a tag", "a")]), "texts: \"not a tag\" is not"),
             (request(&[("default", "a")]), "texts: give the default"),
             (
                 admin::PushRequest { text: String::new(), ..request(&[("es", "a")]) },
