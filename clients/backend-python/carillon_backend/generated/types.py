@@ -1744,8 +1744,8 @@ class ExplainResponse(TypedDict):
         "USER_LOGGED_OUT",
         "OPTED_OUT",
         "LEFT_AUDIENCE",
-        "OTHER_DEVICE",
         "QUIET_HOURS",
+        "OTHER_DEVICE",
     ]
     """
     NOT_IN_AUDIENCE: The terminal was not in the audience when the push was accepted.
@@ -1769,8 +1769,8 @@ class ExplainResponse(TypedDict):
     USER_LOGGED_OUT: Dropped: the terminal's user logged out.
     OPTED_OUT: Dropped: the terminal or its alias is on the opt-out list.
     LEFT_AUDIENCE: Dropped: the late audience no longer selected the terminal.
-    OTHER_DEVICE: Dropped, or about to be: another device of the same user was enough.
     QUIET_HOURS: Pending: the terminal is in its quiet hours, and the push is not urgent.
+    OTHER_DEVICE: Dropped, or about to be: another device of the same user was enough.
     """
     handed_over: bool
     """The terminal was handed over to the fallback webhook."""
@@ -1985,6 +1985,7 @@ class SendOptions(TypedDict):
     qos: int
     ttl_ms: int
     """If the push was scheduled for the past, the time to live that was left."""
+    wait_for_device: bool
     wake: NotRequired[WakeOptions]
 
 

@@ -698,8 +698,8 @@ export interface components {
        *     USER_LOGGED_OUT: Dropped: the terminal's user logged out.
        *     OPTED_OUT: Dropped: the terminal or its alias is on the opt-out list.
        *     LEFT_AUDIENCE: Dropped: the late audience no longer selected the terminal.
-       *     OTHER_DEVICE: Dropped, or about to be: another device of the same user was enough.
        *     QUIET_HOURS: Pending: the terminal is in its quiet hours, and the push is not urgent.
+       *     OTHER_DEVICE: Dropped, or about to be: another device of the same user was enough.
        * @enum {string}
        */
       explanation:
@@ -725,8 +725,8 @@ export interface components {
         | 'USER_LOGGED_OUT'
         | 'OPTED_OUT'
         | 'LEFT_AUDIENCE'
-        | 'OTHER_DEVICE'
-        | 'QUIET_HOURS';
+        | 'QUIET_HOURS'
+        | 'OTHER_DEVICE';
       /** @description The terminal was handed over to the fallback webhook. */
       handedOver: boolean;
       /** @description For a push with texts: the language of the text that the terminal got or would get now, or `default`. */
@@ -1876,6 +1876,7 @@ export interface components {
       qos: number;
       /** @description If the push was scheduled for the past, the time to live that was left. */
       ttlMs: number;
+      waitForDevice: boolean;
       wake?: components['schemas']['WakeOptions'];
     };
     /** @description The response of `Terminals/SetOwner`. It has no fields. */
