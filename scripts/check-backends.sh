@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Checks the back-end libraries: that their generated types are current, their unit tests, and their built packages
-# outside the checkout against three nodes. scripts/lint-scripts.sh runs ESLint, Ruff and mypy.
+# outside the checkout against three nodes, also in examples/shop. scripts/lint-scripts.sh runs ESLint, Ruff and mypy.
 # `scripts/setup.sh --backends` installs the tools.
 #
 #   CARILLON=PROGRAM scripts/check-backends.sh [--update]
@@ -37,7 +37,8 @@ with_cluster() {
   local nodes
   nodes=$(jq --argjson leader "$(get /v1/cluster | jq -r .leader)" '.nodes | sort_by(.id != $leader)' cluster/cluster.json)
   CARILLON_API=$(jq -r 'map(.api) | join(",")' <<<"$nodes") LEADER_PID=$(jq '.[0].pid' <<<"$nodes") \
-    CARILLON_CA=cluster/certs/ca.pem CARILLON_TOKEN=@cluster/admin.token CARILLON_APP=default timeout $hang_limit_s "$@"
+    CARILLON_CA=$work/cluster/certs/ca.pem CARILLON_TOKEN=@$work/cluster/admin.token CARILLON_APP=default \
+    timeout $hang_limit_s "$@"
 }
 
 # Prints the manual's first listing in a language.
@@ -68,6 +69,21 @@ check_typescript() {
   with_cluster node --test-reporter spec live.js
 }
 
+# Uses the package that check_typescript has built.
+check_shop() {
+  local shop=$root/examples/shop terminal=$root/clients/typescript
+  prettier --log-level warn --config "$root/clients/.prettierrc.json" --check "$shop"/*.{ts,json,md}
+  [ "$(wc -l <"$shop/backend.ts")" -le 40 ] || fail "examples/shop/backend.ts has over 40 lines: move the work into the library"
+  # Built here, because check-clients.sh may be writing to the library's own dist.
+  tsc --project "$terminal/tsconfig.build.json" --outDir terminal/dist
+  cp "$terminal/package.json" terminal
+  npm pack ./terminal >/dev/null
+  mkdir shop
+  cp "$shop"/*.{ts,json} shop
+  (cd shop && npm install --prefer-offline --ignore-scripts --no-audit --no-fund ../carillon-*.tgz >/dev/null)
+  with_cluster npm test --silent --prefix shop
+}
+
 check_python() {
   ruff format --quiet --no-cache --diff --line-length 130 "$python" "$root/clients/generate.py"
   pip wheel --quiet --no-index --no-deps --no-build-isolation "$python"
@@ -88,5 +104,6 @@ check_typescript
 # Brings back the node that the tests have killed.
 cluster down
 cluster up
+check_shop
 check_python
 echo "backends: all checks passed"

@@ -49,7 +49,10 @@ class Campaign:
             raise ValueError("a reminder needs a positive `after_ms`, such as days(2), and no other time")
         push = self.accepted["push"]
         reported = to.status(unless, push)
-        audience = self._recipients_after(after_ms) - (reported if per == "terminal" else to.users_of(reported))
+        recipients = self._recipients_after(after_ms)
+        # A device that has changed hands must not remind its next user.
+        unchanged = recipients & to.users_of(recipients)
+        audience = unchanged - (reported if per == "terminal" else to.users_of(reported))
         request = {name: self._request[name] for name in _INHERITED if name in self._request}
         request |= push_request(audience, {**message, **self._schedule_after(after_ms), "late_audience": True})
         request["labels"] = self._request["labels"] | request.get("labels", {}) | {"campaign": self.name}

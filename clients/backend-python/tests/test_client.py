@@ -85,7 +85,7 @@ def test_a_reminder_keeps_the_local_time_and_category_of_its_campaign_and_spares
     assert node.bodies[0]["release"]["if_past"] == "IF_PAST_NEXT_DAY"
     assert node.bodies[1] == {
         "app": "shop",
-        "audience": {"expression": "delivered:7 and not users(opened:7)"},
+        "audience": {"expression": "delivered:7 and users(delivered:7) and not users(opened:7)"},
         "late_audience": True,
         "notification": {"title": "Last day"},
         "release": {"at_local": "2027-03-29T09:00:00"},
@@ -93,7 +93,9 @@ def test_a_reminder_keeps_the_local_time_and_category_of_its_campaign_and_spares
         "labels": {"campaign": "sale"},
         "idempotency_key": "reminder:7:172800000",
     }
-    assert node.bodies[2]["audience"] == {"expression": "(delivered:7 or pending:7) and not opened:7"}
+    assert node.bodies[2]["audience"] == {
+        "expression": "(delivered:7 or pending:7) and users(delivered:7 or pending:7) and not opened:7"
+    }
 
 
 def test_a_webhook_post_is_refused_if_it_is_changed_old_or_unsigned():

@@ -50,7 +50,10 @@ export class Campaign {
     const { push } = this.accepted;
     const { app, category, topic, ttlMs, wake, enough, labels } = this.#request;
     const reported = to.status(unless, push);
-    const audience = this.#recipientsAfter(afterMs).except(per === 'terminal' ? reported : to.usersOf(reported));
+    const recipients = this.#recipientsAfter(afterMs);
+    // A device that has changed hands must not remind its next user.
+    const unchanged = recipients.intersect(to.usersOf(recipients));
+    const audience = unchanged.except(per === 'terminal' ? reported : to.usersOf(reported));
     const request = pushRequest(audience, {
       app,
       category,

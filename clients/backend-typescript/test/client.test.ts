@@ -90,7 +90,7 @@ test("a reminder keeps its campaign's local time and category, and spares users 
   });
   expect(bodies[1]).toEqual({
     app: 'shop',
-    audience: { expression: 'delivered:7 and not users(opened:7)' },
+    audience: { expression: 'delivered:7 and users(delivered:7) and not users(opened:7)' },
     lateAudience: true,
     notification: { title: 'Last day' },
     release: { atLocal: '2027-03-29T09:00:00' },
@@ -98,7 +98,9 @@ test("a reminder keeps its campaign's local time and category, and spares users 
     labels: { campaign: 'sale' },
     idempotencyKey: 'reminder:7:172800000',
   });
-  expect(bodies[2]!.audience).toEqual({ expression: '(delivered:7 or pending:7) and not opened:7' });
+  expect(bodies[2]!.audience).toEqual({
+    expression: '(delivered:7 or pending:7) and users(delivered:7 or pending:7) and not opened:7',
+  });
 });
 
 test('a webhook post is refused if it is changed, old or unsigned', () => {
