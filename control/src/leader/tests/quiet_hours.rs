@@ -307,3 +307,26 @@ fn a_session_resumed_at_night_completes_a_begun_qos_2_delivery_and_only_the_push
     let resumed: Vec<_> = phone.bound.outbound.iter().map(|it| (it.packet_id, it.push)).collect();
     assert_eq!(resumed, [(1, before), (2, begun)]);
 }
+
+#[test]
+fn a_held_push_keeps_its_place_and_counts_as_sent_if_a_qos_2_delivery_takes_its_packet_id() {
+    let (mut w, phone) = with_phone();
+    let no = phone.no();
+    let [first, second] = [(); 2].map(|()| push_to_all(&mut w, false));
+    let unacknowledged =
+        [(1, first), (2, second)].map(|(packet_id, push)| Unacknowledged { packet_id, push, target: no });
+    w.unbind_with(&phone, 60, WillFate::Discard, unacknowledged.into());
+    begin_night(&mut w);
+    let phone = w.connect(phone.link, w.lasting("phone"));
+    let mut urgent = accept(Audience::All, Qos::ExactlyOnce);
+    urgent.options.urgent = true;
+    w.apply(CommandBody::AcceptPush(urgent));
+    let urgent = w.tables.applied().last_push;
+    let step = Step::Begin { push: urgent, target: no };
+    w.step(phone.link, ExchangeStep { no, bind_no: phone.bind_no, packet_id: 1, step });
+    w.unbind_with(&phone, 60, WillFate::Discard, Vec::new());
+    let recorded: Vec<_> = w.tables.outbound(no).iter().map(|it| it.push).collect();
+    assert_eq!(recorded, [first, second, urgent]);
+    w.event(Event::Ask(Question::Cancel(APP, first, None, oneshot::channel().0)));
+    assert!(w.state_has(first, State::Sent, no));
+}

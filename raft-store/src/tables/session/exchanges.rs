@@ -57,7 +57,10 @@ pub(crate) fn step(txn: &mut Txn<'_>, origin: &Origin, step: &ExchangeStep) -> R
         return Ok(());
     }
     match (step.step, before) {
-        (Step::Begin { push, target }, _) => {
+        (Step::Begin { push, target }, before) => {
+            if let Some(row) = before.filter(|_| is_sent && txn.agreed.has_quiet_hours) {
+                renumber_held(txn, step.no, &row)?;
+            }
             // A logout may have overtaken this step. Once the push expires, `is_recalled` cannot tell that any more.
             let is_taken = txn.level() >= Level::V0_3 && target == step.no && is_taken(txn, push, target)?;
             let stage = if is_taken { OutboundStage::Received } else { OutboundStage::Begun };
@@ -124,18 +127,38 @@ fn keep_held(
         rows(txn, no)?.into_iter().map(|(packet_id, row)| (packet_id, row.push)).unzip();
     let reserved: BTreeSet<u16> = earlier.iter().map(|(packet_id, _)| *packet_id).collect();
     let mut free = (1..=u16::MAX).filter(|id| !used.contains(id) && !reserved.contains(id));
-    earlier.retain(|(_, row)| !row.push.is_retained() && !recorded.contains(&row.push));
+    earlier.retain(|(_, row)| !recorded.contains(&row.push));
     earlier.sort_unstable_by_key(|(_, row)| row.order);
     for (packet_id, OutboundRow { push, target, stage, .. }) in earlier {
-        if let Some(sets) = PushSets::open(txn, push)?
-            && sets.row.kind.obeys_quiet_hours(sets.row.options.urgent)
-            && sets.is_pending(txn, target)?
+        if may_be_held(txn, push, target)?
             && let Some(packet_id) = if used.contains(&packet_id) { free.next() } else { Some(packet_id) }
         {
             put(txn, no, packet_id, push, target, stage)?;
         }
     }
     Ok(())
+}
+
+/// Copies the row of a held push to a free packet id, because a QoS 2 delivery is taking its own. It keeps its order.
+fn renumber_held(txn: &mut Txn<'_>, no: TerminalNo, row: &OutboundRow) -> Result<(), StoreError> {
+    if !may_be_held(txn, row.push, row.target)? {
+        return Ok(());
+    }
+    let used: BTreeSet<u16> = rows(txn, no)?.into_iter().map(|(packet_id, _)| packet_id).collect();
+    // The connection's next deliveries would take a low id again.
+    if let Some(packet_id) = (1..=u16::MAX).rfind(|id| !used.contains(id)) {
+        txn.put(keys::outbound(no, packet_id), row);
+        handed_out::insert(txn, row.push, row.target, no, packet_id);
+    }
+    Ok(())
+}
+
+fn may_be_held(txn: &Txn<'_>, push: PushId, target: TerminalNo) -> Result<bool, StoreError> {
+    if push.is_retained() {
+        return Ok(false);
+    }
+    let Some(sets) = PushSets::open(txn, push)? else { return Ok(false) };
+    Ok(sets.row.kind.obeys_quiet_hours(sets.row.options.urgent) && sets.is_pending(txn, target)?)
 }
 
 /// Exchanges of pushes that were taken from the terminal end without them, as if PUBREC had come.
