@@ -3,10 +3,8 @@
 //! The tables no longer offer the push to these terminals, so nothing has to be withheld. They also list them until they
 //! are settled, so the next step repeats whatever was lost, under any leader.
 
-use std::collections::BTreeMap;
-
 use cluster_proto::{
-    NodeId, Outcome, PushId, State, TerminalNo, TerminalSet,
+    Outcome, PushId, State, TerminalNo, TerminalSet,
     link::{Deliver, Receipt},
 };
 use raft_store::{CommandBody, Tables, tables::TakenBack};
@@ -79,28 +77,25 @@ impl Step {
             State::Dropped(reason) => Outcome::Dropped(reason),
             _ => Outcome::NotWritten,
         };
-        let mut by_edge: BTreeMap<NodeId, TerminalSet> = BTreeMap::new();
-        let (mut sent, mut unsent) = (TerminalSet::new(), TerminalSet::new());
-        for no in part.terminals.iter() {
-            let mut may_have_it = flight.handed.holds(push, no) || part.handed_out.contains(no);
-            if let Some(edge) = flight.roster.edge_of(no).filter(|_| may_have_it || is_inherited) {
-                by_edge.entry(edge).or_default().insert(no);
-                continue;
-            }
-            // A drop promises that an earlier leader did not hand the push out either.
-            if !may_have_it && is_inherited && unsent_outcome != Outcome::NotWritten {
-                if self.reads == READS_PER_STEP_MAX {
-                    break;
-                }
-                self.reads += 1;
-                may_have_it = was_connected_since(&cx.tables, no, part.accepted_at_ms);
-            }
-            let set = if may_have_it { &mut sent } else { &mut unsent };
-            set.insert(no);
-        }
-        for (edge, targets) in by_edge {
-            if let Some(link) = flight.roster.edges.link(edge) {
+        let mut sent = &part.terminals & &(flight.handed.of(push) | &part.handed_out);
+        let mut unsent = part.terminals.clone() - &sent;
+        for (edge, terminals) in flight.roster.by_edge() {
+            let to_ask = if is_inherited { &part.terminals } else { &sent };
+            let targets = to_ask & &terminals.bound;
+            sent -= &targets;
+            unsent -= &targets;
+            if let Some(link) = flight.roster.edges.link(*edge).filter(|_| !targets.is_empty()) {
                 cx.out.deliver(link, Deliver::Withdraw { push, targets });
+            }
+        }
+        // A drop promises that an earlier leader did not hand the push out either.
+        if is_inherited && unsent_outcome != Outcome::NotWritten {
+            let uncertain: TerminalSet = std::mem::take(&mut unsent);
+            for no in uncertain.iter().take(READS_PER_STEP_MAX - self.reads) {
+                self.reads += 1;
+                let may_have_it = was_connected_since(&cx.tables, no, part.accepted_at_ms);
+                let set = if may_have_it { &mut sent } else { &mut unsent };
+                set.insert(no);
             }
         }
         for (outcome, terminals) in [(Outcome::Sent, sent), (unsent_outcome, unsent)] {
