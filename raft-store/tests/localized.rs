@@ -279,3 +279,17 @@ fn the_remaining_zones_follow_a_correction_of_the_clock() {
         }
     }
 }
+
+#[test]
+fn a_paced_push_serves_a_traveller_to_a_finished_zone_when_the_next_zone_begins() {
+    let mut store = store(300);
+    let push = send_local(&mut store, to_all(9 * HOUR_MS, Some(Pace::PerSecond(2))), Vec::new());
+    pass(&mut store, HOUR_MS);
+    assert_eq!(released(&store, push), 2);
+    pass(&mut store, HOUR_MS);
+    store.apply(set_profiles([3], "es", TOKYO));
+    for (ms, expected) in [(1_000, 0), (HOUR_MS, 1)] {
+        pass(&mut store, ms);
+        assert_eq!(owed(&store, 3).len(), expected);
+    }
+}

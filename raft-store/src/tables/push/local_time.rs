@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use cluster_proto::{
     AppId, PushId, State, TerminalNo,
     command::{IfPast, LocalTime, Pace},
+    limits::SMALL_AUDIENCE_MAX,
     rows::{ReleasePhase, Slice, ZonePaceRow},
 };
 use roaring::RoaringBitmap;
@@ -15,11 +16,15 @@ use roaring::RoaringBitmap;
 use super::{localized, members, sets::PushSets, spread};
 use crate::tables::{
     Tables,
-    storage::{db::Read, error::StoreError, keys, txn::Txn},
+    storage::{blocks::by_block, db::Read, error::StoreError, keys, txn::Txn},
     terminal::profile,
 };
 
 const SECOND_MS: u64 = 1_000;
+/// In a [`ZonePaceRow`], a group that no step has looked at.
+const NOT_BEGUN: u64 = 0;
+/// In a [`ZonePaceRow`], a group in which nobody was left.
+const FINISHED: u64 = u64::MAX;
 
 impl Tables {
     /// Returns a push's local time, if it has one.
@@ -70,25 +75,33 @@ impl Schedule<'_> {
         let now_ms = txn.now_ms();
         let pending = push.whole(txn, State::Pending)?;
         let mut left = &pending - members::released(txn, push.id, &pending)?;
-        let by_group = match self.pace {
-            // This pace depends on the full size of each group.
-            Pace::Over(_) => by_group(txn, push.row.app, self.local, push.audience(txn)?)?,
-            _ => by_group(txn, push.row.app, self.local, left.clone())?,
-        };
         let mut paces = txn.read::<ZonePaceRow>(&keys::zone_pace(push.id))?.unwrap_or_default();
-        paces.0.resize(self.local.groups.len(), 0);
+        paces.0.resize(self.local.groups.len(), NOT_BEGUN);
+        let open = self.open_groups(txn, &mut paces);
+        let terminals = match self.pace {
+            // This pace depends on the full size of each group.
+            Pace::Over(_) => push.audience(txn)?,
+            _ => left.clone(),
+        };
+        let by_group = in_groups(txn, push.row.app, self.local, terminals, &open)?;
         let mut step = Step::default();
         let mut paced_ms = Vec::new();
         for ((group, terminals), due_ms) in self.local.groups.iter().zip(by_group).zip(&mut paces.0) {
             let at_ms = txn.agreed.time.log_ms(group.at_ms);
             let expires_at_ms = at_ms.saturating_add(self.ttl_ms);
             let mut waiting = &terminals & &left;
-            if at_ms > now_ms || waiting.is_empty() {
+            if at_ms > now_ms {
+                // A correction of the clock may have moved a begun group into the future.
+                *due_ms = NOT_BEGUN;
                 continue;
             }
-            if group.is_skipped || expires_at_ms <= now_ms {
+            if *due_ms == FINISHED {
+                continue;
+            }
+            if waiting.is_empty() || group.is_skipped || expires_at_ms <= now_ms {
                 left -= &waiting;
                 step.missed |= waiting;
+                *due_ms = FINISHED;
                 continue;
             }
             if *due_ms <= now_ms {
@@ -110,6 +123,20 @@ impl Schedule<'_> {
         step.next_ms =
             paced_ms.into_iter().chain(next_group_ms(txn, self.local)).min().filter(|_| !left.is_empty());
         Ok(step)
+    }
+
+    /// Returns the groups that this step must read. Finished ones are reopened for travellers whenever another group
+    /// begins, and at every step once all have begun.
+    fn open_groups(&self, txn: &Txn<'_>, paces: &mut ZonePaceRow) -> Vec<usize> {
+        let groups = &self.local.groups;
+        let mut open: Vec<usize> = (0..groups.len())
+            .filter(|index| txn.agreed.time.log_ms(groups[*index].at_ms) <= txn.now_ms())
+            .collect();
+        if open.len() == groups.len() || open.iter().any(|index| paces.0[*index] == NOT_BEGUN) {
+            paces.0.iter_mut().filter(|due_ms| **due_ms == FINISHED).for_each(|due_ms| *due_ms = NOT_BEGUN);
+        }
+        open.retain(|index| paces.0[*index] != FINISHED);
+        open
     }
 
     /// Returns the size of the next wave in a group of `len` terminals, and the time until the one after it.
@@ -166,6 +193,32 @@ fn times_in_use(tables: &impl Read, app: AppId, local: &LocalTime) -> Result<Vec
 pub(super) fn default_group(tables: &impl Read, app: AppId, local: &LocalTime) -> Result<usize, StoreError> {
     let zone = profile::defaults(tables, app)?.time_zone;
     Ok(local.group_of(&zone).or_else(|| local.group_of("UTC")).unwrap_or(0))
+}
+
+/// Like [`by_group`], but may leave the groups that are not `wanted` empty, and then does not read their zones.
+fn in_groups(
+    tables: &impl Read,
+    app: AppId,
+    local: &LocalTime,
+    terminals: RoaringBitmap,
+    wanted: &[usize],
+) -> Result<Vec<RoaringBitmap>, StoreError> {
+    // Terminals without a zone are in no index, so finding them takes all zones.
+    if terminals.len() <= SMALL_AUDIENCE_MAX as u64 || wanted.contains(&default_group(tables, app, local)?) {
+        return by_group(tables, app, local, terminals);
+    }
+    let with_group = |zone: String| {
+        local.group_of(&zone).filter(|index| wanted.contains(index)).map(|index| (index, zone))
+    };
+    let zones: Vec<(usize, String)> =
+        profile::zones(tables, app)?.into_iter().filter_map(with_group).collect();
+    let mut groups = vec![RoaringBitmap::new(); local.groups.len()];
+    for (block, part) in by_block(&terminals) {
+        for (index, zone) in &zones {
+            groups[*index] |= profile::in_zone(tables, app, zone, block)? & &part;
+        }
+    }
+    Ok(groups)
 }
 
 /// Splits terminals by their current zones, in the order of the groups.
