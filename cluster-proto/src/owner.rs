@@ -105,7 +105,12 @@ impl Login {
     /// Returns whether this login stays valid after a sign-out, on a terminal that now has `alias`.
     pub fn outlasts_sign_out(&self, is_dated: bool, alias: Option<&str>) -> bool {
         match self.terminal.alias.as_deref() {
-            None => !self.is_token,
+            None if self.is_token => false,
+            None => match &self.claimant {
+                Claimant::Proven => true,
+                // A login that chooses its terminal id may be that of the person who has left.
+                Claimant::User { name, .. } => alias == Some(name.as_str()),
+            },
             Some(named) if named == alias.unwrap_or_default() => true,
             // It signs the current user out, and so gets nothing of theirs.
             Some(_) => self.registration == Registration::Relabel && !(self.is_token && is_dated),

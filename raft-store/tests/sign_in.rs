@@ -5,7 +5,7 @@ use cluster_proto::{
     command::{AcceptOption, AcceptPush, AttributeChange, NewTerminal, OpenSession, Pace, ReleasePlan},
     fallback::{FallbackChange, FallbackOptions, Unless},
     login::LoginChange,
-    owner::{Claimant, Login, Registration},
+    owner::{Claimant, IdSharing, Login, Registration},
     receipts::Feed,
     sign_in::{SignInChange, WAITING_PER_USER_MAX},
 };
@@ -317,5 +317,21 @@ fn a_change_of_alias_counts_a_push_to_a_connection_without_a_session_as_sent() {
         let push = send(&mut store, to_user("ada"), Vec::new());
         store.apply(set_alias("bob"));
         assert_eq!(store.tables.state_of(push, BOX), state);
+    }
+}
+
+#[test]
+fn a_personal_password_does_not_outlast_its_user() {
+    let mut store = store();
+    let claimant =
+        Claimant::User { realm: "passwd".to_owned(), name: "ada".to_owned(), sharing: IdSharing::None };
+    let password = Login { claimant, ..login(None, false) };
+    for (change, is_admitted) in [
+        (sign_in("ada", &[], None), true),
+        (sign_out("ada", None), false),
+        (sign_in("bob", &[], None), false),
+    ] {
+        store.apply(change);
+        assert_eq!(store.tables.login_admitted_since(&password, None).is_some(), is_admitted);
     }
 }
