@@ -335,3 +335,13 @@ fn a_personal_password_does_not_outlast_its_user() {
         assert_eq!(store.tables.login_admitted_since(&password, None).is_some(), is_admitted);
     }
 }
+
+#[test]
+fn a_login_inherits_nothing_from_a_signed_in_user_even_by_default() {
+    let mut store = store();
+    let (issued_at, pushes) = used_by_ada(&mut store);
+    let admit = LoginChange::Admit { login: Box::new(login(Some("bob"), false)), is_connected: false };
+    store.apply(CommandBody::Login(admit));
+    assert_eq!(pushes.map(|push| store.tables.state_of(push, BOX)), [LOGGED_OUT; 4]);
+    assert!(!is_valid(&store, issued_at) && store.tables.session(BOX).is_none());
+}

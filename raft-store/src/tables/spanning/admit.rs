@@ -6,6 +6,7 @@ use cluster_proto::{
     limits::TAGS_MAX,
     owner::{Login, Registration},
     rows::{Attributes, TerminalRow},
+    sign_in::SignInRow,
 };
 
 use super::{log_out, sign_out, terminals};
@@ -54,6 +55,10 @@ fn relabel(
     if tags.len() > TAGS_MAX {
         return Ok(Applied::Refused(Refusal::TooManyTags));
     }
+    // Even if the app keeps everything on a change of alias: a former user's login must not get the next one's session.
+    let ends_sign_in = alias != row.attributes.alias
+        && row.attributes.alias.is_some()
+        && txn.read::<SignInRow>(&keys::sign_in(no))?.is_some();
     if alias != row.attributes.alias {
         let pushes: Vec<_> =
             pending_for(txn, txn.young_owed(no).into_iter().map(|(push, _)| push).collect(), no, false)?
@@ -64,9 +69,10 @@ fn relabel(
     }
     let labelled = NewTerminal { id: row.id, tags: Some(tags), alias: Some(alias.unwrap_or_default()) };
     registry::update(txn, no, &labelled)?;
-    if txn.users_left.pop().is_none() {
+    if txn.users_left.pop().is_none() && !ends_sign_in {
         return Ok(Applied::Done);
     }
+    sign_ins::forget_quiet_hours(txn, login.app, no)?;
     let taken = sign_out::end_deliveries(txn, no, true, is_connected)?;
     sign_out::end_access(txn, no)?;
     let issued_at = sign_out::credential_date(txn, login.app, &labelled.id, &sign_ins::row(txn, no)?)?;
