@@ -345,3 +345,13 @@ fn a_login_inherits_nothing_from_a_signed_in_user_even_by_default() {
     assert_eq!(pushes.map(|push| store.tables.state_of(push, BOX)), [LOGGED_OUT; 4]);
     assert!(!is_valid(&store, issued_at) && store.tables.session(BOX).is_none());
 }
+
+#[test]
+fn a_fresh_token_of_the_former_user_does_not_connect_as_the_next() {
+    let mut store = store();
+    enter(&mut store, "ada");
+    let date = enter(&mut store, "bob") + 60;
+    let tokens =
+        ["ada", "bob"].map(|user| Login { registration: Registration::IfNew, ..login(Some(user), true) });
+    assert_eq!(tokens.map(|token| store.tables.login_admitted_since(&token, Some(date))), [None, Some(date)]);
+}

@@ -9,7 +9,8 @@ use cluster_proto::{
         LOGINS_LEN_MAX, LoginApp, LoginChange, LoginCounts, LoginStep, Logins, OptionsByStep, STEPS_MAX,
         StepOptions, User, UserRow, VOIDED_KEPT, VoidedUsers,
     },
-    owner::Login,
+    owner::{Login, Registration},
+    sign_in::SignInRow,
 };
 
 use super::{
@@ -94,6 +95,9 @@ impl Tables {
     /// before the sign-out keep their date, and stay revoked.
     pub fn login_admitted_since(&self, login: &Login, issued_at: Option<u64>) -> Option<u64> {
         let (app, id) = (login.app, &login.terminal.id);
+        if self.is_of_another_user(login) {
+            return None;
+        }
         self.admitted_since(app, id, issued_at).or_else(|| {
             // Read first, so that a concurrent revocation covers the new date.
             let date = self.revoked_until(app, id).saturating_add(1);
@@ -102,6 +106,18 @@ impl Tables {
                 && self.is_only_signed_out(app, id, self.login_date(app, id, issued_at)))
             .then_some(date)
         })
+    }
+
+    /// Returns whether a login names one user and would leave another signed in. Its date proves nothing then, because an
+    /// identity provider goes on refreshing the tokens of a user who has left.
+    fn is_of_another_user(&self, login: &Login) -> bool {
+        login.registration != Registration::Relabel
+            && login.terminal.alias.is_some()
+            && self.terminal_by_id(login.app, &login.terminal.id).is_some_and(|terminal| {
+                terminal.alias.is_some()
+                    && terminal.alias != login.terminal.alias
+                    && self.ask(|view| read::<SignInRow>(view, &keys::sign_in(terminal.no))).is_some()
+            })
     }
 
     fn login_date(&self, app: AppId, id: &TerminalId, issued_at: Option<u64>) -> u64 {
