@@ -15,6 +15,8 @@ const SKEW_MS: u64 = 1_000;
 #[derive(Debug, Default)]
 pub(in crate::services) struct Obstacles {
     pub(in crate::services) is_revoked: bool,
+    /// Only a sign-in or sign-out has ended its last login, which a device's password outlasts.
+    has_changed_user: bool,
     pub(in crate::services) refusal: Option<admin::LastRefusal>,
 }
 
@@ -23,16 +25,20 @@ impl Obstacles {
     pub(in crate::services) fn of(tables: &Tables, app: AppId, terminal: &TerminalRecord) -> Self {
         let LastConnection { connection, refusal } = tables.last_connection(terminal.no);
         let until = tables.revoked_until(app, &terminal.id);
-        let used_void_credential = match &connection {
-            Some(connection) => (1..=until).contains(&connection.credential_issued_at),
-            None => tables.true_ms(terminal.registered_at_ms) / 1_000 <= until,
+        let issued_at = match &connection {
+            Some(connection) => connection.credential_issued_at,
+            None => (tables.true_ms(terminal.registered_at_ms) / 1_000).max(1),
         };
+        let used_void_credential = (1..=until).contains(&issued_at);
+        let has_changed_user =
+            used_void_credential && tables.is_only_signed_out(app, &terminal.id, issued_at);
         let is_readmitted = || tables.admitted_since(app, &terminal.id, None).is_some();
         let connected_until_ms = connection.map_or(0, |it| {
             it.began_at_ms.unwrap_or(0).max(it.end.map_or(0, |(at_ms, _)| at_ms.saturating_sub(SKEW_MS)))
         });
         Self {
-            is_revoked: used_void_credential && !is_readmitted(),
+            is_revoked: used_void_credential && !has_changed_user && !is_readmitted(),
+            has_changed_user,
             refusal: refusal.filter(|refusal| refusal.at_ms >= connected_until_ms).map(show_refusal),
         }
     }
@@ -42,6 +48,9 @@ impl Obstacles {
         let mut words = String::new();
         if self.is_revoked {
             words += "; the terminal is revoked, and needs a new credential or `carillon terminal readmit`";
+        }
+        if self.has_changed_user {
+            words += "; the terminal has not connected since its user changed";
         }
         if let Some(admin::LastRefusal { address, at_ms, reason, proven, .. }) = &self.refusal {
             let who = if *proven { "the terminal" } else { "a client with its id" };
