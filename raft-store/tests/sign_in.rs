@@ -6,6 +6,7 @@ use cluster_proto::{
     fallback::{FallbackChange, FallbackOptions, Unless},
     login::LoginChange,
     owner::{Claimant, IdSharing, Login, Registration},
+    provenance::SentBy,
     receipts::Feed,
     sign_in::{SignInChange, WAITING_PER_USER_MAX},
 };
@@ -354,4 +355,18 @@ fn a_fresh_token_of_the_former_user_does_not_connect_as_the_next() {
     let tokens =
         ["ada", "bob"].map(|user| Login { registration: Registration::IfNew, ..login(Some(user), true) });
     assert_eq!(tokens.map(|token| store.tables.login_admitted_since(&token, Some(date))), [None, Some(date)]);
+}
+
+#[test]
+fn of_the_scheduled_pushes_only_one_to_all_reaches_the_next_user() {
+    let mut store = store();
+    enter(&mut store, "ada");
+    let pushes = [Audience::All, Audience::Terminals(vec![id(0)])].map(|audience| {
+        let push = in_a_minute(&store, AcceptPush { audience, ..to_user("ada") });
+        send(&mut store, push, vec![AcceptOption::SentBy(SentBy::new("shop"))])
+    });
+    enter(&mut store, "bob");
+    store.at_ms += 60_000;
+    store.apply(CommandBody::ReleasePushes { limit: 10 });
+    assert_eq!(pushes.map(|push| store.tables.state_of(push, BOX)), [Some(State::Pending), LOGGED_OUT]);
 }

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use cluster_proto::{DropReason, PushId, State, TerminalNo, TerminalSet};
 use roaring::RoaringBitmap;
 
-use super::{abandon, sets::PushSets};
+use super::{abandon, provenance, sets::PushSets};
 use crate::{
     Applied,
     tables::{
@@ -53,7 +53,8 @@ pub(crate) fn pending_for(
     Ok(pending)
 }
 
-/// Takes the pushes that [`pending_for`] finds, and returns their number.
+/// Takes the pushes that [`pending_for`] finds, and returns their number. An unreleased push to `all` stays, because it is
+/// meant for the next user just as much.
 pub(crate) fn take_pending(
     txn: &mut Txn<'_>,
     no: TerminalNo,
@@ -64,7 +65,10 @@ pub(crate) fn take_pending(
     let mut pushes = Vec::new();
     for push in pending_for(txn, young, no, everything)? {
         let Some(sets) = PushSets::open(txn, push)? else { continue };
-        pushes.push((push, is_connected && sets.is_released_to(txn, no)?));
+        let is_released = sets.is_released_to(txn, no)?;
+        if is_released || !provenance::is_to_all(txn, &sets)? {
+            pushes.push((push, is_connected && is_released));
+        }
     }
     take(txn, no, &pushes)?;
     Ok(pushes.len() as u64)

@@ -67,6 +67,12 @@ pub(crate) fn of_call<'a>(call: &Call<'a>, audience: &'a Audience, ttl_ms: u64) 
     Some(provenance)
 }
 
+/// Returns whether a back-end addressed the push to `all`.
+pub(super) fn is_to_all(tables: &impl Read, push: &PushSets) -> Result<bool, StoreError> {
+    let all = WrittenAudience::Whole(Cow::Owned(Audience::All));
+    Ok(stored(tables, push)?.is_some_and(|provenance| provenance.request.audience == all))
+}
+
 pub(super) fn sender(tables: &impl Read, push: &PushSets) -> Result<Sender, StoreError> {
     if push.home != Home::Row
         && let Some(StoredPush::Bundle(bundle)) = tables.find_push(push.id)?
