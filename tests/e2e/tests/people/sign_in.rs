@@ -130,3 +130,15 @@ fn pushes_wait_for_the_next_device_of_one_user() {
     shop.assert_refused("push --to all --topic orders --wait-for-device", "one user");
     shop.assert_refused("push --to alias:bob --topic orders --wait-for-device --qos 0", "cannot wait");
 }
+
+#[test]
+fn a_change_of_user_is_not_explained_as_a_revocation() {
+    let nodes = nodes();
+    let _steady = nodes.steady();
+    let shop = Shop::new(&nodes, "keep");
+    shop.run("terminal sign-in box --user ada");
+    shop.run("terminal sign-in box --user bob");
+    let push = shop.push("alias:bob", "order");
+    let words = nodes.command(&shop.arguments(&format!("explain {push} box")));
+    assert!(words.contains("since its user changed") && !words.contains("is revoked"), "{words}");
+}
