@@ -21,7 +21,9 @@ use raft_store::{
 
 use crate::world::{
     fallback::set_webhook,
-    id, message,
+    id,
+    localized::local_time,
+    message,
     store::{Store, accept, create, set},
 };
 
@@ -530,4 +532,22 @@ fn a_terminal_that_has_left_the_category_is_not_handed_over() {
     }));
     pass(&mut store, AFTER_MS);
     assert_eq!(posted(&mut store), set(2..=3));
+}
+
+#[test]
+fn a_local_time_reminder_hands_over_no_terminal_over_its_quota_that_never_matched() {
+    let mut store = store_with(2, ClusterSettings { owed_per_terminal_max: 1, ..ClusterSettings::default() });
+    let first = send_with(&mut store, AcceptPush { ttl_ms: 9 * HOUR_MS, ..to_all() }, Vec::new());
+    store.deliver(first, TerminalNo(1));
+    let local = AcceptOption::AtLocal(local_time(store.at_ms + HOUR_MS, HOUR_MS));
+    let reminder = AcceptPush { audience: Audience::Delivered(first), ..to_all() };
+    let reminder = send_with(
+        &mut store,
+        reminder,
+        vec![local, AcceptOption::LateAudience, AcceptOption::Fallback(LACKING)],
+    );
+    pass(&mut store, 2 * HOUR_MS);
+    store.apply(CommandBody::ReleasePushes { limit: 1 });
+    pass(&mut store, AFTER_MS);
+    assert_eq!(store.tables.handed_over(reminder), set([1]));
 }

@@ -1,10 +1,13 @@
 //! Filters an audience at the moment of release. Terminals that have opted out are dropped, and so are terminals that a
 //! late audience has stopped selecting.
 
-use cluster_proto::{Audience, DropReason, PushId, PushKind, State, TerminalSet, rows::AudienceFilterRow};
+use cluster_proto::{
+    Audience, DropReason, PushId, PushKind, State, TerminalSet, limits::SMALL_AUDIENCE_MAX,
+    rows::AudienceFilterRow,
+};
 use roaring::RoaringBitmap;
 
-use super::{deadlines, frozen, localized, resolved::Resolved, sets::PushSets};
+use super::{deadlines, frozen, localized, resolved::Resolved, sets::PushSets, small};
 use crate::tables::{
     storage::{db::Read as _, error::StoreError, keys, txn::Txn},
     terminal::{categories, opt_out},
@@ -43,7 +46,9 @@ impl AudienceFilter {
         let eventual =
             has_local_time.then(|| resolve(txn, sets.id, late, Matching::Eventually)).transpose()?;
         let (audience, meant) = match eventual {
-            Some(eventual) if eventual.len() > meant.len() => (eventual, Some(meant.any)),
+            Some(eventual) if eventual.len() > meant.len() => {
+                (without_unmatched_over_quota(txn, eventual, &meant.any)?, Some(meant.any))
+            }
             _ => (meant, None),
         };
         txn.put(keys::audience_filter(sets.id), &AudienceFilterRow { awaits_audience: false, ..filter });
@@ -73,6 +78,28 @@ impl AudienceFilter {
         }
         Ok(pending.into_bitmap())
     }
+}
+
+/// A terminal over its quota is dropped at once and never filtered, so a fallback would hand it over without a match.
+fn without_unmatched_over_quota(
+    txn: &mut Txn<'_>,
+    mut audience: Resolved,
+    matching: &TerminalSet,
+) -> Result<Resolved, StoreError> {
+    // The quota does not apply to broad audiences.
+    if audience.len() > SMALL_AUDIENCE_MAX as u64 {
+        return Ok(audience);
+    }
+    let mut over_quota = TerminalSet::new();
+    for no in audience.any.iter().filter(|no| !matching.contains(*no)) {
+        if small::is_over_quota(txn, no)? {
+            over_quota.insert(no);
+        }
+    }
+    for set in [&mut audience.any, &mut audience.marked, &mut audience.personal] {
+        *set -= &over_quota;
+    }
+    Ok(audience)
 }
 
 pub(super) fn drop_opted_out(
