@@ -330,3 +330,15 @@ fn a_held_push_keeps_its_place_and_counts_as_sent_if_a_qos_2_delivery_takes_its_
     w.event(Event::Ask(Question::Cancel(APP, first, None, oneshot::channel().0)));
     assert!(w.state_has(first, State::Sent, no));
 }
+
+#[test]
+fn an_opt_out_at_night_still_counts_after_the_quiet_hours_are_removed() {
+    let (mut w, phone) = with_phone();
+    begin_night(&mut w);
+    let [_, order, forced] = push_and_opt_out(&mut w, phone.no());
+    let change = ProfileChange { quiet_hours: Some(None), ..ProfileChange::default() };
+    w.apply(CommandBody::Terminal(TerminalChange::SetProfileDefaults(APP, change)));
+    tick_at(&mut w, MORNING_MS);
+    assert_eq!(rewound(&mut w, phone.link), 1);
+    assert_eq!(pull_after(&mut w, &phone, PushId(0)), Some(vec![order, forced]));
+}

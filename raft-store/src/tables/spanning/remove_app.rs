@@ -190,6 +190,7 @@ fn finish(txn: &mut Txn<'_>, app: AppId, name: &str) -> Result<Applied, StoreErr
     if txn.level() >= Level::V0_3 {
         txn.delete(keys::unknown_ids(app));
         txn.delete(keys::profile_defaults(app));
+        txn.delete(keys::app_has_quiet_hours(app));
         txn.delete(keys::dropping_app(app));
         txn.delete(keys::alias_change_logs_out(app));
         revocations::forget_app(txn, app)?;

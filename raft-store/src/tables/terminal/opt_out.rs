@@ -62,9 +62,10 @@ impl Tables {
     }
 
     /// Returns whether an opt-out stops a whole push that is already released to a terminal. It does so only where quiet
-    /// hours can hold the push; other released pushes stay deliverable, as in 0.2.0.
+    /// hours may have held the push; in apps that never had any, released pushes stay deliverable, as in 0.2.0.
     pub fn is_declined(&self, app: AppId, push: PushId, no: TerminalNo) -> bool {
-        self.quiet_hours_of(app, no).is_some()
+        no.is_registered()
+            && self.app_has_quiet_hours(app)
             && self.ask(|view| Ok(!of_push(view, app, push, &TerminalSet::one(no))?.is_empty()))
             && self.obeys_quiet_hours(push)
             && self

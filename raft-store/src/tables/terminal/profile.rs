@@ -246,7 +246,7 @@ pub(crate) fn change(
         return Ok(false);
     }
     if after.quiet_hours.is_some_and(|hours| !hours.is_off()) {
-        quiet_flag::set(txn);
+        quiet_flag::set(txn, app);
     }
     let (old, new) = (index_entries(&before), index_entries(&after));
     for entry in old.iter().filter(|entry| !new.contains(entry)) {
@@ -321,7 +321,7 @@ pub(crate) fn set_defaults(
         row.quiet_hours = hours.filter(|hours| !hours.is_off());
     }
     if row.quiet_hours.is_some() {
-        quiet_flag::set(txn);
+        quiet_flag::set(txn, app);
     }
     txn.put(keys::profile_defaults(app), &row);
     Ok(Applied::Done)

@@ -1,10 +1,12 @@
-//! Records that the cluster has had quiet hours. Until then, delivery reads no profiles.
+//! Records that the cluster, and which apps, have had quiet hours. Until then, delivery reads no profiles.
 //!
 //! The flag is never cleared, because a new leader must find what its predecessor has held.
 
+use cluster_proto::AppId;
+
 use crate::tables::{
     Tables,
-    storage::{keys, txn::Txn},
+    storage::{db::Read as _, keys, txn::Txn},
 };
 
 impl Tables {
@@ -12,9 +14,17 @@ impl Tables {
     pub fn has_quiet_hours(&self) -> bool {
         self.ask(|view| Ok(view.agreed.has_quiet_hours))
     }
+
+    /// Returns whether an app or any of its terminals has ever had quiet hours.
+    pub fn app_has_quiet_hours(&self, app: AppId) -> bool {
+        self.ask(|view| {
+            Ok(view.agreed.has_quiet_hours && view.get(&keys::app_has_quiet_hours(app))?.is_some())
+        })
+    }
 }
 
-pub(crate) fn set(txn: &mut Txn<'_>) {
+pub(crate) fn set(txn: &mut Txn<'_>, app: AppId) {
+    txn.put(keys::app_has_quiet_hours(app), &());
     if !std::mem::replace(&mut txn.agreed.has_quiet_hours, true) {
         txn.put(keys::has_quiet_hours(), &());
     }

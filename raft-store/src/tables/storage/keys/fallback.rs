@@ -81,6 +81,11 @@ pub(crate) fn has_quiet_hours() -> Key {
     Builder::new(tag::QUIET_HOURS).done()
 }
 
+/// Exists once this app or any of its terminals has had quiet hours.
+pub(crate) fn app_has_quiet_hours(app: AppId) -> Key {
+    Builder(has_quiet_hours()).u32(app.0).done()
+}
+
 /// (push, ordinal) → the terminals of a [`deadline`] that quiet hours have postponed.
 pub(crate) fn postponed_terminals(push: PushId, ordinal: u32) -> Key {
     Builder(has_quiet_hours()).u64(push.0).u32(ordinal).done()
