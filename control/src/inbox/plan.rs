@@ -4,7 +4,8 @@ use std::cmp::Reverse;
 
 use cluster_proto::{
     AppId, Level, PushId, State, TerminalNo,
-    link::{InboxCall, InboxCaller, InboxPage, InboxRefusal, InboxReply, InboxRequest},
+    limits::OWED_PER_PULL_MAX,
+    link::{After, InboxCall, InboxCaller, InboxPage, InboxRefusal, InboxReply, InboxRequest},
     wake::{Registrant, Service, WakeChange},
 };
 use raft_store::{Applied, Refusal, Tables, tables::Standing};
@@ -77,6 +78,18 @@ pub fn delivered_waves(tables: &Tables, no: TerminalNo, pushes: &[PushId]) -> Ve
     waves.sort_by_cached_key(|wave| (tables.is_urgent(*wave), Reverse(*wave)));
     waves.dedup();
     waves
+}
+
+/// Returns the dispatched ids of the oldest pushes that a terminal's inbox leaves out because of an opt-out. There are
+/// none during its quiet hours, in which it may still opt in again.
+pub(crate) fn declined_waves(tables: &Tables, no: TerminalNo, now_ms: u64) -> Vec<PushId> {
+    let Some(app) = tables.terminal_by_no(no).map(|terminal| terminal.app) else { return Vec::new() };
+    if !tables.app_has_quiet_hours(app) || quiet::is_quiet(tables, app, no, now_ms) {
+        return Vec::new();
+    }
+    let rows =
+        tables.owed_page(no, After::default(), tables.applied().last_push, now_ms, OWED_PER_PULL_MAX, 1);
+    rows.iter().flatten().filter(|row| tables.is_declined(app, row.of, no)).map(|row| row.head.id()).collect()
 }
 
 fn try_plan(

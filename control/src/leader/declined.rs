@@ -1,6 +1,6 @@
-//! Drops the pushes that a terminal with quiet hours has opted out of since their release.
+//! Drops the pushes that a terminal has opted out of while quiet hours may have held them.
 //!
-//! They are found when the terminal pulls them, so an opt-out does not have to read anybody's pending pushes.
+//! They are found when the terminal pulls or fetches them, so an opt-out does not have to read anybody's pending pushes.
 
 use std::collections::BTreeMap;
 
@@ -29,10 +29,14 @@ impl Declined {
         rows.retain(|row| {
             let is_declined = tables.is_declined(app, row.of, no);
             if is_declined {
-                self.0.entry(row.head.id()).or_default().insert(no);
+                self.add(row.head.id(), no);
             }
             !is_declined
         });
+    }
+
+    pub(super) fn add(&mut self, push: PushId, no: TerminalNo) {
+        self.0.entry(push).or_default().insert(no);
     }
 
     pub(super) fn settle(&mut self, cx: &mut Context, handed: &Handed, withheld: &mut Withheld) {

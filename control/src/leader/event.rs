@@ -134,6 +134,8 @@ impl From<Effect> for Event {
 pub enum Question {
     /// A terminal has reported these pushes or waves to its inbox as delivered. There is no response.
     DeliveredByInbox(TerminalNo, Vec<PushId>),
+    /// A terminal's inbox has left out these pushes or waves because of an opt-out. There is no response.
+    DeclinedAtInbox(TerminalNo, Vec<PushId>),
     /// A terminal has used its inbox. There is no response.
     SeenAtInbox(TerminalNo),
     /// Where is this terminal?

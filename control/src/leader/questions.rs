@@ -27,6 +27,14 @@ impl Leader {
                 self.recaller().cancel(app, push, act.map(|act| *act), reply)
             }
             Question::DeliveredByInbox(no, waves) => self.recaller().withdraw_delivered(no, &waves),
+            // A connected terminal's pull settles them.
+            Question::DeclinedAtInbox(no, _) if self.roster.is_bound(no) => {}
+            Question::DeclinedAtInbox(no, waves) => {
+                for wave in waves.into_iter().filter(|wave| *wave <= self.dispatch.last()) {
+                    self.pulls.declined.add(wave, no);
+                }
+                self.pulls.declined.settle(&mut self.cx, &self.handed, &mut self.withheld);
+            }
             Question::SeenAtInbox(no) => self.roster.seen.note(no),
             Question::LogOut(no, pushes, reply) => self.recaller().log_out(no, pushes, reply),
             Question::Holding(app, terminal, push, reply) => {

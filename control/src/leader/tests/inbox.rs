@@ -1,13 +1,17 @@
 //! Tests the inbox's decisions, and how they meet deliveries over MQTT.
 
 use cluster_proto::{
+    DropReason,
     command::{AcceptOption, AttributeChange, Translation},
     enough::Enough,
     wake::*,
 };
 
 use super::*;
-use crate::machine::{InboxPlan, InboxRates, delivered_waves, plan_inbox};
+use crate::{
+    inbox::plan::declined_waves,
+    machine::{InboxPlan, InboxRates, delivered_waves, plan_inbox},
+};
 
 const HASH: [u8; 32] = [7; 32];
 
@@ -232,4 +236,16 @@ fn the_inbox_dismisses_a_push_for_which_another_device_was_enough() {
     let planned = plan(&w, request(phone, InboxCall::Fetch { after: After::default(), shown: vec![push] }));
     let InboxPlan::Reply(InboxReply::Page(page)) = planned else { panic!("{planned:?}") };
     assert_eq!(page, InboxPage { recalled: vec![push], ..InboxPage::default() });
+}
+
+#[test]
+fn a_fetch_in_the_morning_settles_a_held_push_as_opted_out() {
+    let (mut w, no) = world();
+    quiet_hours::begin_night(&mut w);
+    let [sale, order, _] = quiet_hours::push_and_opt_out(&mut w, no);
+    assert!(declined_waves(&w.tables, no, w.now.wall_ms).is_empty());
+    let waves = declined_waves(&w.tables, no, quiet_hours::MORNING_MS);
+    w.event(Event::Ask(Question::DeclinedAtInbox(no, waves)));
+    assert!(w.state_has(sale, State::Dropped(DropReason::OptedOut), no));
+    assert!(w.state_has(order, State::Pending, no));
 }
