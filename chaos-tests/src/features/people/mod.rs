@@ -87,9 +87,13 @@ impl People {
         Ok(())
     }
 
-    async fn begin_night(&self, cluster: &Cluster) -> Result<()> {
+    async fn begin_night(&mut self, cluster: &Cluster) -> Result<()> {
+        // The time of delivery counts, so this push is held although it precedes the quiet hours.
+        self.bedside.switch_off().await;
+        self.push(cluster, "evening", "--to terminal:bedside").await?;
         let [from, to] = [-QUIET_MARGIN, QUIET_MARGIN].map(|by| utc_in(by, "%H:00"));
         self.bedside.set_profile(cluster, &format!("--time-zone UTC --quiet-hours {from}-{to}")).await?;
+        self.bedside.sign_in(cluster).await?;
         self.push(cluster, "held", "--to terminal:bedside").await?;
         // This moves the session past the held push.
         command(cluster, &format!("push --to topic --topic {TOPIC} --payload {TOPIC}")).await?;
@@ -103,13 +107,18 @@ impl People {
         self.shared.check().await?;
         let [last, next] = [self.round - 1, self.round].map(|round| format!("guest-{round}"));
         self.push(cluster, "order", &format!("--to alias:{last}")).await?;
+        self.push(cluster, "invoice", "--to terminal:box").await?;
         self.push(cluster, "welcome", &format!("--to alias:{next} --wait-for-device")).await?;
         self.shared = Device::new("box", &next);
         self.shared.expect(self.text("welcome"));
-        if self.signs_in_early() { self.shared.sign_in(cluster).await } else { Ok(()) }
+        if self.signs_in_early() {
+            self.shared.sign_in(cluster).await
+        } else {
+            command(cluster, &format!("terminal sign-out box --user {last}")).await.map(drop)
+        }
     }
 
-    /// The fault meets a sign-in and a waiting push in turn.
+    /// The fault follows a sign-in in one round, and a sign-out with a waiting push in the next.
     fn signs_in_early(&self) -> bool {
         self.round.is_multiple_of(2)
     }
@@ -135,6 +144,7 @@ impl People {
             self.shared.sign_in(cluster).await?;
         }
         self.check(cluster).await?;
+        self.bedside.expect(self.text("evening"));
         self.bedside.expect(self.text("held"));
         self.bedside.set_profile(cluster, "--time-zone Pacific/Auckland").await?;
         command(cluster, &format!("recall {}", self.campaign)).await?;
