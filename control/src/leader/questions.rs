@@ -28,7 +28,7 @@ impl Leader {
             }
             Question::DeliveredByInbox(no, waves) => self.recaller().withdraw_delivered(no, &waves),
             // A connected terminal's pull settles them.
-            Question::DeclinedAtInbox(no, _) if self.roster.is_bound(no) => {}
+            Question::DeclinedAtInbox(no, _) if roster.is_bound(no) => {}
             Question::DeclinedAtInbox(no, waves) => {
                 for wave in waves.into_iter().filter(|wave| *wave <= self.dispatch.last()) {
                     self.pulls.declined.add(wave, no);
