@@ -370,3 +370,19 @@ fn of_the_scheduled_pushes_only_one_to_all_reaches_the_next_user() {
     store.apply(CommandBody::ReleasePushes { limit: 10 });
     assert_eq!(pushes.map(|push| store.tables.state_of(push, BOX)), [Some(State::Pending), LOGGED_OUT]);
 }
+
+#[test]
+fn a_push_with_the_key_of_a_waiting_push_waits_in_its_place() {
+    let mut store = store();
+    let keyed = |key: &str| {
+        let mut push = to_user("ada");
+        push.options.collapse_key = Some(key.to_owned());
+        push
+    };
+    wait(&mut store, keyed("cart"));
+    let [newer, _] = ["cart", "other"]
+        .map(|key| send(&mut store, keyed(key), vec![AcceptOption::SentBy(SentBy::new("shop"))]));
+    send(&mut store, keyed("cart"), vec![AcceptOption::NowOrNever]);
+    enter(&mut store, "ada");
+    assert_eq!(released(&store), [newer]);
+}

@@ -5,7 +5,7 @@
 //! Expiry, recall and hold need not know the list: it may name pushes that have stopped waiting.
 
 use cluster_proto::{
-    AppId, Audience, PushId,
+    AppId, Audience, PushId, Qos,
     command::{AcceptPush, ReleasePlan},
     rows::{AudienceFilterRow, ReleasePhase},
     sign_in::WAITING_PER_USER_MAX,
@@ -92,6 +92,22 @@ impl Place {
         txn.put(keys::waiting_for_device(self.app, &self.user), &self.ahead);
         Ok(())
     }
+}
+
+/// Returns whether a new push can replace a waiting one. It must then wait in its place, or the user would get neither.
+pub(crate) fn is_replacement(txn: &Txn<'_>, push: &AcceptPush) -> Result<bool, StoreError> {
+    let key = &push.options.collapse_key;
+    if key.is_none() || push.options.release.is_some() || push.message.qos == Qos::AtMostOnce {
+        return Ok(false);
+    }
+    let Some(user) = only_user(&push.audience) else { return Ok(false) };
+    for id in list(txn, push.message.app, user)? {
+        let older = PushSets::open(txn, id)?.filter(lacks_audience);
+        if older.is_some_and(|older| older.row.options.collapse_key == *key) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Takes a due push out of the queue of releases if it must go on waiting, and returns whether it must.

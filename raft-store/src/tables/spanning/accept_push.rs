@@ -97,7 +97,9 @@ pub(crate) fn accept_with(
         }
     }
     let app = push.message.app;
-    let place = if waits_for_device { waiting::Place::find(txn, &mut push, &mut filter)? } else { None };
+    let may_wait = waits_for_device
+        || (!is_now_or_never && local_time.is_none() && waiting::is_replacement(txn, &push)?);
+    let place = if may_wait { waiting::Place::find(txn, &mut push, &mut filter)? } else { None };
     if let Some(refusal) = place.as_ref().and_then(waiting::Place::refusal) {
         return Ok(answered_before(txn, app, push.idempotency.as_ref())?.unwrap_or(Applied::Refused(refusal)));
     }
