@@ -40,6 +40,15 @@ impl Services {
         let is_dismissed = self.tables.is_dismissed(push, no);
         let reported = self.tables.reported_by(push, no);
         let (mut explanation, mut words) = match (&place, &record.release) {
+            (Place::Nowhere, Some(_)) if self.tables.waits_for_device(push) => (
+                Explanation::NotInAudience,
+                "the push has no audience yet: it waits for the first terminal that gets its alias".to_owned(),
+            ),
+            // Once its audience is evaluated, a push to nobody is settled.
+            (Place::Nowhere, Some(_)) if record.audience == 0 && record.settled_at_ms.is_none() => (
+                Explanation::NotInAudience,
+                "the push has no audience yet: its late audience is evaluated at its release, and may select the terminal then".to_owned(),
+            ),
             (Place::Own(State::Pending), Some(release)) if dispatched_as.is_none() => {
                 (Explanation::NotReleased, not_released(release))
             }

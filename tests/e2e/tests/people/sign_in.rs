@@ -142,3 +142,16 @@ fn a_change_of_user_is_not_explained_as_a_revocation() {
     let words = nodes.command(&shop.arguments(&format!("explain {push} box")));
     assert!(words.contains("since its user changed") && !words.contains("is revoked"), "{words}");
 }
+
+#[test]
+fn explain_says_that_a_push_has_no_audience_yet() {
+    let nodes = nodes();
+    let _steady = nodes.steady();
+    let (id, to) = (nodes.registered("box"), format!("alias:{}", unique("ada")));
+    let at = format!("{:.0}", jiff::Timestamp::now() + jiff::SignedDuration::from_hours(1));
+    for options in [&["--wait-for-device"][..], &["--late-audience", "--at", &at]] {
+        let push = nodes.push(&to, &[&["--title", "Welcome"][..], options].concat());
+        let explained = nodes.command(&["explain", &push.to_string(), &id]);
+        assert!(explained.contains("no audience yet"), "{explained}");
+    }
+}
