@@ -83,6 +83,7 @@ impl Services {
         let mut warnings =
             spelling::of_push(&self.tables, app, &accept.audience, AcceptOption::labels(&options));
         warnings.extend(self.quiet_hours_warning(&accept, &options));
+        warnings.extend(self.topic_push_warning(&accept));
         proposals.add(accept, options, written);
         Accepting { app, qos, now_or_never, named, warnings, trace, commit }
     }

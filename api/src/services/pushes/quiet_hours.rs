@@ -1,7 +1,7 @@
 //! Tells senders what quiet hours do to their pushes.
 
 use cluster_proto::{
-    AppId, PushId, Qos, TerminalNo,
+    AppId, Audience, PushId, PushKind, Qos, TerminalNo,
     command::{AcceptOption, AcceptPush, LocalTime, Pace, ReleasePlan},
     profile::ProfileDefaults,
 };
@@ -41,6 +41,15 @@ impl Services {
         let (hours, zone) = self.tables.quiet_hours_of(app, no)?;
         let at_ms = end_ms(hours, &zone, self.tables.true_ms(self.group().now_ms()))?;
         self.tables.obeys_quiet_hours(push).then_some(QuietUntil { at_ms, zone })
+    }
+
+    /// Warns of a push to selected subscribers, whose sender may expect quiet hours to hold it.
+    pub(super) fn topic_push_warning(&self, push: &AcceptPush) -> Option<String> {
+        let is_narrowed = push.message.kind == PushKind::Topic && push.audience != Audience::Topic;
+        (is_narrowed && !push.options.urgent && self.tables.app_has_quiet_hours(push.message.app)).then(|| {
+            "quiet hours do not hold this push, because it is only for subscribers of its topic: remove `topic` \
+             from the audience to have it held, or make it urgent if it may arrive at night".to_owned()
+        })
     }
 
     /// Warns of a push that is released in the app's default quiet hours and cannot outlast them. Reads no terminal.

@@ -47,3 +47,19 @@ fn held_pushes_arrive_once_and_in_order_when_the_terminal_is_no_longer_quiet() {
         eventually("the held push is delivered", || nodes.count(evening, "delivered") == 1);
     }
 }
+
+#[test]
+fn a_push_to_selected_subscribers_warns_that_it_is_not_held() {
+    let nodes = nodes();
+    let _steady = nodes.steady();
+    let (id, topic) = (nodes.registered("phone"), unique("chat"));
+    nodes.command(&["terminal", "register", &id, "--quiet-hours", "22:00-07:00"]);
+    let warns = |to: &str, more: &[&str]| {
+        let output =
+            nodes.run(&[&["push", "--to", to, "--topic", &topic, "--payload", "hi"][..], more].concat());
+        String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).contains("quiet hours do not hold")
+    };
+    let selected = format!("topic and terminal:{id}");
+    assert!(warns(&selected, &[]));
+    assert!(!warns(&selected, &["--urgent"]) && !warns("topic", &[]));
+}
