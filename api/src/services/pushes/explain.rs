@@ -45,7 +45,7 @@ impl Services {
                 "the push has no audience yet: it waits for the first terminal that gets its alias".to_owned(),
             ),
             // Once its audience is evaluated, a push to nobody is settled.
-            (Place::Nowhere, Some(_)) if record.audience == 0 && record.settled_at_ms.is_none() => (
+            (Place::Nowhere, Some(_)) if record.audience_len == 0 && record.settled_at_ms.is_none() => (
                 Explanation::NotInAudience,
                 "the push has no audience yet: its late audience is evaluated at its release, and may select the terminal then".to_owned(),
             ),
