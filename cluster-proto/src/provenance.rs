@@ -1,4 +1,4 @@
-//! Who sent a push, and to whom. Delivery does not depend on any of this. Needs [`crate::Level::V0_3`].
+//! Who sent a push, and to whom. Needs [`crate::Level::V0_3`].
 
 use std::borrow::Cow;
 
