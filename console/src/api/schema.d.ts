@@ -4,6 +4,26 @@
  */
 
 export interface paths {
+    "/v1/aliases": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * @description Returns one page of the app's users: the aliases that terminals have, sorted by their bytes. A page may be short or
+         *     empty and still have a `next`.
+         */
+        get: operations["Terminals_ListAliases"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/apps": {
         parameters: {
             query?: never;
@@ -196,6 +216,26 @@ export interface paths {
         put?: never;
         /** @description Recalls all pushes with a label. */
         post: operations["Archive_CancelCampaign"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/campaigns": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * @description Lists campaigns, the one with the newest push first. A call examines a bounded number of pushes, so a page may be
+         *     short or empty and still have a `next`.
+         */
+        get: operations["Archive_Campaigns"];
+        put?: never;
+        post?: never;
         delete?: never;
         options?: never;
         head?: never;
@@ -410,6 +450,23 @@ export interface paths {
          *     handing anybody over.
          */
         delete: operations["Fallbacks_RemoveWebhook"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/funnel": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** @description Counts the distinct terminals or users that a push or a campaign was for, reached, and was opened by. */
+        get: operations["Archive_Funnel"];
+        put?: never;
+        post?: never;
+        delete?: never;
         options?: never;
         head?: never;
         patch?: never;
@@ -1101,6 +1158,26 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/terminals/{id}:renewCredential": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * @description Issues another credential for a user who is still signed in. Fails with `NOT_SIGNED_IN` after a sign-out, a change
+         *     of user, a revocation or a deletion.
+         */
+        post: operations["Terminals_RenewCredential"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/terminals/{id}:revoke": {
         parameters: {
             query?: never;
@@ -1129,6 +1206,47 @@ export interface paths {
         put?: never;
         /** @description Sets who may log in as a terminal, and disconnects the terminal. See docs/security/authentication.md. */
         post: operations["Terminals_SetOwner"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/terminals/{id}:signIn": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * @description Makes a user the terminal's user, and returns a credential. In the same step, it registers an unknown terminal, signs
+         *     out another user, and releases the pushes that wait for this user. A user who is signed in already loses nothing.
+         *     See docs/backend/users.md.
+         */
+        post: operations["Terminals_SignIn"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/terminals/{id}:signOut": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * @description Removes everything of a user from a terminal, in one step: the alias, pending pushes, credentials, the connection,
+         *     the session and its will, the wake address, quiet hours, and the tags that were given to `SignIn`.
+         */
+        post: operations["Terminals_SignOut"];
         delete?: never;
         options?: never;
         head?: never;
@@ -1461,6 +1579,12 @@ export interface components {
         AliasList: {
             names?: string[];
         };
+        AliasesPage: {
+            /** @description The users, sorted by alias. */
+            aliases?: components["schemas"]["ListedAlias"][];
+            /** @description Pass this as `after` for the next page. Empty on the last page. */
+            next?: string;
+        };
         /** @description The intersection of audiences. */
         And: {
             members?: components["schemas"]["Audience"][];
@@ -1479,10 +1603,19 @@ export interface components {
         /** @description An app with its quotas, settings and usage. */
         App: {
             /**
+             * @description ALIAS_CHANGE_UNSPECIFIED: Leaves the setting as it is.
+             *     KEEP: The terminal keeps its pending pushes, credentials and session. This is the default.
+             *     LOGOUT: The previous user is signed out, as by `SignOut`.
+             * @enum {string}
+             */
+            aliasChange?: "ALIAS_CHANGE_UNSPECIFIED" | "KEEP" | "LOGOUT";
+            /**
              * Format: uint64
              * @description The number of connections. After a leader change, it covers only the edges that have reported to the new leader.
              */
             connections?: string;
+            /** @description The time zone of terminals that have none. */
+            defaultTimeZone?: string;
             /**
              * @description DENIED_PUBLISH_UNSPECIFIED: In a request: no change.
              *     DISCONNECT: The default: the connection is closed if MQTT has no way to refuse the message.
@@ -1496,6 +1629,8 @@ export interface components {
              */
             id?: number;
             name?: string;
+            /** @description The quiet hours of terminals that have none of their own. Empty if there are none. */
+            quietHours?: string;
             quotas?: components["schemas"]["Quotas"];
             /**
              * Format: uint64
@@ -1567,6 +1702,16 @@ export interface components {
              */
             handedOver?: components["schemas"]["MarkedOf"];
             /**
+             * @description The terminals that have a tag with this key, whatever its value.
+             *     One of the fields of `of`.
+             */
+            hasTag?: string;
+            /**
+             * @description The terminals with this language or a more specific one: `pt` includes `pt-BR`.
+             *     One of the fields of `of`.
+             */
+            language?: string;
+            /**
              * @description All registered terminals except these. In a push to subscribers, all subscribers except these.
              *     One of the fields of `of`.
              */
@@ -1622,6 +1767,11 @@ export interface components {
              */
             terminals?: components["schemas"]["TerminalList"];
             /**
+             * @description The terminals that have this time zone, such as `Europe/Berlin`.
+             *     One of the fields of `of`.
+             */
+            timeZone?: string;
+            /**
              * @description Every subscriber of the push's topic.
              *     One of the fields of `of`.
              */
@@ -1631,6 +1781,11 @@ export interface components {
              *     One of the fields of `of`.
              */
             unwakeable?: components["schemas"]["MarkedOf"];
+            /**
+             * @description All devices of the users of these terminals. A user is an alias, or a terminal without one.
+             *     One of the fields of `of`.
+             */
+            users?: components["schemas"]["Audience"];
             /**
              * @description The terminals for which a push service accepted the wake of a push of the app.
              *     One of the fields of `of`.
@@ -1826,6 +1981,15 @@ export interface components {
              */
             unsettled?: string;
         };
+        /** @description A page of campaigns. */
+        CampaignsPage: {
+            campaigns?: components["schemas"]["ListedCampaign"][];
+            /**
+             * Format: uint64
+             * @description The value of `before` for the next page, or 0 after the last page.
+             */
+            next?: string;
+        };
         /** @description A certificate that a node has loaded. */
         CertificateInUse: {
             file?: string;
@@ -1892,6 +2056,16 @@ export interface components {
         CreateAppRequest: {
             /**
              * @description If set, it is applied even if the app already exists.
+             *     ALIAS_CHANGE_UNSPECIFIED: Leaves the setting as it is.
+             *     KEEP: The terminal keeps its pending pushes, credentials and session. This is the default.
+             *     LOGOUT: The previous user is signed out, as by `SignOut`.
+             * @enum {string}
+             */
+            aliasChange?: "ALIAS_CHANGE_UNSPECIFIED" | "KEEP" | "LOGOUT";
+            /** @description Sets the IANA time zone of terminals that have none. Empty returns to UTC. */
+            defaultTimeZone?: string;
+            /**
+             * @description If set, it is applied even if the app already exists.
              *     DENIED_PUBLISH_UNSPECIFIED: In a request: no change.
              *     DISCONNECT: The default: the connection is closed if MQTT has no way to refuse the message.
              *     DROP: The connection stays open, and an MQTT 3 client gets its usual acknowledgement.
@@ -1900,6 +2074,8 @@ export interface components {
             deniedPublish?: "DENIED_PUBLISH_UNSPECIFIED" | "DISCONNECT" | "DROP";
             /** @description 1 to 64 characters from `a-z 0-9 - _ .` */
             name?: string;
+            /** @description Sets the quiet hours of terminals that have none of their own, such as `22:00-07:00`. Empty or `off` removes them. */
+            quietHours?: string;
             /** @description Ignored if the app already exists. */
             quotas?: components["schemas"]["Quotas"];
             /**
@@ -1986,6 +2162,8 @@ export interface components {
             app?: string;
             audience?: components["schemas"]["Audience"];
             /** @description As in `PushRequest`. */
+            category?: string;
+            /** @description As in `PushRequest`. */
             refuseUnknown?: boolean;
             /**
              * Format: int64
@@ -2026,7 +2204,7 @@ export interface components {
                 metadata: {
                     [key: string]: string;
                 };
-                /** @description The cause of the error, for programs. More reasons may be added to these: FIELD_MISSING, FIELD_INVALID, FIELD_TOO_LARGE, FIELDS_CONFLICT, TOPIC_INVALID, PAYLOAD_TOO_LARGE, WAKE_TOO_LARGE, TTL_TOO_LONG, TERMINAL_ID_INVALID, LABEL_INVALID, EXPRESSION_MALFORMED, AUDIENCE_INVALID, RELEASE_INVALID, CURSOR_INVALID, REQUEST_MALFORMED, TOKEN_MISSING, TOKEN_INVALID, TOKEN_EXPIRED, TOKEN_REVOKED, SCOPE_MISSING, APP_NOT_ALLOWED, OPERATOR_NEEDED, APP_NOT_FOUND, PUSH_NOT_FOUND, TERMINAL_NOT_FOUND, RELEASE_NOT_FOUND, WEBHOOK_NOT_FOUND, WAKE_SERVICE_NOT_FOUND, WAKE_ADDRESS_NOT_FOUND, TOKEN_NOT_FOUND, LOGIN_NOT_FOUND, AUDIENCE_NOT_FOUND, BRIDGE_NOT_FOUND, KEY_NOT_FOUND, NODE_NOT_FOUND, PATH_NOT_FOUND, IDEMPOTENCY_KEY_REUSED, LOGIN_EXISTS, BRIDGE_EXISTS, CLUSTER_INITIALISED, CLUSTER_NOT_INITIALISED, MEMBERSHIP_REFUSED, LAST_NODE, APP_BEING_REMOVED, APP_PROTECTED, TOKEN_IN_USE, KEY_IN_USE, ALIAS_CHANGED, UPGRADE_UNFINISHED, WAKE_KEYS_UNREADABLE, OUTBOUND_PAUSED, REHEARSAL, REQUEST_TOO_LARGE, QUOTA_EXCEEDED, LOGINS_FULL, RATE_EXCEEDED, TOO_MANY_CALLS, TOO_MANY_TRACES, DISK_FULL, NO_LEADER, LEADER_CHANGED, PRESENCE_UNKNOWN, NODE_NOT_READY, OUTCOME_UNKNOWN, REQUEST_INCOMPLETE, METHOD_NOT_ALLOWED, INTERNAL. */
+                /** @description The cause of the error, for programs. More reasons may be added to these: FIELD_MISSING, FIELD_INVALID, FIELD_TOO_LARGE, FIELDS_CONFLICT, TOPIC_INVALID, PAYLOAD_TOO_LARGE, WAKE_TOO_LARGE, TTL_TOO_LONG, TERMINAL_ID_INVALID, LABEL_INVALID, EXPRESSION_MALFORMED, AUDIENCE_INVALID, RELEASE_INVALID, CURSOR_INVALID, REQUEST_MALFORMED, TOKEN_MISSING, TOKEN_INVALID, TOKEN_EXPIRED, TOKEN_REVOKED, SCOPE_MISSING, APP_NOT_ALLOWED, OPERATOR_NEEDED, APP_NOT_FOUND, PUSH_NOT_FOUND, TERMINAL_NOT_FOUND, RELEASE_NOT_FOUND, WEBHOOK_NOT_FOUND, WAKE_SERVICE_NOT_FOUND, WAKE_ADDRESS_NOT_FOUND, TOKEN_NOT_FOUND, LOGIN_NOT_FOUND, AUDIENCE_NOT_FOUND, BRIDGE_NOT_FOUND, KEY_NOT_FOUND, NODE_NOT_FOUND, PATH_NOT_FOUND, IDEMPOTENCY_KEY_REUSED, LOGIN_EXISTS, BRIDGE_EXISTS, CLUSTER_INITIALISED, CLUSTER_NOT_INITIALISED, MEMBERSHIP_REFUSED, LAST_NODE, APP_BEING_REMOVED, APP_PROTECTED, TOKEN_IN_USE, KEY_IN_USE, ALIAS_CHANGED, NOT_SIGNED_IN, SIGN_IN_OUTDATED, UPGRADE_UNFINISHED, WAKE_KEYS_UNREADABLE, OUTBOUND_PAUSED, REHEARSAL, REQUEST_TOO_LARGE, QUOTA_EXCEEDED, LOGINS_FULL, RATE_EXCEEDED, TOO_MANY_CALLS, TOO_MANY_TRACES, DISK_FULL, NO_LEADER, LEADER_CHANGED, PRESENCE_UNKNOWN, NODE_NOT_READY, OUTCOME_UNKNOWN, REQUEST_INCOMPLETE, METHOD_NOT_ALLOWED, INTERNAL. */
                 reason: string;
             };
         };
@@ -2171,11 +2349,15 @@ export interface components {
              *     USER_LOGGED_OUT: Dropped: the terminal's user logged out.
              *     OPTED_OUT: Dropped: the terminal or its alias is on the opt-out list.
              *     LEFT_AUDIENCE: Dropped: the late audience no longer selected the terminal.
+             *     QUIET_HOURS: Pending: the terminal is in its quiet hours, and the push is not urgent.
+             *     OTHER_DEVICE: Dropped, or about to be: another device of the same user was enough.
              * @enum {string}
              */
-            explanation?: "EXPLANATION_UNSPECIFIED" | "NOT_IN_AUDIENCE" | "GROUP_CHOOSES" | "ACKNOWLEDGED" | "WRITTEN_UNANSWERED" | "TIME_TO_LIVE_OVER" | "RECALLED" | "REPLACED" | "SESSION_ENDED" | "WAS_OFFLINE" | "REFUSED_BY_TERMINAL" | "TOO_LARGE_FOR_TERMINAL" | "OWED_TOO_MUCH" | "TERMINAL_WAS_DELETED" | "NOT_CONNECTED" | "IN_FLIGHT" | "WAITING" | "EDGES_UNKNOWN" | "NOT_RELEASED" | "USER_LOGGED_OUT" | "OPTED_OUT" | "LEFT_AUDIENCE";
+            explanation?: "EXPLANATION_UNSPECIFIED" | "NOT_IN_AUDIENCE" | "GROUP_CHOOSES" | "ACKNOWLEDGED" | "WRITTEN_UNANSWERED" | "TIME_TO_LIVE_OVER" | "RECALLED" | "REPLACED" | "SESSION_ENDED" | "WAS_OFFLINE" | "REFUSED_BY_TERMINAL" | "TOO_LARGE_FOR_TERMINAL" | "OWED_TOO_MUCH" | "TERMINAL_WAS_DELETED" | "NOT_CONNECTED" | "IN_FLIGHT" | "WAITING" | "EDGES_UNKNOWN" | "NOT_RELEASED" | "USER_LOGGED_OUT" | "OPTED_OUT" | "LEFT_AUDIENCE" | "QUIET_HOURS" | "OTHER_DEVICE";
             /** @description The terminal was handed over to the fallback webhook. */
             handedOver?: boolean;
+            /** @description For a push with texts: the language of the text that the terminal got or would get now, or `default`. */
+            language?: string;
             /**
              * Format: uint64
              * @description The log index that this response reflects.
@@ -2198,8 +2380,18 @@ export interface components {
              * @description The push's id.
              */
             push?: string;
+            /**
+             * Format: uint64
+             * @description With `QUIET_HOURS`: when the terminal's quiet hours end, in milliseconds since the Unix epoch.
+             */
+            quietUntilMs?: string;
             /** @description Set if the terminal is not connected and its last CONNECT was refused. */
             refusal?: components["schemas"]["LastRefusal"];
+            /**
+             * Format: uint64
+             * @description For a push at a local time: when that time comes, or came, for this terminal.
+             */
+            releaseAtMs?: string;
             /** @description The terminal is not connected, and the credential that it last used is revoked. */
             revoked?: boolean;
             /**
@@ -2266,6 +2458,92 @@ export interface components {
             severity?: string;
             /** @description What was found, for people. */
             what?: string;
+        };
+        FunnelResponse: {
+            /**
+             * Format: uint64
+             * @description The number of pushes.
+             */
+            pushes?: string;
+            /**
+             * @description The counts by language or channel, largest audience first. A terminal can be in several rows of a campaign, and in
+             *     `fallback` as well as another channel.
+             */
+            rows?: components["schemas"]["FunnelRow"][];
+            /** @description The counts of the whole push or campaign. */
+            total?: components["schemas"]["FunnelRow"];
+            /**
+             * Format: uint64
+             * @description How many of them have an audience that is not evaluated yet, and so is missing from the counts. If that is all of
+             *     them, the audience is unknown rather than 0.
+             */
+            unknownAudiences?: string;
+        };
+        /**
+         * @description Counts of distinct terminals or users. One that is in several states counts in the first of them, in the order of these
+         *     fields, so the states add up to the audience.
+         */
+        FunnelRow: {
+            /**
+             * Format: uint64
+             * @description Those that a push was for.
+             */
+            audience?: string;
+            /**
+             * Format: uint64
+             * @description Those for which a push was recalled.
+             */
+            cancelled?: string;
+            /**
+             * Format: uint64
+             * @description Those for which a push was replaced.
+             */
+            collapsed?: string;
+            /**
+             * Format: uint64
+             * @description Those that acknowledged a push.
+             */
+            delivered?: string;
+            /**
+             * Format: uint64
+             * @description Those that reported a push as displayed.
+             */
+            displayed?: string;
+            /**
+             * Format: uint64
+             * @description Those for which a push was dropped.
+             */
+            dropped?: string;
+            /**
+             * Format: uint64
+             * @description Those for which the time to live ran out.
+             */
+            expired?: string;
+            /**
+             * @description By language: the language of a text, or `default`. By channel: `mqtt`, `webpush`, `fcm`, `apns`, `inbox`, `fallback`,
+             *     or `none` for terminals that nothing has reached. Empty in the total.
+             */
+            name?: string;
+            /**
+             * @description `opened` as a share of `delivered`, from 0 to 1. Here, one that opened without acknowledging counts as delivered.
+             *     Absent until there is one.
+             */
+            openRate?: number;
+            /**
+             * Format: uint64
+             * @description Those that reported a push as opened.
+             */
+            opened?: string;
+            /**
+             * Format: uint64
+             * @description Those that have still to receive a push.
+             */
+            pending?: string;
+            /**
+             * Format: uint64
+             * @description Those that were sent a push without acknowledging it.
+             */
+            sent?: string;
         };
         /** @description The period whose receipts and events a restore or recovery lost, in milliseconds since the Unix epoch. */
         Gap: {
@@ -2581,6 +2859,10 @@ export interface components {
         /** @description One page of the opt-out list. */
         ListOptOutsResponse: {
             aliases?: string[];
+            /** @description The length of the list of every category that has opt-outs. */
+            categories?: {
+                [key: string]: string;
+            };
             ids?: string[];
             /** @description Pass as `after` for the next page. Empty on the last page. */
             next?: string;
@@ -2606,8 +2888,30 @@ export interface components {
             next?: string;
             users?: components["schemas"]["User"][];
         };
+        ListedAlias: {
+            /** @description The user's name. */
+            alias?: string;
+            /**
+             * Format: int64
+             * @description The number of terminals that have the alias.
+             */
+            devices?: number;
+        };
+        /** @description The stored pushes with one label. */
+        ListedCampaign: {
+            /** @description The label, as `KEY=VALUE`. */
+            label?: string;
+            /** @description The campaign's newest push. */
+            newest?: components["schemas"]["ListedPush"];
+            totals?: components["schemas"]["CampaignStatus"];
+        };
         /** @description A push that matches the filter. */
         ListedPush: {
+            /**
+             * @description The first 120 characters of a notification's title and body, or of a text payload, on one line. Empty for a binary
+             *     payload, and unless the caller has the scope `push`.
+             */
+            preview?: string;
             /**
              * @description The state of the request's `terminal`, if the request names one.
              *     PENDING: The terminal has still to receive the push.
@@ -2727,6 +3031,15 @@ export interface components {
             alias?: string;
             /** @description The terminal's MQTT client id. */
             id?: string;
+            /** @description A BCP 47 language tag such as `pt-BR`. Empty removes the language; absent keeps it. */
+            language?: string;
+            /** @description Replaces only the tags whose keys are given, and keeps the others. */
+            mergeTags?: boolean;
+            /**
+             * @description The local hours in which only urgent pushes are delivered, such as `22:00-07:00`, or `off`. Empty returns to the
+             *     app's default; absent keeps them.
+             */
+            quietHours?: string;
             /** @description Tags with several values. They count as part of `tags`. */
             tagLists?: {
                 [key: string]: components["schemas"]["TagValues"];
@@ -2735,6 +3048,8 @@ export interface components {
             tags?: {
                 [key: string]: string;
             };
+            /** @description An IANA time zone such as `Europe/Berlin`. Empty returns to the app's default; absent keeps it. */
+            timeZone?: string;
         };
         /** @description A node and its addresses. */
         Node: {
@@ -2962,6 +3277,8 @@ export interface components {
             aliases?: string[];
             /** @description The app's name. Empty means the app `default`. */
             app?: string;
+            /** @description The category whose list is changed. Empty means the general list, which applies to all pushes. */
+            category?: string;
             ids?: string[];
         };
         /** @description The number of entries that were added to or removed from the opt-out list. */
@@ -3005,6 +3322,11 @@ export interface components {
         };
         /** @description The results of a batch. */
         PushBatchResponse: {
+            /**
+             * Format: int64
+             * @description The number of results with an error. Check it: the call succeeds even if every push is refused.
+             */
+            failed?: number;
             /** @description One result for each request, in the same order. */
             results?: components["schemas"]["PushResult"][];
         };
@@ -3014,6 +3336,10 @@ export interface components {
             properties?: components["schemas"]["Properties"];
             /** Format: int64 */
             qos?: number;
+            /** @description The translations by language. Each has only `payload`, as terminals receive it. */
+            texts?: {
+                [key: string]: components["schemas"]["Text"];
+            };
             topic?: string;
         };
         /** @description A message, and the terminals to deliver it to. */
@@ -3023,10 +3349,25 @@ export interface components {
             /** @description The terminals that receive the push. */
             audience?: components["schemas"]["Audience"];
             /**
+             * @description The kind of message, such as `marketing`: 1 to 64 characters from `a-z 0-9 - _ .`, in either case. The push is
+             *     dropped for terminals that have opted out of this category.
+             */
+            category?: string;
+            /**
              * @description Replaces the app's older pushes with the same key, for every terminal that is in both audiences and has not been
              *     sent the older push. Those settle as `collapsed`. At most 128 bytes; empty means no key.
              */
             collapseKey?: string;
+            /**
+             * @description Lets the first device of each user (alias) settle the user's other devices. Those that have not been sent the push
+             *     are dropped with the reason `other-device`, and the rest are told to dismiss it. `ENOUGH_DELIVERED` needs QoS 1
+             *     or 2. Not allowed in a push to subscribers. See docs/backend/users.md.
+             *     ENOUGH_UNSPECIFIED: Every device gets the push.
+             *     ENOUGH_DELIVERED: The device acknowledges the push, or reports it as displayed or opened.
+             *     ENOUGH_OPENED: The device reports the push as opened.
+             * @enum {string}
+             */
+            enough?: "ENOUGH_UNSPECIFIED" | "ENOUGH_DELIVERED" | "ENOUGH_OPENED";
             /**
              * @description Hands the terminals that the push has not reached by a deadline to the app's fallback webhook. Needs QoS 1 or 2.
              *     Not allowed in a push to subscribers.
@@ -3093,6 +3434,14 @@ export interface components {
             skipUnknown?: boolean;
             /** @description The payload as UTF-8 text, instead of `payload`. */
             text?: string;
+            /**
+             * @description Up to 64 translations, by language tag such as `es` or `pt-BR`. A terminal gets the text for its language, or else
+             *     for that tag without its last parts (`pt` for `pt-BR`), or else the request's own content, which is the default.
+             *     All texts together, with the default, must fit the limit of one payload.
+             */
+            texts?: {
+                [key: string]: components["schemas"]["Text"];
+            };
             /** @description The topic that terminals see, without wildcards. With `notification`, empty means `notifications`. */
             topic?: string;
             /**
@@ -3100,6 +3449,11 @@ export interface components {
              * @description The time to live. 0 means the default.
              */
             ttlMs?: string;
+            /**
+             * @description If the user has no terminal, the push waits for their next one until it expires. The audience must be one alias.
+             *     Needs QoS 1 or 2. With `release`, it implies `late_audience`.
+             */
+            waitForDevice?: boolean;
             /**
              * @description Wakes the terminals that lack the push through their push services. Needs QoS 1 or 2. Not allowed with
              *     `now_or_never`, or in a push to subscribers.
@@ -3134,6 +3488,8 @@ export interface components {
              * @description A gRPC status code.
              */
             code?: number;
+            /** @description The name of `code`, such as `NOT_FOUND`, if it is not 0. */
+            codeName?: string;
             /**
              * Format: uint64
              * @description The index of the request, from 0.
@@ -3332,6 +3688,20 @@ export interface components {
              */
             at?: string;
             /**
+             * @description Instead of `at`: a date and time without offset or zone (`2027-01-02T09:00`). Each terminal gets the push once, when
+             *     that time comes in its time zone, or in the app's default zone if it has none. The time to live and a pace count
+             *     from each zone's time. Not allowed with `stages`.
+             */
+            atLocal?: string;
+            /**
+             * @description With `at_local`: what happens in the zones where that time has passed when the push is accepted.
+             *     IF_PAST_SEND: Releases immediately, with the rest of the time to live. Where none is left, terminals count as `expired`.
+             *     IF_PAST_SKIP: Sends nothing. The terminals count as `expired`.
+             *     IF_PAST_NEXT_DAY: Releases when that time of day next comes.
+             * @enum {string}
+             */
+            ifPast?: "IF_PAST_SEND" | "IF_PAST_SKIP" | "IF_PAST_NEXT_DAY";
+            /**
              * Format: uint64
              * @description Releases evenly over this duration.
              *     One of the fields of `pace`.
@@ -3499,6 +3869,22 @@ export interface components {
              */
             days?: number;
         };
+        /** @description The options with which a push was sent. The fields mean the same as in `PushRequest`, with defaults filled in. */
+        SendOptions: {
+            fallback?: components["schemas"]["FallbackOptions"];
+            ignoreOptOut?: boolean;
+            lateAudience?: boolean;
+            nowOrNever?: boolean;
+            /** Format: int64 */
+            qos?: number;
+            /**
+             * Format: uint64
+             * @description If the push was scheduled for the past, the time to live that was left.
+             */
+            ttlMs?: string;
+            waitForDevice?: boolean;
+            wake?: components["schemas"]["WakeOptions"];
+        };
         /** @description A temporary log filter. */
         SetLogLevelRequest: {
             /** @description A filter in the form of the setting `log.level`. Empty restores the configured filter. */
@@ -3594,6 +3980,30 @@ export interface components {
             /** @description Set if a secret was generated. It is shown only this once. */
             secret?: string;
         };
+        /** @description The result of a sign-in. */
+        SignInResponse: {
+            /** @description What the terminal connects with. */
+            credential?: components["schemas"]["Credential"];
+            /** @description The user whom this call signed out, if any. */
+            previousUser?: string;
+            /**
+             * Format: uint64
+             * @description The number of pending pushes that this call took from the terminal.
+             */
+            taken?: string;
+            /** @description For people: says if the user or a tag may exist in another Unicode spelling. */
+            warnings?: string[];
+        };
+        /** @description The result of a sign-out. */
+        SignOutResponse: {
+            /** @description False if nothing was left to do: the user had gone already, or the terminal is deleted. */
+            signedOut?: boolean;
+            /**
+             * Format: uint64
+             * @description The number of pending pushes that this call took from the terminal.
+             */
+            taken?: string;
+        };
         /** @description One stage of a rollout. */
         Stage: {
             /**
@@ -3641,11 +4051,16 @@ export interface components {
              * @description The number of terminals in the audience.
              */
             audience?: string;
+            /** @description A late audience is not evaluated yet, so the counts do not include it. */
+            audienceUnknown?: boolean;
             /**
              * Format: uint64
              * @description Terminals for which the push was recalled.
              */
             cancelled?: string;
+            /** @description Empty if the push has no category. */
+            category?: string;
+            collapseKey?: string;
             /**
              * Format: uint64
              * @description Terminals for which a newer push replaced this one.
@@ -3671,6 +4086,14 @@ export interface components {
                 [key: string]: string;
             };
             /**
+             * @description Set if one device of each user is enough.
+             *     ENOUGH_UNSPECIFIED: Every device gets the push.
+             *     ENOUGH_DELIVERED: The device acknowledges the push, or reports it as displayed or opened.
+             *     ENOUGH_OPENED: The device reports the push as opened.
+             * @enum {string}
+             */
+            enough?: "ENOUGH_UNSPECIFIED" | "ENOUGH_DELIVERED" | "ENOUGH_OPENED";
+            /**
              * Format: uint64
              * @description Terminals for which the time to live ran out.
              */
@@ -3679,6 +4102,8 @@ export interface components {
             expiresAtMs?: string;
             /** @description Set if the push has a fallback. */
             fallback?: components["schemas"]["FallbackStatus"];
+            /** @description A terminal or a bridge published this message. */
+            fromTerminal?: boolean;
             idempotencyKey?: string;
             labels?: {
                 [key: string]: string;
@@ -3693,11 +4118,21 @@ export interface components {
              * @description Terminals whose application reported the push as opened. This is independent of the states and of `displayed`.
              */
             opened?: string;
+            /** @description The other options that the sender gave. Absent if `to` is empty. */
+            options?: components["schemas"]["SendOptions"];
             /**
              * Format: uint64
              * @description Terminals that have still to receive the push.
              */
             pending?: string;
+            /** @description The schedule, pace or stages that the sender gave. `at` is in UTC. */
+            plan?: components["schemas"]["Release"];
+            /**
+             * @description NORMAL: The default.
+             *     URGENT: Overtakes the ordinary pushes that wait for the same terminal.
+             * @enum {string}
+             */
+            priority?: "NORMAL" | "URGENT";
             /**
              * Format: uint64
              * @description The push's id.
@@ -3707,12 +4142,23 @@ export interface components {
             recalled?: boolean;
             /** @description Set if the push has a schedule, a pace or stages. */
             release?: components["schemas"]["ReleaseStatus"];
+            /** @description The name of the token that sent the push, or `operator`. Empty if `to` is. */
+            sender?: string;
             /**
              * Format: uint64
              * @description Terminals that were sent the push, but from which no acknowledgement is expected.
              */
             sent?: string;
+            /**
+             * @description The audience that the sender gave, as an expression in its standard spelling. Empty for a terminal's message, and
+             *     for a push from before the upgrade to 0.3.0.
+             */
+            to?: string;
+            /** @description `to` is only the beginning of the expression: 4,096 bytes, or 256 in a list. Do not push to it. */
+            toCut?: boolean;
             topic?: string;
+            /** @description The push has no audience yet, because it waits for its user to get a terminal. */
+            waitsForDevice?: boolean;
             /** @description Set if the push wakes terminals. */
             wake?: components["schemas"]["WakeStatus"];
             /**
@@ -3777,10 +4223,12 @@ export interface components {
         };
         /** @description Tag keys or values. */
         TagsResponse: {
-            /** @description There are more; narrow the list with a longer prefix. */
+            /** @description There are more. */
             more?: boolean;
-            /** @description At most 100 keys or values, sorted. */
+            /** @description At most 100 keys or values, sorted. Shorter ones are on earlier pages. */
             names?: string[];
+            /** @description The value of `after` for the next page, or empty after the last page. */
+            next?: string;
         };
         /** @description One page of the list of terminals. */
         TargetsPage: {
@@ -3800,6 +4248,8 @@ export interface components {
              */
             edge?: string;
             id?: string;
+            /** @description A language tag such as `pt-BR`. Empty if the terminal has none. */
+            language?: string;
             /** @description Absent if no connection is recorded. */
             lastConnection?: components["schemas"]["LastConnection"];
             /** @description Absent if no refused CONNECT is recorded. */
@@ -3817,6 +4267,8 @@ export interface components {
             online?: boolean;
             /** @description The terminal or its alias is on the opt-out list. */
             optedOut?: boolean;
+            /** @description The categories that the terminal or its alias has opted out of. */
+            optedOutCategories?: string[];
             /**
              * Format: uint64
              * @description The number of pushes that are pending for the terminal.
@@ -3824,6 +4276,8 @@ export interface components {
             owed?: string;
             /** @description Who may log in as the terminal, as text. If empty, the first user to log in becomes the owner. */
             owner?: string;
+            /** @description Local hours such as `22:00-07:00`, or `off`. Empty if the app's default applies. */
+            quietHours?: string;
             /** Format: uint64 */
             registeredAtMs?: string;
             /** @description The terminal has a persistent session. */
@@ -3836,6 +4290,8 @@ export interface components {
             tags?: {
                 [key: string]: string;
             };
+            /** @description An IANA time zone. Empty if the app's default applies. */
+            timeZone?: string;
             /** @description Absent if the terminal has no wake address. */
             wakeAddress?: components["schemas"]["WakeAddress"];
         };
@@ -3893,6 +4349,15 @@ export interface components {
             service?: string;
             /** @description The response as text, for people. */
             words?: string;
+        };
+        /** @description The content of a push in one language. Set `notification` if the push has one, and otherwise `payload` or `text`. */
+        Text: {
+            /** @description The translated notification. It takes the link, the image and the values of `data` that it lacks from the push's. */
+            notification?: components["schemas"]["Notification"];
+            /** @description The translated payload. */
+            payload?: string;
+            /** @description The payload as UTF-8 text, instead of `payload`. */
+            text?: string;
         };
         /** @description The receipts of one interval. */
         TimelinePoint: {
@@ -4017,6 +4482,13 @@ export interface components {
             app?: string;
             /** @description The registered terminals to change. It must not use `topic`. */
             audience?: components["schemas"]["Audience"];
+            /** @description A BCP 47 language tag such as `pt-BR`. Empty removes the language; absent keeps it. */
+            language?: string;
+            /**
+             * @description The local hours in which only urgent pushes are delivered, such as `22:00-07:00`, or `off`. Empty returns to the
+             *     app's default; absent keeps them.
+             */
+            quietHours?: string;
             /** @description The keys of the tags to remove. */
             removeTags?: string[];
             /** @description Values to remove from tags. */
@@ -4027,6 +4499,8 @@ export interface components {
             setTags?: {
                 [key: string]: string;
             };
+            /** @description An IANA time zone such as `Europe/Berlin`. Empty returns to the app's default; absent keeps it. */
+            timeZone?: string;
         };
         /** @description The result of an update. */
         UpdateTerminalsResponse: {
@@ -4219,6 +4693,46 @@ export interface components {
 }
 export type $defs = Record<string, never>;
 export interface operations {
+    Terminals_ListAliases: {
+        parameters: {
+            query?: {
+                /** @description The app's name. Empty means the app `default`. */
+                app?: string;
+                /** @description Only the aliases that begin with this. */
+                prefix?: string;
+                /** @description Continues after this alias: the `next` of the previous page. */
+                after?: string;
+                /** @description The maximum number of users, up to 1,000. 0 means 1,000. */
+                limit?: number;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The response. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["AliasesPage"];
+                };
+            };
+            /** @description The call failed. */
+            default: {
+                headers: {
+                    /** @description The seconds to wait before retrying the call. */
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Error"];
+                };
+            };
+        };
+    };
     Apps_List: {
         parameters: {
             query?: {
@@ -4422,12 +4936,23 @@ export interface operations {
             content: {
                 "application/json": {
                     /**
+                     * @description ALIAS_CHANGE_UNSPECIFIED: Leaves the setting as it is.
+                     *     KEEP: The terminal keeps its pending pushes, credentials and session. This is the default.
+                     *     LOGOUT: The previous user is signed out, as by `SignOut`.
+                     * @enum {string}
+                     */
+                    aliasChange?: "ALIAS_CHANGE_UNSPECIFIED" | "KEEP" | "LOGOUT";
+                    /** @description Sets the IANA time zone of terminals that have none. Empty returns to UTC. */
+                    defaultTimeZone?: string;
+                    /**
                      * @description DENIED_PUBLISH_UNSPECIFIED: In a request: no change.
                      *     DISCONNECT: The default: the connection is closed if MQTT has no way to refuse the message.
                      *     DROP: The connection stays open, and an MQTT 3 client gets its usual acknowledgement.
                      * @enum {string}
                      */
                     deniedPublish?: "DENIED_PUBLISH_UNSPECIFIED" | "DISCONNECT" | "DROP";
+                    /** @description Sets the quiet hours of terminals that have none of their own, such as `22:00-07:00`. Empty or `off` removes them. */
+                    quietHours?: string;
                     quotas?: components["schemas"]["Quotas"];
                     /**
                      * @description UNKNOWN_IDS_UNSPECIFIED: In a request: no change.
@@ -4805,6 +5330,49 @@ export interface operations {
                 };
                 content: {
                     "application/json": components["schemas"]["CampaignStatus"];
+                };
+            };
+            /** @description The call failed. */
+            default: {
+                headers: {
+                    /** @description The seconds to wait before retrying the call. */
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Error"];
+                };
+            };
+        };
+    };
+    Archive_Campaigns: {
+        parameters: {
+            query?: {
+                /** @description The app's name. Empty means the app `default`. */
+                app?: string;
+                /** @description Only labels with this key, such as `campaign`. */
+                key?: string;
+                /** @description Only campaigns whose newest push has a lower id. Pass `next` of the previous page. */
+                before?: string;
+                /**
+                 * @description The number of campaigns: at most 100, and 0 means 100. Campaigns with the same newest push stay on one page, which
+                 *     may therefore have up to 7 more.
+                 */
+                limit?: number;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The response. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["CampaignsPage"];
                 };
             };
             /** @description The call failed. */
@@ -5446,6 +6014,46 @@ export interface operations {
             };
         };
     };
+    Archive_Funnel: {
+        parameters: {
+            query?: {
+                /** @description The app's name. Empty means the app `default`. */
+                app?: string;
+                /** @description The push's id. Give either this or `label`. */
+                push?: string;
+                /** @description The campaign's label, as `KEY=VALUE`. */
+                label?: string;
+                /** @description `terminal` (the default) or `user` selects what is counted. `language` and `channel` count terminals, and add `rows`. */
+                by?: string;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The response. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["FunnelResponse"];
+                };
+            };
+            /** @description The call failed. */
+            default: {
+                headers: {
+                    /** @description The seconds to wait before retrying the call. */
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Error"];
+                };
+            };
+        };
+    };
     Diagnosis_History: {
         parameters: {
             query?: {
@@ -5833,6 +6441,8 @@ export interface operations {
                 app?: string;
                 /** @description `next` of the previous page. Empty for the first page. */
                 after?: string;
+                /** @description The category whose list is returned. Empty means the general list. */
+                category?: string;
             };
             header?: never;
             path?: never;
@@ -5950,7 +6560,7 @@ export interface operations {
                 /**
                  * @description A state that at least one terminal is in (`expired`), or a state compared by `<`, `<=`, `=`, `>=` or `>` with a
                  *     number or a share of the audience (`pending=0`, `dropped>1%`). `displayed` and `opened` also work. With `terminal`,
-                 *     a state without a comparison is the state of that terminal.
+                 *     a state without a comparison is the state of that terminal. A push with `audience_unknown` never matches.
                  */
                 state?: string;
                 /** @description Only the push with this idempotency key. */
@@ -5959,6 +6569,8 @@ export interface operations {
                 before?: string;
                 /** @description The maximum number of pushes. For `List`, 0 means all. For `ListPage`, at most 1,000, and 0 means 1,000. */
                 limit?: number;
+                /** @description Only pushes of this kind. */
+                kind?: "LIST_KIND_ANY" | "LIST_KIND_BACK_END" | "LIST_KIND_CAMPAIGN" | "LIST_KIND_SCHEDULED" | "LIST_KIND_HELD" | "LIST_KIND_TERMINAL";
             };
             header?: never;
             path?: never;
@@ -6544,7 +7156,7 @@ export interface operations {
                 /**
                  * @description A state that at least one terminal is in (`expired`), or a state compared by `<`, `<=`, `=`, `>=` or `>` with a
                  *     number or a share of the audience (`pending=0`, `dropped>1%`). `displayed` and `opened` also work. With `terminal`,
-                 *     a state without a comparison is the state of that terminal.
+                 *     a state without a comparison is the state of that terminal. A push with `audience_unknown` never matches.
                  */
                 state?: string;
                 /** @description Only the push with this idempotency key. */
@@ -6553,6 +7165,8 @@ export interface operations {
                 before?: string;
                 /** @description The maximum number of pushes. For `List`, 0 means all. For `ListPage`, at most 1,000, and 0 means 1,000. */
                 limit?: number;
+                /** @description Only pushes of this kind. */
+                kind?: "LIST_KIND_ANY" | "LIST_KIND_BACK_END" | "LIST_KIND_CAMPAIGN" | "LIST_KIND_SCHEDULED" | "LIST_KIND_HELD" | "LIST_KIND_TERMINAL";
             };
             header?: never;
             path?: never;
@@ -6744,6 +7358,8 @@ export interface operations {
                 key?: string;
                 /** @description Only keys or values with this prefix. */
                 prefix?: string;
+                /** @description Continues a list. Pass `next` of the previous page. */
+                after?: string;
             };
             header?: never;
             path?: never;
@@ -7162,6 +7778,58 @@ export interface operations {
             };
         };
     };
+    Terminals_RenewCredential: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description The terminal's MQTT client id. */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: {
+            content: {
+                "application/json": {
+                    /** @description The app's name. Empty means the app `default`. */
+                    app?: string;
+                    /** @description The topics that the terminal may publish to. */
+                    publish?: components["schemas"]["Filters"];
+                    /** @description The topics that the terminal may subscribe to. Only a token for all apps can grant `$SYS`. */
+                    subscribe?: components["schemas"]["Filters"];
+                    /**
+                     * Format: uint64
+                     * @description How long the credential is valid. 0 means 24 hours.
+                     */
+                    ttlS?: string;
+                    /** @description The user who must be signed in on the terminal. */
+                    user?: string;
+                };
+            };
+        };
+        responses: {
+            /** @description The response. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Credential"];
+                };
+            };
+            /** @description The call failed. */
+            default: {
+                headers: {
+                    /** @description The seconds to wait before retrying the call. */
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Error"];
+                };
+            };
+        };
+    };
     Terminals_Revoke: {
         parameters: {
             query?: never;
@@ -7236,6 +7904,129 @@ export interface operations {
                 };
                 content: {
                     "application/json": components["schemas"]["SetOwnerResponse"];
+                };
+            };
+            /** @description The call failed. */
+            default: {
+                headers: {
+                    /** @description The seconds to wait before retrying the call. */
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Error"];
+                };
+            };
+        };
+    };
+    Terminals_SignIn: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description The terminal's MQTT client id. */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: {
+            content: {
+                "application/json": {
+                    /** @description The app's name. Empty means the app `default`. */
+                    app?: string;
+                    /** @description A language tag, such as `pt-BR`. Empty removes the language; absent keeps it. */
+                    language?: string;
+                    /** @description The topics that the terminal may publish to. */
+                    publish?: components["schemas"]["Filters"];
+                    /** @description The user's quiet hours, such as `22:00-07:00`. Empty removes them; absent keeps those of the same user. */
+                    quietHours?: string;
+                    /**
+                     * Format: uint64
+                     * @description The caller's time at its first attempt, in milliseconds since the Unix epoch. The call fails with
+                     *     `SIGN_IN_OUTDATED` if it would undo a sign-in or sign-out with a later time. 0 skips this check.
+                     */
+                    requestedAtMs?: string;
+                    /** @description The topics that the terminal may subscribe to. Only a token for all apps can grant `$SYS`. */
+                    subscribe?: components["schemas"]["Filters"];
+                    /** @description Tags with several values. They count as part of `tags`. */
+                    tagLists?: {
+                        [key: string]: components["schemas"]["TagValues"];
+                    };
+                    /** @description The user's tags. They replace the tags with the same keys, and are removed when the user leaves. Other tags stay. */
+                    tags?: {
+                        [key: string]: string;
+                    };
+                    /** @description A time zone, such as `Europe/Berlin`. Empty removes the zone; absent keeps it. */
+                    timeZone?: string;
+                    /**
+                     * Format: uint64
+                     * @description How long the credential is valid. 0 means 24 hours.
+                     */
+                    ttlS?: string;
+                    /** @description The user, who becomes the terminal's alias. */
+                    user?: string;
+                };
+            };
+        };
+        responses: {
+            /** @description The response. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["SignInResponse"];
+                };
+            };
+            /** @description The call failed. */
+            default: {
+                headers: {
+                    /** @description The seconds to wait before retrying the call. */
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Error"];
+                };
+            };
+        };
+    };
+    Terminals_SignOut: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description The terminal's MQTT client id. */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: {
+            content: {
+                "application/json": {
+                    /** @description The app's name. Empty means the app `default`. */
+                    app?: string;
+                    /**
+                     * Format: uint64
+                     * @description As in `SignInRequest`.
+                     */
+                    requestedAtMs?: string;
+                    /**
+                     * @description The user to sign out. If the terminal has another user by now, the call succeeds and changes nothing. Empty signs
+                     *     out any user.
+                     */
+                    user?: string;
+                };
+            };
+        };
+        responses: {
+            /** @description The response. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["SignOutResponse"];
                 };
             };
             /** @description The call failed. */

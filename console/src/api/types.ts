@@ -8,11 +8,16 @@ type MayBeAbsent =
   | 'contentType'
   | 'disk'
   | 'drains'
+  | 'fallback'
   | 'leader'
+  | 'openRate'
+  | 'options'
+  | 'plan'
   | 'properties'
   | 'rebalance'
   | 'release'
-  | 'report';
+  | 'report'
+  | 'wake';
 
 /** The schema calls every field optional, as it is in requests. Answers have all but these few. */
 export type Answer<T> = T extends (infer Item)[]
@@ -24,20 +29,32 @@ export type Answer<T> = T extends (infer Item)[]
     : T;
 
 export type App = Answer<Schemas['App']>;
+export type AuditRecord = Answer<Schemas['AuditRecord']>;
 export type Caller = Answer<Schemas['CallerResponse']>;
 export type ClusterStatus = Answer<Schemas['ClusterStatusResponse']>;
+export type DryRun = Answer<Schemas['DryRunResponse']>;
 export type Finding = Answer<Schemas['Finding']>;
+export type FunnelRow = Answer<Schemas['FunnelRow']>;
 export type History = Answer<Schemas['HistoryResponse']>;
 export type HistoryPoint = Answer<Schemas['HistoryPoint']>;
+export type ListedAlias = Answer<Schemas['ListedAlias']>;
+export type ListedCampaign = Answer<Schemas['ListedCampaign']>;
 export type ListedPush = Answer<Schemas['ListedPush']>;
 export type NodeReport = Answer<Schemas['NodeReport']>;
 export type NodeStatus = Answer<Schemas['NodeStatus']>;
+export type PushContent = Answer<Schemas['PushContent']>;
+export type SavedAudience = Answer<Schemas['SavedAudience']>;
 export type Status = Answer<Schemas['StatusResponse']>;
 export type Terminal = Answer<Schemas['Terminal']>;
 export type TimelinePoint = Answer<Schemas['TimelinePoint']>;
+export type Token = Answer<Schemas['Token']>;
 export type Webhook = Answer<Schemas['Webhook']>;
 
 export type DryRunRequest = Schemas['DryRunRequest'];
+export type Plan = Schemas['Release'];
+export type PushNotification = Schemas['Notification'];
 export type PushRequest = Schemas['PushRequest'];
+export type PushText = Schemas['Text'];
 export type Quotas = Schemas['Quotas'];
 export type Refusal = Schemas['Error'];
+export type WakeForm = NonNullable<Schemas['WakeOptions']['form']>;
