@@ -25,10 +25,21 @@ export async function findPushes(filter: PushFilter, limit: number, callsMax: nu
 export const dryRun = (body: DryRunRequest, signal?: AbortSignal) =>
   answer(api.POST('/v1/pushes:dryRun', { body, signal }));
 
+export const pushStatus = (app: string, push: string, signal?: AbortSignal) =>
+  answer(api.GET('/v1/pushes/{push}', { params: { path: { push }, query: { app } }, signal }));
+
+export const pushContent = (app: string, push: string, signal: AbortSignal) =>
+  answer(api.GET('/v1/pushes/{push}/content', { params: { path: { push }, query: { app } }, signal }));
+
+export const readFunnel = (query: paths['/v1/funnel']['get']['parameters']['query'], signal: AbortSignal) =>
+  answer(api.GET('/v1/funnel', { params: { query }, signal }));
+
+export class OutcomeUnknown extends Error {}
+
 function reassure(error: unknown): never {
   if (error instanceof ApiError && error.reason !== 'OUTCOME_UNKNOWN' && ![0, 502, 504].includes(error.status))
     throw error;
-  throw new Error(
+  throw new OutcomeUnknown(
     'It is not known whether the push was accepted. Send it again unchanged from this tab; it will not be duplicated.',
   );
 }

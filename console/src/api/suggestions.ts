@@ -1,4 +1,5 @@
 import { OPERATORS, pair, quote, TERMS, type Context, type Suggestion } from '../lib/audience';
+import { plural } from '../lib/format';
 import { answer, api } from './client';
 import { terminalsByPrefix } from './terminals';
 
@@ -15,11 +16,19 @@ export async function suggest(app: string, context: Context, signal: AbortSignal
       return fitting(OPERATORS);
     case 'tagKey':
       return (await tags()).map((key) => ({ insert: `${quote(key)}=` }));
+    case 'has':
+      return (await tags()).map((key) => ({ insert: `${quote(key)} ` }));
     case 'tagValue':
       return (await tags(context.key)).map((value) => ({ insert: `${quote(value)} ` }));
     case 'terminal': {
       const { terminals } = await terminalsByPrefix(prefix, { app, limit: 20 }, signal);
       return terminals.map(({ id, alias }) => ({ insert: `${quote(id)} `, hint: alias }));
+    }
+    case 'alias': {
+      const { aliases } = await answer(
+        api.GET('/v1/aliases', { params: { query: { app, prefix, limit: 20 } }, signal }),
+      );
+      return aliases.map(({ alias, devices }) => ({ insert: `${quote(alias)} `, hint: plural(devices, 'device') }));
     }
     case 'saved': {
       const { audiences } = await answer(api.GET('/v1/audiences', { params: { query: { app } }, signal }));
@@ -32,7 +41,7 @@ export async function suggest(app: string, context: Context, signal: AbortSignal
       );
       return fitting([
         ...[...labels].map((label) => ({ insert: `${label} `, hint: 'campaign' })),
-        ...pushes.map(({ status }) => ({ insert: `${status.push} `, hint: status.topic })),
+        ...pushes.map(({ status, preview }) => ({ insert: `${status.push} `, hint: preview || status.topic })),
       ]);
     }
     case 'nothing':

@@ -4,7 +4,7 @@ import { answer, api, nullIf } from './client';
 interface Page {
   app: string;
   after?: string;
-  limit: number;
+  limit?: number;
 }
 
 /** A page of the terminals whose ids begin with `prefix`. */

@@ -4,11 +4,15 @@ export const quote = (value: string) =>
 
 export const pair = (key: string, value: string) => `${quote(key)}=${quote(value)}`;
 
-/** Who has a push, or one of a campaign, and has not opened it. */
-export const unopened = (pushOrLabel: string) => `delivered:${pushOrLabel} and not opened:${pushOrLabel}`;
+/** All devices of the users who received a push, or one of a campaign, and opened it on none. */
+export const unopened = (pushOrLabel: string) => `users(delivered:${pushOrLabel}) and not users(opened:${pushOrLabel})`;
+
+/** Whether an audience changes as terminals receive or open another push. */
+export const dependsOnStatus = (text: string): boolean =>
+  /(^|[\s(])(delivered|pending|displayed|opened|woken|unwakeable|handed-over):/.test(text);
 
 export type Wanted =
-  | { kind: 'term' | 'operator' | 'tagKey' | 'saved' | 'terminal' | 'push' | 'nothing' }
+  | { kind: 'term' | 'operator' | 'tagKey' | 'has' | 'alias' | 'saved' | 'terminal' | 'push' | 'nothing' }
   | { kind: 'tagValue'; key: string };
 
 /** What may be written at the caret. A completion replaces `from` up to `to`, and begins with `prefix`. */
@@ -23,7 +27,7 @@ export const unquote = (text: string) => (text.startsWith('"') ? text.slice(1).r
 
 /** A bare `model=phone` is taken as `tag:model=phone`. */
 export const withBareTags = (text: string) =>
-  text.replace(TOKEN, (word) => (!/^[a-z]+:/.test(word) && TAG_KEY.test(`tag:${word}`) ? `tag:${word}` : word));
+  text.replace(TOKEN, (word) => (!/^[a-z-]+:/.test(word) && TAG_KEY.test(`tag:${word}`) ? `tag:${word}` : word));
 
 export function contextAt(text: string, caret: number): Context {
   const tokens = [...text.matchAll(TOKEN)].map((match) => ({
@@ -47,6 +51,8 @@ export function contextAt(text: string, caret: number): Context {
   if (ids) return after(ids[0], { kind: 'terminal' });
   const head = /^[a-z]+:/.exec(typed)?.[0];
   if (head === 'tag:') return after(head, { kind: 'tagKey' });
+  if (head === 'has:') return after(head, { kind: 'has' });
+  if (head === 'alias:') return after(head, { kind: 'alias' });
   if (head === 'saved:') return after(head, { kind: 'saved' });
   if (head) return after(head, { kind: /^(delivered|pending|displayed|opened):/.test(head) ? 'push' : 'nothing' });
 
@@ -65,6 +71,10 @@ export const TERMS: Suggestion[] = [
   { insert: 'tag:', hint: 'with a tag: fw=2.3, fw<2.3' },
   { insert: 'terminal:', hint: 'by id, or several with commas' },
   { insert: 'alias:', hint: 'the terminals of a user' },
+  { insert: 'users(', hint: 'all devices of the users in an audience' },
+  { insert: 'has:', hint: 'with any value for a tag' },
+  { insert: 'language:', hint: 'by language: es,pt' },
+  { insert: 'zone:', hint: 'by time zone: Europe/Berlin' },
   { insert: 'online ', hint: 'connected now' },
   { insert: 'offline ', hint: 'not connected now' },
   { insert: 'topic ', hint: 'subscribers of the topic' },

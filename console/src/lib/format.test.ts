@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { bytes, count, DAY, duration, parseDuration, parseLifetime, percent, relative } from './format';
+import { bytes, count, DAY, dayRange, duration, parseDuration, parseLifetime, percent, relative } from './format';
 
 test('64-bit counts are exact', () => expect(count('18446744073709551615')).toBe('18,446,744,073,709,551,615'));
 
@@ -25,3 +25,9 @@ test('a time is read with its units', () => {
   for (const text of ['', '10', '-1s', '1 month']) expect(() => parseDuration(text, 'Wait')).toThrow(/^Wait/);
   expect(parseLifetime('0s', 'x')).toBe('1');
 });
+
+test('a range of days includes its last day', () =>
+  expect(dayRange('2027-01-31', '2027-01-31')).toEqual({
+    sinceMs: String(new Date(2027, 0, 31).getTime()),
+    untilMs: String(new Date(2027, 1, 1).getTime()),
+  }));

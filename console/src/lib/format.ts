@@ -58,10 +58,19 @@ export function relative(atMs: number, nowMs = now()): string {
 }
 
 const dayAndTime = new Intl.DateTimeFormat('en-GB', { dateStyle: 'medium', timeStyle: 'medium' });
+const withZone = new Intl.DateTimeFormat('en-GB', {
+  day: 'numeric',
+  month: 'short',
+  year: 'numeric',
+  hour: '2-digit',
+  minute: '2-digit',
+  timeZoneName: 'short',
+});
 const timeOnly = new Intl.DateTimeFormat('en-GB', { timeStyle: 'medium' });
 const utcDay = new Intl.DateTimeFormat('en-GB', { dateStyle: 'medium', timeZone: 'UTC' });
 
 export const dateTime = (ms: Numeric) => dayAndTime.format(Number(ms));
+export const zonedTime = (ms: number) => withZone.format(ms);
 export const clock = (ms: Numeric) => timeOnly.format(Number(ms));
 export const day = (ms: Numeric) => utcDay.format(Number(ms));
 
@@ -76,6 +85,25 @@ export function parseDuration(text: string, what: string): number {
   return Math.round(parts.reduce((sum, [, n, unit]) => sum + Number(n) * UNITS[unit!]!, 0));
 }
 
+/** The exact inverse of `parseDuration`. */
+export function formatDuration(ms: Numeric): string {
+  let rest = Number(ms);
+  const parts = Object.entries(UNITS)
+    .reverse()
+    .flatMap(([unit, size]) => {
+      const whole = Math.floor(rest / size);
+      rest %= size;
+      return whole ? [`${whole}${unit}`] : [];
+    });
+  return parts.join(' ') || '0s';
+}
+
 /** A lifetime in whole seconds, for the API, to which 0 would mean its default. */
 export const parseLifetime = (text: string, what: string) =>
   String(Math.max(1, Math.ceil(parseDuration(text, what) / SECOND)));
+
+/** The bounds of a search from one day up to and including another, in the browser's time zone. */
+export function dayRange(from?: string, until?: string): { sinceMs?: string; untilMs?: string } {
+  const bound = (time: string) => (Date.parse(time) > 0 ? String(Date.parse(time)) : undefined);
+  return { sinceMs: from && bound(`${from}T00:00`), untilMs: until && bound(`${until}T24:00`) };
+}

@@ -1,4 +1,6 @@
 import type { Status } from '../api/types';
+import { count } from './format';
+import { now } from './now';
 
 /** In the order of the bar. They add up to the audience. */
 export const STATES = ['delivered', 'sent', 'pending', 'expired', 'cancelled', 'collapsed', 'dropped'] as const;
@@ -39,10 +41,24 @@ export function phaseOf(status: Status): { word: string; tone: Tone } {
   if (release?.phase === 'HALTED') return { word: 'Halted', tone: 'bad' };
   if (status.recalled) return { word: 'Recalled', tone: 'plain' };
   if (release?.phase === 'HELD' || release?.phase === 'HELD_LOW') return { word: 'Held', tone: 'warn' };
+  if (isWaitingForDevice(status)) return { word: 'Awaits device', tone: 'busy' };
   if (release?.phase === 'WAITING_FOR_TIME')
     return { word: release.released === '0' ? 'Scheduled' : 'Releasing', tone: 'busy' };
-  if (status.pending !== '0') return { word: 'In progress', tone: 'busy' };
+  if (status.pending !== '0' || status.audienceUnknown) return { word: 'In progress', tone: 'busy' };
   const all =
     status.audience !== '0' && amount(status, 'delivered') + amount(status, 'sent') === Number(status.audience);
   return all ? { word: 'Complete', tone: 'good' } : { word: 'Settled', tone: 'plain' };
+}
+
+export const isWaitingForDevice = ({ waitsForDevice, release }: Status): boolean =>
+  waitsForDevice && Number(release?.nextAtMs ?? 0) <= now();
+
+/** Whether a push is scheduled or held, and has gone to nobody yet. */
+export const isUnreleased = ({ recalled, release }: Status): boolean =>
+  !recalled && release?.released === '0' && ['WAITING_FOR_TIME', 'HELD'].includes(release.phase);
+
+/** The size of an audience, of which all or a part may not be evaluated yet. */
+export function sizeOf({ audience, audienceUnknown }: Status): string {
+  if (!audienceUnknown) return count(audience);
+  return audience === '0' ? 'Unknown' : `${count(audience)}+`;
 }

@@ -4,17 +4,19 @@ import { suggest } from '../api/suggestions';
 import { complete, contextAt, type Suggestion } from '../lib/audience';
 import { usePoll } from '../lib/poll';
 import { useSession } from '../lib/session';
+import { visible } from '../lib/text';
 import { Labelled } from './Field';
 
 interface Props {
   label: string;
   hint?: ComponentChildren;
+  name?: string;
   value: string;
   onValue: (value: string) => void;
   required?: boolean;
 }
 
-export function AudienceInput({ label, hint, value, onValue, required }: Props) {
+export function AudienceInput({ label, hint, name, value, onValue, required }: Props) {
   const { app } = useSession();
   const list = useId();
   const input = useRef<HTMLInputElement>(null);
@@ -54,6 +56,8 @@ export function AudienceInput({ label, hint, value, onValue, required }: Props) 
       accept(chosen);
       event.preventDefault();
     } else if (['Escape', 'Enter', 'ArrowLeft', 'ArrowRight', 'Home', 'End'].includes(event.key)) {
+      // Escape closes the list, and not also a dialog around it.
+      if (event.key === 'Escape' && options.length) event.preventDefault();
       moveTo(null);
     }
   }
@@ -66,11 +70,12 @@ export function AudienceInput({ label, hint, value, onValue, required }: Props) 
             {...control}
             ref={input}
             type="text"
+            name={name}
             class="mono"
             role="combobox"
             value={value}
             required={required}
-            placeholder="tag:region=north and online"
+            placeholder="plan=plus and language:es"
             autocomplete="off"
             autocapitalize="off"
             spellcheck={false}
@@ -102,7 +107,7 @@ export function AudienceInput({ label, hint, value, onValue, required }: Props) 
                 aria-selected={index === active}
                 onClick={() => accept(option)}
               >
-                <span class="mono">{option.insert}</span> <small>{option.hint}</small>
+                <span class="mono">{visible(option.insert)}</span> <small>{option.hint}</small>
               </li>
             ))}
           </ul>

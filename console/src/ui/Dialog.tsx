@@ -3,6 +3,7 @@ import { useId, useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { submitted, type Values } from '../lib/form';
 import { useTask } from '../lib/hooks';
 import { refreshAll } from '../lib/poll';
+import { visible } from '../lib/text';
 import { Failure } from './Notice';
 import { toast } from './Toast';
 
@@ -47,7 +48,7 @@ export function Dialog({ title, confirm, danger, children, run, onClose }: Quest
       onCancel={(event) => stays && event.preventDefault()}
     >
       <form class="stack" onSubmit={submitted((values) => result || task.run(() => act(values)))}>
-        <h2 id={id}>{title}</h2>
+        <h2 id={id}>{visible(title)}</h2>
         {result || children}
         <Failure error={task.error} />
         <div class="row end">

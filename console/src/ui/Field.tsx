@@ -22,33 +22,63 @@ export function Labelled({ label, hint, children }: Pick<Common, 'label' | 'hint
   );
 }
 
-interface FieldProps extends Common {
+interface Prose {
+  dir?: 'auto';
+  lang?: string;
+  spellcheck?: boolean;
+}
+
+interface FieldProps extends Common, Prose {
   ref?: Ref<HTMLInputElement>;
-  type?: 'text' | 'password' | 'number' | 'url' | 'datetime-local';
+  type?: 'text' | 'password' | 'number' | 'url' | 'date' | 'datetime-local';
   defaultValue?: string;
   placeholder?: string;
   required?: boolean;
   min?: number;
   max?: number;
+  step?: number;
+  suggestions?: string[];
 }
 
-export function Field({ label, hint, onValue, type = 'text', ...input }: FieldProps) {
+export function Field({ label, hint, onValue, type = 'text', spellcheck = false, suggestions, ...input }: FieldProps) {
   return (
     <Labelled label={label} hint={hint}>
       {(control) => (
-        <input
-          {...control}
-          {...input}
-          type={type as 'text'}
-          autocomplete="off"
-          autocapitalize="off"
-          spellcheck={false}
-          onInput={(event) => onValue?.(event.currentTarget.value)}
-        />
+        <>
+          <input
+            {...control}
+            {...input}
+            type={type as 'text'}
+            list={suggestions && `${control.id}-list`}
+            autocomplete="off"
+            autocapitalize={spellcheck ? 'sentences' : 'off'}
+            spellcheck={spellcheck}
+            onInput={(event) => onValue?.(event.currentTarget.value)}
+          />
+          {suggestions && (
+            <datalist id={`${control.id}-list`}>
+              {suggestions.map((value) => (
+                <option key={value} value={value} />
+              ))}
+            </datalist>
+          )}
+        </>
       )}
     </Labelled>
   );
 }
+
+interface TextAreaProps extends Common, Prose {
+  rows: number;
+  class?: string;
+  'aria-invalid'?: boolean;
+}
+
+export const TextArea = ({ label, hint, onValue, ...area }: TextAreaProps) => (
+  <Labelled label={label} hint={hint}>
+    {(control) => <textarea {...control} {...area} onInput={(event) => onValue?.(event.currentTarget.value)} />}
+  </Labelled>
+);
 
 export type Options<T extends string = string> = readonly (readonly [value: T, text: string])[];
 

@@ -2,6 +2,7 @@ import type { ComponentChildren } from 'preact';
 import { capitalised } from '../lib/format';
 import type { Polled } from '../lib/poll';
 import type { Tone } from '../lib/states';
+import { visible } from '../lib/text';
 
 export const Notice = ({ tone, children }: { tone: Tone; children: ComponentChildren }) => (
   <div class={`notice ${tone}`}>{children}</div>
@@ -11,10 +12,11 @@ export const Empty = ({ children }: { children: ComponentChildren }) => <p class
 
 /** Words of the server, which may quote what users wrote. Further lines point to a mistake in it. */
 export function Words({ text }: { text: string }) {
-  const [first = '', ...further] = text.split('\n');
+  const [first = '', ...further] = visible(text).split('\n');
+  const sentence = /^[a-z]+[ ,:;]/.test(first) ? capitalised(first) : first;
   return (
     <>
-      {/^[a-z]+[ ,:;]/.test(first) ? capitalised(first) : first}
+      {sentence.split(/`([^`]+)`/).map((part, index) => (index % 2 ? <code key={index}>{part}</code> : part))}
       {further.length > 0 && <pre tabIndex={0}>{further.join('\n')}</pre>}
     </>
   );

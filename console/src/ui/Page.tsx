@@ -1,6 +1,7 @@
 import type { ComponentChildren } from 'preact';
 import { useLayoutEffect } from 'preact/hooks';
 import { href } from '../lib/router';
+import { visible } from '../lib/text';
 
 export const focusPage = () => document.querySelector('h1')?.focus({ preventScroll: true });
 
@@ -15,7 +16,7 @@ interface PageProps {
 
 export function Page({ title, parent, badge, lead, actions, children }: PageProps) {
   useLayoutEffect(() => {
-    document.title = `${title} · Carillon`;
+    document.title = `${visible(title)} · Carillon`;
     scrollTo(0, 0);
     if (document.activeElement?.tagName !== 'SELECT') focusPage();
   }, [title]);
@@ -30,7 +31,7 @@ export function Page({ title, parent, badge, lead, actions, children }: PageProp
                 {parent[0]}
               </a>
             )}
-            <h1 tabIndex={-1}>{title}</h1>
+            <h1 tabIndex={-1}>{visible(title)}</h1>
             {badge}
           </div>
           {lead && <p class="muted">{lead}</p>}

@@ -1,12 +1,12 @@
 import { capitalised, count, percent } from '../lib/format';
 import { amount, MARKS, REPORTS, STATES, type Counts, type Outcome } from '../lib/states';
 
-export function StateBar({ counts, large }: { counts: Counts; large?: boolean }) {
+export function StateBar({ counts, large }: { counts: Counts & { audienceUnknown?: boolean }; large?: boolean }) {
   const total = STATES.reduce((sum, state) => sum + amount(counts, state), 0);
   const words =
     STATES.filter((state) => amount(counts, state))
       .map((state) => `${count(amount(counts, state))} ${state}`)
-      .join(', ') || 'no terminals';
+      .join(', ') || (counts.audienceUnknown ? 'audience unknown' : 'no terminals');
   return (
     <div class={large ? 'states large' : 'states'} role="img" aria-label={words} title={words}>
       {STATES.map((state) => (
@@ -41,7 +41,11 @@ export function StateCounts({ counts, chosen, onChoose }: CountsProps) {
           onClick={() => onChoose(outcome)}
         >
           <StateName state={outcome} /> <strong>{count(amount(counts, outcome))}</strong>{' '}
-          <small>{percent(amount(counts, outcome), counts.audience)}</small>
+          <small>
+            {REPORTS.some((report) => report === outcome)
+              ? 'reported'
+              : percent(amount(counts, outcome), counts.audience)}
+          </small>
         </button>
       ))}
     </div>

@@ -4,7 +4,7 @@ import { Empty } from './Notice';
 export interface Column<Row> {
   head: string;
   cell: (row: Row) => ComponentChildren;
-  /** Any of: `number`, `tight` (one line), `bar`, `wide` (left out on phones), `actions` (no visible head). */
+  /** Any of: `number`, `tight` (one line), `bar`, `wide` (not on phones), `roomy` (nor tablets), `actions`. */
   class?: string;
 }
 

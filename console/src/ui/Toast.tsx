@@ -1,4 +1,5 @@
 import { createStore, useStore } from '../lib/store';
+import { visible } from '../lib/text';
 
 const message = createStore('');
 let timer: number | undefined;
@@ -13,7 +14,7 @@ export function Toast() {
   const text = useStore(message);
   return (
     <div class="toast" role="status">
-      {text && <p>{text}</p>}
+      {text && <p>{visible(text)}</p>}
     </div>
   );
 }

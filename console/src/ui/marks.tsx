@@ -2,6 +2,7 @@ import type { ComponentChildren } from 'preact';
 import { dateTime, relative, type Numeric } from '../lib/format';
 import { href } from '../lib/router';
 import type { Tone } from '../lib/states';
+import { visible } from '../lib/text';
 
 export const Badge = ({ tone, children }: { tone: Tone; children: ComponentChildren }) => (
   <span class={`badge ${tone}`}>{children}</span>
@@ -15,14 +16,23 @@ export const Time = ({ ms }: { ms: Numeric }) => (
 
 export const TerminalLink = ({ id }: { id: string }) => (
   <a class="id" href={href(['terminals', id])}>
-    {id}
+    {visible(id)}
   </a>
 );
 
+export const UserLink = ({ alias }: { alias: string }) => (
+  <a class="id" href={href(['users', alias])}>
+    {visible(alias)}
+  </a>
+);
+
+/** A topic, key or expression, in which every character matters. */
+export const Literal = ({ text }: { text: string }) => <span class="mono">{visible(text)}</span>;
+
 export const Chip = ({ to, name, value }: { to?: string; name: string; value: string }) => (
   <a class="chip" href={to}>
-    <span>{name}=</span>
-    {value}
+    <span>{visible(name)}=</span>
+    {visible(value)}
   </a>
 );
 
