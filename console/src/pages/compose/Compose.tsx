@@ -1,90 +1,51 @@
-import { useEffect, useState } from 'preact/hooks';
-import { dryRun } from '../../api/pushes';
-import { login } from '../../api/token';
-import { submitted } from '../../lib/form';
-import { plural } from '../../lib/format';
-import { useTask } from '../../lib/hooks';
-import { go, setQuery, useRoute } from '../../lib/router';
+import { useLayoutEffect } from 'preact/hooks';
+import { pushContent, pushStatus } from '../../api/pushes';
+import type { Query } from '../../lib/hash';
+import { usePoll } from '../../lib/poll';
+import { setQuery, useRoute } from '../../lib/router';
 import { useSession } from '../../lib/session';
-import { AudienceInput } from '../../ui/AudienceInput';
-import { Card } from '../../ui/Card';
-import { Icon } from '../../ui/Icon';
-import { Failure } from '../../ui/Notice';
+import { Loaded } from '../../ui/Notice';
 import { Page } from '../../ui/Page';
-import { Delivery } from './Delivery';
-import { EMPTY, requestOf, type Draft } from './draft';
-import { Message } from './Message';
-import { Reach, useReach } from './Reach';
-import { Review, type Reviewed } from './Review';
-import { Trial } from './Trial';
+import { copyOf, reminderOf } from './copy';
+import { EMPTY, type Draft } from './draft';
+import { Editor } from './Editor';
+import { loadDraft } from './storage';
 
-/** By app. A draft outlives a look at another page and the end of a token, but not logging out. */
-const drafts = new Map<string, Draft>();
-login.subscribe(({ token, ended }) => token || ended || drafts.clear());
+/** The draft that a link to Compose asks for, and the unsent one that it displaces. */
+async function open(app: string, query: Query, signal: AbortSignal): Promise<{ initial: Draft; displaced?: Draft }> {
+  const { to, topic, labels, remind, duplicate, edit } = query;
+  const given = { ...(to && { audience: to }), ...(topic && { topic }), ...(labels && { labels }) };
+  const stored = loadDraft(app);
+  const source = remind ?? duplicate ?? edit;
+  if (!source) {
+    // A push to somebody else must not recall the push that was being edited.
+    return to && stored.replaces
+      ? { initial: { ...EMPTY, ...given }, displaced: stored }
+      : { initial: { ...stored, ...given } };
+  }
+
+  const status = await pushStatus(app, source, signal);
+  if (remind) return { initial: { ...reminderOf(status), ...given }, displaced: stored };
+  const copy = copyOf(status, await pushContent(app, source, signal));
+  return { initial: duplicate ? { ...copy, at: '' } : { ...copy, replaces: source }, displaced: stored };
+}
 
 export function Compose() {
   const { app } = useSession();
-  const { to, topic, labels } = useRoute().query;
-  const [draft, setDraft] = useState<Draft>({
-    ...(drafts.get(app) ?? EMPTY),
-    ...(to && { audience: to }),
-    ...(topic && { topic }),
-    ...(labels && { labels }),
-  });
-  const [reviewed, setReviewed] = useState<Reviewed>();
-  const reach = useReach(draft);
-  const task = useTask();
-  const edit = (changes: Partial<Draft>) => setDraft((draft) => ({ ...draft, ...changes }));
-
-  useEffect(() => void drafts.set(app, draft), [draft]);
-  useEffect(() => setQuery({ to: '', topic: '', labels: '' }), []);
-
-  async function review() {
-    const request = { ...requestOf(draft), app };
-    const { audience } = await dryRun({ app, audience: request.audience, topic: request.topic });
-    setReviewed({ draft, request, audience });
-  }
-
-  function onSent(push: string) {
-    drafts.delete(app);
-    go(['pushes', push]);
-  }
+  const { query } = useRoute();
+  const opened = usePoll<Awaited<ReturnType<typeof open>>>(
+    async (signal, last) => last ?? open(app, query, signal),
+    [],
+    0,
+  );
+  useLayoutEffect(() => {
+    // Otherwise a reload would apply the link again, over what was typed since.
+    if (opened.data) setQuery({ to: '', topic: '', labels: '', remind: '', duplicate: '', edit: '' });
+  }, [opened.data]);
 
   return (
     <Page title="Compose" lead={`Create a push in the app ${app}. You review it before it is sent.`}>
-      <div class="compose">
-        <form id="draft" class="stack" onSubmit={submitted(() => task.run(review))}>
-          <div class="card audience">
-            {reach.data && <strong class="size">{plural(reach.data.audience, 'terminal')}</strong>}
-            <AudienceInput
-              label="Audience"
-              required
-              value={draft.audience}
-              onValue={(audience) => edit({ audience })}
-              hint={
-                <>
-                  Combine with <code>and</code>, <code>or</code>, <code>not</code> and parentheses. Press the down arrow
-                  for suggestions.
-                </>
-              }
-            />
-          </div>
-          <Message draft={draft} edit={edit} />
-          <Delivery draft={draft} edit={edit} />
-        </form>
-        <div class="stack">
-          <Card title="Recipients">
-            <Reach {...reach} />
-          </Card>
-          <Trial draft={draft} />
-          <Failure error={task.error} />
-          <button class="primary large" form="draft" aria-disabled={task.busy}>
-            <Icon name="send" />
-            Review and send
-          </button>
-        </div>
-      </div>
-      {reviewed && <Review {...reviewed} onSent={onSent} onClose={() => setReviewed(undefined)} />}
+      <Loaded from={opened}>{(drafts) => <Editor {...drafts} />}</Loaded>
     </Page>
   );
 }

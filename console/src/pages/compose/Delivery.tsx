@@ -1,14 +1,8 @@
+import { ENOUGH, WAKE_FORMS } from '../../lib/options';
 import { Card } from '../../ui/Card';
-import { Check, Field, Segments, Select } from '../../ui/Field';
-import { IconButton } from '../../ui/Icon';
-import type { Edit, StageDraft } from './draft';
+import { Check, Field, Select } from '../../ui/Field';
+import { bindings, type Edit } from './draft';
 
-const PACES = [
-  ['once', 'At once'],
-  ['rate', 'By rate'],
-  ['over', 'Spread'],
-  ['stages', 'In stages'],
-] as const;
 const QOS = [
   ['1', '1: at least once'],
   ['2', '2: exactly once'],
@@ -16,99 +10,65 @@ const QOS = [
 ] as const;
 
 export function Delivery({ draft, edit }: Edit) {
+  const { field, flag } = bindings({ draft, edit });
   return (
-    <Card
-      title="Delivery"
-      aside={<Segments label="Pace" options={PACES} value={draft.pace} onValue={(pace) => edit({ pace })} />}
-    >
-      {draft.pace === 'rate' && (
-        <Field
-          label="Terminals per second"
-          type="number"
-          min={1}
-          required
-          value={draft.perSecond}
-          onValue={(perSecond) => edit({ perSecond })}
-        />
-      )}
-      {draft.pace === 'over' && (
-        <Field label="Spread over" required value={draft.over} onValue={(over) => edit({ over })} />
-      )}
-      {draft.pace === 'stages' && <Stages draft={draft} edit={edit} />}
+    <Card title="Delivery">
       <div class="fields">
-        <Field
-          label="Not before"
-          type="datetime-local"
-          hint="In your time zone. Leave empty to send now."
-          value={draft.at}
-          onValue={(at) => edit({ at })}
-        />
         <Field
           label="Time to live"
           placeholder="Default"
           hint="For example 2h. With 0s, only connected terminals receive the push."
-          value={draft.ttl}
-          onValue={(ttl) => edit({ ttl })}
+          {...field('ttl')}
         />
-        <Select label="QoS" options={QOS} value={draft.qos} onValue={(qos) => edit({ qos })} />
+        <Select
+          label="Devices of a user"
+          options={ENOUGH}
+          hint="If one is enough, the push is withdrawn from the others."
+          {...field('enough')}
+        />
+        <Select label="QoS" options={QOS} {...field('qos')} />
         <Field
           label="Collapse key"
           hint="Replaces older, unsent pushes that have the same key."
-          value={draft.collapseKey}
-          onValue={(collapseKey) => edit({ collapseKey })}
+          {...field('collapseKey')}
         />
       </div>
-      <Check
-        label="Urgent"
-        hint="Overtakes other pushes that are waiting for the same terminal."
-        checked={draft.urgent}
-        onValue={(urgent) => edit({ urgent })}
-      />
-    </Card>
-  );
-}
-
-function Stages({ draft: { stages, halt }, edit }: Edit) {
-  const bind = (index: number, field: keyof StageDraft) => ({
-    required: true,
-    value: stages[index]![field],
-    onValue: (value: string) => edit({ stages: stages.with(index, { ...stages[index]!, [field]: value }) }),
-  });
-
-  function add() {
-    const last = stages.at(-1)!;
-    const upto = Number(last.upto) || 5;
-    edit({ stages: [...stages, { ...last, upto: String(Math.min(5 * upto, Math.floor(50 + upto / 2))) }] });
-  }
-
-  return (
-    <div class="stages">
-      {stages.map((_, index) => (
-        <div key={index} class="stage" role="group" aria-label={`Stage ${index + 1}`}>
-          <Field label="Up to %" {...bind(index, 'upto')} />
-          <Field label="Then wait" {...bind(index, 'wait')} />
-          <Field label="Required % delivered" {...bind(index, 'deliveredMin')} />
-          {stages.length > 1 && (
-            <IconButton
-              icon="close"
-              label={`Remove stage ${index + 1}`}
-              onClick={() => edit({ stages: stages.toSpliced(index, 1) })}
-            />
-          )}
+      <Check label="Wake sleeping devices" hint="Through Web Push, FCM or APNs." {...flag('wake')} />
+      {draft.wake && (
+        <div class="fields inset">
+          <Select label="The wake contains" options={WAKE_FORMS} {...field('wakeForm')} />
+          <Field
+            label="Grace period"
+            placeholder="5s"
+            hint="How long a connected terminal has to acknowledge."
+            {...field('wakeGrace')}
+          />
+          <Field
+            label="Placeholder"
+            placeholder="New notification"
+            hint="Shown if the message cannot be decrypted or fetched."
+            {...field('wakePlaceholder')}
+          />
         </div>
-      ))}
-      <div class="row">
-        <button type="button" class="small" onClick={add}>
-          Add a stage
-        </button>
-        <span class="muted">The remaining terminals follow after the last stage.</span>
-      </div>
+      )}
       <Check
-        label="Recall the push if a stage misses its delivery rate"
-        hint="Otherwise the push is held."
-        checked={halt}
-        onValue={(halt) => edit({ halt })}
+        label="Fall back"
+        hint="Hands those not reached to the app's fallback webhook, for SMS or mail."
+        {...flag('fallback')}
       />
-    </div>
+      {draft.fallback && (
+        <div class="fields inset">
+          <Field label="Hand over after" required {...field('fallbackAfter')} />
+          <Check label="Also those who have not opened the push" {...flag('unlessOpened')} />
+        </div>
+      )}
+      <Check label="Urgent" hint="Ignores quiet hours, and overtakes other pushes." {...flag('urgent')} />
+      <Check
+        label="Wait for a device"
+        hint="For one alias: if the user has no device, their next one gets the push."
+        {...flag('waitForDevice')}
+      />
+      <Check label="Ignore opt-outs" hint="Only for messages that people must get." {...flag('ignoreOptOut')} />
+    </Card>
   );
 }

@@ -1,25 +1,108 @@
 import { toBase64 } from '../../lib/bytes';
 import { bytes } from '../../lib/format';
 import { useTask } from '../../lib/hooks';
+import { NOTIFICATION_TOPIC } from '../../lib/notification';
+import { propertiesInWords } from '../../lib/options';
 import { Card } from '../../ui/Card';
-import { Field, Labelled, Segments } from '../../ui/Field';
-import { Failure } from '../../ui/Notice';
-import { jsonProblem, type Edit } from './draft';
+import { Field, Labelled, Segments, TextArea } from '../../ui/Field';
+import { Failure, Notice } from '../../ui/Notice';
+import { bindings, type Edit, type TextDraft } from './draft';
+import { Languages, type TextEdit } from './Languages';
+import { jsonProblem } from './request';
 
 const FORMATS = [
+  ['notification', 'Notification'],
   ['text', 'Text'],
   ['json', 'JSON'],
   ['file', 'File'],
 ] as const;
 
-/** No request is larger. The cluster judges all that is smaller. */
+/** No request is larger. The cluster checks the size of smaller files. */
 const FILE_BYTES_MAX = 4 * 1024 * 1024;
 
-export function Message({ draft, edit }: Edit) {
-  const reading = useTask();
-  const problem = draft.format === 'json' && draft.text ? jsonProblem(draft.text) : undefined;
+export function Message(props: TextEdit) {
+  const { draft, edit } = props;
+  const { format, properties } = draft;
+  const { field } = bindings(props);
+  const isNotification = format === 'notification';
 
-  async function read(file: File | undefined) {
+  return (
+    <Card title="Message" aside={<Segments label="Format" options={FORMATS} {...field('format')} />}>
+      {format === 'file' ? (
+        <FilePayload {...props} />
+      ) : (
+        <>
+          <Languages {...props} />
+          {isNotification ? <NotificationFields {...props} /> : <TextPayload {...props} />}
+        </>
+      )}
+      <div class="fields">
+        <Field
+          label="Topic"
+          required={!isNotification}
+          placeholder={isNotification ? NOTIFICATION_TOPIC : 'news/today'}
+          {...field('topic')}
+        />
+        {isNotification && (
+          <Field
+            label="Data"
+            placeholder={draft.texts[0]!.data || 'JSON, for the application'}
+            {...bindText(props, 'data')}
+          />
+        )}
+      </div>
+      {properties && (
+        <Notice tone="plain">
+          Copied properties: {propertiesInWords(properties)}
+          <button type="button" class="small" onClick={() => edit({ properties: undefined })}>
+            Remove them
+          </button>
+        </Notice>
+      )}
+    </Card>
+  );
+}
+
+const bindText = ({ draft, edit, text }: TextEdit, name: keyof TextDraft) => ({
+  value: text[name],
+  onValue: (value: string) => edit({ texts: draft.texts.with(draft.texts.indexOf(text), { ...text, [name]: value }) }),
+});
+
+function NotificationFields(props: TextEdit) {
+  const { link, image } = props.draft.texts[0]!;
+  const prose = { dir: 'auto', lang: props.text.language, spellcheck: true } as const;
+  return (
+    <>
+      <Field label="Title" {...prose} {...bindText(props, 'title')} />
+      <TextArea label="Body" rows={2} {...prose} {...bindText(props, 'body')} />
+      <div class="fields">
+        <Field label="Link" type="url" placeholder={link || 'https://'} {...bindText(props, 'link')} />
+        <Field label="Image" type="url" placeholder={image || 'https://'} {...bindText(props, 'image')} />
+      </div>
+    </>
+  );
+}
+
+function TextPayload(props: TextEdit) {
+  const { payload } = props.text;
+  const problem = props.draft.format === 'json' && payload ? jsonProblem(payload) : undefined;
+  return (
+    <TextArea
+      label="Payload"
+      hint={problem ?? bytes(new TextEncoder().encode(payload).length)}
+      class="mono"
+      rows={5}
+      spellcheck={false}
+      aria-invalid={!!problem}
+      {...bindText(props, 'payload')}
+    />
+  );
+}
+
+function FilePayload({ draft, edit }: Edit) {
+  const reading = useTask();
+
+  async function read(file: File | undefined): Promise<void> {
     edit({ file: undefined });
     if (!file) return;
     const { name, type, size } = file;
@@ -29,53 +112,17 @@ export function Message({ draft, edit }: Edit) {
   }
 
   return (
-    <Card
-      title="Message"
-      aside={<Segments label="Format" options={FORMATS} value={draft.format} onValue={(format) => edit({ format })} />}
-    >
-      <div class="fields">
-        <Field
-          label="Topic"
-          required
-          placeholder="news/today"
-          value={draft.topic}
-          onValue={(topic) => edit({ topic })}
-        />
-        <Field
-          label="Labels"
-          placeholder="campaign=spring, team=shop"
-          value={draft.labels}
-          onValue={(labels) => edit({ labels })}
-        />
-      </div>
-      {draft.format === 'file' ? (
-        <>
-          <Labelled label="Payload" hint={draft.file && `${draft.file.name}, ${bytes(draft.file.size)}`}>
-            {(control) => (
-              <input
-                {...control}
-                type="file"
-                onChange={({ currentTarget }) => reading.run(() => read(currentTarget.files?.[0]))}
-              />
-            )}
-          </Labelled>
-          <Failure error={reading.error} />
-        </>
-      ) : (
-        <Labelled label="Payload" hint={problem ?? bytes(new TextEncoder().encode(draft.text).length)}>
-          {(control) => (
-            <textarea
-              {...control}
-              class="mono"
-              rows={5}
-              spellcheck={false}
-              aria-invalid={!!problem}
-              value={draft.text}
-              onInput={(event) => edit({ text: event.currentTarget.value })}
-            />
-          )}
-        </Labelled>
-      )}
-    </Card>
+    <>
+      <Labelled label="Payload" hint={draft.file && `${draft.file.name}, ${bytes(draft.file.size)}`}>
+        {(control) => (
+          <input
+            {...control}
+            type="file"
+            onChange={({ currentTarget }) => reading.run(() => read(currentTarget.files?.[0]))}
+          />
+        )}
+      </Labelled>
+      <Failure error={reading.error} />
+    </>
   );
 }

@@ -1,27 +1,31 @@
 import { dryRun } from '../../api/pushes';
+import type { DryRun } from '../../api/types';
+import { withBareTags } from '../../lib/audience';
 import { count, plural } from '../../lib/format';
 import { useSettled } from '../../lib/hooks';
-import { usePoll } from '../../lib/poll';
+import { usePoll, type Polled } from '../../lib/poll';
 import { useSession } from '../../lib/session';
+import { visible } from '../../lib/text';
 import { TerminalLink } from '../../ui/marks';
 import { Notice, Words } from '../../ui/Notice';
-import type { Draft } from './draft';
 
-const NAMED = 8;
+const NAMED = 4;
 
 /** The size of an audience and some of its members, while it is typed. */
-export function useReach(draft: Draft) {
+export function useReach(audience: string, typedTopic = '', typedCategory = '') {
   const { app } = useSession();
-  const expression = useSettled(draft.audience.trim());
-  const topic = useSettled(/\btopic\b/.test(expression) ? draft.topic.trim() : '');
+  const expression = useSettled(withBareTags(audience.trim()));
+  const topic = useSettled(/\btopic\b/.test(expression) ? typedTopic : '');
+  const category = useSettled(typedCategory.trim());
   return usePoll(
-    async (signal) => (expression ? dryRun({ app, audience: { expression }, topic, sample: NAMED }, signal) : null),
-    [expression, topic],
+    async (signal) =>
+      expression ? dryRun({ app, audience: { expression }, topic, category, sample: NAMED }, signal) : null,
+    [expression, topic, category],
     10_000,
   );
 }
 
-export function Reach({ data, error }: ReturnType<typeof useReach>) {
+export function Reach({ data, error, ignoreOptOut }: Polled<DryRun | null> & { ignoreOptOut: boolean }) {
   return (
     <div class="stack reach">
       <p aria-live="polite">
@@ -45,19 +49,38 @@ export function Reach({ data, error }: ReturnType<typeof useReach>) {
               </li>
             ))}
           </ul>
-          {data.optedOut !== '0' && (
-            <Notice tone="warn">
-              {plural(data.optedOut, 'terminal has', 'terminals have')} opted out and will not receive the push.
-            </Notice>
-          )}
-          {data.unknown.length > 0 && (
-            <Notice tone="warn">
-              Left out because they are not registered: {data.unknown.slice(0, NAMED).join(', ')}
-              {data.unknown.length > NAMED && ` and ${count(data.unknown.length - NAMED)} more`}
-            </Notice>
-          )}
+          <ReachWarnings reach={data} ignoreOptOut={ignoreOptOut} />
         </>
       )}
     </div>
+  );
+}
+
+export function ReachWarnings({
+  reach: { warnings, optedOut, unknown },
+  ignoreOptOut,
+}: {
+  reach: DryRun;
+  ignoreOptOut?: boolean;
+}) {
+  return (
+    <>
+      {warnings.map((text) => (
+        <Notice key={text} tone="warn">
+          <Words text={text} />
+        </Notice>
+      ))}
+      {optedOut !== '0' && !ignoreOptOut && (
+        <Notice tone="plain">
+          {plural(optedOut, 'terminal has', 'terminals have')} opted out and will not receive the push.
+        </Notice>
+      )}
+      {unknown.length > 0 && (
+        <Notice tone="warn">
+          Left out because they are not registered: {visible(unknown.slice(0, NAMED).join(', '))}
+          {unknown.length > NAMED && ` and ${count(unknown.length - NAMED)} more`}
+        </Notice>
+      )}
+    </>
   );
 }

@@ -1,31 +1,23 @@
 import { sendPush } from '../../api/pushes';
-import type { PushRequest } from '../../api/types';
-import { bytes, count, dateTime, plural } from '../../lib/format';
-import { now } from '../../lib/now';
+import { replacePush } from '../../api/replace';
+import type { DryRun, PushRequest } from '../../api/types';
+import { plural } from '../../lib/format';
+import { formatLabels } from '../../lib/labels';
+import { optionsInWords, propertiesInWords } from '../../lib/options';
+import { useSession } from '../../lib/session';
+import { visible } from '../../lib/text';
 import { Dialog } from '../../ui/Dialog';
 import { Facts } from '../../ui/Facts';
-import { Chip } from '../../ui/marks';
+import { Literal } from '../../ui/marks';
 import { Notice } from '../../ui/Notice';
-import type { Draft } from './draft';
+import { Previews } from '../../ui/Preview';
+import { ReachWarnings } from './Reach';
+import { isScheduled, warningsOf } from './warnings';
 
 export interface Reviewed {
-  draft: Draft;
   request: PushRequest;
-  /** How many terminals it means. */
-  audience: string;
-}
-
-function paceInWords({ pace, perSecond, over, stages, halt }: Draft): string {
-  switch (pace) {
-    case 'once':
-      return 'All at once';
-    case 'rate':
-      return `${count(Number(perSecond))} terminals per second`;
-    case 'over':
-      return `Spread over ${over}`;
-    case 'stages':
-      return `${stages.map(({ upto }) => `${upto}%`).join(', ')}, then everyone; ${halt ? 'recalled' : 'held'} if a stage misses its delivery rate`;
-  }
+  replaces: string;
+  reach: DryRun;
 }
 
 interface Props extends Reviewed {
@@ -33,51 +25,53 @@ interface Props extends Reviewed {
   onClose: () => void;
 }
 
-export function Review({ draft, request, audience, onSent, onClose }: Props) {
-  async function run() {
+export function Review({ request, replaces, reach, onSent, onClose }: Props) {
+  const { app } = useSession();
+
+  async function send(): Promise<string> {
     const { push, audience, repeated } = await sendPush(request);
     onSent(push);
-    return `Push ${push} ${repeated ? 'was already' : 'was'} accepted for ${plural(audience, 'terminal')}.`;
+    const size = request.lateAudience || request.waitForDevice ? '' : ` for ${plural(audience, 'terminal')}`;
+    return `Push ${push} ${repeated ? 'was already' : 'was'} accepted${size}.`;
   }
 
-  const size = draft.format === 'file' ? draft.file!.size : new TextEncoder().encode(draft.text).length;
-  const atMs = new Date(draft.at).getTime();
-  const isLater = atMs > now();
-  const labels = Object.entries(request.labels ?? {});
+  async function replace(): Promise<string> {
+    const { push, isRecalled } = await replacePush(app, replaces, request);
+    onSent(isRecalled ? push : replaces);
+    return isRecalled
+      ? `Push ${push} has replaced push ${replaces}.`
+      : `Push ${push} was accepted, but push ${replaces} is only held. Recall it here.`;
+  }
+
   return (
     <Dialog
-      title={`Push to ${plural(audience, 'terminal')}?`}
-      confirm={isLater ? 'Schedule' : 'Send'}
-      run={run}
+      title={`Push to ${request.lateAudience ? 'currently ' : ''}${plural(reach.audience, 'terminal')}?`}
+      confirm={isScheduled(request.release) ? 'Schedule' : 'Send'}
+      run={replaces ? replace : send}
       onClose={onClose}
     >
-      <Facts
-        of={{
-          App: request.app,
-          Audience: <span class="mono">{draft.audience}</span>,
-          Topic: <span class="mono">{request.topic}</span>,
-          Payload: [bytes(size), `QoS ${draft.qos}`, draft.urgent && 'urgent'].filter(Boolean).join(' · '),
-          Labels: labels.length > 0 && (
-            <span class="chips">
-              {labels.map(([name, value]) => (
-                <Chip key={name} name={name} value={value} />
-              ))}
-            </span>
-          ),
-          Starts: isLater ? dateTime(atMs) : 'Now',
-          Pace: paceInWords(draft),
-          'Time to live': draft.ttl || 'Cluster default',
-          'Collapse key': request.collapseKey,
-        }}
-      />
-      {draft.at && !isLater && (
-        <Notice tone="warn">
-          “Not before” is in the past, so the push will be sent at once. The cluster's time is {dateTime(now())}.
-        </Notice>
-      )}
-      {(request.qos === 0 || request.nowOrNever) && (
-        <Notice tone="warn">Terminals that are not connected will not receive the push.</Notice>
-      )}
+      <div class="stack review" role="group" aria-label="Review" tabIndex={0}>
+        {warningsOf(request, reach.audience).map((warning) => (
+          <Notice key={warning} tone="warn">
+            {warning}
+          </Notice>
+        ))}
+        <ReachWarnings reach={reach} ignoreOptOut={request.ignoreOptOut} />
+        <div class="halves">
+          <Previews message={request} />
+          <Facts
+            of={{
+              Replaces: replaces && `Push ${replaces}, which will be recalled`,
+              App: app,
+              Audience: <Literal text={request.audience?.expression ?? ''} />,
+              ...optionsInWords(request),
+              Topic: <Literal text={request.topic ?? ''} />,
+              Labels: visible(formatLabels(request.labels ?? {})),
+              Properties: propertiesInWords(request.properties),
+            }}
+          />
+        </div>
+      </div>
     </Dialog>
   );
 }

@@ -7,7 +7,8 @@ import { Card } from '../../ui/Card';
 import { Labelled } from '../../ui/Field';
 import { Failure } from '../../ui/Notice';
 import { Explanation } from '../pushes/Explanation';
-import { messageOf, type Draft } from './draft';
+import type { Draft } from './draft';
+import { messageOf } from './request';
 
 export function Trial({ draft }: { draft: Draft }) {
   const { app } = useSession();
@@ -23,7 +24,7 @@ export function Trial({ draft }: { draft: Draft }) {
   return (
     <Card title="Test on one terminal">
       <form onSubmit={submitted((values) => task.run(() => test(values.text('terminal'))))}>
-        <Labelled label="Test terminal" hint="The test is sent at once, without labels or collapse key.">
+        <Labelled label="Test terminal" hint="Sent without schedule, labels, category or fallback.">
           {(control) => (
             <div class="joined">
               <input

@@ -1,6 +1,5 @@
-import type { PushRequest } from '../../api/types';
-import { parseDuration } from '../../lib/format';
-import { parseLabels } from '../../lib/labels';
+import type { Plan, PushRequest, WakeForm } from '../../api/types';
+import { dependsOnStatus } from '../../lib/audience';
 
 export interface StageDraft {
   upto: string;
@@ -8,110 +7,101 @@ export interface StageDraft {
   deliveredMin: string;
 }
 
+/** The message in one language: the fields of a notification, or `payload` in the other formats. */
+export type TextDraft = Record<'language' | 'title' | 'body' | 'link' | 'image' | 'data' | 'payload', string>;
+
+/** The form of Compose, as typed. */
 export interface Draft {
+  /** The scheduled push that this one replaces, if any. */
+  replaces: string;
   audience: string;
+  /** Undefined until the user chooses: see `isLate`. */
+  late?: boolean;
   topic: string;
-  format: 'text' | 'json' | 'file';
-  text: string;
+  format: 'notification' | 'text' | 'json' | 'file';
+  /** The first is the default, and its language is empty. */
+  texts: TextDraft[];
   file?: { name: string; type: string; size: number; base64: string };
+  /** MQTT properties that were copied from another push. */
+  properties?: PushRequest['properties'];
+  category: string;
   labels: string;
   ttl: string;
   qos: string;
   collapseKey: string;
   urgent: boolean;
-  /** A local time without a zone; empty: now. */
+  ignoreOptOut: boolean;
+  enough: NonNullable<PushRequest['enough']>;
+  waitForDevice: boolean;
+  start: 'now' | 'at' | 'local';
+  /** A time without a zone: the browser's with `at`, and each terminal's with `local`. */
   at: string;
+  ifPast: NonNullable<Plan['ifPast']>;
   pace: 'once' | 'rate' | 'over' | 'stages';
   perSecond: string;
   over: string;
   /** Without the last one, which is everyone. */
   stages: StageDraft[];
   halt: boolean;
+  countOffline: boolean;
+  wake: boolean;
+  wakeForm: WakeForm;
+  wakeGrace: string;
+  wakePlaceholder: string;
+  fallback: boolean;
+  fallbackAfter: string;
+  unlessOpened: boolean;
 }
 
+export const NO_TEXT: TextDraft = { language: '', title: '', body: '', link: '', image: '', data: '', payload: '' };
+
 export const EMPTY: Draft = {
+  replaces: '',
   audience: '',
   topic: '',
-  format: 'text',
-  text: '',
+  format: 'notification',
+  texts: [NO_TEXT],
+  category: '',
   labels: '',
   ttl: '',
   qos: '1',
   collapseKey: '',
   urgent: false,
+  ignoreOptOut: false,
+  enough: 'ENOUGH_UNSPECIFIED',
+  waitForDevice: false,
+  start: 'now',
   at: '',
+  ifPast: 'IF_PAST_SEND',
   pace: 'once',
   perSecond: '500',
   over: '1h',
   stages: [{ upto: '5', wait: '10m', deliveredMin: '90' }],
   halt: false,
+  countOffline: false,
+  wake: false,
+  wakeForm: 'SEALED',
+  wakeGrace: '',
+  wakePlaceholder: '',
+  fallback: false,
+  fallbackAfter: '15m',
+  unlessOpened: false,
 };
 
 export type Edit = { draft: Draft; edit: (changes: Partial<Draft>) => void };
 
-export function jsonProblem(text: string): string | undefined {
-  try {
-    JSON.parse(text);
-  } catch (error) {
-    return `The payload is not JSON: ${(error as Error).message}`;
-  }
-}
+type FieldOf<Value> = { [Name in keyof Draft]-?: Draft[Name] extends Value ? Name : never }[keyof Draft];
 
-function payloadOf({ format, text, file }: Draft): PushRequest {
-  if (format === 'text') return { text };
-  if (format === 'json') {
-    const problem = jsonProblem(text);
-    if (problem) throw new Error(problem);
-    return { text, properties: { contentType: 'application/json' } };
-  }
-  if (!file) throw new Error('Choose a file.');
-  return { payload: file.base64, properties: file.type ? { contentType: file.type } : undefined };
-}
+/** The properties that tie a control to a field of the draft. */
+export const bindings = ({ draft, edit }: Edit) => ({
+  field: (name: FieldOf<string>) => ({ value: draft[name], onValue: (value: string) => edit({ [name]: value }) }),
+  flag: (name: FieldOf<boolean>) => ({ checked: draft[name], onValue: (value: boolean) => edit({ [name]: value }) }),
+});
 
-function hundredths(percent: string): number {
-  if (!/^\d+(\.\d{1,2})?$/.test(percent.trim()) || Number(percent) > 100)
-    throw new Error('Stages: a percentage must be a number from 0 to 100, with at most two decimals.');
-  return Math.round(Number(percent) * 100);
-}
+export const isBlank = (draft: Draft): boolean => JSON.stringify(draft) === JSON.stringify(EMPTY);
 
-function paceOf(draft: Draft): PushRequest['release'] {
-  switch (draft.pace) {
-    case 'once':
-      return undefined;
-    case 'rate':
-      return { perSecond: Number(draft.perSecond) };
-    case 'over':
-      return { overMs: String(parseDuration(draft.over, 'Spread over')) };
-    case 'stages': {
-      const stages = draft.stages.map(({ upto, wait, deliveredMin }) => ({
-        upto: hundredths(upto),
-        waitMs: String(parseDuration(wait, 'Stages')),
-        deliveredMin: hundredths(deliveredMin),
-      }));
-      return { stages: { stages: [...stages, { upto: 10_000 }], onLow: draft.halt ? 'HALT' : 'HOLD' } };
-    }
-  }
-}
+export const hasPlan = ({ start, pace }: Draft): boolean => start !== 'now' || pace !== 'once';
 
-/** What a terminal gets, without whom it is for and when. Throws what is wrong with the draft. */
-export function messageOf(draft: Draft): PushRequest {
-  const ttlMs = draft.ttl.trim() ? parseDuration(draft.ttl, 'Time to live') : undefined;
-  return {
-    topic: draft.topic.trim(),
-    ...payloadOf(draft),
-    qos: Number(draft.qos),
-    priority: draft.urgent ? 'URGENT' : 'NORMAL',
-    ...(ttlMs === 0 ? { nowOrNever: true } : ttlMs && { ttlMs: String(ttlMs) }),
-  };
-}
-
-export function requestOf(draft: Draft): PushRequest {
-  const pace = paceOf(draft);
-  return {
-    ...messageOf(draft),
-    audience: { expression: draft.audience.trim() },
-    labels: parseLabels(draft.labels),
-    collapseKey: draft.collapseKey.trim(),
-    release: draft.at ? { ...pace, at: new Date(draft.at).toISOString() } : pace,
-  };
-}
+/** By default, a scheduled reminder is evaluated when it goes out, to spare those who open in the meantime. */
+export const isLate = (draft: Draft): boolean =>
+  hasPlan(draft) && (draft.waitForDevice || (draft.late ?? (draft.start !== 'now' && dependsOnStatus(draft.audience))));

@@ -1,0 +1,134 @@
+// Turns a draft into a request. Mistakes are thrown with the name of their field.
+
+import type { Plan, PushRequest, PushText } from '../../api/types';
+import { withBareTags } from '../../lib/audience';
+import { parseDuration } from '../../lib/format';
+import { parseLabels } from '../../lib/labels';
+import { languageName } from '../../lib/language';
+import { isTextMap, NOTIFICATION_TOPIC } from '../../lib/notification';
+import { hasPlan, isLate, NO_TEXT, type Draft, type TextDraft } from './draft';
+
+export function jsonProblem(text: string): string | undefined {
+  try {
+    JSON.parse(text);
+  } catch (error) {
+    return `The payload is not JSON: ${(error as Error).message}`;
+  }
+}
+
+function parseData(text: string): Record<string, string> | undefined {
+  const data: unknown = jsonProblem(text) ? undefined : JSON.parse(text);
+  return isTextMap(data) ? data : undefined;
+}
+
+/** Never throws, because the preview shows unfinished texts too. */
+export function textOf({ format, file }: Draft, { title, body, link, image, data, payload }: TextDraft): PushText {
+  if (format === 'file') return { payload: file?.base64 };
+  if (format !== 'notification') return { text: payload };
+  return { notification: { title, body, link: link.trim(), image: image.trim(), data: parseData(data) } };
+}
+
+function problemOf({ format, file }: Draft, { title, data, payload }: TextDraft): string | undefined {
+  if (format === 'file' && !file) return 'Choose a file.';
+  if (format === 'json') return jsonProblem(payload);
+  if (format !== 'notification') return undefined;
+  if (!title.trim()) return 'The notification needs a title.';
+  if (data.trim() && !parseData(data)) return 'Data must be a JSON object of strings, such as {"order": "7"}.';
+}
+
+function contentOf(draft: Draft): PushRequest {
+  const texts = draft.format === 'file' ? [NO_TEXT] : draft.texts;
+  for (const text of texts) {
+    const problem = problemOf(draft, text);
+    if (problem) throw new Error(texts.length > 1 ? `${languageName(text.language)} text: ${problem}` : problem);
+  }
+  const copied = draft.properties?.contentType;
+  const contentType = {
+    notification: undefined,
+    text: copied,
+    json: 'application/json',
+    file: draft.file?.type || copied,
+  }[draft.format];
+  return {
+    ...textOf(draft, texts[0]!),
+    texts: Object.fromEntries(texts.slice(1).map((text) => [text.language, textOf(draft, text)])),
+    properties: contentType || draft.properties ? { ...draft.properties, contentType } : undefined,
+  };
+}
+
+const milliseconds = (text: string, what: string): string => String(parseDuration(text, what));
+
+function hundredths(share: string): number {
+  if (!/^\d+(\.\d{1,2})?$/.test(share.trim()) || Number(share) > 100)
+    throw new Error('Stages: a percentage must be a number from 0 to 100, with at most two decimals.');
+  return Math.round(Number(share) * 100);
+}
+
+function paceOf(draft: Draft): Plan {
+  switch (draft.pace) {
+    case 'once':
+      return {};
+    case 'rate':
+      return { perSecond: Number(draft.perSecond) };
+    case 'over':
+      return { overMs: milliseconds(draft.over, 'Spread over') };
+    case 'stages': {
+      const stages = draft.stages.map(({ upto, wait, deliveredMin }) => ({
+        upto: hundredths(upto),
+        waitMs: milliseconds(wait, 'Stages'),
+        deliveredMin: hundredths(deliveredMin),
+      }));
+      const onLow = draft.halt ? 'HALT' : 'HOLD';
+      return { stages: { stages: [...stages, { upto: 10_000 }], onLow, countOffline: draft.countOffline } };
+    }
+  }
+}
+
+function startOf({ start, at, ifPast, pace }: Draft): Plan {
+  if (start === 'now') return {};
+  if (Number.isNaN(Date.parse(at))) throw new Error('Schedule: enter a date and time.');
+  if (start === 'at') return { at: new Date(at).toISOString() };
+  if (pace === 'stages') throw new Error('Stages cannot be combined with local time. Choose another pace.');
+  return { atLocal: at, ifPast };
+}
+
+const wakeOf = ({ wakeForm, wakeGrace, wakePlaceholder }: Draft): PushRequest['wake'] => ({
+  form: wakeForm,
+  graceMs: wakeGrace.trim() ? milliseconds(wakeGrace, 'Grace period') : undefined,
+  placeholder: wakePlaceholder.trim(),
+});
+
+/** What a terminal gets, without whom it is for and when. */
+export function messageOf(draft: Draft): PushRequest {
+  const ttlMs = draft.ttl.trim() ? parseDuration(draft.ttl, 'Time to live') : undefined;
+  return {
+    topic: topicOf(draft),
+    ...contentOf(draft),
+    qos: Number(draft.qos),
+    priority: draft.urgent ? 'URGENT' : 'NORMAL',
+    ...(ttlMs === 0 ? { nowOrNever: true } : ttlMs && { ttlMs: String(ttlMs) }),
+    ...(draft.wake && { wake: wakeOf(draft) }),
+  };
+}
+
+export const topicOf = ({ topic, format }: Draft): string =>
+  topic.trim() || (format === 'notification' ? NOTIFICATION_TOPIC : '');
+
+export function requestOf(draft: Draft): PushRequest {
+  const { ignoreOptOut, enough, waitForDevice, unlessOpened } = draft;
+  return {
+    ...messageOf(draft),
+    audience: { expression: withBareTags(draft.audience.trim()) },
+    lateAudience: isLate(draft),
+    category: draft.category.trim(),
+    labels: parseLabels(draft.labels),
+    collapseKey: draft.collapseKey.trim(),
+    ignoreOptOut,
+    enough,
+    waitForDevice,
+    ...(hasPlan(draft) && { release: { ...startOf(draft), ...paceOf(draft) } }),
+    ...(draft.fallback && {
+      fallback: { afterMs: milliseconds(draft.fallbackAfter, 'Hand over after'), unlessOpened },
+    }),
+  };
+}
