@@ -7,6 +7,7 @@ import { usePoll } from '../../lib/poll';
 import { href } from '../../lib/router';
 import { useSession } from '../../lib/session';
 import { Card } from '../../ui/Card';
+import { Export } from '../../ui/Export';
 import { Badge, Chip } from '../../ui/marks';
 import { Loaded, Words } from '../../ui/Notice';
 import { StateBar } from '../../ui/StateBar';
@@ -28,11 +29,21 @@ export function Breakdown({ status: { push, pending } }: { status: Status }) {
     <Card
       title="Not reached, by tag"
       aside={
-        total > FIRST && (
-          <button class="small" onClick={() => setAll(!all)}>
-            {all ? 'Fewer tags' : `All ${total} tags`}
-          </button>
-        )
+        <>
+          {total > FIRST && (
+            <button class="small" onClick={() => setAll(!all)}>
+              {all ? 'Fewer tags' : `All ${total} tags`}
+            </button>
+          )}
+          {breakdown.data && total > 0 && (
+            <Export
+              name="tags"
+              look="small"
+              columns={['key', 'value', 'audience', 'lacking', 'standsOut', 'states']}
+              from={breakdown.data.tags}
+            />
+          )}
+        </>
       }
     >
       <Loaded from={breakdown}>

@@ -7,12 +7,12 @@ import { useSession } from '../../lib/session';
 import { OUTCOMES } from '../../lib/states';
 import { Action } from '../../ui/Action';
 import { Card } from '../../ui/Card';
-import { Badge } from '../../ui/marks';
 import { Loaded } from '../../ui/Notice';
 import { Page } from '../../ui/Page';
 import { StateBar, StateCounts } from '../../ui/StateBar';
+import { Funnel } from './Funnel';
 import { RecallEffect } from './parts';
-import { PushList } from './PushList';
+import { ExportPushes, PushList } from './PushList';
 
 export function Campaign({ label }: { label: string }) {
   const { app, may } = useSession();
@@ -24,6 +24,7 @@ export function Campaign({ label }: { label: string }) {
     3000,
   );
   const { data } = campaign;
+  const filter = { labels: [label], state };
   const [key = '', ...value] = label.split('=');
   const quoted = pair(key, value.join('='));
 
@@ -32,8 +33,8 @@ export function Campaign({ label }: { label: string }) {
       {data.status.delivered !== '0' && (
         <a
           class="button"
-          title="Compose a push to the terminals that received one of these pushes and opened none"
-          href={href(['compose'], { to: unopened(quoted), labels: quoted })}
+          title="Compose a push to those who received one of these pushes and opened none on any device"
+          href={href(['compose'], { remind: data.status.push, to: unopened(quoted), labels: quoted })}
         >
           Remind
         </a>
@@ -50,7 +51,8 @@ export function Campaign({ label }: { label: string }) {
         >
           <p>
             <strong>{plural(data.unsettled, 'unfinished push', 'unfinished pushes')}</strong> will be cancelled for all
-            terminals that are still waiting: currently {plural(data.status.pending, 'delivery', 'deliveries')}.
+            terminals that are still waiting: currently {plural(data.status.pending, 'delivery', 'deliveries')}
+            {data.status.audienceUnknown && ', and those whose audience is not known yet'}.
           </p>
           <RecallEffect delivered={data.status.delivered} />
         </Action>
@@ -59,30 +61,34 @@ export function Campaign({ label }: { label: string }) {
   );
 
   return (
-    <Page
-      title={label}
-      parent={['Pushes', 'pushes']}
-      badge={<Badge tone="plain">Campaign</Badge>}
-      actions={actions}
-      lead="All pushes with this label. A terminal counts once for each push that is addressed to it."
-    >
+    <Page title={label} parent={['Campaigns', 'campaigns']} actions={actions} lead="All pushes with this label.">
       <Loaded from={campaign}>
         {({ pushes, unsettled, status }) => (
-          <Card
-            title={`${plural(pushes, 'push', 'pushes')} to an audience of ${count(status.audience)}`}
-            aside={<span class="muted">{count(unsettled)} not finished</span>}
-          >
-            <StateBar counts={status} large />
-            <StateCounts
-              counts={status}
-              chosen={state}
-              onChoose={(next) => setQuery({ state: next === state ? '' : next })}
-            />
-          </Card>
+          <>
+            <Funnel of={{ label }} />
+            {status.audience !== '0' && (
+              <Card
+                title={`Deliveries of ${plural(pushes, 'push', 'pushes')}`}
+                aside={
+                  <span class="muted">{count(unsettled)} not finished. A terminal counts once for each push.</span>
+                }
+              >
+                <StateBar counts={status} large />
+                <StateCounts
+                  counts={status}
+                  chosen={state}
+                  onChoose={(next) => setQuery({ state: next === state ? '' : next })}
+                />
+              </Card>
+            )}
+          </>
         )}
       </Loaded>
-      <Card title={state ? `${capitalised(state)} for some terminals` : 'Pushes in this campaign'}>
-        <PushList filter={{ labels: [label], state }} size={15} empty="No stored push matches." />
+      <Card
+        title={state ? `${capitalised(state)} for some terminals` : 'Pushes in this campaign'}
+        aside={<ExportPushes filter={filter} look="small" />}
+      >
+        <PushList filter={filter} size={15} empty="No stored push matches." />
       </Card>
     </Page>
   );

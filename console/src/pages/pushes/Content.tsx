@@ -1,51 +1,37 @@
-import { answer, api } from '../../api/client';
-import { asText, fromBase64, toHex } from '../../lib/bytes';
+import { pushContent } from '../../api/pushes';
+import { fromBase64 } from '../../lib/bytes';
+import { decodeContent } from '../../lib/content';
 import { bytes } from '../../lib/format';
+import { propertiesInWords } from '../../lib/options';
 import { usePoll } from '../../lib/poll';
 import { useSession } from '../../lib/session';
-import { Facts } from '../../ui/Facts';
+import { Card } from '../../ui/Card';
 import { Loaded } from '../../ui/Notice';
-
-const SHOWN_CHARS = 20_000;
-const SHOWN_BYTES = 256;
-
-function preview(payload: Uint8Array): string {
-  const text = asText(payload);
-  if (text !== undefined) return text.length > SHOWN_CHARS ? `${text.slice(0, SHOWN_CHARS)} …` : text;
-  return toHex(payload.subarray(0, SHOWN_BYTES), ' ') + (payload.length > SHOWN_BYTES ? ' …' : '');
-}
+import { Previews } from '../../ui/Preview';
 
 export function Content({ push }: { push: string }) {
   const { app } = useSession();
   const content = usePoll(
     async (signal) => {
-      const { payload, ...rest } = await answer(
-        api.GET('/v1/pushes/{push}/content', { params: { path: { push }, query: { app } }, signal }),
-      );
-      const decoded = fromBase64(payload);
-      return { ...rest, size: decoded.length, text: preview(decoded) };
+      const stored = await pushContent(app, push, signal);
+      return { ...stored, message: decodeContent(stored), size: fromBase64(stored.payload).length };
     },
     [],
     0,
   );
 
   return (
-    <Loaded from={content}>
-      {({ size, text, qos, properties }) => (
-        <>
-          <Facts
-            of={{
-              Payload: [bytes(size), properties?.contentType, `QoS ${qos}`].filter(Boolean).join(' · '),
-              'User properties': properties?.userProperties.map(({ name, value }) => `${name}=${value}`).join(', '),
-            }}
-          />
-          {text && (
-            <pre tabIndex={0} role="group" aria-label="Payload">
-              {text}
-            </pre>
-          )}
-        </>
-      )}
-    </Loaded>
+    <Card title="Message">
+      <Loaded from={content}>
+        {({ message, size, qos, properties }) => (
+          <>
+            <Previews message={message} />
+            <small class="foot">
+              {[bytes(size), `QoS ${qos}`, propertiesInWords(properties)].filter(Boolean).join(' · ')}
+            </small>
+          </>
+        )}
+      </Loaded>
+    </Card>
   );
 }

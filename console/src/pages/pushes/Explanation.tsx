@@ -1,4 +1,5 @@
 import { answerOf, api } from '../../api/client';
+import { languageName } from '../../lib/language';
 import { usePoll } from '../../lib/poll';
 import { useSession } from '../../lib/session';
 import { Badge, TerminalLink } from '../../ui/marks';
@@ -21,7 +22,7 @@ export function Explanation({ push, terminal }: { push: string; terminal: string
   );
   return (
     <Loaded from={explanation}>
-      {({ state, words, displayed, opened, wake, handedOver }) => (
+      {({ state, words, displayed, opened, wake, handedOver, language }) => (
         <div class="explanation" role="group" aria-label="Explanation">
           <div class="row">
             {/^#\d+$/.test(terminal) ? <span class="id">{terminal}</span> : <TerminalLink id={terminal} />}
@@ -30,6 +31,7 @@ export function Explanation({ push, terminal }: { push: string; terminal: string
             </span>
             {wake && <StateName state={wake.mark} />}
             {handedOver && <StateName state="handed-over" />}
+            {language && <Badge tone="plain">{languageName(language)} text</Badge>}
             {displayed && <Badge tone="plain">Displayed</Badge>}
             {opened && <Badge tone="plain">Opened</Badge>}
           </div>

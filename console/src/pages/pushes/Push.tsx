@@ -1,36 +1,33 @@
 import { useEffect, useRef } from 'preact/hooks';
-import { answer, api } from '../../api/client';
+import { pushStatus } from '../../api/pushes';
 import type { Status } from '../../api/types';
-import { dateTime, plural } from '../../lib/format';
+import { plural } from '../../lib/format';
 import { usePoll } from '../../lib/poll';
 import { href, setQuery, useRoute } from '../../lib/router';
 import { useSession } from '../../lib/session';
-import { amount, OUTCOMES_AND_MARKS, type Outcome } from '../../lib/states';
+import { amount, isUnreleased, OUTCOMES_AND_MARKS, type Outcome } from '../../lib/states';
 import { Card } from '../../ui/Card';
-import { Facts } from '../../ui/Facts';
-import { Time } from '../../ui/marks';
+import { Literal, Time } from '../../ui/marks';
 import { Loaded } from '../../ui/Notice';
 import { Page } from '../../ui/Page';
 import { StateBar, StateCounts } from '../../ui/StateBar';
 import { Breakdown } from './Breakdown';
 import { Content } from './Content';
-import { Labels, Phase } from './parts';
+import { Funnel } from './Funnel';
+import { Phase, senderOf } from './parts';
 import { PushActions } from './PushActions';
 import { Receipts } from './Receipts';
 import { Release } from './Release';
+import { Sending } from './Sending';
 import { Targets } from './Targets';
 
 /** Those who lack a push are shown first. */
 const BY_INTEREST: Outcome[] = ['pending', 'dropped', 'expired', 'cancelled', 'collapsed', 'delivered', 'sent'];
 
 export function Push({ id }: { id: string }) {
-  const { app } = useSession();
+  const { app, may } = useSession();
   const { query } = useRoute();
-  const status = usePoll(
-    (signal) => answer(api.GET('/v1/pushes/{push}', { params: { path: { push: id }, query: { app } }, signal })),
-    [],
-    1000,
-  );
+  const status = usePoll((signal) => pushStatus(app, id, signal), [], 1000);
   const waveOf = status.data?.waveOf ?? '0';
   const own = waveOf === '0' ? id : waveOf;
   const data = own === id ? status.data : undefined;
@@ -46,18 +43,38 @@ export function Push({ id }: { id: string }) {
       lead={
         data && (
           <>
-            <span class="mono">{data.topic}</span> · accepted <Time ms={data.acceptedAtMs} />
+            <Literal text={data.topic} /> · accepted <Time ms={data.acceptedAtMs} />
+            {senderOf(data) && ` from ${senderOf(data)}`}
           </>
         )
       }
       actions={data && <PushActions status={data} />}
     >
-      <Loaded from={{ ...status, data }}>{(status) => <Details status={status} />}</Loaded>
+      <Loaded from={{ ...status, data }}>
+        {(status) => {
+          const message = (
+            <div class="columns">
+              {may.seePayloads && <Content push={id} />}
+              <Sending status={status} />
+            </div>
+          );
+          // Until a push goes out, what it says matters more than who has it.
+          const isAhead = isUnreleased(status) || status.audienceUnknown;
+          return (
+            <>
+              <Release status={status} />
+              {isAhead && message}
+              {!status.audienceUnknown && <Outcomes status={status} />}
+              {!isAhead && message}
+            </>
+          );
+        }}
+      </Loaded>
     </Page>
   );
 }
 
-function Details({ status }: { status: Status }) {
+function Outcomes({ status }: { status: Status }) {
   const { query } = useRoute();
   // The state that is shown stays while anybody is in it.
   const shown = useRef<Outcome>('pending');
@@ -66,7 +83,6 @@ function Details({ status }: { status: Status }) {
 
   return (
     <>
-      <Release status={status} />
       <Card title={`Audience of ${plural(status.audience, 'terminal')}`}>
         <StateBar counts={status} large />
         <StateCounts
@@ -78,37 +94,9 @@ function Details({ status }: { status: Status }) {
       <div class="columns">
         <Targets status={status} state={chosen} />
         <Breakdown status={status} />
-        <Receipts status={status} />
-        <Message status={status} />
       </div>
+      <Funnel of={{ push: status.push }} />
+      <Receipts status={status} />
     </>
-  );
-}
-
-function Message({ status }: { status: Status }) {
-  const { may } = useSession();
-  return (
-    <Card title="Message">
-      <Facts
-        of={{
-          Accepted: dateTime(status.acceptedAtMs),
-          Expires: (
-            <>
-              {dateTime(status.expiresAtMs)}{' '}
-              <span class="muted">
-                (<Time ms={status.expiresAtMs} />)
-              </span>
-            </>
-          ),
-          Labels: Object.keys(status.labels).length > 0 && (
-            <span class="chips">
-              <Labels labels={status.labels} />
-            </span>
-          ),
-          'Idempotency key': status.idempotencyKey && <span class="mono">{status.idempotencyKey}</span>,
-        }}
-      />
-      {may.seePayloads && <Content push={status.push} />}
-    </Card>
   );
 }

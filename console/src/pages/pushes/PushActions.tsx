@@ -2,9 +2,9 @@ import { answer, api } from '../../api/client';
 import type { Status } from '../../api/types';
 import { unopened } from '../../lib/audience';
 import { plural } from '../../lib/format';
-import { formatLabels } from '../../lib/labels';
 import { href } from '../../lib/router';
 import { useSession } from '../../lib/session';
+import { isUnreleased } from '../../lib/states';
 import { Action } from '../../ui/Action';
 import { RecallEffect } from './parts';
 
@@ -16,17 +16,29 @@ export function PushActions({ status }: { status: Status }) {
   const request = { params: { path: { push } }, body: { app } };
   const waits = !status.recalled && release?.phase === 'WAITING_FOR_TIME';
   const isHeld = !status.recalled && (release?.phase === 'HELD' || release?.phase === 'HELD_LOW');
-  const unreleased = plural(Math.max(0, Number(status.audience) - Number(release?.released ?? 0)), 'terminal');
+  const unreleased = status.audienceUnknown
+    ? 'audience'
+    : plural(Math.max(0, Number(status.audience) - Number(release?.released ?? 0)), 'terminal');
 
   return (
     <>
       {status.delivered !== '0' && (
         <a
           class="button"
-          title="Compose a push to the terminals that received this push and have not opened it"
-          href={href(['compose'], { to: unopened(push), topic: status.topic, labels: formatLabels(status.labels) })}
+          title="Compose a push to those who received this push and have not opened it on any device"
+          href={href(['compose'], { remind: push, to: unopened(push) })}
         >
           Remind
+        </a>
+      )}
+      {may.seePayloads && !status.fromTerminal && (
+        <a class="button" href={href(['compose'], { duplicate: push })}>
+          Duplicate
+        </a>
+      )}
+      {may.seePayloads && isUnreleased(status) && (
+        <a class="button" href={href(['compose'], { edit: push })}>
+          Edit
         </a>
       )}
       {waits && (
@@ -58,7 +70,7 @@ export function PushActions({ status }: { status: Status }) {
           )}
         </Action>
       )}
-      {!status.recalled && (status.pending !== '0' || waits || isHeld || status.fallback) && (
+      {!status.recalled && (status.pending !== '0' || status.audienceUnknown || waits || isHeld || status.fallback) && (
         <Action
           label="Recall"
           title={`Recall push ${push}?`}
@@ -66,13 +78,18 @@ export function PushActions({ status }: { status: Status }) {
           danger
           run={async () => {
             const { cancelled } = await answer(api.POST('/v1/pushes/{push}:cancel', request));
+            if (status.audienceUnknown) return `Push ${push} was recalled.`;
             return `Push ${push} was recalled: ${plural(cancelled, 'terminal')} will not receive it.`;
           }}
         >
-          <p>
-            The push will be cancelled for all terminals that have not received it yet: currently{' '}
-            <strong>{plural(status.pending, 'terminal')}</strong>.
-          </p>
+          {status.audienceUnknown ? (
+            <p>The push has not gone out yet, and nobody will receive it.</p>
+          ) : (
+            <p>
+              The push will be cancelled for all terminals that have not received it yet: currently{' '}
+              <strong>{plural(status.pending, 'terminal')}</strong>.
+            </p>
+          )}
           {status.fallback && <p>Nothing more will be posted to the fallback webhook for this push.</p>}
           <RecallEffect delivered={status.delivered} />
         </Action>

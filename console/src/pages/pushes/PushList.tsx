@@ -1,37 +1,57 @@
+import type { ReadPage } from '../../api/pages';
 import { findPushes, type PushFilter } from '../../api/pushes';
-import { count, dateTime, percent } from '../../lib/format';
+import type { ListedPush } from '../../api/types';
+import { dateTime, percent } from '../../lib/format';
+import { NOTIFICATION_TOPIC } from '../../lib/notification';
 import { now } from '../../lib/now';
 import { usePoll } from '../../lib/poll';
 import { href } from '../../lib/router';
 import { useSession } from '../../lib/session';
-import { amount } from '../../lib/states';
-import { Time } from '../../ui/marks';
+import { amount, isUnreleased, sizeOf } from '../../lib/states';
+import { visible } from '../../lib/text';
+import { Export } from '../../ui/Export';
+import { Literal, Time } from '../../ui/marks';
 import { Loaded } from '../../ui/Notice';
 import { Pager, usePages } from '../../ui/Pager';
 import { StateBar, StateName } from '../../ui/StateBar';
 import { Table } from '../../ui/Table';
-import { Labels, Phase } from './parts';
+import { PUSH_COLUMNS } from './csv';
+import { audienceOf, Labels, Phase, Sent } from './parts';
 
 const CALLS_MAX = 5;
 
-interface Props {
+interface Search {
   filter: PushFilter;
   /** Only pushes that are not older. */
   withinMs?: number;
+}
+
+interface Props extends Search {
   size?: number;
   /** Fewer columns, and only what one call finds. */
   brief?: boolean;
   empty: string;
 }
 
+function queryOf(app: string, { filter, withinMs }: Search, before?: string): PushFilter {
+  const sinceMs = Math.max(Number(filter.sinceMs ?? 0), withinMs ? now() - withinMs : 0);
+  return { ...filter, sinceMs: sinceMs ? String(sinceMs) : undefined, app, before };
+}
+
+export function ExportPushes({ look, ...search }: Search & { look?: 'small' }) {
+  const { app } = useSession();
+  const read: ReadPage<ListedPush> = async (before, signal) => {
+    const { pushes, next } = await findPushes(queryOf(app, search, before), 1000, 1, signal);
+    return { rows: pushes, next };
+  };
+  return <Export name="pushes" columns={PUSH_COLUMNS} from={read} look={look} />;
+}
+
 export function PushList({ filter, withinMs, size = 25, brief, empty }: Props) {
   const { app } = useSession();
   const pages = usePages([filter, withinMs]);
   const list = usePoll(
-    (signal) => {
-      const sinceMs = withinMs ? String(now() - withinMs) : undefined;
-      return findPushes({ sinceMs, ...filter, app, before: pages.cursor }, size, brief ? 1 : CALLS_MAX, signal);
-    },
+    (signal) => findPushes(queryOf(app, { filter, withinMs }, pages.cursor), size, brief ? 1 : CALLS_MAX, signal),
     [filter, withinMs, pages.cursor],
     // A search may look at many pushes.
     Object.values(filter).some(Boolean) ? 5000 : 2000,
@@ -52,51 +72,99 @@ export function PushList({ filter, withinMs, size = 25, brief, empty }: Props) {
                 : empty
             }
             columns={[
-              !brief && { head: 'Id', class: 'tight muted wide', cell: ({ status }) => status.push },
-              {
-                head: 'Topic',
-                cell: ({ status }) => (
-                  <span class="row">
-                    <a class="id" href={href(['pushes', status.push], { terminal })}>
-                      {status.topic}
-                    </a>
-                    {!brief && (
-                      <>
-                        <span class="chips wide">
-                          <Labels labels={status.labels} />
-                        </span>
-                        <small class="narrow">
-                          Push {status.push} · <Time ms={status.acceptedAtMs} />
-                        </small>
-                      </>
-                    )}
-                  </span>
-                ),
-              },
+              !brief && { head: 'Id', class: 'tight muted roomy', cell: ({ status }) => status.push },
+              { head: 'Message', cell: (push) => <Summary push={push} terminal={terminal} brief={brief} /> },
               terminal
                 ? {
                     head: 'For this terminal',
                     class: 'tight',
                     cell: ({ state }) => <StateName state={state.toLowerCase()} />,
                   }
-                : !brief && { head: 'Phase', class: 'tight wide', cell: ({ status }) => <Phase status={status} /> },
+                : !brief && {
+                    head: 'Phase',
+                    class: 'tight',
+                    cell: ({ status }) => (
+                      <>
+                        <Phase status={status} />
+                        <div class="cramped">
+                          <StateBar counts={status} />
+                        </div>
+                      </>
+                    ),
+                  },
               {
                 head: 'States',
-                class: terminal ? 'bar wide' : 'bar',
-                cell: ({ status }) => <StateBar counts={status} />,
+                class: brief ? 'bar short' : 'bar short roomy',
+                cell: ({ status }) =>
+                  brief && (isUnreleased(status) || status.audienceUnknown) ? (
+                    <Phase status={status} />
+                  ) : (
+                    <StateBar counts={status} />
+                  ),
               },
               !terminal && {
                 head: 'Reached',
-                class: 'number',
-                cell: ({ status }) => percent(amount(status, 'delivered') + amount(status, 'sent'), status.audience),
+                class: brief ? 'number' : 'number wide',
+                cell: ({ status }) =>
+                  status.audience === '0' || isUnreleased(status)
+                    ? '–'
+                    : percent(amount(status, 'delivered') + amount(status, 'sent'), status.audience),
               },
-              !brief && { head: 'Audience', class: 'number wide', cell: ({ status }) => count(status.audience) },
-              { head: 'Accepted', class: 'number muted wide', cell: ({ status }) => <Time ms={status.acceptedAtMs} /> },
+              !brief && { head: 'Audience', class: 'number wide', cell: ({ status }) => sizeOf(status) },
+              brief
+                ? {
+                    head: 'Accepted',
+                    class: 'number muted wide',
+                    cell: ({ status }) => <Time ms={status.acceptedAtMs} />,
+                  }
+                : { head: 'Start', class: 'number wide', cell: ({ status }) => <Sent status={status} /> },
             ]}
           />
         )}
       </Loaded>
       {!brief && <Pager pages={pages} next={list.data?.next} />}
     </>
+  );
+}
+
+function Summary({
+  push: { status, preview },
+  terminal,
+  brief,
+}: {
+  push: ListedPush;
+  terminal?: string;
+  brief?: boolean;
+}) {
+  return (
+    <div class={brief ? 'summary brief' : 'summary'}>
+      <a class="id" href={href(['pushes', status.push], { terminal })}>
+        <bdi>{preview.trim() || visible(status.topic)}</bdi>
+      </a>
+      {!brief && (
+        <>
+          <div class="row">
+            <small>
+              {status.to && (
+                <>
+                  to <Literal text={audienceOf(status)} />{' '}
+                </>
+              )}
+              {preview && status.topic !== NOTIFICATION_TOPIC && (
+                <>
+                  on <Literal text={status.topic} />
+                </>
+              )}
+            </small>
+            <span class="chips wide">
+              <Labels labels={status.labels} />
+            </span>
+          </div>
+          <small class="narrow">
+            <Sent status={status} />
+          </small>
+        </>
+      )}
+    </div>
   );
 }

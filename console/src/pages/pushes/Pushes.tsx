@@ -1,15 +1,23 @@
-import { capitalised, DAY, HOUR, MINUTE } from '../../lib/format';
-import { href, useRoute } from '../../lib/router';
+import { capitalised, DAY, dayRange, HOUR, MINUTE } from '../../lib/format';
+import { href, setQuery, useRoute } from '../../lib/router';
 import { useSession } from '../../lib/session';
 import { OUTCOMES, STATES } from '../../lib/states';
-import { Field, Select, type Options } from '../../ui/Field';
+import { Field, Segments, Select, type Options } from '../../ui/Field';
 import { Filters } from '../../ui/Filters';
 import { Icon } from '../../ui/Icon';
 import { Page } from '../../ui/Page';
 import { StateName } from '../../ui/StateBar';
-import { PushList } from './PushList';
+import { ExportPushes, PushList } from './PushList';
 
-const NAMES = ['topic', 'label', 'key', 'state', 'within'] as const;
+const NAMES = ['topic', 'label', 'key', 'state', 'within', 'from', 'until'] as const;
+
+const VIEWS = [
+  { name: '', title: 'All pushes', kind: 'LIST_KIND_BACK_END', empty: 'Nothing has been pushed yet.' },
+  { name: 'campaign', title: 'In campaigns', kind: 'LIST_KIND_CAMPAIGN', empty: 'No push has a label.' },
+  { name: 'scheduled', title: 'Scheduled', kind: 'LIST_KIND_SCHEDULED', empty: 'No push is scheduled.' },
+  { name: 'held', title: 'Held', kind: 'LIST_KIND_HELD', empty: 'No push is held.' },
+  { name: 'terminal', title: 'From terminals', kind: 'LIST_KIND_TERMINAL', empty: 'No such message is stored.' },
+] as const;
 
 const WITHIN: Options = [
   ['', 'Any time'],
@@ -34,11 +42,23 @@ export function Pushes() {
   const { topic, key, state = '' } = query;
   const label = query.label?.trim().replace(/\s*=\s*/, '=');
   const states: Options = IN_STATE.some(([value]) => value === state) ? IN_STATE : [...IN_STATE, [state, state]];
+  const view = VIEWS.find(({ name }) => name === query.kind) ?? VIEWS[0];
+  const search = {
+    filter: {
+      kind: view.kind,
+      topic,
+      labels: label ? [label] : undefined,
+      idempotencyKey: key,
+      state: state || undefined,
+      ...dayRange(query.from, query.until),
+    },
+    withinMs: Number(query.within),
+  };
 
   return (
     <Page
       title="Pushes"
-      lead="Newest first. Each bar shows the delivery states of a push's whole audience."
+      lead="What was sent, to whom and by whom. Newest first."
       actions={
         <>
           {label && (
@@ -46,6 +66,7 @@ export function Pushes() {
               Open as a campaign
             </a>
           )}
+          <ExportPushes {...search} />
           {may.push && (
             <a class="button primary" href={href(['compose'])}>
               <Icon name="send" />
@@ -63,20 +84,26 @@ export function Pushes() {
             <Field label="Idempotency key" {...typed('key')} />
             <Select label="State" options={states} {...chosen('state')} />
             <Select label="Accepted" options={WITHIN} {...chosen('within')} />
+            <Field label="Accepted from" type="date" {...typed('from')} />
+            <Field label="Accepted until" type="date" {...typed('until')} />
           </>
         )}
       </Filters>
-      <p class="readout">
-        {STATES.map((state) => (
-          <StateName key={state} state={state} />
-        ))}
-      </p>
-      <div class="card">
-        <PushList
-          filter={{ topic, labels: label ? [label] : undefined, idempotencyKey: key, state: state || undefined }}
-          withinMs={Number(query.within)}
-          empty={NAMES.some((name) => query[name]) ? 'No push matches this search.' : 'Nothing has been pushed yet.'}
+      <div class="card-head">
+        <Segments<string>
+          label="Kind"
+          options={VIEWS.map(({ name, title }) => [name, title])}
+          value={view.name}
+          onValue={(kind) => setQuery({ kind })}
         />
+        <p class="readout roomy">
+          {STATES.map((state) => (
+            <StateName key={state} state={state} />
+          ))}
+        </p>
+      </div>
+      <div class="card">
+        <PushList {...search} empty={NAMES.some((name) => query[name]) ? 'No push matches this search.' : view.empty} />
       </div>
     </Page>
   );

@@ -1,17 +1,27 @@
 import type { Status } from '../../api/types';
 import { count, dateTime, percent, plural } from '../../lib/format';
+import { startInWords } from '../../lib/plan';
+import { isUnreleased, isWaitingForDevice } from '../../lib/states';
 import { Notice } from '../../ui/Notice';
 
 /** How far a push with a schedule, a pace or stages has gone out. */
-export function Release({ status: { release, audience, recalled } }: { status: Status }) {
+export function Release({ status }: { status: Status }) {
+  const { release, audience, recalled, audienceUnknown } = status;
+  if (isWaitingForDevice(status))
+    return <Notice tone="busy">The user has no device. The push waits for their next one until it expires.</Notice>;
   if (!release || (recalled && release.phase !== 'HALTED')) return null;
-  const released = `Released to ${count(release.released)} of ${plural(audience, 'terminal')}.`;
+  const released = audienceUnknown
+    ? 'The audience is unknown until the push goes out.'
+    : `Released to ${count(release.released)} of ${plural(audience, 'terminal')}.`;
   const share = percent(release.share, 10_000);
   switch (release.phase) {
     case 'WAITING_FOR_TIME':
       return (
         <Notice tone="busy">
-          {released} The release continues at {dateTime(release.nextAtMs)}.
+          {isUnreleased(status) && startInWords(status.plan)
+            ? `Scheduled for ${startInWords(status.plan)}.`
+            : `The release continues at ${dateTime(release.nextAtMs)}.`}{' '}
+          {released}
         </Notice>
       );
     case 'HELD':

@@ -1,4 +1,5 @@
 import { answer, api } from '../../api/client';
+import type { ReadPage } from '../../api/pages';
 import type { Status } from '../../api/types';
 import { submitted } from '../../lib/form';
 import { capitalised, count } from '../../lib/format';
@@ -6,7 +7,9 @@ import { usePoll } from '../../lib/poll';
 import { setQuery, useRoute } from '../../lib/router';
 import { useSession } from '../../lib/session';
 import { MEANING, type Outcome } from '../../lib/states';
+import { visible } from '../../lib/text';
 import { Card } from '../../ui/Card';
+import { Export } from '../../ui/Export';
 import { Empty, Loaded } from '../../ui/Notice';
 import { Pager, usePages } from '../../ui/Pager';
 import { Explanation } from './Explanation';
@@ -17,12 +20,12 @@ export function Targets({ status, state }: { status: Status; state: Outcome }) {
   const { push } = status;
   const pages = usePages([state]);
   const listed = state === 'handed-over' ? ('HANDED_OVER' as const) : (state.toUpperCase() as Uppercase<typeof state>);
-  const query = { app, state: listed, after: pages.cursor, limit: 24 };
-  const list = usePoll(
-    (signal) => answer(api.GET('/v1/pushes/{push}/targets:page', { params: { path: { push }, query }, signal })),
-    [query],
-    3000,
-  );
+  const read: ReadPage<string> = async (after, signal, limit) => {
+    const params = { path: { push }, query: { app, state: listed, after, limit } };
+    const { ids, next } = await answer(api.GET('/v1/pushes/{push}/targets:page', { params, signal }));
+    return { rows: ids, next };
+  };
+  const list = usePoll((signal) => read(pages.cursor, signal, 24), [state, pages.cursor], 3000);
   const byReason: Partial<Record<Outcome, Record<string, string>>> = {
     dropped: status.droppedByReason,
     unwakeable: status.wake?.unwakeableByReason,
@@ -33,17 +36,20 @@ export function Targets({ status, state }: { status: Status; state: Outcome }) {
     <Card
       title={`${capitalised(state)} terminals`}
       aside={
-        <form class="joined" onSubmit={submitted((values) => setQuery({ terminal: values.text('terminal') }))}>
-          <input
-            name="terminal"
-            class="small"
-            aria-label="Terminal id"
-            placeholder="Terminal id"
-            autocomplete="off"
-            required
-          />
-          <button class="small">Explain</button>
-        </form>
+        <>
+          <form class="joined" onSubmit={submitted((values) => setQuery({ terminal: values.text('terminal') }))}>
+            <input
+              name="terminal"
+              class="small"
+              aria-label="Terminal id"
+              placeholder="Terminal id"
+              autocomplete="off"
+              required
+            />
+            <button class="small">Explain</button>
+          </form>
+          <Export name={`${state} terminals`} look="small" columns={[['terminal', (id) => id]]} from={read} />
+        </>
       }
     >
       <p class="muted">
@@ -52,13 +58,13 @@ export function Targets({ status, state }: { status: Status; state: Outcome }) {
         Select a terminal for an explanation.
       </p>
       <Loaded from={list}>
-        {({ ids }) =>
+        {({ rows: ids }) =>
           ids.length ? (
             <ul class="targets">
               {ids.map((id) => (
                 <li key={id}>
-                  <button title={id} aria-pressed={id === terminal} onClick={() => setQuery({ terminal: id })}>
-                    {id}
+                  <button title={visible(id)} aria-pressed={id === terminal} onClick={() => setQuery({ terminal: id })}>
+                    {visible(id)}
                   </button>
                 </li>
               ))}

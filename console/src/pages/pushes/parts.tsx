@@ -1,8 +1,10 @@
 import type { Status } from '../../api/types';
 import { count } from '../../lib/format';
+import { startInWords } from '../../lib/plan';
 import { href } from '../../lib/router';
 import { phaseOf } from '../../lib/states';
-import { Badge, Chip } from '../../ui/marks';
+import { visible } from '../../lib/text';
+import { Badge, Chip, Time } from '../../ui/marks';
 
 export function Phase({ status }: { status: Status }) {
   const { word, tone } = phaseOf(status);
@@ -24,4 +26,17 @@ export const RecallEffect = ({ delivered }: { delivered: string }) => (
     Completed deliveries ({count(delivered)}) are not affected, and messages already written to a connection may still
     arrive. A recall cannot be undone.
   </p>
+);
+
+export const senderOf = ({ sender, fromTerminal }: Status): string =>
+  fromTerminal ? 'a terminal or bridge' : visible(sender);
+
+export const audienceOf = ({ to, toCut }: Status): string => (toCut ? `${to}…` : to);
+
+/** When a push goes or went out, and who sent it. */
+export const Sent = ({ status }: { status: Status }) => (
+  <span class="when-and-who">
+    {startInWords(status.plan) || <Time ms={status.acceptedAtMs} />}{' '}
+    {senderOf(status) && <small>by {senderOf(status)}</small>}
+  </span>
 );

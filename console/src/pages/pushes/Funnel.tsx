@@ -1,0 +1,123 @@
+import { readFunnel } from '../../api/pushes';
+import type { FunnelRow } from '../../api/types';
+import { capitalised, count, percent, plural } from '../../lib/format';
+import { languageName } from '../../lib/language';
+import { usePoll } from '../../lib/poll';
+import { setQuery, useRoute } from '../../lib/router';
+import { useSession } from '../../lib/session';
+import { Card } from '../../ui/Card';
+import { Export } from '../../ui/Export';
+import { Segments } from '../../ui/Field';
+import { Meter } from '../../ui/marks';
+import { Empty, Loaded } from '../../ui/Notice';
+import { StateBar } from '../../ui/StateBar';
+import { Table } from '../../ui/Table';
+import { FUNNEL_COLUMNS } from './csv';
+
+const VIEWS = [
+  ['terminal', 'Terminals'],
+  ['user', 'Users'],
+  ['language', 'Languages'],
+  ['channel', 'Channels'],
+] as const;
+
+const CHANNELS: Record<string, string> = {
+  mqtt: 'MQTT',
+  webpush: 'Web Push',
+  fcm: 'FCM',
+  apns: 'APNs',
+  none: 'Not reached',
+};
+
+const channelName = (name: string): string => CHANNELS[name] ?? capitalised(name);
+
+export const openRateOf = ({ openRate }: FunnelRow): string => (openRate === undefined ? '–' : percent(openRate, 1));
+
+export function Funnel({ of }: { of: { push: string } | { label: string } }) {
+  const { app } = useSession();
+  const { query } = useRoute();
+  const [by] = VIEWS.find(([view]) => view === query.by) ?? VIEWS[0];
+  const funnel = usePoll((signal) => readFunnel({ app, ...of, by }, signal), [by], 3000);
+  const { data } = funnel;
+  const isKnown = data && (data.unknownAudiences === '0' || data.total.audience !== '0');
+
+  return (
+    <Card
+      title="Funnel"
+      aside={
+        <>
+          {isKnown && (
+            <Export
+              name={`funnel by ${by}`}
+              look="small"
+              columns={FUNNEL_COLUMNS}
+              from={[...data.rows, { ...data.total, name: 'total' }]}
+            />
+          )}
+          <Segments label="Count by" options={VIEWS} value={by} onValue={(by) => setQuery({ by })} />
+        </>
+      }
+    >
+      <Loaded from={funnel}>
+        {({ total, rows, unknownAudiences }) =>
+          isKnown ? (
+            <>
+              <Steps total={total} unit={by === 'user' ? 'user' : 'terminal'} />
+              {unknownAudiences !== '0' && (
+                <p class="muted">
+                  Not counted: {plural(unknownAudiences, 'push', 'pushes')} whose audience is not known yet.
+                </p>
+              )}
+              {rows.length > 0 && <Rows rows={rows} by={by} />}
+            </>
+          ) : (
+            <Empty>The audience is unknown until the first push goes out.</Empty>
+          )
+        }
+      </Loaded>
+    </Card>
+  );
+}
+
+function Steps({ total, unit }: { total: FunnelRow; unit: string }) {
+  const steps = [
+    ['audience', `Each ${unit} counts once`],
+    ['delivered', `${percent(total.delivered, total.audience)} of the audience`],
+    ['displayed', `${percent(total.displayed, total.audience)} of the audience`],
+    ['opened', total.openRate === undefined ? 'No open rate yet' : `${openRateOf(total)} of those delivered`],
+  ] as const;
+  return (
+    <ul class="funnel">
+      {steps.map(([step, note]) => (
+        <li key={step} class={step === 'audience' ? undefined : step}>
+          {capitalised(step)} <strong class="figure">{count(total[step])}</strong>{' '}
+          <Meter label={capitalised(step)} value={Number(total[step])} max={Number(total.audience) || 1} />
+          <small>{note}</small>
+        </li>
+      ))}
+    </ul>
+  );
+}
+
+const Rows = ({ rows, by }: { rows: FunnelRow[]; by: string }) => (
+  <Table
+    label={`Funnel by ${by}`}
+    rows={rows}
+    rowKey={({ name }) => name}
+    empty=""
+    columns={[
+      {
+        head: capitalised(by),
+        class: 'unbroken',
+        cell: ({ name }) => (by === 'language' ? languageName(name) : channelName(name)),
+      },
+
+      { head: 'States', class: 'bar wide', cell: (row) => <StateBar counts={row} /> },
+      { head: 'Audience', class: 'number', cell: ({ audience }) => count(audience) },
+      { head: 'Delivered', class: 'number', cell: ({ delivered }) => count(delivered) },
+      { head: 'Displayed', class: 'number wide', cell: ({ displayed }) => count(displayed) },
+      { head: 'Opened', class: 'number wide', cell: ({ opened }) => count(opened) },
+      { head: 'Open rate', class: 'number', cell: openRateOf },
+    ]}
+  />
+);
