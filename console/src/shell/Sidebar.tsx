@@ -4,11 +4,12 @@ import { isPaused } from '../lib/poll';
 import { href, useRoute } from '../lib/router';
 import { useSession } from '../lib/session';
 import { useStore } from '../lib/store';
+import { visible } from '../lib/text';
 import { isDark, toggleTheme } from '../lib/theme';
 import { Icon, IconButton } from '../ui/Icon';
 import { focusPage } from '../ui/Page';
 import { AppChoice } from './AppChoice';
-import { OPERATION, WORK, type Section } from './routes';
+import { OPERATION, PEOPLE, WORK, type Section } from './routes';
 
 export function Sidebar() {
   const { caller, may } = useSession();
@@ -18,7 +19,7 @@ export function Sidebar() {
   const [open, setOpen] = useState(false);
   useEffect(() => setOpen(false), [route]);
 
-  const current = route.path[0] === 'campaigns' ? 'pushes' : (route.path[0] ?? '');
+  const current = route.path[0] ?? '';
   const links = (sections: Section[]) => (
     <ul>
       {sections
@@ -51,13 +52,12 @@ export function Sidebar() {
         <AppChoice section={current} />
         <nav aria-label="Pages">
           {links(WORK)}
+          {links(PEOPLE)}
           {links(OPERATION)}
         </nav>
         <div class="caller">
-          <div>
-            <strong>{caller.name}</strong>
-            <small>{may.administer ? 'admin' : caller.scopes.join(', ')}</small>
-          </div>
+          <strong>{visible(caller.name)}</strong>
+          <small>{may.administer ? 'admin' : caller.scopes.join(', ')}</small>
           <IconButton
             icon={paused ? 'play' : 'pause'}
             label={paused ? 'Resume updates' : 'Pause updates'}

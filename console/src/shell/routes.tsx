@@ -7,7 +7,12 @@ import { Webhooks } from '../pages/admin/Webhooks';
 import { Cluster } from '../pages/cluster/Cluster';
 import { Compose } from '../pages/compose/Compose';
 import { Overview } from '../pages/overview/Overview';
+import { Audiences } from '../pages/people/Audiences';
+import { OptOuts } from '../pages/people/OptOuts';
+import { User } from '../pages/people/User';
+import { Users } from '../pages/people/Users';
 import { Campaign } from '../pages/pushes/Campaign';
+import { Campaigns } from '../pages/pushes/Campaigns';
 import { Push } from '../pages/pushes/Push';
 import { Pushes } from '../pages/pushes/Pushes';
 import { Terminal } from '../pages/terminals/Terminal';
@@ -27,8 +32,15 @@ export interface Section {
 export const WORK: Section[] = [
   { path: '', title: 'Overview', icon: 'pulse', page: Overview },
   { path: 'pushes', title: 'Pushes', icon: 'bars', page: Pushes },
+  { path: 'campaigns', title: 'Campaigns', icon: 'flag', page: Campaigns },
   { path: 'compose', title: 'Compose', icon: 'send', needs: 'push', page: Compose },
+];
+
+export const PEOPLE: Section[] = [
+  { path: 'users', title: 'Users', icon: 'person', page: Users },
   { path: 'terminals', title: 'Terminals', icon: 'device', page: Terminals },
+  { path: 'audiences', title: 'Audiences', icon: 'filter', page: Audiences },
+  { path: 'opt-outs', title: 'Opt-outs', icon: 'barred', page: OptOuts },
 ];
 
 export const OPERATION: Section[] = [
@@ -44,8 +56,9 @@ export function CurrentPage({ path: [first = '', id] }: { path: string[] }) {
   if (id && first === 'pushes') return <Push id={id} />;
   if (id && first === 'campaigns') return <Campaign label={id} />;
   if (id && first === 'terminals') return <Terminal id={id} />;
+  if (id && first === 'users') return <User alias={id} />;
 
-  const section = [...WORK, ...OPERATION].find(({ path }) => path === first);
+  const section = [...WORK, ...PEOPLE, ...OPERATION].find(({ path }) => path === first);
   if (!section)
     return (
       <Page title="Not found">

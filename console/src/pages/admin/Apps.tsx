@@ -1,10 +1,11 @@
 import { answer, api } from '../../api/client';
-import { firstPage } from '../../api/pages';
+import { firstPage, type ReadPage } from '../../api/pages';
 import type { App } from '../../api/types';
 import { bytes, count, type Numeric } from '../../lib/format';
 import { usePoll } from '../../lib/poll';
 import { href } from '../../lib/router';
 import { useSession } from '../../lib/session';
+import { Export } from '../../ui/Export';
 import { Meter } from '../../ui/marks';
 import { Loaded } from '../../ui/Notice';
 import { Page } from '../../ui/Page';
@@ -14,25 +15,30 @@ import { CreateApp, DeleteApp, EditQuotas } from './AppActions';
 
 const PAGE = 25;
 
+const read: ReadPage<App> = async (after, signal, size = 200) => {
+  const { apps } = await answer(api.GET('/v1/apps', { params: { query: { after, limit: size + 1 } }, signal }));
+  return firstPage(apps, '', size, ({ name }) => name);
+};
+
 export function Apps() {
   const { may } = useSession();
   const pages = usePages([]);
-  const list = usePoll(
-    async (signal) => {
-      const { apps } = await answer(
-        api.GET('/v1/apps', { params: { query: { after: pages.cursor, limit: PAGE + 1 } }, signal }),
-      );
-      return firstPage(apps, '', PAGE, ({ name }) => name);
-    },
-    [pages.cursor],
-    5000,
-  );
+  const list = usePoll((signal) => read(pages.cursor, signal, PAGE), [pages.cursor], 5000);
 
   return (
     <Page
       title="Apps"
       lead="An app is a tenant with its own terminals, pushes and quotas."
-      actions={may.changeCluster && <CreateApp />}
+      actions={
+        <>
+          <Export
+            name="apps"
+            columns={['id', 'name', 'terminals', 'connections', 'storedBytes', 'quotas']}
+            from={read}
+          />
+          {may.changeCluster && <CreateApp />}
+        </>
+      }
     >
       <div class="card">
         <Loaded from={list}>
@@ -63,6 +69,12 @@ export function Apps() {
                     ) : (
                       <span class="muted">No limit</span>
                     ),
+                },
+                { head: 'Time zone', class: 'roomy', cell: ({ defaultTimeZone }) => defaultTimeZone },
+                {
+                  head: 'Quiet hours',
+                  class: 'roomy',
+                  cell: ({ quietHours }) => quietHours || <span class="muted">None</span>,
                 },
                 may.changeCluster && {
                   head: 'Actions',

@@ -1,7 +1,11 @@
 import { answer, api } from '../../api/client';
+import type { ReadPage } from '../../api/pages';
+import type { Token } from '../../api/types';
+import { csvTime, snakeCase, type CsvColumn } from '../../lib/csv';
 import { SECOND } from '../../lib/format';
 import { usePoll } from '../../lib/poll';
 import { useSession } from '../../lib/session';
+import { Export } from '../../ui/Export';
 import { Badge, Time } from '../../ui/marks';
 import { Loaded } from '../../ui/Notice';
 import { Page } from '../../ui/Page';
@@ -9,23 +13,39 @@ import { Pager, usePages } from '../../ui/Pager';
 import { Table } from '../../ui/Table';
 import { IssueToken, RevokeToken } from './TokenActions';
 
+const read: ReadPage<Token> = async (after, signal, limit) => {
+  const { tokens, next } = await answer(api.GET('/v1/tokens', { params: { query: { after, limit } }, signal }));
+  return { rows: tokens, next };
+};
+
+const TIMES = (['issued', 'expires', 'lastUsed'] as const).map((name): CsvColumn<Token> => [
+  snakeCase(name),
+  (token) => csvTime(Number(token[name]) * SECOND),
+]);
+const COLUMNS: CsvColumn<Token>[] = ['id', 'name', 'app', 'scopes', 'key', ...TIMES, 'revoked', 'issuedBy'];
+
 export function Tokens() {
   const { caller } = useSession();
   const pages = usePages([]);
-  const list = usePoll(
-    (signal) => answer(api.GET('/v1/tokens', { params: { query: { after: pages.cursor, limit: 25 } }, signal })),
-    [pages.cursor],
-    10_000,
-  );
+  const list = usePoll((signal) => read(pages.cursor, signal, 25), [pages.cursor], 10_000);
 
   return (
-    <Page title="Tokens" lead="Tokens give access to the API and to this console." actions={<IssueToken />}>
+    <Page
+      title="Tokens"
+      lead="Tokens give access to the API and to this console."
+      actions={
+        <>
+          <Export name="tokens" columns={COLUMNS} from={read} />
+          <IssueToken />
+        </>
+      }
+    >
       <div class="card">
         <Loaded from={list}>
-          {({ tokens }) => (
+          {({ rows }) => (
             <Table
               label="Tokens"
-              rows={tokens}
+              rows={rows}
               rowKey={({ id }) => id}
               empty="No tokens on this page."
               columns={[

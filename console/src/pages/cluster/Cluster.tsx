@@ -1,9 +1,12 @@
 import { answer, api } from '../../api/client';
-import type { Finding } from '../../api/types';
+import type { Finding, NodeStatus } from '../../api/types';
+import type { CsvColumn } from '../../lib/csv';
 import { capitalised, count, nodesInWords, plural } from '../../lib/format';
 import { usePoll } from '../../lib/poll';
 import { useSession } from '../../lib/session';
 import { Card } from '../../ui/Card';
+import { Export } from '../../ui/Export';
+import { Facts } from '../../ui/Facts';
 import { Badge } from '../../ui/marks';
 import { Loaded, Notice, Words } from '../../ui/Notice';
 import { Page } from '../../ui/Page';
@@ -11,6 +14,18 @@ import { Table } from '../../ui/Table';
 import { Progress, Rebalance } from './drains';
 import { NodeCard } from './NodeCard';
 import { useCluster } from './nodes';
+
+const COLUMNS: CsvColumn<NodeStatus>[] = [
+  ['id', ({ node }) => node.id],
+  'member',
+  ['api', ({ node }) => node.api],
+  ['link', ({ node }) => node.link],
+  ['mqtt', ({ node }) => node.mqtt],
+  'terminals',
+  'applied',
+  'release',
+  'level',
+];
 
 export function Cluster() {
   const { may } = useSession();
@@ -21,11 +36,13 @@ export function Cluster() {
   return (
     <Page
       title="Cluster"
-      actions={may.changeCluster && data?.drains && <Rebalance drains={data.drains} />}
-      lead={
-        data &&
-        `${plural(data.nodes.length, 'node')} at level ${data.level}. ${data.leader ? `Node ${data.leader} is the leader in term ${count(data.term)}.` : ''}`
+      actions={
+        <>
+          {data && <Export name="nodes" columns={COLUMNS} from={data.nodes} />}
+          {may.changeCluster && data?.drains && <Rebalance drains={data.drains} />}
+        </>
       }
+      lead={data && `${plural(data.nodes.length, 'node')}. ${data.leader ? `Node ${data.leader} is the leader.` : ''}`}
     >
       <Loaded from={cluster}>
         {(cluster) => (
@@ -55,10 +72,33 @@ export function Cluster() {
                 />
               ))}
             </div>
+            <div class="card">
+              <Facts
+                of={{
+                  [`Level ${cluster.level}`]:
+                    'The version of the data formats and features in use. Finishing an upgrade raises it.',
+                  [`Term ${count(cluster.term)}`]:
+                    cluster.leader &&
+                    'Rises with each election of a leader. If it keeps rising, the cluster is unstable.',
+                }}
+              />
+            </div>
           </>
         )}
       </Loaded>
-      <Card title="Findings">
+      <Card
+        title="Findings"
+        aside={
+          diagnosis.data && (
+            <Export
+              name="findings"
+              look="small"
+              columns={['severity', 'code', 'nodes', 'what', 'advice']}
+              from={diagnosis.data.findings}
+            />
+          )
+        }
+      >
         <Loaded from={diagnosis}>{({ findings }) => <Findings findings={findings} />}</Loaded>
       </Card>
     </Page>

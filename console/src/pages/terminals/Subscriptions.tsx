@@ -1,8 +1,10 @@
 import { answer, api } from '../../api/client';
-import { firstPage } from '../../api/pages';
+import { shortPage } from '../../api/pages';
 import { usePoll } from '../../lib/poll';
 import { useSession } from '../../lib/session';
 import { Card } from '../../ui/Card';
+import { Export } from '../../ui/Export';
+import { Literal } from '../../ui/marks';
 import { Loaded } from '../../ui/Notice';
 import { Pager, usePages } from '../../ui/Pager';
 import { Table } from '../../ui/Table';
@@ -12,22 +14,18 @@ const PAGE = 8;
 export function Subscriptions({ id }: { id: string }) {
   const { app } = useSession();
   const pages = usePages([]);
-  const list = usePoll(
-    async (signal) => {
-      const { subscriptions, next } = await answer(
-        api.GET('/v1/terminals/{id}/subscriptions', {
-          params: { path: { id }, query: { app, after: pages.cursor } },
-          signal,
-        }),
-      );
-      return firstPage(subscriptions, next, PAGE, ({ filter }) => filter);
-    },
-    [pages.cursor],
-    5000,
-  );
+  const read = async (after: string | undefined, signal: AbortSignal) => {
+    const params = { path: { id }, query: { app, after } };
+    const { subscriptions, next } = await answer(api.GET('/v1/terminals/{id}/subscriptions', { params, signal }));
+    return { rows: subscriptions, next };
+  };
+  const list = usePoll((signal) => shortPage(read, PAGE, pages.cursor, signal), [pages.cursor], 5000);
 
   return (
-    <Card title="Subscriptions">
+    <Card
+      title="Subscriptions"
+      aside={<Export name="subscriptions" look="small" columns={['filter', 'qos']} from={read} />}
+    >
       <Loaded from={list}>
         {({ rows }) => (
           <Table
@@ -36,7 +34,7 @@ export function Subscriptions({ id }: { id: string }) {
             rowKey={({ filter }) => filter}
             empty="No subscriptions. Pushes by id, alias or tag do not need one."
             columns={[
-              { head: 'Filter', cell: ({ filter }) => <span class="mono">{filter}</span> },
+              { head: 'Filter', cell: ({ filter }) => <Literal text={filter} /> },
               { head: 'QoS', class: 'number', cell: ({ qos }) => qos },
             ]}
           />

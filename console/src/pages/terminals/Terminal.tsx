@@ -8,10 +8,11 @@ import { Card } from '../../ui/Card';
 import { Facts } from '../../ui/Facts';
 import { Segments } from '../../ui/Field';
 import { Icon } from '../../ui/Icon';
+import { UserLink } from '../../ui/marks';
 import { Loaded } from '../../ui/Notice';
 import { Page } from '../../ui/Page';
-import { PushList } from '../pushes/PushList';
-import { lastSeen, Presence, Tags } from './parts';
+import { ExportPushes, PushList } from '../pushes/PushList';
+import { lastSeen, Presence, profileOf, Tags } from './parts';
 import { Subscriptions } from './Subscriptions';
 import { Disconnect, IssueCredential, RevokeCredentials } from './TerminalActions';
 
@@ -31,6 +32,10 @@ export function Terminal({ id }: { id: string }) {
     2000,
   );
   const { data } = terminal;
+  const search = {
+    filter: { terminal: id, state: state || undefined },
+    withinMs: state === 'pending' ? undefined : 7 * DAY,
+  };
 
   const actions = data && (
     <>
@@ -68,12 +73,10 @@ export function Terminal({ id }: { id: string }) {
                     'Last seen or registered': lastSeen(terminal),
                     Session: terminal.session ? 'Persistent' : 'No persistent session',
                     Pending: plural(terminal.owed, 'push', 'pushes'),
-                    Alias: terminal.alias && (
-                      <a href={href(['terminals'], { alias: terminal.alias })}>{terminal.alias}</a>
-                    ),
+                    User: terminal.alias && <UserLink alias={terminal.alias} />,
+                    ...profileOf(terminal),
                     Tags: <Tags terminal={terminal} />,
                     Registered: `${dateTime(terminal.registeredAtMs)}, as number ${terminal.no}`,
-                    'Opt-out': terminal.optedOut && 'Opted out: pushes to this terminal are dropped',
                   }}
                 />
               </Card>
@@ -82,17 +85,19 @@ export function Terminal({ id }: { id: string }) {
             <Card
               title="Pushes for this terminal"
               aside={
-                <Segments<string>
-                  label="Which pushes"
-                  options={VIEWS}
-                  value={state}
-                  onValue={(state) => setQuery({ state })}
-                />
+                <>
+                  <ExportPushes {...search} look="small" />
+                  <Segments<string>
+                    label="Which pushes"
+                    options={VIEWS}
+                    value={state}
+                    onValue={(state) => setQuery({ state })}
+                  />
+                </>
               }
             >
               <PushList
-                filter={{ terminal: id, state: state || undefined }}
-                withinMs={state === 'pending' ? undefined : 7 * DAY}
+                {...search}
                 size={15}
                 empty={state === 'pending' ? 'No pushes are pending.' : 'No pushes in the last 7 days.'}
               />

@@ -1,5 +1,7 @@
+import type { ReadPage } from '../../api/pages';
 import { dryRun } from '../../api/pushes';
 import { terminalsByPrefix, terminalsOf } from '../../api/terminals';
+import type { Terminal } from '../../api/types';
 import { quote, withBareTags } from '../../lib/audience';
 import { count, plural } from '../../lib/format';
 import type { Query } from '../../lib/hash';
@@ -7,15 +9,16 @@ import { usePoll } from '../../lib/poll';
 import { href, useRoute } from '../../lib/router';
 import { useSession } from '../../lib/session';
 import { AudienceInput } from '../../ui/AudienceInput';
+import { Export } from '../../ui/Export';
 import { Field, Select } from '../../ui/Field';
 import { Filters } from '../../ui/Filters';
 import { Icon } from '../../ui/Icon';
-import { TerminalLink } from '../../ui/marks';
+import { TerminalLink, UserLink } from '../../ui/marks';
 import { Loaded } from '../../ui/Notice';
 import { Page } from '../../ui/Page';
 import { Pager, usePages } from '../../ui/Pager';
 import { Table } from '../../ui/Table';
-import { lastSeen, Presence, Tags } from './parts';
+import { lastSeen, Presence, Tags, TERMINAL_COLUMNS } from './parts';
 
 const NAMES = ['id', 'alias', 'audience', 'presence'] as const;
 const PRESENCE = [
@@ -40,14 +43,14 @@ export function Terminals() {
   const expression = expressionOf(query);
   const pages = usePages([id, expression]);
 
-  const list = usePoll(
-    (signal) => {
-      const page = { app, after: pages.cursor, limit: PAGE };
-      return expression ? terminalsOf(expression, page, signal) : terminalsByPrefix(id, page, signal);
-    },
-    [id, expression, pages.cursor],
-    5000,
-  );
+  const read: ReadPage<Terminal> = async (after, signal, limit) => {
+    const page = { app, after, limit };
+    const { terminals, next } = await (expression
+      ? terminalsOf(expression, page, signal)
+      : terminalsByPrefix(id, page, signal));
+    return { rows: terminals, next };
+  };
+  const list = usePoll((signal) => read(pages.cursor, signal, PAGE), [id, expression, pages.cursor], 5000);
   const total = usePoll(
     async (signal) =>
       id ? undefined : (await dryRun({ app, audience: { expression: expression || 'all' } }, signal)).audience,
@@ -64,13 +67,15 @@ export function Terminals() {
           : `Registered in ${app}.`
       }
       actions={
-        may.push &&
-        expression && (
-          <a class="button" href={href(['compose'], { to: expression })}>
-            <Icon name="send" />
-            Push to these terminals
-          </a>
-        )
+        <>
+          <Export name="terminals" columns={TERMINAL_COLUMNS} from={read} />
+          {may.push && expression && (
+            <a class="button" href={href(['compose'], { to: expression })}>
+              <Icon name="send" />
+              Push to these terminals
+            </a>
+          )}
+        </>
       }
     >
       <Filters names={NAMES}>
@@ -85,16 +90,17 @@ export function Terminals() {
       </Filters>
       <div class="card">
         <Loaded from={list}>
-          {({ terminals }) => (
+          {({ rows }) => (
             <Table
               label="Terminals"
-              rows={terminals}
+              rows={rows}
               rowKey={({ id }) => id}
               empty={id || expression ? 'No terminal matches this search.' : 'No terminal is registered yet.'}
               columns={[
                 { head: 'Id', cell: ({ id }) => <TerminalLink id={id} /> },
                 { head: 'Presence', cell: ({ online }) => <Presence online={online} /> },
-                { head: 'Alias', class: 'wide', cell: ({ alias }) => alias },
+                { head: 'Alias', class: 'wide', cell: ({ alias }) => alias && <UserLink alias={alias} /> },
+                { head: 'Language', class: 'tight roomy', cell: ({ language }) => language },
                 { head: 'Tags', class: 'wide', cell: (terminal) => <Tags terminal={terminal} most={4} /> },
                 { head: 'Pending', class: 'number', cell: ({ owed }) => count(owed) },
                 { head: 'Last seen or registered', class: 'number muted wide', cell: lastSeen },

@@ -1,0 +1,75 @@
+import { useState } from 'preact/hooks';
+import { api } from '../../api/client';
+import type { SavedAudience } from '../../api/types';
+import { withBareTags } from '../../lib/audience';
+import type { Values } from '../../lib/form';
+import { useSession } from '../../lib/session';
+import { Action } from '../../ui/Action';
+import { AudienceInput } from '../../ui/AudienceInput';
+import { Field } from '../../ui/Field';
+import { Reach, useReach } from '../compose/Reach';
+
+function Definition({ expression }: { expression: string }) {
+  const [value, setValue] = useState(expression);
+  return (
+    <>
+      <AudienceInput label="Audience" name="expression" required value={value} onValue={setValue} />
+      <Reach {...useReach(value)} ignoreOptOut />
+    </>
+  );
+}
+
+/** Edits an audience, or creates one. */
+export function SaveAudience({ audience }: { audience?: SavedAudience }) {
+  const { app } = useSession();
+
+  async function run(values: Values): Promise<string> {
+    const name = audience?.name ?? values.text('name');
+    const body = { app, audience: { expression: withBareTags(values.text('expression')) } };
+    await api.PUT('/v1/audiences/{name}', { params: { path: { name } }, body });
+    return `The audience ${name} was saved.`;
+  }
+
+  const title = audience ? `Edit ${audience.name}` : 'New audience';
+  return (
+    <Action
+      label={audience ? 'Edit' : title}
+      name={title}
+      look={audience ? 'small' : 'primary'}
+      title={title}
+      confirm="Save"
+      run={run}
+    >
+      {!audience && (
+        <Field
+          label="Name"
+          name="name"
+          required
+          hint="Use a-z, 0-9, - and _. An audience with the same name is replaced."
+        />
+      )}
+      <Definition expression={audience?.expression ?? ''} />
+    </Action>
+  );
+}
+
+export function RemoveAudience({ name }: { name: string }) {
+  const { app } = useSession();
+  const run = () =>
+    api
+      .DELETE('/v1/audiences/{name}', { params: { path: { name }, query: { app } } })
+      .then(() => `The audience ${name} was removed.`);
+  return (
+    <Action
+      label="Remove"
+      name={`Remove ${name}`}
+      look="small"
+      title={`Remove ${name}?`}
+      confirm="Remove"
+      danger
+      run={run}
+    >
+      <p>New pushes that name it will be refused, and scheduled ones with a late audience will go to nobody.</p>
+    </Action>
+  );
+}
