@@ -19,13 +19,15 @@ test('a wrong token is refused, and a revoked one leads back to the login', asyn
   await page.evaluate(() => document.dispatchEvent(new Event('visibilitychange')));
   await expect(field(page, 'API token')).toBeVisible();
   await expect(page.getByRole('alert')).toContainText(/revoked/i);
-  expect(await page.evaluate(() => sessionStorage.length + localStorage.length)).toBe(0);
+  expect(await page.evaluate(() => Object.keys({ ...sessionStorage, ...localStorage }))).toEqual([
+    'carillon.draft.default',
+  ]);
 
   await logIn(page, 'compose?to=all');
   await expect(field(page, 'Topic')).toHaveValue('unfinished');
 });
 
-const LOOKING = ['Overview', 'Pushes', 'Terminals'];
+const LOOKING = ['Overview', 'Pushes', 'Campaigns', 'Users', 'Terminals', 'Audiences', 'Opt-outs'];
 
 for (const { scope, app, sections, actions } of [
   { scope: 'read', app: '', sections: [...LOOKING, 'Cluster', 'Apps'], actions: [] },
@@ -33,14 +35,24 @@ for (const { scope, app, sections, actions } of [
   ...['push', 'send'].map((scope) => ({
     scope,
     app: 'default',
-    sections: ['Overview', 'Pushes', 'Compose', 'Terminals', 'Apps'],
-    actions: ['New push', 'Remind', 'Recall', 'Recall all', 'Push to these terminals', 'Push to this terminal'],
+    sections: [...LOOKING.toSpliced(3, 0, 'Compose'), 'Apps'],
+    actions: [
+      'New push',
+      'Remind',
+      ...(scope === 'push' ? ['Duplicate'] : []),
+      'Recall',
+      'Recall all',
+      'Push to this user',
+      'Push to these terminals',
+      'Push to this terminal',
+      'Push',
+    ],
   })),
   {
     scope: 'terminals',
     app: '',
     sections: [...LOOKING, 'Cluster', 'Apps'],
-    actions: ['Disconnect', 'Issue credential', 'Revoke'],
+    actions: ['Opt out', 'Opt in', 'Disconnect', 'Issue credential', 'Revoke', 'New audience', 'Edit', 'Remove'],
   },
 ]) {
   // A page that asked for what the token does not allow would fail the test by its 403.

@@ -18,6 +18,12 @@ for (const width of [390, 1440]) {
 
     await visit(page, 'compose?to=all&topic=t', 'Compose');
     await field(page, 'In stages').check();
+    await field(page, 'Title').fill(MARKUP);
+    await field(page, 'Language tag').fill('es');
+    await button(page, 'Add language').click();
+    await field(page, 'Title').fill('Hola');
+    for (const option of ['At a time', 'Wake sleeping devices', 'Fall back']) await page.getByLabel(option).check();
+    await field(page, 'Date and time').fill('2020-01-01T09:00');
     await expectAccessible(page);
     await button(page, 'Review and send').click();
     await expect(page.getByRole('dialog')).toBeVisible();
@@ -75,7 +81,7 @@ test('the keyboard alone is enough', async ({ page, fleet }) => {
   await expect(page.getByRole('listbox').getByRole('option')).toHaveText(['1.2']);
   await keyboard.press('ArrowDown');
   await keyboard.press('Enter');
-  await tabTo(field(page, 'Topic'));
+  await tabTo(field(page, 'Title'));
   await keyboard.type('typed');
   await keyboard.press('Enter');
   await use(button(page, 'Send'));

@@ -50,13 +50,15 @@ export class Fleet {
       ...OFFLINE.map((id) => ({ id, alias: MARKUP, tags: { fw: '1.2', city: 'San José', note: MARKUP } })),
     ];
     await this.post('/v1/terminals', { terminals });
+    await this.call('PUT', '/v1/audiences/outdated', { audience: { expression: 'tag:fw<2' } });
+    await this.post('/v1/optOuts', { category: 'marketing', ids: [ODD_ID], aliases: ['owner-tv-10'] });
     await Promise.all(ONLINE.map(async (id, index) => this.connect(id, await this.password(id), index % nodes.length)));
   }
 
-  private async password(id: string) {
+  async password(id: string, app = 'default') {
     const { credentials } = await this.post<{ credentials: [{ token: string }] }>(
       '/v1/terminals:issueCredentialsPage',
-      { ids: [id] },
+      { app, ids: [id] },
     );
     return credentials[0].token;
   }
@@ -70,10 +72,10 @@ export class Fleet {
   }
 
   /** A terminal that is sent away comes back at the first node. */
-  async connect(id: string, password: string, node = 0) {
+  async connect(id: string, password: string, node = 0, app = 'default') {
     const client = await mqtt.connectAsync(`mqtt://${nodes[node]!.mqtt}`, {
       clientId: id,
-      username: 'default',
+      username: app,
       password,
       protocolVersion: 5,
       reconnectPeriod: 200,

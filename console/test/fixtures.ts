@@ -1,3 +1,4 @@
+import { readFile } from 'node:fs/promises';
 import AxeBuilder from '@axe-core/playwright';
 import { test as base, expect, type Page } from '@playwright/test';
 import { adminToken, Fleet, origin } from './cluster';
@@ -84,6 +85,12 @@ export async function visit(page: Page, path: string, heading: string) {
   await expect(title(page)).toHaveText(heading);
   await expect(page.locator('.loading')).toHaveCount(0);
   await expect(page.getByRole('alert')).toHaveCount(0);
+}
+
+/** Exports a list, and returns the lines of the file. */
+export async function exported(page: Page, name: string): Promise<string[]> {
+  const [download] = await Promise.all([page.waitForEvent('download'), button(page, `Export CSV of ${name}`).click()]);
+  return (await readFile(await download.path(), 'utf8')).trim().split('\r\n');
 }
 
 /** WCAG 2.2 AA, in light and in dark. */

@@ -13,6 +13,7 @@ test('a push is composed, delivered, explained and recalled', async ({ page, fle
   await expect(field(page, 'Audience')).toHaveValue('tag:city="San José" ');
   await expect(card(page, 'Recipients')).toContainText('60 terminals');
   await field(page, 'Topic').fill('news/<b>today');
+  await field(page, 'Text').check();
   await field(page, 'Payload').fill(payload);
 
   await field(page, 'Test terminal').fill('tv-10');
@@ -26,7 +27,7 @@ test('a push is composed, delivered, explained and recalled', async ({ page, fle
 
   await expect(bar(page, '30 delivered, 30 pending')).toBeVisible();
   expect(fleet.got('news/<b>today').map(({ payload }) => String(payload))).toEqual(Array(31).fill(payload));
-  await expect(field(page, 'Payload')).toHaveText(payload);
+  await expect(field(page, 'Content')).toHaveText(payload);
   await expect(card(page, 'Receipts over time').first()).toContainText('Delivered 30');
   await expect(card(page, 'Not reached, by tag').getByRole('row', { name: 'fw=1.2' })).toContainText(
     /Stands out.*30 of 30/,
@@ -83,7 +84,7 @@ test('a push whose answer was lost goes out once, also after a reload', async ({
 
   await expect(title(page)).toHaveText(`Push ${first}`);
   await expect(bar(page, '1 delivered')).toBeVisible();
-  await expect(field(page, 'Payload')).toHaveText('00 ff 80 0a');
+  await expect(field(page, 'Content')).toHaveText('00 ff 80 0a');
   expect(fleet.got('files').map(({ payload }) => payload)).toEqual([file]);
 });
 
@@ -91,7 +92,9 @@ test('a push in stages is held and resumed', async ({ page }) => {
   await logIn(page, 'compose?to=all&topic=staged');
   await field(page, 'In stages').check();
   await field(page, 'Up to %').fill('50');
+  await field(page, 'Text').check();
   await button(page, 'Review and send').click();
+  await expect(page.getByRole('dialog')).toContainText('The message is empty.');
   await confirm(page, 'Send');
 
   await button(page, 'Hold').click();
@@ -119,7 +122,8 @@ test('JSON is checked, and a push waits for its time by the clock of the cluster
   await expect(page.getByRole('alert')).toContainText('not JSON');
 
   await field(page, 'Payload').fill('{"a":1}');
-  await field(page, 'Not before').fill(new Date(Date.now() + 3 * DAY).toISOString().slice(0, 16));
+  await field(page, 'At a time').check();
+  await field(page, 'Date and time').fill(new Date(Date.now() + 3 * DAY).toISOString().slice(0, 16));
   await field(page, 'Time to live').fill('2h');
   await field(page, 'By rate').check();
   await button(page, 'Review and send').click();
@@ -127,7 +131,7 @@ test('JSON is checked, and a push waits for its time by the clock of the cluster
   await expect(page.getByText('Scheduled', { exact: true })).toBeVisible();
   await expect(card(page, 'Message')).toContainText('application/json');
   await visit(page, `pushes?topic=later&within=${DAY}`, 'Pushes');
-  await expect(link(page, 'later')).toBeVisible();
+  await expect(link(page, '{"a":1}')).toBeVisible();
 });
 
 test('a campaign is found by its label, recalled and reminded', async ({ page, fleet }) => {
@@ -136,7 +140,7 @@ test('a campaign is found by its label, recalled and reminded', async ({ page, f
   await logIn(page, 'pushes');
   await field(page, 'Topic').fill('offers/#');
   await field(page, 'State').selectOption('pending');
-  await expect(page.getByRole('row')).toHaveText([/Topic/, /offers\/old-10/]);
+  await expect(page.getByRole('row')).toHaveText([/Message/, /offers\/old-10/]);
 
   await link(page, 'sale=new year').click();
   await expect(title(page)).toHaveText('sale=new year');
@@ -153,8 +157,13 @@ test('the marks of a wake and a fallback are counted, listed and explained', asy
   // No terminal has a wake address, and the webhook points at the cluster itself, so nothing leaves this machine.
   await fleet.post('/v1/wake/services', { webpush: { subject: 'mailto:ops@example.com' } });
   await fleet.call('PUT', '/v1/fallback/webhook', { url: `${origin}/fallback` });
-  const push = await fleet.push('terminal:old-20,old-21', 'orders', { wake: {}, fallback: { afterMs: '1000' } });
-  await logIn(page, `pushes/${push}`);
+  await logIn(page, 'compose?to=terminal:old-20,old-21');
+  await field(page, 'Title').fill('Order shipped');
+  await page.getByLabel('Wake sleeping devices').check();
+  await page.getByLabel('Fall back').check();
+  await field(page, 'Hand over after').fill('1s');
+  await button(page, 'Review and send').click();
+  await confirm(page, 'Send');
   await expect(page.getByRole('button', { name: /^Unwakeable 2/ })).toBeVisible();
   await page.getByRole('button', { name: /^Handed-over 2/ }).click();
   await card(page, 'Handed-over terminals').getByRole('button', { name: 'old-21' }).click();
