@@ -157,7 +157,8 @@ fn the_time_to_live_ends_zone_by_zone_and_a_purge_leaves_nothing() {
         assert_eq!(payloads(&store), ["", "", "", "", "hello"]);
         assert_eq!(store.tables.due(store.at_ms, 9), [push]);
         store.apply(CommandBody::ExpirePushes { pushes: vec![(push, TerminalSet::new())] });
-        assert_eq!(store.tables.collapsing(push), set([1, 2]));
+        let taken = store.tables.taken_back(push).into_iter().map(|part| (part.state, part.terminals));
+        assert_eq!(taken.collect::<Vec<_>>(), [2, 1].map(|no| (State::Expired, set([no]))));
         assert!(store.tables.due(store.at_ms, 9).is_empty());
 
         // The few that remain get owed rows of their own.
@@ -169,6 +170,17 @@ fn the_time_to_live_ends_zone_by_zone_and_a_purge_leaves_nothing() {
         let rows = store.tables.rows_by_tag().unwrap();
         assert!(!rows.keys().any(|tag| matches!(tag, 0x30..0x70 | 0xcd | 0xce)), "{rows:x?}");
     }
+}
+
+#[test]
+fn a_push_that_is_resumed_by_the_id_of_a_wave_goes_on_with_the_other_terminals() {
+    let mut store = store(4);
+    let push = send(&mut store, to_all(HOUR_MS, Some(Pace::PerSecond(1))), vec![texts()]);
+    pass(&mut store, 0);
+    let wave = store.tables.dispatched_as(push)[0];
+    store.apply(CommandBody::HoldPush { app: AppId::DEFAULT, push: wave });
+    store.apply(CommandBody::ResumePush { app: AppId::DEFAULT, push: wave });
+    assert_eq!(released(&store, push), 2);
 }
 
 #[test]

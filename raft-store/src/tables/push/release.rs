@@ -108,6 +108,7 @@ fn with_plan(txn: &Txn<'_>, app: AppId, push: PushId) -> Result<Result<PushSets,
     Ok(match PushSets::open(txn, push)?.filter(|sets| sets.row.app == app) {
         None => Err(Refusal::UnknownPush(push)),
         Some(sets) if sets.row.release.is_none() => Err(Refusal::NoRelease(push)),
+        Some(sets) if txn.level() >= Level::V0_3 => Ok(PushSets { part: Slice::All, ..sets }),
         Some(sets) => Ok(sets),
     })
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use cluster_proto::{
     PushId, Qos, TerminalSet,
-    rows::{LocalizedRow, Slice, WaveRow},
+    rows::{AudienceRow, LocalizedRow, Slice, WaveRow},
 };
 use roaring::RoaringBitmap;
 
@@ -47,7 +47,11 @@ impl WaveWriter<'_> {
         sets: &mut PushSets,
         slice: Slice,
     ) -> Result<(), StoreError> {
-        let pending = sets.pending_in(txn, slice)?;
+        let mut pending = sets.pending_in(txn, slice)?;
+        // Below level 8, a small push that is resumed by the id of a wave sees only that wave's terminals.
+        if matches!(sets.row.audience, AudienceRow::Small(_)) {
+            pending = sets.in_part(txn, &pending)?;
+        }
         let pending = self.filter.pass(txn, sets, pending)?;
         if pending.is_empty() {
             return Ok(());
