@@ -77,6 +77,7 @@ fn common() -> Layouts {
         .with::<wake::Form>()
         .with::<wake::Unwakeable>()
         .with::<wake::Mark>()
+        .with::<cluster_proto::command::IfPast>()
         .with::<cluster_proto::enough::Enough>()
         .with::<cluster_proto::fallback::Unless>()
 }
@@ -108,7 +109,6 @@ fn commands() -> String {
         .with::<cluster_proto::login::WillRight>()
         .with::<LoginChange>()
         .with::<FleetChange>()
-        .with::<cluster_proto::command::IfPast>()
         .with::<AcceptOption>()
         .with::<cluster_proto::sign_in::SignInChange>()
         .with::<TerminalChange>()

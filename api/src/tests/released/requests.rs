@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// Together they have every field that a push can have.
-const REQUESTS: [&str; 16] = [
+const REQUESTS: [&str; 18] = [
     r#"{"audience":{"all":{}},"topic":"news","payload":"aGk="}"#,
     r#"{"audience":{"all":{}},"topic":"news","text":"hi"}"#,
     r#"{"app":"shop","audience":{"topic":{}},"topic":"news","qos":2,"ttlMs":"60000","priority":"URGENT","collapseKey":"score"}"#,
@@ -35,6 +35,8 @@ const REQUESTS: [&str; 16] = [
     r#"{"audience":{"terminals":{"ids":["tv-1"]}},"topic":"news","published":true}"#,
     r#"{"audience":{"or":{"members":[{"woken":{"push":"1"}},{"unwakeable":{"push":"1"}}]}},"notification":{"title":"t","body":"b","link":"app:l","image":"app:i","data":{"b":"2","a":"1"}},"wake":{"form":"SIGNAL","graceMs":"1","placeholder":"p"}}"#,
     r#"{"audience":{"handedOver":{"push":"1"}},"topic":"news","fallback":{"afterMs":"1000","unlessOpened":true}}"#,
+    r#"{"audience":{"users":{"or":{"members":[{"hasTag":"plan"},{"language":"pt"},{"timeZone":"Europe/Berlin"}]}}},"topic":"news","qos":1,"text":"hi","texts":{"pt":{"text":"oi"},"es":{"text":"hola"}},"category":"marketing","enough":"ENOUGH_OPENED","release":{"atLocal":"1970-01-03T09:00","ifPast":"IF_PAST_SKIP"}}"#,
+    r#"{"audience":{"aliases":{"names":["ana"]}},"topic":"news","qos":1,"waitForDevice":true}"#,
 ];
 
 #[test]

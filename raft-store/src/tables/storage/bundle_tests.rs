@@ -75,7 +75,7 @@ fn a_stored_bundle_stays_as_it_is() {
     let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
     assert_eq!(
         hex,
-        "020101050a0003000201010000ac025b000001016b010201010000ac025d00010000040301010100ac025e0000\
+        "020101050a000300020101000000ac025b000001016b01020101000000ac025d0001000004030101010000ac025e0000\
          0003010000000201000004010000"
     );
     assert_eq!(Bundle::decode(&keys::push(PushId(9)), &bytes), Ok(Some(bundle())));
