@@ -7,7 +7,7 @@ from . import to
 from .audience import Audience
 from .generated import types
 from .generated.methods import Api
-from .message import Message, hours, push_request
+from .message import Message, days, hours, push_request
 from .transport import Transport
 
 FunnelBy = Literal["terminal", "user", "language", "channel"]
@@ -47,6 +47,8 @@ class Campaign:
         """
         if after_ms <= 0 or "at" in message or "at_local" in message:
             raise ValueError("a reminder needs a positive `after_ms`, such as days(2), and no other time")
+        if after_ms <= self._postponed_ms:
+            raise ValueError('with `if_past="next-day"`, `after_ms` must exceed a day, or the reminder could come first')
         push = self.accepted["push"]
         reported = to.status(unless, push)
         recipients = self._recipients_after(after_ms)
@@ -67,10 +69,15 @@ class Campaign:
         """Recalls the campaign and its reminders."""
         return self._api.archive_cancel_campaign(app=self._request["app"], label=f"campaign={self.name}")
 
+    @property
+    def _postponed_ms(self) -> int:
+        """How much later than its local time the campaign may go out in some zones."""
+        return days(1) if self._request.get("release", {}).get("if_past") == "IF_PAST_NEXT_DAY" else 0
+
     def _recipients_after(self, ms: int) -> Audience:
         delivered = to.status("delivered", self.accepted["push"])
         # A late audience cannot grow after its first zone, when the campaign may not have reached the last one yet.
-        overlaps = self._request.get("release", {}).get("at_local") and ms <= _ZONES_APART_MAX_MS
+        overlaps = self._request.get("release", {}).get("at_local") and ms <= _ZONES_APART_MAX_MS + self._postponed_ms
         return delivered | to.status("pending", self.accepted["push"]) if overlaps else delivered
 
     def _schedule_after(self, ms: int) -> Message:

@@ -76,13 +76,13 @@ def test_a_reminder_keeps_the_local_time_and_category_of_its_campaign_and_spares
         title="Sale",
         texts={"es": {"title": "Rebajas"}},
         at_local="2027-03-27T09:00",
-        if_past="next-day",
+        if_past="skip",
         category="marketing",
     )
     sale.remind(after_ms=days(2), title="Last day")
     sale.remind(after_ms=hours(4), per="terminal", title="Today")
     assert node.bodies[0]["texts"] == {"es": {"notification": {"title": "Rebajas"}}}
-    assert node.bodies[0]["release"]["if_past"] == "IF_PAST_NEXT_DAY"
+    assert node.bodies[0]["release"]["if_past"] == "IF_PAST_SKIP"
     assert node.bodies[1] == {
         "app": "shop",
         "audience": {"expression": "delivered:7 and users(delivered:7) and not users(opened:7)"},
@@ -96,6 +96,15 @@ def test_a_reminder_keeps_the_local_time_and_category_of_its_campaign_and_spares
     assert node.bodies[2]["audience"] == {
         "expression": "(delivered:7 or pending:7) and users(delivered:7 or pending:7) and not opened:7"
     }
+
+
+def test_a_reminder_neither_overtakes_nor_misses_the_zones_that_get_their_campaign_the_next_day(mock):
+    node = mock({"push": "7"})
+    sale = node.carillon.campaign("sale", ALL, at_local="2027-03-27T09:00", if_past="next-day")
+    with pytest.raises(ValueError, match="must exceed a day"):
+        sale.remind(after_ms=days(1))
+    sale.remind(after_ms=days(2))
+    assert "pending:7" in node.bodies[1]["audience"]["expression"]
 
 
 def test_a_webhook_post_is_refused_if_it_is_changed_old_or_unsigned():

@@ -1,6 +1,6 @@
 import { type Audience, to } from './audience.js';
 import type { Types } from './generated/methods.js';
-import { hours, type Message, pushRequest } from './message.js';
+import { days, hours, type Message, pushRequest } from './message.js';
 import type { Transport } from './transport.js';
 
 const ZONES_APART_MAX_MS = hours(26);
@@ -47,6 +47,8 @@ export class Campaign {
   /** Schedules a push to those who have received the campaign but not opened it. They are selected when it goes out. */
   async remind({ afterMs, unless = 'opened', per = 'user', ...message }: Reminder): Promise<Types['PushResponse']> {
     if (!(afterMs > 0)) throw new RangeError('`afterMs` must be positive, such as days(2)');
+    if (afterMs <= this.#postponedMs)
+      throw new RangeError("with `ifPast: 'next-day'`, `afterMs` must exceed a day, or the reminder could come first");
     const { push } = this.accepted;
     const { app, category, topic, ttlMs, wake, enough, labels } = this.#request;
     const reported = to.status(unless, push);
@@ -80,10 +82,15 @@ export class Campaign {
     return this.#transport.call('Archive_CancelCampaign', { app: this.#request.app, label: `campaign=${this.name}` });
   }
 
+  /** How much later than its local time the campaign may go out in some zones. */
+  get #postponedMs(): number {
+    return this.#request.release?.ifPast === 'IF_PAST_NEXT_DAY' ? days(1) : 0;
+  }
+
   #recipientsAfter(ms: number): Audience {
     const delivered = to.status('delivered', this.accepted.push);
     // A late audience cannot grow after its first zone, when the campaign may not have reached the last one yet.
-    const overlaps = this.#request.release?.atLocal && ms <= ZONES_APART_MAX_MS;
+    const overlaps = this.#request.release?.atLocal && ms <= ZONES_APART_MAX_MS + this.#postponedMs;
     return overlaps ? delivered.union(to.status('pending', this.accepted.push)) : delivered;
   }
 

@@ -78,7 +78,7 @@ test("a reminder keeps its campaign's local time and category, and spares users 
     title: 'Sale',
     texts: { es: { title: 'Rebajas' } },
     atLocal: '2027-03-27T09:00',
-    ifPast: 'next-day',
+    ifPast: 'skip',
     category: 'marketing',
   });
   await sale.remind({ afterMs: days(2), title: 'Last day' });
@@ -86,7 +86,7 @@ test("a reminder keeps its campaign's local time and category, and spares users 
   expect(bodies[0]).toMatchObject({
     idempotencyKey: 'campaign:sale',
     texts: { es: { notification: { title: 'Rebajas' } } },
-    release: { ifPast: 'IF_PAST_NEXT_DAY' },
+    release: { ifPast: 'IF_PAST_SKIP' },
   });
   expect(bodies[1]).toEqual({
     app: 'shop',
@@ -101,6 +101,14 @@ test("a reminder keeps its campaign's local time and category, and spares users 
   expect(bodies[2]!.audience).toEqual({
     expression: '(delivered:7 or pending:7) and users(delivered:7 or pending:7) and not opened:7',
   });
+});
+
+test('a reminder neither overtakes nor misses the zones that get their campaign the next day', async () => {
+  const { carillon, bodies } = await mock({ push: '7' });
+  const sale = await carillon.campaign('sale', to.everyone(), { atLocal: '2027-03-27T09:00', ifPast: 'next-day' });
+  await expect(sale.remind({ afterMs: days(1) })).rejects.toThrow('must exceed a day');
+  await sale.remind({ afterMs: days(2) });
+  expect(bodies[1]!.audience).toEqual({ expression: expect.stringContaining('pending:7') });
 });
 
 test('a webhook post is refused if it is changed, old or unsigned', () => {
