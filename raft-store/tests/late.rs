@@ -111,3 +111,20 @@ fn nobody_gets_it_once_what_it_was_to_leave_out_is_gone() {
     release_after(&mut store, IN_MS);
     assert_eq!(store.tables.counts(push).unwrap().audience, 0);
 }
+
+#[test]
+fn a_late_audience_is_owed_its_push_although_it_has_searched_the_newer_pushes_before() {
+    let mut store = upgraded();
+    name(&mut store, set(1..=500), "ada");
+    let push = late(&mut store, Audience::All, Pace::AtOnce);
+    store.apply(CommandBody::HoldPush { app: APP, push });
+    // Enough to fill a cached run in any build.
+    for _ in 0..64 {
+        late(&mut store, ada(), Pace::AtOnce);
+        release_after(&mut store, IN_MS);
+    }
+    assert_eq!(store.tables.owed_len(TerminalNo(1_000), 9), 0);
+    store.apply(CommandBody::ResumePush { app: APP, push });
+    assert!(is_owed(&store, 1_000));
+    assert_eq!(store.tables.owed_len(TerminalNo(1_000), 9), 1);
+}

@@ -89,6 +89,8 @@ pub(crate) struct Txn<'a> {
     blocks: RefCell<BTreeMap<(PushId, u16), Arc<BlockSets>>>,
     /// Changes to blocks that were not read. They are replayed if the slice reads the block later.
     unread: RefCell<Unread>,
+    /// The blocks whose audience this slice has stored.
+    new_blocks: Vec<(PushId, u16)>,
     bundles: Bundles<'a>,
 }
 
@@ -103,6 +105,7 @@ pub(crate) struct Outcome {
     pub(super) blocks: BTreeMap<(PushId, u16), Arc<BlockSets>>,
     /// Blocks that changed but are not in `blocks`. Any cached copy of them is outdated, and must be evicted.
     pub(super) outdated: Vec<(PushId, u16)>,
+    pub(super) new_blocks: Vec<(PushId, u16)>,
     pub(super) share_changes: Vec<ShareChange>,
     /// Apps whose rows changed.
     pub(super) apps: Vec<AppId>,
@@ -141,6 +144,7 @@ impl<'a> Txn<'a> {
             users_found: Vec::new(),
             blocks: RefCell::default(),
             unread: RefCell::default(),
+            new_blocks: Vec::new(),
         }
     }
 
@@ -281,6 +285,7 @@ impl<'a> Txn<'a> {
             self.insert_bytes(keys::set(push, block, KIND_MARKED), encode_set(&mut marked));
         }
         self.blocks.get_mut().insert((push, block), Arc::new(BlockSets::new(audience, marked)));
+        self.new_blocks.push((push, block));
     }
 
     /// Moves terminals of one block to `state`, and returns those whose state changed.
@@ -443,7 +448,20 @@ impl<'a> Txn<'a> {
         let blocks = self.blocks.into_inner();
         let outdated = self.unread.into_inner().into_keys().collect();
         let young = self.bundles.into_changes();
-        Ok(Outcome { batch, head, agreed, blocks, outdated, share_changes, apps, owed, queued, tally, young })
+        Ok(Outcome {
+            batch,
+            head,
+            agreed,
+            blocks,
+            outdated,
+            new_blocks: self.new_blocks,
+            share_changes,
+            apps,
+            owed,
+            queued,
+            tally,
+            young,
+        })
     }
 
     /// Calls `look`, which must not read the tables, with the committed value of a row.

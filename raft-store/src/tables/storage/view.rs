@@ -99,6 +99,7 @@ impl View {
         self.db.write(outcome.batch)?;
         outcome.queued.into_iter().for_each(|key| self.db.scan_starts.lock().written(key));
         self.runs.lock().changed(outcome.blocks.keys().chain(&outcome.outdated));
+        self.runs.get_mut().added(&outcome.new_blocks);
         self.digests.extend(digests);
         self.young.follow(outcome.young);
         *self.last_read.get_mut() = None;

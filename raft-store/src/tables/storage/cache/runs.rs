@@ -6,7 +6,7 @@
 //! count is 0.
 //!
 //! A count of 0 stays valid, because no terminal becomes pending again and new pushes sort after all runs. Other counts
-//! are valid until one of the sets changes.
+//! are valid until one of the sets changes. Only a late audience can add a row inside a run, which is then removed.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -85,6 +85,18 @@ impl Runs {
             for row in [true, false].into_iter().flat_map(rows) {
                 if let Some((_, run)) = self.runs.range_mut(..=&row).next_back() {
                     run.is_current &= run.end <= row;
+                }
+            }
+        }
+    }
+
+    /// Removes the runs that these new blocks of pushes fall into. Only a push with a plan can have a late audience.
+    pub(crate) fn added(&mut self, blocks: &[(PushId, u16)]) {
+        for (push, block) in blocks {
+            for row in [true, false].map(|urgent| keys::block_planned(urgent, *block, *push)) {
+                let around = self.runs.range(..=&row).next_back().filter(|(_, run)| row < run.end);
+                if let Some(begin) = around.map(|(begin, _)| begin.clone()) {
+                    self.len -= self.runs.remove(&begin).map_or(0, |run| run.len());
                 }
             }
         }
