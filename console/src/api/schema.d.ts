@@ -1579,6 +1579,7 @@ export interface components {
         AliasList: {
             names?: string[];
         };
+        /** @description A page of users. */
         AliasesPage: {
             /** @description The users, sorted by alias. */
             aliases?: components["schemas"]["ListedAlias"][];
@@ -2459,6 +2460,7 @@ export interface components {
             /** @description What was found, for people. */
             what?: string;
         };
+        /** @description How many were addressed, were reached, and opened. */
         FunnelResponse: {
             /**
              * Format: uint64
@@ -2888,6 +2890,7 @@ export interface components {
             next?: string;
             users?: components["schemas"]["User"][];
         };
+        /** @description A user in a list. */
         ListedAlias: {
             /** @description The user's name. */
             alias?: string;
@@ -4150,7 +4153,7 @@ export interface components {
              */
             sent?: string;
             /**
-             * @description The audience that the sender gave, as an expression in its standard spelling. Empty for a terminal's message, and
+             * @description The audience that the sender gave, as written, or else converted from a tree. Empty for a terminal's message, and
              *     for a push from before the upgrade to 0.3.0.
              */
             to?: string;

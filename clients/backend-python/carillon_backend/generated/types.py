@@ -590,6 +590,8 @@ class ListOptOutsResponse(TypedDict):
 
 
 class ListedAlias(TypedDict):
+    """A user in a list."""
+
     alias: str
     """The user's name."""
     devices: int
@@ -1595,6 +1597,8 @@ class Webhook(TypedDict):
 
 
 class AliasesPage(TypedDict):
+    """A page of users."""
+
     aliases: list[ListedAlias]
     """The users, sorted by alias."""
     next: str
@@ -1832,6 +1836,8 @@ class ExplainResponse(TypedDict):
 
 
 class FunnelResponse(TypedDict):
+    """How many were addressed, were reached, and opened."""
+
     pushes: int
     """The number of pushes."""
     rows: list[FunnelRow]
@@ -2084,7 +2090,7 @@ class StatusResponse(TypedDict):
     """Terminals that were sent the push, but from which no acknowledgement is expected."""
     to: str
     """
-    The audience that the sender gave, as an expression in its standard spelling. Empty for a terminal's message, and
+    The audience that the sender gave, as written, or else converted from a tree. Empty for a terminal's message, and
     for a push from before the upgrade to 0.3.0.
     """
     to_cut: bool

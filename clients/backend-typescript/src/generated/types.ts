@@ -11,6 +11,7 @@ export interface components {
     AliasList: {
       names?: string[];
     };
+    /** @description A page of users. */
     AliasesPage: {
       /** @description The users, sorted by alias. */
       aliases: components['schemas']['ListedAlias'][];
@@ -838,6 +839,7 @@ export interface components {
     Filters: {
       filters?: string[];
     };
+    /** @description How many were addressed, were reached, and opened. */
     FunnelResponse: {
       /** @description The number of pushes. */
       pushes: number;
@@ -1023,6 +1025,7 @@ export interface components {
       /** @description Pass as `after` for the next page. Empty on the last page. */
       next: string;
     };
+    /** @description A user in a list. */
     ListedAlias: {
       /** @description The user's name. */
       alias: string;
@@ -2039,7 +2042,7 @@ export interface components {
       /** @description Terminals that were sent the push, but from which no acknowledgement is expected. */
       sent: number;
       /**
-       * @description The audience that the sender gave, as an expression in its standard spelling. Empty for a terminal's message, and
+       * @description The audience that the sender gave, as written, or else converted from a tree. Empty for a terminal's message, and
        *     for a push from before the upgrade to 0.3.0.
        */
       to: string;
