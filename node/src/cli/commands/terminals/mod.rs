@@ -2,47 +2,41 @@
 
 mod address;
 pub(super) mod connections;
+mod credentials;
+mod inspect;
 mod profile;
 mod registration;
 mod sign_in;
 
-use std::{
-    collections::BTreeMap,
-    io::Write as _,
-    path::{Path, PathBuf},
-    time::Duration,
-};
+use std::{path::PathBuf, time::Duration};
 
 use clap::Subcommand;
 use cluster_proto::{Audience, admin};
 use fabric_core::audience;
-use serde::Serialize;
 use serde_json::json;
 
 use self::{
-    address::{AddressArgs, WakeAddress},
-    connections::{LastConnection, LastRefusal, unregistered},
-    profile::{ProfileArgs, ProfileInfo},
+    address::AddressArgs,
+    connections::unregistered,
+    credentials::{CredentialOptions, credential, credentials, ids, without_spaces},
+    inspect::{get, list, subscriptions},
+    profile::ProfileArgs,
     registration::FileOptions,
 };
 use super::audiences::to_audience;
 use crate::{
     cli::{
         Failure,
-        client::{self, Client, level, refused, rpc},
+        client::{Client, level, rpc},
         input::{
             format::Format,
             key_value,
-            terminal_list::{List, single_values, tag_lists},
+            terminal_list::{single_values, tag_lists},
         },
-        output::{Out, Table, note, table, time, warn},
+        output::{Out, time, warn},
     },
     config::parse_duration,
-    private_file::PrivateFile,
 };
-
-/// The number of credentials requested per call. It bounds memory, and the work that a retry repeats.
-const CREDENTIALS_PER_CALL: usize = 2_000;
 
 /// What a credential allows.
 #[derive(Clone, Debug, Default, clap::Args)]
@@ -340,32 +334,6 @@ async fn register(terminal: admin::NewTerminal, client: &mut Client, out: &mut O
     })
 }
 
-async fn get(id: String, client: &mut Client, out: &mut Out) -> Result<(), Failure> {
-    let request = one(id, client);
-    let answer = client.call(request, rpc!(terminals.get)).await?;
-    let terminal = TerminalInfo::from(answer);
-    out.result(&terminal, || {
-        let mut rows = vec![
-            vec!["terminal".to_owned(), terminal.id.clone()],
-            vec!["app".to_owned(), terminal.app.clone()],
-            vec!["number".to_owned(), terminal.no.to_string()],
-            vec!["alias".to_owned(), terminal.alias.clone().unwrap_or_default()],
-            vec!["tags".to_owned(), terminal.tags()],
-            vec!["owner".to_owned(), terminal.owner.clone().unwrap_or_default()],
-            vec!["online".to_owned(), terminal.place()],
-            vec!["session".to_owned(), if terminal.session { "yes" } else { "no" }.to_owned()],
-            vec!["opted out".to_owned(), if terminal.opted_out { "yes" } else { "no" }.to_owned()],
-            vec!["owed".to_owned(), terminal.owed.to_string()],
-            vec!["registered".to_owned(), time(terminal.registered_at_ms)],
-            vec!["last seen".to_owned(), terminal.last_seen.clone().unwrap_or_else(|| "long ago".to_owned())],
-        ];
-        rows.extend(terminal.profile.rows());
-        rows.extend(terminal.wake_address.as_ref().map(WakeAddress::row));
-        rows.extend(connections::rows(terminal.last_connection.as_ref(), terminal.last_refusal.as_ref()));
-        table(&["", ""], &rows).trim_start().to_owned()
-    })
-}
-
 async fn update(
     request: admin::UpdateTerminalsRequest,
     client: &mut Client,
@@ -413,57 +381,6 @@ async fn count_deletion(meant: &Audience, client: &mut Client, out: &mut Out) ->
             1 => format!("1 terminal would be deleted, {sample}: add --yes"),
             _ => format!("{audience} terminals would be deleted, such as {sample}: add --yes"),
         }
-    })
-}
-
-async fn list(
-    meant: Option<&Audience>,
-    after: String,
-    limit: u32,
-    client: &mut Client,
-    out: &mut Out,
-) -> Result<(), Failure> {
-    let audience = meant.map(to_audience);
-    let request = admin::ListTerminalsRequest { app: client.app.clone(), after, limit, audience };
-    let mut stream = client.call(request, rpc!(terminals.list)).await?;
-    let mut table = Table::new(&["TERMINAL", "NUMBER", "ONLINE", "LAST SEEN", "OWED", "TAGS"]);
-    let (mut count, mut last) = (0, None);
-    out.frame(r#"{"terminals":["#);
-    while let Some(page) = stream.message().await.map_err(|status| refused(&status))? {
-        let mut page: Vec<_> = page.terminals.into_iter().map(TerminalInfo::from).collect();
-        match out.is_json() {
-            true => out.items(&page, count == 0)?,
-            false => out.text(&table.lines(&page.iter().map(TerminalInfo::row).collect::<Vec<_>>())),
-        }
-        (count, last) = (count + page.len(), page.pop());
-    }
-    match last {
-        _ if !out.is_for_people() => out.frame("]}\n"),
-        None if out.is_csv() => {}
-        None => out.text(&table.lines(&[])),
-        Some(last) if count == limit as usize => {
-            note(&format!("there may be more: continue with --after {}, or list all with --limit 0", last.id))
-        }
-        Some(_) => {}
-    }
-    Ok(())
-}
-
-async fn subscriptions(id: String, client: &mut Client, out: &mut Out) -> Result<(), Failure> {
-    let mut request = one(id, client);
-    let mut subscriptions = Vec::new();
-    loop {
-        let page = client.call(request.clone(), rpc!(terminals.subscriptions)).await?;
-        subscriptions.extend(page.subscriptions);
-        request.after = page.next;
-        if request.after.is_empty() {
-            break;
-        }
-    }
-    let json: Vec<_> = subscriptions.iter().map(|s| json!({ "filter": s.filter, "qos": s.qos })).collect();
-    out.result(&json!({ "subscriptions": json }), || {
-        let rows: Vec<_> = subscriptions.iter().map(|s| vec![s.filter.clone(), s.qos.to_string()]).collect();
-        table(&["FILTER", "QOS"], &rows)
     })
 }
 
@@ -515,195 +432,6 @@ async fn set_owner(
     out.result(&json!({ "terminal": id }), || format!("terminal {id} {what}"))
 }
 
-/// The lifetime and permissions of the credentials to issue.
-struct CredentialOptions {
-    ttl: Duration,
-    may: Permissions,
-}
-
-/// Returns `None`, which allows everything, if no filter is given. Only empty filters give an empty list, which allows
-/// nothing.
-fn filters(given: &[String]) -> Option<admin::Filters> {
-    let filters = given.iter().filter(|filter| !filter.is_empty()).cloned().collect();
-    (!given.is_empty()).then_some(admin::Filters { filters })
-}
-
-/// Issues one credential and prints it as JSON, even without `--json`, because only programs use it.
-async fn credential(
-    id: String,
-    options: &CredentialOptions,
-    client: &mut Client,
-    out: &mut Out,
-) -> Result<(), Failure> {
-    let mut issued = issue(vec![id], options, client).await?;
-    let credential =
-        issued.pop().ok_or_else(|| Failure::Refused("the node returned no credential".to_owned()))?;
-    out.json(&credential_json(&credential))
-}
-
-fn credential_json(credential: &admin::Credential) -> serde_json::Value {
-    json!({
-        "terminal": credential.terminal,
-        "username": credential.username,
-        "token": credential.token,
-        "expires": credential.expires,
-        "edges": credential.edges,
-        "listeners": credential.listeners,
-    })
-}
-
-async fn credentials(
-    all: &[String],
-    file: &Path,
-    options: &CredentialOptions,
-    client: &mut Client,
-    out: &mut Out,
-) -> Result<(), Failure> {
-    let mut written = PrivateFile::create(file)?;
-    for chunk in all.chunks(CREDENTIALS_PER_CALL) {
-        for credential in issue(chunk.to_vec(), options, client).await? {
-            writeln!(written, "{} {} {}", credential.terminal, credential.username, credential.token)?;
-        }
-    }
-    written.finish()?;
-    out.result(&json!({ "credentials": all.len(), "file": file }), || {
-        format!("{} credentials are in {}", all.len(), file.display())
-    })
-}
-
-fn ids(mut list: List<'_>) -> Result<Vec<String>, String> {
-    let mut ids = Vec::new();
-    while let Some(terminal) = list.next() {
-        ids.push(without_spaces(terminal?.id).map_err(|why| format!("line {}: {why}", list.line()))?);
-    }
-    if ids.is_empty() { Err("the file contains no id".to_owned()) } else { Ok(ids) }
-}
-
-/// Refuses an id with a space, because spaces separate the fields in a file of credentials.
-fn without_spaces(id: String) -> Result<String, String> {
-    match id.contains(char::is_whitespace) {
-        true => {
-            Err("an id with a space cannot be written to a file of credentials: request its credential separately, \
-                 without --out"
-                .to_owned())
-        }
-        false => Ok(id),
-    }
-}
-
-/// Returns the credentials for `ids`. If the stream breaks, the whole call is retried.
-async fn issue(
-    ids: Vec<String>,
-    options: &CredentialOptions,
-    client: &mut Client,
-) -> Result<Vec<admin::Credential>, Failure> {
-    let request = admin::IssueCredentialsRequest {
-        app: client.app.clone(),
-        ids,
-        ttl_s: options.ttl.as_secs().max(1),
-        publish: filters(&options.may.publish),
-        subscribe: filters(&options.may.subscribe),
-    };
-    let issued = client.call(
-        request,
-        rpc!(terminals.issue_credentials, |channel, request| async move {
-            let mut stream = client::terminals(channel).issue_credentials(request).await?.into_inner();
-            let mut issued = Vec::new();
-            while let Some(page) = stream.message().await? {
-                issued.extend(page.credentials);
-            }
-            Ok(tonic::Response::new(issued))
-        }),
-    );
-    issued.await
-}
-
 fn one(id: String, client: &Client) -> admin::GetTerminalRequest {
     admin::GetTerminalRequest { app: client.app.clone(), id, after: String::new() }
-}
-
-#[derive(Debug, Serialize)]
-struct TerminalInfo {
-    id: String,
-    app: String,
-    no: u32,
-    alias: Option<String>,
-    tags: BTreeMap<String, String>,
-    tag_lists: BTreeMap<String, Vec<String>>,
-    opted_out: bool,
-    #[serde(flatten)]
-    profile: ProfileInfo,
-    owner: Option<String>,
-    online: bool,
-    edge: Option<u64>,
-    session: bool,
-    owed: u64,
-    registered_at_ms: u64,
-    /// The day in UTC, or `None` if it is longer ago than the cluster records.
-    last_seen: Option<String>,
-    last_connection: Option<LastConnection>,
-    last_refusal: Option<LastRefusal>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    wake_address: Option<WakeAddress>,
-}
-
-impl From<admin::Terminal> for TerminalInfo {
-    fn from(terminal: admin::Terminal) -> Self {
-        Self {
-            profile: ProfileInfo::of(&terminal),
-            id: terminal.id,
-            app: terminal.app,
-            no: terminal.no,
-            alias: Some(terminal.alias).filter(|alias| !alias.is_empty()),
-            tags: terminal.tags.into_iter().collect(),
-            tag_lists: terminal.tag_lists.into_iter().map(|(key, list)| (key, list.values)).collect(),
-            opted_out: terminal.opted_out,
-            owner: Some(terminal.owner).filter(|owner| !owner.is_empty()),
-            online: terminal.online,
-            edge: Some(terminal.edge).filter(|_| terminal.online),
-            session: terminal.session,
-            owed: terminal.owed,
-            registered_at_ms: terminal.registered_at_ms,
-            last_seen: (terminal.last_seen_ms > 0)
-                .then(|| time(terminal.last_seen_ms).chars().take(10).collect()),
-            last_connection: terminal.last_connection.map(Into::into),
-            last_refusal: terminal.last_refusal.map(Into::into),
-            wake_address: terminal.wake_address.map(Into::into),
-        }
-    }
-}
-
-impl TerminalInfo {
-    fn tags(&self) -> String {
-        let listed =
-            self.tag_lists.iter().flat_map(|(key, values)| values.iter().map(move |value| (key, value)));
-        self.tags
-            .iter()
-            .chain(listed)
-            .map(|(key, value)| format!("{key}={value}"))
-            .collect::<Vec<_>>()
-            .join(" ")
-    }
-
-    fn place(&self) -> String {
-        self.edge.map_or_else(|| "no".to_owned(), |edge| format!("node {edge}"))
-    }
-
-    fn row(&self) -> Vec<String> {
-        let seen = self.last_seen.clone().unwrap_or_default();
-        vec![self.id.clone(), self.no.to_string(), self.place(), seen, self.owed.to_string(), self.tags()]
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn ids_are_read_one_a_line() {
-        let id_lines = |text: &str| List::new(text.as_bytes(), None).and_then(ids);
-        assert_eq!(id_lines("tv-1\r\n\n  tv-2\n"), Ok(vec!["tv-1".to_owned(), "tv-2".to_owned()]));
-        assert!(id_lines("id\ntv 2").expect_err("space").starts_with("line 2:"));
-        assert!(id_lines("\n").is_err());
-    }
 }

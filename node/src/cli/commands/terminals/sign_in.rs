@@ -6,7 +6,11 @@ use clap::builder::NonEmptyStringValueParser;
 use cluster_proto::admin;
 use serde_json::json;
 
-use super::{Permissions, credential_json, filters, profile::ProfileArgs};
+use super::{
+    Permissions,
+    credentials::{credential_json, filters},
+    profile::ProfileArgs,
+};
 use crate::{
     cli::{
         Failure,
