@@ -34,9 +34,11 @@ mod drains;
 mod drops;
 mod due;
 mod duplicate_edge;
+mod edge_lifecycle;
 mod edges;
 mod event;
 mod events;
+mod frames;
 mod in_flight;
 mod lanes;
 mod last_connections;
@@ -74,11 +76,8 @@ mod upkeep;
 mod withheld;
 
 use cluster_proto::{
-    Incarnation, Level, NodeId, PushId,
-    link::{
-        EdgeControl, Publish, Receipt, RefuseReason, SessionReply, SessionReplyBody, SessionRequest,
-        SessionRequestBody,
-    },
+    Level, NodeId, PushId,
+    link::{Receipt, SessionReply, SessionReplyBody},
 };
 use fabric_core::link::{Binding, Handed, Who};
 use raft_store::{Applied, Tables};
@@ -288,107 +287,6 @@ impl Leader {
         self.roster.presence().get(who).copied()
     }
 
-    // ------------------------------------------------------------ who is told what
-
-    fn control(&mut self, link: LinkId, frame: EdgeControl) {
-        let cx = &mut self.cx;
-        let edges = &mut self.roster.edges;
-        let Some(node) = edges.heard(cx, link, &frame) else { return };
-        match frame {
-            // The first frame, which opened the link.
-            EdgeControl::Hello(_) => {}
-            EdgeControl::Version(_)
-            | EdgeControl::Bindings(_)
-            | EdgeControl::InFlight(_)
-            | EdgeControl::SharedInFlight(_)
-            | EdgeControl::AssignedInFlight(_) => edges.note(node, frame),
-            EdgeControl::Listeners(_) | EdgeControl::Draining | EdgeControl::Intake(_) => {
-                edges.note(node, frame);
-                self.drains.follow(cx, edges);
-                self.cluster.tell_peers(&mut cx.out, edges);
-            }
-            EdgeControl::Bridges(states) => self.bridges.reported(node, states),
-            EdgeControl::BridgeReports(reports) => self.bridges.record(cx, reports),
-            EdgeControl::Connections(report) => self.unrecorded.reported(cx, report),
-            EdgeControl::Filters(delta) => self.relay.update(cx, edges, node, delta),
-            EdgeControl::ResumeDone => {
-                let Some(resume) = edges.resume_done(cx.now, node) else { return cx.out.close(link) };
-                self.restoring =
-                    Some(Restoring::new(cx.now, &mut self.roster, &mut self.handed, node, link, resume));
-            }
-            EdgeControl::Heartbeat { nonce, stats } => self.cluster.heartbeat(cx, node, link, nonce, stats),
-            EdgeControl::Unbound { epoch, receipts_seq, unacknowledged } => {
-                if let Some(key) = self.binds.unbound(self.cx.now, node, epoch, receipts_seq, unacknowledged)
-                {
-                    self.binder().advance(&key);
-                }
-            }
-        }
-    }
-
-    fn session(&mut self, link: LinkId, SessionRequest { request, body }: SessionRequest) {
-        let Self { cx, roster, lanes, binds, .. } = self;
-        match body {
-            SessionRequestBody::Bind(bind) => {
-                self.proven.note(cx, &bind);
-                self.binder().bind(link, request, bind, None);
-            }
-            SessionRequestBody::BindWithRules(bind, own_rules) => {
-                self.proven.note(cx, &bind);
-                self.binder().bind(link, request, bind, Some(own_rules));
-            }
-            SessionRequestBody::Unbind(unbind) => {
-                let key = (unbind.app, unbind.terminal.clone());
-                let is_under_way = lanes.is_changing(&key) || self.binds.get(&key).is_some();
-                self.unbinder().unbind(link, request, unbind, is_under_way);
-            }
-            SessionRequestBody::Subscribe(change) => {
-                lanes.subscribe(cx, (roster, binds), link, request, change)
-            }
-            SessionRequestBody::Unsubscribe(change) => {
-                lanes.unsubscribe(cx, (roster, binds), link, request, change)
-            }
-            // Asked again on the link that follows the pause.
-            SessionRequestBody::Pull { .. }
-            | SessionRequestBody::Pulls(_)
-            | SessionRequestBody::Retained(_)
-                if cx.is_delivery_paused => {}
-            SessionRequestBody::Pull { no, epoch, after, max } => {
-                self.pull(Pull::new(link, no, epoch, after, max));
-            }
-            SessionRequestBody::Pulls(requests) => {
-                self.pulls.enqueue(link, &requests);
-                while self.pulls.is_over_limit() {
-                    self.advance_pulls();
-                }
-            }
-            SessionRequestBody::Retained(ask) => {
-                pull::retained(cx, roster, &mut self.dispatch, (link, request), &ask);
-            }
-            SessionRequestBody::Filters(delta) => {
-                if let Some((node, _)) = roster.edges.on(link) {
-                    self.relay.update(cx, &roster.edges, node, delta);
-                }
-            }
-            SessionRequestBody::Login(ask) => admission::ask(cx, roster, link, request, *ask),
-            SessionRequestBody::Lookup(lookup) => self.lookups.serve(cx, roster, link, lookup),
-            // The link passes these to `crate::inbox` instead.
-            SessionRequestBody::Inbox(_) => cx.out.refuse(link, request, RefuseReason::Unavailable),
-        }
-    }
-
-    fn publish(&mut self, link: LinkId, publish: Publish) {
-        let cx = &mut self.cx;
-        let edges = &self.roster.edges;
-        self.lanes.chosen.follow(cx, edges.welcome_links());
-        if let Some(node) = edges.node_of(link) {
-            self.binds.publish_received(node, publish.seq);
-        }
-        let ttl_ms = self.cluster.publish_ttl(cx);
-        let precedence = &mut self.dispatch.precedence;
-        self.lanes.publish(cx, &self.roster, (&mut self.quotas, precedence), ttl_ms, link, publish);
-    }
-
     fn applied(&mut self, token: Token, result: Answer) {
         let cx = &mut self.cx;
         let Some(waiting) = cx.out.answered(token, &result) else { return };
@@ -478,74 +376,6 @@ impl Leader {
         self.end_quiet_hours();
         self.begin_periodic_tasks();
         self.cluster.sum_stats(&self.roster.edges);
-    }
-
-    // ------------------------------------------------------------ an edge comes or goes
-
-    fn hello(&mut self, process: Process) {
-        if let Some(process) = self.roster.edges.hello(&mut self.cx.out, process) {
-            self.greet(process);
-        }
-    }
-
-    fn greet(&mut self, process: Process) {
-        let node = process.hello.edge;
-        let link = process.link;
-        let is_new_incarnation = self.roster.edges.greet(&mut self.cx, process);
-        self.binds.edge_greeted(node);
-        self.shares.members_unreachable(&self.roster, node);
-        match is_new_incarnation {
-            true => self.forget_terminals_of(node),
-            false => self.welcome(node, link),
-        }
-    }
-
-    fn welcome(&mut self, node: NodeId, link: LinkId) {
-        let Some(receipts) = self.roster.edges.welcome(&mut self.cx, node, link) else { return };
-        self.relay.edge_welcomed(node);
-        self.binds.edge_welcomed(node, receipts);
-        self.cluster.edge_welcomed(&mut self.cx, &self.roster.edges, &mut self.quotas, node);
-    }
-
-    /// Closes a link, and takes nothing more from it.
-    fn close(&mut self, link: LinkId) {
-        self.cx.out.close(link);
-        self.link_closed(link);
-    }
-
-    fn link_closed(&mut self, link: LinkId) {
-        let Some((node, duplicate)) = self.roster.edges.link_closed(self.cx.now, link) else { return };
-        self.relay.edge_unlinked(node);
-        self.shares.members_unreachable(&self.roster, node);
-        self.edges_changed();
-        self.binds.edge_unlinked(node);
-        if let Some(duplicate) = duplicate {
-            self.greet(duplicate);
-        }
-    }
-
-    fn edge_ended(&mut self, node: NodeId, life: Incarnation) {
-        if self.roster.edges.ended(&mut self.cx.out, node, life) {
-            self.forget_terminals_of(node);
-            self.relay.edge_ended(node);
-            self.binds.edge_ended(node);
-            self.cluster.edge_ended(node);
-            self.edges_changed();
-        }
-    }
-
-    fn forget_terminals_of(&mut self, node: NodeId) {
-        let gone = self.roster.unbind_all_at(node);
-        self.shares.members_gone(&self.roster, &gone);
-    }
-
-    fn edges_changed(&mut self) {
-        let edges = &self.roster.edges;
-        self.relay.tell_who_forwards(&mut self.cx, edges);
-        self.cluster.tell_peers(&mut self.cx.out, edges);
-        if edges.all_live() {
-            self.shares.set_whole();
-        }
     }
 
     // ------------------------------------------------------------ a connection has ended

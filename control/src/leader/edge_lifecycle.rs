@@ -1,0 +1,73 @@
+//! Tells the leader's parts that an edge has come or gone.
+
+use cluster_proto::{Incarnation, NodeId};
+
+use super::{Leader, LinkId, duplicate_edge::Process};
+
+impl Leader {
+    pub(super) fn hello(&mut self, process: Process) {
+        if let Some(process) = self.roster.edges.hello(&mut self.cx.out, process) {
+            self.greet(process);
+        }
+    }
+
+    fn greet(&mut self, process: Process) {
+        let node = process.hello.edge;
+        let link = process.link;
+        let is_new_incarnation = self.roster.edges.greet(&mut self.cx, process);
+        self.binds.edge_greeted(node);
+        self.shares.members_unreachable(&self.roster, node);
+        match is_new_incarnation {
+            true => self.forget_terminals_of(node),
+            false => self.welcome(node, link),
+        }
+    }
+
+    pub(super) fn welcome(&mut self, node: NodeId, link: LinkId) {
+        let Some(receipts) = self.roster.edges.welcome(&mut self.cx, node, link) else { return };
+        self.relay.edge_welcomed(node);
+        self.binds.edge_welcomed(node, receipts);
+        self.cluster.edge_welcomed(&mut self.cx, &self.roster.edges, &mut self.quotas, node);
+    }
+
+    /// Closes a link, and takes nothing more from it.
+    pub(super) fn close(&mut self, link: LinkId) {
+        self.cx.out.close(link);
+        self.link_closed(link);
+    }
+
+    pub(super) fn link_closed(&mut self, link: LinkId) {
+        let Some((node, duplicate)) = self.roster.edges.link_closed(self.cx.now, link) else { return };
+        self.relay.edge_unlinked(node);
+        self.shares.members_unreachable(&self.roster, node);
+        self.edges_changed();
+        self.binds.edge_unlinked(node);
+        if let Some(duplicate) = duplicate {
+            self.greet(duplicate);
+        }
+    }
+
+    pub(super) fn edge_ended(&mut self, node: NodeId, life: Incarnation) {
+        if self.roster.edges.ended(&mut self.cx.out, node, life) {
+            self.forget_terminals_of(node);
+            self.relay.edge_ended(node);
+            self.binds.edge_ended(node);
+            self.cluster.edge_ended(node);
+            self.edges_changed();
+        }
+    }
+
+    fn forget_terminals_of(&mut self, node: NodeId) {
+        let gone = self.roster.unbind_all_at(node);
+        self.shares.members_gone(&self.roster, &gone);
+    }
+
+    pub(super) fn edges_changed(&mut self) {
+        let edges = &self.roster.edges;
+        self.relay.tell_who_forwards(&mut self.cx, edges);
+        self.cluster.tell_peers(&mut self.cx.out, edges);
+        if edges.all_live() {
+            self.shares.set_whole();
+        }
+    }
+}
