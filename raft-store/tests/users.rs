@@ -302,3 +302,17 @@ fn an_open_after_a_change_of_user_counts_for_the_terminal_but_for_neither_user()
     finish_indexing(&mut store);
     assert_eq!(index_rows(&store), 1, "only the counter stays");
 }
+
+#[test]
+fn an_older_push_sees_its_changes_of_user_after_a_newer_push_in_the_same_audience() {
+    for size in SIZES {
+        let mut store = store(size);
+        let older = push(&mut store, "all");
+        store.receipt(older, Outcome::Delivered, set([1].into_iter().chain(5..=size)));
+        set_alias(&mut store, 1, "u2");
+        let newer = push(&mut store, "all");
+        store.receipt(newer, Outcome::Delivered, set(2..=size));
+        let audience = format!("users(delivered:{newer}) and not users(delivered:{older})");
+        assert_eq!(select(&store, &audience), Ok(set([1, 3, 4])));
+    }
+}

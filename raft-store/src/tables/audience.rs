@@ -13,7 +13,8 @@
 //! - Apply resolves a whole audience in one entry. It holds all subscribers of the topic in memory, and reads all
 //!   pushes of a label that the expression names.
 //! - A late audience is resolved again for every wave.
-//! - Unless a few ids or aliases narrow it, `users` may read the user of each of the app's terminals.
+//! - Unless a few ids or aliases narrow it, `users` may read the user of each of the app's terminals, and every change
+//!   of user since the oldest push that it names. All `users` of an expression share these reads.
 //! - Every broad push stores its own audience, even if that is all terminals.
 //! - A push that depends on who is online writes that set to the log for all apps, up to 8 KiB per block.
 //!
@@ -262,9 +263,16 @@ pub(super) fn check_campaigns(
 fn planned(source: &mut impl Source, audience: &Audience, about: &About<'_>) -> Result<Resolved, Stop> {
     let mentioned = if audience.mentions_topic() { subscribers(source, about)? } else { Resolved::default() };
     let online = about.online.map(blocks_of).unwrap_or_default();
+    let users = users::Cache::default();
     let scope = users::scope(source, about.app, audience)?;
-    let given =
-        Given { app: about.app, scope, subscribers: blocks_of(&mentioned.any), online, now_ms: about.now_ms };
+    let given = Given {
+        app: about.app,
+        scope,
+        users: &users,
+        subscribers: blocks_of(&mentioned.any),
+        online,
+        now_ms: about.now_ms,
+    };
     let plan = Plan::new(source, audience, about, &given)?;
     let resolved = match about.kind {
         PushKind::Topic => {
@@ -328,10 +336,11 @@ pub(super) fn subscribers(source: &mut impl Source, about: &About<'_>) -> Result
 
 /// What was read once for the whole expression.
 #[derive(Clone)]
-struct Given {
+struct Given<'a> {
     app: AppId,
     /// If set, `users` needs to be right only for these terminals, because no others can be selected.
     scope: Option<RoaringBitmap>,
+    users: &'a users::Cache,
     /// Of the topic, where the expression mentions it.
     subscribers: BTreeMap<u16, RoaringBitmap>,
     online: BTreeMap<u16, RoaringBitmap>,
@@ -380,7 +389,12 @@ enum Plan {
 }
 
 impl Plan {
-    fn new(tables: &impl Read, audience: &Audience, about: &About<'_>, given: &Given) -> Result<Self, Stop> {
+    fn new(
+        tables: &impl Read,
+        audience: &Audience,
+        about: &About<'_>,
+        given: &Given<'_>,
+    ) -> Result<Self, Stop> {
         let app = about.app;
         let one = |member: &Audience| Self::new(tables, member, about, given);
         Ok(match audience {
@@ -479,7 +493,7 @@ impl Plan {
         }
     }
 
-    fn among_subscribers(&self, tables: &impl Read, given: &Given) -> Result<RoaringBitmap, StoreError> {
+    fn among_subscribers(&self, tables: &impl Read, given: &Given<'_>) -> Result<RoaringBitmap, StoreError> {
         let mut meant = RoaringBitmap::new();
         for (block, part) in &given.subscribers {
             meant |= self.narrow(tables, given, *block, part)?;
@@ -487,7 +501,7 @@ impl Plan {
         Ok(meant)
     }
 
-    fn among_registered(&self, tables: &impl Read, given: &Given) -> Result<RoaringBitmap, StoreError> {
+    fn among_registered(&self, tables: &impl Read, given: &Given<'_>) -> Result<RoaringBitmap, StoreError> {
         if let Self::Set(sets) = self {
             return Ok(registered_of(sets));
         }
@@ -504,7 +518,7 @@ impl Plan {
     }
 
     /// Returns the blocks in which the expression can match, or `None` if it can match in any block.
-    fn blocks(&self, tables: &impl Read, given: &Given) -> Result<Option<BTreeSet<u16>>, StoreError> {
+    fn blocks(&self, tables: &impl Read, given: &Given<'_>) -> Result<Option<BTreeSet<u16>>, StoreError> {
         Ok(match self {
             Self::Set(set) | Self::Users(set) => Some(set.keys().copied().collect()),
             Self::Rows(prefix) => Some(row_blocks(tables, prefix)?),
@@ -541,7 +555,7 @@ impl Plan {
     fn narrow(
         &self,
         tables: &impl Read,
-        given: &Given,
+        given: &Given<'_>,
         block: u16,
         part: &RoaringBitmap,
     ) -> Result<RoaringBitmap, StoreError> {

@@ -4,6 +4,8 @@
 //! `opened:P` belongs to the user that the terminal had when P was released to it, so the next user of a shared device
 //! does not inherit it, and the previous one does not lose it.
 
+use std::cell::RefCell;
+
 use cluster_proto::{
     AppId, Audience, State,
     campaign::Who,
@@ -23,11 +25,18 @@ use crate::{
         storage::{blocks::by_block, db::Read, error::StoreError},
         terminal::users::{
             self,
-            column::{Span, UserSet},
-            history::History,
+            column::{SpanCache, UserSet},
+            history::HistoryCache,
         },
     },
 };
+
+/// The reads that all `users` of one expression share.
+#[derive(Default)]
+pub(super) struct Cache {
+    spans: RefCell<SpanCache>,
+    history: RefCell<HistoryCache>,
+}
 
 /// Returns the few terminals to which an audience with `users` is limited, if it names them.
 pub(super) fn scope(
@@ -69,7 +78,7 @@ fn related(tables: &impl Read, app: AppId, terminals: &RoaringBitmap) -> Result<
 }
 
 /// Evaluates a plan for the registered terminals in the scope.
-fn in_scope(tables: &impl Read, plan: Plan, given: &Given) -> Result<RoaringBitmap, StoreError> {
+fn in_scope(tables: &impl Read, plan: Plan, given: &Given<'_>) -> Result<RoaringBitmap, StoreError> {
     let plan = match &given.scope {
         Some(scope) => Plan::And(vec![Plan::Set(by_block(scope).into_iter().collect()), plan]),
         None => plan,
@@ -82,7 +91,7 @@ fn status_in_scope(
     tables: &impl Read,
     push: &PushSets,
     leaf: &Audience,
-    given: &Given,
+    given: &Given<'_>,
 ) -> Result<RoaringBitmap, StoreError> {
     let Some(scope) = &given.scope else { return with_status(tables, push, leaf) };
     let plan = match (&push.row.audience, leaf) {
@@ -112,7 +121,7 @@ pub(super) fn devices(
     tables: &impl Read,
     of: &Audience,
     about: &About<'_>,
-    given: &Given,
+    given: &Given<'_>,
 ) -> Result<RoaringBitmap, Stop> {
     if !users::is_complete(tables)? {
         return Err(Stop::Refused(Refusal::UsersNotIndexed));
@@ -126,15 +135,19 @@ pub(super) fn devices(
     if selected.current.len() + selected.departed.len() as u64 <= LOOKUPS_MAX {
         return Ok(selected.look_up_devices(tables, about.app)?);
     }
-    let mut users = UserSet::default();
+    let others = registered - &selected.current;
+    if others.is_empty() {
+        return Ok(selected.current);
+    }
+    let (mut users, mut spans) = (UserSet::default(), given.users.spans.borrow_mut());
     selected.departed.iter().for_each(|(_, former)| users.insert(former.user));
-    for (_, part) in by_block(&selected.current) {
-        let span = Span::load(tables, about.app, &part)?;
+    for (block, part) in by_block(&selected.current) {
+        let span = spans.block(tables, about.app, block)?;
         part.iter().for_each(|no| users.insert(span.user(no)));
     }
     let mut devices = selected.current;
-    for (_, part) in by_block(&(registered - &devices)) {
-        let span = Span::load(tables, about.app, &part)?;
+    for (block, part) in by_block(&others) {
+        let span = spans.block(tables, about.app, block)?;
         devices |= part.iter().filter(|no| users.contains(span.user(*no))).collect::<RoaringBitmap>();
     }
     Ok(devices)
@@ -152,7 +165,12 @@ enum Operand {
 }
 
 impl Operand {
-    fn new(tables: &impl Read, audience: &Audience, about: &About<'_>, given: &Given) -> Result<Self, Stop> {
+    fn new(
+        tables: &impl Read,
+        audience: &Audience,
+        about: &About<'_>,
+        given: &Given<'_>,
+    ) -> Result<Self, Stop> {
         let one = |member: &Audience| Self::new(tables, member, about, given);
         Ok(match audience {
             Audience::And(members) => Self::And(members.iter().map(one).collect::<Result<_, _>>()?),
@@ -166,20 +184,18 @@ impl Operand {
             | Audience::HandedOver(push) => {
                 let push = push_of(tables, about.app, *push)?;
                 let terminals = status_in_scope(tables, &push, audience, given)?;
-                Self::Status(Recipients::of(
+                Self::Status(Recipients::with_cache(
                     tables,
+                    &mut given.users.history.borrow_mut(),
                     &push,
                     terminals - unattributed(tables, &push, audience)?,
                 )?)
             }
             Audience::Campaign(label, who) => {
-                let (mut recipients, mut history) = (Recipients::default(), None::<History>);
+                let (mut recipients, mut history) = (Recipients::default(), given.users.history.borrow_mut());
                 let visited =
                     labels::visit_audience(tables, about.app, label, *who, about.own, |push, terminals| {
-                        let history = match &mut history {
-                            Some(history) => history,
-                            unread => unread.insert(History::of_app(tables, about.app, push.id)?),
-                        };
+                        let history = history.since(tables, about.app, push.id)?;
                         recipients.add(
                             tables,
                             history,

@@ -15,7 +15,10 @@ use crate::tables::{
         error::StoreError,
         keys,
     },
-    terminal::{attributes::aliased, users::history::History},
+    terminal::{
+        attributes::aliased,
+        users::history::{History, HistoryCache},
+    },
 };
 
 /// Up to this many terminals are looked up one by one. For more, scanning an index is faster, with the same result.
@@ -40,13 +43,23 @@ impl Recipients {
         push: &PushSets,
         terminals: RoaringBitmap,
     ) -> Result<Self, StoreError> {
+        Self::with_cache(tables, &mut HistoryCache::default(), push, terminals)
+    }
+
+    /// Like [`Self::of`], for one of several sets.
+    pub(crate) fn with_cache(
+        tables: &impl Read,
+        cache: &mut HistoryCache,
+        push: &PushSets,
+        terminals: RoaringBitmap,
+    ) -> Result<Self, StoreError> {
         let history = if terminals.len() <= LOOKUPS_MAX {
-            History::of_terminals(tables, push.row.app, push.id, &terminals)?
+            &History::of_terminals(tables, push.row.app, push.id, &terminals)?
         } else {
-            History::of_app(tables, push.row.app, push.id)?
+            cache.since(tables, push.row.app, push.id)?
         };
         let mut recipients = Self::default();
-        recipients.add(tables, &history, push, terminals)?;
+        recipients.add(tables, history, push, terminals)?;
         Ok(recipients)
     }
 

@@ -9,7 +9,7 @@ use crate::tables::{
     storage::{blocks::by_block, db::Read, error::StoreError},
     terminal::users::{
         column::{NO_USER, Span, UserSet},
-        history::History,
+        history::HistoryCache,
     },
 };
 
@@ -18,7 +18,7 @@ use crate::tables::{
 pub(super) struct UserStages {
     stages: [Recipients; STAGES],
     /// The changes of user since the first push.
-    history: Option<History>,
+    history: HistoryCache,
 }
 
 #[derive(Debug, Default)]
@@ -28,18 +28,27 @@ struct Users {
     without_alias: RoaringBitmap,
 }
 
+impl Users {
+    /// Adds the users of terminals that `span` covers.
+    fn add(&mut self, span: &Span, terminals: &RoaringBitmap) {
+        let mut without_alias = Vec::new();
+        terminals.iter().for_each(|no| match span.user(no) {
+            NO_USER => without_alias.push(no),
+            user => self.with_alias.insert(user),
+        });
+        self.without_alias.extend(without_alias);
+    }
+}
+
 impl UserStages {
-    /// Adds a push. The oldest must come first.
+    /// Adds a push. The history is read only once if the oldest comes first.
     pub(super) fn add(
         &mut self,
         tables: &impl Read,
         push: &PushSets,
         mut stages: Stages,
     ) -> Result<(), StoreError> {
-        let history = match &mut self.history {
-            Some(history) => history,
-            unread => unread.insert(History::of_app(tables, push.row.app, push.id)?),
-        };
+        let history = self.history.since(tables, push.row.app, push.id)?;
         stages.0[Stage::Displayed as usize] -= late_reports::of(tables, push.id, AppReceipt::Displayed)?;
         stages.0[Stage::Opened as usize] -= late_reports::of(tables, push.id, AppReceipt::Opened)?;
         for (recipients, terminals) in self.stages.iter_mut().zip(stages.0) {
@@ -52,11 +61,8 @@ impl UserStages {
         let mut all = <[Users; STAGES]>::default();
         for (_, part) in by_block(&self.stages.iter().map(|stage| &stage.current).union()) {
             let span = Span::load(tables, app, &part)?;
-            let without_alias: RoaringBitmap = part.iter().filter(|no| span.user(*no) == NO_USER).collect();
-            let with_alias = part - &without_alias;
             for (users, stage) in all.iter_mut().zip(&self.stages) {
-                users.without_alias |= &without_alias & &stage.current;
-                (&with_alias & &stage.current).iter().for_each(|no| users.with_alias.insert(span.user(no)));
+                users.add(&span, &(&part & &stage.current));
             }
         }
         for (users, stage) in all.iter_mut().zip(&self.stages) {

@@ -2,6 +2,8 @@
 //!
 //! A row is a format byte and [`CHUNK_LEN`] big-endian numbers. A row without users is not stored.
 
+use std::collections::BTreeMap;
+
 use cluster_proto::{AppId, TerminalNo};
 use roaring::RoaringBitmap;
 
@@ -18,6 +20,8 @@ pub(crate) const NO_USER: u32 = 0;
 const FORMAT: u8 = 1;
 /// Terminals per row. Each change of an alias rewrites one row.
 const CHUNK_LEN: usize = 256;
+/// The most blocks in a [`SpanCache`]: 16 million terminals, in 64 MiB.
+const CACHED_BLOCKS_MAX: usize = 256;
 
 fn index_in_chunk(no: u32) -> usize {
     no as usize % CHUNK_LEN
@@ -72,7 +76,12 @@ impl Span {
         terminals: &RoaringBitmap,
     ) -> Result<Self, StoreError> {
         let Some((min, max)) = terminals.min().zip(terminals.max()) else { return Ok(Self::default()) };
-        let (first, mut users) = (chunk_start(min), Vec::new());
+        Self::load_range(tables, app, min, max)
+    }
+
+    fn load_range(tables: &impl Read, app: AppId, min: u32, max: u32) -> Result<Self, StoreError> {
+        let first = chunk_start(min);
+        let mut users = Vec::with_capacity((chunk_start(max) - first) as usize + CHUNK_LEN);
         tables.scan(&chunk_key(app, min), keys::after(chunk_key(app, max)), &mut |key, row| {
             let start = keys::no_of(key).ok_or_else(|| StoreError::damaged("user numbers", key))?;
             users.resize((start.0 - first) as usize, NO_USER);
@@ -82,27 +91,49 @@ impl Span {
         Ok(Self { first, users })
     }
 
+    #[inline]
     pub(crate) fn user(&self, no: u32) -> u32 {
         self.users.get(no.wrapping_sub(self.first) as usize).copied().unwrap_or(NO_USER)
     }
 }
 
+/// The user numbers of one app by block, for several passes over tables that do not change meanwhile.
+#[derive(Debug, Default)]
+pub(crate) struct SpanCache(BTreeMap<u16, Span>);
+
+impl SpanCache {
+    pub(crate) fn block(&mut self, tables: &impl Read, app: AppId, block: u16) -> Result<&Span, StoreError> {
+        let first = u32::from(block) << 16;
+        let span = match self.0.remove(&block) {
+            Some(span) => span,
+            None => Span::load_range(tables, app, first, first | 0xffff)?,
+        };
+        // Each pass ascends, so evicting the lowest block would make all of them miss.
+        if self.0.len() == CACHED_BLOCKS_MAX {
+            self.0.pop_last();
+        }
+        Ok(self.0.entry(block).or_insert(span))
+    }
+}
+
 /// A set of user numbers. They come in no order, for which plain bits are much faster than a Roaring bitmap.
 #[derive(Debug, Default)]
-pub(crate) struct UserSet(Vec<u8>);
+pub(crate) struct UserSet(Vec<u64>);
 
 impl UserSet {
     /// Adds a user, and ignores [`NO_USER`].
+    #[inline]
     pub(crate) fn insert(&mut self, user: u32) {
-        let at = user as usize / 8;
+        let at = user as usize / 64;
         if at >= self.0.len() {
             self.0.resize((at + 1).next_power_of_two(), 0);
         }
-        self.0[at] |= u8::from(user != NO_USER) << (user % 8);
+        self.0[at] |= u64::from(user != NO_USER) << (user % 64);
     }
 
+    #[inline]
     pub(crate) fn contains(&self, user: u32) -> bool {
-        self.0.get(user as usize / 8).is_some_and(|byte| byte & (1 << (user % 8)) != 0)
+        self.0.get(user as usize / 64).is_some_and(|word| word & (1 << (user % 64)) != 0)
     }
 
     /// Adds the users of `other`, and returns how many of them were new.

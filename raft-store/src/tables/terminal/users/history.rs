@@ -12,6 +12,31 @@ use crate::tables::storage::{
     blocks::by_block, db::Read, error::StoreError, keys, txn::Txn, value::Stored as _,
 };
 
+/// Up to this many terminals of a block, reading each one's user is faster than scanning the block.
+const POINT_READS_MAX: u64 = 32;
+
+/// The [`History`] of one app, for several pushes in tables that do not change meanwhile.
+#[derive(Debug, Default)]
+pub(crate) struct HistoryCache {
+    since: Option<PushId>,
+    history: History,
+}
+
+impl HistoryCache {
+    /// Returns a history that reaches back to `push`. It is read again only for an older push than before.
+    pub(crate) fn since(
+        &mut self,
+        tables: &impl Read,
+        app: AppId,
+        push: PushId,
+    ) -> Result<&History, StoreError> {
+        if self.since.is_none_or(|since| push < since) {
+            *self = Self { since: Some(push), history: History::of_app(tables, app, push)? };
+        }
+        Ok(&self.history)
+    }
+}
+
 /// The changes of user since some push.
 #[derive(Debug, Default)]
 pub(crate) struct History {
@@ -23,7 +48,7 @@ pub(crate) struct History {
 
 impl History {
     /// Reads the changes of all terminals of an app.
-    pub(crate) fn of_app(tables: &impl Read, app: AppId, since: PushId) -> Result<Self, StoreError> {
+    fn of_app(tables: &impl Read, app: AppId, since: PushId) -> Result<Self, StoreError> {
         let mut history = Self::default();
         let end = keys::prefix_end(&keys::departures());
         tables.scan(&keys::departure(since, TerminalNo(0)), end, &mut |key, bytes| {
@@ -36,8 +61,14 @@ impl History {
             Ok(true)
         })?;
         for (_, part) in by_block(&history.terminals) {
-            let span = column::Span::load(tables, app, &part)?;
-            part.iter().for_each(|no| history.set_current(no, span.user(no)));
+            if part.len() <= POINT_READS_MAX {
+                for no in part {
+                    history.set_current(no, column::get(tables, app, TerminalNo(no))?);
+                }
+            } else {
+                let span = column::Span::load(tables, app, &part)?;
+                part.iter().for_each(|no| history.set_current(no, span.user(no)));
+            }
         }
         Ok(history)
     }
