@@ -11,7 +11,10 @@ use crate::{
     AppReceipt, Level, PushId, PushKind, TerminalId, TerminalNo,
     campaign::{PushLabel, Who},
     compare::Comparison,
-    limits::{AUDIENCE_DEPTH_MAX, AUDIENCE_NODES_MAX, AUDIENCE_SCANS_MAX, TERMINALS_PER_CALL_MAX},
+    limits::{
+        AUDIENCE_DEPTH_MAX, AUDIENCE_NODES_MAX, AUDIENCE_SCANS_MAX, AUDIENCE_USERS_MAX,
+        TERMINALS_PER_CALL_MAX,
+    },
 };
 
 /// An audience expression.
@@ -106,13 +109,19 @@ pub enum AudienceTooLarge {
     /// The expression costs more than [`AUDIENCE_SCANS_MAX`] scans.
     #[error(
         "the expression needs {0} scans, the maximum is {AUDIENCE_SCANS_MAX}: sample, delivered, pending, displayed, \
-         opened, woken, unwakeable and handed-over each count as 1, users as {USERS_SCANS}, seen, has and a \
-         comparison as {SEEN_SCANS}, and a push label as {CAMPAIGN_SCANS}"
+         opened, woken, unwakeable and handed-over each count as 1, seen, has and a comparison as {SEEN_SCANS}, \
+         and a push label as {CAMPAIGN_SCANS}"
     )]
     Scans(usize),
     /// The expression lists more than [`TERMINALS_PER_CALL_MAX`] terminals and aliases.
     #[error("the expression names {0} terminals and aliases, the maximum is {TERMINALS_PER_CALL_MAX}")]
     Names(usize),
+    /// The expression has more than [`AUDIENCE_USERS_MAX`] `users` operators.
+    #[error(
+        "the expression has users() {0} times, the maximum is {AUDIENCE_USERS_MAX}: write users(a) or users(b) as \
+         users(a or b)"
+    )]
+    Users(usize),
 }
 
 /// The number of scans that a `seen` or a comparison counts as. For each block of terminals, `seen` reads one set per
@@ -121,8 +130,6 @@ const SEEN_SCANS: usize = 4;
 /// The number of scans that a campaign counts as, because each of its pushes is read. Two campaigns fit into an
 /// expression, with room to spare.
 const CAMPAIGN_SCANS: usize = 6;
-/// The number of scans that `users` adds to its operand: one finds the users, and one their devices.
-const USERS_SCANS: usize = 2;
 
 impl Audience {
     /// Returns the kind of a push to this audience.
@@ -159,6 +166,7 @@ impl Audience {
             (_, _, scans, _) if scans > AUDIENCE_SCANS_MAX => Err(AudienceTooLarge::Scans(scans)),
             (_, depth, ..) if depth > AUDIENCE_DEPTH_MAX => Err(AudienceTooLarge::Depth(depth)),
             (.., names) if names > TERMINALS_PER_CALL_MAX => Err(AudienceTooLarge::Names(names)),
+            _ if self.users() > AUDIENCE_USERS_MAX => Err(AudienceTooLarge::Users(self.users())),
             _ => Ok(()),
         }
     }
@@ -249,10 +257,13 @@ impl Audience {
             Self::Sample(_) | Self::Delivered(_) | Self::Pending(_) | Self::Reported(..) => 1,
             Self::Woken(_) | Self::Unwakeable(_) | Self::HandedOver(_) => 1,
             Self::Seen(_) | Self::Compared(_) | Self::HasTag(_) => SEEN_SCANS,
-            Self::Users(member) => USERS_SCANS + member.scans(),
             Self::Campaign(..) => CAMPAIGN_SCANS,
             _ => self.members().iter().map(Self::scans).sum(),
         }
+    }
+
+    fn users(&self) -> usize {
+        usize::from(matches!(self, Self::Users(_))) + self.members().iter().map(Self::users).sum::<usize>()
     }
 
     fn names(&self) -> usize {
@@ -360,6 +371,23 @@ mod tests {
         let names = TERMINALS_PER_CALL_MAX + 2;
         let both = Audience::Or(vec![half.clone(), half]);
         assert_eq!(both.check_size(), Err(AudienceTooLarge::Names(names)));
+    }
+
+    #[test]
+    fn a_reminder_by_label_leaves_room_for_another_scan() {
+        let label = Box::new(PushLabel { key: "campaign".into(), value: "sale".into() });
+        let users = |who| Audience::Users(Box::new(Audience::Campaign(label.clone(), who)));
+        let opened = users(Who::Reported(AppReceipt::Opened));
+        let reminder = Audience::And(vec![users(Who::Delivered), not(opened), Audience::Seen(30)]);
+        assert_eq!(reminder.check_size(), Ok(()));
+    }
+
+    #[test]
+    fn users_has_a_limit_of_its_own() {
+        let nested = |len: usize| (0..len).fold(tag(), |inner, _| Audience::Users(Box::new(inner)));
+        assert_eq!(nested(AUDIENCE_USERS_MAX).check_size(), Ok(()));
+        let users = AUDIENCE_USERS_MAX + 1;
+        assert_eq!(nested(users).check_size(), Err(AudienceTooLarge::Users(users)));
     }
 
     #[test]

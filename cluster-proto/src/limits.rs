@@ -35,6 +35,8 @@ pub const AUDIENCE_NODES_MAX: usize = 256;
 /// The maximum number of scans in an audience expression. Leaves such as `sample`, `delivered` and `pending` count,
 /// because each is evaluated terminal by terminal or read whole.
 pub const AUDIENCE_SCANS_MAX: usize = 16;
+/// The maximum number of `users` operators in an audience expression. Each may visit all terminals of the app.
+pub const AUDIENCE_USERS_MAX: usize = 4;
 /// The maximum number of days that `seen` may look back. The daily records are kept for this long.
 pub const SEEN_DAYS_MAX: u8 = 90;
 /// The maximum depth of an audience expression, which bounds all recursion over it.
