@@ -4,17 +4,15 @@
 //! are settled, so the next step repeats whatever was lost, under any leader.
 
 use cluster_proto::{
-    Outcome, PushId, State, TerminalNo, TerminalSet,
+    Outcome, PushId, State,
     link::{Deliver, Receipt},
 };
-use raft_store::{CommandBody, Tables, tables::TakenBack};
+use raft_store::{CommandBody, tables::TakenBack};
 
 use super::{context::Context, in_flight::InFlightPushes, output::Waiting, periodic_tasks::PeriodicTask};
 
 /// A step ends once its receipts have this many bytes of terminals.
 const STEP_SIZE_MAX: usize = 512 * 1024;
-/// The most records of last connections that one step reads.
-const READS_PER_STEP_MAX: usize = 1_024;
 
 /// Goes round the pushes that are being taken back.
 #[derive(Debug, Default)]
@@ -45,7 +43,7 @@ impl TakingBack {
             for part in cx.tables.taken_back(push).iter().filter(|part| part.wave <= dispatched) {
                 step.settle(cx, flight, part);
                 // A zone expires with a wave for each language, and each may take a megabyte.
-                if step.size >= STEP_SIZE_MAX {
+                if step.is_full() {
                     break;
                 }
             }
@@ -65,7 +63,6 @@ impl TakingBack {
 struct Step {
     items: Vec<Receipt>,
     size: usize,
-    reads: usize,
 }
 
 impl Step {
@@ -74,6 +71,8 @@ impl Step {
         let push = part.wave;
         let is_inherited = push <= cx.term.inherited;
         let unsent_outcome = match part.state {
+            // A drop promises that nobody handed the push out, and an earlier leader may have done so without a record.
+            State::Dropped(_) if is_inherited => Outcome::Sent,
             State::Dropped(reason) => Outcome::Dropped(reason),
             _ => Outcome::NotWritten,
         };
@@ -88,16 +87,6 @@ impl Step {
                 cx.out.deliver(link, Deliver::Withdraw { push, targets });
             }
         }
-        // A drop promises that an earlier leader did not hand the push out either.
-        if is_inherited && unsent_outcome != Outcome::NotWritten {
-            let uncertain: TerminalSet = std::mem::take(&mut unsent);
-            for no in uncertain.iter().take(READS_PER_STEP_MAX - self.reads) {
-                self.reads += 1;
-                let may_have_it = was_connected_since(&cx.tables, no, part.accepted_at_ms);
-                let set = if may_have_it { &mut sent } else { &mut unsent };
-                set.insert(no);
-            }
-        }
         for (outcome, terminals) in [(Outcome::Sent, sent), (unsent_outcome, unsent)] {
             if !terminals.is_empty() {
                 self.size += terminals.serialized_size();
@@ -107,7 +96,7 @@ impl Step {
     }
 
     fn is_full(&self) -> bool {
-        self.size >= STEP_SIZE_MAX || self.reads == READS_PER_STEP_MAX
+        self.size >= STEP_SIZE_MAX
     }
 
     /// If `has_more`, the next step follows the commit, and otherwise the next tick.
@@ -117,9 +106,4 @@ impl Step {
         let is_needed = has_more || !self.items.is_empty();
         is_needed.then_some((CommandBody::RecordReceipts { items: self.items, steps: Vec::new() }, waiting))
     }
-}
-
-fn was_connected_since(tables: &Tables, no: TerminalNo, since_ms: u64) -> bool {
-    let last = tables.last_connection(no).connection;
-    last.is_some_and(|connection| connection.end.is_none_or(|(at_ms, _)| at_ms >= since_ms))
 }

@@ -160,7 +160,9 @@ impl People {
             Ok((status["pending"] == 0).then_some(status))
         })
         .await?;
-        let is_exact = status["delivered"] == 1 && status["dropped_by_reason"]["other-device"] == 1;
+        // A new leader cannot rule out that the previous one sent it. The device itself is checked above.
+        let is_settled = status["dropped_by_reason"]["other-device"] == 1 || status["sent"] == 1;
+        let is_exact = status["delivered"] == 1 && is_settled;
         ensure!(is_exact, "the phone should have been enough: {status}");
         Ok(())
     }

@@ -91,7 +91,7 @@ fn nobody_is_dropped_while_a_late_hint_could_still_deliver_the_push() {
 }
 
 #[test]
-fn a_new_leader_settles_the_other_devices_once_its_edges_have_resumed() {
+fn a_new_leader_counts_another_device_as_sent_even_without_a_record_of_its_connection() {
     let (mut w, _) = world();
     w.apply(to_all());
     let push = open(&mut w);
@@ -100,5 +100,6 @@ fn a_new_leader_settles_the_other_devices_once_its_edges_have_resumed() {
     assert!(w.state_has(push, State::Pending, TV));
     w.relink(1, Vec::new(), Vec::new());
     w.pass(TICK_MS);
-    assert!(w.state_has(push, OTHER_DEVICE, TV));
+    assert!(w.tables.last_connection(TV).connection.is_none());
+    assert!(w.state_has(push, State::Sent, TV));
 }

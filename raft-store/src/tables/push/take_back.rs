@@ -28,8 +28,6 @@ pub struct TakenBack {
     pub terminals: TerminalSet,
     /// Those of them whose persistent session has recorded an unfinished delivery.
     pub handed_out: TerminalSet,
-    /// When the push was accepted, in true time.
-    pub accepted_at_ms: u64,
 }
 
 impl Tables {
@@ -51,7 +49,6 @@ impl Tables {
     /// Returns the terminals from which a push is being taken back.
     pub fn taken_back(&self, push: PushId) -> Vec<TakenBack> {
         let parts = self.ask_push(push, |view, push| {
-            let accepted_at_ms = view.agreed.time.true_ms(push.row.accepted_at_ms);
             let mut parts = Vec::new();
             for state in taken_sets::STATES {
                 let taken = taken_sets::of(view, push.id, state)?;
@@ -60,7 +57,7 @@ impl Tables {
                 }
                 for (wave, part) in push.by_wave(view, &taken)?.into_iter().filter(|(_, it)| !it.is_empty()) {
                     let handed_out = (handed_out::targets(view, wave)? & &part).into();
-                    parts.push(TakenBack { wave, state, terminals: part.into(), handed_out, accepted_at_ms });
+                    parts.push(TakenBack { wave, state, terminals: part.into(), handed_out });
                 }
             }
             Ok(parts)

@@ -87,9 +87,9 @@ impl Oracle {
     ) -> Checked {
         for (body, result) in bodies.iter().zip(results) {
             match body {
-                CommandBody::AcceptPush(push) => self.accept_personal(now, tables, push, &[], result)?,
+                CommandBody::AcceptPush(push) => self.accept_personal(now, push, &[], result)?,
                 CommandBody::AcceptPushWith(push, options) => {
-                    self.accept_personal(now, tables, push, options, result)?
+                    self.accept_personal(now, push, options, result)?
                 }
                 _ => self.follow_person(now, tables, body),
             }
@@ -104,7 +104,6 @@ impl Oracle {
     fn accept_personal(
         &mut self,
         now: Micros,
-        tables: &Tables,
         push: &AcceptPush,
         options: &[AcceptOption],
         result: &Applied,
@@ -129,7 +128,6 @@ impl Oracle {
             id,
             key,
             at: (self.entries, now),
-            term: tables.applied().term,
             may_expire: push.ttl_ms < NEVER_MS,
             options: options.to_vec(),
             waits_for: user

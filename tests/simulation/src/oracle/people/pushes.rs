@@ -20,7 +20,6 @@ pub(super) struct Accepted {
     pub(super) key: Key,
     /// The entry that accepted it, and its time.
     pub(super) at: (u64, Micros),
-    pub(super) term: u64,
     pub(super) may_expire: bool,
     pub(super) options: Vec<AcceptOption>,
     /// The user for whose device it waits.
@@ -172,8 +171,7 @@ impl Accepted {
                 recipient.is_excluded = true;
             } else if state == State::Dropped(DropReason::OtherDevice) {
                 coverage.reach(Branch::OtherDevice);
-                // A known weakness: a new leader relies on the records of connections, which can be lost.
-                recipient.is_excluded = tables.applied().term == self.term;
+                recipient.is_excluded = true;
             }
         }
         Ok(())
