@@ -185,6 +185,7 @@ pub(crate) fn refusal(refusal: &Refusal) -> Status {
         | Refusal::TooManyValues(_)
         | Refusal::CampaignTooLarge(_)
         | Refusal::CampaignNarrowsNames
+        | Refusal::UsersWithPace
         | Refusal::CampaignInWaves => {
             return Reason::AudienceInvalid
                 .status_with([("field", "audience".to_owned())], refusal.to_string());

@@ -37,6 +37,9 @@ pub const AUDIENCE_NODES_MAX: usize = 256;
 pub const AUDIENCE_SCANS_MAX: usize = 16;
 /// The maximum number of `users` operators in an audience expression. Each may visit all terminals of the app.
 pub const AUDIENCE_USERS_MAX: usize = 4;
+/// The most terminals that an app may have for a late audience with `users` and a pace. Such an audience visits all of
+/// them up to once a second, while other commits wait.
+pub const PACED_USERS_TERMINALS_MAX: u64 = 250_000;
 /// The maximum number of days that `seen` may look back. The daily records are kept for this long.
 pub const SEEN_DAYS_MAX: u8 = 90;
 /// The maximum depth of an audience expression, which bounds all recursion over it.

@@ -319,6 +319,13 @@ pub enum Refusal {
          aliases are indexed: check `carillon cluster status`, and try again in a few minutes"
     )]
     UsersNotIndexed,
+    /// A late audience has `users` and a pace, in a large app. Every wave would visit all of the app's terminals.
+    #[error(
+        "in an app with more than {} terminals, a late audience with users() cannot have a pace: use stages, or \
+         leave out the pace or the late audience",
+        cluster_proto::limits::PACED_USERS_TERMINALS_MAX
+    )]
+    UsersWithPace,
     /// The terminal is not registered, or its credential or inbox secret is void.
     #[error(
         "the terminal was deleted, revoked or logged out: register its address again with a new credential"

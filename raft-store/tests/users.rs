@@ -4,6 +4,7 @@ use cluster_proto::{
     AppId, AppReceipt, Level, Outcome, PushId, PushKind, TerminalNo, TerminalSet,
     campaign::{PushLabel, PushLabels},
     command::{AcceptOption, AttributeChange, AudienceChange, NewTerminal, Pace, ReleasePlan},
+    limits::PACED_USERS_TERMINALS_MAX,
     link::{AppReceipts, PushName},
     wake::{AttemptResult, Form, Service, WakeChange, WakeOptions},
 };
@@ -315,4 +316,24 @@ fn an_older_push_sees_its_changes_of_user_after_a_newer_push_in_the_same_audienc
         let audience = format!("users(delivered:{newer}) and not users(delivered:{older})");
         assert_eq!(select(&store, &audience), Ok(set([1, 3, 4])));
     }
+}
+
+#[test]
+fn a_late_audience_of_users_cannot_have_a_pace_in_a_large_app() {
+    let late = |store: &mut Store, to: &str, pace: Pace| {
+        let mut push = accept(message(PushKind::Identity, "a", None), parse(to).unwrap());
+        push.options.release = Some(ReleasePlan { not_before_ms: 60_000, pace });
+        match store.apply(CommandBody::accept_push(push, vec![AcceptOption::LateAudience])) {
+            Applied::Refused(refusal) => Err(refusal),
+            _ => Ok(()),
+        }
+    };
+    let mut store = store(2);
+    assert_eq!(late(&mut store, "users(tag:os=tv)", Pace::PerSecond(9)), Ok(()));
+    store.register(PACED_USERS_TERMINALS_MAX as u32 + 1);
+    for pace in [Pace::PerSecond(9), Pace::Over(9_000)] {
+        assert_eq!(late(&mut store, "tag:os=tv", pace.clone()), Ok(()));
+        assert_eq!(late(&mut store, "users(tag:os=tv)", pace), Err(Refusal::UsersWithPace));
+    }
+    assert_eq!(late(&mut store, "users(tag:os=tv)", Pace::AtOnce), Ok(()));
 }

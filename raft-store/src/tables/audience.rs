@@ -39,6 +39,7 @@ use cluster_proto::{
 };
 use roaring::{MultiOps as _, RoaringBitmap};
 
+pub(super) use self::users::check_pace;
 use super::{
     Tables,
     push::{

@@ -9,6 +9,8 @@ use std::cell::RefCell;
 use cluster_proto::{
     AppId, Audience, State,
     campaign::Who,
+    command::Pace,
+    limits::PACED_USERS_TERMINALS_MAX,
     rows::{AudienceRow, FormerUser},
 };
 use roaring::{MultiOps as _, RoaringBitmap};
@@ -22,7 +24,8 @@ use crate::{
             recipients::{Departed, LOOKUPS_MAX, Recipients},
             sets::PushSets,
         },
-        storage::{blocks::by_block, db::Read, error::StoreError},
+        saved,
+        storage::{blocks::by_block, db::Read, error::StoreError, keys, value::decode_set},
         terminal::users::{
             self,
             column::{SpanCache, UserSet},
@@ -38,16 +41,39 @@ pub(super) struct Cache {
     history: RefCell<HistoryCache>,
 }
 
+/// Refuses a late audience whose pace would make apply visit the users of a large app every second.
+pub(crate) fn check_pace(
+    tables: &impl Read,
+    app: AppId,
+    late: &Audience,
+    pace: &Pace,
+) -> Result<Result<(), Refusal>, StoreError> {
+    let is_paced = matches!(pace, Pace::PerSecond(_) | Pace::Over(_));
+    if !is_paced || !saved::expanded(tables, app, late)?.is_ok_and(|late| has_users(&late)) {
+        return Ok(Ok(()));
+    }
+    let mut terminals = 0;
+    tables.scan_prefix(&keys::registered_blocks(app), &mut |key, bytes| {
+        terminals += decode_set(key, bytes)?.len();
+        Ok(terminals <= PACED_USERS_TERMINALS_MAX)
+    })?;
+    Ok(if terminals <= PACED_USERS_TERMINALS_MAX { Ok(()) } else { Err(Refusal::UsersWithPace) })
+}
+
 /// Returns the few terminals to which an audience with `users` is limited, if it names them.
 pub(super) fn scope(
     tables: &impl Read,
     app: AppId,
     audience: &Audience,
 ) -> Result<Option<RoaringBitmap>, StoreError> {
-    if !audience.mentions(&|part| matches!(part, Audience::Users(_))) {
+    if !has_users(audience) {
         return Ok(None);
     }
     named_limit(tables, app, audience)
+}
+
+fn has_users(audience: &Audience) -> bool {
+    audience.mentions(&|part| matches!(part, Audience::Users(_)))
 }
 
 fn named_limit(

@@ -159,6 +159,11 @@ fn accept_as(
     {
         return Ok(Applied::Refused(refusal));
     }
+    if let Some((late, plan)) = call.filter.late.as_ref().zip(options.release.as_ref())
+        && let Err(refusal) = audience::check_pace(txn, message.app, late, &plan.pace)?
+    {
+        return Ok(Applied::Refused(refusal));
+    }
     let provenance = provenance::of_call(&call, &audience, ttl_ms);
     // Whom a push is owed to follows from its audience, whoever wrote the message.
     message.kind = audience.kind();
