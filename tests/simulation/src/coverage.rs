@@ -78,6 +78,7 @@ branches! {
     RecallNotice: "a client was told of a recall",
     Translated: "a terminal received a translation",
     HeldUntilMorning: "a push arrived after the quiet hours",
+    QuietByClock: "quiet hours that the clock had begun held a push",
     WaitedForDevice: "a waiting push got its device",
     OtherDevice: "another device was enough",
     OptedOut: "an opt-out dropped a push",

@@ -9,7 +9,7 @@ use cluster_proto::{
         TerminalChange, Translation, ZoneGroup, ZoneHash,
     },
     link::{AppReceipts, PushName},
-    profile::{ProfileChange, QuietHours},
+    profile::ProfileChange,
     sign_in::{SignIn, SignInChange, SignOut},
 };
 use raft_store::CommandBody;
@@ -50,8 +50,7 @@ pub(crate) fn command(cx: &Context, number: usize, operation: PeopleOp) -> Optio
                 is_connected,
             }))
         }
-        PeopleOp::SetProfile { terminal, language, zone, quiet_in } => {
-            let (_, minute) = ZONES[quiet_in];
+        PeopleOp::SetProfile { terminal, language, zone, quiet_hours } => {
             CommandBody::Terminal(TerminalChange::UpdateProfiles {
                 app: APP,
                 terminals: TerminalSet::one(cx.oracle.number_of(terminal)?),
@@ -59,7 +58,7 @@ pub(crate) fn command(cx: &Context, number: usize, operation: PeopleOp) -> Optio
                 profile: ProfileChange {
                     language: Some(Some(LANGUAGES[language].0.to_owned())),
                     time_zone: Some(Some(ZONES[zone].0.to_owned())),
-                    quiet_hours: Some(Some(QuietHours { from_minute: minute - 60, to_minute: minute + 1 })),
+                    quiet_hours: Some(Some(quiet_hours)),
                 },
             })
         }

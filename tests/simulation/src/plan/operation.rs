@@ -5,6 +5,7 @@ use cluster_proto::{
     Qos,
     enough::Enough,
     fallback::FallbackOptions,
+    profile::QuietHours,
     wake::{Form, Service},
 };
 
@@ -76,12 +77,11 @@ pub(crate) enum PeopleOp {
     SignOut {
         terminal: usize,
     },
-    /// The quiet hours are those that last until `MORNING` in the zone `quiet_in`.
     SetProfile {
         terminal: usize,
         language: usize,
         zone: usize,
-        quiet_in: usize,
+        quiet_hours: QuietHours,
     },
     OptOut {
         terminal: usize,

@@ -1,6 +1,6 @@
 //! Draws the operations of a run with people: users who sign in, travel and opt out, and the pushes that adapt to them.
 
-use cluster_proto::{Qos, enough::Enough};
+use cluster_proto::{Qos, enough::Enough, profile::QuietHours};
 use rand::{Rng as _, rngs::StdRng};
 
 use super::{
@@ -16,38 +16,47 @@ pub(crate) const ZONES: [(&str, u16); 3] =
 /// Each language with the text that suits it. The default text is empty.
 pub(crate) const LANGUAGES: [(&str, &str); 4] =
     [("es", "es"), ("pt-PT", "pt"), ("pt-BR", "pt-BR"), ("fr", "")];
-/// When all quiet hours end.
-pub(crate) const MORNING: Micros = 60 * SECOND;
+pub(crate) const MINUTE: Micros = 60 * SECOND;
+/// The minutes of a run in which quiet hours begin and end.
+const NIGHTS: [(u16, u16); 3] = [(0, 1), (1, 2), (0, 2)];
+/// When all quiet hours have ended.
+pub(crate) const MORNING: Micros = 2 * MINUTE;
 /// The topic of these pushes.
 pub(crate) const TOPIC: &str = "people";
 
 /// Replaces the messages and calls of a plan, and keeps its connections and faults.
 pub(super) fn replace_workload(random: &mut StdRng, profile: &Profile, steps: &mut [Step]) {
     use TerminalOp::{Publish, Subscribe, Unsubscribe, Will};
-    for Step { operation, .. } in steps {
+    // The first minute ends halfway through the plan, so that quiet hours begin and end among the faults.
+    let delay = steps.get(steps.len() / 2).map_or(0, |step| MINUTE.saturating_sub(step.at));
+    for Step { number, at, operation } in steps {
+        *at += delay;
         if matches!(
             operation,
             Operation::BackEnd(_)
                 | Operation::Terminal(_, Publish { .. } | Subscribe { .. } | Unsubscribe { .. } | Will(_))
         ) {
-            *operation = Operation::People(draw(random, profile));
+            *operation = Operation::People(draw(random, profile, *number));
         }
     }
 }
 
-fn draw(random: &mut StdRng, profile: &Profile) -> PeopleOp {
+fn draw(random: &mut StdRng, profile: &Profile, number: usize) -> PeopleOp {
     let terminal = random.random_range(0..profile.active());
     // User 9 has no device at the start.
     let user = one_of(random, &[0, 0, 0, 1, 9]);
     match random.random_range(0..24) {
         0..3 => PeopleOp::SignIn { terminal, user },
         3 => PeopleOp::SignOut { terminal },
-        4..9 => PeopleOp::SetProfile {
-            terminal,
-            language: random.random_range(0..LANGUAGES.len()),
-            zone: random.random_range(0..ZONES.len()),
-            quiet_in: random.random_range(0..ZONES.len()),
-        },
+        4..9 => {
+            let language = random.random_range(0..LANGUAGES.len());
+            let zone = random.random_range(0..ZONES.len());
+            // The hours that suit another zone must hold nothing.
+            let (_, start) = ZONES[one_of(random, &[(zone + 1) % ZONES.len(), zone, zone])];
+            let (from, to) = NIGHTS[number % NIGHTS.len()];
+            let quiet_hours = QuietHours { from_minute: start + from, to_minute: start + to };
+            PeopleOp::SetProfile { terminal, language, zone, quiet_hours }
+        }
         9 => PeopleOp::OptOut { terminal, is_out: random.random_ratio(2, 3) },
         10..13 => PeopleOp::Open { terminal },
         _ => PeopleOp::Push(PersonalPush {

@@ -4,7 +4,7 @@ use cluster_proto::profile::Profile;
 
 use crate::{
     message,
-    plan::people::{LANGUAGES, ZONES},
+    plan::people::{LANGUAGES, MINUTE, ZONES},
     scheduler::Micros,
 };
 
@@ -30,8 +30,9 @@ impl Person {
         LANGUAGES.into_iter().find(|(name, _)| language == Some(*name)).map_or("", |(_, text)| text)
     }
 
-    pub(super) fn is_quiet_until_morning(&self) -> bool {
-        let (_, minute) = ZONES[self.zone()];
+    pub(super) fn is_quiet_at(&self, at: Micros) -> bool {
+        let (_, start) = ZONES[self.zone()];
+        let minute = start + (at / MINUTE) as u16;
         self.profile.quiet_hours.is_some_and(|hours| (hours.from_minute..hours.to_minute).contains(&minute))
     }
 }
@@ -53,6 +54,14 @@ impl History {
         let mut person = self.current().clone();
         change(&mut person);
         self.0.push((now, person));
+    }
+
+    /// Returns whether the terminal was in its quiet hours for all of `from..=to`.
+    pub(super) fn was_quiet(&self, from: Micros, to: Micros) -> bool {
+        (from / MINUTE..=to / MINUTE).all(|minute| {
+            let start = minute * MINUTE;
+            !self.ever(from.max(start), to.min(start + MINUTE - 1), |it| !it.is_quiet_at(start))
+        })
     }
 
     /// Returns whether a claim held at any time in `from..=to`.

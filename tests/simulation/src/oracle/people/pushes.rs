@@ -10,7 +10,7 @@ use crate::{
     coverage::{Branch, Coverage},
     message::{self, Key},
     oracle::violation::{Checked, ensure},
-    plan::people::MORNING,
+    plan::people::{MINUTE, MORNING},
     scheduler::{Micros, wall_ms},
 };
 
@@ -103,12 +103,14 @@ impl Accepted {
         let is_wanted = !self.has_category() || history.ever(since, at, |it| !it.is_opted_out);
         check(is_wanted, "opt-out", "despite its opt-out")?;
 
-        if !self.key.is_urgent()
-            && since < MORNING
-            && !history.ever(since, at, |it| !it.is_quiet_until_morning())
-        {
-            check(MORNING <= at, "quiet hours", "in its quiet hours")?;
-            coverage.reach(Branch::HeldUntilMorning);
+        if !self.key.is_urgent() && history.was_quiet(since, since) {
+            check(!history.was_quiet(since, at), "quiet hours", "in its quiet hours")?;
+            if history.was_quiet(since, MORNING - 1) {
+                coverage.reach(Branch::HeldUntilMorning);
+            }
+            if MINUTE <= since && history.was_quiet(MINUTE, since) && !history.was_quiet(MINUTE - 1, since) {
+                coverage.reach(Branch::QuietByClock);
+            }
         }
         if !text.is_empty() {
             coverage.reach(Branch::Translated);
