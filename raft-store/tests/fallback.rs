@@ -16,7 +16,7 @@ use cluster_proto::{
 use raft_store::{
     Applied, ClusterSettings, CommandBody,
     receipts::PageLimits,
-    tables::{HandOver, Queue},
+    tables::{FunnelBy, FunnelOf, HandOver, Queue},
 };
 
 use crate::world::{
@@ -550,4 +550,19 @@ fn a_local_time_reminder_hands_over_no_terminal_over_its_quota_that_never_matche
     store.apply(CommandBody::ReleasePushes { limit: 1 });
     pass(&mut store, AFTER_MS);
     assert_eq!(store.tables.handed_over(reminder), set([1]));
+}
+
+#[test]
+fn a_handed_over_terminal_counts_for_the_fallback_and_for_the_channel_that_failed_it() {
+    for size in SIZES {
+        let mut store = store(size);
+        let push = send(&mut store, to_all(), UNOPENED);
+        store.receipt(push, Outcome::Delivered, set([1, 2]));
+        report(&mut store, push, 1, AppReceipt::Opened);
+        pass(&mut store, AFTER_MS);
+        let rows = store.tables.funnel(APP, &FunnelOf::Push(push), FunnelBy::Channel).unwrap().rows;
+        let rows: Vec<_> =
+            rows.iter().map(|(name, row)| (name.as_str(), row.audience(), row.opened)).collect();
+        assert_eq!(rows, [("fallback", u64::from(size - 1), 0), ("mqtt", 2, 1)]);
+    }
 }

@@ -15,7 +15,10 @@ use cluster_proto::{
         Unwakeable, WakeChange, WakeOptions,
     },
 };
-use raft_store::{Applied, CommandBody, Refusal};
+use raft_store::{
+    Applied, CommandBody, Refusal,
+    tables::{FunnelBy, FunnelOf},
+};
 
 use crate::world::{
     id, message,
@@ -350,4 +353,22 @@ fn an_opt_out_after_the_release_stops_the_wake() {
     store.apply(CommandBody::Audience(AudienceChange::SetOptOuts { app: APP, names, is_out: true }));
     assert_eq!(store.claim(push, set([1, 2])), Applied::Claimed(set([2])));
     assert_eq!(store.tables.wake_marked(push, Mark::Unwakeable(Unwakeable::OptedOut)), set([1]));
+}
+
+#[test]
+fn a_fetched_push_counts_for_the_inbox_and_not_for_mqtt() {
+    for size in SIZES {
+        let mut store = store(size);
+        let push = store.push(PushKind::Identity, Audience::All);
+        store.wake(WakeChange::Fetch(ACCESS, vec![push]));
+        store.wake(WakeChange::Report(
+            ACCESS,
+            InboxReport { delivered: vec![push], ..InboxReport::default() },
+        ));
+        store.receipt(push, Outcome::Delivered, set([2, 3]));
+        let rows = store.tables.funnel(APP, &FunnelOf::Push(push), FunnelBy::Channel).unwrap().rows;
+        let rows: Vec<_> =
+            rows.iter().map(|(name, row)| (name.as_str(), row.audience(), row.delivered)).collect();
+        assert_eq!(rows, [("inbox", 1, 1), ("mqtt", 2, 2), ("none", u64::from(size - 3), 0)]);
+    }
 }
