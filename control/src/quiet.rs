@@ -24,7 +24,7 @@ pub(crate) fn recently_among(
     now_ms: u64,
     minutes: u16,
 ) -> TerminalSet {
-    if !tables.has_quiet_hours() {
+    if !tables.app_has_quiet_hours(app) {
         return TerminalSet::new();
     }
     let true_ms = tables.true_ms(now_ms);

@@ -10,7 +10,7 @@ use raft_store::{Applied, CommandBody, Refusal};
 
 use crate::world::{
     id,
-    store::{Store, set},
+    store::{Store, create, set},
 };
 
 const APP: AppId = AppId::DEFAULT;
@@ -97,4 +97,16 @@ fn merges_in_one_command_add_up_and_are_refused_together() {
     let too_many = register(&mut store, (2..=TAGS_MAX).map(merge));
     assert!(matches!(too_many, Applied::Refused(Refusal::TooManyMergedTags(_))));
     assert_eq!(store.tables.terminal_by_no(TerminalNo(1)).unwrap().tags.len(), 2);
+}
+
+#[test]
+fn quiet_hours_are_looked_up_only_in_apps_that_have_had_them() {
+    let mut store = store(1);
+    store.apply(create("other"));
+    let flags = |store: &Store| [APP, AppId(APP.0 + 1)].map(|app| store.tables.app_has_quiet_hours(app));
+    assert_eq!(flags(&store), [false, false]);
+    let quiet_hours = Some(Some(QuietHours { from_minute: 1_320, to_minute: 420 }));
+    update(&mut store, set([1]), ProfileChange { quiet_hours, ..ProfileChange::default() });
+    assert_eq!(flags(&store), [true, false]);
+    assert_eq!(flags(&store.reopened()), [true, false]);
 }

@@ -23,7 +23,7 @@ impl Declined {
         no: TerminalNo,
         rows: &mut Vec<OwedRow>,
     ) {
-        if rows.is_empty() || !tables.has_quiet_hours() {
+        if rows.is_empty() || !tables.app_has_quiet_hours(app) {
             return;
         }
         rows.retain(|row| {
@@ -40,6 +40,9 @@ impl Declined {
     }
 
     pub(super) fn settle(&mut self, cx: &mut Context, handed: &Handed, withheld: &mut Withheld) {
+        if self.0.is_empty() {
+            return;
+        }
         let mut receipts = Vec::new();
         while let Some((push, terminals)) = self.0.pop_first() {
             // A drop promises that no leader has handed the push out.

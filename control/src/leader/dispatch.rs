@@ -326,7 +326,7 @@ impl Dispatcher<'_> {
             }
         }
         let obeys_quiet_hours = push.message.kind.obeys_quiet_hours(push.head.is_urgent());
-        if obeys_quiet_hours && !parts.is_empty() && self.cx.tables.has_quiet_hours() {
+        if obeys_quiet_hours && !parts.is_empty() && self.cx.tables.app_has_quiet_hours(push.message.app) {
             self.state.quiet.filter_targets(self.cx, push.message.app, &mut parts);
             parts.retain(|_, part| !part.is_empty());
         }

@@ -157,9 +157,11 @@ impl Pulls {
             return None;
         };
         let (is_last, last_read) = (rows.len() < max.into(), rows.last().map(|row| row.head.id()));
-        let app = roster.presence().numbered(no)?.app;
-        quiet.filter_page(cx, app, no, rows);
-        self.declined.filter_page(&cx.tables, app, no, rows);
+        if !rows.is_empty() && cx.tables.has_quiet_hours() {
+            let app = roster.presence().numbered(no)?.app;
+            quiet.filter_page(cx, app, no, rows);
+            self.declined.filter_page(&cx.tables, app, no, rows);
+        }
         if let Some(ordinary) = last_read.filter(|_| rows.is_empty() && !is_last) {
             // After an empty page, the edge would ask for the same rows again.
             let request = PageRequest { after: After { ordinary, ..after }, ..pull.request };

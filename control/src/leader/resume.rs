@@ -131,6 +131,7 @@ impl Restoring {
                     let must_rewind = has_quiet_hours
                         && !lacks_nothing
                         && no.is_registered()
+                        && cx.tables.app_has_quiet_hours(report.app)
                         && (can_rewind || is_quiet(&cx.tables, report.app, no, cx.now.wall_ms))
                         && self.may_lack_held_push(cx, offer, no);
                     if must_rewind {

@@ -2,7 +2,10 @@
 //!
 //! Tables at a level that this version does not support are refused here.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use cluster_proto::{
     Level, Partition,
@@ -78,6 +81,7 @@ pub(super) fn view(db: Db, options: &TablesOptions) -> Result<View, OpenError> {
         last_read: Mutex::default(),
         apps: BTreeMap::new(),
         app_names: BTreeMap::new(),
+        quiet_apps: BTreeSet::new(),
     };
     view.agreed.level = stored_level(&view)?;
     if let Some(settings) = read(&view, &keys::settings())? {
@@ -104,6 +108,11 @@ pub(super) fn view(db: Db, options: &TablesOptions) -> Result<View, OpenError> {
     view.young = Young::load(&view)?;
     view.apps = app::all(&view)?.into_iter().collect();
     view.app_names = view.apps.iter().map(|(app, row)| (row.name.clone(), *app)).collect();
+    for &app in view.apps.keys() {
+        if read::<()>(&view, &keys::app_has_quiet_hours(app))?.is_some() {
+            view.quiet_apps.insert(app);
+        }
+    }
     Ok(view)
 }
 

@@ -74,7 +74,7 @@ impl Services {
 
     /// Behind all that were proposed before.
     fn propose_push(&self, proposals: &mut Proposals<'_>, checked: Box<Checked>) -> Accepting {
-        let Checked { accept, options, written, trace } = *checked;
+        let Checked { accept, options, written, app_has_quiet_hours, trace } = *checked;
         let app = accept.message.app;
         let qos = accept.message.qos;
         let commit = trace.commit();
@@ -82,8 +82,10 @@ impl Services {
         let now_or_never = options.contains(&AcceptOption::NowOrNever);
         let mut warnings =
             spelling::of_push(&self.tables, app, &accept.audience, AcceptOption::labels(&options));
-        warnings.extend(self.quiet_hours_warning(&accept, &options));
-        warnings.extend(self.topic_push_warning(&accept));
+        if app_has_quiet_hours {
+            warnings.extend(self.quiet_hours_warning(&accept, &options));
+            warnings.extend(self.topic_push_warning(&accept));
+        }
         proposals.add(accept, options, written);
         Accepting { app, qos, now_or_never, named, warnings, trace, commit }
     }

@@ -29,6 +29,7 @@ pub(super) struct Checked {
     pub(super) accept: AcceptPush,
     pub(super) options: Vec<AcceptOption>,
     pub(super) written: Option<AudienceText>,
+    pub(super) app_has_quiet_hours: bool,
     pub(super) trace: PushTrace,
 }
 
@@ -47,6 +48,7 @@ pub(super) struct Checker<'a> {
 struct App {
     id: AppId,
     has_rate_quota: bool,
+    has_quiet_hours: bool,
     ttl_default: Duration,
 }
 
@@ -83,7 +85,12 @@ impl<'a> Checker<'a> {
         let Services { tables, ttl_max, .. } = self.services;
         let (id, _) = self.services.app_for(self.caller, name).await?;
         let ttl_default = Duration::from_millis(tables.settings().ttl_default_ms).min(*ttl_max);
-        let app = App { id, has_rate_quota: tables.quotas_of(id).pushes_per_s > 0, ttl_default };
+        let app = App {
+            id,
+            has_rate_quota: tables.quotas_of(id).pushes_per_s > 0,
+            has_quiet_hours: tables.app_has_quiet_hours(id),
+            ttl_default,
+        };
         self.app = Some((name.to_owned(), app));
         Ok(app)
     }
@@ -94,7 +101,7 @@ impl<'a> Checker<'a> {
         qos_default: Qos,
     ) -> Result<Box<Checked>, Status> {
         let services = self.services;
-        let App { id: app, has_rate_quota, ttl_default } = self.app(&request.app).await?;
+        let App { id: app, has_rate_quota, has_quiet_hours, ttl_default } = self.app(&request.app).await?;
         let unknown_ids = unknown::requested(request.refuse_unknown, request.skip_unknown)?;
         let options = request::accept_options(request)?;
         let asked = Asked::of(request);
@@ -104,7 +111,13 @@ impl<'a> Checker<'a> {
         let accept = request::push(request, app, limits, self.now_ms)?;
         let expression = audience_request::text(request.audience.as_ref());
         let written = provenance::written(&accept.audience, expression);
-        let mut checked = Box::new(Checked { accept, options, written, trace: PushTrace::default() });
+        let mut checked = Box::new(Checked {
+            accept,
+            options,
+            written,
+            app_has_quiet_hours: has_quiet_hours,
+            trace: PushTrace::default(),
+        });
         let Checked { accept, options, .. } = &mut *checked;
         if takes_publish_ttl {
             accept.ttl_ms = services.publish_ttl_ms(accept.message.kind);

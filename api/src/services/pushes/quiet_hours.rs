@@ -62,7 +62,6 @@ impl Services {
         });
         if (ttl_ms >= DAY_MS && options.release.is_none() && local.is_none())
             || !message.kind.obeys_quiet_hours(options.urgent)
-            || !self.tables.has_quiet_hours()
         {
             return None;
         }

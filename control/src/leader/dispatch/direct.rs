@@ -59,8 +59,9 @@ impl Dispatcher<'_> {
     }
 
     fn is_held(&self, push: &DirectPush, message: EncodedMessage<'_>) -> bool {
-        message.fields().kind.obeys_quiet_hours(push.urgent)
-            && self.flight.roster.is_bound(push.target)
+        self.flight.roster.is_bound(push.target)
+            && self.cx.tables.app_has_quiet_hours(message.app())
+            && message.fields().kind.obeys_quiet_hours(push.urgent)
             && self.state.quiet.is_closed(self.cx, message.app(), push.target)
     }
 

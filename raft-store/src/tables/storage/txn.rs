@@ -109,6 +109,8 @@ pub(crate) struct Outcome {
     pub(super) share_changes: Vec<ShareChange>,
     /// Apps whose rows changed.
     pub(super) apps: Vec<AppId>,
+    /// Apps whose [`keys::app_has_quiet_hours`] changed, and whether it exists now.
+    pub(super) quiet_flags: Vec<(AppId, bool)>,
     /// The prefixes of the owed rows that changed.
     pub(super) owed: Vec<Prefix>,
     /// The first written key of each queue that gained rows.
@@ -405,6 +407,7 @@ impl<'a> Txn<'a> {
         let withdrawns = keys::withdrawns();
         let mut batch = WriteBatch::with_capacity_bytes(rows.iter().map(room_for).sum());
         let mut apps = Vec::new();
+        let mut quiet_flags = Vec::new();
         let mut owed = Vec::new();
         let mut queued = Vec::<Key>::new();
         for of_tag in rows.chunk_by(|one, other| one.0.first() == other.0.first()) {
@@ -415,6 +418,11 @@ impl<'a> Txn<'a> {
             } else if Family::of(first) == Family::Owed {
                 owed.extend(of_tag.iter().map(|(key, _)| prefix(key)));
                 owed.dedup();
+            } else if self.agreed.has_quiet_hours && first.starts_with(&keys::has_quiet_hours()) {
+                quiet_flags.extend(of_tag.iter().filter_map(|&(key, change)| {
+                    let app = keys::app_of(key).filter(|app| *key == keys::app_has_quiet_hours(*app))?;
+                    Some((app, matches!(change, Change::Put(_))))
+                }));
             }
             for &(key, change) in of_tag {
                 match change {
@@ -457,6 +465,7 @@ impl<'a> Txn<'a> {
             new_blocks: self.new_blocks,
             share_changes,
             apps,
+            quiet_flags,
             owed,
             queued,
             tally,

@@ -3,7 +3,10 @@
 //! Queries share the view under a read lock. A commit takes the write lock, and updates the database and the caches
 //! together.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use cluster_proto::{
     AppId, PushId,
@@ -41,6 +44,8 @@ pub(crate) struct View {
     pub(crate) apps: BTreeMap<AppId, AppRow>,
     /// The same apps by name, because every API call names one.
     pub(crate) app_names: BTreeMap<String, AppId>,
+    /// The apps that have had quiet hours, because every dispatch and pull asks.
+    pub(crate) quiet_apps: BTreeSet<AppId>,
 }
 
 impl Read for View {
@@ -107,6 +112,13 @@ impl View {
         (self.head, self.agreed) = (outcome.head, outcome.agreed);
         outcome.share_changes.into_iter().for_each(|change| self.shares.follow(change));
         outcome.apps.into_iter().try_for_each(|app| self.read_app(app))?;
+        for (app, is_set) in outcome.quiet_flags {
+            if is_set {
+                self.quiet_apps.insert(app);
+            } else {
+                self.quiet_apps.remove(&app);
+            }
+        }
         let mut cache = self.cache.lock();
         for (push, block) in outcome.outdated {
             cache.take(push, block);

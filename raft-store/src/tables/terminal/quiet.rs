@@ -15,7 +15,7 @@ impl Tables {
     /// Returns the quiet hours that apply to a terminal, and its time zone.
     pub fn quiet_hours_of(&self, app: AppId, no: TerminalNo) -> Option<(QuietHours, String)> {
         self.ask(|view| {
-            if !view.agreed.has_quiet_hours || !no.is_registered() {
+            if !view.quiet_apps.contains(&app) || !no.is_registered() {
                 return Ok(None);
             }
             let (own, defaults) = (profile::of(view, no)?, profile::defaults(view, app)?);

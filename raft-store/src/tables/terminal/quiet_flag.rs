@@ -6,7 +6,7 @@ use cluster_proto::AppId;
 
 use crate::tables::{
     Tables,
-    storage::{db::Read as _, keys, txn::Txn},
+    storage::{keys, txn::Txn},
 };
 
 impl Tables {
@@ -17,9 +17,7 @@ impl Tables {
 
     /// Returns whether an app or any of its terminals has ever had quiet hours.
     pub fn app_has_quiet_hours(&self, app: AppId) -> bool {
-        self.ask(|view| {
-            Ok(view.agreed.has_quiet_hours && view.get(&keys::app_has_quiet_hours(app))?.is_some())
-        })
+        self.view().quiet_apps.contains(&app)
     }
 }
 
