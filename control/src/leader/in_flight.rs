@@ -81,13 +81,12 @@ impl<'a> InFlightPushes<'a> {
 
     /// Asks the edges about everyone who is still pending for a withdrawn push.
     pub(super) fn withdraw(&mut self, cx: &mut Context, push: PushId) {
-        let pending: BTreeMap<_, _> = cx.tables.pending_by_id(push).into_iter().collect();
-        for id in cx.tables.dispatched_as(push) {
-            match pending.get(&id).filter(|pending| !pending.is_empty()) {
-                None => self.handed.forget(id),
+        for (id, pending) in cx.tables.pending_by_every_id(push) {
+            if pending.is_empty() {
+                self.handed.forget(id);
+            } else if self.is_known() {
                 // Otherwise a periodic task comes back to it.
-                Some(pending) if self.is_known() => self.ask_about(cx, id, pending),
-                Some(_) => {}
+                self.ask_about(cx, id, &pending);
             }
         }
     }

@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 
 use cluster_proto::{
     AppReceipt, PushId, State, TerminalNo,
-    rows::{KIND_AUDIENCE, OwedValue, Slice},
+    rows::{KIND_AUDIENCE, OwedValue, Slice, WaveRow},
 };
 use roaring::RoaringBitmap;
 
@@ -57,6 +57,19 @@ impl Index {
         key(self.urgent, block, self.push)
     }
 
+    /// Returns the waves of those of `terminals` that are in one.
+    fn waves_of(
+        self,
+        tables: &impl Read,
+        terminals: &RoaringBitmap,
+    ) -> Result<BTreeMap<u32, (PushId, WaveRow)>, StoreError> {
+        if self.is_planned {
+            waves::with_terminals(tables, self.push, terminals)
+        } else {
+            Ok(BTreeMap::new())
+        }
+    }
+
     /// The rows of those who are `pending` in a sparse block.
     fn of_terminals(
         self,
@@ -65,11 +78,7 @@ impl Index {
         marked: &RoaringBitmap,
         value: OwedValue,
     ) -> Result<Vec<(Key, OwedValue)>, StoreError> {
-        let waves = if self.is_planned {
-            waves::with_terminals(tables, self.push, pending)?
-        } else {
-            BTreeMap::new()
-        };
+        let waves = self.waves_of(tables, pending)?;
         let row = |no: u32| {
             let (id, wave) = waves.get(&no).map_or((self.push, None), |(id, wave)| (*id, Some(*wave)));
             let held = self.is_planned && wave.is_none();
@@ -144,8 +153,10 @@ fn follow_owed(
     let audience = sets.audience.len();
     let pending = sets.pending.len();
     if is_sparse(audience, pending + gone.len()) {
-        for (key, _) in index.of_terminals(txn, gone, &sets.marked, value)? {
-            txn.delete(key);
+        let waves = index.waves_of(txn, gone)?;
+        for no in gone {
+            let id = waves.get(&no).map_or(index.push, |(id, _)| *id);
+            txn.delete(keys::owed_broad(index.urgent, TerminalNo(no), id));
         }
     } else if is_sparse(audience, pending) {
         txn.delete(index.of_block(block));

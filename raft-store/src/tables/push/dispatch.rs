@@ -2,7 +2,7 @@
 //!
 //! A push is dispatched under its own id or, if it has a release plan, under the ids of its waves.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use cluster_proto::{
     LeaderMs, Message, PushId, Qos, State, TerminalNo, TerminalSet,
@@ -70,10 +70,18 @@ impl Tables {
 
     /// Who must still get a push, by the ids under which it was handed out; without those it is not released to.
     pub fn pending_by_id(&self, push: PushId) -> Vec<(PushId, TerminalSet)> {
+        self.ask_push(push, pending_by_id).unwrap_or_default()
+    }
+
+    /// Like [`Self::pending_by_id`], but includes the waves in which nobody is pending.
+    pub fn pending_by_every_id(&self, push: PushId) -> Vec<(PushId, TerminalSet)> {
         self.ask_push(push, |view, push| {
-            let pending = push.whole(view, State::Pending)?;
-            let parts = push.by_wave(view, &pending)?;
-            Ok(parts.into_iter().map(|(id, part)| (id, TerminalSet::from(part))).collect())
+            let parts = pending_by_id(view, push)?;
+            if push.row.release.is_none() {
+                return Ok(parts);
+            }
+            let mut parts: BTreeMap<PushId, TerminalSet> = parts.into_iter().collect();
+            Ok(push.waves(view)?.iter().map(|(id, _)| (*id, parts.remove(id).unwrap_or_default())).collect())
         })
         .unwrap_or_default()
     }
@@ -127,6 +135,14 @@ fn dispatched(
     let looked_upto = if seen.len() < limit { upto } else { seen[limit - 1].0 };
     seen.truncate(limit);
     Ok((seen.into_iter().filter(|(_, live)| *live).map(|(id, _)| id).collect(), looked_upto))
+}
+
+fn pending_by_id(view: &View, push: &PushSets) -> Result<Vec<(PushId, TerminalSet)>, StoreError> {
+    let pending = push.whole(view, State::Pending)?;
+    if push.row.release.is_none() {
+        return Ok(vec![(push.id, TerminalSet::from(pending))]);
+    }
+    Ok(push.by_wave(view, &pending)?.into_iter().map(|(id, part)| (id, TerminalSet::from(part))).collect())
 }
 
 fn is_live(row: &PushRow) -> bool {

@@ -103,9 +103,15 @@ pub(crate) fn settle_other_devices(txn: &mut Txn<'_>) -> Result<(), StoreError> 
 
 fn receipts_of_entry(txn: &Txn<'_>) -> Result<BTreeMap<PushId, Receipts>, StoreError> {
     let mut by_push: BTreeMap<PushId, Receipts> = BTreeMap::new();
+    let mut last_found: Option<StoredPush> = None;
     for ((_, push, code), terminals) in txn.noted.gains() {
-        // The push is in memory by now, so those in bundles cost no read.
-        if !Enough::Delivered.is_met_by(code) || !matches!(txn.find_push(push)?, Some(StoredPush::Row(_))) {
+        // No bundled push has the option, and the receipts of a bundle tend to arrive together.
+        let is_bundled = matches!(&last_found, Some(StoredPush::Bundle(bundle)) if bundle.covers(push));
+        if is_bundled || !Enough::Delivered.is_met_by(code) {
+            continue;
+        }
+        last_found = txn.find_push(push)?;
+        if !matches!(last_found, Some(StoredPush::Row(_))) {
             continue;
         }
         let Some(enough) = txn.read::<Enough>(&keys::enough(push))? else { continue };

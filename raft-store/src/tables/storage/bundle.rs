@@ -157,7 +157,7 @@ impl Bundle {
         self.row.accepted_at_ms
     }
 
-    pub(super) fn covers(&self, id: PushId) -> bool {
+    pub(crate) fn covers(&self, id: PushId) -> bool {
         (self.row.first..=self.last).contains(&id)
     }
 
@@ -285,6 +285,15 @@ impl Bundle {
     pub(super) fn pending(&self) -> impl Iterator<Item = (OwedKey, OwedValue)> {
         let pending = self.targets().filter(|(_, target)| is_pending(target));
         pending.map(|(slot, target)| (self.owed_key(slot, target), self.owed_value(slot, target)))
+    }
+
+    /// Returns the pending targets of the pushes after `id`, without visiting the earlier ones.
+    pub(super) fn pending_after(&self, id: PushId) -> impl Iterator<Item = OwedKey> {
+        let from = self.row.slots.partition_point(|slot| self.id_of(slot) <= id);
+        (from..self.row.slots.len()).flat_map(move |at| {
+            let pending = self.row.targets[self.targets_of(at)].iter().filter(|target| is_pending(target));
+            pending.map(move |target| self.owed_key(&self.row.slots[at], target))
+        })
     }
 
     /// Returns the targets that are pending here and not in `later`, which must have the same slots.

@@ -102,7 +102,7 @@ pub(crate) fn on_either_list(
 
 /// Returns `false` if [`of_push`] certainly finds nobody in this app.
 pub(crate) fn may_apply(txn: &Txn<'_>, app: AppId) -> Result<bool, StoreError> {
-    Ok(txn.agreed.has_categories || is_used(txn, app)?)
+    Ok((txn.agreed.has_categories && categories::is_used(txn, app)?) || is_used(txn, app)?)
 }
 
 /// Those of a set that the list means.

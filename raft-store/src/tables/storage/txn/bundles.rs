@@ -288,7 +288,7 @@ impl Txn<'_> {
         let from = created.partition_point(|first| first <= upto).saturating_sub(1);
         for bundle in created[from..].iter().filter_map(|first| self.bundles.covering(*first)) {
             if bundle.last() > *upto {
-                pending.extend(bundle.pending().map(|(key, _)| key).filter(|key| key.push > *upto));
+                pending.extend(bundle.pending_after(*upto));
                 *upto = bundle.last();
             }
         }
