@@ -21,7 +21,7 @@ const BULK: &[(&str, usize, usize)] = &[
 ];
 /// Refusals quote strings, with escapes that multiply their size.
 const STRING_LEN_MAX: usize = 4 * MIB;
-const EXPRESSION: &str = "carillon.v1.Audience.expression";
+pub(super) const EXPRESSION: &str = "carillon.v1.Audience.expression";
 /// Strings that may be longer, and are never quoted whole.
 const LONG_STRINGS: [&str; 2] = [EXPRESSION, "carillon.v1.PushRequest.text"];
 
@@ -54,12 +54,10 @@ impl Tally {
         self.total + self.parsed
     }
 
-    /// Counts the names and parts of a string that is an audience expression. The parser enforces their limits.
-    pub(super) fn add_text(&mut self, field: &FieldDescriptor, text: &[u8]) {
-        if field.full_name() == EXPRESSION {
-            let names = text.iter().filter(|byte| **byte == b',').take(ITEMS_MAX).count();
-            self.parsed += names + (text.len() / "not(".len()).min(2 * AUDIENCE_NODES_MAX);
-        }
+    /// Counts the names and parts of an audience expression. The parser enforces their limits.
+    pub(super) fn add_expression(&mut self, text: &[u8]) {
+        let names = text.iter().filter(|byte| **byte == b',').take(ITEMS_MAX).count();
+        self.parsed += names + (text.len() / "not(".len()).min(2 * AUDIENCE_NODES_MAX);
     }
 
     pub(crate) fn is_bulk(&self) -> bool {
@@ -67,6 +65,7 @@ impl Tally {
     }
 
     /// Counts an item of `field`. A part is an item of a field of the request itself.
+    #[inline]
     pub(crate) fn add(&mut self, field: &str, is_part: bool) -> Result<(), Status> {
         self.total += 1;
         self.parts += usize::from(is_part);
@@ -87,6 +86,7 @@ pub(super) fn is_decoded_in_parts(input: &MessageDescriptor) -> bool {
 }
 
 /// Checks the length of a string, which is the value of `field` if that is known.
+#[inline]
 pub(crate) fn check_string(field: Option<&FieldDescriptor>, len: usize) -> Result<(), Status> {
     let may_be_long = |field: &FieldDescriptor| {
         matches!(field.kind(), Kind::Bytes) || LONG_STRINGS.contains(&field.full_name())
@@ -101,6 +101,7 @@ pub(crate) fn check_string(field: Option<&FieldDescriptor>, len: usize) -> Resul
     ))
 }
 
+#[cold]
 fn too_large(field: &str, max: usize, unit: &str) -> Status {
     let facts = [("field", field.to_owned()), ("max", max.to_string())];
     Reason::FieldTooLarge.status_with(facts, format!("{field}: more than {max} {unit}"))

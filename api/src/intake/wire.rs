@@ -22,8 +22,11 @@ const ITEM_COST: usize = 160;
 const COPIES: usize = 4;
 /// Items that exist at a time of a request that is decoded in parts: one part, and those of two commands.
 const IN_PARTS_ITEMS_MAX: usize = 2 * ITEMS_MAX;
+const VARINT: u8 = WireType::Varint as u8;
+const DELIMITED: u8 = WireType::LengthDelimited as u8;
 
 /// The value of a field.
+#[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Value<'a> {
     Varint(u64),
     Delimited(&'a [u8]),
@@ -31,7 +34,25 @@ pub(crate) enum Value<'a> {
 }
 
 /// Takes the next field's number and value; `None` if it is malformed.
+#[inline]
 pub(crate) fn next_field<'a>(bytes: &mut &'a [u8]) -> Option<(u32, Value<'a>)> {
+    // Most fields have a key of one byte, and a value or length of one byte. Keys below 8 are invalid.
+    let [key @ 8..0x80, short @ ..0x80, ref rest @ ..] = **bytes else {
+        return next_field_of_any_size(bytes);
+    };
+    let (value, rest) = match key & 7 {
+        VARINT => (Value::Varint(short.into()), rest),
+        DELIMITED => {
+            let (value, rest) = rest.split_at_checked(short.into())?;
+            (Value::Delimited(value), rest)
+        }
+        _ => return next_field_of_any_size(bytes),
+    };
+    *bytes = rest;
+    Some((u32::from(key >> 3), value))
+}
+
+fn next_field_of_any_size<'a>(bytes: &mut &'a [u8]) -> Option<(u32, Value<'a>)> {
     let (number, wire_type) = decode_key(bytes).ok()?;
     let value = match wire_type {
         WireType::Varint => Value::Varint(decode_varint(bytes).ok()?),
@@ -70,11 +91,13 @@ impl Intake {
 /// The server decodes every complete message of a body, even where a method takes one.
 pub(crate) fn most_items(input: &MessageDescriptor, mut framed: &[u8]) -> Result<usize, Status> {
     let empty = Tally::new(input);
-    let mut schema = Schema::new(input.clone());
     let mut most = 0;
     while let Some(message) = framed_len(framed).and_then(|len| framed.split_off(..len)) {
         let mut tally = empty.clone();
-        walk(&mut schema, Schema::REQUEST, &message[PREFIX_LEN..], 0, &mut tally)?;
+        Schema::with(|schema| {
+            let of = schema.type_of(input);
+            walk(schema, of, &message[PREFIX_LEN..], 0, &mut tally)
+        })?;
         most = most.max(tally.total());
     }
     Ok(most)
@@ -100,13 +123,15 @@ fn walk(
     while !bytes.is_empty() {
         let (number, value) =
             next_field(&mut bytes).ok_or_else(|| malformed(schema, "a field is incomplete"))?;
-        let Some(&Field { descriptor: ref field, content, is_list, .. }) = schema.field(of, number) else {
+        let Some(&Field { descriptor: ref field, ref name, content, is_list, is_expression, .. }) =
+            schema.field(of, number)
+        else {
             continue;
         };
         let items = match (content, value) {
             (Content::Message(inner), Value::Delimited(bytes)) => {
                 if !is_map_entry {
-                    tally.add(field.name(), depth == 0)?;
+                    tally.add(name, depth == 0)?;
                 }
                 // A part that is decoded alone and is too short for too many items needs no counting.
                 if depth > 0 || bytes.len() > 2 * ITEMS_MAX || !is_decoded_in_parts(schema.message(of)) {
@@ -117,15 +142,33 @@ fn walk(
             (Content::Message(_), _) => return Err(malformed(schema, "a field has the wrong wire type")),
             (Content::Text, Value::Delimited(text)) => {
                 check_string(Some(field), text.len())?;
-                tally.add_text(field, text);
+                if is_expression {
+                    tally.add_expression(text);
+                }
                 1
             }
             (_, Value::Delimited(packed)) => packed.len(),
             _ => 1,
         };
         if is_list {
-            (0..items).try_for_each(|_| tally.add(field.name(), depth == 0))?;
+            (0..items).try_for_each(|_| tally.add(name, depth == 0))?;
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn short_fields_are_read_like_all_others() {
+        for [key, second] in (0..=u16::MAX).map(u16::to_be_bytes) {
+            let bytes = [key, second, 1, 2, 3];
+            let (mut fast, mut general) = (&bytes[..], &bytes[..]);
+            let field = next_field(&mut fast);
+            assert_eq!(field, next_field_of_any_size(&mut general), "{bytes:?}");
+            assert!(field.is_none() || fast == general, "{bytes:?}");
+        }
+    }
 }

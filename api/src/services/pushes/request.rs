@@ -122,21 +122,31 @@ pub(crate) fn push(
 
 /// Returns the options of the log command for a request.
 pub(super) fn accept_options(request: &admin::PushRequest) -> Result<Vec<AcceptOption>, Status> {
-    let labels = labels(request)?;
-    let options = [
-        request.now_or_never.then_some(AcceptOption::NowOrNever),
-        request.ignore_opt_out.then_some(AcceptOption::IgnoreOptOut),
-        request.wait_for_device.then_some(AcceptOption::WaitForDevice),
-        ((request.late_audience || request.wait_for_device) && request.release.is_some())
-            .then_some(AcceptOption::LateAudience),
-        (!labels.0.is_empty()).then_some(AcceptOption::Labels(labels)),
-    ];
-    let mut options: Vec<_> = options.into_iter().flatten().collect();
-    options.extend(super::enough::read(request)?.map(AcceptOption::Enough));
+    let mut options = Vec::new();
+    if request.now_or_never {
+        options.push(AcceptOption::NowOrNever);
+    }
+    if request.ignore_opt_out {
+        options.push(AcceptOption::IgnoreOptOut);
+    }
+    if request.wait_for_device {
+        options.push(AcceptOption::WaitForDevice);
+    }
+    if (request.late_audience || request.wait_for_device) && request.release.is_some() {
+        options.push(AcceptOption::LateAudience);
+    }
+    if !request.labels.is_empty() {
+        options.push(AcceptOption::Labels(labels(request)?));
+    }
+    if let Some(enough) = super::enough::read(request)? {
+        options.push(AcceptOption::Enough(enough));
+    }
     if !request.texts.is_empty() {
         options.push(AcceptOption::Texts(super::texts::read(request)?));
     }
-    options.extend(category::read(&request.category)?.map(AcceptOption::Category));
+    if let Some(name) = category::read(&request.category)? {
+        options.push(AcceptOption::Category(name));
+    }
     if let Some(asked) = &request.wake {
         options.push(AcceptOption::Wake(wake_options::read(asked, request)?));
     }
