@@ -17,6 +17,8 @@ use crate::{auth::Caller, services::audit::bounded};
 
 /// Leaves room in an audit record for the push id, which apply adds.
 const AUDITED_LEN_MAX: usize = 480;
+/// Names of this many bytes, with separators, fit into [`WRITTEN_LEN_MAX`] however they are quoted.
+const SHORT_LIST_LEN_MAX: usize = WRITTEN_LEN_MAX / 8;
 
 /// Returns the text to store for an audience, or `None` if the parsed audience is stored instead. That costs no
 /// allocation, so it is done for the audiences of bundled pushes, whose texts can differ only in punctuation.
@@ -26,6 +28,8 @@ pub(super) fn written(audience: &Audience, expression: Option<&str>) -> Option<A
     }
     let text = match expression {
         Some(text) => bounded(text, WRITTEN_LEN_MAX),
+        // The command has the list already, and the status formats it in the same way.
+        None if is_short_list(audience) => return None,
         None => bounded(Text(audience), WRITTEN_LEN_MAX),
     };
     Some(AudienceText { is_cut: text.is_err(), text: text.unwrap_or_else(|beginning| beginning) })
@@ -59,6 +63,15 @@ fn is_one_name(audience: &Audience) -> bool {
         Audience::Aliases(names) => names.len() == 1,
         _ => false,
     }
+}
+
+fn is_short_list(audience: &Audience) -> bool {
+    let len: usize = match audience {
+        Audience::Terminals(ids) | Audience::Known(ids) => ids.iter().map(|id| id.as_str().len() + 1).sum(),
+        Audience::Aliases(names) => names.iter().map(|name| name.len() + 1).sum(),
+        _ => return false,
+    };
+    len <= SHORT_LIST_LEN_MAX
 }
 
 /// Fills in how a push was sent. `push` must not be the id of a wave.
@@ -154,5 +167,12 @@ mod tests {
         let text = "(tag:a=1,2)  and language:PT_br";
         assert_eq!(stored(text), Some(AudienceText { text: text.to_owned(), is_cut: false }));
         assert_eq!(stored("alias:ada"), None);
+    }
+
+    #[test]
+    fn a_short_list_is_not_logged_twice_and_a_long_one_is_cut() {
+        let users = |count: u32| Audience::Aliases((0..count).map(|n| format!("user-{n}")).collect());
+        assert_eq!(written(&users(20), None), None);
+        assert!(written(&users(1_000), None).is_some_and(|text| text.is_cut));
     }
 }
