@@ -89,9 +89,10 @@ pub async fn run(dir: &Path, terminals: u64, tell: impl Fn(String)) -> Result<()
             counting.push(began.elapsed());
             ensure!(counts.pending + counts.expired == users, "the states do not add up: {counts:?}");
         }
-        is_met &= report(&format!("{case}: accepted"), accepting, ACCEPT_TARGET, &tell);
-        is_met &= report(&format!("{case}: status by user"), counting, STATUS_TARGET, &tell);
+        is_met &= report(&format!("{case}: accepted"), accepting, Some(ACCEPT_TARGET), &tell);
+        is_met &= report(&format!("{case}: status by user"), counting, Some(STATUS_TARGET), &tell);
     }
+    report("a reminder to users: accepted", remind(&back_end).await?, None, &tell);
     cluster.stop().await?;
     ensure!(is_met, "a median misses its target");
     Ok(())
@@ -119,6 +120,22 @@ async fn register(back_end: &BackEnd, terminals: u64, users: u64) -> Result<u64>
     Ok(east_of_utc)
 }
 
+/// Times pushes to the users of one large push, without those of another. Nothing connects, so `pending` stands in for
+/// `delivered` and `opened`.
+async fn remind(back_end: &BackEnd) -> Result<Vec<Duration>> {
+    let delivered = back_end.push(push_to("sample:0-60%", "delivered")).await?.push;
+    let opened = back_end.push(push_to("sample:0-10%", "opened")).await?.push;
+    let audience = format!("users(pending:{delivered}) and not users(pending:{opened})");
+    let mut times = Vec::new();
+    for round in 0..ROUNDS {
+        let began = Instant::now();
+        let accepted = back_end.push(push_to(&audience, &format!("reminder {round}"))).await?;
+        times.push(began.elapsed());
+        ensure!(accepted.audience > 0, "the reminder is for nobody: {accepted:?}");
+    }
+    Ok(times)
+}
+
 /// The local time that comes in UTC after `delay`. Zones where it has passed are skipped.
 fn local_time_in(delay: SignedDuration) -> Release {
     let at_local = (Timestamp::now() + delay).strftime("%Y-%m-%dT%H:%M").to_string();
@@ -139,11 +156,12 @@ async fn count_by_user(back_end: &BackEnd, push: u64) -> Result<FunnelRow> {
     funnel.await?.total.context("the funnel has no total")
 }
 
-/// Returns whether the median meets the target.
-fn report(what: &str, mut times: Vec<Duration>, target: Duration, tell: impl Fn(String)) -> bool {
+/// Returns whether the median meets the target, if there is one.
+fn report(what: &str, mut times: Vec<Duration>, target: Option<Duration>, tell: impl Fn(String)) -> bool {
     let first = times[0];
     times.sort_unstable();
     let (median, longest) = (times[ROUNDS / 2], times[ROUNDS - 1]);
-    tell(format!("{what} in {median:.1?} (first {first:.1?}, longest {longest:.1?}; target {target:?})"));
-    median < target
+    let goal = target.map(|target| format!("; target {target:?}")).unwrap_or_default();
+    tell(format!("{what} in {median:.1?} (first {first:.1?}, longest {longest:.1?}{goal})"));
+    target.is_none_or(|target| median < target)
 }
