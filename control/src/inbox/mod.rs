@@ -15,7 +15,7 @@ use std::{sync::Arc, time::Duration};
 
 use cluster_proto::{
     PushId, TerminalNo,
-    link::{InboxCall, InboxCaller, InboxRefusal, InboxReply, InboxRequest},
+    link::{InboxRefusal, InboxReply, InboxRequest},
 };
 use raft_store::{Applied, Command, CommandBody, ControlGroup, ProposeError, Tables};
 use tokio::{
@@ -24,7 +24,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use self::plan::{InboxPlan, declined_waves, delivered_waves, plan_inbox};
+use self::plan::{InboxPlan, delivered_waves, plan_with_notices};
 pub use self::rates::InboxRates;
 use crate::leader::{Now, Question};
 
@@ -66,20 +66,10 @@ impl Inboxes {
         self.group.linearize().await.ok()?;
         let now = Now { mono_ms: self.group.boot_ms(), wall_ms: self.group.now_ms() };
         let rates = Arc::clone(&self.rates);
-        let no = match request.caller {
-            InboxCaller::Secret(access) => access.no,
-            InboxCaller::Credential { no, .. } => no,
-        };
-        let is_fetch = matches!(request.call, InboxCall::Fetch { .. });
-        let plan = self.read(move |tables| plan_inbox(tables, &rates, now, request)).await?;
-        if !matches!(plan, InboxPlan::Reply(InboxReply::Refused(_))) {
-            self.actor.send(Question::SeenAtInbox(no)).await.ok()?;
-            if is_fetch && self.group.tables().has_quiet_hours() {
-                let waves = self.read(move |tables| declined_waves(tables, no, now.wall_ms)).await?;
-                if !waves.is_empty() {
-                    self.actor.send(Question::DeclinedAtInbox(no, waves)).await.ok()?;
-                }
-            }
+        let (plan, notices) =
+            self.read(move |tables| plan_with_notices(tables, &rates, now, request)).await?;
+        for notice in notices {
+            self.actor.send(notice).await.ok()?;
         }
         let (change, pending) = match plan {
             InboxPlan::Reply(reply) => return Some(reply),

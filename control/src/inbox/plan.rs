@@ -11,7 +11,10 @@ use cluster_proto::{
 use raft_store::{Applied, Refusal, Tables, tables::Standing};
 
 use super::{page, rates::InboxRates};
-use crate::{leader::Now, quiet};
+use crate::{
+    leader::{Now, Question},
+    quiet,
+};
 
 /// This many ids in a request count as one more request.
 const IDS_PER_REQUEST: usize = 16;
@@ -78,6 +81,32 @@ pub fn delivered_waves(tables: &Tables, no: TerminalNo, pushes: &[PushId]) -> Ve
     waves.sort_by_cached_key(|wave| (tables.is_urgent(*wave), Reverse(*wave)));
     waves.dedup();
     waves
+}
+
+/// Like [`plan_inbox`], and also returns what the leader's actor must learn from the request.
+pub(crate) fn plan_with_notices(
+    tables: &Tables,
+    rates: &InboxRates,
+    now: Now,
+    request: InboxRequest,
+) -> (InboxPlan, Vec<Question>) {
+    let no = match request.caller {
+        InboxCaller::Secret(access) => access.no,
+        InboxCaller::Credential { no, .. } => no,
+    };
+    let is_fetch = matches!(request.call, InboxCall::Fetch { .. });
+    let plan = plan_inbox(tables, rates, now, request);
+    if matches!(plan, InboxPlan::Reply(InboxReply::Refused(_))) {
+        return (plan, Vec::new());
+    }
+    let mut notices = vec![Question::SeenAtInbox(no)];
+    if is_fetch && tables.has_quiet_hours() {
+        let waves = declined_waves(tables, no, now.wall_ms);
+        if !waves.is_empty() {
+            notices.push(Question::DeclinedAtInbox(no, waves));
+        }
+    }
+    (plan, notices)
 }
 
 /// Returns the dispatched ids of the oldest pushes that a terminal's inbox leaves out because of an opt-out. There are

@@ -9,7 +9,7 @@ use cluster_proto::{
 
 use super::*;
 use crate::{
-    inbox::plan::declined_waves,
+    inbox::plan::{declined_waves, plan_with_notices},
     machine::{InboxPlan, InboxRates, delivered_waves, plan_inbox},
 };
 
@@ -46,6 +46,10 @@ fn fetch(no: TerminalNo) -> InboxRequest {
 
 fn plan(w: &World, request: InboxRequest) -> InboxPlan {
     plan_inbox(&w.tables, &InboxRates::default(), w.now, request)
+}
+
+fn notices(w: &World, request: InboxRequest) -> Vec<Question> {
+    plan_with_notices(&w.tables, &InboxRates::default(), w.now, request).1
 }
 
 fn commit(w: &mut World, plan: InboxPlan) -> InboxReply {
@@ -164,10 +168,19 @@ fn a_terminal_that_uses_only_its_inbox_counts_as_seen() {
     let (mut w, no) = world();
     w.now.wall_ms += 3 * 24 * 3_600_000;
     w.pass(200);
-    w.event(Event::Ask(Question::SeenAtInbox(no)));
+    for notice in notices(&w, fetch(no)) {
+        w.event(Event::Ask(notice));
+    }
     w.pass(61_000);
     let last_seen = w.tables.last_seen(&TerminalSet::one(no), w.now.wall_ms);
     assert_eq!(last_seen[&no], w.tables.day(w.now.wall_ms));
+}
+
+#[test]
+fn a_request_with_a_wrong_secret_does_not_count_as_seen() {
+    let (w, no) = world();
+    let caller = InboxCaller::Secret(InboxAccess { no, secret_hash: [8; 32] });
+    assert!(notices(&w, InboxRequest { caller, ..fetch(no) }).is_empty());
 }
 
 #[test]

@@ -404,3 +404,16 @@ fn the_inbox_does_not_bypass_the_rules_for_a_subscription() {
     assert_eq!(site.nodes.count(push, "audience"), 2);
     assert_eq!([site.owed(&subscriber), site.owed(&named)], [vec![], vec![push]]);
 }
+
+#[test]
+fn a_fetch_drops_a_push_whose_category_the_terminal_has_left_since() {
+    let site = Site::start();
+    let (_, secret) = site.enrol("phone");
+    // Opt-outs stop pending pushes in an app that uses quiet hours. The phone has none, so the time does not matter.
+    site.nodes.command(&["terminal", "register", "radio", "--quiet-hours", "22:00-07:00"]);
+    let [sale, order] = ["sales", "orders"].map(|category| site.push(TO_PHONE, &["--category", category]));
+    site.nodes.command(&["opt-out", "add", "phone", "--category", "sales"]);
+    assert_eq!(site.owed(&secret), [order]);
+    eventually("the sale is dropped", || site.nodes.count(sale, "dropped") == 1);
+    assert_eq!(site.nodes.count(order, "pending"), 1);
+}
