@@ -8,7 +8,7 @@ use cluster_proto::{
     bridge::BRIDGES_MAX,
     campaign::PUSHES_IN_AUDIENCE_MAX,
     event::CHOICES_LEN_MAX,
-    limits::{COMPARED_ROWS_MAX, SAVED_AUDIENCES_MAX},
+    limits::{COMPARED_ROWS_MAX, PACED_USERS_TERMINALS_MAX, SAVED_AUDIENCES_MAX},
     link::{Outbound, Subscription},
     login::{LOGINS_LEN_MAX, STEPS_MAX},
 };
@@ -321,9 +321,8 @@ pub enum Refusal {
     UsersNotIndexed,
     /// A late audience has `users` and a pace, in a large app. Every wave would visit all of the app's terminals.
     #[error(
-        "in an app with more than {} terminals, a late audience with users() cannot have a pace: use stages, or \
-         leave out the pace or the late audience",
-        cluster_proto::limits::PACED_USERS_TERMINALS_MAX
+        "in an app with more than {PACED_USERS_TERMINALS_MAX} terminals, a late audience with users() cannot have a \
+         pace: use stages, or leave out the pace or the late audience"
     )]
     UsersWithPace,
     /// The terminal is not registered, or its credential or inbox secret is void.
