@@ -10,6 +10,7 @@ use raft_store::{Applied, ClusterSettings, CommandBody, tables::OwedRow};
 
 use crate::world::{
     fallback::set_webhook,
+    id,
     localized::{ZONES, local_time, set_profiles, texts},
     message,
     sign_in::{sign_in, to_user},
@@ -303,5 +304,21 @@ fn a_paced_push_serves_a_traveller_to_a_finished_zone_when_the_next_zone_begins(
     for (ms, expected) in [(1_000, 0), (HOUR_MS, 1)] {
         pass(&mut store, ms);
         assert_eq!(owed(&store, 3).len(), expected);
+    }
+}
+
+#[test]
+fn a_pace_does_not_search_behind_itself_until_the_last_wave_of_its_zone() {
+    let mut store = store(65_540);
+    store.apply(set_profiles(65_536..=65_540, "es", TOKYO));
+    let audience = Audience::Terminals((0..100).chain(65_535..65_540).map(id).collect());
+    let push = AcceptPush { audience, ..to_all(HOUR_MS / 2, Some(Pace::PerSecond(2))) };
+    let push = send_local(&mut store, push, Vec::new());
+    pass(&mut store, HOUR_MS);
+    pass(&mut store, 1_000);
+    store.apply(set_profiles([3], "es", TOKYO));
+    for expected in [(6, 0), (8, 1)] {
+        pass(&mut store, 1_000);
+        assert_eq!((released(&store, push), owed(&store, 3).len()), expected);
     }
 }

@@ -21,7 +21,7 @@ pub use self::{
     bundle::{BundleRow, Sender, Slot},
     cluster::{EdgeRow, Head, LANES, RefusedInBundles, RefusedRow, TimeRow},
     push::{
-        AudienceFilterRow, AudienceRow, CollapseRow, IdempotencyRow, KIND_AUDIENCE, KIND_MARKED,
+        AudienceFilterRow, AudienceRow, CollapseRow, GroupPace, IdempotencyRow, KIND_AUDIENCE, KIND_MARKED,
         LocalizedRow, OwedValue, PushRow, ReleasePhase, ReleaseRow, Slice, SmallTarget, WaveRow, Withdrawn,
         ZonePaceRow,
     },

@@ -160,9 +160,27 @@ pub struct LocalizedRow {
     pub ttl_ms: u64,
 }
 
-/// For a paced release at a local time: when each group of zones gets its next wave, in log time.
+/// The progress of a paced release at a local time.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ZonePaceRow(pub Vec<u64>);
+pub struct ZonePaceRow {
+    /// When the terminals of the groups were last counted, in log time.
+    pub surveyed_ms: u64,
+    /// One for each group of zones whose time had come by then.
+    pub groups: Vec<GroupPace>,
+}
+
+/// The progress of one group of zones.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GroupPace {
+    /// When its next wave is due, in log time.
+    pub due_ms: u64,
+    /// The block in which the search for that wave's terminals begins.
+    pub block: u16,
+    /// How many of its terminals are released or settled. Only a pace over a period uses this.
+    pub passed: u64,
+    /// How many are still to be released.
+    pub waiting: u64,
+}
 
 /// How the audience of a push and its states are stored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

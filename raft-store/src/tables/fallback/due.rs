@@ -5,7 +5,7 @@ use cluster_proto::{
     PushId, TerminalNo,
     fallback::{DeadlineRow, FallbackRow},
     receipts::Feed,
-    rows::{AudienceRow, ReleasePhase},
+    rows::{AudienceRow, ReleasePhase, Slice},
 };
 use roaring::RoaringBitmap;
 
@@ -17,7 +17,7 @@ use super::{
 use crate::{
     Applied,
     tables::{
-        push::{broad, deadlines, sets::PushSets, supersede::Search},
+        push::{broad, deadlines, members, sets::PushSets, supersede::Search},
         storage::{db::Read, error::StoreError, keys, txn::Txn, value::Stored as _},
     },
 };
@@ -133,6 +133,9 @@ fn next_terminals(
         return Ok(postponed.range(deadline.next.0..).take(limit).collect());
     }
     let DeadlineRow { next, slice, .. } = *deadline;
+    if let Slice::Members { wave, .. } = slice {
+        return members::page(txn, push.id, wave, next, limit);
+    }
     let pick = |audience: &RoaringBitmap, limit| -> Result<Vec<u32>, StoreError> {
         Ok(push.in_slice(txn, slice, audience)?.range(next.0..).take(limit).collect())
     };

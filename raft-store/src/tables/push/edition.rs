@@ -6,7 +6,7 @@ use cluster_proto::{
 };
 use roaring::RoaringBitmap;
 
-use super::{local_time, localized, sets::PushSets, texts, waves};
+use super::{localized, sets::PushSets, texts, waves, zone_groups};
 use crate::tables::{
     Tables,
     storage::{error::StoreError, view::View},
@@ -62,7 +62,7 @@ fn edition(view: &View, push: &PushSets, no: TerminalNo) -> Result<Option<Editio
 
 fn expiry_in(view: &View, push: &PushSets, row: &LocalizedRow, zone: &str) -> Result<u64, StoreError> {
     let Some(local) = &row.local_time else { return Ok(push.row.expires_at_ms) };
-    let index = local.group_of(zone).unwrap_or(local_time::default_group(view, push.row.app, local)?);
+    let index = local.group_of(zone).unwrap_or(zone_groups::default_group(view, push.row.app, local)?);
     let at_ms = local.groups.get(index).map(|group| view.agreed.time.log_ms(group.at_ms));
     Ok(at_ms.map_or(push.row.expires_at_ms, |at_ms| at_ms.saturating_add(row.ttl_ms)))
 }

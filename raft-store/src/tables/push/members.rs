@@ -13,7 +13,7 @@ use cluster_proto::{
 use roaring::RoaringBitmap;
 
 use crate::tables::storage::{
-    blocks::by_block,
+    blocks::{blocks_of, by_block},
     db::{Read, Visit},
     error::StoreError,
     keys::{self, Key},
@@ -56,6 +56,27 @@ pub(super) fn of_wave(
     Ok(members)
 }
 
+/// Returns up to `limit` members of a wave from `first` on, and reads only their blocks.
+pub(crate) fn page(
+    tables: &impl Read,
+    push: PushId,
+    wave: PushId,
+    first: TerminalNo,
+    limit: usize,
+) -> Result<Vec<u32>, StoreError> {
+    let mut page = Vec::new();
+    for last in set(tables, &keys::last_members(push, wave))?.range(first.0..) {
+        let room = limit - page.len();
+        if room == 0 {
+            break;
+        }
+        page.extend(
+            set(tables, &keys::wave_members(push, TerminalNo(last), wave))?.range(first.0..).take(room),
+        );
+    }
+    Ok(page)
+}
+
 /// Returns those of `terminals` that are in any wave.
 pub(super) fn released(
     tables: &impl Read,
@@ -63,10 +84,19 @@ pub(super) fn released(
     terminals: &RoaringBitmap,
 ) -> Result<RoaringBitmap, StoreError> {
     let mut released = RoaringBitmap::new();
-    for (block, part) in by_block(terminals) {
-        released |= part & set(tables, &keys::released_members(push, block))?;
+    for block in blocks_of(terminals) {
+        released |= set(tables, &keys::released_members(push, block))? & terminals;
     }
     Ok(released)
+}
+
+/// Returns those of `terminals` that are in no wave.
+pub(super) fn unreleased(
+    tables: &impl Read,
+    push: PushId,
+    terminals: &RoaringBitmap,
+) -> Result<RoaringBitmap, StoreError> {
+    Ok(terminals - released(tables, push, terminals)?)
 }
 
 /// Groups those of `terminals` that are in any wave.

@@ -31,7 +31,7 @@ pub(super) mod localized;
 pub(super) mod log_out;
 #[cfg(test)]
 mod long_read_tests;
-mod members;
+pub(super) mod members;
 pub(super) mod overdue;
 pub(super) mod owed;
 pub(super) mod pending_count;
@@ -57,3 +57,5 @@ pub(super) mod wake_sets;
 mod wave_writer;
 mod waves;
 pub(super) mod withdraw;
+mod zone_groups;
+mod zone_steps;

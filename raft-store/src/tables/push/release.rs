@@ -16,12 +16,11 @@ use roaring::RoaringBitmap;
 
 use super::{
     audience_filter::{AudienceFilter, Resolve},
-    broad,
-    local_time::{self, Schedule, Step},
-    localized,
+    broad, local_time, localized,
     sets::PushSets,
     spread, waiting,
     wave_writer::WaveWriter,
+    zone_steps::{Schedule, Step},
 };
 use crate::{
     Applied, Refusal,

@@ -148,6 +148,12 @@ fn app_receipt(kind: u8) -> Option<AppReceipt> {
     AppReceipt::ALL.into_iter().find(|what| what.code() == kind)
 }
 
+/// Returns the blocks in which a set has values, in ascending order, without copying any.
+pub(crate) fn blocks_of(set: &RoaringBitmap) -> impl Iterator<Item = u16> {
+    let in_next_block = move |no: &u32| set.range((*no | 0xffff).checked_add(1)?..).next();
+    std::iter::successors(set.min(), in_next_block).map(|no| (no >> 16) as u16)
+}
+
 /// Splits a set by block, in ascending order.
 pub(crate) fn by_block(set: &RoaringBitmap) -> Vec<(u16, RoaringBitmap)> {
     let mut blocks = Vec::new();
@@ -181,6 +187,7 @@ mod tests {
     fn splitting_by_block_loses_nothing() {
         let set: RoaringBitmap =
             (0..1000).chain([65_535, 65_536, 200_000]).chain(u32::MAX - 3..=u32::MAX).collect();
+        assert_eq!(blocks_of(&set).collect::<Vec<_>>(), [0, 1, 3, 0xffff]);
         let blocks = by_block(&set);
         assert_eq!(blocks.iter().map(|(block, _)| *block).collect::<Vec<_>>(), [0, 1, 3, 0xffff]);
         assert!(blocks.iter().all(|(block, part)| part.iter().all(|no| (no >> 16) as u16 == *block)));
