@@ -22,7 +22,7 @@ use roaring::RoaringBitmap;
 
 use super::{members, prefetch::PrefetchedRows, resolved::Resolved, waves};
 use crate::tables::storage::{
-    blocks::{BlockSets, Reported, Settled, by_block},
+    blocks::{BlockSets, Reported, Settled, blocks_of, by_block},
     db::Read,
     error::StoreError,
     keys::{self, Key},
@@ -166,7 +166,7 @@ fn follow_owed(
     Ok(())
 }
 
-/// The owed rows of a block after a wave was released to `pending`.
+/// The owed rows of a block after a wave was released to `pending`, who may be in other blocks too.
 pub(super) fn follow_wave(
     txn: &mut Txn<'_>,
     index: Index,
@@ -176,6 +176,7 @@ pub(super) fn follow_wave(
 ) -> Result<(), StoreError> {
     let sets = txn.block(index.push, block)?;
     if is_sparse(sets.audience.len(), sets.pending.len()) {
+        let pending = &(&sets.audience & pending);
         // They were held, under the push's own id.
         for no in pending {
             txn.delete(keys::owed_broad(index.urgent, TerminalNo(no), index.push));
@@ -294,4 +295,17 @@ pub(super) fn pending_of(
         pending |= &tables.block(push, block)?.pending & &part;
     }
     Ok(pending)
+}
+
+/// Returns the part of `set` that is marked, without reading other blocks.
+pub(super) fn marked_of(
+    tables: &impl Read,
+    push: PushId,
+    set: &RoaringBitmap,
+) -> Result<RoaringBitmap, StoreError> {
+    let mut marked = RoaringBitmap::new();
+    for block in blocks_of(set) {
+        marked |= &tables.block(push, block)?.marked & set;
+    }
+    Ok(marked)
 }

@@ -21,24 +21,29 @@ use crate::tables::storage::{
     value::decode_set,
 };
 
-/// Stores a new wave. None of its members may be in another wave of the push.
-pub(super) fn insert(
+/// Records that terminals get their waves in this step. None of them may be in an earlier wave of the push.
+pub(super) fn mark_released(
     txn: &mut Txn<'_>,
     push: PushId,
-    wave: PushId,
-    members: &RoaringBitmap,
+    terminals: &RoaringBitmap,
 ) -> Result<(), StoreError> {
+    for (block, part) in by_block(terminals) {
+        let released = txn.set_mut(keys::released_members(push, block))?;
+        debug_assert!(released.is_disjoint(&part), "push {push} is released twice to a terminal");
+        *released |= part;
+    }
+    Ok(())
+}
+
+/// Stores a new wave, after [`mark_released`].
+pub(super) fn insert(txn: &mut Txn<'_>, push: PushId, wave: PushId, members: &RoaringBitmap) {
     let mut lasts = RoaringBitmap::new();
     for (block, mut part) in by_block(members) {
         let Some(last) = part.max() else { continue };
-        let released = txn.set_mut(keys::released_members(push, block))?;
-        debug_assert!(released.is_disjoint(&part), "push {push} is released twice to a terminal");
-        *released |= &part;
         txn.insert_bytes(keys::wave_members(push, TerminalNo(last), wave), encode_set(&mut part));
         lasts.insert(last);
     }
     txn.insert_bytes(keys::last_members(push, wave), encode_set(&mut lasts));
-    Ok(())
 }
 
 /// Returns a wave's members in the blocks that `wants` accepts.

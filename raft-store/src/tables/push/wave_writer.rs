@@ -9,8 +9,8 @@ use cluster_proto::{
 use roaring::RoaringBitmap;
 
 use super::{
-    audience_filter::AudienceFilter, collapse_keys, deadlines, localized, members, sets::PushSets, supersede,
-    texts, wake_sets,
+    audience_filter::AudienceFilter, broad, collapse_keys, deadlines, localized, members, sets::PushSets,
+    supersede, texts, wake_sets,
 };
 use crate::{
     Effect,
@@ -103,6 +103,7 @@ impl WaveWriter<'_> {
         pending: RoaringBitmap,
         expires_at_ms: u64,
     ) -> Result<Vec<Slice>, StoreError> {
+        members::mark_released(txn, sets.id, &pending)?;
         let mut parts = texts::choose(txn, sets.row.app, self.languages(), pending)?;
         if is_shown_next(sets) {
             // Best-effort subscribers get the first wave, which must have the default text.
@@ -112,7 +113,7 @@ impl WaveWriter<'_> {
         for (text, part) in parts {
             let wave = txn.take_push_id();
             let slice = Slice::Members { wave, text, expires_at_ms };
-            members::insert(txn, sets.id, wave, &part)?;
+            members::insert(txn, sets.id, wave, &part);
             self.write(txn, sets, wave, slice, part)?;
             slices.push(slice);
         }
@@ -142,7 +143,10 @@ impl WaveWriter<'_> {
         if collapses {
             collapse_keys::mark_again(txn, sets.id, released);
         }
-        let marked = sets.in_slice(txn, slice, &sets.marked(txn)?)?;
+        let marked = match (slice, &sets.row.audience) {
+            (Slice::Members { .. }, AudienceRow::Broad(_)) => broad::marked_of(txn, sets.id, &pending)?,
+            _ => sets.in_slice(txn, slice, &sets.marked(txn)?)?,
+        };
         let Some(message) = sets.message_in(txn, slice.text())? else { return Ok(()) };
         if message.qos != Qos::AtMostOnce && !self.is_online_only {
             supersede::start(txn, sets, &pending)?;

@@ -12,7 +12,12 @@ use crate::tables::{
         broad::{self, Index},
         waves::Waves,
     },
-    storage::{blocks::by_block, error::StoreError, keys, txn::Txn},
+    storage::{
+        blocks::{blocks_of, by_block},
+        error::StoreError,
+        keys,
+        txn::Txn,
+    },
 };
 
 impl PushSets {
@@ -35,8 +40,8 @@ impl PushSets {
                 }
             }
             AudienceRow::Broad(_) => {
-                for (block, pending) in by_block(pending) {
-                    broad::follow_wave(txn, self.index(), block, &pending, value)?;
+                for block in blocks_of(pending) {
+                    broad::follow_wave(txn, self.index(), block, pending, value)?;
                 }
             }
         }
