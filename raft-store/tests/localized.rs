@@ -322,3 +322,22 @@ fn a_pace_does_not_search_behind_itself_until_the_last_wave_of_its_zone() {
         assert_eq!((released(&store, push), owed(&store, 3).len()), expected);
     }
 }
+
+#[test]
+fn the_expiry_of_a_held_push_follows_a_correction_of_the_clock_once() {
+    for size in SIZES {
+        for ahead_ms in [-(HOUR_MS as i64) / 2, 5 * HOUR_MS as i64] {
+            let mut store = store(size);
+            let push = send_local(&mut store, to_all(HOUR_MS, None), Vec::new());
+            let expiry = |store: &Store| store.tables.push(push).unwrap().expires_at_ms;
+            let expected = expiry(&store).saturating_add_signed(ahead_ms);
+            store.apply(CommandBody::HoldPush { app: AppId::DEFAULT, push });
+            store.apply(CommandBody::SetTime { ahead_ms, limit: 9 });
+            assert_eq!((expiry(&store), store.tables.still_held(&[push])), (expected, vec![push]));
+            store.apply(CommandBody::ResumePush { app: AppId::DEFAULT, push });
+            assert_eq!((expiry(&store), released(&store, push)), (expected, 0));
+            pass(&mut store, HOUR_MS.saturating_add_signed(ahead_ms));
+            assert_eq!(released(&store, push), 2);
+        }
+    }
+}

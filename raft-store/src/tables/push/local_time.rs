@@ -38,23 +38,53 @@ impl Tables {
     }
 }
 
+/// Returns a push's local time and its time to live in each zone, if it has one.
+pub(super) fn of(tables: &impl Read, push: &PushSets) -> Result<Option<(LocalTime, u64)>, StoreError> {
+    Ok(localized::row(tables, push)?.and_then(|row| Some((row.local_time?, row.ttl_ms))))
+}
+
 /// Returns when to look again, if the time has not come yet in any zone that the app uses.
 pub(super) fn idle_until(txn: &Txn<'_>, app: AppId, local: &LocalTime) -> Result<Option<u64>, StoreError> {
     let is_idle = times_in_use(txn, app, local)?.into_iter().all(|at_ms| at_ms > txn.true_ms());
     Ok(next_group_ms(txn, local).filter(|_| is_idle))
 }
 
-/// Postpones a push's expiry if a correction of the clock has moved that of its last zone beyond it.
+/// Like [`follow_zones`], but only postpones. A correction of the clock takes several entries to reach every push.
 pub(super) fn outlast_zones(
     txn: &mut Txn<'_>,
     push: &mut PushSets,
     local: &LocalTime,
     ttl_ms: u64,
 ) -> Result<(), StoreError> {
-    let Some(last) = local.groups.last() else { return Ok(()) };
+    if end_ms(txn, local, ttl_ms) > push.row.expires_at_ms {
+        follow_zones(txn, push, local, ttl_ms)
+    } else {
+        Ok(())
+    }
+}
+
+/// Moves a push's expiry to that of its last zone, after a correction of the clock. Released waves keep theirs.
+pub(super) fn follow_zones(
+    txn: &mut Txn<'_>,
+    push: &mut PushSets,
+    local: &LocalTime,
+    ttl_ms: u64,
+) -> Result<(), StoreError> {
     let before_ms = push.row.expires_at_ms;
-    let end_ms = txn.agreed.time.log_ms(last.at_ms).saturating_add(ttl_ms);
-    if end_ms > before_ms { push.live_from(txn, before_ms, end_ms) } else { Ok(()) }
+    let of_waves_ms = push.waves(txn)?.iter().map(|(_, slice)| slice.expires_at_ms(before_ms)).max();
+    let after_ms = end_ms(txn, local, ttl_ms).max(of_waves_ms.unwrap_or(0));
+    if after_ms != before_ms {
+        push.live_from(txn, before_ms, after_ms)?;
+        if of_waves_ms == Some(before_ms) {
+            // These waves shared the push's place in the queue.
+            txn.put(keys::expiry(before_ms, push.id), &());
+        }
+    }
+    Ok(())
+}
+
+fn end_ms(txn: &Txn<'_>, local: &LocalTime, ttl_ms: u64) -> u64 {
+    local.groups.last().map_or(0, |last| txn.agreed.time.log_ms(last.at_ms).saturating_add(ttl_ms))
 }
 
 pub(super) fn next_group_ms(txn: &Txn<'_>, local: &LocalTime) -> Option<u64> {
@@ -68,8 +98,9 @@ fn times_in_use(tables: &impl Read, app: AppId, local: &LocalTime) -> Result<Vec
 
 /// Expires the waves whose zones' time to live has ended. Returns whether the rest of the push lives on.
 pub(super) fn expire_waves(txn: &mut Txn<'_>, push: &mut PushSets) -> Result<bool, StoreError> {
-    if localized::row(txn, push)?.is_none_or(|row| row.local_time.is_none()) {
-        return Ok(false);
+    let Some((local, ttl_ms)) = of(txn, push)? else { return Ok(false) };
+    if push.row.release.is_some_and(|release| release.phase != ReleasePhase::Done) {
+        outlast_zones(txn, push, &local, ttl_ms)?;
     }
     let mut over = BTreeMap::<u64, Vec<PushId>>::new();
     for (wave, slice) in push.waves(txn)?.iter() {

@@ -4,10 +4,10 @@
 
 use cluster_proto::{PushId, rows::ReleasePhase};
 
-use super::sets::PushSets;
+use super::{release, sets::PushSets};
 use crate::tables::{
     Tables,
-    storage::{db::Read, error::StoreError, keys, txn::Txn},
+    storage::{db::Read, error::StoreError, txn::Txn},
 };
 
 /// A release that was not finished where the data ends.
@@ -66,7 +66,7 @@ impl Tables {
 }
 
 fn waiting(tables: &impl Read) -> Result<Vec<PushId>, StoreError> {
-    tables.keys(&keys::releases_due(), usize::MAX)?.iter().map(|key| keys::push_in(key)).collect()
+    release::due(tables, u64::MAX, usize::MAX)
 }
 
 /// Holds every release that is due, and returns those pushes.
@@ -77,7 +77,7 @@ pub(crate) fn hold(txn: &mut Txn<'_>) -> Result<Vec<PushId>, StoreError> {
         if sets.row.release.is_some_and(|release| release.due_ms > txn.now_ms()) {
             break;
         }
-        sets.set_phase(txn, ReleasePhase::Held);
+        release::hold_back(txn, &mut sets)?;
         sets.close(txn)?;
         held.push(push);
     }

@@ -83,7 +83,7 @@ pub(crate) fn hold(txn: &mut Txn<'_>, app: AppId, push: PushId) -> Result<Applie
         Ok(sets) => sets,
         Err(refusal) => return Ok(Applied::Refused(refusal)),
     };
-    hold_back(txn, &mut sets);
+    hold_back(txn, &mut sets)?;
     sets.close(txn)?;
     Ok(Applied::Done)
 }
@@ -169,18 +169,24 @@ pub(crate) fn follow_time(
     let next = if found.len() > limit as usize { found.pop() } else { None };
     for (_, push) in found {
         let Some(mut sets) = PushSets::open(txn, push)? else { continue };
+        if let Some((local, ttl_ms)) = local_time::of(txn, &sets)? {
+            local_time::follow_zones(txn, &mut sets, &local, ttl_ms)?;
+            if sets
+                .row
+                .release
+                .is_some_and(|it| it.phase == ReleasePhase::Waiting && it.due_ms > txn.now_ms())
+            {
+                // The next step computes the times of the remaining zones again.
+                wait_until(txn, &mut sets, txn.now_ms());
+            }
+            sets.close(txn)?;
+            continue;
+        }
         let plan = sets.row.options.release.as_ref().filter(|plan| plan.not_before_ms > 0);
         let Some(due_ms) = plan.map(|plan| begins_ms(txn, plan)) else { continue };
         let before_ms = sets.row.release.map(|release| release.due_ms);
         if !has_begun(&sets) && before_ms != Some(due_ms) {
             schedule(txn, &mut sets, due_ms)?;
-            sets.close(txn)?;
-        } else if has_begun(&sets)
-            && before_ms > Some(txn.now_ms())
-            && localized::row(txn, &sets)?.is_some_and(|row| row.local_time.is_some())
-        {
-            // The next step computes the times of the remaining zones again.
-            wait_until(txn, &mut sets, txn.now_ms());
             sets.close(txn)?;
         }
     }
@@ -203,7 +209,7 @@ fn schedule(txn: &mut Txn<'_>, sets: &mut PushSets, due_ms: u64) -> Result<(), S
 }
 
 /// The pushes whose release goes on at a time.
-fn due(tables: &impl Read, now_ms: u64, limit: usize) -> Result<Vec<PushId>, StoreError> {
+pub(super) fn due(tables: &impl Read, now_ms: u64, limit: usize) -> Result<Vec<PushId>, StoreError> {
     let mut due = Vec::new();
     if limit > 0 {
         let end = keys::release_due(now_ms.saturating_add(1), PushId(0));
@@ -253,12 +259,16 @@ fn asks_who_could(sets: &PushSets) -> bool {
 }
 
 /// Releases no more until [`resume`].
-fn hold_back(txn: &mut Txn<'_>, sets: &mut PushSets) {
+pub(super) fn hold_back(txn: &mut Txn<'_>, sets: &mut PushSets) -> Result<(), StoreError> {
     if let Some(release) = sets.row.release
         && release.phase == ReleasePhase::Waiting
     {
         sets.set_phase(txn, ReleasePhase::Held);
+        if local_time::of(txn, sets)?.is_some() {
+            txn.put(keys::release_held(sets.id), &());
+        }
     }
+    Ok(())
 }
 
 /// Goes on, whatever the fraction of those who have it.
@@ -266,7 +276,7 @@ fn go_on(txn: &mut Txn<'_>, sets: &mut PushSets, resolve: Resolve) -> Result<(),
     match sets.row.release.map(|release| release.phase) {
         Some(ReleasePhase::Held | ReleasePhase::HeldLow(_)) => {
             let begins_ms = sets.row.options.release.as_ref().map_or(0, |plan| begins_ms(txn, plan));
-            if txn.now_ms() < begins_ms && !has_begun(sets) {
+            if txn.now_ms() < begins_ms && !has_begun(sets) && local_time::of(txn, sets)?.is_none() {
                 return schedule(txn, sets, begins_ms);
             }
             advance(txn, sets, None, resolve)

@@ -1,7 +1,7 @@
 //! The release of a push: which terminals its waves contain, and its phase.
 
 use cluster_proto::{
-    PushId, State, TerminalNo,
+    Level, PushId, State, TerminalNo,
     rows::{AudienceRow, ReleasePhase, Slice},
 };
 use roaring::RoaringBitmap;
@@ -96,6 +96,8 @@ impl PushSets {
         let Some(release) = &mut self.row.release else { return };
         if release.phase == ReleasePhase::Waiting {
             txn.delete(keys::release_due(release.due_ms, self.id));
+        } else if release.phase == ReleasePhase::Held && txn.level() >= Level::V0_3 {
+            txn.delete(keys::release_held(self.id));
         }
         release.phase = phase;
         scheduled::remove_if_over(txn, self.id, &self.row);
