@@ -4,7 +4,7 @@
 
 use cluster_proto::{PushId, rows::ReleasePhase};
 
-use super::{release, sets::PushSets};
+use super::{local_time, release, sets::PushSets, zone_steps};
 use crate::tables::{
     Tables,
     storage::{db::Read, error::StoreError, txn::Txn},
@@ -77,9 +77,66 @@ pub(crate) fn hold(txn: &mut Txn<'_>) -> Result<Vec<PushId>, StoreError> {
         if sets.row.release.is_some_and(|release| release.due_ms > txn.now_ms()) {
             break;
         }
-        release::hold_back(txn, &mut sets)?;
+        // A push at a local time is also due in the zones where it has nobody.
+        if let Some((local, _)) = local_time::of(txn, &sets)?
+            && let Some(due_ms) = zone_steps::nobody_due_until(txn, &sets, &local)?
+        {
+            release::wait_until(txn, &mut sets, due_ms);
+        } else {
+            release::hold_back(txn, &mut sets)?;
+            held.push(push);
+        }
         sets.close(txn)?;
-        held.push(push);
     }
     Ok(held)
+}
+
+#[cfg(test)]
+mod tests {
+    use cluster_proto::{
+        Audience, Level, PushKind,
+        audit::{Act, Actor, Shelf},
+        command::{AcceptOption, AcceptPush},
+    };
+
+    use crate::{
+        Applied, ClusterSettings, CommandBody,
+        released_tests::world::{
+            localized::local_time,
+            message,
+            store::{Store, accept},
+        },
+        tables::{
+            LostPeriod,
+            spanning::recovery::{Plan, Recovery},
+        },
+    };
+
+    const HOUR_MS: u64 = 3_600_000;
+
+    #[test]
+    fn a_local_time_is_held_only_if_it_has_come_for_one_of_its_terminals() {
+        for (hours, is_held) in [(1, false), (2, true)] {
+            let (mut store, settings) = (Store::new(), ClusterSettings::default());
+            store.apply(CommandBody::Raise { level: Level::V0_3, settings });
+            store.at_ms = 1_800_000_000_000;
+            store.register(3);
+            // The terminals are in the second zone.
+            let local = AcceptOption::AtLocal(local_time(store.at_ms + HOUR_MS, HOUR_MS));
+            let push = AcceptPush {
+                ttl_ms: HOUR_MS,
+                ..accept(message(PushKind::Identity, "a", None), Audience::All)
+            };
+            let answer = store.apply(CommandBody::accept_push(push, vec![local]));
+            let Applied::Accepted { push, .. } = answer else { panic!("{answer:?}") };
+
+            let lost = LostPeriod { from_ms: store.at_ms, wall_ms: store.at_ms + hours * HOUR_MS };
+            let known = store.machine.applied_position();
+            let [action, app, what] = [""; 3].map(String::from);
+            let act = Act { actor: Actor::default(), action, app, what, shelf: Shelf::Administration };
+            let new = Recovery::new(known, lost, settings, act, Default::default(), Plan::default());
+            assert_eq!(store.machine.recover(&new, Vec::new()).unwrap().contains(&push), is_held);
+            assert_eq!(store.tables.scheduled().contains(&push), !is_held);
+        }
+    }
 }

@@ -493,7 +493,7 @@ fn nth(set: &RoaringBitmap, from: u32, size: u64) -> (Option<u32>, bool) {
     (last, upto == set.len())
 }
 
-fn wait_until(txn: &mut Txn<'_>, sets: &mut PushSets, due_ms: u64) {
+pub(super) fn wait_until(txn: &mut Txn<'_>, sets: &mut PushSets, due_ms: u64) {
     sets.set_phase(txn, ReleasePhase::Waiting);
     if let Some(release) = &mut sets.row.release {
         release.due_ms = due_ms;

@@ -179,6 +179,24 @@ impl Schedule<'_> {
     }
 }
 
+/// Returns the time of the next step, if one now would concern no terminal.
+pub(super) fn nobody_due_until(
+    txn: &Txn<'_>,
+    push: &PushSets,
+    local: &LocalTime,
+) -> Result<Option<u64>, StoreError> {
+    if push.awaits_audience(txn)? {
+        return local_time::idle_until(txn, push.row.app, local);
+    }
+    let row = txn.read::<ZonePaceRow>(&keys::zone_pace(push.id))?.unwrap_or_default();
+    let left = members::unreleased(txn, push.id, &push.whole(txn, State::Pending)?)?;
+    let by_group =
+        ZoneGroups::load(txn, push.row.app, local)?.split(txn, left, 0..count_begun(txn, local))?;
+    let waiting = by_group.iter().enumerate().filter(|(_, terminals)| !terminals.is_empty());
+    let paced_ms = waiting.map(|(index, _)| row.groups.get(index).map_or(0, |pace| pace.due_ms));
+    Ok(paced_ms.chain(local_time::next_group_ms(txn, local)).min().filter(|at_ms| *at_ms > txn.now_ms()))
+}
+
 fn is_due(txn: &Txn<'_>, pace: &GroupPace) -> bool {
     pace.waiting > 0 && pace.due_ms <= txn.now_ms()
 }
