@@ -36,6 +36,8 @@ pub struct DeadlineRow {
     pub ordinal: u32,
     /// The part of the audience that has this deadline.
     pub slice: Slice,
+    /// Whether a row of its own lists its terminals, instead of `slice`.
+    pub is_listed: bool,
     /// Whether this is the deadline of the terminals that are in no wave, because they were over their quota.
     pub is_for_over_quota: bool,
     /// The terminals below this number are processed.

@@ -213,9 +213,7 @@ fn a_reminder_leaves_out_who_acknowledged_before_the_time_in_their_zone() {
 fn a_fallback_counts_from_the_time_in_each_zone() {
     for size in SIZES {
         let mut store = store(size);
-        store.apply(set_webhook(AppId::DEFAULT));
-        let fallback =
-            AcceptOption::Fallback(FallbackOptions { after_ms: 60_000, unless: Unless::Delivered });
+        let fallback = with_fallback(&mut store);
         let push = send_local(&mut store, to_all(9 * HOUR_MS, None), vec![fallback]);
         pass(&mut store, HOUR_MS);
         pass(&mut store, HOUR_MS);
@@ -340,4 +338,51 @@ fn the_expiry_of_a_held_push_follows_a_correction_of_the_clock_once() {
             assert_eq!(released(&store, push), 2);
         }
     }
+}
+
+fn with_fallback(store: &mut Store) -> AcceptOption {
+    store.apply(set_webhook(AppId::DEFAULT));
+    AcceptOption::Fallback(FallbackOptions { after_ms: 60_000, unless: Unless::Delivered })
+}
+
+fn handed_over_soon(store: &mut Store, push: PushId) -> TerminalSet {
+    store.at_ms += 61_000;
+    let step = FallbackChange::HandOver {
+        due_before_ms: store.at_ms,
+        limit: 999,
+        local_minutes: Default::default(),
+    };
+    store.apply(CommandBody::Fallback(step));
+    store.tables.handed_over(push)
+}
+
+#[test]
+fn a_skipped_or_expired_zone_is_handed_over_even_if_the_push_never_has_a_wave() {
+    for size in SIZES {
+        for (ttl_ms, is_skipped) in [(HOUR_MS / 2, false), (2 * HOUR_MS, true)] {
+            let mut store = store(size);
+            let mut local = local_time(store.at_ms - HOUR_MS, 5 * HOUR_MS);
+            local.groups[0].is_skipped = is_skipped;
+            let options = vec![with_fallback(&mut store), AcceptOption::AtLocal(local)];
+            let push = send(&mut store, to_all(ttl_ms, None), options);
+            pass(&mut store, 1_000);
+            assert_eq!(handed_over_soon(&mut store, push), set([1, 2]));
+
+            store.at_ms += 24 * HOUR_MS;
+            store.apply(CommandBody::ExpirePushes { pushes: vec![(push, TerminalSet::new())] });
+            assert_eq!(handed_over_soon(&mut store, push), set(1..=size));
+        }
+    }
+}
+
+#[test]
+fn an_expired_zone_hands_over_only_those_that_a_late_audience_means() {
+    let mut store = store(10);
+    let first = send(&mut store, to_all(9 * HOUR_MS, None), Vec::new());
+    let reminder = AcceptPush { audience: Audience::Delivered(first), ..to_all(1_000, None) };
+    let options = vec![with_fallback(&mut store), AcceptOption::LateAudience];
+    let reminder = send_local(&mut store, reminder, options);
+    store.deliver(first, TerminalNo(1));
+    pass(&mut store, HOUR_MS + 1_000);
+    assert_eq!(handed_over_soon(&mut store, reminder), set([1]));
 }

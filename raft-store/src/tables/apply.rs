@@ -145,7 +145,7 @@ fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result
         CommandBody::Collapse { by, pushes, released, next } => {
             collapse::replace(txn, by, &pushes, released, next)
         }
-        CommandBody::ExpirePushes { pushes } => withdraw::expire(txn, &pushes),
+        CommandBody::ExpirePushes { pushes } => withdraw::expire(txn, &pushes, audience::late),
         CommandBody::CancelPush { app, push, in_flight } => withdraw::cancel(txn, app, push, &in_flight),
         CommandBody::PurgePushes { settled_before_ms, limit } => {
             purge::pushes(txn, Sender::BackEnd, settled_before_ms, limit)

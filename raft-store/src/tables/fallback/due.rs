@@ -2,7 +2,7 @@
 //! small log entries, and each terminal is decided once.
 
 use cluster_proto::{
-    PushId, TerminalNo,
+    PushId, TerminalNo, TerminalSet,
     fallback::{DeadlineRow, FallbackRow},
     receipts::Feed,
     rows::{AudienceRow, ReleasePhase, Slice},
@@ -85,7 +85,7 @@ fn process(
     let Some((push, mut row)) =
         PushSets::open_whole(txn, deadline.push)?.zip(deadlines::row(txn, deadline.push)?)
     else {
-        quiet::forget(txn, &deadline);
+        forget_list(txn, &deadline);
         return Ok(0);
     };
     let restarted_ms = txn.read::<u64>(&keys::deadlines_restarted())?.unwrap_or(0);
@@ -129,8 +129,10 @@ fn next_terminals(
     deadline: &DeadlineRow,
     limit: usize,
 ) -> Result<Vec<u32>, StoreError> {
-    if let Some(postponed) = quiet::terminals(txn, deadline)? {
-        return Ok(postponed.range(deadline.next.0..).take(limit).collect());
+    if deadline.is_listed {
+        let listed = txn.read::<TerminalSet>(&keys::deadline_terminals(push.id, deadline.ordinal))?;
+        let listed = listed.map(TerminalSet::into_bitmap).unwrap_or_default();
+        return Ok(listed.range(deadline.next.0..).take(limit).collect());
     }
     let DeadlineRow { next, slice, .. } = *deadline;
     if let Slice::Members { wave, .. } = slice {
@@ -152,10 +154,16 @@ fn next_terminals(
 }
 
 fn close(txn: &mut Txn<'_>, push: &PushSets, deadline: &DeadlineRow, mut row: FallbackRow) {
-    quiet::forget(txn, deadline);
+    forget_list(txn, deadline);
     row.open_deadlines = row.open_deadlines.saturating_sub(1);
     if row.open_deadlines == 0 {
         deadlines::unindex(txn, push);
     }
     txn.put(keys::fallback(push.id), &row);
+}
+
+fn forget_list(txn: &mut Txn<'_>, deadline: &DeadlineRow) {
+    if deadline.is_listed {
+        txn.delete(keys::deadline_terminals(deadline.push, deadline.ordinal));
+    }
 }

@@ -9,7 +9,6 @@ use cluster_proto::{
     fallback::{DeadlineRow, FallbackRow},
     quiet::{CATCH_UP_MINUTES, MINUTE_MS},
 };
-use roaring::RoaringBitmap;
 
 use super::stream;
 use crate::tables::{
@@ -42,28 +41,15 @@ pub(super) fn postpone(
     for (minutes, terminals) in quiet::by_minutes_left(txn, push.row.app, &chosen, wait as u16, clock)? {
         let (terminals, ordinal) = (TerminalSet::from(terminals), row.deadlines);
         let due_ms = txn.now_ms() + u64::from(minutes) * MINUTE_MS;
-        txn.put(keys::deadline(due_ms, push.id, ordinal), &DeadlineRow { ordinal, ..*deadline });
-        txn.put(keys::postponed_terminals(push.id, ordinal), &terminals);
+        txn.put(
+            keys::deadline(due_ms, push.id, ordinal),
+            &DeadlineRow { ordinal, is_listed: true, ..*deadline },
+        );
+        txn.put(keys::deadline_terminals(push.id, ordinal), &terminals);
         row.deadlines += 1;
         row.open_deadlines += 1;
         by_state.iter_mut().for_each(|(_, set)| *set -= &terminals);
     }
     by_state.retain(|(_, set)| !set.is_empty());
     Ok(())
-}
-
-/// Returns the terminals of a deadline that [`postpone`] has added, or `None` for any other deadline.
-pub(super) fn terminals(txn: &Txn<'_>, deadline: &DeadlineRow) -> Result<Option<RoaringBitmap>, StoreError> {
-    if !txn.agreed.has_quiet_hours {
-        return Ok(None);
-    }
-    let key = keys::postponed_terminals(deadline.push, deadline.ordinal);
-    Ok(txn.read::<TerminalSet>(&key)?.map(TerminalSet::into_bitmap))
-}
-
-/// Must be called when a deadline ends.
-pub(super) fn forget(txn: &mut Txn<'_>, deadline: &DeadlineRow) {
-    if txn.agreed.has_quiet_hours {
-        txn.delete(keys::postponed_terminals(deadline.push, deadline.ordinal));
-    }
 }

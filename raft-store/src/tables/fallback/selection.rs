@@ -32,11 +32,16 @@ impl Selection<'_> {
     pub(super) fn has_ended(&self, tables: &impl Read) -> Result<bool, StoreError> {
         let is_stopped = self.push.row.release.is_some_and(|release| {
             matches!(release.phase, ReleasePhase::Halted(_))
-                || release.released == 0 && self.push.row.withdrawn.is_some()
+                || release.released == 0 && self.push.row.withdrawn.is_some() && !self.has_missed_zones()
         });
         Ok(is_stopped
             || recalls::is_recalled(tables, self.push)?
             || app::find(tables, self.push.row.app)?.is_none())
+    }
+
+    /// For a push without waves, whose only other deadline is that of the terminals over their quota.
+    fn has_missed_zones(&self) -> bool {
+        self.row.deadlines > u32::from(self.push.count(State::Dropped(DropReason::OverQuota)) > 0)
     }
 
     /// Returns those of `terminals` to hand over, by the code of their state.

@@ -3,10 +3,11 @@
 //! Pushes with an open deadline are indexed by their collapse key, for [`super::supersede`].
 
 use cluster_proto::{
-    PushId, TerminalNo,
+    PushId, TerminalNo, TerminalSet,
     fallback::{DeadlineRow, FallbackOptions, FallbackRow},
     rows::{AudienceFilterRow, AudienceRow, Slice},
 };
+use roaring::RoaringBitmap;
 
 use super::{
     collapse_keys::{BROAD, Keyed},
@@ -14,6 +15,7 @@ use super::{
     small::OVER_QUOTA,
 };
 use crate::tables::storage::{
+    blocks::by_block,
     error::StoreError,
     keys::{self, Key},
     txn::Txn,
@@ -43,25 +45,51 @@ pub(super) fn attach(txn: &mut Txn<'_>, push: PushId, options: FallbackOptions, 
 
 /// Starts the deadline of a slice that is released now.
 pub(super) fn start(txn: &mut Txn<'_>, push: &PushSets, slice: Slice) -> Result<(), StoreError> {
-    queue(txn, push, slice, false)
+    queue(txn, push, slice, None, false)
+}
+
+/// Starts the deadlines of terminals that get no wave, because their zone is skipped or its time to live has ended.
+pub(super) fn start_for_missed(
+    txn: &mut Txn<'_>,
+    push: &PushSets,
+    missed: &RoaringBitmap,
+) -> Result<(), StoreError> {
+    if row(txn, push.id)?.is_some() {
+        // One for each block, because every step of a deadline reads its whole list.
+        for (_, part) in by_block(missed) {
+            queue(txn, push, Slice::All, Some(part.into()), false)?;
+        }
+    }
+    Ok(())
 }
 
 /// Must be called when a push with a plan gets its audience. The deadline is postponed until the release has ended.
 pub(super) fn start_for_over_quota(txn: &mut Txn<'_>, push: &PushSets) -> Result<(), StoreError> {
-    if push.count(OVER_QUOTA) > 0 { queue(txn, push, Slice::All, true) } else { Ok(()) }
+    if push.count(OVER_QUOTA) > 0 { queue(txn, push, Slice::All, None, true) } else { Ok(()) }
 }
 
 fn queue(
     txn: &mut Txn<'_>,
     push: &PushSets,
     slice: Slice,
+    list: Option<TerminalSet>,
     is_for_over_quota: bool,
 ) -> Result<(), StoreError> {
     let Some(mut row) = row(txn, push.id)? else { return Ok(()) };
     let next = TerminalNo(if let Slice::Numbers { first, .. } = slice { first } else { 0 });
     let selected_at = row.selected_at.unwrap_or(txn.head.commands);
-    let deadline =
-        DeadlineRow { push: push.id, ordinal: row.deadlines, slice, is_for_over_quota, next, selected_at };
+    let deadline = DeadlineRow {
+        push: push.id,
+        ordinal: row.deadlines,
+        slice,
+        is_listed: list.is_some(),
+        is_for_over_quota,
+        next,
+        selected_at,
+    };
+    if let Some(list) = list {
+        txn.put(keys::deadline_terminals(push.id, deadline.ordinal), &list);
+    }
     let due_ms = txn.now_ms().saturating_add(row.options.after_ms);
     txn.put(keys::deadline(due_ms, push.id, deadline.ordinal), &deadline);
     if row.open_deadlines == 0 {

@@ -16,7 +16,7 @@ use roaring::RoaringBitmap;
 
 use super::{
     audience_filter::{AudienceFilter, Resolve},
-    broad, local_time, localized,
+    broad, deadlines, local_time, localized,
     sets::PushSets,
     spread, waiting,
     wave_writer::WaveWriter,
@@ -250,6 +250,21 @@ pub(crate) fn advance_if_due(
     sets.close(txn)
 }
 
+/// Takes the last step of an expiring push at a local time, so that the terminals it has missed get their fallback.
+pub(super) fn finish_zones(
+    txn: &mut Txn<'_>,
+    sets: &mut PushSets,
+    resolve: Resolve,
+) -> Result<(), StoreError> {
+    if sets.row.release.is_some_and(|release| release.phase == ReleasePhase::Waiting)
+        && deadlines::row(txn, sets.id)?.is_some()
+        && local_time::of(txn, sets)?.is_some()
+    {
+        advance(txn, sets, None, resolve)?;
+    }
+    Ok(())
+}
+
 /// Whether its next stage depends on how many could have got it.
 fn asks_who_could(sets: &PushSets) -> bool {
     let Some((plan, release)) = sets.row.options.release.as_ref().zip(sets.row.release) else { return false };
@@ -382,7 +397,12 @@ fn advance_by_zone(
     schedule: &Schedule<'_>,
 ) -> Result<(), StoreError> {
     let Step { due, missed, next_ms } = schedule.step(txn, sets)?;
-    sets.settle(txn, &missed, State::Expired)?;
+    if !missed.is_empty() {
+        // A late audience may not mean them, and then its fallback must not either.
+        let missed = writer.filter.pass(txn, sets, missed)?;
+        deadlines::start_for_missed(txn, sets, &missed)?;
+        sets.settle(txn, &missed, State::Expired)?;
+    }
     for (terminals, expires_at_ms) in due {
         writer.release_until(txn, sets, terminals, expires_at_ms)?;
     }

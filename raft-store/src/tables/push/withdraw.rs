@@ -4,7 +4,7 @@
 
 use cluster_proto::{AppId, PushId, TerminalSet, rows::Withdrawn};
 
-use super::{local_time, recalls, sets::PushSets, stored};
+use super::{audience_filter::Resolve, local_time, recalls, release, sets::PushSets, stored};
 use crate::{
     Applied, Effect, Refusal,
     tables::{
@@ -52,10 +52,15 @@ impl Tables {
     }
 }
 
-pub(crate) fn expire(txn: &mut Txn<'_>, pushes: &[(PushId, TerminalSet)]) -> Result<Applied, StoreError> {
+pub(crate) fn expire(
+    txn: &mut Txn<'_>,
+    pushes: &[(PushId, TerminalSet)],
+    resolve: Resolve,
+) -> Result<Applied, StoreError> {
     for (push, in_flight) in pushes {
         let Some(mut push) = PushSets::open(txn, *push)? else { continue };
         if !local_time::expire_waves(txn, &mut push)? {
+            release::finish_zones(txn, &mut push, resolve)?;
             push.withdraw(txn, Withdrawn::Expired, &in_flight.bitmap())?;
         }
         push.close(txn)?;

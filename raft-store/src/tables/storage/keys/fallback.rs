@@ -86,7 +86,7 @@ pub(crate) fn app_has_quiet_hours(app: AppId) -> Key {
     Builder(has_quiet_hours()).u32(app.0).done()
 }
 
-/// (push, ordinal) → the terminals of a [`deadline`] that quiet hours have postponed.
-pub(crate) fn postponed_terminals(push: PushId, ordinal: u32) -> Key {
+/// (push, ordinal) → the terminals of a [`deadline`] that quiet hours have postponed, or whose local time was missed.
+pub(crate) fn deadline_terminals(push: PushId, ordinal: u32) -> Key {
     Builder(has_quiet_hours()).u64(push.0).u32(ordinal).done()
 }
