@@ -2,51 +2,15 @@
 //!
 //! Apply must not use this module, because the bundled zone database differs between versions.
 
+mod aliases;
+mod zone;
+
 use cluster_proto::profile::{ProfileChange, QuietHours};
-use jiff::tz::{TimeZone, TimeZoneDatabase};
+
+pub use self::zone::{all_time_zones, parse_time_zone, time_zone};
 
 /// The longest language tag or zone name, before it is made canonical.
 const TEXT_LEN_MAX: usize = 255;
-
-/// Codes that Java, Android or browsers still report.
-const RENAMED_LANGUAGES: [(&str, &str); 6] =
-    [("cmn", "zh"), ("in", "id"), ("iw", "he"), ("ji", "yi"), ("no", "nb"), ("tl", "fil")];
-
-/// Names that browsers or operating systems still report. Other links of the database are kept as they are.
-const RENAMED_ZONES: [(&str, &str); 32] = [
-    ("Africa/Asmera", "Africa/Asmara"),
-    ("America/Buenos_Aires", "America/Argentina/Buenos_Aires"),
-    ("America/Catamarca", "America/Argentina/Catamarca"),
-    ("America/Coral_Harbour", "America/Atikokan"),
-    ("America/Cordoba", "America/Argentina/Cordoba"),
-    ("America/Godthab", "America/Nuuk"),
-    ("America/Indianapolis", "America/Indiana/Indianapolis"),
-    ("America/Jujuy", "America/Argentina/Jujuy"),
-    ("America/Louisville", "America/Kentucky/Louisville"),
-    ("America/Mendoza", "America/Argentina/Mendoza"),
-    ("Asia/Calcutta", "Asia/Kolkata"),
-    ("Asia/Chongqing", "Asia/Shanghai"),
-    ("Asia/Harbin", "Asia/Shanghai"),
-    ("Asia/Istanbul", "Europe/Istanbul"),
-    ("Asia/Katmandu", "Asia/Kathmandu"),
-    ("Asia/Rangoon", "Asia/Yangon"),
-    ("Asia/Saigon", "Asia/Ho_Chi_Minh"),
-    ("Atlantic/Faeroe", "Atlantic/Faroe"),
-    ("Etc/UTC", "UTC"),
-    ("Europe/Kiev", "Europe/Kyiv"),
-    ("GMT", "UTC"),
-    ("PRC", "Asia/Shanghai"),
-    ("Pacific/Enderbury", "Pacific/Kanton"),
-    ("Pacific/Ponape", "Pacific/Pohnpei"),
-    ("Pacific/Truk", "Pacific/Chuuk"),
-    ("US/Alaska", "America/Anchorage"),
-    ("US/Arizona", "America/Phoenix"),
-    ("US/Central", "America/Chicago"),
-    ("US/Eastern", "America/New_York"),
-    ("US/Hawaii", "Pacific/Honolulu"),
-    ("US/Mountain", "America/Denver"),
-    ("US/Pacific", "America/Los_Angeles"),
-];
 
 /// The kind of value that could not be parsed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -104,7 +68,8 @@ pub fn parse_language(text: &str) -> Result<String, Invalid> {
     // An extended language replaces its prefix (RFC 5646, section 4.5).
     let extended =
         parts.next_if(|part| primary == "zh" && ["cmn", "hak", "nan", "wuu", "yue"].contains(part));
-    let mut tag = renamed(&RENAMED_LANGUAGES, extended.unwrap_or(primary));
+    let code = extended.unwrap_or(primary);
+    let mut tag = aliases::LANGUAGES.get(code).copied().unwrap_or(code).to_owned();
     if let Some(script) = parts.next_if(|part| is_letters(part, 4)).or(suffix_script) {
         let (first, rest) = script.split_at(1);
         tag = format!("{tag}-{}{rest}", first.to_ascii_uppercase());
@@ -148,39 +113,6 @@ fn is_digits(text: &str, len: usize) -> bool {
     text.len() == len && text.bytes().all(|byte| byte.is_ascii_digit())
 }
 
-fn renamed(names: &[(&str, &str)], name: &str) -> String {
-    names.iter().find(|(old, _)| *old == name).map_or(name, |(_, new)| new).to_owned()
-}
-
-/// Returns the current IANA name of a zone, whatever the case of `text`.
-pub fn parse_time_zone(text: &str) -> Result<String, Invalid> {
-    let text = text.trim();
-    if text.len() > TEXT_LEN_MAX {
-        return Err(Invalid::TimeZone);
-    }
-    let zone = time_zone(&fixed_zone(text).unwrap_or_else(|| text.replace(' ', "_")));
-    // `Factory` is the database's name for a zone that nobody has set.
-    let name = zone.as_ref().and_then(TimeZone::iana_name).filter(|name| *name != "Factory");
-    name.map(|name| renamed(&RENAMED_ZONES, name)).ok_or(Invalid::TimeZone)
-}
-
-/// Returns the IANA name for what devices without a region report: `GMT+08:00` on Android, and `+00:00` in browsers.
-///
-/// Other offsets are more likely a region's current one, which daylight saving would make wrong.
-fn fixed_zone(text: &str) -> Option<String> {
-    if matches!(text, "+00:00" | "GMT+00:00") {
-        return Some("UTC".to_owned());
-    }
-    let hours = text.strip_prefix("GMT")?.strip_suffix(":00")?.parse::<i8>().ok()?;
-    // These names count hours to the west.
-    Some(format!("Etc/GMT{:+}", -i16::from(hours)))
-}
-
-/// Looks a zone up in the bundled database, which may lack a name that a newer version has stored.
-pub fn time_zone(name: &str) -> Option<TimeZone> {
-    TimeZoneDatabase::bundled().get(name).ok().filter(|zone| !zone.is_unknown())
-}
-
 /// Parses `22:00-07:00` or `off`. Equal times are refused, because they could mean always or never.
 pub fn parse_quiet_hours(text: &str) -> Result<QuietHours, Invalid> {
     if ["off", "none"].iter().any(|word| text.trim().eq_ignore_ascii_case(word)) {
@@ -217,6 +149,8 @@ mod tests {
             ("zh-Hans-CN", ["zh_CN_#Hans", "zh_CN_#Hans_u-fw-mon", "zh-cmn-Hans-CN"]),
             ("sr-Latn", ["sr__#Latn", "sr@latin", "sr.UTF-8@latin"]),
             ("en-US", ["en_US_#u-mu-celsius", "en_US@calendar=japanese;rg=gbzzzz", "en_US_POSIX"]),
+            ("de", ["deu", "GER", "deu-1996"]),
+            ("nb-NO", ["no_NO", "nor-NO", "nob-NO"]),
             ("he", ["iw", "HE", "he-u-rg-uszzzz"]),
         ] {
             for text in spellings.into_iter().chain([tag]) {
@@ -233,30 +167,6 @@ mod tests {
             &long,
         ] {
             assert_eq!(parse_language(text), Err(Invalid::Language), "{text}");
-        }
-    }
-
-    #[test]
-    fn a_zone_gets_its_current_name() {
-        let spellings = [("europe/berlin", "Europe/Berlin"), ("America/New York", "America/New_York")];
-        for (given, name) in spellings.into_iter().chain(RENAMED_ZONES) {
-            for text in [given, &given.to_lowercase(), name] {
-                assert_eq!(parse_time_zone(text).as_deref(), Ok(name), "{text}");
-            }
-        }
-    }
-
-    #[test]
-    fn a_device_without_a_region_gets_a_fixed_zone() {
-        for (text, name) in [("GMT+08:00", "Etc/GMT-8"), ("GMT-03:00", "Etc/GMT+3"), ("+00:00", "UTC")] {
-            assert_eq!(parse_time_zone(text).as_deref(), Ok(name), "{text}");
-        }
-    }
-
-    #[test]
-    fn an_offset_or_an_unknown_zone_is_refused() {
-        for text in ["", "Berlin", "Europe", "+01:00", "UTC+1", "GMT-128:00", "Etc/Unknown", "Factory"] {
-            assert_eq!(parse_time_zone(text), Err(Invalid::TimeZone), "{text}");
         }
     }
 

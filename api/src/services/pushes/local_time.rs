@@ -8,12 +8,8 @@ use cluster_proto::{
     command::{IfPast, LocalTime, ZoneGroup, ZoneHash},
     limits::SCHEDULE_AHEAD_MAX,
 };
-use jiff::{
-    Timestamp,
-    civil::DateTime,
-    fmt::temporal::Pieces,
-    tz::{TimeZone, TimeZoneDatabase},
-};
+use fabric_core::profile::{all_time_zones, time_zone};
+use jiff::{Timestamp, civil::DateTime, fmt::temporal::Pieces, tz::TimeZone};
 use raft_store::Tables;
 use tonic::Status;
 
@@ -24,11 +20,8 @@ const FIELD: &str = "release.at_local";
 const DAYS_LATER_MAX: usize = 3;
 
 /// Includes the zones that no terminal has, because one may travel there before the release.
-static ZONES: LazyLock<Vec<(ZoneHash, TimeZone)>> = LazyLock::new(|| {
-    let database = TimeZoneDatabase::bundled();
-    let zone = |name: &str| Some((ZoneHash::of(name), database.get(name).ok()?));
-    database.available().filter_map(|name| zone(name.as_str())).collect()
-});
+static ZONES: LazyLock<Vec<(ZoneHash, TimeZone)>> =
+    LazyLock::new(|| all_time_zones().into_iter().map(|(name, zone)| (ZoneHash::of(&name), zone)).collect());
 
 /// Returns the local time of a request, if it has one.
 pub(super) fn read(asked: Option<&admin::Release>, now_ms: u64) -> Result<Option<LocalTime>, Status> {
@@ -131,7 +124,7 @@ pub(super) fn describe(tables: &Tables, push: PushId, plan: &mut admin::Release)
 pub(super) fn words(at_ms: u64, zone: &str) -> String {
     let at =
         i64::try_from(at_ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok()).unwrap_or_default();
-    match fabric_core::profile::time_zone(zone) {
+    match time_zone(zone) {
         Some(known) => format!("{} in {zone}", text(known.to_datetime(at))),
         None => at.to_string(),
     }
