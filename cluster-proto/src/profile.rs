@@ -155,6 +155,20 @@ pub fn fallbacks(language: &str) -> Vec<String> {
     tags
 }
 
+/// Returns the tags that a push has no text for, each with the index of the text that serves it. Apply depends on this.
+///
+/// Senders write `zh-CN` and `zh-TW` for the two scripts. As in the CLDR, `zh` is simplified, and Macao follows Hong Kong.
+pub fn substitutes(texts: &[String]) -> Vec<(&'static str, usize)> {
+    const BEST_FIRST: [(&str, &[&str]); 3] = [
+        ("zh-Hans", &["zh", "zh-Hans-CN", "zh-CN", "zh-Hans-SG", "zh-SG"]),
+        ("zh-Hant", &["zh-Hant-TW", "zh-TW", "zh-Hant-HK", "zh-HK", "zh-Hant-MO", "zh-MO"]),
+        ("zh-MO", &["zh-Hant-HK", "zh-HK"]),
+    ];
+    let index = |tag: &str| texts.iter().position(|text| text == tag);
+    let missing = BEST_FIRST.into_iter().filter(|&(tag, _)| index(tag).is_none());
+    missing.filter_map(|(tag, others)| Some((tag, others.iter().copied().find_map(index)?))).collect()
+}
+
 /// Orders canonical tags: of those that suit a terminal, the lowest is the best. Apply depends on this.
 pub fn rank(tag: &str) -> u8 {
     match subtags(tag) {
@@ -190,6 +204,14 @@ mod tests {
         assert_eq!(fallbacks("es-MX"), ["es-MX", "es-419", "es"]);
         assert_eq!(fallbacks("es-ES"), ["es-ES", "es"]);
         assert!(rank("es-MX") < rank("es-419"));
+    }
+
+    #[test]
+    fn a_chinese_text_for_a_region_serves_its_script_unless_that_has_its_own() {
+        let of = |texts: [&str; 3]| substitutes(&texts.map(str::to_owned));
+        assert_eq!(of(["zh-CN", "zh-HK", "zh-TW"]), [("zh-Hans", 0), ("zh-Hant", 2), ("zh-MO", 1)]);
+        assert_eq!(of(["zh-SG", "zh", "de"]), [("zh-Hans", 1)]);
+        assert!(of(["zh-TW", "zh-Hant", "pt-BR"]).is_empty());
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use cluster_proto::{AppId, PushId, TerminalSet, command::Translation};
+use cluster_proto::{AppId, PushId, TerminalSet, command::Translation, profile::substitutes};
 use roaring::RoaringBitmap;
 
 use super::{localized, members, sets::PushSets, waves};
@@ -70,13 +70,31 @@ pub(super) fn choose(
 ) -> Result<ByText, StoreError> {
     let mut parts = ByText::new();
     if !languages.is_empty() {
-        for (index, part) in (0..=u8::MAX).zip(profile::by_language(tables, app, &terminals, languages)?) {
+        for (index, part) in (0..=u8::MAX).zip(readers(tables, app, &terminals, languages)?) {
             terminals -= &part;
             parts.insert(Some(index), part);
         }
     }
     parts.insert(None, terminals);
     parts.retain(|_, part| !part.is_empty());
+    Ok(parts)
+}
+
+/// Returns the terminals that each translation suits best, also as a substitute.
+fn readers(
+    tables: &impl Read,
+    app: AppId,
+    terminals: &RoaringBitmap,
+    languages: &[String],
+) -> Result<Vec<RoaringBitmap>, StoreError> {
+    let substitutes = substitutes(languages);
+    let mut tags: Vec<&str> = languages.iter().map(String::as_str).collect();
+    tags.extend(substitutes.iter().map(|(tag, _)| *tag));
+    let mut parts = profile::by_language(tables, app, terminals, &tags)?;
+    let served = parts.split_off(languages.len());
+    for ((_, index), part) in substitutes.into_iter().zip(served) {
+        parts[index] |= part;
+    }
     Ok(parts)
 }
 
