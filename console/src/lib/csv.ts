@@ -7,17 +7,29 @@ import { visible } from './text';
 export type CsvColumn<Row> = (keyof Row & string) | readonly [heading: string, value: (row: Row) => unknown];
 
 const FORMULA = /^(['\t\r]|[\p{White_Space}"]*[=+\-@＝＋－＠])/u;
-const NUMBER = /^[+-]?(\d+(\.\d*)?|\.\d+)(e[+-]?\d+)?$/i;
+const MONTHS = 'january february march april may june july august september october november december'.split(' ');
+/** The other letters that a number, a date or a time may have, though not at its start. */
+const MARKERS = ['e', 't', 'am', 'pm', '年', '月', '日'];
 /** Spreadsheets round numbers with more than 15 digits. */
 const EXACT_NUMBER = /^(0|[1-9]\d{0,14})$/;
 
-/** Puts an apostrophe before whatever a spreadsheet would evaluate or round. */
+const isMonth = (word: string): boolean => word.length >= 3 && MONTHS.some((month) => month.startsWith(word));
+
+/** Separators in numbers and dates depend on the reader's locale, so only letters prove that something is text. */
+function isConverted(text: string): boolean {
+  const lower = text.trim().toLowerCase();
+  if (lower === 'true' || lower === 'false') return true;
+  if (EXACT_NUMBER.test(text) || !/\p{N}/u.test(text)) return false;
+  const words: string[] = lower.match(/\p{Alphabetic}+/gu) ?? [];
+  return words.every((word) => isMonth(word) || (!lower.startsWith(word) && MARKERS.includes(word)));
+}
+
+/** Puts an apostrophe before whatever a spreadsheet would evaluate or convert. */
 export function neutralised(text: string): string {
-  if (NUMBER.test(text.trim()) && !EXACT_NUMBER.test(text)) return `'${text}`;
   // Where semicolons separate cells, spreadsheets overlook quotes, so a cell may begin in the middle of the text.
   return text
     .split(/(?<=[;\n])/)
-    .map((part) => (FORMULA.test(part) ? `'${part}` : part))
+    .map((part) => (FORMULA.test(part) || isConverted(part.replace(/[;\n]$/, '')) ? `'${part}` : part))
     .join('');
 }
 
@@ -31,8 +43,11 @@ function flattened(value: unknown): string {
   return String(value ?? '');
 }
 
+/** A `Date` stands for its day in UTC. */
 function cell(value: unknown): string {
-  const text = typeof value === 'number' ? String(value) : visible(neutralised(flattened(value)));
+  if (typeof value === 'number' || typeof value === 'boolean') return String(value);
+  if (value instanceof Date) return csvTime(value.getTime()).slice(0, 10);
+  const text = visible(neutralised(flattened(value)));
   return /[,;"\n]/.test(text) ? `"${text.replaceAll('"', '""')}"` : text;
 }
 

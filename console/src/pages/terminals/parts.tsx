@@ -31,7 +31,7 @@ export const TERMINAL_COLUMNS: CsvColumn<Terminal>[] = [
   'online',
   'owed',
   ['registered_at', ({ registeredAtMs }) => csvTime(registeredAtMs)],
-  ['last_seen', ({ lastSeenMs }) => csvTime(lastSeenMs).slice(0, 10)],
+  ['last_seen', ({ lastSeenMs }) => new Date(Number(lastSeenMs))],
 ];
 
 /** The facts that decide which text a terminal gets, when, and whether at all. */

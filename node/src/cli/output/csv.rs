@@ -5,6 +5,9 @@ use serde_json::Value;
 
 /// Spreadsheets round numbers with more digits.
 const DIGITS_MAX: usize = 15;
+const MONTHS: &str = "january february march april may june july august september october november december";
+/// The other letters that a number, a date or a time may have, though not at its start.
+const MARKERS: [&str; 7] = ["e", "t", "am", "pm", "年", "月", "日"];
 
 /// Which parts of a command's JSON output are rows and columns.
 #[derive(Clone, Copy, Debug)]
@@ -43,7 +46,7 @@ fn cell(row: &Value, heading: &str, paths: &str) -> String {
     let texts = values.map(|value| match value.as_i64() {
         Some(ms) if heading.ends_with("_ms") => time(ms),
         Some(seconds) if heading.ends_with("_s") => time(seconds.saturating_mul(1_000)),
-        _ if value.is_f64() => value.to_string(),
+        _ if value.is_f64() || value.is_boolean() => value.to_string(),
         _ => as_text(&flattened(value)),
     });
     let text = texts.filter(|text| !text.is_empty()).collect::<Vec<_>>().join(", ");
@@ -68,14 +71,11 @@ fn flattened(value: &Value) -> String {
     parts.join(", ")
 }
 
-/// Puts an apostrophe before whatever a spreadsheet would evaluate or round.
+/// Puts an apostrophe before whatever a spreadsheet would evaluate or convert.
 ///
 /// Where the list separator is a semicolon, spreadsheets overlook the quotes of all but the first column. So a new cell
 /// may also begin after a semicolon or a line break.
 fn as_text(text: &str) -> String {
-    if is_altered_number(text) {
-        return format!("'{text}");
-    }
     let parts = text.split_inclusive([';', '\n']);
     parts.flat_map(|part| [if needs_apostrophe(part) { "'" } else { "" }, part]).collect()
 }
@@ -83,14 +83,28 @@ fn as_text(text: &str) -> String {
 /// An apostrophe gets another one, so that a reader can always remove the first.
 fn needs_apostrophe(part: &str) -> bool {
     let visible = part.trim_start_matches(|c: char| c.is_whitespace() || c == '"');
-    part.starts_with(['\'', '\t', '\r']) || visible.starts_with(['=', '+', '-', '@', '＝', '＋', '－', '＠'])
+    part.starts_with(['\'', '\t', '\r'])
+        || visible.starts_with(['=', '+', '-', '@', '＝', '＋', '－', '＠'])
+        || is_converted(part.trim_end_matches([';', '\n']))
 }
 
-/// Returns whether a text would come back differently if it were read as a number, as `007`, `1.10` and `12E4` do.
-fn is_altered_number(text: &str) -> bool {
+/// Returns whether a text may be read as a value that looks different, as `007`, `1,000`, `1-2` and `mar-1` are.
+///
+/// Separators depend on the reader's locale, so only letters prove that something is text.
+fn is_converted(text: &str) -> bool {
     let is_exact =
         text.len() <= DIGITS_MAX && text.parse::<u64>().is_ok_and(|number| number.to_string() == text);
-    !is_exact && text.contains(|c: char| c.is_ascii_digit()) && text.trim().parse::<f64>().is_ok()
+    let lower = text.trim().to_ascii_lowercase();
+    let is_marker = |word: &str| !lower.starts_with(word) && MARKERS.contains(&word);
+    let mut words = lower.split(|c: char| !c.is_alphabetic()).filter(|word| !word.is_empty());
+    matches!(lower.as_str(), "true" | "false")
+        || (!is_exact
+            && text.contains(char::is_numeric)
+            && words.all(|word| is_month(word) || is_marker(word)))
+}
+
+fn is_month(word: &str) -> bool {
+    word.len() >= 3 && MONTHS.split(' ').any(|month| month.starts_with(word))
 }
 
 #[cfg(test)]
@@ -105,9 +119,19 @@ mod tests {
         for text in formulas.into_iter().chain(["007", "1.10", "12E4", "89490200001234567890"]) {
             assert_eq!(as_text(text), format!("'{text}"));
         }
-        for text in ["", "0", "490154203237518", "tv-1", "a=b", "a@example.com", "10.0.0.1", "nan", "电视"]
+        for text in
+            ["", "0", "490154203237518", "tv-1", "a=b", "a@example.com", "t1", "3f2a-1", "nan", "电视"]
         {
             assert_eq!(as_text(text), text);
+        }
+    }
+
+    #[test]
+    fn ids_that_look_like_dates_or_formatted_numbers_stay_text() {
+        for text in
+            ["1-2", "1,000", "1/2", "12:30", "5%", "$5", "(1)", "SEPT2", "1-mar", "9 PM", "1月2日", "true"]
+        {
+            assert_eq!(as_text(text), format!("'{text}"));
         }
     }
 
