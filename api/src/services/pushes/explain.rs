@@ -39,13 +39,15 @@ impl Services {
         };
         let is_dismissed = self.tables.is_dismissed(push, no);
         let reported = self.tables.reported_by(push, no);
+        // Once its audience is evaluated, a push to nobody is settled.
+        let awaits_audience =
+            record.release.is_some() && record.audience_len == 0 && record.settled_at_ms.is_none();
         let (mut explanation, mut words) = match (&place, &record.release) {
             (Place::Nowhere, Some(_)) if self.tables.waits_for_device(push) => (
                 Explanation::NotInAudience,
                 "the push has no audience yet: it waits for the first terminal that gets its alias".to_owned(),
             ),
-            // Once its audience is evaluated, a push to nobody is settled.
-            (Place::Nowhere, Some(_)) if record.audience_len == 0 && record.settled_at_ms.is_none() => (
+            _ if awaits_audience => (
                 Explanation::NotInAudience,
                 "the push has no audience yet: its late audience is evaluated at its release, and may select the terminal then".to_owned(),
             ),
@@ -113,6 +115,7 @@ impl Services {
             opened: reported.contains(&AppReceipt::Opened),
             wake,
             handed_over,
+            awaits_audience,
             quiet_until_ms: quiet.map_or(0, |quiet| quiet.at_ms),
         })
     }

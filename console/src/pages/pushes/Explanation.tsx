@@ -22,12 +22,18 @@ export function Explanation({ push, terminal }: { push: string; terminal: string
   );
   return (
     <Loaded from={explanation}>
-      {({ state, words, displayed, opened, wake, handedOver, language }) => (
+      {({ state, words, displayed, opened, wake, handedOver, language, awaitsAudience }) => (
         <div class="explanation" role="group" aria-label="Explanation">
           <div class="row">
             {/^#\d+$/.test(terminal) ? <span class="id">{terminal}</span> : <TerminalLink id={terminal} />}
             <span aria-live="polite">
-              {state === 'TARGET_STATE_UNSPECIFIED' ? 'Not in the audience' : <StateName state={state.toLowerCase()} />}
+              {state !== 'TARGET_STATE_UNSPECIFIED' ? (
+                <StateName state={state.toLowerCase()} />
+              ) : awaitsAudience ? (
+                'Audience not evaluated yet'
+              ) : (
+                'Not in the audience'
+              )}
             </span>
             {wake && <StateName state={wake.mark} />}
             {handedOver && <StateName state="handed-over" />}

@@ -149,6 +149,7 @@ pub(super) async fn explain(args: ExplainArgs, client: &mut Client, out: &mut Ou
         opened: answer.opened,
         wake: answer.wake.map(|admin::WakeMark { mark, reason }| WakeMark { mark, reason }),
         handed_over: answer.handed_over,
+        awaits_audience: answer.awaits_audience,
         expires_at_ms: answer.expires_at_ms,
         terminal: answer.terminal,
     };
@@ -181,6 +182,8 @@ struct Explained {
     wake: Option<WakeMark>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     handed_over: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    awaits_audience: bool,
     expires_at_ms: u64,
 }
 
@@ -192,7 +195,8 @@ struct WakeMark {
 
 impl Explained {
     fn text(&self) -> String {
-        let state = self.state.as_deref().unwrap_or("not in the audience");
+        let absent = if self.awaits_audience { "audience not evaluated yet" } else { "not in the audience" };
+        let state = self.state.as_deref().unwrap_or(absent);
         let mut text = format!("push {}, terminal {}: {state}\n{}", self.push, self.terminal, self.words);
         if let Some(since) = self.offline_since_ms {
             text += &format!("\nnot connected since {}", time(since));

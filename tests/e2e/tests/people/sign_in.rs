@@ -152,6 +152,9 @@ fn explain_says_that_a_push_has_no_audience_yet() {
     for options in [&["--wait-for-device"][..], &["--late-audience", "--at", &at]] {
         let push = nodes.push(&to, &[&["--title", "Welcome"][..], options].concat());
         let explained = nodes.command(&["explain", &push.to_string(), &id]);
-        assert!(explained.contains("no audience yet"), "{explained}");
+        assert!(
+            explained.contains("audience not evaluated yet\nthe push has no audience yet"),
+            "{explained}"
+        );
     }
 }
