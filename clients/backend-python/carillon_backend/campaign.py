@@ -1,6 +1,7 @@
 """Campaigns and their reminders."""
 
-from datetime import UTC, datetime, timedelta
+import math
+from datetime import UTC, datetime, timedelta, timezone
 from typing import Any, Literal, Self, Unpack
 
 from . import to
@@ -13,6 +14,7 @@ from .transport import Transport
 FunnelBy = Literal["terminal", "user", "language", "channel"]
 
 _ZONES_APART_MAX_MS = hours(26)
+_EASTERNMOST_ZONE = timezone(timedelta(hours=14))
 _INHERITED = ("app", "category", "topic", "ttl_ms", "wake", "enough")
 
 
@@ -47,11 +49,12 @@ class Campaign:
         """
         if after_ms <= 0 or "at" in message or "at_local" in message:
             raise ValueError("a reminder needs a positive `after_ms`, such as days(2), and no other time")
-        if after_ms <= self._postponed_ms:
-            raise ValueError('with `if_past="next-day"`, `after_ms` must exceed a day, or the reminder could come first')
+        postponed = self._postponed_days()
+        if after_ms <= days(postponed):
+            raise ValueError(f"`after_ms` must exceed days({postponed}): some zones get the campaign that much later")
         push = self.accepted["push"]
         reported = to.status(unless, push)
-        recipients = self._recipients_after(after_ms)
+        recipients = self._recipients_after(after_ms - days(postponed))
         # A device that has changed hands must not remind its next user.
         unchanged = recipients & to.users_of(recipients)
         audience = unchanged - (reported if per == "terminal" else to.users_of(reported))
@@ -69,15 +72,22 @@ class Campaign:
         """Recalls the campaign and its reminders."""
         return self._api.archive_cancel_campaign(app=self._request["app"], label=f"campaign={self.name}")
 
-    @property
-    def _postponed_ms(self) -> int:
-        """How much later than its local time the campaign may go out in some zones."""
-        return days(1) if self._request.get("release", {}).get("if_past") == "IF_PAST_NEXT_DAY" else 0
+    def _postponed_days(self) -> int:
+        """By how many days `next-day` has postponed the campaign in the easternmost zone."""
+        release = self._request.get("release", {})
+        if release.get("if_past") != "IF_PAST_NEXT_DAY":
+            return 0
+        earliest = datetime.fromisoformat(release["at_local"]).replace(tzinfo=_EASTERNMOST_ZONE)
+        return max(0, math.ceil((self._accepted_at() - earliest) / timedelta(days=1)))
+
+    def _accepted_at(self) -> datetime:
+        status = self._api.pushes_status(app=self._request["app"], push=self.accepted["push"])
+        return datetime.fromtimestamp(status["accepted_at_ms"] / 1000, UTC)
 
     def _recipients_after(self, ms: int) -> Audience:
         delivered = to.status("delivered", self.accepted["push"])
         # A late audience cannot grow after its first zone, when the campaign may not have reached the last one yet.
-        overlaps = self._request.get("release", {}).get("at_local") and ms <= _ZONES_APART_MAX_MS + self._postponed_ms
+        overlaps = self._request.get("release", {}).get("at_local") and ms <= _ZONES_APART_MAX_MS
         return delivered | to.status("pending", self.accepted["push"]) if overlaps else delivered
 
     def _schedule_after(self, ms: int) -> Message:
@@ -87,5 +97,4 @@ class Campaign:
             return {"at_local": (datetime.fromisoformat(release["at_local"]) + delay).isoformat(timespec="seconds")}
         if release.get("at"):
             return {"at": datetime.fromisoformat(release["at"]) + delay}
-        status = self._api.pushes_status(app=self._request["app"], push=self.accepted["push"])
-        return {"at": datetime.fromtimestamp(status["accepted_at_ms"] / 1000, UTC) + delay}
+        return {"at": self._accepted_at() + delay}

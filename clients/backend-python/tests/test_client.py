@@ -98,13 +98,15 @@ def test_a_reminder_keeps_the_local_time_and_category_of_its_campaign_and_spares
     }
 
 
-def test_a_reminder_neither_overtakes_nor_misses_the_zones_that_get_their_campaign_the_next_day(mock):
-    node = mock({"push": "7"})
+@pytest.mark.parametrize("late", [1, 2, 3])
+def test_a_reminder_neither_overtakes_nor_misses_postponed_zones(mock, late):
+    accepted_at = datetime(2027, 3, 25 + late, 19, 1, tzinfo=UTC)
+    node = mock({"push": "7", "acceptedAtMs": str(int(accepted_at.timestamp()) * 1000)})
     sale = node.carillon.campaign("sale", ALL, at_local="2027-03-27T09:00", if_past="next-day")
-    with pytest.raises(ValueError, match="must exceed a day"):
-        sale.remind(after_ms=days(1))
-    sale.remind(after_ms=days(2))
-    assert "pending:7" in node.bodies[1]["audience"]["expression"]
+    with pytest.raises(ValueError, match=rf"must exceed days\({late}\)"):
+        sale.remind(after_ms=days(late))
+    sale.remind(after_ms=days(late + 1))
+    assert "pending:7" in node.bodies[-1]["audience"]["expression"]
 
 
 def test_a_webhook_post_is_refused_if_it_is_changed_old_or_unsigned():

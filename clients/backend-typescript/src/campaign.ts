@@ -4,6 +4,7 @@ import { days, hours, type Message, pushRequest } from './message.js';
 import type { Transport } from './transport.js';
 
 const ZONES_APART_MAX_MS = hours(26);
+const UTC_OFFSET_MAX_MS = hours(14);
 
 export type Reminder = Omit<Message, 'at' | 'atLocal'> & {
   /** The time from the campaign's release to the reminder's. */
@@ -47,12 +48,13 @@ export class Campaign {
   /** Schedules a push to those who have received the campaign but not opened it. They are selected when it goes out. */
   async remind({ afterMs, unless = 'opened', per = 'user', ...message }: Reminder): Promise<Types['PushResponse']> {
     if (!(afterMs > 0)) throw new RangeError('`afterMs` must be positive, such as days(2)');
-    if (afterMs <= this.#postponedMs)
-      throw new RangeError("with `ifPast: 'next-day'`, `afterMs` must exceed a day, or the reminder could come first");
+    const postponed = await this.#postponedDays();
+    if (afterMs <= days(postponed))
+      throw new RangeError(`\`afterMs\` must exceed days(${postponed}): some zones get the campaign that much later`);
     const { push } = this.accepted;
     const { app, category, topic, ttlMs, wake, enough, labels } = this.#request;
     const reported = to.status(unless, push);
-    const recipients = this.#recipientsAfter(afterMs);
+    const recipients = this.#recipientsAfter(afterMs - days(postponed));
     // A device that has changed hands must not remind its next user.
     const unchanged = recipients.intersect(to.usersOf(recipients));
     const audience = unchanged.except(per === 'terminal' ? reported : to.usersOf(reported));
@@ -82,25 +84,32 @@ export class Campaign {
     return this.#transport.call('Archive_CancelCampaign', { app: this.#request.app, label: `campaign=${this.name}` });
   }
 
-  /** How much later than its local time the campaign may go out in some zones. */
-  get #postponedMs(): number {
-    return this.#request.release?.ifPast === 'IF_PAST_NEXT_DAY' ? days(1) : 0;
+  /** By how many days `next-day` has postponed the campaign in the easternmost zone. */
+  async #postponedDays(): Promise<number> {
+    const { release } = this.#request;
+    if (release?.ifPast !== 'IF_PAST_NEXT_DAY') return 0;
+    const earliest = later(`${release.atLocal}Z`, -UTC_OFFSET_MAX_MS);
+    return Math.max(0, Math.ceil(((await this.#acceptedAtMs()) - earliest.getTime()) / days(1)));
+  }
+
+  async #acceptedAtMs(): Promise<number> {
+    const status = await this.#transport.call('Pushes_Status', { app: this.#request.app, push: this.accepted.push });
+    return status.acceptedAtMs;
   }
 
   #recipientsAfter(ms: number): Audience {
     const delivered = to.status('delivered', this.accepted.push);
     // A late audience cannot grow after its first zone, when the campaign may not have reached the last one yet.
-    const overlaps = this.#request.release?.atLocal && ms <= ZONES_APART_MAX_MS + this.#postponedMs;
+    const overlaps = this.#request.release?.atLocal && ms <= ZONES_APART_MAX_MS;
     return overlaps ? delivered.union(to.status('pending', this.accepted.push)) : delivered;
   }
 
   // This machine's clock is not used, so that a program that runs again sends the same request.
   async #scheduleAfter(ms: number): Promise<Message> {
-    const { app, release } = this.#request;
+    const { release } = this.#request;
     // Calculating in UTC keeps the time of day across changes of daylight saving time.
     if (release?.atLocal) return { atLocal: later(`${release.atLocal}Z`, ms).toISOString().replace(/\..*/, '') };
     if (release?.at) return { at: later(release.at, ms) };
-    const { acceptedAtMs } = await this.#transport.call('Pushes_Status', { app, push: this.accepted.push });
-    return { at: new Date(acceptedAtMs + ms) };
+    return { at: new Date((await this.#acceptedAtMs()) + ms) };
   }
 }

@@ -103,12 +103,13 @@ test("a reminder keeps its campaign's local time and category, and spares users 
   });
 });
 
-test('a reminder neither overtakes nor misses the zones that get their campaign the next day', async () => {
-  const { carillon, bodies } = await mock({ push: '7' });
+test.each([1, 2, 3])('a reminder neither overtakes nor misses zones that are postponed by %i days', async (late) => {
+  const acceptedAtMs = String(Date.parse('2027-03-25T19:01Z') + days(late));
+  const { carillon, bodies } = await mock({ push: '7', acceptedAtMs });
   const sale = await carillon.campaign('sale', to.everyone(), { atLocal: '2027-03-27T09:00', ifPast: 'next-day' });
-  await expect(sale.remind({ afterMs: days(1) })).rejects.toThrow('must exceed a day');
-  await sale.remind({ afterMs: days(2) });
-  expect(bodies[1]!.audience).toEqual({ expression: expect.stringContaining('pending:7') });
+  await expect(sale.remind({ afterMs: days(late) })).rejects.toThrow(`must exceed days(${late})`);
+  await sale.remind({ afterMs: days(late + 1) });
+  expect(bodies.at(-1)!.audience).toEqual({ expression: expect.stringContaining('pending:7') });
 });
 
 test('a webhook post is refused if it is changed, old or unsigned', () => {
