@@ -58,7 +58,18 @@ pub(super) enum AliasChange {
 }
 
 #[derive(Debug, Args)]
-pub(super) struct DefaultsArgs {
+pub(super) struct SettingsArgs {
+    #[command(flatten)]
+    quotas: QuotaArgs,
+    /// What to do with a push to a list of ids if some of them are not registered
+    #[arg(long, value_name = "skip|refuse")]
+    unknown_ids: Option<UnknownIds>,
+    /// What to do when a terminal publishes to a topic that its permissions deny
+    #[arg(long, value_name = "disconnect|drop")]
+    denied_publish: Option<DeniedPublish>,
+    /// What to do when a terminal's alias is replaced or removed
+    #[arg(long, value_name = "keep|logout")]
+    alias_change: Option<AliasChange>,
     /// The time zone of terminals that have none, such as Europe/Berlin; a new app has UTC
     #[arg(long = "time-zone", alias = "timezone", value_name = "ZONE")]
     default_time_zone: Option<String>,
@@ -67,14 +78,27 @@ pub(super) struct DefaultsArgs {
     quiet_hours: Option<String>,
 }
 
-impl DefaultsArgs {
+impl SettingsArgs {
     /// Fails if the cluster is too old, and would ignore an option.
-    async fn checked(self, client: &mut Client) -> Result<Self, Failure> {
+    async fn into_request(
+        self,
+        name: String,
+        client: &mut Client,
+    ) -> Result<admin::UpdateAppRequest, Failure> {
         let options = [
             ("--time-zone", self.default_time_zone.is_some()),
             ("--quiet-hours", self.quiet_hours.is_some()),
         ];
-        level::require_level_8(&options, client).await.map(|()| self)
+        level::require_level_8(&options, client).await?;
+        Ok(admin::UpdateAppRequest {
+            name,
+            quotas: Some(self.quotas.into()),
+            unknown_ids: to_proto(self.unknown_ids),
+            denied_publish: checked(self.denied_publish, client).await?,
+            alias_change: checked_alias_change(self.alias_change, client).await?,
+            default_time_zone: self.default_time_zone,
+            quiet_hours: self.quiet_hours,
+        })
     }
 }
 
@@ -85,18 +109,7 @@ pub(super) enum AppCommand {
         /// The name of the app, made of a-z, 0-9, '-', '_' and '.'
         name: String,
         #[command(flatten)]
-        quotas: QuotaArgs,
-        /// What to do with a push to a list of ids if some of them are not registered
-        #[arg(long, value_name = "skip|refuse")]
-        unknown_ids: Option<UnknownIds>,
-        /// What to do when a terminal publishes to a topic that its permissions deny
-        #[arg(long, value_name = "disconnect|drop")]
-        denied_publish: Option<DeniedPublish>,
-        /// What to do when a terminal's alias is replaced or removed
-        #[arg(long, value_name = "keep|logout")]
-        alias_change: Option<AliasChange>,
-        #[command(flatten)]
-        defaults: DefaultsArgs,
+        settings: SettingsArgs,
     },
     /// Show an app's usage, quotas and settings
     Get {
@@ -108,18 +121,7 @@ pub(super) enum AppCommand {
         /// The name of the app
         name: String,
         #[command(flatten)]
-        quotas: QuotaArgs,
-        /// What to do with a push to a list of ids if some of them are not registered
-        #[arg(long, value_name = "skip|refuse")]
-        unknown_ids: Option<UnknownIds>,
-        /// What to do when a terminal publishes to a topic that its permissions deny
-        #[arg(long, value_name = "disconnect|drop")]
-        denied_publish: Option<DeniedPublish>,
-        /// What to do when a terminal's alias is replaced or removed
-        #[arg(long, value_name = "keep|logout")]
-        alias_change: Option<AliasChange>,
-        #[command(flatten)]
-        defaults: DefaultsArgs,
+        settings: SettingsArgs,
     },
     /// Delete an app and all its data
     Delete {
@@ -135,20 +137,17 @@ pub(super) enum AppCommand {
 
 pub(super) async fn run(command: AppCommand, client: &mut Client, out: &mut Out) -> Result<(), Failure> {
     match command {
-        AppCommand::Create { defaults, name, quotas, alias_change, unknown_ids, denied_publish } => {
-            let unknown_ids = to_proto(unknown_ids);
-            let denied_publish = checked(denied_publish, client).await?;
-            let quotas = Some(quotas.into());
-            let alias_change = checked_alias_change(alias_change, client).await?;
-            let DefaultsArgs { default_time_zone, quiet_hours } = defaults.checked(client).await?;
+        AppCommand::Create { name, settings } => {
+            let given = settings.into_request(name, client).await?;
+            let unknown_ids = given.unknown_ids;
             let request = admin::CreateAppRequest {
-                default_time_zone,
-                quiet_hours,
-                alias_change,
-                name,
-                quotas,
+                name: given.name,
+                quotas: given.quotas,
                 unknown_ids,
-                denied_publish,
+                denied_publish: given.denied_publish,
+                alias_change: given.alias_change,
+                default_time_zone: given.default_time_zone,
+                quiet_hours: given.quiet_hours,
             };
             let app = client.call(request, rpc!(apps.create)).await?;
             let app = confirm_setting(app, unknown_ids)?;
@@ -164,21 +163,9 @@ pub(super) async fn run(command: AppCommand, client: &mut Client, out: &mut Out)
             let app = client.call(request, rpc!(apps.get)).await?;
             show(&app, out)
         }
-        AppCommand::Update { defaults, name, quotas, alias_change, unknown_ids, denied_publish } => {
-            let unknown_ids = to_proto(unknown_ids);
-            let denied_publish = checked(denied_publish, client).await?;
-            let quotas = Some(quotas.into());
-            let alias_change = checked_alias_change(alias_change, client).await?;
-            let DefaultsArgs { default_time_zone, quiet_hours } = defaults.checked(client).await?;
-            let request = admin::UpdateAppRequest {
-                default_time_zone,
-                quiet_hours,
-                alias_change,
-                name,
-                quotas,
-                unknown_ids,
-                denied_publish,
-            };
+        AppCommand::Update { name, settings } => {
+            let request = settings.into_request(name, client).await?;
+            let unknown_ids = request.unknown_ids;
             let app = client.call(request, rpc!(apps.update)).await?;
             show(&confirm_setting(app, unknown_ids)?, out)
         }
