@@ -12,6 +12,16 @@ export type WakeAddress = { webpush: { endpoint?: string; keys?: Record<string, 
 /** The secret or credential is no longer valid. */
 export class Unauthorized extends Error {}
 
+/** The inbox has refused a request for good. Its `reason` begins with the field at fault, if there is one. */
+export class Refused extends Error {
+  constructor(
+    message: string,
+    readonly reason: string,
+  ) {
+    super(message);
+  }
+}
+
 /** Sends requests to the inbox of whichever edge responds. */
 export class InboxClient {
   private edge = Math.floor(Math.random() * 2 ** 16);
@@ -70,7 +80,7 @@ export class InboxClient {
           this.obeyRetryAfter(response);
         }
       } else {
-        break;
+        throw new Refused(failure.message, error);
       }
     }
     throw failure;

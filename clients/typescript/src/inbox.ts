@@ -1,5 +1,5 @@
 import { chooseListeners, type CredentialSource, fetchCredential } from './credentials.js';
-import { InboxClient, Unauthorized, type WakeAddress } from './inbox-client.js';
+import { InboxClient, Refused, Unauthorized, type WakeAddress } from './inbox-client.js';
 import { type Profile, resolveProfile } from './profile.js';
 import { isId, NO_ID, parseEnvelope, parseWake, type Push, type Signal } from './push.js';
 import { type Handlers, Receiver, warn } from './receiver.js';
@@ -9,6 +9,10 @@ import { locked, type Store } from './store.js';
 import { sleep } from './time.js';
 
 const PAGES_MAX = 1000;
+const PROFILE_FIELDS = new Map<string, keyof Profile>([
+  ['language', 'language'],
+  ['time_zone', 'timeZone'],
+]);
 
 /** Returns the address to register. With `newKeys`, the user may have changed, so earlier wakes must become unreadable. */
 export type AddressSource = (request: { vapidKey?: string; newKeys: boolean }) => WakeAddress | Promise<WakeAddress>;
@@ -80,11 +84,18 @@ export class Inbox {
     return queueReport(this.store, kind, id);
   }
 
-  /** Reports the language and time zone, and resolves once the cluster has stored them. */
+  /** Reports the language and time zone, and resolves once the cluster has stored them. A refused `'auto'` only warns. */
   async setProfile(profile: Profile): Promise<void> {
     const { language, timeZone } = resolveProfile(profile);
     if (language === undefined && timeZone === undefined) return;
-    await this.call(await this.access(), 'POST', '/profile', { language, time_zone: timeZone });
+    try {
+      await this.call(await this.access(), 'POST', '/profile', { language, time_zone: timeZone });
+    } catch (error) {
+      const field = error instanceof Refused ? PROFILE_FIELDS.get(error.reason.replace(/:.*/, '')) : undefined;
+      if (!field || profile[field] !== 'auto') throw error;
+      warn(this.handlers, error);
+      await this.setProfile({ ...profile, [field]: undefined });
+    }
   }
 
   /** Sends the queued reports. */

@@ -6,4 +6,10 @@ import java.io.IOException
 public class NotRegisteredException internal constructor(message: String) : IOException(message)
 
 /** A node refused the request with this HTTP [status]. Repeating it does not help. */
-public class RefusedException internal constructor(public val status: Int, message: String) : IOException(message)
+public class RefusedException internal constructor(
+    public val status: Int,
+    message: String,
+    private val reason: String = "",
+) : IOException(message) {
+    internal fun isAbout(field: String): Boolean = reason.startsWith("$field:")
+}

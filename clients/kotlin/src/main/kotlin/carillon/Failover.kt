@@ -61,7 +61,7 @@ internal class Failover(private val transport: Transport, private val timeoutMil
         return when (response.status) {
             408, 429, in 500..599 -> message
             401 -> throw NotRegisteredException(message)
-            else -> throw RefusedException(response.status, message)
+            else -> throw RefusedException(response.status, message, cause)
         }
     }
 }

@@ -62,14 +62,26 @@ public class Terminal internal constructor(
     /**
      * Reports the language and time zone, by default the device's. Null keeps a value, and "" removes it.
      *
-     * A failed call is not queued, so repeat it.
+     * A setting of the device that the cluster does not know is left out. A failed call is not queued, so repeat it.
      */
     @JvmOverloads
     @Throws(IOException::class)
     public fun setProfile(
         language: String? = Locale.getDefault().toLanguageTag(),
         timeZone: String? = TimeZone.getDefault().id,
-    ): Unit = withRegistration { inbox(it).setProfile(language, timeZone) }
+    ) {
+        try {
+            withRegistration { inbox(it).setProfile(language, timeZone) }
+        } catch (refusal: RefusedException) {
+            when {
+                refusal.isAbout("language") && language == Locale.getDefault().toLanguageTag() ->
+                    if (timeZone != null) setProfile(null, timeZone)
+                refusal.isAbout("time_zone") && timeZone == TimeZone.getDefault().id ->
+                    if (language != null) setProfile(language, null)
+                else -> throw refusal
+            }
+        }
+    }
 
     /** Handles all pending pushes and recalls, and sends the queued reports. */
     @Throws(IOException::class)
