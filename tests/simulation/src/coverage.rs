@@ -78,8 +78,9 @@ branches! {
     RecallNotice: "a client was told of a recall",
     Translated: "a terminal received a translation",
     HeldUntilMorning: "a push arrived after the quiet hours",
-    QuietByClock: "quiet hours that the clock had begun held a push",
+    QuietByClock: "a push met quiet hours that the clock had begun",
     WaitedForDevice: "a waiting push got its device",
+    KeptForNextUser: "an unreleased push to all outlasted a change of user",
     OtherDevice: "another device was enough",
     OptedOut: "an opt-out dropped a push",
 }

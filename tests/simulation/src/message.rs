@@ -24,6 +24,9 @@ pub(crate) const NEWS_FILTERS: [&str; 3] = ["news/0", "news/+", "news/#"];
 pub(crate) const TAG: &str = "parity";
 pub(crate) const SAVED: &str = "even";
 
+/// The name of the back-end's token.
+pub(crate) const SENDER: &str = "shop";
+
 /// The user property that asks for metadata, and that carries it.
 pub(crate) const METADATA: &str = "carillon-metadata";
 

@@ -115,8 +115,12 @@ fn people_get_one_text_outside_their_quiet_hours_and_nothing_of_the_last_user() 
         assert_eq!(report.violation, None, "seed {seed}");
         coverage += &report.coverage;
     }
-    use Branch::{HeldUntilMorning, OptedOut, OtherDevice, QuietByClock, Translated, WaitedForDevice};
-    for branch in [Translated, QuietByClock, HeldUntilMorning, WaitedForDevice, OtherDevice, OptedOut] {
+    use Branch::{
+        HeldUntilMorning, KeptForNextUser, OptedOut, OtherDevice, QuietByClock, Translated, WaitedForDevice,
+    };
+    for branch in
+        [Translated, QuietByClock, HeldUntilMorning, WaitedForDevice, KeptForNextUser, OtherDevice, OptedOut]
+    {
         assert!(!coverage.missed().contains(&branch), "no seed reached {branch:?}");
     }
 }

@@ -14,7 +14,6 @@ use edge::stepped::ToLeader;
 use net::link::FromLeader;
 use raft_store::{Command, CommandBatch, CommandBody, Tables};
 
-pub(crate) use self::term::Proposer;
 use self::{
     log::{Log, REPLICAS},
     term::{Proposal, Term},
@@ -99,7 +98,7 @@ impl Control {
 
     pub(crate) fn propose(&mut self, cx: &mut Context, body: CommandBody, call: usize) {
         if let Some(term) = self.current_mut() {
-            term.propose(cx, &[Command::own(body)], vec![Proposer::BackEnd(call)]);
+            term.propose_call(cx, body, call);
         }
     }
 

@@ -10,8 +10,9 @@ use std::collections::VecDeque;
 use cluster_proto::{
     Level, NodeId, PushId,
     bundle::OpenBundle,
-    command::{AcceptBundle, BundledPush},
+    command::{AcceptBundle, AcceptOption, BundledPush},
     link::{Deliver, EdgeControl, PublishBody},
+    provenance::SentBy,
     receipts::StreamCursor,
 };
 use control::{
@@ -28,6 +29,7 @@ use crate::{
     coverage::Branch,
     event::{ControlEvent, Event, InboxCommit, SenderEvent, TermEvent, ToEdge},
     links::Links,
+    message::SENDER,
     scheduler::{Clock, Fifo, MS, Micros},
 };
 
@@ -284,6 +286,21 @@ impl Term {
 
     // ------------------------------------------------------------ proposals
 
+    /// Proposes a back-end's command. Like the API, this names the sender of a push from level 8 on.
+    pub(super) fn propose_call(&mut self, cx: &mut Context, body: CommandBody, call: usize) {
+        let sent_by = AcceptOption::SentBy(SentBy::new(SENDER));
+        let body = match body {
+            body if self.tables.level() < Level::V0_3 => body,
+            CommandBody::AcceptPush(push) => CommandBody::AcceptPushWith(push, vec![sent_by]),
+            CommandBody::AcceptPushWith(push, mut options) => {
+                options.push(sent_by);
+                CommandBody::AcceptPushWith(push, options)
+            }
+            other => other,
+        };
+        self.propose(cx, &[Command::own(body)], vec![Proposer::BackEnd(call)]);
+    }
+
     /// Puts a push into the open bundle, or proposes it after that bundle.
     pub(super) fn add_to_batch(&mut self, cx: &mut Context, body: CommandBody, call: usize) {
         match body {
@@ -300,7 +317,7 @@ impl Term {
             }
             other => {
                 self.propose_bundle(cx);
-                self.propose(cx, &[Command::own(other)], vec![Proposer::BackEnd(call)]);
+                self.propose_call(cx, other, call);
             }
         }
     }
@@ -314,7 +331,7 @@ impl Term {
             pushes: open.close(),
             refused: 0,
             category: None,
-            sender: Some("shop".to_owned()),
+            sender: Some(SENDER.to_owned()),
         });
         self.propose(cx, &[Command::own(body)], vec![Proposer::Bundle(calls)]);
     }

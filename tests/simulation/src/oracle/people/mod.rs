@@ -27,8 +27,8 @@ use super::{
 use crate::{
     coverage::Branch,
     event::Conn,
-    message::{self, Key, PADDING},
-    plan::people::TOPIC,
+    message::{self, Key, PADDING, SENDER},
+    plan::people::{MINUTE, TOPIC},
     scheduler::Micros,
 };
 
@@ -87,9 +87,8 @@ impl Oracle {
     ) -> Checked {
         for (body, result) in bodies.iter().zip(results) {
             match body {
-                CommandBody::AcceptPush(push) => self.accept_personal(now, push, &[], result)?,
                 CommandBody::AcceptPushWith(push, options) => {
-                    self.accept_personal(now, push, options, result)?
+                    self.accept_personal(now, tables, push, options, result)?
                 }
                 _ => self.follow_person(now, tables, body),
             }
@@ -104,6 +103,7 @@ impl Oracle {
     fn accept_personal(
         &mut self,
         now: Micros,
+        tables: &Tables,
         push: &AcceptPush,
         options: &[AcceptOption],
         result: &Applied,
@@ -116,6 +116,10 @@ impl Oracle {
                 format!("{key:?} got {result:?}")
             });
         };
+        let sender = tables.push_source(id).and_then(|source| source.provenance).map(|it| it.sender);
+        ensure(sender.as_deref() == Some(SENDER), "status", || {
+            format!("push {id} has the sender {sender:?}")
+        })?;
         let user = if let Audience::Aliases(users) = &push.audience { users.first().cloned() } else { None };
         let persons = self.people.histories.iter().map(History::current).enumerate();
         let recipients: BTreeMap<_, _> = persons
@@ -124,10 +128,15 @@ impl Oracle {
                 Some((terminal, Recipient::new(self.number_of(terminal)?, person)))
             })
             .collect();
+        let mut histories = recipients.keys().map(|terminal| &self.people.histories[*terminal]);
+        if MINUTE <= now && histories.any(|it| it.was_quiet(MINUTE, now) && !it.was_quiet(MINUTE - 1, now)) {
+            self.coverage.reach(Branch::QuietByClock);
+        }
         let accepted = Accepted {
             id,
             key,
             at: (self.entries, now),
+            is_to_all: user.is_none(),
             may_expire: push.ttl_ms < NEVER_MS,
             options: options.to_vec(),
             waits_for: user
@@ -185,6 +194,9 @@ impl Oracle {
             it.changes_of_user += 1;
         });
         for push in self.people.pushes.values_mut() {
+            if push.pass_on(tables, terminal, history.current()) {
+                self.coverage.reach(Branch::KeptForNextUser);
+            }
             if push.waits_for.take_if(|awaited| Some(awaited.as_str()) == user).is_some() {
                 self.coverage.reach(Branch::WaitedForDevice);
                 push.recipients.insert(terminal, Recipient::new(no, history.current()));

@@ -10,7 +10,7 @@ use crate::{
     coverage::{Branch, Coverage},
     message::{self, Key},
     oracle::violation::{Checked, ensure},
-    plan::people::{MINUTE, MORNING},
+    plan::people::MORNING,
     scheduler::{Micros, wall_ms},
 };
 
@@ -20,6 +20,7 @@ pub(super) struct Accepted {
     pub(super) key: Key,
     /// The entry that accepted it, and its time.
     pub(super) at: (u64, Micros),
+    pub(super) is_to_all: bool,
     pub(super) may_expire: bool,
     pub(super) options: Vec<AcceptOption>,
     /// The user for whose device it waits.
@@ -31,8 +32,10 @@ pub(super) struct Accepted {
 #[derive(Debug)]
 pub(super) struct Recipient {
     no: TerminalNo,
-    /// Who used the terminal when it joined the audience.
+    /// Who used the terminal when it joined the audience, or to whom the push has passed since.
     person: Person,
+    /// As of the last entry.
+    is_released: bool,
     pub(super) state: State,
     /// Set once it has received the push.
     pub(super) text: Option<String>,
@@ -46,6 +49,7 @@ impl Recipient {
         Self {
             no,
             person: person.clone(),
+            is_released: false,
             state: State::Pending,
             text: None,
             has_opened: false,
@@ -74,6 +78,22 @@ impl Accepted {
             AcceptOption::AtLocal(local) => local.groups[person.zone()].at_ms <= wall_ms(now),
             _ => true,
         })
+    }
+
+    /// Follows a change of user: a push to `all` that is not released yet is for the next one. Returns whether it is.
+    pub(super) fn pass_on(&mut self, tables: &Tables, terminal: usize, next: &Person) -> bool {
+        let Some(recipient) = self.recipients.get_mut(&terminal) else { return false };
+        if !self.is_to_all || recipient.is_released || recipient.state != State::Pending {
+            return false;
+        }
+        // The tables show the end of the entry. If that has released the push too, only the state tells which came first.
+        let state = tables.state_of(self.id, recipient.no);
+        let is_taken = matches!(state, Some(State::Sent | State::Dropped(DropReason::LoggedOut)));
+        if is_taken && tables.dispatched_to(self.id, recipient.no).is_some() {
+            return false;
+        }
+        recipient.person = next.clone();
+        true
     }
 
     /// A setting may change while the push is on its way, so any value since the push was accepted counts.
@@ -108,9 +128,6 @@ impl Accepted {
             if history.was_quiet(since, MORNING - 1) {
                 coverage.reach(Branch::HeldUntilMorning);
             }
-            if MINUTE <= since && history.was_quiet(MINUTE, since) && !history.was_quiet(MINUTE - 1, since) {
-                coverage.reach(Branch::QuietByClock);
-            }
         }
         if !text.is_empty() {
             coverage.reach(Branch::Translated);
@@ -128,6 +145,11 @@ impl Accepted {
         coverage: &mut Coverage,
     ) -> Checked {
         let id = self.id;
+        for recipient in
+            self.recipients.values_mut().filter(|it| it.state == State::Pending && !it.is_released)
+        {
+            recipient.is_released = tables.dispatched_to(id, recipient.no).is_some();
+        }
         let Some(counts) = tables.counts(id).filter(|counts| self.counts.as_ref() != Some(counts)) else {
             return Ok(());
         };
