@@ -33,7 +33,12 @@ missed=()
 mapfile -t bugs < <(sed -nE 's/^\+.*"CARILLON_BUG".* == "([^"]+)".*/\1/p' "$patch" | sort -uV)
 for bug in "${bugs[@]}"; do
   SECONDS=0
-  found=$(CARILLON_BUG=$bug "$scratch/carillon-simulate" search --minutes 1 --from 0 --no-shrink 2>/dev/null |
+  # A minute covers a few hundred seeds, and too few of the first ones have people.
+  case $bug in
+    people-*) from=3000000 ;;
+    *) from=0 ;;
+  esac
+  found=$(CARILLON_BUG=$bug "$scratch/carillon-simulate" search --minutes 1 --from "$from" --no-shrink 2>/dev/null |
     grep '^seed .* fails' || true)
   # The seed counts only if it passes without the bug.
   read -r _ seed _ <<<"$found"
