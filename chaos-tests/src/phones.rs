@@ -42,6 +42,11 @@ pub async fn register(back_end: &BackEnd, app: &str, id: &str, device: &Device) 
             |channel, request| async move { TerminalsClient::new(channel).register(request).await },
         )
         .await?;
+    set_address(back_end, app, id, device).await
+}
+
+/// Gives a registered terminal a device's address, and returns its new inbox secret.
+pub(crate) async fn set_address(back_end: &BackEnd, app: &str, id: &str, device: &Device) -> Result<String> {
     let token = device.token().to_owned();
     let address = match device.kind() {
         Kind::WebPush | Kind::UnifiedPush => Address::Webpush(device.subscription()),

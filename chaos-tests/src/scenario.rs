@@ -77,12 +77,15 @@ pub async fn run(options: &Options, mut tell: impl FnMut(String)) -> Result<Repo
     open(&mut run, &opening, &mut tell).await.map_err(|error| run.explain(error))?;
     let is_level_8 = run.api.cluster_status().await?.level >= Level::V0_3.number();
     let mut sleepers = if is_level_8 {
-        Some(Box::pin(Sleepers::start(&run.cluster, mock)).await.context("wakes")?)
+        Some(Box::pin(Sleepers::start(&run.cluster, &mock)).await.context("wakes")?)
     } else {
         None
     };
-    let mut people =
-        if is_level_8 { Some(Box::pin(People::start(&run.cluster)).await.context("people")?) } else { None };
+    let mut people = if is_level_8 {
+        Some(Box::pin(People::start(&run.cluster, &mock)).await.context("people")?)
+    } else {
+        None
+    };
     let mut schedule = Schedule::new(options.seed, &faults).beginning_with(opening.first_fault());
     let mut put_off = None;
     for faults in 0.. {
@@ -99,7 +102,7 @@ pub async fn run(options: &Options, mut tell: impl FnMut(String)) -> Result<Repo
         tell(format!("{step}: {}", healed.map_err(|error| run.explain(error))?));
     }
     if let Some(sleepers) = sleepers {
-        tell(Box::pin(sleepers.finish(&run.cluster, &run.api)).await.context("wakes")?);
+        tell(Box::pin(sleepers.finish(&run.cluster, &run.api, &mock)).await.context("wakes")?);
     }
     let report = run.finish().await?;
     tell("all pushes settled".to_owned());
@@ -158,7 +161,7 @@ async fn endure(
     run.cluster.nodes.iter_mut().for_each(Node::must_stay);
     sleep(step.calm).await;
     if let Some(people) = &mut people {
-        Box::pin(people.before(&run.cluster)).await.context("people")?;
+        Box::pin(people.before(&run.cluster, step.fault)).await.context("people")?;
     }
     if let Some(sleepers) = &mut sleepers {
         sleepers.before(&run.cluster, &run.api, step.fault).await.context("wakes")?;

@@ -8,6 +8,7 @@
 
 mod bridge;
 mod events;
+mod inbox;
 mod intruder;
 mod labels;
 mod logins;
@@ -43,6 +44,9 @@ use harness::{cluster::Cluster, network};
 
 /// The client ids of the members of the shared subscription.
 const WORKERS: [&str; 3] = ["worker-1", "worker-2", "worker-3"];
+
+/// Above the longest pause after a failed connection to a push service or a webhook.
+const RETRY_LIMIT: Duration = Duration::from_secs(360);
 
 /// The running programs. Dropping this ends them.
 #[derive(Debug)]

@@ -5,15 +5,20 @@
 //! - a push is held for a device in its quiet hours, while an urgent one and a topic message pass it;
 //! - a shared box gets a new user, who receives the push that has waited for them, and nothing of the last user;
 //! - one device of a user settles the other.
+//!
+//! These devices use MQTT. `offline` checks wakes and the inbox.
 
 mod device;
+mod offline;
+mod phone;
 
 use anyhow::{Context as _, Result, ensure};
 use harness::cluster::{Cluster, READY_LIMIT, wait_until};
 use jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
+use wake_mocks::Mock;
 
-use self::device::Device;
+use self::{device::Device, offline::Offline};
 use crate::faults::Fault;
 
 pub(crate) const APP: &str = "people";
@@ -35,6 +40,7 @@ pub(crate) struct People {
     /// In its quiet hours during each fault.
     bedside: Device,
     shared: Device,
+    offline: Offline,
     /// Counts the faults.
     round: u32,
     /// This round's pushes.
@@ -43,7 +49,8 @@ pub(crate) struct People {
 }
 
 impl People {
-    pub(crate) async fn start(cluster: &Cluster) -> Result<Self> {
+    /// The nodes must be configured for `mock`.
+    pub(crate) async fn start(cluster: &Cluster, mock: &Mock) -> Result<Self> {
         cluster.command(&["app", "create", APP]).await?;
         let mut people = Self {
             phone: Device::new("phone", "ada"),
@@ -52,6 +59,7 @@ impl People {
             radio: Device::new("radio", "dee"),
             bedside: Device::new("bedside", "eve"),
             shared: Device::new("box", "guest-0"),
+            offline: Box::pin(Offline::start(cluster, mock)).await?,
             round: 0,
             campaign: 0,
             enough: 0,
@@ -77,10 +85,11 @@ impl People {
     }
 
     /// Sends the pushes that the next fault interrupts.
-    pub(crate) async fn before(&mut self, cluster: &Cluster) -> Result<()> {
+    pub(crate) async fn before(&mut self, cluster: &Cluster, fault: Fault) -> Result<()> {
         self.round += 1;
         self.begin_night(cluster).await?;
         self.change_user(cluster).await?;
+        Box::pin(self.offline.before(cluster, fault)).await?;
         self.send_campaign(cluster).await?;
         self.phone.expect(self.text("enough"));
         self.enough = self.push(cluster, "enough", "--to users(terminal:phone) --enough delivered").await?;
@@ -91,8 +100,7 @@ impl People {
         // The time of delivery counts, so this push is held although it precedes the quiet hours.
         self.bedside.switch_off().await;
         self.push(cluster, "evening", "--to terminal:bedside").await?;
-        let [from, to] = [-QUIET_MARGIN, QUIET_MARGIN].map(|by| utc_in(by, "%H:00"));
-        self.bedside.set_profile(cluster, &format!("--time-zone UTC --quiet-hours {from}-{to}")).await?;
+        self.bedside.set_profile(cluster, &quiet_now()).await?;
         self.bedside.sign_in(cluster).await?;
         self.push(cluster, "held", "--to terminal:bedside").await?;
         // This moves the session past the held push.
@@ -148,6 +156,7 @@ impl People {
         self.bedside.expect(self.text("held"));
         self.bedside.set_profile(cluster, "--time-zone Pacific/Auckland").await?;
         command(cluster, &format!("recall {}", self.campaign)).await?;
+        Box::pin(self.offline.after(cluster, fault)).await?;
         self.bedside.check().await
     }
 
@@ -177,6 +186,12 @@ impl People {
             format!("push {options} --topic {TOPIC} --payload {text} --idempotency-key {text} --ttl 1d");
         command(cluster, &push).await?["push"].as_u64().context("the push has no id")
     }
+}
+
+/// Returns the flags for quiet hours that are under way.
+fn quiet_now() -> String {
+    let [from, to] = [-QUIET_MARGIN, QUIET_MARGIN].map(|by| utc_in(by, "%H:00"));
+    format!("--time-zone UTC --quiet-hours {from}-{to}")
 }
 
 /// Formats the time in UTC that is this far from now.

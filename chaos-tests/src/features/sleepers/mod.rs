@@ -11,8 +11,6 @@ mod phone;
 mod television;
 mod wakes;
 
-use std::time::Duration;
-
 use anyhow::{Context as _, Result, ensure};
 use harness::cluster::{Cluster, READY_LIMIT, wait_until};
 use serde_json::Value;
@@ -20,19 +18,16 @@ use tokio::sync::watch;
 use wake_mocks::{Kind, Mock};
 
 use self::{hand_overs::HandOvers, phone::Phone, television::Television};
-use super::webhooks::Receiver;
+use super::{RETRY_LIMIT, webhooks::Receiver};
 use crate::{api::Api, faults::Fault, phones};
 
 pub(crate) const APP: &str = "sleepers";
 const PHONES: usize = 6;
 /// It has no address, and never connects.
 const ABSENT: &str = "absent";
-/// Above the longest pause after a failed connection to a service or a webhook.
-const RETRY_LIMIT: Duration = Duration::from_secs(360);
 
 #[derive(Debug)]
 pub(crate) struct Sleepers {
-    mock: Mock,
     phones: Vec<Phone>,
     television: Television,
     hand_overs: watch::Sender<HandOvers>,
@@ -43,9 +38,9 @@ pub(crate) struct Sleepers {
 
 impl Sleepers {
     /// The nodes must be configured for `mock`.
-    pub(crate) async fn start(cluster: &Cluster, mock: Mock) -> Result<Self> {
+    pub(crate) async fn start(cluster: &Cluster, mock: &Mock) -> Result<Self> {
         cluster.command(&["app", "create", APP]).await?;
-        phones::set_services(cluster, &mock, APP).await?;
+        phones::set_services(cluster, mock, APP).await?;
         // A Web Push endpoint needs a host name, which the nodes' own network does not have.
         let third = if cluster.network.is_some() { Kind::ApnsSandbox } else { Kind::WebPush };
         let kinds = [Kind::Fcm, Kind::Apns, third].into_iter().cycle().take(PHONES).enumerate();
@@ -61,8 +56,7 @@ impl Sleepers {
             command(cluster, &format!("terminal register {id}")).await?;
         }
         let television = Television::start(cluster);
-        let mut sleepers =
-            Self { mock, phones, television, hand_overs, _webhook: webhook, waking: Vec::new() };
+        let mut sleepers = Self { phones, television, hand_overs, _webhook: webhook, waking: Vec::new() };
         sleepers.sign_in(cluster).await?;
         Ok(sleepers)
     }
@@ -146,7 +140,7 @@ impl Sleepers {
     }
 
     /// Waits for everything that is owed, runs the checks, and returns the totals.
-    pub(crate) async fn finish(mut self, cluster: &Cluster, api: &Api) -> Result<String> {
+    pub(crate) async fn finish(mut self, cluster: &Cluster, api: &Api, mock: &Mock) -> Result<String> {
         self.wait_woken().await?;
         self.use_inboxes(cluster, api).await?;
         wait_for_none(|| self.television.missing()).await?;
@@ -162,12 +156,11 @@ impl Sleepers {
         wait_for_none(|| self.hand_overs.borrow().missing()).await?;
 
         let hand_overs = self.hand_overs.borrow();
-        let mut found =
-            [self.mock.violations(), self.television.violations(), hand_overs.violations()].concat();
+        let mut found = [mock.violations(), self.television.violations(), hand_overs.violations()].concat();
         found.extend(self.phones.iter().flat_map(Phone::violations));
         ensure!(found.is_empty(), "{}", found.join("; "));
-        let (recalls, wakes) = (self.waking.len(), (self.waking.len() * PHONES) as u64);
-        let repeated = self.mock.counts().accepted.saturating_sub(wakes);
+        let (recalls, wakes) = (self.waking.len(), self.waking.len() * PHONES);
+        let repeated = self.phones.iter().flat_map(Phone::woken_by).count().saturating_sub(wakes);
         Ok(format!("{wakes} wakes and {repeated} repetitions; {}; {recalls} recall notices", *hand_overs))
     }
 }
