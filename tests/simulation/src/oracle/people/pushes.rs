@@ -162,16 +162,18 @@ impl Accepted {
         for (terminal, recipient) in &self.recipients {
             let (history, state) = (&histories[*terminal], recipient.state);
             let has_left = history.current().changes_of_user != recipient.person.changes_of_user;
+            let has_opted_out =
+                self.has_category() && history.ever(self.at.1, Micros::MAX, |it| it.is_opted_out);
             let has_cause = match state {
                 State::Pending => true,
                 State::Delivered => acknowledged.contains(&(self.key, *terminal)),
-                State::Sent => has_left || self.may_expire || self.is_settled_by_another(recipient),
+                State::Sent => {
+                    has_left || has_opted_out || self.may_expire || self.is_settled_by_another(recipient)
+                }
                 State::Expired => self.may_expire,
                 State::Dropped(DropReason::LoggedOut) => has_left,
                 State::Dropped(DropReason::OtherDevice) => self.is_settled_by_another(recipient),
-                State::Dropped(DropReason::OptedOut) => {
-                    self.has_category() && history.ever(self.at.1, Micros::MAX, |it| it.is_opted_out)
-                }
+                State::Dropped(DropReason::OptedOut) => has_opted_out,
                 _ => false,
             };
             let is_refuted = recipient.is_excluded && recipient.text.is_some();
