@@ -52,6 +52,18 @@ pub enum Claimant {
     },
 }
 
+/// Whom a password, token or certificate belongs to. That it proves a terminal's id does not tell: a person's token may
+/// name the device that they use.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Subject {
+    /// The device, whoever uses it.
+    Device,
+    /// The person with this verified name.
+    Person(String),
+    /// It may belong to anybody.
+    Unknown,
+}
+
 /// Which terminals of other owners the users of a login step may log in as.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum IdSharing {
@@ -97,23 +109,34 @@ pub struct Login {
     pub registration: Registration,
     /// The identity that the login has proven.
     pub claimant: Claimant,
+    /// Whom the login belongs to.
+    pub subject: Subject,
     /// Whether the client showed a JWT, which was issued for one sign-in rather than for the life of a device.
     pub is_token: bool,
 }
 
 impl Login {
+    /// Returns whether this login gets nothing of another user on a terminal that has `alias`.
+    pub fn suits_user(&self, alias: Option<&str>) -> bool {
+        self.is_of_user(alias)
+            || match self.terminal.alias {
+                // It signs the current user out.
+                Some(_) => self.registration == Registration::Relabel,
+                None => self.subject == Subject::Device,
+            }
+    }
+
     /// Returns whether this login stays valid after a sign-out, on a terminal that now has `alias`.
     pub fn outlasts_sign_out(&self, is_dated: bool, alias: Option<&str>) -> bool {
-        match self.terminal.alias.as_deref() {
-            None if self.is_token => false,
-            None => match &self.claimant {
-                Claimant::Proven => true,
-                // A login that chooses its terminal id may be that of the person who has left.
-                Claimant::User { name, .. } => alias == Some(name.as_str()),
-            },
-            Some(named) if named == alias.unwrap_or_default() => true,
-            // It signs the current user out, and so gets nothing of theirs.
-            Some(_) => self.registration == Registration::Relabel && !(self.is_token && is_dated),
+        let is_for_one_sign_in = self.is_token && (is_dated || self.terminal.alias.is_none());
+        if is_for_one_sign_in { self.is_of_user(alias) } else { self.suits_user(alias) }
+    }
+
+    fn is_of_user(&self, alias: Option<&str>) -> bool {
+        match (self.terminal.alias.as_deref(), &self.subject) {
+            (Some(named), _) => named == alias.unwrap_or_default(),
+            (None, Subject::Person(name)) => alias == Some(name.as_str()),
+            (None, Subject::Device | Subject::Unknown) => false,
         }
     }
 

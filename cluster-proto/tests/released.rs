@@ -39,6 +39,7 @@ fn link() -> String {
         .with::<login::LoginMethod>()
         .with::<owner::IdSharing>()
         .with::<owner::Claimant>()
+        .with::<owner::Subject>()
         .with::<owner::Registration>()
         .with::<login::WillRight>()
         .with::<login::LoginAsk>()

@@ -11,7 +11,7 @@ use cluster_proto::{
         AttributeClaims, CLIENT_ID, JwtKeys, LoginApp, LoginMethod, LoginStep, StepOptions, TopicRule,
         USER_NAME, USER_NAME_LEN_MAX,
     },
-    owner::{Claimant, PASSWD_REALM},
+    owner::{Claimant, PASSWD_REALM, Subject},
 };
 use fabric_core::mqtt::LoggedIn;
 use serde_json::Value;
@@ -71,6 +71,7 @@ pub(crate) fn identity(
         None => attempt.user.clone().filter(|_| has_user),
     };
     let claimant = claims.claimant((step, options), has_user, user.as_deref())?;
+    let subject = claims.subject((step, options), &claimant, user.as_deref(), &terminal.id);
     let Proof { serial, is_superuser, rules, issued_at, expires_at, .. } = proof;
     let user = user.map(Into::into);
     let said = (attempt.client_id.as_str().into(), attempt.user.as_deref().map(Into::into));
@@ -81,7 +82,18 @@ pub(crate) fn identity(
     let login =
         LoggedIn { step: step.id, user, said, serial, is_by_client_id, is_superuser, rules: rules.into() };
     let is_token = matches!(step.method, LoginMethod::Jwt { .. });
-    Ok(Identity { app, terminal, register, relabels, claimant, is_token, issued_at, expires_at, login })
+    Ok(Identity {
+        app,
+        terminal,
+        register,
+        relabels,
+        claimant,
+        subject,
+        is_token,
+        issued_at,
+        expires_at,
+        login,
+    })
 }
 
 /// The app and the terminal that a proof names, whether or not it admits them.
@@ -232,6 +244,32 @@ impl Claims<'_> {
                 Err(format!("the user name is longer than {OWNER_LEN_MAX} bytes"))
             }
             name => Ok(Claimant::User { realm: realm(step).to_owned(), name, sharing: options.sharing }),
+        }
+    }
+
+    /// `user`: what `{user}` stands for.
+    fn subject(
+        &self,
+        (step, options): (&LoginStep, &StepOptions),
+        claimant: &Claimant,
+        user: Option<&str>,
+        id: &TerminalId,
+    ) -> Subject {
+        let is_proven = *claimant == Claimant::Proven;
+        let name = match step.method {
+            LoginMethod::Certificate | LoginMethod::Passwd { .. } if is_proven => return Subject::Device,
+            _ if options.user_claim.is_some() => user.map(str::to_owned),
+            // A hook may check only the password, and leave the user name to the client.
+            LoginMethod::Hook(_) if step.terminal != USER_NAME => None,
+            LoginMethod::Jwt { .. } if user.is_none() => {
+                ["sub", "username"].into_iter().find_map(|claim| self.text(claim).ok().flatten())
+            }
+            _ => user.map(str::to_owned),
+        };
+        match name {
+            Some(name) if is_proven && name == id.as_str() => Subject::Device,
+            Some(name) if name.len() <= OWNER_LEN_MAX => Subject::Person(name),
+            _ => Subject::Unknown,
         }
     }
 

@@ -8,7 +8,7 @@ use cluster_proto::{
     AppId, TerminalId,
     command::NewTerminal,
     link::ListenerKind,
-    owner::{Claimant, Login, Registration},
+    owner::{Claimant, Login, Registration, Subject},
 };
 use fabric_core::mqtt::LoggedIn;
 use rustls::pki_types::CertificateDer;
@@ -98,6 +98,8 @@ pub struct Identity {
     pub relabels: Option<Vec<String>>,
     /// What the login proves, to be compared with the terminal's owner.
     pub claimant: Claimant,
+    /// Whom the login belongs to.
+    pub subject: Subject,
     /// Whether the client showed a JWT.
     pub is_token: bool,
     /// Seconds since the epoch, if what it showed has a date.
@@ -122,6 +124,7 @@ impl Identity {
             tag_keys: self.relabels.clone().unwrap_or_default(),
             registration,
             claimant: self.claimant.clone(),
+            subject: self.subject.clone(),
             is_token: self.is_token,
         }
     }

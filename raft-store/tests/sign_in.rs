@@ -5,7 +5,7 @@ use cluster_proto::{
     command::{AcceptOption, AcceptPush, AttributeChange, NewTerminal, OpenSession, Pace, ReleasePlan},
     fallback::{FallbackChange, FallbackOptions, Unless},
     login::LoginChange,
-    owner::{Claimant, IdSharing, Login, Registration},
+    owner::{Claimant, IdSharing, Login, Registration, Subject},
     provenance::SentBy,
     receipts::Feed,
     sign_in::{SignInChange, WAITING_PER_USER_MAX},
@@ -267,7 +267,15 @@ fn only_the_new_users_push_falls_back() {
 fn login(alias: Option<&str>, is_token: bool) -> Login {
     let terminal = NewTerminal { id: id(0), tags: None, alias: alias.map(str::to_owned) };
     let (registration, claimant) = (Registration::Relabel, Claimant::Proven);
-    Login { app: APP, terminal, tag_keys: Vec::new(), registration, claimant, is_token }
+    Login {
+        app: APP,
+        terminal,
+        tag_keys: Vec::new(),
+        registration,
+        claimant,
+        subject: Subject::Device,
+        is_token,
+    }
 }
 
 #[test]
@@ -326,7 +334,7 @@ fn a_personal_password_does_not_outlast_its_user() {
     let mut store = store();
     let claimant =
         Claimant::User { realm: "passwd".to_owned(), name: "ada".to_owned(), sharing: IdSharing::None };
-    let password = Login { claimant, ..login(None, false) };
+    let password = Login { claimant, subject: Subject::Person("ada".to_owned()), ..login(None, false) };
     for (change, is_admitted) in [
         (sign_in("ada", &[], None), true),
         (sign_out("ada", None), false),
@@ -385,4 +393,23 @@ fn a_push_with_the_key_of_a_waiting_push_waits_in_its_place() {
     send(&mut store, keyed("cart"), vec![AcceptOption::NowOrNever]);
     enter(&mut store, "ada");
     assert_eq!(released(&store), [newer]);
+}
+
+#[test]
+fn once_users_sign_in_neither_a_new_date_nor_a_readmission_lets_a_former_user_in() {
+    let mut store = store();
+    let subjects = [Subject::Device, Subject::Person("ada".to_owned()), Subject::Unknown];
+    for (change, expected) in [
+        (set_alias("eve"), [true, true, true]),
+        (sign_in("ada", &[], None), [true, true, false]),
+        (sign_out("ada", None), [true, false, false]),
+        (sign_in("bob", &[], None), [true, false, false]),
+    ] {
+        store.apply(change);
+        store.apply(CommandBody::Login(LoginChange::Readmit(APP, id(0))));
+        for date in [None, Some(u64::MAX)] {
+            let logins = subjects.clone().map(|subject| Login { subject, ..login(None, date.is_some()) });
+            assert_eq!(logins.map(|it| store.tables.login_admitted_since(&it, date).is_some()), expected);
+        }
+    }
 }

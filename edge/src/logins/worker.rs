@@ -7,7 +7,7 @@ use cluster_proto::{
     command::NewTerminal,
     link::RefuseReason,
     login::{LoginAnswer, LoginAsk, LoginStep},
-    owner::{Claimant, Login, Registration},
+    owner::{Claimant, Login, Registration, Subject},
     rows::Attributes,
 };
 use fabric_core::mqtt::{AuthRefusal, Denial, Grant};
@@ -141,8 +141,15 @@ impl Decider {
         if job.purpose == Purpose::Connect && policy.must_record_owner(&grant) {
             let registration = Registration::Keep;
             let claimant = Claimant::Proven;
-            let login =
-                Login { app, terminal, tag_keys: Vec::new(), registration, claimant, is_token: false };
+            let login = Login {
+                app,
+                terminal,
+                tag_keys: Vec::new(),
+                registration,
+                claimant,
+                subject: Subject::Device,
+                is_token: false,
+            };
             (grant.credential_issued_at, attributes) =
                 self.admit(LoginAsk::AdmitLogin { login, issued_at }, &grant).await?;
         } else if policy.needs_attributes(&grant) {

@@ -1,6 +1,9 @@
 //! Tests of the HTTP hook step: its requests, responses, cache and ACL rules.
 
-use cluster_proto::login::LoginHook;
+use cluster_proto::{
+    login::{LoginHook, OptionsByStep, StepOptions},
+    owner::Subject,
+};
 use serde_json::json;
 
 use super::*;
@@ -106,5 +109,22 @@ async fn a_field_of_a_response_is_honoured_or_refuses_the_login() {
         server.answers(200, json!({ "result": "allow", field: value }));
         let verdict = decide(&chain, &attempt).await;
         assert!(verdict.name() == "deny" && verdict.why().contains(field), "{verdict:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_hook_that_proves_only_the_terminal_id_does_not_say_whose_login_it_is() {
+    let answer = json!({ "result": "allow", "client_attrs": { "sn": "x7", "account": "ada" } });
+    let server = Server::start(200, answer).await;
+    for (claim, subject) in [
+        (None, Subject::Unknown),
+        (Some("sn"), Subject::Device),
+        (Some("account"), Subject::Person("ada".to_owned())),
+    ] {
+        let step = LoginStep { terminal: "sn".to_owned(), ..hook(&server, 0, 60_000) };
+        let options = StepOptions { user_claim: claim.map(str::to_owned), ..StepOptions::default() };
+        let options = OptionsByStep([(step.id, options)].into());
+        let chain = Chain::default().with(vec![step], &options, Vec::new());
+        assert_eq!(admitted(&chain, &attempt("x7", "x7", "pw")).await.subject, subject);
     }
 }

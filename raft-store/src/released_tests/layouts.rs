@@ -19,7 +19,7 @@ use cluster_proto::{
     event::{What, Witnessed},
     link::{Lane, ListenerKind, NodeAddresses, OutboundStage, PushName, Step, WillFate},
     login::{JwtKeys, LoginApp, LoginChange, LoginMethod, TopicAction},
-    owner::{Claimant, IdSharing, Owner, Registration},
+    owner::{Claimant, IdSharing, Owner, Registration, Subject},
     raft_rpc::LogTrust,
     receipts::At,
     restoration::{Fencing, Pause, RestorationChange},
@@ -104,6 +104,7 @@ fn commands() -> String {
         .with::<OptOut>()
         .with::<IdSharing>()
         .with::<Claimant>()
+        .with::<Subject>()
         .with::<Owner>()
         .with::<Registration>()
         .with::<cluster_proto::login::WillRight>()

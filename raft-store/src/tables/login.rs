@@ -9,7 +9,7 @@ use cluster_proto::{
         LOGINS_LEN_MAX, LoginApp, LoginChange, LoginCounts, LoginStep, Logins, OptionsByStep, STEPS_MAX,
         StepOptions, User, UserRow, VOIDED_KEPT, VoidedUsers,
     },
-    owner::{Login, Registration},
+    owner::Login,
     sign_in::SignInRow,
 };
 
@@ -95,7 +95,7 @@ impl Tables {
     /// before the sign-out keep their date, and stay revoked.
     pub fn login_admitted_since(&self, login: &Login, issued_at: Option<u64>) -> Option<u64> {
         let (app, id) = (login.app, &login.terminal.id);
-        if self.is_of_another_user(login) {
+        if self.may_be_of_former_user(login) {
             return None;
         }
         self.admitted_since(app, id, issued_at).or_else(|| {
@@ -108,16 +108,13 @@ impl Tables {
         })
     }
 
-    /// Returns whether a login names one user and would leave another signed in. Its date proves nothing then, because an
-    /// identity provider goes on refreshing the tokens of a user who has left.
-    fn is_of_another_user(&self, login: &Login) -> bool {
-        login.registration != Registration::Relabel
-            && login.terminal.alias.is_some()
-            && self.terminal_by_id(login.app, &login.terminal.id).is_some_and(|terminal| {
-                terminal.alias.is_some()
-                    && terminal.alias != login.terminal.alias
-                    && self.ask(|view| read::<SignInRow>(view, &keys::sign_in(terminal.no))).is_some()
-            })
+    /// Returns whether users sign in on the terminal, and the login is not known to be the current user's or the device's.
+    /// Its date proves nothing then, because an identity provider goes on refreshing the tokens of a user who has left.
+    pub fn may_be_of_former_user(&self, login: &Login) -> bool {
+        self.terminal_no(login.app, &login.terminal.id)
+            .filter(|no| self.ask(|view| read::<SignInRow>(view, &keys::sign_in(*no))).is_some())
+            .and_then(|no| self.terminal_by_no(no))
+            .is_some_and(|terminal| !login.suits_user(terminal.alias.as_deref()))
     }
 
     fn login_date(&self, app: AppId, id: &TerminalId, issued_at: Option<u64>) -> u64 {

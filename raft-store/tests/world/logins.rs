@@ -7,7 +7,7 @@ use cluster_proto::{
         CLIENT_ID, LoginApp, LoginChange, LoginMethod, LoginStep, RevocationList, Secret, StepOptions,
         TopicAction, TopicRule, User,
     },
-    owner::{Claimant, IdSharing, Login, Owner, Registration},
+    owner::{Claimant, IdSharing, Login, Owner, Registration, Subject},
 };
 use raft_store::CommandBody;
 
@@ -72,7 +72,15 @@ pub(crate) fn login(app: AppId, id: &str, user: &str, registration: Registration
     };
     let claimant =
         Claimant::User { realm: "passwd".to_owned(), name: user.to_owned(), sharing: IdSharing::None };
-    let login = Login { app, terminal, tag_keys: Vec::new(), registration, claimant, is_token: false };
+    let login = Login {
+        app,
+        terminal,
+        tag_keys: Vec::new(),
+        registration,
+        claimant,
+        subject: Subject::Person(user.to_owned()),
+        is_token: false,
+    };
     LoginChange::Admit { login: Box::new(login), is_connected: false }
 }
 

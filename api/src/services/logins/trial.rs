@@ -103,6 +103,11 @@ impl Services {
 
     fn admitted(&self, logins: &Logins, identity: &Identity) -> admin::TestLoginResponse {
         let Identity { app, terminal: NewTerminal { id, tags, alias }, issued_at, .. } = identity;
+        if self.tables.may_be_of_former_user(&identity.to_login()) {
+            let why = "this login proves neither the current user nor the device";
+            let advice = "sign its user in, or add the step with --user-claim or --alias";
+            return said("deny", &format!("users sign in on terminal {id}, and {why}: {advice}"));
+        }
         if self.tables.login_admitted_since(&identity.to_login(), *issued_at).is_none() {
             let advice = if issued_at.is_some() {
                 "the terminal needs a newer credential"
