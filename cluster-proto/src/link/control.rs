@@ -222,6 +222,10 @@ pub enum LeaderControl {
     /// Like [`super::Deliver::Withdraw`], for reported pushes whose withdrawal the edge may have missed. Precedes
     /// [`Self::Resumed`], after which the edge would write them. Needs [`Level::V0_3`].
     Withdrawn(Vec<(PushId, TerminalSet)>),
+    /// The default app has had a sign-out, which revokes by date. So the edge must ask for the date of each client
+    /// certificate with [`crate::login::LoginAsk::AdmitLogin`]. On a new link it precedes [`Self::Keys`]. Needs
+    /// [`Level::V0_3`].
+    HasSignOuts,
 }
 
 /// The counters that `$SYS` shows: of one edge since it started, or of all linked edges together.

@@ -41,7 +41,8 @@ pub enum SessionRequestBody {
     },
     /// Requests the retained messages for a new subscription.
     Retained(RetainedAsk),
-    /// Requests data that a login needs. Sent only to a leader that has sent [`super::LeaderControl::Logins`].
+    /// Requests data that a login needs. Sent only to a leader that has sent [`super::LeaderControl::Logins`] or
+    /// [`super::LeaderControl::HasSignOuts`].
     Login(Box<LoginAsk>),
     /// Like [`super::EdgeControl::Filters`], but no later request can overtake it. It gets no reply. Needs
     /// [`crate::Level::V0_3`].

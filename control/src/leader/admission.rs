@@ -89,6 +89,10 @@ fn check_owner(cx: &mut Context, roster: &Roster, admission: Admission, login: L
     if is_recorded && before == after && (before.is_some() || login.registration == Registration::Keep) {
         return admit(cx, &admission);
     }
+    // Without login steps this is a client certificate, and there is no user who could take its id.
+    if login.registration == Registration::Keep && cx.tables.logins().steps.is_empty() {
+        return admit(cx, &admission);
+    }
     let bound = roster.bound_as(&cx.tables, app, id).map(|(_, binding)| binding);
     if let Some(binding) = bound
         && before.map(|attributes| attributes.alias) != after.map(|attributes| attributes.alias)

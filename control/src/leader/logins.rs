@@ -25,13 +25,19 @@ pub(super) struct SentToEdges {
     counts: LoginCounts,
     apps: Vec<(AppId, String)>,
     is_paused: bool,
+    has_sign_outs: bool,
 }
 
 impl SentToEdges {
     pub(super) fn new(tables: &Tables) -> Self {
         let counts = tables.login_counts();
         let apps = if counts.changes > 0 { tables.apps() } else { Vec::new() };
-        Self { counts, apps, is_paused: counts.changes > 0 && tables.is_outbound_paused() }
+        Self {
+            counts,
+            apps,
+            is_paused: counts.changes > 0 && tables.is_outbound_paused(),
+            has_sign_outs: tables.has_sign_outs(AppId::DEFAULT),
+        }
     }
 
     /// Tells these links what has changed.
@@ -49,6 +55,9 @@ impl SentToEdges {
                 cx.out.deliver(link, Deliver::Logins(logins, cx.tables.apps()));
             } else if has_changed {
                 tell_logins(cx, link, level);
+            }
+            if self.has_sign_outs && !before.has_sign_outs && level >= Level::V0_3 {
+                cx.out.control(link, LeaderControl::HasSignOuts);
             }
             if before.counts.voided != self.counts.voided {
                 cx.out.control(link, LeaderControl::UsersVoided(self.counts.voided));
@@ -88,6 +97,9 @@ impl SentToEdges {
 
 /// On a new link, before the keys, without which an edge lets nobody in.
 pub(super) fn welcome(cx: &mut Context, link: LinkId, level: Level) {
+    if level >= Level::V0_3 && cx.tables.has_sign_outs(AppId::DEFAULT) {
+        cx.out.control(link, LeaderControl::HasSignOuts);
+    }
     let counts = cx.tables.login_counts();
     if counts == LoginCounts::default() || level < Level::V0_2 {
         return;

@@ -216,7 +216,10 @@ impl Leader {
                 self.follow_pause();
             }
             Event::Deleted(app, terminals) => self.unbinder().terminals_deleted(app, terminals),
-            Event::SignedOut(terminals) => self.unbinder().signed_out(&terminals),
+            Event::SignedOut(terminals) => {
+                self.logins.follow(cx, edges.welcome_links());
+                self.unbinder().signed_out(&terminals);
+            }
             Event::CredentialsUnknown => edges.close_all(&mut cx.out),
             Event::Applied(token, result) => self.applied(token, result),
             Event::Confirmed(at_ms) => self.cluster.confirmed(at_ms),

@@ -401,6 +401,7 @@ impl Linked {
                     cx.ports.push_all(|| ToShard::DroppingAppsChanged);
                 }
             }
+            LeaderControl::HasSignOuts => self.logins.sign_outs_told(cx),
             LeaderControl::StepOptions(options) => self.logins.options = options,
             LeaderControl::RecentlyVoided(serials) => logins::void_users(cx, serials),
             LeaderControl::UsersVoided(count) => cx.shared.logins.follow_voided(count),

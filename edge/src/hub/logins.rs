@@ -18,8 +18,10 @@ use crate::{logins::Question, messages::ToShard};
 pub(super) struct LoginAsks {
     /// By request.
     under_way: HashMap<u64, oneshot::Sender<Result<LoginAnswer, RefuseReason>>>,
-    /// Whether the leader has sent a policy. Only then can it be asked.
+    /// Whether the leader has sent a policy.
     has_policy: bool,
+    /// Whether the leader has reported sign-outs. It can be asked only after that or a policy.
+    has_sign_outs: bool,
     /// The options of the policy that the leader sends next.
     pub(super) options: OptionsByStep,
 }
@@ -42,8 +44,14 @@ impl LoginAsks {
         apply(cx, logins, &options, apps);
     }
 
+    pub(super) fn sign_outs_told(&mut self, cx: &Context) {
+        self.has_sign_outs = true;
+        cx.shared.logins.set_has_sign_outs(true);
+    }
+
     /// The keys follow the policy. If there was none, the cluster has no login steps or rules.
     pub(super) fn keys_told(&self, cx: &mut Context) {
+        cx.shared.logins.set_has_sign_outs(self.has_sign_outs);
         if !self.has_policy {
             apply(cx, Logins::default(), &OptionsByStep::default(), Vec::new());
             cx.shared.logins.follow_voided(0);
@@ -54,7 +62,7 @@ impl LoginAsks {
         let Some(level) = link.level() else { return };
         if level < Level::V0_3 && matches!(ask, LoginAsk::KnownElsewhere(..)) {
             let _ = answer.send(Ok(LoginAnswer::KnownElsewhere(false)));
-        } else if self.has_policy
+        } else if (self.has_policy || self.has_sign_outs)
             && let Some(request) = link.machine.request(SessionRequestBody::Login(Box::new(ask.at(level))))
         {
             self.under_way.insert(request, answer);

@@ -441,6 +441,7 @@ impl Hub {
             | LeaderControl::SubscriptionQuotas(_)
             | LeaderControl::DroppingApps(_)
             | LeaderControl::StepOptions(_)
+            | LeaderControl::HasSignOuts
             | LeaderControl::RecentlyVoided(_)
             | LeaderControl::UsersVoided(_)
             | LeaderControl::Welcome(_)

@@ -15,7 +15,10 @@ mod worker;
 
 use std::{
     collections::{HashMap, HashSet},
-    sync::{Arc, OnceLock},
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 use arc_swap::{ArcSwap, Guard};
@@ -42,6 +45,7 @@ pub(crate) struct Logins {
     voided: watch::Sender<Option<u64>>,
     /// Whether a leader has told the policy. Until then nobody is let in.
     is_told: watch::Sender<bool>,
+    has_sign_outs: AtomicBool,
     login_worker: OnceLock<LoginWorker>,
 }
 
@@ -96,21 +100,29 @@ impl Logins {
         concerns.then_some(changed)
     }
 
+    pub(crate) fn set_has_sign_outs(&self, has_sign_outs: bool) {
+        self.has_sign_outs.store(has_sign_outs, Ordering::Relaxed);
+    }
+
+    /// Whether this is a client certificate that the leader must admit: to record that the terminal has proven its id, so
+    /// that no user of a step can take it, or to date it after a sign-out.
+    pub(crate) fn needs_admission(&self, grant: &Grant) -> bool {
+        is_by_certificate(grant)
+            && (self.has_sign_outs.load(Ordering::Relaxed) || self.policy().chain.ids().next().is_some())
+    }
+
     pub(crate) fn follow_voided(&self, count: u64) {
         self.voided.send_replace(Some(count));
     }
 }
 
+fn is_by_certificate(grant: &Grant) -> bool {
+    grant.login.is_none() && grant.no.is_none() && grant.credential_issued_at != 0
+}
+
 impl Policy {
     pub(crate) fn is_revoked(&self, shown: Option<&Shown>) -> bool {
         shown.is_some_and(|shown| login::certificate::is_revoked(&self.revoked, &shown.marks))
-    }
-
-    /// Whether the leader must record that the terminal has proven its id, so that no user of a step can take it.
-    pub(crate) fn must_record_owner(&self, grant: &Grant) -> bool {
-        let is_by_certificate =
-            grant.login.is_none() && grant.no.is_none() && grant.credential_issued_at != 0;
-        is_by_certificate && self.chain.ids().next().is_some()
     }
 
     /// Whether [`Self::apply_rules`] needs the terminal's own.

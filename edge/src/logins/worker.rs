@@ -20,7 +20,7 @@ use tokio::{
     time::timeout,
 };
 
-use super::{Logins, Policy, Question, leader::Leader, voided};
+use super::{Logins, Policy, Question, is_by_certificate, leader::Leader, voided};
 use crate::{
     clock,
     log_limiter::LogLimiter,
@@ -138,7 +138,7 @@ impl Decider {
         let app = grant.app;
         let issued_at = Some(grant.credential_issued_at);
         let terminal = NewTerminal { id: grant.terminal.clone(), tags: None, alias: None };
-        if job.purpose == Purpose::Connect && policy.must_record_owner(&grant) {
+        if job.purpose == Purpose::Connect && is_by_certificate(&grant) {
             let registration = Registration::Keep;
             let claimant = Claimant::Proven;
             let login = Login {

@@ -118,7 +118,8 @@ impl<T: Transport> Shard<T> {
         let attempt =
             attempt.filter(|attempt| !is_told || policy.chain.asks(attempt.listener, &attempt.client_id));
         let needs_leader = |grant: &Grant| {
-            policy.needs_attributes(grant) || (purpose == Purpose::Connect && policy.must_record_owner(grant))
+            policy.needs_attributes(grant)
+                || (purpose == Purpose::Connect && self.shared.logins.needs_admission(grant))
         };
         if is_told && attempt.is_none() && !own.as_ref().is_ok_and(needs_leader) {
             own.iter_mut().for_each(|grant| policy.apply_rules(grant, &Attributes::default()));

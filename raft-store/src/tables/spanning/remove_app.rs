@@ -193,6 +193,7 @@ fn finish(txn: &mut Txn<'_>, app: AppId, name: &str) -> Result<Applied, StoreErr
         txn.delete(keys::app_has_quiet_hours(app));
         txn.delete(keys::dropping_app(app));
         txn.delete(keys::alias_change_logs_out(app));
+        txn.delete(keys::has_sign_outs(app));
         revocations::forget_app(txn, app)?;
         webhooks::remove(txn, app, Feed::Fallback)?;
         txn.delete(keys::next_hand_over(app));

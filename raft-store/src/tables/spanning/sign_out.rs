@@ -41,6 +41,7 @@ pub(super) fn end_access(txn: &mut Txn<'_>, no: TerminalNo) -> Result<(), StoreE
     let before = txn.read::<u64>(&keys::revoked(app, &id))?.unwrap_or(0);
     let device_revoked_until = row.device_revoked_until.or(Some(before));
     txn.put(keys::revoked(app, &id), &issued_until);
+    txn.put(keys::has_sign_outs(app), &());
     let is_signed_out = attributes.alias.is_none();
     txn.put(keys::sign_in(no), &SignInRow { issued_at: None, is_signed_out, device_revoked_until, ..row });
     wake_address::forget(txn, app, no)?;

@@ -6,7 +6,12 @@ use cluster_proto::{AppId, TerminalId, TerminalNo, sign_in::SignInRow};
 
 use crate::tables::{
     Tables,
-    storage::{db::read, error::StoreError, keys, view::View},
+    storage::{
+        db::{Read as _, read},
+        error::StoreError,
+        keys,
+        view::View,
+    },
 };
 
 /// Whether a terminal may be connected.
@@ -26,6 +31,11 @@ impl Tables {
     /// Credentials of the terminal issued at or before this, seconds since the epoch, are void.
     pub fn revoked_until(&self, app: AppId, id: &TerminalId) -> u64 {
         self.ask(|view| revoked_until(view, app, id))
+    }
+
+    /// Returns whether a change of user has ever revoked credentials in this app.
+    pub fn has_sign_outs(&self, app: AppId) -> bool {
+        self.ask(|view| Ok(view.get(&keys::has_sign_outs(app))?.is_some()))
     }
 
     /// Returns whether nothing but sign-outs has revoked a credential of this date.

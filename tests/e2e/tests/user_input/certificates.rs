@@ -126,6 +126,18 @@ fn a_terminal_that_comes_with_a_certificate_can_be_locked_out() {
 }
 
 #[test]
+fn the_certificate_of_a_device_outlasts_a_sign_out_but_not_a_revocation() {
+    let site = Site::new();
+    site.issue("tv", LONG);
+    site.nodes.command(&["terminal", "sign-in", "tv", "--user", "ada"]);
+    eventually("the edge knows of the sign-in", || site.is_let_in());
+    site.nodes.command(&["terminal", "sign-out", "tv"]);
+    assert!(site.is_let_in());
+    site.nodes.command(&["terminal", "revoke", "tv"]);
+    assert!(!site.is_let_in());
+}
+
+#[test]
 fn the_connection_of_a_terminal_ends_with_its_certificate() {
     let site = Site::new();
     site.nodes.command(&["terminal", "register", "tv"]);

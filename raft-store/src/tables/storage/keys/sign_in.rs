@@ -14,6 +14,11 @@ pub(crate) fn sign_in(no: TerminalNo) -> Key {
     Builder::new(tag::SIGN_IN).u8(1).u32(no.0).done()
 }
 
+/// (app): a change of user has revoked credentials in this app.
+pub(crate) fn has_sign_outs(app: AppId) -> Key {
+    Builder::new(tag::SIGN_IN).u8(2).u32(app.0).done()
+}
+
 /// (app, alias) → the pushes that wait or have waited for this user's next device, in id order.
 pub(crate) fn waiting_for_device(app: AppId, alias: &str) -> Key {
     Builder::new(tag::WAITING_FOR_DEVICE).u32(app.0).tail(alias)
