@@ -378,8 +378,6 @@ pub enum LoginChange {
     Admit {
         /// The login to record.
         login: Box<Login>,
-        /// Whether the terminal has a connection, which may hold pushes for the alias that it loses.
-        is_connected: bool,
     },
     /// Sets the owners of those of these terminals that have none.
     AddOwners(AppId, Vec<(TerminalId, Owner)>),

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{AppId, TerminalId, profile::ProfileChange};
+use crate::{AppId, PushId, TerminalId, TerminalNo, TerminalSet, profile::ProfileChange};
 
 /// The most pushes that wait for one user's next device. Apply depends on this.
 pub const WAITING_PER_USER_MAX: usize = 100;
@@ -48,8 +48,6 @@ pub struct SignIn {
     pub profile: ProfileChange,
     /// The caller's time at its first attempt, which reveals a delayed call.
     pub requested_at_ms: Option<u64>,
-    /// Whether the terminal is connected, so that its released pushes may have arrived.
-    pub is_connected: bool,
 }
 
 /// Removes everything of a user from a terminal.
@@ -63,8 +61,33 @@ pub struct SignOut {
     pub user: Option<String>,
     /// As in [`SignIn::requested_at_ms`].
     pub requested_at_ms: Option<u64>,
-    /// As in [`SignIn::is_connected`].
-    pub is_connected: bool,
+}
+
+/// The pushes that the leader has handed out to terminals whose users are about to change.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HandedPushes {
+    /// The terminals that this describes.
+    pub terminals: TerminalSet,
+    /// The list is complete up to this id. Any later push may have been handed out.
+    pub upto: PushId,
+    /// The terminals that may have each push, sorted by the id under which it was dispatched.
+    pub pushes: Vec<(PushId, TerminalSet)>,
+}
+
+impl HandedPushes {
+    /// Says that these terminals may have any push.
+    pub fn unknown(terminals: TerminalSet) -> Self {
+        Self { terminals, upto: PushId(0), pushes: Vec::new() }
+    }
+
+    /// Returns whether one of the terminals may have the push that is dispatched as `id`.
+    pub fn may_have(&self, no: TerminalNo, id: PushId) -> bool {
+        id > self.upto
+            || self
+                .pushes
+                .binary_search_by_key(&id, |(id, _)| *id)
+                .is_ok_and(|at| self.pushes[at].1.contains(no))
+    }
 }
 
 /// What is kept of a terminal's sign-ins.

@@ -212,7 +212,13 @@ impl Actor {
                     self.handle_all(events.drain(..));
                 }
                 1.. = self.effects.recv_many(&mut effects, EVENTS_PER_TURN) => self.effects(&mut effects).await,
-                Some(question) = self.questions.recv() => self.ask(question),
+                Some(question) = self.questions.recv() => {
+                    if matches!(question, Question::ChangeUsers(..)) {
+                        // A push that is not dispatched yet would count as sent.
+                        self.take_queued_effects(&mut effects).await;
+                    }
+                    self.ask(question);
+                }
                 answers = next_answers(&mut self.leading) => self.answered(answers),
                 _ = tick.tick() => {
                     if self.leading.is_none() {

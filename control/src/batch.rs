@@ -41,6 +41,9 @@ fn size(body: &CommandBody) -> usize {
             512 + revocations.len() * 32
         }
         CommandBody::AfterExchange(_, body) => size(body),
+        CommandBody::WithHanded(handed, body) => {
+            size(body) + handed.pushes.iter().map(|(_, set)| 8 + set.serialized_size()).sum::<usize>()
+        }
         CommandBody::AcceptPush(accept) => accept.message.size(),
         CommandBody::Events(EventChange::Publish(_, accept)) => 256 + accept.message.size(),
         CommandBody::Events(EventChange::Record(_, Witnessed::Published(message))) => 256 + message.size(),

@@ -2,9 +2,10 @@
 
 use cluster_proto::{
     AppId, NodeId, PushId, TerminalId, TerminalNo, TerminalSet, audit::Act, link::UnbindReason,
+    sign_in::HandedPushes,
 };
 use net::{live_trace::LiveTraces, tokens::Keyring};
-use raft_store::{Applied, ControlGroup, Effect, Leadership, ProposeError};
+use raft_store::{Applied, Command, CommandBody, ControlGroup, Effect, Leadership, ProposeError, Proposed};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::{
@@ -95,6 +96,18 @@ impl ControlHandle {
     /// Takes pushes from one terminal; its edge stops those that it has not written yet.
     pub async fn log_out(&self, no: TerminalNo, pushes: Vec<PushId>) -> Result<Applied, ProposeError> {
         self.take_back(|reply| Question::LogOut(no, pushes, reply)).await
+    }
+
+    /// Queues a command that may change the users of these terminals, with the list of the pushes in flight to them.
+    pub async fn change_users(&self, terminals: TerminalSet, mut body: CommandBody) -> Proposed {
+        // The leader keeps the list complete until a command that is queued before this channel closes has been applied.
+        let (proposing, _open) = oneshot::channel();
+        if !terminals.is_empty() {
+            let handed = self.ask(|reply| Question::ChangeUsers(terminals.clone(), proposing, reply)).await;
+            let handed = handed.unwrap_or_else(|| HandedPushes::unknown(terminals));
+            body = CommandBody::WithHanded(Box::new(handed), Box::new(body));
+        }
+        self.group.propose_all(&[Command::own(body)])
     }
 
     async fn take_back(

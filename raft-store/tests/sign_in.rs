@@ -284,7 +284,7 @@ fn a_login_that_changes_the_alias_revokes_only_the_previous_user() {
     store.apply(command(SignInChange::SetAliasChange { app: APP, logs_out: true }));
     let date = enter(&mut store, "ada");
     let tokens = [Some("bob"), Some("ada"), None].map(|alias| login(alias, true));
-    let admit = LoginChange::Admit { login: Box::new(tokens[0].clone()), is_connected: false };
+    let admit = LoginChange::Admit { login: Box::new(tokens[0].clone()) };
     let applied = store.apply(CommandBody::Login(admit));
     assert!(matches!(applied, Applied::SignedIn { issued_at, .. } if is_valid(&store, issued_at)));
     assert!(!is_valid(&store, date));
@@ -349,7 +349,7 @@ fn a_personal_password_does_not_outlast_its_user() {
 fn a_login_inherits_nothing_from_a_signed_in_user_even_by_default() {
     let mut store = store();
     let (issued_at, pushes) = used_by_ada(&mut store);
-    let admit = LoginChange::Admit { login: Box::new(login(Some("bob"), false)), is_connected: false };
+    let admit = LoginChange::Admit { login: Box::new(login(Some("bob"), false)) };
     store.apply(CommandBody::Login(admit));
     assert_eq!(pushes.map(|push| store.tables.state_of(push, BOX)), [LOGGED_OUT; 4]);
     assert!(!is_valid(&store, issued_at) && store.tables.session(BOX).is_none());

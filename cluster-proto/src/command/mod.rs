@@ -486,6 +486,8 @@ pub enum CommandBody {
     Wake(crate::wake::WakeChange),
     /// Changes a fallback webhook, or hands terminals over to it.
     Fallback(fallback::FallbackChange),
+    /// Applies a command that may sign users out, with what decides whether their pushes count as sent or as dropped.
+    WithHanded(Box<crate::sign_in::HandedPushes>, Box<CommandBody>),
 }
 
 impl CommandBody {
@@ -561,7 +563,7 @@ impl CommandBody {
                 Feed::Fallback => Level::V0_3,
             },
             Self::AcceptPush(push) => push.since(),
-            Self::AfterExchange(_, body) => body.since().max(Level::V0_3),
+            Self::AfterExchange(_, body) | Self::WithHanded(_, body) => body.since().max(Level::V0_3),
             Self::AcceptBundle(bundle) => {
                 bundle.pushes.heads().map(|push| push.audience.since()).fold(Level::V0_3, Level::max)
             }

@@ -2,12 +2,13 @@
 //! terminal's owner, and returns the terminal's attributes (tags and alias).
 
 use cluster_proto::{
-    AppId, TerminalId,
+    AppId, TerminalId, TerminalSet,
     command::TerminalChange,
     link::{RefuseReason, SessionReplyBody, UnbindReason},
     login::{LoginAnswer, LoginAsk, LoginChange},
     owner::{Login, Registration, UNUSED_OWNER_KEPT_MS},
     rows::Attributes,
+    sign_in::HandedPushes,
 };
 use raft_store::{Applied, Command, CommandBody, Refusal, Tables};
 
@@ -19,7 +20,15 @@ use super::{
     roster::Roster,
 };
 
-pub(super) fn ask(cx: &mut Context, roster: &Roster, link: LinkId, request: u64, ask: LoginAsk) {
+/// `begin_change` is called if the login changes its terminal's user.
+pub(super) fn ask(
+    cx: &mut Context,
+    roster: &Roster,
+    link: LinkId,
+    request: u64,
+    ask: LoginAsk,
+    begin_change: impl FnOnce(&Context, TerminalSet) -> HandedPushes,
+) {
     let admission = |tables: &Tables, app, terminal: &TerminalId, admitted_since: Option<u64>| {
         let issued_at = admitted_since?;
         let admission = Admission { link, request, app, terminal: terminal.clone(), issued_at };
@@ -59,7 +68,7 @@ pub(super) fn ask(cx: &mut Context, roster: &Roster, link: LinkId, request: u64,
                     cx.out.refuse(link, request, RefuseReason::NotAuthorized);
                 }
                 None => refuse(cx, login.app, &login.terminal.id, issued_at),
-                Some(admission) => check_owner(cx, roster, admission, login),
+                Some(admission) => check_owner(cx, roster, admission, login, begin_change),
             }
         }
     }
@@ -72,7 +81,13 @@ fn is_of_another(tables: &Tables, login: &Login) -> bool {
 }
 
 /// Writes to the log only if the login changes something.
-fn check_owner(cx: &mut Context, roster: &Roster, admission: Admission, login: Login) {
+fn check_owner(
+    cx: &mut Context,
+    roster: &Roster,
+    admission: Admission,
+    login: Login,
+    begin_change: impl FnOnce(&Context, TerminalSet) -> HandedPushes,
+) {
     let app = login.app;
     let id = &login.terminal.id;
     let row = cx.tables.owner(app, id);
@@ -93,15 +108,16 @@ fn check_owner(cx: &mut Context, roster: &Roster, admission: Admission, login: L
     if login.registration == Registration::Keep && cx.tables.logins().steps.is_empty() {
         return admit(cx, &admission);
     }
-    let bound = roster.bound_as(&cx.tables, app, id).map(|(_, binding)| binding);
-    if let Some(binding) = bound
-        && before.map(|attributes| attributes.alias) != after.map(|attributes| attributes.alias)
-    {
+    let changes_user = before.map(|attributes| attributes.alias) != after.map(|attributes| attributes.alias);
+    let changed = cx.tables.terminal_no(app, id).filter(|_| changes_user);
+    if changes_user && let Some((_, binding)) = roster.bound_as(&cx.tables, app, id) {
         // The connection may have queued pushes for the old alias, and may be the one that renews its token.
         roster.shut_out(&mut cx.out, id, binding, UnbindReason::TakenOver);
     }
-    let is_connected = bound.is_some() || !roster.edges.all_live();
-    let body = CommandBody::Login(LoginChange::Admit { login: Box::new(login), is_connected });
+    let mut body = CommandBody::Login(LoginChange::Admit { login: Box::new(login) });
+    if let Some(no) = changed {
+        body = CommandBody::WithHanded(Box::new(begin_change(cx, TerminalSet::one(no))), Box::new(body));
+    }
     cx.out.propose(Command::own(body), Waiting::Registered(admission));
 }
 

@@ -9,6 +9,7 @@ use cluster_proto::{
         Committed, Deliver, DirectPushes, EdgeControl, Hello, LeaderControl, Order, Publish, Published,
         Receipts, SessionReply, SessionRequest, Transient, UnbindReason,
     },
+    sign_in::HandedPushes,
 };
 use raft_store::{
     Applied, Command, Effect, ProposeError,
@@ -148,6 +149,9 @@ pub enum Question {
     Cancel(AppId, PushId, Option<Box<Act>>, oneshot::Sender<Answer>),
     /// Take these pushes from this terminal.
     LogOut(TerminalNo, Vec<PushId>, oneshot::Sender<Answer>),
+    /// Which pushes may these terminals have? The caller closes the first channel once it has queued the command that
+    /// changes their users.
+    ChangeUsers(TerminalSet, oneshot::Sender<()>, oneshot::Sender<HandedPushes>),
     /// Where is this terminal, and may it hold this push?
     Holding(AppId, TerminalId, PushId, oneshot::Sender<Holding>),
     /// Charge a push to an app; else, for how many milliseconds it must wait.

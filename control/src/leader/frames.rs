@@ -1,9 +1,11 @@
 //! Routes the frames that edges send.
 
 use cluster_proto::link::{EdgeControl, Publish, RefuseReason, SessionRequest, SessionRequestBody};
+use tokio::sync::oneshot;
 
 use super::{
     Leader, LinkId, admission,
+    in_flight::InFlightPushes,
     pull::{self, Pull},
     resume::Restoring,
 };
@@ -89,7 +91,14 @@ impl Leader {
                     self.relay.update(cx, &roster.edges, node, delta);
                 }
             }
-            SessionRequestBody::Login(ask) => admission::ask(cx, roster, link, request, *ask),
+            SessionRequestBody::Login(ask) => {
+                let flight = InFlightPushes::new(roster, &mut self.handed, &mut self.shares);
+                admission::ask(cx, roster, link, request, *ask, |cx, terminals| {
+                    // The channel is closed at once, because the command is proposed in this turn.
+                    let (proposing, _) = oneshot::channel();
+                    self.withheld.user_changes.begin(cx, &flight, self.dispatch.last(), terminals, proposing)
+                });
+            }
             SessionRequestBody::Lookup(lookup) => self.lookups.serve(cx, roster, link, lookup),
             // The link passes these to `crate::inbox` instead.
             SessionRequestBody::Inbox(_) => cx.out.refuse(link, request, RefuseReason::Unavailable),

@@ -73,6 +73,7 @@ mod timings;
 mod unbind;
 mod unregistered;
 mod upkeep;
+mod user_changes;
 mod withheld;
 
 use cluster_proto::{
@@ -336,6 +337,10 @@ impl Leader {
             Waiting::LoggedOut(out) => {
                 self.recaller().logged_out(out, result).into_iter().for_each(|push| self.decided(push));
             }
+            Waiting::UsersChanged(changes) => {
+                let released = self.withheld.user_changes.end(&changes);
+                self.pulls.take_waiting(&released).into_iter().for_each(|pull| self.pull(pull));
+            }
             Waiting::Collapsed(by) => self.collapsed(by, &result),
             Waiting::Dropped(drops) => drops.into_iter().for_each(|drop| self.dropped(drop, result.is_ok())),
             Waiting::Seen(day, terminals) => match self.roster.seen.recorded(day, terminals, &result) {
@@ -359,6 +364,7 @@ impl Leader {
         self.follow_pause();
         let Self { cx, roster, .. } = self;
         cx.out.retry_failed();
+        self.withheld.user_changes.tick(cx);
         roster.edges.end_lost(cx);
         self.binds.expire_waits(now);
         self.postponed.tick();

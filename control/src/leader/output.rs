@@ -38,6 +38,8 @@ pub(super) enum Waiting {
     /// A recall for which nobody waits.
     Recalled(PushId),
     LoggedOut(LoggingOut),
+    /// The terminals of each change of user that precedes this proposal.
+    UsersChanged(Vec<TerminalSet>),
     /// A part of what this push replaces.
     Collapsed(PushId),
     /// Who was seen on this day.

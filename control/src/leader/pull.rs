@@ -210,6 +210,11 @@ impl Pulls {
         !self.long.is_empty() || !self.queued.is_empty()
     }
 
+    /// Returns the pulls of these terminals that wait for a withheld push.
+    pub(super) fn take_waiting(&mut self, terminals: &TerminalSet) -> Vec<Pull> {
+        self.waiting.extract_if(.., |(_, no), _| terminals.contains(*no)).map(|(_, pull)| pull).collect()
+    }
+
     /// It is decided whether `push` is taken back: answers the pulls that came to it.
     pub(super) fn decided(&mut self, push: PushId) -> Vec<Pull> {
         let waiting = self.waiting.range((push, TerminalNo(0))..=(push, TerminalNo(u32::MAX)));

@@ -37,6 +37,10 @@ impl Leader {
             }
             Question::SeenAtInbox(no) => self.roster.seen.note(no),
             Question::LogOut(no, pushes, reply) => self.recaller().log_out(no, pushes, reply),
+            Question::ChangeUsers(terminals, proposing, reply) => {
+                let changes = &mut self.withheld.user_changes;
+                let _ = reply.send(changes.begin(cx, &flight, self.dispatch.last(), terminals, proposing));
+            }
             Question::Holding(app, terminal, push, reply) => {
                 let _ = reply.send(flight.holding(&cx.tables, app, &terminal, push));
             }

@@ -1,5 +1,5 @@
 //! Tracks the pushes that must not be sent while a command that settles them is being committed: a recall, a collapse, a
-//! logout or a [drop](super::drops).
+//! logout, a [change of user](super::user_changes) or a [drop](super::drops).
 //!
 //! Such a command depends on which terminals have the push in flight. It stays correct only if no other terminal gets the
 //! push between proposing the command and learning its outcome.
@@ -8,6 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_proto::{PushId, TerminalNo, TerminalSet, link::Receipt};
 use raft_store::tables::OwedRow;
+
+use super::user_changes::UserChanges;
 
 /// Older pushes, and from whom a newer one takes each back.
 pub(super) type Replaced = Vec<(PushId, TerminalSet)>;
@@ -29,12 +31,13 @@ pub(super) struct Withheld {
     log_outs: BTreeMap<TerminalNo, BTreeSet<PushId>>,
     /// By the id under which the push was dispatched.
     drops: BTreeMap<PushId, TerminalSet>,
+    pub(super) user_changes: UserChanges,
 }
 
 impl Withheld {
     /// Returns the push whose outcome must be known before `no` may be handed this row.
     pub(super) fn awaited_by(&self, row: &OwedRow, no: TerminalNo) -> Option<PushId> {
-        if self.is_from(row.of, no) {
+        if self.is_from(row.of, no) || self.user_changes.withholds(row.head.id(), no) {
             return Some(row.of);
         }
         Some(row.head.id()).filter(|push| self.drops.get(push).is_some_and(|nos| nos.contains(no)))

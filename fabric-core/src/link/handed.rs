@@ -59,6 +59,11 @@ impl Handed {
         self.pushes.get(push).is_some_and(|handed| handed.contains(no))
     }
 
+    /// All pushes in order, each with the terminals that may hold it.
+    pub fn iter(&self) -> impl Iterator<Item = (PushId, &TerminalSet)> {
+        self.pushes.iter_from(PushId(0))
+    }
+
     /// Up to `limit` pushes after `push`, in order.
     pub fn after(&self, push: PushId, limit: usize) -> Vec<PushId> {
         self.pushes.iter_from(push).map(|(id, _)| id).filter(|id| *id > push).take(limit).collect()

@@ -11,6 +11,7 @@ use cluster_proto::{
     link::{Inbound, Origin},
     receipts::Feed,
     rows::Sender,
+    sign_in::HandedPushes,
 };
 
 use super::{
@@ -130,6 +131,7 @@ fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result
         }
         CommandBody::DeleteTerminals { app, terminals } => terminals::delete(txn, app, &terminals),
         CommandBody::RecordSeen { day, terminals } => seen::record(txn, day, &terminals),
+        CommandBody::WithHanded(handed, body) => with_handed(txn, origin, handed, *body),
         CommandBody::Terminal(change) => terminal_change(txn, change),
         CommandBody::Audience(change) => audience_change(txn, change),
 
@@ -281,6 +283,19 @@ fn audited(
         }
         _ => audit::record(txn, act)?,
     }
+    Ok(answer)
+}
+
+fn with_handed(
+    txn: &mut Txn<'_>,
+    origin: Option<&Origin>,
+    handed: Box<HandedPushes>,
+    body: CommandBody,
+) -> Result<Applied, StoreError> {
+    txn.handed = Some(handed);
+    let answer = self::body(txn, origin, body)?;
+    sign_in::finish_command(txn)?;
+    txn.handed = None;
     Ok(answer)
 }
 

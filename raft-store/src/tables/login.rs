@@ -127,7 +127,7 @@ impl Tables {
 pub(super) fn change(
     txn: &mut Txn<'_>,
     change: LoginChange,
-    admit: impl FnOnce(&mut Txn<'_>, &Login, bool) -> Result<Applied, StoreError>,
+    admit: impl FnOnce(&mut Txn<'_>, &Login) -> Result<Applied, StoreError>,
 ) -> Result<Applied, StoreError> {
     if let Some(app) = app_of(&change)
         && !app::exists(txn, app)?
@@ -139,7 +139,7 @@ pub(super) fn change(
         LoginChange::SetStepWithOptions { step, before, options } => {
             set_step_with(txn, *step, before, *options)
         }
-        LoginChange::Admit { login, is_connected } => admit(txn, &login, is_connected),
+        LoginChange::Admit { login } => admit(txn, &login),
         LoginChange::AddOwners(app, all) => owners::add(txn, app, all),
         LoginChange::ProveIds(app, ids) => owners::prove(txn, app, &ids),
         LoginChange::SetOwner(app, id, owner) => owners::replace(txn, app, &id, owner),

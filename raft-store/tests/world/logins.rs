@@ -81,7 +81,7 @@ pub(crate) fn login(app: AppId, id: &str, user: &str, registration: Registration
         subject: Subject::Person(user.to_owned()),
         is_token: false,
     };
-    LoginChange::Admit { login: Box::new(login), is_connected: false }
+    LoginChange::Admit { login: Box::new(login) }
 }
 
 /// The commands about owners and options take turns.

@@ -1,10 +1,10 @@
 //! Generates sign-ins, sign-outs and pushes that wait for them.
 
 use cluster_proto::{
-    AppId, Audience, PushKind,
+    AppId, Audience, PushKind, TerminalNo, TerminalSet,
     command::{AcceptOption, AcceptPush, TerminalChange},
     profile::ProfileChange,
-    sign_in::{SignIn, SignInChange, SignOut},
+    sign_in::{HandedPushes, SignIn, SignInChange, SignOut},
 };
 use raft_store::CommandBody;
 
@@ -24,19 +24,12 @@ pub fn sign_in(user: &str, tags: &[(&str, &str)], requested_at_ms: Option<u64>) 
         tags: tags.iter().map(|&(key, value)| (key.to_owned(), value.to_owned())).collect(),
         profile: ProfileChange::default(),
         requested_at_ms,
-        is_connected: false,
     })))
 }
 
 pub fn sign_out(user: &str, requested_at_ms: Option<u64>) -> CommandBody {
     let user = Some(user.to_owned());
-    command(SignInChange::Out(SignOut {
-        app: APP,
-        terminal: id(0),
-        user,
-        requested_at_ms,
-        is_connected: false,
-    }))
+    command(SignInChange::Out(SignOut { app: APP, terminal: id(0), user, requested_at_ms }))
 }
 
 pub fn renew(user: &str) -> CommandBody {
@@ -52,7 +45,10 @@ pub fn change(turn: u64) -> CommandBody {
         0 => CommandBody::accept_push(to_user("ada"), vec![AcceptOption::WaitForDevice]),
         1 => sign_in("ada", &[("plan", "plus")], Some(turn)),
         2 => renew("ada"),
-        3 => sign_in("bob", &[], None),
+        3 => {
+            let handed = HandedPushes::unknown(TerminalSet::one(TerminalNo(1)));
+            CommandBody::WithHanded(Box::new(handed), Box::new(sign_in("bob", &[], None)))
+        }
         4 => sign_out("bob", Some(turn)),
         _ => command(SignInChange::SetAliasChange { app: APP, logs_out: turn % 12 == 5 }),
     }

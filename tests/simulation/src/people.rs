@@ -28,8 +28,6 @@ const CATEGORY: &str = "marketing";
 
 pub(crate) fn command(cx: &Context, number: usize, operation: PeopleOp) -> Option<CommandBody> {
     let sign = |change| CommandBody::Terminal(TerminalChange::SignIn(change));
-    // This only decides between `sent` and `logged-out`.
-    let is_connected = number.is_multiple_of(2);
     Some(match operation {
         PeopleOp::SignIn { terminal, user } => sign(SignInChange::In(Box::new(SignIn {
             app: APP,
@@ -38,17 +36,10 @@ pub(crate) fn command(cx: &Context, number: usize, operation: PeopleOp) -> Optio
             tags: Vec::new(),
             profile: ProfileChange::default(),
             requested_at_ms: None,
-            is_connected,
         }))),
         PeopleOp::SignOut { terminal } => {
             let terminal = message::id(terminal);
-            sign(SignInChange::Out(SignOut {
-                app: APP,
-                terminal,
-                user: None,
-                requested_at_ms: None,
-                is_connected,
-            }))
+            sign(SignInChange::Out(SignOut { app: APP, terminal, user: None, requested_at_ms: None }))
         }
         PeopleOp::SetProfile { terminal, language, zone, quiet_hours } => {
             CommandBody::Terminal(TerminalChange::UpdateProfiles {

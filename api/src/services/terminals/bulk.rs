@@ -79,7 +79,7 @@ impl Services {
         let signs_out = change.alias.is_some() && self.tables.alias_change_logs_out(app);
         let terminals = if signs_out { DELETED_AT_ONCE } else { UPDATED_AT_ONCE };
         let size = StepSize { terminals, added: cost(&change.set) + cost(&values.add) };
-        let (changed, left) = self.in_steps(act, &meant, size, "changed", body).await?;
+        let (changed, left) = self.in_steps(act, &meant, size, signs_out, "changed", body).await?;
         Ok(admin::UpdateTerminalsResponse { changed, left, warnings })
     }
 
@@ -105,7 +105,7 @@ impl Services {
         let meant = self.resolve_audience(app, audience, String::new()).await?;
         let body = |terminals| CommandBody::DeleteTerminals { app, terminals };
         let size = StepSize { terminals: DELETED_AT_ONCE, added: 0 };
-        let (deleted, _) = self.in_steps(act, &meant, size, "deleted", body).await?;
+        let (deleted, _) = self.in_steps(act, &meant, size, false, "deleted", body).await?;
         Ok(admin::DeleteTerminalsResponse { deleted })
     }
 
@@ -116,6 +116,7 @@ impl Services {
         act: Act,
         meant: &TerminalSet,
         size: StepSize,
+        signs_out: bool,
         done: &str,
         body: impl Fn(TerminalSet) -> CommandBody,
     ) -> Result<(u64, u64), Status> {
@@ -127,7 +128,8 @@ impl Services {
                 meant.bitmap().range(from.0..).take(size.terminals).map(TerminalNo).collect();
             let step = self.read_long(move |tables| first_that_fit(tables, &next, size.added)).await?;
             let Some(last) = step.bitmap().max() else { return Ok((all_changed, all_full)) };
-            let failed = match self.propose(body(step).audited(act.take())).await {
+            let leaving = if signs_out { step.clone() } else { TerminalSet::new() };
+            let failed = match self.change_users(leaving, body(step).audited(act.take())).await {
                 Ok(Applied::Changed { changed, full, next }) => {
                     all_changed += changed;
                     all_full += full;

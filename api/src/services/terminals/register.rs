@@ -5,7 +5,7 @@ use std::pin::Pin;
 
 use bytes::Bytes;
 use cluster_proto::{
-    AppId, TerminalNo,
+    AppId, TerminalNo, TerminalSet,
     admin::{self, RegisterStreamResponse, Stop},
     command::TerminalChange,
     profile::Registration,
@@ -14,7 +14,7 @@ use futures_util::{
     FutureExt as _, StreamExt as _,
     stream::{FuturesOrdered, Stream},
 };
-use raft_store::{Applied, Command, CommandBody};
+use raft_store::{Applied, CommandBody};
 use tonic::Status;
 use tonic_types::ErrorInfo;
 
@@ -98,7 +98,8 @@ impl Services {
             if terminals.is_empty() {
                 return Ok((all, registered));
             }
-            let failed = match self.propose(command(app, terminals)).await {
+            let leaving = self.signed_out_by(app, &terminals);
+            let failed = match self.change_users(leaving, command(app, terminals)).await {
                 Ok(Applied::Registered { nos, new }) => {
                     all.extend(nos);
                     registered += new;
@@ -112,6 +113,16 @@ impl Services {
                 n => status::after(&format!("the first {n} of {len} terminals are registered"), &failed),
             });
         }
+    }
+
+    /// Returns the terminals whose users these registrations may sign out.
+    fn signed_out_by(&self, app: AppId, all: &[Registration]) -> TerminalSet {
+        if !self.tables.alias_change_logs_out(app) {
+            return TerminalSet::new();
+        }
+        all.iter()
+            .filter_map(|one| self.with_other_alias(app, &one.terminal.id, one.terminal.alias.as_deref()?))
+            .collect()
     }
 
     /// Registers what a stream brings. Only a wrong beginning is an error: once something is done, the answer says how
@@ -278,9 +289,10 @@ impl Run {
             .warning
             .take()
             .or_else(|| terminals.iter().find_map(|one| spelling::of_terminal(&one.terminal)));
+        let leaving = self.services.signed_out_by(self.app, &terminals);
         // The command is encoded at once, so that no answer holds its terminals.
         let body = command(self.app, terminals);
-        let proposed = self.services.group().propose_all(&[Command::own(body)]);
+        let proposed = self.services.control.change_users(leaving, body).await;
         self.in_flight
             .push_back(Box::pin(async move { (first, len, proposed.one().await.map_err(status::propose)) }));
         match self.in_flight.next().now_or_never().flatten() {

@@ -3,7 +3,7 @@
 use std::slice;
 
 use cluster_proto::{
-    AppId, TerminalId, admin,
+    AppId, TerminalId, TerminalNo, TerminalSet, admin,
     audience::check_alias,
     audit::Act,
     command::{NewTerminal, TerminalChange},
@@ -50,6 +50,7 @@ impl Services {
         let warnings = spelling::of_terminal(&named).into_iter().collect();
 
         self.outwait_logout(app, &id).await;
+        let changed: TerminalSet = self.with_other_alias(app, &id, &user).into_iter().collect();
         let body = command(SignInChange::In(Box::new(SignIn {
             app,
             terminal: id.clone(),
@@ -57,9 +58,9 @@ impl Services {
             tags,
             profile,
             requested_at_ms: Some(asked.requested_at_ms).filter(|at_ms| *at_ms > 0),
-            is_connected: self.control.where_is(app, &id).await.is_some(),
         })));
-        let applied = self.propose_as(caller.routine("terminal.sign-in", name, &id), body).await?;
+        let act = self.kept(caller.routine("terminal.sign-in", name, &id));
+        let applied = self.change_users(changed, body.audited(act)).await?;
         let Applied::SignedIn { no, issued_at, previous, taken } = applied else {
             return Err(status::unexpected(&applied));
         };
@@ -94,13 +95,13 @@ impl Services {
             app,
             user,
             requested_at_ms: Some(requested_at_ms).filter(|at_ms| *at_ms > 0),
-            is_connected: self.control.where_is(app, &id).await.is_some(),
             terminal: id.clone(),
         }));
         // A deleted terminal keeps its revocation, which tells it from a misspelt id.
         let is_known =
             || self.tables.terminal_no(app, &id).is_some() || self.tables.revoked_until(app, &id) > 0;
-        match self.propose_as(act, body).await? {
+        let changed: TerminalSet = self.tables.terminal_no(app, &id).into_iter().collect();
+        match self.change_users(changed, body.audited(self.kept(act))).await? {
             Applied::SignedOut { taken } => Ok(admin::SignOutResponse { signed_out: true, taken }),
             Applied::Done if is_known() => Ok(admin::SignOutResponse::default()),
             Applied::Done => Err(status::no_terminal(&id)),
@@ -124,6 +125,21 @@ impl Services {
         };
         let issuer = self.credential_issuer(app, name, grant).await?;
         issuer.credential(id, no, issued_at).map_err(|error| status::issue(&error))
+    }
+
+    /// Proposes a command that may sign out the users of these terminals.
+    pub(super) async fn change_users(
+        &self,
+        terminals: TerminalSet,
+        body: CommandBody,
+    ) -> Result<Applied, Status> {
+        self.control.change_users(terminals, body).await.one().await.map_err(status::propose)
+    }
+
+    /// Returns the number of a terminal, unless it has this alias already.
+    pub(super) fn with_other_alias(&self, app: AppId, id: &TerminalId, alias: &str) -> Option<TerminalNo> {
+        let terminal = self.tables.terminal_by_id(app, id)?;
+        (terminal.alias.unwrap_or_default() != alias).then_some(terminal.no)
     }
 
     async fn outwait_logout(&self, app: AppId, id: &TerminalId) {

@@ -25,6 +25,7 @@ mod retained;
 mod settle;
 mod shares;
 mod unknown_outcome;
+mod user_changes;
 mod wakes;
 mod world;
 

@@ -342,3 +342,18 @@ fn an_opt_out_at_night_still_counts_after_the_quiet_hours_are_removed() {
     assert_eq!(rewound(&mut w, phone.link), 1);
     assert_eq!(pull_after(&mut w, &phone, PushId(0)), Some(vec![order, forced]));
 }
+
+#[test]
+fn a_held_push_that_is_replaced_or_recalled_does_not_count_as_sent() {
+    let (mut w, phone) = with_phone();
+    begin_night(&mut w);
+    let [replaced, recalled] = [(); 2].map(|()| {
+        let mut push = lasting(Audience::All, false);
+        push.options.collapse_key = Some("cart".to_owned());
+        w.apply(CommandBody::AcceptPush(push));
+        w.tables.applied().last_push
+    });
+    w.event(Event::Ask(Question::Cancel(APP, recalled, None, oneshot::channel().0)));
+    assert!(w.state_has(replaced, State::Collapsed, phone.no()));
+    assert!(w.state_has(recalled, State::Cancelled, phone.no()));
+}

@@ -3,7 +3,9 @@
 
 use std::collections::BTreeSet;
 
-use cluster_proto::{DropReason, PushId, State, TerminalNo, TerminalSet};
+use cluster_proto::{
+    DropReason, PushId, State, TerminalNo, TerminalSet, last_connection::LastConnection, rows::SessionRow,
+};
 use roaring::RoaringBitmap;
 
 use super::{abandon, provenance, sets::PushSets};
@@ -55,23 +57,32 @@ pub(crate) fn pending_for(
 
 /// Takes the pushes that [`pending_for`] finds, and returns their number. An unreleased push to `all` stays, because it is
 /// meant for the next user just as much.
-pub(crate) fn take_pending(
-    txn: &mut Txn<'_>,
-    no: TerminalNo,
-    everything: bool,
-    is_connected: bool,
-) -> Result<u64, StoreError> {
+pub(crate) fn take_pending(txn: &mut Txn<'_>, no: TerminalNo, everything: bool) -> Result<u64, StoreError> {
     let young = txn.young_owed(no).into_iter().map(|(push, _)| push).collect();
     let mut pushes = Vec::new();
     for push in pending_for(txn, young, no, everything)? {
         let Some(sets) = PushSets::open(txn, push)? else { continue };
-        let is_released = sets.is_released_to(txn, no)?;
-        if is_released || !provenance::is_to_all(txn, &sets)? {
-            pushes.push((push, is_connected && is_released));
+        if sets.is_released_to(txn, no)? || !provenance::is_to_all(txn, &sets)? {
+            pushes.push((push, may_be_in_flight(txn, &sets, no)?));
         }
     }
     take(txn, no, &pushes)?;
     Ok(pushes.len() as u64)
+}
+
+/// Returns whether an edge may have written the push to the terminal.
+pub(crate) fn may_be_in_flight(txn: &Txn<'_>, push: &PushSets, no: TerminalNo) -> Result<bool, StoreError> {
+    if !push.is_released_to(txn, no)? {
+        return Ok(false);
+    }
+    if let Some(handed) = txn.handed.as_ref().filter(|handed| handed.terminals.contains(no)) {
+        let waves = push.by_wave(txn, &RoaringBitmap::from([no.0]))?;
+        return Ok(waves.iter().any(|(id, part)| !part.is_empty() && handed.may_have(no, *id)));
+    }
+    // The proposer expected no change of user here, and a concurrent command has made it one.
+    let session = txn.read::<SessionRow>(&keys::session(no))?;
+    let last = txn.read::<LastConnection>(&keys::last_connection(no))?.and_then(|row| row.connection);
+    Ok(session.is_some_and(|row| row.detached_at_ms.is_none()) || last.is_some_and(|it| it.end.is_none()))
 }
 
 pub(crate) fn take(

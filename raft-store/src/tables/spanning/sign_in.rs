@@ -8,7 +8,6 @@ use std::collections::BTreeSet;
 use cluster_proto::{
     AppId, TerminalId, TerminalNo,
     command::NewTerminal,
-    last_connection::LastConnection,
     limits::TAGS_MAX,
     owner::Owner,
     rows::{Attributes, TerminalRow},
@@ -46,9 +45,7 @@ pub(crate) fn change(txn: &mut Txn<'_>, change: SignInChange) -> Result<Applied,
 #[inline]
 pub(crate) fn finish_command(txn: &mut Txn<'_>) -> Result<(), StoreError> {
     while let Some(no) = txn.users_left.pop() {
-        // These commands do not say who is connected, and a connection need not have a session.
-        let last = txn.read::<LastConnection>(&keys::last_connection(no))?.and_then(|row| row.connection);
-        end_deliveries(txn, no, true, last.is_some_and(|connection| connection.end.is_none()))?;
+        end_deliveries(txn, no, true)?;
         end_access(txn, no)?;
     }
     if txn.users_found.is_empty() {
@@ -71,7 +68,7 @@ fn sign_in(txn: &mut Txn<'_>, asked: &SignIn) -> Result<Applied, StoreError> {
         refused => return Ok(refused),
     };
     let (previous, taken) = match known.filter(|(_, before)| before.alias.as_ref() != Some(user)) {
-        Some((_, before)) => (before.alias, start_afresh(txn, app, no, asked.is_connected)?),
+        Some((_, before)) => (before.alias, start_afresh(txn, app, no)?),
         None => (None, 0),
     };
     profile::change(txn, app, no, &asked.profile)?;
@@ -125,7 +122,7 @@ fn sign_out(txn: &mut Txn<'_>, asked: &SignOut) -> Result<Applied, StoreError> {
     }
     record(txn, no, row, asked.requested_at_ms);
     registry::clear_alias(txn, asked.app, no, None)?;
-    Ok(Applied::SignedOut { taken: start_afresh(txn, asked.app, no, asked.is_connected)? })
+    Ok(Applied::SignedOut { taken: start_afresh(txn, asked.app, no)? })
 }
 
 fn renew(txn: &mut Txn<'_>, app: AppId, id: &TerminalId, user: &str) -> Result<Applied, StoreError> {
@@ -145,19 +142,14 @@ fn renew(txn: &mut Txn<'_>, app: AppId, id: &TerminalId, user: &str) -> Result<A
 
 /// Clears a terminal whose alias has just changed, and returns how many pushes it lost. One that never had a user keeps
 /// its quiet hours and its pushes by tag or id: its guest is the person who signs in.
-fn start_afresh(
-    txn: &mut Txn<'_>,
-    app: AppId,
-    no: TerminalNo,
-    is_connected: bool,
-) -> Result<u64, StoreError> {
+fn start_afresh(txn: &mut Txn<'_>, app: AppId, no: TerminalNo) -> Result<u64, StoreError> {
     // A second sign-out by `finish_command` would revoke the new credential.
     txn.users_left.clear();
     let had_user = txn.get(&keys::logged_out_at(no))?.is_some();
     if had_user {
         sign_ins::forget_quiet_hours(txn, app, no)?;
     }
-    let taken = end_deliveries(txn, no, had_user, is_connected)?;
+    let taken = end_deliveries(txn, no, had_user)?;
     end_access(txn, no)?;
     Ok(taken)
 }

@@ -1,10 +1,6 @@
 //! Removes what a user leaves behind on a terminal, in the command that ends their alias.
 
-use cluster_proto::{
-    AppId, TerminalId, TerminalNo,
-    rows::{SessionRow, TerminalRow},
-    sign_in::SignInRow,
-};
+use cluster_proto::{AppId, TerminalId, TerminalNo, rows::TerminalRow, sign_in::SignInRow};
 
 use crate::{
     Effect,
@@ -19,16 +15,9 @@ use crate::{
 
 /// Takes the pending pushes, all or those to an alias, and ends the session without its will. Returns how many pushes
 /// that were.
-pub(super) fn end_deliveries(
-    txn: &mut Txn<'_>,
-    no: TerminalNo,
-    everything: bool,
-    is_connected: bool,
-) -> Result<u64, StoreError> {
-    let session = txn.read::<SessionRow>(&keys::session(no))?;
-    let is_connected = is_connected || session.is_some_and(|row| row.detached_at_ms.is_none());
+pub(super) fn end_deliveries(txn: &mut Txn<'_>, no: TerminalNo, everything: bool) -> Result<u64, StoreError> {
     // First, because the session records which of them were handed out.
-    let taken = log_out::take_pending(txn, no, everything, is_connected)?;
+    let taken = log_out::take_pending(txn, no, everything)?;
     ending::end_in_silence(txn, &[no])?;
     Ok(taken)
 }

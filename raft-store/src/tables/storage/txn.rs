@@ -83,6 +83,8 @@ pub(crate) struct Txn<'a> {
     pub(crate) noted: Noted,
     /// The terminals whose previous users are signed out when the current command ends.
     pub(crate) users_left: Vec<cluster_proto::TerminalNo>,
+    /// What the current command says of the pushes in flight to such terminals.
+    pub(crate) handed: Option<Box<cluster_proto::sign_in::HandedPushes>>,
     /// The pushes that waited for a user whom the current command has given a terminal.
     pub(crate) users_found: Vec<PushId>,
     /// The blocks of broad pushes that this slice has read, with its changes. They enter the block cache at commit.
@@ -143,6 +145,7 @@ impl<'a> Txn<'a> {
             work,
             noted: Noted::default(),
             users_left: Vec::new(),
+            handed: None,
             users_found: Vec::new(),
             blocks: RefCell::default(),
             unread: RefCell::default(),

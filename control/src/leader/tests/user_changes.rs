@@ -1,0 +1,85 @@
+//! Tests that a change of user counts a push as sent only if the terminal may have it.
+
+use cluster_proto::{
+    DropReason,
+    command::{AttributeChange, TerminalChange},
+    sign_in::{SignInChange, SignOut},
+};
+
+use super::{
+    quiet_hours::{begin_night, push_to_all},
+    *,
+};
+
+const BOX: TerminalNo = TerminalNo(1);
+const LOGGED_OUT: State = State::Dropped(DropReason::LoggedOut);
+
+fn used_by_ada() -> (World, LinkId) {
+    let mut w = World::new();
+    w.apply(CommandBody::Raise { level: Level::V0_3, settings: ClusterSettings::default() });
+    w.apply(command(SignInChange::SetAliasChange { app: APP, logs_out: true }));
+    w.register(&["box"]);
+    w.apply(set_alias("ada"));
+    let link = w.link_edge(1);
+    (w, link)
+}
+
+fn command(change: SignInChange) -> CommandBody {
+    CommandBody::Terminal(TerminalChange::SignIn(change))
+}
+
+fn set_alias(alias: &str) -> CommandBody {
+    let change = AttributeChange { alias: Some(alias.to_owned()), ..AttributeChange::default() };
+    CommandBody::UpdateTerminals { app: APP, terminals: TerminalSet::one(BOX), change }
+}
+
+/// Returns the command to propose, and the channel to close afterwards.
+fn begin(w: &mut World, body: CommandBody) -> (CommandBody, oneshot::Receiver<()>) {
+    let (proposing, open) = oneshot::channel();
+    let (reply, mut handed) = oneshot::channel();
+    w.event(Event::Ask(Question::ChangeUsers(TerminalSet::one(BOX), proposing, reply)));
+    (CommandBody::WithHanded(Box::new(handed.try_recv().expect("a list")), Box::new(body)), open)
+}
+
+#[test]
+fn a_held_push_is_dropped_and_a_written_one_is_sent_with_or_without_a_session() {
+    let out = SignOut { app: APP, terminal: terminal("box"), user: None, requested_at_ms: None };
+    for (has_session, leave) in [(true, command(SignInChange::Out(out))), (false, set_alias("bob"))] {
+        let (mut w, link) = used_by_ada();
+        w.connect(link, if has_session { w.lasting("box") } else { w.bind("box") });
+        begin_night(&mut w);
+        let [held, written] = [false, true].map(|urgent| push_to_all(&mut w, urgent));
+        let (leave, _open) = begin(&mut w, leave);
+        let concurrent = push_to_all(&mut w, true);
+        w.apply(leave);
+        let states = [held, written, concurrent].map(|push| w.tables.state_of(push, BOX));
+        assert_eq!(states, [LOGGED_OUT, State::Sent, State::Sent].map(Some));
+    }
+}
+
+#[test]
+fn a_pull_waits_until_every_change_of_its_user_is_decided_or_abandoned() {
+    let (mut w, link) = used_by_ada();
+    let push = push_to_all(&mut w, false);
+    let changes = ["bob", "eve"].map(|user| begin(&mut w, set_alias(user)));
+    w.bind_request(link, "box", 0);
+    let epoch = w.bound(link).expect("bound").epoch;
+    w.ask_for_page(link, BOX, epoch, PushId(0));
+    for change in changes {
+        assert_eq!(owed(w.page(link)), None);
+        drop(change);
+        w.pass(TICK_MS);
+    }
+    assert_eq!(owed(w.page(link)), Some(vec![push]));
+}
+
+#[test]
+fn a_new_leader_drops_nothing_before_its_edges_have_resumed() {
+    let (mut w, link) = used_by_ada();
+    w.online(link, "box");
+    let push = push_to_all(&mut w, false);
+    w.change_leader();
+    let (leave, _open) = begin(&mut w, set_alias("bob"));
+    w.apply(leave);
+    assert!(w.state_has(push, State::Sent, BOX));
+}

@@ -1,0 +1,91 @@
+//! Lists the pushes in flight to terminals whose users are about to change, for the command that changes them.
+//!
+//! Apply counts the listed pushes as sent, and the others as dropped. So the list must stay complete until then: these
+//! terminals cannot pull the pushes that it covers. Newer pushes count as sent, so that dispatch never has to wait.
+
+use std::collections::BTreeMap;
+
+use cluster_proto::{PushId, TerminalNo, TerminalSet, sign_in::HandedPushes};
+use raft_store::{Command, CommandBody};
+use tokio::sync::oneshot;
+
+use super::{context::Context, in_flight::InFlightPushes, output::Waiting};
+
+/// The most pushes in flight that are searched for one list. Later ones count as sent.
+const SEARCHED_MAX: usize = 64 * 1024;
+/// The same for the bytes of one list.
+const LIST_SIZE_MAX: usize = 64 * 1024;
+/// Beyond this many withheld terminals, all released pushes of further ones count as sent.
+const TERMINALS_MAX: usize = 256 * 1024;
+
+#[derive(Debug, Default)]
+pub(super) struct UserChanges {
+    /// Each change's channel is closed once its command is queued for the log, or abandoned.
+    proposing: Vec<(TerminalSet, oneshot::Sender<()>)>,
+    /// The number of changes under way, and the last push that they withhold.
+    terminals: BTreeMap<TerminalNo, (u32, PushId)>,
+}
+
+impl UserChanges {
+    pub(super) fn withholds(&self, id: PushId, no: TerminalNo) -> bool {
+        self.terminals.get(&no).is_some_and(|(_, upto)| id <= *upto)
+    }
+
+    pub(super) fn begin(
+        &mut self,
+        cx: &Context,
+        flight: &InFlightPushes<'_>,
+        dispatched: PushId,
+        terminals: TerminalSet,
+        proposing: oneshot::Sender<()>,
+    ) -> HandedPushes {
+        if !flight.roster.edges.all_told() || self.terminals.len() >= TERMINALS_MAX {
+            return HandedPushes::unknown(terminals);
+        }
+        // Nobody is live during a pause, so these too would have to be pulled.
+        let mut upto = if cx.is_delivery_paused { cx.tables.applied().last_push } else { dispatched };
+        let (mut pushes, mut size) = (Vec::new(), 0);
+        for (searched, (id, holders)) in flight.handed.iter().enumerate() {
+            if searched == SEARCHED_MAX || size >= LIST_SIZE_MAX {
+                upto = upto.min(PushId(id.0.saturating_sub(1)));
+                break;
+            }
+            let holders = holders & &terminals;
+            if !holders.is_empty() {
+                size += size_of::<PushId>() + holders.serialized_size();
+                pushes.push((id, holders));
+            }
+        }
+        for no in terminals.iter() {
+            let (changes, last) = self.terminals.entry(no).or_default();
+            *changes += 1;
+            *last = upto.max(*last);
+        }
+        self.proposing.push((terminals.clone(), proposing));
+        HandedPushes { terminals, upto, pushes }
+    }
+
+    /// Proposes an empty command behind the queued ones. Once it is applied they are decided, even if their callers have
+    /// left or timed out.
+    pub(super) fn tick(&mut self, cx: &mut Context) {
+        let queued = self.proposing.extract_if(.., |(_, proposing)| proposing.is_closed());
+        let changes: Vec<_> = queued.map(|(terminals, _)| terminals).collect();
+        if !changes.is_empty() {
+            cx.out.propose_until_applied(Command::own(CommandBody::Nothing), Waiting::UsersChanged(changes));
+        }
+    }
+
+    /// Returns the terminals whose pulls may continue.
+    pub(super) fn end(&mut self, changes: &[TerminalSet]) -> TerminalSet {
+        let mut released = TerminalSet::new();
+        for no in changes.iter().flat_map(TerminalSet::iter) {
+            if let Some((left @ 2.., _)) = self.terminals.get_mut(&no) {
+                *left -= 1;
+            } else {
+                self.terminals.remove(&no);
+                released.insert(no);
+            }
+        }
+        released
+    }
+}
