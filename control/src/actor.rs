@@ -4,6 +4,9 @@
 //! created when the node gains leadership and dropped when it loses it. The links are then closed, and the edges find the
 //! new leader.
 
+#[cfg(test)]
+mod tests;
+
 use std::{
     collections::BTreeMap,
     future::Future,
@@ -206,10 +209,7 @@ impl Actor {
                     if n == 0 {
                         return;
                     }
-                    if events.iter().any(is_bind) {
-                        self.take_queued_effects(&mut effects).await;
-                    }
-                    self.handle_all(events.drain(..));
+                    self.take_work(&mut events, &mut effects).await;
                 }
                 1.. = self.effects.recv_many(&mut effects, EVENTS_PER_TURN) => self.effects(&mut effects).await,
                 Some(question) = self.questions.recv() => {
@@ -380,8 +380,15 @@ impl Actor {
         }
     }
 
-    /// Must precede a Bind. The hint of a sign-out is queued before the next user has a credential, and would close
-    /// that user's connection if the Bind overtook it.
+    async fn take_work(&mut self, events: &mut Vec<Event>, effects: &mut Vec<Effect>) {
+        // The hint of a sign-out is queued before the next user has a credential, and would close that user's connection
+        // if the Bind overtook it.
+        if events.iter().any(is_bind) {
+            self.take_queued_effects(effects).await;
+        }
+        self.handle_all(events.drain(..));
+    }
+
     async fn take_queued_effects(&mut self, effects: &mut Vec<Effect>) {
         for _ in 0..self.effects.len().div_ceil(EVENTS_PER_TURN) {
             effects.extend(std::iter::from_fn(|| self.effects.try_recv().ok()).take(EVENTS_PER_TURN));
