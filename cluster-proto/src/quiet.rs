@@ -1,20 +1,12 @@
 //! The arithmetic of quiet hours, in minutes of the local day. Apply depends on all of it.
 
-use crate::{PushKind, profile::QuietHours};
+use crate::profile::QuietHours;
 
 /// The length of a minute.
 pub const MINUTE_MS: u64 = 60_000;
 /// How many minutes a terminal has at least, after its quiet hours, to receive and acknowledge what was held.
 pub const CATCH_UP_MINUTES: u16 = 5;
 const DAY_MINUTES: u16 = 24 * 60;
-
-impl PushKind {
-    /// Returns whether quiet hours hold a push of this kind and priority.
-    #[inline]
-    pub fn obeys_quiet_hours(self, is_urgent: bool) -> bool {
-        self == Self::Identity && !is_urgent
-    }
-}
 
 impl QuietHours {
     /// Returns how many quiet minutes are left, including this one, or `None` if it is not quiet.

@@ -80,6 +80,7 @@ impl LeaderTracer<'_> {
             }
             Deliver::Behind(_)
             | Deliver::Rewind(_)
+            | Deliver::Mute(_)
             | Deliver::Wave { .. }
             | Deliver::UsersVoided(_)
             | Deliver::Attributes(_)

@@ -88,6 +88,21 @@ pub enum Deliver {
     /// These terminals may have passed over pushes that quiet hours held, and must pull their ordinary pushes from the
     /// start. Until they do, the leader ignores their pulls. Needs [`crate::Level::V0_3`].
     Rewind(TerminalSet),
+    /// Precedes a push that obeys quiet hours and has best-effort subscribers on this edge. Needs [`crate::Level::V0_3`].
+    Mute(Mute),
+}
+
+/// The terminals whose best-effort subscriptions must not receive a push, because they are in their quiet hours.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Mute {
+    /// The push or wave.
+    pub push: PushId,
+    /// Its app.
+    pub app: AppId,
+    /// May include terminals of other apps, which the push does not reach anyway.
+    pub terminals: TerminalSet,
+    /// Whether those that were muted for the app's previous push on this link are meant too.
+    pub is_addition: bool,
 }
 
 impl Deliver {

@@ -5,17 +5,19 @@
 //! terminals pull the older ones.
 
 mod direct;
+mod mutes;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use cluster_proto::{
-    LeaderMs, Level, Message, NodeId, PushId, Qos, TerminalNo, TerminalSet,
+    AppId, LeaderMs, Level, Message, NodeId, PushHead, PushId, PushKind, Qos, TerminalNo, TerminalSet,
     limits::{INLINE_PAYLOAD_LEN_MAX, SMALL_AUDIENCE_MAX},
     link::{Deliver, Published, PushDelivery, SessionReply, Timing},
 };
 use fabric_core::link::Handed;
 use raft_store::effect::{AcceptedPush, RelayedMessage};
 
+use self::mutes::Mutes;
 use super::{
     collapse,
     context::Context,
@@ -50,6 +52,7 @@ pub(super) struct Dispatch {
     following: VecDeque<(PushId, Following)>,
     pub(super) precedence: Precedence,
     pub(super) quiet: QuietGate,
+    mutes: Mutes,
 }
 
 /// What has a position among the pushes, and is in no table.
@@ -75,6 +78,7 @@ impl Dispatch {
             following: VecDeque::new(),
             precedence: Precedence::after(last),
             quiet: QuietGate::default(),
+            mutes: Mutes::default(),
         }
     }
 
@@ -304,7 +308,7 @@ impl Dispatcher<'_> {
     }
 
     /// Each edge's part of the audience that takes it now: who is live, and of an urgent push also who is catching up on
-    /// ordinary ones. With an empty part where only best-effort subscribers match.
+    /// ordinary ones. With an empty part where only best-effort subscribers match; their edges are told who is quiet.
     fn targets_by_edge(&mut self, push: &AcceptedPush) -> BTreeMap<NodeId, TerminalSet> {
         let roster = self.flight.roster;
         let mut parts: BTreeMap<NodeId, TerminalSet> = BTreeMap::new();
@@ -325,17 +329,30 @@ impl Dispatcher<'_> {
                 }
             }
         }
-        let obeys_quiet_hours = push.message.kind.obeys_quiet_hours(push.head.is_urgent());
-        if obeys_quiet_hours && !parts.is_empty() && self.cx.tables.app_has_quiet_hours(push.message.app) {
-            self.state.quiet.filter_targets(self.cx, push.message.app, &mut parts);
+        let Message { app, kind, ref topic, publisher, .. } = *push.message;
+        let obeys_quiet_hours = publisher.is_none()
+            && (push.shown || !parts.is_empty())
+            && self.obeys_quiet_hours(app, kind, push.head);
+        if obeys_quiet_hours && !parts.is_empty() {
+            self.state.quiet.filter_targets(self.cx, app, &mut parts);
             parts.retain(|_, part| !part.is_empty());
         }
         if push.shown {
-            for node in self.relay.showing(push.message.app, &push.message.topic) {
+            for node in self.relay.showing(app, topic) {
                 parts.entry(node).or_default();
+                if obeys_quiet_hours {
+                    self.state.mutes.send(self.cx, roster, node, app, push.head.id());
+                }
             }
         }
         parts
+    }
+
+    /// Reads the stored push only for a topic push in an app with quiet hours.
+    fn obeys_quiet_hours(&self, app: AppId, kind: PushKind, head: PushHead<LeaderMs>) -> bool {
+        !head.is_urgent()
+            && self.cx.tables.app_has_quiet_hours(app)
+            && (kind == PushKind::Identity || self.cx.tables.obeys_quiet_hours(head.id()))
     }
 }
 

@@ -4,7 +4,7 @@
 //!  open ──a push is held──► held ──not quiet at a review: Rewind──► rewinding ──pull from the start──► open
 //! ```
 //!
-//! A held push just stays pending. Its terminal stays live for urgent pushes and topic messages, so its session moves past
+//! A held push just stays pending. Its terminal stays live for urgent pushes and terminals' messages, so its session moves past
 //! the held ids, and must rewind to find them. Until then newer pushes are held too, which keeps the order.
 
 use std::collections::BTreeMap;

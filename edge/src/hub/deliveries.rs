@@ -9,7 +9,7 @@ use cluster_proto::{
 };
 use fabric_core::mqtt::{MessageHandle as _, Queued, Shared};
 
-use super::{bindings::Bindings, context::Context, link::Link, payloads::Payloads};
+use super::{bindings::Bindings, context::Context, link::Link, mutes::Mutes, payloads::Payloads};
 use crate::{
     codec::Outgoing,
     interest::Places,
@@ -23,6 +23,7 @@ pub(super) struct Deliverer<'a> {
     pub(super) link: &'a mut Link,
     pub(super) bindings: &'a Bindings,
     pub(super) payloads: &'a mut Payloads,
+    pub(super) mutes: &'a mut Mutes,
 }
 
 impl Deliverer<'_> {
@@ -37,6 +38,7 @@ impl Deliverer<'_> {
             1 => Outgoing::stamped(message, stamp.clone()),
             _ => self.payloads.keep(head.id(), message, stamp.clone()),
         });
+        let muted = self.mutes.take(head.id());
         let places = message.as_ref().and_then(|message| Places::of(message.message()));
         for (shard, targets) in (0u16..).zip(self.bindings.split(&targets)) {
             let may_match = || self.cx.shared.interest(shard).may_match(places.as_ref());
@@ -47,7 +49,14 @@ impl Deliverer<'_> {
                 self.payloads.fetch(self.cx, self.link, head.id(), shard, stamp.clone());
             }
             let marked = &targets_marked & &targets;
-            let part = PushPart { head, targets, marked, best_effort, message: message.clone() };
+            let part = PushPart {
+                head,
+                targets,
+                marked,
+                best_effort,
+                muted: muted.clone(),
+                message: message.clone(),
+            };
             self.send(shard, ShardDelivery::Push(part));
         }
     }

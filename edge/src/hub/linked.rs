@@ -28,6 +28,7 @@ use super::{
     link::Link,
     logins::{self, LoginAsks},
     lookups::Lookups,
+    mutes::Mutes,
     payloads::Payloads,
     publishes::{Publisher, Publishes},
     pulls::Pulls,
@@ -45,6 +46,7 @@ pub(super) struct Linked {
     pub(super) link: Link,
     pub(super) filters: FilterCounts,
     pub(super) payloads: Payloads,
+    mutes: Mutes,
     pub(super) unreported: Unreported,
     /// When a refusal by the leader may be logged again.
     pub(super) log_refusal_at_ms: EdgeMs,
@@ -77,6 +79,7 @@ impl Linked {
             link,
             filters: FilterCounts::default(),
             payloads: Payloads::new(cx.shared.limits.payload_cache_bytes),
+            mutes: Mutes::default(),
             unreported: Unreported::default(),
             log_refusal_at_ms: EdgeMs::PAST,
             ending: None,
@@ -339,6 +342,7 @@ impl Linked {
             Deliver::OwedMany(many) => self.deliverer(cx).owed_many(many),
             Deliver::Lookup(reply) => self.lookups.handle_reply(cx, &self.bindings, reply),
             Deliver::Rewind(targets) => self.deliverer(cx).rewind(&targets),
+            Deliver::Mute(mute) => self.mutes.update(mute),
             Deliver::Behind(targets) => self.deliverer(cx).behind(&targets),
             Deliver::Withdraw { push, targets } => self.deliverer(cx).withdraw(push, &targets),
             Deliver::Shared(delivery) => self.deliverer(cx).shared(delivery, None),
@@ -461,7 +465,7 @@ impl Linked {
     }
 
     fn deliverer<'a>(&'a mut self, cx: &'a mut Context) -> Deliverer<'a> {
-        let Self { link, bindings, payloads, .. } = self;
-        Deliverer { cx, link, bindings, payloads }
+        let Self { link, bindings, payloads, mutes, .. } = self;
+        Deliverer { cx, link, bindings, payloads, mutes }
     }
 }

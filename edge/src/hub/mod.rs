@@ -30,6 +30,7 @@ mod link;
 mod linked;
 mod logins;
 mod lookups;
+mod mutes;
 mod payloads;
 mod ports;
 mod publishes;

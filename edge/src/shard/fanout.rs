@@ -52,9 +52,12 @@ impl<T: Transport> Shard<T> {
         part.targets.iter().for_each(|no| self.deliver_push_to(no, &part));
         if part.best_effort {
             match &part.message {
-                Some(message) => {
-                    self.show_best_effort(part.head.id(), message.clone(), part.head.expires_at_ms())
-                }
+                Some(message) => self.show_best_effort(
+                    part.head.id(),
+                    message.clone(),
+                    part.head.expires_at_ms(),
+                    part.muted.as_deref(),
+                ),
                 None => self.linked.await_payload_for_best_effort(part.head.id(), part.head.expires_at_ms()),
             }
         }
@@ -69,7 +72,7 @@ impl<T: Transport> Shard<T> {
                 self.with_session(slot, |session, at, out| session.handle_push(at, queued, out));
             }
             if let Some(message) = shown {
-                self.show_best_effort(head.id(), message, head.expires_at_ms());
+                self.show_best_effort(head.id(), message, head.expires_at_ms(), None);
             }
         }
     }
@@ -168,7 +171,7 @@ impl<T: Transport> Shard<T> {
             }
         }
         if let (Some(expires_at_ms), Some(message)) = (waiting.best_effort, message) {
-            self.show_best_effort(push, message, expires_at_ms);
+            self.show_best_effort(push, message, expires_at_ms, None);
         }
     }
 }

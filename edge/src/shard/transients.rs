@@ -1,6 +1,6 @@
 //! Shows messages without status to the subscribers of this shard: QoS 0 messages, and pushes for best-effort subscribers.
 
-use cluster_proto::{EdgeMs, PushId, TerminalNo, link::Order};
+use cluster_proto::{EdgeMs, PushId, TerminalNo, TerminalSet, link::Order};
 use fabric_core::mqtt::{Matching, MessageHandle as _, Moment, Shown};
 
 use super::{Shard, TRANSIENT_ROOM, Transport, burst::Transient};
@@ -11,11 +11,28 @@ use crate::{
 
 impl<T: Transport> Shard<T> {
     /// Shows a push to those who are not in its audience, because this edge alone keeps their subscription.
-    pub(super) fn show_best_effort(&mut self, push: PushId, message: Outgoing, expires_at_ms: EdgeMs) {
+    pub(super) fn show_best_effort(
+        &mut self,
+        push: PushId,
+        message: Outgoing,
+        expires_at_ms: EdgeMs,
+        muted: Option<&TerminalSet>,
+    ) {
         let expires_at_ms = Some(expires_at_ms);
         let order = Order::behind(push);
         let shown = Transient::from_elsewhere(Untracked { message, expires_at_ms, order });
-        self.show_all(&[shown], Matching::BestEffort, |_, _| {});
+        let slots = self.subscriptions.matching(shown.place(), Matching::BestEffort);
+        for &slot in &slots {
+            if !muted.is_some_and(|muted| self.is_among(slot, muted)) {
+                self.show(slot, std::slice::from_ref(&shown), Matching::BestEffort);
+            }
+        }
+        self.subscriptions.reuse(slots);
+    }
+
+    fn is_among(&self, slot: u32, terminals: &TerminalSet) -> bool {
+        let no = self.connections.get(slot as usize).and_then(|connection| connection.session.no());
+        no.is_some_and(|no| terminals.contains(no))
     }
 
     /// Takes a message for every matching subscriber of this shard; needs neither leader nor lease. It waits for others
@@ -46,18 +63,18 @@ impl<T: Transport> Shard<T> {
         if self.subscriptions.has_pending() {
             self.show_to_pending(burst.messages());
         }
-        self.show_all(burst.messages(), Matching::Any, then);
+        self.show_all(burst.messages(), then);
         burst.clear();
         debug_assert!(self.burst.messages().is_empty(), "being shown something makes no session publish");
         self.burst = burst;
     }
 
     /// Shows messages on one topic to every matching subscriber of this shard, once; `then` follows for each.
-    fn show_all(&mut self, messages: &[Transient], matching: Matching, mut then: impl FnMut(&mut Self, u32)) {
+    fn show_all(&mut self, messages: &[Transient], mut then: impl FnMut(&mut Self, u32)) {
         let Some(first) = messages.first() else { return };
-        let slots = self.subscriptions.matching(first.place(), matching);
+        let slots = self.subscriptions.matching(first.place(), Matching::Any);
         for &slot in &slots {
-            self.show(slot, messages, matching);
+            self.show(slot, messages, Matching::Any);
             then(self, slot);
         }
         self.subscriptions.reuse(slots);

@@ -84,7 +84,6 @@ impl Services {
             spelling::of_push(&self.tables, app, &accept.audience, AcceptOption::labels(&options));
         if app_has_quiet_hours {
             warnings.extend(self.quiet_hours_warning(&accept, &options));
-            warnings.extend(self.topic_push_warning(&accept));
         }
         proposals.add(accept, options, written);
         Accepting { app, qos, now_or_never, named, warnings, trace, commit }

@@ -1,7 +1,7 @@
 //! Tells senders what quiet hours do to their pushes.
 
 use cluster_proto::{
-    AppId, Audience, PushId, PushKind, Qos, TerminalNo,
+    AppId, PushId, Qos, TerminalNo,
     command::{AcceptOption, AcceptPush, LocalTime, Pace, ReleasePlan},
     profile::ProfileDefaults,
 };
@@ -43,15 +43,6 @@ impl Services {
         self.tables.obeys_quiet_hours(push).then_some(QuietUntil { at_ms, zone })
     }
 
-    /// Warns of a push to selected subscribers, whose sender may expect quiet hours to hold it.
-    pub(super) fn topic_push_warning(&self, push: &AcceptPush) -> Option<String> {
-        let is_narrowed = push.message.kind == PushKind::Topic && push.audience != Audience::Topic;
-        (is_narrowed && !push.options.urgent && self.tables.app_has_quiet_hours(push.message.app)).then(|| {
-            "quiet hours do not hold this push, because it is only for subscribers of its topic: remove `topic` \
-             from the audience to have it held, or make it urgent if it may arrive at night".to_owned()
-        })
-    }
-
     /// Warns of a push that is released in the app's default quiet hours and cannot outlast them. Reads no terminal.
     pub(super) fn quiet_hours_warning(&self, push: &AcceptPush, more: &[AcceptOption]) -> Option<String> {
         let AcceptPush { message, options, .. } = push;
@@ -60,9 +51,7 @@ impl Services {
             AcceptOption::AtLocal(local) => Some(local),
             _ => None,
         });
-        if (ttl_ms >= DAY_MS && options.release.is_none() && local.is_none())
-            || !message.kind.obeys_quiet_hours(options.urgent)
-        {
+        if (ttl_ms >= DAY_MS && options.release.is_none() && local.is_none()) || options.urgent {
             return None;
         }
         let defaults = self.tables.profile_defaults(message.app);

@@ -28,7 +28,7 @@ impl Dispatcher<'_> {
         let mut unsent = Vec::with_capacity(all.pushes.len());
         let has_quiet_hours = self.cx.tables.has_quiet_hours();
         for (index, (push, message)) in all.pushes.iter().enumerate() {
-            let is_plain = self.is_next(push) && !(has_quiet_hours && self.is_held(push, message));
+            let is_plain = self.is_next(push) && !(has_quiet_hours && self.may_be_held(push, message));
             let Some(route) = is_plain.then(|| self.route(push, message)).flatten() else {
                 self.send_direct(all, &mut unsent);
                 self.accepted(&AcceptedPush::direct(all.accepted_at_ms, push, message));
@@ -58,11 +58,14 @@ impl Dispatcher<'_> {
             && !self.withheld.is_from_any(push, &target)
     }
 
-    fn is_held(&self, push: &DirectPush, message: EncodedMessage<'_>) -> bool {
-        self.flight.roster.is_bound(push.target)
-            && self.cx.tables.app_has_quiet_hours(message.app())
-            && message.fields().kind.obeys_quiet_hours(push.urgent)
-            && self.state.quiet.is_closed(self.cx, message.app(), push.target)
+    fn may_be_held(&self, push: &DirectPush, message: EncodedMessage<'_>) -> bool {
+        let fields = message.fields();
+        if fields.publisher.is_some() || !self.obeys_quiet_hours(fields.app, fields.kind, push.head()) {
+            return false;
+        }
+        (push.best_effort && self.relay.is_shown(message, |_| true))
+            || (self.flight.roster.is_bound(push.target)
+                && self.state.quiet.is_closed(self.cx, fields.app, push.target))
     }
 
     /// Returns `None` if the push may be traced, is for a share, or must go to a second edge or to one that takes no bundle.

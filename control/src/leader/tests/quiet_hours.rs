@@ -357,3 +357,20 @@ fn a_held_push_that_is_replaced_or_recalled_does_not_count_as_sent() {
     assert!(w.state_has(replaced, State::Collapsed, phone.no()));
     assert!(w.state_has(recalled, State::Cancelled, phone.no()));
 }
+
+#[test]
+fn a_topic_push_of_a_back_end_is_held_and_no_opt_out_stops_it() {
+    let (mut w, mut phone) = with_phone();
+    w.subscribe(&mut phone, "news", Qos::AtLeastOnce);
+    begin_night(&mut w);
+    let options = vec![AcceptOption::SentBy(SentBy::new("shop"))];
+    w.apply(CommandBody::accept_push(lasting(Audience::Topic, false), options));
+    let held = w.tables.applied().last_push;
+    assert!(dispatched(&mut w, phone.link).is_empty());
+    assert_eq!(pull_after(&mut w, &phone, PushId(0)), Some(Vec::new()));
+    let names = vec![OptOut::Terminal(phone.id.clone())];
+    w.apply(CommandBody::Audience(AudienceChange::SetOptOuts { app: APP, names, is_out: true }));
+    tick_at(&mut w, MORNING_MS);
+    assert_eq!(rewound(&mut w, phone.link), 1);
+    assert_eq!(pull_after(&mut w, &phone, PushId(0)), Some(vec![held]));
+}

@@ -32,7 +32,7 @@ pub(super) fn postpone(
     by_state: &mut Vec<(u8, TerminalSet)>,
     local_minutes: &LocalMinutes,
 ) -> Result<(), StoreError> {
-    if !txn.agreed.has_quiet_hours || !push.row.kind.obeys_quiet_hours(push.row.options.urgent) {
+    if !txn.agreed.has_quiet_hours || !push.obeys_quiet_hours(txn)? {
         return Ok(());
     }
     let wait = row.options.after_ms.div_ceil(MINUTE_MS).clamp(CATCH_UP_MINUTES.into(), WAIT_MAX_MINUTES);

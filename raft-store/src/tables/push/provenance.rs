@@ -5,7 +5,7 @@
 use std::borrow::Cow;
 
 use cluster_proto::{
-    Audience, PushId,
+    Audience, PushId, PushKind,
     provenance::{Provenance, WrittenAudience},
     rows::{AudienceFilterRow, Sender},
 };
@@ -51,6 +51,18 @@ impl Tables {
                 has_late_audience: filter.is_some_and(|filter| filter.late.is_some()),
             })
         })
+    }
+}
+
+impl PushSets {
+    /// See [`Tables::obeys_quiet_hours`].
+    pub(crate) fn obeys_quiet_hours(&self, tables: &impl Read) -> Result<bool, StoreError> {
+        if self.row.options.urgent {
+            return Ok(false);
+        }
+        // The sender is cheaper to read, but below level 8 terminals' messages were stored as a back-end's.
+        Ok(self.row.kind == PushKind::Identity
+            || (sender(tables, self)? == Sender::BackEnd && stored(tables, self)?.is_some()))
     }
 }
 

@@ -158,7 +158,7 @@ fn may_be_held(txn: &Txn<'_>, push: PushId, target: TerminalNo) -> Result<bool, 
         return Ok(false);
     }
     let Some(sets) = PushSets::open(txn, push)? else { return Ok(false) };
-    Ok(sets.row.kind.obeys_quiet_hours(sets.row.options.urgent) && sets.is_pending(txn, target)?)
+    Ok(sets.obeys_quiet_hours(txn)? && sets.is_pending(txn, target)?)
 }
 
 /// Exchanges of pushes that were taken from the terminal end without them, as if PUBREC had come.

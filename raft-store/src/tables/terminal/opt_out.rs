@@ -67,6 +67,7 @@ impl Tables {
         no.is_registered()
             && self.app_has_quiet_hours(app)
             && self.ask(|view| Ok(!of_push(view, app, push, &TerminalSet::one(no))?.is_empty()))
+            && self.is_identity_push(push)
             && self.obeys_quiet_hours(push)
             && self
                 .push_source(push)

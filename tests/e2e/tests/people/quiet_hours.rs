@@ -10,12 +10,17 @@ use harness::{
 };
 use jiff::{Timestamp, tz::TimeZone};
 
+/// Returns the start and the end of quiet hours that are under way in UTC.
+fn night() -> [String; 2] {
+    let hour = TimeZone::UTC.to_datetime(Timestamp::now()).hour();
+    [22, 3].map(|later| format!("{:02}:00", (hour + later) % 24))
+}
+
 #[test]
 fn held_pushes_arrive_once_and_in_order_when_the_terminal_is_no_longer_quiet() {
     let nodes = nodes();
     let _steady = nodes.steady();
-    let hour = TimeZone::UTC.to_datetime(Timestamp::now()).hour();
-    let [from, to] = [22, 3].map(|later| format!("{:02}:00", (hour + later) % 24));
+    let [from, to] = night();
     for qos in [1, 2] {
         let (id, topic) = (nodes.registered("phone"), unique("chat"));
         let set = |flag: &str, value: &str| nodes.command(&["terminal", "register", &id, flag, value]);
@@ -49,17 +54,32 @@ fn held_pushes_arrive_once_and_in_order_when_the_terminal_is_no_longer_quiet() {
 }
 
 #[test]
-fn a_push_to_selected_subscribers_warns_that_it_is_not_held() {
+fn topic_pushes_are_held_for_a_quiet_subscriber_or_dropped_if_it_is_best_effort() {
     let nodes = nodes();
     let _steady = nodes.steady();
-    let (id, topic) = (nodes.registered("phone"), unique("chat"));
-    nodes.command(&["terminal", "register", &id, "--quiet-hours", "22:00-07:00"]);
-    let warns = |to: &str, more: &[&str]| {
-        let output =
-            nodes.run(&[&["push", "--to", to, "--topic", &topic, "--payload", "hi"][..], more].concat());
-        String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).contains("quiet hours do not hold")
-    };
-    let selected = format!("topic and terminal:{id}");
-    assert!(warns(&selected, &[]));
-    assert!(!warns(&selected, &["--urgent"]) && !warns("topic", &[]));
+    let [from, to] = night();
+    for (qos, held) in [(1, &["all", "selected"][..]), (0, &[][..])] {
+        let (id, topic) = (nodes.registered("phone"), unique("news"));
+        let set_hours = |hours: &str| nodes.command(&["terminal", "register", &id, "--quiet-hours", hours]);
+        let push = |audience: &str, text: &str| {
+            nodes.push(audience, &["--topic", &topic, "--payload", text, "--qos", "1", "--ttl", "9h"])
+        };
+        set_hours(&format!("{from}-{to}"));
+        let mut phone = Client::open_with(nodes.mqtt(EDGE), &Connect::new(V5, &id)).0;
+        let mut awake = Client::open(nodes.mqtt(EDGE), V5);
+        phone.subscribe(&topic, qos);
+        awake.subscribe(&topic, qos);
+        push("topic", "all");
+        push(&format!("topic and terminal:{id}"), "selected");
+        assert_eq!(awake.take().text(), "all");
+        Client::open(nodes.mqtt(EDGE), V5).publish(&topic, "chat", 1);
+        assert_eq!(phone.take().text(), "chat");
+
+        set_hours("off");
+        push("topic", "morning");
+        for text in held {
+            assert_eq!(phone.take().text(), *text);
+        }
+        assert_eq!(phone.take().text(), "morning");
+    }
 }
