@@ -47,7 +47,7 @@ pub(super) fn csv_layout(mut typed: &ArgMatches) -> Result<Option<Layout>, &'sta
         ["terminal", "list"] => (
             "",
             "terminal=id number=no alias tags=tags+tag_lists language time_zone quiet_hours opted_out online owed \
-             registered_at_ms last_seen",
+             registered_at_ms last_seen_day=last_seen",
         ),
         ["terminal", "unregistered"] => ("clients", "client=id edge session"),
         ["terminal", "subscriptions"] => ("subscriptions", "filter qos"),

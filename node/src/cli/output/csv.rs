@@ -15,14 +15,17 @@ pub(in crate::cli) struct Layout {
     /// The member that holds an array of rows. A value without that member is one row.
     pub rows: &'static str,
     /// The columns, separated by spaces: each is a path such as `release.phase`, or `HEADING=PATH`. Paths joined by `+`
-    /// share a cell, and the empty path is the row itself. A heading that ends in `_ms` or `_s` marks a time.
+    /// share a cell, and the empty path is the row itself. A heading that ends in `_ms` or `_s` marks a time, and one
+    /// that ends in `_day` a date.
     pub columns: &'static str,
 }
 
 impl Layout {
     pub(super) fn headings(self) -> Vec<String> {
         self.columns()
-            .map(|(heading, _)| heading.trim_end_matches("_ms").trim_end_matches("_s").to_owned())
+            .map(|(heading, _)| {
+                heading.trim_end_matches("_ms").trim_end_matches("_s").trim_end_matches("_day").to_owned()
+            })
             .collect()
     }
 
@@ -46,6 +49,7 @@ fn cell(row: &Value, heading: &str, paths: &str) -> String {
     let texts = values.map(|value| match value.as_i64() {
         Some(ms) if heading.ends_with("_ms") => time(ms),
         Some(seconds) if heading.ends_with("_s") => time(seconds.saturating_mul(1_000)),
+        _ if heading.ends_with("_day") => flattened(value),
         _ if value.is_f64() || value.is_boolean() => value.to_string(),
         _ => as_text(&flattened(value)),
     });
@@ -133,6 +137,16 @@ mod tests {
         {
             assert_eq!(as_text(text), format!("'{text}"));
         }
+    }
+
+    #[test]
+    fn real_dates_and_booleans_get_no_apostrophe() {
+        let layout = Layout { rows: "", columns: "seen_day=seen online" };
+        assert_eq!(layout.headings(), ["seen", "online"]);
+        assert_eq!(
+            layout.records(&json!({ "seen": "2027-01-02", "online": true })),
+            [["2027-01-02", "true"]]
+        );
     }
 
     #[test]
