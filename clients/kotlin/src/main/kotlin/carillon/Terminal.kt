@@ -73,12 +73,12 @@ public class Terminal internal constructor(
         try {
             withRegistration { inbox(it).setProfile(language, timeZone) }
         } catch (refusal: RefusedException) {
-            when {
-                refusal.isAbout("language") && language == Locale.getDefault().toLanguageTag() ->
-                    if (timeZone != null) setProfile(null, timeZone)
-                refusal.isAbout("time_zone") && timeZone == TimeZone.getDefault().id ->
-                    if (language != null) setProfile(language, null)
-                else -> throw refusal
+            if (refusal.isAbout("language") && language == Locale.getDefault().toLanguageTag()) {
+                if (timeZone != null) setProfile(null, timeZone)
+            } else if (refusal.isAbout("time_zone") && timeZone == TimeZone.getDefault().id) {
+                if (language != null) setProfile(language, null)
+            } else {
+                throw refusal
             }
         }
     }
