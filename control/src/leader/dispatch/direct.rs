@@ -59,13 +59,18 @@ impl Dispatcher<'_> {
     }
 
     fn may_be_held(&self, push: &DirectPush, message: EncodedMessage<'_>) -> bool {
-        let fields = message.fields();
-        if fields.publisher.is_some() || !self.obeys_quiet_hours(fields.app, fields.kind, push.head()) {
+        let app = message.app();
+        if push.urgent || !self.cx.tables.app_has_quiet_hours(app) {
             return false;
         }
-        (push.best_effort && self.relay.is_shown(message, |_| true))
-            || (self.flight.roster.is_bound(push.target)
-                && self.state.quiet.is_closed(self.cx, fields.app, push.target))
+        let fields = message.fields();
+        let is_shown = || push.best_effort && self.relay.is_shown(message, |_| true);
+        let is_closed = || {
+            self.flight.roster.is_bound(push.target) && self.state.quiet.is_closed(self.cx, app, push.target)
+        };
+        fields.publisher.is_none()
+            && (is_shown() || is_closed())
+            && self.obeys_quiet_hours(app, fields.kind, push.head())
     }
 
     /// Returns `None` if the push may be traced, is for a share, or must go to a second edge or to one that takes no bundle.
