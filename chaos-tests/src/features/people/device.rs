@@ -11,7 +11,7 @@ use tokio::{sync::watch, task::JoinSet, time::sleep};
 use super::{TOPIC, command};
 use crate::{
     features::user,
-    terminal::connection::{Connection, Incoming, Login},
+    terminal::connection::{Connection, Incoming, Login, Message},
 };
 
 const BETWEEN_CONNECTIONS: Duration = Duration::from_millis(100);
@@ -99,6 +99,14 @@ async fn receive(mut connection: Connection, screen: &watch::Sender<Screen>) -> 
         if let Incoming::Message { payload, receipt } = connection.next().await? {
             screen.send_modify(|screen| screen.show(&String::from_utf8_lossy(&payload)));
             connection.acknowledge(&receipt)?;
+            if payload.starts_with(b"code") {
+                // The code arrives at night, so this moves the session past its held pushes.
+                connection.publish(Message {
+                    topic: TOPIC.to_owned(),
+                    payload: TOPIC.into(),
+                    retain: false,
+                })?;
+            }
         }
     }
 }

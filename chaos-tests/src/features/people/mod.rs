@@ -2,7 +2,7 @@
 //! completed and checked after it:
 //!
 //! - a campaign reaches each device in one language, at its local time, unless its user has opted out;
-//! - a push is held for a device in its quiet hours, while an urgent one and a topic message pass it;
+//! - a push is held for a device in its quiet hours, while an urgent one and a device's message pass it;
 //! - a shared box gets a new user, who receives the push that has waited for them, and nothing of the last user;
 //! - one device of a user settles the other.
 //!
@@ -22,7 +22,7 @@ use self::{device::Device, offline::Offline};
 use crate::faults::Fault;
 
 pub(crate) const APP: &str = "people";
-/// The topic of all pushes, and the text of those for its subscribers, which any device may receive.
+/// The topic of all pushes, and the text of the devices' own messages, which any device may receive.
 const TOPIC: &str = "shop";
 /// Quiet hours reach this far to both sides of now: further than a clock fault moves the time of day.
 const QUIET_MARGIN: SignedDuration = SignedDuration::from_hours(4);
@@ -103,8 +103,6 @@ impl People {
         self.bedside.set_profile(cluster, &quiet_now()).await?;
         self.bedside.sign_in(cluster).await?;
         self.push(cluster, "held", "--to terminal:bedside").await?;
-        // This moves the session past the held push.
-        command(cluster, &format!("push --to topic --topic {TOPIC} --payload {TOPIC}")).await?;
         self.bedside.expect(self.text("code"));
         self.radio.expect(self.text("code"));
         self.push(cluster, "code", "--to terminal:bedside,radio --urgent --category codes").await.map(drop)
