@@ -362,7 +362,21 @@ fn a_fresh_token_of_the_former_user_does_not_connect_as_the_next() {
     let date = enter(&mut store, "bob") + 60;
     let tokens =
         ["ada", "bob"].map(|user| Login { registration: Registration::IfNew, ..login(Some(user), true) });
-    assert_eq!(tokens.map(|token| store.tables.login_admitted_since(&token, Some(date))), [None, Some(date)]);
+    let admitted = tokens.map(|token| store.tables.login_admitted_since(&token, Some(date)).is_some());
+    assert_eq!(admitted, [false, true]);
+}
+
+#[test]
+fn a_sign_out_revokes_an_admitted_token_that_is_dated_ahead() {
+    for arrive in [sign_in("ada", &[], None), set_alias("ada")] {
+        let mut store = store();
+        store.apply(arrive);
+        let ahead = store.at_ms / 1_000 + 60;
+        let date = store.tables.login_admitted_since(&login(Some("ada"), true), Some(ahead)).unwrap();
+        assert!(is_valid(&store, date));
+        store.apply(sign_out("ada", None));
+        assert!(!is_valid(&store, date));
+    }
 }
 
 #[test]

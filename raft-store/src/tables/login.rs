@@ -91,21 +91,24 @@ impl Tables {
         (self.standing(app, id, issued_at) == Standing::Admitted).then_some(issued_at)
     }
 
-    /// Like [`Self::admitted_since`], but a login that outlasts a sign-out counts as issued after it. Connections from
-    /// before the sign-out keep their date, and stay revoked.
+    /// Returns the date of a login's connection, unless the login is refused.
+    ///
+    /// This is the earliest valid date, whatever the login's own. So the next sign-out or revocation covers it, even if that
+    /// is already under way or the issuer's clock runs ahead.
     pub fn login_admitted_since(&self, login: &Login, issued_at: Option<u64>) -> Option<u64> {
         let (app, id) = (login.app, &login.terminal.id);
+        // Read first, so that a sign-out during the checks covers it too.
+        let date = self.revoked_until(app, id).saturating_add(1);
         if self.may_be_of_former_user(login) {
             return None;
         }
-        self.admitted_since(app, id, issued_at).or_else(|| {
-            // Read first, so that a concurrent revocation covers the new date.
-            let date = self.revoked_until(app, id).saturating_add(1);
-            let alias = self.terminal_by_id(app, id)?.alias;
-            (login.outlasts_sign_out(issued_at.is_some(), alias.as_deref())
-                && self.is_only_signed_out(app, id, self.login_date(app, id, issued_at)))
-            .then_some(date)
-        })
+        if self.admitted_since(app, id, issued_at).is_some() {
+            return Some(date);
+        }
+        let alias = self.terminal_by_id(app, id)?.alias;
+        (login.outlasts_sign_out(issued_at.is_some(), alias.as_deref())
+            && self.is_only_signed_out(app, id, self.login_date(app, id, issued_at)))
+        .then_some(date)
     }
 
     /// Returns whether users sign in on the terminal, and the login is not known to be the current user's or the device's.
