@@ -68,6 +68,8 @@ pub struct SignOut {
 pub struct HandedPushes {
     /// The terminals that this describes.
     pub terminals: TerminalSet,
+    /// The list begins after this id. An earlier leader may have handed out any push up to it, without a record.
+    pub after: PushId,
     /// The list is complete up to this id. Any later push may have been handed out.
     pub upto: PushId,
     /// The terminals that may have each push, sorted by the id under which it was dispatched.
@@ -77,12 +79,13 @@ pub struct HandedPushes {
 impl HandedPushes {
     /// Says that these terminals may have any push.
     pub fn unknown(terminals: TerminalSet) -> Self {
-        Self { terminals, upto: PushId(0), pushes: Vec::new() }
+        Self { terminals, after: PushId(0), upto: PushId(0), pushes: Vec::new() }
     }
 
     /// Returns whether one of the terminals may have the push that is dispatched as `id`.
     pub fn may_have(&self, no: TerminalNo, id: PushId) -> bool {
-        id > self.upto
+        id <= self.after
+            || id > self.upto
             || self
                 .pushes
                 .binary_search_by_key(&id, |(id, _)| *id)

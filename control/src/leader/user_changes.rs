@@ -44,6 +44,7 @@ impl UserChanges {
         }
         // Nobody is live during a pause, so these too would have to be pulled.
         let mut upto = if cx.is_delivery_paused { cx.tables.applied().last_push } else { dispatched };
+        let after = cx.term.inherited;
         let (mut pushes, mut size) = (Vec::new(), 0);
         for (searched, (id, holders)) in flight.handed.iter().enumerate() {
             if searched == SEARCHED_MAX || size >= LIST_SIZE_MAX {
@@ -51,7 +52,7 @@ impl UserChanges {
                 break;
             }
             let holders = holders & &terminals;
-            if !holders.is_empty() {
+            if id > after && !holders.is_empty() {
                 size += size_of::<PushId>() + holders.serialized_size();
                 pushes.push((id, holders));
             }
@@ -62,7 +63,7 @@ impl UserChanges {
             *last = upto.max(*last);
         }
         self.proposing.push((terminals.clone(), proposing));
-        HandedPushes { terminals, upto, pushes }
+        HandedPushes { terminals, after, upto, pushes }
     }
 
     /// Proposes an empty command behind the queued ones. Once it is applied they are decided, even if their callers have

@@ -83,3 +83,17 @@ fn a_new_leader_drops_nothing_before_its_edges_have_resumed() {
     w.apply(leave);
     assert!(w.state_has(push, State::Sent, BOX));
 }
+
+#[test]
+fn a_push_to_a_connection_that_ended_under_an_earlier_leader_is_sent() {
+    let (mut w, link) = used_by_ada();
+    w.online(link, "box");
+    let written = push_to_all(&mut w, false);
+    w.change_leader();
+    w.link_edge(1);
+    let unsent = push_to_all(&mut w, false);
+    let (leave, _open) = begin(&mut w, set_alias("bob"));
+    w.apply(leave);
+    let states = [written, unsent].map(|push| w.tables.state_of(push, BOX));
+    assert_eq!(states, [State::Sent, LOGGED_OUT].map(Some));
+}
