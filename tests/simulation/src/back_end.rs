@@ -13,11 +13,12 @@ use cluster_proto::{
     fallback::FallbackChange,
     link::UnbindReason,
     login::{LoginChange, Secret},
+    sign_in::SignInChange,
     wake::{Service, ServiceRow, WakeChange, WakeOptions},
 };
 use control::machine::{Answer, Question};
 use fabric_core::mqtt::rules;
-use raft_store::{Applied, ClusterSettings, CommandBody, ProposeError};
+use raft_store::{Applied, ClusterSettings, CommandBody, ProposeError, Tables};
 use tokio::sync::oneshot;
 
 use crate::{
@@ -287,7 +288,10 @@ impl BackEnd {
                 );
                 self.calls[id] = None;
             }
-            Request::Command(body) => control.propose(cx, (**body).clone(), id),
+            Request::Command(body) => match terminal_changing_user(tables, body) {
+                Some(no) => control.change_user(cx, links, no, (**body).clone(), id),
+                None => control.propose(cx, (**body).clone(), id),
+            },
         }
     }
 
@@ -361,4 +365,17 @@ fn options(key: Key, push: &Push, level: Level, now_ms: u64) -> (PushOptions, Ve
     }
     more.extend(push.fallback.map(AcceptOption::Fallback));
     (options, more)
+}
+
+/// Returns the terminal whose user this command may change.
+fn terminal_changing_user(tables: &Tables, body: &CommandBody) -> Option<TerminalNo> {
+    match body {
+        CommandBody::Terminal(TerminalChange::SignIn(SignInChange::In(it))) => {
+            tables.terminal_no(APP, &it.terminal)
+        }
+        CommandBody::Terminal(TerminalChange::SignIn(SignInChange::Out(it))) => {
+            tables.terminal_no(APP, &it.terminal)
+        }
+        _ => None,
+    }
 }

@@ -8,11 +8,15 @@ mod term;
 
 use std::collections::BTreeMap;
 
-use cluster_proto::link::{EdgeControl, InboxRequest, LeaderControl};
+use cluster_proto::{
+    TerminalNo, TerminalSet,
+    link::{EdgeControl, InboxRequest, LeaderControl},
+};
 use control::machine::{self, Leader, LinkId, Question};
 use edge::stepped::ToLeader;
 use net::link::FromLeader;
 use raft_store::{Command, CommandBatch, CommandBody, Tables};
+use tokio::sync::oneshot;
 
 use self::{
     log::{Log, REPLICAS},
@@ -99,6 +103,23 @@ impl Control {
     pub(crate) fn propose(&mut self, cx: &mut Context, body: CommandBody, call: usize) {
         if let Some(term) = self.current_mut() {
             term.propose_call(cx, body, call);
+        }
+    }
+
+    /// Proposes a sign-in or sign-out as the API does, with the leader's list of the pushes in flight.
+    pub(crate) fn change_user(
+        &mut self,
+        cx: &mut Context,
+        links: &mut Links,
+        no: TerminalNo,
+        body: CommandBody,
+        call: usize,
+    ) {
+        let (proposing, _open) = oneshot::channel();
+        let (reply, mut handed) = oneshot::channel();
+        self.ask(cx, links, Question::ChangeUsers(TerminalSet::one(no), proposing, reply));
+        if let Ok(handed) = handed.try_recv() {
+            self.propose(cx, CommandBody::WithHanded(Box::new(handed), Box::new(body)), call);
         }
     }
 

@@ -399,7 +399,11 @@ impl Oracle {
         if std::mem::replace(&mut self.level, tables.level()) < self.level && now > 0 {
             self.coverage.reach(Branch::LevelRaised);
         }
-        let bodies: Vec<_> = commands.iter().map(|command| command.body.clone().into_current()).collect();
+        let body_of = |command: &Command| match command.body.clone() {
+            CommandBody::WithHanded(_, body) => *body,
+            body => body.into_current(),
+        };
+        let bodies: Vec<_> = commands.iter().map(body_of).collect();
         self.check(|it| {
             for ((command, body), result) in commands.iter().zip(&bodies).zip(results) {
                 it.follow_command(now, body, result)?;

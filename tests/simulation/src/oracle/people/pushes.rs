@@ -192,12 +192,11 @@ impl Accepted {
             let may_change = before == State::Pending || (before, state) == (State::Sent, State::Delivered);
             ensure(may_change, "I4", || format!("push {id} changed from {before:?} to {state:?} for {no}"))?;
             recipient.state = state;
+            recipient.is_excluded = matches!(state, State::Dropped(_));
             if state == State::Dropped(DropReason::OptedOut) {
                 coverage.reach(Branch::OptedOut);
-                recipient.is_excluded = true;
             } else if state == State::Dropped(DropReason::OtherDevice) {
                 coverage.reach(Branch::OtherDevice);
-                recipient.is_excluded = true;
             }
         }
         Ok(())
