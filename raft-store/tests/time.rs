@@ -114,3 +114,20 @@ fn who_connects_is_seen_on_the_true_day() {
     assert_eq!(seen.get(&TerminalNo(1)), Some(&35));
     assert_eq!(store.tables.day(400 * DAY), 35);
 }
+
+#[test]
+fn the_expiry_of_a_held_push_follows_the_true_time_until_its_start() {
+    for terminals in [3, 1_000] {
+        let (mut store, app) = (at(400 * DAY, terminals), AppId::DEFAULT);
+        store.apply(CommandBody::Raise { level: Level::V0_3, settings: ClusterSettings::default() });
+        let push = push(&mut store, DAY, Some(410 * DAY));
+        store.apply(CommandBody::HoldPush { app, push });
+        set_time(&mut store, 5 * DAY as i64);
+        store.at_ms = 415 * DAY + HOUR;
+        assert!(store.tables.due(store.at_ms, 9).is_empty());
+        set_time(&mut store, 5 * DAY as i64 + 1);
+        assert!(released(&mut store).is_empty());
+        assert_eq!(store.tables.still_held(&[push]), [push]);
+        assert_eq!(store.tables.push(push).unwrap().expires_at_ms, 416 * DAY);
+    }
+}

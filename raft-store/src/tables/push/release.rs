@@ -184,11 +184,18 @@ pub(crate) fn follow_time(
         }
         let plan = sets.row.options.release.as_ref().filter(|plan| plan.not_before_ms > 0);
         let Some(due_ms) = plan.map(|plan| begins_ms(txn, plan)) else { continue };
-        let before_ms = sets.row.release.map(|release| release.due_ms);
-        if !has_begun(&sets) && before_ms != Some(due_ms) {
-            schedule(txn, &mut sets, due_ms)?;
-            sets.close(txn)?;
+        let Some(release) = sets.row.release else { continue };
+        let is_held = release.phase == ReleasePhase::Held;
+        // Its time to live is running by both clocks, and must not begin again.
+        let is_held_past_start = is_held && release.due_ms.max(due_ms) <= txn.now_ms();
+        if has_begun(&sets) || release.due_ms == due_ms || is_held_past_start {
+            continue;
         }
+        schedule(txn, &mut sets, due_ms)?;
+        if is_held {
+            hold_back(txn, &mut sets)?;
+        }
+        sets.close(txn)?;
     }
     Ok(next)
 }
@@ -279,7 +286,8 @@ pub(super) fn hold_back(txn: &mut Txn<'_>, sets: &mut PushSets) -> Result<(), St
         && release.phase == ReleasePhase::Waiting
     {
         sets.set_phase(txn, ReleasePhase::Held);
-        if local_time::of(txn, sets)?.is_some() {
+        let has_start = sets.row.options.release.as_ref().is_some_and(|plan| plan.not_before_ms > 0);
+        if (has_start && txn.level() >= Level::V0_3) || local_time::of(txn, sets)?.is_some() {
             txn.put(keys::release_held(sets.id), &());
         }
     }

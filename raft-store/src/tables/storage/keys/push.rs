@@ -120,7 +120,7 @@ pub(crate) fn release_due(at_ms: u64, push: PushId) -> Key {
     Builder::new(tag::RELEASE_DUE).u64(at_ms).u64(push.0).done()
 }
 
-/// A [`release_due`] key that never comes due, by which a correction of the clock finds a held push at a local time.
+/// A [`release_due`] key that never comes due, by which a correction of the clock finds a held schedule.
 pub(crate) fn release_held(push: PushId) -> Key {
     release_due(u64::MAX, push)
 }
