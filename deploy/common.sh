@@ -39,7 +39,7 @@ place_program() {
 # The tree $1 has the notices of crates, native libraries, the standard library and the console's packages.
 check_notices() {
   local file=$1/share/doc/carillon/THIRD-PARTY-NOTICES name
-  for name in tokio openraft RocksDB LZ4 BoringSSL mimalloc 'The Rust standard' preact uplot; do
+  for name in tokio openraft RocksDB LZ4 BoringSSL mimalloc 'The Rust standard' 'Unicode CLDR' preact uplot; do
     grep -q "^Package: ${name}[ ,]" "$file" || fail "$file has no notice of $name"
   done
 }

@@ -108,6 +108,11 @@ def of_standard_library(rust_docs: Path) -> Iterator[Notice]:
         yield "The Rust standard library", read(rust_docs / f"licenses/{licence}.txt")
 
 
+def of_data() -> Iterator[Notice]:
+    """The tables in fabric-core/src/profile/ derive from the CLDR."""
+    yield "Unicode CLDR (names of languages and time zones)", read(Path("fabric-core/src/profile/LICENSE-CLDR"))
+
+
 def of_console() -> Iterator[Notice]:
     """The console's build appends the licence of each library to its script."""
     texts = dict(re.findall(r"/\*! (\S+ \S+)\n\n(.+?)\n\*/", read(Path("console/dist/console.js")), re.DOTALL))
@@ -124,7 +129,7 @@ def main() -> None:
     rust_docs = Path(run("rustc", "--print", "sysroot").strip(), "share/doc/rust")
     notices = [notice for crate in linked_crates() for notice in of_crate(crate, rust_docs)]
     titles_of: dict[str, set[str]] = {}
-    for title, text in sorted([*notices, *of_standard_library(rust_docs), *of_console()]):
+    for title, text in sorted([*notices, *of_standard_library(rust_docs), *of_data(), *of_console()]):
         titles_of.setdefault(text, set()).add(title)
     print("Carillon contains the following software. Each text applies to the packages that are listed above it.")
     for text, titles in titles_of.items():
