@@ -8,13 +8,13 @@ use cluster_proto::{
     owner::{Claimant, IdSharing, Login, Registration, Subject},
     provenance::SentBy,
     receipts::Feed,
-    sign_in::{SignInChange, WAITING_PER_USER_MAX},
+    sign_in::{HandedPushes, SignInChange, WAITING_PER_USER_MAX},
 };
 use raft_store::{Applied, ClusterSettings, CommandBody, Effect, Refusal, tables::Standing};
 
 use crate::world::{
     fallback::set_webhook,
-    id, reach,
+    id,
     sign_in::{command, renew, sign_in, sign_out, to_user},
     store::{Store, connection, open, set, will},
 };
@@ -78,6 +78,11 @@ fn set_alias(alias: &str) -> CommandBody {
     update(AttributeChange { alias: Some(alias.to_owned()), ..AttributeChange::default() })
 }
 
+fn with_none_handed(body: CommandBody) -> CommandBody {
+    let handed = HandedPushes { upto: PushId(u64::MAX), ..HandedPushes::unknown(set([BOX.0])) };
+    CommandBody::WithHanded(Box::new(handed), Box::new(body))
+}
+
 /// Signs ada in, and leaves a session, a delayed will and pushes of each kind.
 fn used_by_ada(store: &mut Store) -> (u64, [PushId; 4]) {
     let issued_at = enter(store, "ada");
@@ -106,7 +111,7 @@ fn a_user_who_leaves_in_any_way_leaves_nothing() {
         let mut store = store();
         store.apply(command(SignInChange::SetAliasChange { app: APP, logs_out }));
         let (issued_at, pushes) = used_by_ada(&mut store);
-        store.apply(leave);
+        store.apply(with_none_handed(leave));
         assert!(matches!(store.effects[..], [Effect::SignedOut(_)]), "{:?}", store.effects);
         assert_eq!(pushes.map(|push| store.tables.state_of(push, BOX)), [LOGGED_OUT; 4]);
         assert!(!is_valid(&store, issued_at) && store.tables.session(BOX).is_none());
@@ -317,16 +322,12 @@ fn a_revoked_terminal_that_got_its_alias_without_a_sign_in_is_not_renewed() {
 }
 
 #[test]
-fn a_change_of_alias_counts_a_push_to_a_connection_without_a_session_as_sent() {
-    for (began_or_ended, state) in [(0, Some(State::Sent)), (1, LOGGED_OUT)] {
-        let mut store = store();
-        store.apply(command(SignInChange::SetAliasChange { app: APP, logs_out: true }));
-        enter(&mut store, "ada");
-        store.apply(reach::connections(began_or_ended));
-        let push = send(&mut store, to_user("ada"), Vec::new());
-        store.apply(set_alias("bob"));
-        assert_eq!(store.tables.state_of(push, BOX), state);
-    }
+fn a_change_of_user_without_the_leaders_list_counts_a_released_push_as_sent() {
+    let mut store = store();
+    enter(&mut store, "ada");
+    let push = send(&mut store, to_user("ada"), Vec::new());
+    enter(&mut store, "bob");
+    assert_eq!(store.tables.state_of(push, BOX), Some(State::Sent));
 }
 
 #[test]
@@ -350,7 +351,7 @@ fn a_login_inherits_nothing_from_a_signed_in_user_even_by_default() {
     let mut store = store();
     let (issued_at, pushes) = used_by_ada(&mut store);
     let admit = LoginChange::Admit { login: Box::new(login(Some("bob"), false)) };
-    store.apply(CommandBody::Login(admit));
+    store.apply(with_none_handed(CommandBody::Login(admit)));
     assert_eq!(pushes.map(|push| store.tables.state_of(push, BOX)), [LOGGED_OUT; 4]);
     assert!(!is_valid(&store, issued_at) && store.tables.session(BOX).is_none());
 }

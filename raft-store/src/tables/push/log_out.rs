@@ -3,9 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use cluster_proto::{
-    DropReason, PushId, State, TerminalNo, TerminalSet, last_connection::LastConnection, rows::SessionRow,
-};
+use cluster_proto::{DropReason, PushId, State, TerminalNo, TerminalSet};
 use roaring::RoaringBitmap;
 
 use super::{abandon, provenance, sets::PushSets};
@@ -75,14 +73,12 @@ pub(crate) fn may_be_in_flight(txn: &Txn<'_>, push: &PushSets, no: TerminalNo) -
     if !push.is_released_to(txn, no)? {
         return Ok(false);
     }
-    if let Some(handed) = txn.handed.as_ref().filter(|handed| handed.terminals.contains(no)) {
-        let waves = push.by_wave(txn, &RoaringBitmap::from([no.0]))?;
-        return Ok(waves.iter().any(|(id, part)| !part.is_empty() && handed.may_have(no, *id)));
-    }
-    // The proposer expected no change of user here, and a concurrent command has made it one.
-    let session = txn.read::<SessionRow>(&keys::session(no))?;
-    let last = txn.read::<LastConnection>(&keys::last_connection(no))?.and_then(|row| row.connection);
-    Ok(session.is_some_and(|row| row.detached_at_ms.is_none()) || last.is_some_and(|it| it.end.is_none()))
+    let Some(handed) = txn.handed.as_ref().filter(|handed| handed.terminals.contains(no)) else {
+        // The proposer expected no change of user here, and a concurrent command has made it one.
+        return Ok(true);
+    };
+    let waves = push.by_wave(txn, &RoaringBitmap::from([no.0]))?;
+    Ok(waves.iter().any(|(id, part)| !part.is_empty() && handed.may_have(no, *id)))
 }
 
 pub(crate) fn take(
