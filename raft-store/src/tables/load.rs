@@ -18,7 +18,9 @@ use super::{
     app,
     cluster::restoration::RESTART_REQUESTED,
     storage::{
-        cache::{blocks::BlockCache, digests::RecentDigests, shares::ShareIndex},
+        cache::{
+            blocks::BlockCache, digests::RecentDigests, profile_changes::ProfileChanges, shares::ShareIndex,
+        },
         db::{Db, read},
         error::{OpenError, StoreError},
         keys::{self, Family},
@@ -82,6 +84,7 @@ pub(super) fn view(db: Db, options: &TablesOptions) -> Result<View, OpenError> {
         apps: BTreeMap::new(),
         app_names: BTreeMap::new(),
         quiet_apps: BTreeSet::new(),
+        profile_changes: ProfileChanges::default(),
     };
     view.agreed.level = stored_level(&view)?;
     if let Some(settings) = read(&view, &keys::settings())? {

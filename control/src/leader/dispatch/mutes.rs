@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use cluster_proto::{
     AppId, Level, NodeId, PushId, TerminalSet,
     link::{Deliver, Mute},
+    profile::ProfileDefaults,
     quiet::MINUTE_MS,
 };
 
@@ -14,7 +15,7 @@ use crate::{
 };
 
 /// A check of all terminals of an edge is reused for a millisecond per this many, so that a stream of pushes cannot keep
-/// the leader busy with it.
+/// the leader busy with it. Terminals whose profiles change meanwhile are checked again.
 const TERMINALS_PER_MS: u64 = 1_000;
 
 /// The checks that can be reused, at most one per link and app.
@@ -24,6 +25,9 @@ pub(super) struct Mutes(BTreeMap<(LinkId, AppId), Checked>);
 #[derive(Debug)]
 struct Checked {
     terminals: TerminalSet,
+    quiet: TerminalSet,
+    defaults: ProfileDefaults,
+    profile_changes: u64,
     until_ms: u64,
 }
 
@@ -34,16 +38,33 @@ impl Mutes {
         let (Some(link), Some(at_edge)) = (edge.live_link(), roster.by_edge().get(&node)) else { return };
         let now_ms = cx.now.wall_ms;
         self.0.retain(|_, checked| now_ms < checked.until_ms);
-        let is_addition = self.0.contains_key(&(link, app));
-        let checked = self.0.entry((link, app)).or_insert_with(|| {
-            // Quiet hours begin and end on a full minute.
-            let rest_of_minute_ms = MINUTE_MS - cx.tables.true_ms(now_ms) % MINUTE_MS;
-            let until_ms = now_ms + rest_of_minute_ms.min(at_edge.bound.len() / TERMINALS_PER_MS);
-            Checked { terminals: TerminalSet::new(), until_ms }
-        });
+        let defaults = cx.tables.profile_defaults(app);
+        let earlier = self.0.remove(&(link, app)).filter(|checked| checked.defaults == defaults);
+        // Read before the profiles, so that the next push sees a change in between.
+        let (profile_changes, changed) =
+            cx.tables.profile_changes(earlier.as_ref().map(|checked| checked.profile_changes));
+        let (mut checked, is_addition) = match earlier.zip(changed) {
+            Some((mut checked, changed)) => {
+                // The edge can unmute a terminal only by replacing its set.
+                let is_addition = checked.quiet.intersection_len(&changed) == 0;
+                checked.terminals -= &changed;
+                checked.quiet -= &changed;
+                (Checked { profile_changes, ..checked }, is_addition)
+            }
+            None => {
+                // Quiet hours begin and end on a full minute.
+                let rest_of_minute_ms = MINUTE_MS - cx.tables.true_ms(now_ms) % MINUTE_MS;
+                let until_ms = now_ms + rest_of_minute_ms.min(at_edge.bound.len().div_ceil(TERMINALS_PER_MS));
+                let (terminals, quiet) = (TerminalSet::new(), TerminalSet::new());
+                (Checked { terminals, quiet, defaults, profile_changes, until_ms }, false)
+            }
+        };
         let unchecked = at_edge.bound.clone() - &checked.terminals;
+        let added = quiet::among(&cx.tables, app, &unchecked, now_ms);
         checked.terminals |= &unchecked;
-        let terminals = quiet::among(&cx.tables, app, &unchecked, now_ms);
+        checked.quiet |= &added;
+        let terminals = if is_addition { added } else { checked.quiet.clone() };
+        self.0.insert((link, app), checked);
         cx.out.deliver(link, Deliver::Mute(Mute { push, app, terminals, is_addition }));
     }
 }

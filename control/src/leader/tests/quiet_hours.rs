@@ -8,6 +8,7 @@ use cluster_proto::{
         AcceptBundle, AcceptOption, AudienceChange, OnLow, Pace, ReleasePlan, Stage, TerminalChange, Webhook,
     },
     fallback::{FallbackChange, FallbackOptions, Unless},
+    link::{FilterDelta, FilterUse},
     profile::{ProfileChange, QuietHours},
     provenance::SentBy,
     quiet::MINUTE_MS,
@@ -373,4 +374,29 @@ fn a_topic_push_of_a_back_end_is_held_and_no_opt_out_stops_it() {
     tick_at(&mut w, MORNING_MS);
     assert_eq!(rewound(&mut w, phone.link), 1);
     assert_eq!(pull_after(&mut w, &phone, PushId(0)), Some(vec![held]));
+}
+
+#[test]
+fn a_best_effort_subscriber_is_muted_by_its_latest_settings() {
+    let (mut w, phone) = with_phone();
+    let added = vec![(APP, "news".to_owned(), FilterUse::BestEffort)];
+    w.event(Event::Control(phone.link, EdgeControl::Filters(FilterDelta { added, removed: Vec::new() })));
+    let muted = |w: &mut World| {
+        let options = vec![AcceptOption::SentBy(SentBy::new("shop"))];
+        w.apply(CommandBody::accept_push(lasting(Audience::Topic, false), options));
+        w.take(phone.link).into_iter().find_map(|sent| match sent {
+            Sent::Deliver(Deliver::Mute(mute)) => Some((mute.terminals.len(), mute.is_addition)),
+            _ => None,
+        })
+    };
+    begin_night(&mut w);
+    assert_eq!(muted(&mut w), Some((1, false)));
+    assert_eq!(muted(&mut w), Some((0, true)));
+    move_to(&mut w, phone.no(), "Asia/Tokyo");
+    assert_eq!(muted(&mut w), Some((0, false)));
+    move_to(&mut w, phone.no(), "UTC");
+    assert_eq!(muted(&mut w), Some((1, true)));
+    let off = ProfileChange { quiet_hours: Some(None), ..ProfileChange::default() };
+    w.apply(CommandBody::Terminal(TerminalChange::SetProfileDefaults(APP, off)));
+    assert_eq!(muted(&mut w), Some((0, false)));
 }

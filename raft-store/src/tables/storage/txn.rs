@@ -15,7 +15,7 @@ use std::{
 };
 
 use cluster_proto::{
-    AppId, AppReceipt, Level, Partition, PushId, State, TerminalSet,
+    AppId, AppReceipt, Level, Partition, PushId, State, TerminalNo, TerminalSet,
     raft_rpc::ClusterId,
     rows::{FilterChunk, Head, KIND_AUDIENCE, KIND_MARKED, TimeRow, encode_set},
     settings::ClusterSettings,
@@ -113,6 +113,8 @@ pub(crate) struct Outcome {
     pub(super) apps: Vec<AppId>,
     /// Apps whose [`keys::app_has_quiet_hours`] changed, and whether it exists now.
     pub(super) quiet_flags: Vec<(AppId, bool)>,
+    /// Terminals whose profiles changed. Empty until the cluster has had quiet hours.
+    pub(super) profiles: Vec<TerminalNo>,
     /// The prefixes of the owed rows that changed.
     pub(super) owed: Vec<Prefix>,
     /// The first written key of each queue that gained rows.
@@ -411,6 +413,7 @@ impl<'a> Txn<'a> {
         let mut batch = WriteBatch::with_capacity_bytes(rows.iter().map(room_for).sum());
         let mut apps = Vec::new();
         let mut quiet_flags = Vec::new();
+        let mut profiles = Vec::new();
         let mut owed = Vec::new();
         let mut queued = Vec::<Key>::new();
         for of_tag in rows.chunk_by(|one, other| one.0.first() == other.0.first()) {
@@ -426,6 +429,13 @@ impl<'a> Txn<'a> {
                     let app = keys::app_of(key).filter(|app| *key == keys::app_has_quiet_hours(*app))?;
                     Some((app, matches!(change, Change::Put(_))))
                 }));
+            }
+            if self.agreed.has_quiet_hours && first.first() == keys::profile(TerminalNo(0)).first() {
+                profiles.extend(
+                    of_tag
+                        .iter()
+                        .filter_map(|&(key, _)| keys::no_of(key).filter(|no| *key == keys::profile(*no))),
+                );
             }
             for &(key, change) in of_tag {
                 match change {
@@ -469,6 +479,7 @@ impl<'a> Txn<'a> {
             share_changes,
             apps,
             quiet_flags,
+            profiles,
             owed,
             queued,
             tally,

@@ -17,7 +17,10 @@ use parking_lot::Mutex;
 use super::{
     blocks::BlockSets,
     bundle::{Bundle, StoredPush},
-    cache::{blocks::BlockCache, digests::RecentDigests, owed::OwedCache, runs::Runs, shares::ShareIndex},
+    cache::{
+        blocks::BlockCache, digests::RecentDigests, owed::OwedCache, profile_changes::ProfileChanges,
+        runs::Runs, shares::ShareIndex,
+    },
     db::{Db, Read, Visit, bundle_after, read, visit_rows},
     error::StoreError,
     keys::{self, Key},
@@ -46,6 +49,7 @@ pub(crate) struct View {
     pub(crate) app_names: BTreeMap<String, AppId>,
     /// The apps that have had quiet hours, because every dispatch and pull asks.
     pub(crate) quiet_apps: BTreeSet<AppId>,
+    pub(crate) profile_changes: ProfileChanges,
 }
 
 impl Read for View {
@@ -112,6 +116,7 @@ impl View {
         (self.head, self.agreed) = (outcome.head, outcome.agreed);
         outcome.share_changes.into_iter().for_each(|change| self.shares.follow(change));
         outcome.apps.into_iter().try_for_each(|app| self.read_app(app))?;
+        outcome.profiles.into_iter().for_each(|no| self.profile_changes.add(no));
         for (app, is_set) in outcome.quiet_flags {
             if is_set {
                 self.quiet_apps.insert(app);

@@ -24,6 +24,13 @@ impl Tables {
         })
     }
 
+    /// Returns the number of changes of profiles so far, and the terminals of those after the first `count` if they are
+    /// still known. The number is local to this node, and grows only once the cluster has had quiet hours.
+    pub fn profile_changes(&self, count: Option<u64>) -> (u64, Option<TerminalSet>) {
+        let view = self.view();
+        (view.profile_changes.count(), count.and_then(|count| view.profile_changes.after(count)))
+    }
+
     /// Returns those of `terminals` that are in their quiet hours, or in the `extra_minutes` after them.
     pub fn quiet_among(
         &self,

@@ -8,6 +8,7 @@ pub(crate) mod digests;
 pub(crate) mod memory;
 mod numbers;
 pub(crate) mod owed;
+pub(crate) mod profile_changes;
 pub(crate) mod rows;
 pub(crate) mod runs;
 pub(crate) mod shares;
