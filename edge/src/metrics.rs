@@ -39,7 +39,7 @@ pub(crate) const PUBLISHES: &str = "carillon_edge_publishes_total";
 pub(crate) const PUBLISHES_DENIED: &str = "carillon_edge_publishes_denied_total";
 /// Outcomes put in the outbox.
 pub(crate) const RECEIPTS: &str = "carillon_edge_receipts_total";
-/// QoS 0 messages dropped, by `reason`: `slow-reader`, `shard-full`, `hub-full`, `no-leader`, `taken-over`.
+/// QoS 0 messages dropped, by `reason`: `slow-reader`, `shard-full`, `hub-full`, `no-leader`, `taken-over`, `quiet-hours`.
 pub(crate) const TRANSIENT_DROPPED: &str = "carillon_edge_transient_dropped_total";
 /// Retained QoS 0 messages that could not be kept: too many wait, or the leader refuses (a quota).
 pub(crate) const RETAIN_REFUSED: &str = "carillon_edge_retain_refused_total";
@@ -101,6 +101,7 @@ pub(crate) struct ShardCounters {
     pub(crate) receipts: Gathered,
     pub(crate) dropped_slow: metrics::Counter,
     pub(crate) dropped_shard_full: metrics::Counter,
+    pub(crate) dropped_quiet: metrics::Counter,
     pub(crate) dropped_hub_full: metrics::Counter,
     pub(crate) retain_refused: metrics::Counter,
     pub(crate) app_receipts_ignored: metrics::Counter,
@@ -119,6 +120,7 @@ impl ShardCounters {
             receipts: counter!(RECEIPTS).into(),
             dropped_slow: counter!(TRANSIENT_DROPPED, "reason" => "slow-reader"),
             dropped_shard_full: counter!(TRANSIENT_DROPPED, "reason" => "shard-full"),
+            dropped_quiet: counter!(TRANSIENT_DROPPED, "reason" => "quiet-hours"),
             dropped_hub_full: counter!(TRANSIENT_DROPPED, "reason" => "hub-full"),
             retain_refused: counter!(RETAIN_REFUSED),
             app_receipts_ignored: counter!(APP_RECEIPTS, "result" => "ignored"),

@@ -23,7 +23,9 @@ impl<T: Transport> Shard<T> {
         let shown = Transient::from_elsewhere(Untracked { message, expires_at_ms, order });
         let slots = self.subscriptions.matching(shown.place(), Matching::BestEffort);
         for &slot in &slots {
-            if !muted.is_some_and(|muted| self.is_among(slot, muted)) {
+            if muted.is_some_and(|muted| self.is_among(slot, muted)) {
+                self.counters.dropped_quiet.increment(1);
+            } else {
                 self.show(slot, std::slice::from_ref(&shown), Matching::BestEffort);
             }
         }
