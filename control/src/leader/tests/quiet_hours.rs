@@ -8,7 +8,6 @@ use cluster_proto::{
         AcceptBundle, AcceptOption, AudienceChange, OnLow, Pace, ReleasePlan, Stage, TerminalChange, Webhook,
     },
     fallback::{FallbackChange, FallbackOptions, Unless},
-    link::{FilterDelta, FilterUse},
     profile::{ProfileChange, QuietHours},
     provenance::SentBy,
     quiet::MINUTE_MS,
