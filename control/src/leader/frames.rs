@@ -5,7 +5,6 @@ use tokio::sync::oneshot;
 
 use super::{
     Leader, LinkId, admission,
-    in_flight::InFlightPushes,
     pull::{self, Pull},
     resume::Restoring,
 };
@@ -92,11 +91,11 @@ impl Leader {
                 }
             }
             SessionRequestBody::Login(ask) => {
-                let flight = InFlightPushes::new(roster, &mut self.handed, &mut self.shares);
                 admission::ask(cx, roster, link, request, *ask, |cx, terminals| {
                     // The channel is closed at once, because the command is proposed in this turn.
                     let (proposing, _) = oneshot::channel();
-                    self.withheld.user_changes.begin(cx, &flight, self.dispatch.last(), terminals, proposing)
+                    let changes = &mut self.withheld.user_changes;
+                    changes.begin(cx, roster, &self.handed, self.dispatch.last(), terminals, proposing)
                 });
             }
             SessionRequestBody::Lookup(lookup) => self.lookups.serve(cx, roster, link, lookup),

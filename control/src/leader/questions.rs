@@ -39,7 +39,15 @@ impl Leader {
             Question::LogOut(no, pushes, reply) => self.recaller().log_out(no, pushes, reply),
             Question::ChangeUsers(terminals, proposing, reply) => {
                 let changes = &mut self.withheld.user_changes;
-                let _ = reply.send(changes.begin(cx, &flight, self.dispatch.last(), terminals, proposing));
+                let dispatched = self.dispatch.last();
+                let _ = reply.send(changes.begin(
+                    cx,
+                    flight.roster,
+                    flight.handed,
+                    dispatched,
+                    terminals,
+                    proposing,
+                ));
             }
             Question::Holding(app, terminal, push, reply) => {
                 let _ = reply.send(flight.holding(&cx.tables, app, &terminal, push));

@@ -6,10 +6,11 @@
 use std::collections::BTreeMap;
 
 use cluster_proto::{PushId, TerminalNo, TerminalSet, sign_in::HandedPushes};
+use fabric_core::link::Handed;
 use raft_store::{Command, CommandBody};
 use tokio::sync::oneshot;
 
-use super::{context::Context, in_flight::InFlightPushes, output::Waiting};
+use super::{context::Context, output::Waiting, roster::Roster};
 
 /// The most pushes in flight that are searched for one list. Later ones count as sent.
 const SEARCHED_MAX: usize = 64 * 1024;
@@ -34,19 +35,20 @@ impl UserChanges {
     pub(super) fn begin(
         &mut self,
         cx: &Context,
-        flight: &InFlightPushes<'_>,
+        roster: &Roster,
+        handed: &Handed,
         dispatched: PushId,
         terminals: TerminalSet,
         proposing: oneshot::Sender<()>,
     ) -> HandedPushes {
-        if !flight.roster.edges.all_told() || self.terminals.len() >= TERMINALS_MAX {
+        if !roster.edges.all_told() || self.terminals.len() >= TERMINALS_MAX {
             return HandedPushes::unknown(terminals);
         }
         // Nobody is live during a pause, so these too would have to be pulled.
         let mut upto = if cx.is_delivery_paused { cx.tables.applied().last_push } else { dispatched };
         let after = cx.term.inherited;
         let (mut pushes, mut size) = (Vec::new(), 0);
-        for (searched, (id, holders)) in flight.handed.iter().enumerate() {
+        for (searched, (id, holders)) in handed.iter().enumerate() {
             if searched == SEARCHED_MAX || size >= LIST_SIZE_MAX {
                 upto = upto.min(PushId(id.0.saturating_sub(1)));
                 break;
