@@ -44,7 +44,7 @@ impl Services {
         check_names("users", &names)?;
         let act = caller.routine("user.set", name, names.join(", "));
         if request.rules_only {
-            return self.change_users(act, app, self.rules_of_users(caller, app, &request)?).await;
+            return self.change_password_users(act, app, self.rules_of_users(caller, app, &request)?).await;
         }
         let read = |(at, asked): (usize, &admin::User)| {
             let mut user = user(caller, at, asked)?;
@@ -54,7 +54,7 @@ impl Services {
             Ok((asked.name.clone(), Some(user)))
         };
         let users = request.users.iter().enumerate().map(read).collect::<Result<_, Status>>()?;
-        self.change_users(act, app, LoginChange::SetUsers(app, users)).await
+        self.change_password_users(act, app, LoginChange::SetUsers(app, users)).await
     }
 
     fn rules_of_users(
@@ -93,7 +93,7 @@ impl Services {
         check_names("names", &request.names.iter().map(String::as_str).collect::<Vec<_>>())?;
         let act = caller.routine("user.remove", name, request.names.join(", "));
         let users = request.names.into_iter().map(|name| (name, None)).collect();
-        self.change_users(act, app, LoginChange::SetUsers(app, users)).await
+        self.change_password_users(act, app, LoginChange::SetUsers(app, users)).await
     }
 
     pub(super) async fn user_page(
@@ -127,7 +127,7 @@ impl Services {
         Ok((name, self.app(name).await?))
     }
 
-    async fn change_users(
+    async fn change_password_users(
         &self,
         act: Act,
         app: AppId,

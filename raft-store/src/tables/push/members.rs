@@ -38,7 +38,7 @@ pub(super) fn mark_released(
 /// Stores a new wave, after [`mark_released`].
 pub(super) fn insert(txn: &mut Txn<'_>, push: PushId, wave: PushId, members: &RoaringBitmap) {
     let mut lasts = RoaringBitmap::new();
-    for (block, mut part) in by_block(members) {
+    for (_, mut part) in by_block(members) {
         let Some(last) = part.max() else { continue };
         txn.insert_bytes(keys::wave_members(push, TerminalNo(last), wave), encode_set(&mut part));
         lasts.insert(last);

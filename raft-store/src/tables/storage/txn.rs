@@ -82,7 +82,7 @@ pub(crate) struct Txn<'a> {
     /// The changes of delivery state in the current entry, for the receipt streams.
     pub(crate) noted: Noted,
     /// The terminals whose previous users are signed out when the current command ends.
-    pub(crate) users_left: Vec<cluster_proto::TerminalNo>,
+    pub(crate) users_left: Vec<TerminalNo>,
     /// What the current command says of the pushes in flight to such terminals.
     pub(crate) handed: Option<Box<cluster_proto::sign_in::HandedPushes>>,
     /// The pushes that waited for a user whom the current command has given a terminal.
