@@ -257,8 +257,8 @@ impl Claims<'_> {
     ) -> Subject {
         let is_proven = *claimant == Claimant::Proven;
         let name = match step.method {
-            LoginMethod::Certificate | LoginMethod::Passwd { .. } if is_proven => return Subject::Device,
             _ if options.user_claim.is_some() => user.map(str::to_owned),
+            LoginMethod::Certificate | LoginMethod::Passwd { .. } if is_proven => return Subject::Device,
             // A hook may check only the password, and leave the user name to the client.
             LoginMethod::Hook(_) if step.terminal != USER_NAME => None,
             LoginMethod::Jwt { .. } if user.is_none() => {

@@ -1,5 +1,9 @@
 //! Tests of the certificate step and of revocation lists.
 
+use cluster_proto::{
+    login::{OptionsByStep, StepOptions},
+    owner::Subject,
+};
 use net::tls::Shown;
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationListParams, CertifiedIssuer, DnType, IsCa,
@@ -46,6 +50,23 @@ async fn a_step_with_authorities_takes_no_certificate_of_another_of_the_same_nam
     let (own, other) = (authority("a"), authority("a"));
     admitted(&by("cn", own.pem()), &showing(&own, 1)).await;
     assert_eq!(decide(&by("cn", own.pem()), &showing(&other, 1)).await.name(), "pass");
+}
+
+#[tokio::test]
+async fn a_certificate_whose_user_is_not_its_terminal_does_not_belong_to_the_device() {
+    let attempt = showing(&authority("a"), 1);
+    for (claim, subject) in [
+        (None, Subject::Device),
+        (Some("cn"), Subject::Device),
+        (Some("dns"), Subject::Person("first.example".to_owned())),
+        (Some("email"), Subject::Unknown),
+    ] {
+        let step = LoginStep { terminal: "cn".to_owned(), ..step(LoginMethod::Certificate) };
+        let options = StepOptions { user_claim: claim.map(str::to_owned), ..StepOptions::default() };
+        let options = OptionsByStep([(step.id, options)].into());
+        let chain = Chain::default().with(vec![step], &options, Vec::new());
+        assert_eq!(admitted(&chain, &attempt).await.subject, subject);
+    }
 }
 
 #[test]
