@@ -48,6 +48,8 @@ pub(super) fn read(asked: &admin::Login, step: &LoginStep, level: Level) -> Resu
     let user_claim = match asked.user_claim.as_deref() {
         None if step.method == LoginMethod::Certificate && level >= Level::V0_3 => Some("cn"),
         None | Some("") => None,
+        // Only the operator knows whether the hook verifies the user name.
+        Some(USER_NAME) if matches!(step.method, LoginMethod::Hook(_)) => Some(USER_NAME),
         Some(CLIENT_ID | USER_NAME) => {
             let why = "the client chooses that value itself, so it proves nothing: name another claim, or \
                  require one to equal {mqtt:user}";
@@ -70,5 +72,41 @@ pub(super) fn to_proto(options: StepOptions, method: &LoginMethod) -> admin::Log
         share_ids: sharing.map(|(name, _)| name.to_owned()).unwrap_or_default(),
         relabel: options.relabels,
         ..admin::Login::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use cluster_proto::{
+        AppId,
+        login::{LoginApp, LoginHook},
+    };
+
+    use super::*;
+
+    #[test]
+    fn only_a_hook_can_take_its_user_from_the_user_name() {
+        let hook =
+            LoginHook { url: String::new(), headers: Vec::new(), timeout_ms: 1, calls_max: 1, cache_ms: 0 };
+        for (method, claim, is_accepted) in [
+            (LoginMethod::Hook(hook.clone()), USER_NAME, true),
+            (LoginMethod::Hook(hook), CLIENT_ID, false),
+            (LoginMethod::Certificate, USER_NAME, false),
+        ] {
+            let step = LoginStep {
+                id: 1,
+                name: "one".to_owned(),
+                app: LoginApp::Fixed(AppId::DEFAULT),
+                listeners: Vec::new(),
+                client_id_prefix: String::new(),
+                method,
+                trust: String::new(),
+                terminal: CLIENT_ID.to_owned(),
+                register: None,
+            };
+            let asked = admin::Login { user_claim: Some(claim.to_owned()), ..admin::Login::default() };
+            let stored = read(&asked, &step, Level::V0_3).ok().and_then(|options| options.user_claim);
+            assert_eq!(stored.as_deref(), is_accepted.then_some(claim));
+        }
     }
 }
