@@ -2319,6 +2319,8 @@ export interface components {
         };
         /** @description The state of one push for one terminal, and its cause. */
         ExplainResponse: {
+            /** @description The push has no audience yet, so `NOT_IN_AUDIENCE` is not final. */
+            awaitsAudience?: boolean;
             /** @description The terminal's application reported the push as displayed. */
             displayed?: boolean;
             /**
@@ -4293,7 +4295,7 @@ export interface components {
             tags?: {
                 [key: string]: string;
             };
-            /** @description An IANA time zone. Empty if the app's default applies. */
+            /** @description An IANA time zone, or an offset such as `+05:30`. Empty if the app's default applies. */
             timeZone?: string;
             /** @description Absent if the terminal has no wake address. */
             wakeAddress?: components["schemas"]["WakeAddress"];

@@ -1720,6 +1720,8 @@ class BreakdownResponse(TypedDict):
 class ExplainResponse(TypedDict):
     """The state of one push for one terminal, and its cause."""
 
+    awaits_audience: bool
+    """The push has no audience yet, so `NOT_IN_AUDIENCE` is not final."""
     displayed: bool
     """The terminal's application reported the push as displayed."""
     edge: int
@@ -2142,7 +2144,7 @@ class Terminal(TypedDict):
     tags: dict[str, str]
     """The tags that have one value."""
     time_zone: str
-    """An IANA time zone. Empty if the app's default applies."""
+    """An IANA time zone, or an offset such as `+05:30`. Empty if the app's default applies."""
     wake_address: NotRequired[WakeAddress]
     """Absent if the terminal has no wake address."""
 
