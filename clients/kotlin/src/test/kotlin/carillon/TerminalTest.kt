@@ -208,4 +208,16 @@ class TerminalTest : PushHandler {
         assertNotEquals(RFC_KEYS.subscription.auth, sentFcmAddress().getJSONObject("keys").getString("auth"))
         assertTrue(store.state.reports.isEmpty())
     }
+
+    @Test
+    fun `an unknown zone is left out if it is the device's, and is an error if the app chose it`() {
+        val refusal = Response(400, """{"error":"time_zone: unknown"}""")
+        transport.responses += refusal
+        respond("{}")
+        terminal.setProfile(language = "de")
+        assertEquals("""{"language":"de"}""", transport.requests.last().body.toString())
+
+        transport.responses += refusal
+        assertThrows(RefusedException::class.java) { terminal.setProfile("de", "Europe/Nowhere") }
+    }
 }
