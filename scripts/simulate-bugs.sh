@@ -33,8 +33,9 @@ missed=()
 mapfile -t bugs < <(sed -nE 's/^\+.*"CARILLON_BUG".* == "([^"]+)".*/\1/p' "$patch" | sort -uV)
 for bug in "${bugs[@]}"; do
   SECONDS=0
-  # A minute covers a few hundred seeds, and too few of the first ones have people.
+  # A minute covers a few hundred seeds, and too few of the first ones have phones or people.
   case $bug in
+    wakes-* | fallback-*) from=2000000 ;;
     people-*) from=3000000 ;;
     *) from=0 ;;
   esac
