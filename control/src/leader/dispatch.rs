@@ -308,7 +308,7 @@ impl Dispatcher<'_> {
     }
 
     /// Each edge's part of the audience that takes it now: who is live, and of an urgent push also who is catching up on
-    /// ordinary ones. With an empty part where only best-effort subscribers match; their edges are told who is quiet.
+    /// ordinary ones. With an empty part where only best-effort subscribers match; their edges get a `Mute` first.
     fn targets_by_edge(&mut self, push: &AcceptedPush) -> BTreeMap<NodeId, TerminalSet> {
         let roster = self.flight.roster;
         let mut parts: BTreeMap<NodeId, TerminalSet> = BTreeMap::new();
