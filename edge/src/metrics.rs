@@ -2,6 +2,9 @@
 //!
 //! The help texts are in `api/src/telemetry/catalog.rs`.
 
+use std::collections::BTreeMap;
+
+use cluster_proto::AppId;
 use fabric_core::mqtt::CloseCause;
 use metrics::{counter, gauge};
 
@@ -92,6 +95,24 @@ impl From<metrics::Counter> for Gathered {
     }
 }
 
+/// What is also counted by app. The recorder passes these counters to the console's history, and does not export them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum AppEvent {
+    Connect,
+    Refusal,
+    Drop,
+}
+
+impl AppEvent {
+    fn counter_name(self) -> &'static str {
+        match self {
+            Self::Connect => "history_connects",
+            Self::Refusal => "history_refusals",
+            Self::Drop => "history_drops",
+        }
+    }
+}
+
 /// The counters of one shard, resolved once: the hot path only adds.
 pub(crate) struct ShardCounters {
     pub(crate) connections: metrics::Gauge,
@@ -107,6 +128,8 @@ pub(crate) struct ShardCounters {
     pub(crate) app_receipts_ignored: metrics::Counter,
     pub(crate) bytes_in: Gathered,
     pub(crate) bytes_out: Gathered,
+    /// The counts of this turn.
+    by_app: BTreeMap<(AppId, AppEvent), u64>,
 }
 
 impl ShardCounters {
@@ -126,6 +149,7 @@ impl ShardCounters {
             app_receipts_ignored: counter!(APP_RECEIPTS, "result" => "ignored"),
             bytes_in: counter!(BYTES_IN).into(),
             bytes_out: counter!(BYTES_OUT).into(),
+            by_app: BTreeMap::new(),
         }
     }
 
@@ -135,6 +159,13 @@ impl ShardCounters {
         for counter in delivered.iter_mut().chain(published).chain([receipts, bytes_in, bytes_out]) {
             counter.flush();
         }
+        while let Some(((app, event), count)) = self.by_app.pop_first() {
+            counter!(event.counter_name(), "app" => app.0.to_string()).increment(count);
+        }
+    }
+
+    pub(crate) fn count_for(&mut self, app: AppId, event: AppEvent, count: u64) {
+        *self.by_app.entry((app, event)).or_default() += count;
     }
 
     /// A connection ended.

@@ -16,8 +16,8 @@ const KEEP_ALIVE_EVERY: Duration = Duration::from_secs(2);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The leader's answers to 100,000 ids in flight for many callers at once.
 const WINDOW: u32 = 1 << 20;
-/// More nodes than any control group has; addresses of nodes that left are forgotten beyond it.
-const CHANNELS_MAX: usize = 64;
+/// More nodes than a cluster has; addresses of nodes that left are forgotten beyond it.
+const CHANNELS_MAX: usize = 512;
 
 /// Channels by address.
 #[derive(Clone)]
@@ -47,6 +47,7 @@ impl Channels {
         if inner.open.len() >= CHANNELS_MAX {
             inner.open.clear();
         }
+        // Health: reported as `Kind::Forwarding`.
         let channel = inner.endpoint(address)?.connect_lazy();
         inner.open.insert(address.to_owned(), channel.clone());
         Ok(channel)

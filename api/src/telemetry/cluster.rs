@@ -20,7 +20,7 @@ use tokio::{
     time::{MissedTickBehavior, interval, sleep, timeout},
 };
 
-use super::{apps::Apps, metrics::Metrics, page::Page};
+use super::{apps::Apps, history::Counters, metrics::Metrics, page::Page};
 
 const EVERY: Duration = Duration::from_secs(1);
 /// If the leader takes longer to report its load, those metrics are left out.
@@ -45,14 +45,23 @@ async fn keep_telling(control: &ControlHandle, metrics: &Metrics, counted: watch
     let mut apps = Apps::default();
     let mut tick = interval(EVERY);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let check = health::Check::new(health::Kind::Task, "cluster_metrics");
+    let mut periodic_tasks = health::Checks::default();
     loop {
         tick.tick().await;
+        let _step = check.step();
         let load = timeout(ASK_LEADER_MAX, control.load()).await.ok().flatten();
         let leads = control.leadership().borrow().is_leader;
+        // A leader that is too busy to respond has not caught up.
+        if load.is_some() || !leads {
+            report_overdue(&mut periodic_tasks, load.as_ref());
+        }
         let (group, counted) = (control.group().clone(), counted.borrow().clone());
+        let history = metrics.history();
+        history.counters().set_levels(load.as_ref().filter(|_| leads), counted.as_ref().map(|(owed, _)| owed));
         let written = spawn_blocking(move || {
             let mut page = Page::default();
-            show_apps(&mut page, &mut apps, &group.tables(), leads);
+            show_apps(&mut page, &mut apps, history.counters(), &group.tables(), leads);
             if leads {
                 show_members(&mut page, &group);
                 show_pauses(&mut page, &group.tables());
@@ -67,13 +76,22 @@ async fn keep_telling(control: &ControlHandle, metrics: &Metrics, counted: watch
     }
 }
 
+fn report_overdue(checks: &mut health::Checks, load: Option<&Load>) {
+    for (task, by) in load.iter().flat_map(|load| &load.overdue) {
+        let check = checks.get(health::Kind::Overdue, "", task);
+        if by.is_zero() { check.ok() } else { check.failed_for(*by, "its oldest item is overdue") }
+    }
+    checks.sweep();
+}
+
 /// Every member applies every entry, but only the leader counts, so that the sum over all nodes is the cluster's value.
-fn show_apps(page: &mut Page, apps: &mut Apps, tables: &Tables, leads: bool) {
+fn show_apps(page: &mut Page, apps: &mut Apps, history: &Counters, tables: &Tables, leads: bool) {
     let tally = tables.take_tally();
     let all = tables.apps();
     if leads {
         let records = all.iter().filter_map(|(app, _)| Some((*app, tables.app_record(*app)?))).collect();
         apps.follow(all);
+        history.count_applied(&tally);
         apps.count(tally);
         apps.show_records(page, &records);
     } else {

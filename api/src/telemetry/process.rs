@@ -16,6 +16,7 @@ use rustix::{
 
 use super::page::Page;
 
+const STATUS: &str = "/proc/self/status";
 const OPEN_FILES: &str = "/proc/self/fd";
 const COUNT_EVERY: Duration = Duration::from_secs(2);
 /// Counting rests this many times as long as it took.
@@ -46,12 +47,10 @@ impl Process {
 
     /// What cannot be read is left out.
     pub(super) fn show(&self, page: &mut Page) {
-        let cpu = clock_gettime(ClockId::ProcessCPUTime);
-        let cpu_s = cpu.tv_sec as f64 + cpu.tv_nsec as f64 / 1e9;
-        page.counter("process_cpu_seconds_total").is(cpu_s);
+        page.counter("process_cpu_seconds_total").is(cpu_time().as_secs_f64());
         let started = self.started.duration_since(UNIX_EPOCH).unwrap_or_default();
         page.gauge("process_start_time_seconds").is(started.as_secs_f64());
-        let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
+        let status = fs::read_to_string(STATUS).unwrap_or_default();
         let bytes = |name| field(&status, name).map(|kib| kib * 1024);
         let open = Some(self.open_files.load(Ordering::Relaxed)).filter(|open| *open > 0);
         for (name, value) in [
@@ -66,6 +65,15 @@ impl Process {
             }
         }
     }
+}
+
+pub(super) fn cpu_time() -> Duration {
+    let cpu = clock_gettime(ClockId::ProcessCPUTime);
+    Duration::new(cpu.tv_sec as u64, cpu.tv_nsec as u32)
+}
+
+pub(super) fn resident_bytes() -> Option<u64> {
+    Some(field(&fs::read_to_string(STATUS).ok()?, "VmRSS:")? * 1024)
 }
 
 fn field(status: &str, name: &str) -> Option<u64> {

@@ -25,11 +25,12 @@ impl<R: Recorder> Recorder for Before<R> {
     }
 
     fn register_counter(&self, key: &Key, metadata: &Metadata<'_>) -> Counter {
-        self.history.tee_counter(key, self.rest.register_counter(key, metadata))
+        let counters = self.history.counters();
+        counters.app_counter(key).unwrap_or_else(|| counters.tee_counter(key, self.rest.register_counter(key, metadata)))
     }
 
     fn register_gauge(&self, key: &Key, metadata: &Metadata<'_>) -> Gauge {
-        self.history.tee_gauge(key, self.rest.register_gauge(key, metadata))
+        self.history.counters().tee_gauge(key, self.rest.register_gauge(key, metadata))
     }
 
     fn register_histogram(&self, key: &Key, metadata: &Metadata<'_>) -> Histogram {

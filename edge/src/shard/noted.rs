@@ -8,7 +8,7 @@ use login::Attempt;
 use super::{GATHERED_TRANSIENT_MAX, Shard, Transport};
 use crate::{
     messages::{Attribution, Noted, ToHub},
-    metrics,
+    metrics::{self, AppEvent},
 };
 
 /// The terminal that an unanswered CONNECT is for.
@@ -92,7 +92,15 @@ impl<T: Transport> Shard<T> {
     /// CONNACK has accepted the connection.
     pub(super) fn note_accepted(&mut self, slot: u32) {
         self.claims.remove(&slot);
+        self.count_for_app(slot, AppEvent::Connect, 1);
         self.note(self.accepted(slot, None));
+    }
+
+    /// Counts events for the app of an accepted connection.
+    pub(super) fn count_for_app(&mut self, slot: u32, event: AppEvent, count: u64) {
+        if let Some(grant) = self.connections.get(slot as usize).and_then(|connection| connection.session.grant()) {
+            self.counters.count_for(grant.app, event, count);
+        }
     }
 
     /// The connection ends, accepted or not.
@@ -104,6 +112,9 @@ impl<T: Transport> Shard<T> {
         }
         let claim =
             claim.filter(|claim| claim.serial == connection.serial && cause.connack_reason().is_some());
+        if let (Some(claim), CloseCause::Refused(_) | CloseCause::Denied(_)) = (&claim, cause) {
+            self.counters.count_for(claim.app, AppEvent::Refusal, 1);
+        }
         let refused = |(Claim { app, terminal, is_proven, .. }, peer)| Noted::Refused {
             app,
             terminal,

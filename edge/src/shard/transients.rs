@@ -7,6 +7,7 @@ use super::{Shard, TRANSIENT_ROOM, Transport, burst::Transient};
 use crate::{
     codec::Outgoing,
     messages::{ToShard, Untracked},
+    metrics::AppEvent,
 };
 
 impl<T: Transport> Shard<T> {
@@ -141,6 +142,7 @@ impl<T: Transport> Shard<T> {
 
     pub(super) fn count_dropped(&mut self, slot: u32, dropped: u64) {
         self.counters.dropped_slow.increment(dropped);
+        self.count_for_app(slot, AppEvent::Drop, dropped);
         self.stats.publishes_dropped += dropped;
         if self.is_traced {
             self.trace_too_slow(slot, dropped);

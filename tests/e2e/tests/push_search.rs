@@ -1,7 +1,7 @@
 //! Tests labels and campaigns, `explain`, the history that nodes report, and where the console is served, with the
 //! command line and HTTP.
 
-use std::{fs, process::Command, sync::Arc};
+use std::{fs, process::Command, sync::Arc, time::UNIX_EPOCH};
 
 use harness::{
     V5,
@@ -136,6 +136,33 @@ fn every_node_tells_the_history_of_all() {
                 && any(|point| point["acknowledgedP50Ms"].is_number())
         });
     }
+}
+
+#[test]
+fn the_past_of_a_killed_node_stays_in_the_history_of_every_node_including_itself() {
+    let nodes = Nodes::start(Listeners { anonymous: true, websocket: false });
+    let knows = |node: usize, by: &str, is_so: fn(&Value) -> bool| {
+        eventually(&format!("node {node} has the point in its history by {by}"), || {
+            let cluster = nodes.steady();
+            let body = get(&cluster, cluster.nodes[node - 1].ports.api, &format!("/v1/history?by={by}&sinceMs={}", minutes_ago(10))).1;
+            let history: Value = serde_json::from_str(&body).unwrap();
+            history["points"].as_array().is_some_and(|points| points.iter().any(|point| is_so(&point["groups"])))
+        });
+    };
+    let _terminal = Client::open_with(nodes.mqtt(3), &Connect::new(V5, "tv"));
+    knows(1, "app", |apps| apps["default"]["connectsPerS"].as_f64() > Some(0.0));
+    knows(1, "node", |nodes| nodes["3"]["online"] == "1");
+    let mut alone = nodes.alone();
+    alone.kill(3);
+    alone.heal();
+    drop(alone);
+    for node in 1..=4 {
+        knows(node, "node", |nodes| nodes["3"]["online"] == "1");
+    }
+}
+
+fn minutes_ago(minutes: u128) -> u128 {
+    UNIX_EPOCH.elapsed().unwrap().as_millis() - minutes * 60_000
 }
 
 #[test]
