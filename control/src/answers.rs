@@ -103,6 +103,10 @@ pub struct DrainInfo {
     pub order: Option<Order>,
     /// Still connected there.
     pub terminals: u64,
+    /// Terminals that this leader saw leave and then connect to another edge.
+    pub reconnected: u64,
+    /// Terminals that this leader saw leave, and that have not connected again.
+    pub not_reconnected: u64,
     /// How far it is.
     pub state: DrainState,
 }

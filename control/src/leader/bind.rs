@@ -287,6 +287,10 @@ impl Binder<'_> {
             // Its edge has not answered; it may have linked again since, and told of it.
             self.take_over(app, terminal, *old);
         }
+        if let Some((_, old)) = &old {
+            self.roster.note_departure(terminal, *old);
+        }
+        self.roster.reconnects.connected(job.asked.edge, app, terminal);
         let epoch = self.queue.next_epoch(self.cx.term.number);
         // A temporary number counts only with a session: without one, it may be assigned to another client.
         let no = numbered.filter(|no| opened.session.is_some() || no.is_registered());

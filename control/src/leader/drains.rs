@@ -57,6 +57,7 @@ impl Drains {
 
     pub(super) fn tick(&mut self, cx: &mut Context, roster: &mut Roster) {
         self.follow(cx, &mut roster.edges);
+        self.forget_ended(roster);
         self.count_arrivals(cx, roster);
         self.rebalance.take_if(|it| self.orders.rebalance.is_none_or(|order| order.since_ms != it.since_ms));
         if !roster.edges.iter().any(|(_, edge)| edge.stays()) {
@@ -83,6 +84,7 @@ impl Drains {
     /// How the drains and the rebalance stand.
     pub(super) fn moves(&mut self, cx: &mut Context, roster: &mut Roster) -> Moves {
         self.follow(cx, &mut roster.edges);
+        self.forget_ended(roster);
         let stopping =
             roster.edges.iter().filter(|(_, edge)| edge.intake.stops).map(|(node, _)| (node, None));
         let ordered = self.orders.drains.iter().map(|(node, order)| (*node, Some(*order)));
@@ -90,7 +92,8 @@ impl Drains {
         let drain = |(node, order)| {
             let terminals = roster.presence().at(node);
             let state = self.state(&roster.edges, &takers, node, terminals);
-            DrainInfo { node, order, terminals, state }
+            let (reconnected, not_reconnected) = roster.reconnects.of(node);
+            DrainInfo { node, order, terminals, reconnected, not_reconnected, state }
         };
         let excess = excess(&roster.edges, &takers).values().sum();
         let rebalance = |order: Order| {
@@ -102,6 +105,13 @@ impl Drains {
             rebalance: self.orders.rebalance.map(rebalance),
             excess,
         }
+    }
+
+    fn forget_ended(&self, roster: &mut Roster) {
+        let Roster { edges, reconnects, .. } = roster;
+        reconnects.retain(|node| {
+            self.orders.drains.contains_key(&node) || edges.get(node).is_some_and(|edge| edge.intake.stops)
+        });
     }
 
     fn state(

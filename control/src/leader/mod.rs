@@ -58,6 +58,7 @@ mod questions;
 mod quiet_gate;
 mod quotas;
 mod recall;
+mod reconnects;
 mod relay;
 mod resume;
 mod resumed_order;

@@ -17,6 +17,7 @@ use super::{
     edges::{Edge, Edges},
     event::{LinkId, Now},
     output::Output,
+    reconnects::Reconnects,
     seen::Seen,
 };
 use crate::EdgeInfo;
@@ -38,6 +39,7 @@ pub(super) struct Terminals {
 pub(super) struct Roster {
     pub(super) edges: Edges,
     pub(super) seen: Seen,
+    pub(super) reconnects: Reconnects,
     presence: Presence,
     by_edge: BTreeMap<NodeId, Terminals>,
     /// When the overlaps that have ended are next removed, in monotonic time.
@@ -50,6 +52,7 @@ impl Roster {
         Self {
             edges: Edges::new(cx),
             seen,
+            reconnects: Reconnects::default(),
             presence: Presence::default(),
             by_edge: BTreeMap::new(),
             sweep_ms: 0,
@@ -198,6 +201,13 @@ impl Roster {
                 self.remove(old.edge, no);
             }
             self.add(binding.edge, no);
+        }
+    }
+
+    /// Notes the end of a connection, for the progress of its edge's drain.
+    pub(super) fn note_departure(&mut self, terminal: &TerminalId, binding: Binding) {
+        if self.edges.get(binding.edge).is_some_and(|edge| edge.intake.refuses) {
+            self.reconnects.left(binding.edge, binding.app, terminal);
         }
     }
 

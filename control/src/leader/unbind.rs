@@ -34,9 +34,11 @@ impl Unbinder<'_> {
         let no = tables.terminal_no(app, &terminal);
         if let Some((who, binding)) = self.roster.binding_of(app, &terminal, no)
             && binding.epoch == epoch
-            && let Some(no) = self.roster.unbind(&who, binding)
         {
-            self.shares.member_disconnected(self.cx.now, no, edge, session_expiry_s == 0);
+            self.roster.note_departure(&terminal, binding);
+            if let Some(no) = self.roster.unbind(&who, binding) {
+                self.shares.member_disconnected(self.cx.now, no, edge, session_expiry_s == 0);
+            }
         }
         let session = no.and_then(|no| tables.session(no));
         if !is_under_way && session.is_none() {

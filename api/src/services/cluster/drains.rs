@@ -114,7 +114,7 @@ impl Services {
         Ok(all.into_iter().filter(|other| *other != node).collect())
     }
 
-    fn is_member(&self, node: NodeId) -> bool {
+    pub(super) fn is_member(&self, node: NodeId) -> bool {
         self.group().members().iter().any(|member| member.id == node)
     }
 
@@ -132,7 +132,8 @@ impl Services {
         }
     }
 
-    fn told_drain(&self, DrainInfo { node, order, terminals, state }: DrainInfo) -> admin::NodeDrain {
+    fn told_drain(&self, drain: DrainInfo) -> admin::NodeDrain {
+        let DrainInfo { node, order, terminals, reconnected, not_reconnected, state } = drain;
         let leads = order.is_some() && node == self.group().own().0;
         let (state, detail) = match state {
             DrainState::Drained if leads && self.group().has_successor() => {
@@ -152,6 +153,8 @@ impl Services {
             rate: order.map_or(0, |order| order.rate),
             since_ms: order.map_or(0, |order| self.tables.true_ms(order.since_ms)),
             stopping: order.is_none(),
+            reconnected,
+            not_reconnected,
         }
     }
 }

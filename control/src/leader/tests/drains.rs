@@ -163,3 +163,28 @@ fn an_edge_of_the_first_version_is_told_nothing_of_drains_and_rebalances() {
     (0..3).for_each(|_| tick(&mut w, &[new, old]));
     assert_eq!((controls(&w.take(old)), state(&mut w)), (vec![], DrainState::TooOld));
 }
+
+#[test]
+fn only_terminals_that_left_the_drained_edge_count_as_reconnected() {
+    let (mut w, [drained, other]) = world([0, 0]);
+    let counts = |w: &mut World| {
+        let drain = moves(w).drains[0];
+        (drain.terminals, drain.reconnected, drain.not_reconnected)
+    };
+    let clients = ["a", "b", "c"].map(|id| {
+        let bind = w.bind(id);
+        w.connect(drained, bind)
+    });
+    order(&mut w, 1, 0, 2);
+    w.event(Event::Control(drained, EdgeControl::Intake(REFUSING)));
+    clients.iter().for_each(|client| w.unbind(client, 0));
+    w.online(other, "unrelated");
+    assert_eq!(counts(&mut w), (0, 0, 3));
+    w.online(other, "b");
+    assert_eq!(counts(&mut w), (0, 1, 2));
+
+    w.apply(CommandBody::Undrain { node: NodeId(1) });
+    tick(&mut w, &[drained, other]);
+    order(&mut w, 1, 0, 2);
+    assert_eq!(counts(&mut w), (0, 0, 0));
+}

@@ -2,7 +2,7 @@
 //!
 //! The cluster does the work. These commands only start it and poll its progress, so interrupting them stops nothing.
 
-use std::time::{Duration, Instant};
+use std::{io::{IsTerminal as _, stderr}, time::Duration};
 
 use clap::{Args, value_parser};
 use cluster_proto::admin;
@@ -11,11 +11,10 @@ use serde_json::{Value, json};
 use crate::cli::{
     Failure,
     client::{Client, rpc},
-    output::{Out, note},
+    output::{Out, note, progress::Progress},
 };
 
 const POLL_EVERY: Duration = Duration::from_millis(200);
-const PRINT_EVERY: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct DrainArgs {
@@ -45,11 +44,20 @@ struct PaceArgs {
     no_wait: bool,
 }
 
+impl PaceArgs {
+    fn explain_abort(&self, command: &str) {
+        if !self.no_wait && stderr().is_terminal() {
+            note(&format!("the operation continues if this command is interrupted; `{command}` aborts it"));
+        }
+    }
+}
+
 pub(super) async fn drain(args: DrainArgs, client: &mut Client, out: &mut Out) -> Result<(), Failure> {
     let DrainArgs { id, pace } = args;
     let request = admin::DrainRequest { id, rate: pace.rate.unwrap_or(0) };
     let mut drains = client.call(request, rpc!(cluster.drain)).await?;
-    let mut progress = Progress::new(format!("`carillon cluster undrain {id}` aborts it"));
+    pace.explain_abort(&format!("carillon cluster undrain {id}"));
+    let progress = Progress::start(&format!("draining node {id}"));
     loop {
         let Some(drain) = drains.nodes.iter().find(|drain| drain.id == id && !drain.stopping) else {
             return Err(Failure::Refused(format!("node {id} was undrained before it was empty")));
@@ -64,7 +72,11 @@ pub(super) async fn drain(args: DrainArgs, client: &mut Client, out: &mut Out) -
             state if state == "drained" || pace.no_wait => {
                 return out.result(&drain_json(drain), || drain_line(drain));
             }
-            state => progress.print(state, &drain_line(drain)),
+            "moving" => {
+                let left = left(drain.terminals, drain.terminals_at_start, 0);
+                progress.step(&format!("{left}, {} reconnected elsewhere", drain.reconnected));
+            }
+            _ => progress.step(&drain.detail),
         }
         drains = poll(client).await?;
     }
@@ -90,11 +102,12 @@ pub(super) async fn rebalance(
             client.call(request, rpc!(cluster.rebalance)).await?
         }
     };
-    let mut progress = Progress::new("`carillon cluster rebalance --abort` aborts it".to_owned());
+    if drains.rebalance.is_some_and(|rebalance| rebalance.terminals > 0) {
+        args.pace.explain_abort("carillon cluster rebalance --abort");
+    }
+    let progress = Progress::start("rebalancing");
     while let Some(rebalance) = drains.rebalance.as_ref().filter(|_| !args.pace.no_wait && !args.abort) {
-        if rebalance.terminals > 0 {
-            progress.print("moving", &rebalance_line(rebalance));
-        }
+        progress.step(&left(rebalance.terminals, rebalance.terminals_at_start, rebalance.rate));
         drains = poll(client).await?;
     }
     out.result(&to_json(&drains), || match (&drains.rebalance, drains.excess) {
@@ -119,29 +132,6 @@ async fn poll(client: &mut Client) -> Result<admin::Drains, Failure> {
     answer.await.map_err(lost)
 }
 
-/// Prints progress to standard error, at every change of state and at regular intervals.
-struct Progress {
-    /// How to abort. It is printed once, before the first line.
-    abort: Option<String>,
-    last: Option<(String, Instant)>,
-}
-
-impl Progress {
-    fn new(abort: String) -> Self {
-        Self { abort: Some(abort), last: None }
-    }
-
-    fn print(&mut self, state: &str, line: &str) {
-        if let Some(abort) = self.abort.take() {
-            note(&format!("the operation continues if this command is interrupted; {abort}"));
-        }
-        if self.last.as_ref().is_none_or(|(told, at)| told != state || at.elapsed() >= PRINT_EVERY) {
-            self.last = Some((state.to_owned(), Instant::now()));
-            note(line);
-        }
-    }
-}
-
 /// Returns the lines that `carillon cluster status` prints about drains and a rebalance.
 pub(super) fn lines(drains: &admin::Drains) -> Vec<String> {
     drains.nodes.iter().map(drain_line).chain(drains.rebalance.as_ref().map(rebalance_line)).collect()
@@ -153,9 +143,25 @@ fn drain_line(drain: &admin::NodeDrain) -> String {
         _ if drain.stopping => format!("node {id} is stopping, {terminals} terminals left"),
         "drained" => format!("node {id} is drained"),
         "suspended" => format!("the drain of node {id} is suspended"),
+        // The leader cannot count the terminals of an edge that has no link.
+        "waiting" if *terminals == 0 => return format!("node {id} is draining: {}", drain.detail),
         _ => format!("node {id} is draining, {}", left(*terminals, drain.terminals_at_start, drain.rate)),
     };
-    if drain.detail.is_empty() { head } else { format!("{head}: {}", drain.detail) }
+    let line = if drain.detail.is_empty() { head } else { format!("{head}: {}", drain.detail) };
+    line + &whereabouts(drain)
+}
+
+/// Says what became of the terminals that are no longer on the node.
+fn whereabouts(drain: &admin::NodeDrain) -> String {
+    let known = drain.reconnected + drain.not_reconnected;
+    let gone = drain.terminals_at_start.saturating_sub(drain.terminals).max(known);
+    let parts = [
+        (drain.reconnected, "reconnected elsewhere"),
+        (drain.not_reconnected, "not reconnected yet"),
+        (gone - known, "unknown"),
+    ];
+    let parts: Vec<_> = parts.iter().filter(|(count, _)| *count > 0).map(|(count, what)| format!("{count} {what}")).collect();
+    if gone == 0 { String::new() } else { format!("; {gone} disconnected ({})", parts.join(", ")) }
 }
 
 fn rebalance_line(rebalance: &admin::Rebalancing) -> String {
@@ -185,5 +191,22 @@ fn drain_json(drain: &admin::NodeDrain) -> Value {
         "rate": drain.rate,
         "since_ms": drain.since_ms,
         "stopping": drain.stopping,
+        "reconnected": drain.reconnected,
+        "not_reconnected": drain.not_reconnected,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_empty_node_does_not_imply_that_its_terminals_reconnected() {
+        let line = |reconnected, not_reconnected| {
+            let drain = admin::NodeDrain { id: 3, terminals_at_start: 167, ..Default::default() };
+            drain_line(&admin::NodeDrain { state: "drained".to_owned(), reconnected, not_reconnected, ..drain })
+        };
+        assert_eq!(line(0, 167), "node 3 is drained; 167 disconnected (167 not reconnected yet)");
+        assert_eq!(line(100, 0), "node 3 is drained; 167 disconnected (100 reconnected elsewhere, 67 unknown)");
+    }
 }

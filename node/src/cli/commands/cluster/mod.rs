@@ -85,7 +85,7 @@ pub(super) enum ClusterCommand {
         /// The id of the node
         id: u64,
     },
-    /// Remove a member from the cluster
+    /// Remove a member, a joined or lost edge, or an unfinished join from the cluster
     Remove {
         /// The id of the node
         id: u64,
@@ -184,6 +184,9 @@ pub(super) async fn run(command: ClusterCommand, client: &mut Client, out: &mut 
             show(resume(replace_running_cluster, client).await?, out)
         }
         ClusterCommand::Status { local } => {
+            if local {
+                client.require_named_node()?;
+            }
             let request = admin::ClusterStatusRequest {};
             let status = client.call(
                 request,
@@ -211,6 +214,7 @@ pub(super) async fn run(command: ClusterCommand, client: &mut Client, out: &mut 
         ClusterCommand::Undrain { id } => drain::undrain(id, client, out).await,
         ClusterCommand::Rebalance(args) => drain::rebalance(args, client, out).await,
         ClusterCommand::AcceptLoss => {
+            client.require_named_node()?;
             let request = admin::AcceptLossRequest {};
             client.call(request, rpc!(cluster.accept_loss)).await?;
             out.result(&json!({}), || "this node votes again".to_owned())
@@ -544,8 +548,11 @@ impl NodeJson {
             self.id.to_string(),
             member,
             if self.edge_linked { "linked" } else { "-" }.to_owned(),
-            self.terminals.to_string(),
-            self.matched.max(self.applied).to_string(),
+            if self.edge_linked || self.mqtt.is_empty() { self.terminals.to_string() } else { "-".to_owned() },
+            match self.matched.max(self.applied) {
+                0 => "-".to_owned(),
+                index => index.to_string(),
+            },
             behind.map_or_else(|| "-".to_owned(), |entries| entries.to_string()),
             if self.release.is_empty() { "-".to_owned() } else { self.release.clone() },
             if self.level == 0 { "-".to_owned() } else { self.level.to_string() },
