@@ -23,6 +23,7 @@ use cluster_proto::{
     link::{
         BindingReport, EdgeControl, HeldForShare, Lane, LeaderControl, ListenerKind, NodeAddresses, Welcome,
     },
+    monitoring::MonitoringChange,
 };
 use raft_store::{Applied, Command, CommandBody};
 
@@ -50,6 +51,8 @@ const STOOD_STILL_MS: u64 = 1_000;
 pub(super) const RESUME_GRACE_MS: u64 = LEASE_MS + 5_000;
 /// An edge that runs has a link again within this time: three unanswered heartbeats, and an attempt to reach the old leader.
 const REDIAL_MS: u64 = 3_000;
+/// The longest host name, with a port.
+const ADDRESS_CHARS_MAX: usize = 260;
 
 /// An edge that has not been declared dead. Other modules only read it.
 #[derive(Debug)]
@@ -496,6 +499,7 @@ impl Edges {
                     edge = %node,
                     "the edge did not reconnect in time and is declared dead; only its persistent sessions are kept"
                 );
+                record_loss(cx, *node, edge);
                 let body = CommandBody::EdgeEnded { edge: *node, incarnation: edge.incarnation };
                 cx.out.propose(Command::own(body), Waiting::EdgeEnded(*node, edge.incarnation));
             }
@@ -511,6 +515,15 @@ impl Edges {
             links.for_each(|link| out.close(link));
         }
         is_current
+    }
+}
+
+/// Records an unexpected end for the health checks. This precedes `EdgeEnded`, after which no leader would repeat it.
+fn record_loss(cx: &mut Context, node: NodeId, edge: &Edge) {
+    if edge.stays() && !edge.intake.is_drained && cx.tables.level() >= Level::V0_3 {
+        let address = edge.addresses.api.chars().take(ADDRESS_CHARS_MAX).collect();
+        let change = MonitoringChange::EdgeLost { edge: node, incarnation: edge.incarnation, address };
+        cx.out.propose(Command::own(CommandBody::Monitoring(change)), Waiting::Nothing);
     }
 }
 

@@ -7,12 +7,12 @@ use std::{
     time::Duration,
 };
 
-use cluster_proto::{admin::BackupPart, restoration::Authority};
+use cluster_proto::{Level, admin::BackupPart, monitoring::MonitoringChange, restoration::Authority};
 use futures_util::{
     StreamExt as _,
     stream::{self, BoxStream},
 };
-use raft_store::{Tables, recovery::backup::Summary};
+use raft_store::{CommandBody, Tables, recovery::backup::Summary};
 use tokio::{sync::mpsc, time::timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
@@ -36,6 +36,8 @@ const STALLED_MAX: Duration = Duration::from_secs(60);
 const BACKUP_MAX: Duration = Duration::from_secs(4 * 3_600);
 /// A backup whose caller has just gone ends within this, and the next one waits for that.
 const TURN_WITHIN: Duration = Duration::from_secs(2);
+/// The end of a backup waits this long for its time to be committed.
+const RECORD_WITHIN: Duration = Duration::from_secs(2);
 /// On a busy core the thread gets a tenth of what any other gets.
 const NICENESS: i32 = 10;
 
@@ -59,6 +61,7 @@ impl Services {
             write_politely(&tables, wall_ms, authorities, writer)
         });
         let services = self.clone();
+        // Health: the caller gets the outcome.
         let passing = tokio::spawn(async move {
             let passed = timeout(BACKUP_MAX, pass_on(written, sender, &mut caller)).await;
             let taken = match (passed.unwrap_or_else(|_| Err(too_slow())), writing.await) {
@@ -79,7 +82,14 @@ impl Services {
 
     async fn note_end(&self, caller: &Caller, taken: &Result<Summary, Status>) {
         match taken {
-            Ok(summary) => tracing::info!(caller = caller.name, index = summary.index, "a backup was taken"),
+            Ok(summary) => {
+                tracing::info!(caller = caller.name, index = summary.index, "a backup was taken");
+                if self.tables.level() >= Level::V0_3 {
+                    let body = CommandBody::Monitoring(MonitoringChange::BackupCompleted);
+                    // The backup is valid even if this node no longer leads.
+                    let _ = timeout(RECORD_WITHIN, self.commit(body)).await;
+                }
+            }
             Err(why) => {
                 tracing::warn!(caller = caller.name, why = why.message(), "a backup was aborted");
                 // This node may lead no more.
@@ -107,6 +117,7 @@ fn write_politely(
         )
     };
     thread::scope(|scope| {
+        // Health: the caller gets the outcome.
         let thread = thread::Builder::new().name("backup".to_owned()).spawn_scoped(scope, write)?;
         thread.join().unwrap_or_else(|_| Err(io::Error::other("the backup thread panicked")))
     })

@@ -18,6 +18,7 @@ mod lanes;
 mod local_time;
 mod log_out;
 mod lookups;
+mod lost_edges;
 mod pulls;
 mod quiet_hours;
 mod releases;

@@ -6,7 +6,7 @@ use cluster_proto::{Incarnation, NodeId, rows::EdgeRow};
 use crate::{
     Applied,
     tables::{
-        cluster::refusals,
+        cluster::{monitoring, refusals},
         events::connections,
         session::ending,
         storage::{error::StoreError, keys, txn::Txn},
@@ -31,6 +31,7 @@ pub(crate) fn started(
     }
     let earlier = Incarnation(incarnation.0.saturating_sub(1));
     ending::end_of_edge(txn, edge, earlier)?;
+    monitoring::edge_started(txn, edge)?;
     refusals::forget(txn, edge)?;
     txn.put(keys::edge(edge), &EdgeRow { incarnation, ended: false, seqs: [0; 3] });
     Ok(Applied::Done)

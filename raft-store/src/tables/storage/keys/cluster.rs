@@ -98,3 +98,13 @@ pub(crate) fn publish_ttl() -> Key {
 pub(crate) fn ttl_default_is_set() -> Key {
     Builder::new(tag::PUBLISH_TTL).u8(1).done()
 }
+
+/// The edges that were lost and have not started again.
+pub(crate) fn lost_edges() -> Key {
+    Builder::new(tag::MONITORING).u8(0).done()
+}
+
+/// The log time at which the last backup was completed.
+pub(crate) fn last_backup() -> Key {
+    Builder::new(tag::MONITORING).u8(1).done()
+}
