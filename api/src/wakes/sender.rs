@@ -122,6 +122,7 @@ impl Sender {
         while wakes.peek().is_some() {
             let attempts: FuturesUnordered<_> =
                 wakes.by_ref().take(WAKES_PER_TASK).map(|wake| self.attempt(wake, now_ms)).collect();
+            // Health: reported as `Kind::WakeService`.
             self.in_flight.spawn_on(attempts.collect(), &self.requests);
         }
     }

@@ -113,6 +113,11 @@ pub enum Refusal {
 }
 
 impl Refusal {
+    /// Whether the error of a call is [`Self::OtherCluster`], which is sent as text.
+    pub fn is_other_cluster(error: &str) -> bool {
+        error.contains("of another cluster")
+    }
+
     /// Converts the refusal to the result that a caller at `level` understands.
     fn to_result(self, level: Level) -> RaftResult {
         match self {
@@ -176,6 +181,7 @@ impl RaftServer {
                 Ok(stream) => {
                     let inner = Arc::clone(&self.0);
                     let quic = connection.quic.clone();
+                    // Health: serves one inbound connection.
                     streams.spawn(inner.serve_stream(from, quic, stream, Arc::clone(&snapshots)))
                 }
                 Err(reason @ (FrameError::Connection(_) | FrameError::Codec(_))) => return reason,

@@ -328,5 +328,5 @@ async fn calls_of_another_cluster_are_refused_and_those_of_the_same_are_served()
     other.transport.speak_for(Lineage::founded(ClusterId(2)));
     assert_eq!(same.call(RaftCall::Vote, "hello").await.expect("answer"), "2:hello");
     let refused = other.call(RaftCall::Vote, "hello").await.expect_err("refused");
-    assert!(refused.to_string().contains("of another cluster"), "{refused}");
+    assert!(super::server::Refusal::is_other_cluster(&refused.to_string()), "{refused}");
 }

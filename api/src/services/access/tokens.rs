@@ -96,7 +96,7 @@ impl Services {
     }
 
     /// Of the next `len` tokens those that are still of use, with uses that are not written yet; and where it goes on.
-    async fn listed(&self, after: String, len: usize) -> Result<(Vec<TokenRow>, String), Status> {
+    pub(in crate::services) async fn listed(&self, after: String, len: usize) -> Result<(Vec<TokenRow>, String), Status> {
         // These first: what leaves them is in the tables.
         let used = self.authorizer.token_usage().page(&after, len);
         let stored = self.read_long(move |tables| tables.tokens(&after, len)).await?;
@@ -126,7 +126,7 @@ impl Services {
         }
     }
 
-    pub(super) fn is_revoked(&self, token: &TokenRow) -> bool {
+    pub(in crate::services) fn is_revoked(&self, token: &TokenRow) -> bool {
         self.authorizer.keyring().revoked().has(&token.id, &token.name, token.app.as_deref(), token.issued_s)
     }
 

@@ -26,8 +26,7 @@ use crate::{
 
 /// Events in one message.
 pub(super) const EVENTS_PER_MESSAGE: usize = 256;
-
-/// A leader that is busier than this reports without its backlog.
+/// A leader that is busier than this reports the health from its previous review.
 const ASK_LEADER_MAX: Duration = Duration::from_millis(500);
 
 /// The events of one node, or of all.
@@ -40,7 +39,7 @@ pub(crate) struct ThisNode {
     pub(super) control: Option<(Services, Elections)>,
     authorizer: Authorizer,
     health: Health,
-    history: History,
+    pub(super) history: History,
 }
 
 impl ThisNode {
@@ -61,21 +60,19 @@ impl ThisNode {
         let mut report = report.await.map_err(|_| status::going_down())?;
         if let Some((services, elections)) = &self.control {
             report.cluster = Some(services.cluster_status().await);
+            report.cluster_id = services.tables.lineage().map_or(0, |lineage| lineage.id.0);
             report.apps = services.tables.apps().len() as u64;
             report.bridge_losses = services.bridge_losses();
-            report.failing_wake_services = services.failing_wake_services();
-            report.unreadable_wake_services = services.unreadable_wake_services();
-            report.failing_fallback_webhooks = services.failing_fallback_webhooks();
+            // A repair shows at once, unless the leader is too busy.
+            let _ = tokio::time::timeout(ASK_LEADER_MAX, services.review_health()).await;
             report.elections_ago_ms = elections.ago_ms();
-            let load = tokio::time::timeout(ASK_LEADER_MAX, services.control.load()).await.ok().flatten();
-            let overdue = load.into_iter().flat_map(|load| load.overdue);
-            report.overdue_ms = overdue.map(|(task, by)| (task.to_owned(), by.as_millis() as u64)).collect();
         }
         Ok(admin::NodeReport {
             id: self.machine.id().0,
             release: net::version::full().to_owned(),
             now_ms: self.authorizer.now_ms(),
             not_ready: self.health.reasons(),
+            health: health::readings().iter().filter_map(failing).collect(),
             log: Some(self.machine.log()),
             ..report
         })
@@ -142,6 +139,20 @@ impl ThisNode {
         self.authorizer.allow_node(&request)?;
         Ok(request.into_inner())
     }
+}
+
+/// Describes a subject unless it is healthy. The texts come from this node, so that any version can show a new kind.
+fn failing(reading: &health::Reading) -> Option<admin::HealthCheck> {
+    (reading.severity != health::Severity::Ok || !reading.why.is_empty()).then(|| admin::HealthCheck {
+        code: reading.kind.code().to_owned(),
+        app: reading.app.clone(),
+        name: reading.name.clone(),
+        severity: reading.severity.name().to_owned(),
+        subject: reading.subject(),
+        error: reading.why.clone(),
+        failing_ms: reading.lasted.as_millis() as u64,
+        advice: reading.advice(),
+    })
 }
 
 /// What a request wants followed.
@@ -232,6 +243,15 @@ impl this_node_server::ThisNode for ThisNode {
         request: Request<admin::CountedRequest>,
     ) -> Result<Response<admin::CountedResponse>, Status> {
         self.own_counts(self.control_node(request)?).map(Response::new)
+    }
+
+    async fn collected(
+        &self,
+        request: Request<admin::CollectedRequest>,
+    ) -> Result<Response<admin::CollectedResponse>, Status> {
+        let admin::CollectedRequest { node, after_ms } = self.control_node(request)?;
+        self.is_meant(node)?;
+        Ok(Response::new(admin::CollectedResponse { steps: self.history.archive().page(after_ms) }))
     }
 
     async fn record(

@@ -14,8 +14,6 @@ use crate::{
 };
 
 const ACCOUNT_LEN_MAX: usize = 64 * 1024;
-/// The most failing services in a node's report.
-const REPORTED_MAX: usize = 100;
 
 pub(super) fn credentials(account: Option<Account>) -> Result<(Service, Credentials), Status> {
     let Some(account) = account else {
@@ -60,32 +58,6 @@ impl Services {
 
     pub(in crate::services) fn are_wakes_paused(&self) -> bool {
         self.tables.is_outbound_paused() || self.tables.is_delivery_paused()
-    }
-
-    /// Followers check too, because each needs the keys as soon as it leads.
-    pub(in crate::services) fn unreadable_wake_services(&self) -> Vec<admin::WakeService> {
-        let accounts = self.named_waking_apps().flat_map(|(app, name)| {
-            let accounts = self.tables.wake_settings(app).services.into_iter();
-            accounts
-                .filter(move |(row, version)| self.wakes.account(app, row, *version).is_err())
-                .map(move |(row, version)| self.describe_account(app, &name, row, version))
-        });
-        accounts.take(REPORTED_MAX).collect()
-    }
-
-    /// Returns nothing on a follower, which may remember failures from when it led.
-    pub(in crate::services) fn failing_wake_services(&self) -> Vec<admin::WakeService> {
-        if !self.control.leadership().borrow().is_leader {
-            return Vec::new();
-        }
-        let services =
-            self.named_waking_apps().flat_map(|(app, name)| self.describe_wake_settings(app, &name).services);
-        services.filter(|service| service.failures > 0).take(REPORTED_MAX).collect()
-    }
-
-    fn named_waking_apps(&self) -> impl Iterator<Item = (AppId, String)> {
-        let waking = self.tables.waking_apps();
-        self.tables.apps().into_iter().filter(move |(app, _)| waking.binary_search(app).is_ok())
     }
 
     fn describe_account(&self, app: AppId, name: &str, row: ServiceRow, version: u64) -> admin::WakeService {

@@ -1,0 +1,82 @@
+//! Reports the health that a control node derives from the tables and from the leader's state.
+//!
+//! Each round lists its subjects afresh, so a subject disappears when it is removed or this node stops leading.
+//!
+//! - `outbound`: bridges, webhooks and push services.
+//! - `cluster`: lost edges, the age of the last backup, and nodes of another cluster.
+//! - `tokens`: API tokens that expire soon. These have slower rounds of their own.
+
+mod cluster;
+mod outbound;
+mod tokens;
+
+use std::{sync::Arc, time::Duration};
+
+use health::{Check, Checks, Kind};
+use parking_lot::Mutex;
+
+use super::Services;
+
+const EVERY: Duration = Duration::from_secs(1);
+
+/// The thresholds that an operator can set. Zero disables a check.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct HealthOptions {
+    /// The last backup may be this old.
+    pub backup_age_max: Duration,
+    /// An API token is reported this long before it expires.
+    pub token_notice: Duration,
+    /// A lost edge is reported for this long.
+    pub lost_edge_retention: Duration,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Review {
+    options: HealthOptions,
+    checks: Mutex<Checks>,
+}
+
+impl Services {
+    pub(crate) fn with_health_options(self, options: HealthOptions) -> Self {
+        Self { review: Arc::new(Review { options, checks: Mutex::default() }), ..self }
+    }
+
+    /// Never ends.
+    pub(crate) async fn keep_reviewing(self) {
+        let progress = Check::new(Kind::Task, "review");
+        let rounds = async {
+            loop {
+                tokio::time::sleep(EVERY).await;
+                let _step = progress.step();
+                self.review_health().await;
+            }
+        };
+        tokio::join!(rounds, self.keep_reviewing_tokens());
+    }
+
+    /// Runs one round.
+    pub(super) async fn review_health(&self) {
+        let leads = self.control.leadership().borrow().is_leader;
+        let places = if leads { self.control.bridges().await } else { Vec::new() };
+        let services = self.clone();
+        let round = self.read_long(move |tables| {
+            let checks = &mut *services.review.checks.lock();
+            let apps = tables.apps().into_iter().collect();
+            // A pause after a restore has its own finding.
+            let calls_out = leads && !tables.is_outbound_paused();
+            services.review_wakes(checks, &apps, calls_out);
+            if calls_out {
+                services.review_bridges(checks, &apps, &places);
+                services.review_webhooks(checks, &apps);
+            }
+            if leads {
+                services.review_members(checks);
+                services.review_edges(checks);
+                services.review_backups(checks);
+            }
+            checks.sweep();
+        });
+        // This fails only while the node stops.
+        let _ = round.await;
+    }
+}
