@@ -11,6 +11,8 @@ use cluster_proto::{
     link::ListenerKind,
     login::{LoginApp, LoginMethod, LoginStep, OptionsByStep, StepOptions},
 };
+use futures_util::future::join_all;
+use health::{Checks, Kind};
 use tokio::time::timeout;
 
 use crate::{
@@ -104,6 +106,18 @@ impl Chain {
     /// Of its steps.
     pub fn ids(&self) -> impl Iterator<Item = u64> {
         self.steps.iter().map(|ready| ready.step.id)
+    }
+
+    /// Runs one round of `checks` over the hooks and key sets. With `probes`, idle servers are contacted too.
+    pub async fn report_health(&self, checks: &mut Checks, probes: bool) {
+        let pending: Vec<_> = self.steps.iter().map(|ready| ready.health(probes)).collect();
+        let outcomes = join_all(pending).await;
+        for (ready, outcome) in self.steps.iter().zip(outcomes) {
+            let Some((kind, result)) = outcome else { continue };
+            let app = self.apps.iter().find(|(_, app)| ready.step.app == LoginApp::Fixed(**app));
+            checks.get(kind, app.map_or("", |(name, _)| name.as_str()), &ready.step.name).record(&result);
+        }
+        checks.sweep();
     }
 
     /// The first yes; else the weightiest no. `tell` hears what each step says, or why it is not asked.
@@ -266,6 +280,15 @@ impl AsRef<LoginStep> for Ready {
 }
 
 impl Ready {
+    /// Returns `None` for a step that calls no server, as during the pause after a restore.
+    async fn health(&self, probes: bool) -> Option<(Kind, Result<(), String>)> {
+        match self.method.as_ref().ok()? {
+            Method::Hook(hook) => Some((Kind::LoginHook, hook.health(probes).await)),
+            Method::Jwt(jwt) => Some((Kind::KeySet, jwt.key_set()?.health(probes).await)),
+            Method::Passwd(..) | Method::Certificate(_) => None,
+        }
+    }
+
     /// Why the step is not for this attempt.
     fn skips(&self, attempt: &Attempt) -> Option<&'static str> {
         is_not_for(&self.step, attempt.listener, &attempt.client_id).or_else(|| {

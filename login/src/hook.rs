@@ -5,6 +5,7 @@ use std::{sync::Arc, time::Duration};
 
 use cluster_proto::login::LoginHook;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::{
     sync::Semaphore,
@@ -28,6 +29,11 @@ const ANSWER_LEN_MAX: usize = 2 * 1024;
 const REFUSAL_HOLDS: Duration = Duration::from_secs(5);
 /// A time that is so many times the present one in seconds is taken to be in milliseconds, as by EMQX.
 const MILLISECONDS_FROM: u64 = 500;
+/// A hook is probed once it has not been called for this long.
+const IDLE_AFTER: Duration = Duration::from_secs(10);
+/// A probe cannot show that a hook responds properly again, so a failed call counts for this long unless another follows.
+/// That is too short for a single failure to become a problem.
+const FAILURE_COUNTS_FOR: Duration = Duration::from_secs(240);
 
 #[derive(Debug)]
 pub(crate) struct Hook {
@@ -39,6 +45,14 @@ pub(crate) struct Hook {
     /// Each until a time.
     answers: DigestCache<(Instant, StatusCode, Arc<[u8]>)>,
     refusals: DigestCache<(Instant, Verdict<Proof>)>,
+    last_call: Mutex<Option<(Instant, Outcome)>>,
+}
+
+#[derive(Clone, Debug)]
+enum Outcome {
+    Decided,
+    Unreachable(String),
+    Failed(String),
 }
 
 impl Hook {
@@ -60,6 +74,7 @@ impl Hook {
             calls: Semaphore::new(hook.calls_max as usize),
             answers: DigestCache::new(ANSWERS_MAX),
             refusals: DigestCache::new(REFUSALS_MAX),
+            last_call: Mutex::default(),
         })
     }
 
@@ -85,10 +100,14 @@ impl Hook {
         let call = self.remote.call(&self.headers, Some(question.to_string().into()));
         let (status, body) = match timeout_at(deadline, call).await {
             Ok(Ok(answer)) => answer,
-            Ok(Err(why)) => return Verdict::Failed(format!("the hook cannot be reached: {why}")),
-            Err(_) => return Verdict::Failed(format!("the hook did not respond within {:?}", self.timeout)),
+            Ok(Err(why)) => return self.fail(Outcome::Unreachable, unreachable(&why)),
+            Err(_) => return self.fail(Outcome::Failed, format!("the hook did not respond within {:?}", self.timeout)),
         };
         let verdict = verdict(status, &body, now_s);
+        self.record(match &verdict {
+            Verdict::Failed(why) | Verdict::Busy(why) => Outcome::Failed(why.clone()),
+            _ => Outcome::Decided,
+        });
         let until = asked + self.holds_for(&verdict, now_s);
         match verdict {
             _ if until == asked || body.len() > ANSWER_LEN_MAX => {}
@@ -96,6 +115,29 @@ impl Hook {
             _ => self.refusals.put(None, key, (until, verdict.clone())),
         }
         verdict
+    }
+
+    /// Judges the hook by its last call and, if it is idle, by a probe.
+    pub(crate) async fn health(&self, probes: bool) -> Result<(), String> {
+        let last = self.last_call.lock().clone().filter(|(at, _)| at.elapsed() < FAILURE_COUNTS_FOR);
+        let is_probed = probes && last.as_ref().is_none_or(|(at, _)| at.elapsed() >= IDLE_AFTER);
+        if is_probed {
+            self.remote.probe().await.map_err(|why| unreachable(&why))?;
+        }
+        match last {
+            Some((_, Outcome::Failed(why))) => Err(why),
+            Some((_, Outcome::Unreachable(why))) if !is_probed => Err(why),
+            _ => Ok(()),
+        }
+    }
+
+    fn fail(&self, outcome: fn(String) -> Outcome, why: String) -> Verdict<Proof> {
+        self.record(outcome(why.clone()));
+        Verdict::Failed(why)
+    }
+
+    fn record(&self, outcome: Outcome) {
+        *self.last_call.lock() = Some((Instant::now(), outcome));
     }
 
     fn holds_for(&self, verdict: &Verdict<Proof>, now_s: u64) -> Duration {
@@ -108,6 +150,10 @@ impl Hook {
             Verdict::Failed(_) | Verdict::Busy(_) => Duration::ZERO,
         })
     }
+}
+
+fn unreachable(why: &str) -> String {
+    format!("the hook cannot be reached: {why}")
 }
 
 /// All that is sent but the port, which is another for each connection. What is missing is empty, as with EMQX.

@@ -58,6 +58,13 @@ impl Jwt {
         Ok(Self { keys, issuer: issuer.to_owned(), audiences: audiences.to_vec() })
     }
 
+    pub(crate) fn key_set(&self) -> Option<&Arc<KeySet>> {
+        match &self.keys {
+            Keys::Fetched(set) => Some(set),
+            Keys::Fixed(_) => None,
+        }
+    }
+
     /// A token that this step cannot verify may be for the next: so an issuer can change its secret.
     pub(crate) async fn check(&self, attempt: &Attempt, now_s: u64) -> Verdict<Proof> {
         let Some(Token { header, claims, message, signature }) = attempt.password.as_deref().and_then(read)

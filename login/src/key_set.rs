@@ -1,5 +1,5 @@
 //! Fetches and caches the key set (JWKS) that a token issuer publishes. The set is fetched on first use, when the
-//! cached copy is stale, and when a token names an unknown key.
+//! cached copy is stale, when a token names an unknown key, and to check its health.
 
 use std::{sync::Arc, time::Duration};
 
@@ -18,6 +18,8 @@ const FRESH_FOR: Duration = Duration::from_secs(300);
 const PAUSE: Duration = Duration::from_secs(1);
 /// For so long after a fetch that failed, the keys from before count as fresh.
 const EXCUSED_FOR: Duration = Duration::from_secs(30);
+/// A health check fetches a working set again after this long.
+const PROBE_AFTER: Duration = Duration::from_secs(60);
 const FETCH_WITHIN: Duration = Duration::from_secs(3);
 
 #[derive(Debug)]
@@ -49,12 +51,22 @@ impl KeySet {
             return Ok(last.keys);
         }
         // A task of its own: a terminal that gives up must not end the fetch that others wait for.
+        // Health: reported as `Kind::KeySet`.
         let fetch =
             tokio::spawn(Arc::clone(self).fetch_since(asked)).await.map_err(|error| error.to_string())?;
         match &fetch.failure {
             Some(why) if !fetch.has(id) => Err(format!("the key set cannot be fetched: {why}")),
             _ => Ok(fetch.keys),
         }
+    }
+
+    /// Returns the outcome of the last fetch. With `probes`, a missing, failed or old fetch is repeated first.
+    pub(crate) async fn health(self: &Arc<Self>, probes: bool) -> Result<(), String> {
+        let mut last = self.last().clone();
+        if probes && last.as_ref().is_none_or(|last| last.failure.is_some() || last.began.elapsed() >= PROBE_AFTER) {
+            last = Some(Arc::clone(self).fetch_since(Instant::now()).await);
+        }
+        last.and_then(|last| last.failure).map_or(Ok(()), |why| Err(format!("cannot be fetched: {why}")))
     }
 
     /// What a fetch brings that began after `asked`, or one that failed since.
@@ -74,7 +86,9 @@ impl KeySet {
         {
             Ok(keys) => Fetch { began, keys: keys.into(), failure: None },
             Err(why) => {
-                tracing::warn!(why, "a login step cannot fetch its key set; keeping the previous keys");
+                if last.as_ref().is_none_or(|last| last.failure.as_ref() != Some(&why)) {
+                    tracing::warn!(why, "a login step cannot fetch its key set; keeping the previous keys");
+                }
                 Fetch { began, keys: last.map(|last| last.keys).unwrap_or_default(), failure: Some(why) }
             }
         };

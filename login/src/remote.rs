@@ -22,7 +22,7 @@ pub(crate) struct Remote {
     /// Connections that are kept open.
     kept_max: usize,
     /// Made at the first call: that reads the CAs of the system.
-    client: OnceLock<Result<https::Client, String>>,
+    client: OnceLock<Result<(https::Connector, https::Client), String>>,
 }
 
 impl Remote {
@@ -42,9 +42,7 @@ impl Remote {
         headers: &HeaderMap,
         json: Option<Bytes>,
     ) -> Result<(StatusCode, Bytes), String> {
-        let make =
-            || https::client(self.trusted.clone(), CONNECT_WITHIN, self.kept_max).map_err(|e| e.to_string());
-        let client = self.client.get_or_init(make).as_ref()?;
+        let (_, client) = self.client()?;
         let send = || client.request(self.request(headers, json.clone()));
         let answer = match send().await {
             // The server may have closed a connection that was kept, just as it was used again.
@@ -55,6 +53,22 @@ impl Remote {
         let body =
             Limited::new(body, ANSWER_LEN_MAX).collect().await.map_err(|error| net::error_chain(&*error))?;
         Ok((head.status, body.to_bytes()))
+    }
+
+    /// Tests that the server accepts a connection. A request could be mistaken for a login, so none is sent.
+    pub(crate) async fn probe(&self) -> Result<(), String> {
+        let (connector, _) = self.client()?;
+        let probed = tokio::time::timeout(CONNECT_WITHIN, connector.probe(self.url.clone())).await;
+        probed.unwrap_or_else(|_| Err(format!("no connection within {CONNECT_WITHIN:?}")))
+    }
+
+    fn client(&self) -> Result<&(https::Connector, https::Client), &String> {
+        let make = || {
+            // Health: reported as `Kind::LoginHook` or `Kind::KeySet`.
+            let connector = https::Connector::new(self.trusted.clone(), CONNECT_WITHIN);
+            connector.map(|it| (it.clone(), it.client(self.kept_max))).map_err(|error| error.to_string())
+        };
+        self.client.get_or_init(make).as_ref()
     }
 
     fn request(&self, headers: &HeaderMap, json: Option<Bytes>) -> Request<Full<Bytes>> {

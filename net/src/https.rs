@@ -26,31 +26,46 @@ pub type Client = legacy::Client<HttpsConnector<HttpConnector>, Full<Bytes>>;
 /// For one call at a time. Trusts the CAs of the system, and those of `ca`.
 pub fn trusting(ca: Option<&Path>, connect_timeout: Duration) -> anyhow::Result<Client> {
     let roots = ca.map(Authorities::read).transpose()?.map_or_else(RootCertStore::empty, |read| read.roots);
-    client(roots, connect_timeout, 1)
+    Ok(Connector::new(roots, connect_timeout)?.client(1))
 }
 
-/// Trusts the CAs of the system and `roots`, and keeps so many connections to a host.
-pub fn client(
-    mut roots: RootCertStore,
-    connect_timeout: Duration,
-    kept_max: usize,
-) -> anyhow::Result<Client> {
-    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-    let tls = ClientConfig::builder_with_provider(provider())
-        .with_safe_default_protocol_versions()?
-        .with_root_certificates(roots)
-        .with_no_client_auth();
-    let mut http = HttpConnector::new();
-    http.enforce_http(false);
-    http.set_nodelay(true);
-    http.set_connect_timeout(Some(connect_timeout));
-    let connector =
-        hyper_rustls::HttpsConnectorBuilder::new().with_tls_config(tls).https_or_http().enable_http1();
-    Ok(legacy::Client::builder(TokioExecutor::new())
-        .pool_timer(TokioTimer::new())
-        .pool_idle_timeout(IDLE_MAX)
-        .pool_max_idle_per_host(kept_max)
-        .build(connector.wrap_connector(http)))
+/// Opens the connections of a [`Client`].
+#[derive(Clone, Debug)]
+pub struct Connector(HttpsConnector<HttpConnector>);
+
+impl Connector {
+    /// Trusts the CAs of the system and `roots`.
+    pub fn new(mut roots: RootCertStore, connect_timeout: Duration) -> anyhow::Result<Self> {
+        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+        let tls = ClientConfig::builder_with_provider(provider())
+            .with_safe_default_protocol_versions()?
+            .with_root_certificates(roots)
+            .with_no_client_auth();
+        let mut http = HttpConnector::new();
+        http.enforce_http(false);
+        http.set_nodelay(true);
+        http.set_connect_timeout(Some(connect_timeout));
+        let connector =
+            hyper_rustls::HttpsConnectorBuilder::new().with_tls_config(tls).https_or_http().enable_http1();
+        Ok(Self(connector.wrap_connector(http)))
+    }
+
+    /// Returns a client that keeps so many connections to a host.
+    pub fn client(&self, kept_max: usize) -> Client {
+        // Health: the caller gets the outcome.
+        legacy::Client::builder(TokioExecutor::new())
+            .pool_timer(TokioTimer::new())
+            .pool_idle_timeout(IDLE_MAX)
+            .pool_max_idle_per_host(kept_max)
+            .build(self.0.clone())
+    }
+
+    /// Opens a connection, with TLS if the URL asks for it, and closes it without a request. The caller bounds the time.
+    pub async fn probe(&self, url: http::Uri) -> Result<(), String> {
+        // This connector is always ready.
+        let connecting = tower::Service::call(&mut self.0.clone(), url);
+        connecting.await.map(drop).map_err(|error| crate::error_chain(&*error))
+    }
 }
 
 /// Builds a TLS client configuration that trusts the CAs and pinned servers in `trust`, or the system's CAs if it is

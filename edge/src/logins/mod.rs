@@ -10,6 +10,7 @@
 
 mod generation;
 mod leader;
+mod servers;
 mod voided;
 mod worker;
 

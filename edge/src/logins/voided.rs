@@ -46,6 +46,7 @@ async fn serials(leader: &Leader, done: u64, upto: u64) -> Option<HashSet<u64>> 
     // All at once: one round trip for each would fall behind an app that changes many users.
     let mut answers = JoinSet::new();
     for (ordinal, leader) in (done + 1..=upto).zip(iter::repeat(leader.clone())) {
+        // Health: the caller gets the outcome.
         answers.spawn(async move { leader.ask(LoginAsk::Voided(ordinal)).await });
     }
     while let Some(answer) = answers.join_next().await {

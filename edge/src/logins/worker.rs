@@ -20,7 +20,7 @@ use tokio::{
     time::timeout,
 };
 
-use super::{Logins, Policy, Question, is_by_certificate, leader::Leader, voided};
+use super::{Logins, Policy, Question, is_by_certificate, leader::Leader, servers, voided};
 use crate::{
     clock,
     log_limiter::LogLimiter,
@@ -55,6 +55,7 @@ impl LoginWorker {
         logins: &Arc<Logins>,
         shards: Vec<mpsc::Sender<Vec<ToShard>>>,
         within: Duration,
+        probes: bool,
     ) -> io::Result<mpsc::Receiver<Question>> {
         let runtime = runtime::Builder::new_multi_thread()
             .worker_threads(1)
@@ -65,7 +66,8 @@ impl LoginWorker {
         let leader = Leader(questions);
         let shards = Arc::from(shards);
         let told = logins.voided.subscribe();
-        runtime.spawn(voided::follow(Arc::downgrade(logins), told, leader.clone(), Arc::clone(&shards)));
+        runtime.spawn(health::task("changed_passwords", voided::follow(Arc::downgrade(logins), told, leader.clone(), Arc::clone(&shards))));
+        runtime.spawn(health::task("login_servers", servers::watch(Arc::downgrade(logins), probes)));
         let decider = Arc::new(Decider {
             leader,
             shards,
@@ -90,6 +92,7 @@ impl LoginWorker {
         let policy = logins.policy.load_full();
         let decider = Arc::clone(&self.decider);
         let mut is_told = logins.is_told.subscribe();
+        // Health: serves one inbound connection.
         runtime.spawn(async move {
             let mut attribution = Attribution::Unknown;
             let decision = async {

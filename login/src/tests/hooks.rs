@@ -128,3 +128,35 @@ async fn a_hook_that_proves_only_the_terminal_id_does_not_say_whose_login_it_is(
         assert_eq!(admitted(&chain, &attempt("x7", "x7", "pw")).await.subject, subject);
     }
 }
+
+async fn is_failing(chain: &Chain, step: &LoginStep, probes: bool) -> bool {
+    let mut checks = health::Checks::default();
+    chain.report_health(&mut checks, probes).await;
+    checks.get(health::Kind::LoginHook, "shop", &step.name).is_failing()
+}
+
+#[tokio::test]
+async fn a_hook_is_unhealthy_from_a_fault_until_its_next_decision() {
+    let server = Server::start(0, "").await;
+    let step = LoginStep { app: LoginApp::Fixed(SHOP), ..hook(&server, 0, 60_000) };
+    let chain = chain([step.clone()]);
+    for (status, expected) in [(500, true), (204, false), (429, true), (403, false)] {
+        server.answers(status, "");
+        decide(&chain, &attempt("tv-1", "ada", "pw")).await;
+        assert_eq!(is_failing(&chain, &step, true).await, expected, "{status}");
+    }
+}
+
+#[tokio::test]
+async fn a_probe_finds_a_dead_hook_that_no_login_has_called() {
+    let socket = tokio::net::TcpSocket::new_v4().unwrap();
+    socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let url = format!("http://{}/", socket.local_addr().unwrap());
+    let server = Server { url, answer: Arc::default(), calls: Arc::default() };
+    let step = LoginStep { app: LoginApp::Fixed(SHOP), ..hook(&server, 0, 60_000) };
+    let chain = chain([step.clone()]);
+    assert!(!is_failing(&chain, &step, false).await);
+    assert!(is_failing(&chain, &step, true).await);
+    let _listener = socket.listen(1).unwrap();
+    assert!(!is_failing(&chain, &step, true).await);
+}

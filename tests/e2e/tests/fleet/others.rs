@@ -32,7 +32,9 @@ pub(crate) fn serve(calls: usize, body: &Value) -> (String, thread::JoinHandle<(
     let (listener, body) = (TcpListener::bind("127.0.0.1:0").unwrap(), body.to_string());
     let url = format!("http://{}/", listener.local_addr().unwrap());
     let serving = thread::spawn(move || {
-        for mut tcp in listener.incoming().map(Result::unwrap).take(calls) {
+        // A health probe connects and sends nothing.
+        let has_request = |tcp: &std::net::TcpStream| tcp.peek(&mut [0]).is_ok_and(|len| len > 0);
+        for mut tcp in listener.incoming().map(Result::unwrap).filter(has_request).take(calls) {
             assert!(tcp.read(&mut [0; 4096]).unwrap() > 0);
             write!(
                 tcp,
@@ -50,7 +52,7 @@ pub(crate) fn serve(calls: usize, body: &Value) -> (String, thread::JoinHandle<(
 fn a_token_of_a_key_set_says_who_it_is_can_be_renewed_and_is_revoked_by_its_date() {
     let (site, key) = (Site::new(), KeyPair::generate_for(&rcgen::PKCS_ED25519).unwrap());
     let jwk = json!({ "kty": "OKP", "crv": "Ed25519", "x": URL_SAFE_NO_PAD.encode(key.public_key_raw()) });
-    let (url, _) = serve(1, &json!({ "keys": [jwk] }));
+    let (url, _) = serve(usize::MAX, &json!({ "keys": [jwk] }));
     site.text("app create shop");
     assert!(site.refused(&format!("login add jwt --jwks {url}")).contains("--audience"));
     site.text(&format!("login add jwt --jwks {url} --audience mqtt --app-claim tenant --register --tag os"));

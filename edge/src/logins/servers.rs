@@ -1,0 +1,18 @@
+//! Reports the health of the servers that login steps call.
+
+use std::{sync::Weak, time::Duration};
+
+use health::Checks;
+
+use super::Logins;
+
+const EVERY: Duration = Duration::from_secs(10);
+
+/// Ends with the edge.
+pub(super) async fn watch(logins: Weak<Logins>, probes: bool) {
+    let mut checks = Checks::default();
+    while let Some(policy) = logins.upgrade().map(|logins| logins.policy.load_full()) {
+        policy.chain.report_health(&mut checks, probes).await;
+        tokio::time::sleep(EVERY).await;
+    }
+}
