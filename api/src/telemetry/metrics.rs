@@ -80,9 +80,10 @@ impl Metrics {
     pub(super) fn render(&self, is_ready: bool) -> String {
         let mut page = Page::default();
         page.gauge("carillon_ready").is(u8::from(is_ready));
+        show_health(&mut page);
         self.stages.show(&mut page);
         self.process.show(&mut page);
-        let text = self.recorded.render() + &page.into_text();
+        let text = super::retired::omit(&self.recorded.render()) + &page.into_text();
         let of_cluster = self.of_cluster.borrow();
         text + of_cluster
             .as_ref()
@@ -104,6 +105,13 @@ impl Metrics {
             }
         };
         tokio::join!(self.process.keep_counting(), self.history.keep_counting(&self.stages), drain);
+    }
+}
+
+fn show_health(page: &mut Page) {
+    let mut gauge = page.gauge("carillon_health");
+    for health::Reading { kind, app, name, severity, .. } in health::readings() {
+        gauge.with(&[("code", &kind.code()), ("app", &app), ("name", &name)], severity as u8);
     }
 }
 

@@ -14,11 +14,11 @@ mod run;
 mod v311;
 mod wire;
 
-use std::{collections::HashMap, sync::Arc, thread};
+use std::{collections::{HashMap, HashSet}, sync::Arc, thread};
 
 use cluster_proto::{
     TerminalId,
-    bridge::{Bridge, BridgeReport, BridgeSetup, BridgeState, Placed},
+    bridge::{Bridge, BridgeReport, BridgeSetup, BridgeState, Placed, Remote},
 };
 use fabric_core::mqtt::Grant;
 use parking_lot::{Mutex, MutexGuard};
@@ -35,7 +35,9 @@ pub(crate) type Seat = (std::net::TcpStream, Box<Grant>);
 #[derive(Debug)]
 pub(crate) struct Bridges {
     home: Home,
-    running: HashMap<TerminalId, (State, oneshot::Sender<Removed>)>,
+    running: HashMap<TerminalId, (State, Remote, oneshot::Sender<Removed>)>,
+    /// The names of the bridges that have run here, including those that have moved to another edge.
+    with_gauge: HashSet<String>,
 }
 
 /// The edge, as a bridge reaches it.
@@ -64,7 +66,7 @@ impl State {
 
 impl Bridges {
     pub(crate) fn new(shared: Arc<EdgeShared>, shard: mpsc::Sender<Seat>) -> Self {
-        Self { home: Home { shared, shard }, running: HashMap::new() }
+        Self { home: Home { shared, shard }, running: HashMap::new(), with_gauge: HashSet::new() }
     }
 
     pub(crate) fn follow(&mut self, all: Vec<(Placed, BridgeSetup)>) {
@@ -74,14 +76,18 @@ impl Bridges {
         let here = Some(self.home.shared.node);
         let place =
             |terminal: &TerminalId| all.iter().find(|(it, _)| it.terminal == *terminal).map(|(_, at)| *at);
-        for (terminal, (_, stop)) in self.running.extract_if(|terminal, _| place(terminal) != Some(here)) {
+        for (terminal, (.., stop)) in self.running.extract_if(|terminal, _| place(terminal) != Some(here)) {
             if place(&terminal).is_none() {
                 // One whose thread has ended has no sessions to end.
                 let _ = stop.send(Removed);
             }
         }
+        self.with_gauge.extract_if(|name| all.iter().all(|(it, _)| it.name != *name)).for_each(run::remove_gauge);
         for ((bridge, at), setup) in all.into_iter().zip(setups) {
-            if at == here && !self.running.contains_key(&bridge.terminal) {
+            let running = self.running.get(&bridge.terminal).map(|(_, remote, _)| remote);
+            if at == here && running != Some(&bridge.remote) {
+                // A run with earlier settings stops, and leaves its sessions to the new run.
+                self.running.remove(&bridge.terminal);
                 self.start(bridge, setup);
             }
         }
@@ -93,14 +99,15 @@ impl Bridges {
     }
 
     pub(crate) fn states(&self) -> Vec<BridgeState> {
-        self.running.values().map(|(state, _)| state.get().clone()).collect()
+        self.running.values().map(|(state, ..)| state.get().clone()).collect()
     }
 
     pub(crate) fn reports(&self) -> Vec<BridgeReport> {
-        self.running.values().map(|(state, _)| state.report().clone()).collect()
+        self.running.values().map(|(state, ..)| state.report().clone()).collect()
     }
 
     fn start(&mut self, bridge: Bridge, BridgeSetup { protocol, has_connected }: BridgeSetup) {
+        self.with_gauge.insert(bridge.name.clone());
         let terminal = bridge.terminal.clone();
         let trouble = Some("the bridge is connecting".to_owned());
         let state = BridgeState { terminal: terminal.clone(), trouble, inward: 0, outward: 0, refused: 0 };
@@ -112,7 +119,9 @@ impl Bridges {
         };
         let state = State(Arc::new((Mutex::new(state), Mutex::new(report))));
         let (stop, stopped) = oneshot::channel();
+        let remote = bridge.remote.clone();
         let life = run::run(bridge, protocol, self.home.clone(), state.clone(), stopped);
+        // Health: reported as `Kind::Bridge`.
         let started = thread::Builder::new().name("edge-bridge".to_owned()).spawn(move || {
             match runtime::Builder::new_current_thread().enable_all().build() {
                 Ok(runtime) => runtime.block_on(life),
@@ -122,6 +131,6 @@ impl Bridges {
         if let Err(error) = started {
             state.get().trouble = Some(format!("cannot start the thread of the bridge: {error}"));
         }
-        self.running.insert(terminal, (state, stop));
+        self.running.insert(terminal, (state, remote, stop));
     }
 }

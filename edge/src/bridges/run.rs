@@ -65,13 +65,21 @@ pub(super) async fn run(
         stop = stopped => stop,
         () = run.go_on() => return,
     };
-    run.set_trouble(Some(String::new()));
+    match stop {
+        Ok(Removed) => remove_gauge(run.bridge.name.clone()),
+        Err(_) => run.set_trouble(Some(String::new())),
+    }
     if stop.is_ok() && !matches!(timeout(CONNECT_WITHIN, run.end_sessions()).await, Ok(Ok(()))) {
         tracing::warn!(
             bridge = run.bridge.name,
             "cannot end a session of a removed bridge; the session stays until it expires"
         );
     }
+}
+
+/// `/metrics` omits a gauge that is NaN.
+pub(super) fn remove_gauge(bridge: String) {
+    gauge!(names::BRIDGE_CONNECTED, "bridge" => bridge).set(f64::NAN);
 }
 
 impl Run {
@@ -189,6 +197,9 @@ impl Run {
                 done = here.writer.write(&mut to_here.bytes), if writes_here => (Side::Local, done.map(|()| None)),
                 done = there.writer.write(&mut to_there.bytes), if writes_there => (Side::Remote, done.map(|()| None)),
                 _ = pings.tick() => {
+                    // After an update of the bridge, the previous run may have reset the gauge late.
+                    let trouble = self.state.get().trouble.clone();
+                    self.set_trouble(trouble);
                     ping(relay, heard)?;
                     continue;
                 }

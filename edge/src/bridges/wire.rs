@@ -135,6 +135,7 @@ impl Wire {
     }
 
     pub(super) async fn there(remote: &Remote) -> io::Result<Self> {
+        // Health: reported as `Kind::Bridge`.
         let tcp = TcpStream::connect((remote.host.as_str(), remote.port)).await?;
         tcp.set_nodelay(true)?;
         let Some(tls) = &remote.tls else { return Ok(Self::over(tcp)) };
@@ -149,6 +150,7 @@ impl Wire {
     /// Past the listeners, which may ask for what a bridge does not have.
     pub(super) async fn here(home: &Home, bridge: &Bridge) -> io::Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
+        // Health: reported as `Kind::Bridge`.
         let ours = TcpStream::connect(listener.local_addr()?).await?;
         let (theirs, peer) = listener.accept().await?;
         if peer != ours.local_addr()? {

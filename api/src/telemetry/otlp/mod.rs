@@ -10,6 +10,7 @@ use std::{path::PathBuf, time::Duration};
 use anyhow::Context as _;
 use bytes::Bytes;
 use cluster_proto::NodeId;
+use health::{Check, Kind};
 use http::{Request, Uri, header::CONTENT_TYPE};
 use http_body_util::{BodyExt as _, Full, Limited};
 use metrics::counter;
@@ -33,6 +34,8 @@ const PAUSE: Duration = Duration::from_millis(250);
 const POST_MAX: Duration = Duration::from_secs(10);
 /// Retries of one request. Without `Retry-After` they come after 0.5, 1, 2, 4 and 8 s.
 const RETRIES: u32 = 5;
+/// After this long without spans, an empty request tests the collector.
+const PROBE_AFTER: Duration = Duration::from_secs(15);
 const ANSWER_LEN_MAX: usize = 64 * 1024;
 
 /// The settings of the span exporter.
@@ -48,6 +51,8 @@ pub struct Options {
     pub cluster: String,
     /// This node.
     pub node: NodeId,
+    /// Whether an idle collector is tested.
+    pub probes: bool,
 }
 
 /// Where spans are posted: the endpoint, with OTLP's own path unless it has one. An error text follows the name of the setting.
@@ -68,8 +73,9 @@ pub fn url(endpoint: &str) -> Result<Uri, &'static str> {
 
 /// Enables spans, and returns a future that exports them until it is dropped.
 pub fn start(options: Options) -> anyhow::Result<impl Future<Output = ()> + Send> {
-    let Options { endpoint, ca, sample, cluster, node } = options;
+    let Options { endpoint, ca, sample, cluster, node, probes } = options;
     let url = url(&endpoint).map_err(|why| anyhow::anyhow!("`traces.endpoint` {why}"))?;
+    // Health: reported as `Kind::TraceCollector`.
     let client = https::trusting(ca.as_deref(), POST_MAX).context("`traces.ca`")?;
     let resource = vec![
         ("service.name", "carillon".to_owned()),
@@ -78,13 +84,15 @@ pub fn start(options: Options) -> anyhow::Result<impl Future<Output = ()> + Send
         ("service.version", net::version::NUMBER.to_owned()),
     ];
     let ended = spans::switch_on(sample).context("span export is already running in this process")?;
-    Ok(Exporter { url, client, resource }.run(ended))
+    Ok(Exporter { url, client, resource, probes, check: Check::new(Kind::TraceCollector, "") }.run(ended))
 }
 
 struct Exporter {
     url: Uri,
     client: https::Client,
     resource: Vec<(&'static str, String)>,
+    probes: bool,
+    check: Check,
 }
 
 /// Spans that a collector did not accept.
@@ -108,7 +116,7 @@ impl Exporter {
         let failed = counter!(SPANS_TOTAL, "outcome" => "failed");
         let mut batch = Vec::new();
         let mut throttle = LogThrottle::default();
-        while let count @ 1.. = ended.recv_many(&mut batch, BATCH_MAX).await {
+        while let count @ 1.. = self.next_batch(&mut ended, &mut batch).await {
             let failure = self.export(messages::encode(&self.resource, batch.drain(..)).into()).await.err();
             let lost = failure.as_ref().map_or(0, |failure| failure.count.unwrap_or(count).min(count));
             sent.increment((count - lost) as u64);
@@ -131,13 +139,24 @@ impl Exporter {
         }
     }
 
+    /// Waits for spans, and tests the collector meanwhile. Returns their number, or 0 when no more will come.
+    async fn next_batch(&self, ended: &mut mpsc::Receiver<Span>, batch: &mut Vec<Span>) -> usize {
+        loop {
+            let probe = async {
+                sleep(PROBE_AFTER).await;
+                self.attempt(messages::encode(&self.resource, std::iter::empty()).into()).await
+            };
+            tokio::select! {
+                count = ended.recv_many(batch, BATCH_MAX) => return count,
+                _ = probe, if self.probes => {}
+            }
+        }
+    }
+
     async fn export(&self, body: Bytes) -> Result<(), Failure> {
         let mut retries = 0;
         loop {
-            match timeout(POST_MAX, self.post(body.clone()))
-                .await
-                .map_err(|_| "the request timed out".to_owned())?
-            {
+            match self.attempt(body.clone()).await {
                 Err(Failure { retry_in: Some(wait), .. }) if retries < RETRIES => {
                     retries += 1;
                     sleep(wait.max(PAUSE * (1 << retries))).await;
@@ -145,6 +164,13 @@ impl Exporter {
                 done => return done,
             }
         }
+    }
+
+    async fn attempt(&self, body: Bytes) -> Result<(), Failure> {
+        let result = timeout(POST_MAX, self.post(body)).await;
+        let result = result.unwrap_or_else(|_| Err("the request timed out".to_owned().into()));
+        self.check.record(&result.as_ref().map_err(|failure| &failure.why));
+        result
     }
 
     async fn post(&self, body: Bytes) -> Result<(), Failure> {
