@@ -29,6 +29,7 @@ pub mod failover;
 pub mod faults;
 pub mod features;
 pub mod growth;
+mod health;
 pub mod load;
 mod long_log;
 mod operations;

@@ -293,6 +293,7 @@ impl Run {
         self.world.evidence().finals = finals;
         look_for_lost(&api, &self.world).await?;
         wait_complete(&self.world).await;
+        let health = crate::health::wait_until_clear(&api).await;
         // Their logins write to the log, which must stand still for the digests.
         drop(self.tenants);
         let digests = equal_positions(&self.cluster).await?;
@@ -302,7 +303,9 @@ impl Run {
         drop(self.handles);
         let mut evidence = std::mem::take(&mut *self.world.evidence());
         evidence.digests.extend(digests);
-        judge(&evidence, self.cluster).await
+        let mut report = judge(&evidence, self.cluster).await?;
+        report.violations.extend(health.err().map(|error| format!("{error:#}")));
+        Ok(report)
     }
 }
 

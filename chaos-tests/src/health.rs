@@ -1,0 +1,39 @@
+//! Checks that every health finding ends once the faults have stopped.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use cluster_proto::{
+    Level,
+    admin::{ExamineRequest, diagnosis_client::DiagnosisClient},
+};
+use tokio::time::sleep;
+
+use crate::api::Api;
+
+const LIMIT: Duration = Duration::from_secs(90);
+const POLL: Duration = Duration::from_millis(500);
+/// Runs shift clocks by days and keep no backup schedule, and their push services fail on purpose.
+const EXPECTED: [&str; 4] = ["backup-age", "token-expiry", "wake-service", "issuer"];
+
+pub(crate) async fn wait_until_clear(api: &Api) -> Result<()> {
+    if api.cluster_status().await?.level < Level::V0_3.number() {
+        return Ok(());
+    }
+    let deadline = Instant::now() + LIMIT;
+    loop {
+        let examine = |channel| async move {
+            DiagnosisClient::new(channel).examine(api.request(ExamineRequest {})).await
+        };
+        let nodes = api.repeat("examine", examine).await?.into_inner().nodes;
+        let reports = nodes.into_iter().filter_map(|node| node.report);
+        let mut failing: Vec<_> =
+            reports.flat_map(|report| report.health.into_iter().map(move |check| (report.id, check))).collect();
+        failing.retain(|(_, check)| !EXPECTED.contains(&check.code.as_str()));
+        if failing.is_empty() {
+            return Ok(());
+        }
+        ensure!(Instant::now() < deadline, "nodes still report failures {LIMIT:?} after the last fault: {failing:?}");
+        sleep(POLL).await;
+    }
+}
