@@ -4,6 +4,7 @@
 //! Devices and users choose many of the printed names, so all control characters are escaped here.
 
 pub(super) mod csv;
+pub(super) mod progress;
 mod push_origin;
 pub(super) mod push_status;
 pub(super) mod restored;
@@ -129,7 +130,7 @@ impl Out {
 
 fn write(text: &str) {
     let mut stdout = io::stdout().lock();
-    match stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush()) {
+    match progress::while_erased(|| stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush())) {
         Ok(()) => {}
         // The reader has closed the pipe (`carillon … | head`), so there is no reason to continue.
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => process::exit(0),
@@ -150,7 +151,7 @@ pub(super) fn complain(failure: &Failure) {
 /// Prints a line to standard error.
 pub(super) fn note(text: &str) {
     // A failure to write to standard error cannot be reported anywhere.
-    let _ = writeln!(io::stderr().lock(), "{}", harmless(text));
+    let _ = progress::while_erased(|| writeln!(io::stderr().lock(), "{}", harmless(text)));
 }
 
 /// Prints the warnings of a response to standard error.

@@ -34,7 +34,7 @@ use super::backup::{self, encryption::SourceArgs};
 use crate::{
     cli::{
         Failure,
-        output::{Out, note, restored, time},
+        output::{Out, note, progress::Progress, restored, time},
     },
     config::{Config, Purpose, variables},
     node,
@@ -120,7 +120,8 @@ impl From<RecoveryError> for Failure {
 
 pub(super) fn restore(args: RestoreArgs) -> Result<(), Failure> {
     let (config, mut options) = load(args.config.as_deref(), args.data_dir)?;
-    let backup = args.source.open()?;
+    let progress = Progress::start("restoring");
+    let backup = args.source.open(&progress)?;
     let summary = backup.summary().clone();
     if config.node.id == 0 {
         let unnamed = || {
@@ -150,6 +151,7 @@ pub(super) fn restore(args: RestoreArgs) -> Result<(), Failure> {
         RecoveryError::Backup(error) => args.source.failed(&error),
         other => other.into(),
     })?;
+    drop(progress);
     if geteuid().is_root() {
         let dir = options.data_dir.display();
         note(&format!(

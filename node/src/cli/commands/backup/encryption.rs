@@ -17,7 +17,7 @@ use clap::Args;
 use raft_store::recovery::backup::{Backup, BackupError};
 
 use crate::{
-    cli::{Failure, input::files},
+    cli::{Failure, input::files, output::progress::{CountingReader, Progress, Unit}},
     private_file::write_secret,
 };
 
@@ -117,10 +117,14 @@ impl<W: Write> BackupWriter<W> {
 
 impl SourceArgs {
     /// Opens the backup, decrypts it if necessary and reads its summary.
-    pub(in crate::cli) fn open(&self) -> Result<Backup<Box<dyn Read>>, Failure> {
+    pub(in crate::cli) fn open(&self, progress: &Progress) -> Result<Backup<Box<dyn Read>>, Failure> {
         let mut input: Box<dyn Read> = match self.from.as_os_str() == "-" {
-            true => Box::new(io::stdin()),
-            false => Box::new(File::open(&self.from).map_err(|error| files::named(&self.from, &error))?),
+            true => Box::new(CountingReader(io::stdin(), progress.counter(None, Unit::Bytes))),
+            false => {
+                let file = File::open(&self.from).map_err(|error| files::named(&self.from, &error))?;
+                let len = file.metadata().ok().map(|found| found.len());
+                Box::new(CountingReader(file, progress.counter(len, Unit::Bytes)))
+            }
         };
         let mut first = Vec::new();
         let read = input.by_ref().take(AGE_MAGIC.len() as u64).read_to_end(&mut first);

@@ -22,7 +22,7 @@ use crate::{
     cli::{
         Failure,
         client::{self, Client, rpc},
-        output::{Out, note, time},
+        output::{Out, note, progress::{Counter, Progress, Unit}, time},
     },
     private_file::PrivateFile,
 };
@@ -68,7 +68,9 @@ pub(super) fn offline(command: BackupCommand, out: &mut Out) -> Result<(), Failu
             out.result(&json!({ "recipient": public }), || public.clone())
         }
         BackupCommand::Verify(source) => {
-            let checked = Checked::read(source.open()?).map_err(|error| source.failed(&error))?;
+            let progress = Progress::start("verifying");
+            let checked = Checked::read(source.open(&progress)?).map_err(|error| source.failed(&error))?;
+            drop(progress);
             out.result(&checked.json(), || checked.words())
         }
     }
@@ -91,6 +93,7 @@ pub(super) async fn take(args: BackupArgs, client: &mut Client, out: &mut Out) -
             path.display()
         )));
     }
+    let progress = Progress::start("backing up");
     let encryptor = args.seal.encryptor()?;
     let file = path.as_deref().map(PrivateFile::create).transpose()?;
     let parts = client.call(BackupRequest {}, rpc!(cluster.backup)).await?;
@@ -102,8 +105,9 @@ pub(super) async fn take(args: BackupArgs, client: &mut Client, out: &mut Out) -
         }),
         None => write(received, encryptor, io::stdout().lock()),
     });
-    let passed = pass_on(parts, sender).await;
+    let passed = pass_on(parts, sender, progress.counter(None, Unit::Bytes)).await;
     let written = writing.await.map_err(|error| Failure::Refused(error.to_string()))?;
+    drop(progress);
     // A file that passed verification is good, even if the call then ended with an error.
     let checked = written.map_err(|failure| {
         let why = passed.err().map_or(failure, |status| client::refused(&status));
@@ -126,8 +130,9 @@ fn holds_something_else(path: &Path) -> bool {
 }
 
 /// Passes the parts of the stream to the writer, until the stream ends or the writer stops.
-async fn pass_on(mut parts: Streaming<BackupPart>, sender: mpsc::Sender<Vec<u8>>) -> Result<(), Status> {
+async fn pass_on(mut parts: Streaming<BackupPart>, sender: mpsc::Sender<Vec<u8>>, received: Counter) -> Result<(), Status> {
     while let Some(part) = parts.message().await? {
+        received.add(part.data.len());
         if sender.send(part.data).await.is_err() {
             break;
         }

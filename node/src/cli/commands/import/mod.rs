@@ -20,7 +20,7 @@ use crate::cli::{
     Failure,
     client::{Client, level},
     input::{files::named, user_file, user_row::UserArgs},
-    output::{Out, table},
+    output::{Out, progress::Progress, table},
 };
 
 #[derive(Debug, Args)]
@@ -101,6 +101,8 @@ pub(super) async fn run(args: ImportArgs, client: &mut Client, out: &mut Out) ->
             "--where selects sessions, but --only excludes them: omit --where".to_owned(),
         ));
     }
+    let progress = Progress::start("importing");
+    progress.step("reading the files");
     let mut found = import::ImportData::default();
     let mut users = Vec::new();
     for file in &args.files {
@@ -141,10 +143,12 @@ pub(super) async fn run(args: ImportArgs, client: &mut Client, out: &mut Out) ->
     }
     let wait = bridges::Wait::prepare(!args.no_bridge_wait, &plan.terminals, client).await?;
     plan.left_out.extend(wait.unbridged(&plan.terminals));
-    let mut report = send::send(plan, args.dry_run, client).await?;
+    let mut report = send::send(plan, args.dry_run, &progress, client).await?;
     if !args.dry_run && !args.no_bridge_wait {
+        progress.step("waiting for bridges");
         report.left_out.extend(wait.finish(client).await?);
     }
+    drop(progress);
     out.result(&report, || report.text())
 }
 

@@ -16,6 +16,7 @@ use crate::cli::{
     Failure,
     client::{self, Client, level, refused, rpc},
     commands::audiences::to_audience,
+    output::progress::{Progress, Unit},
 };
 
 /// The maximum number of items that the cluster accepts in one call.
@@ -50,9 +51,10 @@ pub(super) async fn bridge_ids(client: &mut Client) -> Result<Option<HashSet<Str
     Ok(listed.map(|it| it.bridges.into_iter().filter_map(|status| Some(status.bridge?.client_id)).collect()))
 }
 
-pub(super) async fn send(plan: Plan, dry_run: bool, client: &mut Client) -> Result<Report, Failure> {
+pub(super) async fn send(plan: Plan, dry_run: bool, progress: &Progress, client: &mut Client) -> Result<Report, Failure> {
     let Plan { access, retained, terminals, mut queued, left_out, now_s, sessions: options, .. } = plan;
     let mut report = Report { dry_run, left_out, ..Report::default() };
+    progress.step("users and rules");
     check_queues(&queued, client).await?;
     if !access.rules.is_empty() {
         // Before the rules, so that these disconnect nobody.
@@ -61,6 +63,8 @@ pub(super) async fn send(plan: Plan, dry_run: bool, client: &mut Client) -> Resu
     access.send(&mut report, client).await?;
     let sessions = terminals.iter().filter(|terminal| terminal.session_expiry_s > 0).count();
     let found = [terminals.len(), sessions, retained.len()];
+    progress.step("terminals and retained messages");
+    let sent = progress.counter(Some((terminals.len() + retained.len()) as u64), Unit::Items("items"));
     let asked = admin::ImportRequest {
         app: client.app.clone(),
         dry_run,
@@ -75,7 +79,9 @@ pub(super) async fn send(plan: Plan, dry_run: bool, client: &mut Client) -> Resu
     for request in
         requests.chain(calls(retained).map(|retained| admin::ImportRequest { retained, ..asked.clone() }))
     {
+        let len = request.terminals.len() + request.retained.len();
         let answer = client.call(request, rpc!(apps.import)).await?;
+        sent.add(len);
         taken = [taken[0] + answer.registered, taken[1] + answer.sessions, taken[2] + answer.retained];
         moved.extend(answer.moved);
         of_others.extend(answer.other_owner);
@@ -91,6 +97,9 @@ pub(super) async fn send(plan: Plan, dry_run: bool, client: &mut Client) -> Resu
         let app = client.app.clone();
         let pushes = queued.iter().flat_map(|(id, messages)| pushes(&app, id, messages, now_s));
         let pushes = pushes.map(|push| if options.unchecked_queues { push } else { to_subscriber(push) });
+        progress.step("queues");
+        let sent = progress.counter(Some(report.queued.found), Unit::Items("messages"));
+        let pushes = pushes.inspect(|_| sent.add(1));
         report.queued.taken = if dry_run { None } else { Some(push_all(pushes, client).await?) };
     }
     Ok(report)

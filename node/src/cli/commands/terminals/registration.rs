@@ -16,7 +16,7 @@ use crate::cli::{
     Failure,
     client::{self, Client, level, rpc},
     input::{format::Format, terminal_list::List},
-    output::{Out, warn},
+    output::{Out, progress::{Progress, Unit}, warn},
 };
 
 /// The number of terminals in one message of the stream.
@@ -43,24 +43,31 @@ pub(super) async fn register_all(
     client: &mut Client,
     out: &mut Out,
 ) -> Result<(), Failure> {
+    let progress = Progress::start("registering");
+    progress.step("checking the file");
     // Report an invalid line before anything is registered.
     let (total, has_profiles) = check(file, options)
         .map_err(|why| Failure::Refused(format!("{}: {why}\nNothing is registered.", file.display())))?;
     let newer =
         [("--merge-tags", options.merge_tags), ("a language, time zone or quiet hours", has_profiles)];
     level::require_level_8(&newer, client).await?;
+    progress.step("sending");
+    let start_count = &|| progress.counter(Some(total as u64), Unit::Items("terminals"));
     let sent = (file.to_path_buf(), client.app.clone());
     let answer = client.call(
         sent,
         rpc!(terminals.register_stream, |channel, request: Request<(PathBuf, String)>| async move {
             let (metadata, extensions, (file, app)) = request.into_parts();
             let terminals = options.open(&file).map_err(tonic::Status::aborted)?;
-            let messages = stream::iter(Messages { terminals, app, merge_tags: options.merge_tags });
+            let messages = Messages { terminals, app, merge_tags: options.merge_tags };
+            let counter = start_count();
+            let messages = stream::iter(messages.inspect(move |message| counter.add(message.terminals.len())));
             let request = Request::from_parts(metadata, extensions, messages);
             client::terminals(channel).register_stream(request).await
         }),
     );
     let admin::RegisterStreamResponse { registered, updated, stopped, warnings } = answer.await?;
+    drop(progress);
     warn(&warnings);
     let stop = stopped.map(|admin::Stop { item, code, message, reason, .. }| {
         format!(
