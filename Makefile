@@ -11,6 +11,10 @@ else
 unexport MAKEFLAGS MFLAGS
 endif
 
+# Tests and demos must neither call nor change the clusters that the developer's command line remembers.
+export CARILLON_CONTEXTS :=
+unexport CARILLON_CONTEXT
+
 CARGO  := . scripts/env.sh && cargo
 # Programs and tests are named with --bin and --test, and the whole workspace is selected, never -p: what is selected
 # decides on the features of dependencies, and with other features a hundred of them or more are compiled again.

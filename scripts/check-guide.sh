@@ -48,7 +48,7 @@ else
 fi
 # A shell without the settings of whoever runs this.
 cd "$work/run"
-if env -u CARILLON_API -u CARILLON_TOKEN -u CARILLON_APP -u CARILLON_CA timeout "$limit_s" "${run[@]}"; then
+if env -u CARILLON_API -u CARILLON_TOKEN -u CARILLON_APP -u CARILLON_CA -u CARILLON_CONTEXT CARILLON_CONTEXTS= timeout "$limit_s" "${run[@]}"; then
   rm -rf "$work"
   echo "guide: every command works as printed"
 else

@@ -6,7 +6,9 @@
 
 pub(super) mod args;
 pub(super) mod level;
+mod members;
 mod method;
+pub(super) mod target;
 
 use std::{
     future::Future,
@@ -23,10 +25,9 @@ use tonic::{
     transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity},
 };
 
-use self::args::ClientArgs;
+use self::{args::ClientArgs, target::Target};
 pub(super) use self::method::{Repeat, Rpc, rpc};
-use super::{Failure, input::files};
-use crate::config::{ADMIN_TOKEN_FILE, DATA_DIR};
+use super::{Failure, contexts::{Context, Entry}, input::files};
 
 const CONNECT_WITHIN: Duration = Duration::from_secs(2);
 /// The timeout of one attempt. It is longer than a node waits for a leader.
@@ -69,6 +70,10 @@ pub(super) struct Client {
     shows_certificate: bool,
     /// Whether `nodes` was replaced by the control nodes that an edge named.
     was_redirected: bool,
+    /// The name and entry of the context whose addresses are called.
+    stored: Option<(String, Entry)>,
+    /// The current context, if a `carillon dev` is called instead.
+    overridden: Option<String>,
 }
 
 struct Node {
@@ -88,24 +93,36 @@ enum Attempt<T> {
 
 impl Client {
     pub(super) fn new(shared: &ClientArgs) -> Result<Self, Failure> {
-        let tls = tls(shared)?;
-        let addresses: Vec<_> = shared.api.split(',').map(str::trim).filter(|a| !a.is_empty()).collect();
-        if addresses.is_empty() {
+        let Target { context, stored, overridden } = Target::find(shared)?;
+        match (Self::to(&context, shared.timeout), stored) {
+            (Err(Failure::Refused(why)), Some((name, _))) => {
+                Err(Failure::Refused(format!("{why} (in the context {name:?}: see `carillon context`)")))
+            }
+            (client, stored) => Ok(Self { stored, overridden, ..client? }),
+        }
+    }
+
+    /// Creates a client with exactly these addresses and credentials, which retries for `within`.
+    pub(super) fn to(context: &Context, within: Duration) -> Result<Self, Failure> {
+        let tls = tls(context)?;
+        if context.api.is_empty() {
             return Err(Failure::Usage("--api is empty: give at least one address".to_owned()));
         }
-        let nodes = addresses.iter().map(|address| node(address, tls.as_ref())).collect::<Result<_, _>>()?;
-        let token = token(shared, &addresses)?;
+        let nodes = context.api.iter().map(|address| node(address, tls.as_ref())).collect::<Result<_, _>>()?;
+        let token = token(context)?;
         let token = token.map(|token| format!("Bearer {token}").parse()).transpose();
         Ok(Self {
-            app: shared.app.clone(),
+            app: context.app.clone().unwrap_or_else(|| "default".to_owned()),
             nodes,
             at: 0,
             is_responding: false,
             token: token.map_err(|_| Failure::Usage("the token contains invalid characters".to_owned()))?,
-            within: shared.timeout,
+            within,
             tls,
-            shows_certificate: shared.cert.is_some(),
+            shows_certificate: context.cert.is_some(),
             was_redirected: false,
+            stored: None,
+            overridden: None,
         })
     }
 
@@ -149,13 +166,13 @@ impl Client {
                         None => why,
                     };
                     lost = Some(why.clone());
-                    why + self.advice()
+                    why + &self.advice()
                 }
                 Attempt::NotDone(why) => {
                     unavailable = Some(why.clone());
                     why
                 }
-                Attempt::NotReached(why) => why + self.advice(),
+                Attempt::NotReached(why) => why + &self.advice(),
             };
             failures += 1;
 
@@ -212,6 +229,24 @@ impl Client {
     pub(super) fn broken(&mut self) {
         self.is_responding = false;
         self.nodes[self.at].channel = None;
+    }
+
+    /// Fails if a context would choose the node for a command that acts on one particular node.
+    pub(super) fn require_named_node(&self) -> Result<(), Failure> {
+        if self.stored.is_none() || self.nodes.len() == 1 {
+            return Ok(());
+        }
+        let addresses: Vec<_> = self.nodes.iter().map(|node| node.address.as_str()).collect();
+        Err(Failure::Usage(format!("this command is for one node: give --api with one of {}", addresses.join(", "))))
+    }
+
+    /// Stops calling an address, unless no other would remain.
+    pub(super) fn exclude(&mut self, address: &str) {
+        if self.nodes.iter().any(|node| node.address != address) {
+            self.nodes.retain(|node| node.address != address);
+            self.at = 0;
+            self.is_responding = false;
+        }
     }
 
     /// Returns the value of `--timeout`.
@@ -294,13 +329,18 @@ impl Client {
         request
     }
 
-    fn advice(&self) -> &'static str {
-        if self.tls.is_none() {
-            " (the call was made without TLS: a cluster other than `carillon dev` needs --ca)"
+    fn advice(&self) -> String {
+        if let Some((name, _)) = &self.stored {
+            format!(" (the address is from the context {name:?}: see `carillon context`)")
+        } else if let Some(name) = &self.overridden {
+            format!(" (the call was for `carillon dev`: `carillon context use {name}` returns to that cluster)")
+        } else if self.tls.is_none() {
+            " (the call was made without TLS: a cluster other than `carillon dev` needs --ca, or a context; after `sudo \
+             carillon setup`, only root has one)".to_owned()
         } else if self.shows_certificate {
-            " (a node closes the connection if --cert is from another CA)"
+            " (a node closes the connection if --cert is from another CA)".to_owned()
         } else {
-            ""
+            String::new()
         }
     }
 }
@@ -367,9 +407,9 @@ fn unknown(why: &str) -> Failure {
     Failure::Unknown(format!("the outcome is unknown: {why}"))
 }
 
-fn tls(shared: &ClientArgs) -> Result<Option<ClientTlsConfig>, Failure> {
-    let Some(ca) = &shared.ca else {
-        if shared.cert.is_some() {
+fn tls(context: &Context) -> Result<Option<ClientTlsConfig>, Failure> {
+    let Some(ca) = &context.ca else {
+        if context.cert.is_some() {
             return Err(Failure::Usage("--cert needs --ca, the CA certificate of the cluster".to_owned()));
         }
         return Ok(None);
@@ -378,7 +418,7 @@ fn tls(shared: &ClientArgs) -> Result<Option<ClientTlsConfig>, Failure> {
     let mut tls = ClientTlsConfig::new()
         .ca_certificate(Certificate::from_pem(pem::Authorities::read(ca)?.text))
         .domain_name(NODE_NAME);
-    if let (Some(cert), Some(key)) = (&shared.cert, &shared.key) {
+    if let (Some(cert), Some(key)) = (&context.cert, &context.key) {
         let pair = pem::Pair::read(cert, key)?;
         // A node would only close the connection, without saying that the certificate has expired.
         pair.validity.check_now()?;
@@ -406,30 +446,19 @@ fn node(address: &str, tls: Option<&ClientTlsConfig>) -> Result<Node, Failure> {
     Ok(Node { address: bare.to_owned(), endpoint, channel: None })
 }
 
-/// Returns the token of `--token`, or else the admin token of `carillon dev`, which is only sent to loopback addresses.
-fn token(shared: &ClientArgs, addresses: &[&str]) -> Result<Option<String>, Failure> {
-    if let Some(token) = shared.token.as_deref().filter(|token| !token.is_empty()) {
-        return match token.strip_prefix('@') {
-            Some(path) => Ok(Some(files::read_secret(&PathBuf::from(path))?)),
-            // The error does not quote the value, which may be a secret after all.
-            None if shared.cert.is_none() && (token.contains('/') || Path::new(token).is_file()) => {
-                Err(Failure::Refused(
-                    "the token looks like a path: to read it from a file, give --token or CARILLON_TOKEN as @FILE".to_owned(),
-                ))
-            }
-            None => Ok(Some(token.trim_start_matches('\u{feff}').trim().to_owned())),
-        };
+/// Returns the token, reading it from a file if it is given as `@FILE`.
+fn token(context: &Context) -> Result<Option<String>, Failure> {
+    let Some(token) = context.token.as_deref() else { return Ok(None) };
+    match token.strip_prefix('@') {
+        Some(path) => Ok(Some(files::read_secret(&PathBuf::from(path))?)),
+        // The error does not quote the value, which may be a secret after all.
+        None if context.cert.is_none() && (token.contains('/') || Path::new(token).is_file()) => {
+            Err(Failure::Refused(
+                "the token looks like a path: to read it from a file, give --token or CARILLON_TOKEN as @FILE".to_owned(),
+            ))
+        }
+        None => Ok(Some(token.trim_start_matches('\u{feff}').trim().to_owned())),
     }
-    if shared.cert.is_some() || !addresses.iter().all(|address| is_loopback(address)) {
-        return Ok(None);
-    }
-    let dirs = std::env::var_os("CARILLON_DATA_DIR").into_iter().chain([DATA_DIR.into()]);
-    let found = dirs.map(|dir| PathBuf::from(dir).join(ADMIN_TOKEN_FILE)).find(|path| path.exists());
-    Ok(found.map(|path| files::read_secret(&path)).transpose()?)
-}
-
-fn is_loopback(address: &str) -> bool {
-    net::is_loopback_host(address.rsplit_once(':').map_or(address, |(host, _)| host))
 }
 
 macro_rules! clients {
@@ -448,14 +477,17 @@ type Apps = cluster_proto::admin::apps_client::AppsClient<Channel>;
 type Access = cluster_proto::admin::access_client::AccessClient<Channel>;
 type Audiences = cluster_proto::admin::audiences_client::AudiencesClient<Channel>;
 type Bridges = cluster_proto::admin::bridges_client::BridgesClient<Channel>;
+type Topics = cluster_proto::admin::topics_client::TopicsClient<Channel>;
 type Wakes = cluster_proto::admin::wakes_client::WakesClient<Channel>;
 type Fallbacks = cluster_proto::admin::fallbacks_client::FallbacksClient<Channel>;
 type Events = cluster_proto::admin::events_client::EventsClient<Channel>;
 type Archive = cluster_proto::admin::archive_client::ArchiveClient<Channel>;
 type Logins = cluster_proto::admin::logins_client::LoginsClient<Channel>;
 type Cluster = cluster_proto::admin::cluster_client::ClusterClient<Channel>;
+type Joins = cluster_proto::admin::joins_client::JoinsClient<Channel>;
 
 clients! {
+    joins: Joins;
     pushes: Pushes;
     terminals: Terminals;
     diagnosis: Diagnosis;
@@ -464,6 +496,7 @@ clients! {
     access: Access;
     logins: Logins;
     bridges: Bridges;
+    topics: Topics;
     events: Events;
     wakes: Wakes;
     fallbacks: Fallbacks;
@@ -475,12 +508,6 @@ clients! {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn the_token_of_dev_is_for_this_machine() {
-        assert!(is_loopback("127.0.0.1:7400") && is_loopback("localhost:1") && is_loopback("[::1]:1"));
-        assert!(!is_loopback("10.0.0.1:7400") && !is_loopback("127.0.0.1.example.org:1"));
-    }
 
     #[test]
     fn only_an_answer_of_the_server_says_that_nothing_was_done() {

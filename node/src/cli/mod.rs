@@ -2,13 +2,15 @@
 //!
 //! - `commands`: one module for each command or group of commands, with its arguments and help texts.
 //! - `client`: calls a cluster's API, with failover between addresses and retries where they are safe.
+//! - `contexts`: the file of remembered clusters.
 //! - `input`: reads the files that commands take, such as lists of terminals or users.
-//! - `output`: prints tables, JSON and times.
+//! - `output`: prints tables, JSON, times and progress.
 //!
 //! Scripts rely on the `--json` output, on column headings and on [`EXIT_STATUSES`], so these must not change.
 
 mod client;
 mod commands;
+mod contexts;
 mod input;
 mod output;
 

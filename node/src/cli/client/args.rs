@@ -3,7 +3,7 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use clap::Args;
+use clap::{ArgMatches, Args, Command, FromArgMatches, parser::ValueSource};
 
 use crate::config::parse_duration;
 
@@ -14,6 +14,12 @@ pub const CLIENT_OPTIONS_HEADING: &str = "Client options";
 #[derive(Clone, Debug, Args)]
 #[command(next_help_heading = CLIENT_OPTIONS_HEADING)]
 pub(in crate::cli) struct ClientArgs {
+    // First, because clap removes each value from the matches when it fills the field.
+    #[command(flatten)]
+    pub sources: Sources,
+    /// The remembered cluster to call instead of the current one; see `carillon context`
+    #[arg(long, global = true, value_name = "NAME", env = "CARILLON_CONTEXT")]
+    pub context: Option<String>,
     /// The app (tenant) to act on
     #[arg(long, global = true, value_name = "NAME", default_value = "default", env = "CARILLON_APP")]
     pub app: String,
@@ -44,4 +50,36 @@ pub(in crate::cli) struct ClientArgs {
     /// The columns for `--csv`.
     #[arg(skip)]
     pub csv_layout: Option<crate::cli::output::csv::Layout>,
+}
+
+/// Whether each option came from a flag, a variable or its default. Adds no argument.
+#[derive(Clone, Debug, Default)]
+pub(in crate::cli) struct Sources(pub(super) Vec<(&'static str, ValueSource)>);
+
+impl Sources {
+    /// Returns whether an option was given by `weakest` or by a source that overrides it.
+    pub(super) fn has(&self, option: &str, weakest: ValueSource) -> bool {
+        self.0.iter().any(|(name, source)| *name == option && *source >= weakest)
+    }
+}
+
+impl FromArgMatches for Sources {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        let options = ["context", "app", "api", "token", "ca", "cert"];
+        Ok(Self(options.into_iter().filter_map(|name| Some((name, matches.value_source(name)?))).collect()))
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        Self::from_arg_matches(matches).map(|sources| *self = sources)
+    }
+}
+
+impl Args for Sources {
+    fn augment_args(command: Command) -> Command {
+        command
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        command
+    }
 }

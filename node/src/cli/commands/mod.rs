@@ -13,6 +13,7 @@ mod campaigns;
 mod certs;
 mod cluster;
 mod config;
+mod context;
 mod describe;
 mod doctor;
 mod events;
@@ -29,9 +30,11 @@ mod push;
 mod push_search;
 mod receipts;
 mod recovery;
+mod setup;
 mod status;
 mod terminals;
 mod tokens;
+mod topics;
 mod trace;
 mod users;
 mod wakes;
@@ -129,6 +132,23 @@ impl Cli {
 enum Command {
     /// Run a single-node cluster with default settings, for trials and development
     Dev(DevArgs),
+    /// Create a cluster with TLS on this machine, and print the command with which others join it
+    ///
+    /// Creates the CA, the certificates, the configuration and a context, and starts the service if systemd runs. After
+    /// an interruption, repeat the command.
+    Setup(setup::MachineArgs),
+    /// Add this machine to a cluster that `carillon setup` created
+    ///
+    /// Obtains certificates, writes the configuration, and starts the service if systemd runs. A control node becomes a
+    /// voter when that makes a group of three or five. After an interruption, repeat the command.
+    Join(setup::join::JoinArgs),
+    /// Create, list and revoke the tokens for `carillon join`
+    JoinToken {
+        #[command(flatten)]
+        shared: ClientArgs,
+        #[command(subcommand)]
+        command: setup::tokens::JoinTokenCommand,
+    },
     /// Run a node of a cluster
     ///
     /// The node logs a warning if a key file is world-readable.
@@ -142,6 +162,17 @@ enum Command {
         json: bool,
         #[command(subcommand)]
         command: ConfigCommand,
+    },
+    /// Remember clusters, so that commands need no addresses or credentials
+    ///
+    /// Contexts are stored in ~/.config/carillon/contexts.toml, or in the file that CARILLON_CONTEXTS names. Flags and
+    /// variables override the current context. Without a subcommand, the contexts are listed.
+    Context {
+        /// Print the result as JSON
+        #[arg(long, global = true)]
+        json: bool,
+        #[command(subcommand)]
+        command: Option<context::ContextCommand>,
     },
     /// Bootstrap a cluster, show its status, and manage its members and settings
     Cluster {
@@ -196,6 +227,12 @@ enum Command {
     },
     /// List the users, which are the aliases of terminals, with the number of their devices
     Users(users::UsersArgs),
+    /// List the retained messages that match a topic filter
+    Retained(topics::RetainedArgs),
+    /// List the subscriptions that match a topic
+    ///
+    /// Unshared QoS 0 subscriptions of non-persistent sessions are known only to their edges, and are not listed.
+    Subscribers(topics::SubscribersArgs),
     /// Manage the list of terminals and aliases that have opted out of pushes
     OptOut {
         #[command(flatten)]
@@ -206,7 +243,7 @@ enum Command {
     /// Check every node for problems, and suggest fixes
     ///
     /// Findings are problems, warnings or notes. Notes report a learner (`learner`), a changed log level (`log-level`),
-    /// an older loss of a bridge (`bridge-loss`), and a task that is 5 seconds late (`overdue`).
+    /// and an older loss of a bridge (`bridge-loss`).
     ///
     /// Certificates are checked as loaded, so a renewed file counts once the node has read it. A short-lived
     /// certificate is a warning in the last quarter of its life, and a problem in the last tenth. `files` warns about a
@@ -362,9 +399,12 @@ impl Command {
             | Self::Login { shared, .. }
             | Self::Bridge { shared, .. }
             | Self::Token { shared, .. }
+            | Self::JoinToken { shared, .. }
             | Self::Key { shared, .. }
             | Self::Pushes(PushesArgs { shared, .. })
             | Self::Campaigns(campaigns::CampaignsArgs { shared, .. })
+            | Self::Retained(topics::RetainedArgs { shared, .. })
+            | Self::Subscribers(topics::SubscribersArgs { shared, .. })
             | Self::Users(users::UsersArgs { shared, .. })
             | Self::Status(StatusArgs { shared, .. })
             | Self::Explain(ExplainArgs { shared, .. })
@@ -378,9 +418,13 @@ impl Command {
 pub(super) fn run(cli: Cli) -> Result<(), Failure> {
     match cli.command {
         Command::Dev(args) => nodes::dev(args),
+        Command::Setup(args) => setup::first_node::run(&args),
+        Command::Join(args) => setup::join::run(&args),
+        Command::JoinToken { shared, command } => call(&shared, command, setup::tokens::run),
         Command::Node(args) => nodes::node(args),
         Command::Health(args) => health::run(&args),
         Command::Config { json, command } => config::run(command, &mut Out::new(json)),
+        Command::Context { json, command } => context::run(command, &mut Out::new(json)),
         Command::Certs { json, command } => certs::run(command, &mut Out::new(json)),
         Command::Backup { args: BackupArgs { command: Some(command), .. }, shared } => {
             backup::offline(command, &mut Out::new(shared.json))
@@ -393,6 +437,8 @@ pub(super) fn run(cli: Cli) -> Result<(), Failure> {
         Command::Terminal { shared, command } => call(&shared, command, terminals::run),
         Command::Audience { shared, command } => call(&shared, command, audiences::run),
         Command::OptOut { shared, command } => call(&shared, command, opt_outs::run),
+        Command::Retained(args) => call(&args.shared.clone(), args, topics::retained),
+        Command::Subscribers(args) => call(&args.shared.clone(), args, topics::subscribers),
         Command::Users(args) => call(&args.shared.clone(), args, users::list),
         Command::Bridge { shared, command } => call(&shared, command, bridges::run),
         Command::Import { args, shared } => call(&shared, args, import::run),
@@ -435,6 +481,7 @@ fn call<A>(
             done = command(args, &mut client, &mut out) => done,
             _ = tokio::signal::ctrl_c() => Err(Failure::Refused("interrupted".to_owned())),
         }?;
+        client.refresh_context().await;
         out.finish()
     })
 }

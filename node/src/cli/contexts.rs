@@ -1,0 +1,212 @@
+//! The file in which the command line remembers clusters. A *context* is the addresses and credentials of one cluster.
+//!
+//! The file may hold tokens, so only its owner can read it. Writers take a lock, and replace the file atomically.
+
+use std::{
+    collections::BTreeMap,
+    env,
+    fs::{self, DirBuilder, File},
+    io,
+    os::unix::fs::DirBuilderExt as _,
+    path::{self, Path, PathBuf},
+    time::UNIX_EPOCH,
+};
+
+use serde::{Deserialize, Serialize};
+
+use super::Failure;
+use crate::private_file::{named, write_secret};
+
+/// How to call one cluster. Files are stored by path, so that renewed certificates and tokens take effect.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(super) struct Context {
+    pub api: Vec<String>,
+    pub ca: Option<PathBuf>,
+    pub cert: Option<PathBuf>,
+    pub key: Option<PathBuf>,
+    /// An API token, or `@FILE`.
+    pub token: Option<String>,
+    pub app: Option<String>,
+}
+
+/// A context, and what commands have learned about its cluster.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Entry {
+    #[serde(flatten)]
+    pub context: Context,
+    /// The API addresses of the control nodes.
+    #[serde(default)]
+    pub members: Vec<String>,
+    /// When a command last asked for `members`.
+    #[serde(default)]
+    pub refreshed_at_ms: u64,
+}
+
+/// The content of the file.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Contexts {
+    pub current: Option<String>,
+    /// When `current` was chosen.
+    pub chosen_at_ms: u64,
+    #[serde(rename = "contexts")]
+    pub entries: BTreeMap<String, Entry>,
+}
+
+/// Saves a context, makes it the current one, and returns its name.
+pub(super) fn remember(name_hint: &str, context: Context) -> Result<String, Failure> {
+    let entry = Entry::new(context)?;
+    Contexts::update(|contexts| {
+        let name = contexts.name_for(name_hint, &entry.context);
+        contexts.entries.insert(name.clone(), entry);
+        contexts.choose(Some(name.clone()));
+        Ok(name)
+    })
+}
+
+/// Returns the path of the file, unless contexts are turned off.
+fn file() -> Option<PathBuf> {
+    if let Some(path) = env::var_os("CARILLON_CONTEXTS") {
+        // An empty path has no absolute form.
+        return path::absolute(path).ok();
+    }
+    let configured = env::var_os("XDG_CONFIG_HOME").map(PathBuf::from).filter(|dir| dir.is_absolute());
+    Some(configured.or_else(|| Some(env::home_dir()?.join(".config")))?.join("carillon/contexts.toml"))
+}
+
+pub(super) fn now_ms() -> u64 {
+    UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64
+}
+
+impl Entry {
+    /// Makes the paths of `context` absolute, so that it works in every directory.
+    pub(super) fn new(mut context: Context) -> io::Result<Self> {
+        for file in [&mut context.ca, &mut context.cert, &mut context.key].into_iter().flatten() {
+            *file = path::absolute(file.as_path())?;
+        }
+        if let Some(file) = context.token.as_deref().and_then(|token| token.strip_prefix('@')) {
+            context.token = Some(format!("@{}", path::absolute(file)?.display()));
+        }
+        Ok(Self { context, members: Vec::new(), refreshed_at_ms: 0 })
+    }
+
+    /// Returns the addresses that were given, followed by those that were learned.
+    pub(super) fn addresses(&self) -> Vec<String> {
+        let given = &self.context.api;
+        given.iter().chain(self.members.iter().filter(|member| !given.contains(member))).cloned().collect()
+    }
+}
+
+impl Contexts {
+    pub(super) fn load() -> Result<Self, Failure> {
+        file().map_or_else(|| Ok(Self::default()), |path| Self::read(&path))
+    }
+
+    /// Applies a change to the file. Nothing is written if the change fails.
+    pub(super) fn update<T>(change: impl FnOnce(&mut Self) -> Result<T, Failure>) -> Result<T, Failure> {
+        let off = "contexts are off, because CARILLON_CONTEXTS is empty or there is no home directory: set \
+                   CARILLON_CONTEXTS to a file";
+        Self::update_at(&file().ok_or_else(|| Failure::Refused(off.to_owned()))?, change)
+    }
+
+    pub(super) fn get(&self, name: &str) -> Result<&Entry, Failure> {
+        self.entries.get(name).ok_or_else(|| {
+            Failure::Refused(format!("there is no context {name:?}: `carillon context list` lists the contexts"))
+        })
+    }
+
+    pub(super) fn choose(&mut self, name: Option<String>) {
+        self.current = name;
+        self.chosen_at_ms = now_ms();
+    }
+
+    fn read(path: &Path) -> Result<Self, Failure> {
+        // This includes a home directory that belongs to another user.
+        if !path.exists() {
+            return Ok(Self::default());
+        }
+        let text = fs::read_to_string(path).map_err(|error| named(path, &error))?;
+        toml::from_str(&text).map_err(|error| {
+            // The parser's own message quotes the line, which may hold a token.
+            let offset = error.span().map_or(0, |span| span.start);
+            let line = 1 + text.bytes().take(offset).filter(|byte| *byte == b'\n').count();
+            Failure::Refused(format!("{} is invalid at line {line}: correct or delete the file", path.display()))
+        })
+    }
+
+    fn update_at<T>(path: &Path, change: impl FnOnce(&mut Self) -> Result<T, Failure>) -> Result<T, Failure> {
+        let _lock = lock(path).map_err(|error| named(path, &error))?;
+        let mut contexts = Self::read(path)?;
+        let result = change(&mut contexts)?;
+        let text = toml::to_string(&contexts).map_err(|error| named(path, &io::Error::other(error)))?;
+        write_secret(path, text.trim_end())?;
+        Ok(result)
+    }
+
+    /// Returns the name of the operator's context for the same CA, or else an unused name.
+    fn name_for(&self, hint: &str, context: &Context) -> String {
+        let authority = |context: &Context| fs::read(context.ca.as_ref()?).ok();
+        let own = authority(context);
+        let is_same = |other: &Context| own.is_some() && other.token.is_none() && authority(other) == own;
+        if let Some((name, _)) = self.entries.iter().find(|(_, entry)| is_same(&entry.context)) {
+            return name.clone();
+        }
+        let (mut name, mut number) = (hint.to_owned(), 1);
+        while self.entries.contains_key(&name) {
+            number += 1;
+            name = format!("{hint}-{number}");
+        }
+        name
+    }
+}
+
+/// Creates the file's directory, and excludes other writers until the result is dropped.
+fn lock(path: &Path) -> io::Result<File> {
+    if let Some(dir) = path.parent() {
+        DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
+    }
+    let lock = File::options().create(true).append(true).open(path.with_added_extension("lock"))?;
+    lock.lock()?;
+    Ok(lock)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn concurrent_changes_are_all_kept() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = &dir.path().join("new/contexts.toml");
+        std::thread::scope(|scope| {
+            for name in ["10.0.0.1", "b", "c", "d"] {
+                let entry = Entry::new(Context::default()).unwrap();
+                scope.spawn(move || Contexts::update_at(path, |all| Ok(all.entries.insert(name.into(), entry))).unwrap());
+            }
+        });
+        assert_eq!(Contexts::read(path).unwrap().entries.len(), 4);
+    }
+
+    #[test]
+    fn a_broken_file_is_neither_quoted_nor_overwritten() {
+        let dir = tempfile::tempdir().unwrap();
+        let (path, text) = (dir.path().join("contexts.toml"), "[contexts.a]\ntoken = hunter2");
+        fs::write(&path, text).unwrap();
+        let error = Contexts::update_at(&path, |_| Ok(())).unwrap_err().to_string();
+        assert!(error.contains("line 2") && !error.contains("hunter2"), "{error}");
+        assert_eq!(fs::read_to_string(&path).unwrap(), text);
+    }
+
+    #[test]
+    fn a_cluster_keeps_its_name_and_another_cluster_does_not_take_it() {
+        let dir = tempfile::tempdir().unwrap();
+        let context = |file: &str, authority: &str| {
+            fs::write(dir.path().join(file), authority).unwrap();
+            Context { ca: Some(dir.path().join(file)), ..Context::default() }
+        };
+        let mut contexts = Contexts::default();
+        contexts.entries.insert("north".into(), Entry::new(context("a", "first")).unwrap());
+        assert_eq!(contexts.name_for("south", &context("b", "first")), "north");
+        assert_eq!(contexts.name_for("north", &context("c", "second")), "north-2");
+    }
+}
