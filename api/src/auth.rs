@@ -5,6 +5,7 @@
 //! certificate, so an edge cannot make itself an operator. A certificate is valid until it expires, even if its
 //! connection stays open for longer.
 
+mod expired;
 mod rights;
 
 use std::{sync::Arc, time::Duration};
@@ -15,7 +16,7 @@ use http::{Extensions, HeaderMap, header::AUTHORIZATION};
 use net::{
     identity::{Identity, Peer},
     tls::Shown,
-    tokens::{self, ApiTokenCache, Keyring},
+    tokens::{self, ApiTokenCache, AuthError, Keyring},
 };
 use raft_store::{MachineClock, Tables};
 use tokio::time::timeout;
@@ -202,6 +203,7 @@ impl Authorizer {
                 self.require(certificate, request.metadata().as_ref(), extensions)
             }
             Need::AllAppsOrControlNode(_) if self.is_control_node(extensions) => Ok(()),
+            Need::Open => Ok(()),
             _ => self.allow(request).map(drop),
         }
     }
@@ -272,6 +274,17 @@ impl Authorizer {
         if is_shown { Ok(()) } else { Err(Reason::OperatorNeeded.status(why)) }
     }
 
+    /// Explains why a token does not verify.
+    fn refusal(&self, token: &str, error: &AuthError) -> Status {
+        // No token has expired at time 0, so this reads the claims and still checks the signature.
+        if let AuthError::Expired(_) = error
+            && let Ok(claims) = self.tokens.verify_api(&self.keyring, token, 0)
+        {
+            return Reason::TokenExpired.status(expired::message(&claims));
+        }
+        status::auth(error)
+    }
+
     /// The caller of a raw request, whatever it may do.
     pub(crate) fn caller(&self, headers: &HeaderMap, extensions: &Extensions) -> Result<Caller, Status> {
         let arrival = Arrival::of(headers, extensions);
@@ -285,12 +298,12 @@ impl Authorizer {
             _ => {}
         }
         if !self.has_keys() {
-            return Err(status::not_initialised());
+            return Err(status::waiting_for_cluster());
         }
         let token = bearer(headers)?;
         let now_s = self.now_ms() / 1_000;
         let claims = self.tokens.verify_api(&self.keyring, token, now_s);
-        let mut claims = claims.map_err(|error| status::auth(&error))?;
+        let mut claims = claims.map_err(|error| self.refusal(token, &error))?;
         let rights = Rights::of_token(&claims);
         let id = tokens::api_id(token, claims.jti.take());
         if self.keyring.revoked().has(&id, &claims.sub, claims.app.as_deref(), claims.iat) {
@@ -347,6 +360,7 @@ impl Caller {
                 self.everywhere()
             }
             Need::Trace => self.may_trace(),
+            Need::Open => Ok(()),
             // An operator has this scope.
             Need::Certificate(_) => self.may(Scope::Admin),
             Need::Nobody => Err(status::no_policy()),

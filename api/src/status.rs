@@ -2,7 +2,7 @@
 //! find the codes and reasons in `docs/reference/errors.md`.
 
 use cluster_proto::{
-    Level, PushId, TerminalId, bridge::BRIDGES_MAX, event::CHOICES_LEN_MAX, limits::SAVED_AUDIENCES_MAX,
+    Level, PushId, TerminalId, bridge::BRIDGES_MAX, event::CHOICES_LEN_MAX, join::{JoinRefusal, TOKENS_MAX}, limits::SAVED_AUDIENCES_MAX,
 };
 use net::tokens::{AuthError, IssueError};
 use raft_store::{Applied, MembershipError, ProposeError, Refusal, proposer::PROPOSAL_LEN_MAX};
@@ -49,12 +49,17 @@ pub(crate) fn no_policy() -> Status {
         .status("this method declares no valid access policy, so every call is refused; report this as a bug")
 }
 
-/// The cluster is not bootstrapped.
-pub(crate) fn not_initialised() -> Status {
-    Reason::ClusterNotInitialised.status(
-        "the cluster is not initialised: run `carillon cluster init` once; if \
-         this node has lost its data, call another node instead",
+/// This node has no signing keys. It cannot know whether a cluster exists, so the caller should try another node.
+pub(crate) fn waiting_for_cluster() -> Status {
+    Reason::NodeNotReady.status(
+        "this node is waiting to be added to a cluster, or for a new cluster to be bootstrapped: call another node, or \
+         try again later",
     )
+}
+
+/// The leader has no signing key, because bootstrapping was interrupted.
+pub(crate) fn not_initialised() -> Status {
+    Reason::ClusterNotInitialised.status("the cluster is not initialised: run `carillon cluster init` once")
 }
 
 /// A push that is not there, or belongs to another app.
@@ -219,9 +224,27 @@ pub(crate) fn refusal(refusal: &Refusal) -> Status {
         Refusal::RevocationsFull(max) => return over_quota("revocations", *max, refusal),
         Refusal::AppBeingRemoved => Reason::AppBeingRemoved,
         Refusal::DefaultApp => Reason::AppProtected,
+        Refusal::Join(refusal) => return join(*refusal),
         Refusal::LastNode(_) => Reason::LastNode,
         // Terminals are answered so, never calls.
         Refusal::TooManySubscriptions | Refusal::RetainedQuota | Refusal::Stale => Reason::Internal,
+    };
+    reason.status(refusal.to_string())
+}
+
+/// A join token that cannot be created or used.
+pub(crate) fn join(refusal: JoinRefusal) -> Status {
+    let reason = match refusal {
+        JoinRefusal::Unknown | JoinRefusal::Revoked => Reason::JoinTokenInvalid,
+        JoinRefusal::Expired => Reason::JoinTokenExpired,
+        JoinRefusal::UsedUp => Reason::JoinTokenUsedUp,
+        JoinRefusal::EdgesOnly
+        | JoinRefusal::OtherRole(_)
+        | JoinRefusal::Removed(_)
+        | JoinRefusal::TooManyWaiting(_) => Reason::JoinRefused,
+        JoinRefusal::TooManyTokens => {
+            return over_quota("join_tokens", TOKENS_MAX as u64, &Refusal::Join(refusal));
+        }
     };
     reason.status(refusal.to_string())
 }

@@ -82,7 +82,7 @@ impl Access for Services {
     ) -> Result<Response<admin::CheckTokenResponse>, Status> {
         self.authorizer.allow_node(&request)?;
         if !self.authorizer.has_keys() {
-            return Err(status::not_initialised());
+            return Err(status::waiting_for_cluster());
         }
         let leads = token_check::leads(self.group());
         let applied = self.tables.applied().index;
