@@ -1,10 +1,11 @@
 //! Prints the effective configuration and the example file, both from the list of settings.
 
-use std::fmt::Write as _;
+use std::{fmt::Write as _, time::Duration};
 
 use super::{
     Config,
     options::{SETTINGS, split},
+    value::{ByteSize, Value},
 };
 
 const EXAMPLE_HEAD: &str = "\
@@ -27,6 +28,17 @@ pub fn print(config: &Config) -> String {
 /// The effective value of one key, as a config file has it.
 pub fn value_of(config: &Config, key: &str) -> Option<String> {
     super::options::find(key).map(|setting| (setting.get)(config))
+}
+
+/// Returns the settings that differ from their defaults. A value that could hold a secret is replaced by `(set)`.
+pub fn changed_without_texts(config: &Config) -> impl Iterator<Item = (String, String)> {
+    let defaults = Config::default();
+    let harmless = [<bool as Value>::KIND, <u64 as Value>::KIND, <Duration as Value>::KIND, <f64 as Value>::KIND, <ByteSize as Value>::KIND];
+    SETTINGS.iter().filter_map(move |setting| {
+        let value = Some((setting.get)(config)).filter(|value| *value != (setting.get)(&defaults))?;
+        let is_harmless = harmless.contains(&(setting.kind)());
+        Some((setting.key.to_owned(), if is_harmless { value } else { "(set)".to_owned() }))
+    })
 }
 
 /// A commented config file with every default.

@@ -154,6 +154,8 @@ impl Machine for ThisMachine {
             connections_max: connections_max as u64,
             connections_wanted: if is_set { config.mqtt.connections_max as u64 } else { 0 },
             settings: self.settings().collect(),
+            changed_settings: config::changed_without_texts(config).collect(),
+            system: system(),
             ignored: ignored.map(|(key, _)| key.to_owned()).collect(),
             open_keys: certificates::readable_keys(config).map(|key| key.display().to_string()).collect(),
             ..Default::default()
@@ -180,6 +182,12 @@ impl fmt::Debug for ThisMachine {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("ThisMachine").field("id", &self.id()).finish_non_exhaustive()
     }
+}
+
+fn system() -> String {
+    let release = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
+    let cpus = std::thread::available_parallelism().map_or_else(|_| "?".to_owned(), |count| count.to_string());
+    format!("{} {} {}, {cpus} CPUs", std::env::consts::OS, release.trim(), std::env::consts::ARCH)
 }
 
 /// Returns the number of open files, or 0 if it is unknown. Since Linux 6.2 it is the size of the directory, which

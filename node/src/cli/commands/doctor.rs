@@ -4,17 +4,21 @@
 //! The nodes at `--api` are also asked directly, so the command works without a leader and before the cluster is
 //! bootstrapped.
 
-use api::diagnosis::{PROBLEM, WARNING, examine, findings};
+mod addresses;
+mod bundle;
+
+use std::path::PathBuf;
+
+use api::diagnosis::{PROBLEM, WARNING, findings};
 use clap::Args;
 use cluster_proto::admin::{self, ExaminedNode};
-use futures_util::future::join_all;
 use net::live_trace::now_us;
 use serde::Serialize;
-use tonic::Response;
 
+use self::bundle::Bundle;
 use crate::cli::{
     Failure,
-    client::{self, Client, Repeat, rpc},
+    client::{Client, Repeat, rpc},
     output::{Out, is_hidden, table},
 };
 
@@ -26,6 +30,12 @@ pub(super) struct DoctorArgs {
     /// Also exit with status 1 if there are warnings
     #[arg(long)]
     pub strict: bool,
+    /// Leave out the findings with these codes, separated by commas; may be repeated
+    #[arg(long, value_name = "CODE", value_delimiter = ',')]
+    ignore: Vec<String>,
+    /// Also write what a bug report needs to this file (JSON), without secrets or payloads
+    #[arg(long, value_name = "FILE")]
+    bundle: Option<PathBuf>,
 }
 
 #[derive(Serialize)]
@@ -57,31 +67,26 @@ struct Node {
 }
 
 pub(super) async fn run(args: DoctorArgs, client: &mut Client, out: &mut Out) -> Result<(), Failure> {
-    let named = ask_each(client).await;
+    let bundle = args.bundle.as_deref().map(Bundle::create).transpose()?;
+    let (named, other_cluster) = addresses::ask_each(client).await;
     let asked = client.call(admin::ExamineRequest {}, rpc!(diagnosis.examine).with_repeat(Repeat::Slow));
-    let (nodes, unasked) = match asked.await {
+    let (nodes, failure) = match asked.await {
         Ok(answer) => (joined(answer, named), None),
-        Err(failure) if named.iter().all(|node| node.report.is_none()) => return Err(failure),
-        Err(failure) => (named, Some(unasked(&failure))),
+        Err(failure) => (named, Some(failure)),
     };
-    let diagnosis = Diagnosis::of(unasked.into_iter().chain(findings(&nodes)), &nodes);
+    let found: Vec<_> = other_cluster.into_iter().chain(failure.as_ref().map(unasked)).chain(findings(&nodes)).collect();
+    if let Some(bundle) = bundle {
+        bundle.write(&found, &nodes, failure.is_none().then_some(client)).await?;
+    }
+    if let Some(failure) = failure.filter(|_| nodes.iter().all(|node| node.report.is_none())) {
+        return Err(failure);
+    }
+    let diagnosis = Diagnosis::of(found.into_iter().filter(|finding| !args.ignore.contains(&finding.code)), &nodes);
     out.result(&diagnosis, || diagnosis.for_people())?;
     match diagnosis.problems > 0 || (args.strict && diagnosis.warnings > 0) {
         true => Err(Failure::Refused(diagnosis.summary())),
         false => Ok(()),
     }
-}
-
-/// Asks each node at `--api` directly. The cluster does not know nodes without a link to it, nor any before it is
-/// bootstrapped.
-async fn ask_each(client: &Client) -> Vec<ExaminedNode> {
-    let ask = |(address, channel, request)| {
-        examine(
-            address,
-            async move { client::this_node(channel).report(request).await.map(Response::into_inner) },
-        )
-    };
-    join_all(client.to_each(admin::ReportRequest {}).into_iter().map(ask)).await
 }
 
 /// Merges the nodes that the cluster examined with those of `--api` that it does not know. An address that does not

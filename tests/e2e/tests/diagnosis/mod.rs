@@ -1,8 +1,12 @@
-//! `carillon doctor`, `log-level` and `trace`, against real processes.
+//! `carillon doctor`, `log-level` and `trace`, contexts and progress, against real processes.
 
+mod bundle;
+mod contexts;
 mod doctor;
 mod log_level;
+mod other_cluster;
 mod outage;
+mod progress;
 mod trace;
 
 use std::{
