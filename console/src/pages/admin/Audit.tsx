@@ -8,13 +8,16 @@ import { setQuery, useRoute } from '../../lib/router';
 import { useSession } from '../../lib/session';
 import { visible } from '../../lib/text';
 import { Export } from '../../ui/Export';
-import { Segments } from '../../ui/Field';
+import { Field, Segments } from '../../ui/Field';
+import { Filters } from '../../ui/Filters';
 import { Loaded } from '../../ui/Notice';
 import { Page } from '../../ui/Page';
 import { Pager, usePages } from '../../ui/Pager';
 import { Table } from '../../ui/Table';
 
 const PAGE = 25;
+/** How many calls a search makes to fill one page. Each call examines 1,000 records. */
+const SEARCH_CALLS_MAX = 20;
 
 const COLUMNS: CsvColumn<AuditRecord>[] = [
   'no',
@@ -31,22 +34,27 @@ const COLUMNS: CsvColumn<AuditRecord>[] = [
 
 export function Audit() {
   const { app, may } = useSession();
-  const { only = '' } = useRoute().query;
-  const pages = usePages([only]);
+  const { only = '', search = '' } = useRoute().query;
+  const pages = usePages([only, search]);
   const read: ReadPage<AuditRecord> = async (after, signal, limit) => {
-    const query = { app: only && app, newestFirst: true, after, limit };
+    const query = { app: only && app, search: search || undefined, newestFirst: true, after, limit };
     const { records, next } = await answer(api.GET('/v1/audit', { params: { query }, signal }));
     return { rows: records, next: unlessZero(next) };
   };
   const list = usePoll(
     async (signal) => {
-      // The limit counts the records of other apps too.
-      const limit = only || !may.seeCluster ? 1000 : PAGE;
-      const { rows, next } = await read(pages.cursor, signal, limit);
+      // The limit counts the records of other apps too, and those that do not match.
+      const limit = only || search || !may.seeCluster ? 1000 : PAGE;
+      let { rows, next } = await read(pages.cursor, signal, limit);
+      for (let calls = 1; search && next && rows.length < PAGE && calls < SEARCH_CALLS_MAX; calls++) {
+        const more = await read(next, signal, limit);
+        rows = [...rows, ...more.rows];
+        next = more.next;
+      }
       return firstPage(rows, next, PAGE, ({ no }) => no);
     },
-    [only, pages.cursor],
-    5000,
+    [only, search, pages.cursor],
+    search ? 60_000 : 5000,
   );
 
   return (
@@ -70,14 +78,17 @@ export function Audit() {
         </>
       }
     >
+      <Filters names={['search']}>
+        {({ typed }) => <Field label="Words" placeholder="Name, action, id or address" {...typed('search')} />}
+      </Filters>
       <div class="card">
         <Loaded from={list}>
-          {({ rows }) => (
+          {({ rows, next }) => (
             <Table
               label="Audit log"
               rows={rows}
               rowKey={({ no }) => no}
-              empty="No records on this page."
+              empty={next ? 'None found yet. The next page searches further.' : 'No records match.'}
               columns={[
                 { head: 'When', class: 'muted when', cell: ({ atMs }) => dateTime(atMs) },
                 {

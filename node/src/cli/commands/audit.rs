@@ -10,7 +10,7 @@ use serde_json::json;
 use crate::{
     cli::{
         Failure,
-        client::{Client, args::ClientArgs, rpc},
+        client::{Client, args::ClientArgs, level, rpc},
         output::{Out, Table, time},
     },
     config::parse_duration,
@@ -28,6 +28,9 @@ pub(super) struct AuditArgs {
     /// Only records after the one with this number
     #[arg(long, value_name = "NO", default_value_t = 0, hide_default_value = true)]
     after: u64,
+    /// Only records that contain all of these words, ignoring case
+    #[arg(long, value_name = "WORDS")]
+    search: Option<String>,
     /// The value of `--app`, if it was given on the command line.
     #[arg(skip)]
     pub only_app: String,
@@ -37,10 +40,12 @@ pub(super) struct AuditArgs {
 
 /// With `--json`, prints one record per line.
 pub(super) async fn run(args: AuditArgs, client: &mut Client, out: &mut Out) -> Result<(), Failure> {
+    level::require_level_8(&[("--search", args.search.is_some())], client).await?;
+    let search = args.search.unwrap_or_default();
     let back_ms = args.since.map_or(u64::MAX, |since| since.as_millis().try_into().unwrap_or(u64::MAX));
     let since_ms = SystemClock.read().wall_ms.saturating_sub(back_ms);
     let mut request =
-        admin::AuditRequest { since_ms, after: args.after, app: args.only_app, ..Default::default() };
+        admin::AuditRequest { since_ms, after: args.after, app: args.only_app, search, ..Default::default() };
     let mut table = Table::new(&["NO", "WHEN", "WHO", "FROM", "ACTION", "APP", "WHAT"]);
     loop {
         let admin::AuditResponse { records, next } = client.call(request.clone(), rpc!(access.audit)).await?;
