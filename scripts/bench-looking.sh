@@ -38,7 +38,7 @@ const browser = await chromium.launch({ executablePath, args: ['--disable-gpu', 
 const times = [];
 while (times.length < 5) {
   const page = await browser.newPage({ ignoreHTTPSErrors: true });
-  await page.addInitScript((token) => sessionStorage.setItem('carillon.token', token), readFileSync(tokenFile, 'utf8').trim());
+  await page.addInitScript((token) => localStorage.setItem('carillon.login', JSON.stringify({ token, atMs: Date.now() })), readFileSync(tokenFile, 'utf8').trim());
   await page.goto(url, { waitUntil: 'commit' });
   const isShown = () => document.querySelector('canvas') && !document.querySelector('.loading') && performance.now();
   times.push(Math.round(await (await page.waitForFunction(isShown)).jsonValue()));

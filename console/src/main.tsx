@@ -1,4 +1,5 @@
 import { render } from 'preact';
+import { watchLogin } from './api/token';
 import { applyTheme } from './lib/theme';
 import { Console } from './shell/Console';
 import 'uplot/dist/uPlot.min.css';
@@ -9,6 +10,8 @@ import './styles/content.css';
 import './styles/table.css';
 import './styles/figures.css';
 import './styles/compose.css';
+import './styles/tools.css';
 
 applyTheme();
+watchLogin();
 render(<Console />, document.getElementById('console')!);

@@ -19,9 +19,7 @@ test('a wrong token is refused, and a revoked one leads back to the login', asyn
   await page.evaluate(() => document.dispatchEvent(new Event('visibilitychange')));
   await expect(field(page, 'API token')).toBeVisible();
   await expect(page.getByRole('alert')).toContainText(/revoked/i);
-  expect(await page.evaluate(() => Object.keys({ ...sessionStorage, ...localStorage }))).toEqual([
-    'carillon.draft.default',
-  ]);
+  expect(await page.evaluate(() => JSON.stringify({ ...sessionStorage, ...localStorage }))).not.toContain(token);
 
   await logIn(page, 'compose?to=all');
   await expect(field(page, 'Topic')).toHaveValue('unfinished');
@@ -52,7 +50,7 @@ for (const { scope, app, sections, actions } of [
     scope: 'terminals',
     app: '',
     sections: [...LOOKING, 'Cluster', 'Apps'],
-    actions: ['Opt out', 'Opt in', 'Disconnect', 'Issue credential', 'Revoke', 'New audience', 'Edit', 'Remove'],
+    actions: ['Opt out', 'Opt in', 'Disconnect', 'Issue credential', 'Log out user', 'Revoke', 'Delete', 'Edit tags', 'New audience', 'Edit', 'Remove'],
   },
 ]) {
   // A page that asked for what the token does not allow would fail the test by its 403.
@@ -63,7 +61,8 @@ for (const { scope, app, sections, actions } of [
     const push = await fleet.push('all', 'looked-at', { labels: { for: 'all' } });
     await logIn(page, `pushes/${push}`, (await fleet.token('guest', scope, app)).token);
     await expect(bar(page, '30 delivered, 30 pending')).toBeVisible();
-    await expect(page.getByRole('navigation').getByRole('link')).toHaveText(sections);
+    const broker = ['Topics', ...(scope === 'terminals' ? ['Live client'] : []), 'ACL rules', 'Events', 'Wake services'];
+    await expect(page.getByRole('navigation').getByRole('link')).toHaveText([...sections, ...broker]);
 
     const pages = pagesOf(push);
     const offered = new Set<string>();
@@ -87,6 +86,9 @@ test('the administrator of one app sees nothing of the cluster', async ({ page, 
   await expect(page.getByText('Nothing has been pushed yet.')).toBeVisible();
 
   for (const [path, heading] of [
+    ['logins', 'Logins'],
+    ['client', 'Live client'],
+    ['wakes', 'Wake services'],
     ['tokens', 'Tokens'],
     ['webhooks', 'Webhooks'],
     ['audit', 'Audit log'],

@@ -54,7 +54,7 @@ export const test = base.extend<Fixtures, { fleet: Fleet }>({
 /** The files of the last build, under the policy that the node sends. */
 async function serveDist(page: Page) {
   const policy = (await page.request.get(origin)).headers()['content-security-policy']!;
-  await page.route(/^https:\/\/[^/]+\/(console\.js|console\.css|icon\.svg)?$/, (route) => {
+  await page.context().route(/^https:\/\/[^/]+\/(console\.js|console\.css|icon\.svg)?$/, (route) => {
     const file = new URL(route.request().url()).pathname.slice(1) || 'index.html';
     return route.fulfill({
       path: `${import.meta.dirname}/../dist/${file}`,

@@ -12,7 +12,7 @@ import { Sidebar } from './Sidebar';
 
 export function Console() {
   const { token, ended } = useStore(login);
-  return token ? <LoggedIn /> : <Login ended={ended} />;
+  return token ? <LoggedIn key={token} /> : <Login ended={ended} />;
 }
 
 function LoggedIn() {

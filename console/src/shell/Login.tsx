@@ -47,7 +47,7 @@ export function Login({ ended }: { ended?: string }) {
           required
           hint={
             <>
-              Create one with <code>carillon token</code>. It is stored only in this tab.
+              Create one with <code>carillon token</code>. This browser keeps it for 12 hours, or until you log out.
             </>
           }
         />

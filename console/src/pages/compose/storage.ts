@@ -5,18 +5,22 @@ import { EMPTY, isBlank, type Draft } from './draft';
 
 const DRAFT = 'carillon.draft.';
 const TEMPLATES = 'carillon.templates.';
-/** Leaves room in the tab's storage for the token and for idempotency keys. */
+/** Leaves room in the tab's storage for idempotency keys. */
 const DRAFT_CHARS_MAX = 500_000;
 
 /** Also holds the drafts that are too large to store. */
 const drafts = new Map<string, Draft>();
 
-// A draft outlives an expired token, but not a logout.
-login.subscribe(({ token, ended }) => {
+/** A draft outlives an expired token, but not a logout. */
+function forgetAfterLogout() {
+  const { token, ended } = login.get();
   if (token || ended) return;
   drafts.clear();
   for (const key of Object.keys(sessionStorage)) if (key.startsWith(DRAFT)) sessionStorage.removeItem(key);
-});
+}
+login.subscribe(forgetAfterLogout);
+// The logout may have happened while this tab was closed or showed another site.
+forgetAfterLogout();
 
 function read(storage: Storage, key: string): object {
   try {
