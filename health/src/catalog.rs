@@ -1,0 +1,248 @@
+//! Every kind of activity that reports its health. docs/operate/diagnostics.md lists the codes.
+
+/// A threshold that is never reached.
+const NEVER: u64 = u64::MAX;
+
+/// How the failures of one kind are judged and explained.
+#[derive(Debug)]
+pub(crate) struct Rules {
+    /// The finding's code and the metric's label. A released code never changes.
+    pub(crate) code: &'static str,
+    /// Begins the finding. `{name}` stands for the subject's name.
+    pub(crate) subject: &'static str,
+    /// How long the subject must have failed, without a success, to be a warning.
+    pub(crate) warning_s: u64,
+    /// The same for a problem.
+    pub(crate) problem_s: u64,
+    /// What to do. `{app}` and `{name}` stand for those of the subject.
+    pub(crate) advice: &'static str,
+}
+
+macro_rules! kinds {
+    ($($(#[$doc:meta])+ $kind:ident { $($rules:tt)* })*) => {
+        /// A kind of background activity or outbound connection.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        pub enum Kind {
+            $($(#[$doc])+ $kind,)*
+        }
+
+        impl Kind {
+            /// Every kind.
+            pub const ALL: &[Self] = &[$(Self::$kind,)*];
+
+            /// The code of its findings.
+            pub fn code(self) -> &'static str {
+                self.rules().code
+            }
+
+            pub(crate) fn rules(self) -> Rules {
+                match self {
+                    $(Self::$kind => Rules { $($rules)* },)*
+                }
+            }
+        }
+    };
+}
+
+kinds! {
+    /// A task or thread that runs as long as the node.
+    Task {
+        code: "task",
+        subject: "the background task {name}",
+        warning_s: 30,
+        problem_s: 120,
+        advice: "check the node's disk, CPU and log; if they do not explain this, save `carillon doctor --bundle FILE` for a bug report and restart the node",
+    }
+    /// The automatic renewal of this node's certificate.
+    Renewal {
+        code: "renewal",
+        subject: "the renewal of the node certificate",
+        warning_s: 120,
+        problem_s: 86_400,
+        advice: "check that the node can write the directory of tls.cert, and reaches the API of a control node that has an issuer",
+    }
+    /// The intermediate CA with which a control node signs certificates.
+    Issuer {
+        code: "issuer",
+        subject: "the certificate issuer",
+        warning_s: 0,
+        problem_s: NEVER,
+        advice: "sign the node's issuer.csr with `carillon certs issuer` (docs/security/tls.md); until then, joins and renewals depend on other control nodes",
+    }
+    /// An edge's updates of the addresses of the control nodes.
+    ControlAddresses {
+        code: "control-addresses",
+        subject: "the update of the control nodes' addresses",
+        warning_s: 120,
+        problem_s: NEVER,
+        advice: "check that the edge reaches the leader's API over TCP; if all control nodes have moved, set cluster.control_api and restart the edge",
+    }
+    /// A control node that has joined and that the leader has yet to add, named by its id.
+    Join {
+        code: "join",
+        subject: "the join of node {name}",
+        warning_s: 120,
+        problem_s: NEVER,
+        advice: "start the node, and open its API port (TCP) and link port (UDP) to the other nodes; to give the join up, run `carillon cluster remove {name}`",
+    }
+    /// The leader's promotion of joined learners.
+    Promotion {
+        code: "promotion",
+        subject: "the promotion of joined nodes",
+        warning_s: 60,
+        problem_s: NEVER,
+        advice: "check the learners with `carillon cluster status`, or promote them with `carillon cluster promote`",
+    }
+    /// A bridge to another broker.
+    Bridge {
+        code: "bridge",
+        subject: "the bridge {name}",
+        warning_s: 5,
+        problem_s: 60,
+        advice: "check the other broker, and the address and login that `carillon bridge list` shows; if the bridge is obsolete, run `carillon bridge remove {name}`",
+    }
+    /// An app's webhook for receipts.
+    ReceiptWebhook {
+        code: "receipt-webhook",
+        subject: "the receipt webhook",
+        warning_s: 0,
+        problem_s: 300,
+        advice: "repair the receiver; `carillon webhook set --app {app} URL` then retries at once, and `carillon webhook remove --app {app}` gives up",
+    }
+    /// An app's webhook for events.
+    EventWebhook {
+        code: "event-webhook",
+        subject: "the event webhook",
+        warning_s: 0,
+        problem_s: 300,
+        advice: "repair the receiver; `carillon webhook set --events --app {app} URL` then retries at once, and `carillon webhook remove --events --app {app}` gives up",
+    }
+    /// An app's webhook for fallbacks.
+    FallbackWebhook {
+        code: "fallback-webhook",
+        subject: "the fallback webhook",
+        warning_s: 0,
+        problem_s: 300,
+        advice: "repair the receiver; `carillon webhook set --fallback --app {app} URL` then retries at once, and `carillon webhook remove --fallback --app {app}` gives up",
+    }
+    /// An app's account at a push service.
+    WakeService {
+        code: "wake-service",
+        subject: "the push service {name}",
+        warning_s: 0,
+        problem_s: NEVER,
+        advice: "check the account and outbound access, and try `carillon wake test --app {app} TERMINAL`",
+    }
+    /// The stored key of such an account.
+    WakeKey {
+        code: "wake-key",
+        subject: "the key for {name}",
+        warning_s: 0,
+        problem_s: 0,
+        advice: "give the node the wake.key_file with which the service was set, or run `carillon wake set` again",
+    }
+    /// The HTTP hook of a login step.
+    LoginHook {
+        code: "login-hook",
+        subject: "the login step {name}",
+        warning_s: 0,
+        problem_s: 300,
+        advice: "terminals that need this step cannot log in: check the hook's server and that the edges reach it, then try `carillon login test`",
+    }
+    /// The key set (JWKS) of a login step.
+    KeySet {
+        code: "key-set",
+        subject: "the key set of the login step {name}",
+        warning_s: 0,
+        problem_s: 300,
+        advice: "only keys that an edge fetched earlier still work: check the URL in `carillon login list`, and that the edges reach it",
+    }
+    /// The OpenTelemetry collector.
+    TraceCollector {
+        code: "trace-collector",
+        subject: "the trace collector",
+        warning_s: 0,
+        problem_s: NEVER,
+        advice: "spans are being dropped: check the collector, and the node's traces.endpoint and traces.ca",
+    }
+    /// An edge that was declared dead without having announced its stop, named by its id.
+    EdgeLost {
+        code: "edge-lost",
+        subject: "edge {name}",
+        warning_s: 0,
+        problem_s: NEVER,
+        advice: "read the edge's log and start it again; if it is permanently gone, run `carillon cluster remove {name}`",
+    }
+    /// The API tokens of one holder.
+    TokenExpiry {
+        code: "token-expiry",
+        subject: "the API token {name}",
+        warning_s: 0,
+        problem_s: NEVER,
+        advice: "give its holder a new token of the same name and app from `carillon token NAME --scope SCOPE`, or revoke an unneeded one with `carillon token revoke ID`",
+    }
+    /// The age of the last completed backup.
+    BackupAge {
+        code: "backup-age",
+        subject: "backups",
+        warning_s: 0,
+        problem_s: NEVER,
+        advice: "run `carillon backup` on a schedule, or change health.backup_age_max; see docs/operate/backup-restore.md",
+    }
+    /// A node of another cluster at a member's address, named by the id that both have.
+    TwoClusters {
+        code: "two-clusters",
+        subject: "node {name}",
+        warning_s: 0,
+        problem_s: 0,
+        advice: "stop the node at that address, and start this cluster's node {name} there, with its own data directory or an empty one",
+    }
+    /// One of the leader's periodic tasks.
+    Overdue {
+        code: "overdue",
+        subject: "the periodic task {name}",
+        warning_s: 60,
+        problem_s: 600,
+        advice: "if this keeps growing, check that all edges are linked, and check the leader's CPU and disk",
+    }
+    /// Upkeep of the tables that is retried until it succeeds.
+    Maintenance {
+        code: "maintenance",
+        subject: "the maintenance task {name}",
+        warning_s: 120,
+        problem_s: NEVER,
+        advice: "the node keeps retrying; check its disk and its log",
+    }
+    /// The last reload of a listener's certificates.
+    CertificateReload {
+        code: "certificate-reload",
+        subject: "reloading the certificates of the {name} listener",
+        warning_s: 0,
+        problem_s: NEVER,
+        advice: "correct the files and send SIGHUP: the node still uses the previous ones, but may not start again",
+    }
+    /// An edge's link to the leader.
+    Link {
+        code: "link",
+        subject: "the link to the leader",
+        warning_s: 15,
+        problem_s: 15,
+        advice: "check the node's cluster.seeds, and that it reaches the link.address of the control nodes over UDP",
+    }
+    /// The connection over which a node passes API calls on.
+    Forwarding {
+        code: "forwarding",
+        subject: "forwarding API calls",
+        warning_s: 15,
+        problem_s: NEVER,
+        advice: "check that the node reaches the API of the control nodes over TCP, and on an edge also cluster.control_api",
+    }
+    /// The leader's Raft connection to another control node, named by its id.
+    Peer {
+        code: "peer",
+        subject: "the Raft connection to node {name}",
+        warning_s: 15,
+        problem_s: NEVER,
+        advice: "check that node {name} runs, that UDP reaches its link.address, and that both nodes trust the same CA",
+    }
+}
