@@ -179,9 +179,10 @@ fires() { holds "ALERTS{alertname=\"$1\", alertstate=\"firing\"${2:+, $2}}"; say
 
 check_alerts() {
   local leader id followers=()
-  holds 'absent(ALERTS{severity="critical", alertname!="CarillonDiskNearlyFull"}) and on () carillon_raft_is_leader == 1'
+  holds 'absent(ALERTS{severity="critical", alertname!="CarillonDiskNearlyFull", code!~".*-webhook"}) and on () carillon_raft_is_leader == 1'
   leader=$(carillon cluster status --json | jq -r .leader)
   check_page "$leader"
+  fires CarillonHealthWarning 'code="trace-collector"'
   for id in 1 2 3; do [ "$id" = "$leader" ] || followers+=("$id"); done
   kill_nodes "${followers[0]}"
   fires CarillonNodeDown "instance=\"$(node "${followers[0]}" http)\""

@@ -202,13 +202,24 @@ groups:
           summary: "A restore or recovery has paused {{ $labels.what }} traffic of cluster {{ $labels.cluster }}"
           description: "`carillon cluster status` gives the reason. If the cluster is meant for production, run `carillon cluster resume`."
 
-      - alert: CarillonTaskOverdue
-        expr: max by (cluster, task) (carillon_task_overdue_seconds) > 60
-        for: 10m
+  # CarillonEdgeUnlinked and CarillonMemberUnreachable already cover the codes link and peer.
+  - name: carillon-health
+    rules:
+      - alert: CarillonHealthWarning
+        expr: max by (cluster, code, app, name) (carillon_health{code!~"link|peer"}) >= 1
+        for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The periodic task {{ $labels.task }} of cluster {{ $labels.cluster }} is {{ $value | humanizeDuration }} behind"
-          description: "Check that all edges are linked, and check the leader's CPU and disk. If a retention period was just lowered, the task catches up by itself."
+          summary: "Cluster {{ $labels.cluster }} reports a warning: {{ $labels.code }}{{ with $labels.name }} {{ . }}{{ end }}{{ with $labels.app }} of app {{ . }}{{ end }}"
+          description: "`carillon doctor` and the console's overview give the node, the cause and the remedy."
+
+      - alert: CarillonHealthProblem
+        expr: max by (cluster, code, app, name) (carillon_health{code!~"link|peer"}) == 2
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Cluster {{ $labels.cluster }} reports a problem: {{ $labels.code }}{{ with $labels.name }} {{ . }}{{ end }}{{ with $labels.app }} of app {{ . }}{{ end }}"
+          description: "`carillon doctor` and the console's overview give the node, the cause and the remedy."
 
   - name: carillon-resources
     rules:

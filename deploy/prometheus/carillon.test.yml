@@ -183,10 +183,15 @@ tests:
 
   - interval: 1m
     input_series:
-      - {series: 'carillon_task_overdue_seconds{task="purge_pushes"}', values: 0x4 90+30x15}
+      - {series: 'carillon_health{code="overdue",name="purge_pushes",instance="1"}', values: 0x4 1x2 stale}
+      - {series: 'carillon_health{code="overdue",name="purge_pushes",instance="2"}', values: _x8 1x4 2x4 stale}
+      - {series: 'carillon_health{code="link",instance="3"}', values: 2x20}
     promql_expr_test:
-      - {eval_time: 4m, expr: 'ALERTS{alertname="CarillonTaskOverdue"}', exp_samples: []}
-      - {eval_time: 16m, expr: 'count(ALERTS{alertname="CarillonTaskOverdue", alertstate="firing"})', exp_samples: [{value: 1}]}
+      - {eval_time: 4m, expr: 'ALERTS{alertname=~"CarillonHealth.*"}', exp_samples: []}
+      - {eval_time: 11m, expr: 'count(ALERTS{alertname="CarillonHealthWarning", alertstate="firing"})', exp_samples: [{value: 1}]}
+      - {eval_time: 11m, expr: 'ALERTS{alertname="CarillonHealthProblem"}', exp_samples: []}
+      - {eval_time: 15m, expr: 'count(ALERTS{alertname="CarillonHealthProblem", alertstate="firing"})', exp_samples: [{value: 1}]}
+      - {eval_time: 19m, expr: 'ALERTS{alertname=~"CarillonHealth.*"}', exp_samples: []}
 
   - interval: 1m
     input_series:

@@ -89,6 +89,12 @@ const NODE: &[Metric] = &[
         "Always 1. The labels give the version of the program and its commit, which is empty if unknown.",
     ),
     gauge("carillon_ready", "", "1 while `/readyz` responds with 200, otherwise 0."),
+    gauge(
+        "carillon_health",
+        "`code`, `app`, `name`",
+        "The health of a background activity or outbound connection: 0 is healthy, 1 a warning, 2 a problem. `code` is \
+         that of the finding in `carillon doctor`.",
+    ),
     gauge("carillon_level", "", "The cluster's level: the number that selects its formats and rules."),
     gauge(
         "carillon_certificate_expires_timestamp",
@@ -480,7 +486,7 @@ const MESSAGES: &[Metric] = &[
     gauge(
         "carillon_edge_bridge_connected",
         "`bridge`",
-        "1 while this edge runs the bridge and the bridge is subscribed on both sides, otherwise 0.",
+        "1 while this edge runs the bridge and the bridge is subscribed on both sides, otherwise 0. The series ends when the bridge is removed.",
     ),
     counter(
         "carillon_edge_bridge_messages_total",

@@ -97,6 +97,26 @@ fn it_finds_what_is_wrong_with_machines_and_configs() {
     finds(&site, 1, &expected);
 }
 
+#[test]
+fn a_failed_reload_is_a_finding_and_a_metric_until_it_is_repaired() {
+    let site = Site::start(1, 1);
+    let series = r#"carillon_health{code="certificate-reload",app="",name="link"}"#;
+    let level = || site.runtime.block_on(site.node(2).metric(series)).ok();
+    let path = site.node(2).log_path().with_file_name("certs/node.key");
+    let key = std::fs::read(&path).expect("the key");
+    std::fs::write(&path, "damaged").expect("write");
+    site.node(2).hang_up().expect("SIGHUP");
+    finds(&site, 1, &["certificate-reload [2]"]);
+    eventually("the metric shows a warning", || level() == Some(1.0));
+
+    std::fs::write(&path, key).expect("write");
+    site.node(2).hang_up().expect("SIGHUP");
+    eventually("the finding is gone, and no task has ended", || {
+        let is_bad = |one: &String| one.starts_with("certificate-reload") || one.starts_with("task");
+        level() == Some(0.0) && !found(&site.run(1, "doctor --json")).iter().any(is_bad)
+    });
+}
+
 fn add_authority_that_ends_tomorrow(site: &Site) {
     let mut params = CertificateParams::default();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);

@@ -1,4 +1,4 @@
-//! Findings about a single node: certificates, disk space, open files, settings and overdue periodic tasks.
+//! Findings about a single node: certificates, disk space, open files and settings.
 
 use cluster_proto::admin::{CertificateInUse, Disk, NodeReport};
 
@@ -15,23 +15,6 @@ pub(super) fn judge(report: &NodeReport, found: &mut Findings) {
     report.disk.iter().for_each(|one| disk(report.id, one, found));
     files(report, found);
     settings(report, found);
-    overdue(report, found);
-}
-
-fn overdue(report: &NodeReport, found: &mut Findings) {
-    for (task, overdue_ms) in &report.overdue_ms {
-        let severity = match overdue_ms / 1_000 {
-            600.. => PROBLEM,
-            60.. => WARNING,
-            5.. => NOTE,
-            _ => continue,
-        };
-        let what =
-            format!("the oldest item of the periodic task {task} is overdue by {}", span(overdue_ms / 1_000));
-        let advice =
-            "if this keeps growing, check that all edges are linked, and check the leader's CPU and disk";
-        found.add(severity, "overdue", &[report.id], what, advice);
-    }
 }
 
 /// Checks validity by the node's own clock. A short-lived certificate is renewed late, so its warning comes later too.

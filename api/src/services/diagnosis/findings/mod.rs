@@ -1,9 +1,10 @@
 //! The findings and advice of `carillon doctor`, computed only from the reports of the nodes.
 //!
 //! `group` checks the control group, `differences` compares the nodes with each other, and `machine` checks each node by
-//! itself. `restored` reports what a restore or recovery has paused, `bridges` what bridges have lost, and `wakes` which
-//! push services and fallback webhooks fail.
+//! itself. `restored` reports what a restore or recovery has paused, `bridges` what bridges have lost, and `activities` which
+//! background activities and outbound connections fail.
 
+mod activities;
 mod bridges;
 mod differences;
 mod group;
@@ -11,7 +12,6 @@ mod machine;
 mod restored;
 #[cfg(test)]
 mod tests;
-mod wakes;
 
 use cluster_proto::admin::{ExaminedNode, Finding, NodeReport};
 
@@ -28,9 +28,9 @@ const NOTE: &str = "note";
 pub fn findings(nodes: &[ExaminedNode]) -> Vec<Finding> {
     let mut found = Findings::default();
     group::judge(nodes, &mut found);
+    activities::judge(nodes, &mut found);
     differences::judge(nodes, &mut found);
     bridges::judge(nodes, &mut found);
-    wakes::judge(nodes, &mut found);
     reports(nodes).for_each(|report| machine::judge(report, &mut found));
     found.0.sort_by_key(|finding| {
         [PROBLEM, WARNING, NOTE].iter().position(|severity| *severity == finding.severity)

@@ -190,12 +190,28 @@ fn a_certificate_is_told_of_in_time_for_its_kind_and_its_life() {
     }
 }
 
+fn failing(code: &str, name: &str, severity: &str) -> cluster_proto::admin::HealthCheck {
+    let [code, name, severity, advice] = [code, name, severity, "repair"].map(str::to_owned);
+    cluster_proto::admin::HealthCheck { code, name, severity, advice, ..Default::default() }
+}
+
 #[test]
-fn overdue_work_is_more_severe_the_longer_it_waits() {
-    let with =
-        |ms| after(|nodes| report(nodes, 1).overdue_ms = [("purge_pushes".to_owned(), ms)].into()).join("");
-    let expected = ["", "note overdue [1]", "warning overdue [1]", "problem overdue [1]"];
-    assert_eq!([4_999, 5_000, 60_000, 600_000].map(with), expected);
+fn a_subject_that_fails_on_several_nodes_is_one_finding_even_if_its_code_is_unknown() {
+    let found = after(|nodes| {
+        report(nodes, 1).health = vec![failing("newer", "a", WARNING), failing("newer", "b", WARNING)];
+        report(nodes, 2).health = vec![failing("newer", "a", PROBLEM)];
+        report(nodes, 3).health = vec![failing("newer", "a", "ok")];
+    });
+    assert_eq!(found, ["problem newer [1, 2]", "warning newer [1]"]);
+}
+
+#[test]
+fn a_raft_connection_is_a_finding_only_if_its_node_responds_otherwise() {
+    let mut nodes = healthy(3);
+    report(&mut nodes, 1).health = vec![failing("peer", "2", WARNING)];
+    assert_eq!(told(&nodes), ["warning peer [1]"]);
+    nodes[1].report = None;
+    assert_eq!(told(&nodes), ["problem unreachable [2]"]);
 }
 
 #[test]
