@@ -185,7 +185,9 @@ impl Actor {
         let mut frames = Vec::with_capacity(EVENTS_PER_TURN);
         let mut events = Vec::with_capacity(EVENTS_PER_TURN);
         let mut effects = Vec::with_capacity(EVENTS_PER_TURN);
+        let check = health::Check::new(health::Kind::Task, "leader");
         loop {
+            let _step = check.step();
             self.keep_links();
             let has_more = self.advance_binds();
             self.carry_out();
@@ -286,6 +288,7 @@ impl Actor {
                 );
             }
             let group = self.group.clone();
+            // Health: reported as `Kind::Peer`.
             self.asking = Some(tokio::spawn(async move {
                 // That it is answered is all it is for.
                 let _ = group.propose(Command::own(CommandBody::Nothing)).await;

@@ -18,7 +18,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(50);
 pub(crate) fn follow(group: ControlGroup) -> watch::Receiver<Leadership> {
     let mut believed = group.leadership();
     let (told, receiver) = watch::channel(Leadership::default());
-    tokio::spawn(async move {
+    tokio::spawn(health::task("leader_contact", async move {
         loop {
             let now = *believed.borrow_and_update();
             let sign = last_sign(&group, now);
@@ -32,7 +32,7 @@ pub(crate) fn follow(group: ControlGroup) -> watch::Receiver<Leadership> {
             }
         }
         told.send_modify(|last| *last = nobody(*last));
-    });
+    }));
     receiver
 }
 

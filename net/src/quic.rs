@@ -203,7 +203,7 @@ impl Endpoint {
         .map_err(|source| BindError::Socket { address, source })?;
         let (sender, accepted) = mpsc::channel(ACCEPTED_MAX);
         let strangers = Arc::<Strangers>::default();
-        tokio::spawn(accept_loop(quic.clone(), sender, Arc::clone(&strangers)));
+        tokio::spawn(health::task("link_listener", accept_loop(quic.clone(), sender, Arc::clone(&strangers))));
         Ok(Self(Arc::new(Inner {
             quic,
             alpns: alpns.to_vec(),
@@ -269,6 +269,7 @@ impl Endpoint {
         };
         let connecting = {
             let _runtime = self.0.runtime.enter();
+            // Health: the caller gets the outcome.
             self.0.quic.connect_with(config, address, SERVER_NAME).map_err(|e| e.to_string())?
         };
         let connected = timeout(HANDSHAKE_TIMEOUT, connecting)
@@ -282,6 +283,7 @@ impl Endpoint {
     /// In TLS 1.3 who dials is through before the other end has looked at its certificate.
     fn hear_refusal(&self, address: SocketAddr, quic: quinn::Connection) {
         let strangers = Arc::clone(&self.0.strangers);
+        // Health: waits for one event and cannot fail.
         self.0.runtime.spawn(async move {
             if let Ok(reason) = timeout(HANDSHAKE_TIMEOUT, quic.closed()).await {
                 strangers.explain(address, &reason);
@@ -455,6 +457,7 @@ async fn accept_loop(
             let _ = incoming.retry();
             continue;
         }
+        // Health: serves one inbound connection.
         tokio::spawn(handshake(incoming, permit, accepted.clone(), Arc::clone(&strangers)));
     }
 }

@@ -103,6 +103,7 @@ impl Reclaimer {
     /// Runs for as long as the member does.
     pub(crate) async fn run(self) {
         let mut last = Round { appended: 0, applied: None, is_purged: false, compact_after: Instant::now() };
+        let check = health::Check::new(health::Kind::Maintenance, "reclaim_space");
         loop {
             last.appended = self.log.bytes_appended();
             last.applied = self.raft.metrics().borrow_watched().last_applied.map(|at| at.index);
@@ -112,6 +113,9 @@ impl Reclaimer {
                 && let Err(error) = self.round(&mut last).await
             {
                 tracing::warn!(%error, "reclaiming disk space failed; retrying");
+                check.failed(error);
+            } else {
+                check.ok();
             }
         }
     }

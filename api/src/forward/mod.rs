@@ -14,6 +14,7 @@ mod admit;
 pub(crate) mod answering;
 pub(crate) mod body;
 pub(crate) mod channels;
+pub(crate) mod probe;
 pub(crate) mod target;
 pub(crate) mod token_check;
 pub(crate) mod version_guard;
@@ -536,6 +537,10 @@ pub(crate) fn record_refusal(path: &str, began: Instant, refused: &Status) {
 }
 
 fn record(method: &'static str, began: Instant, response: &Response<Body>) {
+    // Control nodes make these calls every few seconds, which would hide the error ratio of a quiet cluster.
+    if matches!(method, "/carillon.v1.ThisNode/Counted" | "/carillon.v1.ThisNode/Edges") {
+        return;
+    }
     // A streamed answer's last word comes later; counted is how it began.
     let code = Status::from_header_map(response.headers()).map_or(Code::Ok, |status| status.code());
     counter!(API_CALLS_TOTAL, "method" => method, "code" => format!("{code:?}")).increment(1);

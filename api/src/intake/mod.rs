@@ -152,6 +152,7 @@ impl Intake {
             Some(share) => share,
             None => {
                 let intake = self.clone();
+                // Health: the caller gets the outcome.
                 let wait = tokio::spawn(async move { timeout(WAIT_MAX, intake.share(cost)).await });
                 wait.await.map_err(|_| status::going_down())?.map_err(|_| busy())?
             }

@@ -29,7 +29,7 @@ pub(super) fn tls(
     slot: Arc<TlsSlot>,
 ) -> impl Stream<Item = std::io::Result<TlsStream<Admitted>>> {
     let (ready, accepted) = mpsc::channel(ACCEPTED_MAX);
-    tokio::spawn(async move {
+    tokio::spawn(health::task("api_listener", async move {
         let room = Arc::new(Semaphore::new(HANDSHAKES_MAX));
         loop {
             let Ok(permit) = Arc::clone(&room).acquire_owned().await else { return };
@@ -39,6 +39,7 @@ pub(super) fn tls(
             };
             let acceptor = TlsAcceptor::from(slot.current());
             let ready = ready.clone();
+            // Health: serves one inbound connection.
             tokio::spawn(async move {
                 match tokio::time::timeout(HANDSHAKE_WITHIN, handshake(acceptor, stream)).await {
                     // The server is gone when nobody takes it: so is the client.
@@ -55,7 +56,7 @@ pub(super) fn tls(
                 drop(permit);
             });
         }
-    });
+    }));
     ReceiverStream::new(accepted)
 }
 

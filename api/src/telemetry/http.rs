@@ -54,6 +54,7 @@ async fn accept_all(listener: TcpListener, pages: &Pages) {
         match accept(&listener, &room).await {
             Ok((stream, permit)) => {
                 let pages = pages.clone();
+                // Health: serves one inbound connection.
                 tokio::spawn(async move {
                     if let Err(error) = connection(stream, &pages).await {
                         tracing::debug!(%error, "a connection to the health and metrics port failed");

@@ -31,6 +31,7 @@ impl Wakes {
         let mut tick = tokio::time::interval(LOOK_EVERY);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut senders = Senders::default();
+        let check = health::Check::new(health::Kind::Task, "wakes");
         loop {
             let raft_store::Leadership { term, is_leader, .. } = *leadership.borrow_and_update();
             let mut apps = if is_leader { tables.waking_apps() } else { Vec::new() };
@@ -39,12 +40,12 @@ impl Wakes {
             }
             self.forget_deleted(&tables);
             senders.retain(term, &apps);
-            for app in apps {
-                let sender = |requests| Sender::new(&control, &self, app, term, requests);
-                if let Err(error) = senders.ensure(term, app, sender) {
-                    tracing::error!(%error, "cannot start the threads that send wakes; retrying");
-                    break;
-                }
+            let started = apps.into_iter().try_for_each(|app| {
+                senders.ensure(term, app, |requests| Sender::new(&control, &self, app, term, requests))
+            });
+            check.record(&started);
+            if let Err(error) = started {
+                tracing::error!(%error, "cannot start the threads that send wakes; retrying");
             }
             tokio::select! {
                 _ = tick.tick() => {}
@@ -85,6 +86,7 @@ impl Senders {
             Some(runtimes) => runtimes,
             none => none.insert(start_runtimes()?),
         };
+        // Health: reported as `Kind::WakeService`.
         self.running
             .entry((term, app))
             .or_insert_with(|| rounds.spawn(sender(requests.handle().clone()).run()));

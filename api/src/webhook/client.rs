@@ -96,6 +96,7 @@ impl std::fmt::Debug for Client {
 impl Client {
     /// Trusts the system's CAs and those in `ca`.
     pub(super) fn new(ca: Option<&Path>, timeout: Duration) -> anyhow::Result<Self> {
+        // Health: reported as `Kind::ReceiptWebhook`, `Kind::EventWebhook` or `Kind::FallbackWebhook`.
         let inner = https::trusting(ca, timeout).context("`webhook.ca`")?;
         Ok(Self { inner, timeout })
     }

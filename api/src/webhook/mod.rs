@@ -196,6 +196,7 @@ impl Deliveries {
             let Some(delivery) = Delivery::new(&self.control, &self.webhooks, hook, generation) else {
                 continue;
             };
+            // Health: reported as `Kind::ReceiptWebhook`, `Kind::EventWebhook` or `Kind::FallbackWebhook`.
             self.running.insert(hook, (generation, tokio::spawn(delivery.run())));
         }
     }

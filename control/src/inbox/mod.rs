@@ -81,6 +81,7 @@ impl Inboxes {
             Some(delivered) => {
                 let permit = Arc::clone(&self.reports).try_acquire_owned().ok()?;
                 // Its own task, so that neither the timeout nor a lost link separates the commit from the withdrawal.
+                // Health: the caller gets the outcome.
                 tokio::spawn(self.clone().report(command, delivered, permit)).await.ok()??
             }
         };

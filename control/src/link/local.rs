@@ -28,6 +28,7 @@ pub fn local_links(handle: ControlHandle, edge: Identity) -> impl Fn() -> LinkSt
     move || {
         let (streams, duties, hub) = link::local();
         let caller = Caller { level: Level::NEWEST, address: None };
+        // Health: reported as `Kind::Link`.
         tokio::spawn(Local { link: Link::new(handle.clone(), edge, caller, reads.clone()), hub }.run(duties));
         streams
     }

@@ -71,6 +71,7 @@ impl Link {
         let replies = sender.session.downgrade();
         actor.links.send(LinkEvent::Opened(self.id, sender, hello.clone())).await?;
         let mut tasks = JoinSet::new();
+        // Health (7 tasks): serves one inbound connection.
         tasks.spawn(session::read(
             self.id,
             session.from_edge,

@@ -38,6 +38,7 @@ pub(super) async fn read(
                 let _ = replies.send(SessionReply { request, body }).await;
             }
         };
+        // Health: serves one inbound connection.
         serving.spawn_on(serve, &reads);
     }
     bail!("the edge closed the link")

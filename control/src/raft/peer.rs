@@ -111,6 +111,7 @@ impl Peer {
         let (demand, demanded) = mpsc::channel(1);
         let (publish, state) = watch::channel(State::Idle);
         let runtime = caller.endpoint.runtime().clone();
+        // Health: reported as `Kind::Peer`.
         runtime.spawn(keep(caller, target, address.clone(), demanded, publish));
         Self { target, address, demand, state }
     }
@@ -234,6 +235,7 @@ async fn hold(link: &Link, state: &watch::Sender<State>) -> Option<String> {
 
 async fn dial(caller: &Caller, target: NodeId, address: &str) -> Result<Link, String> {
     let connecting = async {
+        // Health: reported as `Kind::Peer`.
         let connection = caller.endpoint.connect(address, Alpn::Raft).await.map_err(|e| e.to_string())?;
         if connection.peer.node != target {
             connection.quic.close(close::REFUSED, b"another node was expected");
@@ -267,6 +269,7 @@ async fn open_lane(
     let (sender, receiver) = frames::open_bi(connection, &header).await?;
     sender.set_priority(priority);
     let (calls, queue) = mpsc::channel(lane::QUEUE_MAX);
+    // Health: reported as `Kind::Peer`.
     tokio::spawn(lane::run(connection.clone(), sender, receiver, queue));
     Ok(calls)
 }

@@ -183,6 +183,7 @@ impl Transport for QuicTransport {
     /// At the API's address, because that is TCP: what says that nobody has a UDP port is rationed, and often filtered.
     fn probe_port<'a>(&'a self, _: NodeId, addresses: &'a NodeAddresses) -> BoxFuture<'a, PortState> {
         Box::pin(async move {
+            // Health: the caller gets the outcome.
             match timeout(PROBE_TIMEOUT, TcpStream::connect(&addresses.api)).await {
                 Ok(Ok(_)) => PortState::Listening,
                 Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused => PortState::Refused,

@@ -98,6 +98,7 @@ impl Entrance {
             Err(why) => return self.turned(why, peer),
         };
         let (entrance, to_shard) = (self.clone(), to_shard.clone());
+        // Health: serves one inbound connection.
         tokio::spawn(async move {
             let Some(socket) = entrance.open(tcp, peer).await else { return };
             if to_shard.send(Opened { socket, since_ms, handshake }).await.is_err() {

@@ -69,6 +69,7 @@ pub(crate) fn spawn(parts: ShardParts) -> io::Result<thread::JoinHandle<()>> {
         parts;
     let poller = Poller::new()?;
     let acceptor = Some(Acceptor::start(&shared, listeners, &poller, &handshakes, &inbox_server)?);
+    // Health: reported as `Kind::Task`.
     thread::Builder::new().name(format!("edge-shard-{index}")).spawn(move || {
         let shard = Shard::new(index, shared, StdRng::from_os_rng(), clock::now());
         let hub = PollSender::new(hub);
@@ -81,7 +82,9 @@ impl Driver {
     fn run(mut self) {
         let waker = self.poller.waker();
         let cx = &mut Context::from_waker(&waker);
+        let check = health::Check::new(health::Kind::Task, "edge_shard");
         loop {
+            let _step = check.step();
             match self.receive(cx) {
                 Flow::Continue => {}
                 Flow::StopListening => self.acceptor = None,

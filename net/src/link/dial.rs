@@ -49,6 +49,7 @@ impl Dialler {
             "{address} is not a member of this node's cluster, which runs alongside the cluster that it was \
              restored from"
         );
+        // Health: reported as `Kind::Link`.
         let connection = self.endpoint.connect(address, Alpn::Link).await?;
         // If it leads, then the cluster that this one was restored from: the first release cannot be fenced.
         ensure!(

@@ -131,6 +131,7 @@ impl Extension {
 
     fn spawn(&mut self, header: StreamHeader, duty: impl Future<Output = Result<()>> + Send + 'static) {
         let hub = if header == StreamHeader::Control { &self.heard } else { &self.frames };
+        // Health: reported as `Kind::Link`.
         self.tasks.spawn(until_closed(self.quic.clone(), hub.clone(), duty));
     }
 }

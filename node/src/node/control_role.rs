@@ -40,8 +40,9 @@ impl Control {
             return Err(error.into());
         }
         background.push(tokio::spawn(
-            group.clone().watch_old_cluster(Arc::new(prober), Arc::new(fencer.fencing())),
+            health::task("old_cluster", group.clone().watch_old_cluster(Arc::new(prober), Arc::new(fencer.fencing()))),
         ));
+        // Health (2 tasks): waits for one event and cannot fail.
         background.push(tokio::spawn(fence_when_superseded(transport, group.clone())));
         background.push(tokio::spawn(cluster_settings::warn_of_ignored(group.clone(), config.clone())));
         let settings = Settings {
@@ -53,18 +54,18 @@ impl Control {
         };
         let (handle, actor) = ControlHandle::new(group, effects, settings, keyring);
         background.extend([
-            threads.network.spawn(accept_connections(endpoint.clone(), raft, handle.clone())),
-            tokio::spawn(membership::watch(handle.clone(), health.clone())),
-            tokio::spawn(watch_cluster(handle.clone(), metrics.clone())),
-            tokio::spawn(watch_tables(handle.group().agreement(), health.clone())),
-            tokio::spawn(handle.group().clone().yield_lead()),
-            tokio::spawn(full_disk::watch(handle.group().clone(), health.clone())),
+            threads.network.spawn(health::task("node_connections", accept_connections(endpoint.clone(), raft, handle.clone()))),
+            tokio::spawn(health::task("membership", membership::watch(handle.clone(), health.clone()))),
+            tokio::spawn(health::task("cluster_metrics", watch_cluster(handle.clone(), metrics.clone()))),
+            tokio::spawn(health::task("replica_state", watch_tables(handle.group().agreement(), health.clone()))),
+            tokio::spawn(health::task("yield_leadership", handle.group().clone().yield_lead())),
+            tokio::spawn(health::task("disk_space", full_disk::watch(handle.group().clone(), health.clone()))),
         ]);
         if !config.node.roles.edge {
             let watch = drained::watch_tables(handle.group().tables(), config.node_id(), health.clone());
-            background.push(tokio::spawn(watch));
+            background.push(tokio::spawn(health::task("drain_state", watch)));
         }
-        Ok(Self { handle, actor: threads.hub.spawn(actor) })
+        Ok(Self { handle, actor: threads.hub.spawn(health::task("leader", actor)) })
     }
 
     /// Transfers leadership, joins Raft's threads and closes the log. The tables close when their last handle is
@@ -102,6 +103,7 @@ async fn accept_only_raft(endpoint: &Endpoint, raft: &RaftServer, runtime: Handl
     while let Some(connection) = endpoint.accept().await {
         if connection.alpn == Alpn::Raft {
             let raft = raft.clone();
+            // Health: serves one inbound connection.
             runtime.spawn(async move { raft.serve(connection).await });
         }
     }
@@ -113,6 +115,7 @@ async fn accept_connections(endpoint: Endpoint, raft: RaftServer, handle: Contro
     while let Some(connection) = endpoint.accept().await {
         let raft = raft.clone();
         let handle = handle.clone();
+        // Health: serves one inbound connection.
         tokio::spawn(async move {
             match connection.alpn {
                 Alpn::Raft => raft.serve(connection).await,

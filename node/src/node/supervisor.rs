@@ -29,8 +29,8 @@ const PINGS_PER_INTERVAL: u32 = 4;
 pub(super) fn started(health: Health, watched: Vec<Handle>) -> impl Iterator<Item = JoinHandle<()>> {
     notify(NotifyState::Ready);
     let watchdog = sd_notify::watchdog_enabled()
-        .map(|time| tokio::spawn(feed_watchdog(time / PINGS_PER_INTERVAL, watched)));
-    watchdog.into_iter().chain([tokio::spawn(show_health(health))])
+        .map(|time| tokio::spawn(health::task("watchdog", feed_watchdog(time / PINGS_PER_INTERVAL, watched))));
+    watchdog.into_iter().chain([tokio::spawn(health::task("service_status", show_health(health)))])
 }
 
 pub(super) fn stopping() {
@@ -53,6 +53,7 @@ async fn show_health(health: Health) {
 async fn feed_watchdog(every: Duration, watched: Vec<Handle>) {
     loop {
         for threads in &watched {
+            // Health: the caller gets the outcome.
             if threads.spawn(async {}).await.is_err() {
                 return;
             }

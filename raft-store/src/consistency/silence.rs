@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use cluster_proto::NodeId;
+use health::{Check, Kind};
 use tokio::time::Instant;
 
 use crate::log_throttle::{LogAction, LogThrottle};
@@ -22,14 +23,15 @@ pub struct Silent {
 /// The last error of each member, with a throttle for its log lines.
 #[derive(Debug, Default)]
 pub(super) struct Silence {
-    members: BTreeMap<NodeId, (LogThrottle, String)>,
+    members: BTreeMap<NodeId, (LogThrottle, String, Check)>,
 }
 
 impl Silence {
     /// Records the error of a request, or `None` for success, and logs an ongoing failure or a recovery.
     pub(super) fn asked(&mut self, node: NodeId, failure: Option<String>) {
-        let (throttle, why) =
-            self.members.entry(node).or_insert_with(|| (LogThrottle::after(NEWS_AFTER), String::new()));
+        let new = || (LogThrottle::after(NEWS_AFTER), String::new(), Check::new(Kind::Peer, node.0));
+        let (throttle, why, check) = self.members.entry(node).or_insert_with(new);
+        check.record(&failure.as_ref().map_or(Ok(()), Err));
         let action = throttle.look(Instant::now(), failure.is_some());
         *why = failure.unwrap_or_default();
         match action {
@@ -44,7 +46,7 @@ impl Silence {
     }
 
     pub(super) fn of(&self, member: NodeId) -> Option<Silent> {
-        let (throttle, why) = self.members.get(&member)?;
+        let (throttle, why, _) = self.members.get(&member)?;
         Some(Silent { since: throttle.since()?, why: why.clone() })
     }
 

@@ -68,6 +68,9 @@ impl Watcher {
         let mut is_marked = self.mark.read().is_some();
         let mut keeper = TimeKeeper::default();
         let mut leadership = self.leadership.clone();
+        let comparing = health::Check::new(health::Kind::Task, "compare_replicas");
+        let marking = health::Check::new(health::Kind::Maintenance, "divergence_marker");
+        let repairing = health::Check::new(health::Kind::Maintenance, "repair_tables");
         loop {
             let lacks_time = leadership.borrow_and_update().is_leader && !*self.clock.is_known().borrow();
             let moves_schedules = leadership.borrow().is_leader && self.repairer.tables.schedules_follow();
@@ -81,9 +84,13 @@ impl Watcher {
                 self.repairer.transport.speak_for(cluster);
             }
             let now = agreement.borrow_and_update().clone();
-            self.remember(&now, &mut is_marked).await;
+            marking.record(&self.remember(&now, &mut is_marked).await);
+            if !is_marked {
+                repairing.ok();
+            }
             self.measure(&mut distance);
             if self.leadership.borrow().is_leader {
+                let _step = comparing.step();
                 self.compare(&mut rounds, &mut silence, &mut keeper).await;
                 self.step_down().await;
             } else {
@@ -91,7 +98,7 @@ impl Watcher {
                 self.replicas.publish_local_only();
                 // Repair only once the marker is on disk, so that the divergence is still known after a crash.
                 if is_marked {
-                    self.repair().await;
+                    self.repair(&repairing).await;
                 }
             }
         }
@@ -101,20 +108,19 @@ impl Watcher {
     ///
     /// The marker is removed only after a new snapshot was taken, because the previous snapshot may hold the diverged
     /// tables and could be sent to other members.
-    async fn remember(&self, agreement: &Agreement, is_marked: &mut bool) {
+    async fn remember(&self, agreement: &Agreement, is_marked: &mut bool) -> io::Result<()> {
         let differs_since = match agreement {
             Agreement::Differs { index } => Some(*index),
             Agreement::Agrees | Agreement::Undecided { .. } => None,
         };
         if differs_since.is_some() == *is_marked {
-            return;
+            return Ok(());
         }
-        match self.change_mark(differs_since).await {
-            Ok(()) => *is_marked = differs_since.is_some(),
-            Err(error) => {
-                tracing::warn!(%error, "cannot update the DIFFERS marker, which records diverged tables; retrying")
-            }
-        }
+        self.change_mark(differs_since).await.inspect_err(|error| {
+            tracing::warn!(%error, "cannot update the DIFFERS marker, which records diverged tables; retrying");
+        })?;
+        *is_marked = differs_since.is_some();
+        Ok(())
     }
 
     async fn change_mark(&self, differs_since: Option<u64>) -> io::Result<()> {
@@ -248,7 +254,7 @@ impl Watcher {
         }
     }
 
-    async fn repair(&self) {
+    async fn repair(&self, check: &health::Check) {
         let members = self.members();
         let leader = self.leadership.borrow().leader;
         let Some(source) = self.replicas.source(&members, leader) else { return };
@@ -257,7 +263,8 @@ impl Watcher {
         match self.repairer.repair(source).await {
             Ok(()) => self.replicas.repaired(),
             Err(error) => {
-                tracing::warn!(from = %source.id, %error, "repairing the diverged tables failed; retrying")
+                tracing::warn!(from = %source.id, %error, "repairing the diverged tables failed; retrying");
+                check.failed(error);
             }
         }
         self.replicas.set_repairing(false);

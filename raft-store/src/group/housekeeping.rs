@@ -93,8 +93,10 @@ impl Housekeeping {
             snapshot_asked_for: 0,
             bytes_at_snapshot: 0,
         };
+        let check = health::Check::new(health::Kind::Task, "housekeeping");
         loop {
             tick.tick().await;
+            let _step = check.step();
             // Read before the metrics: in an orderly shutdown, Raft publishes `Stopped` before the channel closes.
             let is_gone = self.leadership.has_changed().is_err();
             let metrics = self.raft.metrics().borrow_watched().clone();

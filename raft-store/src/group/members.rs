@@ -248,6 +248,7 @@ async fn finished<F>(change: F) -> Result<(), MembershipError>
 where
     F: Future<Output = Result<(), MembershipError>> + Send + 'static,
 {
+    // Health: the caller gets the outcome.
     tokio::spawn(change).await.unwrap_or(Err(MembershipError::Unknown))
 }
 

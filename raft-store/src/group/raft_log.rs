@@ -43,6 +43,7 @@ impl Log for RaftLog {
         } else {
             let (responder, committed, answer) = ProgressResponder::<TypeConfig, _>::new();
             // A separate task, because the proposer polls an entry only after the previous one is applied.
+            // Health: waits for one event and cannot fail.
             tokio::spawn(committed.map_ok(move |_| telemetry::pushes_on_disk(pushes, began.elapsed())));
             (responder, answer)
         };

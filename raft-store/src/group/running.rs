@@ -103,6 +103,7 @@ impl Running {
 
     /// For use in a destructor, which may run inside a runtime, where blocking on another runtime is not allowed.
     pub(super) fn stop_on_thread(self) {
+        // Health: the caller gets the outcome.
         match std::thread::Builder::new().name("raft-stop".to_owned()).spawn(move || self.stop()) {
             Ok(thread) => drop(thread.join()),
             Err(error) => tracing::error!(%error, "stopping the control group member failed"),

@@ -64,10 +64,10 @@ impl Inner {
         });
         proposer.compresses = options.compress_batches;
         let (reads, read) = Reads::new(raft.clone(), tables.clone());
-        runtime.spawn(leadership::follow(raft.clone(), changes, moves, network.book));
-        runtime.spawn(heartbeat::beat(raft.clone(), leadership.clone(), options.heartbeat));
-        runtime.spawn(propose);
-        runtime.spawn(read);
+        runtime.spawn(health::task("raft_state", leadership::follow(raft.clone(), changes, moves, network.book)));
+        runtime.spawn(health::task("raft_heartbeat", heartbeat::beat(raft.clone(), leadership.clone(), options.heartbeat)));
+        runtime.spawn(health::task("proposer", propose));
+        runtime.spawn(health::task("reads", read));
         let inner = Self {
             addresses: options.addresses.clone(),
             data_dir: options.data_dir.clone(),
@@ -107,13 +107,13 @@ impl Inner {
         acknowledged: Acknowledged,
     ) {
         let Running { runtime, storage, .. } = running;
-        runtime.spawn(self.housekeeping(options, storage).run());
-        runtime.spawn(self.reclaimer(options, storage).run());
-        runtime.spawn(self.raiser(options, proposer.clone()).run());
-        runtime.spawn(self.voter_check(options).run());
-        runtime.spawn(self.readmission(acknowledged).run());
-        runtime.spawn(self.watcher(options, storage, proposer).run());
-        runtime.spawn(self.fast_failover(options).run(self.leadership.clone()));
+        runtime.spawn(health::task("housekeeping", self.housekeeping(options, storage).run()));
+        runtime.spawn(health::task("reclaim_space", self.reclaimer(options, storage).run()));
+        runtime.spawn(health::task("raise_level", self.raiser(options, proposer.clone()).run()));
+        runtime.spawn(health::task("voter_check", self.voter_check(options).run()));
+        runtime.spawn(health::task("readmission", self.readmission(acknowledged).run()));
+        runtime.spawn(health::task("compare_replicas", self.watcher(options, storage, proposer).run()));
+        runtime.spawn(health::task("fast_failover", self.fast_failover(options).run(self.leadership.clone())));
     }
 
     fn fast_failover(&self, options: &Options) -> FastFailover {
@@ -228,6 +228,7 @@ async fn start_raft(
     let machine = RaftTables::new(storage.apply.clone(), storage.snapshots.clone());
     let log = storage.log.clone();
     let starting = runtime
+        // Health: the caller gets the outcome.
         .spawn(async move { Box::pin(Raft::new(node.0, Arc::new(config), network, log, machine)).await });
     let started = starting.await.map_err(|e| OpenError::Raft(e.to_string()))?;
     started.map_err(|e| OpenError::Raft(e.to_string()))

@@ -81,6 +81,7 @@ impl LogWriter {
     pub(crate) fn spawn(db: Arc<LogDb>, on_written: OnWritten) -> io::Result<(Self, JoinHandle<()>)> {
         let shared = Arc::new(Shared { queue: Mutex::default(), wake: Condvar::new() });
         let thread = Thread { db, shared: shared.clone(), on_written };
+        // Health: reported as `Kind::Task`.
         let join = thread::Builder::new().name("log-writer".to_owned()).spawn(move || thread.run())?;
         Ok((Self { shared }, join))
     }
@@ -122,7 +123,9 @@ struct Thread {
 
 impl Thread {
     fn run(self) {
+        let check = health::Check::new(health::Kind::Task, "log_writer");
         while let Some((ops, committed)) = self.next() {
+            let _step = check.step();
             let result = self.write(&ops, committed);
             if let Err(error) = &result {
                 tracing::error!(%error, "writing the log failed");

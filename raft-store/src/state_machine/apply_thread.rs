@@ -107,6 +107,7 @@ impl ApplyThread {
         progress.set_durable(machine.durable_position());
         let flusher = machine.flusher();
         let thread = Thread { machine, snapshots, effects, progress, hints: Vec::new() };
+        // Health: reported as `Kind::Task`.
         let join = thread::Builder::new().name("apply".to_owned()).spawn(move || thread.run(&queue))?;
         Ok((Self { jobs, flusher }, join))
     }
@@ -163,7 +164,9 @@ struct Thread {
 
 impl Thread {
     fn run(mut self, queue: &mpsc::Receiver<Job>) {
+        let check = health::Check::new(health::Kind::Task, "apply");
         while let Ok(job) = queue.recv() {
+            let _step = check.step();
             self.progress.set_busy(Some(Instant::now()));
             let go_on = self.handle(job);
             self.progress.set_busy(None);

@@ -112,6 +112,7 @@ impl Connection {
         };
         let flags = Arc::new(Flags::default());
         let watched = watch(flags.clone(), pings, peer);
+        // Health: reported as `Kind::WakeService`.
         let driver = tokio::spawn(async move {
             let _permit = permit;
             tokio::select! { () = io => {}, () = watched => {} }

@@ -108,6 +108,7 @@ impl Connector {
 
 async fn connect_tcp(delay: Duration, ip: IpAddr, port: u16) -> io::Result<TcpStream> {
     sleep(delay).await;
+    // Health: reported as `Kind::WakeService`.
     let tcp = TcpStream::connect((ip, port)).await?;
     tcp.set_nodelay(true)?;
     Ok(tcp)

@@ -160,6 +160,7 @@ impl Pool {
             .then(|| self.limits.extra_connections.clone().try_acquire_owned());
         if let Ok(permit) = permit.transpose() {
             state.is_connecting = true;
+            // Health: reported as `Kind::WakeService`.
             tokio::spawn(self.clone().connect(permit));
         }
         Ok(None)

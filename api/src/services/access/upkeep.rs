@@ -16,6 +16,7 @@ const AT_ONCE: usize = 1_000;
 impl Services {
     /// Never ends.
     pub(crate) async fn keep_tokens(self) {
+        let check = health::Check::new(health::Kind::Maintenance, "token_usage");
         loop {
             tokio::time::sleep(EVERY).await;
             self.authorizer.token_usage().forget_expired(self.authorizer.now_ms() / 1_000);
@@ -27,6 +28,9 @@ impl Services {
                     "failed to record token usage or remove expired tokens; \
                      retrying later"
                 );
+                check.failed(why.message());
+            } else {
+                check.ok();
             }
         }
     }

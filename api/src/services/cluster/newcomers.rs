@@ -34,6 +34,7 @@ pub(super) async fn check_api(
     }
     let mut why = "no response".to_owned();
     let connected = timeout(group.answer_within(), async {
+        // Health: the caller gets the outcome.
         while let Err(error) = TcpStream::connect(&addresses.api).await {
             why = error.to_string();
             sleep(ASK_AGAIN_AFTER).await;

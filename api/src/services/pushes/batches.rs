@@ -202,6 +202,7 @@ impl Services {
         let (caller, requests) = self.authorizer.allow_stream(request)?;
         let (answers, taken) = mpsc::channel(ANSWERS_MAX);
         let services = self.clone();
+        // Health: the caller gets the outcome.
         tokio::spawn(async move {
             if let Err(status) = services.work_on(caller, &trace, requests, &handover, &answers).await {
                 // A caller that is gone needs no status.

@@ -70,6 +70,7 @@ pub fn change(change: Option<(&str, Duration)>) -> Result<(), String> {
     tracing::warn!(filter, seconds = lasts.as_secs(), "the log level was changed temporarily");
     log.handle.reload(filter_of(filter)).map_err(|error| error.to_string())?;
     log.changed = Some((filter.to_owned(), until));
+    // Health: waits for one event and cannot fail.
     if let Some(earlier) = log.timer.replace(tokio::spawn(end_at(until)).abort_handle()) {
         earlier.abort();
     }

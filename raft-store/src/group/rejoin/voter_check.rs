@@ -60,7 +60,9 @@ impl VoterCheck {
     /// Runs until Raft stops.
     pub(crate) async fn run(self) {
         let mut throttle = LogThrottle::after(LEADERLESS_AFTER);
+        let check = health::Check::new(health::Kind::Task, "voter_check");
         while self.leadership.has_changed().is_ok() {
+            let _step = check.step();
             sleep(if self.trust.now() == LogTrust::Suspect { WHILE_SUSPECT_EVERY } else { EVERY }).await;
             let why = self.round().await.err().map(|obstacle| obstacle.to_string()).unwrap_or_default();
             self.replicas.trust_changed();

@@ -60,6 +60,7 @@ impl Diagnosis {
         let here = self.nodes.here.own_events(self.with_waves(follow.clone()))?;
         let (sink, events) = mpsc::channel(EVENTS_PER_MESSAGE);
         let mut tasks = JoinSet::new();
+        // Health (3 tasks): the caller gets the outcome.
         tasks.spawn(settled::follow(self.services.clone(), app, target, sink.clone()));
         tasks.spawn(self.clone().follow_others(follow, sink.clone()));
         tasks.spawn(async move { pass_on(own, here, &sink).await });
@@ -108,6 +109,7 @@ impl Diagnosis {
                     let told = missed.get(&node.id).copied();
                     running.insert(
                         id,
+                        // Health: the caller gets the outcome.
                         tasks.spawn(self.clone().follow_one(node, request.clone(), told, sink.clone())),
                     );
                 }
