@@ -44,18 +44,19 @@ only chaos-sys harness
 only wake-mocks wake chaos-tests e2e-tests
 ours cluster-proto
 ours fabric-core cluster-proto
-ours raft-store  fabric-core cluster-proto
+ours raft-store  fabric-core cluster-proto health
 ours carillon-allocator
 ours carillon-commit
 ours carillon-text
-ours net         cluster-proto carillon-text
-ours login       net fabric-core cluster-proto
+ours health
+ours net         cluster-proto carillon-text health
+ours login       net fabric-core cluster-proto health
 ours import      login cluster-proto carillon-text
-ours wake        net fabric-core cluster-proto carillon-text
-ours edge        login wake net fabric-core cluster-proto
-ours control     wake net raft-store fabric-core cluster-proto
-ours api         control login wake net raft-store fabric-core cluster-proto carillon-text
-ours carillon    api control edge import login wake net raft-store fabric-core cluster-proto carillon-allocator carillon-commit carillon-text
+ours wake        net fabric-core cluster-proto carillon-text health
+ours edge        login wake net fabric-core cluster-proto health
+ours control     wake net raft-store fabric-core cluster-proto health
+ours api         control login wake net raft-store fabric-core cluster-proto carillon-text health
+ours carillon    api control edge import login wake net raft-store fabric-core cluster-proto carillon-allocator carillon-commit carillon-text health
 ours chaos-sys
 ours harness     cluster-proto chaos-sys
 ours wake-mocks
@@ -77,6 +78,7 @@ done < <(comm -23 <(features -p workspace-features) <(features --workspace))
 
 mapfile -t crates < <(jq -r '.packages[].manifest_path | rtrimstr("/Cargo.toml")' <<<"$metadata")
 scripts/check-modules.py "${crates[@]}" || broken=1
+scripts/check-health.py || broken=1
 
 [ "$broken" -eq 0 ] || exit 1
 echo "layers: as they should be"
