@@ -1,36 +1,35 @@
-import { answer, api } from '../../api/client';
-import type { Finding, NodeStatus } from '../../api/types';
+import type { ClusterStatus, NodeStatus } from '../../api/types';
 import type { CsvColumn } from '../../lib/csv';
-import { capitalised, count, nodesInWords, plural } from '../../lib/format';
-import { usePoll } from '../../lib/poll';
+import { count, plural } from '../../lib/format';
 import { useSession } from '../../lib/session';
 import { Card } from '../../ui/Card';
 import { Export } from '../../ui/Export';
 import { Facts } from '../../ui/Facts';
-import { Badge } from '../../ui/marks';
 import { Loaded, Notice, Words } from '../../ui/Notice';
 import { Page } from '../../ui/Page';
-import { Table } from '../../ui/Table';
-import { Progress, Rebalance } from './drains';
+import { Rebalance, RebalanceProgress } from './drains';
+import { Findings, useDiagnosis } from './Findings';
+import { LogLevel } from './LogLevel';
 import { NodeCard } from './NodeCard';
-import { useCluster } from './nodes';
+import { knownTerminals, useCluster } from './nodes';
 
-const COLUMNS: CsvColumn<NodeStatus>[] = [
+/** An unknown figure is an empty cell. */
+const columnsOf = (cluster: ClusterStatus): CsvColumn<NodeStatus>[] => [
   ['id', ({ node }) => node.id],
   'member',
   ['api', ({ node }) => node.api],
   ['link', ({ node }) => node.link],
   ['mqtt', ({ node }) => node.mqtt],
-  'terminals',
-  'applied',
+  ['terminals', (node) => knownTerminals(cluster, node)],
+  ['applied', ({ applied, digest }) => digest && applied],
   'release',
-  'level',
+  ['level', ({ level }) => level || ''],
 ];
 
 export function Cluster() {
   const { may } = useSession();
   const cluster = useCluster();
-  const diagnosis = usePoll((signal) => answer(api.GET('/v1/diagnosis', { signal })), [], 15_000);
+  const diagnosis = useDiagnosis();
   const { data } = cluster;
 
   return (
@@ -38,7 +37,7 @@ export function Cluster() {
       title="Cluster"
       actions={
         <>
-          {data && <Export name="nodes" columns={COLUMNS} from={data.nodes} />}
+          {data && <Export name="nodes" columns={columnsOf(data)} from={data.nodes} />}
           {may.changeCluster && data?.drains && <Rebalance drains={data.drains} />}
         </>
       }
@@ -59,7 +58,7 @@ export function Cluster() {
             )}
             {cluster.drains?.rebalance && (
               <Card title="Rebalancing">
-                <Progress label="Rebalance" {...cluster.drains.rebalance} />
+                <RebalanceProgress {...cluster.drains.rebalance} />
               </Card>
             )}
             <div class="nodes">
@@ -86,57 +85,8 @@ export function Cluster() {
           </>
         )}
       </Loaded>
-      <Card
-        title="Findings"
-        aside={
-          diagnosis.data && (
-            <Export
-              name="findings"
-              look="small"
-              columns={['severity', 'code', 'nodes', 'what', 'advice']}
-              from={diagnosis.data.findings}
-            />
-          )
-        }
-      >
-        <Loaded from={diagnosis}>{({ findings }) => <Findings findings={findings} />}</Loaded>
-      </Card>
+      <Findings from={diagnosis} />
+      <LogLevel />
     </Page>
-  );
-}
-
-function Findings({ findings }: { findings: Finding[] }) {
-  return (
-    <Table
-      label="Findings"
-      rows={findings}
-      rowKey={({ code, nodes, what }) => `${code} ${nodes} ${what}`}
-      empty="All nodes were checked, and no problems were found."
-      columns={[
-        {
-          head: 'Severity',
-          class: 'tight',
-          cell: ({ severity }) => (
-            <Badge tone={severity === 'problem' ? 'bad' : severity === 'warning' ? 'warn' : 'plain'}>
-              {capitalised(severity)}
-            </Badge>
-          ),
-        },
-        {
-          head: 'Finding and advice',
-          cell: ({ nodes, what, advice }) => (
-            <>
-              <p>
-                {nodes.length > 0 && <strong>{capitalised(nodesInWords(nodes))}: </strong>}
-                <Words text={what} />
-              </p>
-              <p class="muted">
-                <Words text={advice} />
-              </p>
-            </>
-          ),
-        },
-      ]}
-    />
   );
 }
