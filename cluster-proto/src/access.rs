@@ -51,6 +51,8 @@ pub enum AccessChange {
         /// Each revocation, with the time when its last token expires, in seconds since the Unix epoch.
         revocations: Vec<(Revocation, u64)>,
     },
+    /// Changes the join tokens or the joined nodes.
+    Join(Box<crate::join::JoinChange>),
 }
 
 impl AccessChange {
@@ -58,7 +60,7 @@ impl AccessChange {
     pub fn since(&self) -> Level {
         let tokens = match self {
             Self::NoteTokens(tokens) => tokens,
-            Self::NoteIssued(..) | Self::RevokeAll { .. } => return Level::V0_3,
+            Self::NoteIssued(..) | Self::RevokeAll { .. } | Self::Join(_) => return Level::V0_3,
             Self::Revoke { .. } | Self::AnnounceKey(_) | Self::RetireKey(_) | Self::Expire { .. } => {
                 return Level::V0_2;
             }

@@ -20,6 +20,7 @@
 //! - [`wake`]: waking terminals through push services, and their inboxes.
 //! - [`fallback`]: handing terminals that a push has not reached to a webhook.
 //! - [`enough`]: letting one device of a user settle a push for the others.
+//! - [`join`]: join tokens, and the nodes that joined with them.
 //! - [`audit`]: the audit log.
 //! - [`link`]: the protocol between an edge and the leader.
 //! - [`command`], [`settings`]: the commands of the Raft log, and the cluster settings.
@@ -57,6 +58,7 @@ pub mod event;
 pub mod fallback;
 pub mod head;
 pub mod ids;
+pub mod join;
 pub mod last_connection;
 pub mod level;
 pub mod limits;
@@ -64,6 +66,7 @@ pub mod link;
 mod listener;
 pub mod login;
 pub mod message;
+pub mod monitoring;
 pub mod owner;
 pub mod profile;
 pub mod provenance;

@@ -1,7 +1,9 @@
 //! Connections between nodes, TLS towards clients, and the certificates and tokens that prove identities.
 //!
 //! - [`certs`]: creates the cluster's certificate authority (CA) and the certificates that it signs.
+//! - [`pki`]: the issuers with which a cluster signs and renews its own certificates.
 //! - [`identity`]: reads the node id and roles from a certificate.
+//! - [`join_token`]: the token with which a machine joins a cluster.
 //! - [`pem`]: reads certificates and keys from files, with precise errors.
 //! - [`quic`]: one [`Endpoint`] per node, which is both server and client.
 //! - [`tls`]: TLS over TCP towards clients, with certificates that can be reloaded while the node runs.
@@ -24,12 +26,14 @@ pub mod frames;
 mod host;
 pub mod https;
 pub mod identity;
+pub mod join_token;
 pub mod level;
 pub mod link;
 mod link_tls;
 pub mod live_trace;
 pub mod pem;
 mod pinned;
+pub mod pki;
 pub mod quic;
 mod setup;
 pub mod spans;

@@ -26,6 +26,8 @@ pub enum Applied {
     IncarnationOver,
     /// The app that was created, or that already had the name.
     App(AppId),
+    /// The id of the node that used a join token.
+    Joined(NodeId),
     /// Terminals were registered.
     Registered {
         /// Their numbers, in the order of the request.
@@ -130,6 +132,9 @@ pub enum Refusal {
     /// No app has this number.
     #[error("no such app: it may have been deleted; `carillon app list` shows the existing apps")]
     UnknownApp,
+    /// A join token cannot be created or used.
+    #[error(transparent)]
+    Join(cluster_proto::join::JoinRefusal),
     /// Some terminals are not registered. Holds the first few of them.
     #[error(
         "these terminals are not registered: {}; register them with `carillon terminal register`, or leave them out",

@@ -15,6 +15,7 @@ mod enough;
 mod eras;
 mod events;
 mod fallback;
+mod joins;
 mod late;
 mod legacy_commands;
 mod levels;

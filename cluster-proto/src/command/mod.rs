@@ -488,12 +488,21 @@ pub enum CommandBody {
     Fallback(fallback::FallbackChange),
     /// Applies a command that may sign users out, with what decides whether their pushes count as sent or as dropped.
     WithHanded(Box<crate::sign_in::HandedPushes>, Box<CommandBody>),
+    /// Records a lost edge or a completed backup.
+    Monitoring(crate::monitoring::MonitoringChange),
+    /// Sets whether new apps sign a user out when an alias changes, and refuse unknown ids.
+    SetStrictApps(bool),
 }
 
 impl CommandBody {
     /// Returns the command that accepts a back-end's push with these options.
     pub fn accept_push(push: AcceptPush, options: Vec<AcceptOption>) -> Self {
         if options.is_empty() { Self::AcceptPush(push) } else { Self::AcceptPushWith(push, options) }
+    }
+
+    /// Returns the command that changes the join tokens or the joined nodes.
+    pub fn join(change: crate::join::JoinChange) -> Self {
+        Self::Access(AccessChange::Join(Box::new(change)))
     }
 
     /// Wraps the command with an audit record, if `act` is given.
@@ -574,6 +583,7 @@ impl CommandBody {
             Self::ChangeSettings(_) | Self::SetSubscriptionQuota { .. } => Level::V0_2,
             Self::Drain { .. } | Self::Undrain { .. } => Level::V0_2,
             Self::Rebalance { .. } | Self::AbortRebalance | Self::Rebalanced { .. } => Level::V0_2,
+            Self::Monitoring(_) => Level::V0_3,
             Self::Access(change) => change.since(),
             Self::Login(change) => change.since(),
             Self::AcceptPushWith(push, options) => {
@@ -583,6 +593,7 @@ impl CommandBody {
             Self::Fleet(_) | Self::Events(_) => Level::V0_2,
             Self::AcceptPushNow(_) | Self::AcceptPushOn(..) | Self::AcceptLabelled(..) => Level::V0_2,
             Self::SetTime { .. } | Self::ReleaseReached(_) => Level::V0_2,
+            Self::SetStrictApps(_) => Level::V0_3,
             Self::SetUnknownIds(..) | Self::SkipWebhookItem { .. } | Self::Restoration(_) => Level::V0_3,
             Self::Relay { .. } | Self::Mark | Self::RetainedLeft(_) | Self::Fallback(_) => Level::V0_3,
             Self::SetPublishTtl(_) | Self::SetDeniedPublish { .. } | Self::Wake(_) => Level::V0_3,

@@ -102,6 +102,7 @@ fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result
         CommandBody::Drain { node, rate, terminals, relies_on } => {
             drains::drain(txn, node, rate, terminals, &relies_on)
         }
+        CommandBody::Monitoring(change) => cluster::monitoring::change(txn, change),
         CommandBody::Undrain { node } => drains::undrain(txn, node),
         CommandBody::Rebalance { rate, terminals } => drains::rebalance(txn, rate, terminals),
         CommandBody::AbortRebalance => drains::end_rebalance(txn, None),
@@ -111,9 +112,7 @@ fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result
         CommandBody::InstallKey(key) => signing::install_key(txn, &key),
         CommandBody::Access(change) => access::change(txn, change),
         CommandBody::Login(change) => login::change(txn, change, admit::admit),
-        CommandBody::Revoke { app, terminal, issued_until } => {
-            terminals::revoke(txn, app, terminal, issued_until)
-        }
+        CommandBody::Revoke { app, terminal: id, issued_until: until } => terminals::revoke(txn, app, id, until),
 
         // Apps.
         CommandBody::CreateApp { name, quotas } => app::create(txn, name, quotas),
@@ -121,6 +120,7 @@ fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result
         CommandBody::RemoveApp { app, limit } => remove_app::step(txn, app, limit),
         CommandBody::SetQuotas { app, change } => quotas::set(txn, app, &change),
         CommandBody::SetSubscriptionQuota { app, most } => quotas::set_subscriptions(txn, app, most),
+        CommandBody::SetStrictApps(is_on) => Ok(app::strict::set(txn, is_on)),
         CommandBody::SetUnknownIds(app, setting) => app::unknown_ids::set(txn, app, setting),
         CommandBody::SetDeniedPublish { app, drops } => app::denied_publish::set(txn, app, drops),
 
@@ -235,6 +235,7 @@ fn bridge_change(txn: &mut Txn<'_>, change: BridgeChange) -> Result<Applied, Sto
     match change {
         BridgeChange::Add(bridge, protocol) => bridges::add(txn, *bridge, protocol),
         BridgeChange::Remove(name) => bridges::remove(txn, name),
+        BridgeChange::SetRemote(name, remote) => bridges::set_remote(txn, name, *remote),
         BridgeChange::Record(report) => bridge_losses::record(txn, &report),
     }
 }
@@ -280,6 +281,9 @@ fn audited(
         // Whoever proposed the push could not know its id.
         Applied::Accepted { push, .. } => {
             audit::record(txn, Act { what: format!("push {push} {}", act.what), ..act })?
+        }
+        Applied::Joined(node) => {
+            audit::record(txn, Act { what: format!("node {node} {}", act.what), ..act })?
         }
         _ => audit::record(txn, act)?,
     }

@@ -5,6 +5,7 @@
 pub mod audience;
 mod events;
 pub mod fallback;
+pub mod joins;
 pub mod localized;
 pub(crate) mod logins;
 mod mqtt;

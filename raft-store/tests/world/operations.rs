@@ -12,6 +12,7 @@ use cluster_proto::{
     },
     credential::SigningKey,
     link::{AppReceipts, Lane, PushName, Subscription, SubscriptionOptions},
+    monitoring::MonitoringChange,
     receipts::Feed,
     restoration::RestorationChange,
     settings::UnknownIds,
@@ -92,8 +93,10 @@ impl Generator {
                     is_over_rate: drops,
                 }));
                 let ttl = CommandBody::SetPublishTtl(if drops { 0 } else { 5_000 });
-                batch.commands.extend([ttl, CommandBody::Mark].map(Command::own));
+                batch.commands.extend([ttl, CommandBody::SetStrictApps(drops), CommandBody::Mark].map(Command::own));
+                batch.commands.extend(super::joins::changes(self.index / 16).map(Command::own));
                 batch.commands.push(self.bundle());
+                batch.commands.push(Command::own(self.monitoring(self.index / 16)));
             }
         }
         (position, batch)
@@ -160,6 +163,15 @@ impl Generator {
             },
             _ => CommandBody::Undrain { node: other },
         }
+    }
+
+    fn monitoring(&self, turn: u64) -> CommandBody {
+        let edge = cluster_proto::NodeId(1 + turn % 2);
+        CommandBody::Monitoring(match (turn % 3, self.tables.last_life(edge)) {
+            (0, Some(incarnation)) => MonitoringChange::EdgeLost { edge, incarnation, address: "edge:7400".to_owned() },
+            (1, _) => MonitoringChange::EdgeRemoved(edge),
+            _ => MonitoringChange::BackupCompleted,
+        })
     }
 
     fn of_level_7(&mut self) -> CommandBody {

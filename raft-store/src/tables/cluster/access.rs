@@ -7,7 +7,7 @@ use cluster_proto::{
     wake::WakeAppRow,
 };
 
-use super::{issuers, revocations, signing};
+use super::{issuers, joins, revocations, signing};
 use crate::{
     Applied,
     tables::{
@@ -65,6 +65,7 @@ pub(crate) fn change(txn: &mut Txn<'_>, change: AccessChange) -> Result<Applied,
             note(txn, &token)?;
             issuers::note(txn, &token.id, issuer)?;
         }
+        AccessChange::Join(change) => return joins::change(txn, *change),
         AccessChange::AnnounceKey(key) => signing::announce(txn, &key),
         AccessChange::RetireKey(kid) => {
             signing::retire(txn, &kid)?;

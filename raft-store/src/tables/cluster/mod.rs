@@ -8,6 +8,8 @@ mod audit_pages;
 pub(super) mod drains;
 pub(super) mod edges;
 mod issuers;
+pub(super) mod joins;
+pub(super) mod monitoring;
 pub(super) mod publish_ttl;
 pub(super) mod refusals;
 pub(super) mod restoration;

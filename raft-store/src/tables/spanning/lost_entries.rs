@@ -6,7 +6,7 @@ use cluster_proto::{Level, TerminalNo, restoration::Gap, rows::Head};
 use fabric_core::era::Era;
 
 use crate::tables::{
-    cluster::restoration,
+    cluster::{joins, restoration},
     storage::{error::StoreError, position::EntryPosition, txn::Txn},
 };
 
@@ -38,6 +38,7 @@ pub(crate) fn begin_entry(txn: &mut Txn<'_>, position: EntryPosition) -> Result<
     }
     let from_ms = txn.true_ms();
     skip_numbers(&mut txn.head, LostPeriod { from_ms, wall_ms: era.began_ms() });
+    joins::skip_lost(txn)?;
     restoration::request_deadline_restart(txn);
     let event = txn.head.commands - 1;
     restoration::add_gap(

@@ -16,7 +16,7 @@ use fabric_core::era::Era;
 
 use super::lost_entries::{LostPeriod, beyond, skip_numbers};
 use crate::tables::{
-    cluster::{audit, refusals, restoration},
+    cluster::{audit, joins, refusals, restoration},
     events::connections,
     push::overdue,
     receipts::deltas,
@@ -114,7 +114,9 @@ pub(crate) fn apply(txn: &mut Txn<'_>, new: &Recovery) -> Result<Vec<PushId>, St
     txn.put(keys::restoration(), &new.restoration(txn.head.at_ms, before.as_ref(), &held));
     audit::record(txn, new.act.clone())?;
     end_edges(txn)?;
-    // Drains were ordered for the nodes of the old cluster.
+    joins::skip_lost(txn)?;
+    // Drains and lost edges concern the nodes of the old cluster.
+    txn.delete(keys::lost_edges());
     txn.delete(keys::orders());
     (txn.head.term, txn.head.index) = (new.position.term, new.position.index);
     deltas::write(txn)?;

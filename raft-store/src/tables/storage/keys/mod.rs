@@ -15,6 +15,7 @@ mod cluster;
 mod enough;
 mod event;
 mod fallback;
+mod join;
 mod localized;
 mod login;
 mod owed;
@@ -32,7 +33,7 @@ mod wake;
 use cluster_proto::{AppId, PushId, TerminalNo};
 
 pub(crate) use self::{
-    access::*, app::*, audience::*, category::*, cluster::*, enough::*, event::*, fallback::*, localized::*,
+    access::*, app::*, audience::*, category::*, cluster::*, enough::*, event::*, fallback::*, join::*, localized::*,
     login::*, owed::*, profile::*, push::*, receipts::*, retained::*, session::*, sign_in::*,
     subscription::*, terminal::*, user::*, wake::*,
 };
@@ -214,9 +215,11 @@ mod tag {
     pub(super) const EVENT_WEBHOOK_OLD_SECRETS: u8 = 0x98;
     pub(super) const RESTORATION: u8 = 0x99;
     pub(super) const GAPS: u8 = 0x9a;
+    pub(super) const MONITORING: u8 = 0xdb;
     pub(super) const UNKNOWN_IDS: u8 = 0x9b;
     pub(super) const WEBHOOK_SKIPPED: u8 = 0x9c;
     pub(super) const EVENT_WEBHOOK_SKIPPED: u8 = 0x9d;
+    pub(super) const STRICT_APPS: u8 = 0x9e;
 
     pub(super) const APP_AUDIT: u8 = 0xa0;
     pub(super) const APP_AUDIT_COUNT: u8 = 0xa1;
@@ -270,6 +273,8 @@ mod tag {
     pub(super) const TAKEN_BACK: u8 = 0xd7;
     pub(super) const DISMISSAL: u8 = 0xd8;
     pub(super) const QUIET_HOURS: u8 = 0xcf;
+
+    pub(super) const JOIN: u8 = 0xd9;
 
     pub(super) const SIGN_IN: u8 = 0xd0;
     pub(super) const WAITING_FOR_DEVICE: u8 = 0xd1;
