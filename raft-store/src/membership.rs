@@ -24,7 +24,7 @@ use crate::{
 };
 
 /// A learner that lags by at most this many entries can become a voter without slowing down commits.
-const PROMOTE_LAG_MAX: u64 = 1_000;
+pub(crate) const PROMOTE_LAG_MAX: u64 = 1_000;
 pub(crate) const CHANGE_MAX: Duration = Duration::from_secs(30);
 const TRANSFER_MAX: Duration = Duration::from_secs(5);
 const RETRY_EVERY: Duration = Duration::from_millis(50);
@@ -233,6 +233,17 @@ pub(crate) async fn promote(raft: &Raft, id: NodeId) -> Result<(), MembershipErr
     }
     let voters = BTreeSet::from([id.0]);
     change(|| raft.change_membership(ChangeMembers::AddVoterIds(voters.clone()), true)).await
+}
+
+/// Promotes several learners in one change, if the membership is still `checked`.
+pub(crate) async fn promote_together(
+    raft: &Raft,
+    learners: &[NodeId],
+    checked: Option<LogId>,
+) -> Result<(), MembershipError> {
+    let ids: BTreeSet<u64> = learners.iter().map(|id| id.0).collect();
+    let unchanged = || [Precondition::LastMembershipLogId { last_membership_log_id: checked }];
+    change(|| raft.change_membership_if(ChangeMembers::AddVoterIds(ids.clone()), true, unchanged())).await
 }
 
 /// Turns a voter into a learner.

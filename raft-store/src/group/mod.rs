@@ -15,6 +15,7 @@ mod housekeeping;
 mod install_tests;
 mod level;
 mod members;
+mod promotion;
 mod raft_log;
 pub mod reads;
 mod rejoin;
