@@ -16,6 +16,9 @@ use prost_reflect::{DescriptorPool, MethodDescriptor};
 
 const OPTION: &str = "carillon.v1.policy";
 
+/// The size limit of a request to a method with [`Need::Open`].
+pub(crate) const OPEN_LEN_MAX: usize = 32 * 1024;
+
 /// The method with which one node asks another about a token.
 pub(crate) const CHECK_TOKEN: &str = "/carillon.v1.Access/CheckToken";
 
@@ -56,6 +59,8 @@ pub enum Need {
     Trace,
     /// This client certificate, whatever token comes with it.
     Certificate(Certificate),
+    /// No token or certificate. The handler checks any proof that the request contains.
+    Open,
     /// The method has no valid policy, so every call is refused.
     Nobody,
 }
@@ -126,6 +131,11 @@ fn need(policy: &MethodPolicy) -> Option<Need> {
         method_policy::Certificate::ControlNode => Some(Certificate::ControlNode),
     };
     let has_modifier = policy.all_apps || policy.or_control_node;
+    if policy.open {
+        let has_scope = policy.scope != i32::from(method_policy::Scope::Unspecified);
+        let is_alone = !has_scope && !has_modifier && certificate.is_none();
+        return (is_alone && policy.kind() == Kind::Local).then_some(Need::Open);
+    }
     let scope = match policy.scope() {
         method_policy::Scope::Unspecified => {
             return certificate.filter(|_| !has_modifier).map(Need::Certificate);
@@ -190,6 +200,14 @@ mod tests {
     }
 
     #[test]
+    fn only_the_methods_for_joining_and_renewing_are_open() {
+        let mut open: Vec<_> =
+            all().filter(|it| it.need == Need::Open).map(|it| it.descriptor.name()).collect();
+        open.sort_unstable();
+        assert_eq!(open, ["GetAuthority", "Join", "RenewCertificate"]);
+    }
+
+    #[test]
     fn a_method_without_the_option_is_for_nobody_and_is_not_forwarded() {
         let method = without_policy();
         assert_eq!((method.need, method.kind), (Need::Nobody, Kind::Local));
@@ -206,6 +224,8 @@ mod tests {
             MethodPolicy { scope: 99, ..valid },
             MethodPolicy { certificate: method_policy::Certificate::AnyNode.into(), ..valid },
             MethodPolicy { or_control_node: true, ..valid },
+            MethodPolicy { open: true, scope: 0, ..valid },
+            MethodPolicy { open: true, kind: Kind::Local.into(), ..valid },
         ] {
             assert_eq!(need(&invalid), None, "{invalid:?}");
         }

@@ -102,9 +102,15 @@ reasons! {
         /// The token is not a valid API token of this cluster, or its app is deleted.
         TokenInvalid = "TOKEN_INVALID" => "Get a new token.",
         /// The token has expired.
-        TokenExpired = "TOKEN_EXPIRED" => "Get a new token.",
+        TokenExpired = "TOKEN_EXPIRED" => "Get a new token; the message has the command.",
         /// An administrator has revoked the token.
         TokenRevoked = "TOKEN_REVOKED" => "Get a new token.",
+        /// The join token is malformed, revoked, or unknown to this cluster.
+        JoinTokenInvalid = "JOIN_TOKEN_INVALID" => "Check the address, or run `carillon join-token create`.",
+        /// The join token has expired.
+        JoinTokenExpired = "JOIN_TOKEN_EXPIRED" => "Run `carillon join-token create`.",
+        /// As many machines have joined as the join token allows.
+        JoinTokenUsedUp = "JOIN_TOKEN_USED_UP" => "Run `carillon join-token create`.",
     }
     PermissionDenied {
         /// The token lacks the `scope` that the call needs.
@@ -131,6 +137,8 @@ reasons! {
         WakeAddressNotFound = "WAKE_ADDRESS_NOT_FOUND" => "Run `carillon terminal address`.",
         /// No API token has this id or name.
         TokenNotFound = "TOKEN_NOT_FOUND" => "See `carillon token list`.",
+        /// No join token has this id.
+        JoinTokenNotFound = "JOIN_TOKEN_NOT_FOUND" => "See `carillon join-token list`.",
         /// No login step has this name.
         LoginNotFound = "LOGIN_NOT_FOUND" => "See `carillon login list`.",
         /// No audience is saved under this name.
@@ -159,6 +167,11 @@ reasons! {
         ClusterNotInitialised = "CLUSTER_NOT_INITIALISED" => "Run `carillon cluster init`.",
         /// The control group cannot be changed in this way, or not at this moment.
         MembershipRefused = "MEMBERSHIP_REFUSED" => "See the message.",
+        /// A machine cannot join or renew its certificate, because of its role, address, clock or release, or because it
+        /// was removed.
+        JoinRefused = "JOIN_REFUSED" => "See the message.",
+        /// The called node cannot sign certificates.
+        NoIssuer = "NO_ISSUER" => "Call another control node, or issue the certificate with `carillon certs`.",
         /// No other node could take over the work of the node to be drained.
         LastNode = "LAST_NODE" => "Start or undrain another node.",
         /// A deleted app with this name is still being removed.
@@ -211,7 +224,7 @@ reasons! {
         LeaderChanged = "LEADER_CHANGED" => "Reopen the stream, with the last cursor for receipts and events.",
         /// A new leader does not know yet which terminals are online.
         PresenceUnknown = "PRESENCE_UNKNOWN" => "Retry.",
-        /// The node is shutting down, or is catching up and lacks the token's signing key.
+        /// The node is shutting down, is waiting to be added to a cluster, or is catching up and lacks the token's signing key.
         NodeNotReady = "NODE_NOT_READY" => "Retry at another node.",
     }
     Unknown {

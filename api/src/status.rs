@@ -2,7 +2,11 @@
 //! find the codes and reasons in `docs/reference/errors.md`.
 
 use cluster_proto::{
-    Level, PushId, TerminalId, bridge::BRIDGES_MAX, event::CHOICES_LEN_MAX, join::{JoinRefusal, TOKENS_MAX}, limits::SAVED_AUDIENCES_MAX,
+    Level, PushId, TerminalId,
+    bridge::BRIDGES_MAX,
+    event::CHOICES_LEN_MAX,
+    join::{JoinRefusal, TOKENS_MAX},
+    limits::SAVED_AUDIENCES_MAX,
 };
 use net::tokens::{AuthError, IssueError};
 use raft_store::{Applied, MembershipError, ProposeError, Refusal, proposer::PROPOSAL_LEN_MAX};

@@ -75,6 +75,10 @@ impl Forward {
         request: Request<Body>,
     ) -> Result<Request<Body>, Status> {
         let (parts, body) = request.into_parts();
+        if let Some(open) = method.filter(|method| method.need == Need::Open) {
+            let (request, input) = (Request::from_parts(parts, body), Some(open.descriptor.input()));
+            return Ok(self.memory.intake(Account::Unknown).stream(request, input, methods::OPEN_LEN_MAX));
+        }
         if let Some(Need::Certificate(certificate)) = method.map(|method| method.need) {
             self.authorizer.require(certificate, &parts.headers, &parts.extensions)?;
         }

@@ -242,7 +242,8 @@ mod tests {
                 ["Status", "Drain", "Undrain", "GetDrains", "Rebalance", "AbortRebalance", "Resume"]
                     .contains(&rpc.name());
             let of_operators = name.starts_with("carillon.v1.Cluster.") && !is_shown;
-            let expected = !of_nodes && !of_operators && !rpc.is_client_streaming();
+            let is_for_joining = name.starts_with("carillon.v1.Joins.");
+            let expected = !is_for_joining && !of_nodes && !of_operators && !rpc.is_client_streaming();
             let has = routes.iter().any(|route| route.rpc.full_name() == name);
             assert_eq!(has, expected, "{name}: does it have a google.api.http option?");
         }

@@ -26,7 +26,8 @@ use crate::{
     forward::{
         Forward,
         channels::Channels,
-        target::{Remote, Target, follow},
+        probe,
+        target::{ControlApis, Target, follow},
         token_check::Peers,
         version_guard::VersionGuard,
     },
@@ -56,6 +57,8 @@ pub struct Options {
     pub console: Console,
     /// What the node tells of itself.
     pub machine: Arc<dyn diagnosis::Machine>,
+    /// The thresholds of health checks.
+    pub thresholds: crate::HealthOptions,
     /// Who answers calls.
     pub role: Role,
 }
@@ -81,14 +84,16 @@ pub enum Role {
         /// The longest time to live of a push.
         ttl_max: Duration,
         /// How webhooks are posted to.
-        webhooks: WebhookOptions,
+        webhooks: Box<WebhookOptions>,
         /// How push services are called.
         wakes: Box<wake::Options>,
+        /// The directory of the node's issuer, and the lifetime of the certificates that it signs for other nodes.
+        issuer: Option<Box<(net::pki::IdentityDir, Duration)>>,
     },
     /// An edge alone, which passes every call on.
     Edge {
         /// The API of control nodes, `host:port`.
-        control_api: Vec<String>,
+        control_api: ControlApis,
         /// The level of the cluster, as the edge hears it.
         level: ToldLevel,
     },
@@ -110,31 +115,36 @@ impl Server {
         let tls = options.certificates.map(Certified::new).transpose()?.map(Arc::new);
         let channels = tls.as_ref().map_or_else(|| Channels::new(None), |tls| tls.channels.clone());
         let authorizer = Authorizer::new(options.keyring, Arc::new(SystemClock));
-        let (target, watched) = watch::channel(Target::Nowhere);
+        let (target, mut watched) = watch::channel(Target::Nowhere);
         let mut tasks = JoinSet::new();
         let peers = match &options.role {
             Role::Control { control, .. } => Peers::Of(control.group().clone()),
             Role::Edge { control_api, .. } => Peers::Listed(control_api.clone()),
         };
         let (services, version_guard) = match options.role {
-            Role::Control { control, ttl_max, webhooks, wakes } => {
-                let webhooks = Webhooks::new(webhooks)?;
-                tasks.spawn(webhooks.clone().run(control.clone()));
+            Role::Control { control, ttl_max, webhooks, wakes, issuer } => {
+                let webhooks = Webhooks::new(*webhooks)?;
+                tasks.spawn(health::task("webhooks", webhooks.clone().run(control.clone())));
                 let wakes = Wakes::new(*wakes)?;
-                tasks.spawn(wakes.clone().run(control.clone()));
-                tasks.spawn(follow(control.clone(), target));
+                tasks.spawn(health::task("wakes", wakes.clone().run(control.clone())));
+                tasks.spawn(health::task("leader_address", follow(control.clone(), target)));
                 let version_guard = VersionGuard::Read(control.group().tables());
-                let services = Services::new(control, authorizer.clone(), ttl_max, webhooks, wakes);
+                let services = Services::new(control, authorizer.clone(), ttl_max, webhooks, wakes)
+                    .with_issuer(issuer.map(|issuer| *issuer), channels.clone());
+                let services = services.with_health_options(options.thresholds);
+                tasks.spawn(health::task("review", services.clone().keep_reviewing()));
                 (Some(services.asking(Arc::clone(&options.machine), channels.clone())), version_guard)
             }
             Role::Edge { control_api, level } => {
-                target.send_replace(Target::Any(control_api.into_iter().map(|api| Remote { api }).collect()));
+                watched = control_api.watch();
                 (None, VersionGuard::Reported(level))
             }
         };
         if let Some(services) = &services {
-            tasks.spawn(services.clone().keep_tokens());
+            tasks.spawn(health::task("token_usage", services.clone().keep_tokens()));
+            tasks.spawn(health::task("joins", services.clone().admit_joined_nodes()));
         }
+        tasks.spawn(health::task("forwarding_probe", probe::run(watched.clone(), channels.clone())));
         let this_node = diagnosis::ThisNode::new(
             options.machine,
             authorizer.clone(),
@@ -150,12 +160,12 @@ impl Server {
             health: options.health,
         };
         let (stop, stopped) = oneshot::channel();
-        let serving = tokio::spawn(async move {
+        let serving = tokio::spawn(health::task("api_server", async move {
             // A dropped sender means the same.
             if let Err(error) = bound.serve(services, stopped.map(drop)).await {
                 tracing::error!(%error, "the API stopped");
             }
-        });
+        }));
         Ok(Self { tls: tls.map(|tls| tls as Arc<dyn Reload>), stop, serving, _tasks: tasks })
     }
 

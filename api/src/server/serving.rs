@@ -6,8 +6,9 @@ use std::{future::Future, sync::Arc, time::Duration};
 use cluster_proto::admin::{
     DESCRIPTORS, access_server::AccessServer, apps_server::AppsServer, archive_server::ArchiveServer,
     audiences_server::AudiencesServer, bridges_server::BridgesServer, cluster_server::ClusterServer,
-    events_server::EventsServer, fallbacks_server::FallbacksServer, logins_server::LoginsServer,
-    pushes_server::PushesServer, terminals_server::TerminalsServer, wakes_server::WakesServer,
+    events_server::EventsServer, fallbacks_server::FallbacksServer, joins_server::JoinsServer,
+    logins_server::LoginsServer, pushes_server::PushesServer, terminals_server::TerminalsServer,
+    topics_server::TopicsServer, wakes_server::WakesServer,
 };
 use futures_util::{FutureExt as _, future::try_join_all};
 use net::tls::TlsSlot;
@@ -18,6 +19,7 @@ use super::{Console, limited_listener::LimitedListener, listener};
 use crate::{
     forward::{Forward, REQUEST_LEN_MAX},
     json::{Json, Serves},
+    methods::OPEN_LEN_MAX,
     services::Services,
     telemetry::Health,
 };
@@ -116,11 +118,13 @@ pub(crate) fn add_services(routes: Routes, services: Services) -> Routes {
         .add_service(LoginsServer::new(services.clone()).max_decoding_message_size(REQUEST_LEN_MAX))
         .add_service(AudiencesServer::new(services.clone()))
         .add_service(BridgesServer::new(services.clone()))
+        .add_service(TopicsServer::new(services.clone()))
         .add_service(EventsServer::new(services.clone()))
         .add_service(FallbacksServer::new(services.clone()))
         .add_service(WakesServer::new(services.clone()))
         .add_service(ArchiveServer::new(services.clone()))
         .add_service(AppsServer::new(services.clone()))
+        .add_service(JoinsServer::new(services.clone()).max_decoding_message_size(OPEN_LEN_MAX))
         .add_service(ClusterServer::new(services))
 }
 

@@ -24,8 +24,10 @@ mod logins;
 mod page;
 mod profile;
 pub(crate) mod pushes;
+pub(crate) mod review;
 mod spelling;
 mod terminals;
+mod topics;
 pub(crate) mod validate;
 mod wakes;
 mod webhooks;
@@ -60,12 +62,17 @@ pub(crate) struct Services {
     ttl_max: Duration,
     webhooks: Arc<Webhooks>,
     wakes: Arc<Wakes>,
+    review: Arc<review::Review>,
     /// One backup at a time.
     backups: Arc<Semaphore>,
     /// Held while signing keys are changed.
     keys_change: Arc<tokio::sync::Mutex<()>>,
     /// Held while an account at a push service is set.
     wake_accounts_change: Arc<tokio::sync::Mutex<()>>,
+    /// Signs the certificates of other nodes. Absent without `tls.renew`.
+    signer: Option<Arc<cluster::joins::Signer>>,
+    /// Held while a joined node is added, so that a removal cannot overtake that.
+    admission: Arc<tokio::sync::Mutex<()>>,
     /// Its record has to wait for a leader.
     loss_accepted: watch::Sender<Option<Act>>,
     /// For `login test`. Absent where no server runs.
@@ -100,8 +107,11 @@ impl Services {
             ttl_max,
             webhooks,
             wakes,
+            review: Arc::default(),
             backups: Arc::new(Semaphore::new(1)),
             keys_change: Arc::default(),
+            signer: None,
+            admission: Arc::default(),
             wake_accounts_change: Arc::default(),
             loss_accepted: watch::Sender::default(),
         }

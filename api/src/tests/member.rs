@@ -89,7 +89,12 @@ impl Member {
 
     /// Node 2, which this one can reach and has not added.
     pub(super) async fn newcomer(&self) -> Self {
-        Self::start(Arc::clone(&self.group), NodeId(2), |_| ()).await
+        self.newcomer_as(NodeId(2)).await
+    }
+
+    /// The same with any id.
+    pub(super) async fn newcomer_as(&self, id: NodeId) -> Self {
+        Self::start(Arc::clone(&self.group), id, |_| ()).await
     }
 
     /// Node 2 as a voter that has caught up.

@@ -4,6 +4,7 @@
 mod batches;
 mod edge;
 mod forward;
+mod joins;
 mod lagging;
 mod member;
 mod policies;
@@ -133,7 +134,8 @@ impl Node {
             let listener = TcpListener::from_std(listener).expect("listener");
             let channels = Channels::new(tls.as_ref());
             let (health, older) = (Health::new(&[]), VersionGuard::Reported(ToldLevel::default()));
-            let forward = Forward::new(watched, channels, authorizer, older, Peers::Listed(Vec::new()));
+            let forward =
+                Forward::new(watched, channels, authorizer, older, Peers::Listed(Vec::new().into()));
             let bound = Bound {
                 console: crate::Console::WithApi,
                 limited: LimitedListener::new(listener, usize::MAX),

@@ -46,6 +46,7 @@ fn expected_refusal(need: Need, held: Scope) -> Option<&'static str> {
         }
         Need::Trace => (!includes(Scope::Send) && !includes(Scope::Terminals)).then_some("SCOPE_MISSING"),
         Need::Certificate(_) => Some("OPERATOR_NEEDED"),
+        Need::Open => None,
         Need::Nobody => Some("INTERNAL"),
     }
 }
@@ -153,7 +154,7 @@ async fn every_handler_checks_the_token_and_its_app() {
     let member = Member::founded().await;
     let handlers = Handlers::of(&member);
     let of_one_app = token(&member, &[Scope::Admin], Some("default"));
-    for method in methods::all().filter(|method| !matches!(method.need, Need::Certificate(_))) {
+    for method in methods::all().filter(|method| !matches!(method.need, Need::Certificate(_) | Need::Open)) {
         assert_eq!(handlers.refusal(method, "a.b.c").await, "TOKEN_INVALID", "{}", method.path);
         if matches!(method.need, Need::AllApps(_) | Need::AllAppsOrControlNode(_)) {
             assert_eq!(handlers.refusal(method, &of_one_app).await, "APP_NOT_ALLOWED", "{}", method.path);

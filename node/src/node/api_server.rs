@@ -34,15 +34,28 @@ pub(super) async fn start(
         Some(control) => Role::Control {
             control,
             ttl_max: config.push.ttl_max,
-            webhooks: webhooks(&config.webhook),
+            webhooks: Box::new(webhooks(&config.webhook)),
             wakes: Box::new(config.wake.options()?),
+            issuer: config.tls.identity_dir().map(|dir| Box::new((dir, config.tls.lifetime))),
         },
-        None => Role::Edge { control_api: config.cluster.control_api.clone(), level },
+        None => Role::Edge { control_api: base.control_apis.clone(), level },
     };
     let connections_max = open_files::callers_max(config);
     let health = base.health.clone();
     let history = base.metrics.history();
-    let options = Options { certificates, connections_max, keyring, health, history, console, machine, role };
+    let crate::config::Health { backup_age_max, token_notice, lost_edge_retention, .. } = config.health;
+    let thresholds = api::HealthOptions { backup_age_max, token_notice, lost_edge_retention };
+    let options = Options {
+        thresholds,
+        certificates,
+        connections_max,
+        keyring,
+        health,
+        history,
+        console,
+        machine,
+        role,
+    };
     let server = Server::start(listener, options)?;
     base.tls.extend(server.tls());
     Ok(server)

@@ -107,6 +107,7 @@ fn needs(method: &Method) -> String {
         }
         Need::Certificate(Certificate::Node) => "a node's certificate".to_owned(),
         Need::Certificate(Certificate::ControlNode) => "a control node's certificate".to_owned(),
+        Need::Open => "no API token".to_owned(),
         Need::Nobody => panic!("{} has no valid `policy` option", method.path),
     }
 }

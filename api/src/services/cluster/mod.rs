@@ -4,9 +4,11 @@ mod backup;
 mod clocks;
 mod drains;
 pub(crate) mod founding;
+pub(crate) mod joins;
 mod members;
 mod newcomers;
 mod overview;
+mod removal;
 pub(crate) mod restored;
 mod settings;
 
@@ -91,7 +93,7 @@ impl Cluster for Services {
     ) -> Result<Response<admin::ClusterStatusResponse>, Status> {
         let (id, act) = self.named(request, "node.remove")?;
         tracing::info!(node = %id, "removing a node");
-        self.change_members(act, self.group().remove(id)).await?;
+        self.remove_any_node(act, id).await?;
         Ok(Response::new(self.cluster_status().await))
     }
 

@@ -1,0 +1,89 @@
+//! Creates, lists and revokes join tokens.
+
+use cluster_proto::{
+    admin,
+    join::{JoinChange, JoinTokenRow, token_id},
+};
+use net::join_token::JoinToken;
+use raft_store::CommandBody;
+use tonic::Status;
+
+use crate::{
+    auth::Caller,
+    reason::Reason,
+    services::{
+        Services,
+        cluster::members::{replica_of, silence},
+        validate::{lifetime, wrong},
+    },
+};
+
+const TTL_DEFAULT_S: u64 = 3_600;
+const TTL_MAX_S: u64 = 7 * 86_400;
+const USES_MAX: u32 = 1_000;
+
+impl Services {
+    pub(super) async fn new_join_token(
+        &self,
+        caller: &Caller,
+        asked: admin::CreateJoinTokenRequest,
+    ) -> Result<admin::CreateJoinTokenResponse, Status> {
+        let admits_control = match asked.role.as_str() {
+            "control" => true,
+            "edge" => false,
+            _ => return Err(wrong(Reason::FieldInvalid, "role", "expected control or edge")),
+        };
+        let ttl_s = lifetime("ttl_s", asked.ttl_s, TTL_DEFAULT_S, TTL_MAX_S, "")?;
+        let uses = asked.uses.max(1);
+        if uses > USES_MAX {
+            return Err(wrong(Reason::FieldInvalid, "uses", format!("the maximum is {USES_MAX}")));
+        }
+        self.still_leads().await?;
+        let token = JoinToken::generate(self.signer()?.pin().await?);
+        let expires_ms = self.group().now_ms() + ttl_s * 1_000;
+        let row =
+            JoinTokenRow { hash: token.hash(), admits_control, expires_ms, uses, used: 0, is_revoked: false };
+        let details = Some(self.describe_join_token(&row));
+        let what = format!("{} role={} ttl_s={ttl_s} uses={uses}", token.id(), asked.role);
+        let act = caller.act("join-token.create", "", what);
+        self.commit_as(act, CommandBody::join(JoinChange::Create(row))).await?;
+        let replicas = self.group().replicas().borrow().clone();
+        let members = self.group().members().into_iter();
+        let responding = members.filter(|member| silence(replica_of(&replicas, member.id)).is_zero());
+        let control_api = responding.map(|member| member.addresses.api).collect();
+        Ok(admin::CreateJoinTokenResponse { token: token.expose(), details, control_api })
+    }
+
+    pub(super) async fn current_join_tokens(&self) -> Result<Vec<admin::JoinToken>, Status> {
+        self.linearize().await?;
+        let (tokens, now_ms) = (self.tables.joins().unwrap_or_default().tokens, self.group().now_ms());
+        Ok(tokens
+            .iter()
+            .filter(|row| row.is_current(now_ms))
+            .map(|row| self.describe_join_token(row))
+            .collect())
+    }
+
+    pub(super) async fn end_join_token(&self, caller: &Caller, id: &str) -> Result<admin::JoinToken, Status> {
+        self.linearize().await?;
+        let tokens = self.tables.joins().unwrap_or_default().tokens;
+        // The message omits the id, because the caller may have passed a whole token instead.
+        let row = tokens.iter().find(|row| token_id(&row.hash) == id).ok_or_else(|| {
+            Reason::JoinTokenNotFound
+                .status("no join token has this id: `carillon join-token list` shows the ids")
+        })?;
+        let act = caller.act("join-token.revoke", "", id);
+        self.commit_as(act, CommandBody::join(JoinChange::Revoke(row.hash))).await?;
+        Ok(self.describe_join_token(row))
+    }
+
+    fn describe_join_token(&self, row: &JoinTokenRow) -> admin::JoinToken {
+        admin::JoinToken {
+            id: token_id(&row.hash),
+            role: if row.admits_control { "control" } else { "edge" }.to_owned(),
+            expires: self.tables.true_ms(row.expires_ms) / 1_000,
+            uses: row.uses,
+            used: row.used,
+        }
+    }
+}
