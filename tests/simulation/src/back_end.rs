@@ -171,6 +171,7 @@ impl BackEnd {
             BackEndOp::Account { service, is_set: false } => {
                 command(CommandBody::Wake(WakeChange::RemoveService(APP, service)))
             }
+            BackEndOp::Join => command(crate::joins::command(number / 3, cx.time.wall_ms())),
             BackEndOp::RaiseLevel => command(raise(&cx.profile, Level::NEWEST)),
         };
         request.into_iter().for_each(|request| self.call(cx, request));

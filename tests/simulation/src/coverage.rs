@@ -82,6 +82,7 @@ branches! {
     WaitedForDevice: "a waiting push got its device",
     KeptForNextUser: "an unreleased push to all outlasted a change of user",
     OtherDevice: "another device was enough",
+    Joined: "a machine used a join token",
     OptedOut: "an opt-out dropped a push",
 }
 

@@ -126,6 +126,17 @@ fn people_get_one_text_outside_their_quiet_hours_and_nothing_of_the_last_user() 
 }
 
 #[test]
+fn joining_machines_keep_their_ids_and_overuse_no_token() {
+    let mut coverage = Coverage::default();
+    for seed in [33, 73, 113] {
+        let report = run(&Plan::draw(seed), false);
+        assert_eq!(report.violation, None, "seed {seed}");
+        coverage += &report.coverage;
+    }
+    assert!(!coverage.missed().contains(&Branch::Joined));
+}
+
+#[test]
 fn fresh_seeds_keep_every_invariant() {
     assert_passes(SystemTime::UNIX_EPOCH.elapsed().unwrap().as_millis() as u64, 10);
 }

@@ -5,6 +5,7 @@
 mod clients;
 mod evidence;
 mod frames;
+mod joins;
 mod ledger;
 mod notices;
 mod people;
@@ -18,6 +19,7 @@ mod wills;
 use chaos_tests::evidence::{Origin, Terminal};
 use cluster_proto::{
     AppId, Level, Message, Outcome, PushId, Qos, State, TerminalNo,
+    access::AccessChange,
     command::{EventChange, OpenSession, Pace, TerminalChange},
     limits::{QUEUED_PER_TERMINAL_MAX, URGENT_BEYOND_MAX},
     link::{EdgeControl, SessionRequestBody},
@@ -74,6 +76,7 @@ pub(crate) struct Oracle {
     streams: Streams,
     wills: Wills,
     frames: Frames,
+    joins: joins::Joins,
     has_phones: bool,
     phones: Phones,
     people: People,
@@ -95,6 +98,7 @@ impl Oracle {
             streams: Streams::new(profile),
             wills: Wills::default(),
             frames: Frames::default(),
+            joins: joins::Joins::default(),
             has_phones: profile.has_phones,
             phones: Phones::default(),
             people: People::new(profile.terminals.len()),
@@ -479,6 +483,12 @@ impl Oracle {
             }
             (CommandBody::Events(EventChange::Publish(_, it)), Applied::Accepted { push, .. }) => {
                 return accept(&it.message, Some(*push));
+            }
+            (CommandBody::Access(AccessChange::Join(change)), _) => {
+                if matches!(result, Applied::Joined(_)) {
+                    self.coverage.reach(Branch::Joined);
+                }
+                return self.joins.follow(change, result);
             }
             (CommandBody::AfterExchange(_, body), _) => return self.follow_command(now, body, result),
             (CommandBody::AcceptBundle(bundle), Applied::Bundle(results)) => {

@@ -9,7 +9,10 @@ use std::fmt;
 
 use rand::{SeedableRng as _, rngs::StdRng};
 
-use self::{operation::Operation, profile::Profile};
+use self::{
+    operation::{BackEndOp, Operation},
+    profile::Profile,
+};
 use crate::scheduler::{Micros, SECOND};
 
 /// From this seed on, one in four has phones. Below it, only one in 20 has.
@@ -51,6 +54,12 @@ impl Plan {
         let mut steps = draw::steps(random, &profile);
         if profile.has_people {
             people::replace_workload(random, &profile, &mut steps);
+        }
+        if seed % 40 == 33 {
+            profile.level = cluster_proto::Level::V0_3;
+            for step in steps.iter_mut().filter(|step| step.at > SECOND && step.number.is_multiple_of(3)) {
+                step.operation = Operation::BackEnd(BackEndOp::Join);
+            }
         }
         let calm_at = steps.last().map_or(0, |step| step.at) + 2 * SECOND;
         Self { seed, profile, steps, calm_at }

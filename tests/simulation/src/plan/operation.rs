@@ -147,6 +147,8 @@ pub(crate) enum BackEndOp {
         deny: bool,
     },
     RaiseLevel,
+    /// A command for join tokens or joined nodes, which the number of the step selects.
+    Join,
     /// Sets or removes the app's account at a push service.
     Account {
         service: Service,
