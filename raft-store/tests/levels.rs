@@ -203,3 +203,16 @@ fn a_deleted_app_leaves_no_setting_for_denied_publishes_and_no_spellings() {
     }
     assert_eq!(has_rows(&store), [false; 3]);
 }
+
+#[test]
+fn strict_apps_affects_only_the_apps_that_are_created_while_it_is_on() {
+    let mut store = raised_through(&[Level::V0_3], false);
+    for (is_on, name) in [(true, "late"), (true, "strict"), (false, "lenient")] {
+        store.apply(CommandBody::SetStrictApps(is_on));
+        store.apply(CommandBody::CreateApp { name: name.to_owned(), quotas: Default::default() });
+    }
+    for (app, name) in store.tables.apps() {
+        assert_eq!(store.tables.alias_change_logs_out(app), name == "strict");
+        assert_eq!(store.tables.unknown_ids(app) == UnknownIds::Refuse, name == "strict");
+    }
+}

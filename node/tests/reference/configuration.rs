@@ -82,6 +82,7 @@ fn cluster_settings() -> String {
         let initial = match INITIAL_VALUES.iter().find(|(flag, _)| *flag == name) {
             Some((_, key)) => format!("the leader's `{key}`"),
             None if name == "publish-ttl" => "`session`, unless `ttl-default` was changed".to_owned(),
+            None if name == "strict-apps" => "`true` after `carillon setup`, otherwise `false`".to_owned(),
             None => panic!("add {name} to INITIAL_VALUES"),
         };
         [format!("`{name}`"), initial, format!("{}.", arg.get_help().unwrap())]

@@ -28,7 +28,11 @@ impl Services {
         caller: &Caller,
         asked: admin::ClusterSettings,
     ) -> Result<admin::ClusterSettings, Status> {
-        let needed = if asked.publish_ttl_ms.is_some() { Level::V0_3 } else { Level::V0_2 };
+        let needed = if asked.strict_apps.is_some() || asked.publish_ttl_ms.is_some() {
+            Level::V0_3
+        } else {
+            Level::V0_2
+        };
         if self.tables.level() < needed {
             let members = self.group().members();
             let replicas = self.group().replicas();
@@ -43,8 +47,12 @@ impl Services {
             ("retained_max", change.retained_max),
             ("retained_bytes_max", change.retained_bytes_max),
             ("publish_ttl_ms", asked.publish_ttl_ms),
+            ("strict_apps", asked.strict_apps.map(u64::from)),
         ]);
         self.commit_as(caller.act("cluster.settings", "", what), CommandBody::ChangeSettings(change)).await?;
+        if let Some(is_on) = asked.strict_apps {
+            self.commit(CommandBody::SetStrictApps(is_on)).await.map_err(status::done_but)?;
+        }
         if let Some(ttl_ms) = asked.publish_ttl_ms {
             self.commit(CommandBody::SetPublishTtl(ttl_ms)).await.map_err(status::done_but)?;
         }
@@ -60,6 +68,7 @@ fn to_proto(tables: &Tables) -> admin::ClusterSettings {
         retained_max: Some(settings.retained_max),
         retained_bytes_max: Some(settings.retained_bytes_max),
         publish_ttl_ms: Some(tables.publish_ttl_ms()),
+        strict_apps: Some(tables.has_strict_apps()),
     }
 }
 

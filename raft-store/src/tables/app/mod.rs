@@ -5,6 +5,7 @@
 pub(super) mod alias_change;
 pub(super) mod denied_publish;
 pub(super) mod quotas;
+pub(super) mod strict;
 pub(super) mod unknown_ids;
 
 use cluster_proto::{
@@ -97,6 +98,7 @@ pub(super) fn create(txn: &mut Txn<'_>, name: String, quotas: Quotas) -> Result<
     let app = AppId(txn.head.last_app);
     txn.insert(by_name, &app);
     txn.insert(keys::app(app), &AppRow { name, revoked_until: 0, quotas, removal: None });
+    strict::initialise(txn, app)?;
     txn.effects.push(Effect::AppsChanged);
     Ok(Applied::App(app))
 }

@@ -33,6 +33,9 @@ pub(in crate::cli) struct SettingsArgs {
     /// Maximum total size of the retained messages of one app
     #[arg(long, value_name = "SIZE", value_parser = parse_size)]
     pub retained_bytes_max: Option<u64>,
+    /// Whether new apps start with `--alias-change logout` and `--unknown-ids refuse`
+    #[arg(long, value_name = "BOOL")]
+    pub strict_apps: Option<bool>,
 }
 
 /// Zero stands for `session`, as in the API.
@@ -48,7 +51,11 @@ fn parse_publish_ttl(text: &str) -> Result<Duration, String> {
 
 /// Changes the settings that are given, and then prints all of them.
 pub(super) async fn run(args: SettingsArgs, client: &mut Client, out: &mut Out) -> Result<(), Failure> {
-    level::require_level_8(&[("--publish-ttl", args.publish_ttl.is_some())], client).await?;
+    level::require_level_8(
+        &[("--publish-ttl", args.publish_ttl.is_some()), ("--strict-apps", args.strict_apps.is_some())],
+        client,
+    )
+    .await?;
     let change = args.into_proto();
     let settings = if change == admin::ClusterSettings::default() {
         let request = admin::GetSettingsRequest {};
@@ -68,6 +75,7 @@ impl SettingsArgs {
             publish_ttl_ms: self.publish_ttl.map(ms),
             retained_max: self.retained_max,
             retained_bytes_max: self.retained_bytes_max,
+            strict_apps: self.strict_apps,
         }
     }
 }
@@ -81,6 +89,7 @@ fn show(settings: &admin::ClusterSettings, out: &mut Out) -> Result<(), Failure>
         "publish_ttl_ms": publish_ttl_ms,
         "retained_max": settings.retained_max(),
         "retained_bytes_max": settings.retained_bytes_max(),
+        "strict_apps": settings.strict_apps(),
     });
     out.result(&json, || {
         let row = |name: &str, value: String| vec![name.to_owned(), value];
@@ -94,6 +103,7 @@ fn show(settings: &admin::ClusterSettings, out: &mut Out) -> Result<(), Failure>
             row("publish-ttl", publish_ttl),
             row("retained-max", settings.retained_max().to_string()),
             row("retained-bytes-max", print_size(settings.retained_bytes_max())),
+            row("strict-apps", settings.strict_apps().to_string()),
         ];
         table(&["SETTING", "VALUE"], &rows)
     })

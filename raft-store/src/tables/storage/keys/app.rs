@@ -44,6 +44,11 @@ pub(crate) fn unknown_ids_default() -> Key {
     Builder::new(tag::UNKNOWN_IDS).done()
 }
 
+/// Present if new apps get the strict settings.
+pub(crate) fn strict_apps() -> Key {
+    Builder::new(tag::STRICT_APPS).done()
+}
+
 /// app: present if the app drops denied publishes.
 pub(crate) fn dropping_app(app: AppId) -> Key {
     Builder(dropping_apps()).u32(app.0).done()
