@@ -43,13 +43,17 @@ mod tests;
 
 pub use self::{
     events::event_as_json,
-    forward::{CONTROL_API, LOCAL_HEADER, answering::first_to_answer},
+    forward::{CONTROL_API, LOCAL_HEADER, answering::first_to_answer, target::ControlApis},
     guard::read_batch,
     json::{from_json, fuzzing::translate_request},
     server::{Console, Options, Role, Server},
     services::{
-        cluster::{founding::found_alone, restored::restored_status},
+        cluster::{
+            founding::{found_alone, found_without_token},
+            restored::restored_status,
+        },
         diagnosis,
+        review::HealthOptions,
     },
     tls::{CertificateFiles, NODE_NAME},
     webhook::{WebhookOptions, check_allowed_host},

@@ -6,8 +6,10 @@
 //! ```
 
 mod api_server;
+mod auto_renew;
 mod certificates;
 mod cluster_settings;
+mod control_nodes;
 mod control_role;
 mod drained;
 mod edge_role;
@@ -69,9 +71,9 @@ pub struct Threads {
 /// one of them still has a database open, be it only to close it, crashes in RocksDB.
 ///
 /// `has_control`: the node has that role.
-pub fn block_on<F>(has_control: bool, node: impl FnOnce(Threads) -> F) -> anyhow::Result<()>
+pub fn block_on<T, F>(has_control: bool, node: impl FnOnce(Threads) -> F) -> anyhow::Result<T>
 where
-    F: Future<Output = anyhow::Result<()>>,
+    F: Future<Output = anyhow::Result<T>>,
 {
     // Make all files private to their owner. The umask is the only way to do that for RocksDB's files.
     umask(fs::Mode::RWXG | fs::Mode::RWXO);
@@ -112,6 +114,25 @@ pub async fn dev(config: Config, threads: Threads) -> anyhow::Result<()> {
     node.run_until(stop).await
 }
 
+/// For `carillon setup`: starts a control node, bootstraps a cluster of that node unless one exists, and stops the node
+/// when `configure` has finished.
+pub(crate) async fn bootstrap<T>(
+    mut config: Config,
+    threads: Threads,
+    configure: impl Future<Output = anyhow::Result<T>>,
+) -> anyhow::Result<T> {
+    config.drain.stop_within = Duration::ZERO;
+    let node = Node::start(config, Mode::Cluster, threads).await?;
+    let configured = async {
+        let control = node.control.as_ref().context("the node lacks the control role")?;
+        api::found_without_token(&control.handle, node.base.config.advertised()).await?;
+        configure.await
+    };
+    let configured = Box::pin(configured).await;
+    node.stop().await;
+    configured
+}
+
 /// How a node was started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Mode {
@@ -128,6 +149,8 @@ struct Base {
     health: Health,
     metrics: Metrics,
     endpoint: Endpoint,
+    /// Where a node without the control role forwards API calls.
+    control_apis: api::ControlApis,
     /// Certificates that SIGHUP reads again.
     tls: Vec<Arc<dyn Reload>>,
     /// Tasks that end with the process.
@@ -151,7 +174,8 @@ impl Base {
         let pages =
             Pages { health: health.clone(), metrics: metrics.clone(), access: monitoring::access(&config)? };
         let mut tls: Vec<Arc<dyn Reload>> = pages.access.files().collect();
-        let mut background = vec![tokio::spawn(telemetry::http::serve(http, pages))];
+        let mut background =
+            vec![tokio::spawn(health::task("metrics_listener", telemetry::http::serve(http, pages)))];
         background.extend(monitoring::send_spans(&config)?);
         let alpns: &[Alpn] = if roles.control { &[Alpn::Raft, Alpn::Link] } else { &[] };
         let endpoint = {
@@ -161,7 +185,8 @@ impl Base {
         if mode == Mode::Cluster {
             tls.push(Arc::new(certificates::of_links(&config, &endpoint, certificates)?));
         }
-        Ok(Self { config, threads, health, metrics, endpoint, tls, background })
+        let control_apis = config.cluster.control_api.clone().into();
+        Ok(Self { config, threads, health, metrics, endpoint, control_apis, tls, background })
     }
 }
 
@@ -176,6 +201,7 @@ struct Node {
 impl Node {
     async fn start(config: Config, mode: Mode, threads: Threads) -> anyhow::Result<Self> {
         let hangup = signal(SignalKind::hangup())?;
+        auto_renew::before_start(&config);
         let files = renewal::Files::of(&config);
         let certificates = match mode {
             Mode::Cluster => Certificates::load(&certificates::paths(&config)?)?,
@@ -200,10 +226,18 @@ impl Node {
             true => Some(edge_role::start(&mut base, handle, edge_keyring, level, live_traces).await?),
             false => None,
         };
+        base.background.extend(edge.as_ref().and_then(|edge| control_nodes::start(&base, edge)));
+        base.background.extend(auto_renew::start(&base, handle));
         machine.started(base.tls.clone(), edge.as_ref());
         base.background.extend([
-            tokio::spawn(renewal::follow(base.config.clone(), base.tls.clone(), hangup, files)),
-            tokio::spawn(certificates::watch_refusals(base.endpoint.clone(), base.health.clone())),
+            tokio::spawn(health::task(
+                "certificate_reload",
+                renewal::follow(base.config.clone(), base.tls.clone(), hangup, files),
+            )),
+            tokio::spawn(health::task(
+                "certificate_refusals",
+                certificates::watch_refusals(base.endpoint.clone(), base.health.clone()),
+            )),
         ]);
         Ok(Self { base, control, edge, api })
     }
@@ -252,6 +286,7 @@ impl Node {
         }
         tracing::info!("stopping; a second signal stops the node immediately");
         supervisor::stopping();
+        health::stopping();
         tokio::select! {
             () = self.stop() => Ok(()),
             () = stop.asked() => end_at_once(),

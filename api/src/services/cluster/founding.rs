@@ -100,6 +100,19 @@ pub(crate) async fn found(
 /// For `carillon dev`: bootstraps a cluster of this node unless that is done. Returns a fresh admin token at every start,
 /// so that a lost or expired one does not matter.
 pub async fn found_alone(control: &ControlHandle, addresses: NodeAddresses) -> anyhow::Result<String> {
+    found_self(control, addresses, TTL_MAX_S).await
+}
+
+/// Like [`found_alone`], for `carillon setup`, which has an operator certificate. The admin token expires at once.
+pub async fn found_without_token(control: &ControlHandle, addresses: NodeAddresses) -> anyhow::Result<()> {
+    found_self(control, addresses, 1).await.map(drop)
+}
+
+async fn found_self(
+    control: &ControlHandle,
+    addresses: NodeAddresses,
+    token_ttl_s: u64,
+) -> anyhow::Result<String> {
     let group = control.group();
     let tables = control.group().tables();
     let own = (group.own().0, addresses);
@@ -107,12 +120,12 @@ pub async fn found_alone(control: &ControlHandle, addresses: NodeAddresses) -> a
     loop {
         let now_s = SystemClock.read().wall_ms / 1_000;
         if let Some(key) = tables.signing_key() {
-            let signed = admin_token(&tables, &key, now_s, TTL_MAX_S);
+            let signed = admin_token(&tables, &key, now_s, token_ttl_s);
             return signed
                 .map(|(token, _)| token)
                 .map_err(|why| anyhow::anyhow!("failed to issue the admin token: {}", why.message()));
         }
-        match found(control, vec![own.clone()], Founder::own(control, TTL_MAX_S), now_s).await {
+        match found(control, vec![own.clone()], Founder::own(control, token_ttl_s), now_s).await {
             Ok(token) => return Ok(token),
             Err(status) if tokio::time::Instant::now() >= deadline => {
                 anyhow::bail!("failed to bootstrap the cluster: {}", status.message());

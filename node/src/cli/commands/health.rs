@@ -40,16 +40,21 @@ pub(super) struct HealthArgs {
 pub(super) fn run(args: &HealthArgs) -> Result<(), Failure> {
     // Connecting to the unspecified address reaches this machine.
     let address = Config::load(args.node.config.as_deref(), variables()?, Purpose::Print)?.http.address;
-    let began = Instant::now();
-    let (is_healthy, text) = loop {
-        match ask(address, if args.live { "/livez" } else { "/readyz" }) {
-            Ok((false, _)) | Err(_) if began.elapsed() < args.wait => thread::sleep(ASK_EVERY),
-            answer => break answer?,
-        }
-    };
+    let (is_healthy, text) = wait(address, if args.live { "/livez" } else { "/readyz" }, args.wait)?;
     let json = json!({ "healthy": is_healthy, "reasons": text.lines().skip(1).collect::<Vec<_>>() });
     Out::new(args.json).result(&json, || text.clone())?;
     if is_healthy { Ok(()) } else { Err(Failure::Refused("the node is not ready".to_owned())) }
+}
+
+/// Repeats a check until it passes or `timeout` expires, and returns its last result.
+pub(super) fn wait(address: SocketAddr, path: &str, timeout: Duration) -> anyhow::Result<(bool, String)> {
+    let began = Instant::now();
+    loop {
+        match ask(address, path) {
+            Ok((false, _)) | Err(_) if began.elapsed() < timeout => thread::sleep(ASK_EVERY),
+            answer => return answer,
+        }
+    }
 }
 
 /// Returns whether the check passed, and the body of the response.

@@ -1,0 +1,156 @@
+//! `carillon setup`: creates a CA, and a cluster whose only node is this machine.
+//!
+//! The node runs inside this process while the cluster is bootstrapped, so an interruption leaves no process behind.
+
+use std::{fs::DirBuilder, os::unix::fs::DirBuilderExt as _, path::PathBuf, time::Duration};
+
+use anyhow::{Context as _, anyhow, ensure};
+use cluster_proto::{NodeId, admin};
+use jiff::Timestamp;
+use net::{
+    Identity, Roles,
+    certs::AUTHORITY_KEY_FILE,
+    pki::{self, Issuer, LIFETIME_DEFAULT, Request},
+};
+use serde::Serialize;
+
+use super::{
+    MachineArgs,
+    addresses::{Addresses, Host},
+    config_file::{self, Role},
+    installation::Installation,
+    layout::Layout,
+    service,
+    summary::{self, Summary},
+    tokens::Invitation,
+};
+use crate::{
+    cli::{
+        Failure,
+        client::{Client, rpc},
+        contexts::Context,
+        output::{Out, progress::Progress},
+    },
+    config::Config,
+    node,
+};
+
+const FIRST_NODE: u64 = 1;
+/// The same printed command runs on every other machine of a cluster of five.
+const TOKEN_USES: u32 = 4;
+const CALL_TIMEOUT: Duration = Duration::from_secs(30);
+/// 2026-01-01, before this program was written. The first machine has no other clock to compare with.
+const EARLIEST_TIME_S: i64 = 1_767_225_600;
+
+#[derive(Debug, Serialize)]
+struct Created {
+    #[serde(flatten)]
+    summary: Summary,
+    #[serde(flatten)]
+    invitation: Invitation,
+    ca_key: PathBuf,
+}
+
+pub(in crate::cli::commands) fn run(args: &MachineArgs) -> Result<(), Failure> {
+    check_clock(Timestamp::now())?;
+    let layout = Layout::new(args.dir.as_deref())?;
+    let addresses = Addresses::new(&args.host, args.base_port)?;
+    let mut installation =
+        Installation::begin(&layout, &format!("`carillon setup {}`", args.fixed_options()))?;
+    if installation.committed_id().is_some() && service::is_managed(&layout) {
+        service::stop()?;
+    }
+    addresses.check()?;
+
+    let progress = Progress::start("setting up");
+    progress.step("creating certificates");
+    installation.track_dir(&layout.root_dir())?;
+    create_certificates(&layout, &args.host)?;
+    let config = installation.draft(&config_file::text(FIRST_NODE, Role::Control, &addresses, &layout))?;
+    let context = summary::operator_context(vec![addresses.advertised(addresses.api)], &layout)
+        .context("the operator certificate is missing")?;
+    progress.step("creating the cluster");
+    let invitation = layout.as_node(|| bootstrap(config, &context))?;
+    installation.commit()?;
+    if service::is_managed(&layout) {
+        service::start(&addresses, &progress)?;
+    }
+    drop(progress);
+
+    let summary = Summary::new(FIRST_NODE, summary::remember(context), &addresses, &layout);
+    let created = Created { summary, invitation, ca_key: layout.root_dir().join(AUTHORITY_KEY_FILE) };
+    Out::new(args.json).result(&created, || created.text())?;
+    Ok(installation.finish()?)
+}
+
+fn check_clock(now: Timestamp) -> anyhow::Result<()> {
+    ensure!(
+        now.as_second() >= EARLIEST_TIME_S,
+        "this machine's clock shows {now:.0}, which is far in the past: set the clock, for example with NTP, and repeat \
+         this command"
+    );
+    Ok(())
+}
+
+fn create_certificates(layout: &Layout, host: &Host) -> anyhow::Result<()> {
+    let dir = layout.identity();
+    // The node's certificate is written last. After that, the root's key may already be offline.
+    if dir.node().cert.exists() {
+        return Ok(());
+    }
+    DirBuilder::new().recursive(true).mode(0o700).create(layout.root_dir())?;
+    pki::write_root(&layout.root_dir())?;
+    let root = Issuer::root(&layout.root_dir())?;
+    let (node, issuer) = layout.as_node(|| Ok((dir.node_request()?, dir.issuer_request()?)))?;
+    let identity = Identity { node: NodeId(FIRST_NODE), roles: Roles::BOTH };
+    let node = root.sign_node(&Request::parse(&node)?, identity, &[host.to_string()], LIFETIME_DEFAULT)?;
+    let issuer = root.sign_issuer(&Request::parse(&issuer)?)?;
+    let ca = root.ca_pem();
+    layout.as_node(|| Ok(dir.install(ca, &node, issuer.as_deref())?))
+}
+
+fn bootstrap(config: Config, context: &Context) -> anyhow::Result<Invitation> {
+    let configured = async { configure(context).await.map_err(|failure| anyhow!("{failure}")) };
+    node::block_on(true, |threads| Box::pin(node::bootstrap(config, threads, configured)))
+        .context("cannot create the cluster")
+}
+
+/// Turns on the safer app settings, and creates the first join token.
+async fn configure(context: &Context) -> Result<Invitation, Failure> {
+    let mut client = Client::to(context, CALL_TIMEOUT)?;
+    let settings = admin::ClusterSettings { strict_apps: Some(true), ..Default::default() };
+    client.call(settings, rpc!(cluster.update_settings)).await?;
+    let default_app = admin::UpdateAppRequest {
+        name: "default".to_owned(),
+        alias_change: admin::AliasChange::Logout.into(),
+        unknown_ids: admin::UnknownIds::Refuse.into(),
+        ..Default::default()
+    };
+    client.call(default_app, rpc!(apps.update)).await?;
+    let request = admin::CreateJoinTokenRequest { role: "control".to_owned(), ttl_s: 0, uses: TOKEN_USES };
+    Invitation::create(request, &mut client).await
+}
+
+impl Created {
+    fn text(&self) -> String {
+        format!(
+            "This machine is node {FIRST_NODE} of a new cluster.\n\n{}\n\
+             The CA's key is {}. No node needs that file: move it to offline storage.\n\
+             To log in to the console, issue a token: carillon token NAME --scope admin --all-apps\n\n{}{}",
+            self.summary.details(),
+            self.ca_key.display(),
+            self.summary.start_advice(),
+            self.invitation.text()
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_clock_that_was_never_set_creates_no_ca() {
+        assert!(check_clock(Timestamp::UNIX_EPOCH).unwrap_err().to_string().contains("1970-01-01"));
+    }
+}

@@ -1,0 +1,195 @@
+//! `carillon join`: exchanges a join token for this machine's id and certificates, and configures its node.
+//!
+//! The leader adds the node once it runs. The cluster recognises a repeated join by the node's key, which is therefore
+//! stored before the token is sent.
+
+use std::{path::Path, time::Duration};
+
+use clap::Args;
+use cluster_proto::{Level, admin};
+use net::join_token::JoinToken;
+use tokio::time::{Instant, sleep};
+
+use super::{
+    MachineArgs,
+    addresses::{Addresses, ApiAddress},
+    config_file::{self, Role},
+    installation::Installation,
+    layout::Layout,
+    pinned_client::PinnedClient,
+    service,
+    summary::{self, Summary},
+};
+use crate::cli::{
+    Failure,
+    client::{Client, rpc},
+    contexts::Context,
+    input::files,
+    output::{Out, progress::Progress},
+};
+
+/// The numbers of control nodes at which the leader promotes learners.
+const GROUP_SIZES: [usize; 2] = [3, 5];
+const PROMOTION_TIMEOUT: Duration = Duration::from_secs(15);
+const POLL_EVERY: Duration = Duration::from_millis(100);
+
+#[derive(Debug, Args)]
+pub(in crate::cli::commands) struct JoinArgs {
+    /// The API address of a control node, as HOST or HOST:PORT
+    #[arg(value_name = "ADDR")]
+    address: String,
+    /// The token from `carillon setup` or `carillon join-token create`, or @FILE to read it from a file
+    token: String,
+    /// Only serve terminals; do not store the log or vote
+    #[arg(long)]
+    edge: bool,
+    #[command(flatten)]
+    machine: MachineArgs,
+}
+
+/// The checked arguments.
+struct Join {
+    address: ApiAddress,
+    token: JoinToken,
+    is_edge: bool,
+    addresses: Addresses,
+    layout: Layout,
+}
+
+pub(in crate::cli::commands) fn run(args: &JoinArgs) -> Result<(), Failure> {
+    let join = Join::new(args)?;
+    let Join { addresses, layout, .. } = &join;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let mut installation = Installation::begin(layout, &join.describe(&args.machine))?;
+    let progress = Progress::start("joining");
+    let id = match installation.committed_id() {
+        Some(id) => id,
+        None => runtime.block_on(join.enrol(&mut installation, &progress))?,
+    };
+    let api = vec![addresses.advertised(addresses.api), join.address.to_string()];
+    let context = summary::operator_context(api, layout);
+    let mut is_voter = false;
+    if service::is_managed(layout) {
+        service::start(addresses, &progress)?;
+        if let Some(context) = &context {
+            progress.step("waiting for the leader's decision on voters");
+            // The node has joined even if its status cannot be read.
+            is_voter = runtime.block_on(wait_for_promotion(id, context)).unwrap_or(false);
+        }
+    }
+    drop(progress);
+
+    let role = match (join.is_edge, is_voter) {
+        (true, _) => "an edge",
+        (false, true) => "a voter",
+        (false, false) => "a control node, which votes once three or five of them are running",
+    };
+    let summary = Summary::new(id, context.and_then(summary::remember), addresses, layout);
+    Out::new(args.machine.json).result(&summary, || {
+        format!("This machine is node {id}: {role}.\n\n{}\n{}", summary.details(), summary.start_advice())
+    })?;
+    Ok(installation.finish()?)
+}
+
+impl Join {
+    /// Parses the address and the token here, because clap's errors would quote the secret.
+    fn new(args: &JoinArgs) -> Result<Self, Failure> {
+        let address: ApiAddress = args.address.parse().map_err(|why: &str| Failure::Usage(why.to_owned()))?;
+        let token = match args.token.strip_prefix('@') {
+            Some(path) => files::read_secret(Path::new(path))?,
+            None => args.token.clone(),
+        };
+        let token = token.trim().parse::<JoinToken>().map_err(|why| Failure::Refused(format!("{why}")))?;
+        let MachineArgs { host, dir, base_port, .. } = &args.machine;
+        if host.is_loopback() && !address.host.is_local()? {
+            return Err(Failure::Refused(format!(
+                "{address} could not reach this machine at the loopback address {host}: give --host an address on \
+                 the cluster's network"
+            )));
+        }
+        let layout = Layout::new(dir.as_deref())?;
+        Ok(Self { address, token, is_edge: args.edge, addresses: Addresses::new(host, *base_port)?, layout })
+    }
+
+    /// A repetition may use another token or control node, but only of the same cluster.
+    fn describe(&self, machine: &MachineArgs) -> String {
+        let edge = if self.is_edge { " --edge" } else { "" };
+        let pin: String = self.token.pin[..8].iter().map(|byte| format!("{byte:02x}")).collect();
+        format!(
+            "`carillon join ADDR TOKEN {}{edge}` for the cluster with the CA {pin}",
+            machine.fixed_options()
+        )
+    }
+
+    /// Obtains the certificates, writes the configuration, and returns the node's id.
+    async fn enrol(&self, installation: &mut Installation<'_>, progress: &Progress) -> Result<u64, Failure> {
+        self.addresses.check()?;
+        progress.step("verifying the cluster");
+        let mut client = PinnedClient::connect(&self.address, &self.token.pin).await?;
+        progress.step("requesting certificates");
+        let joined = client.join(self.layout.as_node(|| self.request())?).await;
+        if !matches!(joined, Err(Failure::Refused(_))) {
+            installation.keep();
+        }
+        let joined = joined?;
+        self.install(&joined, &client.ca, installation).map_err(|error| {
+            Failure::Unknown(format!(
+                "the cluster has accepted this machine, but its files are incomplete ({error:#}): correct that, and \
+                 repeat this command"
+            ))
+        })?;
+        Ok(joined.id)
+    }
+
+    /// Creates the keys, unless an interrupted run has done so.
+    fn request(&self) -> anyhow::Result<admin::JoinRequest> {
+        let dir = self.layout.identity();
+        Ok(admin::JoinRequest {
+            token: self.token.expose(),
+            edge: self.is_edge,
+            node: Some(self.addresses.to_proto(0)),
+            hosts: vec![self.addresses.host.to_string()],
+            node_request: dir.node_request()?,
+            issuer_request: if self.is_edge { String::new() } else { dir.issuer_request()? },
+            level: Level::NEWEST.number(),
+            ..Default::default()
+        })
+    }
+
+    fn install(
+        &self,
+        joined: &admin::JoinResponse,
+        ca: &str,
+        installation: &mut Installation<'_>,
+    ) -> anyhow::Result<()> {
+        let certificates = joined.certificates.clone().unwrap_or_default();
+        let issuer = Some(certificates.issuer.as_str()).filter(|chain| !chain.is_empty());
+        self.layout.as_node(|| Ok(self.layout.identity().install(ca, &certificates.node, issuer)?))?;
+        let role = if self.is_edge { Role::Edge { members: &joined.members } } else { Role::Control };
+        installation.draft(&config_file::text(joined.id, role, &self.addresses, &self.layout))?;
+        installation.commit()
+    }
+}
+
+/// Returns whether the node votes. Waits if the node completes a group, so that the cluster survives the loss of a
+/// machine as soon as the command has returned.
+async fn wait_for_promotion(id: u64, context: &Context) -> Result<bool, Failure> {
+    let mut client = Client::to(context, PROMOTION_TIMEOUT)?;
+    let deadline = Instant::now() + PROMOTION_TIMEOUT;
+    loop {
+        let nodes = client.call(admin::ClusterStatusRequest {}, rpc!(cluster.status)).await?.nodes;
+        let ids = |kind: &str| -> Vec<u64> {
+            nodes
+                .iter()
+                .filter(|node| node.member == kind)
+                .filter_map(|node| Some(node.node.as_ref()?.id))
+                .collect()
+        };
+        let (voters, learners) = (ids("voter"), ids("learner"));
+        let is_due = !learners.is_empty() && GROUP_SIZES.contains(&(voters.len() + learners.len()));
+        if !is_due || Instant::now() >= deadline {
+            return Ok(voters.contains(&id));
+        }
+        sleep(POLL_EVERY).await;
+    }
+}

@@ -1,0 +1,70 @@
+//! `carillon setup`, `carillon join` and `carillon join-token`: a cluster with TLS from one command per machine.
+//!
+//! - `first_node`, `join`, `tokens`: the commands.
+//! - `addresses`, `layout`, `config_file`: where the node listens, where its files are, and what it is configured with.
+//! - `installation`: makes the changes to a machine repeatable, and takes them back after a refusal.
+//! - `pinned_client`: calls a cluster that is known only by a join token.
+//! - `service`, `summary`: start the node, and say what to do next.
+
+mod addresses;
+mod config_file;
+pub(super) mod first_node;
+mod installation;
+pub(super) mod join;
+mod layout;
+mod pinned_client;
+mod service;
+mod summary;
+pub(super) mod tokens;
+
+use std::path::PathBuf;
+
+use clap::Args;
+
+use self::addresses::{BASE_PORT_MAX, Host};
+
+/// The options that `setup` and `join` share.
+#[derive(Debug, Args)]
+pub(super) struct MachineArgs {
+    /// The name or IP address at which other nodes, back-ends and terminals reach this machine
+    #[arg(long, value_name = "HOST")]
+    host: Host,
+    /// Keep all files in this directory, and need neither root nor systemd
+    ///
+    /// Afterwards, start the node with `carillon node --config DIR/carillon.toml`.
+    #[arg(long, value_name = "DIR")]
+    dir: Option<PathBuf>,
+    /// Listen on five consecutive ports: API, link (UDP), MQTT, WebSocket, metrics [default: 7400, 7401, 8883, 8084,
+    /// 7480]
+    #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..=BASE_PORT_MAX))]
+    base_port: Option<u16>,
+    /// Print the result as JSON
+    #[arg(long)]
+    json: bool,
+}
+
+impl MachineArgs {
+    /// Returns the options that must stay the same when an interrupted command is repeated.
+    fn fixed_options(&self) -> String {
+        let port = self.base_port.map(|port| format!(" --base-port {port}")).unwrap_or_default();
+        format!("--host {}{port}", self.host)
+    }
+}
+
+/// Quotes a word of a printed command, if a shell would otherwise change it.
+fn shell_word(word: &str) -> String {
+    let is_plain = word.chars().all(|c| c.is_ascii_alphanumeric() || "/._-:".contains(c));
+    if is_plain { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn printed_words_survive_a_shell() {
+        assert_eq!(shell_word("10.0.0.1:7400"), "10.0.0.1:7400");
+        assert_eq!(shell_word("[::1]:7400"), "'[::1]:7400'");
+        assert_eq!(shell_word("/ada's files"), r"'/ada'\''s files'");
+    }
+}
