@@ -43,6 +43,9 @@ pub struct Options {
     /// Whether the node is configured for a group of several. Data in which it is the only voter may then predate the
     /// group's growth.
     pub has_peers: bool,
+    /// Whether others may have joined without a change to the configuration. An only voter then listens for a leader at
+    /// its start, as with `has_peers`.
+    pub accepts_joins: bool,
     /// The clocks of this machine.
     pub clock: Arc<dyn MachineClock>,
 }
@@ -71,6 +74,7 @@ impl Options {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             answer_within: Duration::from_secs(10),
             has_peers: false,
+            accepts_joins: false,
             clock: Arc::new(SystemClock),
         }
     }

@@ -39,9 +39,10 @@ impl Control {
             group.shutdown().await;
             return Err(error.into());
         }
-        background.push(tokio::spawn(
-            health::task("old_cluster", group.clone().watch_old_cluster(Arc::new(prober), Arc::new(fencer.fencing()))),
-        ));
+        background.push(tokio::spawn(health::task(
+            "old_cluster",
+            group.clone().watch_old_cluster(Arc::new(prober), Arc::new(fencer.fencing())),
+        )));
         // Health (2 tasks): waits for one event and cannot fail.
         background.push(tokio::spawn(fence_when_superseded(transport, group.clone())));
         background.push(tokio::spawn(cluster_settings::warn_of_ignored(group.clone(), config.clone())));
@@ -54,12 +55,21 @@ impl Control {
         };
         let (handle, actor) = ControlHandle::new(group, effects, settings, keyring);
         background.extend([
-            threads.network.spawn(health::task("node_connections", accept_connections(endpoint.clone(), raft, handle.clone()))),
+            threads.network.spawn(health::task(
+                "node_connections",
+                accept_connections(endpoint.clone(), raft, handle.clone()),
+            )),
             tokio::spawn(health::task("membership", membership::watch(handle.clone(), health.clone()))),
             tokio::spawn(health::task("cluster_metrics", watch_cluster(handle.clone(), metrics.clone()))),
-            tokio::spawn(health::task("replica_state", watch_tables(handle.group().agreement(), health.clone()))),
+            tokio::spawn(health::task(
+                "replica_state",
+                watch_tables(handle.group().agreement(), health.clone()),
+            )),
             tokio::spawn(health::task("yield_leadership", handle.group().clone().yield_lead())),
-            tokio::spawn(health::task("disk_space", full_disk::watch(handle.group().clone(), health.clone()))),
+            tokio::spawn(health::task(
+                "disk_space",
+                full_disk::watch(handle.group().clone(), health.clone()),
+            )),
         ]);
         if !config.node.roles.edge {
             let watch = drained::watch_tables(handle.group().tables(), config.node_id(), health.clone());
@@ -87,6 +97,7 @@ pub(crate) fn group_options(config: &Config) -> Options {
         cache_bytes: config.storage.cache.0 as usize,
         disk_reserve_bytes: config.storage.disk_reserve.0,
         has_peers: config.cluster.seeds.len() > 1,
+        accepts_joins: config.tls.renew,
         version: net::version::full().to_owned(),
         ..Options::new(config.node_id(), config.advertised(), config.node.data_dir.clone())
     }

@@ -71,8 +71,8 @@ struct Shared {
     trust: LocalLogTrust,
     clock: Clock,
     leader_contact: LeaderContact,
-    /// See [`Options::has_peers`].
-    has_peers: bool,
+    /// See [`Options::has_peers`] and [`Options::accepts_joins`].
+    may_have_peers: bool,
     started: Instant,
     own: Mutex<LocalState>,
     agreement: watch::Sender<Agreement>,
@@ -100,7 +100,7 @@ impl Replicas {
             trust,
             clock,
             leader_contact,
-            has_peers: options.has_peers,
+            may_have_peers: options.has_peers || options.accepts_joins,
             started: Instant::now(),
             agreement: watch::Sender::default(),
             own: Mutex::new(own),
@@ -189,7 +189,7 @@ impl Replicas {
     /// Whether to wait for a leader although this member is the only voter. A machine that was rolled back to before
     /// the cluster grew looks like an intact single voter until the leader makes contact.
     fn may_have_other_voters(&self) -> bool {
-        self.shared.has_peers
+        self.shared.may_have_peers
             && self.shared.leader_contact.silence() < LEADER_CALLS_WITHIN
             && membership::voters_len(&self.shared.raft) <= 1
     }

@@ -64,8 +64,14 @@ impl Inner {
         });
         proposer.compresses = options.compress_batches;
         let (reads, read) = Reads::new(raft.clone(), tables.clone());
-        runtime.spawn(health::task("raft_state", leadership::follow(raft.clone(), changes, moves, network.book)));
-        runtime.spawn(health::task("raft_heartbeat", heartbeat::beat(raft.clone(), leadership.clone(), options.heartbeat)));
+        runtime.spawn(health::task(
+            "raft_state",
+            leadership::follow(raft.clone(), changes, moves, network.book),
+        ));
+        runtime.spawn(health::task(
+            "raft_heartbeat",
+            heartbeat::beat(raft.clone(), leadership.clone(), options.heartbeat),
+        ));
         runtime.spawn(health::task("proposer", propose));
         runtime.spawn(health::task("reads", read));
         let inner = Self {
@@ -113,7 +119,8 @@ impl Inner {
         runtime.spawn(health::task("voter_check", self.voter_check(options).run()));
         runtime.spawn(health::task("readmission", self.readmission(acknowledged).run()));
         runtime.spawn(health::task("compare_replicas", self.watcher(options, storage, proposer).run()));
-        runtime.spawn(health::task("fast_failover", self.fast_failover(options).run(self.leadership.clone())));
+        runtime
+            .spawn(health::task("fast_failover", self.fast_failover(options).run(self.leadership.clone())));
     }
 
     fn fast_failover(&self, options: &Options) -> FastFailover {
@@ -243,7 +250,7 @@ fn config(options: &Options, may_lead: bool) -> Result<Config, OpenError> {
         election_timeout_min: millis(options.election_timeout.0),
         election_timeout_max: millis(options.election_timeout.1),
         // With peers configured, campaigning also depends on the membership, so `Replicas` enables it later.
-        enable_elect: may_lead && !options.has_peers,
+        enable_elect: may_lead && !options.has_peers && !options.accepts_joins,
         enable_pre_vote: Some(true),
         // A leader that restarts within its lease must be elected again, because its tables may lag behind what it has
         // confirmed to clients.
