@@ -64,6 +64,10 @@ pub async fn run(options: &Options, mut tell: impl FnMut(String)) -> Result<Repo
         faults.retain(|fault| *fault != Fault::Upgrade);
         tell("upgrades are left out: CARILLON_RELEASED names no released program".to_owned());
     }
+    if opening.joins {
+        faults.retain(|fault| *fault != Fault::ReplaceAuthority);
+        tell("the cluster is created with `carillon setup` and `carillon join`, and keeps its CA".to_owned());
+    }
     let (cluster, mock) = start(options, &opening).await?;
     let api = Api::new(&cluster)?;
     let mut run = Run::start(cluster, api, options.terminals, options.seed).await?;
@@ -133,8 +137,7 @@ async fn start(options: &Options, opening: &Opening) -> Result<(Cluster, Mock)> 
     for node in &mut cluster.nodes {
         node.unreleased_config = Some(mock.node_config() + UNRELEASED_SETTINGS);
     }
-    opening.prepare(&mut cluster).await?;
-    cluster.begin(binary).await?;
+    opening.begin(&mut cluster).await?;
     Ok((cluster, mock))
 }
 

@@ -13,5 +13,6 @@ fn operations_lose_only_what_a_restore_or_recovery_may() {
     let said = String::from_utf8_lossy(&output.stdout);
     println!("{said}");
     assert!(output.status.success(), "it ended with {}", output.status);
+    assert!(said.contains("`carillon join`"));
     STEPS.iter().for_each(|step| assert!(said.contains(&format!("{step} for")), "{step} did not happen"));
 }

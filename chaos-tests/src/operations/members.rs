@@ -1,4 +1,4 @@
-//! Control nodes are added, promoted and removed: "Add and remove nodes" in `docs/operate/deploy.md`.
+//! Control nodes are added, promoted and removed: "Add and remove nodes" in `docs/operate/deploy-manually.md`.
 
 use std::time::Duration;
 

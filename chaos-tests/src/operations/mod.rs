@@ -8,6 +8,9 @@
 //! that. A single voter writes 30 MB of log before others join, so that a node which replays the log stays in that
 //! membership for a while.
 //!
+//! Half of the runs, and the short one, create the cluster with `carillon setup` and `carillon join` instead. The CA's key
+//! is then deleted, and certificates last a minute, so renewals coincide with every fault.
+//!
 //! - `AddNode`, `PromoteNode`: a spare machine joins. It stays a learner through the faults in between.
 //! - `RemoveNode`: any control node is drained or lost, and removed.
 //! - `EmptyFounder`, `EmptyDisk`: the bootstrap node, or any control node, starts empty, and may be killed while it

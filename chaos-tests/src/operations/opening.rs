@@ -1,5 +1,5 @@
-//! Bootstraps the cluster of a run with operations: with one control node or three, and with this program or a released
-//! one.
+//! Bootstraps the cluster of a run with operations: with one control node or three, with this program or a released
+//! one, and manually or with `carillon setup` and `carillon join`.
 
 use std::path::{Path, PathBuf};
 
@@ -20,6 +20,8 @@ pub(crate) struct Opening {
     pub(crate) binary: PathBuf,
     /// Whether node 1 bootstraps it alone.
     alone: bool,
+    /// Whether `carillon setup` and `carillon join` create it.
+    pub(crate) joins: bool,
     has_operations: bool,
     is_released: bool,
     /// Whether a released program was wanted, and there is none.
@@ -33,30 +35,38 @@ impl Opening {
         let has_operations = faults.iter().any(|fault| fault.kind() == Kind::Operations);
         // Only a node that was the only voter passes through such a membership when it catches up.
         let needs_founder = faults.contains(&Fault::EmptyFounder) && !faults.contains(&Fault::Restore);
-        let alone = has_operations && (rng.random() || needs_founder);
-        let upgrades = faults.contains(&Fault::Upgrade);
+        // A restore passes through the manual procedure anyway, so a run that needs that for nothing else always joins.
+        let needs_manual = faults.contains(&Fault::Upgrade) || faults.contains(&Fault::ReplaceAuthority);
+        let joins = faults.contains(&Fault::Restore) && (!needs_manual || rng.random());
+        let alone = has_operations && !joins && (rng.random() || needs_founder);
+        let upgrades = faults.contains(&Fault::Upgrade) && !joins;
         let mut programs = if upgrades { released::all()? } else { Vec::new() };
         let lacks_releases = upgrades && programs.is_empty();
         programs.push(binary.to_owned());
         let first = programs.choose(&mut rng).context("no program")?.clone();
-        Ok(Self { is_released: first != binary, binary: first, alone, has_operations, lacks_releases })
+        Ok(Self { is_released: first != binary, binary: first, alone, joins, has_operations, lacks_releases })
     }
 
     /// The membership of one voter can be replayed only until the log is purged or the cluster is restored.
     pub(crate) fn first_fault(&self) -> Option<Fault> {
-        self.alone.then_some(Fault::EmptyFounder)
+        (self.alone || self.joins).then_some(Fault::EmptyFounder)
     }
 
-    /// Before the cluster is bootstrapped: sets aside the machines that operations add later.
-    pub(crate) async fn prepare(&self, cluster: &mut Cluster) -> Result<()> {
+    /// Sets aside the machines that operations add later, and bootstraps the cluster.
+    pub(crate) async fn begin(&self, cluster: &mut Cluster) -> Result<()> {
+        let setup = crate::run::setup(&self.binary);
         if self.has_operations {
-            cluster.prepare_spare(&crate::run::setup(&self.binary)).await?;
+            cluster.prepare_spare(&setup).await?;
         }
         if self.alone {
             cluster.set_aside(2).await?;
             cluster.set_aside(3).await?;
         }
-        Ok(())
+        if self.joins {
+            Box::pin(cluster.begin_with_joins(&setup)).await
+        } else {
+            cluster.begin(&self.binary).await
+        }
     }
 
     /// Grows and upgrades the cluster under load, in either order. No fault comes before that: released programs have

@@ -23,6 +23,7 @@ mod receipts;
 mod receiver;
 mod released;
 mod scheduling;
+mod setup;
 mod staged_release;
 mod user_input;
 mod wakes;

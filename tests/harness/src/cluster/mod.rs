@@ -2,6 +2,7 @@
 
 mod disk_usage;
 mod guard;
+mod joined;
 mod node;
 mod operator;
 mod ports;

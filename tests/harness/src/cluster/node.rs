@@ -28,6 +28,8 @@ use crate::{
 const POLL: Duration = Duration::from_millis(20);
 /// A node asked to stop is killed after this, and that is a failure.
 const STOP_LIMIT: Duration = Duration::from_secs(20);
+/// Certificates are renewed every 20 seconds.
+const RENEWAL: &str = "renew = true\nlifetime = \"1m\"\n";
 
 /// A node of the cluster under test.
 #[derive(Debug)]
@@ -38,6 +40,8 @@ pub struct Node {
     pub control: bool,
     /// Whether the configs of all nodes name it, so that they find it without a leader's help.
     pub is_seed: bool,
+    /// Whether its certificates come from `carillon setup` or `carillon join`, and are renewed automatically.
+    pub renews: bool,
     /// Where it listens.
     pub ports: Ports,
     /// Sections that released programs would refuse. They are in the config while the node runs the program under test.
@@ -73,6 +77,7 @@ impl Node {
             id,
             control,
             is_seed: control,
+            renews: false,
             ports,
             unreleased_config: None,
             binary: binary.to_owned(),
@@ -134,7 +139,39 @@ impl Node {
 
     /// Where its certificate and key lie, as `carillon certs node --out` leaves them.
     pub fn certs(&self) -> PathBuf {
-        self.dir.join("certs")
+        self.dir.join(if self.renews { "tls" } else { "certs" })
+    }
+
+    /// The directory with all its files.
+    pub fn dir(&self) -> &Path {
+        &self.dir
+    }
+
+    /// Returns `carillon ARGUMENTS` on its machine, with that machine's contexts.
+    pub fn cli(&self, arguments: &[&str]) -> Command {
+        let mut command = self.program();
+        command.args(arguments).env("CARILLON_CONTEXTS", self.dir.join("contexts.toml"));
+        command.envs(self.machine.iter().flat_map(Machine::environment)).kill_on_drop(true);
+        command
+    }
+
+    /// Returns `setup` or `join ADDR TOKEN`, completed with its host, ports, directory and role.
+    pub fn installer(&self, arguments: &[&str]) -> Command {
+        let mut command = self.cli(arguments);
+        command.args(["--host", &self.host().to_string(), "--base-port", &self.ports.api.to_string()]);
+        command.arg("--dir").arg(&self.dir).args((!self.control).then_some("--edge"));
+        command
+    }
+
+    /// Runs [`Node::installer`], adopts the id that the node gets, and returns the JSON result.
+    pub async fn install(&mut self, arguments: &[&str]) -> Result<serde_json::Value> {
+        let mut command = self.installer(arguments);
+        command.arg("--json");
+        let result: serde_json::Value = serde_json::from_str(&run(command).await?)?;
+        self.machine.iter_mut().try_for_each(Machine::sync)?;
+        self.id = result["node"].as_u64().context("the result has no node id")?;
+        self.renews = true;
+        Ok(result)
     }
 
     /// Writes the node's config; `certs` holds the CA, `seeds` are link addresses and `control_api` the gRPC addresses of
@@ -151,7 +188,9 @@ impl Node {
         let ws = if listeners.websocket { format!("ws_address = \"{host}:{ws}\"") } else { String::new() };
         let roles = if self.control { r#"["control", "edge"]"# } else { r#"["edge"]"# };
         let dir = self.dir.display();
-        let certs = certs.display();
+        let own = self.certs();
+        let (certs, renewal) = if self.renews { (own.as_path(), RENEWAL) } else { (certs, "") };
+        let (certs, own) = (certs.display(), own.display());
         let text = format!(
             r#"[node]
 id = {id}
@@ -178,9 +217,9 @@ anonymous = {anonymous}
 
 [tls]
 ca = "{certs}/ca.pem"
-cert = "{dir}/certs/node.pem"
-key = "{dir}/certs/node.key"
-"#
+cert = "{own}/node.pem"
+key = "{own}/node.key"
+{renewal}"#
         );
         fs::write(self.dir.join("carillon.toml"), text).context("write a node's config")
     }

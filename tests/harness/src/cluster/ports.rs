@@ -17,6 +17,7 @@ use anyhow::{Context, Result};
 use tokio::net::TcpSocket;
 
 const RANGE: Range<u16> = 23_000..32_000;
+/// A multiple of the five ports of a node.
 const BLOCK_LEN: u16 = 50;
 
 static RESERVED: Mutex<Reserved> = Mutex::new(Reserved { unused: 0..0, locks: Vec::new() });
@@ -45,11 +46,17 @@ pub struct Ports {
 
 impl Ports {
     /// Returns free ports that no other test process gets, and that this process never gets again.
+    ///
+    /// They are consecutive, in the order of `carillon setup --base-port`.
     pub fn allocate() -> Result<Self> {
         let mut reserved = RESERVED.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut free = std::iter::from_fn(|| reserved.next_port()).filter(|port| is_free(*port));
-        let mut port = || free.next().context("no free ports between 23000 and 32000");
-        Ok(Self { mqtt: port()?, ws: port()?, api: port()?, http: port()?, link: port()? })
+        loop {
+            let mut port = || reserved.next_port().context("no free ports between 23000 and 32000");
+            let ports = Self { api: port()?, link: port()?, mqtt: port()?, ws: port()?, http: port()? };
+            if (ports.api..=ports.http).all(is_free) {
+                return Ok(ports);
+            }
+        }
     }
 }
 

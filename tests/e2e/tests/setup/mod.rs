@@ -1,0 +1,70 @@
+//! `carillon setup` and `carillon join`, with the configuration that they write.
+
+mod bad_input;
+mod interruptions;
+mod three_machines;
+
+use harness::cluster::{Node, READY_LIMIT, find_binary};
+use serde_json::Value;
+use tempfile::TempDir;
+use tokio::process::Command;
+
+/// The directories of a test's machines.
+struct Site(TempDir);
+
+/// The address and token of a printed join command.
+struct Invitation(Value);
+
+impl Site {
+    fn new() -> Self {
+        Self(tempfile::tempdir().unwrap())
+    }
+
+    /// Returns a machine on which nothing is set up.
+    fn machine(&self, number: u64) -> Node {
+        Node::new(number, true, &find_binary().unwrap(), self.0.path()).unwrap()
+    }
+
+    /// Sets up and starts the first node of a cluster.
+    async fn first_node(&self) -> (Node, Invitation) {
+        let mut node = self.machine(1);
+        let invitation = Invitation(node.install(&["setup"]).await.unwrap());
+        start(&mut node).await;
+        (node, invitation)
+    }
+}
+
+impl Invitation {
+    async fn create(node: &Node, options: &str) -> Self {
+        Self(json(node, &format!("join-token create {options}")).await)
+    }
+
+    fn token(&self) -> &str {
+        self.0["token"].as_str().unwrap()
+    }
+
+    fn address(&self) -> &str {
+        self.0["address"].as_str().unwrap()
+    }
+
+    fn join(&self) -> [&str; 3] {
+        ["join", self.address(), self.token()]
+    }
+}
+
+async fn start(node: &mut Node) {
+    node.start().unwrap();
+    node.wait_for("/readyz", READY_LIMIT).await.unwrap();
+}
+
+/// Runs a command with nothing but the machine's context.
+async fn json(node: &Node, line: &str) -> Value {
+    let arguments: Vec<_> = line.split_whitespace().chain(["--json"]).collect();
+    serde_json::from_str(&printed(node.cli(&arguments)).await).unwrap()
+}
+
+async fn printed(mut command: Command) -> String {
+    let output = command.output().await.unwrap();
+    assert!(output.status.success(), "{command:?}: {output:?}");
+    String::from_utf8(output.stdout).unwrap()
+}
