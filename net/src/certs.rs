@@ -37,7 +37,7 @@ pub const VALIDITY_DEFAULT: Duration = Duration::from_secs(2 * 365 * 86_400);
 /// Validity of the CA, and of everything in a development directory, which nobody renews.
 pub const VALIDITY_LONG: Duration = Duration::from_secs(10 * 365 * 86_400);
 /// Certificates begin this long ago: clocks of machines differ.
-const CLOCK_SKEW: Duration = Duration::from_secs(86_400);
+pub(crate) const CLOCK_SKEW: Duration = Duration::from_secs(86_400);
 
 /// Where a certificate lies.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -71,10 +71,7 @@ pub fn write_authority(dir: &Path) -> Result<(), CertsError> {
         return Err(CertsError::AuthorityExists(path));
     }
     let key = KeyPair::generate()?;
-    let mut params = params("Carillon cluster authority", SystemTime::now() + VALIDITY_LONG);
-    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-    let certificate = params.self_signed(&key)?;
+    let certificate = authority_params("Carillon cluster authority", 0).self_signed(&key)?;
     write_private(&path, &key.serialize_pem())?;
     write_public(&dir.join(AUTHORITY_FILE), &certificate.pem())
 }
@@ -93,10 +90,14 @@ pub fn write_node(
 
 /// Signs a client certificate for an operator with the CA in `dir`: `operator.pem` and `operator.key`.
 pub fn write_operator(dir: &Path) -> Result<CertificatePaths, CertsError> {
-    let mut params = params("Carillon operator", SystemTime::now() + VALIDITY_DEFAULT);
+    sign(dir, "operator", operator_params(SystemTime::now() + VALIDITY_DEFAULT)?)
+}
+
+pub(crate) fn operator_params(until: SystemTime) -> Result<CertificateParams, CertsError> {
+    let mut params = params("Carillon operator", until);
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
     params.subject_alt_names = vec![SanType::URI(ia5(&Peer::Operator.to_string())?)];
-    sign(dir, "operator", params)
+    Ok(params)
 }
 
 impl Certificates {
@@ -169,7 +170,15 @@ pub fn sign_node(
     hosts: &[String],
     until: SystemTime,
 ) -> Result<CertificatePaths, CertsError> {
-    let identity = Identity { node: id, roles };
+    sign(dir, &node_name(id), node_params(Identity { node: id, roles }, hosts, until)?)
+}
+
+pub(crate) fn node_params(
+    identity: Identity,
+    hosts: &[String],
+    until: SystemTime,
+) -> Result<CertificateParams, CertsError> {
+    let id = identity.node;
     let holder = if identity == Identity::EDGES { "edges".to_owned() } else { format!("node {id}") };
     let mut params = params(&format!("Carillon {holder}"), until);
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
@@ -184,16 +193,17 @@ pub fn sign_node(
         SanType::IpAddress(IpAddr::V6(Ipv6Addr::LOCALHOST)),
     ];
     for host in hosts {
-        params.subject_alt_names.push(alt_name(host)?);
+        let name = alt_name(host)?;
+        if !params.subject_alt_names.contains(&name) {
+            params.subject_alt_names.push(name);
+        }
     }
-    sign(dir, &node_name(id), params)
+    Ok(params)
 }
 
 fn sign(dir: &Path, name: &str, mut params: CertificateParams) -> Result<CertificatePaths, CertsError> {
     let paths = CertificatePaths::in_dir(dir, name);
-    let ca_key_path = dir.join(AUTHORITY_KEY_FILE);
-    let ca_key = KeyPair::try_from(&pem::private_key(&ca_key_path, &pem::text(&ca_key_path)?)?)
-        .map_err(|_| CertsError::Pem { path: ca_key_path, what: "private key" })?;
+    let ca_key = read_key(&dir.join(AUTHORITY_KEY_FILE))?;
     let issuer = Issuer::from_ca_cert_pem(&Authorities::read(&paths.ca)?.text, ca_key)
         .map_err(|_| CertsError::Pem { path: paths.ca.clone(), what: "CA certificate" })?;
     params.use_authority_key_identifier_extension = true;
@@ -202,6 +212,19 @@ fn sign(dir: &Path, name: &str, mut params: CertificateParams) -> Result<Certifi
     write_private(&paths.key, &key.serialize_pem())?;
     write_public(&paths.cert, &certificate.pem())?;
     Ok(paths)
+}
+
+pub(crate) fn read_key(path: &Path) -> Result<KeyPair, CertsError> {
+    KeyPair::try_from(&pem::private_key(path, &pem::text(path)?)?)
+        .map_err(|_| CertsError::Pem { path: path.to_owned(), what: "private key" })
+}
+
+/// For a CA below which at most `depth` further CAs may follow.
+pub(crate) fn authority_params(common_name: &str, depth: u8) -> CertificateParams {
+    let mut params = params(common_name, SystemTime::now() + VALIDITY_LONG);
+    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(depth));
+    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+    params
 }
 
 fn params(common_name: &str, until: SystemTime) -> CertificateParams {
@@ -213,7 +236,7 @@ fn params(common_name: &str, until: SystemTime) -> CertificateParams {
     params
 }
 
-fn alt_name(host: &str) -> Result<SanType, CertsError> {
+pub(crate) fn alt_name(host: &str) -> Result<SanType, CertsError> {
     if let Ok(address) = host.parse::<IpAddr>() {
         return Ok(SanType::IpAddress(address));
     }
@@ -228,11 +251,12 @@ fn ia5(text: &str) -> Result<Ia5String, CertsError> {
     Ia5String::try_from(text).map_err(|_| CertsError::BadHost(text.to_owned()))
 }
 
-fn write_private(path: &Path, text: &str) -> Result<(), CertsError> {
+pub(crate) fn write_private(path: &Path, text: &str) -> Result<(), CertsError> {
     write_file(path, text, 0o600)
 }
 
-fn write_public(path: &Path, text: &str) -> Result<(), CertsError> {
+/// Replaces a file that holds no secret, atomically and durably.
+pub fn write_public(path: &Path, text: &str) -> Result<(), CertsError> {
     write_file(path, text, 0o644)
 }
 
@@ -251,7 +275,9 @@ fn write_file(path: &Path, text: &str, mode: u32) -> Result<(), CertsError> {
     let mut file =
         fs::OpenOptions::new().write(true).create_new(true).mode(mode).open(&beside).map_err(fail)?;
     file.write_all(text.as_bytes()).and_then(|()| file.sync_all()).map_err(fail)?;
-    fs::rename(&beside, path).map_err(fail)
+    fs::rename(&beside, path).map_err(fail)?;
+    let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    fs::File::open(dir).and_then(|dir| dir.sync_all()).map_err(fail)
 }
 
 #[cfg(test)]

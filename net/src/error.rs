@@ -60,6 +60,9 @@ pub enum CertsError {
         /// The file.
         path: PathBuf,
     },
+    /// A certificate or a signing request from another machine cannot be used.
+    #[error("{0}")]
+    Rejected(String),
     /// Generating a key or signing failed.
     #[error("cannot create a certificate: {0}")]
     Make(#[from] rcgen::Error),

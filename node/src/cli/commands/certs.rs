@@ -11,6 +11,7 @@ use cluster_proto::NodeId;
 use net::{
     Identity, Roles,
     certs::{self, AUTHORITY_FILE, AUTHORITY_KEY_FILE, CertsError},
+    pki::{Issuer, Request},
 };
 use serde_json::json;
 
@@ -21,6 +22,9 @@ pub(super) enum CertsCommand {
     /// Create the CA of a cluster: ca.pem and ca.key. Do not copy ca.key to the nodes
     #[command(visible_alias = "ca")]
     Authority {
+        /// Let the CA sign issuers, so that it can replace the root of a cluster that `carillon setup` created
+        #[arg(long)]
+        issuers: bool,
         /// The directory to write the files to
         #[arg(long, value_name = "DIR")]
         out: PathBuf,
@@ -68,14 +72,32 @@ pub(super) enum CertsCommand {
         #[arg(long, value_name = "DIR")]
         out: PathBuf,
     },
+    /// Sign a control node's issuer with the root CA that `carillon setup` created: issuer.pem
+    ///
+    /// Copy the result next to the node's issuer.csr, readable by the node. No restart is needed.
+    Issuer {
+        /// The directory that holds ca.pem and ca.key
+        #[arg(long = "ca", value_name = "DIR")]
+        authority: PathBuf,
+        /// The file issuer.csr from the directory of the node's certificate
+        #[arg(long, value_name = "FILE")]
+        request: PathBuf,
+        /// The directory to write the file to
+        #[arg(long, value_name = "DIR")]
+        out: PathBuf,
+    },
 }
 
 pub(super) fn run(command: CertsCommand, out: &mut Out) -> Result<(), Failure> {
     match command {
-        CertsCommand::Authority { out: dir } => {
+        CertsCommand::Authority { issuers, out: dir } => {
             make_dir(&dir)?;
-            certs::write_authority(&dir)?;
             let cert = dir.join(AUTHORITY_FILE);
+            match issuers {
+                true if cert.exists() => return Err(CertsError::AuthorityExists(cert).into()),
+                true => net::pki::write_root(&dir)?,
+                false => certs::write_authority(&dir)?,
+            }
             let key = dir.join(AUTHORITY_KEY_FILE);
             print_paths(out, "the CA", &cert, &key)
         }
@@ -92,7 +114,23 @@ pub(super) fn run(command: CertsCommand, out: &mut Out) -> Result<(), Failure> {
             let made = certs::write_operator(&authority)?;
             place(out, "the operator's certificate", (&made.cert, &made.key), &authority, &dir, "operator")
         }
+        CertsCommand::Issuer { authority, request, out: dir } => issuer(out, &authority, &request, &dir),
     }
+}
+
+fn issuer(out: &mut Out, authority: &Path, request: &Path, dir: &Path) -> Result<(), Failure> {
+    let request = Request::parse(&net::pem::text(request)?)
+        .map_err(|error| Failure::Refused(format!("{}: {error}", request.display())))?;
+    let chain = Issuer::root(authority)?.sign_issuer(&request)?.ok_or_else(|| {
+        Failure::Refused(format!(
+            "the CA in {} cannot sign issuers: use one from `carillon setup` or `carillon certs authority --issuers`",
+            authority.display()
+        ))
+    })?;
+    make_dir(dir)?;
+    let cert = dir.join("issuer.pem");
+    certs::write_public(&cert, &chain)?;
+    out.result(&json!({ "cert": cert }), || format!("wrote the issuer's certificate to {}", cert.display()))
 }
 
 fn node(
@@ -148,6 +186,12 @@ fn needs_authority(dir: &Path) -> Result<(), Failure> {
     let key: PathBuf = dir.join(AUTHORITY_KEY_FILE);
     if key.exists() {
         return Ok(());
+    }
+    if dir.join(AUTHORITY_FILE).exists() {
+        return Err(Failure::Refused(format!(
+            "there is no CA key in {}: run this command where {AUTHORITY_KEY_FILE} is kept",
+            dir.display()
+        )));
     }
     Err(Failure::Refused(format!(
         "there is no CA in {}: create one with `carillon certs authority --out {}`",
