@@ -108,6 +108,8 @@ pub struct Limits {
     pub bind_timeout: Duration,
     /// An edge that has heard no control node on another machine for this long sends its terminals elsewhere.
     pub isolation_grace: Duration,
+    /// Whether idle login hooks and key sets are tested.
+    pub probes_logins: bool,
     /// Between turning unready and refusing terminals: load balancers notice meanwhile.
     pub drain_notice: Duration,
     /// Between two rounds of `$SYS` topics; zero: never.
@@ -135,6 +137,7 @@ impl Default for Limits {
             disconnect_on_full_output: false,
             bind_timeout: Duration::from_secs(5),
             isolation_grace: Duration::from_secs(60),
+            probes_logins: true,
             drain_notice: Duration::from_secs(5),
             sys_interval: Duration::from_secs(10),
             anonymous_sys: false,
@@ -210,7 +213,12 @@ pub async fn start(
     let shared = Arc::new(shared);
     let (inboxes, receivers): (Vec<_>, Vec<_>) = (0..shards).map(|_| mpsc::channel(INBOX_MAX)).unzip();
     let (hub_inbox, from_shards) = mpsc::channel(HUB_INBOX_MAX);
-    let questions = logins::LoginWorker::open(&shared.logins, inboxes.clone(), options.limits.bind_timeout)?;
+    let questions = logins::LoginWorker::open(
+        &shared.logins,
+        inboxes.clone(),
+        options.limits.bind_timeout,
+        options.limits.probes_logins,
+    )?;
     let (seats, bridges) = mpsc::channel(SEATS_MAX);
     let mut bridges = Some(bridges);
     let handshakes = Arc::new(HandshakeThreads::start(shards)?);
@@ -248,7 +256,8 @@ pub async fn start(
         ready: ready_tx,
         drained: drained_tx,
     };
-    let hub = hub_runtime.spawn(hub::run::run(Hub::new(hub, clock::now()), from_shards, around));
+    let hub = hub_runtime
+        .spawn(health::task("edge_hub", hub::run::run(Hub::new(hub, clock::now()), from_shards, around)));
     for (kind, address) in &listeners {
         tracing::info!(listener = kind.name(), %address, shards, "the edge is listening for MQTT");
     }
@@ -280,6 +289,17 @@ impl EdgeHandle {
     pub fn occupancy(&self) -> impl Fn() -> (usize, usize) + Send + Sync + use<> {
         let shared = Arc::clone(&self.shared);
         move || (shared.connections(), shared.limits.connections_max)
+    }
+
+    /// Returns a function that replaces the link addresses of the control nodes. A call is dropped if the hub is busy
+    /// with earlier ones, so repeat it periodically.
+    pub fn seed_setter(&self) -> impl Fn(Vec<String>) + Send + Sync + use<> {
+        let orders = self.orders.downgrade();
+        move |seeds| {
+            if let Some(orders) = orders.upgrade() {
+                let _ = orders.try_send(Order::Seeds(seeds));
+            }
+        }
     }
 
     /// Sends terminals away as fast as the other edges take them, and fast enough to be done `within` this time. Returns

@@ -32,6 +32,38 @@ pub(crate) struct Remote {
     pub api: String,
 }
 
+/// The API addresses of the control nodes, as a node without the control role knows them. Clones share the list.
+#[derive(Clone, Debug)]
+pub struct ControlApis(watch::Sender<Target>);
+
+impl ControlApis {
+    /// Replaces the addresses for the following calls.
+    pub fn set(&self, apis: Vec<String>) {
+        let next = Target::Any(apis.into_iter().map(|api| Remote { api }).collect());
+        self.0.send_if_modified(|target| std::mem::replace(target, next) != *target);
+    }
+
+    /// The current addresses, as `host:port`.
+    pub fn get(&self) -> Vec<String> {
+        match &*self.0.borrow() {
+            Target::Any(remotes) => remotes.iter().map(|remote| remote.api.clone()).collect(),
+            _ => Vec::new(),
+        }
+    }
+
+    pub(crate) fn watch(&self) -> watch::Receiver<Target> {
+        self.0.subscribe()
+    }
+}
+
+impl From<Vec<String>> for ControlApis {
+    fn from(apis: Vec<String>) -> Self {
+        let list = Self(watch::Sender::new(Target::Nowhere));
+        list.set(apis);
+        list
+    }
+}
+
 /// Keeps a target up to date with who leads; ends with the group.
 pub(crate) async fn follow(control: ControlHandle, target: watch::Sender<Target>) {
     let mut leadership = control.leadership();

@@ -22,7 +22,7 @@ use tokio::{
 };
 use tonic::{Code, Request, Status, metadata::MetadataMap};
 
-use super::channels::Channels;
+use super::{channels::Channels, target::ControlApis};
 use crate::{
     auth::{Authorizer, Caller, key_id},
     reason::Reason,
@@ -44,7 +44,7 @@ pub(crate) enum Peers {
     /// The other members.
     Of(ControlGroup),
     /// The APIs of control nodes, `host:port`.
-    Listed(Vec<String>),
+    Listed(ControlApis),
 }
 
 /// The result of asking the control nodes about a token.
@@ -129,7 +129,7 @@ impl TokenCheck {
                 return Err(catching_up("signing key"));
             }
             Err(_) if lacked_key && !authorizer.is_control_node(extensions) => {
-                return Err(status::not_initialised());
+                return Err(status::waiting_for_cluster());
             }
             Err(_) => None,
         };
@@ -175,7 +175,7 @@ impl TokenCheck {
                 let others = group.members().into_iter().filter(|member| member.id != group.own().0);
                 (others.map(|member| member.addresses.api).collect(), group.tables().applied().index)
             }
-            Peers::Listed(apis) => (apis.clone(), 0),
+            Peers::Listed(apis) => (apis.get(), 0),
         };
         let mut answers: FuturesUnordered<_> = others.iter().map(|api| self.ask_one(api, headers)).collect();
         let (mut best, mut responded) = (None, 0);

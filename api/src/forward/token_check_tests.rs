@@ -28,7 +28,7 @@ fn lagging(peers: Vec<String>) -> (TokenCheck, HeaderMap, impl FnOnce()) {
     };
     let bearer = format!("Bearer {}", issue_api(&new, &claims).unwrap());
     let headers = HeaderMap::from_iter([(AUTHORIZATION, bearer.parse().unwrap())]);
-    let check = TokenCheck::new(authorizer, Channels::new(None), Peers::Listed(peers));
+    let check = TokenCheck::new(authorizer, Channels::new(None), Peers::Listed(peers.into()));
     (check, headers, move || assert!(keyring.replace(vec![public_key(&new)])))
 }
 
@@ -79,7 +79,7 @@ async fn a_key_that_arrives_during_the_check_admits_its_token() {
 async fn a_node_without_keys_passes_no_token_to_its_handlers() {
     let (_, headers, _) = lagging(Vec::new());
     let authorizer = Authorizer::new(Keyring::new(Vec::new()), Arc::new(SystemClock));
-    let check = TokenCheck::new(authorizer, Channels::new(None), Peers::Listed(Vec::new()));
+    let check = TokenCheck::new(authorizer, Channels::new(None), Peers::Listed(Vec::new().into()));
     let refused = check.confirm(&headers, &Extensions::new()).await.unwrap_err();
-    assert_eq!(refused.message(), status::not_initialised().message());
+    assert_eq!(refused.message(), status::waiting_for_cluster().message());
 }

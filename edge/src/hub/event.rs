@@ -23,6 +23,8 @@ pub(crate) enum Event {
     Dialled(Option<Level>),
     Login(Question),
     Inbox(Forward),
+    /// The link addresses of the control nodes have changed.
+    Seeds(Vec<String>),
     /// Redirect the terminals within so many milliseconds, and then request [`Action::Left`].
     Leave(u64),
     /// Close all connections, wait for the commit of their receipts, and then request [`Action::Exit`].

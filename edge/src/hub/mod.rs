@@ -242,6 +242,7 @@ impl Hub {
             Event::Dialled(level) => self.dialled(level),
             Event::Login(question) => self.linked.logins.ask(&mut self.linked.link, question),
             Event::Inbox(forward) => self.linked.inbox.forward(&mut self.linked.link, forward),
+            Event::Seeds(seeds) => self.linked.link.machine.set_seeds(seeds),
             Event::Leave(within_ms) => self.leaving.stop(cx, within_ms),
             Event::Drain => {
                 cx.shared.set_draining();

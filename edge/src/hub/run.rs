@@ -36,6 +36,8 @@ pub(crate) enum Order {
     Leave(u64, oneshot::Sender<()>),
     /// See [`Event::Drain`].
     Drain(oneshot::Sender<()>),
+    /// See [`Event::Seeds`].
+    Seeds(Vec<String>),
     /// End now.
     Stop,
 }
@@ -129,6 +131,7 @@ impl Driver {
                 self.hub.report_bridges(self.around.bridges.reports(), Vec::new());
                 Some(Event::Drain)
             }
+            Order::Seeds(seeds) => Some(Event::Seeds(seeds)),
             Order::Stop => None,
         }
     }
@@ -156,6 +159,7 @@ impl Driver {
             Action::Send(frame) => self.inputs.send(frame),
             Action::Dial(address) => {
                 let dialler = dialler.clone();
+                // Health: reported as `Kind::Link`.
                 self.dialling = Some(tokio::spawn(async move { dialler.open(&address).await }));
             }
             Action::Hangup => {

@@ -24,6 +24,13 @@ impl EdgeLink {
         }
     }
 
+    /// Replaces the addresses at which the next search looks for the leader. An empty list is ignored.
+    pub fn set_seeds(&mut self, seeds: Vec<String>) {
+        if !seeds.is_empty() {
+            self.options.seeds = seeds;
+        }
+    }
+
     pub(super) fn dial(&mut self, now_ms: EdgeMs) {
         self.state = EdgeState::Dialing;
         self.deadline_ms = now_ms + DIAL_TIMEOUT_MS;
