@@ -35,6 +35,7 @@ impl Config {
         let here = |port| SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), port);
         let mut config = Self::default();
         config.node.id = 1;
+        config.health.backup_age_max = std::time::Duration::ZERO;
         config.node.data_dir = options.data_dir.clone().unwrap_or_else(|| DATA_DIR.into());
         config.mqtt.address = Some(options.mqtt.unwrap_or(here(MQTT_PORT)));
         // A second `carillon dev` on this machine is given another MQTT port, and must not fail on the WebSocket port.
@@ -65,6 +66,7 @@ impl Config {
                 | "api.tls_key"
                 | "tls.ca"
                 | "tls.cert"
+                | "tls.renew"
                 | "tls.key" => {
                     problems.push(Problem(format!(
                         "`carillon dev` runs a single node with its own certificates, and cannot apply {origin}: \

@@ -108,6 +108,11 @@ settings! {
     http.tls_key: "The private key (PEM) of http.tls_cert.";
     http.token_file: "A file of bearer tokens, one of which /metrics then requires, with or without http.tls_cert. Each line is a token of at least 16 characters; these are not API tokens. SIGHUP and tls.watch reload the file; unusable files leave the current tokens and certificate in use. If empty, /metrics needs no token.";
 
+    health.backup_age_max: "The leader warns when the last completed backup is older than this. 0s disables the warning, as in `carillon dev`.";
+    health.token_notice: "The leader warns this long before an API token expires. A token that lives no longer than this is reported in its last quarter, or never if it lives less than a day. 0s disables the warning.";
+    health.lost_edge_retention: "How long the leader warns about an edge that died and has not returned. Shorten it if replaced edges get new ids. 0s disables the warning.";
+    health.probes: "Test idle login hooks, key sets and the trace collector. If false, only their use reveals a failure.";
+
     traces.endpoint: "The URL of an OpenTelemetry collector that accepts OTLP over HTTP, like `http://collector:4318`. /v1/traces is appended unless the URL has a path. After 429, 502, 503 or 504 a post is retried five times, respecting Retry-After. Empty disables tracing.";
     traces.ca: "CAs (PEM) to trust for the collector, in addition to those of the system.";
     traces.sample: "The fraction of pushes without a traceparent that are traced, from 0 to 1. For a push with a traceparent, the caller's sampling decision applies.";
@@ -116,6 +121,8 @@ settings! {
     tls.cert: "The certificate of this node (PEM), which states its id and roles, as `carillon certs node` creates it. Required.";
     tls.key: "The private key (PEM) of tls.cert. Required.";
     tls.watch: "Reload all certificates when their files change, without SIGHUP, as mounted secrets need. The files are checked every 2 seconds.";
+    tls.renew: "Renew this node's certificate automatically, and on an edge follow the addresses of the control nodes. `carillon setup` and `carillon join` turn this on. tls.ca, tls.cert and tls.key must be ca.pem, node.pem and node.key in one directory that the node can write.";
+    tls.lifetime: "With tls.renew: the lifetime of the node certificates that this node issues, from 10s to 730d. A node renews its certificate after a third of its lifetime, or of this time if that is shorter.";
 
     raft.heartbeat: "The interval between the leader's heartbeats.";
     raft.election_timeout_min: "The lower bound of the election timeout. A follower that hears no leader for a random time between the two bounds starts an election.";

@@ -3,6 +3,7 @@
 use std::{net::SocketAddr, path::PathBuf, time::Duration};
 
 use cluster_proto::limits;
+use net::pki::{self, IdentityDir};
 
 use super::{API_PORT, ByteSize, DATA_DIR, HTTP_PORT, LINK_PORT, LogFormat, LogLevel, Roles, everywhere};
 
@@ -124,6 +125,23 @@ impl Default for Http {
     }
 }
 
+/// `[health]`.
+#[derive(Clone, Debug, PartialEq)]
+#[allow(missing_docs)]
+pub struct Health {
+    pub backup_age_max: Duration,
+    pub token_notice: Duration,
+    pub lost_edge_retention: Duration,
+    pub probes: bool,
+}
+
+impl Default for Health {
+    fn default() -> Self {
+        let day = Duration::from_secs(24 * 3_600);
+        Self { backup_age_max: 2 * day, token_notice: 7 * day, lost_edge_retention: day, probes: true }
+    }
+}
+
 /// `[traces]`.
 #[derive(Clone, Debug, PartialEq)]
 #[allow(missing_docs)]
@@ -140,13 +158,28 @@ impl Default for Traces {
 }
 
 /// `[tls]`: the identity of the node. Paths.
-#[derive(Clone, Debug, PartialEq, Default)]
+#[derive(Clone, Debug, PartialEq)]
 #[allow(missing_docs)]
 pub struct Tls {
     pub ca: Option<PathBuf>,
     pub cert: Option<PathBuf>,
     pub key: Option<PathBuf>,
     pub watch: bool,
+    pub renew: bool,
+    pub lifetime: Duration,
+}
+
+impl Default for Tls {
+    fn default() -> Self {
+        Self { ca: None, cert: None, key: None, watch: false, renew: false, lifetime: pki::LIFETIME_DEFAULT }
+    }
+}
+
+impl Tls {
+    /// The directory of the node's certificates, if the node renews them.
+    pub fn identity_dir(&self) -> Option<IdentityDir> {
+        self.cert.as_ref().filter(|_| self.renew)?.parent().map(IdentityDir::new)
+    }
 }
 
 /// `[raft]`.

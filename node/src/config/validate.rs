@@ -34,6 +34,7 @@ pub(super) fn problems(config: &Config, purpose: Purpose) -> Vec<Problem> {
     check.wakes(config);
     check.mqtt(&config.mqtt);
     check.certificates(config);
+    check.renewal(config);
     check.monitoring(config);
     if purpose == Purpose::Run {
         check.node(config);
@@ -86,6 +87,20 @@ impl Check {
         self.that(push.retention >= Duration::from_secs(1), || {
             "`push.retention` must be at least 1s".to_owned()
         });
+    }
+
+    fn renewal(&mut self, config: &Config) {
+        let tls = &config.tls;
+        self.that((Duration::from_secs(10)..=net::certs::VALIDITY_DEFAULT).contains(&tls.lifetime), || {
+            "`tls.lifetime` must be 10s to 730d".to_owned()
+        });
+        if let Some(own) = tls.identity_dir().map(|dir| dir.node()) {
+            self.that(tls.ca == Some(own.ca) && tls.cert == Some(own.cert) && tls.key == Some(own.key), || {
+                "`tls.renew` needs `tls.ca`, `tls.cert` and `tls.key` to be ca.pem, node.pem and node.key in one \
+                 directory: move the files, or turn `tls.renew` off"
+                    .to_owned()
+            });
+        }
     }
 
     fn wakes(&mut self, config: &Config) {

@@ -1,4 +1,4 @@
-//! Reloads certificates on SIGHUP and, with `tls.watch`, when their files change.
+//! Reloads certificates on SIGHUP, after an automatic renewal and, with `tls.watch`, when their files change.
 
 use std::{
     os::unix::fs::MetadataExt as _,
@@ -27,14 +27,18 @@ pub(super) async fn follow(
     mut hangup: Signal,
     mut files: Files,
 ) {
+    let check = |slot: &Arc<dyn Reload>| health::Check::new(health::Kind::CertificateReload, slot.listener());
+    let checks: Vec<_> = slots.iter().map(check).collect();
     loop {
         tokio::select! {
             Some(()) = hangup.recv() => {}
             () = files.changed() => {}
         }
         certificates::open_keys(&config).iter().for_each(|warning| tracing::warn!("{warning}"));
-        for slot in &slots {
-            match reload(&config, slot.as_ref()) {
+        for (slot, check) in slots.iter().zip(&checks) {
+            let reloaded = reload(&config, slot.as_ref());
+            check.record(&reloaded);
+            match reloaded {
                 Ok(()) => tracing::info!(listener = slot.listener(), "certificates read again"),
                 Err(error) => {
                     tracing::error!(
@@ -74,7 +78,9 @@ impl Files {
         ];
         let single = own.into_iter().chain([&mqtt.tls_cert, &mqtt.tls_key, &mqtt.tls_client_ca]).flatten();
         let by_name = mqtt.tls_certs_by_name.iter().flat_map(|pair| [&pair.cert, &pair.key]);
-        Self(single.chain(by_name).filter(|_| tls.watch).map(|path| (path.clone(), stamp(path))).collect())
+        let renewed = tls.cert.iter().filter(|_| tls.renew);
+        let watched = single.chain(by_name).filter(|_| tls.watch).chain(renewed);
+        Self(watched.map(|path| (path.clone(), stamp(path))).collect())
     }
 
     async fn changed(&mut self) {

@@ -1,0 +1,133 @@
+//! With `tls.renew`, renews the node's certificate: with its own issuer, or else at a control node that has one. Neither
+//! needs a leader or a valid certificate. The module `renewal` notices the new file and reloads the listeners.
+
+use std::time::{Duration, SystemTime};
+
+use anyhow::anyhow;
+use api::ControlApis;
+use cluster_proto::admin::RenewCertificateRequest;
+use control::ControlHandle;
+use health::{Check, Kind};
+use net::pki::{IdentityDir, Issuer};
+use raft_store::ControlGroup;
+use tokio::{
+    task::{JoinHandle, block_in_place},
+    time::sleep,
+};
+
+use super::{Base, control_nodes};
+use crate::config::Config;
+
+/// The shortest and the longest pause between two looks at the certificate.
+const PAUSE: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(10));
+
+struct Renewer {
+    dir: IdentityDir,
+    lifetime: Duration,
+    /// On a control node: its group, and the health of its issuer.
+    control: Option<(ControlGroup, Check)>,
+    learned: ControlApis,
+    configured: Vec<String>,
+}
+
+/// Lets a control node that was off for long start with a valid certificate.
+pub(super) fn before_start(config: &Config) {
+    if let Some(dir) = config.tls.identity_dir()
+        && let Ok(Some(issuer)) = dir.issuer()
+    {
+        // The task repeats a failed attempt, and reports the error.
+        let _ = dir.renew_with(&issuer, config.tls.lifetime);
+    }
+}
+
+pub(super) fn start(base: &Base, control: Option<&ControlHandle>) -> Option<JoinHandle<()>> {
+    let renewer = Renewer {
+        dir: base.config.tls.identity_dir()?,
+        lifetime: base.config.tls.lifetime,
+        control: control.map(|control| (control.group().clone(), Check::new(Kind::Issuer, ""))),
+        learned: base.control_apis.clone(),
+        configured: base.config.cluster.control_api.clone(),
+    };
+    Some(tokio::spawn(health::task("certificate_renewal", renewer.run())))
+}
+
+impl Renewer {
+    async fn run(self) {
+        let check = Check::new(Kind::Renewal, "");
+        loop {
+            let renewed = self.renew_if_due().await;
+            match &renewed {
+                Ok(true) => tracing::info!("renewed the node certificate"),
+                Err(error) if !check.is_failing() => {
+                    tracing::warn!("cannot renew the node certificate: {error}")
+                }
+                _ => {}
+            }
+            check.record(&renewed);
+            sleep(self.pause()).await;
+        }
+    }
+
+    async fn renew_if_due(&self) -> anyhow::Result<bool> {
+        if let Some(issuer) = self.issuer() {
+            return Ok(block_in_place(|| self.dir.renew_with(&issuer, self.lifetime))?);
+        }
+        if !self.dir.holder()?.is_due(SystemTime::now(), self.lifetime) {
+            return Ok(false);
+        }
+        let mut failures = vec!["no control node has issued a certificate".to_owned()];
+        for api in self.control_apis() {
+            match self.renew_at(&api).await {
+                Ok(()) => return Ok(true),
+                Err(error) => failures.push(format!("{api}: {error}")),
+            }
+        }
+        Err(anyhow!(failures.join("; ")))
+    }
+
+    /// Reads the issuer each time, so that a new `issuer.pem` needs no restart.
+    fn issuer(&self) -> Option<Issuer> {
+        let (_, check) = self.control.as_ref()?;
+        let issuer = self.dir.issuer();
+        match &issuer {
+            Ok(Some(_)) => check.ok(),
+            Ok(None) => check.warning(format!("there is no issuer.pem in {}", self.dir.path().display())),
+            Err(error) => check.warning(error),
+        }
+        issuer.ok().flatten()
+    }
+
+    fn control_apis(&self) -> Vec<String> {
+        let mut apis = match &self.control {
+            Some((group, _)) => {
+                let others = group.members().into_iter().filter(|member| member.id != group.own().0);
+                others.map(|member| member.addresses.api).collect()
+            }
+            None => self.learned.get(),
+        };
+        for api in &self.configured {
+            if !apis.contains(api) {
+                apis.push(api.clone());
+            }
+        }
+        apis
+    }
+
+    async fn renew_at(&self, api: &str) -> anyhow::Result<()> {
+        let request = RenewCertificateRequest {
+            certificate: net::pem::text(&self.dir.node().cert)?,
+            node_request: self.dir.node_request()?,
+        };
+        // An expired client certificate would fail the handshake. The signed request authenticates the node.
+        let mut client = control_nodes::dial(&self.dir, api, None).await?;
+        let issued = control_nodes::response(client.renew_certificate(request)).await?;
+        Ok(block_in_place(|| self.dir.replace(&issued.node))?)
+    }
+
+    /// The issuing node decides the lifetime, which may be shorter than this node's setting.
+    fn pause(&self) -> Duration {
+        let actual =
+            self.dir.holder().ok().and_then(|holder| holder.until.duration_since(holder.issued).ok());
+        (actual.unwrap_or(self.lifetime).min(self.lifetime) / 20).clamp(PAUSE.0, PAUSE.1)
+    }
+}
