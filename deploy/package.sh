@@ -16,8 +16,9 @@ put() { install -D -m 644 /dev/stdin "$tree/$1"; }
 "$carillon" manual --out "$tree/share/man/man1"
 find README.md CHANGELOG.md LICENSE docs deploy/grafana deploy/prometheus -type f | while read -r page; do put "share/doc/carillon/$page" <"$page"; done
 deploy/notices.py | put share/doc/carillon/THIRD-PARTY-NOTICES
-sed -E -e 's|^#data_dir = .*|data_dir = "/var/lib/carillon"|' -e 's|^#?ca = .*|ca = "/etc/carillon/ca.pem"|' \
-  -e 's|^#?cert = .*|cert = "/etc/carillon/node.pem"|' -e 's|^#?key = .*|key = "/etc/carillon/node.key"|' \
+sed -E -e 's|^#data_dir = .*|data_dir = "/var/lib/carillon"|' \
+  -e '/^\[tls]/,/^\[/ {' -e 's|^#?ca = .*|ca = "/etc/carillon/ca.pem"|' \
+  -e 's|^#?cert = .*|cert = "/etc/carillon/node.pem"|' -e 's|^#?key = .*|key = "/etc/carillon/node.key"|' -e '}' \
   docs/carillon.example.toml | put carillon.toml
 put carillon.service <deploy/debian/carillon.service
 
