@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# The package is reproducible, and every command of docs/operate/deploy.md works as printed: against clean Debian machines
-# that boot systemd and get nothing but the package. Then the unit's promises are tried. CARILLON names the program.
+# The package is reproducible, and every command of docs/operate/deploy.md and deploy-manually.md works as printed, on clean
+# Debian machines that boot systemd and get nothing but the package. The first page's cluster then loses each disk in turn,
+# and the second page's tests the unit. CARILLON names the program.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . deploy/common.sh
@@ -18,6 +19,44 @@ end() {
 on_first() { ssh 10.0.0.1 "$@"; }
 unit() { on_first systemctl show --value -p "$1" carillon; }
 
+# Runs a page in this shell, in a directory of its own, without the caller's variables and contexts.
+follow() {
+  mkdir "$work/$1"
+  scripts/as-printed.sh "docs/operate/$1.md" >"$work/$1/page.sh"
+  unset "${!CARILLON_@}"
+  export PATH=$work/archive/bin:$PATH CARILLON_CONTEXTS=$work/$1/contexts.toml
+  cd "$work/$1"
+  ln -s ../dist dist
+  # shellcheck disable=SC1091
+  . ./page.sh
+}
+
+# Records when a push was last received.
+mosquitto_sub() { command mosquitto_sub "$@" && date +%s >"$work/received"; }
+
+# The command line with the context that deploy.md has saved.
+as_operator() { env -i CARILLON_CONTEXTS="$work/deploy/contexts.toml" "$work/archive/bin/carillon" "$@"; }
+has_three_voters() { as_operator cluster status --json | jq -e '[.nodes[] | select(.member == "voter")] | length == 3'; }
+
+# replace_machine N SURVIVOR: pushes from before and after the loss of machine N reach a terminal at its replacement.
+replace_machine() {
+  local host=10.0.0.$1 survivor=10.0.0.$2 terminal=loss-$1 id token received
+  id=$(as_operator cluster status --json | jq ".nodes[] | select(.api == \"$host:7400\").id")
+  as_operator terminal register "$terminal"
+  as_operator push --to "terminal:$terminal" --topic news --payload before
+  destroy "$1"
+  eventually as_operator push --to "terminal:$terminal" --topic news --payload after
+  ssh "$survivor" carillon cluster remove "$id"
+  token=$(ssh "$survivor" carillon join-token create --json | jq -r .token)
+  boot "$1"
+  scp "$work"/dist/*.deb "$host:"
+  ssh "$host" "dpkg -i carillon_*.deb && carillon join $survivor $token --host $host"
+  eventually has_three_voters
+  token=$(as_operator terminal credential "$terminal" --json | jq -r .token)
+  received=$(mosquitto_sub -h "$host" -p 8883 --cafile "$work/deploy/ca.pem" -i "$terminal" -u default -P "$token" -q 1 -t news -C 2 -W 30)
+  [ "$received" = $'before\nafter' ] || fail "after the loss of machine $1, the terminal received: $received"
+}
+
 DPKG_DEB_COMPRESSOR_TYPE=none make_twice deploy/package.sh
 trap 'end $?' EXIT
 for n in 1 2 3 4; do boot $n; done
@@ -28,9 +67,22 @@ tar -xf "$work"/dist/*.tar.gz -C "$work/archive" --strip-components 1
 check_notices "$work/archive"
 dpkg-deb --extract "$work"/dist/*.deb "$work/package"
 check_notices "$work/package/usr"
-scripts/as-printed.sh "${PAGE:-docs/operate/deploy.md}" >"$work/manual.sh"
-# shellcheck disable=SC1091
-(unset "${!CARILLON_@}"; PATH=$work/archive/bin:$PATH; cd "$work"; . ./manual.sh)
+[ "$(grep -c '^ca = ' "$work/package/etc/carillon/carillon.toml")" = 1 ] || fail "the packaged configuration must set no CA but tls.ca"
+
+(follow deploy)
+took=$(($(cat "$work/received") - $(on_first stat -c %Y /etc/carillon/ca/ca.pem)))
+[ "$took" -lt 60 ] || fail "the first push was received only $took s after setup created the CA"
+echo "operations: the first push was received over TLS $took s after setup created the CA"
+on_first test ! -e /etc/carillon/ca/ca.key || fail "the CA's key is still on the first machine"
+eventually has_three_voters
+for n in 1 2 3; do
+  replace_machine $n $((n % 3 + 1)) >/dev/null
+  echo "operations: the cluster survived the loss of machine $n"
+done
+
+for n in 1 2 3 4; do destroy $n; done
+for n in 1 2 3 4; do boot $n; done
+(follow deploy-manually)
 
 for n in 1 2 3; do
   ssh "10.0.0.$n" systemctl stop carillon

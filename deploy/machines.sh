@@ -21,10 +21,12 @@ boot() {
   local host=10.0.0.$1 group=/sys/fs/cgroup/${work##*/}/$1
   mkdir -p "$work/$host" "$group"
   tar -xf "$(clean_root)" -C "$work/$host"
-  ip netns add "node$1"
-  ip link add "node$1" master switch up type veth peer eth0 netns "node$1"
-  ip -n "node$1" address add "$host/24" dev eth0
-  for device in lo eth0; do ip -n "node$1" link set $device up; done
+  if [ ! -e "/run/netns/node$1" ]; then
+    ip netns add "node$1"
+    ip link add "node$1" master switch up type veth peer eth0 netns "node$1"
+    ip -n "node$1" address add "$host/24" dev eth0
+    for device in lo eth0; do ip -n "node$1" link set $device up; done
+  fi
   (
     echo 0 >"$group/cgroup.procs"
     exec systemd-nspawn --quiet --boot --directory "$work/$host" --machine "node$1" --register=no --keep-unit \
@@ -38,8 +40,15 @@ boot() {
   done
 }
 
+# destroy N: cuts the machine's power, and erases its disk.
+destroy() {
+  switch_off "$1"
+  rm -rf --one-file-system "$work/10.0.0.$1"
+}
+
+# switch_off [N]: one machine, or all.
 switch_off() {
-  local group=/sys/fs/cgroup/${work##*/}
+  local group=/sys/fs/cgroup/${work##*/}${1:+/$1}
   echo 1 >"$group/cgroup.kill"
   until grep -q 'populated 0' "$group/cgroup.events"; do sleep 0.1; done
   find "$group" -type d -delete
@@ -48,7 +57,7 @@ switch_off() {
 init_of() { pgrep --exact systemd --parent "$(cat "$work/${1#root@}.pid")"; }
 
 # In the place of ssh and scp, which are not what is tried.
-ssh() { nsenter --all --root --wd --target "$(init_of "$1")" env -i PATH=/usr/sbin:/usr/bin sh -c "cd /root; ${*:2}"; }
+ssh() { nsenter --all --root --wd --target "$(init_of "$1")" env -i HOME=/root PATH=/usr/sbin:/usr/bin sh -c "cd /root; ${*:2}"; }
 scp() {
   local to=${*: -1} path
   path=${to#*:}
