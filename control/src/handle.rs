@@ -122,6 +122,11 @@ impl ControlHandle {
         answer.await.unwrap_or(Err(ProposeError::Unknown))
     }
 
+    /// Returns the edges that have QoS 0 subscribers of a topic which are not in the tables.
+    pub async fn unlisted_subscribers(&self, app: AppId, topic: String) -> Vec<NodeId> {
+        self.ask(|reply| Question::UnlistedSubscribers(app, topic, reply)).await.unwrap_or_default()
+    }
+
     /// The bridges that have an edge, with what that has told of them.
     pub async fn bridges(&self) -> Vec<crate::BridgePlace> {
         self.ask(Question::Bridges).await.unwrap_or_default()

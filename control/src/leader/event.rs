@@ -166,6 +166,8 @@ pub enum Question {
     Edges(oneshot::Sender<Vec<EdgeInfo>>),
     /// Which edge is to run which bridge, and what has it told of it?
     Bridges(oneshot::Sender<Vec<BridgePlace>>),
+    /// Which edges have subscribers of this topic that are not in the tables?
+    UnlistedSubscribers(AppId, String, oneshot::Sender<Vec<NodeId>>),
     /// How far are the drains and the rebalance?
     Moves(oneshot::Sender<Moves>),
 }

@@ -75,6 +75,9 @@ impl Leader {
             Question::Edges(reply) => {
                 let _ = reply.send(roster.edge_infos());
             }
+            Question::UnlistedSubscribers(app, topic, reply) => {
+                let _ = reply.send(self.relay.showing(app, &topic).collect());
+            }
             Question::Bridges(reply) => {
                 let _ = reply.send(self.bridges.states());
             }

@@ -9,7 +9,7 @@ mod campaigns;
 mod condition;
 mod funnel;
 mod list;
-mod preview;
+pub(super) mod preview;
 mod timeline;
 
 use cluster_proto::{

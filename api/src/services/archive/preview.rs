@@ -14,7 +14,7 @@ struct Notification {
 }
 
 /// Returns the function that makes previews, if the caller may read payloads.
-pub(super) fn for_caller(caller: &Caller) -> Option<fn(&Message) -> String> {
+pub(in crate::services) fn for_caller(caller: &Caller) -> Option<fn(&Message) -> String> {
     caller.may(Scope::Push).ok()?;
     Some(|message| preview(message.properties.content_type.as_deref(), &message.payload))
 }

@@ -107,7 +107,7 @@ impl Services {
 }
 
 /// The listeners of these edges. Edges behind one load balancer share theirs.
-fn urls(edges: &[EdgeInfo]) -> Vec<String> {
+pub(super) fn urls(edges: &[EdgeInfo]) -> Vec<String> {
     let mut seen = HashSet::new();
     let all = edges.iter().flat_map(|edge| &edge.listeners);
     all.filter(|listener| seen.insert(*listener)).map(|(kind, address)| kind.url(address)).collect()

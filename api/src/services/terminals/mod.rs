@@ -162,6 +162,16 @@ impl Terminals for Services {
         Ok(Response::new(answer))
     }
 
+    async fn list_listeners(
+        &self,
+        request: Request<admin::ListListenersRequest>,
+    ) -> Result<Response<admin::ListenersResponse>, Status> {
+        self.authorizer.allow(&request)?;
+        let mut edges = self.edges().await;
+        edges.retain(|edge| edge.takes_terminals);
+        Ok(Response::new(admin::ListenersResponse { listeners: credentials::urls(&edges) }))
+    }
+
     async fn kick(
         &self,
         request: Request<admin::GetTerminalRequest>,

@@ -40,6 +40,8 @@ pub(super) fn csv_layout(mut typed: &ArgMatches) -> Result<Option<Layout>, &'sta
             "rows",
             "name audience pending delivered sent expired cancelled collapsed dropped displayed opened open_rate",
         ),
+        ["retained"] => ("", "topic qos size expires_at_ms text=preview payload_base64=payload"),
+        ["subscribers"] => ("", "filter terminal qos registered"),
         ["users"] => ("", "user=alias devices"),
         ["explain"] if !typed.contains_id("terminal") => {
             ("tags", "key value audience lacking stands_out states")
@@ -64,6 +66,7 @@ pub(super) fn csv_layout(mut typed: &ArgMatches) -> Result<Option<Layout>, &'sta
             "tokens",
             "id name app scopes key issued_s=issued expires_s=expires last_used_s=last_used revoked issued_by",
         ),
+        ["join-token", "list"] => ("tokens", "id role used uses expires_s=expires"),
         ["key", "list"] => ("keys", "id state signs_from_ms signs_until_ms expires_at_ms"),
         ["login", "list"] => ("logins", "name app method listeners client_id_prefix terminal register"),
         ["login", "passwd", "list"] => ("", "name hash is_superuser rules"),

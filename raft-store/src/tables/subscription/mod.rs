@@ -4,6 +4,7 @@
 //! of the [`shares`], and the share is entered in the index instead.
 
 pub(super) mod filters;
+pub(super) mod pages;
 mod shares;
 
 use cluster_proto::{AppId, Qos, TerminalNo, link::Subscription, rows::SubscriptionRow};

@@ -24,6 +24,17 @@ pub(crate) fn filter_blocks(app: AppId, filter: &str) -> Key {
     Builder::new(tag::FILTER).u32(app.0).text(filter).done()
 }
 
+/// The prefix of all filters of an app, sorted by length and then by bytes.
+pub(crate) fn filters_of(app: AppId) -> Key {
+    Builder::new(tag::FILTER).u32(app.0).done()
+}
+
+/// Returns the filter in a [`filter`] key.
+pub(crate) fn filter_in(key: &[u8]) -> Option<&str> {
+    let (filter, _block) = key.get(9..)?.split_last_chunk::<2>()?;
+    std::str::from_utf8(filter).ok()
+}
+
 /// (app, wildcard filter) → its number of subscribers. Apply also keeps all these filters in memory.
 pub(crate) fn wildcard(app: AppId, filter: &str) -> Key {
     Builder::new(tag::WILDCARD).u32(app.0).tail(filter)
