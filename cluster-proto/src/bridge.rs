@@ -21,7 +21,7 @@ pub const TERMINAL_PREFIX: &str = "bridge-";
 /// first report of the edge that took over.
 const RUNS_KEPT: usize = 4;
 
-/// The configuration of a bridge. It never changes after the bridge is added.
+/// The configuration of a bridge. Only `remote` can change after the bridge is added.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Bridge {
     /// The name that operators use.

@@ -1,4 +1,4 @@
-//! The `Bridges` service: validates, adds, lists and removes bridges to other brokers.
+//! The `Bridges` service: validates, adds, lists, changes and removes bridges to other brokers.
 
 use cluster_proto::{
     AppId, Level, TerminalId,
@@ -16,7 +16,7 @@ use fabric_core::subscriptions::{
     filter::{is_own_topic, is_sys_topic, overlaps, validate_filter},
 };
 use http::Uri;
-use raft_store::CommandBody;
+use raft_store::{CommandBody, Refusal};
 use tonic::{Request, Response, Status};
 
 use super::{
@@ -33,15 +33,7 @@ impl Bridges for Services {
     async fn add(&self, request: Request<admin::Bridge>) -> Result<Response<admin::BridgesResponse>, Status> {
         let caller = self.allow_upgraded(&request).await?;
         let asked = request.into_inner();
-        let len = prost::Message::encoded_len(&asked);
-        if len > BRIDGE_LEN_MAX {
-            return Err(too_much(
-                "trust",
-                len,
-                BRIDGE_LEN_MAX,
-                "bytes together with the bridge's other fields",
-            ));
-        }
+        check_len(&asked)?;
         validate::name("name", "the name of a bridge", &asked.name)?;
         let (app, app_name) = self.app_for(&caller, &asked.app).await?;
         if asked.inward.is_empty() && asked.outward.is_empty() {
@@ -77,6 +69,24 @@ impl Bridges for Services {
         );
         let body = CommandBody::Bridge(BridgeChange::Add(Box::new(bridge), protocol));
         self.commit_as(caller.act("bridge.add", app_name, what), body).await?;
+        self.all_bridges().await.map_err(status::done_but)
+    }
+
+    async fn update(
+        &self,
+        request: Request<admin::UpdateBridgeRequest>,
+    ) -> Result<Response<admin::BridgesResponse>, Status> {
+        let caller = self.allow_upgraded(&request).await?;
+        if self.tables.level() < Level::V0_3 {
+            return Err(status::upgrade_unfinished(Level::V0_3, ""));
+        }
+        let name = request.get_ref().name.clone();
+        validate::name("name", "the name of a bridge", &name)?;
+        let old = self.tables.bridges().unwrap_or_default().into_iter().find(|bridge| bridge.name == name);
+        let old = old.ok_or_else(|| status::refusal(&Refusal::UnknownBridge(name.clone())))?;
+        let remote = updated_remote(old, request.into_inner())?;
+        let act = caller.act("bridge.update", "", format!("{name} to {}", url(&remote)));
+        self.commit_as(act, CommandBody::Bridge(BridgeChange::SetRemote(name, Box::new(remote)))).await?;
         self.all_bridges().await.map_err(status::done_but)
     }
 
@@ -227,6 +237,40 @@ fn url(Remote { host, port, tls, .. }: &Remote) -> String {
     } else {
         format!("{scheme}://{host}:{port}")
     }
+}
+
+fn check_len(asked: &admin::Bridge) -> Result<(), Status> {
+    let len = prost::Message::encoded_len(asked);
+    if len > BRIDGE_LEN_MAX {
+        return Err(too_much("trust", len, BRIDGE_LEN_MAX, "bytes together with the bridge's other fields"));
+    }
+    Ok(())
+}
+
+/// Applies a change to a bridge's settings. The stored password never goes to another address, which would reveal it.
+fn updated_remote(old: Bridge, change: admin::UpdateBridgeRequest) -> Result<Remote, Status> {
+    let text = |secret: &Secret| String::from_utf8_lossy(&secret.0).into_owned();
+    let password = text(&old.remote.password);
+    let identity = old.remote.tls.as_ref().map(|tls| text(&tls.identity));
+    let old = to_proto(old, String::new());
+    let is_moved = change.url.as_ref().is_some_and(|url| address(url) != address(&old.url));
+    let reveals_password = is_moved && change.password.is_none() && !password.is_empty();
+    let asked = admin::Bridge {
+        url: change.url.unwrap_or(old.url),
+        user: change.user.unwrap_or(old.user),
+        password: change.password.unwrap_or(password),
+        trust: change.trust.unwrap_or(old.trust),
+        identity: change.identity.or(identity).unwrap_or_default(),
+        allow_clear: change.allow_clear || !is_moved,
+        ..old
+    };
+    check_len(&asked)?;
+    let remote = remote(&asked)?;
+    if reveals_password {
+        let why = "the stored password is not sent to another address: give the password again";
+        return Err(wrong(Reason::FieldMissing, "password", why));
+    }
+    Ok(remote)
 }
 
 fn remote(asked: &admin::Bridge) -> Result<Remote, Status> {

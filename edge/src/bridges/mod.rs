@@ -14,7 +14,11 @@ mod run;
 mod v311;
 mod wire;
 
-use std::{collections::{HashMap, HashSet}, sync::Arc, thread};
+use std::{
+    collections::{HashMap, HashSet},
+    sync::Arc,
+    thread,
+};
 
 use cluster_proto::{
     TerminalId,
@@ -82,7 +86,9 @@ impl Bridges {
                 let _ = stop.send(Removed);
             }
         }
-        self.with_gauge.extract_if(|name| all.iter().all(|(it, _)| it.name != *name)).for_each(run::remove_gauge);
+        self.with_gauge
+            .extract_if(|name| all.iter().all(|(it, _)| it.name != *name))
+            .for_each(run::remove_gauge);
         for ((bridge, at), setup) in all.into_iter().zip(setups) {
             let running = self.running.get(&bridge.terminal).map(|(_, remote, _)| remote);
             if at == here && running != Some(&bridge.remote) {

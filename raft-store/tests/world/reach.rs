@@ -73,7 +73,7 @@ pub fn change(turn: u64, at_ms: u64) -> CommandBody {
     }
 }
 
-/// Adds a bridge of MQTT 3.1.1, reports twice on it, and removes it.
+/// Adds a bridge of MQTT 3.1.1, reports on it, sometimes changes its address, and removes it.
 pub fn bridge_of_level_8(turn: u64) -> CommandBody {
     let (name, terminal) =
         ("older".to_owned(), TerminalId::new(format!("bridge-older-{}", turn / 4)).unwrap());
@@ -82,6 +82,9 @@ pub fn bridge_of_level_8(turn: u64) -> CommandBody {
             let usual = bridge(0);
             let remote = Remote { port: 1884, ..usual.remote.clone() };
             BridgeChange::Add(Box::new(Bridge { name, terminal, remote, ..usual }), Protocol::V311)
+        }
+        2 if turn % 8 == 2 => {
+            BridgeChange::SetRemote(name, Box::new(Remote { port: 1885, ..bridge(0).remote }))
         }
         3 => BridgeChange::Remove(name),
         total => {

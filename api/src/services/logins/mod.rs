@@ -5,6 +5,7 @@
 
 pub(crate) mod listeners;
 mod options;
+mod secrets;
 mod steps;
 mod trial;
 mod users;

@@ -11,10 +11,10 @@ use cluster_proto::{
         Secret, StepOptions, USER_NAME,
     },
 };
-use raft_store::CommandBody;
+use raft_store::{CommandBody, Refusal};
 use tonic::Status;
 
-use super::options;
+use super::{options, secrets};
 use crate::{
     auth::Caller,
     reason::Reason,
@@ -40,8 +40,13 @@ impl Services {
         caller: &Caller,
         request: admin::AddLoginRequest,
     ) -> Result<(), Status> {
-        let asked =
+        let mut asked =
             request.login.ok_or_else(|| invalid(Reason::FieldMissing, "login", "login is missing"))?;
+        if request.keep_secrets {
+            let old = self.tables.logins().steps.into_iter().find(|old| old.name == asked.name);
+            let old = old.ok_or_else(|| status::refusal(&Refusal::UnknownLogin(asked.name.clone())))?;
+            secrets::keep(old.method, asked.method.as_mut())?;
+        }
         let (app, app_name) = match (asked.app.as_str(), asked.app_claim.as_str()) {
             (name, "") => {
                 (LoginApp::Fixed(self.app(validate::app_name(name)).await?), validate::app_name(name))

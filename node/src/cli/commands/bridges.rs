@@ -1,4 +1,4 @@
-//! `carillon bridge`: adds, lists and removes the MQTT bridges between an app and other brokers.
+//! `carillon bridge`: adds, lists, changes and removes the MQTT bridges between an app and other brokers.
 
 use std::path::PathBuf;
 
@@ -18,6 +18,8 @@ use crate::cli::{
 pub(super) enum BridgeCommand {
     /// Add a bridge between the app and another broker; one edge runs it, and another takes over if that edge fails
     Add(Box<AddArgs>),
+    /// Change how a bridge connects to the other broker; its waiting messages are kept
+    Update(Box<UpdateArgs>),
     /// List the bridges and their state
     List,
     /// Remove a bridge, and discard the messages that it has not forwarded yet
@@ -67,6 +69,30 @@ pub(super) struct AddArgs {
     protocol: Option<String>,
 }
 
+#[derive(Debug, Args)]
+pub(super) struct UpdateArgs {
+    /// The name of the bridge
+    name: String,
+    /// The other broker's new address; a bridge that has a password also needs --password-file
+    #[arg(long, value_name = "URL", required_unless_present_any = ["user", "password_file", "trust", "identity"])]
+    url: Option<String>,
+    /// The user name at the other broker
+    #[arg(long, value_name = "NAME")]
+    user: Option<String>,
+    /// A file with the password at the other broker, on one line
+    #[arg(long, value_name = "FILE")]
+    password_file: Option<PathBuf>,
+    /// Trust only these CAs, or the broker's own certificate (PEM)
+    #[arg(long, value_name = "FILE")]
+    trust: Option<PathBuf>,
+    /// An X.509 version 3 client certificate and its unencrypted key, in one file (PEM)
+    #[arg(long, value_name = "FILE")]
+    identity: Option<PathBuf>,
+    /// Allow a URL without TLS even if the broker is on another machine
+    #[arg(long)]
+    allow_clear: bool,
+}
+
 pub(super) async fn run(command: BridgeCommand, client: &mut Client, out: &mut Out) -> Result<(), Failure> {
     let answer = match command {
         BridgeCommand::Add(args) => {
@@ -82,6 +108,7 @@ pub(super) async fn run(command: BridgeCommand, client: &mut Client, out: &mut O
             }
             answer
         }
+        BridgeCommand::Update(args) => client.call(args.read()?, rpc!(bridges.update)).await?,
         BridgeCommand::List => client.call(admin::ListBridgesRequest {}, rpc!(bridges.list)).await?,
         BridgeCommand::Remove { name } => {
             client.call(admin::RemoveBridgeRequest { name }, rpc!(bridges.remove)).await?
@@ -126,6 +153,25 @@ impl AddArgs {
                 .unwrap_or_default(),
             allow_clear: self.allow_clear,
             protocol: self.protocol.filter(|name| name != Protocol::V5.name()).unwrap_or_default(),
+        })
+    }
+}
+
+impl UpdateArgs {
+    fn read(self) -> Result<admin::UpdateBridgeRequest, Failure> {
+        Ok(admin::UpdateBridgeRequest {
+            name: self.name,
+            url: self.url,
+            user: self.user,
+            password: self.password_file.as_deref().map(read_line).transpose()?,
+            trust: self.trust.as_deref().map(files::read_pem).transpose()?,
+            identity: self
+                .identity
+                .as_deref()
+                .map(net::pem::text)
+                .transpose()
+                .map_err(std::io::Error::other)?,
+            allow_clear: self.allow_clear,
         })
     }
 }

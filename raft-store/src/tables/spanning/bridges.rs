@@ -3,7 +3,9 @@
 
 use cluster_proto::{
     AppId, Level, Qos, TerminalId,
-    bridge::{BRIDGES_MAX, Bridge, BridgeRecord, Bridges, Protocol, SESSION_EXPIRY_S, TERMINAL_PREFIX},
+    bridge::{
+        BRIDGES_MAX, Bridge, BridgeRecord, Bridges, Protocol, Remote, SESSION_EXPIRY_S, TERMINAL_PREFIX,
+    },
     command::ImportedSession,
     link::{Subscription, SubscriptionOptions},
 };
@@ -70,6 +72,20 @@ fn is_rival(one: &Bridge, other: &Bridge) -> bool {
     let has_common = filters(one).iter().any(|ours| theirs.iter().any(|theirs| overlaps(ours, theirs)));
     (&one.remote.host, one.remote.port) == (&other.remote.host, other.remote.port)
         && (one.remote.client_id == other.remote.client_id || (one.app == other.app && has_common))
+}
+
+pub(crate) fn set_remote(txn: &mut Txn<'_>, name: String, remote: Remote) -> Result<Applied, StoreError> {
+    let Bridges(mut all) = txn.read(&keys::bridges())?.unwrap_or_default();
+    let Some(at) = all.iter().position(|bridge| bridge.name == name) else {
+        return Ok(Applied::Refused(Refusal::UnknownBridge(name)));
+    };
+    let bridge = Bridge { remote, ..all.remove(at) };
+    if let Some(other) = all.iter().find(|other| is_rival(other, &bridge)) {
+        return Ok(Applied::Refused(Refusal::BridgesOverlap(other.name.clone())));
+    }
+    all.insert(at, bridge);
+    txn.put(keys::bridges(), &Bridges(all));
+    Ok(Applied::Done)
 }
 
 pub(crate) fn remove(txn: &mut Txn<'_>, name: String) -> Result<Applied, StoreError> {

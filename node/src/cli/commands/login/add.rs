@@ -200,6 +200,7 @@ impl AddCommand {
             login: Some(login),
             before: step.before.unwrap_or_default(),
             replace: step.replace,
+            keep_secrets: false,
         })
     }
 }
