@@ -13,7 +13,10 @@ use std::{
 };
 
 use anyhow::{Result, bail};
-use cluster_proto::link::{EdgeControl, Fetch, Hello, LeaderControl, Payload};
+use cluster_proto::{
+    join::Enrolment,
+    link::{EdgeControl, Fetch, Hello, LeaderControl, Payload},
+};
 use net::{
     Identity,
     link::{Duties, Duty, Sink, Source, carry},
@@ -31,7 +34,7 @@ use crate::{
 
 /// A refused or redirected edge has this long to take note.
 const FAREWELL: Duration = Duration::from_secs(2);
-const CHECK_DISPLACED_EVERY: Duration = Duration::from_secs(1);
+const CHECK_WELCOME_EVERY: Duration = Duration::from_secs(1);
 
 /// The link of one edge.
 struct Link {
@@ -103,7 +106,7 @@ impl Link {
         tokio::select! {
             biased;
             ended = tell_control => ended,
-            ended = until_displaced(self.handle.group(), &hello) => ended,
+            ended = until_unwelcome(self.handle.group(), &self.peer, &hello) => ended,
             ended = hear_control => ended,
             ended = tell(queues.deliver, deliver) => ended,
             Some(ended) = tasks.join_next() => ended?,
@@ -145,6 +148,13 @@ fn not_welcome(handle: &ControlHandle, peer: &Identity, hello: &Hello) -> Option
         );
         return Some(LeaderControl::Refused { reason, incarnation_over: false });
     }
+    if is_removed(handle.group(), peer) {
+        let reason = format!(
+            "edge {} was removed from the cluster: stop the edge, or let its machine join as a new node",
+            hello.edge
+        );
+        return Some(LeaderControl::Refused { reason, incarnation_over: false });
+    }
     if may_be_of_old_cluster(handle.group(), hello) {
         tracing::debug!(edge = %hello.edge, "edge redirected: it may belong to the old cluster, and is not a member of this restored or recovered one");
         // Unlike a refusal, this sends the edge on to its next seed at once.
@@ -160,12 +170,21 @@ fn not_welcome(handle: &ControlHandle, peer: &Identity, hello: &Hello) -> Option
     Some(LeaderControl::Redirect { leader: leader.map(|member| member.addresses.link.clone()) })
 }
 
-/// Fails once the edge is to return to the old cluster, which was found running after this link began.
-async fn until_displaced(group: &ControlGroup, hello: &Hello) -> Result<()> {
+/// Fails once the edge is removed, or is to return to the old cluster, which was found running after this link began.
+async fn until_unwelcome(group: &ControlGroup, peer: &Identity, hello: &Hello) -> Result<()> {
     while !(group.displaces_old_voter() && may_be_of_old_cluster(group, hello)) {
-        tokio::time::sleep(CHECK_DISPLACED_EVERY).await;
+        if is_removed(group, peer) {
+            bail!("the edge was removed from the cluster");
+        }
+        tokio::time::sleep(CHECK_WELCOME_EVERY).await;
     }
     bail!("the old cluster is still running, and this edge may belong to it")
+}
+
+/// Whether the certificate belongs to a removed edge. A control node can be added again, and a shared certificate names
+/// no node, so neither is refused.
+fn is_removed(group: &ControlGroup, peer: &Identity) -> bool {
+    !peer.roles.control && group.tables().enrolment(peer.node) == Some(Enrolment::Removed)
 }
 
 /// Whether this is a rehearsal or stands in for a voter of a running cluster, and the edge may be one of that cluster.
