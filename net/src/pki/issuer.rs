@@ -96,8 +96,9 @@ impl Issuer {
         let chain = decode(chain)?;
         check_key(&chain[0], &request.key)?;
         let holder = Holder::of(&chain[0])?;
-        if holder.identity == Identity::EDGES {
-            return Err(rejected("a certificate that edges share is not renewed automatically"));
+        // `carillon certs` signs with the root, and the expiry of such a certificate is final.
+        if verify_chain(&self.trusted, &chain[..1], holder.until).is_ok() {
+            return Err(rejected("a certificate from `carillon certs` is not renewed automatically"));
         }
         verify_chain(&self.trusted, &chain, holder.until)?;
         Ok(holder)

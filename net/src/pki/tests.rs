@@ -119,6 +119,19 @@ fn keys_are_private_and_survive_a_repeated_step() {
     assert!(is_accepted(&CertificatePaths { ca: first.node().ca, ..manual }));
 }
 
+#[test]
+fn a_manual_certificate_is_not_renewed_whatever_follows_it_in_the_chain() {
+    let (cluster, first) = Cluster::new();
+    let request = request_of(&IdentityDir::new(cluster.0.path().join("manual")));
+    for identity in [Identity { node: NodeId(9), roles: Roles::EDGE }, Identity::EDGES] {
+        let alone = Issuer::root(&cluster.ca()).unwrap().sign_node(&request, identity, &[], DAY).unwrap();
+        for chain in [format!("{alone}{}", chain_of(&first)), alone] {
+            let error = issuer_of(&first).holder(&chain, &request).unwrap_err().to_string();
+            assert!(error.contains("not renewed"), "{error}");
+        }
+    }
+}
+
 struct Cluster(TempDir);
 
 impl Cluster {
