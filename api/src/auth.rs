@@ -56,6 +56,7 @@ pub(crate) struct Authorizer {
     clock: Arc<dyn MachineClock>,
     /// Where services are.
     tables: Option<Tables>,
+    unavailable_until_added: bool,
 }
 
 /// A verified caller.
@@ -131,7 +132,24 @@ impl Authorizer {
     /// Verifies with these keys, by this clock.
     pub(crate) fn new(keyring: Keyring, clock: Arc<dyn MachineClock>) -> Self {
         let tokens = Arc::new(ApiTokenCache::new(TOKENS_MAX));
-        Self { keyring, tokens, token_usage: Arc::default(), clock, tables: None }
+        Self {
+            keyring,
+            tokens,
+            token_usage: Arc::default(),
+            clock,
+            tables: None,
+            unavailable_until_added: true,
+        }
+    }
+
+    /// Chooses the response of [`Self::without_keys`].
+    pub(crate) fn unavailable_until_added(self, unavailable_until_added: bool) -> Self {
+        Self { unavailable_until_added, ..self }
+    }
+
+    /// Returns the refusal of a node that has no signing keys yet.
+    pub(crate) fn without_keys(&self) -> Status {
+        if self.unavailable_until_added { status::waiting_for_cluster() } else { status::not_initialised() }
     }
 
     /// Returns an authorizer that also refuses the tokens of a deleted app whose name was reused.
@@ -274,6 +292,15 @@ impl Authorizer {
         if is_shown { Ok(()) } else { Err(Reason::OperatorNeeded.status(why)) }
     }
 
+    /// Describes the API token of a call, from its own claims.
+    pub(crate) fn token_row(&self, headers: &HeaderMap) -> Result<TokenRow, Status> {
+        let token = bearer(headers)?;
+        let claims = self.tokens.verify_api(&self.keyring, token, self.now_ms() / 1_000);
+        let claims = claims.map_err(|error| self.refusal(token, &error))?;
+        let id = tokens::api_id(token, claims.jti.clone());
+        Ok(TokenRow::new(id, tokens::key_id(token).unwrap_or_default(), claims))
+    }
+
     /// Explains why a token does not verify.
     fn refusal(&self, token: &str, error: &AuthError) -> Status {
         // No token has expired at time 0, so this reads the claims and still checks the signature.
@@ -298,7 +325,7 @@ impl Authorizer {
             _ => {}
         }
         if !self.has_keys() {
-            return Err(status::waiting_for_cluster());
+            return Err(self.without_keys());
         }
         let token = bearer(headers)?;
         let now_s = self.now_ms() / 1_000;

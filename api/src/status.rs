@@ -61,7 +61,7 @@ pub(crate) fn waiting_for_cluster() -> Status {
     )
 }
 
-/// The leader has no signing key, because bootstrapping was interrupted.
+/// There is no signing key, because bootstrapping has not finished.
 pub(crate) fn not_initialised() -> Status {
     Reason::ClusterNotInitialised.status("the cluster is not initialised: run `carillon cluster init` once")
 }

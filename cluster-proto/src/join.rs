@@ -3,7 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{NodeId, link::NodeAddresses};
+use crate::{NodeId, access::TokenRow, link::NodeAddresses};
 
 /// The maximum number of stored tokens. Unusable tokens are kept until the room is needed, so that a refusal can say why.
 pub const TOKENS_MAX: usize = 100;
@@ -26,7 +26,7 @@ pub enum JoinChange {
     Redeem(Redemption),
     /// Records that a node is a member of the control group, so that the leader never adds it again.
     Admitted(NodeId),
-    /// Records that an operator removed a node, which ends its renewals.
+    /// Records that an operator removed a node, which ends its renewals and an edge's links.
     Removed(NodeId),
 }
 
@@ -58,6 +58,8 @@ pub struct JoinTokenRow {
     pub used: u32,
     /// Whether an operator has revoked the token.
     pub is_revoked: bool,
+    /// The API token that created this one, and without which the leader refuses it; `None` for an operator.
+    pub creator: Option<Box<TokenRow>>,
 }
 
 /// The state of joining. Only a cluster that has had a join token stores it.

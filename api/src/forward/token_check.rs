@@ -26,7 +26,6 @@ use super::{channels::Channels, target::ControlApis};
 use crate::{
     auth::{Authorizer, Caller, key_id},
     reason::Reason,
-    status,
 };
 
 /// Who has not answered by then is not waited for.
@@ -129,7 +128,7 @@ impl TokenCheck {
                 return Err(catching_up("signing key"));
             }
             Err(_) if lacked_key && !authorizer.is_control_node(extensions) => {
-                return Err(status::waiting_for_cluster());
+                return Err(authorizer.without_keys());
             }
             Err(_) => None,
         };

@@ -78,8 +78,11 @@ async fn a_key_that_arrives_during_the_check_admits_its_token() {
 #[tokio::test]
 async fn a_node_without_keys_passes_no_token_to_its_handlers() {
     let (_, headers, _) = lagging(Vec::new());
-    let authorizer = Authorizer::new(Keyring::new(Vec::new()), Arc::new(SystemClock));
-    let check = TokenCheck::new(authorizer, Channels::new(None), Peers::Listed(Vec::new().into()));
-    let refused = check.confirm(&headers, &Extensions::new()).await.unwrap_err();
-    assert_eq!(refused.message(), status::waiting_for_cluster().message());
+    for (is_on, reason) in [(true, "NODE_NOT_READY"), (false, "CLUSTER_NOT_INITIALISED")] {
+        let authorizer =
+            Authorizer::new(Keyring::new(Vec::new()), Arc::new(SystemClock)).unavailable_until_added(is_on);
+        let check = TokenCheck::new(authorizer, Channels::new(None), Peers::Listed(Vec::new().into()));
+        let refused = check.confirm(&headers, &Extensions::new()).await.unwrap_err();
+        assert_eq!(crate::reason::info(&refused).reason, reason);
+    }
 }

@@ -59,6 +59,8 @@ pub struct Options {
     pub machine: Arc<dyn diagnosis::Machine>,
     /// The thresholds of health checks.
     pub thresholds: crate::HealthOptions,
+    /// Whether a node without a cluster responds `NODE_NOT_READY` rather than `CLUSTER_NOT_INITIALISED`.
+    pub unavailable_until_added: bool,
     /// Who answers calls.
     pub role: Role,
 }
@@ -114,7 +116,8 @@ impl Server {
     pub fn start(listener: TcpListener, options: Options) -> anyhow::Result<Self> {
         let tls = options.certificates.map(Certified::new).transpose()?.map(Arc::new);
         let channels = tls.as_ref().map_or_else(|| Channels::new(None), |tls| tls.channels.clone());
-        let authorizer = Authorizer::new(options.keyring, Arc::new(SystemClock));
+        let authorizer = Authorizer::new(options.keyring, Arc::new(SystemClock))
+            .unavailable_until_added(options.unavailable_until_added);
         let (target, mut watched) = watch::channel(Target::Nowhere);
         let mut tasks = JoinSet::new();
         let peers = match &options.role {

@@ -4,6 +4,7 @@ use std::{net::TcpListener, sync::Arc, time::Duration};
 
 use cluster_proto::{
     Level, NodeId,
+    access::Revocation,
     admin::{self, cluster_server::Cluster, joins_server::Joins},
     credential::Scope,
 };
@@ -11,7 +12,7 @@ use net::{
     Identity, Roles,
     join_token::JoinToken,
     pki::{self, IdentityDir, Issuer},
-    tokens::Keyring,
+    tokens::{Keyring, generate_key, public_key},
 };
 use tempfile::TempDir;
 use tonic::{Request, Response, Status};
@@ -24,8 +25,9 @@ const LIFETIME: Duration = Duration::from_secs(120);
 /// Node 1, which leads and has an issuer.
 struct First {
     services: Services,
+    keyring: Keyring,
     clock: Arc<LateClock>,
-    root: Issuer,
+    issuer: Issuer,
     member: Member,
     _files: TempDir,
 }
@@ -43,11 +45,13 @@ impl First {
         let (ca, keys) = (files.path().join("ca"), IdentityDir::new(files.path().join("tls")));
         pki::write_root(&ca).unwrap();
         keys.found(&ca, Identity { node: NodeId(1), roles: Roles::BOTH }, &[], LIFETIME).unwrap();
+        let issuer = keys.issuer().unwrap().unwrap();
         let clock = Arc::new(LateClock::default());
-        let authorizer = Authorizer::new(Keyring::new(member.group().tables().public_keys()), clock.clone());
+        let keyring = Keyring::new(member.group().tables().public_keys());
+        let authorizer = Authorizer::new(keyring.clone(), clock.clone());
         let services = Services::new(member.control.clone(), authorizer, TTL_MAX, webhooks(), wakes())
             .with_issuer(Some((keys, LIFETIME)), Channels::new(None));
-        Self { services, clock, root: Issuer::root(&ca).unwrap(), member, _files: files }
+        Self { services, keyring, clock, issuer, member, _files: files }
     }
 
     fn as_admin<M>(&self, method: &str, message: M) -> Request<M> {
@@ -147,7 +151,7 @@ async fn a_refused_join_does_not_use_the_token_and_a_repeated_one_keeps_its_id()
     assert!(first.member.group().tables().joins().unwrap().tokens.iter().all(|token| token.used == 0));
     for _ in 0..2 {
         let issued = first.join(valid()).await.unwrap().certificates.unwrap();
-        machine.keys.install(first.root.ca_pem(), &issued.node, Some(&issued.issuer)).unwrap();
+        machine.keys.install(first.issuer.ca_pem(), &issued.node, Some(&issued.issuer)).unwrap();
         assert_eq!(machine.keys.holder().unwrap().identity, Identity { node: NodeId(2), roles: Roles::BOTH });
     }
     assert_eq!(first.join(Machine::new().request(&token)).await.unwrap_err(), "JOIN_TOKEN_USED_UP");
@@ -164,7 +168,7 @@ async fn an_edge_gets_no_issuer_and_renews_even_after_expiry_until_it_is_removed
     assert_eq!(first.renew(&Machine::new(), &issued.node).await.unwrap_err(), "JOIN_REFUSED");
     first.clock.pass(2 * LIFETIME);
     let renewed = first.renew(&machine, &issued.node).await.unwrap();
-    machine.keys.install(first.root.ca_pem(), &renewed, None).unwrap();
+    machine.keys.install(first.issuer.ca_pem(), &renewed, None).unwrap();
     assert_eq!(machine.keys.holder().unwrap().identity, Identity { node: NodeId(2), roles: Roles::EDGE });
     first.remove(2).await.unwrap();
     assert_eq!(first.renew(&machine, &renewed).await.unwrap_err(), "JOIN_REFUSED");
@@ -175,8 +179,10 @@ async fn an_edge_gets_no_issuer_and_renews_even_after_expiry_until_it_is_removed
 async fn a_node_without_a_record_renews_only_before_its_certificate_expires() {
     let (first, machine) = (First::start().await, Machine::new());
     let key = pki::Request::parse(&machine.keys.node_request().unwrap()).unwrap();
-    let chain =
-        first.root.sign_node(&key, Identity { node: NodeId(9), roles: Roles::EDGE }, &[], LIFETIME).unwrap();
+    let chain = first
+        .issuer
+        .sign_node(&key, Identity { node: NodeId(9), roles: Roles::EDGE }, &[], LIFETIME)
+        .unwrap();
     first.renew(&machine, &chain).await.unwrap();
     first.clock.pass(2 * LIFETIME);
     assert_eq!(first.renew(&machine, &chain).await.unwrap_err(), "JOIN_REFUSED");
@@ -206,4 +212,19 @@ async fn the_leader_promotes_joined_nodes_in_pairs_and_replaces_a_removed_voter_
         () = Box::pin(first.services.clone().admit_joined_nodes()) => unreachable!(),
         () = Box::pin(scenario) => {}
     }
+}
+
+#[tokio::test]
+async fn a_join_token_ends_when_its_creator_is_revoked_or_loses_its_key() {
+    let (first, machine) = (First::start().await, Machine::new());
+    let stored = || first.member.group().tables().joins().unwrap().tokens.remove(0);
+    let revoked = first.token("control", 1).await;
+    first.keyring.revoke(vec![Revocation::Id(stored().creator.unwrap().id)]);
+    assert_eq!(first.join(machine.request(&revoked)).await.unwrap_err(), "JOIN_TOKEN_INVALID");
+
+    let other = first.token("control", 2).await;
+    assert!(stored().is_revoked);
+    first.join(machine.request(&other)).await.unwrap();
+    first.keyring.replace(vec![public_key(&generate_key(&mut rand::rng()))]);
+    assert_eq!(first.join(Machine::new().request(&other)).await.unwrap_err(), "JOIN_TOKEN_INVALID");
 }

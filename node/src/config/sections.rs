@@ -73,11 +73,12 @@ pub struct Api {
     pub address: SocketAddr,
     pub tls_cert: Option<PathBuf>,
     pub tls_key: Option<PathBuf>,
+    pub unavailable_until_added: bool,
 }
 
 impl Default for Api {
     fn default() -> Self {
-        Self { address: everywhere(API_PORT), tls_cert: None, tls_key: None }
+        Self { address: everywhere(API_PORT), tls_cert: None, tls_key: None, unavailable_until_added: true }
     }
 }
 

@@ -54,6 +54,7 @@ pub(super) async fn start(
         history,
         console,
         machine,
+        unavailable_until_added: config.api.unavailable_until_added,
         role,
     };
     let server = Server::start(listener, options)?;

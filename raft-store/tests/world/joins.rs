@@ -10,7 +10,15 @@ use raft_store::CommandBody;
 /// A token for two control nodes.
 pub fn token(number: u8) -> JoinTokenRow {
     let hash = [number; 32];
-    JoinTokenRow { hash, admits_control: true, expires_ms: u64::MAX, uses: 2, used: 0, is_revoked: false }
+    JoinTokenRow {
+        hash,
+        admits_control: true,
+        expires_ms: u64::MAX,
+        uses: 2,
+        used: 0,
+        is_revoked: false,
+        creator: None,
+    }
 }
 
 /// A control node's request to a cluster of the nodes 1 and 4.

@@ -21,6 +21,7 @@ pub(crate) fn command(turn: usize, now_ms: u64) -> CommandBody {
             uses: USES,
             used: 0,
             is_revoked: false,
+            creator: None,
         }),
         3 => JoinChange::Admitted(NodeId(machine.into())),
         5 => JoinChange::Removed(NodeId(machine.into())),

@@ -82,7 +82,7 @@ impl Access for Services {
     ) -> Result<Response<admin::CheckTokenResponse>, Status> {
         self.authorizer.allow_node(&request)?;
         if !self.authorizer.has_keys() {
-            return Err(status::waiting_for_cluster());
+            return Err(self.authorizer.without_keys());
         }
         let leads = token_check::leads(self.group());
         let applied = self.tables.applied().index;

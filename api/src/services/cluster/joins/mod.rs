@@ -27,7 +27,11 @@ impl Joins for Services {
         request: Request<admin::CreateJoinTokenRequest>,
     ) -> Result<Response<admin::CreateJoinTokenResponse>, Status> {
         let caller = self.authorizer.allow(&request)?;
-        self.new_join_token(&caller, request.into_inner()).await.map(Response::new)
+        let creator = match caller.token_id {
+            Some(_) => Some(Box::new(self.authorizer.token_row(request.metadata().as_ref())?)),
+            None => None,
+        };
+        self.new_join_token(&caller, creator, request.into_inner()).await.map(Response::new)
     }
 
     async fn list_join_tokens(

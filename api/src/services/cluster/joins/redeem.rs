@@ -109,7 +109,7 @@ impl Services {
             control: joiner.roles.control.then(|| joiner.addresses.clone()),
             members: members.iter().map(|member| member.id).collect(),
         };
-        let joins = self.tables.joins().unwrap_or_default();
+        let joins = self.effective_joins();
         let known = self.tables.joined_with(&redemption.key);
         // The token comes first, because the other refusals describe the cluster.
         joins.check(&redemption, known, self.group().now_ms()).map_err(status::join)?;
