@@ -59,7 +59,7 @@ impl Control {
                 "node_connections",
                 accept_connections(endpoint.clone(), raft, handle.clone()),
             )),
-            tokio::spawn(health::task("membership", membership::watch(handle.clone(), health.clone()))),
+            tokio::spawn(health::task("membership", membership::watch(handle.clone(), health.clone(), config.tls.renew))),
             tokio::spawn(health::task("cluster_metrics", watch_cluster(handle.clone(), metrics.clone()))),
             tokio::spawn(health::task(
                 "replica_state",
@@ -139,8 +139,10 @@ async fn accept_connections(endpoint: Endpoint, raft: RaftServer, handle: Contro
 /// Makes a diverged replica unready. If no majority agrees, it is unknown which replica is wrong, and the node stays
 /// ready, because all nodes becoming unready would be worse.
 async fn watch_tables(mut agreement: watch::Receiver<Agreement>, health: Health) {
+    let check = health::Check::new(health::Kind::Digests, "");
     loop {
         let now = agreement.borrow_and_update().clone();
+        check.record(&if now == Agreement::Agrees { Ok(()) } else { Err(&now) });
         match now {
             Agreement::Agrees => health.met(Condition::Tables),
             Agreement::Differs { .. } => health.unmet(Condition::Tables, now.to_string()),

@@ -12,8 +12,8 @@ use tokio::time::sleep;
 const POLL_EVERY: Duration = Duration::from_secs(1);
 const LAST_RESORT: &str = "if a quorum of the nodes has lost its data, run `carillon cluster accept-loss`";
 
-/// Updates the readiness until the control group stops.
-pub(super) async fn watch(control: ControlHandle, health: Health) {
+/// Updates the readiness until the control group stops. `has_joined`: the node is from `carillon setup` or `join`.
+pub(super) async fn watch(control: ControlHandle, health: Health, has_joined: bool) {
     let mut leadership = control.leadership();
     let mut trust_changes = control.group().trust();
     let (own, _) = control.group().own();
@@ -37,9 +37,9 @@ pub(super) async fn watch(control: ControlHandle, health: Health) {
             (None, None) => {
                 let why = match control.group().obstacles() {
                     obstacles if obstacles.is_empty() || trust == LogTrust::Removed => {
-                        why_no_leader(own, trust)
+                        why_no_leader(own, trust, has_joined)
                     }
-                    obstacles => format!("{}; {obstacles}", why_no_leader(own, trust)),
+                    obstacles => format!("{}; {obstacles}", why_no_leader(own, trust, has_joined)),
                 };
                 health.unmet(Condition::Leader, why);
             }
@@ -62,8 +62,12 @@ fn why_misplaced(own: NodeId, other: NodeId, address: &str) -> String {
 }
 
 /// Explains why the node has no leader, given the trust in its log.
-fn why_no_leader(own: NodeId, trust: LogTrust) -> String {
+fn why_no_leader(own: NodeId, trust: LogTrust, has_joined: bool) -> String {
     match trust {
+        LogTrust::Empty if has_joined => format!(
+            "node {own} has no data, and is waiting for the leader of its cluster: `carillon doctor` on another \
+             control node shows why"
+        ),
         LogTrust::Empty => format!(
             "this node has no data: bootstrap a cluster with `carillon cluster init`, or add the node to one with \
              `carillon cluster add`; a former member rejoins automatically, unless node {own} already runs \
@@ -101,7 +105,8 @@ mod tests {
             (LogTrust::Suspect, "accept-loss"),
             (LogTrust::Removed, "node 1 was removed"),
         ] {
-            let why = why_no_leader(NodeId(1), trust);
+            let why = why_no_leader(NodeId(1), trust, false);
+            assert!(!why_no_leader(NodeId(1), trust, true).contains("cluster init"));
             assert!(why.contains(what), "{why}");
         }
     }

@@ -39,6 +39,12 @@ impl Cluster for Services {
         request: Request<admin::InitRequest>,
     ) -> Result<Response<admin::InitResponse>, Status> {
         let actor = self.authorizer.allow(&request)?.actor();
+        if self.signer.is_some() && self.group().members().is_empty() {
+            return Err(Reason::MembershipRefused.status(
+                "this node is from `carillon setup` or `carillon join`, so bootstrapping would create a second cluster \
+                 with the same CA: let the leader reach this node, restore a backup, or turn `tls.renew` off first",
+            ));
+        }
         let admin::InitRequest { nodes, token_ttl_s } = request.into_inner();
         let token_ttl_s = lifetime("token_ttl_s", token_ttl_s, FIRST_TOKEN_TTL_S, TTL_MAX_S, "")?;
         let nodes = nodes.into_iter().map(node).collect::<Result<Vec<_>, _>>()?;
