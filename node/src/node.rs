@@ -39,7 +39,7 @@ use tokio::{
 };
 
 pub use self::certificates::{check_certificates, open_keys};
-pub(crate) use self::{certificates::paths as certificate_paths, control_role::group_options};
+pub(crate) use self::{certificates::paths as certificate_paths, control_nodes::stored_control_apis, control_role::group_options};
 use self::{
     control_role::Control,
     machine::ThisMachine,
@@ -227,6 +227,7 @@ impl Node {
             false => None,
         };
         base.background.extend(edge.as_ref().and_then(|edge| control_nodes::start(&base, edge)));
+        base.background.extend(handle.and_then(|control| control_nodes::record(&base, control)));
         base.background.extend(auto_renew::start(&base, handle));
         machine.started(base.tls.clone(), edge.as_ref());
         base.background.extend([

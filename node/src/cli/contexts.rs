@@ -7,7 +7,7 @@ use std::{
     env,
     fs::{self, DirBuilder, File},
     io,
-    os::unix::fs::DirBuilderExt as _,
+    os::unix::fs::{DirBuilderExt as _, MetadataExt as _},
     path::{self, Path, PathBuf},
     time::UNIX_EPOCH,
 };
@@ -71,7 +71,16 @@ fn file() -> Option<PathBuf> {
         return path::absolute(path).ok();
     }
     let configured = env::var_os("XDG_CONFIG_HOME").map(PathBuf::from).filter(|dir| dir.is_absolute());
-    Some(configured.or_else(|| Some(env::home_dir()?.join(".config")))?.join("carillon/contexts.toml"))
+    let dir = configured.or_else(|| Some(env::home_dir()?.join(".config")))?;
+    let sudo_user = env::var("SUDO_UID").ok().and_then(|id| id.parse::<u32>().ok());
+    let sudo_user = sudo_user.filter(|id| *id != 0 && rustix::process::geteuid().is_root());
+    Some(own_config_dir(dir, sudo_user).join("carillon/contexts.toml"))
+}
+
+/// `sudo -E` keeps the user's `HOME`. A file that root wrote there would make all of that user's commands fail.
+fn own_config_dir(dir: PathBuf, sudo_user: Option<u32>) -> PathBuf {
+    let owner = dir.ancestors().find_map(|dir| dir.metadata().ok()).map(|found| found.uid());
+    if sudo_user.is_some() && owner == sudo_user { PathBuf::from("/root/.config") } else { dir }
 }
 
 pub(super) fn now_ms() -> u64 {
@@ -90,10 +99,17 @@ impl Entry {
         Ok(Self { context, members: Vec::new(), refreshed_at_ms: 0 })
     }
 
-    /// Returns the addresses that were given, followed by those that were learned.
+    /// Returns the addresses that were given, followed by those that commands or this machine's node have learned.
     pub(super) fn addresses(&self) -> Vec<String> {
-        let given = &self.context.api;
-        given.iter().chain(self.members.iter().filter(|member| !given.contains(member))).cloned().collect()
+        let identity_dir = self.context.cert.as_deref().and_then(Path::parent);
+        let from_node = identity_dir.map(crate::node::stored_control_apis).unwrap_or_default();
+        let mut addresses = self.context.api.clone();
+        for member in self.members.iter().chain(&from_node) {
+            if !addresses.contains(member) {
+                addresses.push(member.clone());
+            }
+        }
+        addresses
     }
 }
 
@@ -111,7 +127,9 @@ impl Contexts {
 
     pub(super) fn get(&self, name: &str) -> Result<&Entry, Failure> {
         self.entries.get(name).ok_or_else(|| {
-            Failure::Refused(format!("there is no context {name:?}: `carillon context list` lists the contexts"))
+            Failure::Refused(format!(
+                "there is no context {name:?}: `carillon context list` lists the contexts"
+            ))
         })
     }
 
@@ -125,16 +143,25 @@ impl Contexts {
         if !path.exists() {
             return Ok(Self::default());
         }
-        let text = fs::read_to_string(path).map_err(|error| named(path, &error))?;
+        let text = carillon_text::read(path).map_err(|error| named(path, &error))?;
         toml::from_str(&text).map_err(|error| {
             // The parser's own message quotes the line, which may hold a token.
             let offset = error.span().map_or(0, |span| span.start);
             let line = 1 + text.bytes().take(offset).filter(|byte| *byte == b'\n').count();
-            Failure::Refused(format!("{} is invalid at line {line}: correct or delete the file", path.display()))
+            Failure::Refused(format!(
+                "{} is invalid at line {line}: correct or delete the file",
+                path.display()
+            ))
         })
     }
 
     fn update_at<T>(path: &Path, change: impl FnOnce(&mut Self) -> Result<T, Failure>) -> Result<T, Failure> {
+        // The new file must replace neither a symbolic link nor a device such as /dev/null.
+        let path = &fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
+        if path.exists() && !path.is_file() {
+            let why = format!("{} is not a regular file: set CARILLON_CONTEXTS to one", path.display());
+            return Err(Failure::Refused(why));
+        }
         let _lock = lock(path).map_err(|error| named(path, &error))?;
         let mut contexts = Self::read(path)?;
         let result = change(&mut contexts)?;
@@ -181,10 +208,34 @@ mod tests {
         std::thread::scope(|scope| {
             for name in ["10.0.0.1", "b", "c", "d"] {
                 let entry = Entry::new(Context::default()).unwrap();
-                scope.spawn(move || Contexts::update_at(path, |all| Ok(all.entries.insert(name.into(), entry))).unwrap());
+                scope.spawn(move || {
+                    Contexts::update_at(path, |all| Ok(all.entries.insert(name.into(), entry))).unwrap()
+                });
             }
         });
         assert_eq!(Contexts::read(path).unwrap().entries.len(), 4);
+    }
+
+    #[test]
+    fn a_change_follows_a_link_and_replaces_only_a_regular_file() {
+        let dir = tempfile::tempdir().unwrap();
+        let [file, link] = ["file", "link"].map(|name| dir.path().join(name));
+        fs::write(&file, "\u{feff}current = 'a'\rchosen_at_ms = 1\r").unwrap();
+        std::os::unix::fs::symlink(&file, &link).unwrap();
+        assert_eq!(Contexts::update_at(&link, |all| Ok(all.current.take())).unwrap().as_deref(), Some("a"));
+        assert!(link.is_symlink() && Contexts::read(&file).unwrap().current.is_none());
+        let error = Contexts::update_at(dir.path(), |_| Ok(())).unwrap_err().to_string();
+        assert!(error.contains("not a regular file"), "{error}");
+    }
+
+    #[test]
+    fn root_keeps_its_contexts_out_of_the_home_of_the_user_who_ran_sudo() {
+        let home = tempfile::tempdir().unwrap();
+        let (dir, owner) = (home.path().join(".config"), home.path().metadata().unwrap().uid());
+        assert_eq!(own_config_dir(dir.clone(), Some(owner)), Path::new("/root/.config"));
+        for sudo_user in [None, Some(owner + 1)] {
+            assert_eq!(own_config_dir(dir.clone(), sudo_user), dir);
+        }
     }
 
     #[test]

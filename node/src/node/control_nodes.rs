@@ -1,10 +1,13 @@
 //! With `tls.renew`, keeps an edge's addresses of the control nodes current, and stores them for the next start. The
 //! configured addresses date from the join, and all those machines may have been replaced since.
+//!
+//! A control node stores the same file, so that the command line on its machine finds the others while the node is down.
 
-use std::{fs, time::Duration};
+use std::{fs, path::Path, time::Duration};
 
 use anyhow::{Context as _, anyhow};
 use cluster_proto::admin::{GetAuthorityRequest, GetAuthorityResponse, joins_client::JoinsClient};
+use control::ControlHandle;
 use edge::EdgeHandle;
 use health::{Check, Kind};
 use net::{
@@ -12,6 +15,7 @@ use net::{
     certs::{SERVER_NAME, write_public},
     pki::{self, IdentityDir},
 };
+use raft_store::ControlGroup;
 use serde::{Deserialize, Serialize};
 use tokio::{
     task::{JoinHandle, block_in_place},
@@ -23,6 +27,7 @@ use super::Base;
 
 const FILE: &str = "control-nodes.json";
 const POLL_EVERY: Duration = Duration::from_secs(5);
+const RECORD_EVERY: Duration = Duration::from_millis(500);
 /// For connecting, and again for the call.
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// The most nodes that one search for the leader asks.
@@ -34,7 +39,49 @@ struct Addresses {
     apis: Vec<String>,
 }
 
-/// Starts the task, unless the node has the control role and so knows the members itself.
+impl Addresses {
+    fn read(dir: &Path) -> Self {
+        fs::read(dir.join(FILE)).ok().and_then(|json| serde_json::from_slice(&json).ok()).unwrap_or_default()
+    }
+
+    fn write(&self, dir: &Path) -> anyhow::Result<()> {
+        let json = serde_json::to_string(self)?;
+        block_in_place(|| write_public(&dir.join(FILE), &json))?;
+        tracing::info!(apis = ?self.apis, "stored the addresses of the control nodes");
+        Ok(())
+    }
+}
+
+/// Returns the API addresses of the control nodes, if `dir` is the identity directory of a node.
+pub(crate) fn stored_control_apis(dir: &Path) -> Vec<String> {
+    Addresses::read(dir).apis
+}
+
+/// On a control node: starts the task that stores the addresses of the members.
+pub(super) fn record(base: &Base, control: &ControlHandle) -> Option<JoinHandle<()>> {
+    let (dir, group) = (base.config.tls.identity_dir()?, control.group().clone());
+    Some(tokio::spawn(health::task("control_nodes", record_members(dir, group))))
+}
+
+async fn record_members(dir: IdentityDir, group: ControlGroup) {
+    let check = Check::new(Kind::Maintenance, "store_member_addresses");
+    let mut stored = Addresses::read(dir.path());
+    loop {
+        let (links, apis) =
+            group.members().into_iter().map(|it| (it.addresses.link, it.addresses.api)).unzip();
+        let current = Addresses { links, apis };
+        if current.apis.is_empty() || current == stored {
+            check.ok();
+        } else if let Err(error) = current.write(dir.path()) {
+            check.failed(error);
+        } else {
+            stored = current;
+        }
+        sleep(RECORD_EVERY).await;
+    }
+}
+
+/// Starts an edge's task, unless the node has the control role and so knows the members itself.
 pub(super) fn start(base: &Base, edge: &EdgeHandle) -> Option<JoinHandle<()>> {
     let dir = base.config.tls.identity_dir().filter(|_| !base.config.node.roles.control)?;
     let (set_seeds, apis) = (edge.seed_setter(), base.control_apis.clone());
@@ -45,8 +92,7 @@ pub(super) fn start(base: &Base, edge: &EdgeHandle) -> Option<JoinHandle<()>> {
         }
     };
     // Without a readable file, the configured addresses apply until the leader has been asked.
-    let stored = fs::read(dir.path().join(FILE)).ok().and_then(|json| serde_json::from_slice(&json).ok());
-    let stored: Addresses = stored.unwrap_or_default();
+    let stored = Addresses::read(dir.path());
     apply(&stored);
     let configured = base.config.cluster.control_api.clone();
     Some(tokio::spawn(health::task("control_nodes", follow(dir, configured, stored, apply))))
@@ -93,9 +139,7 @@ async fn follow(
             leader = Some(api);
             apply(&current);
             if current != stored {
-                let json = serde_json::to_string(&current)?;
-                block_in_place(|| write_public(&dir.path().join(FILE), &json))?;
-                tracing::info!(apis = ?current.apis, "stored the addresses of the control nodes");
+                current.write(dir.path())?;
                 stored = current;
             }
             Ok(())

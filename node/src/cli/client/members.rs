@@ -10,8 +10,6 @@ use crate::cli::contexts::{Contexts, now_ms};
 
 const REFRESH_EVERY_MS: u64 = 60_000;
 const RESPONSE_WITHIN: Duration = Duration::from_secs(2);
-/// A smaller cluster is probably still being set up, and is asked after every command.
-const MEMBERS_EXPECTED: usize = 3;
 
 impl Client {
     /// Returns the API addresses of the control nodes, if the caller may see them and the cluster has a leader.
@@ -19,27 +17,31 @@ impl Client {
         // Only TLS proves that an address belongs to the cluster before the credentials are sent there.
         self.tls.as_ref()?;
         let status = self.call(admin::ClusterStatusRequest {}, rpc!(cluster.status));
-        let status = timeout(RESPONSE_WITHIN, status).await.ok()?.ok().filter(|status| status.leader.is_some())?;
+        let status =
+            timeout(RESPONSE_WITHIN, status).await.ok()?.ok().filter(|status| status.leader.is_some())?;
         let members = status.nodes.into_iter().filter(|node| node.member != "none");
-        Some(members.filter_map(|member| Some(member.node?.api)).filter(|api| super::node(api, None).is_ok()).collect())
+        Some(
+            members
+                .filter_map(|member| Some(member.node?.api))
+                .filter(|api| super::node(api, None).is_ok())
+                .collect(),
+        )
     }
 
     /// Stores the current members in the context that this client was made from.
     pub(in crate::cli) async fn refresh_context(&mut self) {
         let Some((name, known)) = self.stored.take().filter(|_| self.is_responding) else { return };
-        let is_due = now_ms().abs_diff(known.refreshed_at_ms) >= REFRESH_EVERY_MS;
-        if !is_due && !(1..MEMBERS_EXPECTED).contains(&known.members.len()) {
+        if now_ms().abs_diff(known.refreshed_at_ms) < REFRESH_EVERY_MS {
             return;
         }
-        let changed = self.members().await.filter(|members| *members != known.members);
-        if !is_due && changed.is_none() {
-            return;
-        }
+        let members = self.members().await.unwrap_or(known.members);
         // The command has succeeded, and a read-only file must not change that.
         let _ = Contexts::update(|contexts| {
-            if let Some(entry) = contexts.entries.get_mut(&name).filter(|entry| entry.context.api == known.context.api) {
+            if let Some(entry) =
+                contexts.entries.get_mut(&name).filter(|entry| entry.context.api == known.context.api)
+            {
                 entry.refreshed_at_ms = now_ms();
-                entry.members = changed.unwrap_or(known.members);
+                entry.members = members;
             }
             Ok(())
         });

@@ -6,7 +6,7 @@ use clap::Args;
 use raft_store::OpenError;
 
 use crate::{
-    cli::Failure,
+    cli::{Failure, contexts::Contexts, output::note},
     config::{Config, DATA_DIR, DevOptions, LogLevel, Purpose, variables},
     node, telemetry,
 };
@@ -61,7 +61,19 @@ pub(super) fn dev(args: DevArgs) -> Result<(), Failure> {
     let mut config = Config::dev_with(&options, variables()?)?;
     config.log.level = LogLevel(args.log_level);
     telemetry::logging::init(&config.log);
+    leave_current_context();
     node::block_on(true, |threads| node::dev(config, threads)).map_err(ended)
+}
+
+/// Keeps commands that are meant for `carillon dev` away from a remembered cluster, in whichever directory they run.
+fn leave_current_context() {
+    let Some(name) = Contexts::load().ok().and_then(|contexts| contexts.current) else { return };
+    note(&match Contexts::update(|contexts| Ok(contexts.current.take())) {
+        Ok(_) => {
+            format!("commands no longer call the context {name}: `carillon context use {name}` returns to it")
+        }
+        Err(why) => format!("warning: commands in other directories still call the context {name}: {why}"),
+    });
 }
 
 pub(super) fn node(args: NodeArgs) -> Result<(), Failure> {
