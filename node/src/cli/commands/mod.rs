@@ -136,7 +136,7 @@ enum Command {
     ///
     /// Creates the CA, the certificates, the configuration and a context, and starts the service if systemd runs. After
     /// an interruption, repeat the command.
-    Setup(setup::MachineArgs),
+    Setup(setup::first_node::SetupArgs),
     /// Add this machine to a cluster that `carillon setup` created
     ///
     /// Obtains certificates, writes the configuration, and starts the service if systemd runs. A control node becomes a
@@ -242,8 +242,7 @@ enum Command {
     },
     /// Check every node for problems, and suggest fixes
     ///
-    /// Findings are problems, warnings or notes. Notes report a learner (`learner`), a changed log level (`log-level`),
-    /// and an older loss of a bridge (`bridge-loss`).
+    /// Findings are problems, warnings or notes. Notes report a learner (`learner`) and a changed log level (`log-level`).
     ///
     /// Certificates are checked as loaded, so a renewed file counts once the node has read it. A short-lived
     /// certificate is a warning in the last quarter of its life, and a problem in the last tenth. `files` warns about a

@@ -371,6 +371,7 @@ fn next_steps(Options { node, addresses, data_dir, .. }: &Options, outcome: &Out
   3. Start each other control node with an empty data directory (do not restore or recover there), and add it:
        carillon cluster add --node id=N,link=ADDR,api=ADDR,mqtt=ADDR
        carillon cluster promote N
+     In a cluster from `carillon setup`, new machines join with `carillon join-token create` instead.
   4. Take a backup."
     )
 }

@@ -2,9 +2,10 @@
 //!
 //! The node runs inside this process while the cluster is bootstrapped, so an interruption leaves no process behind.
 
-use std::{fs::DirBuilder, os::unix::fs::DirBuilderExt as _, path::PathBuf, time::Duration};
+use std::{fs::DirBuilder, os::unix::fs::DirBuilderExt as _, path::{Path, PathBuf}, time::Duration};
 
 use anyhow::{Context as _, anyhow, ensure};
+use clap::Args;
 use cluster_proto::{NodeId, admin};
 use jiff::Timestamp;
 use net::{
@@ -20,7 +21,7 @@ use super::{
     config_file::{self, Role},
     installation::Installation,
     layout::Layout,
-    service,
+    service, shell_word,
     summary::{self, Summary},
     tokens::Invitation,
 };
@@ -42,6 +43,18 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// 2026-01-01, before this program was written. The first machine has no other clock to compare with.
 const EARLIEST_TIME_S: i64 = 1_767_225_600;
 
+#[derive(Debug, Args)]
+pub(in crate::cli::commands) struct SetupArgs {
+    #[command(flatten)]
+    machine: MachineArgs,
+    /// Only write the certificates and the configuration, for a cluster that `carillon restore` then creates
+    #[arg(long)]
+    for_restore: bool,
+    /// The directory with ca.pem and ca.key of the lost cluster, which clients already trust [default: a new CA]
+    #[arg(long, value_name = "DIR", requires = "for_restore")]
+    ca_dir: Option<PathBuf>,
+}
+
 #[derive(Debug, Serialize)]
 struct Created {
     #[serde(flatten)]
@@ -51,12 +64,12 @@ struct Created {
     ca_key: PathBuf,
 }
 
-pub(in crate::cli::commands) fn run(args: &MachineArgs) -> Result<(), Failure> {
+pub(in crate::cli::commands) fn run(setup: &SetupArgs) -> Result<(), Failure> {
+    let args = &setup.machine;
     check_clock(Timestamp::now())?;
     let layout = Layout::new(args.dir.as_deref())?;
     let addresses = Addresses::new(&args.host, args.base_port)?;
-    let mut installation =
-        Installation::begin(&layout, &format!("`carillon setup {}`", args.fixed_options()))?;
+    let mut installation = Installation::begin(&layout, &setup.describe())?;
     if installation.committed_id().is_some() && service::is_managed(&layout) {
         service::stop()?;
     }
@@ -64,11 +77,21 @@ pub(in crate::cli::commands) fn run(args: &MachineArgs) -> Result<(), Failure> {
 
     let progress = Progress::start("setting up");
     progress.step("creating certificates");
-    installation.track_dir(&layout.root_dir())?;
-    create_certificates(&layout, &args.host)?;
+    if setup.ca_dir.is_none() {
+        installation.track_dir(&layout.root_dir())?;
+    }
+    create_certificates(&layout, &args.host, setup.ca_dir.as_deref())?;
     let config = installation.draft(&config_file::text(FIRST_NODE, Role::Control, &addresses, &layout))?;
     let context = summary::operator_context(vec![addresses.advertised(addresses.api)], &layout)
         .context("the operator certificate is missing")?;
+    if setup.for_restore {
+        installation.commit()?;
+        drop(progress);
+        let mut summary = Summary::new(FIRST_NODE, summary::remember(context), &addresses, &layout);
+        summary.start_command = Some(service::start_command(&layout));
+        Out::new(args.json).result(&summary, || restore_advice(&summary, &layout))?;
+        return Ok(installation.finish()?);
+    }
     progress.step("creating the cluster");
     let invitation = layout.as_node(|| bootstrap(config, &context))?;
     installation.commit()?;
@@ -83,6 +106,26 @@ pub(in crate::cli::commands) fn run(args: &MachineArgs) -> Result<(), Failure> {
     Ok(installation.finish()?)
 }
 
+impl SetupArgs {
+    /// Returns the command that a repetition must equal.
+    fn describe(&self) -> String {
+        let restore = if self.for_restore { " --for-restore" } else { "" };
+        let ca = self.ca_dir.as_ref().map(|dir| format!(" --ca-dir {}", dir.display())).unwrap_or_default();
+        format!("`carillon setup {}{restore}{ca}`", self.machine.fixed_options())
+    }
+}
+
+fn restore_advice(summary: &Summary, layout: &Layout) -> String {
+    format!(
+        "This machine is node {FIRST_NODE}, and has no data yet.\n\n{}\n\
+         Restore the backup:\n\n  carillon restore --from FILE --identity KEY --config {}\n\n\
+         {}Then add the other machines with `carillon join-token create`.",
+        summary.details(),
+        shell_word(&layout.config().to_string_lossy()),
+        summary.start_advice()
+    )
+}
+
 fn check_clock(now: Timestamp) -> anyhow::Result<()> {
     ensure!(
         now.as_second() >= EARLIEST_TIME_S,
@@ -92,19 +135,23 @@ fn check_clock(now: Timestamp) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn create_certificates(layout: &Layout, host: &Host) -> anyhow::Result<()> {
+fn create_certificates(layout: &Layout, host: &Host, ca_dir: Option<&Path>) -> anyhow::Result<()> {
     let dir = layout.identity();
     // The node's certificate is written last. After that, the root's key may already be offline.
     if dir.node().cert.exists() {
         return Ok(());
     }
-    DirBuilder::new().recursive(true).mode(0o700).create(layout.root_dir())?;
-    pki::write_root(&layout.root_dir())?;
-    let root = Issuer::root(&layout.root_dir())?;
+    let own = layout.root_dir();
+    if ca_dir.is_none() {
+        DirBuilder::new().recursive(true).mode(0o700).create(&own)?;
+        pki::write_root(&own)?;
+    }
+    let root = Issuer::root(ca_dir.unwrap_or(own.as_path()))?;
     let (node, issuer) = layout.as_node(|| Ok((dir.node_request()?, dir.issuer_request()?)))?;
     let identity = Identity { node: NodeId(FIRST_NODE), roles: Roles::BOTH };
     let node = root.sign_node(&Request::parse(&node)?, identity, &[host.to_string()], LIFETIME_DEFAULT)?;
     let issuer = root.sign_issuer(&Request::parse(&issuer)?)?;
+    ensure!(issuer.is_some(), "this CA cannot sign issuers: give one that `carillon setup` created, or omit --ca-dir");
     let ca = root.ca_pem();
     layout.as_node(|| Ok(dir.install(ca, &node, issuer.as_deref())?))
 }

@@ -12,7 +12,10 @@ use std::{
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 
-use super::layout::{Layout, write_public};
+use super::{
+    layout::{Layout, write_public},
+    service,
+};
 use crate::{
     config::{Config, Purpose},
     private_file::{named, write_secret},
@@ -70,6 +73,9 @@ impl<'a> Installation<'a> {
             check_same_command(layout, &marker, command)?;
         } else {
             check_unused(layout)?;
+            // Before the marker is written, because a repeated command takes all files for its own.
+            check_empty(&layout.identity_dir)?;
+            check_empty(&layout.data_dir)?;
             this.track_file(&marker);
             write_public(&marker, command).map_err(unusable)?;
         }
@@ -89,11 +95,7 @@ impl<'a> Installation<'a> {
         if self.is_resumed {
             return Ok(());
         }
-        ensure!(
-            files_in(dir)?.is_empty(),
-            "{} already has files, which may belong to another node or cluster: move them away, or choose another --dir",
-            dir.display()
-        );
+        check_empty(dir)?;
         let undo = if dir.exists() { Created::FilesIn } else { Created::Tree };
         self.undo.push(undo(dir.to_owned()));
         Ok(())
@@ -152,9 +154,7 @@ impl Drop for Installation<'_> {
                 Created::File(path) => fs::remove_file(path),
                 Created::EmptyDir(dir) => fs::remove_dir(dir),
                 Created::Tree(dir) => fs::remove_dir_all(dir),
-                Created::FilesIn(dir) => {
-                    files_in(dir).and_then(|files| files.iter().try_for_each(fs::remove_file))
-                }
+                Created::FilesIn(dir) => remove_files(self.layout, dir),
             };
             // Stopping here keeps the marker, so the command can still be repeated.
             if removed.is_err_and(|error| error.kind() != io::ErrorKind::NotFound) {
@@ -162,6 +162,16 @@ impl Drop for Installation<'_> {
             }
         }
     }
+}
+
+/// Root does not remove files from the node's directories, where the node's user could replace a directory with a link.
+fn remove_files(layout: &Layout, dir: &Path) -> io::Result<()> {
+    let files = files_in(dir)?;
+    let remove = || files.iter().try_for_each(fs::remove_file);
+    if dir.starts_with(&layout.config_dir) {
+        return remove();
+    }
+    layout.as_node(|| Ok(remove()?)).map_err(io::Error::other)
 }
 
 fn check_same_command(layout: &Layout, marker: &Path, command: &str) -> Result<()> {
@@ -182,9 +192,10 @@ fn check_unused(layout: &Layout) -> Result<()> {
     let has_certificate = |config: &Config| config.tls.cert.as_deref().is_some_and(Path::exists);
     match load(&path) {
         Some(config) if config.tls.renew || has_certificate(&config) => bail!(
-            "this machine is already a member of a cluster, as node {id}: add other machines with `carillon \
-             join-token create`, or reuse this one after running `carillon cluster remove {id}`, stopping the node and \
-             deleting {}",
+            "this machine is already a member of a cluster, as node {id}: start the node with `{}` and invite others \
+             with `carillon join-token create`, or reuse the machine after running `carillon cluster remove {id}`, \
+             stopping the node and deleting {}",
+            service::start_command(layout),
             node_files(layout),
             id = config.node_id().0,
         ),
@@ -192,6 +203,15 @@ fn check_unused(layout: &Layout) -> Result<()> {
         _ => check_absent(&path)?,
     }
     check_absent(&layout.public_ca())
+}
+
+fn check_empty(dir: &Path) -> Result<()> {
+    ensure!(
+        files_in(dir)?.is_empty(),
+        "{} already has files, which may belong to another node or cluster: move them away, or choose another --dir",
+        dir.display()
+    );
+    Ok(())
 }
 
 fn check_absent(path: &Path) -> Result<()> {

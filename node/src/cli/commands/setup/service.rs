@@ -19,8 +19,11 @@ pub(super) fn is_managed(layout: &Layout) -> bool {
     layout.is_system() && Path::new("/run/systemd/system").is_dir()
 }
 
-/// Returns the command that starts the node without systemd.
+/// Returns the command that starts the node.
 pub(super) fn start_command(layout: &Layout) -> String {
+    if is_managed(layout) {
+        return format!("systemctl enable --now {UNIT}");
+    }
     let command = format!("carillon node --config {}", shell_word(&layout.config().to_string_lossy()));
     if layout.is_system() { format!("runuser -u {SERVICE_USER} -- {command}") } else { command }
 }

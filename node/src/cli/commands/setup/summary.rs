@@ -24,7 +24,7 @@ pub(super) struct Summary {
     /// The name of the saved context.
     context: Option<String>,
     /// Absent if the node is running.
-    start_command: Option<String>,
+    pub start_command: Option<String>,
 }
 
 impl Summary {
