@@ -44,3 +44,10 @@ fn progress_is_drawn_and_erased_on_a_terminal_and_absent_in_a_pipe() {
         assert!(!text.contains(['\r', '\x1b']) && !text.contains(progress), "{text:?}");
     }
 }
+
+#[test]
+fn a_pipe_gets_only_the_result_when_standard_error_is_a_terminal() {
+    let site = Site::start(1, 0);
+    on_terminal(&site, "backup --out backup --unencrypted --json | cat > result");
+    serde_json::from_slice::<serde_json::Value>(&fs::read(site.dir.join("result")).unwrap()).unwrap();
+}

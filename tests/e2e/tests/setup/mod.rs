@@ -2,6 +2,8 @@
 
 mod bad_input;
 mod interruptions;
+mod members;
+mod restore;
 mod three_machines;
 
 use harness::cluster::{Node, READY_LIMIT, find_binary};
