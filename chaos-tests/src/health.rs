@@ -13,8 +13,9 @@ use crate::api::Api;
 
 const LIMIT: Duration = Duration::from_secs(90);
 const POLL: Duration = Duration::from_millis(500);
-/// Runs shift clocks by days and keep no backup schedule, and their push services fail on purpose.
-const EXPECTED: [&str; 4] = ["backup-age", "token-expiry", "wake-service", "issuer"];
+/// Runs shift clocks by days and keep no backup schedule, and their push services fail on purpose. A bridge's loss is
+/// reported for a day.
+const EXPECTED: [&str; 5] = ["bridge-loss", "backup-age", "token-expiry", "wake-service", "issuer"];
 
 pub(crate) async fn wait_until_clear(api: &Api) -> Result<()> {
     if api.cluster_status().await?.level < Level::V0_3.number() {
@@ -27,13 +28,17 @@ pub(crate) async fn wait_until_clear(api: &Api) -> Result<()> {
         };
         let nodes = api.repeat("examine", examine).await?.into_inner().nodes;
         let reports = nodes.into_iter().filter_map(|node| node.report);
-        let mut failing: Vec<_> =
-            reports.flat_map(|report| report.health.into_iter().map(move |check| (report.id, check))).collect();
+        let mut failing: Vec<_> = reports
+            .flat_map(|report| report.health.into_iter().map(move |check| (report.id, check)))
+            .collect();
         failing.retain(|(_, check)| !EXPECTED.contains(&check.code.as_str()));
         if failing.is_empty() {
             return Ok(());
         }
-        ensure!(Instant::now() < deadline, "nodes still report failures {LIMIT:?} after the last fault: {failing:?}");
+        ensure!(
+            Instant::now() < deadline,
+            "nodes still report failures {LIMIT:?} after the last fault: {failing:?}"
+        );
         sleep(POLL).await;
     }
 }

@@ -35,6 +35,11 @@ macro_rules! kinds {
                 self.rules().code
             }
 
+            /// What to do about a failure, with `{app}` and `{name}` not filled in.
+            pub fn advice(self) -> &'static str {
+                self.rules().advice
+            }
+
             pub(crate) fn rules(self) -> Rules {
                 match self {
                     $(Self::$kind => Rules { $($rules)* },)*
@@ -100,6 +105,14 @@ kinds! {
         warning_s: 5,
         problem_s: 60,
         advice: "check the other broker, and the address and login that `carillon bridge list` shows; if the bridge is obsolete, run `carillon bridge remove {name}`",
+    }
+    /// What a bridge has lost within the last day.
+    BridgeLoss {
+        code: "bridge-loss",
+        subject: "the bridge {name}",
+        warning_s: 0,
+        problem_s: NEVER,
+        advice: "`carillon bridge list` gives the remedy for each kind of loss; this finding ends a day after the last loss",
     }
     /// An app's webhook for receipts.
     ReceiptWebhook {
@@ -205,13 +218,13 @@ kinds! {
         problem_s: 600,
         advice: "if this keeps growing, check that all edges are linked, and check the leader's CPU and disk",
     }
-    /// Upkeep of the tables that is retried until it succeeds.
+    /// Upkeep of the tables or the group that is retried until it succeeds.
     Maintenance {
         code: "maintenance",
         subject: "the maintenance task {name}",
         warning_s: 120,
         problem_s: NEVER,
-        advice: "the node keeps retrying; check its disk and its log",
+        advice: "the node keeps retrying; check its disk, its log and `carillon cluster status`",
     }
     /// The last reload of a listener's certificates.
     CertificateReload {
@@ -225,8 +238,8 @@ kinds! {
     Link {
         code: "link",
         subject: "the link to the leader",
-        warning_s: 15,
-        problem_s: 15,
+        warning_s: 0,
+        problem_s: 0,
         advice: "check the node's cluster.seeds, and that it reaches the link.address of the control nodes over UDP",
     }
     /// The connection over which a node passes API calls on.
@@ -236,6 +249,30 @@ kinds! {
         warning_s: 15,
         problem_s: NEVER,
         advice: "check that the node reaches the API of the control nodes over TCP, and on an edge also cluster.control_api",
+    }
+    /// The comparison of this node's tables with the other replicas.
+    Digests {
+        code: "digests",
+        subject: "the comparison of the replicas",
+        warning_s: 0,
+        problem_s: 0,
+        advice: "if a majority of the replicas agree, the others are repaired automatically; check the disks and memory of those nodes, and see \"Diverged replicas\" in docs/operate/failures.md",
+    }
+    /// The leader's snapshot transfers to another control node, named by its id.
+    Snapshot {
+        code: "snapshot",
+        subject: "the snapshot transfer to node {name}",
+        warning_s: 60,
+        problem_s: NEVER,
+        advice: "the leader keeps retrying; check the free disk space and the log of node {name}, and the network path to it",
+    }
+    /// The leader's repair of a control node that has lost its log, named by its id.
+    Readmission {
+        code: "readmission",
+        subject: "the readmission of node {name}",
+        warning_s: 300,
+        problem_s: NEVER,
+        advice: "node {name} cannot vote until it has caught up; check its progress with `carillon cluster status`, and read its log",
     }
     /// The leader's Raft connection to another control node, named by its id.
     Peer {

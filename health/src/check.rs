@@ -4,13 +4,14 @@ use std::{
     collections::BTreeMap,
     fmt::Display,
     sync::{
-        Arc, LazyLock, Weak,
+        Arc, Weak,
         atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use parking_lot::Mutex;
+use rustix::time::{ClockId, clock_gettime};
 
 use crate::{
     catalog::Kind,
@@ -203,8 +204,9 @@ impl Checks {
     }
 }
 
-/// Monotonic time since the first call.
+/// Monotonic time at the kernel's last tick. Hot loops mark their steps, and this clock only reads memory, even on
+/// machines where the precise one needs a system call.
 pub(crate) fn now_ms() -> u64 {
-    static START: LazyLock<Instant> = LazyLock::new(Instant::now);
-    START.elapsed().as_millis() as u64
+    let time = clock_gettime(ClockId::MonotonicCoarse);
+    time.tv_sec as u64 * 1_000 + time.tv_nsec as u64 / 1_000_000
 }

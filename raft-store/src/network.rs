@@ -3,10 +3,17 @@
 //! Responses are checked before openraft sees them. A vote from a member with a rolled-back log, or a conflict from a
 //! member that lost acknowledged entries, is reported to openraft as an unreachable peer.
 
-use std::{future::Future, io, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    future::Future,
+    io,
+    sync::{Arc, Weak},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use cluster_proto::{NodeId, codec::decode_value, link::NodeAddresses, raft_rpc::RaftCall};
+use health::{Check, Kind};
 use openraft::{
     OptionalSend, RaftNetworkFactory, RaftNetworkV2, RaftSnapshotBuilder,
     async_runtime::watch::WatchReceiver,
@@ -17,6 +24,7 @@ use openraft::{
         TransferLeaderResponse, VoteRequest, VoteResponse,
     },
 };
+use parking_lot::Mutex;
 use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{
@@ -48,13 +56,31 @@ pub(crate) struct Network {
     pub(crate) book: AddressBook,
     pub(crate) acknowledged: Acknowledged,
     pub(crate) high_water_marks: HighWaterMarks,
+    transfers: TransferChecks,
+}
+
+/// The health of the snapshot transfers to each peer. openraft creates a client for every transfer, so a peer's clients
+/// share one check, which ends when replication to the peer does.
+#[derive(Clone, Default)]
+struct TransferChecks(Arc<Mutex<BTreeMap<u64, Weak<Check>>>>);
+
+impl TransferChecks {
+    fn of(&self, peer: u64) -> Arc<Check> {
+        let mut checks = self.0.lock();
+        checks.retain(|_, check| check.strong_count() > 0);
+        let known = checks.get(&peer).and_then(Weak::upgrade);
+        let check = known.unwrap_or_else(|| Arc::new(Check::new(Kind::Snapshot, peer)));
+        checks.insert(peer, Arc::downgrade(&check));
+        check
+    }
 }
 
 impl Network {
     pub(crate) fn new(own: NodeId, transport: Arc<dyn Transport>, log: LogStore) -> Self {
         let book = AddressBook::default();
         let high_water_marks = HighWaterMarks { log, transport: transport.clone(), book: book.clone() };
-        Self { own, transport, book, acknowledged: Acknowledged::default(), high_water_marks }
+        let transfers = TransferChecks::default();
+        Self { own, transport, book, acknowledged: Acknowledged::default(), high_water_marks, transfers }
     }
 }
 
@@ -62,7 +88,8 @@ impl RaftNetworkFactory<TypeConfig> for Network {
     type Network = Peer;
 
     async fn new_client(&mut self, target: u64, node: &NodeAddresses) -> Peer {
-        Peer { target: NodeId(target), addresses: Arc::new(node.clone()), network: self.clone() }
+        let transfers = self.transfers.of(target);
+        Peer { target: NodeId(target), addresses: Arc::new(node.clone()), network: self.clone(), transfers }
     }
 }
 
@@ -72,6 +99,7 @@ pub(crate) struct Peer {
     /// The addresses at the client's creation. Used only if the address book lacks the peer.
     addresses: Arc<NodeAddresses>,
     network: Network,
+    transfers: Arc<Check>,
 }
 
 impl Peer {
@@ -164,7 +192,12 @@ impl RaftNetworkV2<TypeConfig> for Peer {
     ) -> Result<AppendEntriesResponse<TypeConfig>, RpcError> {
         let limit = if rpc.entries.is_empty() { EMPTY_APPEND_TIMEOUT } else { APPEND_TIMEOUT };
         let sent = self.network.acknowledged.sending(self.target, &rpc);
-        let answer = self.call(RaftCall::AppendEntries, &rpc, limit).await?;
+        let answer: AppendEntriesResponse<TypeConfig> =
+            self.call(RaftCall::AppendEntries, &rpc, limit).await?;
+        if !rpc.entries.is_empty() && matches!(answer, AppendEntriesResponse::Success) {
+            // The peer no longer needs a snapshot.
+            self.transfers.ok();
+        }
         match self.network.acknowledged.record_response(self.target, sent, &answer) {
             true => Ok(answer),
             // Withhold the response: openraft still counts on entries that the member has lost.
@@ -200,7 +233,10 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         // No overall timeout, because a snapshot may be large. Each step has its own; see `snapshot::stream`.
         tokio::select! {
             closed = cancel => Err(closed.into()),
-            result = self.send_snapshot(vote, snapshot) => result,
+            result = self.send_snapshot(vote, snapshot) => {
+                self.transfers.record(&result);
+                result
+            }
         }
     }
 
@@ -277,4 +313,19 @@ pub(crate) async fn make_snapshot(raft: &Raft) -> Result<Snapshot, String> {
 pub(crate) fn successor(transfer: &Bytes) -> Option<NodeId> {
     let transfer: TransferLeaderRequest<TypeConfig> = request(transfer).ok()?;
     Some(NodeId(*transfer.to_node_id()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failed_transfer_is_remembered_until_replication_to_its_peer_ends() {
+        let checks = TransferChecks::default();
+        let replication = checks.of(2);
+        checks.of(2).failed("no space");
+        assert!(checks.of(2).is_failing() && !checks.of(3).is_failing());
+        drop(replication);
+        assert!(!checks.of(2).is_failing());
+    }
 }

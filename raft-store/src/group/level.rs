@@ -9,6 +9,7 @@ use std::{
 };
 
 use cluster_proto::Level;
+use health::{Check, Kind};
 use tokio::{
     sync::watch,
     time::{Instant, MissedTickBehavior, interval},
@@ -44,6 +45,7 @@ impl LevelRaiser {
         let mut tick = interval(POLL_EVERY);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut common = Common::default();
+        let check = Check::new(Kind::Maintenance, "raise_level");
         while self.leadership.has_changed().is_ok() {
             tick.tick().await;
             let leads = self.leadership.borrow().is_leader;
@@ -55,7 +57,9 @@ impl LevelRaiser {
             let settled_after =
                 if self.founded.load(Ordering::Relaxed) { Duration::ZERO } else { SETTLED_AFTER };
             if let Some(level) = common.look(known, self.tables.level(), Instant::now(), settled_after) {
-                self.raise(level).await;
+                self.raise(level, &check).await;
+            } else {
+                check.ok();
             }
         }
     }
@@ -67,9 +71,12 @@ impl LevelRaiser {
         levels?.into_iter().min()
     }
 
-    async fn raise(&self, level: Level) {
+    async fn raise(&self, level: Level, check: &Check) {
+        let _step = check.step();
         let raise = Command::own(CommandBody::Raise { level, settings: self.settings });
-        match self.proposer.propose(&[raise]).await {
+        let result = self.proposer.propose(&[raise]).await;
+        check.record(&result);
+        match result {
             Ok(_) => {
                 // The cluster now has its id. Announce it at once, because a connection opened without the id never
                 // gets one.

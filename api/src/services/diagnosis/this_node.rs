@@ -62,7 +62,6 @@ impl ThisNode {
             report.cluster = Some(services.cluster_status().await);
             report.cluster_id = services.tables.lineage().map_or(0, |lineage| lineage.id.0);
             report.apps = services.tables.apps().len() as u64;
-            report.bridge_losses = services.bridge_losses();
             // A repair shows at once, unless the leader is too busy.
             let _ = tokio::time::timeout(ASK_LEADER_MAX, services.review_health()).await;
             report.elections_ago_ms = elections.ago_ms();

@@ -31,7 +31,8 @@ impl Services {
         for LostEdge { edge, address, at_ms, .. } in self.tables.lost_edges() {
             let age = self.age_of_log_time(at_ms);
             // A missing member has findings of its own.
-            if age < self.review.options.lost_edge_retention && members.iter().all(|member| member.id != edge) {
+            if age < self.review.options.lost_edge_retention && members.iter().all(|member| member.id != edge)
+            {
                 let place = if address.is_empty() { address } else { format!(" at {address}") };
                 let why = format!("the node{place} died or was cut off, and has not returned");
                 checks.get(Kind::EdgeLost, "", edge).failed_for(age, why);
@@ -60,7 +61,8 @@ impl Services {
         match last_ms {
             _ if age <= age_max => check.ok(),
             Some(_) => check.failed_for(age, "no new backup has been completed"),
-            None => check.failed("none is recorded since the cluster was created, restored or upgraded from 0.2.0"),
+            None => check
+                .failed("none is recorded since the cluster was created, restored or upgraded from 0.2.0"),
         }
     }
 

@@ -14,10 +14,14 @@ use std::{sync::Arc, time::Duration};
 
 use health::{Check, Checks, Kind};
 use parking_lot::Mutex;
+use tokio::time::Instant;
 
 use super::Services;
 
-const EVERY: Duration = Duration::from_secs(1);
+const PAUSE_MIN: Duration = Duration::from_secs(1);
+const PAUSE_MAX: Duration = Duration::from_secs(30);
+/// Work that grows with the tables rests this many times as long as it took, so it uses about 2 % of a core.
+const REST_FACTOR: u32 = 49;
 
 /// The thresholds that an operator can set. Zero disables a check.
 #[derive(Clone, Copy, Debug, Default)]
@@ -45,10 +49,12 @@ impl Services {
     pub(crate) async fn keep_reviewing(self) {
         let progress = Check::new(Kind::Task, "review");
         let rounds = async {
+            let mut pause = PAUSE_MIN;
             loop {
-                tokio::time::sleep(EVERY).await;
-                let _step = progress.step();
+                tokio::time::sleep(pause).await;
+                let (_step, began) = (progress.step(), Instant::now());
                 self.review_health().await;
+                pause = (began.elapsed() * REST_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX);
             }
         };
         tokio::join!(rounds, self.keep_reviewing_tokens());
@@ -60,7 +66,9 @@ impl Services {
         let places = if leads { self.control.bridges().await } else { Vec::new() };
         let services = self.clone();
         let round = self.read_long(move |tables| {
-            let checks = &mut *services.review.checks.lock();
+            // Every report asks for a round, and those of many callers must not queue up without bound.
+            let Some(mut checks) = services.review.checks.try_lock_for(PAUSE_MIN) else { return };
+            let checks = &mut *checks;
             let apps = tables.apps().into_iter().collect();
             // A pause after a restore has its own finding.
             let calls_out = leads && !tables.is_outbound_paused();
@@ -70,6 +78,7 @@ impl Services {
                 services.review_webhooks(checks, &apps);
             }
             if leads {
+                services.review_bridge_losses(checks, &apps);
                 services.review_members(checks);
                 services.review_edges(checks);
                 services.review_backups(checks);

@@ -11,6 +11,9 @@ use crate::{services::Services, webhook::oldest_ms};
 
 type AppNames = BTreeMap<AppId, String>;
 
+/// How long a bridge's loss is reported.
+const LOSS_REPORTED_MS: u64 = 24 * 3_600_000;
+
 const WEBHOOKS: [(Feed, Kind); 3] = [
     (Feed::Receipts, Kind::ReceiptWebhook),
     (Feed::Events, Kind::EventWebhook),
@@ -30,6 +33,24 @@ impl Services {
                 }
                 Some(_) => check.ok(),
                 None => check.failed("not running on any edge"),
+            }
+        }
+    }
+
+    pub(super) fn review_bridge_losses(&self, checks: &mut Checks, apps: &AppNames) {
+        let now_ms = self.authorizer.now_ms();
+        for bridge in self.tables.bridges().unwrap_or_default() {
+            let Some(app) = apps.get(&bridge.app) else { continue };
+            let mut recent = Vec::new();
+            for (loss, lost) in self.tables.bridge_record(&bridge.terminal).losses {
+                let ago_ms = now_ms.saturating_sub(lost.last_at_ms);
+                if ago_ms < LOSS_REPORTED_MS {
+                    let minutes = ago_ms / 60_000;
+                    recent.push(format!("{}: {}, last {minutes} min ago", loss.description(), lost.count));
+                }
+            }
+            if !recent.is_empty() {
+                checks.get(Kind::BridgeLoss, app, &bridge.name).failed_for(Duration::ZERO, recent.join("; "));
             }
         }
     }
@@ -64,13 +85,17 @@ impl Services {
             for (row, version) in self.tables.wake_settings(app).services {
                 let service = row.service.name();
                 if let Err(invalid) = self.wakes.account(app, &row, version) {
-                    checks.get(Kind::WakeKey, name, service).failed(format_args!("cannot be read: {invalid}"));
+                    checks
+                        .get(Kind::WakeKey, name, service)
+                        .failed(format_args!("cannot be read: {invalid}"));
                 } else if sends {
                     let check = checks.get(Kind::WakeService, name, service);
                     let recent = self.wakes.health(app, row.service);
                     match recent.failures {
                         0 => check.ok(),
-                        count => check.failed(format_args!("wakes fail ({count} in a row): {}", recent.last_error)),
+                        count => {
+                            check.failed(format_args!("wakes fail ({count} in a row): {}", recent.last_error))
+                        }
                     }
                 }
             }

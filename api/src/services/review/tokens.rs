@@ -7,12 +7,11 @@ use health::{Checks, Kind};
 use tokio::time::{Instant, sleep};
 use tonic::Status;
 
+use super::REST_FACTOR;
 use crate::services::Services;
 
 const PAUSE: Duration = Duration::from_secs(5);
 const PAGE_LEN: usize = 1_000;
-/// After each page the scan rests this many times as long as the page took, so it uses at most 2 % of a core.
-const REST_FACTOR: u32 = 49;
 const HOLDERS_PER_APP_MAX: usize = 10_000;
 const HOUR_S: u64 = 3_600;
 const DAY_S: u64 = 24 * HOUR_S;
@@ -30,8 +29,13 @@ impl Services {
                 && let Ok(holders) = self.token_holders(notice_s).await
             {
                 for TokenRow { id, name, app, expires_s, .. } in holders.expiring() {
-                    let why = format!("expires within {} (id {id})", rounded_up(expires_s.saturating_sub(holders.now_s)));
-                    checks.get(Kind::TokenExpiry, app.as_deref().unwrap_or_default(), name).failed_for(Duration::ZERO, why);
+                    let why = format!(
+                        "expires within {} (id {id})",
+                        rounded_up(expires_s.saturating_sub(holders.now_s))
+                    );
+                    checks
+                        .get(Kind::TokenExpiry, app.as_deref().unwrap_or_default(), name)
+                        .failed_for(Duration::ZERO, why);
                 }
             }
             checks.sweep();
@@ -39,7 +43,8 @@ impl Services {
     }
 
     async fn token_holders(&self, notice_s: u64) -> Result<Holders, Status> {
-        let mut holders = Holders { now_s: self.authorizer.now_ms() / 1_000, notice_s, by_app: BTreeMap::new() };
+        let mut holders =
+            Holders { now_s: self.authorizer.now_ms() / 1_000, notice_s, by_app: BTreeMap::new() };
         let mut after = String::new();
         loop {
             let began = Instant::now();
@@ -136,7 +141,9 @@ mod tests {
 
     #[test]
     fn a_token_is_reported_within_the_notice_or_its_last_quarter_unless_it_is_short_lived() {
-        for (age_h, left_h, expected) in [(900, 169, false), (900, 168, true), (17, 7, false), (18, 6, true), (11, 1, false)] {
+        for (age_h, left_h, expected) in
+            [(900, 169, false), (900, 168, true), (17, 7, false), (18, 6, true), (11, 1, false)]
+        {
             assert_eq!(is_reported([token(age_h, left_h)]), expected, "{age_h} h old, {left_h} h left");
         }
     }

@@ -122,7 +122,9 @@ pub(super) async fn run(command: BridgeCommand, client: &mut Client, out: &mut O
                 let table =
                     table(&["NAME", "APP", "URL", "IN", "OUT", "EDGE", "WAITING", "REFUSED", "STATE"], &rows);
                 let losses = answer.bridges.iter().flat_map(|status| &status.losses);
-                losses.fold(table, |text, loss| format!("{}\n- {}", text.trim_end(), loss_sentence(loss)))
+                losses.fold(table, |text, loss| {
+                    format!("{}\n- {}\n  to do: {}", text.trim_end(), loss_sentence(loss), loss.advice)
+                })
             }
         }
     })

@@ -53,6 +53,8 @@ pub(super) enum StepError {
     BelowHighWaterMark,
     #[error("the member is not connected")]
     NotConnected,
+    #[error("the step timed out")]
+    TimedOut,
     #[error("Raft did not reset the member's replication progress: {0}")]
     ResetProgress(String),
     #[error(transparent)]

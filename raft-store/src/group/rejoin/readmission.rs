@@ -10,6 +10,7 @@ use cluster_proto::{
     Level, NodeId,
     raft_rpc::{LogTrust, LogTrustRequest},
 };
+use health::{Checks, Kind};
 use tokio::{
     sync::watch,
     time::{MissedTickBehavior, interval, timeout},
@@ -74,30 +75,37 @@ impl Readmission {
         let mut tick = interval(EVERY);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut was_joint = false;
+        let mut checks = Checks::default();
         while self.leadership.has_changed().is_ok() {
             tick.tick().await;
             let now = *self.leadership.borrow();
             let is_joint = now.is_leader && membership::is_joint(&self.raft);
             if is_joint && was_joint {
                 // The membership was joint on two ticks in a row, so the task that began the change is presumably gone.
-                if let Ok(Err(error)) = timeout(STEP_MAX, membership::finish(&self.raft)).await {
+                let result = in_time(membership::finish(&self.raft)).await;
+                checks.get(Kind::Maintenance, "", "finish_membership_change").record(&result);
+                if let Err(error) = result {
                     tracing::debug!(%error, "completing a half-finished membership change failed; retrying");
                 }
             }
             was_joint = is_joint;
             if now.is_leader {
-                self.advance_members(now.term, &membership::members(&self.raft, &*self.transport)).await;
+                let members = membership::members(&self.raft, &*self.transport);
+                self.advance_members(now.term, &members, &mut checks).await;
             }
+            checks.sweep();
         }
     }
 
-    async fn advance_members(&self, term: u64, members: &[Member]) {
+    async fn advance_members(&self, term: u64, members: &[Member], checks: &mut Checks) {
         let own = NodeId(*self.raft.node_id());
         for member in members.iter().filter(|member| member.id != own) {
             let Some(trust) = self.replicas.trust_of(member.id) else { continue };
             let has_lost = self.acknowledged.has_lost(member.id);
             let Some(step) = step(self.role(member, members), trust, has_lost) else { continue };
-            if let Ok(Err(reason)) = timeout(STEP_MAX, self.take(step, term, member)).await {
+            let result = in_time(self.take(step, term, member)).await;
+            checks.get(Kind::Readmission, "", member.id.0).record(&result);
+            if let Err(reason) = result {
                 tracing::debug!(node = %member.id, ?step, %reason, "a step of readmitting a member failed; retrying");
             }
         }
@@ -165,6 +173,10 @@ impl Readmission {
             .await
             .map_err(StepError::from)
     }
+}
+
+async fn in_time<T, E: Into<StepError>>(step: impl Future<Output = Result<T, E>>) -> Result<T, StepError> {
+    timeout(STEP_MAX, step).await.map_err(|_| StepError::TimedOut)?.map_err(Into::into)
 }
 
 /// Returns the next step for a member, if any. `has_lost` means that the member accepts entries, but reported a

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use cluster_proto::admin::{self, ClusterStatusResponse, ExaminedNode, Finding, NodeReport, NodeStatus};
+use health::Kind;
 
 use super::{Findings, NOTE, PROBLEM, WARNING, named, reports, restored_findings};
 
@@ -45,8 +46,8 @@ pub(super) fn judge(nodes: &[ExaminedNode], found: &mut Findings) {
         .iter()
         .filter(|node| node.report.is_none())
         .for_each(|node| silent(node, view.map(|(_, view)| view), found));
-    reports(nodes)
-        .for_each(|report| unready(report, is_bootstrapped, leader.is_some() || view.is_none(), found));
+    let may_have_leader = may_have_leader(nodes);
+    reports(nodes).for_each(|report| unready(report, is_bootstrapped, may_have_leader, found));
     split(nodes, found);
     digests(nodes, found);
     elections(nodes, found);
@@ -164,7 +165,7 @@ fn led(nodes: &[ExaminedNode], view: &ClusterStatusResponse, found: &mut Finding
     if !view.tables.is_empty() {
         let differs = |node: &&NodeStatus| matches!(node.tables.as_str(), "differ" | "undecided");
         let ids: Vec<_> = members(view).filter(differs).map(id).collect();
-        found.add(PROBLEM, "digests", &ids, &view.tables, DIGESTS_ADVICE);
+        found.add(PROBLEM, "digests", &ids, &view.tables, Kind::Digests.advice());
     }
     if !view.upgrade.is_empty() {
         found.add(WARNING, "upgrade", &[], &view.upgrade, "finish the upgrade; see docs/operate/upgrade.md");
@@ -216,19 +217,29 @@ fn silent(node: &ExaminedNode, view: Option<&ClusterStatusResponse>, found: &mut
     found.add(PROBLEM, "unreachable", ids, format!("no report from {}: {}", node.api, node.error), advice);
 }
 
-/// Reports the reasons of `/readyz`, except those that only repeat a finding about the whole cluster.
+pub(super) fn may_have_leader(nodes: &[ExaminedNode]) -> bool {
+    best_view(nodes).is_none_or(|(_, view)| view.leader.is_some())
+}
+
+/// Whether a missing link would be a fault of its own, rather than the result of having no leader or no cluster.
+pub(super) fn could_link(report: &NodeReport, may_have_leader: bool) -> bool {
+    may_have_leader
+        && !report.not_ready.iter().any(|reason| reason.starts_with("leader: this node has no data"))
+}
+
+/// Reports the reasons of `/readyz`, except those that only repeat a health check or a finding about the whole cluster.
 ///
 /// The reasons are matched by their first words, which nodes of older versions send too.
 fn unready(report: &NodeReport, is_bootstrapped: bool, may_have_leader: bool, found: &mut Findings) {
-    let has_no_cluster =
-        report.not_ready.iter().any(|reason| reason.starts_with("leader: this node has no data"));
+    let has_check = |kind: Kind| report.health.iter().any(|check| check.code == kind.code());
     for reason in &report.not_ready {
         let (condition, why) = reason.split_once(": ").unwrap_or(("", reason));
         let (code, advice) = match condition {
             "leader" if !is_bootstrapped || (!may_have_leader && why.starts_with("no leader is known")) => {
                 continue;
             }
-            "link" if !may_have_leader || has_no_cluster => continue,
+            "link" if has_check(Kind::Link) || !could_link(report, may_have_leader) => continue,
+            "tables" if has_check(Kind::Digests) => continue,
             "drain" => {
                 let advice =
                     format!("when the maintenance is over, run `carillon cluster undrain {}`", report.id);
@@ -241,23 +252,16 @@ fn unready(report: &NodeReport, is_bootstrapped: bool, may_have_leader: bool, fo
                 );
                 continue;
             }
-            "link" => (
-                "link",
-                "check the node's cluster.seeds, and that it reaches the link.address of the control nodes over UDP",
-            ),
+            "link" => ("link", Kind::Link.advice()),
             "certificate" => {
                 ("link", "give the node a certificate from this cluster's CA, and send it SIGHUP")
             }
-            "tables" => ("digests", DIGESTS_ADVICE),
+            "tables" => ("digests", Kind::Digests.advice()),
             _ => ("not-ready", "if this persists, read the node's log"),
         };
         found.add(PROBLEM, code, &[report.id], format!("the node is not ready: {why}"), advice);
     }
 }
-
-const DIGESTS_ADVICE: &str = "if a majority of the replicas agree, the others are repaired automatically; check the \
-                              disks and memory of those nodes, and see \"Diverged replicas\" in \
-                              docs/operate/failures.md";
 
 /// The leader compares digests continuously. This check needs no leader, but compares only nodes that happen to have
 /// applied the same index.
@@ -272,7 +276,7 @@ fn digests(nodes: &[ExaminedNode], found: &mut Findings) {
         if there.iter().any(|(_, digest)| *digest != there[0].1) {
             let ids: Vec<_> = there.iter().map(|(id, _)| *id).collect();
             let what = format!("the replicas have diverged: their digests differ at log index {position}");
-            found.add(PROBLEM, "digests", &ids, what, DIGESTS_ADVICE);
+            found.add(PROBLEM, "digests", &ids, what, Kind::Digests.advice());
         }
     }
 }

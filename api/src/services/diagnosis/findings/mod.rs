@@ -1,11 +1,10 @@
 //! The findings and advice of `carillon doctor`, computed only from the reports of the nodes.
 //!
 //! `group` checks the control group, `differences` compares the nodes with each other, and `machine` checks each node by
-//! itself. `restored` reports what a restore or recovery has paused, `bridges` what bridges have lost, and `activities` which
+//! itself. `restored` reports what a restore or recovery has paused, and `activities` which
 //! background activities and outbound connections fail.
 
 mod activities;
-mod bridges;
 mod differences;
 mod group;
 mod machine;
@@ -30,7 +29,6 @@ pub fn findings(nodes: &[ExaminedNode]) -> Vec<Finding> {
     group::judge(nodes, &mut found);
     activities::judge(nodes, &mut found);
     differences::judge(nodes, &mut found);
-    bridges::judge(nodes, &mut found);
     reports(nodes).for_each(|report| machine::judge(report, &mut found));
     found.0.sort_by_key(|finding| {
         [PROBLEM, WARNING, NOTE].iter().position(|severity| *severity == finding.severity)

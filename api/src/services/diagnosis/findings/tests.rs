@@ -206,6 +206,27 @@ fn a_subject_that_fails_on_several_nodes_is_one_finding_even_if_its_code_is_unkn
 }
 
 #[test]
+fn a_health_check_replaces_the_same_reason_for_not_being_ready() {
+    for (reason, code) in [("link: none", "link"), ("tables: differ", "digests")] {
+        let mut nodes = healthy(3);
+        report(&mut nodes, 2).not_ready = vec![reason.to_owned()];
+        assert_eq!(told(&nodes), [format!("problem {code} [2]")], "a node of 0.2.0");
+        report(&mut nodes, 2).health = vec![failing(code, "", PROBLEM)];
+        assert_eq!(told(&nodes), [format!("problem {code} [2]")]);
+        assert_eq!(findings(&nodes)[0].advice, "repair");
+    }
+}
+
+#[test]
+fn a_failing_link_is_no_finding_without_a_leader() {
+    let found = after(|nodes| {
+        lose_leader(nodes);
+        report(nodes, 4).health = vec![failing("link", "", PROBLEM)];
+    });
+    assert_eq!(found, ["problem no-leader []"]);
+}
+
+#[test]
 fn a_raft_connection_is_a_finding_only_if_its_node_responds_otherwise() {
     let mut nodes = healthy(3);
     report(&mut nodes, 1).health = vec![failing("peer", "2", WARNING)];

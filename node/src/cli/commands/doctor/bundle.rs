@@ -27,9 +27,8 @@ use crate::{
 };
 
 /// The text fields that a bundle may contain, by message.
-const TEXT_FIELDS: [(&str, &str); 13] = [
+const TEXT_FIELDS: [(&str, &str); 12] = [
     ("AuditRecord", "action app"),
-    ("BridgeLoss", "bridge what"),
     ("CertificateInUse", "file"),
     ("ClusterStatusResponse", "upgrade tables members clocks"),
     ("Disk", "dir error"),
@@ -38,7 +37,7 @@ const TEXT_FIELDS: [(&str, &str); 13] = [
     ("HealthCheck", "code app name severity subject error"),
     ("Node", "link api mqtt"),
     ("NodeLogLevel", "filter configured"),
-    ("NodeReport", "release system not_ready settings changed_settings ignored overdue_ms"),
+    ("NodeReport", "release system not_ready settings changed_settings ignored"),
     ("NodeStatus", "member digest release tables log"),
     ("Restored", "outbound_paused"),
 ];
@@ -60,7 +59,10 @@ pub(super) struct Bundle<'a> {
 impl<'a> Bundle<'a> {
     pub(super) fn create(path: &'a Path) -> Result<Self, Failure> {
         if path.exists() && !is_replaceable(path) {
-            return Err(Failure::Refused(format!("{} exists and is not a bundle: choose another file", path.display())));
+            return Err(Failure::Refused(format!(
+                "{} exists and is not a bundle: choose another file",
+                path.display()
+            )));
         }
         let api = DescriptorPool::decode(admin::DESCRIPTORS).context("read the description of the API")?;
         Ok(Self { path, file: PrivateFile::create(path)?, api })
@@ -84,10 +86,12 @@ impl<'a> Bundle<'a> {
         if let Some(client) = client {
             let since_ms = now_ms.saturating_sub(HISTORY_MS);
             let request = admin::HistoryRequest { since_ms, step_ms: HISTORY_STEP_MS, ..Default::default() };
-            bundle["history"] = self.part("HistoryResponse", client.call(request, rpc!(diagnosis.history))).await;
+            bundle["history"] =
+                self.part("HistoryResponse", client.call(request, rpc!(diagnosis.history))).await;
             let settings = client.call(admin::GetSettingsRequest {}, rpc!(cluster.get_settings));
             bundle["cluster_settings"] = self.part("ClusterSettings", settings).await;
-            let request = admin::AuditRequest { newest_first: true, limit: AUDIT_RECORDS, ..Default::default() };
+            let request =
+                admin::AuditRequest { newest_first: true, limit: AUDIT_RECORDS, ..Default::default() };
             bundle["audit"] = self.part("AuditResponse", client.call(request, rpc!(access.audit))).await;
         }
         writeln!(self.file, "{bundle:#}").map_err(|error| named(self.path, &error))?;
@@ -126,7 +130,8 @@ fn filtered(api: &DescriptorPool, name: &str, message: &impl Message) -> Value {
 
 fn object(message: &DynamicMessage) -> Value {
     let descriptor = message.descriptor();
-    let texts = TEXT_FIELDS.iter().find(|(name, _)| *name == descriptor.name()).map_or("", |(_, fields)| *fields);
+    let texts =
+        TEXT_FIELDS.iter().find(|(name, _)| *name == descriptor.name()).map_or("", |(_, fields)| *fields);
     let member = |field: FieldDescriptor| {
         let allows_text = texts.split(' ').any(|name| name == field.name());
         Some((field.name().to_owned(), value(&message.get_field(&field), allows_text)?))
@@ -145,10 +150,15 @@ fn value(field: &Field, allows_text: bool) -> Option<Value> {
         Field::F32(number) => json!(number),
         Field::F64(number) => json!(number),
         Field::Message(message) => object(message),
-        Field::List(items) => Value::Array(items.iter().map(|item| value(item, allows_text)).collect::<Option<_>>()?),
+        Field::List(items) => {
+            Value::Array(items.iter().map(|item| value(item, allows_text)).collect::<Option<_>>()?)
+        }
         Field::String(text) if allows_text => Value::String(without_urls(text)),
         Field::Map(entries) if allows_text => Value::Object(
-            entries.iter().filter_map(|(key, item)| Some((key.as_str()?.to_owned(), value(item, true)?))).collect(),
+            entries
+                .iter()
+                .filter_map(|(key, item)| Some((key.as_str()?.to_owned(), value(item, true)?)))
+                .collect(),
         ),
         Field::String(_) | Field::Map(_) | Field::Bytes(_) => return None,
     })
@@ -156,7 +166,10 @@ fn value(field: &Field, allows_text: bool) -> Option<Value> {
 
 /// An error may quote a URL, and a URL may hold a secret.
 fn without_urls(text: &str) -> String {
-    text.split(' ').map(|word| if word.contains("://") { "(URL)" } else { word }).collect::<Vec<_>>().join(" ")
+    text.split(' ')
+        .map(|word| if word.contains("://") { "(URL)" } else { word })
+        .collect::<Vec<_>>()
+        .join(" ")
 }
 
 #[cfg(test)]
@@ -172,13 +185,16 @@ mod tests {
         let api = api();
         for (name, fields) in TEXT_FIELDS {
             let message = api.get_message_by_name(&format!("carillon.v1.{name}")).expect(name);
-            fields.split(' ').for_each(|field| assert!(message.get_field_by_name(field).is_some(), "{name}.{field}"));
+            fields
+                .split(' ')
+                .for_each(|field| assert!(message.get_field_by_name(field).is_some(), "{name}.{field}"));
         }
     }
 
     #[test]
     fn other_text_bytes_and_urls_are_left_out() {
-        let push = admin::PushRequest { topic: "t".into(), payload: "p".into(), qos: 2, ..Default::default() };
+        let push =
+            admin::PushRequest { topic: "t".into(), payload: "p".into(), qos: 2, ..Default::default() };
         let push = filtered(&api(), "PushRequest", &push);
         assert_eq!((push.get("topic"), push.get("payload"), push["qos"].as_u64()), (None, None, Some(2)));
         let finding = Finding { what: "https://a:b@example.org/c fails".into(), ..Default::default() };
