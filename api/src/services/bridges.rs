@@ -84,6 +84,7 @@ impl Bridges for Services {
         validate::name("name", "the name of a bridge", &name)?;
         let old = self.tables.bridges().unwrap_or_default().into_iter().find(|bridge| bridge.name == name);
         let old = old.ok_or_else(|| status::refusal(&Refusal::UnknownBridge(name.clone())))?;
+        self.check_edge_applies_updates(&old.terminal).await?;
         let remote = updated_remote(old, request.into_inner())?;
         let act = caller.act("bridge.update", "", format!("{name} to {}", url(&remote)));
         self.commit_as(act, CommandBody::Bridge(BridgeChange::SetRemote(name, Box::new(remote)))).await?;
@@ -131,10 +132,18 @@ impl Services {
         }
     }
 
-    /// Of all bridges, as the tables of this node have them.
-    pub(super) fn bridge_losses(&self) -> Vec<admin::BridgeLoss> {
-        let bridges = self.tables.bridges().unwrap_or_default();
-        bridges.iter().flat_map(|it| losses(&it.name, self.tables.bridge_record(&it.terminal))).collect()
+    /// An edge of 0.2.0 would keep running the bridge with its previous address and login.
+    async fn check_edge_applies_updates(&self, bridge: &TerminalId) -> Result<(), Status> {
+        let places = self.control.bridges().await;
+        let place = places.iter().find(|place| place.terminal == *bridge).map(|place| place.edge);
+        let edges = self.control.edge_infos().await;
+        match edges.iter().find(|edge| Some(edge.node) == place && edge.linked && edge.level < Level::V0_3) {
+            Some(edge) => Err(Reason::UpgradeUnfinished.status(format!(
+                "the bridge runs on node {}, whose release cannot change a bridge: upgrade or drain that node first",
+                edge.node.0
+            ))),
+            None => Ok(()),
+        }
     }
 
     async fn all_bridges(&self) -> Result<Response<admin::BridgesResponse>, Status> {
