@@ -202,23 +202,25 @@ groups:
           summary: "A restore or recovery has paused {{ $labels.what }} traffic of cluster {{ $labels.cluster }}"
           description: "`carillon cluster status` gives the reason. If the cluster is meant for production, run `carillon cluster resume`."
 
-  # CarillonEdgeUnlinked and CarillonMemberUnreachable already cover the codes link and peer.
+  # CarillonEdgeUnlinked, CarillonMemberUnreachable and CarillonReplicaDiffers cover the codes link, peer and digests.
   - name: carillon-health
     rules:
-      - alert: CarillonHealthWarning
-        expr: max by (cluster, code, app, name) (carillon_health{code!~"link|peer"}) >= 1
-        for: 5m
-        labels: {severity: warning}
-        annotations:
-          summary: "Cluster {{ $labels.cluster }} reports a warning: {{ $labels.code }}{{ with $labels.name }} {{ . }}{{ end }}{{ with $labels.app }} of app {{ . }}{{ end }}"
-          description: "`carillon doctor` and the console's overview give the node, the cause and the remedy."
-
       - alert: CarillonHealthProblem
-        expr: max by (cluster, code, app, name) (carillon_health{code!~"link|peer"}) == 2
+        expr: max by (cluster, code, app, name) (carillon_health{code!~"link|peer|digests"}) == 2
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "Cluster {{ $labels.cluster }} reports a problem: {{ $labels.code }}{{ with $labels.name }} {{ . }}{{ end }}{{ with $labels.app }} of app {{ . }}{{ end }}"
+          description: "`carillon doctor` and the console's overview give the node, the cause and the remedy."
+
+      - alert: CarillonHealthWarning
+        expr: >-
+          max by (cluster, code, app, name) (carillon_health{code!~"link|peer|digests"}) >= 1
+          unless on (cluster, code, app, name) ALERTS{alertname="CarillonHealthProblem", alertstate="firing"}
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Cluster {{ $labels.cluster }} reports a warning: {{ $labels.code }}{{ with $labels.name }} {{ . }}{{ end }}{{ with $labels.app }} of app {{ . }}{{ end }}"
           description: "`carillon doctor` and the console's overview give the node, the cause and the remedy."
 
   - name: carillon-resources

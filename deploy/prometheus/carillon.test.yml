@@ -191,6 +191,7 @@ tests:
       - {eval_time: 11m, expr: 'count(ALERTS{alertname="CarillonHealthWarning", alertstate="firing"})', exp_samples: [{value: 1}]}
       - {eval_time: 11m, expr: 'ALERTS{alertname="CarillonHealthProblem"}', exp_samples: []}
       - {eval_time: 15m, expr: 'count(ALERTS{alertname="CarillonHealthProblem", alertstate="firing"})', exp_samples: [{value: 1}]}
+      - {eval_time: 15m, expr: 'ALERTS{alertname="CarillonHealthWarning"}', exp_samples: []}
       - {eval_time: 19m, expr: 'ALERTS{alertname=~"CarillonHealth.*"}', exp_samples: []}
 
   - interval: 1m
