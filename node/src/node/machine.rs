@@ -156,6 +156,7 @@ impl Machine for ThisMachine {
             settings: self.settings().collect(),
             changed_settings: config::changed_without_texts(config).collect(),
             system: system(),
+            advertised_api: config.advertised().api,
             ignored: ignored.map(|(key, _)| key.to_owned()).collect(),
             open_keys: certificates::readable_keys(config).map(|key| key.display().to_string()).collect(),
             ..Default::default()
@@ -186,7 +187,8 @@ impl fmt::Debug for ThisMachine {
 
 fn system() -> String {
     let release = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
-    let cpus = std::thread::available_parallelism().map_or_else(|_| "?".to_owned(), |count| count.to_string());
+    let cpus =
+        std::thread::available_parallelism().map_or_else(|_| "?".to_owned(), |count| count.to_string());
     format!("{} {} {}, {cpus} CPUs", std::env::consts::OS, release.trim(), std::env::consts::ARCH)
 }
 

@@ -68,20 +68,25 @@ struct Node {
 
 pub(super) async fn run(args: DoctorArgs, client: &mut Client, out: &mut Out) -> Result<(), Failure> {
     let bundle = args.bundle.as_deref().map(Bundle::create).transpose()?;
-    let (named, other_cluster) = addresses::ask_each(client).await;
+    let (named, mut other_cluster) = addresses::ask_each(client).await;
     let asked = client.call(admin::ExamineRequest {}, rpc!(diagnosis.examine).with_repeat(Repeat::Slow));
     let (nodes, failure) = match asked.await {
-        Ok(answer) => (joined(answer, named), None),
+        Ok(answer) => {
+            other_cluster = other_cluster.or_else(|| addresses::outsiders(&named, &answer.nodes));
+            (joined(answer, named), None)
+        }
         Err(failure) => (named, Some(failure)),
     };
-    let found: Vec<_> = other_cluster.into_iter().chain(failure.as_ref().map(unasked)).chain(findings(&nodes)).collect();
+    let found: Vec<_> =
+        other_cluster.into_iter().chain(failure.as_ref().map(unasked)).chain(findings(&nodes)).collect();
     if let Some(bundle) = bundle {
         bundle.write(&found, &nodes, failure.is_none().then_some(client)).await?;
     }
     if let Some(failure) = failure.filter(|_| nodes.iter().all(|node| node.report.is_none())) {
         return Err(failure);
     }
-    let diagnosis = Diagnosis::of(found.into_iter().filter(|finding| !args.ignore.contains(&finding.code)), &nodes);
+    let diagnosis =
+        Diagnosis::of(found.into_iter().filter(|finding| !args.ignore.contains(&finding.code)), &nodes);
     out.result(&diagnosis, || diagnosis.for_people())?;
     match diagnosis.problems > 0 || (args.strict && diagnosis.warnings > 0) {
         true => Err(Failure::Refused(diagnosis.summary())),

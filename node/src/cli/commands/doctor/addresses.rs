@@ -58,35 +58,57 @@ fn mismatch_of(status: &Status) -> Option<&'static str> {
 
 /// Returns the addresses whose cluster differs from that of the first node with a report, and the finding about them.
 fn other_clusters(asked: &[Asked]) -> Option<(Vec<String>, Finding)> {
-    let cluster = |node: &ExaminedNode| node.report.as_ref().map(|report| report.cluster_id).filter(|id| *id != 0);
+    let cluster =
+        |node: &ExaminedNode| node.report.as_ref().map(|report| report.cluster_id).filter(|id| *id != 0);
     let reporting = asked.iter().map(|asked| &asked.node).filter(|node| node.report.is_some());
     let first = reporting.min_by_key(|node| cluster(node).is_none())?;
     let difference = |Asked { node, mismatch }: &Asked| {
         let other = cluster(node).filter(|id| Some(*id) != cluster(first));
-        let how = other.map(|id| format!("is node {} of cluster {id}", node.id)).or(mismatch.map(str::to_owned))?;
+        let how =
+            other.map(|id| format!("is node {} of cluster {id}", node.id)).or(mismatch.map(str::to_owned))?;
         Some((node.api.clone(), format!("{} {how}", node.api)))
     };
     let (foreign, differences): (Vec<_>, Vec<_>) = asked.iter().filter_map(difference).unzip();
     let own = cluster(first).map_or_else(|| "this cluster".to_owned(), |id| format!("cluster {id}"));
-    let finding = Finding {
+    let how = format!("{} is node {} of {own}, but {}", first.api, first.id, differences.join(", and "));
+    (!foreign.is_empty()).then(|| (foreign, two_clusters(&how)))
+}
+
+/// Finds the `named` nodes that are ready, and so have a leader, but are not among those that the cluster `examined`.
+/// This recognises nodes that report no cluster id, such as edges, even if both clusters have the same CA and keys.
+pub(super) fn outsiders(named: &[ExaminedNode], examined: &[ExaminedNode]) -> Option<Finding> {
+    let (leader, view) = examined.iter().find_map(|node| {
+        let view = node.report.as_ref()?.cluster.as_ref()?;
+        (view.leader == Some(node.id)).then_some((node, view))
+    })?;
+    let outsider = |node: &ExaminedNode| {
+        let report = node.report.as_ref().filter(|report| report.not_ready.is_empty())?;
+        let is_outsider = match examined.iter().find(|known| known.id == node.id) {
+            Some(known) => known.report.as_ref()?.advertised_api != report.advertised_api,
+            None => report.edge && view.nodes.iter().flat_map(|it| &it.node).all(|it| it.id != node.id),
+        };
+        is_outsider.then(|| format!("{} is node {} of another", node.api, node.id))
+    };
+    let found: Vec<_> = named.iter().filter_map(outsider).collect();
+    let how = format!("{} leads the examined cluster, but {}", leader.api, found.join(", and "));
+    (!found.is_empty()).then(|| two_clusters(&how))
+}
+
+fn two_clusters(how: &str) -> Finding {
+    let advice = "give --api, contexts, back-ends and load balancers the addresses of one cluster only; stop the other \
+                  cluster if it is left over from a restore or a second bootstrap";
+    Finding {
         severity: PROBLEM.to_owned(),
         code: health::Kind::TwoClusters.code().to_owned(),
         nodes: Vec::new(),
-        what: format!(
-            "more than one cluster responds at the given addresses: {} is node {} of {own}, but {}",
-            first.api,
-            first.id,
-            differences.join(", and ")
-        ),
-        advice: "give --api, contexts, back-ends and load balancers the addresses of one cluster only; stop the other \
-                 cluster if it is left over from a restore or a second bootstrap".to_owned(),
-    };
-    (!foreign.is_empty()).then_some((foreign, finding))
+        what: format!("more than one cluster responds at the given addresses: {how}"),
+        advice: advice.to_owned(),
+    }
 }
 
 #[cfg(test)]
 mod tests {
-    use cluster_proto::admin::NodeReport;
+    use cluster_proto::admin::{ClusterStatusResponse, NodeReport};
 
     use super::*;
 
@@ -104,6 +126,24 @@ mod tests {
     fn equal_node_ids_do_not_hide_another_cluster() {
         assert_eq!(foreign(&[Some(0), Some(7), Some(8), Some(7)]), ["2"]);
         assert_eq!(foreign(&[None, Some(7)]), ["0"]);
+    }
+
+    #[test]
+    fn an_edge_is_foreign_if_it_is_linked_to_another_leader() {
+        let node = |id: u64, advertised: &str, not_ready: Option<&str>| {
+            let report = NodeReport {
+                edge: true,
+                advertised_api: advertised.to_owned(),
+                not_ready: not_ready.into_iter().map(str::to_owned).collect(),
+                cluster: (id == 1).then(|| ClusterStatusResponse { leader: Some(1), ..Default::default() }),
+                ..Default::default()
+            };
+            ExaminedNode { id, report: Some(report), ..Default::default() }
+        };
+        let examined = [node(1, "a", None), node(2, "b", None)];
+        let named = [node(2, "b", None), node(2, "c", None), node(3, "c", None), node(3, "c", Some("link"))];
+        assert!(outsiders(&named, &examined[1..]).is_none(), "only a leader knows the edges");
+        assert_eq!(named.map(|one| outsiders(&[one], &examined).is_some()), [false, true, true, false]);
     }
 
     #[test]
