@@ -17,7 +17,7 @@ const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The leader's answers to 100,000 ids in flight for many callers at once.
 const WINDOW: u32 = 1 << 20;
 /// More nodes than a cluster has; addresses of nodes that left are forgotten beyond it.
-const CHANNELS_MAX: usize = 512;
+const CHANNELS_MAX: usize = 5_000;
 
 /// Channels by address.
 #[derive(Clone)]

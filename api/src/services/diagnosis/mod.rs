@@ -76,10 +76,14 @@ pub(crate) fn routes(
 ) -> Routes {
     let Some(services) = services else { return Routes::new(ThisNodeServer::new(here)) };
     let elections = Elections::default();
-    tasks.spawn(elections.clone().count(services.control.leadership()));
+    tasks.spawn(health::task("elections", elections.clone().count(services.control.leadership())));
     here.control = Some((services.clone(), elections));
     let nodes = Nodes::new(here.clone(), services.clone(), channels);
-    tasks.spawn(audit::record_once_led(nodes.clone(), services.loss_accepted.subscribe()));
+    tasks.spawn(health::task(
+        "deferred_audit",
+        audit::record_once_led(nodes.clone(), services.loss_accepted.subscribe()),
+    ));
+    tasks.spawn(::health::task("history_collection", history::keep_collecting(nodes.clone())));
     Routes::new(ThisNodeServer::new(here))
         .add_service(diagnosis_server::DiagnosisServer::new(Diagnosis { services, nodes }))
 }
@@ -110,9 +114,9 @@ impl diagnosis_server::Diagnosis for Diagnosis {
         request: Request<admin::HistoryRequest>,
     ) -> Result<Response<admin::HistoryResponse>, Status> {
         self.services.authorizer.allow(&request)?;
-        Ok(Response::new(
-            history::of_all(&self.nodes, request.into_inner(), self.services.authorizer.now_ms()).await,
-        ))
+        let (nodes, asked) = (self.nodes.clone(), request.into_inner());
+        let now_ms = self.services.authorizer.now_ms();
+        self.services.read_long(move |_| history::of_all(&nodes, &asked, now_ms)).await?.map(Response::new)
     }
 
     async fn get_log_level(

@@ -6,15 +6,15 @@ use std::collections::BTreeMap;
 use cluster_proto::admin::{CollectedStep, CountedFigures, CountedStep};
 
 use super::{
-    HOUR_MS, STEP_MS,
+    COLLECTABLE_MS, HOUR_MS, STEP_MS,
     figures::{self, APPS_MAX, NODES_MAX},
 };
 
 const KEPT_MS: u64 = 7 * 24 * HOUR_MS;
 /// Beyond each age, steps have this length. The ages leave a margin for charts of one hour and of six hours.
 const TIERS: [(u64, u64); 2] = [(7 * HOUR_MS, 15 * 60_000), (70 * 60_000, 30_000)];
-/// Keeps a page of the largest steps well below the size limit of a response.
-const PAGE_LEN: usize = 100;
+/// The nodes and apps in all steps of a page. This keeps it well below the size limit of a response.
+const PAGE_FIGURES_MAX: usize = 25_000;
 
 #[derive(Debug, Default)]
 pub(crate) struct Archive {
@@ -35,9 +35,10 @@ impl Archive {
         self.steps.keys().next().copied()
     }
 
-    /// Returns the end of a node's latest sample.
+    /// Returns the end of a node's latest sample, unless the node no longer has that sample itself.
     pub(crate) fn latest_ms(&self, node: u64) -> Option<u64> {
-        self.steps.values().rfind(|step| figures::find(&step.nodes, node).is_some()).map(|step| step.at_ms)
+        let mut recent = self.steps.range(self.until_ms.saturating_sub(COLLECTABLE_MS)..);
+        recent.rfind(|(_, step)| figures::find(&step.nodes, node).is_some()).map(|(at_ms, _)| *at_ms)
     }
 
     /// Returns the length of the longest step after `since_ms`.
@@ -66,7 +67,12 @@ impl Archive {
 
     /// Returns the next steps for another control node's [`Self::adopt`].
     pub(crate) fn page(&self, after_ms: u64) -> Vec<CollectedStep> {
-        self.steps.range(after_ms.saturating_add(1)..).take(PAGE_LEN).map(|(_, step)| step.clone()).collect()
+        let mut figures = 0;
+        let page = self.steps.range(after_ms.saturating_add(1)..).take_while(|(_, step)| {
+            figures += step.nodes.len() + step.missing_nodes.len() + step.apps.len();
+            figures <= PAGE_FIGURES_MAX
+        });
+        page.map(|(_, step)| step.clone()).collect()
     }
 
     /// Takes over the steps of which another control node knows more.
@@ -102,7 +108,8 @@ impl Archive {
         self.steps.retain(|at_ms, _| kept.contains(at_ms));
         for (age_ms, step_ms) in TIERS {
             let aged = self.steps.range(..self.until_ms.saturating_sub(age_ms) / step_ms * step_ms);
-            let short: Vec<_> = aged.map(|(at_ms, _)| *at_ms).filter(|at_ms| !at_ms.is_multiple_of(step_ms)).collect();
+            let short: Vec<_> =
+                aged.map(|(at_ms, _)| *at_ms).filter(|at_ms| !at_ms.is_multiple_of(step_ms)).collect();
             for end_ms in short.into_iter().rev() {
                 let Some(step) = self.steps.remove(&end_ms) else { continue };
                 let at_ms = end_ms.next_multiple_of(step_ms);
@@ -152,11 +159,17 @@ mod tests {
 
     /// One push in each of these steps.
     fn samples(steps: std::ops::RangeInclusive<u64>, online: u64) -> Option<Vec<CountedStep>> {
-        Some(steps.map(|n| CountedStep { at_ms: n * STEP_MS, online, pushes: 1, ..Default::default() }).collect())
+        Some(
+            steps
+                .map(|n| CountedStep { at_ms: n * STEP_MS, online, pushes: 1, ..Default::default() })
+                .collect(),
+        )
     }
 
     fn online(archive: &Archive, step_ms: u64) -> Vec<(u64, Vec<u64>)> {
-        let sum = |step: CollectedStep| (step.nodes.iter().filter_map(|node| node.online).sum(), step.missing_nodes);
+        let sum = |step: CollectedStep| {
+            (step.nodes.iter().filter_map(|node| node.online).sum(), step.missing_nodes)
+        };
         archive.since(0, step_ms).into_iter().map(sum).collect()
     }
 
@@ -204,6 +217,16 @@ mod tests {
         assert!(hours.iter().all(|hour| (hour.covered_ms, hour.nodes[0].pushes) == (HOUR_MS, 720)));
         let resolutions = [1, 6, 24].map(|hours| archive.resolution_ms(archive.until_ms - hours * HOUR_MS));
         assert_eq!(resolutions, [5_000, 30_000, 900_000]);
+    }
+
+    #[test]
+    fn a_thousand_nodes_all_count_and_are_copied_in_bounded_pages() {
+        let mut archive = Archive::default();
+        let round: Vec<_> = (1..=1_000).map(|node| (node, samples(1..=30, 2))).collect();
+        archive.record(30 * STEP_MS, &round);
+        assert_eq!(online(&archive, 30 * STEP_MS), [(2_000, vec![])]);
+        assert_eq!(archive.latest_ms(1_000), Some(30 * STEP_MS));
+        assert_eq!([0, 25 * STEP_MS].map(|after_ms| archive.page(after_ms).len()), [25, 5]);
     }
 
     #[test]

@@ -95,7 +95,11 @@ impl Counters {
     }
 
     /// Sets the apps' levels for the next sample. Both arguments are absent unless this node is the leader.
-    pub(in crate::telemetry) fn set_levels(&self, load: Option<&Load>, owed: Option<&BTreeMap<AppId, OwedCount>>) {
+    pub(in crate::telemetry) fn set_levels(
+        &self,
+        load: Option<&Load>,
+        owed: Option<&BTreeMap<AppId, OwedCount>>,
+    ) {
         let complete = load.filter(|load| load.edges.iter().all(|edge| edge.linked));
         *self.levels.lock() = Levels {
             online: complete.map(|load| load.bindings.clone()),

@@ -4,8 +4,8 @@ use cluster_proto::admin::CountedFigures;
 
 /// How many apps, oldest first, have their own figures.
 pub(crate) const APPS_MAX: usize = 100;
-/// How many nodes one step can hold.
-pub(super) const NODES_MAX: usize = 256;
+/// How many nodes one step can hold: more than can connect to a leader.
+pub(super) const NODES_MAX: usize = 5_000;
 /// More than any release has.
 const BUCKETS_MAX: usize = 32;
 

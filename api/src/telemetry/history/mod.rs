@@ -110,7 +110,15 @@ mod tests {
 
     fn step(n: u64) -> CountedStep {
         let (at_ms, apps) = (n * STEP_MS, vec![Default::default()]);
-        CountedStep { at_ms, online: n, pushes: 1, deliveries: 2, acknowledged: vec![0, 3], figures: None, apps }
+        CountedStep {
+            at_ms,
+            online: n,
+            pushes: 1,
+            deliveries: 2,
+            acknowledged: vec![0, 3],
+            figures: None,
+            apps,
+        }
     }
 
     #[test]

@@ -55,7 +55,9 @@ pub(super) fn of_all(
     let mut shown = all_groups(nodes, &asked.by, &steps);
     let groups = shown.iter().map(|group| group.name.clone()).collect();
     shown.retain(|group| asked.only.is_empty() || group.name == asked.only);
-    shown.sort_by_cached_key(|group| Reverse(steps.iter().filter_map(|step| (group.read)(step, group.id)?.online).max()));
+    shown.sort_by_cached_key(|group| {
+        Reverse(steps.iter().filter_map(|step| (group.read)(step, group.id)?.online).max())
+    });
     shown.truncate(GROUPS_MAX);
     let points = steps.iter().map(|step| point(step, &shown)).collect();
     Ok(admin::HistoryResponse { step_ms, points, silent_nodes, now_ms, groups })
