@@ -67,7 +67,8 @@ tar -xf "$work"/dist/*.tar.gz -C "$work/archive" --strip-components 1
 check_notices "$work/archive"
 dpkg-deb --extract "$work"/dist/*.deb "$work/package"
 check_notices "$work/package/usr"
-[ "$(grep -c '^ca = ' "$work/package/etc/carillon/carillon.toml")" = 1 ] || fail "the packaged configuration must set no CA but tls.ca"
+[ "$(grep -c '^ca = ' "$work/package/usr/share/carillon/carillon.toml")" = 1 ] || fail "the packaged configuration must set no CA but tls.ca"
+[ -z "$(find "$work/package/etc" -type f)" ] || fail "the package has a conffile, about which dpkg would ask at upgrades"
 
 (follow deploy)
 took=$(($(cat "$work/received") - $(on_first stat -c %Y /etc/carillon/ca/ca.pem)))
