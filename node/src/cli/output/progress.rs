@@ -58,8 +58,15 @@ struct Count {
 
 impl Progress {
     pub(in crate::cli) fn start(title: &str) -> Self {
-        let is_visible = io::stderr().is_terminal() && std::env::var_os("TERM").is_none_or(|term| term != "dumb");
-        let line = Line { title: title.to_owned(), step: String::new(), count: None, began: Instant::now(), is_visible };
+        let is_visible =
+            io::stderr().is_terminal() && std::env::var_os("TERM").is_none_or(|term| term != "dumb");
+        let line = Line {
+            title: title.to_owned(),
+            step: String::new(),
+            count: None,
+            began: Instant::now(),
+            is_visible,
+        };
         let line = Arc::new(Mutex::new(line));
         if is_visible {
             line.lock().draw();
@@ -133,18 +140,29 @@ fn write(text: &str) {
     let _ = io::stderr().write_all(text.as_bytes());
 }
 
+/// Whether another process group has the terminal, according to the text of `/proc/PID/stat`.
+fn is_background(stat: &str) -> bool {
+    let fields: Vec<_> = stat.rsplit(')').next().unwrap_or_default().split_whitespace().collect();
+    let [_state, _parent, group, _session, terminal, foreground, ..] = fields[..] else { return false };
+    terminal != "0" && group != foreground
+}
+
 impl Line {
     fn draw(&self) {
         if self.is_visible {
             let mut is_drawn = IS_DRAWN.lock();
-            write(&format!("{ERASE_LINE}{WRAP_OFF}{}{WRAP_ON}", self.text(self.began.elapsed())));
-            *is_drawn = true;
+            // A background job would erase what the user types. The shell can move a job at any time.
+            *is_drawn = !std::fs::read_to_string("/proc/self/stat").is_ok_and(|stat| is_background(&stat));
+            if *is_drawn {
+                write(&format!("{ERASE_LINE}{WRAP_OFF}{}{WRAP_ON}", self.text(self.began.elapsed())));
+            }
         }
     }
 
     fn text(&self, elapsed: Duration) -> String {
         let count = self.count.map(Count::text).unwrap_or_default();
-        let parts: Vec<_> = [self.title.as_str(), &self.step, &count].into_iter().filter(|part| !part.is_empty()).collect();
+        let parts: Vec<_> =
+            [self.title.as_str(), &self.step, &count].into_iter().filter(|part| !part.is_empty()).collect();
         let seconds = elapsed.as_secs();
         format!("[{}:{:02}] {}", seconds / 60, seconds % 60, parts.join(": ").replace(char::is_control, " "))
     }
@@ -177,6 +195,14 @@ mod tests {
         assert_eq!(text(999, Some(1_000), Unit::Items("terminals")), "999 of 1000 terminals (99%)");
         assert_eq!(text(0, Some(0), Unit::Items("terminals")), "0 terminals");
         assert_eq!(text(3 << 19, None, Unit::Bytes), "1.5 MiB");
+    }
+
+    #[test]
+    fn only_a_job_whose_terminal_belongs_to_another_group_is_in_the_background() {
+        assert!(is_background("25 (a) b) R 23 25 23 34816 23 4194304"));
+        for stat in ["24 (carillon) R 23 23 23 34816 23 4194304", "21 (carillon) R 9 9 1 0 -1 4194304", ""] {
+            assert!(!is_background(stat), "{stat}");
+        }
     }
 
     #[test]
