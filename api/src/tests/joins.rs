@@ -29,7 +29,7 @@ struct First {
     clock: Arc<LateClock>,
     issuer: Issuer,
     member: Member,
-    _files: TempDir,
+    files: TempDir,
 }
 
 /// A joining machine. Its API port accepts connections and does nothing else.
@@ -51,7 +51,7 @@ impl First {
         let authorizer = Authorizer::new(keyring.clone(), clock.clone());
         let services = Services::new(member.control.clone(), authorizer, TTL_MAX, webhooks(), wakes())
             .with_issuer(Some((keys, LIFETIME)), Channels::new(None));
-        Self { services, keyring, clock, issuer, member, _files: files }
+        Self { services, keyring, clock, issuer, member, files }
     }
 
     fn as_admin<M>(&self, method: &str, message: M) -> Request<M> {
@@ -186,6 +186,33 @@ async fn a_node_without_a_record_renews_only_before_its_certificate_expires() {
     first.renew(&machine, &chain).await.unwrap();
     first.clock.pass(2 * LIFETIME);
     assert_eq!(first.renew(&machine, &chain).await.unwrap_err(), "JOIN_REFUSED");
+}
+
+#[tokio::test]
+async fn only_the_key_id_and_roles_of_a_join_are_renewed_under_a_new_root() {
+    let (first, edge, other) = (First::start().await, Machine::new(), Machine::new());
+    let asked = admin::JoinRequest { edge: true, ..edge.request(&first.token("edge", 1).await) };
+    let issued = first.join(asked).await.unwrap().certificates.unwrap();
+
+    let (ca, keys) = (first.files.path().join("new-ca"), IdentityDir::new(first.files.path().join("tls")));
+    pki::write_root(&ca).unwrap();
+    keys.found(&ca, Identity { node: NodeId(1), roles: Roles::BOTH }, &[], LIFETIME).unwrap();
+    let (old, new) = (&first.issuer, keys.issuer().unwrap().unwrap());
+    std::fs::write(keys.node().ca, [old.ca_pem(), new.ca_pem()].concat()).unwrap();
+
+    for (machine, id, roles) in [
+        (&other, 1, Roles::BOTH),
+        (&other, 2, Roles::EDGE),
+        (&other, 9, Roles::EDGE),
+        (&edge, 1, Roles::BOTH),
+        (&edge, 2, Roles::BOTH),
+    ] {
+        let key = pki::Request::parse(&machine.keys.node_request().unwrap()).unwrap();
+        let chain = old.sign_node(&key, Identity { node: NodeId(id), roles }, &[], LIFETIME).unwrap();
+        assert_eq!(first.renew(machine, &chain).await.unwrap_err(), "JOIN_REFUSED", "{id} {roles}");
+    }
+    let renewed = first.renew(&edge, &issued.node).await.unwrap();
+    edge.keys.install(new.ca_pem(), &renewed, None).unwrap();
 }
 
 #[tokio::test]

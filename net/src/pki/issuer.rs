@@ -104,6 +104,11 @@ impl Issuer {
         Ok(holder)
     }
 
+    /// Whether `chain` leads to this issuer's own root at the given time, rather than to another trusted one.
+    pub fn shares_root_with(&self, chain: &str, at: SystemTime) -> bool {
+        decode(chain).is_ok_and(|chain| verify_chain(&self.root, &chain, at).is_ok())
+    }
+
     pub(super) fn sign_operator(&self, key: &KeyPair) -> Result<String, CertsError> {
         self.sign(certs::operator_params(SystemTime::now() + LIFETIME_DEFAULT)?, key)
     }

@@ -6,9 +6,10 @@
 use std::time::{Duration, UNIX_EPOCH};
 
 use cluster_proto::{
-    NodeId, admin,
-    join::{Enrolment, JoinRefusal},
+    admin,
+    join::{Digest, Enrolment, JoinRefusal},
 };
+use net::{Identity, pki::Holder};
 use tonic::Status;
 
 use super::{request::key, signer::unusable};
@@ -30,24 +31,32 @@ impl Services {
                 Reason::JoinRefused
                     .status(format!("{error}: check the address, or join the cluster as a new node"))
             })?;
-            let has_expired = holder.until < UNIX_EPOCH + Duration::from_millis(services.authorizer.now_ms());
-            services.check_renewal(holder.identity.node, has_expired)?;
+            let is_same_root = issuer.shares_root_with(&asked.certificate, holder.until);
+            services.check_renewal(&holder, &key.key_id(), is_same_root)?;
             issuer.sign_node(&key, holder.identity, &holder.hosts, lifetime).map_err(unusable)
         });
         signed.await
     }
 
-    fn check_renewal(&self, node: NodeId, has_expired: bool) -> Result<(), Status> {
-        match self.tables.enrolment(node) {
+    /// A chain alone must not lead from one root to another: the old root is trusted during a rotation, and so are the
+    /// leaked issuers that the rotation is meant to retire.
+    fn check_renewal(&self, holder: &Holder, key: &Digest, is_same_root: bool) -> Result<(), Status> {
+        let Identity { node, roles } = holder.identity;
+        let has_joined_key = self.tables.joined_with(key).is_some_and(|(id, _)| id == node);
+        let has_expired = holder.until < UNIX_EPOCH + Duration::from_millis(self.authorizer.now_ms());
+        let is_member = self.is_member(node);
+        let why = match self.tables.enrolment(node) {
             // An operator may have added a removed node again.
-            _ if self.is_member(node) => Ok(()),
-            Some(Enrolment::Removed) => Err(status::join(JoinRefusal::Removed(node))),
-            // A valid certificate needs no record, because a restore may have lost the node's join.
-            None | Some(Enrolment::Manual) if has_expired => Err(Reason::JoinRefused.status(format!(
-                "the certificate of node {node} has expired, and the cluster has no record of its join: join the \
-                 cluster as a new node"
-            ))),
-            _ => Ok(()),
-        }
+            Some(Enrolment::Removed) if !is_member => return Err(status::join(JoinRefusal::Removed(node))),
+            Some(Enrolment::Edge) if roles.control => "has other roles than the node joined with",
+            _ if has_joined_key => return Ok(()),
+            Some(Enrolment::Edge | Enrolment::Control) => "has another key than the node joined with",
+            _ if !is_same_root => "is from another root CA, and the cluster has no record of its key",
+            _ if has_expired && !is_member => "has expired, and the cluster has no record of its join",
+            // The first node never joined, and a restore may have lost the join of another.
+            _ => return Ok(()),
+        };
+        Err(Reason::JoinRefused
+            .status(format!("the certificate of node {node} {why}: join the cluster as a new node")))
     }
 }
