@@ -195,6 +195,12 @@ impl ControlGroup {
         }
     }
 
+    /// Checks once that the node responds at its link address.
+    pub async fn check_link(&self, node: NodeId, addresses: &NodeAddresses) -> Result<(), MembershipError> {
+        let level = self.inner.transport.ask_level(node, addresses).await;
+        level.map(drop).map_err(|error| MembershipError::Silent { node, reason: error.to_string() })
+    }
+
     /// Refuses a node that does not support the cluster's level. Such a node would store entries that it cannot apply:
     /// it would count towards quorums, and crash at every start.
     async fn check_level(&self, node: NodeId, addresses: &NodeAddresses) -> Result<Level, MembershipError> {

@@ -51,6 +51,13 @@ impl Services {
         if !matches!(timeout(CONNECT_WITHIN, check_api(self.group(), id, addresses)).await, Ok(Ok(()))) {
             return Err(format!("the leader cannot connect to {}", addresses.api));
         }
+        // Otherwise a closed UDP port, or another node at this address, would keep the lock for seconds in every round.
+        if !self.is_member(id) {
+            timeout(CONNECT_WITHIN, self.group().check_link(id, addresses))
+                .await
+                .map_err(|_| format!("the leader gets no response from {} over UDP", addresses.link))?
+                .map_err(|error| error.to_string())?;
+        }
         let _admission = self.admission.lock().await;
         if !self.tables.joins().is_some_and(|joins| joins.is_waiting(id)) {
             return Ok(());
