@@ -2,7 +2,11 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use cluster_proto::admin::{self, this_node_client::ThisNodeClient};
+use cluster_proto::{
+    NodeId,
+    admin::{self, this_node_client::ThisNodeClient},
+    join::Enrolment,
+};
 use futures_util::StreamExt as _;
 use net::live_trace::now_us;
 use parking_lot::Mutex;
@@ -41,8 +45,10 @@ impl Nodes {
     pub(super) async fn known(&self) -> Vec<Known> {
         let named = self.edges_of_leader().await;
         let mut edges = self.edges.lock();
-        if let Some(named) = named {
-            *edges = named;
+        if let Some(mut named) = named {
+            let tables = self.services.group().tables();
+            named.retain(|edge| tables.enrolment(NodeId(edge.id)) != Some(Enrolment::Removed));
+            *edges = with_addresses(named, &edges);
         }
         let mut all: BTreeMap<_, _> = edges.iter().map(|edge| (edge.id, edge.api.clone())).collect();
         let group = self.services.group();
@@ -142,6 +148,16 @@ impl Nodes {
     }
 }
 
+/// A new leader has no address for an edge that has not linked to it yet. Such an edge keeps the address that it had
+/// `before`, or is left out; if it never links, the leader reports it as lost.
+fn with_addresses(named: Vec<admin::Node>, before: &[admin::Node]) -> Vec<admin::Node> {
+    let complete = |edge: admin::Node| match edge.api.is_empty() {
+        true => before.iter().find(|known| known.id == edge.id).cloned(),
+        false => Some(edge),
+    };
+    named.into_iter().filter_map(complete).collect()
+}
+
 /// What comes of asking the node at `api` for its report. Its clock is compared with this machine's.
 pub async fn examine(
     api: String,
@@ -177,4 +193,17 @@ pub(super) fn why(status: &Status) -> String {
 
 fn silent() -> Status {
     Reason::NodeNotReady.status(format!("no response in {} s", ANSWER_WITHIN.as_secs()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_edge_that_a_new_leader_awaits_is_never_called_at_an_empty_address() {
+        let edge = |id, api: &str| admin::Node { id, api: api.to_owned(), ..Default::default() };
+        let named = vec![edge(1, ""), edge(2, ""), edge(3, "new:1")];
+        let before = [edge(1, "a:1"), edge(3, "old:1"), edge(4, "gone:1")];
+        assert_eq!(with_addresses(named, &before), [edge(1, "a:1"), edge(3, "new:1")]);
+    }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use cluster_proto::admin::{self, ClusterStatusResponse, ExaminedNode, Finding, NodeReport, NodeStatus};
 use health::Kind;
 
-use super::{Findings, NOTE, PROBLEM, WARNING, named, reports, restored_findings};
+use super::{Findings, NOTE, PROBLEM, WARNING, named, renews, reports, restored_findings};
 
 /// A single missed response to the leader is not worth a finding.
 const SILENT_AFTER_MS: u64 = 3_000;
@@ -14,12 +14,17 @@ const BEHIND_MAX: u64 = 1_000;
 /// More new leaders than restarting five nodes in turn brings, within the time below.
 const ELECTIONS_MAX: usize = 5;
 const ELECTIONS_WITHIN_MS: u64 = 10 * 60_000;
+const WAITING_ADVICE: &str = "check that the other control nodes run, and reach this node's API port (TCP) and link \
+    port (UDP); if their leader neither adds the node nor reports `join` within minutes, use `carillon cluster add`; \
+    if all data is lost, see docs/operate/backup-restore.md";
 
 pub(super) fn judge(nodes: &[ExaminedNode], found: &mut Findings) {
     let view = best_view(nodes);
     let is_bootstrapped = view.is_none_or(|(_, view)| members(view).next().is_some());
     let leader = view.and_then(|(_, view)| view.leader);
     match view {
+        // The cluster exists elsewhere, and `unready` reports the nodes that wait for it.
+        Some(_) if !is_bootstrapped && reports(nodes).any(is_waiting) => {}
         Some(_) if !is_bootstrapped => {
             let advice = "bootstrap a new cluster with `carillon cluster init`; if the cluster had data before, see \
                           docs/operate/backup-restore.md instead";
@@ -37,7 +42,7 @@ pub(super) fn judge(nodes: &[ExaminedNode], found: &mut Findings) {
                 Some(leader) if leader == of => led(nodes, view, found),
                 Some(_) => {}
             }
-            voters(view, found);
+            voters(view, reports(nodes).any(renews), found);
             restored(view, found);
         }
         None => {}
@@ -172,9 +177,12 @@ fn led(nodes: &[ExaminedNode], view: &ClusterStatusResponse, found: &mut Finding
     }
 }
 
-fn voters(view: &ClusterStatusResponse, found: &mut Findings) {
+fn voters(view: &ClusterStatusResponse, accepts_joins: bool, found: &mut Findings) {
     let count = voter_ids(view).len();
-    let advice = "grow to three or five voters with `carillon cluster add` and `carillon cluster promote`";
+    let advice = match accepts_joins {
+        true => "grow to three or five control nodes: `carillon join-token create` prints the command",
+        false => "grow to three or five voters with `carillon cluster add` and `carillon cluster promote`",
+    };
     if count < 3 {
         let what =
             format!("the cluster has only {count} of the 3 voters that it needs to survive the loss of one");
@@ -184,7 +192,11 @@ fn voters(view: &ClusterStatusResponse, found: &mut Findings) {
         found.add(WARNING, "voters", &[], what, "add a voter, or remove one with `carillon cluster remove`");
     }
     for learner in members(view).filter(|node| node.member == "learner") {
-        let advice = format!("to make it a voter, run `carillon cluster promote {}`", id(learner));
+        let mut advice = format!("to make it a voter, run `carillon cluster promote {}`", id(learner));
+        if accepts_joins {
+            advice
+                .insert_str(0, "a joined node is promoted when that makes three or five voters; otherwise, ");
+        }
         found.add(
             NOTE,
             "learner",
@@ -221,9 +233,16 @@ pub(super) fn may_have_leader(nodes: &[ExaminedNode]) -> bool {
     best_view(nodes).is_none_or(|(_, view)| view.leader.is_some())
 }
 
+/// Whether the node has joined a cluster whose leader has not added it yet.
+fn is_waiting(report: &NodeReport) -> bool {
+    let words = format!("leader: node {} has no data", report.id);
+    report.not_ready.iter().any(|reason| reason.starts_with(&words))
+}
+
 /// Whether a missing link would be a fault of its own, rather than the result of having no leader or no cluster.
 pub(super) fn could_link(report: &NodeReport, may_have_leader: bool) -> bool {
     may_have_leader
+        && !is_waiting(report)
         && !report.not_ready.iter().any(|reason| reason.starts_with("leader: this node has no data"))
 }
 
@@ -235,6 +254,7 @@ fn unready(report: &NodeReport, is_bootstrapped: bool, may_have_leader: bool, fo
     for reason in &report.not_ready {
         let (condition, why) = reason.split_once(": ").unwrap_or(("", reason));
         let (code, advice) = match condition {
+            "leader" if is_waiting(report) => ("not-ready", WAITING_ADVICE),
             "leader" if !is_bootstrapped || (!may_have_leader && why.starts_with("no leader is known")) => {
                 continue;
             }
@@ -253,6 +273,9 @@ fn unready(report: &NodeReport, is_bootstrapped: bool, may_have_leader: bool, fo
                 continue;
             }
             "link" => ("link", Kind::Link.advice()),
+            "certificate" if renews(report) => {
+                ("link", "see the finding `renewal`; if the node has missed a CA rotation, let it join again")
+            }
             "certificate" => {
                 ("link", "give the node a certificate from this cluster's CA, and send it SIGHUP")
             }

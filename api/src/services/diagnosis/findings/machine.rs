@@ -2,7 +2,7 @@
 
 use cluster_proto::admin::{CertificateInUse, Disk, NodeReport};
 
-use super::{Findings, NOTE, PROBLEM, WARNING, span};
+use super::{Findings, NOTE, PROBLEM, WARNING, renews, span};
 
 const DAY_S: i64 = 86_400;
 /// With a lower limit on open files, RocksDB and MQTT connections compete for file descriptors.
@@ -28,6 +28,11 @@ fn certificate(report: &NodeReport, certificate: &CertificateInUse, found: &mut 
             "a CA certificate in",
             90 * DAY_S,
             "rotate the CA on all nodes (see \"Rotate the CA\" in docs/security/tls.md), or remove it if nothing uses it",
+        ),
+        false if renews(report) && file.rsplit('/').next() == Some("node.pem") => (
+            "the certificate",
+            30 * DAY_S,
+            "the node should have renewed this certificate: the finding `renewal` or the node's log gives the cause",
         ),
         false => (
             "the certificate",

@@ -66,6 +66,11 @@ fn reports(nodes: &[ExaminedNode]) -> impl Iterator<Item = &NodeReport> {
     nodes.iter().filter_map(|node| node.report.as_ref())
 }
 
+/// Whether the node renews its own certificate, as those from `carillon setup` and `carillon join` do.
+fn renews(report: &NodeReport) -> bool {
+    report.changed_settings.get("tls.renew").is_some_and(|value| value == "true")
+}
+
 /// Formats node ids as `node 1` or `nodes 1, 2`.
 fn named(ids: &[u64]) -> String {
     let all: Vec<_> = ids.iter().map(u64::to_string).collect();

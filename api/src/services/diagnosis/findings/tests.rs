@@ -108,6 +108,33 @@ fn nodes_without_members_are_not_founded() {
 }
 
 #[test]
+fn a_joined_node_that_waits_is_reported_once_and_never_told_to_bootstrap() {
+    let mut nodes = healthy(3);
+    *view(&mut nodes, 3) = ClusterStatusResponse::default();
+    report(&mut nodes, 3).not_ready = vec![
+        "leader: node 3 has no data, and is waiting for the leader of its cluster".to_owned(),
+        "link: no link to the leader".to_owned(),
+    ];
+    for examined in [&nodes[..], &nodes[2..3]] {
+        assert_eq!(told(examined), ["problem not-ready [3]"]);
+        assert!(!findings(examined)[0].advice.contains("cluster init"));
+    }
+}
+
+#[test]
+fn a_cluster_from_setup_gets_manual_advice_only_for_a_listeners_own_certificate() {
+    let mut nodes = healthy(1);
+    let expired = |file: &str| CertificateInUse { file: file.to_owned(), ..Default::default() };
+    report(&mut nodes, 1).certificates = vec![expired("/tls/node.pem"), expired("/tls/public.pem")];
+    report(&mut nodes, 1).changed_settings.insert("tls.renew".to_owned(), "true".to_owned());
+    let found = findings(&nodes);
+    assert_eq!(found.len(), 3);
+    for (finding, words) in found.iter().zip(["`renewal`", "SIGHUP", "join-token"]) {
+        assert!(finding.advice.contains(words), "{finding:?}");
+    }
+}
+
+#[test]
 fn who_runs_and_has_no_link_or_is_far_behind_is_named() {
     let found = after(|nodes| {
         view(nodes, 1).nodes[1].silent_ms = 9_000;
