@@ -12,6 +12,7 @@ use std::{
     time::UNIX_EPOCH,
 };
 
+use net::pki::IdentityDir;
 use serde::{Deserialize, Serialize};
 
 use super::Failure;
@@ -40,6 +41,9 @@ pub(super) struct Entry {
     /// When a command last asked for `members`.
     #[serde(default)]
     pub refreshed_at_ms: u64,
+    /// The identity directories of the cluster's control nodes on this machine, each with an operator certificate.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    identity_dirs: Vec<PathBuf>,
 }
 
 /// The content of the file.
@@ -56,12 +60,7 @@ pub(super) struct Contexts {
 /// Saves a context, makes it the current one, and returns its name.
 pub(super) fn remember(name_hint: &str, context: Context) -> Result<String, Failure> {
     let entry = Entry::new(context)?;
-    Contexts::update(|contexts| {
-        let name = contexts.name_for(name_hint, &entry.context);
-        contexts.entries.insert(name.clone(), entry);
-        contexts.choose(Some(name.clone()));
-        Ok(name)
-    })
+    Contexts::update(|contexts| Ok(contexts.add_node(name_hint, entry)))
 }
 
 /// Returns the path of the file, unless contexts are turned off.
@@ -96,7 +95,19 @@ impl Entry {
         if let Some(file) = context.token.as_deref().and_then(|token| token.strip_prefix('@')) {
             context.token = Some(format!("@{}", path::absolute(file)?.display()));
         }
-        Ok(Self { context, members: Vec::new(), refreshed_at_ms: 0 })
+        Ok(Self { context, members: Vec::new(), refreshed_at_ms: 0, identity_dirs: Vec::new() })
+    }
+
+    /// Switches to the files of another node on this machine if the context's own were deleted.
+    fn replace_lost_files(&mut self) {
+        let mut operators = self.identity_dirs.iter().map(|dir| IdentityDir::new(dir).operator());
+        if self.context.cert.as_ref().is_some_and(|cert| !cert.exists())
+            && let Some(files) = operators.find(|files| files.cert.exists())
+        {
+            self.context.ca = Some(files.ca);
+            self.context.cert = Some(files.cert);
+            self.context.key = Some(files.key);
+        }
     }
 
     /// Returns the addresses that were given, followed by those that commands or this machine's node have learned.
@@ -138,13 +149,28 @@ impl Contexts {
         self.chosen_at_ms = now_ms();
     }
 
+    /// Stores the context of a new node on this machine as the current one, and returns its name.
+    fn add_node(&mut self, name_hint: &str, mut entry: Entry) -> String {
+        let dir = entry.context.cert.as_deref().and_then(Path::parent).map(Path::to_owned);
+        // The directory may have belonged to another cluster before.
+        for other in self.entries.values_mut() {
+            other.identity_dirs.retain(|known| known.exists() && Some(known) != dir.as_ref());
+        }
+        let name = self.name_for(name_hint, &entry.context);
+        entry.identity_dirs = self.entries.remove(&name).map(|old| old.identity_dirs).unwrap_or_default();
+        entry.identity_dirs.extend(dir);
+        self.entries.insert(name.clone(), entry);
+        self.choose(Some(name.clone()));
+        name
+    }
+
     fn read(path: &Path) -> Result<Self, Failure> {
         // This includes a home directory that belongs to another user.
         if !path.exists() {
             return Ok(Self::default());
         }
         let text = carillon_text::read(path).map_err(|error| named(path, &error))?;
-        toml::from_str(&text).map_err(|error| {
+        let mut contexts = toml::from_str::<Self>(&text).map_err(|error| {
             // The parser's own message quotes the line, which may hold a token.
             let offset = error.span().map_or(0, |span| span.start);
             let line = 1 + text.bytes().take(offset).filter(|byte| *byte == b'\n').count();
@@ -152,7 +178,9 @@ impl Contexts {
                 "{} is invalid at line {line}: correct or delete the file",
                 path.display()
             ))
-        })
+        })?;
+        contexts.entries.values_mut().for_each(Entry::replace_lost_files);
+        Ok(contexts)
     }
 
     fn update_at<T>(path: &Path, change: impl FnOnce(&mut Self) -> Result<T, Failure>) -> Result<T, Failure> {
@@ -246,6 +274,24 @@ mod tests {
         let error = Contexts::update_at(&path, |_| Ok(())).unwrap_err().to_string();
         assert!(error.contains("line 2") && !error.contains("hunter2"), "{error}");
         assert_eq!(fs::read_to_string(&path).unwrap(), text);
+    }
+
+    #[test]
+    fn a_context_whose_node_is_deleted_uses_another_node_of_the_same_cluster() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("contexts.toml");
+        for (node, authority) in [("a", "first"), ("b", "first"), ("c", "first"), ("a", "second")] {
+            fs::create_dir_all(dir.path().join(node)).unwrap();
+            let files = IdentityDir::new(dir.path().join(node)).operator();
+            fs::write(&files.ca, authority).unwrap();
+            fs::write(&files.cert, "").unwrap();
+            let context = Context { ca: Some(files.ca), cert: Some(files.cert), ..Context::default() };
+            let entry = Entry::new(context).unwrap();
+            Contexts::update_at(&path, |all| Ok(all.add_node("north", entry))).unwrap();
+        }
+        fs::remove_dir_all(dir.path().join("c")).unwrap();
+        let contexts = Contexts::read(&path).unwrap();
+        assert_eq!(contexts.entries["north"].context.key, Some(dir.path().join("b/operator.key")));
     }
 
     #[test]
