@@ -7,6 +7,33 @@ use health::Kind;
 
 use super::{Findings, PROBLEM, WARNING, group, reports, span};
 
+/// The leader reports these for the cluster, so their findings do not name it.
+const OF_CLUSTER: [Kind; 10] = [
+    Kind::Bridge,
+    Kind::BridgeLoss,
+    Kind::ReceiptWebhook,
+    Kind::EventWebhook,
+    Kind::FallbackWebhook,
+    Kind::WakeService,
+    Kind::EdgeLost,
+    Kind::TokenExpiry,
+    Kind::BackupAge,
+    Kind::TwoClusters,
+];
+
+/// Leaves out the nodes that a leader has found to be of another cluster, whose reports would put the blame on healthy
+/// nodes. If two leaders name each other, neither is believed.
+pub(super) fn without_foreign(nodes: &[ExaminedNode]) -> Vec<ExaminedNode> {
+    let mut named: Vec<(u64, u64)> = Vec::new();
+    for report in reports(nodes) {
+        let checks = report.health.iter().filter(|check| check.code == Kind::TwoClusters.code());
+        named.extend(checks.filter_map(|check| Some((report.id, check.name.parse::<u64>().ok()?))));
+    }
+    let is_named = |id: u64| named.iter().any(|(_, foreign)| *foreign == id);
+    let is_foreign = |id: u64| named.iter().any(|(leader, foreign)| *foreign == id && !is_named(*leader));
+    nodes.iter().filter(|node| !is_foreign(node.id)).cloned().collect()
+}
+
 /// Adds one finding for each failing subject, in the words of the node where it is worst.
 pub(super) fn judge(nodes: &[ExaminedNode], found: &mut Findings) {
     let rank = |check: &HealthCheck| (check.severity == PROBLEM, check.failing_ms);
@@ -22,7 +49,9 @@ pub(super) fn judge(nodes: &[ExaminedNode], found: &mut Findings) {
             if rank(check) > rank(worst) {
                 *worst = check;
             }
-            ids.push(report.id);
+            if OF_CLUSTER.iter().all(|kind| check.code != kind.code()) {
+                ids.push(report.id);
+            }
         }
     }
     for (HealthCheck { code, severity, subject, error, failing_ms, advice, .. }, ids) in

@@ -25,6 +25,7 @@ const NOTE: &str = "note";
 
 /// Returns the findings, the most severe first. Equal findings of several nodes are merged into one.
 pub fn findings(nodes: &[ExaminedNode]) -> Vec<Finding> {
+    let nodes: &[ExaminedNode] = &activities::without_foreign(nodes);
     let mut found = Findings::default();
     group::judge(nodes, &mut found);
     activities::judge(nodes, &mut found);

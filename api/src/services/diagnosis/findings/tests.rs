@@ -299,3 +299,15 @@ fn what_differs_is_told_with_who_has_which() {
     ];
     assert_eq!(what, expected);
 }
+
+#[test]
+fn a_node_of_another_cluster_is_one_finding_and_its_own_report_is_ignored() {
+    let found = after(|nodes| {
+        report(nodes, 1).health = vec![failing("two-clusters", "3", PROBLEM)];
+        view(nodes, 1).nodes[2].silent_ms = 60_000;
+        view(nodes, 3).leader = Some(3);
+        view(nodes, 3).nodes.drain(..2);
+        report(nodes, 3).health = vec![failing("backup-age", "", WARNING)];
+    });
+    assert_eq!(found, ["problem two-clusters []"]);
+}
