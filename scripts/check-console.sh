@@ -55,5 +55,8 @@ tsc
 vitest run --reporter dot
 
 CONSOLE_CLUSTER=$work/cluster playwright test --output "$work/browser"
+../scripts/cluster.sh down --dir "$work/cluster" >/dev/null
+# These tests break a cluster of their own.
+playwright test --config faults --output "$work/browser"
 rm -rf "$work/browser"
 echo "console: all is well"

@@ -8,7 +8,7 @@
 # --guard: also valgrind, which counts instructions. --bench: that, and the brokers that Carillon is compared with.
 # --wire: also nginx with nchan, and prosody, whose bytes on the wire it is compared with.
 # --package: also what makes the package and the image. --deploy: that, and what tries them, the manifests and the boards.
-# --console: also Node.js, which builds the console, and Chromium, which tries it.
+# --console: also Node.js, which builds the console, and Chromium and Prometheus, which its tests use.
 # --web: also Node.js and the npm packages of clients/. --clients: that, and Firefox, Chromium, Kotlin, ktlint and JUnit.
 # --backends: --web, and the tools that generate, build and test the Python library.
 # --deny: also cargo-deny, which checks the licences and sources of dependencies.
@@ -75,6 +75,7 @@ missing_packages() {
     [ -f /usr/lib/nginx/modules/ngx_nchan_module.so ] || echo libnginx-mod-nchan
     command -v prosody >/dev/null || echo prosody
   fi
+  if $console && ! $deploy; then command -v prometheus >/dev/null || echo prometheus; fi
   if $console || $clients; then command -v chromium >/dev/null || echo chromium; fi
   if $lint; then command -v shellcheck >/dev/null || echo shellcheck; fi
   if $clients; then

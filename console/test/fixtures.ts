@@ -2,6 +2,7 @@ import { readFile } from 'node:fs/promises';
 import AxeBuilder from '@axe-core/playwright';
 import { test as base, expect, type Page } from '@playwright/test';
 import { adminToken, Fleet, origin } from './cluster';
+import { serveDist } from './dist';
 
 export { expect };
 
@@ -45,23 +46,11 @@ export const test = base.extend<Fixtures, { fleet: Fleet }>({
       const text = failed ? `${failed[1]} ${message.location().url.replace(origin, '')}` : message.text();
       if (!refusals.some((refusal) => refusal.test(text))) problems.push(text);
     });
-    if (process.env.CONSOLE_FROM_DIST) await serveDist(page);
+    if (process.env.CONSOLE_FROM_DIST) await serveDist(page, origin);
     await use(page);
     expect(problems).toEqual([]);
   },
 });
-
-/** The files of the last build, under the policy that the node sends. */
-async function serveDist(page: Page) {
-  const policy = (await page.request.get(origin)).headers()['content-security-policy']!;
-  await page.context().route(/^https:\/\/[^/]+\/(console\.js|console\.css|icon\.svg)?$/, (route) => {
-    const file = new URL(route.request().url()).pathname.slice(1) || 'index.html';
-    return route.fulfill({
-      path: `${import.meta.dirname}/../dist/${file}`,
-      headers: { 'content-security-policy': policy },
-    });
-  });
-}
 
 export const button = (page: Page, name: string) => page.getByRole('button', { name, exact: true });
 export const link = (page: Page, name: string) => page.getByRole('link', { name, exact: true });

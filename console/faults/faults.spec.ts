@@ -1,0 +1,100 @@
+// Breaks everything in the table at once, and finds each fault named by `doctor`, by an alert and by the console.
+
+import { expect, test, type Page } from '@playwright/test';
+import { serveDist } from '../test/dist';
+import { SECRET } from './servers';
+import { Site } from './site';
+import { FAULTS, type Switch } from './table';
+
+const CODES = FAULTS.map(({ labels }) => labels.code);
+const FIRING = `ALERTS{alertstate="firing", code=~"${CODES.join('|')}"}`;
+
+let site: Site;
+let page: Page;
+const switches: Switch[] = [];
+
+async function said(...codes: string[]) {
+  return (await site.findings()).filter(({ code }) => codes.includes(code)).map(({ what }) => what);
+}
+
+async function expectHealthy() {
+  await expect.poll(() => said(...CODES)).toEqual([]);
+  await expect.poll(() => site.series(FIRING)).toEqual([]);
+}
+
+const lead = (id: number) => expect(() => site.run(`cluster transfer-leader ${id}`)).toPass();
+
+test.describe.configure({ mode: 'serial' });
+
+test.beforeAll(async ({ browser }) => {
+  site = new Site();
+  await site.start();
+  await lead(2);
+  await site.run('terminal register absent');
+  for (const fault of FAULTS) switches.push(await fault.prepare(site));
+  page = await browser.newPage();
+  const origin = `https://${site.node(2).api}`;
+  if (process.env.CONSOLE_FROM_DIST) await serveDist(page, origin);
+  await page.goto(origin);
+  await page.getByLabel('API token', { exact: true }).fill(site.token);
+  await page.getByRole('button', { name: 'Log in', exact: true }).click();
+});
+
+test.afterAll(() => site.stop());
+
+test('nothing is reported while everything works', async () => {
+  for (const working of ['carillon_edge_bridge_connected == 1', 'carillon_health{code="key-set"} == 0']) {
+    await expect.poll(() => site.series(working)).not.toEqual([]);
+  }
+  await expectHealthy();
+});
+
+test.describe('doctor, an alert and the console name', () => {
+  test.beforeAll(async () => {
+    // An edge that stops cleanly is no fault, so it needs no repair below.
+    await site.kill(5, 'SIGTERM');
+    for (const each of switches) await each.fail();
+  });
+
+  for (const { title, labels, says } of FAULTS) {
+    test(title, async () => {
+      await expect.poll(() => said(labels.code)).toContainEqual(expect.stringMatching(says));
+      await expect.poll(() => site.series(FIRING)).toContainEqual(expect.objectContaining(labels));
+      const findings = page.getByRole('region', { name: 'Findings', exact: true });
+      const more = findings.getByRole('button', { name: /^All \d+ findings$/ });
+      const rows = findings.getByRole('row').filter({ hasText: labels.code });
+      const shown = async () => {
+        if (await more.isVisible()) await more.click();
+        return rows.allTextContents();
+      };
+      await expect.poll(shown).toContainEqual(expect.stringMatching(says));
+    });
+  }
+});
+
+test('no finding reveals the path of a URL', async () => {
+  expect(JSON.stringify(await site.findings())).not.toContain(SECRET);
+});
+
+test('a new leader knows the lost edge, the stopped webhook and the last backup', async () => {
+  await lead(3);
+  for (const code of ['edge-lost', 'event-webhook', 'backup-age']) {
+    const reporters = async () => (await site.series(`carillon_health{code="${code}"} > 0`)).map((it) => it.instance);
+    await expect.poll(reporters).toContain(site.node(3).http);
+    await expect.poll(reporters).not.toContain(site.node(2).http);
+  }
+});
+
+test('every finding and alert ends with its repair', async () => {
+  for (const each of switches) await each.repair();
+  await expectHealthy();
+});
+
+test('a removed bridge and a removed edge leave no series', async () => {
+  await site.run('bridge remove old');
+  await site.kill(4);
+  await expect.poll(() => said('edge-lost')).toHaveLength(1);
+  await site.run('cluster remove 4');
+  const left = 'carillon_edge_bridge_connected or carillon_health{code=~"bridge|edge-lost"}';
+  await expect.poll(() => site.series(left)).toEqual([]);
+});
