@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_oldest_apps_have_figures() {
+    fn a_step_keeps_the_oldest_of_too_many_active_apps() {
         let apps = (0..1_000).rev().map(|id| CountedFigures { id, ..Default::default() }).collect();
         let mut step = CollectedStep::default();
         add_sample(&mut step, 1, &CountedStep { apps, ..Default::default() });

@@ -120,7 +120,7 @@ impl Counters {
                 app.online = Some(*online);
             }
         }
-        for (app, backlog) in levels.backlog.iter().flatten() {
+        for (app, backlog) in levels.backlog.iter().flatten().filter(|(_, backlog)| **backlog > 0) {
             if let Some(app) = entry(&mut apps, app.0.into(), APPS_MAX) {
                 app.backlog = Some(*backlog);
             }

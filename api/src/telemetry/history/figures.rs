@@ -2,7 +2,7 @@
 
 use cluster_proto::admin::CountedFigures;
 
-/// How many apps, oldest first, have their own figures.
+/// How many active apps one step can hold. All nodes keep the oldest ones, so the sums of those that remain are exact.
 pub(crate) const APPS_MAX: usize = 100;
 /// How many nodes one step can hold: more than can connect to a leader.
 pub(super) const NODES_MAX: usize = 5_000;

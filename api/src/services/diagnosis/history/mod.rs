@@ -2,7 +2,7 @@
 
 mod collect;
 
-use std::{cmp::Reverse, collections::BTreeSet};
+use std::{cmp::Reverse, collections::BTreeMap};
 
 use cluster_proto::admin::{self, CollectedStep, CountedFigures};
 use tonic::Status;
@@ -30,6 +30,8 @@ const STEP_MAX_MS: u64 = 6 * HOUR_MS;
 struct Group {
     id: u64,
     name: String,
+    /// The most connections in the period. Absent for an app without any activity.
+    peak: Option<u64>,
     read: fn(&CollectedStep, u64) -> Option<admin::HistoryFigures>,
 }
 
@@ -52,29 +54,42 @@ pub(super) fn of_all(
     let (steps, silent_nodes) = (archive.since(since_ms, step_ms), archive.silent().to_vec());
     drop(archive);
 
-    let mut shown = all_groups(nodes, &asked.by, &steps);
+    let mut shown = all_groups(nodes, asked, &steps);
     let groups = shown.iter().map(|group| group.name.clone()).collect();
     shown.retain(|group| asked.only.is_empty() || group.name == asked.only);
-    shown.sort_by_cached_key(|group| {
-        Reverse(steps.iter().filter_map(|step| (group.read)(step, group.id)?.online).max())
-    });
+    shown.sort_by_key(|group| Reverse(group.peak));
     shown.truncate(GROUPS_MAX);
     let points = steps.iter().map(|step| point(step, &shown)).collect();
     Ok(admin::HistoryResponse { step_ms, points, silent_nodes, now_ms, groups })
 }
 
-fn all_groups(nodes: &Nodes, by: &str, steps: &[CollectedStep]) -> Vec<Group> {
-    match by {
+fn all_groups(nodes: &Nodes, asked: &admin::HistoryRequest, steps: &[CollectedStep]) -> Vec<Group> {
+    match asked.by.as_str() {
         "node" => {
-            let ids: BTreeSet<_> = steps.iter().flat_map(|step| &step.nodes).map(|node| node.id).collect();
-            ids.into_iter().map(|id| Group { id, name: id.to_string(), read: of_node }).collect()
+            let peaks = peaks(steps.iter().flat_map(|step| &step.nodes)).into_iter();
+            peaks.map(|(id, peak)| Group { id, name: id.to_string(), peak: Some(peak), read: of_node }).collect()
         }
         "app" => {
-            let apps = nodes.services.tables.apps().into_iter().take(APPS_MAX);
-            apps.map(|(app, name)| Group { id: app.0.into(), name, read: of_app }).collect()
+            let peaks = peaks(steps.iter().flat_map(|step| &step.apps));
+            let apps = nodes.services.tables.apps();
+            let are_few = apps.len() <= APPS_MAX;
+            let groups = apps.into_iter().map(|(app, name)| {
+                let id = u64::from(app.0);
+                Group { id, name, peak: peaks.get(&id).copied(), read: of_app }
+            });
+            groups.filter(|group| are_few || group.peak.is_some() || group.name == asked.only).collect()
         }
         _ => Vec::new(),
     }
+}
+
+fn peaks<'a>(all: impl Iterator<Item = &'a CountedFigures>) -> BTreeMap<u64, u64> {
+    let mut peaks = BTreeMap::new();
+    for figures in all {
+        let peak = peaks.entry(figures.id).or_insert(0);
+        *peak = figures.online.unwrap_or(0).max(*peak);
+    }
+    peaks
 }
 
 fn point(step: &CollectedStep, groups: &[Group]) -> admin::HistoryPoint {
@@ -113,6 +128,10 @@ fn of_node(step: &CollectedStep, id: u64) -> Option<admin::HistoryFigures> {
 
 /// A step leaves out an app without activity. Its figures are 0 only if some node would have reported them.
 fn of_app(step: &CollectedStep, id: u64) -> Option<admin::HistoryFigures> {
+    if step.apps.get(APPS_MAX - 1).is_some_and(|last| last.id < id) {
+        // The step was full.
+        return None;
+    }
     let mut app = find(&step.apps, id).copied().unwrap_or_default();
     for node in &step.nodes {
         app.online = app.online.or(node.has_presence.then_some(0));
@@ -160,6 +179,14 @@ mod tests {
         let leader = CountedFigures { has_presence: true, backlog: Some(9), ..node(1) };
         assert_eq!(levels(leader), Some((Some(0), Some(0))));
         assert_eq!(levels(node(1)), Some((None, None)));
+    }
+
+    #[test]
+    fn any_app_has_figures_unless_older_active_apps_fill_the_step() {
+        let apps = (1..=APPS_MAX as u64).map(|n| node(n * 1_000)).collect();
+        let full = CollectedStep { apps, ..step(&[node(1)]) };
+        let connects = [100_000, 99_999, 100_001].map(|id| of_app(&full, id)?.connects_per_s);
+        assert_eq!(connects, [Some(2.0), Some(0.0), None]);
     }
 
     #[test]
