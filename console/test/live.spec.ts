@@ -11,6 +11,7 @@ test('the first view asks only for what is bounded', async ({ page }) => {
     '/v1/apps?limit=200',
     '/v1/caller',
     '/v1/cluster',
+    '/v1/diagnosis',
     '/v1/history?sinceMs=&stepMs=',
     '/v1/pushes:page?app=default&limit=4',
   ]);
@@ -54,7 +55,8 @@ test('behind a proxy that rewrites paths, no terminal is taken for another', asy
   await page.route(/%2Ftv-10/, (route) => route.continue({ url: route.request().url().replace('%2F', '') }));
   await logIn(page, 'terminals/%2Ftv-10');
   await expect(page.getByRole('alert')).toContainText('a proxy rewrites paths');
-  await expect(page.getByRole('main').getByRole('button')).toHaveCount(0);
+  // Only the trace remains, which has the id in its query.
+  await expect(page.getByRole('main').getByRole('button')).toHaveText(['Start']);
 });
 
 test('the overview hides no outage', async ({ page }) => {
@@ -66,6 +68,6 @@ test('the overview hides no outage', async ({ page }) => {
   await page.route('**/v1/cluster', (route) => route.fulfill({ json: { nodes: [node] } }));
   await logIn(page);
   await expect(page.getByRole('alert')).toContainText('has no leader');
-  await expect(page.getByRole('main')).toContainText(/nodes 1 and 3, which do not respond.*may be too low/);
+  await expect(page.getByRole('main')).toContainText(/Nodes 1 and 3 do not respond.*may be too low/);
   await expect(card(page, 'Nodes').getByRole('cell').last()).toHaveText('–');
 });

@@ -46,10 +46,10 @@ test('a node is drained and undrained', async ({ page }) => {
   const node = card(page, 'Node 3');
   await expect(node).toContainText(/Certificate.*Until.*Disk.*free/);
   await button(page, 'Drain node 3').click();
-  await expect(page.getByRole('dialog')).toContainText(/redirect its \d+ terminals? to the other edges/);
+  await expect(page.getByRole('dialog')).toContainText('redirect all its terminals to the other edges');
   await confirm(page, 'Drain');
   await expect(node.getByText('Drained', { exact: true })).toBeVisible();
-  await expect(node).toContainText(/(\d+) of \1 terminals? moved/);
+  await expect(node).toContainText(/(\d+) of \1 terminals? disconnected\s*\1 reconnected elsewhere/);
   await expect(node.locator('.figure')).toHaveText('0');
   await button(page, 'Undrain node 3').click();
   await confirm(page, 'Undrain');

@@ -168,7 +168,11 @@ export interface paths {
         delete: operations["Bridges_Remove"];
         options?: never;
         head?: never;
-        patch?: never;
+        /**
+         * @description Changes how a bridge connects to the other broker, and returns all bridges. The bridge reconnects, and keeps its
+         *     waiting messages.
+         */
+        patch: operations["Bridges_Update"];
         trace?: never;
     };
     "/v1/caller": {
@@ -480,8 +484,8 @@ export interface paths {
             cookie?: never;
         };
         /**
-         * @description Returns connections, rates and latencies for the last six hours, summed over all nodes, in at most 720 points. The
-         *     response names the nodes that did not respond.
+         * @description Returns connections, rates, latencies, backlog, CPU and memory for up to seven days, in at most 720 points: summed over
+         *     all nodes, and on request by node or by app. The response names the nodes that do not respond.
          */
         get: operations["Diagnosis_History"];
         put?: never;
@@ -543,6 +547,23 @@ export interface paths {
          *     seconds, during which every node learns the new key.
          */
         post: operations["Access_RotateKey"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/listeners": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** @description Returns the URLs at which terminals can connect now. */
+        get: operations["Terminals_ListListeners"];
+        put?: never;
+        post?: never;
         delete?: never;
         options?: never;
         head?: never;
@@ -990,6 +1011,23 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/retained": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** @description Returns one page of the retained messages that match a filter, sorted by topic. */
+        get: operations["Topics_ListRetained"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/rules": {
         parameters: {
             query?: never;
@@ -1004,6 +1042,26 @@ export interface paths {
          *     rules deny.
          */
         put: operations["Logins_SetRules"];
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/subscribers": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * @description Returns one page of the subscriptions that match a topic, shortest filter first. Unshared QoS 0 subscriptions of
+         *     non-persistent sessions are known only to their edges, and are not listed.
+         */
+        get: operations["Topics_ListSubscribers"];
+        put?: never;
         post?: never;
         delete?: never;
         options?: never;
@@ -1571,6 +1629,11 @@ export interface components {
         AddLoginRequest: {
             /** @description The name of the step that the new one precedes. If empty, the new step comes last. */
             before?: string;
+            /**
+             * @description With `replace`: a hook's header with an empty value keeps its value, and a JWT step without keys keeps its shared
+             *     secret. Headers are kept only while the hook's scheme, host and port stay the same.
+             */
+            keepSecrets?: boolean;
             login?: components["schemas"]["Login"];
             /** @description Replaces a step of the same name. The step keeps its position, and the terminals that it admitted stay connected. */
             replace?: boolean;
@@ -2205,7 +2268,7 @@ export interface components {
                 metadata: {
                     [key: string]: string;
                 };
-                /** @description The cause of the error, for programs. More reasons may be added to these: FIELD_MISSING, FIELD_INVALID, FIELD_TOO_LARGE, FIELDS_CONFLICT, TOPIC_INVALID, PAYLOAD_TOO_LARGE, WAKE_TOO_LARGE, TTL_TOO_LONG, TERMINAL_ID_INVALID, LABEL_INVALID, EXPRESSION_MALFORMED, AUDIENCE_INVALID, RELEASE_INVALID, CURSOR_INVALID, REQUEST_MALFORMED, TOKEN_MISSING, TOKEN_INVALID, TOKEN_EXPIRED, TOKEN_REVOKED, SCOPE_MISSING, APP_NOT_ALLOWED, OPERATOR_NEEDED, APP_NOT_FOUND, PUSH_NOT_FOUND, TERMINAL_NOT_FOUND, RELEASE_NOT_FOUND, WEBHOOK_NOT_FOUND, WAKE_SERVICE_NOT_FOUND, WAKE_ADDRESS_NOT_FOUND, TOKEN_NOT_FOUND, LOGIN_NOT_FOUND, AUDIENCE_NOT_FOUND, BRIDGE_NOT_FOUND, KEY_NOT_FOUND, NODE_NOT_FOUND, PATH_NOT_FOUND, IDEMPOTENCY_KEY_REUSED, LOGIN_EXISTS, BRIDGE_EXISTS, CLUSTER_INITIALISED, CLUSTER_NOT_INITIALISED, MEMBERSHIP_REFUSED, LAST_NODE, APP_BEING_REMOVED, APP_PROTECTED, TOKEN_IN_USE, KEY_IN_USE, ALIAS_CHANGED, NOT_SIGNED_IN, SIGN_IN_OUTDATED, UPGRADE_UNFINISHED, WAKE_KEYS_UNREADABLE, OUTBOUND_PAUSED, REHEARSAL, REQUEST_TOO_LARGE, QUOTA_EXCEEDED, LOGINS_FULL, RATE_EXCEEDED, TOO_MANY_CALLS, TOO_MANY_TRACES, DISK_FULL, NO_LEADER, LEADER_CHANGED, PRESENCE_UNKNOWN, NODE_NOT_READY, OUTCOME_UNKNOWN, REQUEST_INCOMPLETE, METHOD_NOT_ALLOWED, INTERNAL. */
+                /** @description The cause of the error, for programs. More reasons may be added to these: FIELD_MISSING, FIELD_INVALID, FIELD_TOO_LARGE, FIELDS_CONFLICT, TOPIC_INVALID, PAYLOAD_TOO_LARGE, WAKE_TOO_LARGE, TTL_TOO_LONG, TERMINAL_ID_INVALID, LABEL_INVALID, EXPRESSION_MALFORMED, AUDIENCE_INVALID, RELEASE_INVALID, CURSOR_INVALID, REQUEST_MALFORMED, TOKEN_MISSING, TOKEN_INVALID, TOKEN_EXPIRED, TOKEN_REVOKED, JOIN_TOKEN_INVALID, JOIN_TOKEN_EXPIRED, JOIN_TOKEN_USED_UP, SCOPE_MISSING, APP_NOT_ALLOWED, OPERATOR_NEEDED, APP_NOT_FOUND, PUSH_NOT_FOUND, TERMINAL_NOT_FOUND, RELEASE_NOT_FOUND, WEBHOOK_NOT_FOUND, WAKE_SERVICE_NOT_FOUND, WAKE_ADDRESS_NOT_FOUND, TOKEN_NOT_FOUND, JOIN_TOKEN_NOT_FOUND, LOGIN_NOT_FOUND, AUDIENCE_NOT_FOUND, BRIDGE_NOT_FOUND, KEY_NOT_FOUND, NODE_NOT_FOUND, PATH_NOT_FOUND, IDEMPOTENCY_KEY_REUSED, LOGIN_EXISTS, BRIDGE_EXISTS, CLUSTER_INITIALISED, CLUSTER_NOT_INITIALISED, MEMBERSHIP_REFUSED, JOIN_REFUSED, NO_ISSUER, LAST_NODE, APP_BEING_REMOVED, APP_PROTECTED, TOKEN_IN_USE, KEY_IN_USE, ALIAS_CHANGED, NOT_SIGNED_IN, SIGN_IN_OUTDATED, UPGRADE_UNFINISHED, WAKE_KEYS_UNREADABLE, OUTBOUND_PAUSED, REHEARSAL, REQUEST_TOO_LARGE, QUOTA_EXCEEDED, LOGINS_FULL, RATE_EXCEEDED, TOO_MANY_CALLS, TOO_MANY_TRACES, DISK_FULL, NO_LEADER, LEADER_CHANGED, PRESENCE_UNKNOWN, NODE_NOT_READY, OUTCOME_UNKNOWN, REQUEST_INCOMPLETE, METHOD_NOT_ALLOWED, INTERNAL. */
                 reason: string;
             };
         };
@@ -2556,6 +2619,59 @@ export interface components {
             /** Format: uint64 */
             untilMs?: string;
         };
+        /** @description A background activity or outbound connection that is failing. */
+        HealthCheck: {
+            /** @description What to do, for people. */
+            advice?: string;
+            /** @description The name of the subject's app, if it has one. */
+            app?: string;
+            /** @description The kind of subject, and the code of its finding. See docs/operate/diagnostics.md. */
+            code?: string;
+            /** @description The latest failure, for people. */
+            error?: string;
+            /**
+             * Format: uint64
+             * @description How long the subject has been failing.
+             */
+            failingMs?: string;
+            /** @description Tells subjects with the same code and app apart. */
+            name?: string;
+            /** @description `problem`, `warning`, or `ok` while the failure is too recent for a finding. */
+            severity?: string;
+            /** @description The subject, for people. */
+            subject?: string;
+        };
+        /** @description The activity of the cluster, a node or an app during one step. A figure that is unknown is absent. */
+        HistoryFigures: {
+            /**
+             * Format: uint64
+             * @description Pending deliveries of released pushes. Of the nodes, only the leader has this figure.
+             */
+            backlog?: string;
+            /** @description Accepted CONNECT packets per second. */
+            connectsPerS?: number;
+            /** @description The CPU cores in use. Absent for an app. */
+            cpuCores?: number;
+            /**
+             * @description Deliveries that ended as `dropped`, and QoS 0 messages lost to overload or a missing leader, per second. Of those
+             *     messages, an app has only the ones that its subscribers read too slowly.
+             */
+            dropsPerS?: number;
+            /**
+             * Format: uint64
+             * @description Resident memory. Absent for an app.
+             */
+            memoryBytes?: string;
+            /**
+             * Format: uint64
+             * @description The terminals that were connected at the end of the step.
+             */
+            online?: string;
+            /** @description Accepted pushes per second. */
+            pushesPerS?: number;
+            /** @description Connections refused at or before CONNECT, per second. An app has only those whose CONNECT identified it. */
+            refusalsPerS?: number;
+        };
         /** @description The cluster's activity during one step. */
         HistoryPoint: {
             /**
@@ -2572,6 +2688,12 @@ export interface components {
             atMs?: string;
             /** @description PUBLISH packets written to terminals per second. */
             deliveriesPerS?: number;
+            /** @description By node id or app name, as `by` requests. A node without a record of this step is left out. */
+            groups?: {
+                [key: string]: components["schemas"]["HistoryFigures"];
+            };
+            /** @description The nodes that make the point partial. */
+            missingNodes?: string[];
             /**
              * Format: uint64
              * @description The terminals that were connected at that time.
@@ -2581,9 +2703,13 @@ export interface components {
             partial?: boolean;
             /** @description Accepted pushes per second, counted by the node that was the leader. */
             pushesPerS?: number;
+            /** @description The sums over the other nodes. */
+            total?: components["schemas"]["HistoryFigures"];
         };
         /** @description The records of all nodes, summed, in at most 720 points. */
         HistoryResponse: {
+            /** @description With `by`, all nodes or apps that `only` can select. */
+            groups?: string[];
             /**
              * Format: uint64
              * @description The time on the node that queried the others.
@@ -2591,7 +2717,7 @@ export interface components {
             nowMs?: string;
             /** @description Oldest first. There is a point for each completed step of which some node has a record. */
             points?: components["schemas"]["HistoryPoint"][];
-            /** @description The nodes that did not respond, and whose numbers are missing. */
+            /** @description The nodes that did not respond when they were last asked. Their earlier records are included. */
             silentNodes?: string[];
             /**
              * Format: uint64
@@ -2936,6 +3062,47 @@ export interface components {
             state?: "TARGET_STATE_UNSPECIFIED" | "PENDING" | "DELIVERED" | "SENT" | "EXPIRED" | "CANCELLED" | "COLLAPSED" | "DROPPED" | "DISPLAYED" | "OPENED" | "WOKEN" | "UNWAKEABLE" | "HANDED_OVER";
             status?: components["schemas"]["StatusResponse"];
         };
+        /** @description The retained message of a topic. */
+        ListedRetained: {
+            /**
+             * Format: uint64
+             * @description 0 if the message does not expire.
+             */
+            expiresAtMs?: string;
+            /** @description Only with `payloads`. */
+            payload?: string;
+            /** @description The beginning of a text payload, on one line. Empty without the scope `push`. */
+            preview?: string;
+            /** @description Only with `payloads`. */
+            properties?: components["schemas"]["Properties"];
+            /** Format: int64 */
+            qos?: number;
+            /**
+             * Format: int64
+             * @description The length of the payload, in bytes.
+             */
+            size?: number;
+            topic?: string;
+        };
+        /** @description One subscription of one client. */
+        ListedSubscriber: {
+            /** @description The filter as the client gave it, including any `$share/NAME/`. */
+            filter?: string;
+            /**
+             * Format: int64
+             * @description The granted QoS.
+             */
+            qos?: number;
+            /** @description The client is a registered terminal. */
+            registered?: boolean;
+            /** @description The client id. */
+            terminal?: string;
+        };
+        /** @description The MQTT listeners of the edges that accept terminals. */
+        ListenersResponse: {
+            /** @description URLs with the scheme `mqtt`, `mqtts`, `ws` or `wss`. */
+            listeners?: string[];
+        };
         /** @description The log filters of several nodes. */
         LogLevels: {
             nodes?: components["schemas"]["NodeLogLevel"][];
@@ -3074,10 +3241,21 @@ export interface components {
             /** Format: uint64 */
             id?: string;
             /**
+             * Format: uint64
+             * @description The terminals that have left the node and have not connected again. Neither number includes terminals that left
+             *     during the notice, under an earlier leader, or while the node had no link: where those are is unknown.
+             */
+            notReconnected?: string;
+            /**
              * Format: int64
              * @description The requested rate.
              */
             rate?: number;
+            /**
+             * Format: uint64
+             * @description The terminals that have left the node and then connected to another edge with the same id.
+             */
+            reconnected?: string;
             /**
              * Format: uint64
              * @description When the drain was requested.
@@ -3113,16 +3291,25 @@ export interface components {
         };
         /** @description What a node reports about itself. */
         NodeReport: {
+            /** @description The API address that the node advertises. Empty from a node of 0.2.0. */
+            advertisedApi?: string;
             /**
              * Format: uint64
              * @description From a control node: the number of apps.
              */
             apps?: string;
-            /** @description From a control node: the losses of all bridges. */
-            bridgeLosses?: components["schemas"]["BridgeLoss"][];
             certificates?: components["schemas"]["CertificateInUse"][];
+            /** @description The settings that differ from their defaults. Values other than numbers, durations, sizes and switches are `(set)`. */
+            changedSettings?: {
+                [key: string]: string;
+            };
             /** @description From a control node: its own view of the cluster. */
             cluster?: components["schemas"]["ClusterStatusResponse"];
+            /**
+             * Format: uint64
+             * @description From a control node: the id of its cluster. 0 if the node does not know or report one.
+             */
+            clusterId?: string;
             /**
              * Format: uint64
              * @description The number of terminal connections.
@@ -3146,10 +3333,6 @@ export interface components {
             edge?: boolean;
             /** @description How long ago the node saw each of the latest leader changes. */
             electionsAgoMs?: string[];
-            /** @description From the leader: up to 100 fallback webhooks that fail or are gone, without their settings. */
-            failingFallbackWebhooks?: components["schemas"]["Webhook"][];
-            /** @description From the leader: up to 100 push services whose latest requests failed. */
-            failingWakeServices?: components["schemas"]["WakeService"][];
             /**
              * Format: uint64
              * @description The limit of open file descriptors. 0 means no limit.
@@ -3160,6 +3343,8 @@ export interface components {
              * @description The number of open file descriptors.
              */
             filesOpen?: string;
+            /** @description The node's background activities and outbound connections that are failing, the most severe first. */
+            health?: components["schemas"]["HealthCheck"][];
             /** Format: uint64 */
             id?: string;
             /** @description Configuration keys that are set but have no effect. */
@@ -3174,18 +3359,14 @@ export interface components {
             nowMs?: string;
             /** @description Private key files that every user of the machine can read. */
             openKeys?: string[];
-            /** @description From the leader: for each periodic task, how long its oldest item is overdue. */
-            overdueMs?: {
-                [key: string]: string;
-            };
             /** @description The program version. */
             release?: string;
             /** @description The settings that should be equal on all nodes that report them. */
             settings?: {
                 [key: string]: string;
             };
-            /** @description From a control node: up to 100 push services whose keys it cannot decrypt. */
-            unreadableWakeServices?: components["schemas"]["WakeService"][];
+            /** @description The operating system, its release, the architecture and the number of CPUs. */
+            system?: string;
         };
         /** @description The state of one node. A field that the responding node does not know is empty, 0 or absent. */
         NodeStatus: {
@@ -3792,6 +3973,17 @@ export interface components {
             /** @description Also fences the old cluster, even if that cluster has a quorum. */
             replaceRunningCluster?: boolean;
         };
+        /** @description One page of retained messages. */
+        RetainedPage: {
+            messages?: components["schemas"]["ListedRetained"][];
+            /** @description Pass as `after` for the next page. Empty on the last page. */
+            next?: string;
+            /**
+             * Format: uint64
+             * @description The number of all retained messages of the app, whatever the filter.
+             */
+            total?: string;
+        };
         /** @description The result of a revocation. */
         RevokeResponse: {
             /**
@@ -4174,6 +4366,14 @@ export interface components {
         };
         /** @description Selects the subscribers of the push's topic. */
         Subscribers: Record<string, never>;
+        /** @description One page of subscriptions. */
+        SubscribersPage: {
+            /** @description Pass as `after` for the next page. Empty on the last page. */
+            next?: string;
+            subscribers?: components["schemas"]["ListedSubscriber"][];
+            /** @description For a topic without wildcards: the nodes that have further QoS 0 subscribers, which are not listed. */
+            unlistedEdges?: string[];
+        };
         /** @description A topic filter with its maximum QoS. */
         Subscription: {
             filter?: string;
@@ -5120,6 +5320,11 @@ export interface operations {
                 app?: string;
                 /** @description Reads from the end of the log. `after` then continues with lower numbers. */
                 newestFirst?: boolean;
+                /**
+                 * @description Only records that contain each of these words, in any text field and ignoring case. At most 256 bytes. `limit`
+                 *     also counts the records that do not match.
+                 */
+                search?: string;
             };
             header?: never;
             path?: never;
@@ -5225,6 +5430,53 @@ export interface operations {
             cookie?: never;
         };
         requestBody?: never;
+        responses: {
+            /** @description The response. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["BridgesResponse"];
+                };
+            };
+            /** @description The call failed. */
+            default: {
+                headers: {
+                    /** @description The seconds to wait before retrying the call. */
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Error"];
+                };
+            };
+        };
+    };
+    Bridges_Update: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description The bridge's name. */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: {
+            content: {
+                "application/json": {
+                    /** @description Allows a new `url` without TLS, even to another machine. */
+                    allowClear?: boolean;
+                    identity?: string;
+                    password?: string;
+                    trust?: string;
+                    /** @description With another URL, an existing `password` must be given again. */
+                    url?: string;
+                    user?: string;
+                };
+            };
+        };
         responses: {
             /** @description The response. */
             200: {
@@ -6062,10 +6314,17 @@ export interface operations {
     Diagnosis_History: {
         parameters: {
             query?: {
-                /** @description The start, in milliseconds since the Unix epoch. 0 means as far back as is stored. */
+                /** @description The start, in milliseconds since the Unix epoch. 0 means six hours ago. */
                 sinceMs?: string;
-                /** @description The length of a step. It is rounded up to a multiple of 5,000, and so that there are at most 720 points. */
+                /**
+                 * @description The length of a step. It is rounded up so that there are at most 720 points, and to a multiple of 5 s; of 30 s if the
+                 *     period reaches records older than 70 minutes, and of 15 minutes if it reaches records older than 7 hours.
+                 */
                 stepMs?: string;
+                /** @description `node` or `app` adds `groups` to each point, for the eight nodes or apps with the highest peak of connections. */
+                by?: string;
+                /** @description With `by`, the id of one node or the name of one app to return instead of those eight. */
+                only?: string;
             };
             header?: never;
             path?: never;
@@ -6186,6 +6445,37 @@ export interface operations {
                 };
                 content: {
                     "application/json": components["schemas"]["KeysResponse"];
+                };
+            };
+            /** @description The call failed. */
+            default: {
+                headers: {
+                    /** @description The seconds to wait before retrying the call. */
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Error"];
+                };
+            };
+        };
+    };
+    Terminals_ListListeners: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The response. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ListenersResponse"];
                 };
             };
             /** @description The call failed. */
@@ -7285,6 +7575,48 @@ export interface operations {
             };
         };
     };
+    Topics_ListRetained: {
+        parameters: {
+            query?: {
+                /** @description The app's name. Empty means the app `default`. */
+                app?: string;
+                /** @description A topic or a topic filter. Empty means `#`, which does not match topics that begin with `$`. */
+                filter?: string;
+                /** @description `next` of the previous page. Empty for the first page. */
+                after?: string;
+                /** @description At most 1,000; 0 means 1,000. */
+                limit?: number;
+                /** @description Also returns payloads and properties, which needs the scope `push`. */
+                payloads?: boolean;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The response. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["RetainedPage"];
+                };
+            };
+            /** @description The call failed. */
+            default: {
+                headers: {
+                    /** @description The seconds to wait before retrying the call. */
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Error"];
+                };
+            };
+        };
+    };
     Logins_GetRules: {
         parameters: {
             query?: {
@@ -7339,6 +7671,46 @@ export interface operations {
                 };
                 content: {
                     "application/json": components["schemas"]["TopicRules"];
+                };
+            };
+            /** @description The call failed. */
+            default: {
+                headers: {
+                    /** @description The seconds to wait before retrying the call. */
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Error"];
+                };
+            };
+        };
+    };
+    Topics_ListSubscribers: {
+        parameters: {
+            query?: {
+                /** @description The app's name. Empty means the app `default`. */
+                app?: string;
+                /** @description A topic, or a filter, which selects the subscriptions that match any of its topics. Empty selects all. */
+                topic?: string;
+                /** @description `next` of the previous page. Empty for the first page. */
+                after?: string;
+                /** @description At most 1,000; 0 means 1,000. */
+                limit?: number;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The response. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["SubscribersPage"];
                 };
             };
             /** @description The call failed. */

@@ -11,7 +11,7 @@ test('a share is never rounded to none or all', () => {
     '>99.9%',
     '100%',
   ]);
-  expect(percent(0, 0)).toBe('0%');
+  expect(percent(0, 0)).toBe('–');
 });
 
 test('sizes and times get a unit that fits', () => {

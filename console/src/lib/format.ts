@@ -9,14 +9,17 @@ const listed = new Intl.ListFormat('en-GB');
 
 export const count = (n: Numeric) => grouped.format(typeof n === 'string' ? BigInt(n) : n);
 export const compact = (n: number) => short.format(n);
-export const rate = (n: number) => count(n < 100 ? Math.round(n * 10) / 10 : Math.round(n));
+/** Never rounds to zero: one refusal in a minute still shows. */
+export const rate = (n: number) =>
+  n > 0 && n < 0.05 ? '<0.1' : count(n < 100 ? Math.round(n * 10) / 10 : Math.round(n));
 export const plural = (n: Numeric, one: string, many = `${one}s`) => `${count(n)} ${Number(n) === 1 ? one : many}`;
 export const capitalised = (text: string) => text.charAt(0).toUpperCase() + text.slice(1);
 export const nodesInWords = (ids: string[]) => `${ids.length === 1 ? 'node' : 'nodes'} ${listed.format(ids)}`;
 
 /** Never rounds to none or to all: one terminal of a million still shows. */
 export function percent(part: Numeric, whole: Numeric): string {
-  const share = Number(whole) ? (100 * Number(part)) / Number(whole) : 0;
+  if (!Number(whole)) return '–';
+  const share = (100 * Number(part)) / Number(whole);
   if (share > 0 && share < 0.1) return '<0.1%';
   if (share > 99.9 && share < 100) return '>99.9%';
   return `${Number(share.toFixed(1))}%`;
@@ -72,6 +75,9 @@ const utcDay = new Intl.DateTimeFormat('en-GB', { dateStyle: 'medium', timeZone:
 export const dateTime = (ms: Numeric) => dayAndTime.format(Number(ms));
 export const zonedTime = (ms: number) => withZone.format(ms);
 export const clock = (ms: Numeric) => timeOnly.format(Number(ms));
+/** The time of day, with the date unless that is today. */
+export const moment = (ms: Numeric) =>
+  new Date(Number(ms)).toDateString() === new Date(now()).toDateString() ? clock(ms) : dateTime(ms);
 export const day = (ms: Numeric) => utcDay.format(Number(ms));
 
 const UNITS: Record<string, number> = { ms: 1, s: SECOND, m: MINUTE, h: HOUR, d: DAY };

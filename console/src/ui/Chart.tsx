@@ -1,6 +1,6 @@
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';
 import uPlot from 'uplot';
-import { clock } from '../lib/format';
+import { moment } from '../lib/format';
 import { useStore } from '../lib/store';
 import { isDark } from '../lib/theme';
 import { chartOptions, type ChartLook } from './chartOptions';
@@ -48,7 +48,7 @@ export function Chart({ label, times, format, ...look }: Props) {
             </span>
           );
         })}
-        {index >= 0 && <time>{clock(times[index]!)}</time>}
+        {index >= 0 && <time>{moment(times[index]!)}</time>}
       </p>
     </div>
   );

@@ -1,5 +1,5 @@
 import uPlot from 'uplot';
-import { clock, dateTime, DAY, MINUTE, SECOND } from '../lib/format';
+import { clock, dateTime, DAY, HOUR, MINUTE, SECOND } from '../lib/format';
 
 export interface Series {
   name: string;
@@ -13,7 +13,16 @@ export interface ChartLook {
   tick: (value: number) => string;
   /** A value holds until the next, as sums do. */
   stepped?: boolean;
+  /** The series are equals, so the first is not shaded. */
+  unfilled?: boolean;
+  /** Limits the distances between the ticks of the value axis. */
+  steps?: keyof typeof STEPS;
 }
+
+const STEPS = {
+  binary: Array.from({ length: 50 }, (_, power) => 2 ** power),
+  whole: Array.from({ length: 15 }, (_, power) => [1, 2, 5].map((digit) => digit * 10 ** power)).flat(),
+};
 
 /** A canvas knows no custom properties, so the browser is made to resolve them. */
 function resolve(element: HTMLElement, colour: string): string {
@@ -22,7 +31,7 @@ function resolve(element: HTMLElement, colour: string): string {
 }
 
 function timeTick(ms: number, stepMs: number): string {
-  if (stepMs >= DAY) return dateTime(ms).split(' ', 2).join(' ');
+  if (stepMs >= DAY || (stepMs >= HOUR && clock(ms) === '00:00:00')) return dateTime(ms).split(' ', 2).join(' ');
   if (stepMs >= MINUTE) return clock(ms).slice(0, 5);
   return stepMs >= SECOND ? clock(ms) : clock(ms) + String((ms % SECOND) / SECOND).slice(1);
 }
@@ -55,7 +64,8 @@ export function chartOptions(
       },
       {
         ...axis,
-        size: 48,
+        size: 60,
+        ...(look.steps && { incrs: STEPS[look.steps] }),
         space: 28,
         grid: { stroke: resolve(element, 'line'), width: 1 },
         values: (_, ticks) => ticks.map(look.tick),
@@ -69,7 +79,7 @@ export function chartOptions(
           stroke,
           width: 1.5,
           paths: look.stepped ? uPlot.paths.stepped?.({ align: 1 }) : uPlot.paths.linear?.(),
-          fill: index === 0 ? stroke.replace(')', ', 0.1)') : undefined,
+          fill: index === 0 && !look.unfilled ? stroke.replace(')', ', 0.1)') : undefined,
           points: { show: false, size: 4, fill: stroke, filter: alone },
         };
       }),

@@ -6,7 +6,7 @@ import { Card } from '../../ui/Card';
 import { Facts } from '../../ui/Facts';
 import { Badge, Meter, Time } from '../../ui/marks';
 import { Words } from '../../ui/Notice';
-import { DrainNode, Progress, UndrainNode } from './drains';
+import { DrainNode, DrainProgress, UndrainNode } from './drains';
 import { drainOf, KNOWN, NodeState, rolesOf, terminalsAt } from './nodes';
 
 export function NodeCard({ node, cluster, report }: { node: NodeStatus; cluster: ClusterStatus; report?: NodeReport }) {
@@ -33,11 +33,8 @@ export function NodeCard({ node, cluster, report }: { node: NodeStatus; cluster:
           </span>
         </p>
         {may.changeCluster &&
-          (drain && !drain.stopping ? (
-            <UndrainNode id={id} />
-          ) : (
-            <DrainNode id={id} terminals={node.terminals} leads={leads} />
-          ))}
+          cluster.leader &&
+          (drain && !drain.stopping ? <UndrainNode id={id} /> : <DrainNode id={id} leads={leads} />)}
       </div>
       <Facts
         of={{
@@ -45,7 +42,7 @@ export function NodeCard({ node, cluster, report }: { node: NodeStatus; cluster:
           Version: node.release,
           API: api && <span class="mono">{api}</span>,
           MQTT: mqtt && <span class="mono">{mqtt}</span>,
-          'Log index': node.member !== 'none' && count(node.matched),
+          'Log index': node.member !== 'none' && logIndex(cluster, node, report),
           Certificate: firstEnd(report, false),
           CA: firstEnd(report, true),
           Disk: report?.disk && <Disk id={id} disk={report.disk} />,
@@ -53,7 +50,7 @@ export function NodeCard({ node, cluster, report }: { node: NodeStatus; cluster:
       />
       {drain && (
         <div class="explanation">
-          <Progress label={`Drain of node ${id}`} {...drain} />
+          <DrainProgress drain={drain} />
           {drain.detail && (
             <p class="muted">
               <Words text={drain.detail} />
@@ -63,6 +60,13 @@ export function NodeCard({ node, cluster, report }: { node: NodeStatus; cluster:
       )}
     </Card>
   );
+}
+
+/** Only the leader knows `matched`. Without a leader, each node that responds reports what it has applied. */
+function logIndex({ leader }: ClusterStatus, { node, matched, applied }: NodeStatus, report?: NodeReport) {
+  if (leader && matched !== '0') return count(matched);
+  const own = applied !== '0' ? applied : report?.cluster?.nodes.find((other) => other.node.id === node.id)?.applied;
+  return own ? `${count(own)} applied` : <span class="muted">Unknown</span>;
 }
 
 function firstEnd(report: NodeReport | undefined, ofAuthority: boolean) {

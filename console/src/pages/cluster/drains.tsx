@@ -4,7 +4,7 @@ import type { Values } from '../../lib/form';
 import { count, plural } from '../../lib/format';
 import { Action } from '../../ui/Action';
 import { Field } from '../../ui/Field';
-import { Meter } from '../../ui/marks';
+import { Badge, Meter } from '../../ui/marks';
 
 const Rate = () => (
   <Field
@@ -17,25 +17,42 @@ const Rate = () => (
 );
 const rateOf = (values: Values) => ({ rate: Number(values.text('rate')) });
 
-interface ProgressProps {
-  label: string;
-  /** Still to be moved. */
-  terminals: string;
-  terminalsAtStart: string;
+type Drains = NonNullable<ClusterStatus['drains']>;
+
+export function DrainProgress({ drain }: { drain: Drains['nodes'][number] }) {
+  // The leader cannot count the terminals of an edge that has no link.
+  if (drain.state === 'waiting' && drain.terminals === '0') return null;
+  // A leader of 0.2.0 counts neither, which leaves all of them unknown.
+  const [reconnected, absent] = [Number(drain.reconnected ?? 0), Number(drain.notReconnected ?? 0)];
+  const gone = Math.max(Number(drain.terminalsAtStart) - Number(drain.terminals), reconnected + absent);
+  const [all, unknown] = [gone + Number(drain.terminals), gone - reconnected - absent];
+  if (!all) return <p>No terminals had to be disconnected.</p>;
+  return (
+    <>
+      <div>
+        {count(gone)} of {plural(all, 'terminal')} disconnected
+        <Meter label={`Drain of node ${drain.id}`} value={gone} max={all} />
+      </div>
+      <div class="row">
+        {reconnected > 0 && <Badge tone="good">{count(reconnected)} reconnected elsewhere</Badge>}
+        {absent > 0 && <Badge tone="warn">{count(absent)} not reconnected</Badge>}
+        {unknown > 0 && <span class="muted">Whether {count(unknown)} reconnected is unknown.</span>}
+      </div>
+    </>
+  );
 }
 
-export function Progress({ label, terminals, terminalsAtStart }: ProgressProps) {
+export function RebalanceProgress({ terminals, terminalsAtStart }: NonNullable<Drains['rebalance']>) {
   const all = Math.max(Number(terminalsAtStart), Number(terminals));
-  const moved = all - Number(terminals);
   return (
     <div>
-      {count(moved)} of {plural(all, 'terminal')} moved
-      <Meter label={label} value={moved} max={all} />
+      {count(terminals)} of {plural(all, 'terminal')} still to be redirected
+      <Meter label="Rebalance" value={all - Number(terminals)} max={all} />
     </div>
   );
 }
 
-export function DrainNode({ id, terminals, leads }: { id: string; terminals: string; leads: boolean }) {
+export function DrainNode({ id, leads }: { id: string; leads: boolean }) {
   const run = (values: Values) =>
     api
       .PUT('/v1/cluster/drains/{id}', { params: { path: { id } }, body: rateOf(values) })
@@ -51,8 +68,8 @@ export function DrainNode({ id, terminals, leads }: { id: string; terminals: str
       run={run}
     >
       <p>
-        The node will stop being ready{leads && ', transfer the leadership'} and redirect its{' '}
-        <strong>{plural(terminals, 'terminal')}</strong> to the other edges. Their sessions are kept.
+        The node will stop being ready{leads && ', transfer the leadership'} and redirect all its terminals to the other
+        edges. Their sessions are kept. A terminal that ignores the redirect and knows no other address stays offline.
       </p>
       <p class="muted">The node accepts no terminals until you undrain it, even after a restart.</p>
       <Rate />
@@ -82,7 +99,7 @@ export function UndrainNode({ id }: { id: string }) {
   );
 }
 
-export function Rebalance({ drains }: { drains: NonNullable<ClusterStatus['drains']> }) {
+export function Rebalance({ drains }: { drains: Drains }) {
   if (drains.rebalance) {
     return (
       <Action

@@ -15,8 +15,13 @@ export const rolesOf = ({ member, node }: NodeStatus) =>
   [member !== 'none' && (member === 'voter' ? 'control' : member), node.mqtt && 'edge'].filter(Boolean).join(', ');
 
 /** Only the leader knows them, and only of an edge that it hears. */
-export const terminalsAt = (cluster: ClusterStatus, { node, edgeLinked, silentMs, terminals }: NodeStatus) =>
-  cluster.leader && (edgeLinked || !node.mqtt) && Number(silentMs) < SILENT_MS ? count(terminals) : '–';
+export const knownTerminals = (cluster: ClusterStatus, { node, edgeLinked, silentMs, terminals }: NodeStatus) =>
+  cluster.leader && (edgeLinked || !node.mqtt) && Number(silentMs) < SILENT_MS ? terminals : '';
+
+export function terminalsAt(cluster: ClusterStatus, node: NodeStatus) {
+  const terminals = knownTerminals(cluster, node);
+  return terminals ? count(terminals) : '–';
+}
 
 export const KNOWN = 'Known terminals are registered or have a replicated session.';
 

@@ -1,22 +1,16 @@
 import type { ComponentChildren } from 'preact';
-import { HOUR, MINUTE } from '../../lib/format';
-import { href, setQuery, useRoute } from '../../lib/router';
+import { href } from '../../lib/router';
 import { useSession } from '../../lib/session';
 import { Card } from '../../ui/Card';
-import { Segments } from '../../ui/Field';
 import { Failure } from '../../ui/Notice';
 import { Page } from '../../ui/Page';
+import { SpanChoice } from '../charts/history';
+import { UrgentFindings } from '../cluster/Findings';
 import { useCluster } from '../cluster/nodes';
 import { PushList } from '../pushes/PushList';
 import { AppFigures } from './AppFigures';
 import { Nodes } from './Nodes';
 import { Traffic } from './Traffic';
-
-const SPANS = new Map([
-  ['15m', 15 * MINUTE],
-  ['1h', HOUR],
-  ['6h', 6 * HOUR],
-]);
 
 export function Overview() {
   const { app, may } = useSession();
@@ -41,24 +35,12 @@ const NO_LEADER = new Error(
 );
 
 function OfCluster({ latest }: { latest: ComponentChildren }) {
-  const { query } = useRoute();
-  const span = query.span && SPANS.has(query.span) ? query.span : '15m';
   const cluster = useCluster();
   return (
-    <Page
-      title="Overview"
-      lead="Live figures for all apps on all nodes."
-      actions={
-        <Segments
-          label="Time range"
-          value={span}
-          options={[...SPANS.keys()].map((key) => [key, key])}
-          onValue={(span) => setQuery({ span })}
-        />
-      }
-    >
+    <Page title="Overview" lead="Live figures for all apps on all nodes." actions={<SpanChoice />}>
       {cluster.data && !cluster.data.leader && <Failure error={NO_LEADER} />}
-      <Traffic spanMs={SPANS.get(span)!} />
+      <UrgentFindings />
+      <Traffic />
       <div class="columns">
         {latest}
         <Nodes from={cluster} />

@@ -80,10 +80,12 @@ export function Funnel({ of }: { of: { push: string } | { label: string } }) {
 }
 
 function Steps({ total, unit }: { total: FunnelRow; unit: string }) {
+  const share = (part: string) =>
+    total.audience === '0' ? 'The audience is empty' : `${percent(part, total.audience)} of the audience`;
   const steps = [
     ['audience', `Each ${unit} counts once`],
-    ['delivered', `${percent(total.delivered, total.audience)} of the audience`],
-    ['displayed', `${percent(total.displayed, total.audience)} of the audience`],
+    ['delivered', share(total.delivered)],
+    ['displayed', share(total.displayed)],
     ['opened', total.openRate === undefined ? 'No open rate yet' : `${openRateOf(total)} of those delivered`],
   ] as const;
   return (
