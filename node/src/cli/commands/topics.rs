@@ -107,7 +107,8 @@ async fn print_pages(
         let (items, rows): (Vec<_>, Vec<_>) = page.into_iter().unzip();
         if out.is_json() {
             out.items(&items, listed == 0)?;
-        } else {
+        } else if !rows.is_empty() || next.is_empty() {
+            // An empty first page would print the headings before the columns' widths are known.
             out.rows(&mut table, &rows);
         }
         listed += items.len() as u32;
