@@ -10,7 +10,8 @@ const TIME_LIMIT_MS = 30_000;
 async function send(request: Request): Promise<Response> {
   const { token } = login.get();
   if (token) request.headers.set('authorization', `Bearer ${token}`);
-  const signal = AbortSignal.any([request.signal, AbortSignal.timeout(TIME_LIMIT_MS)]);
+  const isStream = request.headers.get('accept') === 'application/x-ndjson';
+  const signal = isStream ? request.signal : AbortSignal.any([request.signal, AbortSignal.timeout(TIME_LIMIT_MS)]);
   const askedAtMs = Date.now();
   const response = await fetch(request, { signal }).catch(() => {
     throw new ApiError('The node is not responding.', 'NO_ANSWER');

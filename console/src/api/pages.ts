@@ -37,3 +37,18 @@ export async function shortPage<Row>(
     next: end < rows.length ? JSON.stringify([end, after]) : next && JSON.stringify([0, next]),
   };
 }
+
+const EMPTY_PAGES_MAX = 20;
+
+/** Skips the empty pages of a sparse search. After 20 of them, the user decides whether to search on. */
+export async function nonEmptyPage<Page extends { rows: unknown[]; next: string }>(
+  read: (...request: Parameters<ReadPage<unknown>>) => Promise<Page>,
+  size: number,
+  cursor: string | undefined,
+  signal: AbortSignal,
+) {
+  let page = await read(cursor, signal, size);
+  for (let calls = 1; calls < EMPTY_PAGES_MAX && !page.rows.length && page.next; calls++)
+    page = await read(page.next, signal, size);
+  return page;
+}

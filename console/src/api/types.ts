@@ -9,6 +9,8 @@ type MayBeAbsent =
   | 'disk'
   | 'drains'
   | 'fallback'
+  | 'lastConnection'
+  | 'lastRefusal'
   | 'leader'
   | 'openRate'
   | 'options'
@@ -17,7 +19,8 @@ type MayBeAbsent =
   | 'rebalance'
   | 'release'
   | 'report'
-  | 'wake';
+  | 'wake'
+  | 'wakeAddress';
 
 /** The schema calls every field optional, as it is in requests. Answers have all but these few. */
 export type Answer<T> = T extends (infer Item)[]
@@ -30,6 +33,7 @@ export type Answer<T> = T extends (infer Item)[]
 
 export type App = Answer<Schemas['App']>;
 export type AuditRecord = Answer<Schemas['AuditRecord']>;
+export type BridgeStatus = Answer<Schemas['BridgeStatus']>;
 export type Caller = Answer<Schemas['CallerResponse']>;
 export type ClusterStatus = Answer<Schemas['ClusterStatusResponse']>;
 export type DryRun = Answer<Schemas['DryRunResponse']>;
@@ -40,17 +44,25 @@ export type HistoryPoint = Answer<Schemas['HistoryPoint']>;
 export type ListedAlias = Answer<Schemas['ListedAlias']>;
 export type ListedCampaign = Answer<Schemas['ListedCampaign']>;
 export type ListedPush = Answer<Schemas['ListedPush']>;
+export type ListedRetained = Answer<Schemas['ListedRetained']>;
+export type ListedSubscriber = Answer<Schemas['ListedSubscriber']>;
+export type LoginTest = Answer<Schemas['TestLoginResponse']>;
 export type NodeReport = Answer<Schemas['NodeReport']>;
 export type NodeStatus = Answer<Schemas['NodeStatus']>;
+export type PasswordUser = Answer<Schemas['User']>;
 export type PushContent = Answer<Schemas['PushContent']>;
 export type SavedAudience = Answer<Schemas['SavedAudience']>;
 export type Status = Answer<Schemas['StatusResponse']>;
+export type StreamedEvent = Answer<Schemas['Event']>;
 export type Terminal = Answer<Schemas['Terminal']>;
 export type TimelinePoint = Answer<Schemas['TimelinePoint']>;
 export type Token = Answer<Schemas['Token']>;
+export type TraceEvent = Answer<Schemas['TraceEvent']>;
+export type WakeService = Answer<Schemas['WakeService']>;
 export type Webhook = Answer<Schemas['Webhook']>;
 
 export type DryRunRequest = Schemas['DryRunRequest'];
+export type LoginStep = Schemas['Login'];
 export type Plan = Schemas['Release'];
 export type PushNotification = Schemas['Notification'];
 export type PushRequest = Schemas['PushRequest'];

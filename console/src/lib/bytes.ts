@@ -14,3 +14,12 @@ export function asText(bytes: Uint8Array): string | undefined {
     return undefined;
   }
 }
+
+export const utf8 = (text: string) => new TextEncoder().encode(text);
+
+/** The beginning of a payload, as text or else in hexadecimal. */
+export function excerpt(payload: Uint8Array, length: number): string {
+  const text = asText(payload) ?? `0x${toHex(payload.subarray(0, length))}`;
+  // A plain slice would keep the whole text in memory.
+  return text.length > length ? [...text.slice(0, length), '…'].join('') : text;
+}

@@ -44,6 +44,7 @@ export function Login({ ended }: { ended?: string }) {
           label="API token"
           name="token"
           type="password"
+          autocomplete="off"
           required
           hint={
             <>

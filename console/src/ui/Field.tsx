@@ -38,9 +38,19 @@ interface FieldProps extends Common, Prose {
   max?: number;
   step?: number;
   suggestions?: string[];
+  autocomplete?: 'off';
 }
 
-export function Field({ label, hint, onValue, type = 'text', spellcheck = false, suggestions, ...input }: FieldProps) {
+export function Field({
+  label,
+  hint,
+  onValue,
+  type = 'text',
+  spellcheck = false,
+  suggestions,
+  autocomplete,
+  ...input
+}: FieldProps) {
   return (
     <Labelled label={label} hint={hint}>
       {(control) => (
@@ -50,7 +60,8 @@ export function Field({ label, hint, onValue, type = 'text', spellcheck = false,
             {...input}
             type={type as 'text'}
             list={suggestions && `${control.id}-list`}
-            autocomplete="off"
+            // Browsers ignore "off" for passwords, and would fill in a saved API token.
+            autocomplete={autocomplete ?? (type === 'password' ? 'new-password' : 'off')}
             autocapitalize={spellcheck ? 'sentences' : 'off'}
             spellcheck={spellcheck}
             onInput={(event) => onValue?.(event.currentTarget.value)}
@@ -70,6 +81,9 @@ export function Field({ label, hint, onValue, type = 'text', spellcheck = false,
 
 interface TextAreaProps extends Common, Prose {
   rows: number;
+  defaultValue?: string;
+  placeholder?: string;
+  required?: boolean;
   class?: string;
   'aria-invalid'?: boolean;
 }
@@ -79,6 +93,9 @@ export const TextArea = ({ label, hint, onValue, ...area }: TextAreaProps) => (
     {(control) => <textarea {...control} {...area} onInput={(event) => onValue?.(event.currentTarget.value)} />}
   </Labelled>
 );
+
+/** For filters, rules and keys, which must not reach a spell checker. */
+export const CodeArea = (props: TextAreaProps) => <TextArea class="mono" spellcheck={false} {...props} />;
 
 export type Options<T extends string = string> = readonly (readonly [value: T, text: string])[];
 
@@ -106,6 +123,7 @@ export function Select({ label, hint, onValue, options, ...select }: SelectProps
 interface CheckProps extends Omit<Common, 'onValue'> {
   checked?: boolean;
   defaultChecked?: boolean;
+  required?: boolean;
   onValue?: (checked: boolean) => void;
 }
 

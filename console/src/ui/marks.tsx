@@ -51,3 +51,12 @@ export function Meter({ label, value, max, tone = 'busy' }: MeterProps) {
     </div>
   );
 }
+
+export const Literals = ({ texts }: { texts: string[] }) => (
+  <div class="lines">
+    {texts.map((text) => (
+      <Literal key={text} text={text} />
+    ))}
+    {!texts.length && <span class="muted">None</span>}
+  </div>
+);

@@ -1,9 +1,11 @@
 import { answerOf, api } from '../../api/client';
+import type { Terminal as TerminalRecord } from '../../api/types';
 import { quote } from '../../lib/audience';
-import { dateTime, DAY, plural } from '../../lib/format';
+import { capitalised, dateTime, DAY, plural } from '../../lib/format';
 import { usePoll } from '../../lib/poll';
 import { href, setQuery, useRoute } from '../../lib/router';
 import { useSession } from '../../lib/session';
+import { visible } from '../../lib/text';
 import { Card } from '../../ui/Card';
 import { Facts } from '../../ui/Facts';
 import { Segments } from '../../ui/Field';
@@ -12,9 +14,19 @@ import { UserLink } from '../../ui/marks';
 import { Loaded } from '../../ui/Notice';
 import { Page } from '../../ui/Page';
 import { ExportPushes, PushList } from '../pushes/PushList';
+import { Connection, Refusal } from './Connection';
+import { EditTags } from './EditTags';
 import { lastSeen, Presence, profileOf, Tags } from './parts';
 import { Subscriptions } from './Subscriptions';
-import { Disconnect, IssueCredential, RevokeCredentials } from './TerminalActions';
+import {
+  DeleteTerminal,
+  Disconnect,
+  IssueCredential,
+  LogOutUser,
+  RevokeCredentials,
+  TestWake,
+} from './TerminalActions';
+import { Trace } from './Trace';
 
 const VIEWS = [
   ['', 'Last 7 days'],
@@ -43,7 +55,9 @@ export function Terminal({ id }: { id: string }) {
         <>
           {data.online && <Disconnect id={id} />}
           <IssueCredential id={id} />
+          {data.alias && <LogOutUser key={data.alias} id={id} alias={data.alias} />}
           <RevokeCredentials id={id} />
+          <DeleteTerminal id={id} />
         </>
       )}
       {may.push && (
@@ -64,47 +78,67 @@ export function Terminal({ id }: { id: string }) {
     >
       <Loaded from={terminal}>
         {(terminal) => (
-          <>
-            <div class="columns">
-              <Card title="Terminal">
-                <Facts
-                  of={{
-                    Connection: terminal.online ? `To node ${terminal.edge}` : 'None',
-                    'Last seen or registered': lastSeen(terminal),
-                    Session: terminal.session ? 'Persistent' : 'No persistent session',
-                    Pending: plural(terminal.owed, 'push', 'pushes'),
-                    User: terminal.alias && <UserLink alias={terminal.alias} />,
-                    ...profileOf(terminal),
-                    Tags: <Tags terminal={terminal} />,
-                    Registered: `${dateTime(terminal.registeredAtMs)}, as number ${terminal.no}`,
-                  }}
-                />
-              </Card>
-              <Subscriptions id={id} />
-            </div>
-            <Card
-              title="Pushes for this terminal"
-              aside={
-                <>
-                  <ExportPushes {...search} look="small" />
-                  <Segments<string>
-                    label="Which pushes"
-                    options={VIEWS}
-                    value={state}
-                    onValue={(state) => setQuery({ state })}
-                  />
-                </>
-              }
-            >
-              <PushList
-                {...search}
-                size={15}
-                empty={state === 'pending' ? 'No pushes are pending.' : 'No pushes in the last 7 days.'}
-              />
-            </Card>
-          </>
+          <div class="columns">
+            <Profile terminal={terminal} />
+            <Connection terminal={terminal} />
+            <Refusal terminal={terminal} />
+            <Subscriptions id={id} />
+          </div>
         )}
       </Loaded>
+      {/* A client that is not registered can be traced too. */}
+      {may.changeTerminals && (data || terminal.error) && <Trace id={id} />}
+      {data && (
+        <Card
+          title="Pushes for this terminal"
+          aside={
+            <>
+              <ExportPushes {...search} look="small" />
+              <Segments<string>
+                label="Which pushes"
+                options={VIEWS}
+                value={state}
+                onValue={(state) => setQuery({ state })}
+              />
+            </>
+          }
+        >
+          <PushList
+            {...search}
+            size={15}
+            empty={state === 'pending' ? 'No pushes are pending.' : 'No pushes in the last 7 days.'}
+          />
+        </Card>
+      )}
     </Page>
+  );
+}
+
+function Profile({ terminal }: { terminal: TerminalRecord }) {
+  const { may } = useSession();
+  const { id, wakeAddress } = terminal;
+  const actions = (
+    <>
+      {may.administer && wakeAddress && <TestWake id={id} />}
+      {may.changeTerminals && <EditTags terminal={terminal} />}
+    </>
+  );
+  return (
+    <Card title="Terminal" aside={actions}>
+      <Facts
+        of={{
+          Connection: terminal.online ? `To node ${terminal.edge}` : 'None',
+          'Last seen or registered': lastSeen(terminal),
+          Session: terminal.session ? 'Persistent' : 'No persistent session',
+          Pending: plural(terminal.owed, 'push', 'pushes'),
+          User: terminal.alias && <UserLink alias={terminal.alias} />,
+          ...profileOf(terminal),
+          Tags: <Tags terminal={terminal} />,
+          'Wake address': wakeAddress && `${wakeAddress.service}, ${wakeAddress.state}`,
+          Owner: capitalised(visible(terminal.owner)),
+          Registered: `${dateTime(terminal.registeredAtMs)}, as number ${terminal.no}`,
+        }}
+      />
+    </Card>
   );
 }

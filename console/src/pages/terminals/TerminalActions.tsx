@@ -1,10 +1,12 @@
 import { answer, api } from '../../api/client';
 import type { Values } from '../../lib/form';
-import { dateTime, parseLifetime, SECOND } from '../../lib/format';
+import { dateTime, parseLifetime, plural, SECOND } from '../../lib/format';
+import { go } from '../../lib/router';
 import { useSession } from '../../lib/session';
 import { Action } from '../../ui/Action';
 import { Facts } from '../../ui/Facts';
-import { Field, Labelled } from '../../ui/Field';
+import { Check, Field, Labelled } from '../../ui/Field';
+import { Notice, Words } from '../../ui/Notice';
 import { Secret } from '../../ui/Secret';
 
 export function Disconnect({ id }: { id: string }) {
@@ -87,6 +89,79 @@ export function RevokeCredentials({ id }: { id: string }) {
         All credentials of this terminal will become invalid, and it will be disconnected without publishing its will.
         It needs a new credential to connect again.
       </p>
+    </Action>
+  );
+}
+
+export function Readmit({ id }: { id: string }) {
+  const { app } = useSession();
+  const run = () =>
+    api
+      .POST('/v1/terminals/{id}:readmit', { params: { path: { id } }, body: { app } })
+      .then(() => `${id} was readmitted.`);
+  return (
+    <Action label="Readmit" look="small" title={`Readmit ${id}?`} confirm="Readmit" run={run}>
+      <p>
+        The terminal may log in again by a password, a login hook or a token without an issue date. All other revoked
+        credentials stay invalid.
+      </p>
+    </Action>
+  );
+}
+
+export function LogOutUser({ id, alias }: { id: string; alias: string }) {
+  const { app } = useSession();
+  async function run(values: Values) {
+    const params = { path: { id } };
+    const { taken } = values.text('signOut')
+      ? await answer(api.POST('/v1/terminals/{id}:signOut', { params, body: { app, user: alias } }))
+      : await answer(api.POST('/v1/terminals/{id}:logOut', { params, body: { app, alias } }));
+    return `${alias} is logged out of ${id}. ${plural(taken, 'pending push was', 'pending pushes were')} dropped.`;
+  }
+  return (
+    <Action label="Log out user" title={`Log ${alias} out of ${id}?`} confirm="Log out" danger run={run}>
+      <p>The terminal will lose its alias, and the pending pushes that were addressed to the user.</p>
+      <Check
+        label="Sign out completely"
+        name="signOut"
+        hint="Also ends the connection and session, and removes the credentials, wake address and other pending pushes."
+      />
+    </Action>
+  );
+}
+
+export function DeleteTerminal({ id }: { id: string }) {
+  const { app } = useSession();
+  async function run() {
+    await api.POST('/v1/terminals:delete', { body: { app, ids: [id] } });
+    go(['terminals']);
+    return `${id} was deleted.`;
+  }
+  return (
+    <Action label="Delete" title={`Delete ${id}?`} confirm="Delete" danger run={run}>
+      <p>
+        The terminal will be disconnected and its credentials will become invalid. Its tags, session and pending pushes
+        will be deleted permanently.
+      </p>
+    </Action>
+  );
+}
+
+export function TestWake({ id }: { id: string }) {
+  const { app } = useSession();
+  async function run() {
+    const { result, words } = await answer(
+      api.POST('/v1/terminals/{id}:testWake', { params: { path: { id } }, body: { app } }),
+    );
+    return (
+      <Notice tone={result === 'accepted' ? 'good' : 'bad'}>
+        <Words text={words || result} />
+      </Notice>
+    );
+  }
+  return (
+    <Action label="Test wake" look="small" title={`Send a test notification to ${id}?`} confirm="Send" run={run}>
+      <p>The push service will deliver a real notification, which the user may see.</p>
     </Action>
   );
 }

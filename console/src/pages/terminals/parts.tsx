@@ -13,7 +13,7 @@ export const Presence = ({ online }: { online: boolean }) => (
 export const lastSeen = ({ online, lastSeenMs }: Terminal) =>
   online ? 'Now' : lastSeenMs === '0' ? 'Over 90 days ago' : day(lastSeenMs);
 
-const tagsOf = ({ tags, tagLists }: Terminal) =>
+export const tagsOf = ({ tags, tagLists }: Terminal) =>
   [
     ...Object.entries(tags),
     ...Object.entries(tagLists).flatMap(([key, { values }]) => values.map((value) => [key, value] as const)),
