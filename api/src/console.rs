@@ -16,7 +16,11 @@ use tonic::body::Body;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// The Content Security Policy: the console may use only its own files and API, and no text can become markup or script.
-const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
+///
+/// The MQTT client may also open a WebSocket at the path `/mqtt`. The policy names no hosts for that, because edges come
+/// and go while a page is open, and because anyone can read this header without a token.
+const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
+    connect-src 'self' ws://*:*/mqtt wss://*:*/mqtt; \
     base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'";
 
 const ALWAYS: [(HeaderName, &str); 5] = [
