@@ -28,7 +28,7 @@ test('a wrong token is refused, and a revoked one leads back to the login', asyn
 const LOOKING = ['Overview', 'Pushes', 'Campaigns', 'Users', 'Terminals', 'Audiences', 'Opt-outs'];
 
 for (const { scope, app, sections, actions } of [
-  { scope: 'read', app: '', sections: [...LOOKING, 'Cluster', 'Apps'], actions: [] },
+  { scope: 'read', app: '', sections: [...LOOKING, 'Cluster', 'Charts', 'Apps'], actions: [] },
   { scope: 'read', app: 'default', sections: [...LOOKING, 'Apps'], actions: [] },
   ...['push', 'send'].map((scope) => ({
     scope,
@@ -49,8 +49,20 @@ for (const { scope, app, sections, actions } of [
   {
     scope: 'terminals',
     app: '',
-    sections: [...LOOKING, 'Cluster', 'Apps'],
-    actions: ['Opt out', 'Opt in', 'Disconnect', 'Issue credential', 'Log out user', 'Revoke', 'Delete', 'Edit tags', 'New audience', 'Edit', 'Remove'],
+    sections: [...LOOKING, 'Cluster', 'Charts', 'Apps'],
+    actions: [
+      'Opt out',
+      'Opt in',
+      'Disconnect',
+      'Issue credential',
+      'Log out user',
+      'Revoke',
+      'Delete',
+      'Edit tags',
+      'New audience',
+      'Edit',
+      'Remove',
+    ],
   },
 ]) {
   // A page that asked for what the token does not allow would fail the test by its 403.
@@ -61,7 +73,13 @@ for (const { scope, app, sections, actions } of [
     const push = await fleet.push('all', 'looked-at', { labels: { for: 'all' } });
     await logIn(page, `pushes/${push}`, (await fleet.token('guest', scope, app)).token);
     await expect(bar(page, '30 delivered, 30 pending')).toBeVisible();
-    const broker = ['Topics', ...(scope === 'terminals' ? ['Live client'] : []), 'ACL rules', 'Events', 'Wake services'];
+    const broker = [
+      'Topics',
+      ...(scope === 'terminals' ? ['Live client'] : []),
+      'ACL rules',
+      'Events',
+      'Wake services',
+    ];
     await expect(page.getByRole('navigation').getByRole('link')).toHaveText([...sections, ...broker]);
 
     const pages = pagesOf(push);

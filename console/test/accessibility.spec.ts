@@ -4,6 +4,7 @@ import { pagesOf } from './pages';
 
 for (const width of [390, 1440]) {
   test(`every page meets WCAG 2.2 AA at ${width} px, in light and dark`, async ({ page, fleet }) => {
+    test.slow();
     const push = await fleet.push('all', `seen/${MARKUP}`, { labels: { for: 'all' } });
     await page.setViewportSize({ width, height: 900 });
     await page.goto(origin);

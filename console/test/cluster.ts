@@ -8,6 +8,7 @@ if (!dir) throw new Error('Run these tests with scripts/check-console.sh, which 
 const { nodes } = JSON.parse(readFileSync(`${dir}/cluster.json`, 'utf8')) as { nodes: { api: string; mqtt: string }[] };
 
 export const origin = `https://${nodes[1]!.api}`;
+export const mqttUrl = `mqtt://${nodes[0]!.mqtt}`;
 export const adminToken = readFileSync(`${dir}/admin.token`, 'utf8').trim();
 
 export const MARKUP = '<img src=x onerror=alert(1)>';

@@ -1,13 +1,12 @@
 import type { Page } from '@playwright/test';
 
-/** The files of the last build, under the policy that the node sends. */
+/**
+ * Replaces the node's script, style sheet and icon with those of the last build. The page itself must come from the
+ * node: Chromium takes a substituted page for a public site, which may not open WebSockets to this machine.
+ */
 export async function serveDist(page: Page, origin: string) {
-  const policy = (await page.request.get(origin)).headers()['content-security-policy']!;
-  await page.context().route(/^https:\/\/[^/]+\/(console\.js|console\.css|icon\.svg)?$/, (route) => {
-    const file = new URL(route.request().url()).pathname.slice(1) || 'index.html';
-    return route.fulfill({
-      path: `${import.meta.dirname}/../dist/${file}`,
-      headers: { 'content-security-policy': policy },
-    });
-  });
+  for (const file of ['console.js', 'console.css', 'icon.svg']) {
+    const path = `${import.meta.dirname}/../dist/${file}`;
+    await page.context().route(`${origin}/${file}`, (route) => route.fulfill({ path }));
+  }
 }

@@ -19,7 +19,10 @@ export const pagesOf = (push: string) =>
       ['events', 'Events'],
       ['wakes', 'Wake services'],
     ],
-    cluster: [['cluster', 'Cluster'], ['charts', 'Charts']],
+    cluster: [
+      ['cluster', 'Cluster'],
+      ['charts', 'Charts'],
+    ],
     admin: [
       ['client', 'Live client'],
       ['logins', 'Logins'],

@@ -9,7 +9,7 @@ import { isDark, toggleTheme } from '../lib/theme';
 import { Icon, IconButton } from '../ui/Icon';
 import { focusPage } from '../ui/Page';
 import { AppChoice } from './AppChoice';
-import { OPERATION, PEOPLE, WORK, type Section } from './routes';
+import { GROUPS, type Section } from './routes';
 
 export function Sidebar() {
   const { caller, may } = useSession();
@@ -20,6 +20,9 @@ export function Sidebar() {
   useEffect(() => setOpen(false), [route]);
 
   const current = route.path[0] ?? '';
+  useEffect(() => {
+    document.querySelector('nav [aria-current]')?.scrollIntoView({ block: 'nearest' });
+  }, [current]);
   const links = (sections: Section[]) => (
     <ul>
       {sections
@@ -51,9 +54,12 @@ export function Sidebar() {
       <div id="drawer" class={open ? 'drawer open' : 'drawer'}>
         <AppChoice section={current} />
         <nav aria-label="Pages">
-          {links(WORK)}
-          {links(PEOPLE)}
-          {links(OPERATION)}
+          {GROUPS.map(([heading, sections]) => (
+            <div key={heading}>
+              {heading && <small>{heading}</small>}
+              {links(sections)}
+            </div>
+          ))}
         </nav>
         <div class="caller">
           <strong>{visible(caller.name)}</strong>
