@@ -14,8 +14,9 @@ use crate::api::Api;
 const LIMIT: Duration = Duration::from_secs(90);
 const POLL: Duration = Duration::from_millis(500);
 /// Runs shift clocks by days and keep no backup schedule, and their push services fail on purpose. A bridge's loss is
-/// reported for a day.
-const EXPECTED: [&str; 5] = ["bridge-loss", "backup-age", "token-expiry", "wake-service", "issuer"];
+/// reported for a day, and the receiver of fallbacks stops before this check.
+const EXPECTED: [&str; 6] =
+    ["bridge-loss", "backup-age", "token-expiry", "wake-service", "fallback-webhook", "issuer"];
 
 pub(crate) async fn wait_until_clear(api: &Api) -> Result<()> {
     if api.cluster_status().await?.level < Level::V0_3.number() {
