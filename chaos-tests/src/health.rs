@@ -7,6 +7,7 @@ use cluster_proto::{
     Level,
     admin::{ExamineRequest, diagnosis_client::DiagnosisClient},
 };
+use harness::cluster::Node;
 use tokio::time::sleep;
 
 use crate::api::Api;
@@ -18,7 +19,8 @@ const POLL: Duration = Duration::from_millis(500);
 const EXPECTED: [&str; 6] =
     ["bridge-loss", "backup-age", "token-expiry", "wake-service", "fallback-webhook", "issuer"];
 
-pub(crate) async fn wait_until_clear(api: &Api) -> Result<()> {
+/// `spares` do not run. One that was in service until a restore or recovery is rightly reported as a lost edge.
+pub(crate) async fn wait_until_clear(api: &Api, spares: &[Node]) -> Result<()> {
     if api.cluster_status().await?.level < Level::V0_3.number() {
         return Ok(());
     }
@@ -33,6 +35,8 @@ pub(crate) async fn wait_until_clear(api: &Api) -> Result<()> {
             .flat_map(|report| report.health.into_iter().map(move |check| (report.id, check)))
             .collect();
         failing.retain(|(_, check)| !EXPECTED.contains(&check.code.as_str()));
+        let is_spare = |name: &str| spares.iter().any(|node| node.id.to_string() == name);
+        failing.retain(|(_, check)| check.code != "edge-lost" || !is_spare(&check.name));
         if failing.is_empty() {
             return Ok(());
         }

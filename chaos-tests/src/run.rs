@@ -293,7 +293,7 @@ impl Run {
         self.world.evidence().finals = finals;
         look_for_lost(&api, &self.world).await?;
         wait_complete(&self.world).await;
-        let health = crate::health::wait_until_clear(&api).await;
+        let health = crate::health::wait_until_clear(&api, &self.cluster.spares).await;
         // Their logins write to the log, which must stand still for the digests.
         drop(self.tenants);
         let digests = equal_positions(&self.cluster).await?;
