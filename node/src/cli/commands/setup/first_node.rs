@@ -2,7 +2,12 @@
 //!
 //! The node runs inside this process while the cluster is bootstrapped, so an interruption leaves no process behind.
 
-use std::{fs::DirBuilder, os::unix::fs::DirBuilderExt as _, path::{Path, PathBuf}, time::Duration};
+use std::{
+    fs::DirBuilder,
+    os::unix::fs::DirBuilderExt as _,
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use anyhow::{Context as _, anyhow, ensure};
 use clap::Args;
@@ -151,7 +156,10 @@ fn create_certificates(layout: &Layout, host: &Host, ca_dir: Option<&Path>) -> a
     let identity = Identity { node: NodeId(FIRST_NODE), roles: Roles::BOTH };
     let node = root.sign_node(&Request::parse(&node)?, identity, &[host.to_string()], LIFETIME_DEFAULT)?;
     let issuer = root.sign_issuer(&Request::parse(&issuer)?)?;
-    ensure!(issuer.is_some(), "this CA cannot sign issuers: give one that `carillon setup` created, or omit --ca-dir");
+    ensure!(
+        issuer.is_some(),
+        "this CA cannot sign issuers: give one that `carillon setup` created, or omit --ca-dir"
+    );
     let ca = root.ca_pem();
     layout.as_node(|| Ok(dir.install(ca, &node, issuer.as_deref())?))
 }
