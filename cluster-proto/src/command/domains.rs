@@ -117,6 +117,8 @@ pub enum BridgeChange {
     Remove(String),
     /// Records the report of the edge that runs a bridge.
     Record(BridgeReport),
+    /// Replaces the connection settings of the bridge with this name. Its session stays.
+    SetRemote(String, Box<crate::bridge::Remote>),
 }
 
 /// A step of an import from another broker.

@@ -16,7 +16,8 @@ impl ControlGroup {
     pub async fn promote_if_safer(&self, candidates: &[NodeId]) -> Result<Vec<NodeId>, MembershipError> {
         let raft = &self.inner.raft;
         let checked = membership::newest(raft);
-        let (voters, learners): (Vec<_>, Vec<_>) = self.members().into_iter().partition(|member| member.voter);
+        let (voters, learners): (Vec<_>, Vec<_>) =
+            self.members().into_iter().partition(|member| member.voter);
         // A voter that is being repaired is a learner for a while, and gets its vote back.
         let is_repairing = learners.iter().any(|learner| self.inner.high_water_marks.had_vote(learner.id));
         if is_repairing || membership::is_joint(raft) {

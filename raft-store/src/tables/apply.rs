@@ -82,6 +82,7 @@ fn command(txn: &mut Txn<'_>, command: Command) -> Result<Applied, StoreError> {
     Ok(answer)
 }
 
+#[expect(clippy::too_many_lines, reason = "one exhaustive table of all commands")]
 fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result<Applied, StoreError> {
     match body {
         CommandBody::Audited { act, body } => audited(txn, origin, *act, *body),
@@ -112,7 +113,9 @@ fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result
         CommandBody::InstallKey(key) => signing::install_key(txn, &key),
         CommandBody::Access(change) => access::change(txn, change),
         CommandBody::Login(change) => login::change(txn, change, admit::admit),
-        CommandBody::Revoke { app, terminal: id, issued_until: until } => terminals::revoke(txn, app, id, until),
+        CommandBody::Revoke { app, terminal, issued_until } => {
+            terminals::revoke(txn, app, terminal, issued_until)
+        }
 
         // Apps.
         CommandBody::CreateApp { name, quotas } => app::create(txn, name, quotas),

@@ -99,6 +99,7 @@ pub use self::{
         handle::Tables,
         position::{EntryPosition, Position},
     },
+    subscription::pages::{Subscriber, SubscriberCursor, SubscriberPage},
     terminal::{registry::TerminalRecord, revocations::Standing, users::aliases::AliasPage},
 };
 pub(crate) use self::{

@@ -93,7 +93,9 @@ impl Generator {
                     is_over_rate: drops,
                 }));
                 let ttl = CommandBody::SetPublishTtl(if drops { 0 } else { 5_000 });
-                batch.commands.extend([ttl, CommandBody::SetStrictApps(drops), CommandBody::Mark].map(Command::own));
+                batch
+                    .commands
+                    .extend([ttl, CommandBody::SetStrictApps(drops), CommandBody::Mark].map(Command::own));
                 batch.commands.extend(super::joins::changes(self.index / 16).map(Command::own));
                 batch.commands.push(self.bundle());
                 batch.commands.push(Command::own(self.monitoring(self.index / 16)));
@@ -168,7 +170,9 @@ impl Generator {
     fn monitoring(&self, turn: u64) -> CommandBody {
         let edge = cluster_proto::NodeId(1 + turn % 2);
         CommandBody::Monitoring(match (turn % 3, self.tables.last_life(edge)) {
-            (0, Some(incarnation)) => MonitoringChange::EdgeLost { edge, incarnation, address: "edge:7400".to_owned() },
+            (0, Some(incarnation)) => {
+                MonitoringChange::EdgeLost { edge, incarnation, address: "edge:7400".to_owned() }
+            }
             (1, _) => MonitoringChange::EdgeRemoved(edge),
             _ => MonitoringChange::BackupCompleted,
         })

@@ -95,7 +95,11 @@ fn redeem(txn: &mut Txn<'_>, joins: &mut JoinsRow, asked: Redemption) -> Result<
         None => {
             let node = free_id(txn, joins.last_node, &asked.members)?;
             joins.last_node = node;
-            joins.tokens.iter_mut().filter(|token| token.hash == asked.token).for_each(|token| token.used += 1);
+            joins
+                .tokens
+                .iter_mut()
+                .filter(|token| token.hash == asked.token)
+                .for_each(|token| token.used += 1);
             txn.put(keys::joined_key(&asked.key), &node.0);
             txn.put(keys::enrolment(node), &asked.enrolment());
             node

@@ -33,8 +33,8 @@ mod wake;
 use cluster_proto::{AppId, PushId, TerminalNo};
 
 pub(crate) use self::{
-    access::*, app::*, audience::*, category::*, cluster::*, enough::*, event::*, fallback::*, join::*, localized::*,
-    login::*, owed::*, profile::*, push::*, receipts::*, retained::*, session::*, sign_in::*,
+    access::*, app::*, audience::*, category::*, cluster::*, enough::*, event::*, fallback::*, join::*,
+    localized::*, login::*, owed::*, profile::*, push::*, receipts::*, retained::*, session::*, sign_in::*,
     subscription::*, terminal::*, user::*, wake::*,
 };
 use super::error::StoreError;
