@@ -101,7 +101,10 @@ impl Hook {
         let (status, body) = match timeout_at(deadline, call).await {
             Ok(Ok(answer)) => answer,
             Ok(Err(why)) => return self.fail(Outcome::Unreachable, unreachable(&why)),
-            Err(_) => return self.fail(Outcome::Failed, format!("the hook did not respond within {:?}", self.timeout)),
+            Err(_) => {
+                return self
+                    .fail(Outcome::Failed, format!("the hook did not respond within {:?}", self.timeout));
+            }
         };
         let verdict = verdict(status, &body, now_s);
         self.record(match &verdict {

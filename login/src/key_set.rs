@@ -63,7 +63,9 @@ impl KeySet {
     /// Returns the outcome of the last fetch. With `probes`, a missing, failed or old fetch is repeated first.
     pub(crate) async fn health(self: &Arc<Self>, probes: bool) -> Result<(), String> {
         let mut last = self.last().clone();
-        if probes && last.as_ref().is_none_or(|last| last.failure.is_some() || last.began.elapsed() >= PROBE_AFTER) {
+        if probes
+            && last.as_ref().is_none_or(|last| last.failure.is_some() || last.began.elapsed() >= PROBE_AFTER)
+        {
             last = Some(Arc::clone(self).fetch_since(Instant::now()).await);
         }
         last.and_then(|last| last.failure).map_or(Ok(()), |why| Err(format!("cannot be fetched: {why}")))

@@ -203,7 +203,10 @@ impl Endpoint {
         .map_err(|source| BindError::Socket { address, source })?;
         let (sender, accepted) = mpsc::channel(ACCEPTED_MAX);
         let strangers = Arc::<Strangers>::default();
-        tokio::spawn(health::task("link_listener", accept_loop(quic.clone(), sender, Arc::clone(&strangers))));
+        tokio::spawn(health::task(
+            "link_listener",
+            accept_loop(quic.clone(), sender, Arc::clone(&strangers)),
+        ));
         Ok(Self(Arc::new(Inner {
             quic,
             alpns: alpns.to_vec(),

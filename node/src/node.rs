@@ -39,7 +39,9 @@ use tokio::{
 };
 
 pub use self::certificates::{check_certificates, open_keys};
-pub(crate) use self::{certificates::paths as certificate_paths, control_nodes::stored_control_apis, control_role::group_options};
+pub(crate) use self::{
+    certificates::paths as certificate_paths, control_nodes::stored_control_apis, control_role::group_options,
+};
 use self::{
     control_role::Control,
     machine::ThisMachine,

@@ -9,7 +9,10 @@ pub(super) fn message(claims: &ApiClaims) -> String {
     let date = expiry.unwrap_or(Timestamp::MAX).strftime("%Y-%m-%d %H:%M:%S UTC");
     let name = shell_word(&claims.sub);
     let scopes = claims.scopes.iter().map(|scope| scope.name()).collect::<Vec<_>>().join(" --scope ");
-    let apps = claims.app.as_deref().map_or_else(|| "--all-apps".to_owned(), |app| format!("--app {}", shell_word(app)));
+    let apps = claims
+        .app
+        .as_deref()
+        .map_or_else(|| "--all-apps".to_owned(), |app| format!("--app {}", shell_word(app)));
     format!(
         "the token expired on {date}: to issue a new one, run `carillon token {name} --scope {scopes} {apps} --token=` \
          where `carillon setup` or `join` created a control node, or elsewhere add an operator certificate with \
@@ -29,6 +32,9 @@ mod tests {
 
     #[test]
     fn a_name_cannot_add_a_command_or_a_flag() {
-        assert_eq!(["shop-1", "a;b", "$(id)", "--all-apps"].map(shell_word), ["shop-1", "NAME", "NAME", "NAME"]);
+        assert_eq!(
+            ["shop-1", "a;b", "$(id)", "--all-apps"].map(shell_word),
+            ["shop-1", "NAME", "NAME", "NAME"]
+        );
     }
 }

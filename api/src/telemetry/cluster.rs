@@ -58,7 +58,9 @@ async fn keep_telling(control: &ControlHandle, metrics: &Metrics, counted: watch
         }
         let (group, counted) = (control.group().clone(), counted.borrow().clone());
         let history = metrics.history();
-        history.counters().set_levels(load.as_ref().filter(|_| leads), counted.as_ref().map(|(owed, _)| owed));
+        history
+            .counters()
+            .set_levels(load.as_ref().filter(|_| leads), counted.as_ref().map(|(owed, _)| owed));
         let written = spawn_blocking(move || {
             let mut page = Page::default();
             show_apps(&mut page, &mut apps, history.counters(), &group.tables(), leads);

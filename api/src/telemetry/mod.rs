@@ -17,6 +17,7 @@ pub mod otlp;
 mod page;
 mod process;
 mod recorder;
+mod retired;
 pub(crate) mod stages;
 
 pub use self::{

@@ -26,7 +26,9 @@ impl<R: Recorder> Recorder for Before<R> {
 
     fn register_counter(&self, key: &Key, metadata: &Metadata<'_>) -> Counter {
         let counters = self.history.counters();
-        counters.app_counter(key).unwrap_or_else(|| counters.tee_counter(key, self.rest.register_counter(key, metadata)))
+        counters
+            .app_counter(key)
+            .unwrap_or_else(|| counters.tee_counter(key, self.rest.register_counter(key, metadata)))
     }
 
     fn register_gauge(&self, key: &Key, metadata: &Metadata<'_>) -> Gauge {

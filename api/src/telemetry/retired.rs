@@ -27,6 +27,9 @@ mod tests {
             gauge!("connected", "bridge" => "removed").set(f64::NAN);
             gauge!("alone").set(f64::NAN);
         });
-        assert_eq!(omit(&recorder.handle().render()), "# TYPE connected gauge\nconnected{bridge=\"kept\"} 0\n\n");
+        assert_eq!(
+            omit(&recorder.handle().render()),
+            "# TYPE connected gauge\nconnected{bridge=\"kept\"} 0\n\n"
+        );
     }
 }

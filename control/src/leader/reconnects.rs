@@ -42,7 +42,9 @@ impl Reconnects {
 
     /// Returns how many terminals of an edge have reconnected elsewhere, and how many have not reconnected.
     pub(super) fn of(&self, edge: NodeId) -> (u64, u64) {
-        self.0.get(&edge).map_or((0, 0), |departures| (departures.reconnected, departures.awaited.len() as u64))
+        self.0
+            .get(&edge)
+            .map_or((0, 0), |departures| (departures.reconnected, departures.awaited.len() as u64))
     }
 
     pub(super) fn retain(&mut self, is_draining: impl Fn(NodeId) -> bool) {

@@ -66,7 +66,10 @@ impl LoginWorker {
         let leader = Leader(questions);
         let shards = Arc::from(shards);
         let told = logins.voided.subscribe();
-        runtime.spawn(health::task("changed_passwords", voided::follow(Arc::downgrade(logins), told, leader.clone(), Arc::clone(&shards))));
+        runtime.spawn(health::task(
+            "changed_passwords",
+            voided::follow(Arc::downgrade(logins), told, leader.clone(), Arc::clone(&shards)),
+        ));
         runtime.spawn(health::task("login_servers", servers::watch(Arc::downgrade(logins), probes)));
         let decider = Arc::new(Decider {
             leader,

@@ -83,7 +83,9 @@ impl Acceptor {
                 tls,
             };
             if entrance.has_handshake() {
-                handshakes.handle.spawn(health::task("mqtt_listener", listen(socket, entrance, to_shard.clone())));
+                handshakes
+                    .handle
+                    .spawn(health::task("mqtt_listener", listen(socket, entrance, to_shard.clone())));
             } else {
                 let (listener, _) = plain.insert((TcpListener::from_std(socket), entrance));
                 poller.add_listener(listener)?;

@@ -98,7 +98,9 @@ impl<T: Transport> Shard<T> {
 
     /// Counts events for the app of an accepted connection.
     pub(super) fn count_for_app(&mut self, slot: u32, event: AppEvent, count: u64) {
-        if let Some(grant) = self.connections.get(slot as usize).and_then(|connection| connection.session.grant()) {
+        if let Some(grant) =
+            self.connections.get(slot as usize).and_then(|connection| connection.session.grant())
+        {
             self.counters.count_for(grant.app, event, count);
         }
     }

@@ -25,9 +25,13 @@ use tonic::{
     transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity},
 };
 
-use self::{args::ClientArgs, target::Target};
 pub(super) use self::method::{Repeat, Rpc, rpc};
-use super::{Failure, contexts::{Context, Entry}, input::files};
+use self::{args::ClientArgs, target::Target};
+use super::{
+    Failure,
+    contexts::{Context, Entry},
+    input::files,
+};
 
 const CONNECT_WITHIN: Duration = Duration::from_secs(2);
 /// The timeout of one attempt. It is longer than a node waits for a leader.
@@ -108,7 +112,8 @@ impl Client {
         if context.api.is_empty() {
             return Err(Failure::Usage("--api is empty: give at least one address".to_owned()));
         }
-        let nodes = context.api.iter().map(|address| node(address, tls.as_ref())).collect::<Result<_, _>>()?;
+        let nodes =
+            context.api.iter().map(|address| node(address, tls.as_ref())).collect::<Result<_, _>>()?;
         let token = token(context)?;
         let token = token.map(|token| format!("Bearer {token}").parse()).transpose();
         Ok(Self {
@@ -237,7 +242,10 @@ impl Client {
             return Ok(());
         }
         let addresses: Vec<_> = self.nodes.iter().map(|node| node.address.as_str()).collect();
-        Err(Failure::Usage(format!("this command is for one node: give --api with one of {}", addresses.join(", "))))
+        Err(Failure::Usage(format!(
+            "this command is for one node: give --api with one of {}",
+            addresses.join(", ")
+        )))
     }
 
     /// Stops calling an address, unless no other would remain.
@@ -333,7 +341,9 @@ impl Client {
         if let Some((name, _)) = &self.stored {
             format!(" (the address is from the context {name:?}: see `carillon context`)")
         } else if let Some(name) = &self.overridden {
-            format!(" (the call was for `carillon dev`: `carillon context use {name}` returns to that cluster)")
+            format!(
+                " (the call was for `carillon dev`: `carillon context use {name}` returns to that cluster)"
+            )
         } else if self.tls.is_none() {
             " (the call was made without TLS: a cluster other than `carillon dev` needs --ca, or a context; after `sudo \
              carillon setup`, only root has one)".to_owned()

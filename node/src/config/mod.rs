@@ -31,10 +31,10 @@ pub use self::{
     env::variables,
     mqtt::Mqtt,
     options::{SettingInfo, settings},
-    print::{example, print, value_of},
+    print::{changed_without_texts, example, print, value_of},
     sections::{
-        Api, Cluster, Console, Drain, Http, Link, Log, Node, Push, Raft, Receipts, Storage, Tls, Traces,
-        Wake, Webhook,
+        Api, Cluster, Console, Drain, Health, Http, Link, Log, Node, Push, Raft, Receipts, Storage, Tls,
+        Traces, Wake, Webhook,
     },
     validate::{Purpose, explain_bind},
     value::{
@@ -70,6 +70,7 @@ pub struct Config {
     pub mqtt: Mqtt,
     pub drain: Drain,
     pub http: Http,
+    pub health: Health,
     pub traces: Traces,
     pub tls: Tls,
     pub raft: Raft,

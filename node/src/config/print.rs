@@ -33,7 +33,13 @@ pub fn value_of(config: &Config, key: &str) -> Option<String> {
 /// Returns the settings that differ from their defaults. A value that could hold a secret is replaced by `(set)`.
 pub fn changed_without_texts(config: &Config) -> impl Iterator<Item = (String, String)> {
     let defaults = Config::default();
-    let harmless = [<bool as Value>::KIND, <u64 as Value>::KIND, <Duration as Value>::KIND, <f64 as Value>::KIND, <ByteSize as Value>::KIND];
+    let harmless = [
+        <bool as Value>::KIND,
+        <u64 as Value>::KIND,
+        <Duration as Value>::KIND,
+        <f64 as Value>::KIND,
+        <ByteSize as Value>::KIND,
+    ];
     SETTINGS.iter().filter_map(move |setting| {
         let value = Some((setting.get)(config)).filter(|value| *value != (setting.get)(&defaults))?;
         let is_harmless = harmless.contains(&(setting.kind)());

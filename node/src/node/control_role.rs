@@ -59,7 +59,10 @@ impl Control {
                 "node_connections",
                 accept_connections(endpoint.clone(), raft, handle.clone()),
             )),
-            tokio::spawn(health::task("membership", membership::watch(handle.clone(), health.clone(), config.tls.renew))),
+            tokio::spawn(health::task(
+                "membership",
+                membership::watch(handle.clone(), health.clone(), config.tls.renew),
+            )),
             tokio::spawn(health::task("cluster_metrics", watch_cluster(handle.clone(), metrics.clone()))),
             tokio::spawn(health::task(
                 "replica_state",

@@ -65,7 +65,7 @@ pub(super) async fn start(
     // The edge's keys come over the link, with or without a control role beside it.
     let edge = edge::start(options, dialler, &base.threads.hub, Arc::new(keyring)).await?;
     let watch = watch_edge(edge.ready(), edge.drained(), config.node_id(), base.health.clone());
-    base.background.push(tokio::spawn(watch));
+    base.background.push(tokio::spawn(health::task("edge_state", watch)));
     Ok(edge)
 }
 
@@ -75,10 +75,12 @@ async fn watch_edge(
     node: NodeId,
     health: Health,
 ) {
+    let check = health::Check::new(health::Kind::Link, "");
     loop {
         // In this order, so that a node that starts drained is not ready for a moment.
         let link = ready.borrow_and_update().clone();
         drained::show(&health, node, *is_drained.borrow_and_update());
+        check.record(&link);
         match link {
             Ok(()) => health.met(Condition::Link),
             Err(why) => health.unmet(Condition::Link, why),
@@ -123,6 +125,7 @@ fn limits(config: &Config) -> Limits {
         keep_alive_s_max: u16::try_from(mqtt.keep_alive_max.as_secs()).unwrap_or(u16::MAX),
         sys_interval: mqtt.sys_interval,
         drain_notice: config.drain.notice,
+        probes_logins: config.health.probes,
         anonymous_sys: mqtt.anonymous_sys,
         session,
         ..Limits::default()

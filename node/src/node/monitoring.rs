@@ -17,6 +17,13 @@ pub(super) fn send_spans(config: &Config) -> anyhow::Result<Option<JoinHandle<()
     let Some(endpoint) = traces.endpoint else { return Ok(None) };
     let cluster = config.cluster.name.clone();
     let node = config.node_id();
-    let options = otlp::Options { endpoint, ca: traces.ca, sample: traces.sample, cluster, node, probes: config.health.probes };
+    let options = otlp::Options {
+        endpoint,
+        ca: traces.ca,
+        sample: traces.sample,
+        cluster,
+        node,
+        probes: config.health.probes,
+    };
     Ok(Some(tokio::spawn(health::task("trace_export", otlp::start(options)?))))
 }

@@ -28,8 +28,9 @@ const PINGS_PER_INTERVAL: u32 = 4;
 /// Returns the tasks that keep reporting the node's status.
 pub(super) fn started(health: Health, watched: Vec<Handle>) -> impl Iterator<Item = JoinHandle<()>> {
     notify(NotifyState::Ready);
-    let watchdog = sd_notify::watchdog_enabled()
-        .map(|time| tokio::spawn(health::task("watchdog", feed_watchdog(time / PINGS_PER_INTERVAL, watched))));
+    let watchdog = sd_notify::watchdog_enabled().map(|time| {
+        tokio::spawn(health::task("watchdog", feed_watchdog(time / PINGS_PER_INTERVAL, watched)))
+    });
     watchdog.into_iter().chain([tokio::spawn(health::task("service_status", show_health(health)))])
 }
 

@@ -179,7 +179,10 @@ fn a_drain_and_a_rebalance_are_aborted_and_a_rebalance_moves_only_the_excess() {
         eventually("some have left", || says(&nodes, "node 2 is draining") && left() < 200);
         nodes.command(&["cluster", "undrain", "2"]);
         let said = command.join().expect("the command");
-        assert!(!said.contains("draining") && said.contains("was undrained"), "no progress in a pipe: {said}");
+        assert!(
+            !said.contains("draining") && said.contains("was undrained"),
+            "no progress in a pipe: {said}"
+        );
     });
     alone.heal();
 

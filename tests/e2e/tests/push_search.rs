@@ -144,9 +144,16 @@ fn the_past_of_a_killed_node_stays_in_the_history_of_every_node_including_itself
     let knows = |node: usize, by: &str, is_so: fn(&Value) -> bool| {
         eventually(&format!("node {node} has the point in its history by {by}"), || {
             let cluster = nodes.steady();
-            let body = get(&cluster, cluster.nodes[node - 1].ports.api, &format!("/v1/history?by={by}&sinceMs={}", minutes_ago(10))).1;
+            let body = get(
+                &cluster,
+                cluster.nodes[node - 1].ports.api,
+                &format!("/v1/history?by={by}&sinceMs={}", minutes_ago(10)),
+            )
+            .1;
             let history: Value = serde_json::from_str(&body).unwrap();
-            history["points"].as_array().is_some_and(|points| points.iter().any(|point| is_so(&point["groups"])))
+            history["points"]
+                .as_array()
+                .is_some_and(|points| points.iter().any(|point| is_so(&point["groups"])))
         });
     };
     let _terminal = Client::open_with(nodes.mqtt(3), &Connect::new(V5, "tv"));

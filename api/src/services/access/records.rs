@@ -7,7 +7,11 @@ use cluster_proto::{
 use tonic::Status;
 
 use super::page_len;
-use crate::{auth::Caller, reason::Reason, services::{Services, validate}};
+use crate::{
+    auth::Caller,
+    reason::Reason,
+    services::{Services, validate},
+};
 
 const SEARCH_LEN_MAX: usize = 256;
 

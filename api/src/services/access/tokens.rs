@@ -96,7 +96,11 @@ impl Services {
     }
 
     /// Of the next `len` tokens those that are still of use, with uses that are not written yet; and where it goes on.
-    pub(in crate::services) async fn listed(&self, after: String, len: usize) -> Result<(Vec<TokenRow>, String), Status> {
+    pub(in crate::services) async fn listed(
+        &self,
+        after: String,
+        len: usize,
+    ) -> Result<(Vec<TokenRow>, String), Status> {
         // These first: what leaves them is in the tables.
         let used = self.authorizer.token_usage().page(&after, len);
         let stored = self.read_long(move |tables| tables.tokens(&after, len)).await?;

@@ -6,6 +6,7 @@ mod cluster;
 mod pages;
 mod pushes;
 mod terminals;
+mod topics;
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 

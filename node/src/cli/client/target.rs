@@ -33,7 +33,9 @@ impl Target {
     pub(super) fn find(args: &ClientArgs) -> Result<Self, Failure> {
         let contexts = match Contexts::load() {
             // A broken file must not stop a command that names its cluster in another way.
-            Err(_) if named(args).is_none() && (args.sources.has("api", EnvVariable) || args.ca.is_some()) => {
+            Err(_)
+                if named(args).is_none() && (args.sources.has("api", EnvVariable) || args.ca.is_some()) =>
+            {
                 Contexts::default()
             }
             contexts => contexts?,
@@ -50,7 +52,8 @@ impl Target {
         let mut overridden = None;
         if let Some(name) = contexts.current.as_ref().filter(|_| args.ca.is_none()) {
             let is_elsewhere = args.sources.has("api", EnvVariable)
-                && (has_credentials(&context) || !contexts.get(name).is_ok_and(|entry| has_all(entry, &context.api)));
+                && (has_credentials(&context)
+                    || !contexts.get(name).is_ok_and(|entry| has_all(entry, &context.api)));
             match &dev {
                 _ if is_elsewhere => {}
                 // Whether it still runs does not count: a trial push must not reach production because it has stopped.
@@ -67,7 +70,8 @@ impl Target {
     /// Applies the options to a context. Variables do not override a context that a flag names.
     fn from_context(args: &ClientArgs, name: &str, entry: &Entry) -> Result<Self, Failure> {
         let is_named_by_flag = args.sources.has("context", CommandLine);
-        let is_given = |option| args.sources.has(option, if is_named_by_flag { CommandLine } else { EnvVariable });
+        let is_given =
+            |option| args.sources.has(option, if is_named_by_flag { CommandLine } else { EnvVariable });
         let (options, stored) = (from_options(args), entry.context.clone());
         let mut context = Context {
             api: if is_given("api") { options.api } else { entry.addresses() },
@@ -96,7 +100,8 @@ impl DevToken {
     fn find() -> Option<Self> {
         std::env::var_os("CARILLON_DATA_DIR").into_iter().chain([DATA_DIR.into()]).find_map(|dir| {
             let file = PathBuf::from(dir).join(ADMIN_TOKEN_FILE);
-            let written = file.metadata().ok()?.modified().ok()?.duration_since(UNIX_EPOCH).unwrap_or_default();
+            let written =
+                file.metadata().ok()?.modified().ok()?.duration_since(UNIX_EPOCH).unwrap_or_default();
             Some(Self { file, written_at_ms: written.as_millis() as u64 })
         })
     }

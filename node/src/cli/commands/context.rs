@@ -91,7 +91,9 @@ fn add(args: AddArgs, out: &mut Out) -> Result<(), Failure> {
     entry.members = runtime.block_on(check(&entry.context, no_check))?;
     let summary = Contexts::update(|contexts| {
         if !replace && contexts.entries.contains_key(&name) {
-            return Err(Failure::Refused(format!("the context {name:?} exists: choose another name, or add --replace")));
+            return Err(Failure::Refused(format!(
+                "the context {name:?} exists: choose another name, or add --replace"
+            )));
         }
         if contexts.entries.is_empty() {
             contexts.choose(Some(name.clone()));
@@ -153,7 +155,9 @@ fn list(contexts: &Contexts, out: &mut Out) -> Result<(), Failure> {
     let row = |(name, entry): (&String, &Entry)| {
         let mark = if contexts.current.as_ref() == Some(name) { "*" } else { "" };
         let context = &entry.context;
-        [mark, name, &entry.addresses().join(","), app(context), credentials(context)].map(str::to_owned).to_vec()
+        [mark, name, &entry.addresses().join(","), app(context), credentials(context)]
+            .map(str::to_owned)
+            .to_vec()
     };
     out.result(&json!({ "current": contexts.current, "contexts": all }), || match all.is_empty() {
         true => "there are no contexts: `carillon context add` remembers a cluster".to_owned(),
@@ -163,7 +167,9 @@ fn list(contexts: &Contexts, out: &mut Out) -> Result<(), Failure> {
 
 fn show(contexts: &Contexts, name: Option<&str>, out: &mut Out) -> Result<(), Failure> {
     let name = name.or(contexts.current.as_deref()).ok_or_else(|| {
-        Failure::Refused("there is no current context: choose one with `carillon context use NAME`".to_owned())
+        Failure::Refused(
+            "there is no current context: choose one with `carillon context use NAME`".to_owned(),
+        )
     })?;
     let entry = contexts.get(name)?;
     let summary = summary(contexts, name, entry);

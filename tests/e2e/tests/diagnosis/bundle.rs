@@ -33,7 +33,10 @@ fn a_bundle_has_no_secrets_and_is_written_whatever_is_down() {
     let settings = &whole["nodes"][0]["report"]["changed_settings"];
     assert_eq!([&settings["traces.endpoint"], &settings["traces.sample"]], ["(set)", "0.5"]);
     assert_eq!(whole["audit"]["records"][0]["action"], "token.issue");
-    assert!(whole["history"]["points"].is_array() && whole["cluster_settings"]["retained_max"].is_u64(), "{whole}");
+    assert!(
+        whole["history"]["points"].is_array() && whole["cluster_settings"]["retained_max"].is_u64(),
+        "{whole}"
+    );
 
     let key = site.dir.join("certs/operator.key");
     assert!(site.refused(1, &format!("doctor --bundle {}", key.display())).contains("is not a bundle"));
@@ -51,7 +54,8 @@ fn an_audit_search_needs_every_word_and_stays_within_the_callers_app() {
     site.json(1, "app create needle");
     let tenant = site.token("token needle --scope admin");
     let found = |words: &str, token: &str| {
-        let output = site.command(1, "audit --json --search").args([words, "--token", token]).output().unwrap();
+        let output =
+            site.command(1, "audit --json --search").args([words, "--token", token]).output().unwrap();
         assert!(output.status.success(), "{output:?}");
         String::from_utf8_lossy(&output.stdout).lines().count()
     };

@@ -11,13 +11,19 @@ fn a_cluster_with_another_ca_or_other_tokens_is_named() {
     let (ours, theirs) = (Site::start(1, 0), Site::start(1, 0));
     let authorities = [&ours, &theirs].map(|site| fs::read(site.dir.join("certs/ca.pem")).unwrap());
     fs::write(ours.dir.join("both.pem"), authorities.concat()).unwrap();
-    for (ca, how) in [("certs/ca.pem", "has a certificate from another CA"), ("both.pem", "does not know the token")] {
-        let line = format!("doctor --api {},{} --ca {}", theirs.api(1), ours.api(1), ours.dir.join(ca).display());
+    for (ca, how) in
+        [("certs/ca.pem", "has a certificate from another CA"), ("both.pem", "does not know the token")]
+    {
+        let line =
+            format!("doctor --api {},{} --ca {}", theirs.api(1), ours.api(1), ours.dir.join(ca).display());
         let output = ours.run(1, &format!("{line} --json"));
         assert_eq!(output.status.code(), Some(1), "{output:?}");
         let finding = &serde_json::from_slice::<Value>(&output.stdout).unwrap()["findings"][0];
         assert_eq!(finding["code"], "two-clusters");
-        assert!(finding["what"].as_str().unwrap().ends_with(&format!("{} {how}", theirs.api(1))), "{finding}");
+        assert!(
+            finding["what"].as_str().unwrap().ends_with(&format!("{} {how}", theirs.api(1))),
+            "{finding}"
+        );
         assert_eq!(ours.json(1, &format!("{line} --ignore two-clusters"))["problems"], 0);
     }
 }

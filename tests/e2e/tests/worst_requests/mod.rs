@@ -173,6 +173,7 @@ fn traces_and_methods_that_need_a_certificate_check_rights_before_decoding() {
         ("Diagnosis.Trace Diagnosis.TracePage", "SCOPE_MISSING"),
         ("ThisNode.Report", "APP_NOT_ALLOWED"),
         ("Cluster.Init Cluster.AcceptLoss Access.CheckToken", "OPERATOR_NEEDED"),
+        ("ThisNode.Collected", "OPERATOR_NEEDED"),
         ("ThisNode.Edges ThisNode.Log ThisNode.Record ThisNode.Counted ThisNode.Follow", "OPERATOR_NEEDED"),
         ("ThisNode.CheckCertificate", "OPERATOR_NEEDED"),
     ] {

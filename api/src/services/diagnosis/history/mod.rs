@@ -67,7 +67,9 @@ fn all_groups(nodes: &Nodes, asked: &admin::HistoryRequest, steps: &[CollectedSt
     match asked.by.as_str() {
         "node" => {
             let peaks = peaks(steps.iter().flat_map(|step| &step.nodes)).into_iter();
-            peaks.map(|(id, peak)| Group { id, name: id.to_string(), peak: Some(peak), read: of_node }).collect()
+            peaks
+                .map(|(id, peak)| Group { id, name: id.to_string(), peak: Some(peak), read: of_node })
+                .collect()
         }
         "app" => {
             let peaks = peaks(steps.iter().flat_map(|step| &step.apps));

@@ -17,7 +17,11 @@ use clap::Args;
 use raft_store::recovery::backup::{Backup, BackupError};
 
 use crate::{
-    cli::{Failure, input::files, output::progress::{CountingReader, Progress, Unit}},
+    cli::{
+        Failure,
+        input::files,
+        output::progress::{CountingReader, Progress, Unit},
+    },
     private_file::write_secret,
 };
 

@@ -22,7 +22,11 @@ use crate::{
     cli::{
         Failure,
         client::{self, Client, rpc},
-        output::{Out, note, progress::{Counter, Progress, Unit}, time},
+        output::{
+            Out, note,
+            progress::{Counter, Progress, Unit},
+            time,
+        },
     },
     private_file::PrivateFile,
 };
@@ -130,7 +134,11 @@ fn holds_something_else(path: &Path) -> bool {
 }
 
 /// Passes the parts of the stream to the writer, until the stream ends or the writer stops.
-async fn pass_on(mut parts: Streaming<BackupPart>, sender: mpsc::Sender<Vec<u8>>, received: Counter) -> Result<(), Status> {
+async fn pass_on(
+    mut parts: Streaming<BackupPart>,
+    sender: mpsc::Sender<Vec<u8>>,
+    received: Counter,
+) -> Result<(), Status> {
     while let Some(part) = parts.message().await? {
         received.add(part.data.len());
         if sender.send(part.data).await.is_err() {

@@ -2,7 +2,10 @@
 //!
 //! The cluster does the work. These commands only start it and poll its progress, so interrupting them stops nothing.
 
-use std::{io::{IsTerminal as _, stderr}, time::Duration};
+use std::{
+    io::{IsTerminal as _, stderr},
+    time::Duration,
+};
 
 use clap::{Args, value_parser};
 use cluster_proto::admin;
@@ -160,7 +163,8 @@ fn whereabouts(drain: &admin::NodeDrain) -> String {
         (drain.not_reconnected, "not reconnected yet"),
         (gone - known, "unknown"),
     ];
-    let parts: Vec<_> = parts.iter().filter(|(count, _)| *count > 0).map(|(count, what)| format!("{count} {what}")).collect();
+    let parts: Vec<_> =
+        parts.iter().filter(|(count, _)| *count > 0).map(|(count, what)| format!("{count} {what}")).collect();
     if gone == 0 { String::new() } else { format!("; {gone} disconnected ({})", parts.join(", ")) }
 }
 
@@ -204,9 +208,17 @@ mod tests {
     fn an_empty_node_does_not_imply_that_its_terminals_reconnected() {
         let line = |reconnected, not_reconnected| {
             let drain = admin::NodeDrain { id: 3, terminals_at_start: 167, ..Default::default() };
-            drain_line(&admin::NodeDrain { state: "drained".to_owned(), reconnected, not_reconnected, ..drain })
+            drain_line(&admin::NodeDrain {
+                state: "drained".to_owned(),
+                reconnected,
+                not_reconnected,
+                ..drain
+            })
         };
         assert_eq!(line(0, 167), "node 3 is drained; 167 disconnected (167 not reconnected yet)");
-        assert_eq!(line(100, 0), "node 3 is drained; 167 disconnected (100 reconnected elsewhere, 67 unknown)");
+        assert_eq!(
+            line(100, 0),
+            "node 3 is drained; 167 disconnected (100 reconnected elsewhere, 67 unknown)"
+        );
     }
 }

@@ -548,7 +548,11 @@ impl NodeJson {
             self.id.to_string(),
             member,
             if self.edge_linked { "linked" } else { "-" }.to_owned(),
-            if self.edge_linked || self.mqtt.is_empty() { self.terminals.to_string() } else { "-".to_owned() },
+            if self.edge_linked || self.mqtt.is_empty() {
+                self.terminals.to_string()
+            } else {
+                "-".to_owned()
+            },
             match self.matched.max(self.applied) {
                 0 => "-".to_owned(),
                 index => index.to_string(),

@@ -51,7 +51,12 @@ pub(super) async fn bridge_ids(client: &mut Client) -> Result<Option<HashSet<Str
     Ok(listed.map(|it| it.bridges.into_iter().filter_map(|status| Some(status.bridge?.client_id)).collect()))
 }
 
-pub(super) async fn send(plan: Plan, dry_run: bool, progress: &Progress, client: &mut Client) -> Result<Report, Failure> {
+pub(super) async fn send(
+    plan: Plan,
+    dry_run: bool,
+    progress: &Progress,
+    client: &mut Client,
+) -> Result<Report, Failure> {
     let Plan { access, retained, terminals, mut queued, left_out, now_s, sessions: options, .. } = plan;
     let mut report = Report { dry_run, left_out, ..Report::default() };
     progress.step("users and rules");

@@ -16,7 +16,11 @@ use crate::cli::{
     Failure,
     client::{self, Client, level, rpc},
     input::{format::Format, terminal_list::List},
-    output::{Out, progress::{Progress, Unit}, warn},
+    output::{
+        Out,
+        progress::{Progress, Unit},
+        warn,
+    },
 };
 
 /// The number of terminals in one message of the stream.
@@ -61,7 +65,8 @@ pub(super) async fn register_all(
             let terminals = options.open(&file).map_err(tonic::Status::aborted)?;
             let messages = Messages { terminals, app, merge_tags: options.merge_tags };
             let counter = start_count();
-            let messages = stream::iter(messages.inspect(move |message| counter.add(message.terminals.len())));
+            let messages =
+                stream::iter(messages.inspect(move |message| counter.add(message.terminals.len())));
             let request = Request::from_parts(metadata, extensions, messages);
             client::terminals(channel).register_stream(request).await
         }),
