@@ -281,6 +281,7 @@ struct InFlight {
 struct Batch {
     requests: Vec<Request>,
     since: Instant,
+    is_resubmitted: bool,
 }
 
 impl<L: Log> Task<L> {
@@ -343,13 +344,13 @@ impl<L: Log> Task<L> {
         // Skip requests whose callers have stopped waiting.
         requests.retain(|request| !request.reply.is_closed());
         if !requests.is_empty() {
-            self.submit(Batch { requests, since: Instant::now() }).await;
+            self.submit(Batch { requests, since: Instant::now(), is_resubmitted: false }).await;
         }
     }
 
     async fn resubmit(&mut self) {
         if let Some(batch) = self.retry.pop_front() {
-            self.submit(batch).await;
+            self.submit(Batch { is_resubmitted: true, ..batch }).await;
         }
     }
 
@@ -368,9 +369,19 @@ impl<L: Log> Task<L> {
 
     fn finish(&mut self, outcome: Outcome) {
         let Some(InFlight { batch, .. }) = self.in_flight.pop_front() else { return };
+        // A resubmitted batch is older than those that wait for a retry, and any other is newer. Once a newer batch may
+        // be in the log, they can no longer be written in order.
+        if !batch.is_resubmitted && matches!(outcome, Ok(_) | Err(Refused::Unknown)) {
+            for overtaken in self.retry.drain(..) {
+                overtaken.refuse(&ProposeError::NotLeader { leader: None });
+            }
+        }
         let refusal = match outcome {
             Ok(answers) => return batch.answer(answers),
-            Err(Refused::Retry) if batch.since.elapsed() < RETRY_FOR => return self.retry.push_back(batch),
+            Err(Refused::Retry) if batch.since.elapsed() < RETRY_FOR => {
+                let place = if batch.is_resubmitted { 0 } else { self.retry.len() };
+                return self.retry.insert(place, batch);
+            }
             Err(Refused::Retry) => ProposeError::NotLeader { leader: None },
             Err(Refused::NotLeader(leader)) => ProposeError::NotLeader { leader },
             Err(Refused::Unknown) => ProposeError::Unknown,

@@ -202,6 +202,36 @@ async fn an_entry_refused_for_the_moment_is_proposed_again_before_anything_newer
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_entry_refused_twice_keeps_its_place() {
+    let mut world = World::new();
+    let _first = world.propose(&["1"]);
+    let older = world.next().await;
+    let _second = world.propose(&["2"]);
+    world.next().await.refuse(Refused::Retry);
+    older.refuse(Refused::Retry);
+    world.next().await.refuse(Refused::Retry);
+    for expected in ["1", "2"] {
+        let again = world.next().await;
+        assert_eq!(again.names, [expected]);
+        again.apply();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_refused_entry_is_not_retried_after_a_newer_one_was_written() {
+    let mut world = World::new();
+    let first = world.propose(&["1"]);
+    let older = world.next().await;
+    let second = world.propose(&["2"]);
+    world.next().await.apply();
+    older.refuse(Refused::Retry);
+    assert_eq!(second.await.expect("join"), apps(&[2]));
+    let _third = world.propose(&["3"]);
+    assert_eq!(world.next().await.names, ["3"]);
+    assert_eq!(first.await.expect("join"), Err(ProposeError::NotLeader { leader: None }));
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_entry_refused_for_too_long_was_certainly_not_done() {
     let mut world = World::new();
     let waiting = world.propose(&["1"]);
