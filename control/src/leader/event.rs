@@ -120,7 +120,6 @@ impl From<Effect> for Event {
             Effect::Revoked { app, terminal, issued_until } => Self::Revoked { app, terminal, issued_until },
             Effect::SignedOut(terminals) => Self::SignedOut(terminals),
             Effect::KeysChanged => Self::KeysChanged,
-            // Edges learn new apps with their next Welcome; credentials carry the app's number.
             Effect::AppsChanged => Self::AppsChanged,
             Effect::LoginsChanged => Self::LoginsChanged,
             Effect::AttributesChanged(nos) => Self::AttributesChanged(nos),

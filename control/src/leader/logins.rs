@@ -1,4 +1,4 @@
-//! Sends edges the login configuration, and the changes that take permissions from connected terminals.
+//! Sends edges the login configuration, app names, and the changes that take permissions from connected terminals.
 //!
 //! Each version of a user has a serial. The tables keep the serials that the last 4,096 changes voided; an edge that is
 //! further behind disconnects all users. The login steps have one order for the whole cluster, because the app is unknown
@@ -18,6 +18,8 @@ use super::{context::Context, event::LinkId};
 
 /// Changes of users whose serials are sent unasked; an edge asks for older ones.
 const VOIDED_SENT_MAX: u64 = 64;
+/// Each update lists all apps. With more than this many, a change of names alone waits for the next tick.
+const APPS_SENT_AT_ONCE_MAX: usize = 256;
 
 /// What the edges know, as far as it tells whether that is still so.
 #[derive(Debug, PartialEq)]
@@ -31,12 +33,21 @@ pub(super) struct SentToEdges {
 impl SentToEdges {
     pub(super) fn new(tables: &Tables) -> Self {
         let counts = tables.login_counts();
-        let apps = if counts.changes > 0 { tables.apps() } else { Vec::new() };
+        let mut apps = tables.apps();
+        // Edges know the default app without being told.
+        apps.retain(|(app, _)| *app != AppId::DEFAULT);
         Self {
             counts,
             apps,
             is_paused: counts.changes > 0 && tables.is_outbound_paused(),
             has_sign_outs: tables.has_sign_outs(AppId::DEFAULT),
+        }
+    }
+
+    /// Handles the creation, change or deletion of an app.
+    pub(super) fn apps_changed(&mut self, cx: &mut Context, links: impl Iterator<Item = (LinkId, Level)>) {
+        if self.apps.len() <= APPS_SENT_AT_ONCE_MAX || cx.tables.login_counts() != LoginCounts::default() {
+            self.follow(cx, links);
         }
     }
 
@@ -59,7 +70,9 @@ impl SentToEdges {
             if self.has_sign_outs && !before.has_sign_outs && level >= Level::V0_3 {
                 cx.out.control(link, LeaderControl::HasSignOuts);
             }
-            if before.counts.voided != self.counts.voided {
+            // An edge assumes a count of 0 only if its keys arrive before any policy, which uses another stream.
+            let may_lack_count = has_changed && before.counts == LoginCounts::default();
+            if may_lack_count || before.counts.voided != self.counts.voided {
                 cx.out.control(link, LeaderControl::UsersVoided(self.counts.voided));
             }
             if level >= Level::V0_3 && !serials.is_empty() {

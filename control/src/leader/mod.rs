@@ -206,7 +206,7 @@ impl Leader {
             Event::AppsChanged => {
                 self.quotas.follow(cx, edges);
                 self.lanes.chosen.follow(cx, edges.welcome_links());
-                self.logins.follow(cx, edges.welcome_links());
+                self.logins.apps_changed(cx, edges.welcome_links());
             }
             Event::LoginsChanged => self.logins.follow(cx, edges.welcome_links()),
             Event::AttributesChanged(nos) => {

@@ -164,6 +164,21 @@ fn an_edge_that_resumes_with_a_deleted_terminal_is_told() {
 }
 
 #[test]
+fn edges_learn_of_a_new_app_at_once_without_login_steps_or_rules() {
+    let mut w = World::new();
+    let links = [w.link_edge(1), w.link_edge_at(2, Level::V0_2), w.link_edge_at(3, Level::V0_1)];
+    w.apply(CommandBody::CreateApp { name: "shop".to_owned(), quotas: Default::default() });
+    let all = w.tables.apps();
+    let names_all = |sent: &&Sent| match sent {
+        Sent::Deliver(Deliver::Logins(_, apps)) | Sent::Control(LeaderControl::Logins(_, apps)) => {
+            *apps == all
+        }
+        _ => false,
+    };
+    assert_eq!(links.map(|link| w.take(link).iter().filter(names_all).count()), [1, 1, 0]);
+}
+
+#[test]
 fn a_deleted_app_is_removed_step_by_step_when_its_terminals_are_gone() {
     let mut w = World::new();
     let Applied::App(app) =
