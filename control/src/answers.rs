@@ -32,6 +32,8 @@ pub struct Load {
     pub quiet_terminals: u64,
     /// Terminals that are connected.
     pub bindings: BTreeMap<AppId, u64>,
+    /// Whether every edge has resumed, and has had time to bind the terminals that connected while it had no link.
+    pub has_all_bindings: bool,
     /// All edges that have not been declared dead.
     pub edges: Vec<EdgeInfo>,
     /// For each periodic task, by name: how long its oldest item is overdue.

@@ -68,6 +68,7 @@ impl Leader {
                     deliveries_in_flight: handed.deliveries(),
                     quiet_terminals: self.dispatch.quiet.held_terminals(),
                     bindings: roster.presence().by_app().clone(),
+                    has_all_bindings: roster.edges.longest_silence_ms(cx.now).is_some(),
                     edges: roster.edge_infos(),
                     overdue: self.backlog.overdue(cx, &self.settling, &roster.seen),
                 });

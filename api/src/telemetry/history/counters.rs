@@ -100,7 +100,7 @@ impl Counters {
         load: Option<&Load>,
         owed: Option<&BTreeMap<AppId, OwedCount>>,
     ) {
-        let complete = load.filter(|load| load.edges.iter().all(|edge| edge.linked));
+        let complete = load.filter(|load| load.has_all_bindings);
         *self.levels.lock() = Levels {
             online: complete.map(|load| load.bindings.clone()),
             backlog: owed.map(|owed| owed.iter().map(|(app, owed)| (*app, owed.deliveries)).collect()),

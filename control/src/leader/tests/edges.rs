@@ -257,3 +257,20 @@ fn an_edge_whose_clock_was_ahead_in_an_earlier_life_is_told_what_to_begin_after(
     let told = |sent: &Sent| matches!(sent, Sent::Control(LeaderControl::LifeOver(last)) if *last == ahead);
     assert!(w.take(link).iter().any(told));
 }
+
+#[test]
+fn connection_counts_are_incomplete_after_a_failover_until_every_edge_is_steady() {
+    fn is_complete(w: &mut World) -> bool {
+        let (reply, mut load) = oneshot::channel();
+        w.event(Event::Ask(Question::Load(reply)));
+        load.try_recv().expect("a response").has_all_bindings
+    }
+    let mut w = World::new();
+    w.link_edge(1);
+    w.change_leader();
+    assert!(!is_complete(&mut w));
+    w.relink(1, Vec::new(), Vec::new());
+    assert!(!is_complete(&mut w));
+    w.now.mono_ms += RESUME_GRACE_MS;
+    assert!(is_complete(&mut w));
+}
