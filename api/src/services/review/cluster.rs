@@ -34,7 +34,9 @@ impl Services {
             if age < self.review.options.lost_edge_retention && members.iter().all(|member| member.id != edge)
             {
                 let place = if address.is_empty() { address } else { format!(" at {address}") };
-                let why = format!("the node{place} died or was cut off, and has not returned");
+                let why = format!(
+                    "the node{place} died, was cut off or stopped while there was no leader, and has not returned"
+                );
                 checks.get(Kind::EdgeLost, "", edge).failed_for(age, why);
             }
         }
