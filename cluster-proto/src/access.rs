@@ -1,5 +1,7 @@
 //! The stored records of API tokens, revocations and signing keys, and the commands that change them.
 
+pub mod join;
+
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -52,7 +54,7 @@ pub enum AccessChange {
         revocations: Vec<(Revocation, u64)>,
     },
     /// Changes the join tokens or the joined nodes.
-    Join(Box<crate::join::JoinChange>),
+    Join(Box<join::JoinChange>),
 }
 
 impl AccessChange {

@@ -58,7 +58,6 @@ pub mod event;
 pub mod fallback;
 pub mod head;
 pub mod ids;
-pub mod join;
 pub mod last_connection;
 pub mod level;
 pub mod limits;
@@ -87,6 +86,7 @@ pub mod wake;
 #[cfg(feature = "grpc")]
 pub mod admin;
 
+pub use access::join;
 pub use audience::{Audience, Sample};
 pub use head::PushHead;
 pub use ids::{

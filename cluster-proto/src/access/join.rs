@@ -3,7 +3,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{NodeId, access::TokenRow, link::NodeAddresses};
+use super::TokenRow;
+use crate::{NodeId, link::NodeAddresses};
 
 /// The maximum number of stored tokens. Unusable tokens are kept until the room is needed, so that a refusal can say why.
 pub const TOKENS_MAX: usize = 100;
