@@ -41,6 +41,7 @@
 //! only once the connection or the cluster has reached its [`level`].
 
 pub mod access;
+mod addresses;
 mod attributes;
 pub mod audience;
 pub mod audit;

@@ -4,7 +4,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::TokenRow;
-use crate::{NodeId, link::NodeAddresses};
+use crate::{NodeId, addresses::NodeAddresses};
 
 /// The maximum number of stored tokens. Unusable tokens are kept until the room is needed, so that a refusal can say why.
 pub const TOKENS_MAX: usize = 100;

@@ -41,8 +41,8 @@ mod session;
 use serde::{Deserialize, Serialize};
 
 pub use self::{control::*, deliver::*, inbox::*, lanes::*, metadata::*, pages::*, session::*};
-pub use crate::listener::ListenerKind;
 use crate::{Incarnation, Level, NodeId};
+pub use crate::{addresses::NodeAddresses, listener::ListenerKind};
 
 /// Returns the ALPN name of the link at a level.
 pub fn alpn(level: Level) -> Vec<u8> {
@@ -66,17 +66,6 @@ pub enum StreamHeader {
     Transient,
     /// Unidirectional, opened by the leader: [`Deliver`].
     Deliver,
-}
-
-/// The addresses of a node. They are stored in the Raft membership, and returned together with credentials.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NodeAddresses {
-    /// The QUIC `host:port` for the link and Raft.
-    pub link: String,
-    /// The gRPC `host:port`.
-    pub api: String,
-    /// The MQTT `host:port` as terminals reach it; empty if the node has no edge role.
-    pub mqtt: String,
 }
 
 /// One of an edge's queues of numbered commands.
