@@ -370,6 +370,14 @@ ROUTES: dict[str, dict[str, Any]] = {
         "retry": "safe",
         "response": "AliasesPage",
     },
+    "Terminals_ListListeners": {
+        "verb": "GET",
+        "path": "/v1/listeners",
+        "body": False,
+        "app": False,
+        "retry": "safe",
+        "response": "ListenersResponse",
+    },
     "Terminals_ListPage": {
         "verb": "GET",
         "path": "/v1/terminals:page",
@@ -465,6 +473,22 @@ ROUTES: dict[str, dict[str, Any]] = {
         "app": True,
         "retry": "unsafe",
         "response": "UpdateTerminalsResponse",
+    },
+    "Topics_ListRetained": {
+        "verb": "GET",
+        "path": "/v1/retained",
+        "body": False,
+        "app": True,
+        "retry": "safe",
+        "response": "RetainedPage",
+    },
+    "Topics_ListSubscribers": {
+        "verb": "GET",
+        "path": "/v1/subscribers",
+        "body": False,
+        "app": True,
+        "retry": "safe",
+        "response": "SubscribersPage",
     },
     "Wakes_List": {
         "verb": "GET",
@@ -577,6 +601,9 @@ MESSAGES: dict[str, dict[str, str]] = {
     "ListedAlias": {},
     "ListedCampaign": {"newest": "ListedPush", "totals": "CampaignStatus"},
     "ListedPush": {"status": "StatusResponse"},
+    "ListedRetained": {"expiresAtMs": "int64", "payload": "bytes", "properties": "Properties"},
+    "ListedSubscriber": {},
+    "ListenersResponse": {},
     "LogOutResponse": {"taken": "int64"},
     "Notification": {"data": "map:"},
     "OptOutResponse": {"changed": "int64"},
@@ -603,6 +630,7 @@ MESSAGES: dict[str, dict[str, str]] = {
     "RemoveAudienceResponse": {},
     "RemoveWakeAddressResponse": {},
     "RemoveWebhookResponse": {},
+    "RetainedPage": {"messages": "ListedRetained", "total": "int64"},
     "RevokeResponse": {"issuedUntil": "int64"},
     "SavedAudience": {},
     "SendOptions": {"fallback": "FallbackOptions", "ttlMs": "int64", "wake": "WakeOptions"},
@@ -637,6 +665,7 @@ MESSAGES: dict[str, dict[str, str]] = {
         "wake": "WakeStatus",
         "waveOf": "int64",
     },
+    "SubscribersPage": {"subscribers": "ListedSubscriber", "unlistedEdges": "int64"},
     "Subscription": {},
     "SubscriptionsResponse": {"subscriptions": "Subscription"},
     "TagStates": {"audience": "int64", "lacking": "int64", "states": "map:int64"},
@@ -896,6 +925,10 @@ class Api:
         empty and still have a `next`."""
         return cast(types.AliasesPage, self._call("Terminals_ListAliases", request))
 
+    def terminals_list_listeners(self, **request: Unpack[types.TerminalsListListeners]) -> types.ListenersResponse:
+        """Returns the URLs at which terminals can connect now."""
+        return cast(types.ListenersResponse, self._call("Terminals_ListListeners", request))
+
     def terminals_list_page(self, **request: Unpack[types.TerminalsListPage]) -> types.TerminalsPage:
         """Returns one page of `List`. `limit` is at most 1,000, and 0 means 1,000."""
         return cast(types.TerminalsPage, self._call("Terminals_ListPage", request))
@@ -950,6 +983,15 @@ class Api:
         """Changes the tags and alias of all terminals that an audience currently selects. A retry evaluates the audience
         again, and finishes an interrupted call."""
         return cast(types.UpdateTerminalsResponse, self._call("Terminals_Update", request))
+
+    def topics_list_retained(self, **request: Unpack[types.TopicsListRetained]) -> types.RetainedPage:
+        """Returns one page of the retained messages that match a filter, sorted by topic."""
+        return cast(types.RetainedPage, self._call("Topics_ListRetained", request))
+
+    def topics_list_subscribers(self, **request: Unpack[types.TopicsListSubscribers]) -> types.SubscribersPage:
+        """Returns one page of the subscriptions that match a topic, shortest filter first. Unshared QoS 0 subscriptions of
+        non-persistent sessions are known only to their edges, and are not listed."""
+        return cast(types.SubscribersPage, self._call("Topics_ListSubscribers", request))
 
     def wakes_list(self, **request: Unpack[types.WakesList]) -> types.WakeSettings:
         """Returns an app's push services with their health, and the origins that may call its inboxes."""

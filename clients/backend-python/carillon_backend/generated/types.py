@@ -598,6 +598,26 @@ class ListedAlias(TypedDict):
     """The number of terminals that have the alias."""
 
 
+class ListedSubscriber(TypedDict):
+    """One subscription of one client."""
+
+    filter: str
+    """The filter as the client gave it, including any `$share/NAME/`."""
+    qos: int
+    """The granted QoS."""
+    registered: bool
+    """The client is a registered terminal."""
+    terminal: str
+    """The client id."""
+
+
+class ListenersResponse(TypedDict):
+    """The MQTT listeners of the edges that accept terminals."""
+
+    listeners: list[str]
+    """URLs with the scheme `mqtt`, `mqtts`, `ws` or `wss`."""
+
+
 class LogOutResponse(TypedDict):
     """The result of a logout."""
 
@@ -1062,6 +1082,16 @@ class Subscribers(TypedDict):
     """Selects the subscribers of the push's topic."""
 
 
+class SubscribersPage(TypedDict):
+    """One page of subscriptions."""
+
+    next: str
+    """Pass as `after` for the next page. Empty on the last page."""
+    subscribers: list[ListedSubscriber]
+    unlisted_edges: list[int]
+    """For a topic without wildcards: the nodes that have further QoS 0 subscribers, which are not listed."""
+
+
 class Subscription(TypedDict):
     """A topic filter with its maximum QoS."""
 
@@ -1182,6 +1212,10 @@ class TerminalsListAliases(TypedDict):
     """The maximum number of users, up to 1,000. 0 means 1,000."""
     prefix: NotRequired[str]
     """Only the aliases that begin with this."""
+
+
+class TerminalsListListeners(TypedDict):
+    pass
 
 
 class TerminalsListPage(TypedDict):
@@ -1356,6 +1390,30 @@ class TimelineResponse(TypedDict):
     """More points are available, so call again immediately."""
     points: list[TimelinePoint]
     """Oldest first, and further apart as the push ages. Append them to the points of earlier responses."""
+
+
+class TopicsListRetained(TypedDict):
+    after: NotRequired[str]
+    """`next` of the previous page. Empty for the first page."""
+    app: NotRequired[str]
+    """The app's name. Empty means the app `default`."""
+    filter: NotRequired[str]
+    """A topic or a topic filter. Empty means `#`, which does not match topics that begin with `$`."""
+    limit: NotRequired[int]
+    """At most 1,000; 0 means 1,000."""
+    payloads: NotRequired[bool]
+    """Also returns payloads and properties, which needs the scope `push`."""
+
+
+class TopicsListSubscribers(TypedDict):
+    after: NotRequired[str]
+    """`next` of the previous page. Empty for the first page."""
+    app: NotRequired[str]
+    """The app's name. Empty means the app `default`."""
+    limit: NotRequired[int]
+    """At most 1,000; 0 means 1,000."""
+    topic: NotRequired[str]
+    """A topic, or a filter, which selects the subscriptions that match any of its topics. Empty selects all."""
 
 
 class UnregisteredClient(TypedDict):
@@ -2303,6 +2361,23 @@ class ListedPush(TypedDict):
     status: NotRequired[StatusResponse]
 
 
+class ListedRetained(TypedDict):
+    """The retained message of a topic."""
+
+    expires_at_ms: int
+    """0 if the message does not expire."""
+    payload: bytes
+    """Only with `payloads`."""
+    preview: str
+    """The beginning of a text payload, on one line. Empty without the scope `push`."""
+    properties: NotRequired[Properties]
+    """Only with `payloads`."""
+    qos: int
+    size: int
+    """The length of the payload, in bytes."""
+    topic: str
+
+
 class PushFields(TypedDict):
     app: NotRequired[str]
     """The app's name. Empty means the app `default`."""
@@ -2395,6 +2470,16 @@ class PushesPage(TypedDict):
     next: int
     """Pass as `before` for the next page, even if this page is empty. 0 on the last page."""
     pushes: list[ListedPush]
+
+
+class RetainedPage(TypedDict):
+    """One page of retained messages."""
+
+    messages: list[ListedRetained]
+    next: str
+    """Pass as `after` for the next page. Empty on the last page."""
+    total: int
+    """The number of all retained messages of the app, whatever the filter."""
 
 
 class AppsImport(TypedDict):

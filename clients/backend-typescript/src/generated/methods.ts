@@ -57,6 +57,7 @@ export interface Methods {
   };
   Terminals_Kick: { request: Types['TerminalsKick']; response: Types['KickResponse'] };
   Terminals_ListAliases: { request: Types['TerminalsListAliases']; response: Types['AliasesPage'] };
+  Terminals_ListListeners: { request: Types['TerminalsListListeners']; response: Types['ListenersResponse'] };
   Terminals_ListPage: { request: Types['TerminalsListPage']; response: Types['TerminalsPage'] };
   Terminals_ListUnregistered: { request: Types['TerminalsListUnregistered']; response: Types['UnregisteredPage'] };
   Terminals_LogOut: { request: Types['TerminalsLogOut']; response: Types['LogOutResponse'] };
@@ -69,6 +70,8 @@ export interface Methods {
   Terminals_SignOut: { request: Types['TerminalsSignOut']; response: Types['SignOutResponse'] };
   Terminals_Subscriptions: { request: Types['TerminalsSubscriptions']; response: Types['SubscriptionsResponse'] };
   Terminals_Update: { request: Types['TerminalsUpdate']; response: Types['UpdateTerminalsResponse'] };
+  Topics_ListRetained: { request: Types['TopicsListRetained']; response: Types['RetainedPage'] };
+  Topics_ListSubscribers: { request: Types['TopicsListSubscribers']; response: Types['SubscribersPage'] };
   Wakes_List: { request: Types['WakesList']; response: Types['WakeSettings'] };
   Wakes_RemoveAddress: { request: Types['WakesRemoveAddress']; response: Types['RemoveWakeAddressResponse'] };
   Wakes_RemoveService: { request: Types['WakesRemoveService']; response: Types['WakeSettings'] };
@@ -429,6 +432,14 @@ export const ROUTES = {
     retry: 'safe',
     response: 'AliasesPage',
   },
+  Terminals_ListListeners: {
+    verb: 'GET',
+    path: '/v1/listeners',
+    body: false,
+    app: false,
+    retry: 'safe',
+    response: 'ListenersResponse',
+  },
   Terminals_ListPage: {
     verb: 'GET',
     path: '/v1/terminals:page',
@@ -524,6 +535,22 @@ export const ROUTES = {
     app: true,
     retry: 'unsafe',
     response: 'UpdateTerminalsResponse',
+  },
+  Topics_ListRetained: {
+    verb: 'GET',
+    path: '/v1/retained',
+    body: false,
+    app: true,
+    retry: 'safe',
+    response: 'RetainedPage',
+  },
+  Topics_ListSubscribers: {
+    verb: 'GET',
+    path: '/v1/subscribers',
+    body: false,
+    app: true,
+    retry: 'safe',
+    response: 'SubscribersPage',
   },
   Wakes_List: {
     verb: 'GET',
@@ -636,6 +663,9 @@ export const MESSAGES: Record<string, Record<string, string>> = {
   ListedAlias: {},
   ListedCampaign: { newest: 'ListedPush', totals: 'CampaignStatus' },
   ListedPush: { status: 'StatusResponse' },
+  ListedRetained: { expiresAtMs: 'int64', payload: 'bytes', properties: 'Properties' },
+  ListedSubscriber: {},
+  ListenersResponse: {},
   LogOutResponse: { taken: 'int64' },
   Notification: { data: 'map:' },
   OptOutResponse: { changed: 'int64' },
@@ -656,6 +686,7 @@ export const MESSAGES: Record<string, Record<string, string>> = {
   RemoveAudienceResponse: {},
   RemoveWakeAddressResponse: {},
   RemoveWebhookResponse: {},
+  RetainedPage: { messages: 'ListedRetained', total: 'int64' },
   RevokeResponse: { issuedUntil: 'int64' },
   SavedAudience: {},
   SendOptions: { fallback: 'FallbackOptions', ttlMs: 'int64', wake: 'WakeOptions' },
@@ -690,6 +721,7 @@ export const MESSAGES: Record<string, Record<string, string>> = {
     wake: 'WakeStatus',
     waveOf: 'int64',
   },
+  SubscribersPage: { subscribers: 'ListedSubscriber', unlistedEdges: 'int64' },
   Subscription: {},
   SubscriptionsResponse: { subscriptions: 'Subscription' },
   TagStates: { audience: 'int64', lacking: 'int64', states: 'map:int64' },

@@ -1081,6 +1081,39 @@ export interface components {
         | 'HANDED_OVER';
       status?: components['schemas']['StatusResponse'];
     };
+    /** @description The retained message of a topic. */
+    ListedRetained: {
+      /** @description 0 if the message does not expire. */
+      expiresAtMs: number;
+      /**
+       * @description Only with `payloads`.
+       */
+      payload: Uint8Array;
+      /** @description The beginning of a text payload, on one line. Empty without the scope `push`. */
+      preview: string;
+      /** @description Only with `payloads`. */
+      properties?: components['schemas']['Properties'];
+      qos: number;
+      /** @description The length of the payload, in bytes. */
+      size: number;
+      topic: string;
+    };
+    /** @description One subscription of one client. */
+    ListedSubscriber: {
+      /** @description The filter as the client gave it, including any `$share/NAME/`. */
+      filter: string;
+      /** @description The granted QoS. */
+      qos: number;
+      /** @description The client is a registered terminal. */
+      registered: boolean;
+      /** @description The client id. */
+      terminal: string;
+    };
+    /** @description The MQTT listeners of the edges that accept terminals. */
+    ListenersResponse: {
+      /** @description URLs with the scheme `mqtt`, `mqtts`, `ws` or `wss`. */
+      listeners: string[];
+    };
     /** @description The result of a logout. */
     LogOutResponse: {
       /** @description The number of pushes that were dropped. */
@@ -1846,6 +1879,14 @@ export interface components {
       /** @description The push's id. */
       push?: number;
     };
+    /** @description One page of retained messages. */
+    RetainedPage: {
+      messages: components['schemas']['ListedRetained'][];
+      /** @description Pass as `after` for the next page. Empty on the last page. */
+      next: string;
+      /** @description The number of all retained messages of the app, whatever the filter. */
+      total: number;
+    };
     /** @description The result of a revocation. */
     RevokeResponse: {
       /** @description Credentials issued up to this time are invalid, in seconds since the Unix epoch. */
@@ -2060,6 +2101,14 @@ export interface components {
     };
     /** @description Selects the subscribers of the push's topic. */
     Subscribers: Record<string, never>;
+    /** @description One page of subscriptions. */
+    SubscribersPage: {
+      /** @description Pass as `after` for the next page. Empty on the last page. */
+      next: string;
+      subscribers: components['schemas']['ListedSubscriber'][];
+      /** @description For a topic without wildcards: the nodes that have further QoS 0 subscribers, which are not listed. */
+      unlistedEdges: number[];
+    };
     /** @description A topic filter with its maximum QoS. */
     Subscription: {
       filter: string;
@@ -2215,6 +2264,7 @@ export interface components {
       /** @description Only the aliases that begin with this. */
       prefix?: string;
     };
+    TerminalsListListeners: Record<string, never>;
     TerminalsListPage: {
       /** @description Continues after the terminal with this id. */
       after?: string;
@@ -2420,6 +2470,28 @@ export interface components {
       more: boolean;
       /** @description Oldest first, and further apart as the push ages. Append them to the points of earlier responses. */
       points: components['schemas']['TimelinePoint'][];
+    };
+    TopicsListRetained: {
+      /** @description `next` of the previous page. Empty for the first page. */
+      after?: string;
+      /** @description The app's name. Empty means the app `default`. */
+      app?: string;
+      /** @description A topic or a topic filter. Empty means `#`, which does not match topics that begin with `$`. */
+      filter?: string;
+      /** @description At most 1,000; 0 means 1,000. */
+      limit?: number;
+      /** @description Also returns payloads and properties, which needs the scope `push`. */
+      payloads?: boolean;
+    };
+    TopicsListSubscribers: {
+      /** @description `next` of the previous page. Empty for the first page. */
+      after?: string;
+      /** @description The app's name. Empty means the app `default`. */
+      app?: string;
+      /** @description At most 1,000; 0 means 1,000. */
+      limit?: number;
+      /** @description A topic, or a filter, which selects the subscriptions that match any of its topics. Empty selects all. */
+      topic?: string;
     };
     /** @description A client that is connected but not registered. */
     UnregisteredClient: {
