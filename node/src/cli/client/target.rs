@@ -153,7 +153,9 @@ mod tests {
         let matches = command.mut_args(|arg| arg.env(None::<&str>)).get_matches_from(line.split_whitespace());
         let mut args = ClientArgs::from_arg_matches(&matches).unwrap();
         for (_, source) in args.sources.0.iter_mut().filter(|(name, _)| variables.contains(name)) {
-            *source = EnvVariable;
+            if *source == CommandLine {
+                *source = EnvVariable;
+            }
         }
         let contexts = r#"
             current = "north"

@@ -219,7 +219,8 @@ fn a_certificate_is_told_of_in_time_for_its_kind_and_its_life() {
 
 fn failing(code: &str, name: &str, severity: &str) -> cluster_proto::admin::HealthCheck {
     let [code, name, severity, advice] = [code, name, severity, "repair"].map(str::to_owned);
-    cluster_proto::admin::HealthCheck { code, name, severity, advice, ..Default::default() }
+    let subject = format!("{code} {name}");
+    cluster_proto::admin::HealthCheck { code, name, subject, severity, advice, ..Default::default() }
 }
 
 #[test]
