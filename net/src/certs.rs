@@ -36,6 +36,8 @@ pub const AUTHORITY_KEY_FILE: &str = "ca.key";
 pub const VALIDITY_DEFAULT: Duration = Duration::from_secs(2 * 365 * 86_400);
 /// Validity of the CA, and of everything in a development directory, which nobody renews.
 pub const VALIDITY_LONG: Duration = Duration::from_secs(10 * 365 * 86_400);
+/// 2026-01-01 in Unix seconds, before this program was written.
+pub const EARLIEST_TIME_S: u32 = 1_767_225_600;
 /// Certificates begin this long ago: clocks of machines differ.
 pub(crate) const CLOCK_SKEW: Duration = Duration::from_secs(86_400);
 
@@ -222,6 +224,9 @@ pub(crate) fn read_key(path: &Path) -> Result<KeyPair, CertsError> {
 /// For a CA below which at most `depth` further CAs may follow.
 pub(crate) fn authority_params(common_name: &str, depth: u8) -> CertificateParams {
     let mut params = params(common_name, SystemTime::now() + VALIDITY_LONG);
+    // Nothing renews a CA, so it must stay valid when a clock that was ahead is corrected.
+    let earliest = SystemTime::UNIX_EPOCH + Duration::from_secs(EARLIEST_TIME_S.into());
+    params.not_before = params.not_before.min(earliest.into());
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(depth));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     params

@@ -8,7 +8,7 @@ use std::{
 
 use harness::cluster::{Node, READY_LIMIT, wait_until};
 
-use super::{Invitation, Site, json};
+use super::{Invitation, Site, json, start};
 
 #[tokio::test]
 async fn a_token_that_is_wrong_expired_revoked_used_up_or_for_edges_is_refused() {
@@ -57,6 +57,22 @@ async fn a_wrong_cluster_a_member_a_taken_port_or_a_wrong_clock_does_not_use_the
     assert_eq!(json(&first, "join-token list").await["tokens"][0]["used"], 0);
     machine.shift_clock(0).unwrap();
     machine.install(&invitation.join()).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_cluster_that_was_set_up_with_a_clock_far_ahead_works_once_the_clock_is_corrected() {
+    let site = Site::new();
+    let [mut first, mut second] = [1, 2].map(|number| site.machine(number));
+    first.shift_clock(400 * 86_400).unwrap();
+    let invitation = Invitation(first.install(&["setup"]).await.unwrap());
+    start(&mut first).await;
+    assert_refused(&second, &invitation.join(), &["clocks disagree", invitation.address()]).await;
+
+    first.kill().await.unwrap();
+    first.shift_clock(0).unwrap();
+    start(&mut first).await;
+    second.install(&Invitation::create(&first, "").await.join()).await.unwrap();
+    start(&mut second).await;
 }
 
 async fn assert_refused(machine: &Node, arguments: &[&str], words: &[&str]) {

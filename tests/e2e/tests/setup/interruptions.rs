@@ -27,6 +27,16 @@ async fn repeated_commands_finish_and_use_the_token_once() {
     assert_eq!(json(&second, "cluster status").await["nodes"].as_array().unwrap().len(), 2);
 }
 
+#[tokio::test]
+async fn a_setup_that_could_not_print_its_result_finishes_while_its_node_runs() {
+    let site = Site::new();
+    let mut first = site.machine(1);
+    interrupt(&first, &["setup"], &["carillon.toml"]).await;
+    start(&mut first).await;
+    let invitation = Invitation(first.install(&["setup"]).await.unwrap());
+    site.machine(2).install(&invitation.join()).await.unwrap();
+}
+
 async fn interrupt(machine: &Node, arguments: &[&str], steps: &[&str]) {
     for step in steps {
         // If the signal comes too late, the command still ends early, because it cannot print its result.

@@ -36,6 +36,8 @@ pub(super) struct ApiAddress {
 #[derive(Clone, Debug)]
 pub(super) struct Addresses {
     pub host: Host,
+    /// Only other machines can connect to the host.
+    pub is_behind_nat: bool,
     pub api: SocketAddr,
     pub link: SocketAddr,
     pub mqtt: SocketAddr,
@@ -76,6 +78,11 @@ impl Host {
     /// Returns whether an interface of this machine has one of the host's addresses.
     pub(super) fn is_local(&self) -> Result<bool> {
         Ok(self.resolve()?.into_iter().any(|ip| UdpSocket::bind((ip, 0)).is_ok()))
+    }
+
+    /// Returns whether the host is a name such as the one that Debian maps to 127.0.1.1, which others may not know.
+    pub(super) fn is_name_of_loopback(&self) -> Result<bool> {
+        Ok(!self.is_loopback() && self.resolve()?.iter().all(IpAddr::is_loopback))
     }
 
     fn with_port(&self, port: u16) -> String {
@@ -127,12 +134,20 @@ impl Addresses {
             None => [API_PORT, LINK_PORT, MQTT_TLS_PORT, WSS_PORT, HTTP_PORT],
         };
         let [api, link, mqtt, websocket, http] = ports.map(|port| SocketAddr::new(ip, port));
-        Ok(Self { host: host.clone(), api, link, mqtt, websocket, http })
+        Ok(Self { host: host.clone(), is_behind_nat: false, api, link, mqtt, websocket, http })
     }
 
     /// Returns the `host:port` at which others reach one of the listeners.
     pub(super) fn advertised(&self, listener: SocketAddr) -> String {
         self.host.with_port(listener.port())
+    }
+
+    /// Returns the `host:port` at which this machine reaches its own API.
+    pub(super) fn own_api(&self) -> String {
+        if self.is_behind_nat && !self.host.is_loopback() {
+            return format!("{}:{}", Ipv4Addr::LOCALHOST, self.api.port());
+        }
+        self.advertised(self.api)
     }
 
     pub(super) fn to_proto(&self, id: u64) -> admin::Node {
@@ -150,14 +165,15 @@ impl Addresses {
             listen(address)?;
         }
         ensure!(
-            self.host.is_local()? || self.is_forwarded_to(&api)?,
-            "--host {} does not lead to this machine: give one of the machine's own names or addresses",
+            self.is_behind_nat || self.host.is_local()? || self.is_forwarded_to(&api)?,
+            "--host {} does not lead to this machine: give one of the machine's own names or addresses, or add \
+             --behind-nat if its ports are forwarded here",
             self.host
         );
         Ok(())
     }
 
-    /// Behind NAT no interface has the host's address, but a connection to that address arrives here.
+    /// Behind NAT no interface has the host's address, but many routers return a connection to that address here.
     fn is_forwarded_to(&self, api: &TcpListener) -> Result<bool> {
         api.set_nonblocking(true)?;
         let connect =
@@ -203,6 +219,22 @@ mod tests {
         for typed in ["", "HOST", "0.0.0.0", "::", "a:7400", "a,b", "*.example.org", "10.0.0.256", "a\"\nb"] {
             assert!(typed.parse::<Host>().is_err(), "{typed:?}");
         }
+    }
+
+    #[test]
+    fn a_node_behind_nat_advertises_its_host_and_calls_itself_on_loopback() {
+        let direct = Addresses::new(&"192.0.2.1".parse().unwrap(), None).unwrap();
+        assert_eq!(direct.own_api(), "192.0.2.1:7400");
+        let translated = Addresses { is_behind_nat: true, ..direct };
+        assert_eq!([translated.own_api(), translated.to_proto(1).api], ["127.0.0.1:7400", "192.0.2.1:7400"]);
+    }
+
+    #[test]
+    fn a_name_that_resolves_to_loopback_is_noticed_and_does_not_restrict_the_listeners() {
+        // Only the resolver knows this spelling of 127.0.1.1.
+        let host = Host("127.257".to_owned());
+        assert!(host.is_name_of_loopback().unwrap() && host.listen_ip().unwrap().is_unspecified());
+        assert!(!Host("localhost".to_owned()).is_name_of_loopback().unwrap());
     }
 
     #[test]

@@ -15,7 +15,7 @@ use cluster_proto::{NodeId, admin};
 use jiff::Timestamp;
 use net::{
     Identity, Roles,
-    certs::AUTHORITY_KEY_FILE,
+    certs::{AUTHORITY_KEY_FILE, EARLIEST_TIME_S},
     pki::{self, Issuer, LIFETIME_DEFAULT, Request},
 };
 use serde::Serialize;
@@ -35,7 +35,7 @@ use crate::{
         Failure,
         client::{Client, rpc},
         contexts::Context,
-        output::{Out, progress::Progress},
+        output::{Out, note, progress::Progress},
     },
     config::Config,
     node,
@@ -45,8 +45,8 @@ const FIRST_NODE: u64 = 1;
 /// The same printed command runs on every other machine of a cluster of five.
 const TOKEN_USES: u32 = 4;
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
-/// 2026-01-01, before this program was written. The first machine has no other clock to compare with.
-const EARLIEST_TIME_S: i64 = 1_767_225_600;
+/// The first machine has no other clock to compare with, so only a date that this program will never see is refused.
+const PROGRAM_AGE_MAX_S: i64 = 50 * 365 * 86_400;
 
 #[derive(Debug, Args)]
 pub(in crate::cli::commands) struct SetupArgs {
@@ -73,12 +73,23 @@ pub(in crate::cli::commands) fn run(setup: &SetupArgs) -> Result<(), Failure> {
     let args = &setup.machine;
     check_clock(Timestamp::now())?;
     let layout = Layout::new(args.dir.as_deref())?;
-    let addresses = Addresses::new(&args.host, args.base_port)?;
+    let addresses = args.addresses()?;
     let mut installation = Installation::begin(&layout, &setup.describe())?;
     if installation.committed_id().is_some() && service::is_managed(&layout) {
         service::stop()?;
     }
-    addresses.check()?;
+    // The operator may have started the node of a run that was interrupted at its very end.
+    let ports_error = match addresses.check() {
+        Err(error) if setup.for_restore || installation.committed_id().is_none() => return Err(error.into()),
+        checked => checked.err(),
+    };
+    if args.host.is_name_of_loopback()? {
+        note(&format!(
+            "warning: {} is a loopback address on this machine: the node listens on all interfaces, but other \
+             machines must find that name in DNS or in their /etc/hosts",
+            args.host
+        ));
+    }
 
     let progress = Progress::start("setting up");
     progress.step("creating certificates");
@@ -87,7 +98,7 @@ pub(in crate::cli::commands) fn run(setup: &SetupArgs) -> Result<(), Failure> {
     }
     create_certificates(&layout, &args.host, setup.ca_dir.as_deref())?;
     let config = installation.draft(&config_file::text(FIRST_NODE, Role::Control, &addresses, &layout))?;
-    let context = summary::operator_context(vec![addresses.advertised(addresses.api)], &layout)
+    let context = summary::operator_context(vec![addresses.own_api()], &layout)
         .context("the operator certificate is missing")?;
     if setup.for_restore {
         installation.commit()?;
@@ -98,7 +109,13 @@ pub(in crate::cli::commands) fn run(setup: &SetupArgs) -> Result<(), Failure> {
         return Ok(installation.finish()?);
     }
     progress.step("creating the cluster");
-    let invitation = layout.as_node(|| bootstrap(config, &context))?;
+    let invitation = match ports_error {
+        None => layout.as_node(|| bootstrap(config, &context))?,
+        Some(error) => {
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+            runtime.block_on(invite(&context)).map_err(|_| error)?
+        }
+    };
     installation.commit()?;
     if service::is_managed(&layout) {
         service::start(&addresses, &progress)?;
@@ -133,8 +150,8 @@ fn restore_advice(summary: &Summary, layout: &Layout) -> String {
 
 fn check_clock(now: Timestamp) -> anyhow::Result<()> {
     ensure!(
-        now.as_second() >= EARLIEST_TIME_S,
-        "this machine's clock shows {now:.0}, which is far in the past: set the clock, for example with NTP, and repeat \
+        (0..PROGRAM_AGE_MAX_S).contains(&(now.as_second() - i64::from(EARLIEST_TIME_S))),
+        "this machine's clock shows {now:.0}, which cannot be right: set the clock, for example with NTP, and repeat \
          this command"
     );
     Ok(())
@@ -182,6 +199,11 @@ async fn configure(context: &Context) -> Result<Invitation, Failure> {
         ..Default::default()
     };
     client.call(default_app, rpc!(apps.update)).await?;
+    invite(context).await
+}
+
+async fn invite(context: &Context) -> Result<Invitation, Failure> {
+    let mut client = Client::to(context, CALL_TIMEOUT)?;
     let request = admin::CreateJoinTokenRequest { role: "control".to_owned(), ttl_s: 0, uses: TOKEN_USES };
     Invitation::create(request, &mut client).await
 }
@@ -205,7 +227,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_clock_that_was_never_set_creates_no_ca() {
+    fn an_impossible_date_creates_no_ca_but_an_old_program_does() {
+        assert!(check_clock("2050-01-01T00:00Z".parse().unwrap()).is_ok());
+        assert!(check_clock("2099-01-01T00:00Z".parse().unwrap()).is_err());
         assert!(check_clock(Timestamp::UNIX_EPOCH).unwrap_err().to_string().contains("1970-01-01"));
     }
 }

@@ -192,9 +192,9 @@ fn check_unused(layout: &Layout) -> Result<()> {
     let has_certificate = |config: &Config| config.tls.cert.as_deref().is_some_and(Path::exists);
     match load(&path) {
         Some(config) if config.tls.renew || has_certificate(&config) => bail!(
-            "this machine is already a member of a cluster, as node {id}: start the node with `{}` and invite others \
-             with `carillon join-token create`, or reuse the machine after running `carillon cluster remove {id}`, \
-             stopping the node and deleting {}",
+            "this machine is already a member of a cluster, as node {id}, and needs no further setup: `{}` starts \
+             the node and `carillon join-token create` prints a join command; to start over, run `carillon cluster \
+             remove {id}` if there are other nodes, stop the node and delete {}",
             service::start_command(layout),
             node_files(layout),
             id = config.node_id().0,

@@ -3,7 +3,7 @@
 //! The leader adds the node once it runs. The cluster recognises a repeated join by the node's key, which is therefore
 //! stored before the token is sent.
 
-use std::{path::Path, time::Duration};
+use std::{net::ToSocketAddrs as _, path::Path, time::Duration};
 
 use clap::Args;
 use cluster_proto::{Level, admin};
@@ -66,7 +66,7 @@ pub(in crate::cli::commands) fn run(args: &JoinArgs) -> Result<(), Failure> {
         Some(id) => id,
         None => runtime.block_on(join.enrol(&mut installation, &progress))?,
     };
-    let api = vec![addresses.advertised(addresses.api), join.address.to_string()];
+    let api = vec![addresses.own_api(), join.address.to_string()];
     let context = summary::operator_context(api, layout);
     let mut is_voter = false;
     if service::is_managed(layout) {
@@ -100,7 +100,7 @@ impl Join {
             None => args.token.clone(),
         };
         let token = token.trim().parse::<JoinToken>().map_err(|why| Failure::Refused(format!("{why}")))?;
-        let MachineArgs { host, dir, base_port, .. } = &args.machine;
+        let MachineArgs { host, dir, .. } = &args.machine;
         if host.is_loopback() && !address.host.is_local()? {
             return Err(Failure::Refused(format!(
                 "{address} could not reach this machine at the loopback address {host}: give --host an address on \
@@ -108,7 +108,7 @@ impl Join {
             )));
         }
         let layout = Layout::new(dir.as_deref())?;
-        Ok(Self { address, token, is_edge: args.edge, addresses: Addresses::new(host, *base_port)?, layout })
+        Ok(Self { address, token, is_edge: args.edge, addresses: args.machine.addresses()?, layout })
     }
 
     /// A repetition may use another token or control node, but only of the same cluster.
@@ -132,6 +132,7 @@ impl Join {
             installation.keep();
         }
         let joined = joined?;
+        check_members(&joined.members, self.is_edge)?;
         self.install(&joined, &client.ca, installation).map_err(|error| {
             Failure::Unknown(format!(
                 "the cluster has accepted this machine, but its files are incomplete ({error:#}): correct that, and \
@@ -171,6 +172,21 @@ impl Join {
     }
 }
 
+/// Checks that this machine resolves the members' names, which the cluster reveals only for a valid token. One member is
+/// enough for an edge, so that a lost machine does not stop edges from being added.
+fn check_members(members: &[admin::Node], is_edge: bool) -> Result<(), Failure> {
+    let unknown: Vec<_> = members.iter().filter(|member| member.link.to_socket_addrs().is_err()).collect();
+    match unknown.first() {
+        Some(admin::Node { id, link, .. }) if !is_edge || unknown.len() == members.len() => {
+            Err(Failure::Unknown(format!(
+                "this machine cannot resolve {link}, the address of node {id}: add the name to DNS or /etc/hosts, or \
+                 run `carillon cluster remove {id}` if that node is gone, and repeat this command"
+            )))
+        }
+        _ => Ok(()),
+    }
+}
+
 /// Returns whether the node votes. Waits if the node completes a group, so that the cluster survives the loss of a
 /// machine as soon as the command has returned.
 async fn wait_for_promotion(id: u64, context: &Context) -> Result<bool, Failure> {
@@ -191,5 +207,18 @@ async fn wait_for_promotion(id: u64, context: &Context) -> Result<bool, Failure>
             return Ok(voters.contains(&id));
         }
         sleep(POLL_EVERY).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_control_node_must_resolve_every_member_and_an_edge_one() {
+        let members = ["127.0.0.1:1", "invalid"]
+            .map(|link| admin::Node { link: link.to_owned(), ..Default::default() });
+        assert!(check_members(&members[..1], false).is_ok() && check_members(&members, true).is_ok());
+        assert!(check_members(&members, false).is_err() && check_members(&members[1..], true).is_err());
     }
 }

@@ -21,7 +21,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use self::addresses::{BASE_PORT_MAX, Host};
+use self::addresses::{Addresses, BASE_PORT_MAX, Host};
 
 /// The options that `setup` and `join` share.
 #[derive(Debug, Args)]
@@ -29,6 +29,9 @@ pub(super) struct MachineArgs {
     /// The name or IP address at which other nodes, back-ends and terminals reach this machine
     #[arg(long, value_name = "HOST")]
     host: Host,
+    /// Accept a host that is forwarded to this machine, although the machine cannot reach itself there
+    #[arg(long)]
+    behind_nat: bool,
     /// Keep all files in this directory, and need neither root nor systemd
     ///
     /// Afterwards, start the node with `carillon node --config DIR/carillon.toml`.
@@ -44,6 +47,10 @@ pub(super) struct MachineArgs {
 }
 
 impl MachineArgs {
+    fn addresses(&self) -> anyhow::Result<Addresses> {
+        Ok(Addresses { is_behind_nat: self.behind_nat, ..Addresses::new(&self.host, self.base_port)? })
+    }
+
     /// Returns the options that must stay the same when an interrupted command is repeated.
     fn fixed_options(&self) -> String {
         let port = self.base_port.map(|port| format!(" --base-port {port}")).unwrap_or_default();

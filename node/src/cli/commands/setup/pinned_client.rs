@@ -49,11 +49,11 @@ impl PinnedClient {
             )
         })?;
         // With a wrong clock, the next handshake would blame the certificate.
-        check_clock(now_ms(), authority.now_ms)?;
+        check_clock(now_ms(), authority.now_ms, address)?;
         let joins = open(address, pki::control_node(&ca)?).await.map_err(|why| {
             anyhow!(
                 "{address} did not prove to be a control node of the token's cluster ({why}): give the address of a \
-                 control node, without a proxy that ends TLS"
+                 control node, without a proxy that ends TLS, or wait a minute if its clock was just corrected"
             )
         })?;
         Ok(Self { ca, address: address.clone(), joins })
@@ -134,11 +134,11 @@ fn find_pinned(bundle: &str, pin: &[u8; 32]) -> Option<String> {
     certificates.find(|pem| pki::pin(pem).is_ok_and(|found| found == *pin))
 }
 
-fn check_clock(own_ms: u64, cluster_ms: u64) -> Result<()> {
+fn check_clock(own_ms: u64, cluster_ms: u64, address: &ApiAddress) -> Result<()> {
     ensure!(
         own_ms.abs_diff(cluster_ms) <= CLOCK_SKEW_MAX_MS,
-        "this machine's clock shows {} and the cluster's shows {}: correct the wrong one, for example with NTP, and \
-         repeat this command",
+        "the clocks disagree, with {} on this machine and {} at {address}: correct the wrong one, for example with \
+         NTP, and repeat this command",
         time(own_ms),
         time(cluster_ms)
     );
@@ -169,6 +169,7 @@ mod tests {
 
     #[test]
     fn a_clock_may_be_neither_far_ahead_nor_far_behind() {
+        let check_clock = |own_ms, cluster_ms| check_clock(own_ms, cluster_ms, &"a".parse().unwrap());
         assert!(check_clock(0, CLOCK_SKEW_MAX_MS).is_ok());
         assert!(check_clock(CLOCK_SKEW_MAX_MS + 1, 0).is_err());
         assert!(check_clock(0, u64::MAX).is_err());

@@ -44,8 +44,9 @@ pub(super) fn start(addresses: &Addresses, progress: &Progress) -> Result<(), Fa
         Err(error) => error.root_cause().to_string(),
     };
     Err(Failure::Unknown(format!(
-        "the node was started but is not ready yet ({reason}): check that the machines reach each other on TCP port {} \
-         and UDP port {}, and repeat this command to wait longer",
+        "the node was started but is not ready yet ({reason}): check that {} leads to this machine from the others, \
+         and that all reach each other on TCP port {} and UDP port {}, and repeat this command to wait longer",
+        addresses.host,
         addresses.api.port(),
         addresses.link.port()
     )))
