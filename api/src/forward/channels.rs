@@ -25,17 +25,24 @@ pub(crate) struct Channels(Arc<Mutex<Inner>>);
 
 struct Inner {
     tls: Option<ClientTlsConfig>,
+    ca: Vec<u8>,
     open: HashMap<String, Channel>,
 }
 
 impl Channels {
     pub(crate) fn new(tls: Option<&ServerTls>) -> Self {
-        Self(Arc::new(Mutex::new(Inner { tls: tls.map(client_tls), open: HashMap::new() })))
+        let ca = tls.map(|tls| tls.ca.clone()).unwrap_or_default();
+        Self(Arc::new(Mutex::new(Inner { tls: tls.map(client_tls), ca, open: HashMap::new() })))
     }
 
     /// Shows and trusts these from the next call on; those in flight go on.
     pub(crate) fn renew(&self, tls: &ServerTls) {
-        *self.lock() = Inner { tls: Some(client_tls(tls)), open: HashMap::new() };
+        *self.lock() = Inner { tls: Some(client_tls(tls)), ca: tls.ca.clone(), open: HashMap::new() };
+    }
+
+    /// Returns the trusted CA certificates, in PEM.
+    pub(crate) fn ca_pem(&self) -> String {
+        String::from_utf8_lossy(&self.lock().ca).into_owned()
     }
 
     /// The channel to `address`; it connects when it is first used, and again when it broke.

@@ -189,10 +189,12 @@ async fn a_node_without_a_record_renews_only_before_its_certificate_expires() {
 }
 
 #[tokio::test]
-async fn only_the_key_id_and_roles_of_a_join_are_renewed_under_a_new_root() {
+async fn only_the_key_id_and_roles_of_a_joined_edge_are_renewed_under_a_new_root() {
     let (first, edge, other) = (First::start().await, Machine::new(), Machine::new());
     let asked = admin::JoinRequest { edge: true, ..edge.request(&first.token("edge", 1).await) };
     let issued = first.join(asked).await.unwrap().certificates.unwrap();
+    let control = Machine::new();
+    assert_eq!(first.join(control.request(&first.token("control", 1).await)).await.unwrap().id, 3);
 
     let (ca, keys) = (first.files.path().join("new-ca"), IdentityDir::new(first.files.path().join("tls")));
     pki::write_root(&ca).unwrap();
@@ -206,6 +208,8 @@ async fn only_the_key_id_and_roles_of_a_join_are_renewed_under_a_new_root() {
         (&other, 9, Roles::EDGE),
         (&edge, 1, Roles::BOTH),
         (&edge, 2, Roles::BOTH),
+        (&control, 3, Roles::BOTH),
+        (&control, 3, Roles::EDGE),
     ] {
         let key = pki::Request::parse(&machine.keys.node_request().unwrap()).unwrap();
         let chain = old.sign_node(&key, Identity { node: NodeId(id), roles }, &[], LIFETIME).unwrap();
@@ -239,6 +243,23 @@ async fn the_leader_promotes_joined_nodes_in_pairs_and_replaces_a_removed_voter_
         () = Box::pin(first.services.clone().admit_joined_nodes()) => unreachable!(),
         () = Box::pin(scenario) => {}
     }
+}
+
+#[tokio::test]
+async fn an_address_must_resolve_and_belongs_to_one_waiting_node_until_its_removal() {
+    let (first, machine) = (First::start().await, Machine::new());
+    let token = first.token("control", 2).await;
+    let wiped =
+        || admin::JoinRequest { node: machine.request(&token).node, ..Machine::new().request(&token) };
+    let mut unknown = wiped();
+    // The label is too long for DNS, so no server is asked.
+    unknown.node.as_mut().unwrap().api = format!("{}.invalid:7400", "a".repeat(64));
+    assert_eq!(first.join(unknown).await.unwrap_err(), "JOIN_REFUSED");
+
+    let (one, other) = tokio::join!(Box::pin(first.join(wiped())), Box::pin(first.join(wiped())));
+    assert_eq!(one.err().xor(other.err()).unwrap(), "JOIN_REFUSED");
+    first.remove(2).await.unwrap();
+    assert_eq!(first.join(wiped()).await.unwrap().id, 3);
 }
 
 #[tokio::test]

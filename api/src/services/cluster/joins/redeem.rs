@@ -16,7 +16,7 @@ use tonic::Status;
 
 use super::{
     request::Joiner,
-    signer::{busy, unusable},
+    signer::{busy, removed, unusable},
 };
 use crate::{
     reason::{self, Reason},
@@ -102,6 +102,10 @@ impl Services {
         via: Option<NodeId>,
     ) -> Result<NodeId, Status> {
         self.still_leads().await?;
+        // The node that would sign the certificates may not know of its removal yet.
+        if let Some(signer) = via.filter(|node| !self.is_member(*node)) {
+            return Err(removed(signer));
+        }
         let members = self.group().members();
         let redemption = Redemption {
             token: joiner.token.hash(),
@@ -114,7 +118,12 @@ impl Services {
         // The token comes first, because the other refusals describe the cluster.
         joins.check(&redemption, known, self.group().now_ms()).map_err(status::join)?;
         joiner.check_machine(self.authorizer.now_ms(), self.tables.level())?;
-        joiner.check_addresses(known.map(|(node, _)| node), &members)?;
+        joiner.check_name().await?;
+        // Held until the commit, so that the second of two simultaneous joins at one address sees the first.
+        let _admission = if joiner.roles.control { Some(self.admission.lock().await) } else { None };
+        let own = self.tables.joined_with(&redemption.key).map(|(node, _)| node);
+        joiner.check_addresses(own, &self.group().members())?;
+        joiner.check_waiting(own, &self.tables.joins().unwrap_or_default().waiting)?;
         let act = Act {
             actor: Actor {
                 name: "join-token".to_owned(),

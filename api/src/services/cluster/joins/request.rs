@@ -1,13 +1,18 @@
 //! Validates a request to join. Everything that could make signing fail is refused here, before the token is used.
 
+use std::time::Duration;
+
 use cluster_proto::{Level, NodeId, admin, join::CLOCK_SKEW_MAX_MS, link::NodeAddresses};
 use http::uri::Authority;
 use net::{Roles, join_token::JoinToken, pki};
 use raft_store::Member;
+use tokio::{net::lookup_host, time::timeout};
 use tonic::Status;
 
 use crate::{reason::Reason, services::validate::wrong};
 
+/// Long enough for the resolver to try a second server.
+const RESOLVE_WITHIN: Duration = Duration::from_secs(7);
 const HOSTS_MAX: usize = 16;
 /// The longest DNS name.
 const HOST_LEN_MAX: usize = 253;
@@ -53,10 +58,9 @@ impl Joiner {
         let skew_ms = self.now_ms.abs_diff(now_ms);
         if skew_ms > CLOCK_SKEW_MAX_MS {
             return Err(Reason::JoinRefused.status(format!(
-                "this machine's clock is {} s {} the cluster's: correct the wrong clock, for example with NTP, and \
-                 repeat the command",
-                skew_ms / 1_000,
-                if self.now_ms > now_ms { "ahead of" } else { "behind" }
+                "the clocks of this machine and of the cluster's leader differ by {} s: correct the wrong one, for \
+                 example with NTP, and repeat the command",
+                skew_ms / 1_000
             )));
         }
         if self.roles.control && self.level < level.number() {
@@ -68,13 +72,42 @@ impl Joiner {
         Ok(())
     }
 
+    /// Checks that this node resolves the machine's name, which may exist only in the machine's own `/etc/hosts`.
+    pub(super) async fn check_name(&self) -> Result<(), Status> {
+        let api = self.addresses.api.as_str();
+        if matches!(timeout(RESOLVE_WITHIN, lookup_host(api)).await, Ok(Ok(_))) {
+            return Ok(());
+        }
+        Err(Reason::JoinRefused.status(format!(
+            "the cluster's leader cannot resolve the name in {api}: give --host an IP address, or add the name to DNS \
+             or to /etc/hosts on every machine"
+        )))
+    }
+
+    /// Checks that no other node that waits to be added has the machine's addresses.
+    pub(super) fn check_waiting(
+        &self,
+        own: Option<NodeId>,
+        waiting: &[(NodeId, NodeAddresses)],
+    ) -> Result<(), Status> {
+        match waiting.iter().find(|(id, other)| own != Some(*id) && self.compare(other).contains(&true)) {
+            Some((id, NodeAddresses { api, .. })) => Err(Reason::JoinRefused.status(format!(
+                "node {id} has already joined at {api} and waits to be added: if this machine replaces it, run \
+                 `carillon cluster remove {id}` on a member first; otherwise choose another --host or --base-port"
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns whether the link address and the API address equal the machine's.
+    fn compare(&self, NodeAddresses { link, api, .. }: &NodeAddresses) -> [bool; 2] {
+        [link.eq_ignore_ascii_case(&self.addresses.link), api.eq_ignore_ascii_case(&self.addresses.api)]
+    }
+
     /// Checks that no other member has the machine's addresses. `own` is the machine's id from an earlier attempt.
     pub(super) fn check_addresses(&self, own: Option<NodeId>, members: &[Member]) -> Result<(), Status> {
-        for Member { id, addresses: NodeAddresses { link, api, .. }, .. } in members {
-            let same = [
-                link.eq_ignore_ascii_case(&self.addresses.link),
-                api.eq_ignore_ascii_case(&self.addresses.api),
-            ];
+        for Member { id, addresses, .. } in members {
+            let (same, api) = (self.compare(addresses), &addresses.api);
             let why = match own == Some(*id) {
                 true if same.contains(&false) => format!(
                     "this machine is already a member, as node {id} at {api}: repeat the command with its original \

@@ -40,13 +40,31 @@ impl Services {
     }
 
     pub(super) fn signer(&self) -> Result<&Signer, Status> {
+        if self.group().was_removed() {
+            return Err(removed(self.group().own().0));
+        }
         self.signer.as_deref().ok_or_else(|| {
             Reason::NoIssuer.status(format!(
-                "node {} was not created by `carillon setup` or `carillon join`, and cannot issue certificates or \
-                 join tokens: add nodes with `carillon certs node` and `carillon cluster add`",
+                "node {} was not created by `carillon setup` or `carillon join`, and cannot issue certificates: \
+                 join through a node that was, or add nodes with `carillon certs node` and `carillon cluster add`",
                 self.group().own().0
             ))
         })
+    }
+
+    /// Returns the pin for a new token. A manually added node may lead a cluster whose other nodes serve joins.
+    pub(super) async fn token_pin(&self) -> Result<Digest, Status> {
+        match &self.listeners {
+            Some(listeners) if self.signer.is_none() && self.tables.joins().is_some() => {
+                pki::pin(&listeners.channels.ca_pem()).map_err(|_| {
+                    Reason::NoIssuer.status(
+                        "the leader has no issuer and trusts several CAs: finish the rotation of the CA, or transfer \
+                         the leadership to a node that has joined",
+                    )
+                })
+            }
+            _ => self.signer()?.pin().await,
+        }
     }
 }
 
@@ -74,7 +92,7 @@ impl Signer {
     }
 
     /// Returns the pin for a new token. A leader needs no issuer for that.
-    pub(super) async fn pin(&self) -> Result<Digest, Status> {
+    async fn pin(&self) -> Result<Digest, Status> {
         let directory = self.directory.clone();
         let pin = spawn_blocking(move || match directory.issuer() {
             Ok(Some(issuer)) => pki::pin(issuer.ca_pem()),
@@ -82,6 +100,12 @@ impl Signer {
         });
         pin.await.map_err(|_| status::going_down())?.map_err(unusable)
     }
+}
+
+pub(super) fn removed(node: cluster_proto::NodeId) -> Status {
+    Reason::NoIssuer.status(format!(
+        "node {node} was removed from the cluster, and issues no certificates: use the address of another control node"
+    ))
 }
 
 pub(super) fn busy() -> Status {

@@ -3,7 +3,7 @@
 use cluster_proto::{
     access::TokenRow,
     admin,
-    join::{JoinChange, JoinTokenRow, JoinsRow, token_id},
+    join::{Enrolment, JoinChange, JoinTokenRow, JoinsRow, token_id},
 };
 use net::join_token::JoinToken;
 use raft_store::CommandBody;
@@ -50,7 +50,7 @@ impl Services {
                 self.commit(CommandBody::join(JoinChange::Revoke(row.hash))).await?;
             }
         }
-        let token = JoinToken::generate(self.signer()?.pin().await?);
+        let token = JoinToken::generate(self.token_pin().await?);
         let expires_ms = self.group().now_ms() + ttl_s * 1_000;
         let row = JoinTokenRow {
             hash: token.hash(),
@@ -66,8 +66,14 @@ impl Services {
         let act = caller.act("join-token.create", "", what);
         self.commit_as(act, CommandBody::join(JoinChange::Create(row))).await?;
         let replicas = self.group().replicas().borrow().clone();
-        let members = self.group().members().into_iter();
-        let responding = members.filter(|member| silence(replica_of(&replicas, member.id)).is_zero());
+        let mut members = self.group().members();
+        // The printed command has the first address, and a manually added node serves no joins. `setup` creates node 1.
+        members.sort_by_key(|member| match member.id == self.group().own().0 {
+            true => self.signer.is_none(),
+            false => member.id.0 != 1 && self.tables.enrolment(member.id) != Some(Enrolment::Control),
+        });
+        let responding =
+            members.into_iter().filter(|member| silence(replica_of(&replicas, member.id)).is_zero());
         let control_api = responding.map(|member| member.addresses.api).collect();
         Ok(admin::CreateJoinTokenResponse { token: token.expose(), details, control_api })
     }
