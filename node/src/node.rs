@@ -104,7 +104,8 @@ pub async fn run(config: Config, threads: Threads) -> anyhow::Result<()> {
 }
 
 /// Runs `carillon dev`: one node with both roles, which bootstraps a single-node cluster at its first start.
-pub async fn dev(config: Config, threads: Threads) -> anyhow::Result<()> {
+/// Calls `started` just before the node reports that it is ready.
+pub async fn dev(config: Config, threads: Threads, started: fn()) -> anyhow::Result<()> {
     let stop = Stop::listen()?;
     let data_dir = &config.node.data_dir;
     std::fs::create_dir_all(data_dir).with_context(|| format!("cannot create {}", data_dir.display()))?;
@@ -113,6 +114,7 @@ pub async fn dev(config: Config, threads: Threads) -> anyhow::Result<()> {
         node.stop().await;
         return Err(error);
     }
+    started();
     node.run_until(stop).await
 }
 

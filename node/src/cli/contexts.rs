@@ -9,13 +9,14 @@ use std::{
     io,
     os::unix::fs::{DirBuilderExt as _, MetadataExt as _},
     path::{self, Path, PathBuf},
+    sync::Once,
     time::UNIX_EPOCH,
 };
 
 use net::pki::IdentityDir;
 use serde::{Deserialize, Serialize};
 
-use super::Failure;
+use super::{Failure, output::note};
 use crate::private_file::{named, write_secret};
 
 /// How to call one cluster. Files are stored by path, so that renewed certificates and tokens take effect.
@@ -112,8 +113,12 @@ impl Entry {
 
     /// Returns the addresses that were given, followed by those that commands or this machine's node have learned.
     pub(super) fn addresses(&self) -> Vec<String> {
+        static WARNING: Once = Once::new();
         let identity_dir = self.context.cert.as_deref().and_then(Path::parent);
-        let from_node = identity_dir.map(crate::node::stored_control_apis).unwrap_or_default();
+        let from_node = identity_dir
+            .map_or(Ok(Vec::new()), crate::node::stored_control_apis)
+            .inspect_err(|error| WARNING.call_once(|| note(&format!("warning: {error}"))))
+            .unwrap_or_default();
         let mut addresses = self.context.api.clone();
         for member in self.members.iter().chain(&from_node) {
             if !addresses.contains(member) {

@@ -40,8 +40,21 @@ struct Addresses {
 }
 
 impl Addresses {
-    fn read(dir: &Path) -> Self {
-        fs::read(dir.join(FILE)).ok().and_then(|json| serde_json::from_slice(&json).ok()).unwrap_or_default()
+    fn read(dir: &Path) -> anyhow::Result<Self> {
+        let path = dir.join(FILE);
+        if !path.exists() {
+            return Ok(Self::default());
+        }
+        fs::read(&path).and_then(|json| Ok(serde_json::from_slice::<Self>(&json)?)).map_err(|error| {
+            anyhow!(
+                "ignoring {} ({error}): a starting node rewrites that file once it knows the members",
+                path.display()
+            )
+        })
+    }
+
+    fn read_or_warn(dir: &Path) -> Self {
+        Self::read(dir).inspect_err(|error| tracing::warn!("{error}")).unwrap_or_default()
     }
 
     fn write(&self, dir: &Path) -> anyhow::Result<()> {
@@ -53,8 +66,8 @@ impl Addresses {
 }
 
 /// Returns the API addresses of the control nodes, if `dir` is the identity directory of a node.
-pub(crate) fn stored_control_apis(dir: &Path) -> Vec<String> {
-    Addresses::read(dir).apis
+pub(crate) fn stored_control_apis(dir: &Path) -> anyhow::Result<Vec<String>> {
+    Ok(Addresses::read(dir)?.apis)
 }
 
 /// On a control node: starts the task that stores the addresses of the members.
@@ -65,7 +78,7 @@ pub(super) fn record(base: &Base, control: &ControlHandle) -> Option<JoinHandle<
 
 async fn record_members(dir: IdentityDir, group: ControlGroup) {
     let check = Check::new(Kind::Maintenance, "store_member_addresses");
-    let mut stored = Addresses::read(dir.path());
+    let mut stored = Addresses::read_or_warn(dir.path());
     loop {
         let (links, apis) =
             group.members().into_iter().map(|it| (it.addresses.link, it.addresses.api)).unzip();
@@ -92,7 +105,7 @@ pub(super) fn start(base: &Base, edge: &EdgeHandle) -> Option<JoinHandle<()>> {
         }
     };
     // Without a readable file, the configured addresses apply until the leader has been asked.
-    let stored = Addresses::read(dir.path());
+    let stored = Addresses::read_or_warn(dir.path());
     apply(&stored);
     let configured = base.config.cluster.control_api.clone();
     Some(tokio::spawn(health::task("control_nodes", follow(dir, configured, stored, apply))))
@@ -202,6 +215,14 @@ mod tests {
 
     fn owned(addresses: &[&str]) -> Vec<String> {
         addresses.iter().map(ToString::to_string).collect()
+    }
+
+    #[test]
+    fn an_invalid_file_is_named_and_a_missing_one_is_no_error() {
+        let dir = tempfile::tempdir().unwrap();
+        assert!(stored_control_apis(dir.path()).unwrap().is_empty());
+        fs::write(dir.path().join(FILE), "{").unwrap();
+        assert!(stored_control_apis(dir.path()).unwrap_err().to_string().contains(FILE));
     }
 
     #[tokio::test]

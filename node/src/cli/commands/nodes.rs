@@ -61,8 +61,7 @@ pub(super) fn dev(args: DevArgs) -> Result<(), Failure> {
     let mut config = Config::dev_with(&options, variables()?)?;
     config.log.level = LogLevel(args.log_level);
     telemetry::logging::init(&config.log);
-    leave_current_context();
-    node::block_on(true, |threads| node::dev(config, threads)).map_err(ended)
+    node::block_on(true, |threads| node::dev(config, threads, leave_current_context)).map_err(ended)
 }
 
 /// Keeps commands that are meant for `carillon dev` away from a remembered cluster, in whichever directory they run.

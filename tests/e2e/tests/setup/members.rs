@@ -53,7 +53,23 @@ async fn a_joined_node_that_waits_for_its_leader_bootstraps_no_second_cluster() 
 }
 
 #[tokio::test]
-async fn starting_dev_unsets_the_current_context() {
+async fn a_leader_without_renewal_creates_tokens_for_a_node_that_serves_joins() {
+    let site = Site::new();
+    let (mut first, invitation) = site.first_node().await;
+    let mut second = site.machine(2);
+    let joined = second.install(&invitation.join()).await.unwrap();
+    first.kill().await.unwrap();
+    first.remove_config("renew = true").unwrap();
+    start(&mut first).await;
+    start(&mut second).await;
+
+    let invitation = Invitation::create(&first, "").await;
+    assert_eq!(joined["api"], invitation.address());
+    site.machine(3).install(&invitation.join()).await.unwrap();
+}
+
+#[tokio::test]
+async fn only_a_successful_start_of_dev_unsets_the_current_context() {
     let site = Site::new();
     let machine = site.machine(1);
     json(&machine, &format!("context add production --api {} --no-check", machine.at(machine.ports.api)))
@@ -66,7 +82,12 @@ async fn starting_dev_unsets_the_current_context() {
     {
         dev.arg(flag).arg(machine.at(port).to_string());
     }
-    let mut dev = dev.arg("--data-dir").arg(machine.data_dir()).spawn().unwrap();
+    dev.arg("--data-dir").arg(machine.data_dir());
+    let taken = std::net::TcpListener::bind(machine.at(ports.api)).unwrap();
+    assert!(!dev.status().await.unwrap().success());
+    assert_eq!(json(&machine, "context list").await["current"], "production");
+    drop(taken);
+    let mut dev = dev.spawn().unwrap();
     let is_unset = async || Ok(json(&machine, "context list").await["current"].is_null().then_some(()));
     wait_until("no context is current", READY_LIMIT, is_unset).await.unwrap();
     dev.kill().await.unwrap();
