@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use cluster_proto::{AppId, Audience};
 
-use super::key_with_sign;
+use super::plan::key_with_sign;
 use crate::tables::{
     Tables, saved,
     storage::{db::Read as _, keys},
