@@ -145,9 +145,12 @@ where
                 };
             };
             let began = Instant::now();
+            let is_counted = !is_periodic(&method.path, request.headers());
             let answer = forward.route(request, method, inner).await;
             let response = answer.unwrap_or_else(Status::into_http);
-            record(&method.path, began, &response);
+            if is_counted {
+                record(&method.path, began, &response);
+            }
             Ok(response)
         })
     }
@@ -531,16 +534,21 @@ fn grpc_timeout(headers: &HeaderMap) -> Option<Duration> {
     unit.checked_mul(count.parse().ok()?)
 }
 
+/// Marks the calls with which control nodes collect history every few seconds. The metrics leave them out, because they
+/// would hide the error ratio of a quiet cluster.
+pub(crate) const PERIODIC_HEADER: &str = "carillon-periodic";
+
+fn is_periodic(path: &str, headers: &HeaderMap) -> bool {
+    matches!(path, "/carillon.v1.ThisNode/Counted" | "/carillon.v1.ThisNode/Edges")
+        && headers.contains_key(PERIODIC_HEADER)
+}
+
 /// Counts a call that was refused before it became a gRPC call.
 pub(crate) fn record_refusal(path: &str, began: Instant, refused: &Status) {
     record(methods::find(path).map_or("", |method| &method.path), began, &refused.clone().into_http());
 }
 
 fn record(method: &'static str, began: Instant, response: &Response<Body>) {
-    // Control nodes make these calls every few seconds, which would hide the error ratio of a quiet cluster.
-    if matches!(method, "/carillon.v1.ThisNode/Counted" | "/carillon.v1.ThisNode/Edges") {
-        return;
-    }
     // A streamed answer's last word comes later; counted is how it began.
     let code = Status::from_header_map(response.headers()).map_or(Code::Ok, |status| status.code());
     counter!(API_CALLS_TOTAL, "method" => method, "code" => format!("{code:?}")).increment(1);
@@ -559,6 +567,15 @@ mod tests {
         };
         assert_eq!(["2M", "2S", "2m", "2000u"].map(read), [120_000, 2_000, 2, 2].map(Some));
         assert_eq!(["", "S", "2", "2s", "-2S", "99999999999H"].map(read), [None; 6]);
+    }
+
+    #[test]
+    fn only_the_collection_of_history_is_left_out_of_the_metrics() {
+        let mut headers = HeaderMap::new();
+        assert!(!is_periodic("/carillon.v1.ThisNode/Edges", &headers));
+        headers.insert(PERIODIC_HEADER, HeaderValue::from_static("1"));
+        assert!(is_periodic("/carillon.v1.ThisNode/Edges", &headers));
+        assert!(!is_periodic("/carillon.v1.Diagnosis/History", &headers));
     }
 
     #[test]

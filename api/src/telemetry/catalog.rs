@@ -229,7 +229,7 @@ const API: &[Metric] = &[
     counter(
         "carillon_api_calls_total",
         "`method`, `code`",
-        "gRPC calls that this node responded to. `code` is the initial status of the response.",
+        "gRPC calls that this node responded to, except for the periodic collection of history. `code` is the initial status of the response.",
     ),
     histogram(
         "carillon_api_call_seconds",

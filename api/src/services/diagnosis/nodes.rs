@@ -11,10 +11,14 @@ use futures_util::StreamExt as _;
 use net::live_trace::now_us;
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
-use tonic::{Code, Response, Status, transport::Channel};
+use tonic::{Code, Request, Response, Status, metadata::MetadataValue, transport::Channel};
 
 use super::this_node::{Events, ThisNode};
-use crate::{forward::channels::Channels, reason::Reason, services::Services};
+use crate::{
+    forward::{PERIODIC_HEADER, channels::Channels},
+    reason::Reason,
+    services::Services,
+};
 
 /// Time for a new connection over a long way, and for a control node to miss another.
 pub(super) const ANSWER_WITHIN: Duration = Duration::from_secs(4);
@@ -31,6 +35,8 @@ pub(super) struct Known {
 pub(super) struct Nodes {
     pub(super) here: ThisNode,
     pub(super) services: Services,
+    /// Whether the calls are for the collection of history rather than for a caller.
+    pub(super) is_periodic: bool,
     channels: Channels,
     /// As the last leader that was asked named them: nobody else knows them.
     edges: Arc<Mutex<Vec<admin::Node>>>,
@@ -38,7 +44,7 @@ pub(super) struct Nodes {
 
 impl Nodes {
     pub(super) fn new(here: ThisNode, services: Services, channels: Channels) -> Self {
-        Self { here, services, channels, edges: Arc::default() }
+        Self { here, services, is_periodic: false, channels, edges: Arc::default() }
     }
 
     /// This one, the members and the edges, by id.
@@ -69,7 +75,8 @@ impl Nodes {
         if self.is_here(&leader) {
             return timeout(ANSWER_WITHIN, self.here.own_edges()).await.ok();
         }
-        let answer = self.call(&leader, |mut node| async move { node.edges(admin::EdgesRequest {}).await });
+        let request = self.request(admin::EdgesRequest {});
+        let answer = self.call(&leader, |mut node| async move { node.edges(request).await });
         answer.await.ok().map(|answer| answer.edges)
     }
 
@@ -114,7 +121,16 @@ impl Nodes {
         if self.is_here(node) {
             return self.here.own_counts(request);
         }
+        let request = self.request(request);
         self.call(node, |mut node| async move { node.counted(request).await }).await
+    }
+
+    fn request<T>(&self, message: T) -> Request<T> {
+        let mut request = Request::new(message);
+        if self.is_periodic {
+            request.metadata_mut().insert(PERIODIC_HEADER, MetadataValue::from_static("1"));
+        }
+        request
     }
 
     /// The node's live trace has started when this returns.

@@ -1,18 +1,19 @@
 //! The samples that a control node has collected from all nodes. They are merged into longer steps as they age, so that a
-//! week takes about 2,200 steps.
+//! week takes about 5,200 steps.
 
 use std::collections::BTreeMap;
 
 use cluster_proto::admin::{CollectedStep, CountedFigures, CountedStep};
 
 use super::{
-    COLLECTABLE_MS, HOUR_MS, STEP_MS,
+    HOUR_MS, RECENT_MS, STEP_MS,
     figures::{self, APPS_MAX, NODES_MAX},
 };
 
 const KEPT_MS: u64 = 7 * 24 * HOUR_MS;
-/// Beyond each age, steps have this length. The ages leave a margin for charts of one hour and of six hours.
-const TIERS: [(u64, u64); 2] = [(7 * HOUR_MS, 15 * 60_000), (70 * 60_000, 30_000)];
+/// Older steps are merged. The API promises full resolution for six hours, and the rest is a margin for callers' clocks.
+const MERGED_AFTER_MS: u64 = RECENT_MS + 5 * 60_000;
+const MERGED_STEP_MS: u64 = 15 * 60_000;
 /// The nodes and apps in all steps of a page. This keeps it well below the size limit of a response.
 const PAGE_FIGURES_MAX: usize = 25_000;
 
@@ -37,14 +38,14 @@ impl Archive {
 
     /// Returns the end of a node's latest sample, unless the node no longer has that sample itself.
     pub(crate) fn latest_ms(&self, node: u64) -> Option<u64> {
-        let mut recent = self.steps.range(self.until_ms.saturating_sub(COLLECTABLE_MS)..);
+        let mut recent = self.steps.range(self.until_ms.saturating_sub(RECENT_MS)..);
         recent.rfind(|(_, step)| figures::find(&step.nodes, node).is_some()).map(|(at_ms, _)| *at_ms)
     }
 
     /// Returns the length of the longest step after `since_ms`.
     pub(crate) fn resolution_ms(&self, since_ms: u64) -> u64 {
         let age_ms = self.until_ms.saturating_sub(since_ms.max(self.oldest_ms().unwrap_or(u64::MAX)));
-        TIERS.iter().find(|(from_ms, _)| age_ms >= *from_ms).map_or(STEP_MS, |(_, step_ms)| *step_ms)
+        if age_ms >= MERGED_AFTER_MS { MERGED_STEP_MS } else { STEP_MS }
     }
 
     /// Stores a round of collection: each known node with its samples, or with `None` if it did not respond.
@@ -77,7 +78,9 @@ impl Archive {
 
     /// Takes over the steps of which another control node knows more.
     pub(crate) fn adopt(&mut self, page: Vec<CollectedStep>) {
-        let extent = |step: &CollectedStep| (step.covered_ms, step.nodes.len());
+        let extent = |step: &CollectedStep| {
+            (step.covered_ms, step.nodes.len(), step.nodes.iter().filter(|node| !node.pushes_only).count())
+        };
         for step in page {
             // A step that has been merged into a longer one here would count twice.
             let fits = step.at_ms.is_multiple_of(self.resolution_ms(step.at_ms));
@@ -106,16 +109,16 @@ impl Archive {
         // The upper bound drops what was collected while the clock was ahead.
         let kept = self.until_ms.saturating_sub(KEPT_MS)..=self.until_ms;
         self.steps.retain(|at_ms, _| kept.contains(at_ms));
-        for (age_ms, step_ms) in TIERS {
-            let aged = self.steps.range(..self.until_ms.saturating_sub(age_ms) / step_ms * step_ms);
-            let short: Vec<_> =
-                aged.map(|(at_ms, _)| *at_ms).filter(|at_ms| !at_ms.is_multiple_of(step_ms)).collect();
-            for end_ms in short.into_iter().rev() {
-                let Some(step) = self.steps.remove(&end_ms) else { continue };
-                let at_ms = end_ms.next_multiple_of(step_ms);
-                let longer = self.steps.entry(at_ms).and_modify(|later| add_earlier(later, &step));
-                longer.or_insert(CollectedStep { at_ms, ..step });
-            }
+        let aged = self
+            .steps
+            .range(..self.until_ms.saturating_sub(MERGED_AFTER_MS) / MERGED_STEP_MS * MERGED_STEP_MS);
+        let short: Vec<_> =
+            aged.map(|(at_ms, _)| *at_ms).filter(|at_ms| !at_ms.is_multiple_of(MERGED_STEP_MS)).collect();
+        for end_ms in short.into_iter().rev() {
+            let Some(step) = self.steps.remove(&end_ms) else { continue };
+            let at_ms = end_ms.next_multiple_of(MERGED_STEP_MS);
+            let longer = self.steps.entry(at_ms).and_modify(|later| add_earlier(later, &step));
+            longer.or_insert(CollectedStep { at_ms, ..step });
         }
     }
 }
@@ -206,17 +209,29 @@ mod tests {
     }
 
     #[test]
+    fn a_step_with_all_figures_replaces_one_that_was_collected_too_late_for_them() {
+        let (mut early, mut late) = (Archive::default(), Archive::default());
+        let sample = CountedStep { at_ms: STEP_MS, figures: Some(Default::default()), ..Default::default() };
+        early.record(STEP_MS, &[(1, Some(vec![sample]))]);
+        late.record(STEP_MS, &[(1, samples(1..=1, 0))]);
+        late.adopt(early.page(0));
+        assert!(!late.page(0)[0].nodes[0].pushes_only);
+    }
+
+    #[test]
     fn a_week_takes_a_bounded_number_of_steps_and_loses_no_count() {
         let mut archive = Archive::default();
         for hour in 0..8 * 24 {
             archive.record((hour + 1) * HOUR_MS, &[(1, samples(hour * 720 + 1..=(hour + 1) * 720, 7))]);
         }
-        assert!(archive.steps.len() < 2_200, "{}", archive.steps.len());
+        assert!(archive.steps.len() < 5_300, "{}", archive.steps.len());
         let hours = archive.since(24 * HOUR_MS, HOUR_MS);
         assert_eq!(hours.len(), 7 * 24);
         assert!(hours.iter().all(|hour| (hour.covered_ms, hour.nodes[0].pushes) == (HOUR_MS, 720)));
         let resolutions = [1, 6, 24].map(|hours| archive.resolution_ms(archive.until_ms - hours * HOUR_MS));
-        assert_eq!(resolutions, [5_000, 30_000, 900_000]);
+        assert_eq!(resolutions, [5_000, 5_000, 900_000]);
+        let recent = archive.since(archive.until_ms - RECENT_MS, STEP_MS);
+        assert_eq!(recent.len(), 6 * 720);
     }
 
     #[test]

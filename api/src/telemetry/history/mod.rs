@@ -19,10 +19,10 @@ use super::{process, stages::Stages};
 
 pub(crate) const STEP_MS: u64 = 5_000;
 pub(crate) const HOUR_MS: u64 = 3_600_000;
-/// How long a sample keeps its figures by app, and can be collected.
-pub(crate) const COLLECTABLE_MS: u64 = HOUR_MS;
-/// A control node of 0.2.0 has no archive, and asks for this much.
-const KEPT_MS: u64 = 6 * HOUR_MS;
+/// After this long, a node's own sample keeps only the figures that 0.2.0 has too.
+const DETAILED_MS: u64 = HOUR_MS;
+/// How long a node keeps its own samples, and how far back a request reaches unless it is `extended`.
+pub(crate) const RECENT_MS: u64 = 6 * HOUR_MS;
 
 /// The recent samples of this node, and those that it has collected. Clones share them.
 #[derive(Clone, Debug, Default)]
@@ -66,18 +66,18 @@ impl History {
         let mut steps = self.0.steps.lock();
         // Drops the samples that were taken while the clock was ahead.
         while steps.pop_back_if(|last| last.at_ms > step.at_ms).is_some() {}
-        if steps.len() as u64 >= KEPT_MS / STEP_MS {
+        if steps.len() as u64 >= RECENT_MS / STEP_MS {
             steps.pop_front();
         }
         steps.push_back(step);
-        if let Some(old) = steps.iter_mut().nth_back((COLLECTABLE_MS / STEP_MS) as usize) {
-            old.apps = Vec::new();
+        if let Some(old) = steps.iter_mut().nth_back((DETAILED_MS / STEP_MS) as usize) {
+            (old.figures, old.apps) = (None, Vec::new());
         }
     }
 
     /// Returns the samples merged into steps of `step_ms` that end after `since_ms` and no later than `until_ms`.
     pub(crate) fn between(&self, since_ms: u64, until_ms: u64, step_ms: u64) -> Vec<CountedStep> {
-        let step_ms = step_ms.clamp(STEP_MS, KEPT_MS);
+        let step_ms = step_ms.clamp(STEP_MS, RECENT_MS);
         let mut joined = Vec::<CountedStep>::new();
         for step in self.0.steps.lock().iter() {
             let at_ms = step.at_ms.next_multiple_of(step_ms);

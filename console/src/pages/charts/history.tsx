@@ -37,7 +37,7 @@ export function useHistory(spanMs: number, groups: { by?: string; only?: string 
   const stepMs = Math.ceil(Math.min(spanMs / POINTS, MINUTE));
   return usePoll(
     (signal) => {
-      const query = { sinceMs: String(now() - spanMs), stepMs: String(stepMs), ...groups };
+      const query = { sinceMs: String(now() - spanMs), stepMs: String(stepMs), extended: true, ...groups };
       return answer(api.GET('/v1/history', { params: { query }, signal }));
     },
     [spanMs, groups],

@@ -9,7 +9,7 @@ use tonic::{Code, Status};
 
 use crate::{
     services::diagnosis::nodes::{Known, Nodes},
-    telemetry::history::{COLLECTABLE_MS, STEP_MS},
+    telemetry::history::{RECENT_MS, STEP_MS},
 };
 
 /// A step is collected when every node has had this long to take its sample.
@@ -18,11 +18,12 @@ const SAMPLED_WITHIN_MS: u64 = 1_000;
 const PAGES_MAX: usize = 1_000;
 /// A node has to catch up if more than this of its past is missing.
 const BEHIND_MS: u64 = 60_000;
-/// How many nodes catch up in one round. Each may send an hour of samples.
+/// How many nodes catch up in one round. Each may send six hours of samples.
 const CATCH_UPS_MAX: usize = 32;
 
 /// Runs until the future is dropped.
-pub(in crate::services::diagnosis) async fn keep_collecting(nodes: Nodes) {
+pub(in crate::services::diagnosis) async fn keep_collecting(mut nodes: Nodes) {
+    nodes.is_periodic = true;
     let sampled_ms = || nodes.services.authorizer.now_ms().saturating_sub(SAMPLED_WITHIN_MS);
     // The members whose archives were copied since they last became reachable.
     let mut copied = BTreeSet::new();
@@ -63,7 +64,7 @@ async fn new_samples(
     catch_ups: &Semaphore,
 ) -> (u64, Option<Vec<admin::CountedStep>>) {
     let latest_ms = nodes.here.history.archive().latest_ms(node.id);
-    let since_ms = latest_ms.unwrap_or(0).max(until_ms.saturating_sub(COLLECTABLE_MS));
+    let since_ms = latest_ms.unwrap_or(0).max(until_ms.saturating_sub(RECENT_MS));
     let request = admin::CountedRequest { node: node.id, since_ms, until_ms, step_ms: STEP_MS };
     if since_ms.saturating_add(BEHIND_MS) < until_ms {
         // An empty period comes first, so that dead nodes do not use up the turns.

@@ -14,7 +14,7 @@ use crate::{
     services::validate,
     telemetry::{
         history::{
-            HOUR_MS,
+            HOUR_MS, RECENT_MS,
             figures::{APPS_MAX, add_counts, find},
         },
         stages::quantile,
@@ -23,7 +23,6 @@ use crate::{
 
 const POINTS_MAX: u64 = 720;
 const GROUPS_MAX: usize = 8;
-const PERIOD_DEFAULT_MS: u64 = 6 * HOUR_MS;
 const STEP_MAX_MS: u64 = 6 * HOUR_MS;
 
 /// A node or an app with a series of its own.
@@ -44,11 +43,7 @@ pub(super) fn of_all(
         return Err(validate::invalid(Reason::FieldInvalid, "by", "by must be `node` or `app`"));
     }
     let archive = nodes.here.history.archive();
-    let default_ms = now_ms.saturating_sub(PERIOD_DEFAULT_MS);
-    let since_ms = match asked.since_ms {
-        0 => default_ms,
-        since_ms => since_ms.max(archive.oldest_ms().unwrap_or(now_ms).min(default_ms)),
-    };
+    let since_ms = start_ms(asked, archive.oldest_ms(), now_ms);
     let step_ms = asked.step_ms.max(now_ms.saturating_sub(since_ms).div_ceil(POINTS_MAX));
     let step_ms = step_ms.clamp(1, STEP_MAX_MS).next_multiple_of(archive.resolution_ms(since_ms));
     let (steps, silent_nodes) = (archive.since(since_ms, step_ms), archive.silent().to_vec());
@@ -61,6 +56,11 @@ pub(super) fn of_all(
     shown.truncate(GROUPS_MAX);
     let points = steps.iter().map(|step| point(step, &shown)).collect();
     Ok(admin::HistoryResponse { step_ms, points, silent_nodes, now_ms, groups })
+}
+
+fn start_ms(asked: &admin::HistoryRequest, oldest_ms: Option<u64>, now_ms: u64) -> u64 {
+    let oldest_ms = oldest_ms.filter(|_| asked.extended).unwrap_or(now_ms);
+    asked.since_ms.max(oldest_ms.min(now_ms.saturating_sub(RECENT_MS)))
 }
 
 fn all_groups(nodes: &Nodes, asked: &admin::HistoryRequest, steps: &[CollectedStep]) -> Vec<Group> {
@@ -173,6 +173,16 @@ mod tests {
 
     fn step(nodes: &[CountedFigures]) -> CollectedStep {
         CollectedStep { covered_ms: 5_000, nodes: nodes.to_vec(), ..Default::default() }
+    }
+
+    #[test]
+    fn only_an_extended_request_reaches_beyond_six_hours() {
+        let start_h = |since_h: u64, extended| {
+            let asked = admin::HistoryRequest { since_ms: since_h * HOUR_MS, extended, ..Default::default() };
+            start_ms(&asked, Some(10 * HOUR_MS), 100 * HOUR_MS) / HOUR_MS
+        };
+        assert_eq!([0, 50, 99].map(|since_h| start_h(since_h, false)), [94, 94, 99]);
+        assert_eq!([0, 50, 99].map(|since_h| start_h(since_h, true)), [10, 50, 99]);
     }
 
     #[test]
