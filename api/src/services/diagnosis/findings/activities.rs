@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use cluster_proto::admin::{ExaminedNode, HealthCheck};
+use cluster_proto::admin::{ExaminedNode, HealthCheck, NodeReport};
 use health::Kind;
 
 use super::{Findings, PROBLEM, WARNING, group, reports, span};
@@ -24,14 +24,24 @@ const OF_CLUSTER: [Kind; 10] = [
 /// Leaves out the nodes that a leader has found to be of another cluster, whose reports would put the blame on healthy
 /// nodes. If two leaders name each other, neither is believed.
 pub(super) fn without_foreign(nodes: &[ExaminedNode]) -> Vec<ExaminedNode> {
-    let mut named: Vec<(u64, u64)> = Vec::new();
-    for report in reports(nodes) {
-        let checks = report.health.iter().filter(|check| check.code == Kind::TwoClusters.code());
-        named.extend(checks.filter_map(|check| Some((report.id, check.name.parse::<u64>().ok()?))));
-    }
-    let is_named = |id: u64| named.iter().any(|(_, foreign)| *foreign == id);
-    let is_foreign = |id: u64| named.iter().any(|(leader, foreign)| *foreign == id && !is_named(*leader));
-    nodes.iter().filter(|node| !is_foreign(node.id)).cloned().collect()
+    let leaders: Vec<_> = reports(nodes).filter(|report| foreign_ids(report).next().is_some()).collect();
+    let is_believed =
+        |leader: &NodeReport| !leaders.iter().any(|other| names(other, leader.id, leader.cluster_id));
+    let is_foreign = |node: &ExaminedNode| {
+        let cluster_id = node.report.as_ref().map_or(0, |report| report.cluster_id);
+        leaders.iter().any(|leader| names(leader, node.id, cluster_id) && is_believed(leader))
+    };
+    nodes.iter().filter(|node| !is_foreign(node)).cloned().collect()
+}
+
+fn foreign_ids(leader: &NodeReport) -> impl Iterator<Item = u64> {
+    let checks = leader.health.iter().filter(|check| check.code == Kind::TwoClusters.code());
+    checks.filter_map(|check| check.name.parse().ok())
+}
+
+/// Whether `leader` reports this node as foreign. The real member has the same id, but reports the leader's cluster.
+fn names(leader: &NodeReport, id: u64, cluster_id: u64) -> bool {
+    (cluster_id == 0 || cluster_id != leader.cluster_id) && foreign_ids(leader).any(|foreign| foreign == id)
 }
 
 /// Adds one finding for each failing subject, in the words of the node where it is worst.

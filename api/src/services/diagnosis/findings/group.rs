@@ -235,8 +235,7 @@ pub(super) fn may_have_leader(nodes: &[ExaminedNode]) -> bool {
 
 /// Whether the node has joined a cluster whose leader has not added it yet.
 fn is_waiting(report: &NodeReport) -> bool {
-    let words = format!("leader: node {} has no data", report.id);
-    report.not_ready.iter().any(|reason| reason.starts_with(&words))
+    renews(report) && report.cluster.as_ref().is_some_and(|view| members(view).next().is_none())
 }
 
 /// Whether a missing link would be a fault of its own, rather than the result of having no leader or no cluster.

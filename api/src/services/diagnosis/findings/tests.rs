@@ -111,10 +111,9 @@ fn nodes_without_members_are_not_founded() {
 fn a_joined_node_that_waits_is_reported_once_and_never_told_to_bootstrap() {
     let mut nodes = healthy(3);
     *view(&mut nodes, 3) = ClusterStatusResponse::default();
-    report(&mut nodes, 3).not_ready = vec![
-        "leader: node 3 has no data, and is waiting for the leader of its cluster".to_owned(),
-        "link: no link to the leader".to_owned(),
-    ];
+    report(&mut nodes, 3).changed_settings.insert("tls.renew".to_owned(), "true".to_owned());
+    report(&mut nodes, 3).not_ready =
+        vec!["leader: any wording".to_owned(), "link: no link to the leader".to_owned()];
     for examined in [&nodes[..], &nodes[2..3]] {
         assert_eq!(told(examined), ["problem not-ready [3]"]);
         assert!(!findings(examined)[0].advice.contains("cluster init"));
@@ -311,4 +310,18 @@ fn a_node_of_another_cluster_is_one_finding_and_its_own_report_is_ignored() {
         report(nodes, 3).health = vec![failing("backup-age", "", WARNING)];
     });
     assert_eq!(found, ["problem two-clusters []"]);
+}
+
+#[test]
+fn a_member_keeps_its_findings_although_a_foreign_node_has_its_id() {
+    let with_cluster = |cluster_id| {
+        after(|nodes| {
+            report(nodes, 1).cluster_id = 7;
+            report(nodes, 1).health = vec![failing("two-clusters", "3", PROBLEM)];
+            report(nodes, 3).cluster_id = cluster_id;
+            report(nodes, 3).health = vec![failing("task", "a", WARNING)];
+        })
+    };
+    assert_eq!(with_cluster(7), ["problem two-clusters []", "warning task [3]"]);
+    assert_eq!(with_cluster(8), ["problem two-clusters []"]);
 }

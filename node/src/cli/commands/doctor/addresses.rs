@@ -84,7 +84,11 @@ pub(super) fn outsiders(named: &[ExaminedNode], examined: &[ExaminedNode]) -> Op
     let outsider = |node: &ExaminedNode| {
         let report = node.report.as_ref().filter(|report| report.not_ready.is_empty())?;
         let is_outsider = match examined.iter().find(|known| known.id == node.id) {
-            Some(known) => known.report.as_ref()?.advertised_api != report.advertised_api,
+            Some(known) => {
+                // An examining node of 0.2.0 drops this field from the reports that it passes on.
+                let advertised = &known.report.as_ref()?.advertised_api;
+                !advertised.is_empty() && *advertised != report.advertised_api
+            }
             None => report.edge && view.nodes.iter().flat_map(|it| &it.node).all(|it| it.id != node.id),
         };
         is_outsider.then(|| format!("{} is node {} of another", node.api, node.id))
@@ -143,6 +147,10 @@ mod tests {
         let examined = [node(1, "a", None), node(2, "b", None)];
         let named = [node(2, "b", None), node(2, "c", None), node(3, "c", None), node(3, "c", Some("link"))];
         assert!(outsiders(&named, &examined[1..]).is_none(), "only a leader knows the edges");
+        assert!(
+            outsiders(&named[..1], &[node(1, "", None), node(2, "", None)]).is_none(),
+            "examined by 0.2.0"
+        );
         assert_eq!(named.map(|one| outsiders(&[one], &examined).is_some()), [false, true, true, false]);
     }
 
