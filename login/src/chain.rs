@@ -11,7 +11,7 @@ use cluster_proto::{
     link::ListenerKind,
     login::{LoginApp, LoginMethod, LoginStep, OptionsByStep, StepOptions},
 };
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use health::{Checks, Kind};
 use tokio::time::timeout;
 
@@ -110,13 +110,25 @@ impl Chain {
 
     /// Runs one round of `checks` over the hooks and key sets. With `probes`, idle servers are contacted too.
     pub async fn report_health(&self, checks: &mut Checks, probes: bool) {
-        let pending: Vec<_> = self.steps.iter().map(|ready| ready.health(probes)).collect();
-        let outcomes = join_all(pending).await;
-        for (ready, outcome) in self.steps.iter().zip(outcomes) {
-            let Some((kind, result)) = outcome else { continue };
+        let (mut hooks, mut key_sets) = (Vec::new(), Vec::new());
+        for ready in self.steps.iter() {
             let app = self.apps.iter().find(|(_, app)| ready.step.app == LoginApp::Fixed(**app));
-            checks.get(kind, app.map_or("", |(name, _)| name.as_str()), &ready.step.name).record(&result);
+            let app = app.map_or("", |(name, _)| name.as_str());
+            match &ready.method {
+                Ok(Method::Hook(hook)) => {
+                    let check = checks.get(Kind::LoginHook, app, &ready.step.name).clone();
+                    hooks.push(async move { hook.report_health(&check, probes).await });
+                }
+                Ok(Method::Jwt(jwt)) => {
+                    let Some(key_set) = jwt.key_set() else { continue };
+                    let check = checks.get(Kind::KeySet, app, &ready.step.name).clone();
+                    key_sets.push(async move { check.record(&key_set.health(probes).await) });
+                }
+                // An unusable step, as during the pause after a restore, calls no server either.
+                Ok(Method::Passwd(..) | Method::Certificate(_)) | Err(_) => {}
+            }
         }
+        join(join_all(hooks), join_all(key_sets)).await;
         checks.sweep();
     }
 
@@ -280,15 +292,6 @@ impl AsRef<LoginStep> for Ready {
 }
 
 impl Ready {
-    /// Returns `None` for a step that calls no server, as during the pause after a restore.
-    async fn health(&self, probes: bool) -> Option<(Kind, Result<(), String>)> {
-        match self.method.as_ref().ok()? {
-            Method::Hook(hook) => Some((Kind::LoginHook, hook.health(probes).await)),
-            Method::Jwt(jwt) => Some((Kind::KeySet, jwt.key_set()?.health(probes).await)),
-            Method::Passwd(..) | Method::Certificate(_) => None,
-        }
-    }
-
     /// Why the step is not for this attempt.
     fn skips(&self, attempt: &Attempt) -> Option<&'static str> {
         is_not_for(&self.step, attempt.listener, &attempt.client_id).or_else(|| {

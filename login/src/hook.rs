@@ -4,6 +4,7 @@
 use std::{sync::Arc, time::Duration};
 
 use cluster_proto::login::LoginHook;
+use health::Check;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
@@ -31,9 +32,8 @@ const REFUSAL_HOLDS: Duration = Duration::from_secs(5);
 const MILLISECONDS_FROM: u64 = 500;
 /// A hook is probed once it has not been called for this long.
 const IDLE_AFTER: Duration = Duration::from_secs(10);
-/// A probe cannot show that a hook responds properly again, so a failed call counts for this long unless another follows.
-/// That is too short for a single failure to become a problem.
-const FAILURE_COUNTS_FOR: Duration = Duration::from_secs(240);
+/// Without further calls, an older failure stays a warning: nothing shows whether the hook still fails.
+const FAILURE_GROWS_FOR: Duration = Duration::from_secs(240);
 
 #[derive(Debug)]
 pub(crate) struct Hook {
@@ -100,7 +100,10 @@ impl Hook {
         let call = self.remote.call(&self.headers, Some(question.to_string().into()));
         let (status, body) = match timeout_at(deadline, call).await {
             Ok(Ok(answer)) => answer,
-            Ok(Err(why)) => return self.fail(Outcome::Unreachable, unreachable(&why)),
+            Ok(Err(error)) if error.is_connect => {
+                return self.fail(Outcome::Unreachable, unreachable(&error.why));
+            }
+            Ok(Err(error)) => return self.fail(Outcome::Failed, unreachable(&error.why)),
             Err(_) => {
                 return self
                     .fail(Outcome::Failed, format!("the hook did not respond within {:?}", self.timeout));
@@ -120,17 +123,23 @@ impl Hook {
         verdict
     }
 
-    /// Judges the hook by its last call and, if it is idle, by a probe.
-    pub(crate) async fn health(&self, probes: bool) -> Result<(), String> {
-        let last = self.last_call.lock().clone().filter(|(at, _)| at.elapsed() < FAILURE_COUNTS_FOR);
+    /// Judges the hook by its last call and, if it is idle, by a probe. A probe ends only a failure to connect.
+    pub(crate) async fn report_health(&self, check: &Check, probes: bool) {
+        let last = self.last_call.lock().clone();
         let is_probed = probes && last.as_ref().is_none_or(|(at, _)| at.elapsed() >= IDLE_AFTER);
-        if is_probed {
-            self.remote.probe().await.map_err(|why| unreachable(&why))?;
+        if is_probed && let Err(why) = self.remote.probe().await {
+            return check.failed(unreachable(&why));
         }
-        match last {
-            Some((_, Outcome::Failed(why))) => Err(why),
-            Some((_, Outcome::Unreachable(why))) if !is_probed => Err(why),
-            _ => Ok(()),
+        let (at, why) = match last {
+            Some((at, Outcome::Failed(why))) => (at, why),
+            Some((at, Outcome::Unreachable(why))) if !is_probed => (at, why),
+            _ => return check.ok(),
+        };
+        match at.elapsed() < FAILURE_GROWS_FOR {
+            true => check.failed(why),
+            false => {
+                check.failed_for(Duration::ZERO, format!("{why}, and no login has called the hook since"))
+            }
         }
     }
 

@@ -98,7 +98,7 @@ impl KeySet {
     }
 
     async fn fetch(&self) -> Result<Vec<Key>, String> {
-        match self.remote.call(&HeaderMap::new(), None).await? {
+        match self.remote.call(&HeaderMap::new(), None).await.map_err(|error| error.why)? {
             (status, body) if status.is_success() => keys::of_set(&body),
             (status, _) => Err(format!("the server responded with HTTP status {status}")),
         }

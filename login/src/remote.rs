@@ -25,6 +25,20 @@ pub(crate) struct Remote {
     client: OnceLock<Result<(https::Connector, https::Client), String>>,
 }
 
+/// Why a call failed.
+#[derive(Clone, Debug)]
+pub(crate) struct CallError {
+    pub(crate) why: String,
+    /// No connection was established, so a probe can show that the failure is over.
+    pub(crate) is_connect: bool,
+}
+
+impl From<String> for CallError {
+    fn from(why: String) -> Self {
+        Self { why, is_connect: false }
+    }
+}
+
 impl Remote {
     pub(crate) fn new(url: &str, trust: &str, kept_max: usize) -> Result<Self, String> {
         if url == PAUSED_URL {
@@ -41,15 +55,17 @@ impl Remote {
         &self,
         headers: &HeaderMap,
         json: Option<Bytes>,
-    ) -> Result<(StatusCode, Bytes), String> {
-        let (_, client) = self.client()?;
+    ) -> Result<(StatusCode, Bytes), CallError> {
+        let (_, client) = self.client().map_err(String::clone)?;
         let send = || client.request(self.request(headers, json.clone()));
         let answer = match send().await {
             // The server may have closed a connection that was kept, just as it was used again.
             Err(error) if !error.is_connect() => send().await,
             answer => answer,
         };
-        let (head, body) = answer.map_err(|error| net::error_chain(&error))?.into_parts();
+        let (head, body) = answer
+            .map_err(|error| CallError { why: net::error_chain(&error), is_connect: error.is_connect() })?
+            .into_parts();
         let body =
             Limited::new(body, ANSWER_LEN_MAX).collect().await.map_err(|error| net::error_chain(&*error))?;
         Ok((head.status, body.to_bytes()))

@@ -160,3 +160,18 @@ async fn a_probe_finds_a_dead_hook_that_no_login_has_called() {
     let _listener = socket.listen(1).unwrap();
     assert!(!is_failing(&chain, &step, true).await);
 }
+
+#[tokio::test]
+async fn neither_time_nor_a_probe_clears_a_hook_that_responded_with_an_error() {
+    let server = Server::start(500, "").await;
+    let step = LoginStep { app: LoginApp::Fixed(SHOP), ..hook(&server, 0, 60_000) };
+    let chain = chain([step.clone()]);
+    decide(&chain, &attempt("tv-1", "ada", "pw")).await;
+    tokio::time::pause();
+    tokio::time::advance(std::time::Duration::from_secs(3_600)).await;
+    tokio::time::resume();
+    assert!(is_failing(&chain, &step, true).await);
+    server.answers(204, "");
+    decide(&chain, &attempt("tv-1", "ada", "pw")).await;
+    assert!(!is_failing(&chain, &step, true).await);
+}
