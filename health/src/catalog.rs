@@ -210,6 +210,14 @@ kinds! {
         problem_s: 0,
         advice: "stop the node at that address, and start this cluster's node {name} there, with its own data directory or an empty one",
     }
+    /// Whether an edge's seeds all belong to one cluster.
+    Seeds {
+        code: "seeds",
+        subject: "cluster.seeds",
+        warning_s: 0,
+        problem_s: NEVER,
+        advice: "correct cluster.seeds and restart the node, or stop the other cluster: with a shared CA, the edge may link to the wrong leader",
+    }
     /// One of the leader's periodic tasks.
     Overdue {
         code: "overdue",

@@ -161,6 +161,15 @@ pub enum ConnectError {
     },
 }
 
+const UNTRUSTED: &str = "the other node's certificate is refused";
+
+impl ConnectError {
+    /// Whether a node responded with a certificate that this node does not accept.
+    pub fn is_untrusted(&self) -> bool {
+        matches!(self, Self::Failed { reason, .. } if reason.starts_with(UNTRUSTED))
+    }
+}
+
 /// Why the peer of a connection is not accepted.
 #[derive(Debug, thiserror::Error)]
 pub enum PeerError {
@@ -362,7 +371,7 @@ impl Strangers {
                          this one, then send SIGHUP"
                     );
                 }
-                self.refused(remote, format!("the other node's certificate is refused: {why}"))
+                self.refused(remote, format!("{UNTRUSTED}: {why}"))
             }
         }
     }

@@ -19,6 +19,7 @@ mod membership;
 mod monitoring;
 mod open_files;
 mod renewal;
+mod seeds;
 mod signals;
 mod supervisor;
 

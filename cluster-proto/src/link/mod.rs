@@ -66,6 +66,9 @@ pub enum StreamHeader {
     Transient,
     /// Unidirectional, opened by the leader: [`Deliver`].
     Deliver,
+    /// Unidirectional, from level 8, instead of all other streams: asks for the id of the control node's cluster. The
+    /// response is a stream with the same header and one `Option<ClusterId>`.
+    Cluster,
 }
 
 /// One of an edge's queues of numbered commands.

@@ -1,7 +1,11 @@
 //! Serves the link of an edge in another process, over QUIC.
 
 use anyhow::Result;
-use net::{Connection, FrameError, link::Duties, quic::close};
+use net::{
+    Connection, FrameError,
+    link::{Duties, cluster_id},
+    quic::close,
+};
 use tokio::{runtime::Handle, time::timeout};
 
 use super::{FAREWELL, Link};
@@ -32,9 +36,16 @@ pub async fn serve_link(handle: ControlHandle, Connection { peer, quic, level, .
 }
 
 async fn serve(link: &Link, quic: &quinn::Connection) -> Result<()> {
-    let mut duties = Duties::accept(quic).await?;
     // Closing at once would discard what was just said; the edge hangs up when it has read it.
     let farewell = async { drop(timeout(FAREWELL, quic.closed()).await) };
+    let own_cluster = || link.handle.group().tables().cluster_id();
+    let mut duties = tokio::select! {
+        duties = Duties::accept(quic) => duties?,
+        served = cluster_id::serve(quic, own_cluster) => {
+            farewell.await;
+            return served;
+        }
+    };
     match link.greet(&mut duties.control).await? {
         Some(hello) => link.serve(hello, duties, farewell).await?,
         None => farewell.await,

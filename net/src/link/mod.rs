@@ -6,6 +6,7 @@
 //! ```
 //! The hub always uses queues, and the leader always uses [`Duties`], whether or not they run in the same process.
 
+pub mod cluster_id;
 mod dial;
 mod duties;
 mod pipe;

@@ -112,7 +112,7 @@ settings! {
     health.backup_age_max: "The leader warns when the last completed backup is older than this. 0s disables the warning, as in `carillon dev`.";
     health.token_notice: "The leader warns this long before an API token expires. A token that lives no longer than this is reported in its last quarter, or never if it lives less than a day. 0s disables the warning.";
     health.lost_edge_retention: "How long the leader warns about an edge that died and has not returned. Shorten it if replaced edges get new ids. 0s disables the warning.";
-    health.probes: "Test idle login hooks, key sets and the trace collector. If false, only their use reveals a failure.";
+    health.probes: "Test seeds, idle login hooks, key sets and the trace collector. If false, only their use reveals a failure.";
 
     traces.endpoint: "The URL of an OpenTelemetry collector that accepts OTLP over HTTP, like `http://collector:4318`. /v1/traces is appended unless the URL has a path. After 429, 502, 503 or 504 a post is retried five times, respecting Retry-After. Empty disables tracing.";
     traces.ca: "CAs (PEM) to trust for the collector, in addition to those of the system.";

@@ -19,7 +19,7 @@ use net::{
 };
 use tokio::sync::watch;
 
-use super::{Base, drained, millis, open_files, roles};
+use super::{Base, drained, millis, open_files, roles, seeds};
 use crate::config::{ClientAuth, ClientIdentity, Config};
 
 /// `control` is present if the node has the control role. The edge updates `keyring` and `level` from the leader.
@@ -66,6 +66,8 @@ pub(super) async fn start(
     let edge = edge::start(options, dialler, &base.threads.hub, Arc::new(keyring)).await?;
     let watch = watch_edge(edge.ready(), edge.drained(), config.node_id(), base.health.clone());
     base.background.push(tokio::spawn(health::task("edge_state", watch)));
+    let seed_check = seeds::start(base, control);
+    base.background.extend(seed_check);
     Ok(edge)
 }
 

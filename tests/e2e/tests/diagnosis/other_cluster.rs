@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use harness::{cluster::Node, eventually};
 use serde_json::Value;
 
 use crate::diagnosis::Site;
@@ -25,5 +26,27 @@ fn a_cluster_with_another_ca_or_other_tokens_is_named() {
             "{finding}"
         );
         assert_eq!(ours.json(1, &format!("{line} --ignore two-clusters"))["problems"], 0);
+    }
+}
+
+#[test]
+fn a_seed_of_another_cluster_is_named_whether_or_not_its_ca_is_trusted() {
+    for (is_trusted, how) in [(true, "is in cluster"), (false, "may be in another cluster")] {
+        let (mut ours, mut theirs) = (Site::prepare(1, 0), Site::prepare(1, 0));
+        if is_trusted {
+            let files = [&ours, &theirs].map(|site| site.dir.join("certs/ca.pem"));
+            let both = files.each_ref().map(|file| fs::read(file).unwrap()).concat();
+            files.iter().for_each(|file| fs::write(file, &both).unwrap());
+        }
+        let seed = Node::address(theirs.node(1).ports.link);
+        let config = ours.node(1).dir().join("carillon.toml");
+        let text = fs::read_to_string(&config).unwrap().replace("seeds = [", &format!("seeds = [{seed:?}, "));
+        fs::write(config, text).unwrap();
+        // In this order, so that the edge links to its own leader.
+        ours.begin();
+        theirs.begin();
+        eventually("doctor names the seed", || {
+            String::from_utf8_lossy(&ours.run(1, "doctor --json").stdout).contains(&format!("{seed} {how}"))
+        });
     }
 }
