@@ -121,6 +121,20 @@ fn lost_entries_void_the_tokens_and_skip_ids_but_keep_the_nodes() {
     store.elect(Era::of(1).next(1_800_000_000_000).first_term());
     assert_eq!(join(&mut store, redemption(1, 2)), Err(JoinRefusal::Unknown));
     change(&mut store, JoinChange::Create(token(2)));
-    assert_eq!(join(&mut store, redemption(2, 2)), Ok(1_004));
-    assert_eq!((waiting(&store), store.tables.enrolment(NodeId(3))), (vec![1_004], Some(Enrolment::Control)));
+    assert_eq!(join(&mut store, redemption(2, 2)), Ok(32_774_401));
+    assert_eq!(waiting(&store), [32_774_401]);
+    assert_eq!(store.tables.enrolment(NodeId(3)), Some(Enrolment::Control));
+}
+
+#[test]
+fn two_successors_of_the_same_data_assign_different_ids() {
+    let first_id = |wall_ms| {
+        let mut store = with(token(1));
+        store.elect(Era::of(1).next(wall_ms).first_term());
+        change(&mut store, JoinChange::Create(token(2)));
+        join(&mut store, redemption(2, 1)).unwrap()
+    };
+    assert_eq!(first_id(1_800_000_060_000) - first_id(1_800_000_000_000), 60);
+    assert_eq!(first_id(0), 1_001, "the clock is not set");
+    assert!(first_id(4_000_000_000_000) < 1_000_000_000, "the clock is far ahead");
 }

@@ -18,9 +18,12 @@ use crate::{
     },
 };
 
-/// How many node ids lost log entries are assumed to have assigned. People type these ids, so they are not derived from
-/// the clock like other counters.
-const IDS_SKIPPED: u64 = 1_000;
+/// Node ids skip at least this much when log entries are lost.
+const IDS_SKIPPED_MIN: u64 = 1_000;
+/// 2026-01-01. People type node ids, so the clock counts from a recent day.
+const CLOCK_FROM_S: u64 = 1_767_225_600;
+/// Keeps the ids below the ten digits of autoscaled edges, whatever the clock reads.
+const CLOCK_PERIOD_S: u64 = 900_000_000;
 
 impl Tables {
     /// Returns the state of joining, if the cluster has ever had a join token.
@@ -62,9 +65,13 @@ pub(super) fn change(txn: &mut Txn<'_>, change: JoinChange) -> Result<Applied, S
 }
 
 /// Called when log entries are lost. They may have used or revoked any token, assigned ids, and removed waiting nodes.
-pub(crate) fn skip_lost(txn: &mut Txn<'_>) -> Result<(), StoreError> {
+///
+/// The next id derives from the clock, because an edge that joined another successor of the same data may link here.
+pub(crate) fn skip_lost(txn: &mut Txn<'_>, wall_ms: u64) -> Result<(), StoreError> {
     if let Some(before) = txn.read::<JoinsRow>(&keys::joins())? {
-        let last_node = NodeId(before.last_node.0 + IDS_SKIPPED);
+        let clock = (wall_ms / 1_000).saturating_sub(CLOCK_FROM_S) % CLOCK_PERIOD_S;
+        let shortfall = (before.last_node.0 + IDS_SKIPPED_MIN).saturating_sub(clock);
+        let last_node = NodeId(clock + shortfall.next_multiple_of(IDS_SKIPPED_MIN));
         txn.put(keys::joins(), &JoinsRow { last_node, ..JoinsRow::default() });
     }
     Ok(())

@@ -38,7 +38,7 @@ pub(crate) fn begin_entry(txn: &mut Txn<'_>, position: EntryPosition) -> Result<
     }
     let from_ms = txn.true_ms();
     skip_numbers(&mut txn.head, LostPeriod { from_ms, wall_ms: era.began_ms() });
-    joins::skip_lost(txn)?;
+    joins::skip_lost(txn, era.began_ms())?;
     restoration::request_deadline_restart(txn);
     let event = txn.head.commands - 1;
     restoration::add_gap(

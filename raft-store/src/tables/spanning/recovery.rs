@@ -114,7 +114,7 @@ pub(crate) fn apply(txn: &mut Txn<'_>, new: &Recovery) -> Result<Vec<PushId>, St
     txn.put(keys::restoration(), &new.restoration(txn.head.at_ms, before.as_ref(), &held));
     audit::record(txn, new.act.clone())?;
     end_edges(txn)?;
-    joins::skip_lost(txn)?;
+    joins::skip_lost(txn, new.wall_ms)?;
     // Drains and lost edges concern the nodes of the old cluster.
     txn.delete(keys::lost_edges());
     txn.delete(keys::orders());
