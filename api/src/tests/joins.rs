@@ -170,6 +170,8 @@ async fn an_edge_gets_no_issuer_and_renews_even_after_expiry_until_it_is_removed
     let renewed = first.renew(&machine, &issued.node).await.unwrap();
     machine.keys.install(first.issuer.ca_pem(), &renewed, None).unwrap();
     assert_eq!(machine.keys.holder().unwrap().identity, Identity { node: NodeId(2), roles: Roles::EDGE });
+    let hosts = machine.keys.holder().unwrap().hosts;
+    assert_eq!(hosts, ["carillon", "localhost", "127.0.0.1", "::1", "b.example"]);
     first.remove(2).await.unwrap();
     assert_eq!(first.renew(&machine, &renewed).await.unwrap_err(), "JOIN_REFUSED");
     assert_eq!(first.remove(2).await.unwrap_err(), "NODE_NOT_FOUND");

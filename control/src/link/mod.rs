@@ -153,7 +153,10 @@ fn not_welcome(handle: &ControlHandle, peer: &Identity, hello: &Hello) -> Option
             "edge {} was removed from the cluster: stop the edge, or let its machine join as a new node",
             hello.edge
         );
-        return Some(LeaderControl::Refused { reason, incarnation_over: false });
+        // Ending the recorded incarnation makes the edge disconnect its terminals. The next one is never recorded, so
+        // it pauses between attempts.
+        let incarnation_over = handle.group().tables().last_life(hello.edge) == Some(hello.incarnation);
+        return Some(LeaderControl::Refused { reason, incarnation_over });
     }
     if may_be_of_old_cluster(handle.group(), hello) {
         tracing::debug!(edge = %hello.edge, "edge redirected: it may belong to the old cluster, and is not a member of this restored or recovered one");
@@ -181,10 +184,11 @@ async fn until_unwelcome(group: &ControlGroup, peer: &Identity, hello: &Hello) -
     bail!("the old cluster is still running, and this edge may belong to it")
 }
 
-/// Whether the certificate belongs to a removed edge. A control node can be added again, and a shared certificate names
-/// no node, so neither is refused.
+/// Whether the certificate belongs to a removed node that no operator has added again. Only a cluster that has had a
+/// join token records removals, and a shared certificate names no node.
 fn is_removed(group: &ControlGroup, peer: &Identity) -> bool {
-    !peer.roles.control && group.tables().enrolment(peer.node) == Some(Enrolment::Removed)
+    group.tables().enrolment(peer.node) == Some(Enrolment::Removed)
+        && !group.members().iter().any(|member| member.id == peer.node)
 }
 
 /// Whether this is a rehearsal or stands in for a voter of a running cluster, and the edge may be one of that cluster.

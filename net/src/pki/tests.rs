@@ -48,6 +48,23 @@ fn any_issuer_of_the_cluster_recognises_an_expired_certificate_but_only_with_its
 }
 
 #[test]
+fn a_renewal_gains_no_host_from_its_request_or_from_a_certificate_that_the_node_signed() {
+    let (cluster, first) = Cluster::new();
+    let edge = cluster.join(&first, 2, Roles::EDGE);
+    let (issuer, before) = (issuer_of(&first), edge.holder().unwrap());
+    let key = certs::read_key(&edge.node().key).unwrap();
+    let wider = certs::node_params(before.identity, &["other.example".to_owned()], before.until).unwrap();
+    let asked = rcgen::CertificateParams::new(vec!["other.example".to_owned()]).unwrap();
+    let request = Request::parse(&asked.serialize_request(&key).unwrap().pem().unwrap()).unwrap();
+
+    let self_signed = wider.self_signed(&key).unwrap().pem() + chain_of(&edge).as_str();
+    assert!(issuer.holder(&self_signed, &request).is_err());
+    let holder = issuer.holder(&chain_of(&edge), &request).unwrap();
+    edge.replace(&issuer.sign_node(&request, holder.identity, &holder.hosts, DAY).unwrap()).unwrap();
+    assert_eq!(edge.holder().unwrap().hosts, before.hosts);
+}
+
+#[test]
 fn an_unusable_renewal_leaves_the_certificate_in_place() {
     let (cluster, first) = Cluster::new();
     let (_other, foreign) = Cluster::new();

@@ -1,9 +1,11 @@
 //! With `tls.renew`, renews the node's certificate: with its own issuer, or else at a control node that has one. Neither
 //! needs a leader or a valid certificate. The module `renewal` notices the new file and reloads the listeners.
+//!
+//! SIGHUP makes a node without an issuer renew at once, which is how an edge moves to a new root.
 
 use std::time::{Duration, SystemTime};
 
-use anyhow::anyhow;
+use anyhow::{anyhow, bail};
 use api::ControlApis;
 use cluster_proto::admin::RenewCertificateRequest;
 use control::ControlHandle;
@@ -11,6 +13,7 @@ use health::{Check, Kind};
 use net::pki::{IdentityDir, Issuer};
 use raft_store::ControlGroup;
 use tokio::{
+    signal::unix::{SignalKind, signal},
     task::{JoinHandle, block_in_place},
     time::sleep,
 };
@@ -54,8 +57,12 @@ pub(super) fn start(base: &Base, control: Option<&ControlHandle>) -> Option<Join
 impl Renewer {
     async fn run(self) {
         let check = Check::new(Kind::Renewal, "");
+        // The node does not start unless it can handle this signal.
+        let Ok(mut hangup) = signal(SignalKind::hangup()) else { return };
+        let mut is_requested = false;
         loop {
-            let renewed = self.renew_if_due().await;
+            let renewed = self.renew_if_due(is_requested).await;
+            is_requested &= renewed.is_err();
             match &renewed {
                 Ok(true) => tracing::info!("renewed the node certificate"),
                 Err(error) if !check.is_failing() => {
@@ -64,15 +71,24 @@ impl Renewer {
                 _ => {}
             }
             check.record(&renewed);
-            sleep(self.pause()).await;
+            tokio::select! {
+                Some(()) = hangup.recv() => is_requested = true,
+                () = sleep(self.pause()) => {}
+            }
         }
     }
 
-    async fn renew_if_due(&self) -> anyhow::Result<bool> {
+    async fn renew_if_due(&self, is_requested: bool) -> anyhow::Result<bool> {
+        if self.control.as_ref().is_some_and(|(group, _)| group.was_removed()) {
+            bail!(
+                "this node was removed from the cluster: stop it, and destroy the keys in {}",
+                self.dir.path().display()
+            );
+        }
         if let Some(issuer) = self.issuer() {
             return Ok(block_in_place(|| self.dir.renew_with(&issuer, self.lifetime))?);
         }
-        if !self.dir.holder()?.is_due(SystemTime::now(), self.lifetime) {
+        if !is_requested && !self.dir.holder()?.is_due(SystemTime::now(), self.lifetime) {
             return Ok(false);
         }
         let mut failures = vec!["no control node has issued a certificate".to_owned()];

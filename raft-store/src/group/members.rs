@@ -211,6 +211,11 @@ impl ControlGroup {
         }
     }
 
+    /// Whether this node has learned of its removal. Its own membership may still list it.
+    pub fn was_removed(&self) -> bool {
+        self.inner.trust.now() == LogTrust::Removed
+    }
+
     /// Removes a member. Waits for any membership change in progress.
     pub async fn remove(&self, id: NodeId) -> Result<(), MembershipError> {
         let until = Instant::now() + membership::CHANGE_MAX;

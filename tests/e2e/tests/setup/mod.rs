@@ -4,6 +4,7 @@ mod bad_input;
 mod interruptions;
 mod members;
 mod restore;
+mod retirement;
 mod three_machines;
 
 use harness::cluster::{Node, READY_LIMIT, find_binary};

@@ -39,7 +39,7 @@ impl Services {
     }
 
     /// A chain alone must not lead from one root to another: the old root is trusted during a rotation, and so are the
-    /// leaked issuers that the rotation is meant to retire.
+    /// leaked issuers that the rotation is meant to retire. Nor must a control node's key, which leaks with its issuer.
     fn check_renewal(&self, holder: &Holder, key: &Digest, is_same_root: bool) -> Result<(), Status> {
         let Identity { node, roles } = holder.identity;
         let has_joined_key = self.tables.joined_with(key).is_some_and(|(id, _)| id == node);
@@ -49,9 +49,16 @@ impl Services {
             // An operator may have added a removed node again.
             Some(Enrolment::Removed) if !is_member => return Err(status::join(JoinRefusal::Removed(node))),
             Some(Enrolment::Edge) if roles.control => "has other roles than the node joined with",
+            Some(Enrolment::Edge) if has_joined_key => return Ok(()),
+            _ if !is_same_root && is_member => {
+                return Err(Reason::JoinRefused.status(format!(
+                    "the certificate of control node {node} is from another root CA: sign the node's issuer.csr \
+                     with `carillon certs issuer`"
+                )));
+            }
+            _ if !is_same_root => "is from another root CA, and no edge has joined with its key",
             _ if has_joined_key => return Ok(()),
             Some(Enrolment::Edge | Enrolment::Control) => "has another key than the node joined with",
-            _ if !is_same_root => "is from another root CA, and the cluster has no record of its key",
             _ if has_expired && !is_member => "has expired, and the cluster has no record of its join",
             // The first node never joined, and a restore may have lost the join of another.
             _ => return Ok(()),

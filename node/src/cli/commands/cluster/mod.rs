@@ -206,10 +206,7 @@ pub(super) async fn run(command: ClusterCommand, client: &mut Client, out: &mut 
             let status = client.call(admin::NodeRequest { id }, rpc!(cluster.promote)).await?;
             show(status, out)
         }
-        ClusterCommand::Remove { id } => {
-            let status = client.call(admin::NodeRequest { id }, rpc!(cluster.remove_node)).await?;
-            show(status, out)
-        }
+        ClusterCommand::Remove { id } => show(remove(id, client).await?, out),
         ClusterCommand::Drain(args) => drain::drain(args, client, out).await,
         ClusterCommand::Undrain { id } => drain::undrain(id, client, out).await,
         ClusterCommand::Rebalance(args) => drain::rebalance(args, client, out).await,
@@ -222,6 +219,19 @@ pub(super) async fn run(command: ClusterCommand, client: &mut Client, out: &mut 
         ClusterCommand::Settings(args) => settings::run(args, client, out).await,
         ClusterCommand::TransferLeader { id } => show(transfer_leader(id, client).await?, out),
     }
+}
+
+async fn remove(id: u64, client: &mut Client) -> Result<admin::ClusterStatusResponse, Failure> {
+    let status = client.call(admin::NodeRequest { id }, rpc!(cluster.remove_node)).await?;
+    // Only a cluster with issuers responds with its root.
+    let authority = client.call(admin::GetAuthorityRequest {}, rpc!(joins.get_authority)).await;
+    if authority.is_ok_and(|authority| !authority.ca.is_empty()) {
+        note(&format!(
+            "Stop node {id}, and destroy its keys (/var/lib/carillon-tls or DIR/tls). A control node's keys keep full \
+             access to the cluster: if somebody else may have them, rotate the CA (docs/security/tls.md)."
+        ));
+    }
+    Ok(status)
 }
 
 async fn transfer_leader(
