@@ -22,7 +22,7 @@ use serde::Serialize;
 
 use super::{
     MachineArgs,
-    addresses::{Addresses, Host},
+    addresses::Host,
     config_file::{self, Role},
     installation::Installation,
     layout::Layout,
