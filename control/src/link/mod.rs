@@ -148,7 +148,14 @@ fn not_welcome(handle: &ControlHandle, peer: &Identity, hello: &Hello) -> Option
         );
         return Some(LeaderControl::Refused { reason, incarnation_over: false });
     }
-    if is_removed(handle.group(), peer) {
+    if may_be_of_old_cluster(handle.group(), hello) {
+        tracing::debug!(edge = %hello.edge, "edge redirected: it may belong to the old cluster, and is not a member of this restored or recovered one");
+        // Unlike a refusal, this sends the edge on to its next seed at once.
+        return Some(LeaderControl::Redirect { leader: None });
+    }
+    let leadership = *handle.leadership().borrow();
+    // Neither a restored copy nor a lagging follower knows whether the node was added again.
+    if leadership.is_leader && is_removed(handle.group(), peer) {
         let reason = format!(
             "edge {} was removed from the cluster: stop the edge, or let its machine join as a new node",
             hello.edge
@@ -158,13 +165,6 @@ fn not_welcome(handle: &ControlHandle, peer: &Identity, hello: &Hello) -> Option
         let incarnation_over = handle.group().tables().last_life(hello.edge) == Some(hello.incarnation);
         return Some(LeaderControl::Refused { reason, incarnation_over });
     }
-    if may_be_of_old_cluster(handle.group(), hello) {
-        tracing::debug!(edge = %hello.edge, "edge redirected: it may belong to the old cluster, and is not a member of this restored or recovered one");
-        // Unlike a refusal, this sends the edge on to its next seed at once.
-        return Some(LeaderControl::Redirect { leader: None });
-    }
-    let leadership = handle.leadership();
-    let leadership = leadership.borrow();
     if leadership.is_leader {
         return None;
     }
