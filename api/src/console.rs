@@ -18,7 +18,8 @@ use xxhash_rust::xxh3::xxh3_64;
 /// The Content Security Policy: the console may use only its own files and API, and no text can become markup or script.
 ///
 /// The MQTT client may also open a WebSocket at the path `/mqtt`. The policy names no hosts for that, because edges come
-/// and go while a page is open, and because anyone can read this header without a token.
+/// and go while a page is open, and because anyone can read this header without a token. The script narrows the policy
+/// to one listener or none: see `console/src/lib/policy.ts`.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
     connect-src 'self' ws://*:*/mqtt wss://*:*/mqtt; \
     base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'";

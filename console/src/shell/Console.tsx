@@ -1,5 +1,6 @@
 import { answer, api } from '../api/client';
 import { login, logOut } from '../api/token';
+import { narrowPolicy } from '../lib/policy';
 import { isPaused, usePoll } from '../lib/poll';
 import { useRoute } from '../lib/router';
 import { SessionContext, sessionOf } from '../lib/session';
@@ -28,6 +29,7 @@ function LoggedIn() {
     ) : null;
   }
 
+  if (path[0] !== 'client') narrowPolicy();
   const session = sessionOf(caller.data, query.app);
   return (
     <SessionContext.Provider value={session}>

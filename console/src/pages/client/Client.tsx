@@ -1,7 +1,9 @@
+import { useLayoutEffect } from 'preact/hooks';
 import { excerpt } from '../../lib/bytes';
 import { bytes, clock } from '../../lib/format';
 import type { Message } from '../../lib/mqtt/packets';
 import { now } from '../../lib/now';
+import { permitsNoListener } from '../../lib/policy';
 import { useSession } from '../../lib/session';
 import { useTail } from '../../lib/tail';
 import { visible } from '../../lib/text';
@@ -38,7 +40,16 @@ const messageOf = (row: Row) => (
   </div>
 );
 
+/** After any other page, only a new document may open a WebSocket. */
 export function Client() {
+  const mustReload = permitsNoListener();
+  useLayoutEffect(() => {
+    if (mustReload) location.reload();
+  }, [mustReload]);
+  return mustReload ? null : <LiveClient />;
+}
+
+function LiveClient() {
   const { app } = useSession();
   const tail = useTail<Row>();
   const record =

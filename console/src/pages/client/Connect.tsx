@@ -4,11 +4,12 @@ import { submitted, type Values } from '../../lib/form';
 import { useTask } from '../../lib/hooks';
 import { Unreachable } from '../../lib/mqtt/connection';
 import type { Login } from '../../lib/mqtt/packets';
+import { permits } from '../../lib/policy';
 import { usePoll } from '../../lib/poll';
 import { Check, Field, Segments } from '../../ui/Field';
 import { Failure, Loaded, Notice } from '../../ui/Notice';
 import { isUsable, usableListeners } from './listeners';
-import { randomId } from './useClient';
+import { randomId } from './temporary';
 
 const IDENTITIES = [
   ['temporary', 'Temporary terminal'],
@@ -34,6 +35,7 @@ export function Connect({ connect, error }: Props) {
 
   async function run({ text, exact }: Values) {
     if (!isUsable(text('url'), location)) throw new Error(`Enter the listener as ${SCHEME}://HOST:PORT/mqtt.`);
+    if (!permits(text('url'))) throw new Error('Reload the page to connect to another listener.');
     const login = { clientId: exact('clientId'), user: exact('user'), password: exact('password') };
     await connect(text('url'), identity === 'own' ? login : undefined);
   }
