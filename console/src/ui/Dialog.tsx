@@ -3,6 +3,7 @@ import { useId, useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { submitted, type Values } from '../lib/form';
 import { useTask } from '../lib/hooks';
 import { refreshAll } from '../lib/poll';
+import { isSame } from '../lib/same';
 import { visible } from '../lib/text';
 import { Failure } from './Notice';
 import { toast } from './Toast';
@@ -14,15 +15,26 @@ export interface Question {
   danger?: boolean;
   /** What it will do, and fields. */
   children: ComponentChildren;
+  /** The settings that the form replaces. Nothing is saved unless `read` returns what was shown when the form opened. */
+  replaces?: { shown: unknown; read: () => Promise<unknown> };
   /** Answers a sentence for a toast, or something to be shown in place of the question. */
   run: (values: Values) => Promise<ComponentChildren>;
 }
 
-export function Dialog({ title, confirm, danger, children, run, onClose }: Question & { onClose: () => void }) {
+export function Dialog({
+  title,
+  confirm,
+  danger,
+  children,
+  replaces,
+  run,
+  onClose,
+}: Question & { onClose: () => void }) {
   const id = useId();
   const dialog = useRef<HTMLDialogElement>(null);
   const task = useTask();
   const [result, setResult] = useState<ComponentChildren>(null);
+  const [original] = useState(replaces?.shown);
   const close = () => dialog.current?.close('meant');
   // Escape must hide neither the outcome nor a secret. Browsers let only the first be prevented.
   const stays = task.busy || !!result;
@@ -31,8 +43,18 @@ export function Dialog({ title, confirm, danger, children, run, onClose }: Quest
   useLayoutEffect(() => {
     if (result) dialog.current?.querySelector('button')?.focus();
   }, [result]);
+  // In a long form, the error would appear below the visible part.
+  useLayoutEffect(() => {
+    if (task.error) dialog.current?.scrollTo(0, dialog.current.scrollHeight);
+  }, [task.error]);
 
   async function act(values: Values) {
+    if (replaces && !isSame(await replaces.read(), original)) {
+      refreshAll();
+      throw new Error(
+        'These settings were changed while you edited them. Copy your input, cancel, and edit them again.',
+      );
+    }
     const outcome = await run(values);
     refreshAll();
     if (typeof outcome !== 'string') return setResult(outcome);

@@ -15,6 +15,8 @@ import { methodOf, METHODS, stepFrom } from './step';
 import { StepFields } from './StepFields';
 import { TestLogin } from './TestLogin';
 
+const readLogins = (signal?: AbortSignal) => answer(api.GET('/v1/logins', { signal }));
+
 export function Logins() {
   const { may } = useSession();
   return (
@@ -51,7 +53,7 @@ function conditionsOf({ listeners, clientIdPrefix, userPrefix }: LoginStep) {
 }
 
 function Steps() {
-  const polled = usePoll((signal) => answer(api.GET('/v1/logins', { signal })), [], 5000);
+  const polled = usePoll(readLogins, [], 5000);
   const names = polled.data?.logins.map(({ name }) => name) ?? [];
   return (
     <Card title="Login steps" aside={polled.data && <SaveStep names={names} />}>
@@ -113,6 +115,9 @@ function SaveStep({ old, names }: { old?: LoginStep; names: string[] }) {
       look="small"
       title={old ? `Login step ${old.name}` : 'New login step'}
       confirm="Save"
+      replaces={
+        old && { shown: old, read: async () => (await readLogins()).logins.find(({ name }) => name === old.name) }
+      }
       run={run}
     >
       <StepFields step={old ?? { app }} others={names.filter((name) => name !== old?.name)} />

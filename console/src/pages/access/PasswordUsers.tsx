@@ -25,6 +25,9 @@ async function usersByPrefix(app: string, prefix: string, after = justBefore(pre
   return { users, next: users.length === page.users.length ? page.next : '' };
 }
 
+const readUser = async (app: string, name: string) =>
+  (await usersByPrefix(app, name)).users.find((user) => user.name === name);
+
 const rightsOf = ({ isSuperuser, rules }: PasswordUser) =>
   isSuperuser ? (
     <Badge tone="warn">Superuser</Badge>
@@ -75,7 +78,7 @@ function SaveUser({ old }: { old?: PasswordUser }) {
   const { app } = useSession();
   async function run({ text, exact }: Values) {
     const [name, password, isSuperuser] = [old?.name ?? text('name'), exact('password'), !!text('superuser')];
-    if (!old && (await usersByPrefix(app, name)).users[0]?.name === name)
+    if (!old && (await readUser(app, name)))
       throw new Error('A user of this name exists already. Edit that user instead.');
     if (!password && isSuperuser !== old?.isSuperuser)
       throw new Error('Enter a password to change whether this is a superuser.');
@@ -94,6 +97,7 @@ function SaveUser({ old }: { old?: PasswordUser }) {
       look="small"
       title={old ? `Password user ${old.name}` : 'New password user'}
       confirm="Save"
+      replaces={old && { shown: old, read: () => readUser(app, old.name) }}
       run={run}
     >
       {old ? <p>A change disconnects the user's terminals.</p> : <Field label="Name" name="name" required />}

@@ -67,24 +67,27 @@ export function Rules() {
 function EditRules({ rules }: { rules: string[] }) {
   const { app } = useSession();
   async function run(values: Values) {
-    if (JSON.stringify(await readRules(app)) !== values.text('original'))
-      throw new Error('The rules were changed while you edited them. Copy your text, cancel, and edit them again.');
     await api.PUT('/v1/rules', { body: { app, rules: linesOf(values.text('rules')) } });
     return 'The rules were saved.';
   }
   return (
-    <Action label="Edit rules" look="primary" title={`ACL rules of ${app}`} confirm="Save" run={run}>
+    <Action
+      label="Edit rules"
+      look="primary"
+      title={`ACL rules of ${app}`}
+      confirm="Save"
+      replaces={{ shown: rules, read: () => readRules(app) }}
+      run={run}
+    >
       <RuleFields rules={rules} />
     </Action>
   );
 }
 
 function RuleFields({ rules }: { rules: string[] }) {
-  const [original] = useState(rules);
   const [text, setText] = useState(rules.join('\n'));
   return (
     <>
-      <input type="hidden" name="original" value={JSON.stringify(original)} />
       <CodeArea
         label="Rules"
         name="rules"

@@ -1,6 +1,7 @@
 import { useState } from 'preact/hooks';
 import type { LoginStep } from '../../api/types';
 import { Check, CodeArea, Field, Segments, Select } from '../../ui/Field';
+import { TlsFields, TrustedCas, UrlField } from '../../ui/serverFields';
 import { methodOf, METHODS, type Method } from './step';
 
 const KEYS = [
@@ -12,6 +13,11 @@ const SHARING = [
   ['', 'Their own terminals'],
   ['step', "Also those of the step's other users"],
   ['app', 'All terminals of the app'],
+] as const;
+const HOOK_LIMITS = [
+  { label: 'Timeout in ms', name: 'timeoutMs', min: 1, placeholder: '3000' },
+  { label: 'Cache in ms', name: 'cacheMs', min: 0, placeholder: '60000' },
+  { label: 'Concurrent calls', name: 'callsMax', min: 1, placeholder: '64' },
 ] as const;
 
 const asLines = (pairs: Record<string, string> = {}, separator = '=') =>
@@ -55,13 +61,7 @@ export function StepFields({ step, others }: { step: LoginStep; others: string[]
       {method === 'jwt' && <JwtFields jwt={step.jwt} trust={step.trust} />}
       {method === 'hook' && <HookFields hook={step.hook} trust={step.trust} />}
       {method === 'certificate' && (
-        <CodeArea
-          label="Trusted CAs"
-          name="trust"
-          rows={3}
-          defaultValue={step.trust}
-          hint="In PEM. The step accepts only client certificates of these CAs."
-        />
+        <TrustedCas trust={step.trust} hint="The step accepts only client certificates of these CAs." />
       )}
       <Registration step={step} />
       <Conditions step={step} />
@@ -70,19 +70,9 @@ export function StepFields({ step, others }: { step: LoginStep; others: string[]
 }
 
 const ServerTls = ({ allowHttp, trust }: { allowHttp?: boolean; trust?: string }) => (
-  <details class="more">
-    <summary>TLS</summary>
-    <div class="stack">
-      <CodeArea
-        label="Trusted CAs"
-        name="trust"
-        rows={3}
-        defaultValue={trust}
-        hint="In PEM, for a server that the system's CAs do not cover."
-      />
-      <Check label="Allow a URL without TLS" name="allowHttp" defaultChecked={allowHttp} />
-    </div>
-  </details>
+  <TlsFields trust={trust}>
+    <Check label="Allow a URL without TLS" name="allowHttp" defaultChecked={allowHttp} />
+  </TlsFields>
 );
 
 function JwtFields({ jwt, trust }: Pick<LoginStep, 'jwt' | 'trust'>) {
@@ -95,7 +85,7 @@ function JwtFields({ jwt, trust }: Pick<LoginStep, 'jwt' | 'trust'>) {
       </div>
       {keys === 'url' && (
         <>
-          <Field label="URL" name="jwksUrl" type="url" defaultValue={jwt?.jwksUrl} placeholder="https://" required />
+          <UrlField url={jwt?.jwksUrl} />
           <ServerTls trust={trust} allowHttp={jwt?.allowHttp} />
         </>
       )}
@@ -135,15 +125,7 @@ function JwtFields({ jwt, trust }: Pick<LoginStep, 'jwt' | 'trust'>) {
 
 const HookFields = ({ hook, trust }: Pick<LoginStep, 'hook' | 'trust'>) => (
   <>
-    <Field
-      label="URL"
-      name="url"
-      type="url"
-      defaultValue={hook?.url}
-      placeholder="https://"
-      required
-      hint="Edges send clients' passwords to this URL."
-    />
+    <UrlField url={hook?.url} hint="Edges send clients' passwords to this URL." />
     <ServerTls trust={trust} allowHttp={hook?.allowHttp} />
     <CodeArea
       label="Headers"
@@ -153,30 +135,9 @@ const HookFields = ({ hook, trust }: Pick<LoginStep, 'hook' | 'trust'>) => (
       hint={`One per line, as Name: value. ${hook ? 'An empty value keeps the stored one.' : 'Values are never shown again.'}`}
     />
     <div class="inline-form">
-      <Field
-        label="Timeout in ms"
-        name="timeoutMs"
-        type="number"
-        min={1}
-        placeholder="3000"
-        defaultValue={hook?.timeoutMs?.toString()}
-      />
-      <Field
-        label="Cache in ms"
-        name="cacheMs"
-        type="number"
-        min={0}
-        placeholder="60000"
-        defaultValue={hook?.cacheMs?.toString()}
-      />
-      <Field
-        label="Concurrent calls"
-        name="callsMax"
-        type="number"
-        min={1}
-        placeholder="64"
-        defaultValue={hook?.callsMax?.toString()}
-      />
+      {HOOK_LIMITS.map((limit) => (
+        <Field key={limit.name} {...limit} type="number" defaultValue={hook?.[limit.name]?.toString()} />
+      ))}
     </div>
   </>
 );

@@ -20,7 +20,7 @@ function methodFrom({ text, exact }: Values): LoginStep {
     case 'jwt':
       return {
         jwt: {
-          jwksUrl: text('jwksUrl'),
+          jwksUrl: text('url'),
           publicKeys: exact('publicKeys'),
           secret: toBase64(utf8(exact('secret'))),
           issuer: text('issuer'),

@@ -52,12 +52,22 @@ export function CreateApp() {
 }
 
 export function EditQuotas({ app: { name, quotas } }: { app: App }) {
+  const params = { path: { name } };
+  const read = async () => (await answer(api.GET('/v1/apps/{name}', { params }))).quotas;
   const run = (values: Values) =>
     api
-      .PATCH('/v1/apps/{name}', { params: { path: { name } }, body: { quotas: quotasOf(values) } })
+      .PATCH('/v1/apps/{name}', { params, body: { quotas: quotasOf(values) } })
       .then(() => `The quotas of ${name} were saved.`);
   return (
-    <Action label="Quotas" name={`Quotas of ${name}`} look="small" title={`Quotas of ${name}`} confirm="Save" run={run}>
+    <Action
+      label="Quotas"
+      name={`Quotas of ${name}`}
+      look="small"
+      title={`Quotas of ${name}`}
+      confirm="Save"
+      replaces={{ shown: quotas, read }}
+      run={run}
+    >
       <p class="muted">Lowering a quota removes nothing that the app already has.</p>
       <QuotaFields quotas={quotas} />
     </Action>

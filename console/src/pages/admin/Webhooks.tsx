@@ -7,11 +7,12 @@ import { useSession } from '../../lib/session';
 import { Action } from '../../ui/Action';
 import { Card } from '../../ui/Card';
 import { Facts } from '../../ui/Facts';
-import { Check, Field } from '../../ui/Field';
+import { Check } from '../../ui/Field';
 import { Badge, Time } from '../../ui/marks';
 import { Empty, Loaded, Words } from '../../ui/Notice';
 import { Page } from '../../ui/Page';
 import { Secret } from '../../ui/Secret';
+import { UrlField } from '../../ui/serverFields';
 
 const KINDS = [
   { title: 'Receipts', path: '/v1/webhook', about: 'The delivery outcomes of each push.' },
@@ -24,6 +25,11 @@ const KINDS = [
 ] as const;
 
 type Kind = (typeof KINDS)[number];
+
+const readHook = ({ path }: Kind, app: string, signal?: AbortSignal) =>
+  answer(api.GET(path, { params: { query: { app } }, signal })).catch(nullIf('WEBHOOK_NOT_FOUND'));
+
+const settingsOf = (hook: Webhook | null) => hook && [hook.url, hook.expand, hook.states, hook.setAtMs];
 
 export function Webhooks() {
   const { app } = useSession();
@@ -47,11 +53,7 @@ function Health({ hook }: { hook: Webhook }) {
 function Hook({ kind }: { kind: Kind }) {
   const { app } = useSession();
   const params = { query: { app } };
-  const polled = usePoll(
-    (signal) => answer(api.GET(kind.path, { params, signal })).catch(nullIf('WEBHOOK_NOT_FOUND')),
-    [],
-    5000,
-  );
+  const polled = usePoll((signal) => readHook(kind, app, signal), [], 5000);
   const name = `the webhook for ${kind.title.toLowerCase()}`;
 
   return (
@@ -114,16 +116,14 @@ function SetHook({ kind, name, hook }: { kind: Kind; name: string; hook: Webhook
     return secret ? <Secret label="Signing secret" value={secret} /> : 'The webhook was saved.';
   }
   return (
-    <Action label={hook ? 'Change' : 'Set'} title={`Set ${name}`} confirm="Save" run={run}>
-      <Field
-        label="URL"
-        name="url"
-        type="url"
-        defaultValue={hook?.url}
-        placeholder="https://"
-        required
-        hint="The leader calls this URL from inside your network."
-      />
+    <Action
+      label={hook ? 'Change' : 'Set'}
+      title={`Set ${name}`}
+      confirm="Save"
+      replaces={{ shown: settingsOf(hook), read: () => readHook(kind, app).then(settingsOf) }}
+      run={run}
+    >
+      <UrlField url={hook?.url} hint="The leader calls this URL from inside your network." />
       {kind.title === 'Receipts' && (
         <Check
           label="List terminals by id"

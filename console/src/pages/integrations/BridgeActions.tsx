@@ -1,10 +1,11 @@
-import { api } from '../../api/client';
+import { answer, api } from '../../api/client';
 import type { BridgeStatus } from '../../api/types';
 import { linesOf, type Values } from '../../lib/form';
 import { count } from '../../lib/format';
 import { useSession } from '../../lib/session';
 import { Action } from '../../ui/Action';
 import { Check, CodeArea, Field, Select } from '../../ui/Field';
+import { TlsFields } from '../../ui/serverFields';
 
 type Bridge = BridgeStatus['bridge'];
 
@@ -13,6 +14,8 @@ const PROTOCOLS = [
   ['3.1.1', "3.1.1 with mosquitto's bridge bit"],
   ['3.1.1-plain', 'Plain 3.1.1'],
 ] as const;
+
+export const readBridges = (signal?: AbortSignal) => answer(api.GET('/v1/bridges', { signal }));
 
 const ConnectionFields = ({ old }: { old?: Bridge }) => (
   <>
@@ -29,27 +32,17 @@ const ConnectionFields = ({ old }: { old?: Bridge }) => (
       <Field label="Password" name="password" type="password" placeholder={old && 'Unchanged'} />
     </div>
     {old && <Check label="Remove the stored password" name="remove" value="password" />}
-    <details class="more">
-      <summary>TLS</summary>
-      <div class="stack">
-        <CodeArea
-          label="Trusted CAs"
-          name="trust"
-          rows={3}
-          defaultValue={old?.trust}
-          hint="In PEM. Leave empty for the system's CAs."
-        />
-        <CodeArea
-          label="Client certificate and key"
-          name="identity"
-          rows={3}
-          placeholder={old && 'Unchanged'}
-          hint="In PEM. They are never shown again."
-        />
-        {old && <Check label="Remove the stored client certificate" name="remove" value="identity" />}
-        <Check label="Allow a URL without TLS" name="allowClear" />
-      </div>
-    </details>
+    <TlsFields trust={old?.trust}>
+      <CodeArea
+        label="Client certificate and key"
+        name="identity"
+        rows={3}
+        placeholder={old && 'Unchanged'}
+        hint="In PEM. They are never shown again."
+      />
+      {old && <Check label="Remove the stored client certificate" name="remove" value="identity" />}
+      <Check label="Allow a URL without TLS" name="allowClear" />
+    </TlsFields>
   </>
 );
 
@@ -98,12 +91,20 @@ export function AddBridge() {
 
 export function EditBridge({ bridge }: { bridge: Bridge }) {
   const { name } = bridge;
+  const read = async () => (await readBridges()).bridges.find((status) => status.bridge.name === name)?.bridge;
   const run = (values: Values) =>
     api
       .PATCH('/v1/bridges/{name}', { params: { path: { name } }, body: connectionFrom(values) })
       .then(() => `The bridge ${name} was saved.`);
   return (
-    <Action label="Edit" name={`Edit ${name}`} title={`Connection of the bridge ${name}`} confirm="Save" run={run}>
+    <Action
+      label="Edit"
+      name={`Edit ${name}`}
+      title={`Connection of the bridge ${name}`}
+      confirm="Save"
+      replaces={{ shown: bridge, read }}
+      run={run}
+    >
       <p class="muted">
         The bridge will reconnect, and keep its waiting messages. For other topics, add another bridge.
       </p>

@@ -1,4 +1,3 @@
-import { answer, api } from '../../api/client';
 import type { BridgeStatus } from '../../api/types';
 import { capitalised, count, plural } from '../../lib/format';
 import { usePoll } from '../../lib/poll';
@@ -8,13 +7,13 @@ import { Facts } from '../../ui/Facts';
 import { Badge, Literal, Literals, Time } from '../../ui/marks';
 import { Empty, Loaded, Notice, Words } from '../../ui/Notice';
 import { Page } from '../../ui/Page';
-import { AddBridge, EditBridge, RemoveBridge } from './BridgeActions';
+import { AddBridge, EditBridge, readBridges, RemoveBridge } from './BridgeActions';
 
 /** The API stops counting waiting messages here. */
 const WAITING_MAX = 10_000;
 
 export function Bridges() {
-  const polled = usePoll((signal) => answer(api.GET('/v1/bridges', { signal })), [], 2000);
+  const polled = usePoll(readBridges, [], 2000);
   return (
     <Page title="Bridges" lead="Connections to other MQTT brokers, in all apps." actions={<AddBridge />}>
       <Loaded from={polled}>

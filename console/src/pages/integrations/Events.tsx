@@ -19,13 +19,12 @@ import { Loaded } from '../../ui/Notice';
 import { Page } from '../../ui/Page';
 import { StreamCard } from '../../ui/Tail';
 
+const readChoice = (app: string, signal?: AbortSignal) =>
+  answer(api.GET('/v1/events/choice', { params: { query: { app } }, signal }));
+
 export function Events() {
   const { app, may } = useSession();
-  const choice = usePoll(
-    (signal) => answer(api.GET('/v1/events/choice', { params: { query: { app } }, signal })),
-    [],
-    5000,
-  );
+  const choice = usePoll((signal) => readChoice(app, signal), [], 5000);
   return (
     <Page
       title="Events"
@@ -37,7 +36,7 @@ export function Events() {
             <a class="button" href={href(['webhooks'])}>
               Webhook
             </a>
-            <Choose {...choice.data} />
+            <Choose choice={choice.data} />
           </>
         )
       }
@@ -59,7 +58,8 @@ export function Events() {
   );
 }
 
-function Choose({ app, connections, topics }: { app: string; connections: boolean; topics: string[] }) {
+function Choose({ choice }: { choice: Awaited<ReturnType<typeof readChoice>> }) {
+  const { app, connections, topics } = choice;
   async function run({ text }: Values) {
     await api.PUT('/v1/events/choice', {
       body: { app, connections: !!text('connections'), topics: linesOf(text('topics')) },
@@ -67,7 +67,14 @@ function Choose({ app, connections, topics }: { app: string; connections: boolea
     return 'The choice of events was saved.';
   }
   return (
-    <Action label="Choose events" look="primary" title={`Events of ${app}`} confirm="Save" run={run}>
+    <Action
+      label="Choose events"
+      look="primary"
+      title={`Events of ${app}`}
+      confirm="Save"
+      replaces={{ shown: choice, read: () => readChoice(app) }}
+      run={run}
+    >
       <Check label="Record connects and disconnects" name="connections" defaultChecked={connections} />
       <CodeArea
         label="Record messages on these topics"

@@ -1,4 +1,4 @@
-import { api } from '../../api/client';
+import { answer, api } from '../../api/client';
 import { linesOf, type Values } from '../../lib/form';
 import { useSession } from '../../lib/session';
 import { Action } from '../../ui/Action';
@@ -8,6 +8,9 @@ import { Notice } from '../../ui/Notice';
 export const SERVICES = { webpush: 'Web Push', fcm: 'Firebase (FCM)', apns: 'Apple (APNs)' };
 
 export type Service = keyof typeof SERVICES;
+
+export const readWakes = (app: string, signal?: AbortSignal) =>
+  answer(api.GET('/v1/wake/services', { params: { query: { app } }, signal }));
 
 export function SetAccount({ service, details }: { service: Service; details?: Record<string, string> }) {
   const { app } = useSession();
@@ -23,6 +26,7 @@ export function SetAccount({ service, details }: { service: Service; details?: R
     await api.POST('/v1/wake/services', { body });
     return 'The account was saved.';
   }
+  const read = async () => (await readWakes(app)).services.find((account) => account.service === service)?.details;
   const label = details ? 'Change' : 'Set';
   return (
     <Action
@@ -30,6 +34,7 @@ export function SetAccount({ service, details }: { service: Service; details?: R
       name={`${label} ${SERVICES[service]}`}
       title={`Account for ${SERVICES[service]}`}
       confirm="Save"
+      replaces={{ shown: details, read }}
       run={run}
     >
       {service === 'webpush' && (
@@ -112,7 +117,14 @@ export function SetOrigins({ origins }: { origins: string[] }) {
       .PUT('/v1/wake/origins', { body: { app, origins: linesOf(text('origins')) } })
       .then(() => 'The origins were saved.');
   return (
-    <Action label="Change" name="Change origins" title={`Web origins of ${app}`} confirm="Save" run={run}>
+    <Action
+      label="Change"
+      name="Change origins"
+      title={`Web origins of ${app}`}
+      confirm="Save"
+      replaces={{ shown: origins, read: async () => (await readWakes(app)).origins }}
+      run={run}
+    >
       <CodeArea
         label="Origins"
         name="origins"

@@ -1,4 +1,3 @@
-import { answer, api } from '../../api/client';
 import type { WakeService } from '../../api/types';
 import { capitalised, plural } from '../../lib/format';
 import { usePoll } from '../../lib/poll';
@@ -8,15 +7,11 @@ import { Facts } from '../../ui/Facts';
 import { Badge, Literal, Literals } from '../../ui/marks';
 import { Empty, Loaded, Notice, Words } from '../../ui/Notice';
 import { Page } from '../../ui/Page';
-import { RemoveAccount, SERVICES, SetAccount, SetOrigins, type Service } from './WakeActions';
+import { readWakes, RemoveAccount, SERVICES, SetAccount, SetOrigins, type Service } from './WakeActions';
 
 export function Wakes() {
   const { app, may } = useSession();
-  const polled = usePoll(
-    (signal) => answer(api.GET('/v1/wake/services', { params: { query: { app } }, signal })),
-    [],
-    5000,
-  );
+  const polled = usePoll((signal) => readWakes(app, signal), [], 5000);
   return (
     <Page title="Wake services" lead={`The push services through which ${app} reaches sleeping phones and browsers.`}>
       <Loaded from={polled}>

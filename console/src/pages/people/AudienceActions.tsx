@@ -1,8 +1,9 @@
 import { useState } from 'preact/hooks';
-import { api } from '../../api/client';
+import { answer, api } from '../../api/client';
 import type { SavedAudience } from '../../api/types';
 import { withBareTags } from '../../lib/audience';
 import type { Values } from '../../lib/form';
+import { justBefore } from '../../lib/prefix';
 import { useSession } from '../../lib/session';
 import { Action } from '../../ui/Action';
 import { AudienceInput } from '../../ui/AudienceInput';
@@ -19,12 +20,19 @@ function Definition({ expression }: { expression: string }) {
   );
 }
 
+async function readExpression(app: string, name: string) {
+  const { audiences } = await answer(api.GET('/v1/audiences', { params: { query: { app, after: justBefore(name) } } }));
+  return audiences.find((audience) => audience.name === name)?.expression;
+}
+
 /** Edits an audience, or creates one. */
 export function SaveAudience({ audience }: { audience?: SavedAudience }) {
   const { app } = useSession();
 
   async function run(values: Values): Promise<string> {
     const name = audience?.name ?? values.text('name');
+    if (!audience && (await readExpression(app, name)))
+      throw new Error('An audience of this name exists already. Edit that audience instead.');
     const body = { app, audience: { expression: withBareTags(values.text('expression')) } };
     await api.PUT('/v1/audiences/{name}', { params: { path: { name } }, body });
     return `The audience ${name} was saved.`;
@@ -38,16 +46,10 @@ export function SaveAudience({ audience }: { audience?: SavedAudience }) {
       look={audience ? 'small' : 'primary'}
       title={title}
       confirm="Save"
+      replaces={audience && { shown: audience.expression, read: () => readExpression(app, audience.name) }}
       run={run}
     >
-      {!audience && (
-        <Field
-          label="Name"
-          name="name"
-          required
-          hint="Use a-z, 0-9, - and _. An audience with the same name is replaced."
-        />
-      )}
+      {!audience && <Field label="Name" name="name" required hint="Use a-z, 0-9, - and _." />}
       <Definition expression={audience?.expression ?? ''} />
     </Action>
   );

@@ -155,7 +155,8 @@ export function TestWake({ id }: { id: string }) {
     );
     return (
       <Notice tone={result === 'accepted' ? 'good' : 'bad'}>
-        <Words text={words || result} />
+        <strong>{result === 'accepted' ? 'The push service accepted the wake.' : 'The wake was not confirmed.'}</strong>{' '}
+        <Words text={words} />
       </Notice>
     );
   }
