@@ -1,7 +1,9 @@
 import { execFileSync } from 'node:child_process';
 import { defineConfig } from '@playwright/test';
 
-const chromium = process.env.CHROMIUM ?? execFileSync('sh', ['-c', 'command -v chromium'], { encoding: 'utf8' }).trim();
+// The full browser also renders its own interface for every test, which costs seconds of CPU each time.
+const FIND = 'command -v chromium-headless-shell || command -v chromium';
+const chromium = process.env.CHROMIUM ?? execFileSync('sh', ['-c', FIND], { encoding: 'utf8' }).trim();
 
 export default defineConfig({
   testDir: 'test',

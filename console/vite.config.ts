@@ -31,5 +31,5 @@ export default defineConfig({
     rollupOptions: { output: { entryFileNames: 'console.js', assetFileNames: 'console[extname]' } },
   },
   server: { proxy: { '/v1': { target: node, secure: false } } },
-  test: { include: ['src/**/*.test.ts'], cache: false },
+  test: { include: ['src/**/*.test.ts'], cache: false, pool: 'threads', isolate: false },
 });

@@ -37,22 +37,20 @@ if ! cmp -s package-lock.json node_modules/.installed; then
   cp package-lock.json node_modules/.installed
 fi
 
+# These checks come first, because even an idle cluster uses CPU.
+vite build --logLevel warn --outDir "$work/dist" --emptyOutDir
+if $update; then cp "$work"/dist/* dist/; else tsc; fi
+diff -rq "$work/dist" dist || fail "console/dist is not what the sources build: run 'npm run build' in console"
+prettier --log-level warn --check .
+vitest run --reporter dot
+
 ../scripts/cluster.sh up --dir "$work/cluster" ${CONSOLE_BASE_PORT:+--base-port "$CONSOLE_BASE_PORT"} >/dev/null
 curl -sSf --noproxy '*' --cacert "$work/cluster/certs/ca.pem" --connect-to "carillon:443:$(jq -r '.nodes[0].api' "$work/cluster/cluster.json")" \
   -o "$work/openapi.json" https://carillon/openapi.json
 openapi-typescript "$work/openapi.json" >"$work/schema.d.ts"
-vite build --logLevel warn --outDir "$work/dist" --emptyOutDir
-
-if $update; then
-  cp "$work/schema.d.ts" src/api/
-  cp "$work"/dist/* dist/
-fi
+if $update; then cp "$work/schema.d.ts" src/api/; fi
 cmp -s "$work/schema.d.ts" src/api/schema.d.ts || fail "the API has changed: run scripts/check-console.sh --update"
-diff -rq "$work/dist" dist || fail "console/dist is not what the sources build: run 'npm run build' in console"
-
-prettier --log-level warn --check .
-tsc
-vitest run --reporter dot
+if $update; then tsc; fi
 
 CONSOLE_CLUSTER=$work/cluster playwright test --output "$work/browser"
 ../scripts/cluster.sh down --dir "$work/cluster" >/dev/null

@@ -77,6 +77,7 @@ missing_packages() {
   fi
   if $console && ! $deploy; then command -v prometheus >/dev/null || echo prometheus; fi
   if $console || $clients; then command -v chromium >/dev/null || echo chromium; fi
+  if $console; then command -v chromium-headless-shell >/dev/null || echo chromium-headless-shell; fi
   if $lint; then command -v shellcheck >/dev/null || echo shellcheck; fi
   if $clients; then
     command -v firefox-esr >/dev/null || echo firefox-esr

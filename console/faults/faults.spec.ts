@@ -1,8 +1,10 @@
 // Breaks everything in the table at once, and finds each fault named by `doctor`, by an alert and by the console.
 
+import { generateKeyPairSync } from 'node:crypto';
 import { expect, test, type Page } from '@playwright/test';
+import { act, button, card, confirm, field, link, refresh } from '../test/controls';
 import { serveDist } from '../test/dist';
-import { SECRET } from './servers';
+import { keyPair, SECRET } from './servers';
 import { Site } from './site';
 import { FAULTS, type Switch } from './table';
 
@@ -18,8 +20,8 @@ async function said(...codes: string[]) {
 }
 
 async function expectHealthy() {
-  await expect.poll(() => said(...CODES)).toEqual([]);
   await expect.poll(() => site.series(FIRING)).toEqual([]);
+  await expect.poll(() => said(...CODES)).toEqual([]);
 }
 
 const lead = (id: number) => expect(() => site.run(`cluster transfer-leader ${id}`)).toPass();
@@ -31,16 +33,44 @@ test.beforeAll(async ({ browser }) => {
   await site.start();
   await lead(2);
   await site.run('terminal register absent');
-  for (const fault of FAULTS) switches.push(await fault.prepare(site));
+  // The key set is checked last and prepared first, because its next fetch is a minute away.
+  for (const fault of FAULTS.toReversed()) switches.unshift(await fault.prepare(site));
   page = await browser.newPage();
   const origin = `https://${site.node(2).api}`;
   if (process.env.CONSOLE_FROM_DIST) await serveDist(page, origin);
   await page.goto(origin);
-  await page.getByLabel('API token', { exact: true }).fill(site.token);
-  await page.getByRole('button', { name: 'Log in', exact: true }).click();
+  await field(page, 'API token').fill(site.token);
+  await button(page, 'Log in').click();
 });
 
 test.afterAll(() => site.stop());
+
+// Only this cluster has mocks in place of Google's and Apple's servers.
+test('FCM and APNs accounts that are set in the console wake a terminal', async () => {
+  const format = { format: 'pem', type: 'pkcs8' } as const;
+  const account = {
+    type: 'service_account',
+    project_id: 'shop-1',
+    client_email: 'wakes@example.com',
+    private_key: generateKeyPairSync('rsa', { modulusLength: 2048 }).privateKey.export(format),
+  };
+  await link(page, 'Wake services').click();
+  await act(page, 'Set Firebase (FCM)', 'Save', { 'Service account key': JSON.stringify(account, null, 2) });
+  await expect(card(page, 'Firebase (FCM)')).toContainText('shop-1');
+  const key = String(keyPair().privateKey.export(format));
+  await act(page, 'Change Apple (APNs)', 'Save', { 'Key id': 'KLMNOPQRST', 'Private key': key });
+  await expect(card(page, 'Apple (APNs)')).toContainText(/KLMNOPQRST.*ABCDEFGHIJ.*org\.example/);
+
+  await page.evaluate(() => (location.hash = '/terminals/absent'));
+  for (const service of ['fcm', 'apns']) {
+    await site.run(`terminal address absent --${service} ${'ab'.repeat(32)}`);
+    await button(page, 'Test wake').click();
+    await confirm(page, 'Send');
+    await expect(page.getByRole('dialog')).toContainText('The push service accepted');
+    await confirm(page, 'Done');
+  }
+  await link(page, 'Overview').click();
+});
 
 test('nothing is reported while everything works', async () => {
   for (const working of ['carillon_edge_bridge_connected == 1', 'carillon_health{code="key-set"} == 0']) {
@@ -58,12 +88,14 @@ test.describe('doctor, an alert and the console name', () => {
 
   for (const { title, labels, says } of FAULTS) {
     test(title, async () => {
-      await expect.poll(() => said(labels.code)).toContainEqual(expect.stringMatching(says));
+      // Prometheus is the cheapest of the three to poll.
       await expect.poll(() => site.series(FIRING)).toContainEqual(expect.objectContaining(labels));
-      const findings = page.getByRole('region', { name: 'Findings', exact: true });
+      await expect.poll(() => said(labels.code)).toContainEqual(expect.stringMatching(says));
+      const findings = card(page, 'Findings');
       const more = findings.getByRole('button', { name: /^All \d+ findings$/ });
       const rows = findings.getByRole('row').filter({ hasText: labels.code });
       const shown = async () => {
+        if (!(await rows.count())) await refresh(page);
         if (await more.isVisible()) await more.click();
         return rows.allTextContents();
       };

@@ -46,11 +46,12 @@ export class Http extends Peer {
   }
 }
 
-export const http2 = (cert: Buffer, key: Buffer) => new Http('', createSecureServer({ cert, key }));
+export const http2 = (cert: Buffer, key: Buffer, body = '') => new Http(body, createSecureServer({ cert, key }));
 
 export const keyPair = () => generateKeyPairSync('ec', { namedCurve: 'P-256' });
 
-export const keySet = () => new Http(JSON.stringify({ keys: [keyPair().publicKey.export({ format: 'jwk' })] }));
+export const keySet = (key = keyPair().publicKey) =>
+  new Http(JSON.stringify({ keys: [key.export({ format: 'jwk' })] }));
 
 export function proxy(port: number) {
   return new Peer(

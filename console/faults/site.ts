@@ -29,10 +29,14 @@ export class Site {
     await this.kill(1);
     const pem = (name: string) => readFileSync(`${this.dir}/other/node-1/certs/${name}`);
     this.apns = await this.serve(http2(pem('node.pem'), pem('node.key')));
+    // One body serves as the response to both the login and a message.
+    const accepted = JSON.stringify({ access_token: 'token', expires_in: 3600, name: 'message' });
+    const fcm = await this.serve(http2(pem('node.pem'), pem('node.key'), accepted));
     this.env = {
       ...process.env,
       CARILLON_TRACES__ENDPOINT: (await this.serve(this.collector)).url,
       CARILLON_WAKE__APNS_URL: `https://localhost:${this.apns.port}`,
+      CARILLON_WAKE__FCM_URL: `https://localhost:${fcm.port}`,
       CARILLON_WAKE__CA: `${this.dir}/other/certs/ca.pem`,
       CARILLON_WEBHOOK__RETRY_MAX: '2s',
       CARILLON_HEALTH__BACKUP_AGE_MAX: '20s',

@@ -1,5 +1,5 @@
 import { origin } from './cluster';
-import { bar, button, expect, field, logIn, test, visit } from './fixtures';
+import { bar, button, expect, field, logIn, refresh, test, visit } from './fixtures';
 import { pagesOf } from './pages';
 
 test('a wrong token is refused, and a revoked one leads back to the login', async ({ page, fleet, refusals }) => {
@@ -15,8 +15,7 @@ test('a wrong token is refused, and a revoked one leads back to the login', asyn
   await expect(button(page, 'Log out')).toBeVisible();
   await field(page, 'Topic').fill('unfinished');
   await fleet.post('/v1/tokens:revoke', { id });
-  // A tab that is looked at again asks at once.
-  await page.evaluate(() => document.dispatchEvent(new Event('visibilitychange')));
+  await refresh(page);
   await expect(field(page, 'API token')).toBeVisible();
   await expect(page.getByRole('alert')).toContainText(/revoked/i);
   expect(await page.evaluate(() => JSON.stringify({ ...sessionStorage, ...localStorage }))).not.toContain(token);

@@ -1,50 +1,61 @@
+import type { Page } from '@playwright/test';
 import { MARKUP, origin } from './cluster';
 import { bar, button, expect, expectAccessible, field, link, logIn, test, title, visit } from './fixtures';
 import { pagesOf } from './pages';
 
-for (const width of [390, 1440]) {
-  test(`every page meets WCAG 2.2 AA at ${width} px, in light and dark`, async ({ page, fleet }) => {
-    test.slow();
-    const push = await fleet.push('all', `seen/${MARKUP}`, { labels: { for: 'all' } });
-    await page.setViewportSize({ width, height: 900 });
-    await page.goto(origin);
-    await expect(field(page, 'API token')).toBeVisible();
-    await expectAccessible(page);
-    await logIn(page);
+const resize = (page: Page, width: number) => page.setViewportSize({ width, height: 900 });
 
-    for (const [path, heading] of Object.values(pagesOf(push)).flat()) {
-      await visit(page, path, heading);
-      await expectAccessible(page);
-    }
-
-    await visit(page, 'compose?to=all&topic=t', 'Compose');
-    await field(page, 'In stages').check();
-    await field(page, 'Title').fill(MARKUP);
-    await field(page, 'Language tag').fill('es');
-    await button(page, 'Add language').click();
-    await field(page, 'Title').fill('Hola');
-    for (const option of ['At a time', 'Wake sleeping devices', 'Fall back']) await page.getByLabel(option).check();
-    await field(page, 'Date and time').fill('2020-01-01T09:00');
+/** Begins and ends at 320 px. */
+async function expectUsable(page: Page) {
+  await expect
+    .poll(() => page.evaluate(() => document.documentElement.scrollWidth), page.url())
+    .toBeLessThanOrEqual(320);
+  for (const width of [390, 1440]) {
+    await resize(page, width);
     await expectAccessible(page);
-    await button(page, 'Review and send').click();
-    await expect(page.getByRole('dialog')).toBeVisible();
-    await expectAccessible(page);
-    await button(page, 'Cancel').click();
-    await field(page, 'Audience').fill('tag:');
-    await expect(page.getByRole('listbox')).toBeVisible();
-    await expectAccessible(page);
-  });
+  }
+  await resize(page, 320);
 }
 
-test('every page fits 320 px, and the menu leads to it', async ({ page, fleet }) => {
-  const push = await fleet.push('all', 'narrow', { labels: { for: 'all' } });
-  await page.setViewportSize({ width: 320, height: 640 });
+test('every page fits 320 px, and meets WCAG 2.2 AA at 390 and 1440 px', async ({ page, fleet }) => {
+  test.slow();
+  const push = await fleet.push('all', `seen/${MARKUP}`, { labels: { for: 'all' } });
+  await resize(page, 320);
+  await page.goto(origin);
+  await expect(field(page, 'API token')).toBeVisible();
+  await expectUsable(page);
   await logIn(page);
-  for (const [path, heading] of [...Object.values(pagesOf(push)).flat(), ['compose', 'Compose']]) {
+
+  for (const [path, heading] of Object.values(pagesOf(push)).flat()) {
     await visit(page, path, heading);
-    expect(await page.evaluate(() => document.documentElement.scrollWidth), heading).toBeLessThanOrEqual(320);
+    await expectUsable(page);
   }
 
+  await visit(page, 'compose?to=all&topic=t', 'Compose');
+  await field(page, 'In stages').check();
+  await field(page, 'Title').fill(MARKUP);
+  await field(page, 'Language tag').fill('es');
+  await button(page, 'Add language').click();
+  await field(page, 'Title').fill('Hola');
+  for (const option of ['At a time', 'Wake sleeping devices', 'Fall back']) await page.getByLabel(option).check();
+  await field(page, 'Date and time').fill('2020-01-01T09:00');
+  await expectUsable(page);
+  await button(page, 'Review and send').click();
+  await expect(page.getByRole('dialog')).toBeVisible();
+  await expectUsable(page);
+  await button(page, 'Cancel').click();
+  await field(page, 'Audience').fill('tag:');
+  await expect(page.getByRole('listbox')).toBeVisible();
+  await expectUsable(page);
+
+  // The check itself must be able to fail.
+  await page.evaluate(() => document.body.append(document.createElement('input')));
+  await expect(expectAccessible(page)).rejects.toThrow('label: <input>');
+});
+
+test('the menu of a narrow screen changes the theme and leads to a page', async ({ page }) => {
+  await page.setViewportSize({ width: 320, height: 640 });
+  await logIn(page);
   await button(page, 'Menu').click();
   await button(page, 'Dark theme').click();
   await expect(page.locator('html')).toHaveCSS('color-scheme', 'dark');

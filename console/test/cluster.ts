@@ -9,6 +9,7 @@ const { nodes } = JSON.parse(readFileSync(`${dir}/cluster.json`, 'utf8')) as { n
 
 export const origin = `https://${nodes[1]!.api}`;
 export const mqttUrl = `mqtt://${nodes[0]!.mqtt}`;
+export const pem = (name: string) => readFileSync(`${dir}/certs/${name}.pem`, 'utf8');
 export const adminToken = readFileSync(`${dir}/admin.token`, 'utf8').trim();
 
 export const MARKUP = '<img src=x onerror=alert(1)>';

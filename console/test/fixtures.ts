@@ -1,10 +1,12 @@
 import { readFile } from 'node:fs/promises';
-import AxeBuilder from '@axe-core/playwright';
 import { test as base, expect, type Page } from '@playwright/test';
 import { adminToken, Fleet, origin } from './cluster';
+import { button, field, title } from './controls';
 import { serveDist } from './dist';
 
 export { expect };
+export * from './axe';
+export * from './controls';
 
 /** An audience that is half typed, a webhook that is not set, and a leader that a busy machine has lost for a moment. */
 const ORDINARY = [/^400 \/v1\/pushes:dryRun/, /^404 \/v1\/(events\/|fallback\/)?webhook/, /^503 /];
@@ -52,15 +54,6 @@ export const test = base.extend<Fixtures, { fleet: Fleet }>({
   },
 });
 
-export const button = (page: Page, name: string) => page.getByRole('button', { name, exact: true });
-export const link = (page: Page, name: string) => page.getByRole('link', { name, exact: true });
-export const field = (page: Page, name: string) => page.getByLabel(name, { exact: true });
-export const card = (page: Page, name: string) => page.getByRole('region', { name, exact: true });
-export const bar = (page: Page, name: string) => page.getByRole('img', { name, exact: true }).first();
-export const title = (page: Page) => page.getByRole('heading', { level: 1 });
-export const confirm = (page: Page, name: string) =>
-  page.getByRole('dialog').getByRole('button', { name, exact: true }).click();
-
 export async function logIn(page: Page, path = '', token = adminToken) {
   await page.goto(`${origin}/#/${path}`);
   await field(page, 'API token').fill(token);
@@ -80,21 +73,4 @@ export async function visit(page: Page, path: string, heading: string) {
 export async function exported(page: Page, name: string): Promise<string[]> {
   const [download] = await Promise.all([page.waitForEvent('download'), button(page, `Export CSV of ${name}`).click()]);
   return (await readFile(await download.path(), 'utf8')).trim().split('\r\n');
-}
-
-/** WCAG 2.2 AA, in light and in dark. */
-export async function expectAccessible(page: Page) {
-  for (const colorScheme of ['light', 'dark'] as const) {
-    await page.emulateMedia({ colorScheme });
-    await expect(page.locator('html')).toHaveCSS('color-scheme', colorScheme);
-    const axe = new AxeBuilder({ page }).setLegacyMode().options({ preload: false, resultTypes: ['violations'] });
-    // The themes differ in their colours only.
-    if (colorScheme === 'light') axe.withTags(['wcag2a', 'wcag2aa', 'wcag21a', 'wcag21aa', 'wcag22aa']);
-    else axe.withRules(['color-contrast', 'link-in-text-block']);
-    const { violations } = await axe.analyze();
-    const found = violations.flatMap(({ id, nodes }) =>
-      nodes.map(({ html, failureSummary }) => `${id}: ${html} ${failureSummary}`),
-    );
-    expect(found, `${page.url()} in ${colorScheme}`).toEqual([]);
-  }
 }

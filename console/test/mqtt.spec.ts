@@ -1,6 +1,6 @@
 import { MARKUP, origin } from './cluster';
-import { button, card, expect, expectAccessible, field, link, logIn, title, visit } from './fixtures';
-import { act, device, submit, test } from './scratch';
+import { act, button, card, expect, expectAccessible, field, link, logIn, submit, title, visit } from './fixtures';
+import { device, test } from './scratch';
 
 test('a terminal is traced, tagged, logged out and deleted, and shows why it was refused', async ({
   page,
@@ -153,4 +153,62 @@ test('the live client explains failures, and takes over a terminal only with con
   await expect(button(page, 'Disconnect')).toBeVisible();
   await device('pump', app, password);
   await expect(page.getByRole('alert')).toContainText('session taken over');
+});
+
+test('signing out completely ends the connection and the credential', async ({ page, fleet, app }) => {
+  await fleet.post('/v1/terminals', { app, terminals: [{ id: 'phone', alias: 'ada' }] });
+  const password = await fleet.password('phone', app);
+  const phone = await device('phone', app, password);
+  await logIn(page, `terminals/phone?app=${app}`);
+  await button(page, 'Log out user').click();
+  await page.getByLabel('Sign out completely').check();
+  await submit(page, 'Log out');
+  await expect(link(page, 'ada')).toHaveCount(0);
+  await expect.poll(() => phone.connected).toBe(false);
+  await expect(device('phone', app, password)).rejects.toThrow();
+});
+
+test('the live client deletes abandoned temporary terminals, and no others', async ({ page, fleet, app, refusals }) => {
+  type Listed = { terminals: { id: string; registeredAtMs: string }[] };
+  const idOf = (digit: string) => `carillon-console-${digit.repeat(12)}`;
+  const [abandoned, connected, connecting, foreign] = [idOf('a'), idOf('b'), idOf('c'), idOf('x')];
+  const ids = async () =>
+    (await fleet.call<Listed>('GET', `/v1/terminals:page?app=${app}`)).terminals.map(({ id }) => id);
+  await fleet.post('/v1/terminals', { app, terminals: [abandoned, connecting, foreign].map((id) => ({ id })) });
+  await device(connected, app, await fleet.password(connected, app));
+  await page.route('**/v1/terminals:page?*', async (route) => {
+    const json: Listed = await (await route.fetch()).json();
+    for (const each of json.terminals) each.registeredAtMs = String(each.id === connecting ? Date.now() : 1);
+    await route.fulfill({ json });
+  });
+  await logIn(page, `client?app=${app}`);
+  await expect.poll(ids).toEqual([connected, connecting, foreign]);
+
+  refusals.push(/^504 /);
+  await page.route(/issueCredentials/, (route) => route.fetch().then(() => route.fulfill({ status: 504 })));
+  await button(page, 'Connect').click();
+  await expect(page.getByRole('alert')).toContainText('504');
+  await expect.poll(ids).toHaveLength(3);
+});
+
+test("the content policy permits no WebSocket but the live client's", async ({ page, fleet, app, refusals }) => {
+  refusals.push(/connect-src/);
+  const { listeners } = await fleet.call<{ listeners: string[] }>('GET', '/v1/listeners');
+  const [used = '', other = ''] = listeners.filter((url) => url.startsWith('wss:'));
+  const opens = (url: string) =>
+    new Promise((resolve) => {
+      addEventListener('securitypolicyviolation', () => resolve(false));
+      new WebSocket(url, 'mqtt').onopen = () => resolve(true);
+    });
+
+  await logIn(page, `rules?app=${app}`);
+  expect(await page.evaluate(opens, used)).toBe(false);
+  await link(page, 'Live client').click();
+  await field(page, 'Listener').fill(used);
+  await button(page, 'Connect').click();
+  await button(page, 'Disconnect').click();
+  expect(await page.evaluate(opens, other)).toBe(false);
+  await field(page, 'Listener').fill(other);
+  await button(page, 'Connect').click();
+  await expect(page.getByRole('alert')).toContainText('Reload the page');
 });

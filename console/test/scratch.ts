@@ -1,7 +1,6 @@
-import type { Page } from '@playwright/test';
 import mqtt from 'mqtt';
 import { mqttUrl } from './cluster';
-import { test as base, button, confirm, expect, expectAccessible } from './fixtures';
+import { test as base } from './fixtures';
 
 let apps = 0;
 
@@ -29,20 +28,4 @@ export async function device(clientId: string, username: string, password: strin
   client.on('error', () => {});
   client.on('message', (topic, payload) => received.push(`${topic} ${payload}`));
   return Object.assign(client, { received });
-}
-
-export const inDialog = (page: Page, label: string) => page.getByRole('dialog').getByLabel(label, { exact: true });
-
-/** Fills the open dialog, confirms it, and waits until it has closed. */
-export async function submit(page: Page, confirmation: string, values: Record<string, string> = {}) {
-  for (const [label, value] of Object.entries(values)) await inDialog(page, label).fill(value);
-  if (Object.keys(values).length) await expectAccessible(page);
-  await confirm(page, confirmation);
-  await expect(page.locator('dialog')).toHaveCount(0);
-}
-
-/** Opens the dialog of an action, and submits it. */
-export async function act(page: Page, action: string, confirmation: string, values?: Record<string, string>) {
-  await button(page, action).click();
-  await submit(page, confirmation, values);
 }

@@ -1,14 +1,34 @@
-import { createHmac } from 'node:crypto';
-import { MARKUP, mqttUrl, origin } from './cluster';
-import { button, card, confirm, expect, expectAccessible, field, logIn, visit } from './fixtures';
-import { act, device, inDialog, submit, test } from './scratch';
+import { createHmac, sign, X509Certificate, type KeyObject } from 'node:crypto';
+import { keyPair, keySet } from '../faults/servers';
+import { hashPassword } from '../src/lib/password';
+import { MARKUP, mqttUrl, origin, pem } from './cluster';
+import {
+  act,
+  button,
+  card,
+  confirm,
+  expect,
+  expectAccessible,
+  field,
+  inDialog,
+  logIn,
+  submit,
+  visit,
+} from './fixtures';
+import { device, test } from './scratch';
 
 const SECRET = 'a secret of at least thirty-two bytes';
 
-function jwt(sub: string) {
-  const parts = [{ alg: 'HS256' }, { sub, exp: Math.floor(Date.now() / 1000) + 3600 }];
+function jwt(sub: string, key?: KeyObject) {
+  const parts = [
+    { alg: key ? 'ES256' : 'HS256' },
+    { sub, aud: key && 'mqtt', exp: Math.floor(Date.now() / 1000) + 3600 },
+  ];
   const signed = parts.map((part) => Buffer.from(JSON.stringify(part)).toString('base64url')).join('.');
-  return `${signed}.${createHmac('sha256', SECRET).update(signed).digest('base64url')}`;
+  const signature = key
+    ? sign('sha256', Buffer.from(signed), { key, dsaEncoding: 'ieee-p1363' })
+    : createHmac('sha256', SECRET).update(signed).digest();
+  return `${signed}.${signature.toString('base64url')}`;
 }
 
 test('login steps and password users are added and tested, and edits keep their secrets', async ({ page, app }) => {
@@ -68,12 +88,7 @@ test('editing a login step keeps every other option', async ({ page, fleet, app 
   await fleet.call('DELETE', '/v1/logins/own');
 });
 
-test("ACL rules are edited, and do not overwrite another administrator's change", async ({
-  page,
-  fleet,
-  app,
-  refusals,
-}) => {
+test('ACL rules are checked and saved', async ({ page, app, refusals }) => {
   refusals.push(/^400 \/v1\/rules/);
   await logIn(page, `rules?app=${app}`);
   await button(page, 'Edit rules').click();
@@ -83,11 +98,97 @@ test("ACL rules are edited, and do not overwrite another administrator's change"
   await submit(page, 'Save', { Rules: 'deny publish keys/#\n\nallow all devices/{terminal}/#' });
   await expect(page.getByRole('row')).toHaveText([/Order/, /DenyPublishkeys/, /AllowAlldevices/]);
   await expectAccessible(page);
+});
 
-  await button(page, 'Edit rules').click();
-  await fleet.call('PUT', '/v1/rules', { app, rules: ['deny all #'] });
+test("no form overwrites another operator's change", async ({ page, fleet, app }) => {
+  // Nothing happens in this app, so its webhook is never called and nobody is woken.
+  const forms: [path: string, action: string, method: string, api: string, body: (no: number) => object][] = [
+    ['rules', 'Edit rules', 'PUT', 'rules', (no) => ({ app, rules: [`deny all ${no}`] })],
+    ['events', 'Choose events', 'PUT', 'events/choice', (no) => ({ app, topics: [`up/${no}`] })],
+    ['wakes', 'Change origins', 'PUT', 'wake/origins', (no) => ({ app, origins: [`https://a${no}.example.com`] })],
+    ['webhooks', 'Change', 'PUT', 'webhook', (no) => ({ app, url: `${origin}/${no}` })],
+    [
+      'wakes',
+      'Change Web Push',
+      'POST',
+      'wake/services',
+      (no) => ({ app, webpush: { subject: `mailto:${no}@example.com` } }),
+    ],
+    [
+      'logins',
+      'Edit user ada',
+      'POST',
+      'users',
+      (no) => ({ app, users: [{ name: 'ada', hash, rules: [`deny all ${no}`] }] }),
+    ],
+    ['apps', `Quotas of ${app}`, 'PATCH', `apps/${app}`, (no) => ({ quotas: { terminals: no } })],
+    ['audiences', 'Edit few', 'PUT', 'audiences/few', (no) => ({ app, audience: { expression: `seen:${no}d` } })],
+    [
+      'logins',
+      'Edit step own',
+      'POST',
+      'logins',
+      (no) => ({ login: { ...step, userPrefix: `${no}` }, replace: no > 1 }),
+    ],
+    ['bridges', 'Edit own', 'PATCH', 'bridges/own', (no) => ({ user: `${no}` })],
+  ];
+  const hash = await hashPassword(SECRET);
+  const step = { name: 'own', app, passwd: {} };
+  await fleet.post('/v1/bridges', { name: 'own', app, url: mqttUrl, outward: ['unused'] });
+
+  await page.setViewportSize({ width: 1280, height: 400 });
+  await logIn(page, 'tokens');
+  for (const [path, action, method, api, body] of forms) {
+    await fleet.call(method, `/v1/${api}`, body(1));
+    await page.goto(`${origin}/#/${path}?app=${app}`);
+    await button(page, action).click();
+    await fleet.call(method, `/v1/${api}`, body(2));
+    await confirm(page, 'Save');
+    await expect(page.getByRole('alert'), action).toContainText('were changed while you edited');
+  }
+  // The page behind the form has caught up, which must not make the form's old values acceptable.
+  await expect(card(page, 'own')).toContainText('User name2');
   await confirm(page, 'Save');
   await expect(page.getByRole('alert')).toContainText('were changed while you edited');
+  await expect(page.getByRole('alert')).toBeInViewport({ ratio: 0.99 });
+  await confirm(page, 'Cancel');
+  await act(page, 'Edit own', 'Save');
+  for (const kind of ['logins', 'bridges']) await fleet.call('DELETE', `/v1/${kind}/own`);
+});
+
+test('steps with a key set, public keys and a certificate admit their clients', async ({ page, fleet, app }) => {
+  async function expectAdmitted(id: string, label: string, proof: string) {
+    await field(page, 'Client id').fill(id);
+    await field(page, label).fill(proof);
+    await button(page, 'Test').click();
+    await expect(card(page, 'Test a login')).toContainText(new RegExp(`Allowed.*${id} in ${app}`));
+  }
+  const { publicKey, privateKey } = keyPair();
+  const issuer = keySet(publicKey);
+  await issuer.start();
+
+  await logIn(page, `logins?app=${app}`);
+  await button(page, 'New step').click();
+  await inDialog(page, 'Method').selectOption('jwt');
+  await submit(page, 'Save', { Name: 'issuer', URL: issuer.url, Audiences: 'mqtt' });
+  await expectAdmitted('pump', 'Password or token', jwt('pump', privateKey));
+
+  await button(page, 'Edit step issuer').click();
+  await expect(inDialog(page, 'URL')).toHaveValue(issuer.url);
+  await inDialog(page, 'Public keys').check();
+  await submit(page, 'Save', { Keys: String(publicKey.export({ format: 'pem', type: 'spki' })) });
+  issuer.stop();
+  await expectAdmitted('valve', 'Password or token', jwt('valve', privateKey));
+  await fleet.call('DELETE', '/v1/logins/issuer');
+
+  await button(page, 'New step').click();
+  await inDialog(page, 'Method').selectOption('certificate');
+  await submit(page, 'Save', { Name: 'factory', 'Trusted CAs': pem('ca') });
+  await field(page, 'Password or token').clear();
+  await page.getByText('Certificate and address').click();
+  const name = /CN=(.*)/.exec(new X509Certificate(pem('operator')).subject)![1]!;
+  await expectAdmitted(name, 'Client certificate', pem('operator'));
+  await fleet.call('DELETE', '/v1/logins/factory');
 });
 
 test("a bridge's password is corrected, and its waiting message arrives", async ({ page, fleet, app, refusals }) => {
