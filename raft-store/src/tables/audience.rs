@@ -29,7 +29,13 @@ use super::{
     Tables,
     push::{audience_filter::Matching, resolved::Resolved},
     saved,
-    storage::{cache::memory::Subscribers, db::{Read, Snapshot, read}, error::StoreError, keys, txn::Txn},
+    storage::{
+        cache::memory::Subscribers,
+        db::{Read, Snapshot, read},
+        error::StoreError,
+        keys,
+        txn::Txn,
+    },
     subscription::filters,
 };
 use crate::Refusal;
@@ -290,4 +296,3 @@ fn registered(
 fn registered_no(tables: &impl Read, app: AppId, id: &TerminalId) -> Result<Option<TerminalNo>, StoreError> {
     Ok(read::<TerminalNo>(tables, &keys::terminal_id(app, id))?.filter(|no| no.is_registered()))
 }
-
