@@ -248,6 +248,14 @@ impl Client {
         )))
     }
 
+    /// Sends the next call to an address that has just responded. The others remain for failover.
+    pub(super) fn prefer(&mut self, address: &str) {
+        if let Some(at) = self.nodes.iter().position(|node| node.address == address) {
+            self.at = at;
+            self.is_responding = true;
+        }
+    }
+
     /// Stops calling an address, unless no other would remain.
     pub(super) fn exclude(&mut self, address: &str) {
         if self.nodes.iter().any(|node| node.address != address) {
@@ -348,7 +356,7 @@ impl Client {
             " (the call was made without TLS: a cluster other than `carillon dev` needs --ca, or a context; after `sudo \
              carillon setup`, only root has one)".to_owned()
         } else if self.shows_certificate {
-            " (a node closes the connection if --cert is from another CA)".to_owned()
+            " (check that the node runs, and that --cert is from its CA)".to_owned()
         } else {
             String::new()
         }

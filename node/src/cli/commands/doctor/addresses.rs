@@ -28,9 +28,20 @@ pub(super) async fn ask_each(client: &mut Client) -> (Vec<ExaminedNode>, Option<
     let (foreign, finding) = other_clusters(&asked).unzip();
     let foreign = foreign.unwrap_or_default();
     foreign.iter().for_each(|address| client.exclude(address));
+    let mut own = asked.iter().map(|asked| &asked.node).filter(|node| !foreign.contains(&node.api));
+    if let Some(node) = own.find(|node| examines_fully(node)) {
+        client.prefer(&node.api);
+    }
     // The reports of foreign nodes are kept, because the finding `split` is derived from them.
     let nodes = asked.into_iter().map(|asked| asked.node);
     (nodes.filter(|node| node.report.is_some() || !foreign.contains(&node.api)).collect(), finding)
+}
+
+/// A node of 0.2.0, which reports no advertised address, drops the health checks from the reports that it passes on. An
+/// edge may forward the call to such a node, and a node that is not ready may not know all members.
+fn examines_fully(node: &ExaminedNode) -> bool {
+    let Some(report) = &node.report else { return false };
+    report.control && report.not_ready.is_empty() && !report.advertised_api.is_empty()
 }
 
 async fn ask((address, channel, request): (String, Channel, Request<ReportRequest>)) -> Asked {
@@ -124,6 +135,20 @@ mod tests {
             Asked { node, mismatch: cluster.is_none().then_some("refuses") }
         };
         other_clusters(&clusters.iter().enumerate().map(ask).collect::<Vec<_>>()).unwrap_or_default().0
+    }
+
+    #[test]
+    fn only_a_ready_and_upgraded_control_node_is_preferred() {
+        let current = NodeReport { control: true, advertised_api: "a:1".to_owned(), ..Default::default() };
+        let reports = [
+            None,
+            Some(NodeReport { advertised_api: String::new(), ..current.clone() }),
+            Some(NodeReport { control: false, ..current.clone() }),
+            Some(NodeReport { not_ready: vec!["removed".to_owned()], ..current.clone() }),
+            Some(current),
+        ];
+        let preferred = reports.map(|report| examines_fully(&ExaminedNode { report, ..Default::default() }));
+        assert_eq!(preferred, [false, false, false, false, true]);
     }
 
     #[test]
