@@ -12,7 +12,7 @@ test('the first view asks only for what is bounded', async ({ page }) => {
     '/v1/caller',
     '/v1/cluster',
     '/v1/diagnosis',
-    '/v1/history?sinceMs=&stepMs=&extended=true',
+    '/v1/history?sinceMs=&stepMs=&extended=false',
     '/v1/pushes:page?app=default&limit=4',
   ]);
 });

@@ -35,9 +35,11 @@ export const SpanChoice = () => (
 
 export function useHistory(spanMs: number, groups: { by?: string; only?: string } = {}) {
   const stepMs = Math.ceil(Math.min(spanMs / POINTS, MINUTE));
+  // During an upgrade from 0.2.0, an edge refuses to forward a request that sets this.
+  const extended = spanMs > 6 * HOUR;
   return usePoll(
     (signal) => {
-      const query = { sinceMs: String(now() - spanMs), stepMs: String(stepMs), extended: true, ...groups };
+      const query = { sinceMs: String(now() - spanMs), stepMs: String(stepMs), extended, ...groups };
       return answer(api.GET('/v1/history', { params: { query }, signal }));
     },
     [spanMs, groups],
