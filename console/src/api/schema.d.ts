@@ -6314,17 +6314,19 @@ export interface operations {
     Diagnosis_History: {
         parameters: {
             query?: {
-                /** @description The start, in milliseconds since the Unix epoch. 0 means six hours ago. */
+                /** @description The start, in milliseconds since the Unix epoch. Without `extended`, 0 or an earlier time means six hours ago. */
                 sinceMs?: string;
-                /**
-                 * @description The length of a step. It is rounded up so that there are at most 720 points, and to a multiple of 5 s; of 30 s if the
-                 *     period reaches records older than 70 minutes, and of 15 minutes if it reaches records older than 7 hours.
-                 */
+                /** @description The length of a step. It is rounded up so that there are at most 720 points, and to a multiple of 5 s. */
                 stepMs?: string;
                 /** @description `node` or `app` adds `groups` to each point, for the eight nodes or apps with the highest peak of connections. */
                 by?: string;
                 /** @description With `by`, the id of one node or the name of one app to return instead of those eight. */
                 only?: string;
+                /**
+                 * @description Lets the period reach back seven days. If it reaches records older than six hours, the step is rounded up to a
+                 *     multiple of 15 minutes.
+                 */
+                extended?: boolean;
             };
             header?: never;
             path?: never;
