@@ -9,7 +9,7 @@
 //! membership for a while.
 //!
 //! Half of the runs, and the short one, create the cluster with `carillon setup` and `carillon join` instead. The CA's key
-//! is then deleted, and certificates last a minute, so renewals coincide with every fault.
+//! is then offline, and certificates last a minute, so renewals coincide with every fault.
 //!
 //! - `AddNode`, `PromoteNode`: a spare machine joins. It stays a learner through the faults in between.
 //! - `RemoveNode`: any control node is drained or lost, and removed.

@@ -38,7 +38,7 @@ async fn issue(cluster: &Cluster, scope: &str) -> Result<String> {
 }
 
 pub(super) async fn renew_certificates(run: &mut Run) -> Result<String> {
-    if run.cluster.nodes.iter().all(|node| node.renews) {
+    if run.cluster.nodes.iter().any(|node| node.renews) {
         return wait_renewed(&run.cluster).await;
     }
     run.cluster.certify_all(&run.cluster.authority()).await?;
@@ -48,12 +48,13 @@ pub(super) async fn renew_certificates(run: &mut Run) -> Result<String> {
 
 async fn wait_renewed(cluster: &Cluster) -> Result<String> {
     let certificate = |node: &Node| fs::read(node.certs().join("node.pem"));
-    let before = cluster.nodes.iter().map(certificate).collect::<Result<Vec<_>, _>>()?;
-    for (node, before) in cluster.nodes.iter().zip(before) {
+    let renewing = || cluster.nodes.iter().filter(|node| node.renews);
+    let before = renewing().map(certificate).collect::<Result<Vec<_>, _>>()?;
+    for (node, before) in renewing().zip(before) {
         let what = format!("node {} renews its certificate", node.id);
         wait_until(&what, READY_LIMIT, async || Ok((certificate(node)? != before).then_some(()))).await?;
     }
-    Ok("all nodes renewed their certificates".to_owned())
+    Ok("all joined nodes renewed their certificates".to_owned())
 }
 
 /// The three rounds of the manual. The leader then restarts, so that new connections use the new certificates.

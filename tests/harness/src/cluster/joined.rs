@@ -10,8 +10,9 @@ use super::{Addresses, Cluster, Node, READY_LIMIT, Setup, api_of, run, wait_unti
 impl Cluster {
     /// Like [`Cluster::begin`], for at most five machines, of which one, three or five are control nodes in service.
     ///
-    /// The nodes then get the listeners and settings of `setup`. The CA's key is deleted before anyone joins. Spares
-    /// join too, so that they have certificates, and are removed before they ever run.
+    /// The nodes then get the listeners and settings of `setup`. The CA's key moves to the operator's directory before
+    /// anyone joins, and signs only for nodes that are added manually later. Spares join too, so that they have
+    /// certificates, and are removed before they ever run.
     pub async fn begin_with_joins(&mut self, setup: &Setup<'_>) -> Result<()> {
         let addresses = Addresses::of(self.machines());
         let authority = self.authority();
@@ -26,7 +27,6 @@ impl Cluster {
         let created = install(first, &["setup"]).await?;
         fs::remove_dir_all(&authority)?;
         fs::rename(first.dir().join("ca"), &authority)?;
-        fs::remove_file(authority.join("ca.key"))?;
         self.ca = fs::read(authority.join("ca.pem"))?;
         first.start()?;
         first.wait_for("/readyz", READY_LIMIT).await?;
