@@ -169,6 +169,15 @@ fn the_last_control_node_that_may_lead_is_not_drained() {
 }
 
 #[test]
+fn a_drain_logs_its_progress_to_a_pipe_on_request() {
+    let (nodes, _) = start(1, 1);
+    let _crowd = crowd(nodes.mqtt(2), 40);
+    let output = nodes.run(&["cluster", "drain", "2", "--rate", "10", "--log-progress"]);
+    let log = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success() && log.contains("of 40 terminals left"), "{log}");
+}
+
+#[test]
 fn a_drain_and_a_rebalance_are_aborted_and_a_rebalance_moves_only_the_excess() {
     let (nodes, _) = start(1, 1);
     let mut alone = nodes.alone();

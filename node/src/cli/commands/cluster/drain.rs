@@ -4,7 +4,7 @@
 
 use std::{
     io::{IsTerminal as _, stderr},
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use clap::{Args, value_parser};
@@ -18,6 +18,7 @@ use crate::cli::{
 };
 
 const POLL_EVERY: Duration = Duration::from_millis(200);
+const LOG_EVERY: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct DrainArgs {
@@ -45,12 +46,30 @@ struct PaceArgs {
     /// Return immediately; `carillon cluster status` shows the progress
     #[arg(long)]
     no_wait: bool,
+    /// Print the progress as lines on standard error, even in a pipe
+    #[arg(long)]
+    log_progress: bool,
 }
 
 impl PaceArgs {
     fn explain_abort(&self, command: &str) {
-        if !self.no_wait && stderr().is_terminal() {
+        if !self.no_wait && (self.log_progress || stderr().is_terminal()) {
             note(&format!("the operation continues if this command is interrupted; `{command}` aborts it"));
+        }
+    }
+}
+
+/// Prints the lines of `--log-progress`, at every change of state and at regular intervals.
+#[derive(Default)]
+struct ProgressLog {
+    last: Option<(String, Instant)>,
+}
+
+impl ProgressLog {
+    fn print(&mut self, state: &str, line: &str) {
+        if self.last.as_ref().is_none_or(|(printed, at)| printed != state || at.elapsed() >= LOG_EVERY) {
+            self.last = Some((state.to_owned(), Instant::now()));
+            note(line);
         }
     }
 }
@@ -61,6 +80,7 @@ pub(super) async fn drain(args: DrainArgs, client: &mut Client, out: &mut Out) -
     let mut drains = client.call(request, rpc!(cluster.drain)).await?;
     pace.explain_abort(&format!("carillon cluster undrain {id}"));
     let progress = Progress::start(&format!("draining node {id}"));
+    let mut log = ProgressLog::default();
     loop {
         let Some(drain) = drains.nodes.iter().find(|drain| drain.id == id && !drain.stopping) else {
             return Err(Failure::Refused(format!("node {id} was undrained before it was empty")));
@@ -75,6 +95,7 @@ pub(super) async fn drain(args: DrainArgs, client: &mut Client, out: &mut Out) -
             state if state == "drained" || pace.no_wait => {
                 return out.result(&drain_json(drain), || drain_line(drain));
             }
+            state if pace.log_progress => log.print(state, &drain_line(drain)),
             "moving" => {
                 let left = left(drain.terminals, drain.terminals_at_start, 0);
                 progress.step(&format!("{left}, {} reconnected elsewhere", drain.reconnected));
@@ -109,7 +130,11 @@ pub(super) async fn rebalance(
         args.pace.explain_abort("carillon cluster rebalance --abort");
     }
     let progress = Progress::start("rebalancing");
+    let mut log = ProgressLog::default();
     while let Some(rebalance) = drains.rebalance.as_ref().filter(|_| !args.pace.no_wait && !args.abort) {
+        if args.pace.log_progress && rebalance.terminals > 0 {
+            log.print("moving", &rebalance_line(rebalance));
+        }
         progress.step(&left(rebalance.terminals, rebalance.terminals_at_start, rebalance.rate));
         drains = poll(client).await?;
     }
