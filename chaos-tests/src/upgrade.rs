@@ -7,6 +7,7 @@
 
 use std::{
     fs,
+    ops::Range,
     path::{Path, PathBuf},
     time::{Duration, Instant},
 };
@@ -14,9 +15,11 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use cluster_proto::Level;
 use tokio::time::sleep;
+use tonic::Code;
 
 use crate::{
-    api::{Api, Experience},
+    api::{Api, Experience, Failure},
+    evidence::now_ms,
     long_log,
     run::{LISTENERS, Report, Run},
 };
@@ -118,7 +121,7 @@ pub async fn run(options: &Options, mut tell: impl FnMut(String)) -> Result<Repo
     let experience = upgrade.run.api.experience().clone();
     let mut report = upgrade.run.finish().await?;
     tell(format!("all pushes settled; {}", summary(&experience)));
-    report.violations.extend(refusals(&experience));
+    report.violations.extend(refusals(&experience, &upgrade.old_transfer_ms));
     Ok(report)
 }
 
@@ -128,6 +131,8 @@ struct Upgrade<'a> {
     /// Nodes with the new release.
     done: Vec<u64>,
     took_detours: bool,
+    /// When an old node transferred its leadership. 0.1.0 and 0.2.0 do not finish their proposals first.
+    old_transfer_ms: Range<u64>,
 }
 
 impl<'a> Upgrade<'a> {
@@ -138,7 +143,7 @@ impl<'a> Upgrade<'a> {
         if run.api.cluster_status().await?.level >= Level::V0_2.number() {
             run.start_features().await?;
         }
-        Ok(Self { options, run, done: Vec::new(), took_detours: false })
+        Ok(Self { options, run, done: Vec::new(), took_detours: false, old_transfer_ms: 0..0 })
     }
 
     /// The node whose turn it is.
@@ -189,7 +194,12 @@ impl<'a> Upgrade<'a> {
     /// Adds a node of the old release while `leader`, of the new one, leads.
     async fn add_old(&mut self, leader: u64, newcomer: Newcomer) -> Result<String> {
         let operator = self.options.new.clone();
+        let old_release_leads = !self.done.contains(&self.run.api.leader().await?);
+        let began_ms = now_ms();
         self.run.cluster.operate(&operator, &["transfer-leader", &leader.to_string()]).await?;
+        if old_release_leads {
+            self.old_transfer_ms = began_ms..now_ms();
+        }
         if newcomer == Newcomer::WithSnapshot {
             long_log::make(&self.run.cluster).await?;
         }
@@ -252,7 +262,10 @@ fn summary(experience: &Experience) -> String {
 }
 
 /// A back-end goes to another node where one is gone; but a node that answers must not refuse.
-fn refusals(experience: &Experience) -> Vec<String> {
-    let answers = experience.failures.iter().filter(|failure| failure.is_answer);
+fn refusals(experience: &Experience, old_transfer_ms: &Range<u64>) -> Vec<String> {
+    let is_expected = |failure: &Failure| {
+        failure.status.code() == Code::Unknown && old_transfer_ms.contains(&failure.at_ms)
+    };
+    let answers = experience.failures.iter().filter(|failure| failure.is_answer && !is_expected(failure));
     answers.map(|failure| format!("a call was refused: {failure:?}")).collect()
 }
