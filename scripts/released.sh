@@ -10,16 +10,14 @@ cd "$(dirname "$0")/.."
 fail() { printf 'released: %s\n' "$*" >&2; exit 1; }
 
 [ -z "$(git status --porcelain)" ] || fail "commit what is changed first: a release is named after its commit"
-RELEASE=$(git rev-parse --short=7 HEAD)
-export RELEASE
-
-# Checkouts share a target directory, and what another one built from newer files would pass for this commit.
-git ls-files -z '*.rs' '*.proto' '*.binpb' | xargs -0 touch
 
 # Some of the tests start the program, and `cargo test` does not build it for them.
-cargo build --workspace --bin carillon
+cargo build --workspace --bin carillon --test node
 program=${CARILLON:-$CARGO_TARGET_DIR/debug/carillon}
-"$program" --version | grep -q "($RELEASE" || fail "$program was not built from commit $RELEASE"
+RELEASE=$("$program" --version | sed -nE 's/.*\(([0-9a-f]{7}).*/\1/p')
+export RELEASE
+git diff --quiet "${RELEASE:?the program names no commit}" HEAD -- ':!tests' ':!scripts' \
+  || fail "$program was built from commit $RELEASE; since then, only tests/ and scripts/ may have changed"
 
 # What programs in use rely on, and what is stored, logged and sent. One test at a time, because some write what others read.
 released() {

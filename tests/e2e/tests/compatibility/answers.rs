@@ -5,7 +5,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-use harness::nodes::Nodes;
 use serde_json::{Value, json};
 
 /// The node has to take note first of how the other one ended.
@@ -17,28 +16,31 @@ const CHANGED_BY_THE_END: [&str; 7] =
 /// A sentence for people, which may be reworded like an error message. Programs read the fields beside it.
 const PROSE: &str = "words";
 
+/// Runs the command line against the node, and returns its output.
+type Cli<'a> = &'a dyn Fn(&[&str]) -> String;
+
 /// Asks by the command line, and keeps question and answer.
-pub(crate) fn ask(node: &Nodes, question: &[&str]) -> Value {
-    json!({ "asked": question, "answered": answer(node, question) })
+pub(crate) fn ask(cli: Cli<'_>, question: &[&str]) -> Value {
+    json!({ "asked": question, "answered": answer(cli, question) })
 }
 
-fn answer(node: &Nodes, question: &[&str]) -> Vec<Value> {
-    let answer = node.command(&[question, &["--json"]].concat());
+fn answer(cli: Cli<'_>, question: &[&str]) -> Vec<Value> {
+    let answer = cli(&[question, &["--json"]].concat());
     answer.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect()
 }
 
 /// Asks again. What was answered then must be answered now; there may be more of it, and new fields.
-pub(crate) fn assert_same(node: &Nodes, kept: &Value) {
+pub(crate) fn assert_same(cli: Cli<'_>, kept: &Value) {
     let deadline = Instant::now() + LIMIT;
-    while let Some(difference) = difference(node, kept) {
+    while let Some(difference) = difference(cli, kept) {
         assert!(Instant::now() < deadline, "{difference}");
         sleep(Duration::from_millis(100));
     }
 }
 
-fn difference(node: &Nodes, kept: &Value) -> Option<String> {
+fn difference(cli: Cli<'_>, kept: &Value) -> Option<String> {
     let question: Vec<&str> = kept["asked"].as_array()?.iter().filter_map(Value::as_str).collect();
-    let (now, then) = (answer(node, &question), kept["answered"].as_array()?);
+    let (now, then) = (answer(cli, &question), kept["answered"].as_array()?);
     let lines = then.iter().enumerate();
     let mut differences = lines.filter_map(|(n, then)| differs(then, now.get(n).unwrap_or(&Value::Null), ""));
     Some(format!("carillon {}: {}", question.join(" "), differences.next()?))

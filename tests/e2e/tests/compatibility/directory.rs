@@ -34,11 +34,19 @@ pub(crate) fn of(release: &str) -> PathBuf {
 }
 
 /// Without RocksDB's own logs, which nothing reads.
-pub(crate) fn pack(dir: &Path, packed: &Path) {
+pub(crate) fn pack(dir: &Path, files: &[&str], packed: &Path) {
     fs::create_dir_all(packed.parent().expect("a folder")).expect("create");
     let mut tar = Command::new("tar");
     tar.args(["--create", "--xz", "--exclude=LOG*", "--owner=0", "--group=0", "--sort=name", "--file"]);
-    succeed(tar.arg(packed).arg("--directory").arg(dir).args(["data", "facts.json", "position"]));
+    succeed(tar.arg(packed).arg("--directory").arg(dir).args(files));
+}
+
+/// Unpacks a recording into `dir`, and returns its facts.
+pub(crate) fn unpack(packed: &Path, dir: &Path) -> Value {
+    succeed(
+        Command::new("tar").args(["--extract", "--xz", "--file"]).arg(packed).arg("--directory").arg(dir),
+    );
+    serde_json::from_slice(&fs::read(dir.join("facts.json")).expect("facts")).expect("JSON")
 }
 
 fn succeed(command: &mut Command) {
@@ -68,15 +76,7 @@ pub(crate) fn open_after(packed: &Path, later_s: i64, prepare: impl FnOnce(&Node
     let runtime = Runtime::new().expect("a runtime");
     let mut cluster = runtime.block_on(Cluster::prepare(&dir, &setup())).expect("prepare");
     let node_dir = cluster.node(1).data_dir().parent().expect("a node's directory").to_owned();
-    succeed(
-        Command::new("tar")
-            .args(["--extract", "--xz", "--file"])
-            .arg(packed)
-            .arg("--directory")
-            .arg(&node_dir),
-    );
-    let facts = fs::read(node_dir.join("facts.json")).expect("facts");
-    let facts: Value = serde_json::from_slice(&facts).expect("JSON");
+    let facts = unpack(packed, &node_dir);
     fs::write(dir.join("admin.token"), facts["admin_token"].as_str().expect("a token")).expect("write");
     runtime.block_on(async {
         let killed_at_s = facts["killed_at_s"].as_i64().expect("a time");

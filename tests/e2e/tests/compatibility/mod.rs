@@ -11,6 +11,7 @@ mod answers;
 mod backups;
 mod directory;
 mod habits;
+mod joined;
 mod later_features;
 mod scene;
 
@@ -45,7 +46,7 @@ fn what_a_killed_node_of_an_earlier_release_stored_is_whole() {
 
 fn is_whole(node: &Nodes, facts: &Value) {
     for answer in facts["answers"].as_array().expect("answers") {
-        answers::assert_same(node, answer);
+        answers::assert_same(&|arguments| node.command(arguments), answer);
     }
     a_credential_lets_its_terminal_in(node, &facts["credential"]);
     exchanges_go_on(node, &facts["exchanges"]);
@@ -126,7 +127,7 @@ fn keep() {
     fs::write(node_dir.join("facts.json"), facts.to_string()).expect("write");
     let position = format!("{} {}\n", number(&status, "applied"), text(&status, "digest"));
     fs::write(node_dir.join("position"), position).expect("write");
-    directory::pack(&node_dir, &directory::of(&release));
+    directory::pack(&node_dir, &["data", "facts.json", "position"], &directory::of(&release));
     backups::keep(&release);
 }
 
@@ -137,7 +138,7 @@ fn credential(node: &Nodes) -> Value {
 
 /// Asks for everything, and keeps what is answered.
 fn answers(node: &Nodes) -> Vec<Value> {
-    let ask = |question: &[&str]| answers::ask(node, question);
+    let ask = |question: &[&str]| answers::ask(&|arguments| node.command(arguments), question);
     let order = ["push", "--to", "all", "--topic", "orders", "--idempotency-key", "order-4711"];
     node.command(&order);
     let reader = text(&node.command(&["token", "reader", "--scope", "read", "--json"]), "token");
