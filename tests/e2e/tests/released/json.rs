@@ -12,6 +12,7 @@ use harness::{
     V5,
     build::Connect,
     client::Client,
+    eventually,
     server::{Server, scratch, server},
 };
 
@@ -50,6 +51,9 @@ fn every_released_answer_for_programs_has_its_fields_and_its_status() {
     tv.subscribe("news/+", 1);
     told.command("push --to terminal:tv-1 --topic news --payload hi", run);
     tv.take();
+    eventually("the connection is recorded", || {
+        server.command(&["terminal", "get", "tv-1", "--json"]).contains(r#""last_connection":{"#)
+    });
     for line in AFTER_A_DELIVERY {
         told.command(line, run);
     }
