@@ -109,8 +109,8 @@ def of_standard_library(rust_docs: Path) -> Iterator[Notice]:
 
 
 def of_data() -> Iterator[Notice]:
-    """The tables in fabric-core/src/profile/ derive from the CLDR."""
-    yield "Unicode CLDR (names of languages and time zones)", read(Path("fabric-core/src/profile/LICENSE-CLDR"))
+    """The tables in crates/fabric-core/src/profile/ derive from the CLDR."""
+    yield "Unicode CLDR (names of languages and time zones)", read(Path("crates/fabric-core/src/profile/LICENSE-CLDR"))
 
 
 def of_console() -> Iterator[Notice]:

@@ -13,7 +13,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
 # Everything else is server code, so a new crate is checked without being listed.
-NOT_SERVER = ("node/src/cli/", "chaos-tests/", "load-test/", "health/")
+NOT_SERVER = ("node/src/cli/", "chaos-tests/", "load-test/", "crates/health/")
 # The most lines between a comment and the last call that it covers.
 REACH = 20
 
@@ -48,7 +48,7 @@ def faults(source: str, kinds: set[str]) -> Iterator[tuple[int, str]]:
         if claim := token["claim"]:
             left, claimed_at = int(token["count"] or 1), line
             if not claim.startswith(CLAIMS) or not kinds.issuperset(KIND.findall(claim)):
-                yield line, "this is not one of the allowed comments, or names no kind of health/src/catalog.rs"
+                yield line, "this is not one of the allowed comments, or names no kind of crates/health/src/catalog.rs"
         elif token["call"]:
             left -= 1
             if left < 0 or line > claimed_at + REACH:
@@ -70,7 +70,7 @@ def check_examples() -> None:
 
 def sources() -> Iterator[tuple[str, str]]:
     """Yields the path and text of each server file, with its tests blanked."""
-    for file in sorted(ROOT.glob("*/src/**/*.rs")):
+    for file in sorted([*ROOT.glob("*/src/**/*.rs"), *ROOT.glob("crates/*/src/**/*.rs")]):
         path = file.relative_to(ROOT).as_posix()
         if not path.startswith(NOT_SERVER) and not re.search(r"tests(/|\.rs)", path):
             yield path, TESTS.sub(lambda tests: "\n" * tests[0].count("\n"), file.read_text())
@@ -78,13 +78,13 @@ def sources() -> Iterator[tuple[str, str]]:
 
 def main() -> None:
     check_examples()
-    kinds = set(re.findall(r"^    (\w+) \{$", (ROOT / "health/src/catalog.rs").read_text(), re.M))
+    kinds = set(re.findall(r"^    (\w+) \{$", (ROOT / "crates/health/src/catalog.rs").read_text(), re.M))
     unused = set(kinds)
     found: list[str] = []
     for path, source in sources():
         found += [f"{path}:{line}: {fault}" for line, fault in faults(source, kinds)]
         unused -= set(KIND.findall(re.sub(r"//.*", "", source)))
-    found += [f"health/src/catalog.rs: nothing reports as Kind::{kind}" for kind in sorted(unused)]
+    found += [f"crates/health/src/catalog.rs: nothing reports as Kind::{kind}" for kind in sorted(unused)]
     if found:
         sys.exit("\n".join([*found, "health: see docs/internals/extending.md"]))
 

@@ -56,5 +56,5 @@ fn the_reference_of_errors_is_current() {
     }
     let codes = table(["Status code", "HTTP status", "Meaning"], codes);
     let page = format!("{INTRODUCTION}\n## Status codes\n\n{codes}\n{HTTP_EXCEPTIONS}{sections}");
-    assert_current("errors", "api/src/reason.rs", &page);
+    assert_current("errors", "crates/api/src/reason.rs", &page);
 }

@@ -33,7 +33,7 @@ fn the_metrics_page_is_current() {
         let rows = table(["name", "type", "labels", "description"], metrics.iter().map(row));
         body += &format!("\n## {heading}\n\n{rows}");
     }
-    assert_current("metrics", "api/src/telemetry/catalog.rs", &body);
+    assert_current("metrics", "crates/api/src/telemetry/catalog.rs", &body);
 }
 
 fn row(metric: &Metric) -> [String; 4] {

@@ -7,7 +7,7 @@
 
 /// The edge's codec, from its own sources: it needs nothing else of `edge`, and instrumenting QUIC and TLS for the targets
 /// would cost minutes.
-#[path = "../../../edge/src/codec/mod.rs"]
+#[path = "../../../crates/edge/src/codec/mod.rs"]
 #[allow(dead_code, reason = "the targets use a part of it")]
 pub mod codec;
 

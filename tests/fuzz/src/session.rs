@@ -5,10 +5,10 @@
 
 use arbitrary::{Result, Unstructured};
 
-#[path = "../../../fabric-core/tests/session/random.rs"]
+#[path = "../../../crates/fabric-core/tests/session/random.rs"]
 #[allow(dead_code, reason = "the random test itself is not built here")]
 mod random;
-#[path = "../../../fabric-core/tests/session/support.rs"]
+#[path = "../../../crates/fabric-core/tests/session/support.rs"]
 #[allow(dead_code, unused_imports, reason = "words of scripted tests")]
 mod support;
 

@@ -23,11 +23,11 @@ fn every_released_metric_is_documented_and_shown_with_its_type_and_labels() {
     let mut code = String::new();
     [
         "../../node/src",
-        "../../api/src",
-        "../../net/src",
-        "../../login/src",
-        "../../edge/src",
-        "../../control/src",
+        "../../crates/api/src",
+        "../../crates/net/src",
+        "../../crates/login/src",
+        "../../crates/edge/src",
+        "../../crates/control/src",
         "../../raft-store/src",
     ]
     .iter()
@@ -45,7 +45,7 @@ fn every_released_metric_is_documented_and_shown_with_its_type_and_labels() {
     assert_eq!(
         shown.difference(&hold).collect::<Vec<_>>(),
         [""; 0],
-        "add these to api/src/telemetry/catalog.rs, and run `make reference`"
+        "add these to crates/api/src/telemetry/catalog.rs, and run `make reference`"
     );
     kept::compare("metrics.txt", &hold);
 }

@@ -2,9 +2,9 @@
 
 #![allow(dead_code, reason = "the targets use a part of these modules")]
 
-#[path = "../../../../../edge/src/shard/proxy.rs"]
+#[path = "../../../../../crates/edge/src/shard/proxy.rs"]
 mod proxy;
 pub(crate) mod proxy_header;
-#[path = "../../../../../edge/src/shard/websocket/mod.rs"]
+#[path = "../../../../../crates/edge/src/shard/websocket/mod.rs"]
 mod websocket;
 pub(crate) mod websocket_stream;

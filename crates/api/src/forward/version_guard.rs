@@ -172,7 +172,7 @@ mod tests {
     #[test]
     #[ignore = "writes a file: scripts/released.sh"]
     fn keep_what_this_release_writes() {
-        let folder = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../cluster-proto/released");
+        let folder = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../cluster-proto/released");
         std::fs::write(folder.join(format!("api-{}.binpb", Level::NEWEST)), bare()).expect("write");
     }
 

@@ -46,7 +46,7 @@ macro_rules! file {
         File {
             path: $path,
             kind: $kind,
-            bytes: include_bytes!(concat!("../../console/dist/", $name)),
+            bytes: include_bytes!(concat!("../../../console/dist/", $name)),
             prepared: OnceLock::new(),
         }
     };
