@@ -43,6 +43,7 @@ only rocksdb  raft-store
 only chaos-sys harness
 only wake-mocks wake chaos-tests e2e-tests
 ours cluster-proto
+ours cluster-grpc
 ours fabric-core cluster-proto
 ours raft-store  fabric-core cluster-proto health
 ours carillon-allocator
@@ -55,15 +56,15 @@ ours import      login cluster-proto carillon-text
 ours wake        net fabric-core cluster-proto carillon-text health
 ours edge        login wake net fabric-core cluster-proto health
 ours control     wake net raft-store fabric-core cluster-proto health
-ours api         control login wake net raft-store fabric-core cluster-proto carillon-text health
-ours carillon    api control edge import login wake net raft-store fabric-core cluster-proto carillon-allocator carillon-commit carillon-text health
+ours api         cluster-grpc control login wake net raft-store fabric-core cluster-proto carillon-text health
+ours carillon    cluster-grpc api control edge import login wake net raft-store fabric-core cluster-proto carillon-allocator carillon-commit carillon-text health
 ours chaos-sys
-ours harness     cluster-proto chaos-sys
+ours harness     cluster-grpc cluster-proto chaos-sys
 ours wake-mocks
-ours chaos-tests cluster-proto harness wake-mocks
+ours chaos-tests cluster-grpc cluster-proto harness wake-mocks
 ours simulation  chaos-tests harness control edge wake net raft-store fabric-core cluster-proto
-ours load-test   cluster-proto carillon-text
-ours fuzz-parsers api import login net raft-store fabric-core cluster-proto carillon-text
+ours load-test   cluster-grpc cluster-proto carillon-text
+ours fuzz-parsers cluster-grpc api import login net raft-store fabric-core cluster-proto carillon-text
 free fabric-core tokio quinn tonic rustls socket2 rand openraft rocksdb
 free edge        openraft rocksdb tonic
 free control     rumqttd tonic

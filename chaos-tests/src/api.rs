@@ -11,10 +11,14 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail};
-use cluster_proto::admin::{
+use cluster_grpc::admin::{
     ClusterStatusRequest, ClusterStatusResponse, IssueCredentialsRequest, ListTargetsRequest, NewTerminal,
     PushBatchRequest, PushRequest, PushResponse, RegisterRequest, StatusRequest, StatusResponse, TargetState,
     cluster_client::ClusterClient, pushes_client::PushesClient, terminals_client::TerminalsClient,
+};
+use harness::{
+    back_end::{bearer, endpoint},
+    cluster::{Cluster, Node},
 };
 use tokio::time::{sleep, timeout};
 use tonic::{
@@ -26,10 +30,6 @@ use tonic::{
 use crate::{
     evidence::{Counts, Digest, FinalStatus, State, Terminal, now_ms},
     terminal::{GROUP, group},
-};
-use harness::{
-    back_end::{bearer, endpoint},
-    cluster::{Cluster, Node},
 };
 
 /// One attempt of one call; a paused node answers nothing.

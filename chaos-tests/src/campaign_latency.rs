@@ -6,7 +6,7 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, ensure};
-use cluster_proto::admin::{
+use cluster_grpc::admin::{
     FunnelRequest, FunnelRow, IfPast, NewTerminal, PushRequest, Release, Text, archive_client::ArchiveClient,
 };
 use harness::{

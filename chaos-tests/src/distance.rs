@@ -13,7 +13,11 @@ use std::{
 };
 
 use anyhow::{Context, Result};
-use cluster_proto::admin::{Audience, PushRequest, TerminalList, audience::Of};
+use cluster_grpc::admin::{Audience, PushRequest, TerminalList, audience::Of};
+use harness::{
+    cluster::{Cluster, Listeners, READY_LIMIT, Setup, find_binary},
+    network::{Line, Network},
+};
 use tokio::{task::JoinSet, time::sleep};
 
 use crate::{
@@ -22,10 +26,6 @@ use crate::{
     failover::summary,
     terminal::{Handle, Profile},
     world::World,
-};
-use harness::{
-    cluster::{Cluster, Listeners, READY_LIMIT, Setup, find_binary},
-    network::{Line, Network},
 };
 
 const NODES: [u64; 4] = [1, 2, 3, EDGE];

@@ -7,14 +7,14 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail};
-use cluster_proto::admin::{Audience, PushRequest, TerminalList, audience::Of};
+use cluster_grpc::admin::{Audience, PushRequest, TerminalList, audience::Of};
+use harness::cluster::Cluster;
 use tokio::{
     task::JoinSet,
     time::{sleep, timeout},
 };
 
 use crate::{api::Api, evidence::Terminal};
-use harness::cluster::Cluster;
 
 /// Per attempt: a call that was on its way through the dead leader is not waited for longer.
 const ATTEMPT_LIMIT: Duration = Duration::from_millis(500);

@@ -3,10 +3,8 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use cluster_proto::{
-    Level,
-    admin::{ExamineRequest, diagnosis_client::DiagnosisClient},
-};
+use cluster_grpc::admin::{ExamineRequest, diagnosis_client::DiagnosisClient};
+use cluster_proto::Level;
 use harness::cluster::Node;
 use tokio::time::sleep;
 

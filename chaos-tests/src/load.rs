@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result, ensure};
-use cluster_proto::admin::{
+use cluster_grpc::admin::{
     Audience, Everyone, Online, PushRequest, Release, Stage, Stages, Subscribers, Tag, TerminalList,
     audience::Of, release::Pace,
 };

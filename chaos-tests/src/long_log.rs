@@ -7,11 +7,11 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use cluster_proto::admin::{Audience, PushRequest, TerminalList, audience::Of};
+use cluster_grpc::admin::{Audience, PushRequest, TerminalList, audience::Of};
+use harness::cluster::Cluster;
 use tonic::Code;
 
 use crate::api::{Api, is_refusal};
-use harness::cluster::Cluster;
 
 /// Up to where the log of a node is cut.
 pub(crate) const PURGED: &str = "carillon_raft_index{position=\"purged\"}";

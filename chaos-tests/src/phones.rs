@@ -1,7 +1,7 @@
 //! Connects a cluster to the mock push services.
 
 use anyhow::Result;
-use cluster_proto::admin::{
+use cluster_grpc::admin::{
     NewTerminal, RegisterRequest, SetWakeAddressRequest, set_wake_address_request::Address,
     terminals_client::TerminalsClient, wakes_client::WakesClient,
 };

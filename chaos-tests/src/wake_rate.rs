@@ -3,7 +3,7 @@
 use std::{fs, num::NonZero, path::Path, sync::Arc, thread, time::Duration};
 
 use anyhow::{Context as _, Result, ensure};
-use cluster_proto::admin::{
+use cluster_grpc::admin::{
     NewTerminal, Notification, PushRequest, RegisterRequest, SetWakeAddressRequest,
     set_wake_address_request::Address, terminals_client::TerminalsClient, wakes_client::WakesClient,
 };

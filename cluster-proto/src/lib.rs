@@ -30,7 +30,6 @@
 //! - [`rows`]: the rows of the replicated tables.
 //! - [`raft_rpc`]: the protocol between control nodes.
 //! - [`codec`]: encoding and decoding of frames.
-//! - [`admin`] (feature `grpc`): the generated gRPC API.
 //!
 //! This crate does not depend on openraft, RocksDB or sockets, and reads no clock.
 //!
@@ -83,9 +82,6 @@ pub mod status;
 pub mod time;
 pub mod trace;
 pub mod wake;
-
-#[cfg(feature = "grpc")]
-pub mod admin;
 
 pub use access::join;
 pub use audience::{Audience, Sample};

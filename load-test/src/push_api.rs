@@ -11,7 +11,7 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, bail, ensure};
-use cluster_proto::admin::{
+use cluster_grpc::admin::{
     ClusterStatusRequest, CreateAppRequest, Credential, DrainRequest, Drains, GetDrainsRequest,
     IssueCredentialsRequest, NewTerminal, NodeRequest, PushBatchRequest, PushRequest, PushResponse,
     PushResult, ReceiptsRequest, ReceiptsResponse, RegisterRequest, StatusRequest, StatusResponse,

@@ -3,11 +3,11 @@
 use std::{sync::Arc, time::Duration};
 
 use anyhow::Result;
-use cluster_proto::admin::{EventsRequest, events_client::EventsClient};
+use cluster_grpc::admin::{EventsRequest, events_client::EventsClient};
+use harness::cluster::Cluster;
 use tokio::{sync::watch, task::JoinSet, time::sleep};
 
 use crate::{api::Api, evidence::Key, terminal::CHAT, world::World};
-use harness::cluster::Cluster;
 
 const BETWEEN_PAGES: Duration = Duration::from_millis(250);
 

@@ -1,7 +1,7 @@
 //! Attaches labels to pushes, and lists the pushes of each label.
 
 use anyhow::Result;
-use cluster_proto::admin::{ListPushesRequest, archive_client::ArchiveClient};
+use cluster_grpc::admin::{ListPushesRequest, archive_client::ArchiveClient};
 
 use crate::{api::Api, evidence::Key, world::World};
 

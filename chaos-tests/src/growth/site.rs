@@ -7,7 +7,8 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, ensure};
-use cluster_proto::admin::{Audience, PushRequest, audience::Of};
+use cluster_grpc::admin::{Audience, PushRequest, audience::Of};
+use harness::cluster::{Cluster, Listeners, Node, find_binary};
 use tokio::{
     process::Command,
     sync::watch,
@@ -18,7 +19,6 @@ use crate::{
     api::Api,
     terminal::connection::{Connection, Incoming, Login},
 };
-use harness::cluster::{Cluster, Listeners, Node, find_binary};
 
 const APP: &str = "grows";
 /// More often than once a second, so that no wait of a quarter of a second falls between two.

@@ -10,7 +10,11 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, bail};
-use cluster_proto::admin::{NewTerminal, PushBatchRequest, PushRequest, pushes_client::PushesClient};
+use cluster_grpc::admin::{NewTerminal, PushBatchRequest, PushRequest, pushes_client::PushesClient};
+use harness::{
+    back_end::{BackEnd, LIMIT, expression},
+    cluster::Cluster,
+};
 use rand::{RngCore as _, SeedableRng as _, rngs::StdRng};
 use rumqttc::v5::{
     AsyncClient, Event, EventLoop, MqttOptions,
@@ -25,10 +29,6 @@ use tokio::{
 };
 
 use super::flow::Flow;
-use harness::{
-    back_end::{BackEnd, LIMIT, expression},
-    cluster::Cluster,
-};
 
 const RECEIVERS: u32 = 100;
 /// Each sender waits for its commit. Together they can have about [`UNDELIVERED_MAX`] messages in flight.

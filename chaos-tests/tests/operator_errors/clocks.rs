@@ -1,6 +1,6 @@
 //! Tests nodes whose system clock is wrong.
 
-use cluster_proto::admin::NewTerminal;
+use cluster_grpc::admin::NewTerminal;
 use harness::{
     back_end::{BackEnd, push_to, until},
     cluster::Cluster,

@@ -3,12 +3,11 @@
 use std::{fs, os::unix::fs::PermissionsExt as _, path::Path};
 
 use chaos_tests::api::Api;
+use cluster_grpc::admin::{NewTerminal, PushRequest};
 use harness::{
     back_end::{BackEnd, Device, push_to, until},
     cluster::{Cluster, Listeners, Node, Setup, find_binary},
 };
-
-use cluster_proto::admin::{NewTerminal, PushRequest};
 use tokio::net::TcpStream;
 
 use crate::operator_errors::{IS_LEADER, as_operator, copy, directory, end, is_unready, operate};

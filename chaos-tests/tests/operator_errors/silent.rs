@@ -4,7 +4,7 @@
 use std::fs;
 
 use chaos_tests::api::Api;
-use cluster_proto::admin::NewTerminal;
+use cluster_grpc::admin::NewTerminal;
 use harness::{
     back_end::{BackEnd, Device, LIMIT, push_to, until},
     cluster::{Cluster, Listeners, Node, Setup, find_binary},

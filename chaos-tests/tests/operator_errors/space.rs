@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use cluster_proto::admin::{NewTerminal, PushRequest};
+use cluster_grpc::admin::{NewTerminal, PushRequest};
 use harness::{
     back_end::{BackEnd, Device, push_to, until},
     cluster::{Cluster, Listeners, Node},

@@ -1,7 +1,7 @@
 //! The API's case for `make bench-guard`: a batch of 1,000 pushes with idempotency keys, from its bytes to its commands.
 #![allow(clippy::print_stdout, reason = "it says which cases there are")]
 
-use cluster_proto::admin::{Audience, PushBatchRequest, PushRequest, TerminalList, audience::Of};
+use cluster_grpc::admin::{Audience, PushBatchRequest, PushRequest, TerminalList, audience::Of};
 use prost::Message as _;
 
 const COUNT: usize = 1_000;

@@ -10,7 +10,8 @@ mod rights;
 
 use std::{sync::Arc, time::Duration};
 
-use cluster_proto::{AppId, access::TokenRow, admin, audit::Actor, credential::Scope};
+use cluster_grpc::admin;
+use cluster_proto::{AppId, access::TokenRow, audit::Actor, credential::Scope};
 use futures_util::stream::{Stream, StreamExt as _};
 use http::{Extensions, HeaderMap, header::AUTHORIZATION};
 use net::{

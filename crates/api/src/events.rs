@@ -1,8 +1,9 @@
 //! Converts an app's stored events to protobuf and JSON, for the API, webhooks and the command line.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
+use cluster_grpc::admin;
 use cluster_proto::{
-    Message, MessageProperties, admin,
+    Message, MessageProperties,
     event::{Event, What},
     restoration::Gap,
 };

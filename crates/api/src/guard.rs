@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use cluster_proto::{AppId, Qos, admin::PushBatchRequest, command::AcceptPush};
+use cluster_grpc::admin::PushBatchRequest;
+use cluster_proto::{AppId, Qos, command::AcceptPush};
 use prost::Message as _;
 
 use crate::{

@@ -7,11 +7,9 @@
 
 use std::{collections::HashMap, sync::LazyLock};
 
-pub use cluster_proto::admin::method_policy::{Kind, Retry};
-use cluster_proto::{
-    admin::{self, MethodPolicy, method_policy},
-    credential::Scope,
-};
+pub use cluster_grpc::admin::method_policy::{Kind, Retry};
+use cluster_grpc::admin::{self, MethodPolicy, method_policy};
+use cluster_proto::credential::Scope;
 use prost_reflect::{DescriptorPool, MethodDescriptor};
 
 const OPTION: &str = "carillon.v1.policy";

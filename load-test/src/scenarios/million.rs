@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use cluster_proto::admin::{Audience, Everyone, PushRequest, StatusResponse, audience::Of};
+use cluster_grpc::admin::{Audience, Everyone, PushRequest, StatusResponse, audience::Of};
 use tokio::time::{Instant, sleep};
 
 use super::{condition, kill::leading, subscribers};

@@ -487,22 +487,22 @@ macro_rules! clients {
     )*};
 }
 
-type Pushes = cluster_proto::admin::pushes_client::PushesClient<Channel>;
-type Terminals = cluster_proto::admin::terminals_client::TerminalsClient<Channel>;
-type Diagnosis = cluster_proto::admin::diagnosis_client::DiagnosisClient<Channel>;
-type ThisNode = cluster_proto::admin::this_node_client::ThisNodeClient<Channel>;
-type Apps = cluster_proto::admin::apps_client::AppsClient<Channel>;
-type Access = cluster_proto::admin::access_client::AccessClient<Channel>;
-type Audiences = cluster_proto::admin::audiences_client::AudiencesClient<Channel>;
-type Bridges = cluster_proto::admin::bridges_client::BridgesClient<Channel>;
-type Topics = cluster_proto::admin::topics_client::TopicsClient<Channel>;
-type Wakes = cluster_proto::admin::wakes_client::WakesClient<Channel>;
-type Fallbacks = cluster_proto::admin::fallbacks_client::FallbacksClient<Channel>;
-type Events = cluster_proto::admin::events_client::EventsClient<Channel>;
-type Archive = cluster_proto::admin::archive_client::ArchiveClient<Channel>;
-type Logins = cluster_proto::admin::logins_client::LoginsClient<Channel>;
-type Cluster = cluster_proto::admin::cluster_client::ClusterClient<Channel>;
-type Joins = cluster_proto::admin::joins_client::JoinsClient<Channel>;
+type Pushes = cluster_grpc::admin::pushes_client::PushesClient<Channel>;
+type Terminals = cluster_grpc::admin::terminals_client::TerminalsClient<Channel>;
+type Diagnosis = cluster_grpc::admin::diagnosis_client::DiagnosisClient<Channel>;
+type ThisNode = cluster_grpc::admin::this_node_client::ThisNodeClient<Channel>;
+type Apps = cluster_grpc::admin::apps_client::AppsClient<Channel>;
+type Access = cluster_grpc::admin::access_client::AccessClient<Channel>;
+type Audiences = cluster_grpc::admin::audiences_client::AudiencesClient<Channel>;
+type Bridges = cluster_grpc::admin::bridges_client::BridgesClient<Channel>;
+type Topics = cluster_grpc::admin::topics_client::TopicsClient<Channel>;
+type Wakes = cluster_grpc::admin::wakes_client::WakesClient<Channel>;
+type Fallbacks = cluster_grpc::admin::fallbacks_client::FallbacksClient<Channel>;
+type Events = cluster_grpc::admin::events_client::EventsClient<Channel>;
+type Archive = cluster_grpc::admin::archive_client::ArchiveClient<Channel>;
+type Logins = cluster_grpc::admin::logins_client::LoginsClient<Channel>;
+type Cluster = cluster_grpc::admin::cluster_client::ClusterClient<Channel>;
+type Joins = cluster_grpc::admin::joins_client::JoinsClient<Channel>;
 
 clients! {
     joins: Joins;

@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::{anyhow, bail};
 use api::ControlApis;
-use cluster_proto::admin::RenewCertificateRequest;
+use cluster_grpc::admin::RenewCertificateRequest;
 use control::ControlHandle;
 use health::{Check, Kind};
 use net::pki::{IdentityDir, Issuer};

@@ -6,7 +6,7 @@
 use std::{fs, path::Path, time::Duration};
 
 use anyhow::{Context as _, anyhow};
-use cluster_proto::admin::{GetAuthorityRequest, GetAuthorityResponse, joins_client::JoinsClient};
+use cluster_grpc::admin::{GetAuthorityRequest, GetAuthorityResponse, joins_client::JoinsClient};
 use control::ControlHandle;
 use edge::EdgeHandle;
 use health::{Check, Kind};

@@ -8,7 +8,8 @@ use std::{
 };
 
 use api::diagnosis::Machine;
-use cluster_proto::{NodeId, admin};
+use cluster_grpc::admin;
+use cluster_proto::NodeId;
 use edge::EdgeHandle;
 use net::{
     live_trace::LiveTraces,

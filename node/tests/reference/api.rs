@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use api::methods::{self, Certificate, Kind, Method, Need, Retry};
-use cluster_proto::admin::DESCRIPTORS;
+use cluster_grpc::admin::DESCRIPTORS;
 use prost_reflect::{
     DescriptorPool, EnumDescriptor, FieldDescriptor, FileDescriptor, MessageDescriptor, MethodDescriptor,
     ServiceDescriptor,

@@ -3,7 +3,7 @@
 
 use std::{env, fs};
 
-use cluster_proto::admin::{StatusResponse, TargetState};
+use cluster_grpc::admin::{StatusResponse, TargetState};
 use harness::{
     back_end::{BackEnd, LIMIT, push_to},
     cluster::Cluster,

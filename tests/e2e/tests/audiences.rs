@@ -9,7 +9,7 @@ use std::{
 };
 
 use chaos_tests::scenario::random_seed;
-use cluster_proto::admin::{
+use cluster_grpc::admin::{
     AliasList, And, Audience, CreateAppRequest, DeliveredOf, DryRunRequest, DryRunResponse, Everyone,
     GetTerminalRequest, ListTargetsRequest, NewTerminal, Offline, Online, Or, PendingOf, PushRequest,
     RegisterRequest, RegisterStreamResponse, Sample, SeenWithin, Subscribers, Tag, TargetState, TerminalList,

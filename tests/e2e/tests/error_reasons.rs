@@ -3,7 +3,7 @@
 
 use std::{env, fs, sync::Arc, time::Duration};
 
-use cluster_proto::admin::{
+use cluster_grpc::admin::{
     Audience, CreateAppRequest, PushBatchRequest, PushRequest, ReceiptsRequest, apps_client::AppsClient,
     audience::Of, pushes_client::PushesClient,
 };

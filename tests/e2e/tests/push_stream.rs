@@ -2,7 +2,7 @@
 
 use std::{env, fs, time::Duration};
 
-use cluster_proto::admin::{
+use cluster_grpc::admin::{
     Audience, Everyone, PushRequest, PushResult, StatusRequest, audience::Of, pushes_client::PushesClient,
 };
 use harness::cluster::{Cluster, Node};

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, env, fs};
 
-use cluster_proto::admin::{
+use cluster_grpc::admin::{
     DeleteTerminalsRequest, Explanation, ListTerminalsRequest, NewTerminal, Terminal,
     terminals_client::TerminalsClient,
 };

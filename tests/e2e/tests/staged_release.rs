@@ -11,7 +11,7 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-use cluster_proto::admin::{
+use cluster_grpc::admin::{
     Explanation, HoldRequest, OnLow, PushRequest, Release, ReleasePhase, ReleaseStatus, Stage, Stages,
     StatusResponse, pushes_client::PushesClient, release::Pace,
 };

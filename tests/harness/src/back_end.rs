@@ -10,7 +10,7 @@ use std::{
 };
 
 use anyhow::{Context, Result};
-use cluster_proto::admin::{
+use cluster_grpc::admin::{
     Audience, CancelRequest, ClusterStatusRequest, ExplainRequest, ExplainResponse, IssueCredentialsRequest,
     ListTargetsRequest, NewTerminal, PushRequest, PushResponse, RegisterRequest, RegisterResponse,
     StatusRequest, StatusResponse, TargetState, audience::Of, cluster_client::ClusterClient,

@@ -8,10 +8,8 @@
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
-use cluster_proto::{
-    Level,
-    admin::{CheckTokenRequest, CheckTokenResponse, access_client::AccessClient},
-};
+use cluster_grpc::admin::{CheckTokenRequest, CheckTokenResponse, access_client::AccessClient};
+use cluster_proto::Level;
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use http::{Extensions, HeaderMap, header::AUTHORIZATION};
 use parking_lot::{Mutex, MutexGuard};

@@ -93,7 +93,7 @@ fn unknown_in(known: &MessageDescriptor, mut message: &[u8]) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use cluster_proto::admin::{self, PushRequest, Release, Stages};
+    use cluster_grpc::admin::{self, PushRequest, Release, Stages};
     use prost::Message;
     use prost_types::FileDescriptorSet;
 

@@ -273,7 +273,7 @@ impl Comments {
 
 #[cfg(test)]
 mod tests {
-    use cluster_proto::admin::DESCRIPTORS;
+    use cluster_grpc::admin::DESCRIPTORS;
     use prost_reflect::DescriptorPool;
 
     use super::*;

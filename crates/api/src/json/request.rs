@@ -271,7 +271,7 @@ fn expected(field: &FieldDescriptor) -> String {
 
 #[cfg(test)]
 mod tests {
-    use cluster_proto::admin::{self, DESCRIPTORS};
+    use cluster_grpc::admin::{self, DESCRIPTORS};
     use http::Method;
     use prost_reflect::DescriptorPool;
 

@@ -212,7 +212,7 @@ pub(super) fn is_given(message: &DynamicMessage, field: &FieldDescriptor) -> boo
 
 #[cfg(test)]
 mod tests {
-    use cluster_proto::admin::DESCRIPTORS;
+    use cluster_grpc::admin::DESCRIPTORS;
 
     use super::*;
 

@@ -3,7 +3,7 @@
 
 use std::{future::Future, sync::Arc, time::Duration};
 
-use cluster_proto::admin::{
+use cluster_grpc::admin::{
     DESCRIPTORS, access_server::AccessServer, apps_server::AppsServer, archive_server::ArchiveServer,
     audiences_server::AudiencesServer, bridges_server::BridgesServer, cluster_server::ClusterServer,
     events_server::EventsServer, fallbacks_server::FallbacksServer, joins_server::JoinsServer,

@@ -1,6 +1,7 @@
 //! Reads, sets and describes the app setting `alias_change`.
 
-use cluster_proto::{AppId, Level, admin::AliasChange, command::TerminalChange, sign_in::SignInChange};
+use cluster_grpc::admin::AliasChange;
+use cluster_proto::{AppId, Level, command::TerminalChange, sign_in::SignInChange};
 use raft_store::CommandBody;
 use tonic::Status;
 

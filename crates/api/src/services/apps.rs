@@ -1,8 +1,8 @@
 //! The `Apps` service: creates, changes and deletes apps, and issues API tokens.
 
+use cluster_grpc::admin::{self, apps_server::Apps};
 use cluster_proto::{
     AppId, Level,
-    admin::{self, apps_server::Apps},
     audit::{APP_CREATE, APP_DELETE},
     command::{QuotaChange, Quotas},
     credential::{AUDIENCE_API, ApiClaims, Scope},

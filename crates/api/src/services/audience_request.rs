@@ -1,9 +1,9 @@
 //! Validates the audience of a request, and converts it to an `Audience` expression. An error names the path of the
 //! field at fault.
 
+use cluster_grpc::admin::{self, audience::Of};
 use cluster_proto::{
     AppId, AppReceipt, Audience, PushId, Sample,
-    admin::{self, audience::Of},
     audience::{AudienceTooLarge, check_alias, check_tag_key, check_tag_value},
     campaign::Who,
     compare::{Comparison, Relation},

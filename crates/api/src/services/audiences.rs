@@ -1,8 +1,8 @@
 //! The `Audiences` service: manages an app's saved audiences and its opt-out list.
 
+use cluster_grpc::admin::{self, audiences_server::Audiences};
 use cluster_proto::{
     Audience,
-    admin::{self, audiences_server::Audiences},
     audience::{OptOut, check_alias},
     command::AudienceChange,
     limits::SAVED_AUDIENCE_LEN_MAX,

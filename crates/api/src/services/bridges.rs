@@ -1,8 +1,8 @@
 //! The `Bridges` service: validates, adds, lists, changes and removes bridges to other brokers.
 
+use cluster_grpc::admin::{self, bridges_server::Bridges};
 use cluster_proto::{
     AppId, Level, TerminalId,
-    admin::{self, bridges_server::Bridges},
     bridge::{
         Bridge, BridgeRecord, BridgeState, FILTERS_MAX, Loss, Lost, Protocol, Remote, RemoteTls,
         TERMINAL_PREFIX,

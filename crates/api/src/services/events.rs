@@ -2,8 +2,8 @@
 
 use std::time::Instant;
 
+use cluster_grpc::admin::{self, events_server::Events};
 use cluster_proto::{
-    admin::{self, events_server::Events},
     command::EventChange,
     event::{Choice, FILTERS_MAX},
 };

@@ -1,6 +1,6 @@
 //! The `Fallbacks` service: manages the webhook that receives the terminals that pushes hand over.
 
-use cluster_proto::admin::{self, fallbacks_server::Fallbacks};
+use cluster_grpc::admin::{self, fallbacks_server::Fallbacks};
 use raft_store::receipts::Feed;
 use tonic::{Request, Response, Status};
 

@@ -1,7 +1,8 @@
 //! `Apps/Import`: imports the terminals, sessions and retained messages of another broker.
 
+use cluster_grpc::admin;
 use cluster_proto::{
-    AppId, Level, Message, PushKind, TerminalId, admin,
+    AppId, Level, Message, PushKind, TerminalId,
     command::{ImportChange, ImportedSession},
     limits::{SESSION_EXPIRY_MAX, subscriptions_per_session_max},
     link::{Subscription, SubscriptionOptions},

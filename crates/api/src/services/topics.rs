@@ -1,10 +1,7 @@
 //! The `Topics` service: lists an app's retained messages and subscriptions by topic.
 
-use cluster_proto::{
-    admin::{self, topics_server::Topics},
-    credential::Scope,
-    link::RetainedMessage,
-};
+use cluster_grpc::admin::{self, topics_server::Topics};
+use cluster_proto::{credential::Scope, link::RetainedMessage};
 use fabric_core::subscriptions::filter::{Filter, is_wildcard, validate_filter};
 use raft_store::tables::{Subscriber, SubscriberCursor};
 use tonic::{Request, Response, Status};

@@ -2,8 +2,9 @@
 
 use std::{collections::HashMap, fmt::Display, time::Duration};
 
+use cluster_grpc::admin;
 use cluster_proto::{
-    TerminalId, admin,
+    TerminalId,
     audience::{check_alias, check_tag_key, check_tag_value},
     campaign::PushLabel,
     command::{AttributeChange, ValueChange},

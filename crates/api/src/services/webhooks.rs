@@ -1,7 +1,8 @@
 //! Implements `SetWebhook`, `GetWebhook` and `RemoveWebhook`, for receipts, events and fallbacks.
 
+use cluster_grpc::admin;
 use cluster_proto::{
-    AppId, DropReason, Level, State, admin,
+    AppId, DropReason, Level, State,
     command::{EventChange, Webhook},
     fallback::FallbackChange,
 };

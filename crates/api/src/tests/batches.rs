@@ -1,9 +1,7 @@
 //! Tests `PushBatch` and `PushStream`, which send many pushes in one call.
 
-use cluster_proto::{
-    admin::{self, pushes_client::PushesClient},
-    credential::Scope,
-};
+use cluster_grpc::admin::{self, pushes_client::PushesClient};
+use cluster_proto::credential::Scope;
 use futures_util::{FutureExt as _, stream};
 use raft_store::{Command, CommandBody};
 use tonic::Code;

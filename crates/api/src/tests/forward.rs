@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use cluster_proto::admin::{
+use cluster_grpc::admin::{
     self, cluster_client::ClusterClient, pushes_client::PushesClient, terminals_client::TerminalsClient,
 };
 use futures_util::FutureExt as _;

@@ -2,12 +2,8 @@
 
 use std::{net::TcpListener, sync::Arc, time::Duration};
 
-use cluster_proto::{
-    Level, NodeId,
-    access::Revocation,
-    admin::{self, cluster_server::Cluster, joins_server::Joins},
-    credential::Scope,
-};
+use cluster_grpc::admin::{self, cluster_server::Cluster, joins_server::Joins};
+use cluster_proto::{Level, NodeId, access::Revocation, credential::Scope};
 use net::{
     Identity, Roles,
     join_token::JoinToken,

@@ -6,7 +6,8 @@
 use std::{fmt::Debug, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use cluster_proto::{NodeId, admin, credential::Scope};
+use cluster_grpc::admin;
+use cluster_proto::{NodeId, credential::Scope};
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http_body_util::Full;
 use net::{live_trace::LiveTraces, tokens::Keyring};

@@ -6,11 +6,8 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use cluster_proto::{
-    NodeId,
-    admin::{self, apps_client::AppsClient},
-    credential::Scope,
-};
+use cluster_grpc::admin::{self, apps_client::AppsClient};
+use cluster_proto::{NodeId, credential::Scope};
 use net::{
     Roles,
     certs::{self, CertificatePaths},

@@ -171,7 +171,8 @@ mod tests {
     use std::collections::BTreeSet;
 
     use base64::{Engine as _, engine::general_purpose::STANDARD};
-    use cluster_proto::{AppId, admin, rows::set_body};
+    use cluster_grpc::admin;
+    use cluster_proto::{AppId, rows::set_body};
     use roaring::RoaringBitmap;
 
     use super::*;

@@ -3,7 +3,7 @@
 use std::{cell::RefCell, collections::HashMap, pin::pin, rc::Rc, time::Duration};
 
 use anyhow::{Context as _, Result, bail, ensure};
-use cluster_proto::admin::PushResult;
+use cluster_grpc::admin::PushResult;
 use tokio::{
     sync::{Semaphore, mpsc},
     task::JoinSet,

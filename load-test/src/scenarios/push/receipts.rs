@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use cluster_proto::admin::ReceiptDelta;
+use cluster_grpc::admin::ReceiptDelta;
 
 use crate::latency::Latencies;
 

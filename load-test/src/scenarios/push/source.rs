@@ -2,7 +2,7 @@
 
 use std::{cell::Cell, rc::Rc, time::Duration};
 
-use cluster_proto::admin::{Audience, Everyone, PushRequest, TerminalList, audience::Of};
+use cluster_grpc::admin::{Audience, Everyone, PushRequest, TerminalList, audience::Of};
 use rand::{RngCore as _, SeedableRng as _, rngs::StdRng};
 use tokio::time::sleep;
 

@@ -4,7 +4,8 @@
 //! later releases: a node of 0.1.0 would, for example, keep a push with `--ttl 0s` for offline terminals.
 
 use api::reason::{self, Reason};
-use cluster_proto::{Level, admin};
+use cluster_grpc::admin;
+use cluster_proto::Level;
 use tonic::{Code, Response};
 
 use super::{Client, rpc};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use cluster_proto::admin;
+use cluster_grpc::admin;
 use tokio::time::timeout;
 
 use super::{Client, rpc};

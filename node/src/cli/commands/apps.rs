@@ -1,7 +1,7 @@
 //! `carillon app`: creates, updates, deletes and lists apps, which are the tenants of a cluster.
 
 use clap::{Args, Subcommand, ValueEnum};
-use cluster_proto::admin;
+use cluster_grpc::admin;
 use serde_json::json;
 
 use crate::cli::{

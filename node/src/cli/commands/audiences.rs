@@ -1,7 +1,8 @@
 //! `carillon audience`: saves audience expressions under names, which pushes refer to as `saved:NAME`.
 
 use clap::Subcommand;
-use cluster_proto::{Audience, admin};
+use cluster_grpc::admin;
+use cluster_proto::Audience;
 use fabric_core::audience::{self, Text};
 use serde_json::{Value, json};
 

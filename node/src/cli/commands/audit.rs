@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
-use cluster_proto::admin;
+use cluster_grpc::admin;
 use raft_store::{MachineClock as _, SystemClock};
 use serde_json::json;
 

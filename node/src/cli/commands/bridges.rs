@@ -3,7 +3,8 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use cluster_proto::{admin, bridge::Protocol};
+use cluster_grpc::admin;
+use cluster_proto::bridge::Protocol;
 use serde_json::{Value, json};
 
 use super::login::read_line;

@@ -1,7 +1,7 @@
 //! `carillon campaigns`: lists the labels of an app's pushes with their totals.
 
 use clap::Args;
-use cluster_proto::admin;
+use cluster_grpc::admin;
 use serde_json::{Value, json};
 
 use super::push_search;

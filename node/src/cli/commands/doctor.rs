@@ -11,7 +11,7 @@ use std::path::PathBuf;
 
 use api::diagnosis::{PROBLEM, WARNING, findings};
 use clap::Args;
-use cluster_proto::admin::{self, ExaminedNode};
+use cluster_grpc::admin::{self, ExaminedNode};
 use net::live_trace::now_us;
 use serde::Serialize;
 

@@ -1,7 +1,7 @@
 //! `carillon events`: streams an app's events, and selects which events the cluster records for the app.
 
 use clap::{ArgGroup, Args, Subcommand};
-use cluster_proto::admin;
+use cluster_grpc::admin;
 use serde_json::json;
 
 use crate::cli::{

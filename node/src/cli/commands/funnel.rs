@@ -1,7 +1,8 @@
 //! `carillon status --by`: prints the funnel of a push or campaign.
 
 use clap::ValueEnum;
-use cluster_proto::{admin, campaign::PushLabel};
+use cluster_grpc::admin;
+use cluster_proto::campaign::PushLabel;
 use serde::Serialize;
 
 use crate::cli::{

@@ -1,7 +1,7 @@
 //! `carillon key`: lists, rotates and retires the keys that sign API tokens and terminal credentials.
 
 use clap::Subcommand;
-use cluster_proto::admin;
+use cluster_grpc::admin;
 use serde_json::json;
 
 use crate::cli::{

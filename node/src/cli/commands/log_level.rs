@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use api::diagnosis::LOG_LEVEL_FOR_MAX_MS;
 use clap::{Args, builder::NonEmptyStringValueParser};
-use cluster_proto::admin;
+use cluster_grpc::admin;
 use serde::Serialize;
 
 use crate::{

@@ -4,7 +4,8 @@
 use std::collections::BTreeMap;
 
 use clap::{Args, ValueEnum};
-use cluster_proto::{admin, campaign::PushLabel};
+use cluster_grpc::admin;
+use cluster_proto::campaign::PushLabel;
 use jiff::{Timestamp, civil::Date, tz::TimeZone};
 use raft_store::{MachineClock as _, SystemClock};
 use serde_json::{Value, json};

@@ -2,7 +2,7 @@
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use clap::Args;
-use cluster_proto::admin;
+use cluster_grpc::admin;
 use serde::Serialize;
 use serde_json::{Value, json};
 

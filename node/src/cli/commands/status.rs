@@ -1,7 +1,8 @@
 //! The commands that act on an existing push: `carillon status`, `explain`, `cancel`, `hold` and `resume`.
 
 use clap::{Args, ValueEnum};
-use cluster_proto::{admin, campaign::PushLabel};
+use cluster_grpc::admin;
+use cluster_proto::campaign::PushLabel;
 use serde::Serialize;
 
 use super::{funnel, push_search};

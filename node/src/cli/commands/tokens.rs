@@ -6,7 +6,7 @@
 use std::{ffi::OsString, path::PathBuf, time::Duration};
 
 use clap::{Args, Subcommand};
-use cluster_proto::admin;
+use cluster_grpc::admin;
 use serde_json::json;
 
 use crate::{

@@ -4,7 +4,7 @@
 use std::{convert::Infallible, time::Duration};
 
 use clap::{Args, Subcommand};
-use cluster_proto::admin;
+use cluster_grpc::admin;
 use serde::Serialize;
 use tonic::Code;
 

@@ -1,7 +1,7 @@
 //! `carillon users`: lists an app's aliases, each with its number of devices.
 
 use clap::Args;
-use cluster_proto::admin;
+use cluster_grpc::admin;
 use serde_json::json;
 
 use crate::cli::{

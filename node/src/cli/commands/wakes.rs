@@ -6,10 +6,8 @@ use std::{
 };
 
 use clap::Subcommand;
-use cluster_proto::{
-    admin::{self, set_wake_service_request::Account},
-    wake::Service,
-};
+use cluster_grpc::admin::{self, set_wake_service_request::Account};
+use cluster_proto::wake::Service;
 use serde_json::{Value, json};
 
 use crate::cli::{

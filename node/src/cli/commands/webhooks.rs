@@ -1,7 +1,8 @@
 //! `carillon webhook`: sets, shows and removes an app's webhook for receipts, events or fallbacks.
 
 use clap::Subcommand;
-use cluster_proto::{admin, receipts::Feed};
+use cluster_grpc::admin;
+use cluster_proto::receipts::Feed;
 use serde_json::json;
 
 use crate::cli::{

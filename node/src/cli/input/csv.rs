@@ -1,6 +1,6 @@
 //! Parses terminals from CSV with a header. The separator is detected, and a cell cannot span lines.
 
-use cluster_proto::admin::NewTerminal;
+use cluster_grpc::admin::NewTerminal;
 use csv_core::{ReadFieldResult, Reader, ReaderBuilder};
 
 const ID: &str = "id";

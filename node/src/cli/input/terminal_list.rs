@@ -6,9 +6,9 @@
 use std::{collections::HashMap, fmt, io::Read, iter};
 
 use carillon_text::{Lines, Record, Records};
+use cluster_grpc::admin::{NewTerminal, TagValues};
 use cluster_proto::{
     TerminalId,
-    admin::{NewTerminal, TagValues},
     audience::{check_alias, check_tag_key, check_tag_value},
     limits::TAGS_MAX,
 };

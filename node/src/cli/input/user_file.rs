@@ -8,7 +8,7 @@ use std::{
 };
 
 use carillon_text::{Lines, Record, Records};
-use cluster_proto::admin::User;
+use cluster_grpc::admin::User;
 use csv_core::{Reader, ReaderBuilder};
 use import::{HEADER_LINE_MAX, USER_COLUMNS, is_password_line, may_be_header};
 

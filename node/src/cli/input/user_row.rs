@@ -2,7 +2,8 @@
 //! or refused.
 
 use clap::Args;
-use cluster_proto::{admin::User, login::USER_NAME_LEN_MAX};
+use cluster_grpc::admin::User;
+use cluster_proto::login::USER_NAME_LEN_MAX;
 use import::USER_COLUMNS;
 use login::hash::{self, Hash};
 use serde_json::{Map, Value};

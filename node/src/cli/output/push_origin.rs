@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use cluster_proto::admin::{self, release::Pace};
+use cluster_grpc::admin::{self, release::Pace};
 use serde::Serialize;
 
 use crate::config::print_duration;

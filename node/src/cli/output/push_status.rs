@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use cluster_proto::admin;
+use cluster_grpc::admin;
 use serde::Serialize;
 
 use super::{push_origin::PushOrigin, table, time};

@@ -1,7 +1,7 @@
 //! Formats what a restore or recovery has paused, held or lost, for the commands that report it.
 
 use api::{diagnosis::restored_findings, restored_status};
-use cluster_proto::admin::{Gap, Restored};
+use cluster_grpc::admin::{Gap, Restored};
 use raft_store::{
     MachineClock as _, SystemClock,
     recovery::{Outcome, Unfinished},

@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use cluster_proto::admin::{self, access_client::AccessClient, apps_client::AppsClient};
+use cluster_grpc::admin::{self, access_client::AccessClient, apps_client::AppsClient};
 use tokio::task::JoinSet;
 use tonic::{
     Request,

@@ -2,7 +2,7 @@
 
 use std::net::{SocketAddr, TcpListener};
 
-use cluster_proto::admin::{Audience, Everyone, PushRequest, audience::Of, pushes_client::PushesClient};
+use cluster_grpc::admin::{Audience, Everyone, PushRequest, audience::Of, pushes_client::PushesClient};
 use harness::{eventually, packet::Publish, property::Value as Property};
 use serde_json::{Value, json};
 use tonic::transport::{Certificate, ClientTlsConfig, Endpoint};

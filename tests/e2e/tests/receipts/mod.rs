@@ -18,7 +18,7 @@ use std::{
     time::{Duration, Instant, SystemTime, UNIX_EPOCH},
 };
 
-use cluster_proto::admin::{
+use cluster_grpc::admin::{
     CreateAppRequest, GetTerminalRequest, NewTerminal, NodeRequest, PushRequest, ReceiptsRequest,
     ReceiptsResponse, SetWebhookRequest, TargetState, Webhook, WebhookRequest, apps_client::AppsClient,
     cluster_client::ClusterClient, pushes_client::PushesClient, terminals_client::TerminalsClient,

@@ -1,7 +1,7 @@
 //! Real nodes wake the devices of mock services.
 
 use chaos_tests::phones::{register, set_services};
-use cluster_proto::admin::{Notification, PushRequest, StatusResponse, TargetState, WakeForm, WakeOptions};
+use cluster_grpc::admin::{Notification, PushRequest, StatusResponse, TargetState, WakeForm, WakeOptions};
 use harness::{
     back_end::{self, BackEnd, expression, push_to, until},
     cluster::{Cluster, Listeners},

@@ -2,7 +2,7 @@
 
 use std::{collections::HashMap, thread};
 
-use cluster_proto::admin::{self, audience::Of};
+use cluster_grpc::admin::{self, audience::Of};
 use prost_reflect::prost::Message;
 
 use super::{FULL, MIB, delimited, is_full, measured, method, node::Node};

@@ -8,7 +8,7 @@ mod node;
 
 use std::{io::Write as _, thread};
 
-use cluster_proto::admin::DESCRIPTORS;
+use cluster_grpc::admin::DESCRIPTORS;
 use flate2::{Compression, write::GzEncoder};
 use prost_reflect::{
     DescriptorPool, FieldDescriptor, Kind, MessageDescriptor, MethodDescriptor,

@@ -2,10 +2,8 @@
 
 use std::time::Duration;
 
-use cluster_proto::{
-    access::{AccessChange, KEYS_MAX},
-    admin,
-};
+use cluster_grpc::admin;
+use cluster_proto::access::{AccessChange, KEYS_MAX};
 use control::LEASE;
 use net::tokens;
 use raft_store::{CommandBody, tables::KeyRecord};

@@ -7,10 +7,8 @@ mod revoke;
 mod tokens;
 mod upkeep;
 
-use cluster_proto::{
-    Level,
-    admin::{self, access_server::Access},
-};
+use cluster_grpc::admin::{self, access_server::Access};
+use cluster_proto::Level;
 use tonic::{Request, Response, Status};
 
 use super::Services;

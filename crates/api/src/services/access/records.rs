@@ -1,9 +1,7 @@
 //! `Access/Audit`: reads one page of the audit log.
 
-use cluster_proto::{
-    admin,
-    audit::{Act, Actor, AuditRow},
-};
+use cluster_grpc::admin;
+use cluster_proto::audit::{Act, Actor, AuditRow};
 use tonic::Status;
 
 use super::page_len;

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use cluster_grpc::admin;
 use cluster_proto::{
     AppId, Level,
     access::{APP_REVOCATIONS_MAX, AccessChange, Issuer, REVOCATIONS_MAX, Revocation, TTL_MAX_S, TokenRow},
-    admin,
     audit::Act,
 };
 use net::tokens::{self, Revoked};

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use cluster_proto::{Level, access::TokenRow, admin};
+use cluster_grpc::admin;
+use cluster_proto::{Level, access::TokenRow};
 use tonic::Status;
 
 use super::{PAGE_LEN_MAX, page_len};

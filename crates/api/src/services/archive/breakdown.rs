@@ -6,7 +6,8 @@
 
 use std::collections::BTreeMap;
 
-use cluster_proto::{AppId, Audience, PushId, State, TerminalSet, admin};
+use cluster_grpc::admin;
+use cluster_proto::{AppId, Audience, PushId, State, TerminalSet};
 use raft_store::Tables;
 
 use crate::services::pushes::spread;

@@ -1,6 +1,7 @@
 //! Sums the status of a campaign (all pushes with one label), and recalls it.
 
-use cluster_proto::{AppId, Level, PushId, admin, campaign::PushLabel};
+use cluster_grpc::admin;
+use cluster_proto::{AppId, Level, PushId, campaign::PushLabel};
 use futures_util::future::join_all;
 use raft_store::{Applied, Refusal};
 use tonic::Status;

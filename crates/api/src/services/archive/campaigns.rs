@@ -1,6 +1,7 @@
 //! Lists an app's campaigns, each with its totals and its newest push.
 
-use cluster_proto::{PushId, admin};
+use cluster_grpc::admin;
+use cluster_proto::PushId;
 use raft_store::tables::PushQuery;
 use tonic::Status;
 

@@ -2,7 +2,8 @@
 
 use std::cmp::Reverse;
 
-use cluster_proto::{AppId, PushId, admin};
+use cluster_grpc::admin;
+use cluster_proto::{AppId, PushId};
 use raft_store::tables::{FunnelBy, FunnelCounts, FunnelOf};
 use tonic::Status;
 

@@ -1,6 +1,7 @@
 //! Searches for the pushes that match a request. Each page examines a bounded number of pushes.
 
-use cluster_proto::{AppReceipt, PushId, State, admin, campaign::LABELS_MAX, rows::Sender};
+use cluster_grpc::admin;
+use cluster_proto::{AppReceipt, PushId, State, campaign::LABELS_MAX, rows::Sender};
 use fabric_core::subscriptions::filter::{Filter, validate_filter};
 use raft_store::{
     Tables,

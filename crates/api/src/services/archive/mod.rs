@@ -12,10 +12,8 @@ mod list;
 pub(super) mod preview;
 mod timeline;
 
-use cluster_proto::{
-    PushId,
-    admin::{self, archive_server::Archive},
-};
+use cluster_grpc::admin::{self, archive_server::Archive};
+use cluster_proto::PushId;
 use futures_util::stream::{BoxStream, StreamExt as _, try_unfold};
 use raft_store::{receipts::Feed, tables::PushRecord};
 use tonic::{Request, Response, Status};

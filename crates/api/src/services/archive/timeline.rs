@@ -1,6 +1,7 @@
 //! Groups the receipts of a push into a time series. Points are close together at first, when most receipts arrive.
 
-use cluster_proto::{PushId, admin};
+use cluster_grpc::admin;
+use cluster_proto::PushId;
 use raft_store::{Tables, receipts::StreamCursor};
 
 const STEP_MIN_MS: u64 = 8;

@@ -7,7 +7,8 @@ use std::{
     time::Duration,
 };
 
-use cluster_proto::{Level, admin::BackupPart, monitoring::MonitoringChange, restoration::Authority};
+use cluster_grpc::admin::BackupPart;
+use cluster_proto::{Level, monitoring::MonitoringChange, restoration::Authority};
 use futures_util::{
     StreamExt as _,
     stream::{self, BoxStream},

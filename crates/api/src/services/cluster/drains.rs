@@ -1,6 +1,7 @@
 //! Validates and proposes drains and rebalances, and reports their progress.
 
-use cluster_proto::{Level, NodeId, admin, audit::Act};
+use cluster_grpc::admin;
+use cluster_proto::{Level, NodeId, audit::Act};
 use control::{DrainInfo, DrainState, EdgeInfo, Moves, RebalanceInfo};
 use raft_store::{Applied, CommandBody, Refusal};
 use tonic::Status;

@@ -12,13 +12,8 @@ mod removal;
 pub(crate) mod restored;
 mod settings;
 
-use cluster_proto::{
-    NodeId,
-    access::TTL_MAX_S,
-    admin::{self, cluster_server::Cluster},
-    audit::Act,
-    link::NodeAddresses,
-};
+use cluster_grpc::admin::{self, cluster_server::Cluster};
+use cluster_proto::{NodeId, access::TTL_MAX_S, audit::Act, link::NodeAddresses};
 use raft_store::MembershipError;
 use tonic::{Request, Response, Status};
 

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use cluster_proto::{Level, NodeId, admin, link::NodeAddresses, raft_rpc::LogTrust};
+use cluster_grpc::admin;
+use cluster_proto::{Level, NodeId, link::NodeAddresses, raft_rpc::LogTrust};
 use control::EdgeInfo;
 use raft_store::{Member, Replica, Standing};
 

@@ -1,7 +1,8 @@
 //! Reports what a restore or recovery has paused, and implements `Cluster/Resume`.
 
+use cluster_grpc::admin;
 use cluster_proto::{
-    PushId, admin,
+    PushId,
     restoration::{Restoration, RestorationChange},
 };
 use raft_store::{CommandBody, ProposeError};

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use cluster_grpc::admin;
 use cluster_proto::{
-    Level, admin,
+    Level,
     limits::{OWED_PER_TERMINAL_MAX, PUSH_TTL_MAX},
 };
 use raft_store::{CommandBody, SettingsChange, Tables};

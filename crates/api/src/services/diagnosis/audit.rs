@@ -6,8 +6,9 @@
 
 use std::time::Duration;
 
+use cluster_grpc::admin;
 use cluster_proto::{
-    NodeId, admin,
+    NodeId,
     audit::{Act, Actor},
 };
 use tokio::{

@@ -1,6 +1,6 @@
 //! Reads the log filters of nodes, and changes them for a limited time.
 
-use cluster_proto::admin;
+use cluster_grpc::admin;
 use futures_util::future::join_all;
 use tonic::Status;
 

@@ -18,11 +18,8 @@ mod trace;
 
 use std::{fmt::Debug, time::Duration};
 
-use cluster_proto::{
-    NodeId,
-    admin::{self, diagnosis_server, this_node_server::ThisNodeServer},
-    credential::Scope,
-};
+use cluster_grpc::admin::{self, diagnosis_server, this_node_server::ThisNodeServer};
+use cluster_proto::{NodeId, credential::Scope};
 use futures_util::{StreamExt as _, future::join_all, stream::BoxStream};
 use net::live_trace::LiveTraces;
 use raft_store::ClusterSettings;

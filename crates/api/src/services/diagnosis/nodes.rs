@@ -2,11 +2,8 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use cluster_proto::{
-    NodeId,
-    admin::{self, this_node_client::ThisNodeClient},
-    join::Enrolment,
-};
+use cluster_grpc::admin::{self, this_node_client::ThisNodeClient};
+use cluster_proto::{NodeId, join::Enrolment};
 use futures_util::StreamExt as _;
 use net::live_trace::now_us;
 use parking_lot::Mutex;

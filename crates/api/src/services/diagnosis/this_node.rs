@@ -2,9 +2,9 @@
 
 use std::{sync::Arc, time::Duration};
 
+use cluster_grpc::admin::{self, this_node_server};
 use cluster_proto::{
     AppId, Level, NodeId, PushId,
-    admin::{self, this_node_server},
     audit::{Act, Actor, Shelf},
 };
 use futures_util::{

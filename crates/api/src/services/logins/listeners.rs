@@ -3,7 +3,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use cluster_proto::admin::{self, this_node_client::ThisNodeClient};
+use cluster_grpc::admin::{self, this_node_client::ThisNodeClient};
 use futures_util::future::join_all;
 use net::tls::ClientCheck;
 use rustls::pki_types::CertificateDer;

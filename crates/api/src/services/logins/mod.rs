@@ -10,10 +10,8 @@ mod steps;
 mod trial;
 mod users;
 
-use cluster_proto::{
-    admin::{self, logins_server::Logins},
-    login::{LoginChange, RULES_MAX, TopicRule},
-};
+use cluster_grpc::admin::{self, logins_server::Logins};
+use cluster_proto::login::{LoginChange, RULES_MAX, TopicRule};
 use fabric_core::mqtt::rules;
 use raft_store::CommandBody;
 use tonic::{Request, Response, Status};

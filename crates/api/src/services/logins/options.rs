@@ -1,7 +1,8 @@
 //! Converts the options of a login step that need level 8 from and to protobuf.
 
+use cluster_grpc::admin;
 use cluster_proto::{
-    Level, admin,
+    Level,
     login::{
         CLIENT_ID, LoginMethod, LoginStep, REQUIRED_CLAIMS_MAX, STEP_OPTIONS_LEN_MAX, StepOptions, USER_NAME,
     },

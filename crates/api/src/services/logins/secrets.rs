@@ -1,9 +1,7 @@
 //! Carries a login step's secrets over to its replacement, because callers cannot read them.
 
-use cluster_proto::{
-    admin::login::Method,
-    login::{JwtKeys, LoginMethod},
-};
+use cluster_grpc::admin::login::Method;
+use cluster_proto::login::{JwtKeys, LoginMethod};
 use tonic::Status;
 
 use crate::{reason::Reason, services::validate::wrong, webhook::check_url};
@@ -38,10 +36,8 @@ pub(super) fn keep(old: LoginMethod, new: Option<&mut Method>) -> Result<(), Sta
 
 #[cfg(test)]
 mod tests {
-    use cluster_proto::{
-        admin,
-        login::{LoginHook, Secret},
-    };
+    use cluster_grpc::admin;
+    use cluster_proto::login::{LoginHook, Secret};
 
     use super::*;
 

@@ -1,8 +1,8 @@
 //! Validates and adds login steps, and converts them to protobuf without their secrets.
 
+use cluster_grpc::admin::{self, login::Method};
 use cluster_proto::{
     Level,
-    admin::{self, login::Method},
     audience::check_tag_key,
     limits::{TAGS_MAX, TERMINAL_ID_LEN_MAX},
     link::ListenerKind,

@@ -1,11 +1,11 @@
 //! `Logins/Test`: decides a login as an edge would, and reports the decision of each step.
 
 use std::collections::HashMap;
-
 use std::net::{IpAddr, Ipv4Addr};
 
+use cluster_grpc::admin;
 use cluster_proto::{
-    AppId, TerminalId, admin,
+    AppId, TerminalId,
     command::NewTerminal,
     link::ListenerKind,
     login::{LoginStep, Logins, UserRow},

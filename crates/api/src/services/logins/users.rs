@@ -2,8 +2,9 @@
 
 use std::collections::HashSet;
 
+use cluster_grpc::admin;
 use cluster_proto::{
-    AppId, Level, admin,
+    AppId, Level,
     audit::Act,
     login::{
         LoginApp, LoginChange, LoginMethod, Secret, TopicRule, USER_NAME_LEN_MAX, USERS_PER_CHANGE_MAX, User,

@@ -7,11 +7,8 @@ use std::{
     task::Poll,
 };
 
-use cluster_proto::{
-    AppId, Audience, Level, PushId, Qos,
-    admin::{self, PushResult},
-    command::AcceptOption,
-};
+use cluster_grpc::admin::{self, PushResult};
+use cluster_proto::{AppId, Audience, Level, PushId, Qos, command::AcceptOption};
 use futures_util::{
     future::{MaybeDone, maybe_done},
     stream::{FuturesUnordered, StreamExt as _, unfold},

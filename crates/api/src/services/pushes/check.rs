@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use cluster_grpc::admin;
 use cluster_proto::{
-    AppId, Audience, PushKind, Qos, TerminalSet, admin,
+    AppId, Audience, PushKind, Qos, TerminalSet,
     command::{AcceptOption, AcceptPush},
     limits::SESSION_EXPIRY_MAX,
     provenance::AudienceText,

@@ -3,10 +3,8 @@
 //! These checks are separate from the rest of the validation, because the retry of an accepted push must get its first
 //! response, even after an upgrade or after its time to live has run out.
 
-use cluster_proto::{
-    admin,
-    command::{AcceptPush, Pace},
-};
+use cluster_grpc::admin;
+use cluster_proto::command::{AcceptPush, Pace};
 use jiff::{SignedDuration, Timestamp, Zoned, fmt::temporal::Pieces};
 use tonic::Status;
 
@@ -108,7 +106,8 @@ fn duration(ms: u64) -> String {
 mod tests {
     use std::time::Duration;
 
-    use cluster_proto::{AppId, Qos, admin::release::Pace as AskedPace};
+    use cluster_grpc::admin::release::Pace as AskedPace;
+    use cluster_proto::{AppId, Qos};
 
     use super::*;
     use crate::services::pushes::request::{self, PushLimits};

@@ -1,6 +1,7 @@
 //! Validates and reports the option `enough`, with which one device of a user settles the others.
 
-use cluster_proto::{Qos, admin, command::AcceptPush, enough::Enough};
+use cluster_grpc::admin;
+use cluster_proto::{Qos, command::AcceptPush, enough::Enough};
 use tonic::Status;
 
 use crate::{reason::Reason, services::validate::wrong};

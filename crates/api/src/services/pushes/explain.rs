@@ -1,8 +1,8 @@
 //! `Pushes/Explain`: explains why one terminal has or has not received a push.
 
+use cluster_grpc::admin::{ExplainResponse, Explanation, TargetState, WakeMark};
 use cluster_proto::{
     AppId, AppReceipt, DropReason, PushId, Qos, State, TerminalId, TerminalNo, TerminalSet,
-    admin::{ExplainResponse, Explanation, TargetState, WakeMark},
     limits::OWED_PER_TERMINAL_MAX,
 };
 use control::Holding;

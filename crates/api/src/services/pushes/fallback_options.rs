@@ -2,8 +2,9 @@
 
 use std::ops::RangeInclusive;
 
+use cluster_grpc::admin;
 use cluster_proto::{
-    Qos, admin,
+    Qos,
     command::AcceptPush,
     fallback::{FallbackOptions, Unless},
     receipts::Feed,

@@ -2,9 +2,9 @@
 
 use std::{collections::BTreeMap, sync::LazyLock};
 
+use cluster_grpc::admin::{self, release::Pace};
 use cluster_proto::{
     PushId,
-    admin::{self, release::Pace},
     command::{IfPast, LocalTime, ZoneGroup, ZoneHash},
     limits::SCHEDULE_AHEAD_MAX,
 };

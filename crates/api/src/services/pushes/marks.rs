@@ -1,7 +1,8 @@
 //! Reports the results of wakes and fallbacks in statuses, lists and explanations.
 
+use cluster_grpc::admin;
 use cluster_proto::{
-    PushId, TerminalSet, admin,
+    PushId, TerminalSet,
     enough::Enough,
     fallback::FallbackRow,
     wake::{Mark, Unwakeable, WakePushRow},

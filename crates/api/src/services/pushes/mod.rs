@@ -25,9 +25,9 @@ mod watch;
 mod window;
 mod zero_ttl;
 
+use cluster_grpc::admin::{self, TargetState, pushes_server::Pushes};
 use cluster_proto::{
     AppId, AppReceipt, DropReason, PushId, PushKind, State, TerminalId, TerminalNo, TerminalSet,
-    admin::{self, TargetState, pushes_server::Pushes},
     audit::Act,
     wake::{Mark, Unwakeable},
 };

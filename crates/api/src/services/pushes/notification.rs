@@ -1,6 +1,7 @@
 //! Validates the notification of a push, and turns it into the payload.
 
-use cluster_proto::{admin, limits::PAYLOAD_LEN_MAX, wake::NOTIFICATION_TYPE};
+use cluster_grpc::admin;
+use cluster_proto::{limits::PAYLOAD_LEN_MAX, wake::NOTIFICATION_TYPE};
 use prost::Message as _;
 use serde_json::{Map, Value};
 use tonic::Status;

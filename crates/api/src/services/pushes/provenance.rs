@@ -1,7 +1,8 @@
 //! Records who sends a push and to whom, and reports that in the push's status.
 
+use cluster_grpc::admin;
 use cluster_proto::{
-    Audience, PushId, admin,
+    Audience, PushId,
     audit::Act,
     command::{AcceptOption, AcceptPush, OnLow, Pace, ReleasePlan},
     fallback::Unless,

@@ -2,7 +2,8 @@
 
 use std::time::Instant;
 
-use cluster_proto::{AppId, admin};
+use cluster_grpc::admin;
+use cluster_proto::AppId;
 use futures_util::stream::{BoxStream, StreamExt as _, unfold};
 use raft_store::receipts::{Feed, StreamCursor};
 use tonic::{Request, Status};

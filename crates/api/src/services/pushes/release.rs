@@ -1,8 +1,8 @@
 //! Validates the schedule, pace or stages of a push, and converts the progress of a release to protobuf.
 
+use cluster_grpc::admin::{self, release::Pace as Asked};
 use cluster_proto::{
     Level, Qos,
-    admin::{self, release::Pace as Asked},
     command::{OnLow, Pace, ReleasePlan, Stage},
     limits::{SCHEDULE_AHEAD_MAX, STAGES_MAX},
 };

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use cluster_grpc::admin;
 use cluster_proto::{
-    AppId, Audience, Message, MessageProperties, Qos, admin,
+    AppId, Audience, Message, MessageProperties, Qos,
     campaign::{LABELS_MAX, PushLabel, PushLabels},
     command::{AcceptOption, AcceptPush, IdempotencyKey, PushOptions},
     limits::{IDEMPOTENCY_KEY_LEN_MAX, PAYLOAD_LEN_MAX, PROPERTIES_LEN_MAX, PUSH_TTL_NOW},

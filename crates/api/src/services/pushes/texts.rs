@@ -1,7 +1,7 @@
 //! Validates the translations of a push, and turns them into payloads.
 
+use cluster_grpc::admin;
 use cluster_proto::{
-    admin,
     command::{TEXTS_MAX, Translation},
     limits::PAYLOAD_LEN_MAX,
 };

@@ -1,9 +1,9 @@
 //! Creates the OpenTelemetry spans of a push, from its call to its commit. The message's user properties carry the
 //! trace context on to the leader's dispatch and to terminals.
 
+use cluster_grpc::admin::{PushRequest, PushResponse};
 use cluster_proto::{
     MessageProperties,
-    admin::{PushRequest, PushResponse},
     limits::PROPERTIES_LEN_MAX,
     trace::{TRACEPARENT, TRACESTATE, TraceContext},
 };

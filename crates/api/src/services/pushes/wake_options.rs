@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use cluster_grpc::admin;
 use cluster_proto::{
-    Message, PushId, Qos, admin,
+    Message, PushId, Qos,
     command::{AcceptOption, AcceptPush, Translation},
     wake::{Form, WakeOptions},
 };

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use cluster_proto::{AppId, PushId, admin};
+use cluster_grpc::admin;
+use cluster_proto::{AppId, PushId};
 use tokio::time::{Instant, Interval, MissedTickBehavior};
 use tonic::Status;
 

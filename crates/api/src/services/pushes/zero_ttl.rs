@@ -4,7 +4,8 @@
 //! digest that is stored with an idempotency key covers both fields, so the retry has to be put back into its original
 //! form.
 
-use cluster_proto::{admin, limits::PUSH_TTL_NOW, raft_rpc::ClusterId};
+use cluster_grpc::admin;
+use cluster_proto::{limits::PUSH_TTL_NOW, raft_rpc::ClusterId};
 use raft_store::Tables;
 
 use crate::services::validate;

@@ -1,6 +1,7 @@
 //! `Terminals/ListAliases`: lists an app's users, each with its number of devices.
 
-use cluster_proto::{AppId, admin};
+use cluster_grpc::admin;
+use cluster_proto::AppId;
 use tonic::Status;
 
 use crate::{

@@ -3,8 +3,9 @@
 //! The audience is resolved once into a set of terminal numbers. The set is then processed in commands of bounded size,
 //! each of which skips the terminals that were deleted in the meantime.
 
+use cluster_grpc::admin;
 use cluster_proto::{
-    AppId, Audience, TerminalNo, TerminalSet, admin,
+    AppId, Audience, TerminalNo, TerminalSet,
     audit::Act,
     command::{AttributeChange, TerminalChange, ValueChange},
     profile::ProfileChange,

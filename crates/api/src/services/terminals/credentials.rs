@@ -6,8 +6,9 @@ use std::{
     time::Duration,
 };
 
+use cluster_grpc::admin;
 use cluster_proto::{
-    AppId, TerminalId, TerminalNo, admin,
+    AppId, TerminalId, TerminalNo,
     command::NewTerminal,
     credential::{AUDIENCE_TERMINAL, SigningKey, TerminalClaims},
     owner::Owner,

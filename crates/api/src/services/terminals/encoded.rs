@@ -16,7 +16,7 @@ const CHUNK_READ_BYTES: usize = 2 * CHUNK_BYTES;
 /// Estimated memory of a terminal, its profile or a tag, beside its text.
 const ITEM_COST: usize = 96;
 
-/// [`cluster_proto::admin::RegisterRequest`] with its terminals still encoded.
+/// [`cluster_grpc::admin::RegisterRequest`] with its terminals still encoded.
 #[derive(prost::Message)]
 pub(super) struct EncodedRequest {
     #[prost(string, tag = "1")]
@@ -83,7 +83,8 @@ impl Chunk {
 
 #[cfg(test)]
 mod tests {
-    use cluster_proto::{TerminalId, admin, command::NewTerminal};
+    use cluster_grpc::admin;
+    use cluster_proto::{TerminalId, command::NewTerminal};
 
     use super::*;
 

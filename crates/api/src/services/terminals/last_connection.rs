@@ -1,8 +1,9 @@
 //! Converts a terminal's last connection and last refusal to protobuf, and derives from them why the terminal is not
 //! connected.
 
+use cluster_grpc::admin;
 use cluster_proto::{
-    AppId, admin,
+    AppId,
     event::End,
     last_connection::{Connection, LastConnection, Refusal},
 };

@@ -1,6 +1,7 @@
 //! `Terminals/List`: streams terminals one page at a time, as fast as the caller reads.
 
-use cluster_proto::{AppId, TerminalId, TerminalNo, TerminalSet, admin};
+use cluster_grpc::admin;
+use cluster_proto::{AppId, TerminalId, TerminalNo, TerminalSet};
 use futures_util::stream::{BoxStream, StreamExt as _, unfold};
 use prost::Message as _;
 use raft_store::tables::TerminalRecord;

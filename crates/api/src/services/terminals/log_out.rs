@@ -1,6 +1,7 @@
 //! `Terminals/LogOut`: removes a terminal's alias, and drops the pushes that were pending for its user.
 
-use cluster_proto::{admin, command::TerminalChange};
+use cluster_grpc::admin;
+use cluster_proto::command::TerminalChange;
 use raft_store::{Applied, CommandBody, ProposeError};
 use tonic::Status;
 

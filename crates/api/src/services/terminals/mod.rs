@@ -15,9 +15,9 @@ mod unregistered;
 
 use std::collections::{BTreeMap, HashMap};
 
+use cluster_grpc::admin::{self, terminals_server::Terminals};
 use cluster_proto::{
     AppId, TerminalId, TerminalNo, TerminalSet,
-    admin::{self, terminals_server::Terminals},
     limits::OWED_PER_TERMINAL_MAX,
     link::{Subscription, UnbindReason},
     login::LoginChange,

@@ -1,7 +1,8 @@
 //! `Terminals/SetOwner`: sets who may log in as a terminal. Also records owners for imports and issued credentials.
 
+use cluster_grpc::admin;
 use cluster_proto::{
-    AppId, Level, TerminalId, admin,
+    AppId, Level, TerminalId,
     link::UnbindReason,
     login::{LoginChange, USER_NAME_LEN_MAX},
     owner::{OWNERS_PER_CHANGE_MAX, Owner, PASSWD_REALM},

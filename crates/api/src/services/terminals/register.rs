@@ -4,12 +4,8 @@
 use std::pin::Pin;
 
 use bytes::Bytes;
-use cluster_proto::{
-    AppId, TerminalNo, TerminalSet,
-    admin::{self, RegisterStreamResponse, Stop},
-    command::TerminalChange,
-    profile::Registration,
-};
+use cluster_grpc::admin::{self, RegisterStreamResponse, Stop};
+use cluster_proto::{AppId, TerminalNo, TerminalSet, command::TerminalChange, profile::Registration};
 use futures_util::{
     FutureExt as _, StreamExt as _,
     stream::{FuturesOrdered, Stream},

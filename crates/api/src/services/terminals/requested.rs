@@ -77,7 +77,7 @@ fn malformed(at: usize) -> Status {
     Reason::Internal.status(format!("failed to decode Protobuf message: terminals[{at}]: {why}"))
 }
 
-/// The fields of [`cluster_proto::admin::NewTerminal`].
+/// The fields of [`cluster_grpc::admin::NewTerminal`].
 #[derive(Default)]
 struct Fields<'a> {
     id: &'a str,
@@ -170,7 +170,7 @@ fn keep_last_of_each_key<V>(entries: &mut Vec<(&str, V)>) {
 
 #[cfg(test)]
 mod tests {
-    use cluster_proto::admin;
+    use cluster_grpc::admin;
     use prost::Message as _;
     use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 

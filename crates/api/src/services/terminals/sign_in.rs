@@ -2,8 +2,9 @@
 
 use std::slice;
 
+use cluster_grpc::admin;
 use cluster_proto::{
-    AppId, TerminalId, TerminalNo, TerminalSet, admin,
+    AppId, TerminalId, TerminalNo, TerminalSet,
     audience::check_alias,
     audit::Act,
     command::{NewTerminal, TerminalChange},

@@ -1,6 +1,7 @@
 //! `Terminals/ListUnregistered`: lists the clients that are connected but not registered.
 
-use cluster_proto::{AppId, TerminalId, TerminalNo, admin};
+use cluster_grpc::admin;
+use cluster_proto::{AppId, TerminalId, TerminalNo};
 use control::{UnregisteredFrom, UnregisteredPart};
 use raft_store::Tables;
 use tonic::Status;

@@ -1,8 +1,8 @@
 //! Reads accounts at push services from requests, and describes them without their keys.
 
+use cluster_grpc::admin::{self, set_wake_service_request::Account};
 use cluster_proto::{
     AppId,
-    admin::{self, set_wake_service_request::Account},
     wake::{Service, ServiceRow},
 };
 use tonic::Status;

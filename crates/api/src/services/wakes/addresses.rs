@@ -1,8 +1,8 @@
 //! Reads wake addresses from requests, and describes them without their URL or token.
 
+use cluster_grpc::admin::{self, set_wake_address_request::Address as Given};
 use cluster_proto::{
     AppId, TerminalId, TerminalNo,
-    admin::{self, set_wake_address_request::Address as Given},
     wake::{Address, Target},
 };
 use tonic::Status;

@@ -5,9 +5,9 @@ mod addresses;
 mod origins;
 mod trial;
 
+use cluster_grpc::admin::{self, wakes_server::Wakes};
 use cluster_proto::{
     AppId,
-    admin::{self, wakes_server::Wakes},
     audit::Act,
     wake::{Registrant, Service, WakeChange},
 };

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use cluster_grpc::admin;
 use cluster_proto::{
-    AppId, Message, MessageProperties, PushId, PushKind, Qos, TerminalId, admin,
+    AppId, Message, MessageProperties, PushId, PushKind, Qos, TerminalId,
     audit::Act,
     wake::{Form, NOTIFICATION_TYPE, WakeOptions},
 };

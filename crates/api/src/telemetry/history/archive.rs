@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use cluster_proto::admin::{CollectedStep, CountedFigures, CountedStep};
+use cluster_grpc::admin::{CollectedStep, CountedFigures, CountedStep};
 
 use super::{
     HOUR_MS, RECENT_MS, STEP_MS,

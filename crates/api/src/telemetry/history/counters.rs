@@ -9,11 +9,8 @@ use std::{
     time::Duration,
 };
 
-use cluster_proto::{
-    AppId,
-    admin::{CountedFigures, CountedStep},
-    receipts::ReceiptKind,
-};
+use cluster_grpc::admin::{CountedFigures, CountedStep};
+use cluster_proto::{AppId, receipts::ReceiptKind};
 use control::Load;
 use metrics::{Counter, CounterFn, Gauge, GaugeFn, Key};
 use parking_lot::Mutex;

@@ -1,6 +1,6 @@
 //! Adds up the figures of nodes and apps. Counts, such as connects, add up over time; levels, such as memory, do not.
 
-use cluster_proto::admin::CountedFigures;
+use cluster_grpc::admin::CountedFigures;
 
 /// How many active apps one step can hold. All nodes keep the oldest ones, so the sums of those that remain are exact.
 pub(crate) const APPS_MAX: usize = 100;

@@ -9,7 +9,7 @@ pub(crate) mod figures;
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
-use cluster_proto::admin::CountedStep;
+use cluster_grpc::admin::CountedStep;
 use parking_lot::{Mutex, MutexGuard};
 use raft_store::{MachineClock as _, SystemClock};
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use cluster_proto::admin::DESCRIPTORS;
+use cluster_grpc::admin::DESCRIPTORS;
 use prost_reflect::{
     Cardinality, DescriptorPool, EnumDescriptor, FieldDescriptor, Kind, MessageDescriptor, MethodDescriptor,
 };

@@ -3,11 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use cluster_proto::{
-    AppId,
-    admin::{DESCRIPTORS, PushRequest},
-    limits,
-};
+use cluster_grpc::admin::{DESCRIPTORS, PushRequest};
+use cluster_proto::{AppId, limits};
 use prost_reflect::{DescriptorPool, DynamicMessage, MessageDescriptor, ReflectMessage as _, Value};
 
 use super::kept::{self, Facts};

@@ -1,10 +1,10 @@
 //! Tests API tokens and the audit log. Tests with several nodes and real connections are in
 //! `tests/e2e/tests/api_tokens.rs`.
 
-use cluster_proto::{
-    Level,
-    admin::{access_client::AccessClient, archive_client::ArchiveClient, events_client::EventsClient},
+use cluster_grpc::admin::{
+    access_client::AccessClient, archive_client::ArchiveClient, events_client::EventsClient,
 };
+use cluster_proto::Level;
 
 use super::*;
 

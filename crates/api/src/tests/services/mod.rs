@@ -10,16 +10,11 @@ mod topics;
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use cluster_proto::{
-    AppId, NodeId, TerminalNo,
-    admin::{
-        self, Explanation, TargetState, apps_client::AppsClient, cluster_client::ClusterClient,
-        pushes_client::PushesClient, terminals_client::TerminalsClient,
-    },
-    command::QuotaChange,
-    credential::Scope,
-    limits::TAGS_MAX,
+use cluster_grpc::admin::{
+    self, Explanation, TargetState, apps_client::AppsClient, cluster_client::ClusterClient,
+    pushes_client::PushesClient, terminals_client::TerminalsClient,
 };
+use cluster_proto::{AppId, NodeId, TerminalNo, command::QuotaChange, credential::Scope, limits::TAGS_MAX};
 use net::tokens::{Keyring, public_key};
 use raft_store::CommandBody;
 use tonic::{Code, Request, Status};

@@ -1,6 +1,6 @@
 //! Tests the lists of retained messages and subscriptions.
 
-use cluster_proto::admin::topics_client::TopicsClient;
+use cluster_grpc::admin::topics_client::TopicsClient;
 
 use super::*;
 

@@ -11,7 +11,7 @@ use std::{
 
 use age::Encryptor;
 use clap::{Args, Subcommand};
-use cluster_proto::admin::{BackupPart, BackupRequest};
+use cluster_grpc::admin::{BackupPart, BackupRequest};
 use raft_store::recovery::backup::{Backup, BackupError, MAGIC, Summary};
 use serde_json::{Value, json};
 use tokio::sync::mpsc;

@@ -8,7 +8,7 @@ use std::{
 };
 
 use clap::{Args, value_parser};
-use cluster_proto::admin;
+use cluster_grpc::admin;
 use serde_json::{Value, json};
 
 use crate::cli::{

@@ -16,7 +16,7 @@ use api::{
     reason::{self, Reason},
 };
 use clap::Subcommand;
-use cluster_proto::admin;
+use cluster_grpc::admin;
 use serde::Serialize;
 use serde_json::json;
 use tonic::{Request, Response};

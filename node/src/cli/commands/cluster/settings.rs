@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use clap::Args;
-use cluster_proto::admin;
+use cluster_grpc::admin;
 use serde_json::json;
 
 use crate::{

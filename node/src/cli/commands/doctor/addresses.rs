@@ -9,7 +9,7 @@ use api::{
     diagnosis::{PROBLEM, examine},
     reason::{self, Reason},
 };
-use cluster_proto::admin::{ExaminedNode, Finding, ReportRequest};
+use cluster_grpc::admin::{ExaminedNode, Finding, ReportRequest};
 use futures_util::future::join_all;
 use rustls::CertificateError;
 use tonic::{Request, Response, Status, transport::Channel};
@@ -123,7 +123,7 @@ fn two_clusters(how: &str) -> Finding {
 
 #[cfg(test)]
 mod tests {
-    use cluster_proto::admin::{ClusterStatusResponse, NodeReport};
+    use cluster_grpc::admin::{ClusterStatusResponse, NodeReport};
 
     use super::*;
 

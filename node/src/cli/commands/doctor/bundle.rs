@@ -11,7 +11,7 @@ use std::{
 };
 
 use anyhow::Context as _;
-use cluster_proto::admin::{self, ExaminedNode, Finding};
+use cluster_grpc::admin::{self, ExaminedNode, Finding};
 use net::live_trace::now_us;
 use prost::Message;
 use prost_reflect::{DescriptorPool, DynamicMessage, FieldDescriptor, ReflectMessage as _, Value as Field};

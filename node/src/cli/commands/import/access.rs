@@ -3,7 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use cluster_proto::{admin, login::USERS_PER_CHANGE_MAX};
+use cluster_grpc::admin;
+use cluster_proto::login::USERS_PER_CHANGE_MAX;
 use fabric_core::subscriptions::filter::overlaps;
 
 use super::{Count, Report};

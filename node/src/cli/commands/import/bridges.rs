@@ -5,7 +5,8 @@
 
 use std::time::Duration;
 
-use cluster_proto::{admin, bridge::Loss};
+use cluster_grpc::admin;
+use cluster_proto::bridge::Loss;
 use fabric_core::subscriptions::filter::covers;
 use tokio::time::{Instant, sleep};
 use tonic::{Code, Response};

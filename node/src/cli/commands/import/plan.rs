@@ -3,8 +3,9 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use cluster_grpc::admin;
 use cluster_proto::{
-    TerminalId, admin,
+    TerminalId,
     limits::{PAYLOAD_LEN_MAX, PROPERTIES_LEN_MAX},
     login::USER_NAME_LEN_MAX,
 };

@@ -3,7 +3,8 @@
 use std::collections::{HashMap, HashSet};
 
 use api::reason::Reason;
-use cluster_proto::{Audience, admin, limits::OWED_PER_TERMINAL_MAX};
+use cluster_grpc::admin;
+use cluster_proto::{Audience, limits::OWED_PER_TERMINAL_MAX};
 use prost::Message;
 use sha2::{Digest as _, Sha256};
 use tonic::{Code, Response};

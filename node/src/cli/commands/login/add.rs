@@ -4,7 +4,7 @@ use std::{collections::HashMap, path::PathBuf, time::Duration};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD_NO_PAD};
 use clap::{ArgGroup, Args, Subcommand};
-use cluster_proto::admin::{self, login::Method};
+use cluster_grpc::admin::{self, login::Method};
 
 use super::read_line;
 use crate::{

@@ -9,7 +9,7 @@ mod test_login;
 use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
-use cluster_proto::admin::{self, login::Method};
+use cluster_grpc::admin::{self, login::Method};
 use rustls::pki_types::{CertificateRevocationListDer, pem::PemObject as _};
 use serde_json::{Value, json};
 

@@ -4,7 +4,8 @@
 use std::{fs::File, path::PathBuf};
 
 use clap::Subcommand;
-use cluster_proto::{admin, login::USERS_PER_CHANGE_MAX};
+use cluster_grpc::admin;
+use cluster_proto::login::USERS_PER_CHANGE_MAX;
 use serde_json::json;
 
 use super::read_line;

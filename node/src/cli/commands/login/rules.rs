@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
-use cluster_proto::admin;
+use cluster_grpc::admin;
 use fabric_core::mqtt::rules;
 use serde_json::json;
 

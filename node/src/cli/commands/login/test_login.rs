@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, net::IpAddr, path::PathBuf};
 
 use clap::Args;
-use cluster_proto::admin;
+use cluster_grpc::admin;
 use serde_json::json;
 
 use super::read_line;

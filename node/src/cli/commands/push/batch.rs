@@ -12,7 +12,7 @@ use std::{
 
 use api::{reason::Reason, status::code_name};
 use carillon_text::{Lines, Record, Records};
-use cluster_proto::admin;
+use cluster_grpc::admin;
 use prost::Message as _;
 use serde::{Deserialize, de::IgnoredAny};
 use serde_json::json;

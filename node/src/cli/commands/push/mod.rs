@@ -7,7 +7,7 @@ mod texts;
 use std::path::PathBuf;
 
 use clap::Args;
-use cluster_proto::admin;
+use cluster_grpc::admin;
 use serde::Serialize;
 use serde_json::json;
 

@@ -7,9 +7,9 @@
 use std::{collections::BTreeMap, fmt::Display, io::Read as _, path::PathBuf, time::Duration};
 
 use clap::{Args, Command, Id, ValueEnum};
+use cluster_grpc::admin::{self, release::Pace};
 use cluster_proto::{
     Level,
-    admin::{self, release::Pace},
     campaign::PushLabel,
     limits::{PAYLOAD_LEN_MAX, PUSH_TTL_NOW},
 };

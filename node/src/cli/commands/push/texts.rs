@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fmt, path::Path};
 
-use cluster_proto::admin;
+use cluster_grpc::admin;
 use serde::{
     Deserialize, Deserializer,
     de::{Error as _, MapAccess, Visitor},

@@ -9,7 +9,7 @@ use std::{
 };
 
 use anyhow::{Result, anyhow, ensure};
-use cluster_proto::admin;
+use cluster_grpc::admin;
 
 use crate::config::{API_PORT, HTTP_PORT, LINK_PORT};
 

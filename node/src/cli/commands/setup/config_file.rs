@@ -1,6 +1,6 @@
 //! The text of a new node's configuration: TLS on every listener, a token for metrics, and automatic renewal.
 
-use cluster_proto::admin;
+use cluster_grpc::admin;
 use toml::Value;
 
 use super::{addresses::Addresses, layout::Layout};

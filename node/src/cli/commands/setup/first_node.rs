@@ -11,7 +11,8 @@ use std::{
 
 use anyhow::{Context as _, anyhow, ensure};
 use clap::Args;
-use cluster_proto::{NodeId, admin};
+use cluster_grpc::admin;
+use cluster_proto::NodeId;
 use jiff::Timestamp;
 use net::{
     Identity, Roles,

@@ -6,7 +6,8 @@
 use std::{net::ToSocketAddrs as _, path::Path, time::Duration};
 
 use clap::Args;
-use cluster_proto::{Level, admin};
+use cluster_grpc::admin;
+use cluster_proto::Level;
 use net::join_token::JoinToken;
 use tokio::time::{Instant, sleep};
 

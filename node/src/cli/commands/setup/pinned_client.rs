@@ -6,10 +6,8 @@
 use std::{error::Error as _, sync::Arc, time::Duration};
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
-use cluster_proto::{
-    admin::{self, joins_client::JoinsClient},
-    join::CLOCK_SKEW_MAX_MS,
-};
+use cluster_grpc::admin::{self, joins_client::JoinsClient};
+use cluster_proto::join::CLOCK_SKEW_MAX_MS;
 use jiff::Timestamp;
 use net::{certs::SERVER_NAME, pki};
 use rustls::client::danger::ServerCertVerifier;

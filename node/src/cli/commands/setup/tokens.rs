@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::Subcommand;
-use cluster_proto::admin;
+use cluster_grpc::admin;
 use net::join_token::JoinToken;
 use serde::Serialize;
 use serde_json::json;

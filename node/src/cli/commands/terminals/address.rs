@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{ArgGroup, Args};
-use cluster_proto::admin::{self, set_wake_address_request::Address};
+use cluster_grpc::admin::{self, set_wake_address_request::Address};
 use serde::Serialize;
 use serde_json::json;
 

@@ -1,7 +1,7 @@
 //! Prints connection details: the last connection and the last refusal in `carillon terminal get`, and the list of
 //! `carillon terminal unregistered`.
 
-use cluster_proto::admin;
+use cluster_grpc::admin;
 use serde::Serialize;
 use serde_json::json;
 

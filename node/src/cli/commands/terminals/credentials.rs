@@ -2,7 +2,7 @@
 
 use std::{io::Write as _, path::Path, time::Duration};
 
-use cluster_proto::admin;
+use cluster_grpc::admin;
 use serde_json::json;
 
 use super::Permissions;

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use cluster_proto::{Audience, admin};
+use cluster_grpc::admin;
+use cluster_proto::Audience;
 use serde::Serialize;
 use serde_json::json;
 

@@ -11,7 +11,8 @@ mod sign_in;
 use std::{path::PathBuf, time::Duration};
 
 use clap::Subcommand;
-use cluster_proto::{Audience, admin};
+use cluster_grpc::admin;
+use cluster_proto::Audience;
 use fabric_core::audience;
 use serde_json::json;
 

@@ -1,6 +1,6 @@
 //! The options and the output for a terminal's language, time zone and quiet hours.
 
-use cluster_proto::admin;
+use cluster_grpc::admin;
 use serde::Serialize;
 
 use crate::cli::{

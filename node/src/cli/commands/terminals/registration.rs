@@ -7,7 +7,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use cluster_proto::admin;
+use cluster_grpc::admin;
 use futures_util::stream;
 use serde_json::json;
 use tonic::Request;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::builder::NonEmptyStringValueParser;
-use cluster_proto::admin;
+use cluster_grpc::admin;
 use serde_json::json;
 
 use super::{

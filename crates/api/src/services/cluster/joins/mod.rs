@@ -10,7 +10,7 @@ mod request;
 mod signer;
 mod tokens;
 
-use cluster_proto::admin::{self, joins_server::Joins};
+use cluster_grpc::admin::{self, joins_server::Joins};
 use tonic::{Request, Response, Status};
 
 pub(crate) use self::signer::Signer;

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use cluster_grpc::admin::{self, joins_client::JoinsClient};
 use cluster_proto::{
     NodeId,
-    admin::{self, joins_client::JoinsClient},
     audit::{Act, Actor, Shelf},
     join::{JoinChange, Redemption},
     link::NodeAddresses,

@@ -5,10 +5,8 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
-use cluster_proto::{
-    admin,
-    join::{Digest, Enrolment, JoinRefusal},
-};
+use cluster_grpc::admin;
+use cluster_proto::join::{Digest, Enrolment, JoinRefusal};
 use net::{Identity, pki::Holder};
 use tonic::Status;
 

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use cluster_proto::{Level, NodeId, admin, join::CLOCK_SKEW_MAX_MS, link::NodeAddresses};
+use cluster_grpc::admin;
+use cluster_proto::{Level, NodeId, join::CLOCK_SKEW_MAX_MS, link::NodeAddresses};
 use http::uri::Authority;
 use net::{Roles, join_token::JoinToken, pki};
 use raft_store::Member;

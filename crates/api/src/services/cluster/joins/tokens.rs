@@ -1,8 +1,8 @@
 //! Creates, lists and revokes join tokens.
 
+use cluster_grpc::admin;
 use cluster_proto::{
     access::TokenRow,
-    admin,
     join::{Enrolment, JoinChange, JoinTokenRow, JoinsRow, token_id},
 };
 use net::join_token::JoinToken;

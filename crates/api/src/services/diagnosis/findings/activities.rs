@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use cluster_proto::admin::{ExaminedNode, HealthCheck, NodeReport};
+use cluster_grpc::admin::{ExaminedNode, HealthCheck, NodeReport};
 use health::Kind;
 
 use super::{Findings, PROBLEM, WARNING, group, reports, span};

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cluster_proto::admin::{ExaminedNode, NodeReport};
+use cluster_grpc::admin::{ExaminedNode, NodeReport};
 
 use super::{Findings, PROBLEM, WARNING, named, reports, span};
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use cluster_proto::admin::{self, ClusterStatusResponse, ExaminedNode, Finding, NodeReport, NodeStatus};
+use cluster_grpc::admin::{self, ClusterStatusResponse, ExaminedNode, Finding, NodeReport, NodeStatus};
 use health::Kind;
 
 use super::{Findings, NOTE, PROBLEM, WARNING, named, renews, reports, restored_findings};

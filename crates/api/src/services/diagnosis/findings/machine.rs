@@ -1,6 +1,6 @@
 //! Findings about a single node: certificates, disk space, open files and settings.
 
-use cluster_proto::admin::{CertificateInUse, Disk, NodeReport};
+use cluster_grpc::admin::{CertificateInUse, Disk, NodeReport};
 
 use super::{Findings, NOTE, PROBLEM, WARNING, renews, span};
 

@@ -12,7 +12,7 @@ mod restored;
 #[cfg(test)]
 mod tests;
 
-use cluster_proto::admin::{ExaminedNode, Finding, NodeReport};
+use cluster_grpc::admin::{ExaminedNode, Finding, NodeReport};
 
 pub use self::restored::restored_findings;
 

@@ -2,7 +2,7 @@
 //!
 //! `carillon restore` and `carillon cluster status` print these findings too.
 
-use cluster_proto::admin::{Finding, Restored};
+use cluster_grpc::admin::{Finding, Restored};
 
 use super::{Findings, PROBLEM, WARNING};
 

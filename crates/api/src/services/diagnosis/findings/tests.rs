@@ -1,6 +1,6 @@
 //! Tests of the findings: each starts from the reports of a healthy cluster and changes something.
 
-use cluster_proto::admin::{CertificateInUse, ClusterStatusResponse, Disk, Node, NodeStatus};
+use cluster_grpc::admin::{CertificateInUse, ClusterStatusResponse, Disk, Node, NodeStatus};
 
 use super::*;
 
@@ -216,10 +216,10 @@ fn a_certificate_is_told_of_in_time_for_its_kind_and_its_life() {
     }
 }
 
-fn failing(code: &str, name: &str, severity: &str) -> cluster_proto::admin::HealthCheck {
+fn failing(code: &str, name: &str, severity: &str) -> cluster_grpc::admin::HealthCheck {
     let [code, name, severity, advice] = [code, name, severity, "repair"].map(str::to_owned);
     let subject = format!("{code} {name}");
-    cluster_proto::admin::HealthCheck { code, name, subject, severity, advice, ..Default::default() }
+    cluster_grpc::admin::HealthCheck { code, name, subject, severity, advice, ..Default::default() }
 }
 
 #[test]

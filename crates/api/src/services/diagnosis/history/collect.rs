@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use cluster_proto::admin;
+use cluster_grpc::admin;
 use futures_util::future::join_all;
 use tokio::sync::Semaphore;
 use tonic::{Code, Status};

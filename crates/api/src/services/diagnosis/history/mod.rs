@@ -4,7 +4,7 @@ mod collect;
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
-use cluster_proto::admin::{self, CollectedStep, CountedFigures};
+use cluster_grpc::admin::{self, CollectedStep, CountedFigures};
 use tonic::Status;
 
 pub(super) use self::collect::keep_collecting;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use cluster_proto::admin::TraceEvent;
+use cluster_grpc::admin::TraceEvent;
 use tokio::time::Instant;
 
 /// An event waits so long for earlier ones of other nodes.

@@ -9,7 +9,8 @@ mod settled;
 
 use std::{collections::BTreeMap, time::Duration};
 
-use cluster_proto::{AppId, PushId, admin};
+use cluster_grpc::admin;
+use cluster_proto::{AppId, PushId};
 use futures_util::{StreamExt as _, stream::unfold};
 use net::live_trace::{Target, WAVES_MAX};
 use tokio::{

@@ -3,7 +3,8 @@
 
 use std::time::Duration;
 
-use cluster_proto::{AppId, TerminalNo, admin};
+use cluster_grpc::admin;
+use cluster_proto::{AppId, TerminalNo};
 use net::live_trace::Target;
 use roaring::RoaringBitmap;
 

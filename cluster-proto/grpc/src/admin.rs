@@ -1,4 +1,4 @@
-//! The gRPC API, generated from `proto/carillon.proto`.
+//! The gRPC API, generated from `cluster-proto/proto/carillon.proto`.
 
 #![allow(
     clippy::too_many_lines,
