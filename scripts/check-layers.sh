@@ -60,6 +60,7 @@ ours api         cluster-grpc control login wake net raft-store fabric-core clus
 ours carillon    cluster-grpc api control edge import login wake net raft-store fabric-core cluster-proto carillon-allocator carillon-commit carillon-text health
 ours chaos-sys
 ours harness     cluster-grpc cluster-proto chaos-sys
+ours recorded    cluster-proto
 ours wake-mocks
 ours chaos-tests cluster-grpc cluster-proto harness wake-mocks
 ours simulation  chaos-tests harness control edge wake net raft-store fabric-core cluster-proto

@@ -1,16 +1,13 @@
 //! Checks that the frames of the link and of Raft keep their released layouts, so that every later version can read
 //! them.
 
-#[path = "support/layout.rs"]
-mod layout;
-
 use std::path::PathBuf;
 
 use cluster_proto::{
     AppReceipt, DropReason, Message, Outcome, PushKind, Qos, TerminalNo, TerminalSet, access::Revocation,
     link, login, owner, raft_rpc, wake,
 };
-use layout::Layouts;
+use recorded::layout::{self, Layouts};
 
 /// Returns the path of the released layouts and the current layouts, for each protocol.
 fn protocols() -> [(PathBuf, String); 2] {

@@ -4,8 +4,7 @@
 use std::{collections::BTreeSet, iter::once};
 
 use clap::{Arg, ArgAction, Command};
-
-use super::kept;
+use recorded::kept;
 
 #[test]
 fn every_released_command_and_option_is_still_there_and_means_the_same() {

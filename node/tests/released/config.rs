@@ -5,9 +5,8 @@
 use std::path::Path;
 
 use carillon::config::{Config, DevOptions, Purpose, print};
+use recorded::kept::{self, Facts};
 use toml::{Table, Value};
-
-use super::kept::{self, Facts};
 
 #[test]
 fn every_released_setting_has_its_default() {

@@ -6,10 +6,9 @@ use cluster_proto::credential::{
 };
 use net::tokens::{Keyring, generate_key, issue_api, issue_terminal, public_key};
 use rand::{SeedableRng as _, rngs::StdRng};
+use recorded::kept::{self, Facts};
 use serde::Serialize;
 use serde_json::Value;
-
-use super::kept::{self, Facts};
 
 const ISSUED: u64 = 1_790_000_000;
 const EXPIRES: u64 = ISSUED + 3_600;

@@ -34,11 +34,9 @@ use openraft::{
         VoteResponse,
     },
 };
+use recorded::layout::{self, Layouts};
 
-use super::{
-    folder,
-    layout::{self, Layouts},
-};
+use super::folder;
 use crate::{
     CommandBatch, CommandBody,
     catch_up::CatchUp,

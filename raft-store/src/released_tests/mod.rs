@@ -4,8 +4,6 @@
 
 mod bounds;
 mod kept_log;
-#[path = "../../../cluster-proto/tests/support/layout.rs"]
-pub(crate) mod layout;
 mod layouts;
 mod record;
 #[path = "../../tests/world/mod.rs"]

@@ -2,10 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use recorded::layout;
+
 use super::{
     bounds, folder,
     kept_log::{BOUNDS, KeptLog, RANDOM, open},
-    layout, layouts,
+    layouts,
     world::{Entry, Generator},
 };
 

@@ -67,7 +67,7 @@ macro_rules! stored {
 
         /// Adds all stored types to `layouts`.
         #[cfg(test)]
-        pub(crate) fn with_stored(layouts: crate::released_tests::layout::Layouts) -> crate::released_tests::layout::Layouts {
+        pub(crate) fn with_stored(layouts: recorded::layout::Layouts) -> recorded::layout::Layouts {
             layouts$(.with::<$type>())*
         }
     };

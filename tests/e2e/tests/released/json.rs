@@ -15,8 +15,9 @@ use harness::{
     eventually,
     server::{Server, scratch, server},
 };
+use recorded::kept;
 
-use crate::released::{kept, members, told::Told};
+use crate::released::{members, told::Told};
 
 #[test]
 fn every_released_answer_for_programs_has_its_fields_and_its_status() {

@@ -11,8 +11,7 @@ use std::{
 };
 
 use harness::{eventually, server::server};
-
-use crate::released::kept::{self, Facts};
+use recorded::kept::{self, Facts};
 
 #[test]
 fn every_released_metric_is_documented_and_shown_with_its_type_and_labels() {

@@ -2,8 +2,6 @@
 //! recorded files are in `node/tests/released/`, where the other interfaces are compared.
 
 mod json;
-#[path = "../../../../node/tests/released/kept.rs"]
-mod kept;
 mod members;
 mod metrics;
 mod told;

@@ -2,9 +2,8 @@
 
 use std::process::Output;
 
+use recorded::kept::Facts;
 use serde_json::Value;
-
-use crate::released::kept::Facts;
 
 /// Fields whose values are words that programs compare with.
 const WORDS: [&str; 6] = ["code", "explanation", "member", "phase", "reason", "state"];

@@ -6,8 +6,7 @@ use cluster_grpc::admin::DESCRIPTORS;
 use prost_reflect::{
     Cardinality, DescriptorPool, EnumDescriptor, FieldDescriptor, Kind, MessageDescriptor, MethodDescriptor,
 };
-
-use super::kept;
+use recorded::kept;
 
 const PACKAGE: &str = "carillon.v1";
 

@@ -1,6 +1,7 @@
 //! Checks that the released reasons and status codes are unchanged.
 
-use super::kept;
+use recorded::kept;
+
 use crate::{reason::Reason, status};
 
 #[test]

@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 use cluster_grpc::admin::{DESCRIPTORS, PushRequest};
 use cluster_proto::{AppId, limits};
 use prost_reflect::{DescriptorPool, DynamicMessage, MessageDescriptor, ReflectMessage as _, Value};
+use recorded::kept::{self, Facts};
 
-use super::kept::{self, Facts};
 use crate::{
     forward::REQUEST_LEN_MAX,
     services::{apps::API_TOKEN_TTL_MAX_S, pushes::request, validate},

@@ -1,20 +1,17 @@
-//! Reads and compares the files of this folder, which record released behaviour as one fact per line.
+//! Reads and compares the files in `node/tests/released`, which record released behaviour as one fact per line.
 //!
 //! A recorded line must stay true in every later release. New facts are allowed, and `make released` records them.
 
 use std::{collections::BTreeSet, env, fs, io, path::PathBuf};
 
-pub(crate) type Facts = BTreeSet<String>;
+pub type Facts = BTreeSet<String>;
 
 /// Where a kept file lies.
-pub(crate) fn path(file: &str) -> PathBuf {
-    // Crates at different depths include this file.
-    let package = PathBuf::from(env!("CARGO_MANIFEST_DIR"));
-    let root = package.ancestors().find(|dir| dir.join("Cargo.lock").is_file()).expect("the workspace");
-    root.join("node/tests/released").join(file)
+pub fn path(file: &str) -> PathBuf {
+    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../node/tests/released").join(file)
 }
 
-pub(crate) fn read(file: &str) -> String {
+pub fn read(file: &str) -> String {
     match fs::read_to_string(path(file)) {
         Ok(text) => text,
         // Its first release writes it.
@@ -28,18 +25,18 @@ fn is_recording() -> bool {
     env::var_os("CARILLON_RECORD").is_some()
 }
 
-pub(crate) fn lines(file: &str) -> Facts {
+pub fn lines(file: &str) -> Facts {
     read(file).lines().map(str::to_owned).collect()
 }
 
 /// Every line of `file` is among the facts that hold `now`.
-pub(crate) fn compare(file: &str, now: &Facts) {
+pub fn compare(file: &str, now: &Facts) {
     holds(file, &lines(file), now);
     record_lines(file, now);
 }
 
 /// Fails for promises that are not kept, and says what to do.
-pub(crate) fn holds(file: &str, promised: &Facts, now: &Facts) {
+pub fn holds(file: &str, promised: &Facts, now: &Facts) {
     let broken: Vec<_> = promised.difference(now).map(String::as_str).collect();
     assert!(
         broken.is_empty(),
@@ -50,12 +47,12 @@ pub(crate) fn holds(file: &str, promised: &Facts, now: &Facts) {
     );
 }
 
-pub(crate) fn record_lines<'a>(file: &str, facts: impl IntoIterator<Item = &'a String>) {
+pub fn record_lines<'a>(file: &str, facts: impl IntoIterator<Item = &'a String>) {
     record(file, &facts.into_iter().map(|fact| fact.clone() + "\n").collect::<String>());
 }
 
 /// Writes what holds now, if it is to be recorded.
-pub(crate) fn record(file: &str, now: &str) {
+pub fn record(file: &str, now: &str) {
     if is_recording() {
         fs::write(path(file), now).expect("write");
     }

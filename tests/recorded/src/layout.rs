@@ -12,8 +12,6 @@
 //! released level, because nodes of that level would not understand each other. An item that is renamed in Rust keeps
 //! its old name here through `#[serde(rename = "...")]`.
 #![allow(dead_code, reason = "each test uses its part")]
-#![allow(unreachable_pub, reason = "a module of tests")]
-
 use std::{collections::BTreeMap, path::Path};
 
 use cluster_proto::level::{Level, RELEASED};
@@ -21,9 +19,16 @@ use serde::{Serialize, de::DeserializeOwned};
 use serde_reflection::{ContainerFormat, Format, Named, Samples, Tracer, TracerConfig, VariantFormat};
 
 /// Collects the layouts of types. One collection cannot hold two types with the same name.
+#[derive(Debug)]
 pub struct Layouts {
     tracer: Tracer,
     samples: Samples,
+}
+
+impl Default for Layouts {
+    fn default() -> Self {
+        Self::new()
+    }
 }
 
 impl Layouts {

@@ -1,0 +1,4 @@
+//! Compares this version's interfaces and layouts with those that `make released` has recorded.
+
+pub mod kept;
+pub mod layout;
