@@ -57,13 +57,19 @@ async fn accept_all(listener: TcpListener, pages: &Pages) {
                 // Health: serves one inbound connection.
                 tokio::spawn(async move {
                     if let Err(error) = connection(stream, &pages).await {
-                        tracing::debug!(%error, "a connection to the health and metrics port failed");
+                        tracing::debug!(
+                            target: "api::telemetry::http",
+                            %error, "a connection to the health and metrics port failed"
+                        );
                     }
                     drop(permit);
                 });
             }
             Err(error) => {
-                tracing::warn!(%error, "cannot accept a connection on the health and metrics port");
+                tracing::warn!(
+                    target: "api::telemetry::http",
+                    %error, "cannot accept a connection on the health and metrics port"
+                );
                 tokio::time::sleep(ACCEPT_PAUSE).await;
             }
         }

@@ -53,7 +53,10 @@ pub fn install() -> Result<Metrics, BuildError> {
     let all = Metrics::new(recorder.handle());
     let recorder = Before { stages: all.stages.clone(), history: all.history(), rest: recorder };
     if metrics::set_global_recorder(recorder).is_err() {
-        tracing::warn!("another metrics recorder is already installed; /metrics will lack most metrics");
+        tracing::warn!(
+            target: "api::telemetry::metrics",
+            "another metrics recorder is already installed; /metrics will lack most metrics"
+        );
     }
     describe();
     metrics::gauge!(BUILD_INFO, "version" => version::NUMBER, "commit" => version::commit()).set(1.0);

@@ -86,7 +86,10 @@ impl Wakes {
                 health.is_failing |=
                     health.failures >= REJECTIONS_MIN || !matches!(verdict, Verdict::Failed(_));
                 if health.failures >= 4 && health.is_failing && health.failures.is_power_of_two() {
-                    tracing::warn!(%app, service = service.name(), failures = health.failures, "wakes keep failing: {text}");
+                    tracing::warn!(
+                        target: "api::wakes::accounts",
+                        %app, service = service.name(), failures = health.failures, "wakes keep failing: {text}"
+                    );
                 }
                 health.last_error = text;
             }

@@ -45,7 +45,10 @@ impl Wakes {
             });
             check.record(&started);
             if let Err(error) = started {
-                tracing::error!(%error, "cannot start the threads that send wakes; retrying");
+                tracing::error!(
+                    target: "api::wakes",
+                    %error, "cannot start the threads that send wakes; retrying"
+                );
             }
             tokio::select! {
                 _ = tick.tick() => {}

@@ -108,7 +108,10 @@ impl Sender {
         while group.leadership().borrow().term == self.term {
             match group.propose_all(commands).await {
                 Ok(applied) => return Some(applied),
-                Err(error) => tracing::debug!(app = %self.app, %error, "cannot commit wakes; retrying"),
+                Err(error) => tracing::debug!(
+                    target: "api::wakes::sender",
+                    app = %self.app, %error, "cannot commit wakes; retrying"
+                ),
             }
             sleep(COMMIT_RETRY).await;
         }

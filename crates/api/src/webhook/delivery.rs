@@ -82,7 +82,10 @@ impl Delivery {
     }
 
     pub(super) async fn run(mut self) {
-        tracing::info!(app = self.app_name, "started posting {} to the webhook", self.hook.1);
+        tracing::info!(
+            target: "api::webhook::delivery",
+            app = self.app_name, "started posting {} to the webhook", self.hook.1
+        );
         self.report();
         // The series exists before it grows, or an alert would miss the first item.
         self.skipped().increment(0);
@@ -156,6 +159,7 @@ impl Delivery {
                 }
                 Answer::Gone => {
                     tracing::warn!(
+                        target: "api::webhook::delivery",
                         app = self.app_name,
                         "the webhook receiver responded with 410 Gone; posting stops until the webhook is set again"
                     );
@@ -224,7 +228,10 @@ impl Delivery {
         if let Err(error) = self.control.group().propose(Command::own(body)).await {
             return Answer::Failed(format!("cannot record that an oversized item is skipped: {error}"));
         }
-        tracing::warn!(app = self.app_name, %feed, item, "skipped an item that is too large for the webhook");
+        tracing::warn!(
+            target: "api::webhook::delivery",
+            app = self.app_name, %feed, item, "skipped an item that is too large for the webhook"
+        );
         self.skipped().increment(1);
         Answer::Taken
     }
@@ -250,7 +257,10 @@ impl Delivery {
     }
 
     async fn back_off(&mut self, why: String, pause: Duration) {
-        tracing::debug!(app = self.app_name, why, ?pause, "a webhook request failed; retrying after a pause");
+        tracing::debug!(
+            target: "api::webhook::delivery",
+            app = self.app_name, why, ?pause, "a webhook request failed; retrying after a pause"
+        );
         self.state.failures += 1;
         self.state.last_error = why;
         self.state.next_attempt_ms = SystemClock.read().wall_ms.saturating_add(pause.as_millis() as u64);
@@ -277,7 +287,10 @@ impl Delivery {
         match self.control.group().propose(Command::own(body)).await {
             Ok(_) => self.committed = place,
             Err(error) => {
-                tracing::debug!(app = self.app_name, %error, "cannot commit the webhook's cursor")
+                tracing::debug!(
+                    target: "api::webhook::delivery",
+                    app = self.app_name, %error, "cannot commit the webhook's cursor"
+                )
             }
         }
     }

@@ -51,7 +51,10 @@ pub(super) fn check(txn: &mut Txn<'_>, no: TerminalNo, will: Will) -> Result<Opt
         return Ok(Some(DueWill { will, terminal: Some(id) }));
     }
     telemetry::will_refused();
-    tracing::debug!(%app, terminal = id.as_str(), topic = will.message.topic, "will discarded: the ACL rules deny its topic, or its login step or user has changed");
+    tracing::debug!(
+        target: "raft_store::tables::session::will_rules",
+        %app, terminal = id.as_str(), topic = will.message.topic, "will discarded: the ACL rules deny its topic, or its login step or user has changed"
+    );
     Ok(None)
 }
 

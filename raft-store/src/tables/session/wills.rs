@@ -191,7 +191,10 @@ pub(super) fn publish(
         if message.retain
             && let Err(refusal) = retained::keep(txn, &message, ttl_ms, Live::Audience, 0)?
         {
-            tracing::warn!(app = %message.app, topic = message.topic, %refusal, "a will is published but not retained, because its app is over a quota");
+            tracing::warn!(
+                target: "raft_store::tables::session::wills",
+                app = %message.app, topic = message.topic, %refusal, "a will is published but not retained, because its app is over a quota"
+            );
         }
         let ttl_ms = publish_ttl::of_will(txn, ttl_ms)?;
         let call = accept::Call { will_of: terminal, ..accept::Call::default() };

@@ -415,7 +415,10 @@ impl Drop for Incoming<'_> {
 pub(crate) fn remove(directory: &Path) {
     // Anything that remains is removed at the next open.
     if let Err(error) = fs::remove_dir_all(directory) {
-        tracing::warn!(directory = %directory.display(), %error, "cannot remove a directory of unused tables; the next start removes it");
+        tracing::warn!(
+            target: "raft_store::tables::storage::db",
+            directory = %directory.display(), %error, "cannot remove a directory of unused tables; the next start removes it"
+        );
     }
 }
 

@@ -114,7 +114,10 @@ impl Tables {
 
     pub(in crate::tables) fn answered<T: Default>(&self, answer: Result<T, StoreError>) -> T {
         answer.unwrap_or_else(|error| {
-            tracing::error!(%error, "reading the tables failed; this node must stop");
+            tracing::error!(
+                target: "raft_store::tables::storage::handle",
+                %error, "reading the tables failed; this node must stop"
+            );
             self.shared.failure.lock().get_or_insert(error);
             T::default()
         })

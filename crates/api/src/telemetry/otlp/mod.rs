@@ -125,12 +125,16 @@ impl Exporter {
             match throttle.look(Instant::now(), why.is_some()) {
                 Some(LogAction::Failing { seconds, .. }) => {
                     tracing::warn!(
+                        target: "api::telemetry::otlp",
                         seconds,
                         why,
                         "the collector at traces.endpoint does not accept spans; dropping them"
                     );
                 }
-                Some(LogAction::Recovered { .. }) => tracing::info!("the collector accepts spans again"),
+                Some(LogAction::Recovered { .. }) => tracing::info!(
+                    target: "api::telemetry::otlp",
+                    "the collector accepts spans again"
+                ),
                 None => {}
             }
             if count < BATCH_MAX || why.is_some() {
