@@ -39,13 +39,14 @@ free() {
 }
 
 only openraft raft-store
-only rocksdb  raft-store
+only rocksdb  raft-store tables
 only chaos-sys harness
 only wake-mocks wake chaos-tests e2e-tests
 ours cluster-proto
 ours cluster-grpc
 ours fabric-core cluster-proto
-ours raft-store  fabric-core cluster-proto health
+ours tables      fabric-core cluster-proto recorded
+ours raft-store  tables fabric-core cluster-proto health
 ours carillon-allocator
 ours carillon-commit
 ours carillon-text
@@ -55,15 +56,15 @@ ours login       net fabric-core cluster-proto health
 ours import      login cluster-proto carillon-text
 ours wake        net fabric-core cluster-proto carillon-text health
 ours edge        login wake net fabric-core cluster-proto health
-ours control     wake net raft-store fabric-core cluster-proto health
-ours api         cluster-grpc control login wake net raft-store fabric-core cluster-proto carillon-text health
-ours carillon    cluster-grpc api control edge import login wake net raft-store fabric-core cluster-proto carillon-allocator carillon-commit carillon-text health
+ours control     tables wake net raft-store fabric-core cluster-proto health
+ours api         tables cluster-grpc control login wake net raft-store fabric-core cluster-proto carillon-text health
+ours carillon    tables cluster-grpc api control edge import login wake net raft-store fabric-core cluster-proto carillon-allocator carillon-commit carillon-text health
 ours chaos-sys
 ours harness     cluster-grpc cluster-proto chaos-sys
 ours recorded    cluster-proto
 ours wake-mocks
 ours chaos-tests cluster-grpc cluster-proto harness wake-mocks
-ours simulation  chaos-tests harness control edge wake net raft-store fabric-core cluster-proto
+ours simulation  tables chaos-tests harness control edge wake net raft-store fabric-core cluster-proto
 ours load-test   cluster-grpc cluster-proto carillon-text
 ours fuzz-parsers cluster-grpc api import login net raft-store fabric-core cluster-proto carillon-text
 free fabric-core tokio quinn tonic rustls socket2 rand openraft rocksdb

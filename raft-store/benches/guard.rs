@@ -11,10 +11,8 @@ use cluster_proto::{
     command::{AcceptBundle, AcceptPush, NewTerminal, PushOptions},
     link::{Lane, Origin, Receipt},
 };
-use raft_store::{
-    Applied, ClusterSettings, Command, CommandBatch, CommandBody, Tables,
-    tables::{self, EntryPosition, StateMachine, TablesOptions},
-};
+use raft_store::{ClusterSettings, Command, CommandBatch, CommandBody};
+use tables::{Applied, EntryPosition, StateMachine, Tables, TablesOptions};
 use tempfile::TempDir;
 
 const CASES: [(&str, fn()); 8] = [

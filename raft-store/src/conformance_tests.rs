@@ -6,6 +6,7 @@ use openraft::{
     StorageError,
     testing::log::{StoreBuilder, Suite},
 };
+use tables::TablesOptions;
 use tempfile::TempDir;
 use tokio::sync::mpsc;
 
@@ -13,7 +14,6 @@ use crate::{
     log::{db::LogDb, store::LogStore},
     snapshot::SnapshotStore,
     state_machine::{ApplyProgress, ApplyThread, RaftTables},
-    tables::{self, TablesOptions},
     type_config::TypeConfig,
 };
 

@@ -11,13 +11,13 @@ use std::{
 
 use cluster_proto::NodeId;
 use support::{World, addresses, until};
+use tables::{Position, TablesOptions};
 
 use crate::{
     Options, Positions,
     data_dir::open::{DataDir, OpenError},
     databases::Databases,
     log::db::LogDb,
-    tables::{Position, TablesOptions},
 };
 
 const NODE: NodeId = NodeId(1);

@@ -5,6 +5,8 @@
 
 use std::{error::Error, fs, io, path::Path};
 
+use tables::{StateMachine, Tables, TablesOptions};
+
 use crate::{
     data_dir::{
         identity,
@@ -13,7 +15,6 @@ use crate::{
     log::db::{LogDb, LogMeta},
     log_trust,
     snapshot::SnapshotStore,
-    tables::{self, StateMachine, Tables, TablesOptions},
     type_config::LogId,
 };
 

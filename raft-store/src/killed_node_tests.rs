@@ -9,14 +9,10 @@ use std::{
 };
 
 use openraft::EntryPayload;
+use tables::{EntryPosition, TablesOptions};
 use tempfile::TempDir;
 
-use crate::{
-    CommandBatch,
-    log::db::LogDb,
-    tables::{self, EntryPosition, TablesOptions},
-    type_config::Entry,
-};
+use crate::{CommandBatch, log::db::LogDb, type_config::Entry};
 
 const RELEASES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/harness/released");
 

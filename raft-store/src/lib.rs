@@ -1,4 +1,4 @@
-//! The replicated state of a control node: the Raft log, the tables, apply, and snapshots.
+//! Replicates the [`tables`] of a control node: the Raft log, snapshots, membership and recovery.
 //!
 //! [`ControlGroup`] is the entry point. The crate guarantees:
 //! - [`ControlGroup::propose`] returns after the log entry is fsynced on a quorum and applied on this node (I1).
@@ -6,12 +6,10 @@
 //!   applied index, and the log is never purged beyond a flushed index.
 //! - Apply depends on the log alone, so replicas at the same index have the same digest (I8).
 //!
-//! This is the only crate that uses openraft and RocksDB. It opens no sockets: the network is behind
+//! This is the only crate that uses openraft. It opens no sockets: the network is behind
 //! [`transport::Transport`].
 
-pub mod applied;
 pub mod data_dir;
-pub mod effect;
 mod failure;
 pub mod group;
 pub mod leadership;
@@ -19,9 +17,7 @@ pub mod log_throttle;
 pub mod membership;
 mod old_cluster;
 pub mod proposer;
-pub mod receipts;
 pub mod recovery;
-pub mod tables;
 pub mod telemetry;
 pub mod transport;
 
@@ -50,11 +46,10 @@ mod killed_node_tests;
 #[cfg(test)]
 mod released_tests;
 
-// The command generator in `tests/` is also compiled into the unit tests, and refers to this crate by name.
+// The fixture in `tests/support` is also compiled into the unit tests, and refers to this crate by name.
 #[cfg(test)]
 extern crate self as raft_store;
 
-pub use applied::{Applied, Refusal};
 pub use clock::machine::{MachineClock, Reading, SystemClock};
 pub use cluster_proto::{
     command::{Command, CommandBatch, CommandBody},
@@ -62,7 +57,6 @@ pub use cluster_proto::{
 };
 pub use consistency::{Agreement, Replica, Silent, Standing};
 pub use data_dir::open::OpenError;
-pub use effect::Effect;
 pub use failure::Failure;
 pub use group::ControlGroup;
 pub use group::reads::ReadError;
@@ -71,4 +65,3 @@ pub use membership::{Member, MembershipError};
 pub use options::Options;
 pub use proposer::{ProposeError, Proposed};
 pub use proposer_guard::propose_without_raft;
-pub use tables::Tables;

@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use cluster_proto::{Level, NodeId, link::NodeAddresses, raft_rpc::RaftCall};
 use futures_util::future::join_all;
+use tables::Tables;
 use tokio::time::Instant;
 
 use crate::{
     log_trust::ProbeResponse,
     peers::{self, CallError},
-    tables::Tables,
     transport::{Transport, TransportError},
 };
 

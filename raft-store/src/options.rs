@@ -3,8 +3,9 @@
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use cluster_proto::{NodeId, Partition, link::NodeAddresses};
+use tables::TablesOptions;
 
-use crate::{ClusterSettings, MachineClock, SystemClock, tables::TablesOptions};
+use crate::{ClusterSettings, MachineClock, SystemClock};
 
 /// The configuration of a member. [`Options::new`] provides the defaults.
 #[derive(Clone, Debug)]

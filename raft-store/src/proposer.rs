@@ -21,13 +21,14 @@ use std::{
 
 use cluster_proto::{Level, NodeId, limits::PROPOSAL_BATCH_LEN_MAX};
 use futures_util::future::BoxFuture;
+use tables::Applied;
 use tokio::{
     sync::{mpsc, oneshot},
     time::{Instant, sleep, timeout},
 };
 
 use crate::{
-    Applied, Command,
+    Command,
     proposal::{Encoded, Proposal},
     telemetry,
 };

@@ -1,9 +1,10 @@
 //! Runs the proposer without Raft, for `make bench-guard`.
 
 use futures_util::{FutureExt as _, future::BoxFuture};
+use tables::Applied;
 
 use crate::{
-    Applied, Command,
+    Command,
     proposal::Proposal,
     proposer::{Log, Outcome, Proposer, Refused},
 };

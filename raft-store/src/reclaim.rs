@@ -26,6 +26,7 @@ use std::{
 };
 
 use openraft::async_runtime::watch::WatchReceiver as _;
+use tables::Tables;
 use tokio::{task::spawn_blocking, time::sleep};
 
 use crate::{
@@ -35,7 +36,6 @@ use crate::{
     network,
     snapshot::SnapshotStore,
     state_machine::{ApplyProgress, Raft},
-    tables::Tables,
 };
 
 const EVERY: Duration = Duration::from_secs(3);

@@ -33,8 +33,6 @@ pub const PUSH_APPLIED_SECONDS: &str = "carillon_push_applied_seconds";
 pub const PUSHES_ACCEPTED_TOTAL: &str = "carillon_pushes_accepted_total";
 /// Hints for the leader's work that found its queue full; a rescan finds the stored pushes among them.
 pub const EFFECTS_DROPPED_TOTAL: &str = "carillon_effects_dropped_total";
-/// Wills that the ACL rules refused when they were due. Every control node counts the same.
-pub const WILLS_REFUSED_TOTAL: &str = "carillon_wills_refused_total";
 /// 1 while the tables of this node are known to differ from those of others.
 pub const REPLICA_DIFFERS: &str = "carillon_replica_differs";
 /// Times a diverged replica was repaired.
@@ -91,10 +89,6 @@ pub(crate) fn pushes_applied(pushes: usize, accepted: usize, took: Duration) {
 
 pub(crate) fn effect_dropped() {
     counter!(EFFECTS_DROPPED_TOTAL).increment(1);
-}
-
-pub(crate) fn will_refused() {
-    counter!(WILLS_REFUSED_TOTAL).increment(1);
 }
 
 pub(crate) fn replica_differs(differs: bool) {

@@ -6,8 +6,9 @@
 use cluster_proto::link::NodeAddresses;
 use openraft::{EntryPayload, impls::leader_id_std, vote::RaftLeaderId};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
+use tables::Applied;
 
-use crate::{Applied, proposal::Proposal};
+use crate::proposal::Proposal;
 
 openraft::declare_raft_types!(
     /// openraft's type configuration.

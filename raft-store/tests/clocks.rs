@@ -8,13 +8,14 @@ use std::{
     time::Duration,
 };
 
-use crate::support::{LIMIT, World, accept_push, until};
 use cluster_proto::NodeId;
 use raft_store::{
-    Applied, ControlGroup, Leadership, MachineClock, MembershipError, Options, ProposeError, Reading,
-    SystemClock,
+    ControlGroup, Leadership, MachineClock, MembershipError, Options, ProposeError, Reading, SystemClock,
 };
+use tables::Applied;
 use tokio::time::timeout;
+
+use crate::support::{LIMIT, World, accept_push, until};
 
 const SECOND: i64 = 1_000;
 const HOUR: i64 = 3_600 * SECOND;

@@ -4,11 +4,13 @@ mod catching_up;
 
 use std::{fs, path::Path, time::Duration};
 
-use crate::support::{LIMIT, World, accept_push, addresses, until};
 use cluster_proto::{Level, NodeId, raft_rpc::LogTrust};
 use futures_util::FutureExt as _;
-use raft_store::{Applied, ControlGroup, Failure, MembershipError, Options, Positions};
+use raft_store::{ControlGroup, Failure, MembershipError, Options, Positions};
+use tables::Applied;
 use tokio::time::timeout;
+
+use crate::support::{LIMIT, World, accept_push, addresses, until};
 
 const ONE: NodeId = NodeId(1);
 const TWO: NodeId = NodeId(2);

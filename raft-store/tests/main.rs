@@ -2,39 +2,9 @@
 
 #![allow(clippy::unwrap_used, clippy::print_stdout, reason = "a test fails by panicking and prints its seed")]
 
-mod access;
-mod algebra;
-mod app_receipts;
-mod apps;
-mod audiences;
-mod bundles;
-mod categories;
 mod clocks;
 mod control_group;
-mod enough;
-mod eras;
-mod events;
-mod fallback;
-mod joins;
-mod late;
-mod legacy_commands;
 mod levels;
-mod listing;
-mod localized;
-mod logins;
 mod lost_logs;
-mod model;
-mod mqtt;
-mod partitions;
-mod profiles;
-mod provenance;
-mod receipts;
-mod releases;
-mod replay;
 mod replicas;
-mod sign_in;
 mod support;
-mod time;
-mod users;
-mod wakes;
-mod world;

@@ -19,7 +19,8 @@ use net::{
     tls::Shown,
     tokens::{self, ApiTokenCache, AuthError, Keyring},
 };
-use raft_store::{MachineClock, Tables};
+use raft_store::MachineClock;
+use tables::Tables;
 use tokio::time::timeout;
 use tonic::{
     Request, Status,

@@ -7,11 +7,11 @@ use cluster_proto::{
     event::{Event, What},
     restoration::Gap,
 };
-use raft_store::{
+use serde_json::{Value, json};
+use tables::{
     Tables,
     receipts::{PageLimits, StreamCursor},
 };
-use serde_json::{Value, json};
 
 use crate::receipts::GoingDown;
 

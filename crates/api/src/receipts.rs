@@ -4,11 +4,11 @@
 use std::collections::VecDeque;
 
 use cluster_proto::{State, TerminalNo, wake::Mark};
-use raft_store::{
+use roaring::RoaringBitmap;
+use tables::{
     Tables,
     receipts::{PageLimits, ReceiptDelta, ReceiptKind, ReceiptPage, ReceiptRow, StreamCursor},
 };
-use roaring::RoaringBitmap;
 
 /// Names in one message.
 const IDS_MAX: usize = 1_000;

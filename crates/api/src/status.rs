@@ -9,7 +9,8 @@ use cluster_proto::{
     limits::SAVED_AUDIENCES_MAX,
 };
 use net::tokens::{AuthError, IssueError};
-use raft_store::{Applied, MembershipError, ProposeError, Refusal, proposer::PROPOSAL_LEN_MAX};
+use raft_store::{MembershipError, ProposeError, proposer::PROPOSAL_LEN_MAX};
+use tables::{Applied, Refusal};
 use tonic::{Code, Status};
 
 use crate::reason::{self, Reason};

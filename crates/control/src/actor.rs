@@ -21,9 +21,10 @@ use cluster_proto::{
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use net::{live_trace::LiveTraces, tokens::Keyring};
 use raft_store::{
-    Applied, Command, CommandBody, ControlGroup, Effect, LED_WITHIN, Leadership, ProposeError,
+    Command, CommandBody, ControlGroup, LED_WITHIN, Leadership, ProposeError,
     log_throttle::{LogAction, LogThrottle},
 };
+use tables::{Applied, Effect};
 use tokio::{
     sync::{mpsc, watch},
     task::{JoinHandle, yield_now},

@@ -5,7 +5,8 @@ use cluster_proto::{
     sign_in::HandedPushes,
 };
 use net::{live_trace::LiveTraces, tokens::Keyring};
-use raft_store::{Applied, Command, CommandBody, ControlGroup, Effect, Leadership, ProposeError, Proposed};
+use raft_store::{Command, CommandBody, ControlGroup, Leadership, ProposeError, Proposed};
+use tables::{Applied, Effect};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::{

@@ -6,7 +6,7 @@ use cluster_proto::{
     link::{Deliver, DirectPushes, LeaderControl, SessionRequestBody, UnbindReason},
 };
 use net::live_trace::{About, LiveTraces, Subject, Target};
-use raft_store::{Tables, effect::AcceptedPush};
+use tables::{Tables, effect::AcceptedPush};
 
 const STORED: &str = "stored on the disks of a quorum";
 

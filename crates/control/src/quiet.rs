@@ -2,7 +2,7 @@
 
 use cluster_proto::{AppId, TerminalNo, TerminalSet, quiet::MINUTE_MS};
 use fabric_core::quiet::local_minute;
-use raft_store::Tables;
+use tables::Tables;
 
 const REVIEW_INTERVAL_MIN_MS: u64 = 1_000;
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use api::telemetry::{Condition, Health};
 use cluster_proto::NodeId;
-use raft_store::Tables;
+use tables::Tables;
 
 const POLL_EVERY: Duration = Duration::from_millis(250);
 

@@ -9,10 +9,8 @@ use cluster_proto::{
     command::{AcceptPush, PushOptions},
     link::{Lane, Origin, Receipt},
 };
-use raft_store::{
-    Applied, Command, CommandBatch, CommandBody,
-    tables::{self, EntryPosition, StateMachine, Tables, TablesOptions},
-};
+use raft_store::{Command, CommandBatch, CommandBody};
+use tables::{Applied, EntryPosition, StateMachine, Tables, TablesOptions};
 
 use crate::{Result, clock::Cost};
 

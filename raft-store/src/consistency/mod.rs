@@ -37,6 +37,7 @@ use cluster_proto::{
     raft_rpc::{Comparison, LogTrust, Report, ReportRequest},
 };
 use parking_lot::{Mutex, MutexGuard};
+use tables::Tables;
 use tokio::{sync::watch, time::Instant};
 
 pub(crate) use self::{diverged_marker::DivergedMarker, repair::Repairer, watcher::Watcher};
@@ -53,7 +54,6 @@ use crate::{
     membership::{self, Member},
     network,
     state_machine::Raft,
-    tables::Tables,
     telemetry,
 };
 

@@ -15,6 +15,7 @@
 use std::{io, sync::Arc, time::Duration};
 
 use openraft::{RaftLogReader, storage::RaftLogStorage};
+use tables::{Tables, TablesOptions};
 use tokio::{
     sync::watch,
     task::spawn_blocking,
@@ -28,7 +29,6 @@ use crate::{
     membership::Member,
     snapshot::{SnapshotStore, stream},
     state_machine::Raft,
-    tables::{Tables, TablesOptions},
     transport::Transport,
     type_config::LogId,
 };

@@ -4,6 +4,7 @@ use std::{io, thread::JoinHandle};
 
 use futures_util::TryStreamExt;
 use openraft::{RaftLogReader, RaftSnapshotBuilder, storage::RaftStateMachine};
+use tables::TablesOptions;
 use tokio::{
     sync::{mpsc, watch},
     task::block_in_place,
@@ -14,7 +15,6 @@ use crate::{
     log::store::LogStore,
     snapshot::{SnapshotDir, SnapshotStore},
     state_machine::{ApplyProgress, ApplyThread, RaftTables},
-    tables::{self, TablesOptions},
     type_config::LogId,
 };
 

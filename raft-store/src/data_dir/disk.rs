@@ -1,11 +1,9 @@
-//! Operating-system resources for the databases: the free space on the data directory's file system, and the limit on
-//! open files.
+//! The free space on the data directory's file system.
 
 use std::{collections::BTreeMap, io, path::Path, sync::atomic::AtomicBool};
 
 use cluster_proto::{NodeId, raft_rpc::DiskSpace};
 use parking_lot::Mutex;
-use rustix::process::{Resource, getrlimit};
 
 /// The most bytes that a flush of all memtables can write.
 const FLUSH_LEN_MAX: u64 = 256 * 1024 * 1024;
@@ -39,13 +37,6 @@ pub(crate) fn space(free_bytes: u64, reserve_bytes: u64) -> DiskSpace {
 pub(crate) fn free_bytes(dir: &Path) -> io::Result<u64> {
     let stat = rustix::fs::statvfs(dir)?;
     Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
-}
-
-/// The number of files that one database may keep open: a quarter of the process's limit, because terminals need most
-/// of it.
-pub(crate) fn open_files_max() -> i32 {
-    let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
-    i32::try_from(limit / 4).unwrap_or(i32::MAX)
 }
 
 #[cfg(test)]

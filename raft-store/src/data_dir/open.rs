@@ -36,10 +36,6 @@ use crate::data_dir::private;
 /// were never released.
 pub const DATA_VERSION: u32 = 3;
 
-/// The format version of RocksDB's table files. It is pinned because RocksDB's default changes, and older nodes must
-/// read these files in snapshots and after a downgrade. Change it only together with a level.
-pub(crate) const ROCKSDB_FILES: i32 = 7;
-
 /// This marker and the next two keep a node from starting.
 pub(crate) const FENCED: &str = "FENCED";
 pub(crate) const RESTORING: &str = "RESTORING";

@@ -15,6 +15,7 @@ use std::{
 
 use cluster_proto::raft_rpc::DiskSpace;
 use openraft::{async_runtime::watch::WatchReceiver, errors::Fatal};
+use tables::Tables;
 use tokio::{
     sync::watch,
     time::{Instant, MissedTickBehavior, interval},
@@ -28,7 +29,6 @@ use crate::{
     leadership::{self, Leadership, Positions},
     log::store::LogStore,
     state_machine::{ApplyProgress, Raft},
-    tables::Tables,
     telemetry,
 };
 

@@ -10,14 +10,15 @@ use std::{
 
 use cluster_proto::Level;
 use health::{Check, Kind};
+use tables::Tables;
 use tokio::{
     sync::watch,
     time::{Instant, MissedTickBehavior, interval},
 };
 
 use crate::{
-    ClusterSettings, Command, CommandBody, Leadership, Tables, membership, proposer::Proposer,
-    state_machine::Raft, transport::Transport,
+    ClusterSettings, Command, CommandBody, Leadership, membership, proposer::Proposer, state_machine::Raft,
+    transport::Transport,
 };
 
 const POLL_EVERY: Duration = Duration::from_millis(200);

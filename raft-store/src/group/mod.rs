@@ -42,6 +42,7 @@ use cluster_proto::{
 use futures_util::future::join_all;
 use openraft::async_runtime::watch::WatchReceiver;
 use parking_lot::Mutex;
+use tables::{Applied, Effect, Position, Tables};
 use tokio::{
     sync::{mpsc, watch},
     time::timeout,
@@ -49,7 +50,7 @@ use tokio::{
 
 use self::running::Running;
 use crate::{
-    Applied, Command, Effect, Failure, Options,
+    Command, Failure, Options,
     clock::Clock,
     consistency::{Agreement, Replica, Replicas},
     data_dir::{disk::Disks, open::OpenError},
@@ -61,7 +62,6 @@ use crate::{
     proposer::{ProposeError, Proposed, Proposer},
     snapshot::SnapshotStore,
     state_machine::{ApplyProgress, Raft},
-    tables::{Position, Tables},
     telemetry,
     transport::Transport,
 };
@@ -122,7 +122,7 @@ impl ControlGroup {
         transport: Arc<dyn Transport>,
     ) -> Result<(Self, mpsc::Receiver<Effect>), OpenError> {
         telemetry::register();
-        let (effects, effect_receiver) = crate::effect::channel();
+        let (effects, effect_receiver) = tables::effect::channel();
         let (mut running, tables) = Running::open(options.clone(), effects).await?;
         match Inner::start(&options, &running, tables, transport).await {
             Ok(inner) => {

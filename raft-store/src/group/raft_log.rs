@@ -9,16 +9,15 @@ use openraft::{
     impls::ProgressResponder,
     raft::ClientWriteResult,
 };
+use tables::{Applied, Tables};
 use tokio::sync::watch;
 
 use crate::{
-    Applied,
     clock::Clock,
     leadership::Leadership,
     proposal::Proposal,
     proposer::{Log, Outcome, Refused},
     state_machine::Raft,
-    tables::Tables,
     telemetry,
     type_config::TypeConfig,
 };

@@ -11,16 +11,13 @@ use openraft::{
     ReadPolicy,
     errors::{LinearizableReadError, RaftError},
 };
+use tables::{Position, Tables};
 use tokio::{
     sync::{mpsc, oneshot},
     time::timeout,
 };
 
-use crate::{
-    state_machine::Raft,
-    tables::{Position, Tables},
-    type_config::TypeConfig,
-};
+use crate::{state_machine::Raft, type_config::TypeConfig};
 
 /// The maximum number of queued reads. Further reads wait for room; the number of callers is bounded elsewhere.
 const QUEUE_LEN_MAX: usize = 4 * 1024;

@@ -144,7 +144,7 @@ impl ControlGroup {
                 return Err(OpenError::OldClusterRuns { dir: dir.clone(), nodes: nodes.join(", ") });
             }
         }
-        let has_deadlines = self.inner.tables.earliest(crate::tables::Queue::Fallback, u64::MAX).is_some();
+        let has_deadlines = self.inner.tables.earliest(tables::Queue::Fallback, u64::MAX).is_some();
         if !state.sends_overdue && (has_deadlines || !self.inner.tables.scheduled().is_empty()) {
             self.change(RestorationChange::HoldOverdue, "hold overdue releases").await?;
         }

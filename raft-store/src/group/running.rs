@@ -2,6 +2,7 @@
 
 use std::{thread::JoinHandle, time::Duration};
 
+use tables::{Effect, Tables};
 use tokio::{
     runtime::{self, Runtime},
     sync::mpsc,
@@ -9,13 +10,12 @@ use tokio::{
 };
 
 use crate::{
-    Effect, Options,
+    Options,
     data_dir::open::{DataDir, OpenError},
     databases::{Databases, database},
     log::store::{LogStore, TAIL_LEN_MAX},
     snapshot::SnapshotStore,
     state_machine::{ApplyProgress, ApplyThread, Raft},
-    tables::Tables,
 };
 
 const SHUTDOWN_STEP_MAX: Duration = Duration::from_secs(5);

@@ -5,6 +5,7 @@ use std::{sync::Arc, time::Duration};
 use cluster_proto::NodeId;
 use openraft::{Config, SnapshotPolicy};
 use parking_lot::Mutex;
+use tables::Tables;
 use tokio::{runtime::Runtime, sync::watch};
 
 use super::{
@@ -32,7 +33,6 @@ use crate::{
     proposer::Proposer,
     reclaim::Reclaimer,
     state_machine::{Raft, RaftTables},
-    tables::Tables,
     transport::Transport,
 };
 

@@ -22,10 +22,10 @@ use rocksdb::{
     ErrorKind, IteratorMode, Options, ReadOptions, WriteBatch, WriteOptions,
 };
 use serde::{Serialize, de::DeserializeOwned};
+use tables::ROCKSDB_FILES;
 
 use crate::{
     catch_up::CatchUp,
-    data_dir::open::ROCKSDB_FILES,
     log::{
         record,
         wal::{self, Cut},

@@ -29,10 +29,11 @@ use cluster_proto::{
 };
 use flate2::{Compression, bufread::GzDecoder, write::GzEncoder};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use tables::Tables;
 use xxhash_rust::xxh3::Xxh3;
 
 use self::pace::Pace;
-use crate::{Tables, tables::StoreError, type_config::StoredMembership};
+use crate::type_config::StoredMembership;
 
 /// The first bytes of every backup.
 pub const MAGIC: &[u8; 16] = b"carillon backup\n";
@@ -117,50 +118,42 @@ impl From<io::Error> for BackupError {
     }
 }
 
-impl From<StoreError> for io::Error {
-    fn from(error: StoreError) -> Self {
-        Self::other(error)
-    }
-}
-
-impl Tables {
-    /// Writes a backup of the tables as they are now.
-    ///
-    /// Blocks for as long as `out` does, but does not block apply. While entries are being applied, it pauses between
-    /// chunks.
-    pub fn back_up(
-        &self,
-        version: &str,
-        wall_ms: u64,
-        authorities: Vec<Authority>,
-        out: impl Write,
-    ) -> io::Result<Summary> {
-        let partition = self.partition();
-        self.export(|tables| {
-            let membership = tables.membership.as_deref().map(decode_value::<StoredMembership>);
-            let summary = Summary {
-                level: tables.level,
-                version: version.to_owned(),
-                cluster: tables.origin,
-                taken_at_ms: wall_ms,
-                index: tables.head.index,
-                last_push: PushId::new(partition, tables.head.last_push),
-                terminals: tables.terminals,
-                voters: voters(&membership.transpose().map_err(io::Error::other)?.unwrap_or_default()),
-                authorities: if tables.level >= Level::V0_3.number() { authorities } else { Vec::new() },
-            };
-            let mut writer = Writer::new(out, &summary)?;
-            let mut pace = Pace::new(tables.head.index, Instant::now());
-            tables.rows(|key, value| {
-                writer.row(key, value)?;
-                if writer.piece.is_empty() {
-                    thread::sleep(pace.rest(self.applied().index, Instant::now()));
-                }
-                io::Result::Ok(())
-            })?;
-            writer.finish().map(|()| summary)
-        })
-    }
+/// Writes a backup of the tables as they are now.
+///
+/// Blocks for as long as `out` does, but does not block apply. While entries are being applied, it pauses between
+/// chunks.
+pub fn back_up(
+    tables: &Tables,
+    version: &str,
+    wall_ms: u64,
+    authorities: Vec<Authority>,
+    out: impl Write,
+) -> io::Result<Summary> {
+    let partition = tables.partition();
+    tables.export(|export| {
+        let membership = export.membership.as_deref().map(decode_value::<StoredMembership>);
+        let summary = Summary {
+            level: export.level,
+            version: version.to_owned(),
+            cluster: export.origin,
+            taken_at_ms: wall_ms,
+            index: export.head.index,
+            last_push: PushId::new(partition, export.head.last_push),
+            terminals: export.terminals,
+            voters: voters(&membership.transpose().map_err(io::Error::other)?.unwrap_or_default()),
+            authorities: if export.level >= Level::V0_3.number() { authorities } else { Vec::new() },
+        };
+        let mut writer = Writer::new(out, &summary)?;
+        let mut pace = Pace::new(export.head.index, Instant::now());
+        export.rows(|key, value| {
+            writer.row(key, value)?;
+            if writer.piece.is_empty() {
+                thread::sleep(pace.rest(tables.applied().index, Instant::now()));
+            }
+            io::Result::Ok(())
+        })?;
+        writer.finish().map(|()| summary)
+    })
 }
 
 pub(crate) fn voters(stored: &StoredMembership) -> Vec<(NodeId, NodeAddresses)> {

@@ -6,13 +6,13 @@ use cluster_proto::{
     raft_rpc::{ClusterId, Lineage, RaftCall},
 };
 use futures_util::future::try_join_all;
+use tables::EntryPosition;
 
 use super::{RecoveryError, position};
 use crate::{
     log_trust::ProbeResponse,
     peers::{self, CallError},
     recovery::backup::Summary,
-    tables::EntryPosition,
     transport::{Transport, TransportError},
 };
 

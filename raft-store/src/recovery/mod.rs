@@ -23,13 +23,14 @@ use cluster_proto::{
     restoration::{OldCluster, Restoration},
 };
 use openraft::Membership;
+use tables::{EntryPosition, LostPeriod, Recovery, StoreError};
+pub use tables::{Plan, Unfinished};
 
 pub use self::{
     live_members::find_running,
     restore::restore,
     survivor::{Left, Survivor},
 };
-pub use crate::tables::{Plan, Unfinished};
 use crate::{
     OpenError, Options,
     catch_up::CatchUp,
@@ -40,7 +41,6 @@ use crate::{
     databases::Databases,
     recovery::backup::BackupError,
     snapshot::sync_dir,
-    tables::{EntryPosition, LostPeriod, Recovery, StoreError},
     type_config::{LogId, StoredMembership, Vote, log_id},
 };
 

@@ -13,6 +13,7 @@ use std::{
 };
 
 use cluster_proto::{NodeId, raft_rpc::ClusterId, restoration::Pause};
+use tables::Import;
 
 use super::{Outcome, Plan, RecoveryError, Survivor, act, create_successor, lock, storage, unmark};
 use crate::{
@@ -21,7 +22,6 @@ use crate::{
     databases::Databases,
     recovery::backup::Backup,
     snapshot::sync_dir,
-    tables::Import,
 };
 
 /// Everything that a restore deletes from the data directory before it begins, or after it fails.

@@ -13,6 +13,7 @@ use cluster_proto::{
     restoration::OldCluster,
 };
 use openraft::EntryPayload;
+use tables::EntryPosition;
 
 use super::{
     Outcome, Plan, RecoveryError, act, create_successor, live_members::live_members, lock, position, storage,
@@ -26,7 +27,6 @@ use crate::{
     log::{db::LogDb, store::READ_LEN_MAX},
     old_cluster,
     recovery::backup,
-    tables::EntryPosition,
     transport::Transport,
     type_config::{Entry, StoredMembership},
 };

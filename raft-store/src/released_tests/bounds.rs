@@ -13,14 +13,12 @@ use cluster_proto::{
     link::{Lane, Subscription, SubscriptionOptions, WillFate},
 };
 use roaring::RoaringBitmap;
-
-use super::{
-    kept_log::settings,
-    world::{
-        DAY_MS, Entry, message,
-        store::{Store, accept, connection, open, set, subscribe, terminals, will},
-    },
+use tables::world::{
+    DAY_MS, Entry, message,
+    store::{Store, accept, connection, open, set, subscribe, terminals, will},
 };
+
+use super::kept_log::settings;
 use crate::{Command, CommandBody};
 
 /// All in one block, and so many that an eighth of them exceeds the maximum that may be pending in a sparse block.

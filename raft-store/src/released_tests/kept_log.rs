@@ -3,12 +3,12 @@
 use std::{fmt::Write as _, path::Path};
 
 use serde::{Deserialize, Serialize};
+use tables::{EntryPosition, StateMachine, Tables, TablesOptions, world::Entry};
 
-use super::{folder, world::Entry};
+use super::folder;
 use crate::{
-    ClusterSettings, CommandBatch, Tables,
+    ClusterSettings, CommandBatch,
     proposal::{Encoded, Proposal},
-    tables::{self, EntryPosition, StateMachine, TablesOptions},
 };
 
 /// Commands of every kind.

@@ -43,7 +43,6 @@ use crate::{
     log_trust::ProbeResponse,
     proposal::Proposal,
     snapshot::stream,
-    tables,
     type_config::{Entry, LogId, SnapshotMeta, StoredMembership, TypeConfig, Vote},
 };
 

@@ -6,8 +6,6 @@ mod bounds;
 mod kept_log;
 mod layouts;
 mod record;
-#[path = "../../tests/world/mod.rs"]
-pub(crate) mod world;
 
 use std::path::PathBuf;
 

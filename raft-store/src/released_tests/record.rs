@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 
 use recorded::layout;
+use tables::world::{Entry, Generator};
 
 use super::{
     bounds, folder,
     kept_log::{BOUNDS, KeptLog, RANDOM, open},
     layouts,
-    world::{Entry, Generator},
 };
 
 /// The environment variable `RELEASE` names the new folder. An existing folder is never changed.
@@ -57,5 +57,5 @@ fn assert_has_every_command(log: &[Entry]) {
     let body =
         layouts.split("\n\n").find(|layout| layout.starts_with("enum CommandBody\n")).expect("commands");
     let missing: Vec<_> = (0..).zip(body.lines().skip(1)).filter(|(n, _)| !drawn.contains(n)).collect();
-    assert!(missing.is_empty(), "the generator in tests/world draws none of {missing:?}");
+    assert!(missing.is_empty(), "the generator in tables::world draws none of {missing:?}");
 }

@@ -16,13 +16,12 @@ use std::{
 
 use cluster_proto::{PushId, codec::decode_value};
 use parking_lot::Mutex;
+use tables::{Applied, Effect, EntryPosition, Flusher, StateMachine, effect};
 use tokio::sync::{mpsc::Sender as EffectSender, oneshot};
 
 use crate::{
-    Applied, Effect, effect,
     proposal::Proposal,
     snapshot::{SnapshotDir, SnapshotStore, Stored},
-    tables::{EntryPosition, Flusher, StateMachine},
     telemetry,
     type_config::{LogId, SnapshotMeta, StoredMembership, log_id},
 };

@@ -8,12 +8,12 @@ use openraft::{
     EntryPayload, OptionalSend, RaftSnapshotBuilder,
     storage::{ApplyResponder, EntryResponder, RaftStateMachine},
 };
+use tables::EntryPosition;
 
 use super::{ApplyThread, apply_thread::Committed};
 use crate::{
     log::store::READ_LEN_MAX,
     snapshot::{Snapshot, SnapshotDir, SnapshotStore, Stored},
-    tables::EntryPosition,
     type_config::{Answers, Entry, LogId, SnapshotMeta, StoredMembership, TypeConfig},
 };
 

@@ -19,10 +19,10 @@ use cluster_proto::{
     raft_rpc::{Lineage, RaftCall},
 };
 use raft_store::{
-    Applied, Command, CommandBody, ControlGroup, Leadership, OpenError, Options, Positions, ProposeError,
-    tables::Position,
+    Command, CommandBody, ControlGroup, Leadership, OpenError, Options, Positions, ProposeError,
     transport::{BoxFuture, PortState, SnapshotStream, Transport, TransportError},
 };
+use tables::{Applied, Position};
 use tempfile::TempDir;
 use tokio::{sync::watch, time::timeout};
 

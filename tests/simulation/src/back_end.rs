@@ -18,7 +18,8 @@ use cluster_proto::{
 };
 use control::machine::{Answer, Question};
 use fabric_core::mqtt::rules;
-use raft_store::{Applied, ClusterSettings, CommandBody, ProposeError, Tables};
+use raft_store::{ClusterSettings, CommandBody, ProposeError};
+use tables::{Applied, Tables};
 use tokio::sync::oneshot;
 
 use crate::{

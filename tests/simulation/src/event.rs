@@ -8,7 +8,8 @@ use control::machine::{Answer, LinkId, PendingReply, Ticket, Token};
 use edge::stepped::{Cause, Task, ToLeader};
 use harness::packet::Packet;
 use net::link::FromLeader;
-use raft_store::{Command, Effect};
+use raft_store::Command;
+use tables::Effect;
 use wake::Verdict;
 
 use crate::{plan::Step, scheduler::Micros};

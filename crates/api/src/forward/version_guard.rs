@@ -8,7 +8,7 @@ use std::sync::OnceLock;
 use cluster_proto::level::{Level, RELEASED};
 use net::level::ToldLevel;
 use prost_reflect::{DescriptorPool, Kind, MessageDescriptor, MethodDescriptor};
-use raft_store::Tables;
+use tables::Tables;
 use tonic::Status;
 
 use crate::{

@@ -10,7 +10,8 @@ use cluster_proto::{
     receipts::Feed,
     settings::UnknownIds,
 };
-use raft_store::{Applied, CommandBody, tables::AppRecord};
+use raft_store::CommandBody;
+use tables::{AppRecord, Applied};
 use tonic::{Request, Response, Status};
 
 use super::{

@@ -13,7 +13,7 @@ use fabric_core::{
     audience::{ParseError, parse},
     profile::{parse_language, parse_time_zone},
 };
-use raft_store::Tables;
+use tables::Tables;
 use tonic::Status;
 
 use super::validate::{self, ids, invalid, some};

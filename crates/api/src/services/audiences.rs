@@ -8,7 +8,8 @@ use cluster_proto::{
     limits::SAVED_AUDIENCE_LEN_MAX,
 };
 use fabric_core::audience::Text;
-use raft_store::{Applied, CommandBody};
+use raft_store::CommandBody;
+use tables::Applied;
 use tonic::{Request, Response, Status};
 
 use super::{Services, audience_request, category, page, validate};

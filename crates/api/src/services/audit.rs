@@ -14,7 +14,8 @@ use cluster_proto::{
     Level,
     audit::{Act, Shelf},
 };
-use raft_store::{Applied, CommandBody};
+use raft_store::CommandBody;
+use tables::Applied;
 use tonic::Status;
 
 use super::Services;

@@ -16,7 +16,8 @@ use fabric_core::subscriptions::{
     filter::{is_own_topic, is_sys_topic, overlaps, validate_filter},
 };
 use http::Uri;
-use raft_store::{CommandBody, Refusal};
+use raft_store::CommandBody;
+use tables::Refusal;
 use tonic::{Request, Response, Status};
 
 use super::{

@@ -9,8 +9,9 @@ use cluster_proto::{
 };
 use fabric_core::subscriptions::filter::{Filter, is_own_topic, is_sys_topic, validate_filter};
 use futures_util::stream::{BoxStream, StreamExt as _, try_unfold};
-use raft_store::{
-    CommandBody, Tables,
+use raft_store::CommandBody;
+use tables::{
+    Tables,
     receipts::{Feed, PageLimits, StreamCursor},
 };
 use tonic::{Request, Response, Status};

@@ -1,7 +1,7 @@
 //! The `Fallbacks` service: manages the webhook that receives the terminals that pushes hand over.
 
 use cluster_grpc::admin::{self, fallbacks_server::Fallbacks};
-use raft_store::receipts::Feed;
+use tables::receipts::Feed;
 use tonic::{Request, Response, Status};
 
 use super::Services;

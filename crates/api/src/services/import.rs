@@ -9,7 +9,8 @@ use cluster_proto::{
     owner::Owner,
 };
 use fabric_core::subscriptions::filter::{is_own_topic, is_sys_topic, validate_filter};
-use raft_store::{Applied, CommandBody};
+use raft_store::CommandBody;
+use tables::Applied;
 use tonic::Status;
 
 use super::{

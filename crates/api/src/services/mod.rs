@@ -36,8 +36,9 @@ use std::{sync::Arc, time::Duration};
 
 use cluster_proto::{AppId, Audience, TerminalSet, audit::Act};
 use control::{ControlHandle, EdgeInfo};
-use raft_store::{
-    Applied, Command, CommandBody, ControlGroup, Tables,
+use raft_store::{Command, CommandBody, ControlGroup};
+use tables::{
+    Applied, Tables,
     receipts::{Feed, StreamCursor},
 };
 use tokio::sync::{Semaphore, watch};

@@ -10,7 +10,7 @@ use cluster_proto::{
     command::{AttributeChange, NewTerminal, ValueChange},
 };
 use fabric_core::unicode::is_composed;
-use raft_store::Tables;
+use tables::Tables;
 
 /// Of one request, so many names are looked up in the tables.
 const LOOKUPS_MAX: usize = 100;

@@ -3,7 +3,7 @@
 use cluster_grpc::admin::{self, topics_server::Topics};
 use cluster_proto::{credential::Scope, link::RetainedMessage};
 use fabric_core::subscriptions::filter::{Filter, is_wildcard, validate_filter};
-use raft_store::tables::{Subscriber, SubscriberCursor};
+use tables::{Subscriber, SubscriberCursor};
 use tonic::{Request, Response, Status};
 
 use super::{Services, archive::preview, page, validate::wrong};

@@ -6,10 +6,10 @@ use cluster_proto::{
     command::{EventChange, Webhook},
     fallback::FallbackChange,
 };
-use raft_store::{
-    CommandBody,
+use raft_store::CommandBody;
+use tables::{
+    WebhookRecord,
     receipts::{Feed, ReceiptKind},
-    tables::WebhookRecord,
 };
 use tonic::{Request, Status};
 

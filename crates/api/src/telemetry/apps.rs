@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use cluster_proto::{AppId, State, receipts::ReceiptKind};
-use raft_store::tables::{AppRecord, OwedCount};
+use tables::{AppRecord, OwedCount};
 
 use super::page::Page;
 

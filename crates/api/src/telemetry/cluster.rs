@@ -10,10 +10,8 @@ use std::{
 
 use cluster_proto::AppId;
 use control::{ControlHandle, Load};
-use raft_store::{
-    ControlGroup, Tables,
-    tables::{OwedCount, PendingCount},
-};
+use raft_store::ControlGroup;
+use tables::{OwedCount, PendingCount, Tables};
 use tokio::{
     sync::watch,
     task::spawn_blocking,

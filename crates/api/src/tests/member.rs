@@ -18,7 +18,8 @@ use cluster_proto::{
 };
 use control::{ControlHandle, Settings};
 use net::tokens::Keyring;
-use raft_store::{Applied, Command, CommandBody, ControlGroup, MachineClock, Options, Reading, SystemClock};
+use raft_store::{Command, CommandBody, ControlGroup, MachineClock, Options, Reading, SystemClock};
+use tables::Applied;
 use tempfile::TempDir;
 use tokio::runtime::Handle;
 

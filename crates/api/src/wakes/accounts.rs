@@ -7,7 +7,7 @@ use cluster_proto::{
     wake::{Service, ServiceRow, Unwakeable},
 };
 use parking_lot::Mutex;
-use raft_store::Tables;
+use tables::Tables;
 use wake::{Account, Client, Invalid, Response, Verdict};
 
 /// Fewer rejections in a row point to single addresses or messages, not to the account.

@@ -9,7 +9,8 @@ use control::{
 };
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use parking_lot::Mutex;
-use raft_store::{Applied, Command};
+use raft_store::Command;
+use tables::Applied;
 use tokio::{
     runtime::Handle,
     task::JoinSet,

@@ -5,8 +5,8 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use jiff::Timestamp;
-use raft_store::receipts::{Feed, StreamCursor};
 use serde_json::{Value, json};
+use tables::receipts::{Feed, StreamCursor};
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::item::{Content, Item, Position};

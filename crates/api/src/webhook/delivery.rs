@@ -6,10 +6,8 @@ use cluster_proto::Level;
 use control::ControlHandle;
 use fabric_core::link::backoff::Backoff;
 use http::Uri;
-use raft_store::{
-    Command, CommandBody, MachineClock as _, Positions, SystemClock,
-    receipts::{Feed, StreamCursor},
-};
+use raft_store::{Command, CommandBody, MachineClock as _, Positions, SystemClock};
+use tables::receipts::{Feed, StreamCursor};
 use tokio::{sync::watch, time::Instant};
 
 use super::{

@@ -2,8 +2,8 @@
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use cluster_proto::{Message, PushId, State, wake::NOTIFICATION_TYPE};
-use raft_store::{Tables, receipts::StreamCursor, tables::HandOver};
 use serde_json::{Value, json};
+use tables::{HandOver, Tables, receipts::StreamCursor};
 
 use super::item::{Content, Item};
 use crate::receipts::GoingDown;

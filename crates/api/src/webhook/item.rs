@@ -7,9 +7,9 @@ use std::fmt;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use cluster_grpc::admin;
 use cluster_proto::rows::set_body;
-use raft_store::receipts::StreamCursor;
 use roaring::RoaringBitmap;
 use serde_json::{Value, json};
+use tables::receipts::StreamCursor;
 
 use crate::{
     event_as_json,

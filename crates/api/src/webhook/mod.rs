@@ -31,7 +31,7 @@ use cluster_proto::AppId;
 use control::ControlHandle;
 use http::Uri;
 use parking_lot::{Mutex, MutexGuard};
-use raft_store::receipts::{Feed, StreamCursor};
+use tables::receipts::{Feed, StreamCursor};
 use tokio::{task::JoinHandle, time::MissedTickBehavior};
 
 pub use self::hosts::check_allowed_host;

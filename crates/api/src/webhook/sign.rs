@@ -2,8 +2,8 @@
 //! `ID.TIMESTAMP.BODY`.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use raft_store::tables::WebhookRecord;
 use ring::hmac;
+use tables::WebhookRecord;
 
 const PREFIX: &str = "whsec_";
 /// The key lengths that Standard Webhooks allows, in bytes.

@@ -1,9 +1,9 @@
 //! Reads the next items for a webhook from the app's stream of receipts, events or fallbacks.
 
-use raft_store::{
-    MachineClock as _, SystemClock, Tables,
+use raft_store::{MachineClock as _, SystemClock};
+use tables::{
+    Tables, WebhookRecord,
     receipts::{Feed, PageLimits, StreamCursor},
-    tables::WebhookRecord,
 };
 
 use super::{

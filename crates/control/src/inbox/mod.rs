@@ -17,7 +17,8 @@ use cluster_proto::{
     PushId, TerminalNo,
     link::{InboxRefusal, InboxReply, InboxRequest},
 };
-use raft_store::{Applied, Command, CommandBody, ControlGroup, ProposeError, Tables};
+use raft_store::{Command, CommandBody, ControlGroup, ProposeError};
+use tables::{Applied, Tables};
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, mpsc},
     task::spawn_blocking,

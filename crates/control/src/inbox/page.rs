@@ -7,7 +7,7 @@ use cluster_proto::{
     limits::OWED_PER_PULL_MAX,
     link::{After, InboxPage, InboxPush},
 };
-use raft_store::{Tables, tables::OwedRow};
+use tables::{OwedRow, Tables};
 
 /// The most pushes in a page.
 const PUSHES_MAX: usize = 50;

@@ -8,7 +8,7 @@ use cluster_proto::{
     link::{After, InboxCall, InboxCaller, InboxPage, InboxRefusal, InboxReply, InboxRequest},
     wake::{Registrant, Service, WakeChange},
 };
-use raft_store::{Applied, Refusal, Tables, tables::Standing};
+use tables::{Applied, Refusal, Standing, Tables};
 
 use super::{page, rates::InboxRates};
 use crate::{

@@ -10,7 +10,8 @@ use cluster_proto::{
     rows::Attributes,
     sign_in::HandedPushes,
 };
-use raft_store::{Applied, Command, CommandBody, Refusal, Tables};
+use raft_store::{Command, CommandBody};
+use tables::{Applied, Refusal, Tables};
 
 use super::{
     context::Context,

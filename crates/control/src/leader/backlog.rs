@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use cluster_proto::{PushId, receipts::Feed, rows::Sender};
-use raft_store::tables::Queue;
+use tables::Queue;
 
 use super::{
     context::Context,

@@ -22,7 +22,8 @@ use cluster_proto::{
     login::OwnRules,
 };
 use fabric_core::link::{Binding, Handed, Who};
-use raft_store::{Applied, Command, CommandBody, ProposeError, Refusal, Tables, tables::Standing};
+use raft_store::{Command, CommandBody, ProposeError};
+use tables::{Applied, Refusal, Standing, Tables};
 
 use super::{
     bind_queue::{Asked, BindQueue, Job, Key, Stage},

@@ -8,7 +8,7 @@ use cluster_proto::{
     link::{LeaderControl, ListenerKind, Stats},
     settings::publish_lifetime_ms,
 };
-use raft_store::Tables;
+use tables::Tables;
 
 use super::{
     context::Context,

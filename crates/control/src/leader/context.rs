@@ -2,7 +2,7 @@
 //! timings.
 
 use cluster_proto::{NodeId, PushId};
-use raft_store::Tables;
+use tables::Tables;
 
 use super::{event::Now, output::Output, timings::Timings};
 

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use cluster_proto::{AppId, DropReason, Outcome, PushId, TerminalNo, TerminalSet, link::Receipt};
 use fabric_core::link::Handed;
-use raft_store::{Tables, tables::OwedRow};
+use tables::{OwedRow, Tables};
 
 use super::{context::Context, drops, withheld::Withheld};
 

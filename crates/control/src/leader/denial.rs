@@ -2,7 +2,7 @@
 //! deleted.
 
 use cluster_proto::{AppId, Level, TerminalId, TerminalNo, link::RefuseReason};
-use raft_store::{Tables, tables::Standing};
+use tables::{Standing, Tables};
 
 use super::{edges::Edges, event::LinkId};
 

@@ -15,7 +15,7 @@ use cluster_proto::{
     link::{Deliver, Published, PushDelivery, SessionReply, Timing},
 };
 use fabric_core::link::Handed;
-use raft_store::effect::{AcceptedPush, RelayedMessage};
+use tables::effect::{AcceptedPush, RelayedMessage};
 
 use self::mutes::Mutes;
 use super::{

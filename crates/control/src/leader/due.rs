@@ -9,10 +9,8 @@ use cluster_proto::{
     rows::Sender,
 };
 use fabric_core::quiet::local_minute;
-use raft_store::{
-    CommandBody,
-    tables::{PURGED_PER_STEP_MAX, Queue, ROWS_PER_STEP_MAX, rows_of_push},
-};
+use raft_store::CommandBody;
+use tables::{PURGED_PER_STEP_MAX, Queue, ROWS_PER_STEP_MAX, rows_of_push};
 
 use super::{context::Context, edges::Edges, in_flight::InFlightPushes, output::Waiting};
 use crate::quiet;

@@ -25,7 +25,8 @@ use cluster_proto::{
     },
     monitoring::MonitoringChange,
 };
-use raft_store::{Applied, Command, CommandBody};
+use raft_store::{Command, CommandBody};
+use tables::Applied;
 
 use super::{
     context::Context,

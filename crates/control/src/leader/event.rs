@@ -11,8 +11,9 @@ use cluster_proto::{
     },
     sign_in::HandedPushes,
 };
-use raft_store::{
-    Applied, Command, Effect, ProposeError,
+use raft_store::{Command, ProposeError};
+use tables::{
+    Applied, Effect,
     effect::{AcceptedPush, RelayedMessage},
 };
 use tokio::sync::oneshot;

@@ -12,7 +12,7 @@ use cluster_proto::{
     link::{Deliver, Receipt},
 };
 use fabric_core::link::{Handed, Who};
-use raft_store::Tables;
+use tables::Tables;
 
 use super::{
     context::{Context, Term},

@@ -14,7 +14,8 @@ use cluster_proto::{
         Receipts, RefuseReason, Subscribe, Unsubscribe,
     },
 };
-use raft_store::{Applied, Command, CommandBody, Refusal, Tables};
+use raft_store::{Command, CommandBody};
+use tables::{Applied, Refusal, Tables};
 
 use super::{
     bind_queue::BindQueue,

@@ -4,7 +4,8 @@
 use std::cmp::Reverse;
 
 use cluster_proto::{PushId, TerminalNo, TerminalSet, command::TerminalChange, link::Deliver};
-use raft_store::{Applied, Command, CommandBody, ProposeError};
+use raft_store::{Command, CommandBody, ProposeError};
+use tables::Applied;
 use tokio::sync::oneshot;
 
 use super::{

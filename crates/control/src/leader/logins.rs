@@ -12,7 +12,7 @@ use cluster_proto::{
     login::LoginCounts,
     rows::Attributes,
 };
-use raft_store::Tables;
+use tables::Tables;
 
 use super::{context::Context, event::LinkId};
 

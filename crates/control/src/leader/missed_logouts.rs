@@ -10,7 +10,7 @@ use cluster_proto::{
     link::{Deliver, LeaderControl, OutboundStage},
 };
 use fabric_core::link::chunks_of_sets;
-use raft_store::Tables;
+use tables::Tables;
 
 use super::{edges::Edges, event::LinkId, output::Output, roster::Roster};
 

@@ -82,7 +82,7 @@ use cluster_proto::{
     link::{Receipt, SessionReply, SessionReplyBody},
 };
 use fabric_core::link::{Binding, Handed, Who};
-use raft_store::{Applied, Tables};
+use tables::{Applied, Tables};
 
 pub use self::event::{Action, Answer, Caller, Event, LinkId, Now, Question, TICK_MS, Token};
 pub use self::{backlog::ACCESS_UPKEEP_EVERY, context::Settings, edges::LEASE};

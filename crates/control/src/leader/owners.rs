@@ -9,7 +9,8 @@ use cluster_proto::{
     login::LoginChange,
     owner::{OWNERS_PER_CHANGE_MAX, Owner},
 };
-use raft_store::{Command, CommandBody, Tables, tables::Standing};
+use raft_store::{Command, CommandBody};
+use tables::{Standing, Tables};
 
 use super::{context::Context, output::Waiting};
 

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use cluster_proto::PushId;
-use raft_store::tables::Position;
+use tables::Position;
 
 use super::{
     event::Now,

@@ -11,7 +11,7 @@
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash};
 
 use cluster_proto::{AppId, Message, PushId, TerminalId, link::Order};
-use raft_store::effect::AcceptedPush;
+use tables::effect::AcceptedPush;
 
 const SLOTS: usize = 256 * 1024;
 

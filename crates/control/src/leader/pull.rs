@@ -15,10 +15,7 @@ use cluster_proto::{
     },
 };
 use fabric_core::link::Handed;
-use raft_store::{
-    Tables,
-    tables::{OwedRow, RetainedPage},
-};
+use tables::{OwedRow, RetainedPage, Tables};
 
 use super::{
     context::Context, declined::Declined, dispatch::Dispatch, event::LinkId, quiet_gate::QuietGate,

@@ -13,8 +13,8 @@ use cluster_proto::{
     AppId, Level, NodeId, PushId, TerminalNo, TerminalSet,
     link::{After, Deliver, Outbound, OutboundStage, UnbindReason},
 };
-use raft_store::tables::OwedRow;
 use roaring::RoaringBitmap;
+use tables::OwedRow;
 
 use super::{context::Context, roster::Roster, shares::Shares};
 use crate::quiet;

@@ -1,7 +1,8 @@
 //! Recalls (cancels) a push, because an API caller asks for it or because its staged roll-out was halted.
 
 use cluster_proto::{AppId, PushId, TerminalNo, TerminalSet, audit::Act, link::Deliver};
-use raft_store::{Applied, Command, CommandBody, ProposeError, Refusal};
+use raft_store::{Command, CommandBody, ProposeError};
+use tables::{Applied, Refusal};
 use tokio::sync::oneshot;
 
 use super::{

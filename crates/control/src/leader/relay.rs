@@ -9,7 +9,7 @@ use cluster_proto::{
     link::{Deliver, FilterDelta, FilterUse, LeaderControl, Order, Transient},
 };
 use fabric_core::link::EdgeFilters;
-use raft_store::effect::RelayedMessage;
+use tables::effect::RelayedMessage;
 
 use super::{
     context::Context,

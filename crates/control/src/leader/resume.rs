@@ -13,10 +13,7 @@ use cluster_proto::{
     link::{BindingReport, Deliver, HeldForShare, LeaderControl, UnbindReason},
 };
 use fabric_core::link::{Binding, Handed, Who};
-use raft_store::{
-    Tables,
-    tables::{OwedRow, Standing},
-};
+use tables::{OwedRow, Standing, Tables};
 
 use super::{
     context::Context,

@@ -10,7 +10,7 @@ use cluster_proto::{
     Message, PushId, PushKind, Qos, TerminalNo,
     link::{After, Outbound, OutboundStage},
 };
-use raft_store::tables::OwedRow;
+use tables::OwedRow;
 
 use super::{context::Context, withheld::Withheld};
 

@@ -10,7 +10,7 @@ use cluster_proto::{
     link::{Deliver, LeaderControl, UnbindReason},
 };
 use fabric_core::link::{Binding, Presence, Who};
-use raft_store::Tables;
+use tables::Tables;
 
 use super::{
     context::Context,

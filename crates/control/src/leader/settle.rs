@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use cluster_proto::{Outcome, PushId, State, TerminalSet, link::Receipt};
 use fabric_core::link::Handed;
-use raft_store::{Tables, tables::Counts};
+use tables::{Counts, Tables};
 
 use super::{
     collapse, context::Context, drops, in_flight::InFlightPushes, periodic_tasks::Round, withheld::Withheld,

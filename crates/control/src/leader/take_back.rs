@@ -7,7 +7,8 @@ use cluster_proto::{
     Outcome, PushId, State,
     link::{Deliver, Receipt},
 };
-use raft_store::{CommandBody, tables::TakenBack};
+use raft_store::CommandBody;
+use tables::TakenBack;
 
 use super::{context::Context, in_flight::InFlightPushes, output::Waiting, periodic_tasks::PeriodicTask};
 

@@ -16,7 +16,7 @@ use cluster_proto::{
 };
 use fabric_core::link::PushMap;
 use net::spans::{self, Span};
-use raft_store::effect::AcceptedPush;
+use tables::effect::AcceptedPush;
 
 /// From accepted until the leader hears of a terminal's acknowledgement.
 const ACKNOWLEDGED_SECONDS: &str = "carillon_push_acknowledged_seconds";

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_proto::{PushId, TerminalNo, TerminalSet, link::Receipt};
-use raft_store::tables::OwedRow;
+use tables::OwedRow;
 
 use super::user_changes::UserChanges;
 

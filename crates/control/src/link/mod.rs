@@ -21,8 +21,9 @@ use net::{
     Identity,
     link::{Duties, Duty, Sink, Source, carry},
 };
-use raft_store::{ControlGroup, Tables};
+use raft_store::ControlGroup;
 use serde::{Serialize, de::DeserializeOwned};
+use tables::Tables;
 use tokio::{runtime::Handle, sync::mpsc, task::JoinSet};
 
 use crate::{

@@ -6,8 +6,8 @@ use cluster_proto::{
     PushId, TerminalNo, TerminalSet,
     wake::{AddressRow, Attempt, WakeChange},
 };
-use raft_store::Applied;
 use roaring::RoaringBitmap;
+use tables::Applied;
 use wake::{Content, Envelope, schedule::Batch};
 
 use super::{Ticket, Wake, WakeSender};

@@ -17,8 +17,9 @@ use cluster_proto::{
     AppId, PushId, TerminalNo, TerminalSet,
     wake::{AddressRow, Attempt, Mark, Service, Unwakeable, WakeAppRow, WakeChange},
 };
-use raft_store::{Command, CommandBody, Tables};
+use raft_store::{Command, CommandBody};
 use roaring::RoaringBitmap;
+use tables::Tables;
 use wake::{
     Content, Verdict,
     schedule::{JobKey, Schedule},

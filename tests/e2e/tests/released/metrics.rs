@@ -27,6 +27,7 @@ fn every_released_metric_is_documented_and_shown_with_its_type_and_labels() {
         "../../crates/login/src",
         "../../crates/edge/src",
         "../../crates/control/src",
+        "../../crates/tables/src",
         "../../raft-store/src",
     ]
     .iter()

@@ -5,10 +5,8 @@
 
 use std::path::PathBuf;
 
-use raft_store::{
-    Applied, ClusterSettings, CommandBatch, Effect, Tables,
-    tables::{self, EntryPosition, StateMachine, TablesOptions},
-};
+use raft_store::{ClusterSettings, CommandBatch};
+use tables::{Applied, Effect, EntryPosition, StateMachine, Tables, TablesOptions};
 use tempfile::TempDir;
 
 use crate::{context::Context, coverage::Branch, scratch, trace::brief};

@@ -15,7 +15,8 @@ use cluster_proto::{
 use control::machine::{self, Leader, LinkId, Question};
 use edge::stepped::ToLeader;
 use net::link::FromLeader;
-use raft_store::{Command, CommandBatch, CommandBody, Tables};
+use raft_store::{Command, CommandBatch, CommandBody};
+use tables::Tables;
 use tokio::sync::oneshot;
 
 use self::{

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_proto::{Level, Qos, TerminalNo, command::TerminalChange, login::LoginChange};
 use fabric_core::subscriptions::filter;
-use raft_store::{Applied, CommandBody};
+use raft_store::CommandBody;
+use tables::Applied;
 
 use super::violation::{Checked, ensure};
 use crate::{

@@ -6,7 +6,7 @@ use cluster_proto::{
     NodeId,
     join::{Digest, JoinChange},
 };
-use raft_store::Applied;
+use tables::Applied;
 
 use super::violation::{Checked, ensure};
 use crate::joins::USES;

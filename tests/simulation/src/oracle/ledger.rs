@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use chaos_tests::evidence::Origin;
 use cluster_proto::{DropReason, PushId, Qos, State, TerminalNo};
-use raft_store::{Tables, tables::Counts};
+use tables::{Counts, Tables};
 
 use super::{
     clients::Clients,

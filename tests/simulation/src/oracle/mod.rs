@@ -28,7 +28,8 @@ use control::machine::{Leader, TICK_MS};
 use edge::stepped::ToLeader;
 use fabric_core::link::Who;
 use harness::{Version, packet::Publish};
-use raft_store::{Applied, Command, CommandBody, Effect, Tables};
+use raft_store::{Command, CommandBody};
+use tables::{Applied, Effect, Tables};
 
 pub(crate) use self::promptness::REACHED_WITHIN;
 pub use self::violation::Violation;

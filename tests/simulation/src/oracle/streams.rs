@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_proto::{AppId, Level, PushId, Qos, State, TerminalNo, event::What};
-use raft_store::{
+use roaring::RoaringBitmap;
+use tables::{
     Tables,
     receipts::{PageLimits, ReceiptKind, StreamCursor},
 };
-use roaring::RoaringBitmap;
 
 use super::{
     ledger::{Ledger, Sent},

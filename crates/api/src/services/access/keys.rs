@@ -6,7 +6,8 @@ use cluster_grpc::admin;
 use cluster_proto::access::{AccessChange, KEYS_MAX};
 use control::LEASE;
 use net::tokens;
-use raft_store::{CommandBody, tables::KeyRecord};
+use raft_store::CommandBody;
+use tables::KeyRecord;
 use tonic::Status;
 
 use crate::{

@@ -9,7 +9,8 @@ use cluster_proto::{
     audit::Act,
 };
 use net::tokens::{self, Revoked};
-use raft_store::{CommandBody, Refusal};
+use raft_store::CommandBody;
+use tables::Refusal;
 use tonic::Status;
 
 use super::tokens::{MatchingTokens, is_within};

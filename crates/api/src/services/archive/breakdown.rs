@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use cluster_grpc::admin;
 use cluster_proto::{AppId, Audience, PushId, State, TerminalSet};
-use raft_store::Tables;
+use tables::Tables;
 
 use crate::services::pushes::spread;
 

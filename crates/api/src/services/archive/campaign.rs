@@ -3,7 +3,7 @@
 use cluster_grpc::admin;
 use cluster_proto::{AppId, Level, PushId, campaign::PushLabel};
 use futures_util::future::join_all;
-use raft_store::{Applied, Refusal};
+use tables::{Applied, Refusal};
 use tonic::Status;
 
 use crate::{
@@ -83,7 +83,7 @@ impl Services {
         app: AppId,
         label: &PushLabel,
         upto: PushId,
-        is_wanted: impl Fn(&raft_store::tables::CampaignPush) -> bool,
+        is_wanted: impl Fn(&tables::CampaignPush) -> bool,
     ) -> Result<(), Status> {
         let mut after = PushId(0);
         while after < upto {

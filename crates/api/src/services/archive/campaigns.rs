@@ -2,7 +2,7 @@
 
 use cluster_grpc::admin;
 use cluster_proto::PushId;
-use raft_store::tables::PushQuery;
+use tables::PushQuery;
 use tonic::Status;
 
 use super::{list, preview};

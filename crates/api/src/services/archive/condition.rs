@@ -3,7 +3,7 @@
 use std::{cmp::Ordering, str::FromStr};
 
 use cluster_proto::{AppReceipt, State};
-use raft_store::tables::Counts;
+use tables::Counts;
 
 const NAMES: [&str; 9] =
     ["pending", "delivered", "sent", "expired", "cancelled", "collapsed", "dropped", "displayed", "opened"];

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use cluster_grpc::admin;
 use cluster_proto::{AppId, PushId};
-use raft_store::tables::{FunnelBy, FunnelCounts, FunnelOf};
+use tables::{FunnelBy, FunnelCounts, FunnelOf};
 use tonic::Status;
 
 use crate::{

@@ -3,10 +3,7 @@
 use cluster_grpc::admin;
 use cluster_proto::{AppReceipt, PushId, State, campaign::LABELS_MAX, rows::Sender};
 use fabric_core::subscriptions::filter::{Filter, validate_filter};
-use raft_store::{
-    Tables,
-    tables::{FoundPush, ListKind, PushQuery},
-};
+use tables::{FoundPush, ListKind, PushQuery, Tables};
 use tonic::Status;
 
 use super::{condition::Condition, preview};

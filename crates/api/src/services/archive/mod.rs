@@ -15,7 +15,7 @@ mod timeline;
 use cluster_grpc::admin::{self, archive_server::Archive};
 use cluster_proto::PushId;
 use futures_util::stream::{BoxStream, StreamExt as _, try_unfold};
-use raft_store::{receipts::Feed, tables::PushRecord};
+use tables::{PushRecord, receipts::Feed};
 use tonic::{Request, Response, Status};
 
 use super::{Services, page, pushes::release, validate};

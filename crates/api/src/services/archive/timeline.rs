@@ -2,7 +2,7 @@
 
 use cluster_grpc::admin;
 use cluster_proto::PushId;
-use raft_store::{Tables, receipts::StreamCursor};
+use tables::{Tables, receipts::StreamCursor};
 
 const STEP_MIN_MS: u64 = 8;
 /// So many points for each doubling of the age of the push, at most: a week has some 400.

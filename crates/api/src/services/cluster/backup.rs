@@ -13,7 +13,11 @@ use futures_util::{
     StreamExt as _,
     stream::{self, BoxStream},
 };
-use raft_store::{CommandBody, Tables, recovery::backup::Summary};
+use raft_store::{
+    CommandBody,
+    recovery::backup::{Summary, back_up},
+};
+use tables::Tables;
 use tokio::{sync::mpsc, time::timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
@@ -110,7 +114,8 @@ fn write_politely(
     let write = || {
         // It is only less polite then.
         let _ = rustix::process::nice(NICENESS);
-        tables.back_up(
+        back_up(
+            tables,
             net::version::full(),
             wall_ms,
             authorities,

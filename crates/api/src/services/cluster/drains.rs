@@ -3,7 +3,8 @@
 use cluster_grpc::admin;
 use cluster_proto::{Level, NodeId, audit::Act};
 use control::{DrainInfo, DrainState, EdgeInfo, Moves, RebalanceInfo};
-use raft_store::{Applied, CommandBody, Refusal};
+use raft_store::CommandBody;
+use tables::{Applied, Refusal};
 use tonic::Status;
 
 use super::members::unfinished;

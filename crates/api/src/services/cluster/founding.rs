@@ -13,7 +13,8 @@ use cluster_proto::{
 use control::ControlHandle;
 use futures_util::future::try_join_all;
 use net::tokens::{self, Revoked};
-use raft_store::{Applied, Command, CommandBody, ControlGroup, MachineClock as _, SystemClock, Tables};
+use raft_store::{Command, CommandBody, ControlGroup, MachineClock as _, SystemClock};
+use tables::{Applied, Tables};
 use tonic::Status;
 
 use super::newcomers::check_api;

@@ -7,7 +7,8 @@ use cluster_proto::{
     Level,
     limits::{OWED_PER_TERMINAL_MAX, PUSH_TTL_MAX},
 };
-use raft_store::{CommandBody, SettingsChange, Tables};
+use raft_store::{CommandBody, SettingsChange};
+use tables::Tables;
 use tonic::Status;
 
 use super::members::unfinished;

@@ -11,7 +11,8 @@ use cluster_proto::{
         Secret, StepOptions, USER_NAME,
     },
 };
-use raft_store::{CommandBody, Refusal};
+use raft_store::CommandBody;
+use tables::Refusal;
 use tonic::Status;
 
 use super::{options, secrets};

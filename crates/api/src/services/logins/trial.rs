@@ -14,7 +14,7 @@ use cluster_proto::{
 use fabric_core::mqtt::Grant;
 use login::{Attempt, Chain, Decision, Identity, Users, Verdict, certificate};
 use net::{tls::Shown, tokens::AuthError};
-use raft_store::Tables;
+use tables::Tables;
 use tonic::Status;
 
 use super::{steps::listener, texts};

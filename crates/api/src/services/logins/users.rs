@@ -11,7 +11,8 @@ use cluster_proto::{
     },
 };
 use login::hash::Hash;
-use raft_store::{Applied, CommandBody};
+use raft_store::CommandBody;
+use tables::Applied;
 use tonic::Status;
 
 use super::{read_rules, texts};

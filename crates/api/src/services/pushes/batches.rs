@@ -14,7 +14,7 @@ use futures_util::{
     stream::{FuturesUnordered, StreamExt as _, unfold},
 };
 use net::spans::Span;
-use raft_store::Applied;
+use tables::Applied;
 use tokio::{
     sync::mpsc,
     task::{Unconstrained, unconstrained},

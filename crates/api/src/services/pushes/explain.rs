@@ -6,7 +6,7 @@ use cluster_proto::{
     limits::OWED_PER_TERMINAL_MAX,
 };
 use control::Holding;
-use raft_store::tables::{Edition, ReleasePhase, ReleaseRecord};
+use tables::{Edition, ReleasePhase, ReleaseRecord};
 use tonic::Status;
 
 use super::marks;

@@ -10,7 +10,7 @@ use cluster_proto::{
 };
 use fabric_core::profile::{all_time_zones, time_zone};
 use jiff::{Timestamp, civil::DateTime, fmt::temporal::Pieces, tz::TimeZone};
-use raft_store::Tables;
+use tables::Tables;
 use tonic::Status;
 
 use crate::{reason::Reason, services::validate::wrong};

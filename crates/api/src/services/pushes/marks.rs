@@ -7,7 +7,7 @@ use cluster_proto::{
     fallback::FallbackRow,
     wake::{Mark, Unwakeable, WakePushRow},
 };
-use raft_store::Tables;
+use tables::Tables;
 
 /// How many terminals of one push have each mark.
 pub(in crate::services) struct Counts {

@@ -32,10 +32,8 @@ use cluster_proto::{
     wake::{Mark, Unwakeable},
 };
 use futures_util::stream::{BoxStream, StreamExt as _, unfold};
-use raft_store::{
-    Applied, CommandBody, Tables,
-    tables::{Counts, PushRecord, Withdrawn},
-};
+use raft_store::CommandBody;
+use tables::{Applied, Counts, PushRecord, Tables, Withdrawn};
 use tonic::{Request, Response, Status, Streaming};
 
 use self::{traced::CallTrace, unknown::Named, watch::Watch};

@@ -12,7 +12,8 @@ use cluster_proto::{
     command::{AcceptBundle, AcceptOption, AcceptPush, BundledPush},
     provenance::{AudienceText, SentBy},
 };
-use raft_store::{Applied, Command, CommandBody, ProposeError, Proposed};
+use raft_store::{Command, CommandBody, ProposeError, Proposed};
+use tables::Applied;
 
 use super::provenance;
 use crate::{auth::Caller, services::Services};

@@ -11,7 +11,7 @@ use cluster_proto::{
 };
 use fabric_core::audience::Text;
 use jiff::Timestamp;
-use raft_store::{Tables, tables::PushRecord};
+use tables::{PushRecord, Tables};
 
 use super::local_time;
 use crate::{auth::Caller, services::audit::bounded};

@@ -5,7 +5,7 @@ use std::time::Instant;
 use cluster_grpc::admin;
 use cluster_proto::AppId;
 use futures_util::stream::{BoxStream, StreamExt as _, unfold};
-use raft_store::receipts::{Feed, StreamCursor};
+use tables::receipts::{Feed, StreamCursor};
 use tonic::{Request, Status};
 
 use crate::{

@@ -7,10 +7,7 @@ use cluster_proto::{
     limits::{SCHEDULE_AHEAD_MAX, STAGES_MAX},
 };
 use jiff::{Timestamp, Zoned};
-use raft_store::{
-    Tables,
-    tables::{ReleasePhase, ReleaseRecord},
-};
+use tables::{ReleasePhase, ReleaseRecord, Tables};
 use tonic::Status;
 
 use crate::{reason::Reason, services::validate};

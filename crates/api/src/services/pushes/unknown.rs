@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use cluster_proto::{AppId, Audience, Level, PushId, TerminalId, settings::UnknownIds};
-use raft_store::{Tables, tables::TerminalRecord};
+use tables::{Tables, TerminalRecord};
 use tonic::Status;
 
 use crate::{

@@ -6,7 +6,7 @@
 
 use cluster_grpc::admin;
 use cluster_proto::{limits::PUSH_TTL_NOW, raft_rpc::ClusterId};
-use raft_store::Tables;
+use tables::Tables;
 
 use crate::services::validate;
 

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use cluster_proto::{AppId, bridge::BridgeState};
 use control::BridgePlace;
 use health::{Checks, Kind};
-use raft_store::receipts::Feed;
+use tables::receipts::Feed;
 
 use crate::{services::Services, webhook::oldest_ms};
 

@@ -11,7 +11,8 @@ use cluster_proto::{
     profile::ProfileChange,
 };
 use fabric_core::audience::Text;
-use raft_store::{Applied, CommandBody, Tables};
+use raft_store::CommandBody;
+use tables::{Applied, Tables};
 use tonic::Status;
 
 use crate::{

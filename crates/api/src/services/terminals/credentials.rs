@@ -17,7 +17,7 @@ use control::EdgeInfo;
 use futures_util::stream::{BoxStream, StreamExt as _, unfold};
 use net::tokens;
 use prost::Message as _;
-use raft_store::Tables;
+use tables::Tables;
 use tonic::Status;
 
 use super::MESSAGE_LEN;

@@ -7,7 +7,7 @@ use cluster_proto::{
     event::End,
     last_connection::{Connection, LastConnection, Refusal},
 };
-use raft_store::{Tables, tables::TerminalRecord};
+use tables::{Tables, TerminalRecord};
 
 /// Records of different edges may be this far out of order.
 const SKEW_MS: u64 = 1_000;

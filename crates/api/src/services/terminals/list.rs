@@ -4,7 +4,7 @@ use cluster_grpc::admin;
 use cluster_proto::{AppId, TerminalId, TerminalNo, TerminalSet};
 use futures_util::stream::{BoxStream, StreamExt as _, unfold};
 use prost::Message as _;
-use raft_store::tables::TerminalRecord;
+use tables::TerminalRecord;
 use tonic::Status;
 
 use super::MESSAGE_LEN;

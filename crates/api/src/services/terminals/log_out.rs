@@ -2,7 +2,8 @@
 
 use cluster_grpc::admin;
 use cluster_proto::command::TerminalChange;
-use raft_store::{Applied, CommandBody, ProposeError};
+use raft_store::{CommandBody, ProposeError};
+use tables::Applied;
 use tonic::Status;
 
 use crate::{

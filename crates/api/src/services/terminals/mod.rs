@@ -23,7 +23,8 @@ use cluster_proto::{
     login::LoginChange,
 };
 use futures_util::stream::BoxStream;
-use raft_store::{CommandBody, tables::TerminalRecord};
+use raft_store::CommandBody;
+use tables::TerminalRecord;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::{Services, page, validate};

@@ -7,7 +7,8 @@ use cluster_proto::{
     login::{LoginChange, USER_NAME_LEN_MAX},
     owner::{OWNERS_PER_CHANGE_MAX, Owner, PASSWD_REALM},
 };
-use raft_store::{CommandBody, Tables};
+use raft_store::CommandBody;
+use tables::Tables;
 use tonic::Status;
 
 use crate::{

@@ -10,7 +10,8 @@ use futures_util::{
     FutureExt as _, StreamExt as _,
     stream::{FuturesOrdered, Stream},
 };
-use raft_store::{Applied, CommandBody};
+use raft_store::CommandBody;
+use tables::Applied;
 use tonic::Status;
 use tonic_types::ErrorInfo;
 

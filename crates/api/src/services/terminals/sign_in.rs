@@ -10,7 +10,8 @@ use cluster_proto::{
     command::{NewTerminal, TerminalChange},
     sign_in::{SignIn, SignInChange, SignOut},
 };
-use raft_store::{Applied, CommandBody};
+use raft_store::CommandBody;
+use tables::Applied;
 use tonic::Status;
 
 use super::credentials::Grant;

@@ -3,7 +3,7 @@
 use cluster_grpc::admin;
 use cluster_proto::{AppId, TerminalId, TerminalNo};
 use control::{UnregisteredFrom, UnregisteredPart};
-use raft_store::Tables;
+use tables::Tables;
 use tonic::Status;
 
 use crate::{

@@ -14,7 +14,7 @@ use cluster_proto::{AppId, receipts::ReceiptKind};
 use control::Load;
 use metrics::{Counter, CounterFn, Gauge, GaugeFn, Key};
 use parking_lot::Mutex;
-use raft_store::tables::OwedCount;
+use tables::OwedCount;
 
 use super::figures::{APPS_MAX, entry};
 

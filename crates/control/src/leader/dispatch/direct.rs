@@ -8,7 +8,7 @@ use cluster_proto::{
     link::{Deliver, DirectPush, DirectPushes},
 };
 use net::spans;
-use raft_store::effect::AcceptedPush;
+use tables::effect::AcceptedPush;
 
 use super::{Dispatcher, before};
 use crate::leader::{event::LinkId, timings::Dispatching};

@@ -6,7 +6,8 @@ use cluster_proto::{
     command::{AcceptBundle, BundledPush},
     link::{BundleResults, BundledPublish, Deliver, Lane, Origin, PublishOutcome, Published, RefuseReason},
 };
-use raft_store::{Applied, Command, CommandBody};
+use raft_store::{Command, CommandBody};
+use tables::Applied;
 
 use super::{Lanes, give_up_link, is_bound_elsewhere, may_be_superseded, origin, refuse_reason, ttl_of};
 use crate::leader::{

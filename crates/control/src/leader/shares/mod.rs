@@ -20,7 +20,7 @@ use fabric_core::link::{
     Handed, ShareTurns,
     shares::{Given, Want},
 };
-use raft_store::{effect::AcceptedPush, tables::OwedRow};
+use tables::{OwedRow, effect::AcceptedPush};
 
 use super::{
     context::Context,

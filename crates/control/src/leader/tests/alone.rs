@@ -270,7 +270,7 @@ fn a_purge_outgrows_all_that_an_edge_can_have_in_flight() {
     for task in [PeriodicTask::PurgePushes, PeriodicTask::PurgePublishes] {
         let mut periodic_tasks = PeriodicTasks::new(START);
         periodic_tasks.under_way(START, Default::default(), task);
-        let applied = raft_store::tables::Position { last_push: PushId(65_536), ..Default::default() };
+        let applied = tables::Position { last_push: PushId(65_536), ..Default::default() };
         periodic_tasks.answered(after(1_000), applied, task);
         assert_eq!(periodic_tasks.limit(task), 2 * 65_536);
     }

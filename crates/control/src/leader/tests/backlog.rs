@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use cluster_proto::command::{Pace, PushOptions, ReleasePlan};
 use cluster_proto::rows::Sender;
-use raft_store::tables::Queue;
+use tables::Queue;
 
 use super::*;
 

@@ -36,9 +36,8 @@ use cluster_proto::{
     AppId, Audience, Epoch, Incarnation, Level, Message, NodeId, Outcome, PushId, PushKind, Qos, State,
     TerminalId, TerminalNo, TerminalSet, Will, command::AcceptPush, limits::OWED_PER_PULL_MAX, link::*,
 };
-use raft_store::{
-    Applied, ClusterSettings, Command, CommandBody, ProposeError, Refusal, tables::TablesOptions,
-};
+use raft_store::{ClusterSettings, Command, CommandBody, ProposeError};
+use tables::{Applied, Refusal, TablesOptions};
 use tokio::sync::oneshot;
 use world::*;
 

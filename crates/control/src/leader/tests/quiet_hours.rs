@@ -12,7 +12,7 @@ use cluster_proto::{
     provenance::SentBy,
     quiet::MINUTE_MS,
 };
-use raft_store::tables::ReleasePhase;
+use tables::ReleasePhase;
 
 use super::*;
 use crate::leader::quiet_gate::RELEASED_PER_TICK;

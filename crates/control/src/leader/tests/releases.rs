@@ -4,7 +4,7 @@ use cluster_proto::{
     LeaderMs,
     command::{OnLow, Pace, PushOptions, ReleasePlan, Stage},
 };
-use raft_store::tables::ReleasePhase;
+use tables::ReleasePhase;
 
 use super::*;
 

@@ -86,7 +86,7 @@ fn a_push_being_recalled_is_handed_to_nobody() {
     w.event(Event::Ask(Question::Cancel(APP, next, None, reply)));
     let (token, cancel) = w.held.pop().expect("a proposal");
     for effect in effects {
-        if let raft_store::Effect::Accepted(push) = effect {
+        if let tables::Effect::Accepted(push) = effect {
             w.event(Event::Accepted(push));
         }
     }

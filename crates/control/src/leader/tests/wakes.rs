@@ -7,7 +7,7 @@ use cluster_proto::{
     login::Secret,
     wake::*,
 };
-use raft_store::tables::ReleasePhase;
+use tables::ReleasePhase;
 use wake::Verdict;
 
 use super::*;

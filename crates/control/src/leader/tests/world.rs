@@ -11,10 +11,8 @@ use cluster_proto::{
         WillFate,
     },
 };
-use raft_store::{
-    CommandBatch, Effect,
-    tables::{self, EntryPosition, StateMachine},
-};
+use raft_store::CommandBatch;
+use tables::{Effect, EntryPosition, StateMachine};
 
 use super::*;
 

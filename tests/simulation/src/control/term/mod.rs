@@ -21,7 +21,8 @@ use control::{
 };
 use edge::stepped::ToLeader;
 use net::link::FromLeader;
-use raft_store::{Applied, Command, CommandBody, Effect, LED_WITHIN, ProposeError, Tables};
+use raft_store::{Command, CommandBody, LED_WITHIN, ProposeError};
+use tables::{Applied, Effect, Tables};
 
 use self::wakes::Sender;
 use crate::{

@@ -2,7 +2,8 @@
 
 use cluster_proto::{AppId, wake::Form};
 use control::machine::{self, Answer, Question, Wake, WakeSender};
-use raft_store::{Command, Tables};
+use raft_store::Command;
+use tables::Tables;
 use tokio::sync::oneshot;
 
 use super::{Proposer, Term};

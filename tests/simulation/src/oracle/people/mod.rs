@@ -13,7 +13,8 @@ use cluster_proto::{
     sign_in::SignInChange,
 };
 use harness::packet::Publish;
-use raft_store::{Applied, CommandBody, Tables};
+use raft_store::CommandBody;
+use tables::{Applied, Tables};
 
 use self::{
     persons::History,

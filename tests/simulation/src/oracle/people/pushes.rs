@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_proto::{DropReason, PushId, State, TerminalNo, command::AcceptOption, enough::Enough};
-use raft_store::{Tables, tables::Counts};
+use tables::{Counts, Tables};
 
 use super::persons::{History, Person};
 use crate::{

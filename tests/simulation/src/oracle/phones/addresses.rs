@@ -6,7 +6,8 @@ use cluster_proto::{
     command::TerminalChange,
     wake::{AttemptResult, Service, Target, Unwakeable, WakeChange},
 };
-use raft_store::{Applied, CommandBody};
+use raft_store::CommandBody;
+use tables::Applied;
 
 use crate::{message, oracle::clients::Clients};
 

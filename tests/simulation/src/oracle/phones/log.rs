@@ -6,7 +6,8 @@ use cluster_proto::{
     fallback::FallbackChange,
     wake::{Mark, Unwakeable, WakeChange},
 };
-use raft_store::{Applied, CommandBody, Tables, receipts::ReceiptKind};
+use raft_store::CommandBody;
+use tables::{Applied, Tables, receipts::ReceiptKind};
 
 use super::{
     Record,

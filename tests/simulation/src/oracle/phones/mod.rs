@@ -13,7 +13,7 @@ use cluster_proto::{
     link::{After, InboxCall, InboxCaller, InboxPage, InboxRefusal, InboxReply, InboxRequest},
 };
 use control::machine::{InboxPlan, PendingReply, Wake};
-use raft_store::tables::HandOver;
+use tables::HandOver;
 use wake::Verdict;
 
 use self::{

@@ -10,7 +10,8 @@ use cluster_proto::{
     link::NodeAddresses,
 };
 use net::{Identity, pki};
-use raft_store::{Applied, CommandBody, Member};
+use raft_store::{CommandBody, Member};
+use tables::Applied;
 use tokio::time::timeout;
 use tonic::Status;
 

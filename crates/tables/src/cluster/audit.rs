@@ -1,0 +1,56 @@
+//! Writes the audit log.
+//!
+//! Records are stored on *shelves*: separate bounded lists, so that routine calls cannot displace the records of
+//! administration. Each shelf keeps its newest records under consecutive ordinals. The cluster has shelves, and from
+//! [`Level::V0_3`] on each app has its own, keyed by the app's number.
+
+use cluster_proto::{
+    AppId, Level,
+    audit::{Act, AuditRow, DELETED_APPS_MAX, DeletedApps, RECORDS_MAX, Shelf},
+};
+
+use crate::storage::{db::Read as _, error::StoreError, keys, txn::Txn};
+
+pub(crate) fn record(txn: &mut Txn<'_>, act: Act) -> Result<(), StoreError> {
+    let (app, shelf) = place(txn, &act)?;
+    let count: u64 = txn.read(&keys::audit_count(app, shelf))?.unwrap_or(0);
+    let row = AuditRow { no: txn.head.commands, at_ms: txn.true_ms(), act };
+    txn.insert(keys::audit(app, shelf, count), &row);
+    txn.put(keys::audit_count(app, shelf), &(count + 1));
+    if let Some(oldest) = count.checked_sub(RECORDS_MAX) {
+        txn.delete(keys::audit(app, shelf, oldest));
+    }
+    Ok(())
+}
+
+/// Returns the shelf for a record, and the app that owns the shelf.
+fn place(txn: &Txn<'_>, act: &Act) -> Result<(Option<AppId>, Shelf), StoreError> {
+    if act.shelf == Shelf::Administration {
+        return Ok((None, act.shelf));
+    }
+    let app = if txn.level() >= Level::V0_3 { txn.read(&keys::app_name(&act.app))? } else { None };
+    Ok((app, if app.is_some() { act.shelf } else { Shelf::Routine }))
+}
+
+/// Keeps the shelves of an app that is being removed, and makes room for them by deleting up to `limit` records of the
+/// app that was deleted first. Returns whether that is finished.
+pub(crate) fn keep_deleted(txn: &mut Txn<'_>, app: AppId, limit: usize) -> Result<bool, StoreError> {
+    if txn.level() < Level::V0_3 || txn.keys(&keys::audit_of(app), 1)?.is_empty() {
+        return Ok(true);
+    }
+    let DeletedApps(mut kept) = txn.read(&keys::audited_deleted_apps())?.unwrap_or_default();
+    if kept.len() >= DELETED_APPS_MAX {
+        let first = kept.remove(0);
+        // Without its counts, readers take the shelves for empty.
+        Shelf::OF_APP.into_iter().for_each(|shelf| txn.delete(keys::audit_count(Some(first), shelf)));
+        let records = txn.keys(&keys::audit_of(first), limit)?;
+        let is_last = records.len() < limit;
+        records.into_iter().for_each(|key| txn.delete(key));
+        if !is_last {
+            return Ok(false);
+        }
+    }
+    kept.push(app);
+    txn.put(keys::audited_deleted_apps(), &DeletedApps(kept));
+    Ok(true)
+}

@@ -1,0 +1,141 @@
+//! Reads pages of the audit log. The log is stored as several bounded lists (*shelves*), which are merged here by
+//! record number.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+};
+
+use cluster_proto::{
+    AppId,
+    audit::{APP_CREATE, APP_DELETE, AuditRow, RECORDS_MAX, Shelf},
+};
+
+use crate::{
+    Tables,
+    storage::{
+        db::{Read, read},
+        error::StoreError,
+        keys,
+        value::Stored as _,
+    },
+};
+
+/// A shelf of an app, or of the cluster.
+type Place = (Option<AppId>, Shelf);
+
+impl Tables {
+    /// The first records whose number is above `after` and whose time is not before `since_ms`, oldest first. With `app`,
+    /// only from the shelves of that app and of the cluster.
+    pub fn audit(&self, app: Option<AppId>, since_ms: u64, after: u64, limit: usize) -> Vec<AuditRow> {
+        self.ask_snapshot(|tables| {
+            let ordinals = |place| wanted(tables, place, |row| row.no > after && row.at_ms >= since_ms);
+            merged(tables, app, ordinals, false, limit)
+        })
+    }
+
+    /// The same for the last records whose number is below `before`, newest first.
+    pub fn audit_back(&self, app: Option<AppId>, since_ms: u64, before: u64, limit: usize) -> Vec<AuditRow> {
+        self.ask_snapshot(|tables| {
+            let ordinals = |place| {
+                let start = wanted(tables, place, |row| row.at_ms >= since_ms)?.start;
+                Ok(start..wanted(tables, place, |row| row.no >= before)?.start)
+            };
+            merged(tables, app, ordinals, true, limit)
+        })
+    }
+
+    /// The lowest number that a record of this app can have: earlier ones with its name are of a deleted app. If the
+    /// record of a deletion may have been displaced, all records from before the oldest that is kept count as such.
+    pub fn audit_begin(&self, app: AppId, name: &str) -> u64 {
+        if app == AppId::DEFAULT {
+            return 0;
+        }
+        let begin = self.ask_snapshot(|tables| {
+            let Range { start, end } = kept(tables, (None, Shelf::Administration))?;
+            let key = |ordinal| keys::audit(None, Shelf::Administration, ordinal);
+            let mut begin = (start == 0).then_some(0);
+            let mut is_deleted = false;
+            tables.scan(&key(start), key(end + 1), &mut |key, bytes| {
+                let AuditRow { no, act, .. } = AuditRow::decode(key, bytes)?;
+                begin.get_or_insert(no);
+                if act.app == name && act.action == APP_DELETE {
+                    (begin, is_deleted) = (Some(no + 1), true);
+                } else if act.app == name && act.action == APP_CREATE && is_deleted {
+                    // Only the first: repeating the call is recorded too.
+                    (begin, is_deleted) = (Some(no), false);
+                }
+                Ok(true)
+            })?;
+            Ok(begin)
+        });
+        begin.unwrap_or(u64::MAX)
+    }
+}
+
+/// Up to `limit` of the records that have these ordinals on their shelves.
+fn merged(
+    tables: &impl Read,
+    app: Option<AppId>,
+    ordinals: impl Fn(Place) -> Result<Range<u64>, StoreError>,
+    is_newest_first: bool,
+    limit: usize,
+) -> Result<Vec<AuditRow>, StoreError> {
+    // The next record of a shelf, by its number, and what follows it.
+    let head = |place: Place, mut rest: Range<u64>| -> Result<_, StoreError> {
+        let next = if is_newest_first { rest.next_back() } else { rest.next() };
+        let Some(ordinal) = next else { return Ok(None) };
+        let row = read::<AuditRow>(tables, &keys::audit(place.0, place.1, ordinal))?;
+        Ok(row.map(|row| ((row.no, place.0, place.1 as u8), (row, place, rest))))
+    };
+    let mut heads = BTreeMap::new();
+    let mut rows = Vec::new();
+    for place in places(tables, app)? {
+        heads.extend(head(place, ordinals(place)?)?);
+    }
+    while rows.len() < limit {
+        let next = if is_newest_first { heads.pop_last() } else { heads.pop_first() };
+        let Some((_, (row, place, rest))) = next else { break };
+        rows.push(row);
+        heads.extend(head(place, rest)?);
+    }
+    Ok(rows)
+}
+
+/// The shelves of the cluster, and those of one app or of all.
+fn places(tables: &impl Read, app: Option<AppId>) -> Result<Vec<Place>, StoreError> {
+    let apps: BTreeSet<_> = match app {
+        Some(app) => BTreeSet::from([app]),
+        None => tables
+            .keys(&keys::audit_counts(), usize::MAX)?
+            .iter()
+            .filter_map(|key| keys::app_of(key))
+            .collect(),
+    };
+    let of_apps = apps.into_iter().flat_map(|app| Shelf::OF_APP.map(|shelf| (Some(app), shelf)));
+    Ok(Shelf::OF_CLUSTER.into_iter().map(|shelf| (None, shelf)).chain(of_apps).collect())
+}
+
+/// The ordinals of the records on a shelf.
+fn kept(tables: &impl Read, (app, shelf): Place) -> Result<Range<u64>, StoreError> {
+    let count: u64 = read(tables, &keys::audit_count(app, shelf))?.unwrap_or(0);
+    Ok(count.saturating_sub(RECORDS_MAX)..count)
+}
+
+/// The ordinals from the first wanted record on, found by halving.
+fn wanted(
+    tables: &impl Read,
+    place: Place,
+    is_wanted: impl Fn(&AuditRow) -> bool,
+) -> Result<Range<u64>, StoreError> {
+    let Range { start: mut low, end } = kept(tables, place)?;
+    let mut high = end;
+    while low < high {
+        let middle = low.midpoint(high);
+        match read(tables, &keys::audit(place.0, place.1, middle))? {
+            Some(row) if is_wanted(&row) => high = middle,
+            _ => low = middle + 1,
+        }
+    }
+    Ok(low..end)
+}

@@ -1,0 +1,104 @@
+//! Tracks the incarnation of each edge and the sequence numbers of its lanes.
+//!
+//! An edge numbers its commands per lane, and sends them again after a failover. Apply accepts each number once and in
+//! order (I13).
+
+use cluster_proto::{
+    Incarnation, NodeId,
+    link::{Lane, Origin},
+    rows::{EdgeRow, LANES},
+};
+
+use super::refusals;
+use crate::{
+    Applied, Tables,
+    storage::{
+        db::{Read as _, read},
+        error::StoreError,
+        keys,
+        txn::Txn,
+        value::Stored as _,
+    },
+};
+
+impl Tables {
+    /// Returns the edges whose incarnation has not been declared dead.
+    pub fn edges(&self) -> Vec<(NodeId, Incarnation)> {
+        self.ask(|view| {
+            let mut edges = Vec::new();
+            view.scan_prefix(&keys::edges(), &mut |key, bytes| {
+                let row = EdgeRow::decode(key, bytes)?;
+                edges.extend(keys::edge_of(key).filter(|_| !row.ended).map(|edge| (edge, row.incarnation)));
+                Ok(true)
+            })?;
+            Ok(edges)
+        })
+    }
+
+    /// Returns an edge's incarnation and the last sequence number of each lane, unless the incarnation is dead.
+    pub fn edge_seqs(&self, edge: NodeId) -> Option<(Incarnation, Vec<(Lane, u64)>)> {
+        let row = self.ask(|view| read::<EdgeRow>(view, &keys::edge(edge)))?;
+        (!row.ended).then(|| (row.incarnation, LANES.into_iter().zip(row.seqs).collect()))
+    }
+
+    /// Returns the last incarnation of an edge, whether it is dead or not.
+    pub fn last_life(&self, edge: NodeId) -> Option<Incarnation> {
+        Some(self.ask(|view| read::<EdgeRow>(view, &keys::edge(edge)))?.incarnation)
+    }
+
+    /// Whether a numbered command was refused. The last thousand of each lane are remembered.
+    pub fn was_refused(&self, origin: &Origin) -> bool {
+        self.refused(origin.edge, origin.lane).binary_search(&origin.seq).is_ok()
+    }
+
+    /// Returns a bit for each message of an edge's bundle that was refused. Remembered like [`Self::was_refused`].
+    pub fn refused_in_bundle(&self, origin: &Origin) -> u64 {
+        self.ask(|view| refusals::in_bundle(view, origin))
+    }
+
+    /// Returns for each lane the last sequence number before the first remembered refusal. The results of later
+    /// commands may have to be sent to the edge again.
+    pub fn edge_answered(&self, edge: NodeId) -> Vec<(Lane, u64)> {
+        let seqs = self.edge_seqs(edge).map(|(_, seqs)| seqs).unwrap_or_default();
+        let upto = |(lane, seq): (Lane, u64)| {
+            let first = self.refused(edge, lane).first().copied();
+            (lane, first.map_or(seq, |first| first - 1))
+        };
+        seqs.into_iter().map(upto).collect()
+    }
+
+    fn refused(&self, edge: NodeId, lane: Lane) -> Vec<u64> {
+        self.ask(|view| refusals::of_lane(view, edge, lane))
+    }
+}
+
+/// Admits each numbered command of an edge once (I13). For a command that must not be applied, returns the result for
+/// the edge.
+pub(crate) fn admit(txn: &mut Txn<'_>, origin: &Origin) -> Result<Option<Applied>, StoreError> {
+    let key = keys::edge(origin.edge);
+    // This incarnation was never recorded as started. The edge must resume, which records it.
+    let Some(mut row) = txn.read::<EdgeRow>(&key)? else { return Ok(Some(Applied::Gap(0))) };
+    if origin.incarnation < row.incarnation || (origin.incarnation == row.incarnation && row.ended) {
+        return Ok(Some(Applied::IncarnationOver));
+    }
+    if origin.incarnation > row.incarnation {
+        return Ok(Some(Applied::Gap(0)));
+    }
+    let lane = LANES.iter().position(|lane| *lane == origin.lane).unwrap_or_default();
+    let last = &mut row.seqs[lane];
+    if origin.seq <= *last {
+        return Ok(Some(Applied::Duplicate));
+    }
+    if origin.seq > *last + 1 {
+        return Ok(Some(Applied::Gap(*last)));
+    }
+    *last = origin.seq;
+    txn.put(key, &row);
+    Ok(None)
+}
+
+/// Returns whether this incarnation of an edge is dead. A session that it opened now would never end.
+pub(crate) fn is_over(txn: &Txn<'_>, edge: NodeId, incarnation: Incarnation) -> Result<bool, StoreError> {
+    let row = txn.read::<EdgeRow>(&keys::edge(edge))?;
+    Ok(row.is_some_and(|row| row.incarnation > incarnation || (row.incarnation == incarnation && row.ended)))
+}

@@ -1,0 +1,96 @@
+//! Records which API token issued which, so that the tokens that descend from one can be found.
+//!
+//! If a token has issued others, the link to its own issuer outlives it. So a chain of tokens does not break when a
+//! short-lived token in its middle expires.
+
+use std::collections::BTreeSet;
+
+use cluster_proto::{
+    Level,
+    access::{Issuer, IssuerRow, TTL_MAX_S, TokenRow},
+};
+
+use super::signing::CLOCKS_DIFFER_MS;
+use crate::{
+    Tables,
+    storage::{
+        db::{Read, read},
+        error::StoreError,
+        keys,
+        txn::Txn,
+        value::Stored as _,
+    },
+};
+
+impl Tables {
+    /// The token that issued this one, if that is recorded.
+    pub fn token_issuer(&self, id: &str) -> Option<Issuer> {
+        self.ask(|view| read::<IssuerRow>(view, &keys::token_issuer(id))).map(|row| row.issuer)
+    }
+
+    /// The ids of the matching tokens that have issued others, expired ones too. Reads all links.
+    pub fn issuers(&self, is_meant: impl Fn(&Issuer) -> bool) -> BTreeSet<String> {
+        self.ask_snapshot(|tables| {
+            let mut ids = BTreeSet::new();
+            tables.scan_prefix(&keys::token_issuer(""), &mut |key, bytes| {
+                let issuer = IssuerRow::decode(key, bytes)?.issuer;
+                ids.extend(is_meant(&issuer).then_some(issuer.id));
+                Ok(true)
+            })?;
+            Ok(ids)
+        })
+    }
+
+    /// Visits each listed token that one of `issuers` issued, directly or through other tokens.
+    pub fn visit_issued(&self, issuers: &BTreeSet<String>, mut visit: impl FnMut(TokenRow)) {
+        self.ask_snapshot(|tables| {
+            let mut open: Vec<_> = issuers.iter().cloned().collect();
+            while let Some(issuer) = open.pop() {
+                let prefix = keys::token_issued(&issuer, "");
+                tables.scan_prefix(&prefix, &mut |key, _| {
+                    let id = key.get(prefix.len()..).and_then(|id| std::str::from_utf8(id).ok());
+                    let id = id.ok_or_else(|| StoreError::damaged("key of an issued token", key))?;
+                    if let Some(token) = read(tables, &keys::token(id))? {
+                        visit(token);
+                    }
+                    // A token has one issuer, so only those that the search began with can come twice.
+                    if !issuers.contains(id) {
+                        open.push(id.to_owned());
+                    }
+                    Ok(true)
+                })?;
+            }
+            Ok(())
+        });
+    }
+}
+
+pub(super) fn note(txn: &mut Txn<'_>, id: &str, issuer: Issuer) -> Result<(), StoreError> {
+    let above = keys::token_issuer(&issuer.id);
+    if let Some(row) = txn.read::<IssuerRow>(&above)? {
+        // By then every token that exists now has expired.
+        let kept_until_ms = txn.now_ms().saturating_add(TTL_MAX_S * 1_000 + CLOCKS_DIFFER_MS);
+        txn.put(above, &IssuerRow { kept_until_ms, ..row });
+    }
+    txn.put(keys::token_issued(&issuer.id, id), &());
+    txn.put(keys::token_issuer(id), &IssuerRow { issuer, kept_until_ms: 0 });
+    Ok(())
+}
+
+/// Removes the link of an expired token, or queues the token again for the time at which the link may go.
+pub(super) fn expire(txn: &mut Txn<'_>, id: &str) -> Result<(), StoreError> {
+    if txn.level() < Level::V0_3 {
+        return Ok(());
+    }
+    match txn.read::<IssuerRow>(&keys::token_issuer(id))? {
+        Some(row) if row.kept_until_ms > txn.now_ms() => {
+            txn.put(keys::token_expiry(row.kept_until_ms, id), &())
+        }
+        Some(row) => {
+            txn.delete(keys::token_issued(&row.issuer.id, id));
+            txn.delete(keys::token_issuer(id));
+        }
+        None => {}
+    }
+    Ok(())
+}

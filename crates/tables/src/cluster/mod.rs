@@ -1,0 +1,113 @@
+//! Cluster-wide state: the level, the settings and the cluster id.
+//!
+//! The submodules hold signing keys, API tokens, edges, drains, the state after a restore, and the audit log.
+
+pub(super) mod access;
+pub(super) mod audit;
+mod audit_pages;
+pub(super) mod drains;
+pub(super) mod edges;
+mod issuers;
+pub(super) mod joins;
+pub(super) mod monitoring;
+pub(super) mod publish_ttl;
+pub(super) mod refusals;
+pub(super) mod restoration;
+pub(super) mod revocations;
+pub(super) mod signing;
+
+use cluster_proto::{
+    Level, Partition,
+    raft_rpc::{ClusterId, Lineage},
+    rows::TimeRow,
+    settings::{ClusterSettings, SettingsChange, UnknownIds},
+};
+
+use super::{
+    Tables,
+    storage::{error::StoreError, keys, txn::Txn},
+};
+use crate::{Applied, Effect};
+
+impl Tables {
+    /// Which of the control groups of the cluster keeps these tables.
+    pub fn partition(&self) -> Partition {
+        self.view().agreed.partition
+    }
+
+    /// Returns the cluster's level, which is also the format version of the tables.
+    pub fn level(&self) -> Level {
+        self.view().agreed.level
+    }
+
+    /// Returns the cluster id, which exists from [`Level::V0_2`] on.
+    pub fn cluster_id(&self) -> Option<ClusterId> {
+        self.view().agreed.id
+    }
+
+    /// Returns the cluster id, and the id of the original cluster that the data comes from.
+    pub fn lineage(&self) -> Option<Lineage> {
+        let agreed = self.view().agreed;
+        agreed.id.map(|id| Lineage { origin: agreed.origin.unwrap_or(id), id })
+    }
+
+    /// Returns the cluster settings that apply uses.
+    pub fn settings(&self) -> ClusterSettings {
+        self.view().agreed.settings
+    }
+
+    /// Returns the offset between log time and true time.
+    pub fn time(&self) -> TimeRow {
+        self.view().agreed.time
+    }
+
+    /// Converts a log time, which all records use, to milliseconds since the epoch.
+    pub fn true_ms(&self, log_ms: u64) -> u64 {
+        self.time().true_ms(log_ms)
+    }
+
+    /// Converts milliseconds since the epoch to log time.
+    pub fn log_ms(&self, true_ms: u64) -> u64 {
+        self.time().log_ms(true_ms)
+    }
+}
+
+/// Raises the level. Raising to the current level or a lower one changes nothing.
+pub(super) fn raise(
+    txn: &mut Txn<'_>,
+    level: Level,
+    settings: ClusterSettings,
+) -> Result<Applied, StoreError> {
+    let before = txn.level();
+    if level > before {
+        txn.effects.push(Effect::AgreementChanged);
+        txn.put(keys::format(), &level.number());
+        txn.agreed.level = level;
+        if before < Level::V0_2 {
+            set(txn, settings);
+            let id = ClusterId(txn.head.at_ms);
+            txn.put(keys::cluster_id(), &id);
+            txn.agreed.id = Some(id);
+        }
+        // A new cluster starts at the first level too, but gets its first key only after it has left that level.
+        if before == Level::V0_1 && level >= Level::V0_3 && txn.head.signing_keys > 0 {
+            txn.put(keys::unknown_ids_default(), &UnknownIds::Refuse);
+        }
+    }
+    Ok(Applied::Done)
+}
+
+pub(super) fn change_settings(txn: &mut Txn<'_>, change: &SettingsChange) -> Result<Applied, StoreError> {
+    debug_assert!(txn.level() >= Level::V0_2, "no leader proposes this command below level 7");
+    txn.effects.push(Effect::AgreementChanged);
+    set(txn, txn.settings().changed(change));
+    if change.ttl_default_ms.is_some() && txn.level() >= Level::V0_3 {
+        txn.put(keys::ttl_default_is_set(), &());
+    }
+    Ok(Applied::Done)
+}
+
+fn set(txn: &mut Txn<'_>, settings: ClusterSettings) {
+    txn.put(keys::settings(), &settings);
+    txn.agreed.settings = settings;
+}

@@ -1,0 +1,98 @@
+//! Stores the state that a restore or recovery leaves: which traffic is paused, which releases are held, and which
+//! periods of data were lost.
+
+use cluster_proto::{
+    login::{Logins, OptionsByStep},
+    restoration::{GAPS_MAX, Gap, Gaps, Restoration, RestorationChange},
+};
+
+use crate::{
+    Applied, Effect, Tables,
+    push::overdue,
+    storage::{
+        db::{Read, read},
+        error::StoreError,
+        keys,
+        txn::Txn,
+    },
+};
+
+/// Stored under [`keys::deadlines_restarted`] until the time of the restart is known.
+pub(crate) const RESTART_REQUESTED: u64 = u64::MAX;
+
+impl Tables {
+    /// What the last restore or recovery left, if there was one.
+    pub fn restoration(&self) -> Option<Restoration> {
+        self.ask(|view| read(view, &keys::restoration()))
+    }
+
+    /// Whether bridges, webhooks, login hooks and key fetches are paused.
+    pub fn is_outbound_paused(&self) -> bool {
+        // Negated, so that a failed read, which returns `false`, counts as paused.
+        !self.ask(|view| {
+            Ok(read::<Restoration>(view, &keys::restoration())?.is_none_or(|state| state.outbound.is_none()))
+        })
+    }
+
+    /// The logins to decide by: while outbound traffic is paused, steps that would call a server fail.
+    pub fn logins_in_force(&self) -> (Logins, OptionsByStep) {
+        let (logins, options) = self.logins_with_options();
+        (if self.is_outbound_paused() { logins.without_calls() } else { logins }, options)
+    }
+
+    /// Whether terminals are sent nothing.
+    pub fn is_delivery_paused(&self) -> bool {
+        self.restoration().is_some_and(|state| state.is_delivery_paused)
+    }
+
+    /// The restores and recoveries after a log index, as one gap.
+    pub fn gap_after(&self, index: u64) -> Option<Gap> {
+        let later = self.ask(gaps).into_iter().filter(|gap| index < gap.index);
+        later.reduce(|first, last| Gap { from_ms: first.from_ms, ..last })
+    }
+}
+
+pub(crate) fn change(txn: &mut Txn<'_>, change: RestorationChange) -> Result<Applied, StoreError> {
+    if let Some(mut state) = txn.read::<Restoration>(&keys::restoration())? {
+        if change == RestorationChange::HoldOverdue {
+            state.add_held(&overdue::hold(txn)?);
+        }
+        if change == RestorationChange::HoldOverdue || state.is_delivery_paused || state.outbound.is_some() {
+            restart_deadlines(txn);
+        }
+        state.change(change);
+        txn.put(keys::restoration(), &state);
+        txn.effects.push(Effect::AgreementChanged);
+    }
+    Ok(Applied::Done)
+}
+
+/// Gives terminals the whole time of each open fallback again: their receipts may be lost, or delivery was paused.
+pub(crate) fn restart_deadlines(txn: &mut Txn<'_>) {
+    if txn.agreed.has_fallbacks {
+        txn.agreed.must_restart_deadlines = false;
+        txn.put(keys::deadlines_restarted(), &txn.now_ms());
+    }
+}
+
+/// Restarts the deadlines at the next entry that has a time. In a leader's blank entry, log time is still that from
+/// before the outage.
+pub(crate) fn request_deadline_restart(txn: &mut Txn<'_>) {
+    if txn.agreed.has_fallbacks {
+        txn.agreed.must_restart_deadlines = true;
+        txn.put(keys::deadlines_restarted(), &RESTART_REQUESTED);
+    }
+}
+
+/// Oldest first.
+pub(crate) fn gaps(tables: &impl Read) -> Result<Vec<Gap>, StoreError> {
+    Ok(read::<Gaps>(tables, &keys::gaps())?.unwrap_or_default().0)
+}
+
+pub(crate) fn add_gap(txn: &mut Txn<'_>, gap: Gap) -> Result<(), StoreError> {
+    let mut all = gaps(txn)?;
+    all.push(gap);
+    all.drain(..all.len().saturating_sub(GAPS_MAX));
+    txn.put(keys::gaps(), &Gaps(all));
+    Ok(())
+}

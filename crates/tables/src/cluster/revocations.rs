@@ -1,0 +1,148 @@
+//! Stores the revoked API tokens until they expire.
+//!
+//! The cluster and each app have their own bounded list (a *room*), so that one app cannot keep others from revoking by
+//! filling a shared list.
+
+use std::collections::BTreeSet;
+
+use cluster_proto::{
+    AppId,
+    access::{ALL_APP_REVOCATIONS_MAX, APP_REVOCATIONS_MAX, REVOCATIONS_MAX, Revocation, RevocationsRow},
+};
+
+use super::signing::CLOCKS_DIFFER_MS;
+use crate::{
+    Applied, Effect, Refusal, Tables, app,
+    storage::{
+        db::{Read, read},
+        error::StoreError,
+        keys,
+        txn::Txn,
+        value::Stored as _,
+    },
+};
+
+/// Revocations, each with the time of the log at which it is forgotten.
+type Standing = Vec<(Revocation, u64)>;
+
+impl Tables {
+    /// The API tokens that are void.
+    pub fn revocations(&self) -> Vec<Revocation> {
+        self.ask(rooms).into_iter().flat_map(|(_, all)| all).map(|(revocation, _)| revocation).collect()
+    }
+
+    /// Changes whenever [`Self::revocations`] does, and is cheap to ask for.
+    pub fn revocations_version(&self) -> u64 {
+        self.ask(|view| read(view, &keys::revocations_version())).unwrap_or(0)
+    }
+}
+
+/// Adds a revocation to the cluster's room. The leader has checked the limit.
+pub(super) fn revoke(txn: &mut Txn<'_>, revocation: Revocation, expires_s: u64) -> Result<(), StoreError> {
+    let all = with_added(txn, None, vec![(revocation, expires_s)])?;
+    store(txn, None, all);
+    Ok(())
+}
+
+pub(super) fn revoke_all(
+    txn: &mut Txn<'_>,
+    room: Option<AppId>,
+    revocations: Vec<(Revocation, u64)>,
+) -> Result<Applied, StoreError> {
+    let max = match room {
+        None => REVOCATIONS_MAX,
+        Some(app) if app::exists(txn, app)? => capacity(txn, app)?,
+        Some(_) => return Ok(Applied::Refused(Refusal::UnknownApp)),
+    };
+    let all = with_added(txn, room, revocations)?;
+    if all.len() > max {
+        return Ok(Applied::Refused(Refusal::RevocationsFull(max as u64)));
+    }
+    store(txn, room, all);
+    Ok(Applied::Done)
+}
+
+/// How many revocations an app may have now. One half of the apps' space is reserved for them in equal parts; they
+/// share the other half.
+fn capacity(txn: &Txn<'_>, app: AppId) -> Result<usize, StoreError> {
+    const HALF: usize = ALL_APP_REVOCATIONS_MAX / 2;
+    let others = rooms(txn)?.into_iter().filter(|(room, _)| room.is_some_and(|other| other != app));
+    let of_others: usize = others.map(|(_, all)| all.len()).sum();
+    let reserved = HALF / app::all(txn)?.len().max(1);
+    let wanted = reserved.max(HALF.saturating_sub(of_others)).min(APP_REVOCATIONS_MAX);
+    Ok(wanted.min(ALL_APP_REVOCATIONS_MAX.saturating_sub(of_others)))
+}
+
+/// The revocations of a room and the new ones, without those that the new ones make needless.
+fn with_added(
+    txn: &Txn<'_>,
+    room: Option<AppId>,
+    new: Vec<(Revocation, u64)>,
+) -> Result<Standing, StoreError> {
+    let mut ids = BTreeSet::new();
+    let mut names = Vec::new();
+    for (revocation, _) in &new {
+        match revocation {
+            Revocation::Id(id) => drop(ids.insert(id)),
+            Revocation::Name { .. } => names.push(revocation),
+        }
+    }
+    let mut all = standing(txn, room)?;
+    all.retain(|(earlier, _)| match earlier {
+        Revocation::Id(id) => !ids.contains(id),
+        Revocation::Name { .. } => !names.iter().any(|name| name.includes(earlier)),
+    });
+    let until_ms = |expires_s| txn.future_log_ms(expires_s).saturating_add(CLOCKS_DIFFER_MS);
+    all.extend(new.into_iter().map(|(revocation, expires_s)| (revocation, until_ms(expires_s))));
+    Ok(all)
+}
+
+pub(super) fn is_any_over(tables: &impl Read, now_ms: u64) -> Result<bool, StoreError> {
+    Ok(rooms(tables)?.iter().flat_map(|(_, all)| all).any(|(_, until_ms)| *until_ms <= now_ms))
+}
+
+/// Forgets the revocations whose tokens have expired.
+pub(super) fn expire(txn: &mut Txn<'_>) -> Result<(), StoreError> {
+    let now_ms = txn.now_ms();
+    for (room, all) in rooms(txn)? {
+        let (over, rest): (Vec<_>, _) = all.into_iter().partition(|(_, until_ms)| *until_ms <= now_ms);
+        if !over.is_empty() {
+            store(txn, room, rest);
+        }
+    }
+    Ok(())
+}
+
+/// The tokens of a deleted app are void anyway.
+pub(crate) fn forget_app(txn: &mut Txn<'_>, app: AppId) -> Result<(), StoreError> {
+    if !standing(txn, Some(app))?.is_empty() {
+        store(txn, Some(app), Vec::new());
+    }
+    Ok(())
+}
+
+/// The cluster's room, and those of the apps that have revocations.
+fn rooms(tables: &impl Read) -> Result<Vec<(Option<AppId>, Standing)>, StoreError> {
+    let mut rooms = vec![(None, standing(tables, None)?)];
+    tables.scan_prefix(&keys::revoked_tokens_of_apps(), &mut |key, bytes| {
+        let app = keys::app_of(key).ok_or_else(|| StoreError::damaged("key of revocations", key))?;
+        rooms.push((Some(app), RevocationsRow::decode(key, bytes)?.0));
+        Ok(true)
+    })?;
+    Ok(rooms)
+}
+
+fn standing(tables: &impl Read, room: Option<AppId>) -> Result<Standing, StoreError> {
+    Ok(read::<RevocationsRow>(tables, &keys::revoked_tokens(room))?.unwrap_or_default().0)
+}
+
+fn store(txn: &mut Txn<'_>, room: Option<AppId>, all: Standing) {
+    let version = txn.head.commands;
+    if room.is_some() && all.is_empty() {
+        txn.delete(keys::revoked_tokens(room));
+    } else {
+        txn.put(keys::revoked_tokens(room), &RevocationsRow(all));
+    }
+    txn.put(keys::revocations_version(), &version);
+    txn.effects.push(Effect::KeysChanged);
+}

@@ -1,0 +1,127 @@
+//! Stores the keys that sign and verify credentials.
+//!
+//! A key has three phases. Once announced, it verifies. Once installed, it also signs. Once replaced, it only verifies,
+//! until everything that it signed has expired.
+
+use cluster_proto::{
+    Level,
+    access::{KeyRow, TTL_MAX_S},
+    credential::{PublicKey, SigningKey},
+};
+
+use crate::{
+    Applied, Effect, Tables,
+    storage::{
+        db::{Read, read},
+        error::StoreError,
+        keys::{self, Key},
+        txn::Txn,
+        value::Stored as _,
+    },
+};
+
+/// Keys and revocations are kept this much longer than tokens need them: the clock of some node may be behind.
+pub(super) const CLOCKS_DIFFER_MS: u64 = 24 * 3_600_000;
+
+/// A key that is installed, without its secret. Times are the log's.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KeyRecord {
+    /// Its id.
+    pub kid: String,
+    /// When it signed.
+    pub signed: KeyRow,
+    /// When it is removed; absent for the one that signs.
+    pub expires_at_ms: Option<u64>,
+}
+
+impl Tables {
+    /// The key that signs: the newest.
+    pub fn signing_key(&self) -> Option<SigningKey> {
+        self.ask(installed).pop().map(|(_, key)| key)
+    }
+
+    /// The keys that verify, oldest first.
+    pub fn public_keys(&self) -> Vec<PublicKey> {
+        self.ask(|view| {
+            let all = installed(view)?.into_iter().map(|(_, key)| key).chain(read(view, &keys::next_key())?);
+            Ok(all.map(|key| PublicKey { kid: key.kid, ed25519: key.ed25519 }).collect())
+        })
+    }
+
+    /// The keys that are installed, oldest first.
+    pub fn key_records(&self) -> Vec<KeyRecord> {
+        self.ask(records)
+    }
+
+    /// The id of the key that is announced and not installed.
+    pub fn next_kid(&self) -> Option<String> {
+        self.ask(|view| read::<SigningKey>(view, &keys::next_key())).map(|key| key.kid)
+    }
+}
+
+fn installed(tables: &impl Read) -> Result<Vec<(Key, SigningKey)>, StoreError> {
+    let mut found = Vec::new();
+    tables.scan_prefix(&keys::signing_keys(), &mut |key, bytes| {
+        found.push((Key::from(key), SigningKey::decode(key, bytes)?));
+        Ok(true)
+    })?;
+    Ok(found)
+}
+
+fn records(tables: &impl Read) -> Result<Vec<KeyRecord>, StoreError> {
+    let record = |(_, SigningKey { kid, .. })| {
+        let signed: KeyRow = read(tables, &keys::key_times(&kid))?.unwrap_or_default();
+        let expires_at_ms = signed.until_ms.map(|until_ms| until_ms + TTL_MAX_S * 1_000 + CLOCKS_DIFFER_MS);
+        Ok(KeyRecord { kid, signed, expires_at_ms })
+    };
+    installed(tables)?.into_iter().map(record).collect()
+}
+
+/// The ids of those that nothing valid depends on.
+pub(super) fn expired(tables: &impl Read, now_ms: u64) -> Result<Vec<String>, StoreError> {
+    let is_over = |key: &KeyRecord| key.expires_at_ms.is_some_and(|at_ms| at_ms <= now_ms);
+    Ok(records(tables)?.into_iter().filter(is_over).map(|key| key.kid).collect())
+}
+
+pub(crate) fn install_key(txn: &mut Txn<'_>, key: &SigningKey) -> Result<Applied, StoreError> {
+    let mut before = records(txn)?;
+    if before.iter().any(|known| known.kid == key.kid) {
+        return Ok(Applied::Done);
+    }
+    txn.head.signing_keys += 1;
+    txn.insert(keys::signing_key(txn.head.signing_keys), key);
+    txn.effects.push(Effect::KeysChanged);
+    if txn.level() >= Level::V0_2 {
+        let now_ms = Some(txn.now_ms());
+        if let Some(replaced) = before.pop() {
+            txn.put(keys::key_times(&replaced.kid), &KeyRow { until_ms: now_ms, ..replaced.signed });
+        }
+        txn.put(keys::key_times(&key.kid), &KeyRow { from_ms: now_ms, until_ms: None });
+        withdraw(txn, &key.kid)?;
+    }
+    Ok(Applied::Done)
+}
+
+pub(super) fn announce(txn: &mut Txn<'_>, key: &SigningKey) {
+    txn.put(keys::next_key(), key);
+    txn.effects.push(Effect::KeysChanged);
+}
+
+pub(super) fn retire(txn: &mut Txn<'_>, kid: &str) -> Result<(), StoreError> {
+    let mut replaced = installed(txn)?;
+    replaced.pop();
+    if let Some((at, _)) = replaced.into_iter().find(|(_, key)| key.kid == kid) {
+        txn.delete(at);
+        txn.delete(keys::key_times(kid));
+    }
+    txn.effects.push(Effect::KeysChanged);
+    withdraw(txn, kid)
+}
+
+/// It is not the next key any more.
+fn withdraw(txn: &mut Txn<'_>, kid: &str) -> Result<(), StoreError> {
+    if txn.read::<SigningKey>(&keys::next_key())?.is_some_and(|next| next.kid == kid) {
+        txn.delete(keys::next_key());
+    }
+    Ok(())
+}

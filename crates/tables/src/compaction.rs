@@ -1,0 +1,85 @@
+//! Chooses and runs the RocksDB compactions that would reclaim disk space.
+//!
+//! Compactions change no row, so each member decides for itself, without the log.
+
+use super::{
+    Tables,
+    app::quotas,
+    storage::{
+        error::StoreError,
+        garbage::{KeyRange, RANGE_LEN, Usage},
+        keys::Family,
+    },
+};
+
+/// The maximum number of bytes that the key and the encoding add to a stored message.
+const MESSAGE_OVERHEAD: u64 = 64;
+/// Live blobs that one compaction moves, at most.
+const BLOBS_MOVED_MAX: u64 = 1024 * 1024 * 1024;
+
+/// One bounded compaction.
+#[derive(Debug)]
+pub struct Compaction {
+    family: Family,
+    range: KeyRange,
+    /// The share of blob files that is rewritten too.
+    blob_share: f64,
+    /// Roughly how many bytes it writes before it frees any.
+    pub writes: u64,
+}
+
+impl Tables {
+    /// Bytes of the tables, on disk and in memtables.
+    pub fn size(&self) -> Result<u64, StoreError> {
+        let db = self.view().db.clone();
+        db.size()
+    }
+
+    /// The compactions of the families for which `is_worthwhile(garbage, all bytes)`, given `free` bytes of disk.
+    pub fn compactions(
+        &self,
+        free: u64,
+        is_worthwhile: impl Fn(u64, u64) -> bool,
+    ) -> Result<Vec<Compaction>, StoreError> {
+        let db = self.view().db.clone();
+        let mut compactions = Vec::new();
+        for family in Family::ALL {
+            let usage = db.usage(family)?;
+            let deleted = self.deleted_bytes(family, &usage)?;
+            if is_worthwhile(deleted, usage.bytes) {
+                // A range takes along the files of upper levels that reach beyond it.
+                let writes = (usage.bytes - deleted).min(2 * RANGE_LEN);
+                let compaction = |range| Compaction { family, range, blob_share: 0.0, writes };
+                compactions.extend(db.ranges(family)?.into_iter().map(compaction));
+            } else if is_worthwhile(usage.blob_garbage, usage.blob_bytes) {
+                // A blob file stays for as long as one of its blobs is live.
+                let live = usage.blob_bytes.saturating_sub(usage.blob_garbage).max(1);
+                let moved = live.min(free / 4).min(BLOBS_MOVED_MAX);
+                let blob_share = moved as f64 / live as f64;
+                let writes = moved + usage.bytes.saturating_sub(live);
+                compactions.push(Compaction { family, range: (None, None), blob_share, writes });
+            }
+        }
+        Ok(compactions)
+    }
+
+    /// Blocks until it is done. Reads and apply continue meanwhile.
+    pub fn run_compaction(&self, compaction: &Compaction) -> Result<(), StoreError> {
+        let db = self.view().db.clone();
+        db.flush()?;
+        db.compact_range(compaction.family, &compaction.range, compaction.blob_share)
+    }
+
+    fn deleted_bytes(&self, family: Family, usage: &Usage) -> Result<u64, StoreError> {
+        if family != Family::Payloads || usage.deletions == 0 {
+            return Ok(usage.deleted_bytes());
+        }
+        // Messages differ in size by orders of magnitude, so a few deletions may be most of the bytes.
+        let view = self.view();
+        let mut stored = usage.values * MESSAGE_OVERHEAD;
+        for app in view.apps.keys() {
+            stored += quotas::count(&*view, *app)?.bytes + quotas::retained_count(&*view, *app)?.bytes;
+        }
+        Ok(usage.deleted_bytes().max(usage.bytes.saturating_sub(stored)))
+    }
+}

@@ -1,0 +1,178 @@
+//! Hints, which notify the leader of what apply has done.
+//!
+//! The tables are authoritative, so losing the hint for a stored push only costs a rescan (I7). Push ids are
+//! consecutive, so a gap between [`Effect::Accepted`] hints shows what to read from the tables. Messages that are not
+//! stored cannot be found by a rescan, so the queue reserves extra room for them.
+
+use std::sync::Arc;
+
+use cluster_proto::{
+    AppId, LeaderMs, Message, PushHead, PushId, TerminalId, TerminalNo, TerminalSet,
+    encoded::EncodedMessage,
+    link::{DirectPush, DirectPushes},
+};
+use tokio::sync::mpsc;
+
+/// The maximum number of queued hints. Further hints are dropped and counted.
+const EFFECTS_MAX: usize = 16 * 1024;
+/// Extra room for messages that are not stored: enough for the full publish lanes of four edges.
+const UNSTORED_BEYOND_MAX: usize = 256 * 1024;
+
+/// Creates the queue from apply to the leader.
+pub fn channel() -> (mpsc::Sender<Effect>, mpsc::Receiver<Effect>) {
+    mpsc::channel(EFFECTS_MAX + UNSTORED_BEYOND_MAX)
+}
+
+/// Queues a hint without blocking, and returns whether there was room for it.
+pub fn try_send(queue: &mpsc::Sender<Effect>, effect: Effect) -> bool {
+    let is_unstored = match &effect {
+        Effect::Relayed(_) => true,
+        Effect::Accepted(push) => push.is_best_effort_only(),
+        _ => false,
+    };
+    (is_unstored || queue.capacity() > UNSTORED_BEYOND_MAX) && queue.try_send(effect).is_ok()
+}
+
+/// A hint: something that apply did, and that the leader may need to act on.
+#[derive(Clone, Debug)]
+pub enum Effect {
+    /// A push was accepted.
+    Accepted(Arc<AcceptedPush>),
+    /// Like one [`Self::Accepted`] for each of these pushes, which have consecutive ids and QoS 1 or 2.
+    Direct(DirectPushes),
+    /// A QoS 0 message was ordered among the pushes. It is not stored, so a rescan cannot find it.
+    Relayed(Box<RelayedMessage>),
+    /// A push was recalled. The leader must ask the edges that have it in flight for its outcome.
+    Cancelled(PushId),
+    /// Credentials were revoked.
+    Revoked {
+        /// The app.
+        app: AppId,
+        /// The terminal, or `None` for all terminals of the app.
+        terminal: Option<TerminalId>,
+        /// Credentials issued up to this time, in seconds since the epoch, are revoked.
+        issued_until: u64,
+    },
+    /// The signing keys or the revoked API tokens changed.
+    KeysChanged,
+    /// Apps or their settings changed.
+    AppsChanged,
+    /// The login configuration changed, or existing users, who may be connected, were changed or removed.
+    LoginsChanged,
+    /// The alias or the tags of these terminals changed.
+    AttributesChanged(Vec<TerminalNo>),
+    /// The users of these terminals were signed out, and their connections must be closed.
+    SignedOut(Vec<(AppId, TerminalId)>),
+    /// The level or the settings of the cluster changed.
+    AgreementChanged,
+    /// Terminals were deleted, and their connections must be closed.
+    Deleted {
+        /// The app of the terminals.
+        app: AppId,
+        /// Their former numbers and their ids.
+        terminals: Vec<(TerminalNo, TerminalId)>,
+        /// Their credentials issued up to this time, in seconds since the epoch, are revoked.
+        issued_until: u64,
+    },
+}
+
+/// A QoS 0 message that went through the log.
+#[derive(Clone, Debug, PartialEq)]
+pub struct RelayedMessage {
+    /// The push id that marks its position among the pushes.
+    pub position: PushId,
+    /// The terminal that published it.
+    pub publisher: TerminalId,
+    /// The message to relay.
+    pub message: Message,
+    /// When it expires, in log time, or `None` if it never does.
+    pub expires_at_ms: Option<u64>,
+}
+
+/// An accepted push or a released wave, in the form that the dispatcher needs.
+#[derive(Clone, Debug, PartialEq)]
+pub struct AcceptedPush {
+    /// The id, expiry and priority. For a wave, the id is the wave's.
+    pub head: PushHead<LeaderMs>,
+    /// The id of the whole push.
+    pub of: PushId,
+    /// When the push was accepted. `None` for a wave, whose delay is intended.
+    pub accepted_at_ms: Option<LeaderMs>,
+    /// The message to deliver.
+    pub message: Arc<Message>,
+    /// The terminals that were pending when this value was built.
+    pub pending: TerminalSet,
+    /// The push is for all subscribers of its topic, so best-effort subscriptions receive it too.
+    pub shown: bool,
+    /// The marked terminals of the audience: see [`cluster_proto::link::PushDelivery::targets_marked`].
+    pub marked: TerminalSet,
+    /// Older pushes with the same collapse key may need to be replaced.
+    pub collapses: bool,
+    /// For a will, the terminal that left it. It is not stored, so it is `None` in a push that was read from the
+    /// tables.
+    pub will_of: Option<TerminalId>,
+}
+
+impl AcceptedPush {
+    /// Converts one push of [`Effect::Direct`].
+    pub fn direct(accepted_at_ms: LeaderMs, push: &DirectPush, message: EncodedMessage<'_>) -> Self {
+        Self {
+            head: push.head(),
+            of: push.push,
+            accepted_at_ms: Some(accepted_at_ms),
+            message: Arc::new(message.decode()),
+            pending: TerminalSet::one(push.target),
+            shown: push.best_effort,
+            marked: push.marked.then_some(push.target).into_iter().collect(),
+            collapses: false,
+            will_of: None,
+        }
+    }
+
+    /// Returns whether only best-effort subscribers receive the push. A rescan cannot find such a push.
+    pub fn is_best_effort_only(&self) -> bool {
+        self.shown && self.pending.is_empty()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use cluster_proto::{MessageProperties, PushKind, Qos};
+
+    use super::*;
+
+    #[test]
+    fn a_full_queue_takes_only_messages_that_no_rescan_finds() {
+        let (queue, _receiver) = channel();
+        assert_eq!((0..).take_while(|_| try_send(&queue, Effect::AppsChanged)).count(), EFFECTS_MAX);
+        let message = Message {
+            app: AppId(1),
+            kind: PushKind::Topic,
+            topic: "door".to_owned(),
+            qos: Qos::AtMostOnce,
+            payload: "closed".into(),
+            properties: MessageProperties::default(),
+            retain: true,
+            tells_expiry: false,
+            publisher: None,
+        };
+        let push = |pending| {
+            Effect::Accepted(Arc::new(AcceptedPush {
+                head: PushHead::new(PushId(1), LeaderMs(0)),
+                of: PushId(1),
+                accepted_at_ms: None,
+                message: Arc::new(message.clone()),
+                pending,
+                shown: true,
+                marked: TerminalSet::new(),
+                collapses: false,
+                will_of: None,
+            }))
+        };
+        assert!(!try_send(&queue, push([TerminalNo(1)].into_iter().collect())));
+        assert!(try_send(&queue, push(TerminalSet::new())));
+        let publisher = TerminalId::new("door").expect("an id");
+        let relayed = RelayedMessage { position: PushId(1), publisher, message, expires_at_ms: None };
+        assert!(try_send(&queue, Effect::Relayed(Box::new(relayed))));
+    }
+}

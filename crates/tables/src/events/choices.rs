@@ -1,0 +1,76 @@
+//! Stores which kinds of events each app has chosen to record.
+//!
+//! Edges and the leader filter events by these choices. Apply records every event that it is given.
+
+use cluster_proto::{
+    AppId, Level,
+    event::{CHOICES_LEN_MAX, Choice, Choices},
+};
+
+use crate::{
+    Applied, Effect, Refusal, Tables, app,
+    storage::{
+        db::{Read, read},
+        error::StoreError,
+        keys,
+        txn::Txn,
+    },
+};
+
+/// Bytes of filters that each app may choose whatever other apps have chosen, from level 8 on.
+const OWN_LEN: usize = 2 * 1024;
+/// The bound of all choices with those bytes: enough for 2,048 apps, and less than a frame.
+const WITH_OWN_LEN_MAX: usize = CHOICES_LEN_MAX + 2_048 * OWN_LEN;
+
+impl Tables {
+    /// Which events apps want.
+    pub fn event_choices(&self) -> Choices {
+        self.ask(all)
+    }
+
+    /// [`Choices::changes`], without reading them.
+    pub fn event_choices_changed(&self) -> u64 {
+        self.view().agreed.choices_changed
+    }
+}
+
+pub(crate) fn all(tables: &impl Read) -> Result<Choices, StoreError> {
+    Ok(read(tables, &keys::event_choices())?.unwrap_or_default())
+}
+
+pub(crate) fn choose(txn: &mut Txn<'_>, app: AppId, choice: Choice) -> Result<Applied, StoreError> {
+    if !app::exists(txn, app)? {
+        return Ok(Applied::Refused(Refusal::UnknownApp));
+    }
+    let mut choices = all(txn)?;
+    let before = choices.size();
+    choices.by_app.retain(|(of, _)| *of != app);
+    let of_others = choices.size();
+    if choice != Choice::default() {
+        let at = choices.by_app.partition_point(|(of, _)| *of < app);
+        choices.by_app.insert(at, (app, choice));
+    }
+    let after = choices.size();
+    let is_own = after <= before || (after - of_others <= OWN_LEN && after <= WITH_OWN_LEN_MAX);
+    if after > CHOICES_LEN_MAX && !(is_own && txn.level() >= Level::V0_3) {
+        return Ok(Applied::Refused(Refusal::ChoicesFull));
+    }
+    store(txn, choices);
+    Ok(Applied::Done)
+}
+
+pub(crate) fn forget_app(txn: &mut Txn<'_>, app: AppId) -> Result<(), StoreError> {
+    let mut choices = all(txn)?;
+    if choices.of(app).is_some() {
+        choices.by_app.retain(|(of, _)| *of != app);
+        store(txn, choices);
+    }
+    Ok(())
+}
+
+fn store(txn: &mut Txn<'_>, mut choices: Choices) {
+    choices.changes += 1;
+    txn.agreed.choices_changed = choices.changes;
+    txn.put(keys::event_choices(), &choices);
+    txn.effects.push(Effect::AppsChanged);
+}

@@ -1,0 +1,205 @@
+//! The event stream of an app: appends events, reads them in pages, and purges the oldest.
+//!
+//! Each event is one row. Ids ascend but are not consecutive, and they jump after a restore, so that no id is ever used
+//! for two events.
+
+use cluster_proto::{
+    AppId, NodeId, TerminalId,
+    event::{Event, EventCount, What},
+    receipts::StreamCursor,
+    restoration::Gap,
+};
+
+use crate::{
+    Applied, Tables, app,
+    cluster::restoration::gaps,
+    receipts::PageLimits,
+    storage::{
+        db::{Read, read},
+        error::StoreError,
+        keys::{self, Key},
+        txn::Txn,
+        value::Stored as _,
+    },
+};
+
+/// Bytes of events removed by one command: they are read for it.
+const PURGE_LEN_MAX: usize = 8 * 1024 * 1024;
+
+/// A page of a stream.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct EventPage {
+    /// In order, with their ids.
+    pub events: Vec<(u64, Event)>,
+    /// Some between the place and these were removed, or may have been lost.
+    pub has_missed: bool,
+    /// The restores and recoveries between the place and these, as one gap.
+    pub lost: Option<Gap>,
+    /// The id to go on after.
+    pub upto: u64,
+    /// There are more already.
+    pub has_more: bool,
+}
+
+impl Tables {
+    /// Before the oldest event that an app keeps.
+    pub fn events_begin(&self, app: AppId) -> StreamCursor {
+        StreamCursor::events(app, self.ask(|view| begin(view, app)))
+    }
+
+    /// After its newest.
+    pub fn events_end(&self, app: AppId) -> StreamCursor {
+        StreamCursor::events(app, self.ask(|view| end(view, app)))
+    }
+
+    /// The events after a place.
+    pub fn events(&self, from: StreamCursor, limits: PageLimits) -> EventPage {
+        let page = self.ask_snapshot(|tables| page(tables, from.app(), from.index(), limits).map(Some));
+        page.unwrap_or_else(|| EventPage { upto: from.index(), ..EventPage::default() })
+    }
+
+    /// Whether an app has events from before `before_ms`, or more than `bytes_max` bytes of them.
+    pub fn events_due(&self, before_ms: u64, bytes_max: u64) -> bool {
+        self.ask(counts).iter().any(|(_, count)| is_due(count, before_ms, bytes_max))
+    }
+
+    /// Bytes of the events of all apps.
+    pub fn events_kept(&self) -> u64 {
+        self.ask(counts).iter().map(|(_, count)| count.bytes).sum()
+    }
+}
+
+pub(crate) fn count(tables: &impl Read, app: AppId) -> Result<EventCount, StoreError> {
+    Ok(read(tables, &keys::event_count(app))?.unwrap_or_default())
+}
+
+/// The id to read after for all that is kept: behind the gaps that precede it.
+fn begin(tables: &impl Read, app: AppId) -> Result<u64, StoreError> {
+    let removed = count(tables, app)?.removed;
+    Ok(gap_before_next(tables, app, removed)?.map_or(removed, |gap| gap.event))
+}
+
+/// The id to read after for what happens from now on: behind all gaps.
+pub(crate) fn end(tables: &impl Read, app: AppId) -> Result<u64, StoreError> {
+    Ok(count(tables, app)?.last.max(gaps(tables)?.last().map_or(0, |gap| gap.event)))
+}
+
+/// The gaps between an id and the next event that is kept, as one.
+fn gap_before_next(tables: &impl Read, app: AppId, after: u64) -> Result<Option<Gap>, StoreError> {
+    let mut later = gaps(tables)?;
+    later.retain(|gap| gap.event > after);
+    if let Some(last) = later.last().copied() {
+        tables.scan(&keys::event(app, after + 1), keys::event(app, last.event), &mut |key, _| {
+            let next = id_in(key)?;
+            later.retain(|gap| gap.event < next);
+            Ok(false)
+        })?;
+    }
+    Ok(later.into_iter().reduce(|first, last| Gap { from_ms: first.from_ms, ..last }))
+}
+
+fn counts(tables: &impl Read) -> Result<Vec<(AppId, EventCount)>, StoreError> {
+    let mut all = Vec::new();
+    tables.scan_prefix(&keys::event_counts(), &mut |key, bytes| {
+        let app = keys::app_of(key).ok_or_else(|| StoreError::damaged("event count key", key))?;
+        all.push((app, EventCount::decode(key, bytes)?));
+        Ok(true)
+    })?;
+    Ok(all)
+}
+
+fn is_due(count: &EventCount, before_ms: u64, bytes_max: u64) -> bool {
+    count.last > count.removed && (count.first_at_ms < before_ms || count.bytes > bytes_max)
+}
+
+fn id_in(key: &[u8]) -> Result<u64, StoreError> {
+    keys::event_id_of(key).ok_or_else(|| StoreError::damaged("event key", key))
+}
+
+fn page(tables: &impl Read, app: AppId, after: u64, limits: PageLimits) -> Result<EventPage, StoreError> {
+    let EventCount { last, removed, .. } = count(tables, app)?;
+    let lost = gap_before_next(tables, app, after)?;
+    let upto = after.max(removed).max(lost.map_or(0, |gap| gap.event));
+    let mut page = EventPage { has_missed: after < upto, lost, upto, ..EventPage::default() };
+    // A page ends before a gap, and the next one reports it.
+    let next_gap = gaps(tables)?.into_iter().map(|gap| gap.event).find(|gap| *gap > upto);
+    let mut len = 0;
+    if page.upto < last {
+        let end = keys::event(app, next_gap.unwrap_or(last + 1));
+        tables.scan(&keys::event(app, page.upto + 1), end, &mut |key, bytes| {
+            len += bytes.len();
+            page.has_more =
+                page.events.len() >= limits.rows || (len > limits.bytes && !page.events.is_empty());
+            if !page.has_more {
+                page.upto = id_in(key)?;
+                page.events.push((page.upto, Event::decode(key, bytes)?));
+            }
+            Ok(!page.has_more)
+        })?;
+    }
+    page.has_more |= next_gap.is_some();
+    Ok(page)
+}
+
+/// Nothing of an app that is deleted.
+pub(crate) fn append(
+    txn: &mut Txn<'_>,
+    app: AppId,
+    terminal: TerminalId,
+    edge: NodeId,
+    what: What,
+) -> Result<(), StoreError> {
+    if !app::exists(txn, app)? {
+        return Ok(());
+    }
+    let mut count = count(txn, app)?;
+    let at_ms = txn.now_ms();
+    if count.last == count.removed {
+        count.first_at_ms = at_ms;
+    }
+    // With the count of commands, which leaps in a cluster that is restored: no id ever means two events.
+    count.last = txn.head.commands.max(count.last + 1);
+    let key = keys::event(app, count.last);
+    let bytes = Event { at_ms, terminal, edge, what }.encode();
+    count.bytes += (key.len() + bytes.len()) as u64;
+    txn.insert_bytes(key, bytes);
+    txn.put(keys::event_count(app), &count);
+    Ok(())
+}
+
+/// Removes the oldest events of streams that are too old or too many.
+pub(crate) fn purge(
+    txn: &mut Txn<'_>,
+    before_ms: u64,
+    bytes_max: u64,
+    limit: u32,
+) -> Result<Applied, StoreError> {
+    let mut rows_left = limit;
+    let mut len_left = PURGE_LEN_MAX;
+    for (app, mut count) in counts(txn)?.into_iter().filter(|(_, it)| is_due(it, before_ms, bytes_max)) {
+        let mut removed = Vec::new();
+        let mut is_empty = true;
+        txn.scan(
+            &keys::event(app, count.removed + 1),
+            keys::event(app, count.last + 1),
+            &mut |key, bytes| {
+                count.first_at_ms = Event::decode(key, bytes)?.at_ms;
+                is_empty = rows_left > 0 && len_left > 0 && is_due(&count, before_ms, bytes_max);
+                if is_empty {
+                    let len = key.len() + bytes.len();
+                    (count.removed, count.bytes) = (id_in(key)?, count.bytes.saturating_sub(len as u64));
+                    (rows_left, len_left) = (rows_left - 1, len_left.saturating_sub(len));
+                    removed.push(Key::from(key));
+                }
+                Ok(is_empty)
+            },
+        )?;
+        if is_empty {
+            // Whatever was counted: the removal of its app may have taken rows.
+            (count.removed, count.bytes) = (count.last, 0);
+        }
+        removed.into_iter().for_each(|key| txn.delete(key));
+        txn.put(keys::event_count(app), &count);
+    }
+    Ok(Applied::Done)
+}

@@ -1,0 +1,55 @@
+//! Postpones the hand-over of a terminal until its quiet hours are over and the push has had time to arrive.
+//!
+//! Such terminals get a further deadline, at which everything is decided again: their settings may have changed.
+
+use std::collections::BTreeMap;
+
+use cluster_proto::{
+    TerminalSet,
+    fallback::{DeadlineRow, FallbackRow},
+    quiet::{CATCH_UP_MINUTES, MINUTE_MS},
+};
+
+use super::stream;
+use crate::{
+    push::sets::PushSets,
+    storage::{error::StoreError, keys, txn::Txn},
+    terminal::quiet,
+};
+
+/// The longest wait after quiet hours. Apply depends on this.
+const WAIT_MAX_MINUTES: u64 = 60;
+
+/// The minute of the day by time zone, as the leader saw it.
+pub(super) type LocalMinutes = BTreeMap<String, u16>;
+
+/// Moves the terminals that must wait from `by_state` to new deadlines. The caller writes `row`.
+pub(super) fn postpone(
+    txn: &mut Txn<'_>,
+    push: &PushSets,
+    deadline: &DeadlineRow,
+    row: &mut FallbackRow,
+    by_state: &mut Vec<(u8, TerminalSet)>,
+    local_minutes: &LocalMinutes,
+) -> Result<(), StoreError> {
+    if !txn.agreed.has_quiet_hours || !push.obeys_quiet_hours(txn)? {
+        return Ok(());
+    }
+    let wait = row.options.after_ms.div_ceil(MINUTE_MS).clamp(CATCH_UP_MINUTES.into(), WAIT_MAX_MINUTES);
+    let chosen = stream::union(by_state).into_bitmap();
+    let clock = |zone: &str| local_minutes.get(zone).copied();
+    for (minutes, terminals) in quiet::by_minutes_left(txn, push.row.app, &chosen, wait as u16, clock)? {
+        let (terminals, ordinal) = (TerminalSet::from(terminals), row.deadlines);
+        let due_ms = txn.now_ms() + u64::from(minutes) * MINUTE_MS;
+        txn.put(
+            keys::deadline(due_ms, push.id, ordinal),
+            &DeadlineRow { ordinal, is_listed: true, ..*deadline },
+        );
+        txn.put(keys::deadline_terminals(push.id, ordinal), &terminals);
+        row.deadlines += 1;
+        row.open_deadlines += 1;
+        by_state.iter_mut().for_each(|(_, set)| *set -= &terminals);
+    }
+    by_state.retain(|(_, set)| !set.is_empty());
+    Ok(())
+}

@@ -1,0 +1,170 @@
+//! Decides which terminals a fallback hands over.
+
+use cluster_proto::{
+    AppReceipt, DropReason, State, TerminalNo, TerminalSet,
+    fallback::{FallbackRow, Unless},
+    rows::{AudienceRow, ReleasePhase, TerminalRow},
+};
+use roaring::RoaringBitmap;
+
+use crate::{
+    app,
+    push::{enough, recalls, sets::PushSets, wake_sets::WakeSet},
+    storage::{
+        blocks::by_block,
+        db::{Read, read},
+        error::StoreError,
+        keys,
+    },
+    terminal::opt_out,
+};
+
+/// The rules of one deadline.
+pub(super) struct Selection<'a> {
+    pub(super) push: &'a PushSets,
+    pub(super) row: FallbackRow,
+    pub(super) selected_at: u64,
+}
+
+impl Selection<'_> {
+    /// Returns whether the push is recalled, is about to be because its rollout has halted, expired before its first wave,
+    /// or belongs to a deleted app.
+    pub(super) fn has_ended(&self, tables: &impl Read) -> Result<bool, StoreError> {
+        let is_stopped = self.push.row.release.is_some_and(|release| {
+            matches!(release.phase, ReleasePhase::Halted(_))
+                || release.released == 0 && self.push.row.withdrawn.is_some() && !self.has_missed_zones()
+        });
+        Ok(is_stopped
+            || recalls::is_recalled(tables, self.push)?
+            || app::find(tables, self.push.row.app)?.is_none())
+    }
+
+    /// For a push without waves, whose only other deadline is that of the terminals over their quota.
+    fn has_missed_zones(&self) -> bool {
+        self.row.deadlines > u32::from(self.push.count(State::Dropped(DropReason::OverQuota)) > 0)
+    }
+
+    /// Returns those of `terminals` to hand over, by the code of their state.
+    pub(super) fn choose(
+        &self,
+        tables: &impl Read,
+        terminals: &RoaringBitmap,
+        is_for_over_quota: bool,
+    ) -> Result<Vec<(u8, TerminalSet)>, StoreError> {
+        let unreached = terminals
+            - self.reached_anywhere(tables, terminals)?
+            - WakeSet::Superseded.among(tables, self.push.id, terminals)?;
+        let has_this_deadline = |state: &State| {
+            self.push.row.release.is_none()
+                || is_for_over_quota == (*state == State::Dropped(DropReason::OverQuota))
+        };
+        let mut by_state = Vec::new();
+        for state in State::ALL.into_iter().filter(|state| is_still_meant(*state)).filter(has_this_deadline) {
+            let chosen = self.contactable(tables, self.in_state(tables, &unreached, state)?)?;
+            let chosen: TerminalSet = chosen.into_iter().map(|(no, _)| no).collect();
+            if !chosen.is_empty() {
+                by_state.push((state.code(), chosen));
+            }
+        }
+        Ok(by_state)
+    }
+
+    /// Returns those of the handed-over `terminals` that still need a message.
+    pub(super) fn to_post(
+        &self,
+        tables: &impl Read,
+        terminals: &RoaringBitmap,
+    ) -> Result<Vec<(TerminalNo, TerminalRow)>, StoreError> {
+        self.contactable(tables, terminals - self.reached_anywhere(tables, terminals)?)
+    }
+
+    /// Returns those of `terminals` that still exist, have the same user, and have not opted out.
+    fn contactable(
+        &self,
+        tables: &impl Read,
+        terminals: RoaringBitmap,
+    ) -> Result<Vec<(TerminalNo, TerminalRow)>, StoreError> {
+        let mut terminals = TerminalSet::from(terminals);
+        if !self.row.ignores_opt_out && !terminals.is_empty() {
+            terminals -= &opt_out::of_push(tables, self.push.row.app, self.push.id, &terminals)?.into();
+        }
+        let mut found = Vec::new();
+        for no in terminals.iter().filter(|no| no.is_registered()) {
+            if self.has_same_user(tables, no)? {
+                found.extend(read(tables, &keys::terminal(no))?.map(|terminal| (no, terminal)));
+            }
+        }
+        Ok(found)
+    }
+
+    fn reached_anywhere(
+        &self,
+        tables: &impl Read,
+        terminals: &RoaringBitmap,
+    ) -> Result<RoaringBitmap, StoreError> {
+        enough::reached_on_any_device(tables, self.push, terminals, |set| self.reached(tables, set))
+    }
+
+    /// A command that changes the user releases waiting pushes afterwards, so those are for the new user.
+    fn has_same_user(&self, tables: &impl Read, no: TerminalNo) -> Result<bool, StoreError> {
+        Ok(read::<u64>(tables, &keys::user_left(no))?.is_none_or(|left_at| left_at <= self.selected_at))
+    }
+
+    fn reached(&self, tables: &impl Read, terminals: &RoaringBitmap) -> Result<RoaringBitmap, StoreError> {
+        let mut reached = self.reported(tables, terminals, AppReceipt::Opened)?;
+        if self.row.options.unless == Unless::Delivered {
+            reached |= self.reported(tables, terminals, AppReceipt::Displayed)?;
+            reached |= self.in_state(tables, terminals, State::Delivered)?;
+        }
+        Ok(reached)
+    }
+
+    fn in_state(
+        &self,
+        tables: &impl Read,
+        terminals: &RoaringBitmap,
+        state: State,
+    ) -> Result<RoaringBitmap, StoreError> {
+        if let AudienceRow::Small(_) = self.push.row.audience {
+            return Ok(self.push.whole(tables, state)? & terminals);
+        }
+        let mut found = RoaringBitmap::new();
+        for (block, part) in by_block(terminals) {
+            found |= part & tables.block(self.push.id, block)?.in_state(state);
+        }
+        Ok(found)
+    }
+
+    fn reported(
+        &self,
+        tables: &impl Read,
+        terminals: &RoaringBitmap,
+        what: AppReceipt,
+    ) -> Result<RoaringBitmap, StoreError> {
+        if let AudienceRow::Small(_) = self.push.row.audience {
+            return Ok(self.push.reported(tables, what)? & terminals);
+        }
+        let mut found = RoaringBitmap::new();
+        for (block, part) in by_block(terminals) {
+            found |= part & tables.block(self.push.id, block)?.reported(what);
+        }
+        Ok(found)
+    }
+}
+
+/// Returns whether the user of a terminal in this state should still get the message.
+fn is_still_meant(state: State) -> bool {
+    match state {
+        State::Pending | State::Delivered | State::Sent | State::Expired => true,
+        State::Cancelled | State::Collapsed => false,
+        State::Dropped(reason) => match reason {
+            DropReason::Offline | DropReason::Refused | DropReason::TooLarge | DropReason::OverQuota => true,
+            DropReason::SessionGone
+            | DropReason::TerminalDeleted
+            | DropReason::LoggedOut
+            | DropReason::OptedOut
+            | DropReason::OtherDevice
+            | DropReason::LeftAudience => false,
+        },
+    }
+}

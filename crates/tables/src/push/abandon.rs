@@ -1,0 +1,85 @@
+//! Settles the pending pushes of terminals that were deleted, or whose sessions have ended.
+
+use std::collections::BTreeMap;
+
+use cluster_proto::{DropReason, PushId, State, TerminalNo, rows::OwedValue};
+use roaring::RoaringBitmap;
+
+use super::{handed_out, sets::PushSets};
+use crate::storage::{
+    blocks::by_block,
+    db::Read,
+    error::StoreError,
+    keys::{self, Key},
+    txn::Txn,
+    value::Stored as _,
+};
+
+/// Settles everything that terminals are owed, in flight or not.
+pub(crate) fn all(txn: &mut Txn<'_>, terminals: &RoaringBitmap, state: State) -> Result<(), StoreError> {
+    settle(txn, terminals, |_| true, state)
+}
+
+/// Settles the topic pushes among that, which are owed to the session.
+pub(crate) fn topics(txn: &mut Txn<'_>, terminals: &RoaringBitmap, state: State) -> Result<(), StoreError> {
+    settle(txn, terminals, |value| value.topic, state)
+}
+
+/// Drops a share's push whose QoS 2 exchange has ended with a member's session, unless another member has an exchange for
+/// it too. That happens if the first member's Begin was committed after the leader had given the push to the second.
+pub(crate) fn begun_for_share(txn: &mut Txn<'_>, push: PushId, share: TerminalNo) -> Result<(), StoreError> {
+    if handed_out::holder(txn, push, share)?.is_none()
+        && let Some(mut push) = PushSets::open(txn, push)?
+    {
+        push.settle(txn, &RoaringBitmap::from([share.0]), State::Dropped(DropReason::SessionGone))?;
+        push.close(txn)?;
+    }
+    Ok(())
+}
+
+/// Selects pushes by their owed rows.
+type IsMeant = fn(&OwedValue) -> bool;
+
+fn settle(
+    txn: &mut Txn<'_>,
+    terminals: &RoaringBitmap,
+    is_meant: IsMeant,
+    state: State,
+) -> Result<(), StoreError> {
+    let mut pushes = BTreeMap::<PushId, RoaringBitmap>::new();
+    for no in terminals.iter().map(TerminalNo) {
+        let young = txn.young_owed(no).into_iter().filter(|(_, value)| is_meant(value)).map(|(push, _)| push);
+        for push in young.chain(owed_under(txn, &keys::owed_all(no), is_meant)?) {
+            pushes.entry(push).or_default().insert(no.0);
+        }
+    }
+    for (block, part) in by_block(terminals) {
+        for push in owed_under(txn, &keys::block_owed_all(block), is_meant)? {
+            *pushes.entry(push).or_default() |= &part;
+        }
+    }
+    for (push, terminals) in pushes {
+        if let Some(mut push) = PushSets::open(txn, push)? {
+            push.settle(txn, &terminals, state)?;
+            push.close(txn)?;
+        }
+    }
+    Ok(())
+}
+
+/// Returns the pushes of the owed rows with a prefix. For the row of a wave, that is the whole push.
+pub(super) fn owed_under(
+    tables: &impl Read,
+    prefix: &Key,
+    is_meant: IsMeant,
+) -> Result<Vec<PushId>, StoreError> {
+    let mut pushes = Vec::new();
+    tables.scan_prefix(prefix, &mut |key, bytes| {
+        let value = OwedValue::decode(key, bytes)?;
+        if is_meant(&value) {
+            pushes.push(value.wave.map_or_else(|| keys::push_in(key), |wave| Ok(wave.push))?);
+        }
+        Ok(true)
+    })?;
+    Ok(pushes)
+}

@@ -1,0 +1,128 @@
+//! Filters an audience at the moment of release. Terminals that have opted out are dropped, and so are terminals that a
+//! late audience has stopped selecting.
+
+use cluster_proto::{
+    Audience, DropReason, PushId, PushKind, State, TerminalSet, limits::SMALL_AUDIENCE_MAX,
+    rows::AudienceFilterRow,
+};
+use roaring::RoaringBitmap;
+
+use super::{deadlines, frozen, localized, resolved::Resolved, sets::PushSets, small};
+use crate::{
+    storage::{db::Read as _, error::StoreError, keys, txn::Txn},
+    terminal::{categories, opt_out},
+};
+
+/// Resolves the late audience of a push. It is passed in, because the `audience` domain depends on this one.
+pub(crate) type Resolve = fn(&mut Txn<'_>, PushId, &Audience, Matching) -> Result<Resolved, StoreError>;
+
+/// Which terminals of a late audience to resolve.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Matching {
+    Now,
+    /// Also those that may match once the pushes that the audience names have reached them.
+    Eventually,
+}
+
+/// What the next wave of a push goes by.
+pub(super) struct AudienceFilter {
+    ignores_opt_out: bool,
+    /// Whom a late audience means now.
+    meant: Option<TerminalSet>,
+}
+
+impl AudienceFilter {
+    /// A push that awaits its audience gets it here.
+    pub(super) fn new(txn: &mut Txn<'_>, sets: &mut PushSets, resolve: Resolve) -> Result<Self, StoreError> {
+        let filter = txn.read::<AudienceFilterRow>(&keys::audience_filter(sets.id))?.unwrap_or_default();
+        let ignores_opt_out = filter.ignores_opt_out || sets.row.kind == PushKind::Topic;
+        let Some(late) = &filter.late else { return Ok(Self { ignores_opt_out, meant: None }) };
+        let meant = resolve(txn, sets.id, late, Matching::Now)?;
+        if !filter.awaits_audience {
+            return Ok(Self { ignores_opt_out, meant: Some(meant.any) });
+        }
+        // A stored audience cannot grow, and a reminder may begin in the east before its campaign has reached the west.
+        let has_local_time = localized::row(txn, sets)?.is_some_and(|row| row.local_time.is_some());
+        let eventual =
+            has_local_time.then(|| resolve(txn, sets.id, late, Matching::Eventually)).transpose()?;
+        let (audience, meant) = match eventual {
+            Some(eventual) if eventual.len() > meant.len() => {
+                (without_unmatched_over_quota(txn, eventual, &meant.any)?, Some(meant.any))
+            }
+            _ => (meant, None),
+        };
+        txn.put(keys::audience_filter(sets.id), &AudienceFilterRow { awaits_audience: false, ..filter });
+        (sets.row.audience_len, sets.row.shown) = (audience.len(), audience.shown);
+        frozen::store(txn, sets, audience)?;
+        deadlines::start_for_over_quota(txn, sets)?;
+        Ok(Self { ignores_opt_out, meant })
+    }
+
+    /// Drops the terminals of a wave that must not receive it, and returns the others.
+    pub(super) fn pass(
+        &self,
+        txn: &mut Txn<'_>,
+        sets: &mut PushSets,
+        pending: RoaringBitmap,
+    ) -> Result<RoaringBitmap, StoreError> {
+        let mut pending = TerminalSet::from(pending);
+        if let Some(left) =
+            self.meant.as_ref().map(|meant| pending.clone() - meant).filter(|left| !left.is_empty())
+        {
+            sets.settle(txn, &left.bitmap(), State::Dropped(DropReason::LeftAudience))?;
+            pending -= &left;
+        }
+        if !self.ignores_opt_out {
+            let category = if txn.agreed.has_categories { categories::of_push(txn, sets.id)? } else { None };
+            drop_opted_out(txn, sets, category.as_deref(), &mut pending)?;
+        }
+        Ok(pending.into_bitmap())
+    }
+}
+
+/// A terminal over its quota is dropped at once and never filtered, so a fallback would hand it over without a match.
+fn without_unmatched_over_quota(
+    txn: &mut Txn<'_>,
+    mut audience: Resolved,
+    matching: &TerminalSet,
+) -> Result<Resolved, StoreError> {
+    // The quota does not apply to broad audiences.
+    if audience.len() > SMALL_AUDIENCE_MAX as u64 {
+        return Ok(audience);
+    }
+    let mut over_quota = TerminalSet::new();
+    for no in audience.any.iter().filter(|no| !matching.contains(*no)) {
+        if small::is_over_quota(txn, no)? {
+            over_quota.insert(no);
+        }
+    }
+    for set in [&mut audience.any, &mut audience.marked, &mut audience.personal] {
+        *set -= &over_quota;
+    }
+    Ok(audience)
+}
+
+pub(super) fn drop_opted_out(
+    txn: &mut Txn<'_>,
+    sets: &mut PushSets,
+    category: Option<&str>,
+    pending: &mut TerminalSet,
+) -> Result<(), StoreError> {
+    let out = opt_out::on_either_list(txn, sets.row.app, category, pending)?;
+    if !out.is_empty() {
+        sets.settle(txn, &out, State::Dropped(DropReason::OptedOut))?;
+        *pending -= &out.into();
+    }
+    Ok(())
+}
+
+/// Removes what is kept here, and who was named by alias.
+pub(crate) fn forget(txn: &mut Txn<'_>, sets: &PushSets) -> Result<(), StoreError> {
+    let filter = sets.row.release.map(|_| keys::audience_filter(sets.id));
+    for key in filter.into_iter().chain([keys::personal(sets.id)]) {
+        if txn.get(&key)?.is_some() {
+            txn.delete(key);
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,311 @@
+//! Stores the audience of a broad push (more than 64 terminals) as bitmaps per block, and maintains its owed rows.
+//!
+//! # Sparse blocks
+//! Normally a push has one owed row per block. To find what a terminal is owed, a reader must check the sets of every
+//! push that has a row for the terminal's block. So a nearly settled push would still cost every terminal of the block
+//! a check. When few terminals of a block are pending ([`is_sparse`]), the push is *sparse* there, and each of them
+//! gets its own row instead. The pending set only shrinks, so a push becomes sparse in a block once. It then writes
+//! rows for at most an eighth of its audience there, or for [`ALWAYS_SPARSE`] terminals.
+//!
+//! # Release plans
+//! A push with a plan is pending for its whole audience, but owed only to the released terminals, under the ids of
+//! their waves. In a sparse block, a terminal's row moves to the wave's id when it is released. Any other block keeps
+//! one row, however many waves there are, and the reader looks up the terminal's wave ([`waves::with_terminal`]).
+
+use std::collections::BTreeMap;
+
+use cluster_proto::{
+    AppReceipt, PushId, State, TerminalNo,
+    rows::{KIND_AUDIENCE, OwedValue, Slice, WaveRow},
+};
+use roaring::RoaringBitmap;
+
+use super::{members, prefetch::PrefetchedRows, resolved::Resolved, waves};
+use crate::storage::{
+    blocks::{BlockSets, Reported, Settled, blocks_of, by_block},
+    db::Read,
+    error::StoreError,
+    keys::{self, Key},
+    txn::Txn,
+};
+
+/// A block with at most this many pending terminals is sparse, however small its audience. A few rows cost less than a
+/// check by every terminal of the block.
+const ALWAYS_SPARSE: u64 = 16;
+
+/// The maximum number of pending terminals in a sparse block: 1 in 64.
+const SPARSE_MAX: u64 = 1_024;
+
+/// Whether those pending in a block have rows of their own, rather than one for the block. Depends on what is stored only.
+fn is_sparse(audience: u64, pending: u64) -> bool {
+    pending <= (audience / 8).clamp(ALWAYS_SPARSE, SPARSE_MAX)
+}
+
+/// What the owed rows of a push are found by.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Index {
+    pub(crate) push: PushId,
+    pub(crate) urgent: bool,
+    /// Released by a plan.
+    pub(crate) is_planned: bool,
+}
+
+impl Index {
+    /// The row of a block that is not sparse.
+    fn of_block(self, block: u16) -> Key {
+        let key = if self.is_planned { keys::block_planned } else { keys::block_pending };
+        key(self.urgent, block, self.push)
+    }
+
+    /// Returns the waves of those of `terminals` that are in one.
+    fn waves_of(
+        self,
+        tables: &impl Read,
+        terminals: &RoaringBitmap,
+    ) -> Result<BTreeMap<u32, (PushId, WaveRow)>, StoreError> {
+        if self.is_planned {
+            waves::with_terminals(tables, self.push, terminals)
+        } else {
+            Ok(BTreeMap::new())
+        }
+    }
+
+    /// The rows of those who are `pending` in a sparse block.
+    fn of_terminals(
+        self,
+        tables: &impl Read,
+        pending: &RoaringBitmap,
+        marked: &RoaringBitmap,
+        value: OwedValue,
+    ) -> Result<Vec<(Key, OwedValue)>, StoreError> {
+        let waves = self.waves_of(tables, pending)?;
+        let row = |no: u32| {
+            let (id, wave) = waves.get(&no).map_or((self.push, None), |(id, wave)| (*id, Some(*wave)));
+            let held = self.is_planned && wave.is_none();
+            let key = keys::owed_broad(self.urgent, TerminalNo(no), id);
+            (key, OwedValue { marked: marked.contains(no), held, wave, ..value })
+        };
+        Ok(pending.iter().map(row).collect())
+    }
+}
+
+/// Writes the sets of a new push, and returns its counts. Here and below, `value` is the value of its owed rows.
+pub(super) fn accept(
+    txn: &mut Txn<'_>,
+    index: Index,
+    audience: &Resolved,
+    value: OwedValue,
+) -> Result<Vec<(u8, u64)>, StoreError> {
+    let len = audience.len();
+    let all_marked = audience.marked.bitmap();
+    for (block, any) in by_block(&audience.any.bitmap()) {
+        let marked = &any & &*all_marked;
+        if is_sparse(any.len(), any.len()) {
+            let rows = index.of_terminals(txn, &any, &marked, value)?;
+            rows.into_iter().for_each(|(key, row)| txn.insert(key, &row));
+        } else {
+            txn.insert(index.of_block(block), &value);
+        }
+        txn.insert_block(index.push, block, any, marked);
+    }
+    Ok(vec![(State::Pending.code(), len)])
+}
+
+/// Settles terminals of one block and deletes their owed rows. Returns the terminals whose state changed.
+pub(super) fn settle(
+    txn: &mut Txn<'_>,
+    ahead: &mut PrefetchedRows,
+    index: Index,
+    counts: &mut Vec<(u8, u64)>,
+    (block, terminals): (u16, &RoaringBitmap),
+    state: State,
+    value: OwedValue,
+) -> Result<Settled, StoreError> {
+    let by_rows =
+        !index.is_planned && ahead.settle(txn, (index.push, block, state), index.urgent, terminals)?;
+    let settled = if by_rows {
+        Settled { from_pending: terminals.clone(), from_sent: RoaringBitmap::new() }
+    } else {
+        let settled = txn.settle_block(index.push, block, terminals, state)?;
+        follow_owed(txn, index, block, &settled.from_pending, value)?;
+        settled
+    };
+    let from_pending = settled.from_pending.len();
+    let from_sent = settled.from_sent.len();
+    add(counts, state.code(), from_pending + from_sent);
+    subtract(counts, State::Pending, from_pending);
+    subtract(counts, State::Sent, from_sent);
+    Ok(settled)
+}
+
+/// The owed rows of a block after some are not pending any more.
+fn follow_owed(
+    txn: &mut Txn<'_>,
+    index: Index,
+    block: u16,
+    gone: &RoaringBitmap,
+    value: OwedValue,
+) -> Result<(), StoreError> {
+    if gone.is_empty() {
+        return Ok(());
+    }
+    let sets = txn.block(index.push, block)?;
+    let audience = sets.audience.len();
+    let pending = sets.pending.len();
+    if is_sparse(audience, pending + gone.len()) {
+        let waves = index.waves_of(txn, gone)?;
+        for no in gone {
+            let id = waves.get(&no).map_or(index.push, |(id, _)| *id);
+            txn.delete(keys::owed_broad(index.urgent, TerminalNo(no), id));
+        }
+    } else if is_sparse(audience, pending) {
+        txn.delete(index.of_block(block));
+        let rows = index.of_terminals(txn, &sets.pending, &sets.marked, value)?;
+        rows.into_iter().for_each(|(key, row)| txn.insert(key, &row));
+    }
+    Ok(())
+}
+
+/// The owed rows of a block after a wave was released to `pending`, who may be in other blocks too.
+pub(super) fn follow_wave(
+    txn: &mut Txn<'_>,
+    index: Index,
+    block: u16,
+    pending: &RoaringBitmap,
+    value: OwedValue,
+) -> Result<(), StoreError> {
+    let sets = txn.block(index.push, block)?;
+    if is_sparse(sets.audience.len(), sets.pending.len()) {
+        let pending = &(&sets.audience & pending);
+        // They were held, under the push's own id.
+        for no in pending {
+            txn.delete(keys::owed_broad(index.urgent, TerminalNo(no), index.push));
+        }
+        let rows = index.of_terminals(txn, pending, &sets.marked, value)?;
+        rows.into_iter().for_each(|(key, row)| txn.insert(key, &row));
+    }
+    Ok(())
+}
+
+/// Writes `value` where `pending`, who are pending in a block, are owed the push: in the row of the block for all of
+/// them, or in those of each.
+pub(super) fn mark_owed(
+    txn: &mut Txn<'_>,
+    index: Index,
+    block: u16,
+    pending: &RoaringBitmap,
+    value: OwedValue,
+) -> Result<(), StoreError> {
+    let sets = txn.block(index.push, block)?;
+    if is_sparse(sets.audience.len(), sets.pending.len()) {
+        let rows = index.of_terminals(txn, pending, &sets.marked, value)?;
+        rows.into_iter().for_each(|(key, row)| txn.put(key, &row));
+    } else {
+        txn.put(index.of_block(block), &value);
+    }
+    Ok(())
+}
+
+/// Records what applications on terminals of one block report.
+pub(super) fn report(
+    txn: &mut Txn<'_>,
+    push: PushId,
+    counts: &mut Vec<(u8, u64)>,
+    block: u16,
+    terminals: &RoaringBitmap,
+    what: AppReceipt,
+) -> Result<Reported, StoreError> {
+    let reported = txn.report_block(push, block, terminals, what)?;
+    add(counts, what.code(), reported.gained.len());
+    Ok(reported)
+}
+
+/// The union over all blocks.
+pub(super) fn union(
+    tables: &impl Read,
+    push: PushId,
+    part: impl Fn(&BlockSets) -> RoaringBitmap,
+) -> Result<RoaringBitmap, StoreError> {
+    let mut all = RoaringBitmap::new();
+    for block in blocks(tables, push)? {
+        all |= part(&*tables.block(push, block)?);
+    }
+    Ok(all)
+}
+
+/// The blocks the audience lies in.
+pub(crate) fn blocks(tables: &impl Read, push: PushId) -> Result<Vec<u16>, StoreError> {
+    let mut blocks = Vec::new();
+    tables.scan_prefix(&keys::set_blocks(push), &mut |key, _| {
+        if let Some((block, KIND_AUDIENCE)) = keys::block_and_kind_of(key) {
+            blocks.push(block);
+        }
+        Ok(true)
+    })?;
+    Ok(blocks)
+}
+
+fn add(counts: &mut Vec<(u8, u64)>, code: u8, by: u64) {
+    match counts.iter_mut().find(|(of, _)| *of == code) {
+        Some((_, count)) => *count += by,
+        None if by > 0 => counts.push((code, by)),
+        None => {}
+    }
+}
+
+fn subtract(counts: &mut [(u8, u64)], state: State, by: u64) {
+    if let Some((_, count)) = counts.iter_mut().find(|(code, _)| *code == state.code()) {
+        debug_assert!(*count >= by, "more terminals left the state {state:?} than were in it");
+        *count = count.saturating_sub(by);
+    }
+}
+
+/// Who of a broad push is pending in a slice.
+pub(super) fn pending_in_slice(
+    tables: &impl Read,
+    push: PushId,
+    slice: Slice,
+) -> Result<RoaringBitmap, StoreError> {
+    if let Slice::Members { wave, .. } = slice {
+        return pending_of(tables, push, &members::of_wave(tables, push, wave, |_| true)?);
+    }
+    let mut all = RoaringBitmap::new();
+    for block in blocks(tables, push)? {
+        let touches = match slice {
+            Slice::Numbers { first, last } => {
+                (TerminalNo(first).block()..=TerminalNo(last).block()).contains(&block)
+            }
+            Slice::All | Slice::Buckets { .. } | Slice::Members { .. } => true,
+        };
+        if touches {
+            all |= waves::select(tables, push, slice, &tables.block(push, block)?.pending)?;
+        }
+    }
+    Ok(all)
+}
+
+/// Returns the part of `set` that is still pending, without reading other blocks.
+pub(super) fn pending_of(
+    tables: &impl Read,
+    push: PushId,
+    set: &RoaringBitmap,
+) -> Result<RoaringBitmap, StoreError> {
+    let mut pending = RoaringBitmap::new();
+    for (block, part) in by_block(set) {
+        pending |= &tables.block(push, block)?.pending & &part;
+    }
+    Ok(pending)
+}
+
+/// Returns the part of `set` that is marked, without reading other blocks.
+pub(super) fn marked_of(
+    tables: &impl Read,
+    push: PushId,
+    set: &RoaringBitmap,
+) -> Result<RoaringBitmap, StoreError> {
+    let mut marked = RoaringBitmap::new();
+    for block in blocks_of(set) {
+        marked |= &tables.block(push, block)?.marked & set;
+    }
+    Ok(marked)
+}

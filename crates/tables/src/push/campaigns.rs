@@ -1,0 +1,82 @@
+//! Lists an app's campaigns by their newest pushes.
+//!
+//! The search walks back through the labelled pushes of all apps, and reports each label at the app's newest push with
+//! it. So the order costs apply nothing, and a push id is all that a later page needs.
+
+use std::collections::{BTreeMap, btree_map::Entry};
+
+use cluster_proto::{
+    AppId, PushId,
+    campaign::{PushLabel, PushLabels},
+};
+
+use crate::{
+    Tables,
+    storage::{db::Snapshot, error::StoreError, keys, value::Stored as _},
+};
+
+/// The most pushes that one call examines.
+const PUSHES_MAX: usize = 250_000;
+/// The most distinct labels that one call looks up.
+const LABELS_MAX: usize = 10_000;
+
+/// One page of campaigns.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct FoundCampaigns {
+    /// Each campaign's newest push and label, newest first.
+    pub campaigns: Vec<(PushId, PushLabel)>,
+    /// The last push that was examined, unless no other is left.
+    pub next: Option<PushId>,
+}
+
+impl Tables {
+    /// Returns the campaigns whose newest push is older than `before`, optionally only those with one label key. Stops
+    /// after the push that brings them to `limit`. Does not delay commits.
+    pub fn find_campaigns(
+        &self,
+        app: AppId,
+        label_key: Option<&str>,
+        before: Option<PushId>,
+        limit: usize,
+    ) -> FoundCampaigns {
+        self.ask_snapshot(|tables| {
+            let mut found = FoundCampaigns::default();
+            let mut newest_by_label = BTreeMap::new();
+            let (mut examined, mut last) = (0, None);
+            let [from, end] = [PushId(0), before.unwrap_or(PushId(u64::MAX))].map(keys::push_labels);
+            tables.scan_back(&from, end, &mut |key, bytes| {
+                if found.campaigns.len() >= limit
+                    || examined >= PUSHES_MAX
+                    || newest_by_label.len() >= LABELS_MAX
+                {
+                    found.next = last;
+                    return Ok(false);
+                }
+                let push = keys::push_in(key)?;
+                (examined, last) = (examined + 1, Some(push));
+                let PushLabels(labels) = PushLabels::decode(key, bytes)?;
+                for label in labels.into_iter().filter(|label| label_key.is_none_or(|key| key == label.key)) {
+                    let newest = match newest_by_label.entry(label.clone()) {
+                        Entry::Occupied(known) => *known.get(),
+                        Entry::Vacant(new) => *new.insert(newest_push(tables, app, &label)?),
+                    };
+                    if newest == Some(push) {
+                        found.campaigns.push((push, label));
+                    }
+                }
+                Ok(true)
+            })?;
+            Ok(found)
+        })
+    }
+}
+
+fn newest_push(tables: &Snapshot<'_>, app: AppId, label: &PushLabel) -> Result<Option<PushId>, StoreError> {
+    let mut newest = None;
+    let [from, end] = [0, u64::MAX].map(|id| keys::labelled(app, label, PushId(id)));
+    tables.scan_back(&from, end, &mut |key, _| {
+        newest = Some(keys::push_in(key)?);
+        Ok(false)
+    })?;
+    Ok(newest)
+}

@@ -1,0 +1,181 @@
+//! Applies collapse keys: a new push replaces the app's older, unsent pushes with the same key, for the terminals that
+//! have received the new push or may still receive it.
+//!
+//! An index maps (app, key, terminal) to the pending small pushes. A broad push has one index row, under the terminal
+//! number `ffffffff`. A new push that finds an older one in the index is marked. The leader, which knows what is in
+//! flight, goes through the index one part at a time, and proposes which terminals to collapse. The mark records the
+//! progress, and is deleted with the last part. A push with a plan replaces older ones wave by wave.
+//!
+//! The older push settles as collapsed, or as sent if an earlier connection handed it out. A terminal that has it in
+//! flight stays pending until its edge reports the outcome; the set of such terminals is stored with the push.
+//!
+//! The first cause wins. A later recall or expiry still settles those terminals as collapsed, and a recalled or expired
+//! push is not replaced.
+
+use std::collections::BTreeSet;
+
+use cluster_proto::{
+    DropReason, PushId, State, TerminalNo, TerminalSet,
+    rows::{AudienceRow, CollapseRow},
+};
+use roaring::RoaringBitmap;
+
+use super::{
+    collapse_keys::{BROAD, Keyed},
+    sets::PushSets,
+};
+use crate::{
+    Applied, Tables,
+    storage::{
+        db::{Read, read},
+        error::StoreError,
+        keys,
+        txn::Txn,
+    },
+};
+
+/// Older pushes that a marked one replaces: one part of them.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct ToCollapse {
+    /// For whom each is replaced; the newer push's audience and those who still have to get the older one.
+    pub replaced: Vec<(PushId, TerminalSet)>,
+    /// How many the newer push was released to when this was found.
+    pub released: u64,
+    /// Where the next part begins; `None`: this is the last.
+    pub next: Option<(TerminalNo, PushId)>,
+}
+
+impl Tables {
+    /// Pushes that have older ones to replace, in order.
+    pub fn collapses(&self, limit: usize) -> Vec<PushId> {
+        self.ask(|view| marked(view, limit))
+    }
+
+    /// What such a push replaces, a part of at most `limit` pushes and terminals; `None`: nothing is left to do.
+    pub fn to_collapse(&self, by: PushId, limit: usize) -> Option<ToCollapse> {
+        self.ask(|view| to_collapse(view, by, limit))
+    }
+
+    /// Pushes after `after` that are replaced for somebody who has them in flight, in order.
+    pub fn collapsing_after(&self, after: PushId, limit: usize) -> Vec<PushId> {
+        self.ask(|view| collapsing(view, after, limit))
+    }
+
+    /// For whom a push is replaced, and pending because it is in flight.
+    pub fn collapsing(&self, push: PushId) -> TerminalSet {
+        self.ask_push(push, |view, push| Ok(TerminalSet::from(push.replaced(view)?))).unwrap_or_default()
+    }
+}
+
+/// `by` replaces older pushes with its collapse key; `pushes` with whom each is in flight to.
+pub(crate) fn replace(
+    txn: &mut Txn<'_>,
+    by: PushId,
+    pushes: &[(PushId, TerminalSet)],
+    released: u64,
+    next: Option<(TerminalNo, PushId)>,
+) -> Result<Applied, StoreError> {
+    let mark = txn.read::<CollapseRow>(&keys::collapse(by))?;
+    if mark.is_none_or(|mark| mark.released != released) {
+        return Ok(Applied::Done); // it was done before, or more of it was released meanwhile
+    }
+    if let Some(new) = PushSets::open(txn, by)? {
+        let gets = gets(txn, &new)?;
+        for (push, in_flight) in pushes.iter().filter(|(push, _)| *push < by) {
+            let Some(mut old) = PushSets::open(txn, *push)? else { continue };
+            let same_key = old.row.options.collapse_key == new.row.options.collapse_key;
+            if same_key && old.row.app == new.row.app && old.row.settled_at_ms.is_none() {
+                old.collapse(txn, by, &gets, &in_flight.bitmap())?;
+                old.close(txn)?;
+            }
+        }
+    }
+    match next {
+        Some(next) => txn.put(keys::collapse(by), &CollapseRow { after: Some(next), released }),
+        None => txn.delete(keys::collapse(by)),
+    }
+    Ok(Applied::Done)
+}
+
+/// Marked pushes, in order.
+fn marked(tables: &impl Read, limit: usize) -> Result<Vec<PushId>, StoreError> {
+    let found = tables.keys(&keys::collapses(), limit)?;
+    Ok(found.iter().filter_map(|key| keys::push_of(key)).collect())
+}
+
+/// What a marked push replaces: a part of at most `limit` rows of the index. `None`: it is not marked.
+fn to_collapse(tables: &impl Read, by: PushId, limit: usize) -> Result<Option<ToCollapse>, StoreError> {
+    let Some(CollapseRow { after, released }) = read(tables, &keys::collapse(by))? else { return Ok(None) };
+    let Some(new) = PushSets::open(tables, by)? else {
+        return Ok(Some(ToCollapse { released, ..ToCollapse::default() }));
+    };
+    let Some(Keyed { app, key }) = new.keyed() else {
+        return Ok(Some(ToCollapse { released, ..ToCollapse::default() }));
+    };
+    let gets = gets(tables, &new)?;
+    let mut found = BTreeSet::new();
+    let (mut looked_at, mut last) = (0, None);
+    // A small push looks at its own terminals, and at the broad pushes; a broad one at everything with the key.
+    let prefixes: Vec<_> = match &new.row.audience {
+        AudienceRow::Small(_) => {
+            let nos = gets.iter().map(TerminalNo).chain([BROAD]);
+            nos.filter(|no| after.is_none_or(|(from, _)| *no >= from))
+                .map(|no| keys::collapse_keys_of(app, key, no))
+                .collect()
+        }
+        AudienceRow::Broad(_) => vec![keys::collapse_keys(app, key)],
+    };
+    let from = after.map(|(no, push)| keys::after(keys::collapse_key(app, key, no, push)));
+    for prefix in prefixes {
+        let begin = from.clone().filter(|from| *from > prefix).unwrap_or_else(|| prefix.clone());
+        tables.scan(&begin, keys::prefix_end(&prefix), &mut |row, _| {
+            let (no, push) =
+                keys::collapse_key_of(row).ok_or_else(|| StoreError::damaged("collapse key", row))?;
+            if push < by && (no == BROAD || gets.contains(no.0)) {
+                found.insert(push);
+            }
+            looked_at += 1;
+            last = Some((no, push));
+            Ok(looked_at < limit)
+        })?;
+        if looked_at >= limit {
+            break;
+        }
+    }
+    let mut replaced = Vec::new();
+    for push in found {
+        // All of them, also those whose rows come in a later part: a push is collapsed as a whole.
+        let old = PushSets::open(tables, push)?.filter(|old| old.row.withdrawn.is_none());
+        let Some(old) = old else { continue };
+        let nos = old.pending_of(tables, &gets)?;
+        if !nos.is_empty() {
+            replaced.push((push, TerminalSet::from(nos)));
+        }
+    }
+    Ok(Some(ToCollapse { replaced, released, next: last.filter(|_| looked_at >= limit) }))
+}
+
+/// Those who have the push or may still get it: whoever it was recalled from, or would not be kept for, keeps the older.
+fn gets(tables: &impl Read, push: &PushSets) -> Result<RoaringBitmap, StoreError> {
+    let mut gets = RoaringBitmap::new();
+    // A user who got the newer push on another device has no use for the older one.
+    for state in [State::Pending, State::Delivered, State::Sent, State::Dropped(DropReason::OtherDevice)] {
+        gets |= push.whole(tables, state)?;
+    }
+    // What is not released replaces nothing yet.
+    push.released(tables, &gets)
+}
+
+/// Pushes that are being collapsed somewhere, after `after`, in order.
+fn collapsing(tables: &impl Read, after: PushId, limit: usize) -> Result<Vec<PushId>, StoreError> {
+    let mut pushes = Vec::new();
+    if limit > 0 {
+        let end = keys::prefix_end(&keys::all_collapsing());
+        let from = if after.0 == 0 { keys::all_collapsing() } else { keys::after(keys::collapsing(after)) };
+        tables.scan(&from, end, &mut |key, _| {
+            pushes.extend(keys::push_of(key));
+            Ok(pushes.len() < limit)
+        })?;
+    }
+    Ok(pushes)
+}

@@ -1,0 +1,66 @@
+//! Maintains the index from collapse keys to pending pushes, and marks the new pushes that have older ones to replace.
+
+use cluster_proto::{AppId, PushId, TerminalNo, rows::CollapseRow};
+use roaring::RoaringBitmap;
+
+use crate::storage::{
+    db::Read,
+    error::StoreError,
+    keys::{self, Key},
+    txn::Txn,
+    value,
+};
+
+/// In the place of the terminal: a broad push.
+pub(super) const BROAD: TerminalNo = TerminalNo(u32::MAX);
+
+/// What a push is indexed by.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Keyed<'a> {
+    pub(crate) app: AppId,
+    pub(crate) key: &'a str,
+}
+
+impl Keyed<'_> {
+    pub(crate) fn insert(self, txn: &mut Txn<'_>, no: TerminalNo, push: PushId) {
+        txn.insert(keys::collapse_key(self.app, self.key, no, push), &());
+    }
+
+    pub(crate) fn remove(self, txn: &mut Txn<'_>, no: TerminalNo, push: PushId) {
+        txn.delete(keys::collapse_key(self.app, self.key, no, push));
+    }
+}
+
+/// Marks a new push, whose index is not written yet, if there is something older for it to replace.
+pub(super) fn mark(
+    txn: &mut Txn<'_>,
+    of: Keyed<'_>,
+    push: PushId,
+    small: &[u32],
+) -> Result<bool, StoreError> {
+    let has_any = |prefix: Key| txn.keys(&prefix, 1).map(|keys| !keys.is_empty());
+    let mut found = if small.is_empty() {
+        has_any(keys::collapse_keys(of.app, of.key))?
+    } else {
+        has_any(keys::collapse_keys_of(of.app, of.key, BROAD))?
+    };
+    for no in small {
+        found = found || has_any(keys::collapse_keys_of(of.app, of.key, TerminalNo(*no)))?;
+    }
+    if found {
+        txn.put(keys::collapse(push), &CollapseRow::default());
+    }
+    Ok(found)
+}
+
+/// More of a push is released: what it replaces is looked for from the start.
+pub(super) fn mark_again(txn: &mut Txn<'_>, push: PushId, released: u64) {
+    txn.put(keys::collapse(push), &CollapseRow { after: None, released });
+}
+
+/// For whom `push` is replaced, and who may have it in flight.
+pub(super) fn replaced_for(tables: &impl Read, push: PushId) -> Result<RoaringBitmap, StoreError> {
+    let key = keys::collapsing(push);
+    let set = tables.get(&key)?.map(|bytes| value::decode_set(&key, &bytes)).transpose()?;
+    Ok(set.unwrap_or_default())
+}

@@ -1,0 +1,116 @@
+//! Queues a fallback deadline whenever a push or wave is released.
+//!
+//! Pushes with an open deadline are indexed by their collapse key, for [`super::supersede`].
+
+use cluster_proto::{
+    PushId, TerminalNo, TerminalSet,
+    fallback::{DeadlineRow, FallbackOptions, FallbackRow},
+    rows::{AudienceFilterRow, AudienceRow, Slice},
+};
+use roaring::RoaringBitmap;
+
+use super::{
+    collapse_keys::{BROAD, Keyed},
+    sets::PushSets,
+    small::OVER_QUOTA,
+};
+use crate::storage::{
+    blocks::by_block,
+    error::StoreError,
+    keys::{self, Key},
+    txn::Txn,
+};
+
+/// Returns a push's row, without a read in a cluster that never used fallbacks.
+pub(crate) fn row(txn: &Txn<'_>, push: PushId) -> Result<Option<FallbackRow>, StoreError> {
+    if txn.agreed.has_fallbacks { txn.read(&keys::fallback(push)) } else { Ok(None) }
+}
+
+/// Gives a new push a fallback.
+pub(super) fn attach(txn: &mut Txn<'_>, push: PushId, options: FallbackOptions, filter: &AudienceFilterRow) {
+    if !std::mem::replace(&mut txn.agreed.has_fallbacks, true) {
+        txn.put(keys::has_fallbacks(), &());
+    }
+    let row = FallbackRow {
+        options,
+        ignores_opt_out: filter.ignores_opt_out,
+        selected_at: filter.late.is_none().then_some(txn.head.commands),
+        deadlines: 0,
+        open_deadlines: 0,
+        handed_over: 0,
+        last_batch: None,
+    };
+    txn.put(keys::fallback(push), &row);
+}
+
+/// Starts the deadline of a slice that is released now.
+pub(super) fn start(txn: &mut Txn<'_>, push: &PushSets, slice: Slice) -> Result<(), StoreError> {
+    queue(txn, push, slice, None, false)
+}
+
+/// Starts the deadlines of terminals that get no wave, because their zone is skipped or its time to live has ended.
+pub(super) fn start_for_missed(
+    txn: &mut Txn<'_>,
+    push: &PushSets,
+    missed: &RoaringBitmap,
+) -> Result<(), StoreError> {
+    if row(txn, push.id)?.is_some() {
+        // One for each block, because every step of a deadline reads its whole list.
+        for (_, part) in by_block(missed) {
+            queue(txn, push, Slice::All, Some(part.into()), false)?;
+        }
+    }
+    Ok(())
+}
+
+/// Must be called when a push with a plan gets its audience. The deadline is postponed until the release has ended.
+pub(super) fn start_for_over_quota(txn: &mut Txn<'_>, push: &PushSets) -> Result<(), StoreError> {
+    if push.count(OVER_QUOTA) > 0 { queue(txn, push, Slice::All, None, true) } else { Ok(()) }
+}
+
+fn queue(
+    txn: &mut Txn<'_>,
+    push: &PushSets,
+    slice: Slice,
+    list: Option<TerminalSet>,
+    is_for_over_quota: bool,
+) -> Result<(), StoreError> {
+    let Some(mut row) = row(txn, push.id)? else { return Ok(()) };
+    let next = TerminalNo(if let Slice::Numbers { first, .. } = slice { first } else { 0 });
+    let selected_at = row.selected_at.unwrap_or(txn.head.commands);
+    let deadline = DeadlineRow {
+        push: push.id,
+        ordinal: row.deadlines,
+        slice,
+        is_listed: list.is_some(),
+        is_for_over_quota,
+        next,
+        selected_at,
+    };
+    if let Some(list) = list {
+        txn.put(keys::deadline_terminals(push.id, deadline.ordinal), &list);
+    }
+    let due_ms = txn.now_ms().saturating_add(row.options.after_ms);
+    txn.put(keys::deadline(due_ms, push.id, deadline.ordinal), &deadline);
+    if row.open_deadlines == 0 {
+        index_keys(push).into_iter().for_each(|key| txn.put(key, &()));
+    }
+    row.deadlines += 1;
+    row.open_deadlines += 1;
+    txn.put(keys::fallback(push.id), &row);
+    Ok(())
+}
+
+/// Must be called when a push has no open deadline left.
+pub(crate) fn unindex(txn: &mut Txn<'_>, push: &PushSets) {
+    index_keys(push).into_iter().for_each(|key| txn.delete(key));
+}
+
+fn index_keys(push: &PushSets) -> Vec<Key> {
+    let Some(Keyed { app, key }) = push.keyed() else { return Vec::new() };
+    let key_of = |no| keys::fallback_key(app, key, no, push.id);
+    match &push.row.audience {
+        AudienceRow::Small(targets) => targets.iter().map(|target| key_of(TerminalNo(target.no))).collect(),
+        AudienceRow::Broad(_) => vec![key_of(BROAD)],
+    }
+}

@@ -1,0 +1,172 @@
+//! The queries with which the leader finds pushes to dispatch, for example after it has missed hints (I7).
+//!
+//! A push is dispatched under its own id or, if it has a release plan, under the ids of its waves.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use cluster_proto::{
+    LeaderMs, Message, PushId, PushKind, Qos, State, TerminalNo, TerminalSet,
+    rows::{CollapseRow, PushRow},
+};
+
+use super::{sets::PushSets, stored, waves};
+use crate::{
+    Tables,
+    effect::AcceptedPush,
+    storage::{db::read, error::StoreError, keys, view::View},
+};
+
+impl Tables {
+    /// What a push, or a wave of one, delivers.
+    pub fn message(&self, push: PushId) -> Option<Message> {
+        self.message_within(push, usize::MAX)
+    }
+
+    /// Like [`Self::message`], but does not read one that is larger than `size_max`.
+    pub fn message_within(&self, push: PushId, size_max: usize) -> Option<Message> {
+        let fits = |push: &PushSets| push.row.size <= size_max as u64;
+        self.ask_push(push, |view, push| if fits(push) { push.message(view) } else { Ok(None) }).flatten()
+    }
+
+    /// The next `limit` pushes and waves in `after+1..=upto`, without those that are pending nowhere or withdrawn: what a
+    /// dispatcher that missed effects has to do (I7); and up to where was looked.
+    pub fn accepted_after(
+        &self,
+        after: PushId,
+        upto: PushId,
+        limit: usize,
+    ) -> (Vec<Arc<AcceptedPush>>, PushId) {
+        let found = self.ask(|view| {
+            let (ids, looked_upto) = dispatched(view, after, upto, limit)?;
+            let mut accepted = Vec::new();
+            for id in ids {
+                accepted.extend(accepted_push(view, id)?);
+            }
+            Ok(Some((accepted, looked_upto)))
+        });
+        found.unwrap_or((Vec::new(), upto))
+    }
+
+    /// Of the next `limit` pushes and waves in `after+1..=upto`, those with QoS 0 that are pending somewhere and not
+    /// withdrawn; and up to where was looked.
+    pub fn pending_qos0(&self, after: PushId, upto: PushId, limit: usize) -> (Vec<PushId>, PushId) {
+        self.ask(|view| {
+            let (ids, looked_upto) = dispatched(view, after, upto, limit)?;
+            let mut found = Vec::new();
+            for id in ids {
+                let message = PushSets::open(view, id)?.map(|push| push.message(view)).transpose()?.flatten();
+                found.extend(message.filter(|message| message.qos == Qos::AtMostOnce).map(|_| id));
+            }
+            Ok((found, looked_upto))
+        })
+    }
+
+    /// Returns whether a push is neither settled nor withdrawn.
+    pub fn is_deliverable(&self, push: PushId) -> bool {
+        self.ask_push(push, |_, push| Ok(is_live(&push.row))).unwrap_or(false)
+    }
+
+    /// Who must still get a push, by the ids under which it was handed out; without those it is not released to.
+    pub fn pending_by_id(&self, push: PushId) -> Vec<(PushId, TerminalSet)> {
+        self.ask_push(push, pending_by_id).unwrap_or_default()
+    }
+
+    /// Like [`Self::pending_by_id`], but includes the waves in which nobody is pending.
+    pub fn pending_by_every_id(&self, push: PushId) -> Vec<(PushId, TerminalSet)> {
+        self.ask_push(push, |view, push| {
+            let parts = pending_by_id(view, push)?;
+            if push.row.release.is_none() {
+                return Ok(parts);
+            }
+            let mut parts: BTreeMap<PushId, TerminalSet> = parts.into_iter().collect();
+            Ok(push.waves(view)?.iter().map(|(id, _)| (*id, parts.remove(id).unwrap_or_default())).collect())
+        })
+        .unwrap_or_default()
+    }
+
+    /// Returns whether quiet hours hold a push or wave: it is from a back-end, and not urgent.
+    pub fn obeys_quiet_hours(&self, push: PushId) -> bool {
+        self.ask_push(push, |view, push| push.obeys_quiet_hours(view)).unwrap_or(false)
+    }
+
+    /// Returns whether a push exists and is an identity push.
+    pub(crate) fn is_identity_push(&self, push: PushId) -> bool {
+        self.ask_push(push, |_, push| Ok(push.row.kind == PushKind::Identity)).unwrap_or(false)
+    }
+
+    /// The ids under which a push was handed out: its own, or those of its waves.
+    pub fn dispatched_as(&self, push: PushId) -> Vec<PushId> {
+        self.ask_push(push, |view, push| match push.row.release {
+            None => Ok(vec![push.id]),
+            Some(_) => Ok(push.waves(view)?.iter().map(|(wave, _)| *wave).collect()),
+        })
+        .unwrap_or_default()
+    }
+
+    /// The id under which a terminal of its audience is handed a push; absent: not released to it.
+    pub fn dispatched_to(&self, push: PushId, no: TerminalNo) -> Option<PushId> {
+        self.ask_push(push, |view, push| match push.row.release {
+            None => Ok(Some(push.id)),
+            Some(_) => Ok(waves::with_terminal(view, push.id, no)?.map(|(id, _)| id)),
+        })
+        .flatten()
+    }
+}
+
+/// The next `limit` pushes and waves in `after+1..=upto`: of them those that are pending somewhere and not withdrawn,
+/// ascending, and up to where was looked.
+fn dispatched(
+    view: &View,
+    after: PushId,
+    upto: PushId,
+    limit: usize,
+) -> Result<(Vec<PushId>, PushId), StoreError> {
+    if limit == 0 || after >= upto {
+        return Ok((Vec::new(), after));
+    }
+    let mut seen = Vec::new();
+    stored::scan(view, PushId(after.0 + 1)..=upto, &mut |PushSets { id, row, .. }| {
+        seen.push((id, is_live(&row) && row.release.is_none()));
+        Ok(seen.len() < limit)
+    })?;
+    for (id, wave) in waves::after(view, after, upto, limit)? {
+        let push = PushSets::open_whole(view, wave.push)?;
+        seen.push((id, push.is_some_and(|push| is_live(&push.row))));
+    }
+    seen.sort_unstable();
+    let looked_upto = if seen.len() < limit { upto } else { seen[limit - 1].0 };
+    seen.truncate(limit);
+    Ok((seen.into_iter().filter(|(_, live)| *live).map(|(id, _)| id).collect(), looked_upto))
+}
+
+fn pending_by_id(view: &View, push: &PushSets) -> Result<Vec<(PushId, TerminalSet)>, StoreError> {
+    let pending = push.whole(view, State::Pending)?;
+    if push.row.release.is_none() {
+        return Ok(vec![(push.id, TerminalSet::from(pending))]);
+    }
+    Ok(push.by_wave(view, &pending)?.into_iter().map(|(id, part)| (id, TerminalSet::from(part))).collect())
+}
+
+fn is_live(row: &PushRow) -> bool {
+    row.settled_at_ms.is_none() && row.withdrawn.is_none()
+}
+
+fn accepted_push(view: &View, id: PushId) -> Result<Option<Arc<AcceptedPush>>, StoreError> {
+    let Some(push) = PushSets::open(view, id)? else { return Ok(None) };
+    let Some(message) = push.message(view)? else { return Ok(None) };
+    // Of a push with a plan, the first wave is shown.
+    let shown = push.row.shown
+        && push.waves(view)?.iter().map(|(wave, _)| *wave).min().is_none_or(|first| first == id);
+    Ok(Some(Arc::new(AcceptedPush {
+        head: push.row.options.head(id, push.expires_at_ms()),
+        of: push.id,
+        accepted_at_ms: push.row.release.is_none().then_some(LeaderMs(push.row.accepted_at_ms)),
+        message: Arc::new(message),
+        // Whoever is asked whether it has it is handed it no more.
+        pending: TerminalSet::from(push.in_state(view, State::Pending)? - push.collapsing(view)?),
+        shown,
+        marked: TerminalSet::from(push.marked(view)?),
+        collapses: read::<CollapseRow>(view, &keys::collapse(push.id))?.is_some(),
+        will_of: None,
+    })))
+}

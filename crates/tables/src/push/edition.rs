@@ -1,0 +1,68 @@
+//! Describes a localized push as one terminal gets it.
+
+use cluster_proto::{
+    Message, PushId, TerminalNo,
+    rows::{LocalizedRow, Slice},
+};
+use roaring::RoaringBitmap;
+
+use super::{localized, sets::PushSets, texts, waves, zone_groups};
+use crate::{
+    Tables,
+    storage::{error::StoreError, view::View},
+    terminal::profile,
+};
+
+/// What a terminal got or, if it is in no wave, would get with its current profile.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Edition {
+    /// The message with the terminal's text.
+    pub message: Message,
+    /// The language of that text, or `default`. `None` if the push has no translations.
+    pub language: Option<String>,
+    /// The terminal's release time in log time, and its current zone. `None` if the push has no local time.
+    pub release: Option<(u64, String)>,
+    /// When the push expires for the terminal, in log time.
+    pub expires_at_ms: u64,
+}
+
+impl Tables {
+    /// Returns whether a push has translations or a local time.
+    pub fn is_localized(&self, push: PushId) -> bool {
+        self.ask_push(push, localized::row).flatten().is_some()
+    }
+
+    /// Returns `None` unless the push is localized.
+    pub fn edition(&self, push: PushId, no: TerminalNo) -> Option<Edition> {
+        self.ask_push(push, |view, push| edition(view, push, no))?
+    }
+}
+
+fn edition(view: &View, push: &PushSets, no: TerminalNo) -> Result<Option<Edition>, StoreError> {
+    let Some(row) = localized::row(view, push)? else { return Ok(None) };
+    let zone = match profile::of(view, no)?.time_zone {
+        Some(zone) => zone,
+        None => profile::defaults(view, push.row.app)?.time_zone,
+    };
+    let (text, expires_at_ms) = match waves::with_terminal(view, push.id, no)?.map(|(_, wave)| wave.slice) {
+        Some(Slice::Members { text, expires_at_ms, .. }) => (text, expires_at_ms),
+        _ => {
+            let parts = texts::choose(view, push.row.app, &row.languages, RoaringBitmap::from([no.0]))?;
+            (parts.into_keys().next().flatten(), expiry_in(view, push, &row, &zone)?)
+        }
+    };
+    let language = texts::language(&row.languages, text).unwrap_or_else(|| "default".to_owned());
+    Ok(push.message_in(view, text)?.map(|message| Edition {
+        message,
+        language: (!row.languages.is_empty()).then_some(language),
+        release: row.local_time.is_some().then_some((expires_at_ms.saturating_sub(row.ttl_ms), zone)),
+        expires_at_ms,
+    }))
+}
+
+fn expiry_in(view: &View, push: &PushSets, row: &LocalizedRow, zone: &str) -> Result<u64, StoreError> {
+    let Some(local) = &row.local_time else { return Ok(push.row.expires_at_ms) };
+    let index = local.group_of(zone).unwrap_or(zone_groups::default_group(view, push.row.app, local)?);
+    let at_ms = local.groups.get(index).map(|group| view.agreed.time.log_ms(group.at_ms));
+    Ok(at_ms.map_or(push.row.expires_at_ms, |at_ms| at_ms.saturating_add(row.ttl_ms)))
+}

@@ -1,0 +1,192 @@
+//! Lets the first device of a user settle a push for the user's other devices.
+//!
+//! This happens in the log entry that records the first device's receipt, so it needs no hint, and no later pull, wave
+//! or wake includes the others. The push is [taken back](super::take_back) from them, and they are told to
+//! [dismiss](super::dismissals) it. Exactly one device is first, even if several report in one entry.
+
+use std::collections::BTreeMap;
+
+use cluster_proto::{
+    DropReason, PushId, State, TerminalNo,
+    enough::Enough,
+    rows::{AudienceRow, TerminalRow},
+};
+use roaring::{MultiOps as _, RoaringBitmap};
+
+use super::{
+    dismissals,
+    recipients::{self, Recipients},
+    sets::PushSets,
+    wake_sets::WakeSet,
+};
+use crate::{
+    Tables,
+    storage::{
+        blocks::by_block,
+        bundle::StoredPush,
+        db::{Read, read},
+        error::StoreError,
+        keys,
+        txn::Txn,
+    },
+    terminal::attributes::aliased,
+};
+
+impl Tables {
+    /// Returns the receipt that is enough, if the push has this option.
+    pub fn enough(&self, push: PushId) -> Option<Enough> {
+        self.ask(|view| if view.agreed.has_enough { read(view, &keys::enough(push)) } else { Ok(None) })
+    }
+
+    /// Returns whether another device of this terminal's user was enough.
+    pub fn is_dismissed(&self, push: PushId, no: TerminalNo) -> bool {
+        let has_enough = self.view().agreed.has_enough;
+        has_enough
+            && self
+                .ask_push(push, |view, push| {
+                    Ok(WakeSet::Dismissed.block(view, push.id, no.block())?.contains(no.0))
+                })
+                .unwrap_or(false)
+    }
+}
+
+/// Gives a new push the option. The push must not be stored in a bundle.
+pub(super) fn attach(txn: &mut Txn<'_>, push: PushId, enough: Enough) {
+    if !std::mem::replace(&mut txn.agreed.has_enough, true) {
+        txn.put(keys::has_enough(), &());
+    }
+    txn.put(keys::enough(push), &enough);
+}
+
+/// Removes the rows of a purged push, and returns how many sets it had.
+pub(crate) fn forget(txn: &mut Txn<'_>, push: PushId) -> Result<u64, StoreError> {
+    if !txn.agreed.has_enough || txn.get(&keys::enough(push))?.is_none() {
+        return Ok(0);
+    }
+    txn.delete(keys::enough(push));
+    let sets = txn.keys(&keys::wake_sets(push), usize::MAX)?;
+    let count = sets.len() as u64;
+    sets.into_iter().for_each(|key| txn.delete(key));
+    Ok(count)
+}
+
+/// The terminals with a new receipt for one push.
+#[derive(Default)]
+struct Receipts {
+    enough: RoaringBitmap,
+    delivered: RoaringBitmap,
+}
+
+/// Acts on the receipts of the current entry. Must be called before they are written to the receipt streams.
+pub(crate) fn settle_other_devices(txn: &mut Txn<'_>) -> Result<(), StoreError> {
+    if !txn.agreed.has_enough {
+        return Ok(());
+    }
+    let by_push = receipts_of_entry(txn)?;
+    // Removing more than is added keeps the queue short between purges.
+    dismissals::trim(txn, 2 * by_push.len())?;
+    for (id, receipts) in by_push {
+        let Some(mut push) = PushSets::open_whole(txn, id)? else { continue };
+        // A delivery that was under way may have arrived after its notice.
+        let late = WakeSet::Dismissed.among(txn, id, &receipts.delivered)?;
+        let (first, others) = split_users(txn, &push, receipts.enough)?;
+        WakeSet::First.add(txn, id, &first)?;
+        WakeSet::Dismissed.add(txn, id, &others)?;
+        dismissals::queue(txn, &push, &(late | &others))?;
+        if !others.is_empty() {
+            push.take_back(txn, &others, State::Dropped(DropReason::OtherDevice))?;
+            push.close(txn)?;
+        }
+    }
+    Ok(())
+}
+
+fn receipts_of_entry(txn: &Txn<'_>) -> Result<BTreeMap<PushId, Receipts>, StoreError> {
+    let mut by_push: BTreeMap<PushId, Receipts> = BTreeMap::new();
+    let mut last_found: Option<StoredPush> = None;
+    for ((_, push, code), terminals) in txn.noted.gains() {
+        // No bundled push has the option, and the receipts of a bundle tend to arrive together.
+        let is_bundled = matches!(&last_found, Some(StoredPush::Bundle(bundle)) if bundle.covers(push));
+        if is_bundled || !Enough::Delivered.is_met_by(code) {
+            continue;
+        }
+        last_found = txn.find_push(push)?;
+        if !matches!(last_found, Some(StoredPush::Row(_))) {
+            continue;
+        }
+        let Some(enough) = txn.read::<Enough>(&keys::enough(push))? else { continue };
+        let receipts = by_push.entry(push).or_default();
+        if enough.is_met_by(code) {
+            receipts.enough |= &*terminals.bitmap();
+        }
+        if code == State::Delivered.code() {
+            receipts.delivered |= &*terminals.bitmap();
+        }
+    }
+    Ok(by_push)
+}
+
+/// Returns the `candidates` that are the first of their users, and those users' other devices in the audience.
+fn split_users(
+    tables: &impl Read,
+    push: &PushSets,
+    candidates: RoaringBitmap,
+) -> Result<(RoaringBitmap, RoaringBitmap), StoreError> {
+    // The receipt of a terminal that has changed hands says nothing about either user.
+    let candidates = Recipients::of(tables, push, undecided(tables, push.id, candidates)?)?.current;
+    let mut first_by_user: BTreeMap<String, u32> = BTreeMap::new();
+    for no in candidates {
+        let terminal = read::<TerminalRow>(tables, &keys::terminal(TerminalNo(no)))?;
+        if let Some(alias) = terminal.and_then(|row| row.attributes.alias) {
+            first_by_user.entry(alias).or_insert(no);
+        }
+    }
+    let first: RoaringBitmap = first_by_user.values().copied().collect();
+    let users: Vec<String> = first_by_user.into_keys().collect();
+    let devices: RoaringBitmap = aliased(tables, push.row.app, &users)?.into_values().union();
+    let others = undecided(tables, push.id, in_audience(tables, push, &(devices - &first))?)?;
+    let others = Recipients::of(tables, push, others)?.current;
+    Ok((first, others))
+}
+
+/// A terminal keeps its first role, so two devices never dismiss each other.
+fn undecided(tables: &impl Read, push: PushId, mut set: RoaringBitmap) -> Result<RoaringBitmap, StoreError> {
+    for role in [WakeSet::First, WakeSet::Dismissed] {
+        let decided = role.among(tables, push, &set)?;
+        set -= decided;
+    }
+    Ok(set)
+}
+
+fn in_audience(
+    tables: &impl Read,
+    push: &PushSets,
+    set: &RoaringBitmap,
+) -> Result<RoaringBitmap, StoreError> {
+    if let AudienceRow::Small(_) = push.row.audience {
+        return Ok(push.audience(tables)? & set);
+    }
+    let mut found = RoaringBitmap::new();
+    for (block, part) in by_block(set) {
+        found |= part & &tables.block(push.id, block)?.audience;
+    }
+    Ok(found)
+}
+
+/// Returns those of `terminals` that need no fallback. `reached` selects them from a set by their own receipts. If one
+/// device is enough, the receipts of their users' other devices count too.
+pub(crate) fn reached_on_any_device(
+    tables: &impl Read,
+    push: &PushSets,
+    terminals: &RoaringBitmap,
+    reached: impl Fn(&RoaringBitmap) -> Result<RoaringBitmap, StoreError>,
+) -> Result<RoaringBitmap, StoreError> {
+    let own = reached(terminals)?;
+    if tables.get(&keys::enough(push.id))?.is_none() {
+        return Ok(own);
+    }
+    let known = own | WakeSet::Dismissed.among(tables, push.id, terminals)?;
+    let devices = recipients::devices_of(tables, push, &(terminals - &known))?;
+    let elsewhere = reached(&in_audience(tables, push, &devices)?)?;
+    Ok(known | (recipients::devices_of(tables, push, &elsewhere)? & terminals))
+}

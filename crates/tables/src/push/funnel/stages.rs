@@ -1,0 +1,162 @@
+//! The stages of a funnel, the terminals in each, and their counts.
+
+use cluster_proto::{AppReceipt, State, rows::AudienceRow};
+use roaring::{MultiOps as _, RoaringBitmap};
+
+use crate::{
+    push::{broad, sets::PushSets},
+    storage::{db::Read, error::StoreError},
+};
+
+/// A delivery state, or a report of the application.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Stage {
+    Delivered,
+    Sent,
+    Pending,
+    Expired,
+    Dropped,
+    Cancelled,
+    Collapsed,
+    Displayed,
+    Opened,
+}
+
+/// The number of stages.
+pub(super) const STAGES: usize = Stage::Opened as usize + 1;
+
+impl From<State> for Stage {
+    fn from(state: State) -> Self {
+        match state {
+            State::Delivered => Self::Delivered,
+            State::Sent => Self::Sent,
+            State::Pending => Self::Pending,
+            State::Expired => Self::Expired,
+            State::Dropped(_) => Self::Dropped,
+            State::Cancelled => Self::Cancelled,
+            State::Collapsed => Self::Collapsed,
+        }
+    }
+}
+
+/// Counts of distinct terminals or users. One that is in several states counts in the first of them, in the order of
+/// these fields.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct FunnelCounts {
+    /// Those that acknowledged a push.
+    pub delivered: u64,
+    /// Those that were sent a push without acknowledging it.
+    pub sent: u64,
+    /// Those that have still to receive a push.
+    pub pending: u64,
+    /// Those for which a push expired.
+    pub expired: u64,
+    /// Those for which a push was dropped.
+    pub dropped: u64,
+    /// Those for which a push was recalled.
+    pub cancelled: u64,
+    /// Those for which a push was replaced.
+    pub collapsed: u64,
+    /// Those that reported a push as displayed, in any state.
+    pub displayed: u64,
+    /// Those that reported a push as opened, in any state.
+    pub opened: u64,
+    /// Those that acknowledged a push and opened none.
+    pub unopened: u64,
+}
+
+impl FunnelCounts {
+    /// Counts one set for each stage. `absorb` adds its second set to its first, and returns how many members were new.
+    pub(super) fn of<S: Default>(sets: &[S; STAGES], absorb: impl Fn(&mut S, &S) -> u64) -> Self {
+        let new_in = |counted: &mut S, stage: Stage| absorb(counted, &sets[stage as usize]);
+        let (states, opened) = (&mut S::default(), &mut S::default());
+        Self {
+            delivered: new_in(states, Stage::Delivered),
+            sent: new_in(states, Stage::Sent),
+            pending: new_in(states, Stage::Pending),
+            expired: new_in(states, Stage::Expired),
+            dropped: new_in(states, Stage::Dropped),
+            cancelled: new_in(states, Stage::Cancelled),
+            collapsed: new_in(states, Stage::Collapsed),
+            displayed: new_in(&mut S::default(), Stage::Displayed),
+            opened: new_in(opened, Stage::Opened),
+            unopened: new_in(opened, Stage::Delivered),
+        }
+    }
+
+    /// Returns the sum of the states.
+    pub fn audience(&self) -> u64 {
+        self.delivered
+            + self.sent
+            + self.pending
+            + self.expired
+            + self.dropped
+            + self.cancelled
+            + self.collapsed
+    }
+
+    /// Returns the share of those delivered that opened. Opening proves delivery, so the rate never exceeds 1.
+    pub fn open_rate(&self) -> Option<f64> {
+        let reached = self.opened + self.unopened;
+        (reached > 0).then(|| self.opened as f64 / reached as f64)
+    }
+}
+
+/// The terminals in each [`Stage`].
+#[derive(Debug, Default)]
+pub(super) struct Stages(pub(super) [RoaringBitmap; STAGES]);
+
+impl Stages {
+    pub(super) fn of(tables: &impl Read, push: &PushSets) -> Result<Self, StoreError> {
+        const REPORTS: [(Stage, AppReceipt); 2] =
+            [(Stage::Displayed, AppReceipt::Displayed), (Stage::Opened, AppReceipt::Opened)];
+        let Self(mut sets) = Self::default();
+        if let AudienceRow::Small(_) = push.row.audience {
+            for state in State::ALL {
+                sets[Stage::from(state) as usize] |= push.whole(tables, state)?;
+            }
+            for (stage, what) in REPORTS {
+                sets[stage as usize] = push.reported(tables, what)?;
+            }
+            return Ok(Self(sets));
+        }
+        // A snapshot caches no blocks, so each is read once for all stages.
+        for block in broad::blocks(tables, push.id)? {
+            let block = tables.block(push.id, block)?;
+            for state in State::ALL {
+                sets[Stage::from(state) as usize] |= block.in_state(state);
+            }
+            for (stage, what) in REPORTS {
+                sets[stage as usize] |= block.reported(what);
+            }
+        }
+        Ok(Self(sets))
+    }
+
+    pub(super) fn get(&self, stage: Stage) -> &RoaringBitmap {
+        &self.0[stage as usize]
+    }
+
+    pub(super) fn audience(&self) -> RoaringBitmap {
+        self.0.iter().union()
+    }
+
+    pub(super) fn among(&self, terminals: &RoaringBitmap) -> Self {
+        Self(self.0.each_ref().map(|set| set & terminals))
+    }
+
+    pub(super) fn add(&mut self, other: Self) {
+        self.0.iter_mut().zip(other.0).for_each(|(ours, theirs)| *ours |= theirs);
+    }
+
+    pub(super) fn count(&self) -> FunnelCounts {
+        FunnelCounts::of(&self.0, absorb)
+    }
+}
+
+/// Adds `more` to `counted`, and returns how many terminals were new.
+pub(super) fn absorb(counted: &mut RoaringBitmap, more: &RoaringBitmap) -> u64 {
+    let before = counted.len();
+    *counted |= more;
+    counted.len() - before
+}

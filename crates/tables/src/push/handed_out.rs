@@ -1,0 +1,47 @@
+//! Indexes by push the deliveries that were written to a connection, and that the session will resume.
+//!
+//! Such a delivery may have arrived. So if its push is recalled, expires or is replaced, the terminal settles as sent.
+
+use cluster_proto::{PushId, TerminalNo};
+use roaring::RoaringBitmap;
+
+use crate::{
+    Tables,
+    storage::{db::Read, error::StoreError, keys, txn::Txn},
+};
+
+impl Tables {
+    /// Returns the member whose session has begun the QoS 2 delivery of a share's push.
+    pub fn begun_by(&self, push: PushId, share: TerminalNo) -> Option<TerminalNo> {
+        self.ask(|view| holder(view, push, share))
+    }
+}
+
+/// Returns a terminal whose session resumes the delivery of `push` for `target`.
+pub(super) fn holder(
+    tables: &impl Read,
+    push: PushId,
+    target: TerminalNo,
+) -> Result<Option<TerminalNo>, StoreError> {
+    let keys = tables.keys(&keys::handed_out_for(push, target), 1)?;
+    Ok(keys.first().and_then(|key| keys::handed_out_no_of(key)))
+}
+
+/// The session of `no` goes on with a delivery for `target`: itself, or its share.
+pub(crate) fn insert(txn: &mut Txn<'_>, push: PushId, target: TerminalNo, no: TerminalNo, packet_id: u16) {
+    txn.put(keys::handed_out(push, target, no, packet_id), &());
+}
+
+pub(crate) fn remove(txn: &mut Txn<'_>, push: PushId, target: TerminalNo, no: TerminalNo, packet_id: u16) {
+    txn.delete(keys::handed_out(push, target, no, packet_id));
+}
+
+/// Targets of `push` that a connection handed it to, and whose session goes on with it.
+pub(crate) fn targets(tables: &impl Read, push: PushId) -> Result<RoaringBitmap, StoreError> {
+    let mut targets = RoaringBitmap::new();
+    tables.scan_prefix(&keys::all_handed_out(push), &mut |key, _| {
+        targets.extend(keys::handed_out_target_of(key).map(|no| no.0));
+        Ok(true)
+    })?;
+    Ok(targets)
+}

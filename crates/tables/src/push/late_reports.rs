@@ -1,0 +1,40 @@
+//! Remembers which terminals reported a push as displayed or opened after its user had left them.
+//!
+//! Either user may have caused such a report, so it counts for the terminal but for no user.
+
+use cluster_proto::{AppReceipt, Level, PushId, TerminalNo};
+use roaring::RoaringBitmap;
+
+use super::{recipients::Recipients, sets::PushSets};
+use crate::storage::{db::Read, error::StoreError, keys, txn::Txn, value::decode_set};
+
+/// Must be called for a terminal's first report of each kind.
+pub(crate) fn note(
+    txn: &mut Txn<'_>,
+    push: &PushSets,
+    no: TerminalNo,
+    what: AppReceipt,
+) -> Result<(), StoreError> {
+    if txn.level() >= Level::V0_3
+        && txn.get(&keys::logged_out_at(no))?.is_some()
+        && Recipients::of(txn, push, RoaringBitmap::from([no.0]))?.current.is_empty()
+    {
+        txn.set_mut(keys::late_reports(push.id, what))?.insert(no.0);
+    }
+    Ok(())
+}
+
+pub(crate) fn of(tables: &impl Read, push: PushId, what: AppReceipt) -> Result<RoaringBitmap, StoreError> {
+    let key = keys::late_reports(push, what);
+    Ok(tables.show(&key, |bytes| decode_set(&key, bytes))?.transpose()?.unwrap_or_default())
+}
+
+/// Removes the sets of a purged push.
+pub(crate) fn forget(txn: &mut Txn<'_>, push: PushId) -> Result<(), StoreError> {
+    for what in AppReceipt::ALL {
+        if !of(txn, push, what)?.is_empty() {
+            txn.delete(keys::late_reports(push, what));
+        }
+    }
+    Ok(())
+}

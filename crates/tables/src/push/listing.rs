@@ -1,0 +1,283 @@
+//! Lists and searches an app's pushes, newest first.
+//!
+//! Only labels and scheduled pushes have indexes; other searches scan push rows. Each call does a bounded
+//! amount of work, and returns where to continue.
+
+use cluster_proto::{
+    AppId, AppReceipt, Level, Message, PushId, State, TerminalNo,
+    campaign::PushLabel,
+    rows::{AudienceRow, IdempotencyRow, Sender},
+};
+use fabric_core::subscriptions::filter;
+
+use super::{
+    labels, provenance, scheduled,
+    sets::{Counts, Home, PushSets},
+    status::{PushRecord, record},
+    stored,
+};
+use crate::{
+    Tables,
+    storage::{
+        bundle::StoredPush,
+        db::{Snapshot, first_not_early, read},
+        error::StoreError,
+        keys,
+    },
+};
+
+/// The work limit of one call, in units of one scanned push row.
+const WORK_MAX: u64 = 100_000;
+/// A row that is looked up, not passed.
+const WORK_OF_A_READ: u64 = 4;
+/// The sets of a block of a broad push.
+const WORK_OF_A_BLOCK: u64 = 200;
+const PAYLOAD_BYTES_PER_WORK: u64 = 1_024;
+
+/// The conditions that a push must all meet. Times are log times.
+#[derive(Clone, Debug, Default)]
+pub struct PushQuery {
+    /// Of this app.
+    pub app: AppId,
+    /// Accepted then or later.
+    pub since_ms: u64,
+    /// Accepted before that.
+    pub until_ms: Option<u64>,
+    /// Only lower ids.
+    pub before: Option<PushId>,
+    /// A valid filter.
+    pub topic: Option<String>,
+    /// It has them all.
+    pub labels: Vec<PushLabel>,
+    /// It is in the audience.
+    pub terminal: Option<TerminalNo>,
+    /// That terminal has reported this.
+    pub reported: Option<AppReceipt>,
+    /// One of these, ascending.
+    pub among: Option<Vec<PushId>>,
+    /// It is of this kind.
+    pub kind: Option<ListKind>,
+    /// Its audience is evaluated, so its counts mean something.
+    pub needs_audience: bool,
+    /// Makes [`FoundPush::preview`], because a page cannot hold whole payloads.
+    pub preview: Option<fn(&Message) -> String>,
+}
+
+/// A kind of push that can be listed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ListKind {
+    /// From this kind of sender.
+    From(Sender),
+    /// With any label.
+    Labelled,
+    /// With a time, a pace or stages, and not fully released.
+    Scheduled,
+    /// Scheduled, and held.
+    Held,
+}
+
+/// A push that was asked for.
+#[derive(Clone, Debug)]
+pub struct FoundPush {
+    /// The push's id.
+    pub id: PushId,
+    /// Its message has no payload.
+    pub record: PushRecord,
+    /// How it stands.
+    pub counts: Counts,
+    /// That of [`PushQuery::terminal`].
+    pub state: Option<State>,
+    /// The result of [`PushQuery::preview`], or empty.
+    pub preview: String,
+}
+
+/// One page of results.
+#[derive(Clone, Debug, Default)]
+pub struct FoundPushes {
+    /// Newest first.
+    pub pushes: Vec<FoundPush>,
+    /// Unless all were looked at: the last that was, and when it was accepted.
+    pub next: Option<(PushId, u64)>,
+}
+
+impl Tables {
+    /// At most `limit` pushes. `is_wanted` is asked about their counts, and the state of the terminal. Holds up no commit.
+    pub fn find_pushes(
+        &self,
+        query: &PushQuery,
+        limit: usize,
+        is_wanted: impl Fn(&Counts, Option<State>) -> bool,
+    ) -> FoundPushes {
+        let (oldest, next) = {
+            let view = self.view();
+            let last = view.applied().last_push;
+            (PushId::new(last.partition(), view.head.oldest_push), PushId(last.0 + 1))
+        };
+        let level = self.level();
+        self.answered(self.scan_all(|tables| {
+            let mut end = query.before.map_or(next, |before| before.min(next));
+            if let Some(until_ms) = query.until_ms {
+                let is_early = |key: &[u8], bytes: &[u8]| {
+                    Ok(StoredPush::decode(key, bytes)?.accepted_at_ms() < until_ms)
+                };
+                // Over all ids, because `end` may be inside a bundle.
+                let late =
+                    first_not_early(tables, (oldest.0, next.0), |id| keys::push(PushId(id)), is_early)?;
+                end = end.min(PushId(late));
+            }
+            let mut search = Search {
+                tables,
+                query,
+                limit,
+                is_wanted,
+                found: FoundPushes::default(),
+                work: 0,
+                last: None,
+                last_sender: None,
+                level,
+            };
+            search.run(oldest, end).map(|()| search.found)
+        }))
+    }
+
+    /// The push that has this idempotency key.
+    pub fn push_by_key(&self, app: AppId, key: &str) -> Option<PushId> {
+        let row = self.ask(|view| read::<IdempotencyRow>(view, &keys::idempotency(app, key)));
+        row.map(|row| row.push)
+    }
+}
+
+struct Search<'a, F> {
+    tables: &'a Snapshot<'a>,
+    query: &'a PushQuery,
+    limit: usize,
+    is_wanted: F,
+    found: FoundPushes,
+    work: u64,
+    last: Option<(PushId, u64)>,
+    /// The last answer of [`Self::sender`], which holds for the rest of its bundle.
+    last_sender: Option<(Home, Sender)>,
+    level: Level,
+}
+
+impl<F: Fn(&Counts, Option<State>) -> bool> Search<'_, F> {
+    fn run(&mut self, oldest: PushId, end: PushId) -> Result<(), StoreError> {
+        let tables = self.tables;
+        let query = self.query;
+        match (&query.among, query.labels.first()) {
+            _ if end <= oldest => Ok(()),
+            (Some(among), _) => {
+                for id in among.iter().rev().filter(|id| **id < end) {
+                    if !self.look_up(*id)? {
+                        break;
+                    }
+                }
+                Ok(())
+            }
+            (None, Some(label)) => {
+                let [from, end] = [oldest, end].map(|id| keys::labelled(query.app, label, id));
+                tables.scan_back(&from, end, &mut |key, _| self.look_up(keys::push_in(key)?))
+            }
+            (None, None) => match query.kind {
+                Some(ListKind::Labelled) => {
+                    let [from, end] = [oldest, end].map(keys::push_labels);
+                    tables.scan_back(&from, end, &mut |key, _| self.look_up(keys::push_in(key)?))
+                }
+                Some(ListKind::Scheduled | ListKind::Held) if self.level >= Level::V0_3 => {
+                    let [from, upto] = [oldest, end].map(|id| keys::scheduled(query.app, id));
+                    tables.scan_back(&from, upto, &mut |key, _| self.look_up(keys::push_in(key)?))?;
+                    // If the page is complete, this stops at its first push.
+                    self.scan(oldest, end.min(scheduled::first_indexed(tables)?))
+                }
+                _ => self.scan(oldest, end),
+            },
+        }
+    }
+
+    fn scan(&mut self, oldest: PushId, end: PushId) -> Result<(), StoreError> {
+        let Some(last) = end.0.checked_sub(1) else { return Ok(()) };
+        stored::scan_back(self.tables, oldest..=PushId(last), &mut |push| self.look_at(push))
+    }
+
+    fn is_of_kind(&mut self, push: &PushSets) -> Result<bool, StoreError> {
+        Ok(match self.query.kind {
+            None => true,
+            Some(ListKind::From(sender)) => self.sender(push)? == sender,
+            Some(ListKind::Labelled) => !labels::of(self.tables, push.id)?.0.is_empty(),
+            Some(ListKind::Scheduled) => scheduled::is_scheduled(&push.row),
+            Some(ListKind::Held) => scheduled::is_scheduled(&push.row) && scheduled::is_held(&push.row),
+        })
+    }
+
+    fn sender(&mut self, push: &PushSets) -> Result<Sender, StoreError> {
+        if let Some((_, sender)) =
+            self.last_sender.filter(|(home, _)| *home == push.home && *home != Home::Row)
+        {
+            return Ok(sender);
+        }
+        self.work += WORK_OF_A_READ;
+        let sender = provenance::sender(self.tables, push)?;
+        self.last_sender = Some((push.home, sender));
+        Ok(sender)
+    }
+
+    fn look_up(&mut self, id: PushId) -> Result<bool, StoreError> {
+        self.work += WORK_OF_A_READ;
+        PushSets::open_whole(self.tables, id)?.map_or(Ok(true), |push| self.look_at(push))
+    }
+
+    /// Whether to go on.
+    fn look_at(&mut self, push: PushSets) -> Result<bool, StoreError> {
+        let PushSets { id, ref row, .. } = push;
+        if row.accepted_at_ms < self.query.since_ms {
+            return Ok(false);
+        }
+        if self.last.is_some() && (self.found.pushes.len() >= self.limit || self.work >= WORK_MAX) {
+            self.found.next = self.last;
+            return Ok(false);
+        }
+        (self.last, self.work) = (Some((id, row.accepted_at_ms)), self.work + 1);
+        if row.app == self.query.app {
+            let found = self.examine(push)?;
+            self.found.pushes.extend(found);
+        }
+        Ok(true)
+    }
+
+    /// The cheapest question first.
+    fn examine(&mut self, sets: PushSets) -> Result<Option<FoundPush>, StoreError> {
+        // Any other push to nobody settles at once.
+        let awaits_audience = sets.row.audience_len == 0 && sets.row.settled_at_ms.is_none();
+        if (self.query.needs_audience && awaits_audience) || !self.is_of_kind(&sets)? {
+            return Ok(None);
+        }
+        let id = sets.id;
+        let counts = sets.counts();
+        let mut state = None;
+        if let Some(no) = self.query.terminal {
+            self.work += if matches!(sets.row.audience, AudienceRow::Broad(_)) { WORK_OF_A_BLOCK } else { 0 };
+            state = sets.state_of(self.tables, no)?;
+            if let Some(what) = self.query.reported
+                && !sets.reported_by(self.tables, no)?.contains(&what)
+            {
+                return Ok(None);
+            }
+        }
+        if state.is_some() != self.query.terminal.is_some() || !(self.is_wanted)(&counts, state) {
+            return Ok(None);
+        }
+        self.work += 2 * WORK_OF_A_READ + sets.row.size / PAYLOAD_BYTES_PER_WORK;
+        let labels = labels::of(self.tables, id)?;
+        if !self.query.labels.iter().all(|label| labels.0.contains(label)) {
+            return Ok(None);
+        }
+        let message = sets.message(self.tables)?;
+        let message =
+            message.filter(|it| self.query.topic.as_ref().is_none_or(|of| filter::matches(&it.topic, of)));
+        Ok(message.map(|message| {
+            let preview = self.query.preview.map(|preview| preview(&message)).unwrap_or_default();
+            let record = record(sets.row, Message { payload: Default::default(), ..message }, labels);
+            FoundPush { id, record, counts, state, preview }
+        }))
+    }
+}

@@ -1,0 +1,133 @@
+//! Tells when a push at a local time reaches its next zone, and expires it zone by zone.
+
+use std::collections::BTreeMap;
+
+use cluster_proto::{
+    AppId, PushId, State, TerminalNo,
+    command::{IfPast, LocalTime},
+    rows::ReleasePhase,
+};
+use roaring::RoaringBitmap;
+
+use super::{localized, members, sets::PushSets, zone_groups::ZoneGroups};
+use crate::{
+    Tables,
+    storage::{db::Read, error::StoreError, keys, txn::Txn},
+};
+
+impl Tables {
+    /// Returns a push's local time, if it has one.
+    pub fn local_time_of(&self, push: PushId) -> Option<(String, IfPast)> {
+        let local = self.ask_push(push, localized::row)??.local_time?;
+        Some((local.text, local.if_past))
+    }
+
+    /// Returns the true time at which a push at a local time next reaches a zone that its app uses. Returns `None` if
+    /// its next step may belong to a pace.
+    pub fn next_zone_time(&self, push: PushId) -> Option<u64> {
+        self.ask_push(push, |view, push| {
+            let release = push.row.release.filter(|release| release.phase == ReleasePhase::Waiting);
+            let local = localized::row(view, push)?.and_then(|row| row.local_time);
+            let Some((release, local)) = release.zip(local) else { return Ok(None) };
+            if view.get(&keys::zone_pace(push.id))?.is_some() {
+                return Ok(None);
+            }
+            let due_ms = view.agreed.time.true_ms(release.due_ms);
+            Ok(times_in_use(view, push.row.app, &local)?.into_iter().filter(|at_ms| *at_ms >= due_ms).min())
+        })?
+    }
+}
+
+/// Returns a push's local time and its time to live in each zone, if it has one.
+pub(super) fn of(tables: &impl Read, push: &PushSets) -> Result<Option<(LocalTime, u64)>, StoreError> {
+    Ok(localized::row(tables, push)?.and_then(|row| Some((row.local_time?, row.ttl_ms))))
+}
+
+/// Returns when to look again, if the time has not come yet in any zone that the app uses.
+pub(super) fn idle_until(txn: &Txn<'_>, app: AppId, local: &LocalTime) -> Result<Option<u64>, StoreError> {
+    let is_idle = times_in_use(txn, app, local)?.into_iter().all(|at_ms| at_ms > txn.true_ms());
+    Ok(next_group_ms(txn, local).filter(|_| is_idle))
+}
+
+/// Like [`follow_zones`], but only postpones. A correction of the clock takes several entries to reach every push.
+pub(super) fn outlast_zones(
+    txn: &mut Txn<'_>,
+    push: &mut PushSets,
+    local: &LocalTime,
+    ttl_ms: u64,
+) -> Result<(), StoreError> {
+    if end_ms(txn, local, ttl_ms) > push.row.expires_at_ms {
+        follow_zones(txn, push, local, ttl_ms)
+    } else {
+        Ok(())
+    }
+}
+
+/// Moves a push's expiry to that of its last zone, after a correction of the clock. Released waves keep theirs.
+pub(super) fn follow_zones(
+    txn: &mut Txn<'_>,
+    push: &mut PushSets,
+    local: &LocalTime,
+    ttl_ms: u64,
+) -> Result<(), StoreError> {
+    let before_ms = push.row.expires_at_ms;
+    let of_waves_ms = push.waves(txn)?.iter().map(|(_, slice)| slice.expires_at_ms(before_ms)).max();
+    let after_ms = end_ms(txn, local, ttl_ms).max(of_waves_ms.unwrap_or(0));
+    if after_ms != before_ms {
+        push.live_from(txn, before_ms, after_ms)?;
+        if of_waves_ms == Some(before_ms) {
+            // These waves shared the push's place in the queue.
+            txn.put(keys::expiry(before_ms, push.id), &());
+        }
+    }
+    Ok(())
+}
+
+fn end_ms(txn: &Txn<'_>, local: &LocalTime, ttl_ms: u64) -> u64 {
+    local.groups.last().map_or(0, |last| txn.agreed.time.log_ms(last.at_ms).saturating_add(ttl_ms))
+}
+
+pub(super) fn next_group_ms(txn: &Txn<'_>, local: &LocalTime) -> Option<u64> {
+    local.groups.iter().map(|group| txn.agreed.time.log_ms(group.at_ms)).find(|at_ms| *at_ms > txn.now_ms())
+}
+
+fn times_in_use(tables: &impl Read, app: AppId, local: &LocalTime) -> Result<Vec<u64>, StoreError> {
+    let zones = ZoneGroups::load(tables, app, local)?;
+    Ok(zones.in_use().filter_map(|index| local.groups.get(index)).map(|group| group.at_ms).collect())
+}
+
+/// Expires the waves whose zones' time to live has ended. Returns whether the rest of the push lives on.
+pub(super) fn expire_waves(txn: &mut Txn<'_>, push: &mut PushSets) -> Result<bool, StoreError> {
+    let Some((local, ttl_ms)) = of(txn, push)? else { return Ok(false) };
+    if push.row.release.is_some_and(|release| release.phase != ReleasePhase::Done) {
+        outlast_zones(txn, push, &local, ttl_ms)?;
+    }
+    let mut over = BTreeMap::<u64, Vec<PushId>>::new();
+    for (wave, slice) in push.waves(txn)?.iter() {
+        if let Some(at_ms) = localized::early_expiry(push, *slice).filter(|at_ms| *at_ms <= txn.now_ms()) {
+            over.entry(at_ms).or_default().push(*wave);
+        }
+    }
+    let mut expired = RoaringBitmap::new();
+    for (at_ms, waves) in over {
+        let queued = keys::expiry(at_ms, push.id);
+        if txn.get(&queued)?.is_some() {
+            txn.delete(queued);
+            for wave in waves {
+                expired |= members::of_wave(txn, push.id, wave, |_| true)?;
+            }
+        }
+    }
+    let lives_on = txn.now_ms() < push.row.expires_at_ms;
+    if lives_on {
+        let mut expired = push.pending_of(txn, &expired)?;
+        // A push cannot be taken back from a share, which therefore settles when the whole push expires.
+        for no in expired.range(TerminalNo::UNREGISTERED_FIRST.0..).collect::<Vec<_>>() {
+            if txn.get(&keys::share(TerminalNo(no)))?.is_some() {
+                expired.remove(no);
+            }
+        }
+        push.take_back(txn, &expired, State::Expired)?;
+    }
+    Ok(lives_on)
+}

@@ -1,0 +1,86 @@
+//! Stores what makes a push *localized*: its translations and its local time.
+
+use cluster_proto::{
+    PushId,
+    command::{LocalTime, PushOptions, ReleasePlan, Translation, ZoneHash},
+    rows::{LocalizedRow, Slice},
+};
+
+use super::sets::PushSets;
+use crate::storage::{
+    db::{Read, read},
+    error::StoreError,
+    keys,
+    txn::Txn,
+};
+
+/// The localized parts of a push that is being accepted.
+#[derive(Debug)]
+pub(crate) struct Localized {
+    texts: Vec<Translation>,
+    row: LocalizedRow,
+}
+
+impl Localized {
+    /// Returns `None` if there is neither part.
+    pub(crate) fn new(texts: Vec<Translation>, local_time: Option<LocalTime>, ttl_ms: u64) -> Option<Self> {
+        if texts.is_empty() && local_time.is_none() {
+            return None;
+        }
+        let languages = texts.iter().map(|text| text.language.clone()).collect();
+        Some(Self { texts, row: LocalizedRow { languages, local_time, ttl_ms } })
+    }
+
+    /// Gives the push the plan that waves need, and returns its whole time to live. With a local time, it lasts from the
+    /// first zone's time until it expires in the last zone.
+    pub(super) fn plan(&self, txn: &Txn<'_>, mut options: PushOptions) -> (PushOptions, u64) {
+        let plan = options.release.get_or_insert(ReleasePlan::IMMEDIATE);
+        let mut ttl_ms = self.row.ttl_ms;
+        if let Some((first, last)) =
+            self.row.local_time.as_ref().and_then(|it| it.groups.first().zip(it.groups.last()))
+        {
+            // Always in the future, so that accepting neither releases the push nor evaluates a late audience.
+            plan.not_before_ms = first.at_ms.max(txn.true_ms() + 1);
+            ttl_ms = last.at_ms.saturating_add(ttl_ms).saturating_sub(plan.not_before_ms);
+        }
+        (options, ttl_ms)
+    }
+
+    /// Returns the bytes that count against the app's quota.
+    pub(crate) fn size(&self) -> u64 {
+        let texts = self.texts.iter().map(|text| text.language.len() + text.payload.len());
+        let groups = self.row.local_time.iter().flat_map(|local| &local.groups);
+        texts.chain(groups.map(|group| group.zones.len() * size_of::<ZoneHash>())).sum::<usize>() as u64
+    }
+
+    pub(super) fn insert(&self, txn: &mut Txn<'_>, push: PushId) {
+        txn.insert(keys::localized(push), &self.row);
+        for (index, text) in (0..=u8::MAX).zip(&self.texts) {
+            txn.insert(keys::translation(push, index), text);
+        }
+    }
+}
+
+/// Returns a push's row, without a read if it has no waves.
+pub(super) fn row(tables: &impl Read, push: &PushSets) -> Result<Option<LocalizedRow>, StoreError> {
+    if push.row.release.is_some() { read(tables, &keys::localized(push.id)) } else { Ok(None) }
+}
+
+/// Removes the rows of a purged push, before those of its waves. Returns how many there were.
+pub(super) fn forget(txn: &mut Txn<'_>, push: &PushSets) -> Result<u64, StoreError> {
+    let Some(row) = row(txn, push)? else { return Ok(0) };
+    let mut all = txn.keys(&keys::localized(push.id), usize::MAX)?;
+    all.extend(txn.keys(&keys::all_wave_members(push.id), usize::MAX)?);
+    all.extend((0..=u8::MAX).take(row.languages.len()).map(|index| keys::translation(push.id, index)));
+    for (_, slice) in push.waves(txn)?.iter() {
+        all.extend(early_expiry(push, *slice).map(|at_ms| keys::expiry(at_ms, push.id)));
+    }
+    let count = all.len() as u64;
+    all.into_iter().for_each(|key| txn.delete(key));
+    Ok(count)
+}
+
+/// Returns when a wave expires, if that is before its push does. The push is in the expiry queue at that time too.
+pub(super) fn early_expiry(push: &PushSets, wave: Slice) -> Option<u64> {
+    Some(wave.expires_at_ms(push.row.expires_at_ms)).filter(|at_ms| *at_ms < push.row.expires_at_ms)
+}

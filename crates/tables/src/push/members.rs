@@ -1,0 +1,158 @@
+//! Stores the members of waves that were chosen by language or time zone. Those can change, so the choice cannot be
+//! computed again.
+//!
+//! A wave has one set in each block, keyed by its highest member. The search for a terminal begins at its own number,
+//! and so skips the earlier waves of a paced release. One more set for each block answers for unreleased terminals.
+
+use std::collections::BTreeMap;
+
+use cluster_proto::{
+    PushId, TerminalNo,
+    rows::{block_contains, encode_set},
+};
+use roaring::RoaringBitmap;
+
+use crate::storage::{
+    blocks::{blocks_of, by_block},
+    db::{Read, Visit},
+    error::StoreError,
+    keys::{self, Key},
+    txn::Txn,
+    value::decode_set,
+};
+
+/// Records that terminals get their waves in this step. None of them may be in an earlier wave of the push.
+pub(super) fn mark_released(
+    txn: &mut Txn<'_>,
+    push: PushId,
+    terminals: &RoaringBitmap,
+) -> Result<(), StoreError> {
+    for (block, part) in by_block(terminals) {
+        let released = txn.set_mut(keys::released_members(push, block))?;
+        debug_assert!(released.is_disjoint(&part), "push {push} is released twice to a terminal");
+        *released |= part;
+    }
+    Ok(())
+}
+
+/// Stores a new wave, after [`mark_released`].
+pub(super) fn insert(txn: &mut Txn<'_>, push: PushId, wave: PushId, members: &RoaringBitmap) {
+    let mut lasts = RoaringBitmap::new();
+    for (_, mut part) in by_block(members) {
+        let Some(last) = part.max() else { continue };
+        txn.insert_bytes(keys::wave_members(push, TerminalNo(last), wave), encode_set(&mut part));
+        lasts.insert(last);
+    }
+    txn.insert_bytes(keys::last_members(push, wave), encode_set(&mut lasts));
+}
+
+/// Returns a wave's members in the blocks that `wants` accepts.
+pub(super) fn of_wave(
+    tables: &impl Read,
+    push: PushId,
+    wave: PushId,
+    wants: impl Fn(u16) -> bool,
+) -> Result<RoaringBitmap, StoreError> {
+    let mut members = RoaringBitmap::new();
+    let lasts = set(tables, &keys::last_members(push, wave))?;
+    for last in lasts.iter().map(TerminalNo).filter(|last| wants(last.block())) {
+        members |= set(tables, &keys::wave_members(push, last, wave))?;
+    }
+    Ok(members)
+}
+
+/// Returns up to `limit` members of a wave from `first` on, and reads only their blocks.
+pub(crate) fn page(
+    tables: &impl Read,
+    push: PushId,
+    wave: PushId,
+    first: TerminalNo,
+    limit: usize,
+) -> Result<Vec<u32>, StoreError> {
+    let mut page = Vec::new();
+    for last in set(tables, &keys::last_members(push, wave))?.range(first.0..) {
+        let room = limit - page.len();
+        if room == 0 {
+            break;
+        }
+        page.extend(
+            set(tables, &keys::wave_members(push, TerminalNo(last), wave))?.range(first.0..).take(room),
+        );
+    }
+    Ok(page)
+}
+
+/// Returns those of `terminals` that are in any wave.
+pub(super) fn released(
+    tables: &impl Read,
+    push: PushId,
+    terminals: &RoaringBitmap,
+) -> Result<RoaringBitmap, StoreError> {
+    let mut released = RoaringBitmap::new();
+    for block in blocks_of(terminals) {
+        released |= set(tables, &keys::released_members(push, block))? & terminals;
+    }
+    Ok(released)
+}
+
+/// Returns those of `terminals` that are in no wave.
+pub(super) fn unreleased(
+    tables: &impl Read,
+    push: PushId,
+    terminals: &RoaringBitmap,
+) -> Result<RoaringBitmap, StoreError> {
+    Ok(terminals - released(tables, push, terminals)?)
+}
+
+/// Groups those of `terminals` that are in any wave.
+pub(super) fn by_wave(
+    tables: &impl Read,
+    push: PushId,
+    terminals: &RoaringBitmap,
+) -> Result<BTreeMap<PushId, RoaringBitmap>, StoreError> {
+    let mut waves = BTreeMap::<PushId, RoaringBitmap>::new();
+    for (_, part) in by_block(&released(tables, push, terminals)?) {
+        let Some(first) = part.min() else { continue };
+        let mut left = part.len();
+        scan_from(tables, push, TerminalNo(first), &mut |key, bytes| {
+            let found = decode_set(key, bytes)? & &part;
+            if !found.is_empty() {
+                left = left.saturating_sub(found.len());
+                *waves.entry(keys::push_in(key)?).or_default() |= found;
+            }
+            Ok(left > 0)
+        })?;
+    }
+    Ok(waves)
+}
+
+/// Returns a terminal's wave. Decodes no set, because every pull of a pending terminal asks this.
+pub(super) fn wave_of(
+    tables: &impl Read,
+    push: PushId,
+    no: TerminalNo,
+) -> Result<Option<PushId>, StoreError> {
+    let contains = |key: &[u8], bytes: &[u8]| {
+        block_contains(bytes, no.0).ok_or_else(|| StoreError::damaged("members of a wave", key))
+    };
+    let released = keys::released_members(push, no.block());
+    let mut wave = None;
+    if tables.show(&released, |bytes| contains(&released, bytes))?.transpose()? == Some(true) {
+        scan_from(tables, push, no, &mut |key, bytes| {
+            if contains(key, bytes)? {
+                wave = Some(keys::push_in(key)?);
+            }
+            Ok(wave.is_none())
+        })?;
+    }
+    Ok(wave)
+}
+
+fn scan_from(tables: &impl Read, push: PushId, no: TerminalNo, visit: Visit<'_>) -> Result<(), StoreError> {
+    let end = keys::prefix_end(&keys::in_block(keys::all_wave_members(push), no.block()));
+    tables.scan(&keys::wave_members(push, no, PushId(0)), end, visit)
+}
+
+fn set(tables: &impl Read, key: &Key) -> Result<RoaringBitmap, StoreError> {
+    Ok(tables.show(key, |bytes| decode_set(key, bytes))?.transpose()?.unwrap_or_default())
+}

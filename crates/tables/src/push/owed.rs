@@ -1,0 +1,417 @@
+//! Finds the pushes that a terminal is owed.
+//!
+//! A small push has one owed row per pending terminal, unless it is in a young bundle. A broad push has such rows too where few terminals of a block
+//! are pending ([`super::broad`]), and otherwise one row for the block. So the cost of a read depends on what is owed,
+//! and not on how many pushes are active.
+//!
+//! The per-terminal quota counts only small pushes. Counting broad ones would mean checking every broad push of the
+//! block at every accept, and the count would depend on whether other terminals of the block have received them.
+//!
+//! # Limits
+//! The first pull after a restart reads, in several turns, every broad push that is still owed to many terminals of its
+//! block. Pushes that are released in waves are visited again for every page.
+
+use cluster_proto::{
+    LeaderMs, PushHead, PushId, TerminalNo, TerminalSet,
+    link::{After, PageRequest},
+    rows::OwedValue,
+};
+
+use super::{
+    collapse_keys,
+    search::{self, OwedRows, Search},
+    waves,
+};
+use crate::{
+    Tables,
+    storage::{
+        db::{Read, Steps, Visit},
+        error::StoreError,
+        keys::{self, Key},
+        value::Stored as _,
+        view::View,
+    },
+};
+
+/// Apply waits while these are read.
+const PAGES_AT_ONCE: usize = 16;
+
+/// A push a terminal must still get.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct OwedRow {
+    /// The id, expiry and priority. For a push with a plan, the id is that of this terminal's wave.
+    pub head: PushHead<LeaderMs>,
+    /// The push itself.
+    pub of: PushId,
+    /// See [`cluster_proto::link::PushDelivery::targets_marked`].
+    pub marked: bool,
+    /// Whether the push is known to have a small audience.
+    pub is_small: bool,
+}
+
+impl OwedRow {
+    fn new(id: PushId, of: PushId, urgent: bool, value: OwedValue) -> Self {
+        Self {
+            head: PushHead::new(id, LeaderMs(expires_at_ms(&value))).with_urgency(urgent),
+            of,
+            marked: value.marked,
+            is_small: false,
+        }
+    }
+}
+
+impl Tables {
+    /// Pushes pending for a terminal with ids in `after+1..=upto` that may still be handed out at `now_ms`,
+    /// ascending, whatever their priority.
+    pub fn owed(
+        &self,
+        no: TerminalNo,
+        after: PushId,
+        upto: PushId,
+        now_ms: u64,
+        limit: usize,
+    ) -> Vec<OwedRow> {
+        self.ask(|view| list(view, no, (after, upto), now_ms, limit))
+    }
+
+    /// Who, of terminals in ascending order, may be owed something; found in one pass, as most are owed nothing.
+    pub fn who_is_owed(&self, nos: &[TerminalNo]) -> TerminalSet {
+        self.ask(|view| whom(view, nos))
+    }
+
+    /// What a terminal is to be handed next: pushes as in [`Tables::owed`], urgent ones first, each priority from behind
+    /// its own last.
+    ///
+    /// `None`: too many broad pushes had to be read for one turn. The next `turn` (from 1) goes on from
+    /// what this one has found.
+    pub fn owed_page(
+        &self,
+        no: TerminalNo,
+        after: After,
+        upto: PushId,
+        now_ms: u64,
+        limit: usize,
+        turn: usize,
+    ) -> Option<Vec<OwedRow>> {
+        self.ask(|view| page(view, no, (after, upto), now_ms, limit, search::patience(turn), &mut None))
+    }
+
+    /// Like the first turn of [`Self::owed_page`] for each request. Requests that ascend by terminal share an iterator.
+    pub fn owed_pages(
+        &self,
+        requests: &[PageRequest],
+        upto: PushId,
+        now_ms: u64,
+    ) -> Vec<Option<Vec<OwedRow>>> {
+        let mut pages = Vec::with_capacity(requests.len());
+        while pages.len() < requests.len() && self.failure().is_none() {
+            self.ask(|view| some_pages(view, &requests[pages.len()..], (upto, now_ms), &mut pages));
+        }
+        pages.resize(requests.len(), None);
+        pages
+    }
+
+    /// How many of those come before `push`, which is one of them, counted up to `limit`.
+    pub fn owed_before(&self, no: TerminalNo, push: PushId, urgent: bool, limit: usize) -> usize {
+        self.count_in_turns(|view, patience| before(view, no, push, urgent, limit, patience))
+    }
+
+    /// How many pushes are pending for a terminal, counted up to `limit`.
+    pub fn owed_len(&self, no: TerminalNo, limit: usize) -> usize {
+        self.count_in_turns(|view, patience| len(view, no, limit, patience))
+    }
+
+    /// The lowest id of a push that is pending for a terminal, released or not. Reads all that the terminal is owed.
+    pub fn oldest_owed(&self, no: TerminalNo) -> Option<PushId> {
+        let mut turns = (1..).take_while(|_| self.failure().is_none());
+        turns.find_map(|turn| self.ask(|view| oldest(view, no, search::patience(turn)))).flatten()
+    }
+
+    /// Repeats a [`Search`] until its patience is enough. Apply goes on between the turns.
+    fn count_in_turns(&self, count: impl Fn(&View, usize) -> Result<Option<usize>, StoreError>) -> usize {
+        let mut turns = (1..).take_while(|_| self.failure().is_none());
+        turns.find_map(|turn| self.ask(|view| count(view, search::patience(turn)))).unwrap_or(0)
+    }
+}
+
+/// Pushes pending for a terminal with ids in `after..=upto`, ascending whatever their priority, that may still be
+/// handed out at `now_ms`.
+fn list(
+    view: &View,
+    no: TerminalNo,
+    (after, upto): (PushId, PushId),
+    now_ms: u64,
+    limit: usize,
+) -> Result<Vec<OwedRow>, StoreError> {
+    let mut rows = Rows::new(view, no, now_ms, usize::MAX)?;
+    let mut owed = rows.of_priority(true, (after, upto), limit)?;
+    owed.extend(rows.of_priority(false, (after, upto), limit)?);
+    owed.sort_unstable_by_key(|row| row.head.id());
+    owed.truncate(limit);
+    Ok(owed)
+}
+
+/// Who, of terminals in ascending order, has rows, or is of a block that has.
+fn whom(view: &View, nos: &[TerminalNo]) -> Result<TerminalSet, StoreError> {
+    let (Some(first), Some(last)) = (nos.first(), nos.last()) else { return Ok(TerminalSet::new()) };
+    let steps = |first: Key, last: Key| view.db.steps(&first, keys::prefix_end(&last));
+    let mut own = steps(keys::owed_all(*first), keys::owed_all(*last))?;
+    let mut blocks = steps(keys::block_owed_all(first.block()), keys::block_owed_all(last.block()))?;
+    let mut owed = TerminalSet::new();
+    for no in nos {
+        if view.young.owed_ids(*no).next().is_some()
+            || own.has(&keys::owed_all(*no))?
+            || blocks.has(&keys::block_owed_all(no.block()))?
+        {
+            owed.insert(*no);
+        }
+    }
+    Ok(owed)
+}
+
+/// As [`list`], in the order in which a terminal gets them: urgent ones first, each priority from behind its own `after`.
+/// `None`: `patience` ([`Search`]) was not enough.
+fn page<'a>(
+    view: &'a View,
+    no: TerminalNo,
+    (after, upto): (After, PushId),
+    now_ms: u64,
+    limit: usize,
+    patience: usize,
+    cursor: &mut Option<Steps<'a>>,
+) -> Result<Option<Vec<OwedRow>>, StoreError> {
+    let own = OwedRows::of(view, &keys::owed_all(no), false, cursor)?;
+    let mut rows = Rows { view, no, now_ms, own, of_block: Search::new(view, no, patience)? };
+    let mut owed = rows.of_priority(true, (after.urgent, upto), limit)?;
+    owed.extend(rows.of_priority(false, (after.ordinary, upto), limit - owed.len())?);
+    Ok((!rows.of_block.has_given_up()).then_some(owed))
+}
+
+/// Adds the pages of the first few requests. Stops after a search that has used up its patience.
+fn some_pages(
+    view: &View,
+    requests: &[PageRequest],
+    (upto, now_ms): (PushId, u64),
+    pages: &mut Vec<Option<Vec<OwedRow>>>,
+) -> Result<(), StoreError> {
+    let few = &requests[..requests.len().min(PAGES_AT_ONCE)];
+    let mut cursor = None;
+    for &PageRequest { no, after, max, .. } in few.chunk_by(|one, next| one.no < next.no).take(1).flatten() {
+        let rows = page(view, no, (after, upto), now_ms, max.into(), search::patience(1), &mut cursor)?;
+        if pages.push_mut(rows).is_none() {
+            break;
+        }
+    }
+    Ok(())
+}
+
+/// How many come before `push`. `None` as of [`page`].
+fn before(
+    view: &View,
+    no: TerminalNo,
+    push: PushId,
+    urgent: bool,
+    limit: usize,
+    patience: usize,
+) -> Result<Option<usize>, StoreError> {
+    let all = PushId(u64::MAX);
+    let older = PushId(push.0.saturating_sub(1));
+    let mut rows = Rows::new(view, no, 0, patience)?;
+    let mut count = rows.of_priority(true, (PushId(0), if urgent { older } else { all }), limit)?.len();
+    if !urgent {
+        count += rows.of_priority(false, (PushId(0), older), limit - count)?.len();
+    }
+    Ok((!rows.of_block.has_given_up()).then_some(count))
+}
+
+/// What says that a terminal is owed something: rows of its own, and those of its block.
+struct Rows<'a> {
+    view: &'a View,
+    no: TerminalNo,
+    now_ms: u64,
+    own: OwedRows<'a>,
+    of_block: Search<'a>,
+}
+
+impl<'a> Rows<'a> {
+    /// From the database: those of a share change all the time, and few at once are asked for.
+    fn new(view: &'a View, no: TerminalNo, now_ms: u64, patience: usize) -> Result<Self, StoreError> {
+        let all = keys::owed_all(no);
+        let own = OwedRows::Stored(view.db.steps(&all, keys::prefix_end(&all))?);
+        Ok(Self { view, no, now_ms, own, of_block: Search::new(view, no, patience)? })
+    }
+
+    /// Urgent ones are asked for first.
+    fn of_priority(
+        &mut self,
+        urgent: bool,
+        (after, upto): (PushId, PushId),
+        limit: usize,
+    ) -> Result<Vec<OwedRow>, StoreError> {
+        if limit == 0 || after >= upto {
+            return Ok(Vec::new());
+        }
+        let ids = (PushId(after.0 + 1), upto);
+        let mut owed = Vec::new();
+        self.add_own(urgent, ids, limit, &mut owed)?;
+        self.add_young(urgent, ids, limit, &mut owed);
+        self.add_of_block(urgent, ids, limit, &mut owed)?;
+        self.add_planned(urgent, ids, &mut owed)?;
+        owed.sort_unstable_by_key(|row| row.head.id());
+        owed.truncate(limit);
+        Ok(owed)
+    }
+
+    /// By rows of its own: up to `limit` small pushes, and as many broad ones.
+    fn add_own(
+        &mut self,
+        urgent: bool,
+        (first, upto): (PushId, PushId),
+        limit: usize,
+        owed: &mut Vec<OwedRow>,
+    ) -> Result<(), StoreError> {
+        let Self { view, no, now_ms, .. } = *self;
+        for (key, is_small) in [keys::owed, keys::owed_broad].into_iter().zip([true, false]) {
+            let before = owed.len();
+            let visit: Visit<'_> = &mut |key, bytes| {
+                let push = keys::push_in(key)?;
+                let value = OwedValue::decode(key, bytes)?;
+                let of = value.wave.map_or(push, |wave| wave.push);
+                if is_live(&value, now_ms) && !is_replaced(view, &value, of, no)? {
+                    owed.push(OwedRow { is_small, ..OwedRow::new(push, of, urgent, value) });
+                }
+                Ok(owed.len() - before < limit)
+            };
+            self.own.visit(&key(urgent, no, first), &keys::after(key(urgent, no, upto)), visit)?;
+        }
+        Ok(())
+    }
+
+    /// Adds up to `limit` pushes of young bundles.
+    fn add_young(
+        &self,
+        urgent: bool,
+        (first, upto): (PushId, PushId),
+        limit: usize,
+        owed: &mut Vec<OwedRow>,
+    ) {
+        let young = self.view.young.owed(self.no, urgent, first..=upto);
+        let live = young.filter(|(_, value)| is_live(value, self.now_ms));
+        owed.extend(
+            live.take(limit)
+                .map(|(push, value)| OwedRow { is_small: true, ..OwedRow::new(push, push, urgent, value) }),
+        );
+    }
+
+    /// By the rows of its block: up to `limit` pushes without a plan.
+    fn add_of_block(
+        &mut self,
+        urgent: bool,
+        (first, upto): (PushId, PushId),
+        limit: usize,
+        owed: &mut Vec<OwedRow>,
+    ) -> Result<(), StoreError> {
+        let Self { view, no, now_ms, .. } = *self;
+        let before = owed.len();
+        let block = no.block();
+        let end = keys::after(keys::block_pending(urgent, block, upto));
+        // From the begin of the lot, as those who count: both find the same runs.
+        let from = if first == PushId(1) {
+            keys::block_pendings(urgent, block)
+        } else {
+            keys::block_pending(urgent, block, first)
+        };
+        self.of_block.visit(from, &end, &mut |key, bytes, sets| {
+            let push = keys::push_in(key)?;
+            let value = OwedValue::decode(key, bytes)?;
+            if is_live(&value, now_ms) && !is_replaced(view, &value, push, no)? {
+                owed.push(OwedRow {
+                    marked: sets.marked.contains(no.0),
+                    ..OwedRow::new(push, push, urgent, value)
+                });
+            }
+            Ok(owed.len() - before < limit)
+        })
+    }
+
+    /// Of those with a plan all are looked at: they lie by their own ids, not by those of their waves.
+    fn add_planned(
+        &mut self,
+        urgent: bool,
+        (first, upto): (PushId, PushId),
+        owed: &mut Vec<OwedRow>,
+    ) -> Result<(), StoreError> {
+        let Self { view, no, now_ms, .. } = *self;
+        let planned = keys::block_planneds(urgent, no.block());
+        let end = keys::prefix_end(&planned);
+        self.of_block.visit(planned, &end, &mut |key, bytes, sets| {
+            let of = keys::push_in(key)?;
+            let value = OwedValue::decode(key, bytes)?;
+            if is_live(&value, now_ms)
+                && let Some((push, wave)) = waves::with_terminal(view, of, no)?
+                && wave.slice.expires_at_ms(value.expires_at_ms) > now_ms
+                && (first..=upto).contains(&push)
+                && !is_replaced(view, &value, of, no)?
+            {
+                owed.push(OwedRow {
+                    marked: sets.marked.contains(no.0),
+                    ..OwedRow::new(push, of, urgent, OwedValue { wave: Some(wave), ..value })
+                });
+            }
+            Ok(true)
+        })
+    }
+}
+
+fn is_live(value: &OwedValue, now_ms: u64) -> bool {
+    !value.withdrawn && !value.held && expires_at_ms(value) > now_ms
+}
+
+fn expires_at_ms(value: &OwedValue) -> u64 {
+    value.wave.map_or(value.expires_at_ms, |wave| wave.slice.expires_at_ms(value.expires_at_ms))
+}
+
+/// Whether it is handed out to the terminal no more, because a newer push replaces it.
+fn is_replaced(
+    tables: &impl Read,
+    value: &OwedValue,
+    push: PushId,
+    no: TerminalNo,
+) -> Result<bool, StoreError> {
+    if !value.collapsing {
+        return Ok(false);
+    }
+    Ok(collapse_keys::replaced_for(tables, push)?.contains(no.0))
+}
+
+/// How many pushes are pending for a terminal, counted up to `limit`. `None` as of [`page`].
+fn len(view: &View, no: TerminalNo, limit: usize, patience: usize) -> Result<Option<usize>, StoreError> {
+    let mut len = view.keys(&keys::owed_all(no), limit)?.len() + view.young.owed_ids(no).take(limit).count();
+    let mut of_block = Search::new(view, no, patience)?;
+    for urgent in [true, false] {
+        len += of_block.count(keys::block_pendings(urgent, no.block()))?;
+        len += of_block.count(keys::block_planneds(urgent, no.block()))?;
+    }
+    Ok((!of_block.has_given_up()).then_some(len.min(limit)))
+}
+
+/// The lowest id of a push that is pending for a terminal, if any is. The outer `None` as of [`page`].
+fn oldest(view: &View, no: TerminalNo, patience: usize) -> Result<Option<Option<PushId>>, StoreError> {
+    let mut pushes = Vec::from_iter(view.young.owed_ids(no).min());
+    view.scan_prefix(&keys::owed_all(no), &mut |key, bytes| {
+        let id = keys::push_in(key)?;
+        pushes.push(OwedValue::decode(key, bytes)?.wave.map_or(id, |wave| wave.push));
+        Ok(true)
+    })?;
+    let mut of_block = Search::new(view, no, patience)?;
+    for urgent in [true, false] {
+        for lot in [keys::block_pendings(urgent, no.block()), keys::block_planneds(urgent, no.block())] {
+            let end = keys::prefix_end(&lot);
+            of_block.visit(lot, &end, &mut |key, _, _| {
+                pushes.push(keys::push_in(key)?);
+                Ok(false)
+            })?;
+        }
+    }
+    Ok((!of_block.has_given_up()).then(|| pushes.into_iter().min()))
+}

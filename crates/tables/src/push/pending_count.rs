@@ -1,0 +1,78 @@
+//! Counts the pending pushes and deliveries of each app, for metrics.
+//!
+//! No row holds these sums, so they are counted from snapshots, one page at a time, without blocking apply.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cluster_proto::{AppId, PushId, State};
+
+use super::{sets::PushSets, stored};
+use crate::{
+    Tables,
+    storage::{
+        db::Read as _,
+        keys::{self, Key},
+    },
+};
+
+/// What an app's terminals must still get.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct OwedCount {
+    /// Pushes that are released, and pending for somebody.
+    pub pushes: u64,
+    /// The terminals for which they are, added up.
+    pub deliveries: u64,
+}
+
+/// A count under way. Each page is of a position of its own.
+#[derive(Debug, Default)]
+pub struct PendingCount {
+    /// So far.
+    pub by_app: BTreeMap<AppId, OwedCount>,
+    after: Option<Key>,
+    /// The counted bundles whose pushes expire at different times, so that their keys may move to a later page.
+    moving: BTreeSet<PushId>,
+}
+
+impl Tables {
+    /// Counts up to `limit` more pushes or bundles, and returns whether the count is complete. Commits do not wait for it.
+    pub fn count_owed(&self, pending_count: &mut PendingCount, limit: usize) -> bool {
+        let from = pending_count.after.take().map_or_else(keys::expiries, keys::after);
+        let counted = self.scan_all(|tables| {
+            let mut page = Vec::new();
+            tables.scan(&from, keys::prefix_end(&keys::expiries()), &mut |key, _| {
+                page.push(Key::from(key));
+                Ok(page.len() < limit)
+            })?;
+            for key in &page {
+                let pushes = stored::expiring(&*tables, key, u64::MAX)?;
+                if pending_count.is_first_visit(key, &pushes) {
+                    pushes.iter().for_each(|push| pending_count.add(push));
+                }
+            }
+            Ok(if page.len() < limit { None } else { page.pop() })
+        });
+        pending_count.after = self.answered(counted);
+        pending_count.after.is_none()
+    }
+}
+
+impl PendingCount {
+    fn is_first_visit(&mut self, key: &Key, pushes: &[PushSets]) -> bool {
+        let Some(id) = keys::push_of(key) else { return false };
+        if pushes.iter().all(|push| Some(push.row.expires_at_ms) == keys::time_of(key)) {
+            !self.moving.contains(&id)
+        } else {
+            self.moving.insert(id)
+        }
+    }
+
+    fn add(&mut self, push: &PushSets) {
+        let held =
+            push.row.release.map_or(0, |release| push.row.audience_len.saturating_sub(release.released));
+        let deliveries = push.count(State::Pending).saturating_sub(held);
+        let owed = self.by_app.entry(push.row.app).or_default();
+        owed.pushes += u64::from(deliveries > 0);
+        owed.deliveries += deliveries;
+    }
+}

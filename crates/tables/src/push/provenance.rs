@@ -1,0 +1,101 @@
+//! Builds and reads the record of who sent a push, and to whom.
+//!
+//! It is stored beside the message, which is written once, and not in the push's row, which every receipt rewrites.
+
+use std::borrow::Cow;
+
+use cluster_proto::{
+    Audience, PushId, PushKind,
+    provenance::{Provenance, WrittenAudience},
+    rows::{AudienceFilterRow, Sender},
+};
+
+use super::{
+    accept::Call,
+    sets::{Home, PushSets},
+};
+use crate::{
+    Tables,
+    storage::{
+        bundle::StoredPush,
+        bundled_messages,
+        db::{Read, read},
+        error::StoreError,
+        keys,
+    },
+};
+
+/// Where a push and its audience come from.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PushSource {
+    /// `None` for a terminal's message, and for a push that was accepted below level 8.
+    pub provenance: Option<Provenance<'static>>,
+    /// Whether a terminal or a bridge published the message.
+    pub is_from_terminal: bool,
+    /// Whether the audience is evaluated at the release.
+    pub has_late_audience: bool,
+}
+
+impl Tables {
+    /// Returns where a push comes from. A wave's id stands for its whole push.
+    pub fn push_source(&self, push: PushId) -> Option<PushSource> {
+        self.ask_push(push, |view, push| {
+            let provenance = stored(view, push)?;
+            let filter: Option<AudienceFilterRow> = match push.row.release {
+                Some(_) => read(view, &keys::audience_filter(push.id))?,
+                None => None,
+            };
+            Ok(PushSource {
+                is_from_terminal: provenance.is_none() && sender(view, push)? == Sender::Terminal,
+                provenance,
+                has_late_audience: filter.is_some_and(|filter| filter.late.is_some()),
+            })
+        })
+    }
+}
+
+impl PushSets {
+    /// See [`Tables::obeys_quiet_hours`].
+    pub(crate) fn obeys_quiet_hours(&self, tables: &impl Read) -> Result<bool, StoreError> {
+        if self.row.options.urgent {
+            return Ok(false);
+        }
+        // The sender is cheaper to read, but below level 8 terminals' messages were stored as a back-end's.
+        Ok(self.row.kind == PushKind::Identity
+            || (sender(tables, self)? == Sender::BackEnd && stored(tables, self)?.is_some()))
+    }
+}
+
+/// Returns the provenance of a new push, if its call names a sender.
+pub(crate) fn of_call<'a>(call: &Call<'a>, audience: &'a Audience, ttl_ms: u64) -> Option<Provenance<'a>> {
+    let sent_by = call.sent_by?;
+    let mut provenance = Provenance::plain(&sent_by.sender, audience, ttl_ms);
+    provenance.request.is_now_or_never = call.is_online_only;
+    provenance.request.ignores_opt_out = call.filter.ignores_opt_out;
+    provenance.request.waits_for_device = call.waits_for_device;
+    if let Some(text) = &sent_by.written {
+        provenance.request.audience = WrittenAudience::Text(Cow::Borrowed(text));
+    }
+    Some(provenance)
+}
+
+/// Returns whether a back-end addressed the push to `all`.
+pub(super) fn is_to_all(tables: &impl Read, push: &PushSets) -> Result<bool, StoreError> {
+    let all = WrittenAudience::Whole(Cow::Owned(Audience::All));
+    Ok(stored(tables, push)?.is_some_and(|provenance| provenance.request.audience == all))
+}
+
+pub(super) fn sender(tables: &impl Read, push: &PushSets) -> Result<Sender, StoreError> {
+    if push.home != Home::Row
+        && let Some(StoredPush::Bundle(bundle)) = tables.find_push(push.id)?
+    {
+        return Ok(bundle.row().sender);
+    }
+    Ok(if tables.get(&keys::published(push.id))?.is_some() { Sender::Terminal } else { Sender::BackEnd })
+}
+
+fn stored(tables: &impl Read, push: &PushSets) -> Result<Option<Provenance<'static>>, StoreError> {
+    let Home::Bundle { messages } = push.home else { return read(tables, &keys::provenance(push.id)) };
+    let key = keys::payload(messages);
+    tables.show(&key, |row| bundled_messages::find_provenance(&key, row, push.id))?.unwrap_or(Ok(None))
+}

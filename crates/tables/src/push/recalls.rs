@@ -1,0 +1,152 @@
+//! Records recalls in their order, so that terminals can be told of them even if the push had settled, or their edge had
+//! no link. A recall's position is the number of its command. The [`dismissals`] of single terminals are read with them.
+
+use cluster_proto::{
+    Level, PushId, TerminalNo, TerminalSet,
+    enough::DismissalRow,
+    link::{PushMetadata, Recall},
+    rows::Withdrawn,
+};
+
+use super::{dismissals, sets::PushSets};
+use crate::{
+    Tables,
+    storage::{
+        db::{Read, read},
+        error::StoreError,
+        keys,
+        txn::Txn,
+        view::View,
+    },
+};
+
+/// The most recalls in a page.
+const PAGE_LEN_MAX: usize = 256;
+/// A page ends once it names this many terminals.
+const PAGE_AUDIENCE_MAX: u64 = 16 * 1024;
+/// A purge reads recalls in pages of these sizes, because usually the first one stays. Apply depends on this.
+const FORGET_PAGES: [usize; 4] = [1, 32, 1_024, 16 * 1024];
+/// The most dismissals that a purge removes. Apply depends on this.
+const FORGET_DISMISSALS_MAX: usize = 4_096;
+
+impl Tables {
+    /// Returns whether terminals should stop showing a push.
+    pub fn is_recalled(&self, push: PushId) -> bool {
+        self.ask_push(push, is_recalled).unwrap_or(false)
+    }
+
+    /// Returns the recall or dismissal of a push, if the push had been released to this terminal.
+    pub fn recall_for(&self, push: PushId, no: TerminalNo) -> Option<Recall> {
+        let is_dismissed = self.is_dismissed(push, no);
+        let id = self.ask_push(push, |view, push| {
+            Ok((is_dismissed || is_recalled(view, push)? && push.state_of(view, no)?.is_some())
+                .then_some(push.id))
+        })??;
+        Some(Recall { id, wave: self.dispatched_to(id, no)? })
+    }
+
+    /// Returns the metadata of a push, without reading its message.
+    pub fn push_metadata(&self, push: PushId) -> Option<PushMetadata> {
+        self.ask_push(push, |view, push| {
+            Ok(PushMetadata {
+                id: push.id,
+                time_ms: view.agreed.time.true_ms(push.row.accepted_at_ms),
+                expires_at_ms: view.agreed.time.true_ms(push.expires_at_ms()),
+                urgent: push.row.options.urgent,
+                collapse_key: push.row.options.collapse_key.clone(),
+                is_recalled: is_recalled(view, push)?,
+            })
+        })
+    }
+
+    /// Returns the position at which the next page of recalls ends, and its recalls with the terminals to which
+    /// each push had been released. Returns `None` if no recall follows `after`.
+    pub fn recalls_after(&self, after: u64) -> Option<(u64, Vec<(Recall, TerminalSet)>)> {
+        let page = self.ask(|view| page_after(view, after));
+        if page.is_empty() {
+            return None;
+        }
+        self.ask_snapshot(|tables| {
+            let (mut upto, mut recalls, mut audience_len) = (after, Vec::new(), 0);
+            for (position, id) in page {
+                upto = position;
+                for (wave, part) in recipients(tables, position, id)? {
+                    audience_len += part.len();
+                    recalls.push((Recall { id, wave }, part));
+                }
+                if audience_len >= PAGE_AUDIENCE_MAX {
+                    break;
+                }
+            }
+            Ok(Some((upto, recalls)))
+        })
+    }
+}
+
+/// Returns the positions and pushes of the next recalls and dismissals.
+fn page_after(view: &View, after: u64) -> Result<Vec<(u64, PushId)>, StoreError> {
+    let next = after.saturating_add(1);
+    let recalls = Some((keys::recall(next, PushId(0)), keys::recalls()));
+    let dismissals = view.agreed.has_enough.then(|| (keys::dismissal(next, PushId(0)), keys::dismissals()));
+    let mut page = Vec::new();
+    for (from, queue) in [recalls, dismissals].into_iter().flatten() {
+        let len_max = page.len() + PAGE_LEN_MAX;
+        view.scan(&from, keys::prefix_end(&queue), &mut |key, _| {
+            page.extend(keys::time_of(key).zip(keys::push_of(key)));
+            Ok(page.len() < len_max)
+        })?;
+    }
+    page.sort_unstable();
+    page.truncate(PAGE_LEN_MAX);
+    Ok(page)
+}
+
+/// Returns the terminals to notify of the recall or dismissal at a position, by wave.
+fn recipients(
+    tables: &impl Read,
+    position: u64,
+    id: PushId,
+) -> Result<Vec<(PushId, TerminalSet)>, StoreError> {
+    if tables.get(&keys::recall(position, id))?.is_none() {
+        let dismissal = read::<DismissalRow>(tables, &keys::dismissal(position, id))?;
+        return Ok(dismissal.map(|row| row.by_wave).unwrap_or_default());
+    }
+    let Some(push) = PushSets::open_whole(tables, id)? else { return Ok(Vec::new()) };
+    let parts = push.by_wave(tables, &push.audience(tables)?)?.into_iter();
+    Ok(parts.filter(|(_, part)| !part.is_empty()).map(|(wave, part)| (wave, part.into())).collect())
+}
+
+/// Returns whether a push was recalled. Below level 8, only its own row says so.
+pub(crate) fn is_recalled(tables: &impl Read, push: &PushSets) -> Result<bool, StoreError> {
+    Ok(push.row.withdrawn == Some(Withdrawn::Cancelled) || tables.get(&keys::recalled(push.id))?.is_some())
+}
+
+/// Records a push's first recall.
+pub(super) fn record(txn: &mut Txn<'_>, push: PushId) -> Result<(), StoreError> {
+    if txn.level() >= Level::V0_3 && txn.get(&keys::recalled(push))?.is_none() {
+        txn.put(keys::recalled(push), &());
+        txn.put(keys::recall(txn.head.commands, push), &());
+    }
+    Ok(())
+}
+
+/// Removes the oldest recalls while their pushes are purged, which spares the purge a read for every push. A recalled
+/// push settles, so it holds up the later recalls for about one retention time at most.
+pub(crate) fn forget_purged(txn: &mut Txn<'_>) -> Result<(), StoreError> {
+    dismissals::trim(txn, FORGET_DISMISSALS_MAX)?;
+    for limit in FORGET_PAGES {
+        let page = txn.keys(&keys::recalls(), limit)?;
+        if page.is_empty() {
+            break;
+        }
+        for key in page {
+            let push = keys::push_in(&key)?;
+            if PushSets::open_whole(txn, push)?.is_some() {
+                return Ok(());
+            }
+            txn.delete(keys::recalled(push));
+            txn.delete(key);
+        }
+    }
+    Ok(())
+}

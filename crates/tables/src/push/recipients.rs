@@ -1,0 +1,112 @@
+//! Attributes the status of a terminal to the user that it had when the push was released to it.
+
+use std::collections::BTreeSet;
+
+use cluster_proto::{
+    AppId, TerminalNo,
+    rows::{FormerUser, TerminalRow},
+};
+use roaring::{MultiOps as _, RoaringBitmap};
+
+use super::sets::PushSets;
+use crate::{
+    storage::{
+        db::{Read, read},
+        error::StoreError,
+        keys,
+    },
+    terminal::{
+        attributes::aliased,
+        users::history::{History, HistoryCache},
+    },
+};
+
+/// Up to this many terminals are looked up one by one. For more, scanning an index is faster, with the same result.
+pub(crate) const LOOKUPS_MAX: u64 = if cfg!(debug_assertions) { 64 } else { 2_048 };
+
+/// Terminals, each with a user who has left it.
+pub(crate) type Departed = BTreeSet<(u32, FormerUser)>;
+
+/// Terminals that stand for users.
+#[derive(Debug, Default)]
+pub(crate) struct Recipients {
+    /// The terminals that stand for their current user.
+    pub(crate) current: RoaringBitmap,
+    /// The terminals that stand for a former user.
+    pub(crate) departed: Departed,
+}
+
+impl Recipients {
+    /// Attributes some terminals of one push.
+    pub(crate) fn of(
+        tables: &impl Read,
+        push: &PushSets,
+        terminals: RoaringBitmap,
+    ) -> Result<Self, StoreError> {
+        Self::with_cache(tables, &mut HistoryCache::default(), push, terminals)
+    }
+
+    /// Like [`Self::of`], for one of several sets.
+    pub(crate) fn with_cache(
+        tables: &impl Read,
+        cache: &mut HistoryCache,
+        push: &PushSets,
+        terminals: RoaringBitmap,
+    ) -> Result<Self, StoreError> {
+        let history = if terminals.len() <= LOOKUPS_MAX {
+            &History::of_terminals(tables, push.row.app, push.id, &terminals)?
+        } else {
+            cache.since(tables, push.row.app, push.id)?
+        };
+        let mut recipients = Self::default();
+        recipients.add(tables, history, push, terminals)?;
+        Ok(recipients)
+    }
+
+    /// Adds some terminals of a push. `history` must reach back to that push.
+    pub(crate) fn add(
+        &mut self,
+        tables: &impl Read,
+        history: &History,
+        push: &PushSets,
+        mut terminals: RoaringBitmap,
+    ) -> Result<(), StoreError> {
+        let changed = &terminals & history.terminals();
+        if !changed.is_empty() {
+            let mut waves = push.by_wave(tables, &changed)?;
+            let unreleased = waves.iter().fold(changed, |rest, (_, wave)| rest - wave);
+            // What is still to be released will reach the current user.
+            waves.push((push.id, &unreleased - push.pending_of(tables, &unreleased)?));
+            for (id, wave) in waves {
+                for (no, former) in wave.iter().filter_map(|no| Some((no, history.former(no, id)?))) {
+                    terminals.remove(no);
+                    self.departed.insert((no, former.clone()));
+                }
+            }
+        }
+        self.current |= terminals;
+        Ok(())
+    }
+
+    /// Returns the current devices of these users, with a few reads for each recipient.
+    pub(crate) fn look_up_devices(self, tables: &impl Read, app: AppId) -> Result<RoaringBitmap, StoreError> {
+        let mut aliases: Vec<_> = self.departed.into_iter().map(|(_, former)| former.alias).collect();
+        for no in &self.current {
+            let row = read::<TerminalRow>(tables, &keys::terminal(TerminalNo(no)))?;
+            aliases.extend(row.and_then(|row| row.attributes.alias));
+        }
+        Ok(aliased(tables, app, &aliases)?.into_values().union() | self.current)
+    }
+}
+
+/// Returns these terminals of a push, and the other devices of their users. A terminal whose user has changed since the
+/// push was released to it is ignored, both among the given ones and in the result.
+pub(crate) fn devices_of(
+    tables: &impl Read,
+    push: &PushSets,
+    terminals: &RoaringBitmap,
+) -> Result<RoaringBitmap, StoreError> {
+    let current = Recipients::of(tables, push, terminals.clone())?.current;
+    let devices = Recipients { current, departed: Departed::new() }.look_up_devices(tables, push.row.app)?;
+    Ok(Recipients::of(tables, push, devices)?.current)
+}

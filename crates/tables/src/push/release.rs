@@ -1,0 +1,533 @@
+//! Releases a push according to its plan (a schedule, a pace or stages).
+//!
+//! Such a push is stored like any other, with a fixed audience, but its owed rows are marked as held. A *wave* releases
+//! one slice of the audience. It gets a push id of its own when it is released, so that id order is dispatch order.
+//! Edges know the push only by that id, and know nothing of plans. [`PushSets::open`] finds the push by any of its ids.
+//!
+//! Waves are computed from the plan, the entry's time and the tables alone. The leader only proposes that it is time to
+//! continue.
+
+use cluster_proto::{
+    AppId, Level, PushId, State, TerminalNo,
+    command::{OnLow, Pace, ReleasePlan, Stage},
+    rows::{AudienceRow, ReleasePhase, ReleaseRow, Slice},
+};
+use roaring::RoaringBitmap;
+
+use super::{
+    audience_filter::{AudienceFilter, Resolve},
+    broad, deadlines, local_time, localized,
+    sets::PushSets,
+    spread, waiting,
+    wave_writer::WaveWriter,
+    zone_steps::{Schedule, Step},
+};
+use crate::{
+    Applied, Refusal, Tables,
+    storage::{db::Read, error::StoreError, keys, txn::Txn},
+};
+
+/// A pace is kept from second to second, not within one.
+const STEP_MS: u64 = 1_000;
+
+/// A stage that has reached nobody is looked at again after so long.
+const NOBODY_REACHED_MS: u64 = 10_000;
+
+/// The whole, in hundredths of a percent.
+const WHOLE: u64 = 10_000;
+
+impl Tables {
+    /// The pushes whose release goes on at `now_ms`; with each, whether that depends on how many could have got it.
+    pub fn releases_due(&self, now_ms: u64, limit: usize) -> Vec<(PushId, bool)> {
+        self.ask(|view| {
+            let asks =
+                |push| Ok((push, PushSets::open(view, push)?.is_some_and(|sets| asks_who_could(&sets))));
+            due(view, now_ms, limit)?.into_iter().map(asks).collect()
+        })
+    }
+
+    /// Pushes whose roll-out went badly and that are not recalled yet, with their app, in id order.
+    pub fn halted(&self, limit: usize) -> Vec<(AppId, PushId)> {
+        self.ask(|view| {
+            let mut halted = Vec::new();
+            for key in view.keys(&keys::halteds(), limit)? {
+                let push = PushSets::open(view, keys::push_in(&key)?)?;
+                halted.extend(push.map(|push| (push.row.app, push.id)));
+            }
+            Ok(halted)
+        })
+    }
+
+    /// Whether schedules are still being moved to what the true time was found to be.
+    pub fn schedules_follow(&self) -> bool {
+        self.time().next.is_some()
+    }
+}
+
+pub(crate) fn advance_reached(
+    txn: &mut Txn<'_>,
+    reached: &[(PushId, u64)],
+    resolve: Resolve,
+) -> Result<Applied, StoreError> {
+    for (push, reached) in reached {
+        advance_if_due(txn, *push, Some(*reached), resolve)?;
+    }
+    Ok(Applied::Done)
+}
+
+pub(crate) fn hold(txn: &mut Txn<'_>, app: AppId, push: PushId) -> Result<Applied, StoreError> {
+    let mut sets = match with_plan(txn, app, push)? {
+        Ok(sets) => sets,
+        Err(refusal) => return Ok(Applied::Refused(refusal)),
+    };
+    hold_back(txn, &mut sets)?;
+    sets.close(txn)?;
+    Ok(Applied::Done)
+}
+
+pub(crate) fn resume(
+    txn: &mut Txn<'_>,
+    app: AppId,
+    push: PushId,
+    resolve: Resolve,
+) -> Result<Applied, StoreError> {
+    let mut sets = match with_plan(txn, app, push)? {
+        Ok(sets) => sets,
+        Err(refusal) => return Ok(Applied::Refused(refusal)),
+    };
+    go_on(txn, &mut sets, resolve)?;
+    sets.close(txn)?;
+    Ok(Applied::Done)
+}
+
+fn with_plan(txn: &Txn<'_>, app: AppId, push: PushId) -> Result<Result<PushSets, Refusal>, StoreError> {
+    Ok(match PushSets::open(txn, push)?.filter(|sets| sets.row.app == app) {
+        None => Err(Refusal::UnknownPush(push)),
+        Some(sets) if sets.row.release.is_none() => Err(Refusal::NoRelease(push)),
+        Some(sets) if txn.level() >= Level::V0_3 => Ok(PushSets { part: Slice::All, ..sets }),
+        Some(sets) => Ok(sets),
+    })
+}
+
+/// What a push with a plan begins with. `None`: there is nothing to wait for.
+pub(super) fn begin(txn: &Txn<'_>, plan: &ReleasePlan) -> Option<ReleaseRow> {
+    let due_ms = begins_ms(txn, plan);
+    if plan.pace == Pace::AtOnce && due_ms == txn.now_ms() {
+        return None;
+    }
+    Some(due_at(due_ms))
+}
+
+pub(super) fn due_at(due_ms: u64) -> ReleaseRow {
+    ReleaseRow { phase: ReleasePhase::Waiting, due_ms, next: 0, released: 0 }
+}
+
+/// Releases a new push that has waves only for its texts. That happens in the command that accepts it, so that it keeps
+/// its order among the pushes of a terminal.
+pub(crate) fn release_if_immediate(
+    txn: &mut Txn<'_>,
+    push: PushId,
+    is_online_only: bool,
+    resolve: Resolve,
+) -> Result<(), StoreError> {
+    let Some(mut sets) = PushSets::open(txn, push)? else { return Ok(()) };
+    let waits = sets.row.options.release.as_ref().is_some_and(|plan| begin(txn, plan).is_some());
+    if waits || sets.awaits_audience(txn)? {
+        return Ok(());
+    }
+    let localized = localized::row(txn, &sets)?;
+    let filter = AudienceFilter::new(txn, &mut sets, resolve)?;
+    WaveWriter { filter, localized: localized.as_ref(), is_online_only }.release_all(txn, &mut sets)?;
+    sets.set_phase(txn, ReleasePhase::Done);
+    sets.close(txn)
+}
+
+/// When the first wave is due: the plan says a true time.
+fn begins_ms(txn: &Txn<'_>, plan: &ReleasePlan) -> u64 {
+    match plan.not_before_ms {
+        0 => txn.now_ms(),
+        not_before_ms => txn.agreed.time.log_ms(not_before_ms).max(txn.now_ms()),
+    }
+}
+
+/// Adjusts schedules after the offset between log time and true time has changed. Processes `limit` releases from (due
+/// time, push) on, and returns where to continue.
+pub(crate) fn follow_time(
+    txn: &mut Txn<'_>,
+    (due_ms, push): (u64, PushId),
+    limit: u32,
+) -> Result<Option<(u64, PushId)>, StoreError> {
+    let mut found = Vec::new();
+    let end = keys::prefix_end(&keys::releases_due());
+    txn.scan(&keys::release_due(due_ms, push), end, &mut |key, _| {
+        found.extend(keys::time_of(key).zip(keys::push_of(key)));
+        Ok(found.len() <= limit as usize)
+    })?;
+    let next = if found.len() > limit as usize { found.pop() } else { None };
+    for (_, push) in found {
+        let Some(mut sets) = PushSets::open(txn, push)? else { continue };
+        if let Some((local, ttl_ms)) = local_time::of(txn, &sets)? {
+            local_time::follow_zones(txn, &mut sets, &local, ttl_ms)?;
+            if sets
+                .row
+                .release
+                .is_some_and(|it| it.phase == ReleasePhase::Waiting && it.due_ms > txn.now_ms())
+            {
+                // The next step computes the times of the remaining zones again.
+                wait_until(txn, &mut sets, txn.now_ms());
+            }
+            sets.close(txn)?;
+            continue;
+        }
+        let plan = sets.row.options.release.as_ref().filter(|plan| plan.not_before_ms > 0);
+        let Some(due_ms) = plan.map(|plan| begins_ms(txn, plan)) else { continue };
+        let Some(release) = sets.row.release else { continue };
+        let is_held = release.phase == ReleasePhase::Held;
+        // Its time to live is running by both clocks, and must not begin again.
+        let is_held_past_start = is_held && release.due_ms.max(due_ms) <= txn.now_ms();
+        if has_begun(&sets) || release.due_ms == due_ms || is_held_past_start {
+            continue;
+        }
+        schedule(txn, &mut sets, due_ms)?;
+        if is_held {
+            hold_back(txn, &mut sets)?;
+        }
+        sets.close(txn)?;
+    }
+    Ok(next)
+}
+
+/// Somebody may have been released.
+fn has_begun(sets: &PushSets) -> bool {
+    sets.row.release.is_none_or(|release| release.next > 0 || release.phase == ReleasePhase::Done)
+}
+
+/// Its first wave is due then; its time to live begins with it.
+fn schedule(txn: &mut Txn<'_>, sets: &mut PushSets, due_ms: u64) -> Result<(), StoreError> {
+    let before_ms = sets.row.release.map_or(due_ms, |release| release.due_ms);
+    if due_ms != before_ms {
+        sets.live_from(txn, before_ms, due_ms)?;
+    }
+    wait_until(txn, sets, due_ms);
+    Ok(())
+}
+
+/// The pushes whose release goes on at a time.
+pub(super) fn due(tables: &impl Read, now_ms: u64, limit: usize) -> Result<Vec<PushId>, StoreError> {
+    let mut due = Vec::new();
+    if limit > 0 {
+        let end = keys::release_due(now_ms.saturating_add(1), PushId(0));
+        tables.scan(&keys::releases_due(), end, &mut |key, _| {
+            due.push(keys::push_in(key)?);
+            Ok(due.len() < limit)
+        })?;
+    }
+    Ok(due)
+}
+
+/// Goes on with the releases that are due at the time of the entry.
+pub(crate) fn advance_due(txn: &mut Txn<'_>, limit: u32, resolve: Resolve) -> Result<Applied, StoreError> {
+    for push in due(txn, txn.now_ms(), limit as usize)? {
+        advance_if_due(txn, push, None, resolve)?;
+    }
+    Ok(Applied::Done)
+}
+
+/// `reached`: how many could have got it so far. Where that is asked and not said, it stays due.
+pub(crate) fn advance_if_due(
+    txn: &mut Txn<'_>,
+    push: PushId,
+    reached: Option<u64>,
+    resolve: Resolve,
+) -> Result<(), StoreError> {
+    let Some(mut sets) = PushSets::open(txn, push)? else { return Ok(()) };
+    let is_due =
+        |release: &ReleaseRow| release.phase == ReleasePhase::Waiting && release.due_ms <= txn.now_ms();
+    let Some(release) = sets.row.release.filter(is_due) else { return Ok(()) };
+    match reached {
+        _ if !asks_who_could(&sets) => advance(txn, &mut sets, Some(release.released), resolve)?,
+        // Nothing is known of how it goes until one of them connects.
+        Some(0) => wait_until(txn, &mut sets, txn.now_ms() + NOBODY_REACHED_MS),
+        Some(reached) => advance(txn, &mut sets, Some(reached), resolve)?,
+        None => return Ok(()),
+    }
+    sets.close(txn)
+}
+
+/// Takes the last step of an expiring push at a local time, so that the terminals it has missed get their fallback.
+pub(super) fn finish_zones(
+    txn: &mut Txn<'_>,
+    sets: &mut PushSets,
+    resolve: Resolve,
+) -> Result<(), StoreError> {
+    if sets.row.release.is_some_and(|release| release.phase == ReleasePhase::Waiting)
+        && deadlines::row(txn, sets.id)?.is_some()
+        && local_time::of(txn, sets)?.is_some()
+    {
+        advance(txn, sets, None, resolve)?;
+    }
+    Ok(())
+}
+
+/// Whether its next stage depends on how many could have got it.
+fn asks_who_could(sets: &PushSets) -> bool {
+    let Some((plan, release)) = sets.row.options.release.as_ref().zip(sets.row.release) else { return false };
+    let Pace::StagesOfReached { stages, .. } = &plan.pace else { return false };
+    let before = (release.next as usize).checked_sub(1).and_then(|before| stages.get(before));
+    release.released > 0 && before.is_some_and(|stage| stage.delivered_min > 0)
+}
+
+/// Releases no more until [`resume`].
+pub(super) fn hold_back(txn: &mut Txn<'_>, sets: &mut PushSets) -> Result<(), StoreError> {
+    if let Some(release) = sets.row.release
+        && release.phase == ReleasePhase::Waiting
+    {
+        sets.set_phase(txn, ReleasePhase::Held);
+        let has_start = sets.row.options.release.as_ref().is_some_and(|plan| plan.not_before_ms > 0);
+        if (has_start && txn.level() >= Level::V0_3) || local_time::of(txn, sets)?.is_some() {
+            txn.put(keys::release_held(sets.id), &());
+        }
+    }
+    Ok(())
+}
+
+/// Goes on, whatever the fraction of those who have it.
+fn go_on(txn: &mut Txn<'_>, sets: &mut PushSets, resolve: Resolve) -> Result<(), StoreError> {
+    match sets.row.release.map(|release| release.phase) {
+        Some(ReleasePhase::Held | ReleasePhase::HeldLow(_)) => {
+            let begins_ms = sets.row.options.release.as_ref().map_or(0, |plan| begins_ms(txn, plan));
+            if txn.now_ms() < begins_ms && !has_begun(sets) && local_time::of(txn, sets)?.is_none() {
+                return schedule(txn, sets, begins_ms);
+            }
+            advance(txn, sets, None, resolve)
+        }
+        _ => Ok(()),
+    }
+}
+
+/// The rows of its waves, when the push is purged. Returns roughly how many there were.
+pub(crate) fn remove_waves(txn: &mut Txn<'_>, sets: &PushSets) -> Result<u64, StoreError> {
+    let mut waves = localized::forget(txn, sets)?;
+    for (wave, slice) in sets.waves(txn)?.iter() {
+        txn.delete(keys::wave(*wave));
+        if txn.agreed.has_wakes {
+            txn.delete(keys::wake_job(sets.row.app, *wave));
+        }
+        txn.delete(keys::wave_of(sets.id, slice.last(), *wave));
+        waves += 1;
+    }
+    Ok(waves)
+}
+
+/// Releases the next wave, and schedules the one after it. `of` is the number of terminals against which the
+/// acknowledgement rate is measured; `None` skips that check.
+fn advance(
+    txn: &mut Txn<'_>,
+    sets: &mut PushSets,
+    of: Option<u64>,
+    resolve: Resolve,
+) -> Result<(), StoreError> {
+    let Some((plan, release)) = sets.row.options.release.clone().zip(sets.row.release) else { return Ok(()) };
+    if waiting::park(txn, sets)? {
+        return Ok(());
+    }
+    let localized = localized::row(txn, sets)?;
+    let local = localized.as_ref().and_then(|row| Some((row.local_time.as_ref()?, row.ttl_ms)));
+    if let Some((local, ttl_ms)) = local {
+        set_next(sets, 1);
+        local_time::outlast_zones(txn, sets, local, ttl_ms)?;
+        // Checked first, so that a late audience is evaluated as late as possible.
+        if let Some(due_ms) = local_time::idle_until(txn, sets.row.app, local)? {
+            wait_until(txn, sets, due_ms);
+            return Ok(());
+        }
+    }
+    let filter = AudienceFilter::new(txn, sets, resolve)?;
+    let writer = WaveWriter { filter, localized: localized.as_ref(), is_online_only: false };
+    let size_min = sets.row.audience_len.div_ceil(writer.steps_max()).max(1);
+    if let Some((local, ttl_ms)) = local {
+        return advance_by_zone(txn, sets, &writer, &Schedule { local, ttl_ms, pace: &plan.pace, size_min });
+    }
+    match plan.pace {
+        Pace::AtOnce => {
+            writer.release(txn, sets, Slice::All)?;
+            sets.set_phase(txn, ReleasePhase::Done);
+        }
+        Pace::PerSecond(per_second) => {
+            let size = u64::from(per_second).max(size_min);
+            advance_by(txn, sets, &writer, size, size * STEP_MS / u64::from(per_second.max(1)))?;
+        }
+        Pace::Over(period_ms) if txn.level() >= Level::V0_3 => advance_over(txn, sets, &writer, period_ms)?,
+        Pace::Over(period_ms) => {
+            let waves = (period_ms / STEP_MS).clamp(1, writer.steps_max());
+            advance_by(txn, sets, &writer, sets.row.audience_len.div_ceil(waves).max(1), period_ms / waves)?;
+        }
+        Pace::Stages { stages, on_low } | Pace::StagesOfReached { stages, on_low } => {
+            let at = release.next as usize;
+            let before = at.checked_sub(1).and_then(|before| stages.get(before));
+            if let Some(fraction) = before.zip(of).and_then(|(stage, of)| too_low(sets, stage, of)) {
+                match on_low {
+                    OnLow::Hold => sets.set_phase(txn, ReleasePhase::HeldLow(fraction)),
+                    OnLow::Halt => {
+                        sets.set_phase(txn, ReleasePhase::Halted(fraction));
+                        txn.put(keys::halted(sets.id), &());
+                    }
+                }
+                return Ok(());
+            }
+            let Some(stage) = stages.get(at) else {
+                sets.set_phase(txn, ReleasePhase::Done);
+                return Ok(());
+            };
+            writer.release(
+                txn,
+                sets,
+                Slice::Buckets { from: before.map_or(0, |stage| stage.upto), to: stage.upto },
+            )?;
+            set_next(sets, release.next + 1);
+            if at + 1 == stages.len() {
+                sets.set_phase(txn, ReleasePhase::Done);
+            } else {
+                wait_until(txn, sets, txn.now_ms().saturating_add(stage.wait_ms));
+            }
+        }
+    }
+    Ok(())
+}
+
+fn advance_by_zone(
+    txn: &mut Txn<'_>,
+    sets: &mut PushSets,
+    writer: &WaveWriter<'_>,
+    schedule: &Schedule<'_>,
+) -> Result<(), StoreError> {
+    let Step { due, missed, next_ms } = schedule.step(txn, sets)?;
+    if !missed.is_empty() {
+        // A late audience may not mean them, and then its fallback must not either.
+        let missed = writer.filter.pass(txn, sets, missed)?;
+        deadlines::start_for_missed(txn, sets, &missed)?;
+        sets.settle(txn, &missed, State::Expired)?;
+    }
+    for (terminals, expires_at_ms) in due {
+        writer.release_until(txn, sets, terminals, expires_at_ms)?;
+    }
+    match next_ms {
+        Some(next_ms) => wait_until(txn, sets, next_ms),
+        None => sets.set_phase(txn, ReleasePhase::Done),
+    }
+    Ok(())
+}
+
+/// The fraction of so many who have acknowledged, if it is below what the stage wants.
+fn too_low(sets: &PushSets, stage: &Stage, of: u64) -> Option<u16> {
+    let fraction = (sets.count(State::Delivered) * WHOLE).checked_div(of)?.min(WHOLE) as u16;
+    (fraction < stage.delivered_min).then_some(fraction)
+}
+
+/// The next of the waves that spread the audience evenly over a period. A terminal's time follows from its place in the
+/// audience alone, so terminals that are settled early do not bring the others forward.
+fn advance_over(
+    txn: &mut Txn<'_>,
+    sets: &mut PushSets,
+    writer: &WaveWriter<'_>,
+    period_ms: u64,
+) -> Result<(), StoreError> {
+    let Some(release) = sets.row.release else { return Ok(()) };
+    let audience = sets.audience(txn)?;
+    let passed = audience.range_cardinality(..release.next);
+    let wave = spread::next_wave(
+        audience.len(),
+        passed,
+        period_ms,
+        period_ms.div_ceil(STEP_MS).min(writer.steps_max()),
+    );
+    let (size, interval_ms) = wave.map_or((0, 0), |wave| (wave.upto - passed, wave.interval_ms));
+    advance_to(txn, sets, writer, nth(&audience, release.next, size), interval_ms)
+}
+
+/// The next `size` pending terminals by number.
+fn advance_by(
+    txn: &mut Txn<'_>,
+    sets: &mut PushSets,
+    writer: &WaveWriter<'_>,
+    size: u64,
+    interval_ms: u64,
+) -> Result<(), StoreError> {
+    let Some(release) = sets.row.release else { return Ok(()) };
+    let end = next_by_number(txn, sets, release.next, size)?;
+    advance_to(txn, sets, writer, end, interval_ms)
+}
+
+/// Releases the terminals up to number `last`. Without a leader for a while the pace goes on as it was: what was missed is
+/// not made up for.
+fn advance_to(
+    txn: &mut Txn<'_>,
+    sets: &mut PushSets,
+    writer: &WaveWriter<'_>,
+    (last, is_last): (Option<u32>, bool),
+    interval_ms: u64,
+) -> Result<(), StoreError> {
+    let Some(release) = sets.row.release else { return Ok(()) };
+    if let Some(last) = last {
+        writer.release(txn, sets, Slice::Numbers { first: release.next, last })?;
+    }
+    match last.and_then(|last| last.checked_add(1)).filter(|_| !is_last) {
+        Some(next) => {
+            set_next(sets, next);
+            wait_until(txn, sets, spread::next_due_ms(release.due_ms, interval_ms, txn.now_ms()));
+        }
+        None => sets.set_phase(txn, ReleasePhase::Done),
+    }
+    Ok(())
+}
+
+/// The last of the next `size` pending terminals from number `from` on, and whether they are the last of all.
+fn next_by_number(
+    txn: &Txn<'_>,
+    sets: &PushSets,
+    from: u32,
+    size: u64,
+) -> Result<(Option<u32>, bool), StoreError> {
+    let blocks = match &sets.row.audience {
+        AudienceRow::Small(_) => return Ok(nth(&sets.in_state(txn, State::Pending)?, from, size)),
+        AudienceRow::Broad(_) => broad::blocks(txn, sets.id)?,
+    };
+    let mut last = None;
+    let mut left = size;
+    for block in blocks.into_iter().filter(|block| *block >= TerminalNo(from).block()) {
+        let pending = &txn.block(sets.id, block)?.pending;
+        let available = pending.len() - pending.range_cardinality(..from);
+        if available > 0 && left == 0 {
+            return Ok((last, false));
+        }
+        let (found, is_last) = nth(pending, from, left);
+        last = found.or(last);
+        if !is_last {
+            return Ok((last, false));
+        }
+        left -= available.min(left);
+    }
+    Ok((last, true))
+}
+
+/// The last of the next `size` numbers of a set from `from` on, and whether it is the last of the set.
+fn nth(set: &RoaringBitmap, from: u32, size: u64) -> (Option<u32>, bool) {
+    let below = set.range_cardinality(..from);
+    let upto = (below + size).min(set.len());
+    let last = upto.checked_sub(1).filter(|_| upto > below).and_then(|rank| set.select(rank as u32));
+    (last, upto == set.len())
+}
+
+pub(super) fn wait_until(txn: &mut Txn<'_>, sets: &mut PushSets, due_ms: u64) {
+    sets.set_phase(txn, ReleasePhase::Waiting);
+    if let Some(release) = &mut sets.row.release {
+        release.due_ms = due_ms;
+        txn.put(keys::release_due(due_ms, sets.id), &());
+    }
+}
+
+fn set_next(sets: &mut PushSets, next: u32) {
+    if let Some(release) = &mut sets.row.release {
+        release.next = next;
+    }
+}

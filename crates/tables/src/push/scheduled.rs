@@ -1,0 +1,53 @@
+//! The index of each app's scheduled pushes: those with a time, a pace or stages that are not fully released.
+
+use cluster_proto::{
+    Level, PushId,
+    command::ReleasePlan,
+    rows::{PushRow, ReleasePhase},
+};
+
+use crate::storage::{
+    db::{Read, read},
+    error::StoreError,
+    keys,
+    txn::Txn,
+};
+
+pub(super) fn is_scheduled(push: &PushRow) -> bool {
+    has_schedule(push) && (is_held(push) || push.release.is_some_and(|it| it.phase == ReleasePhase::Waiting))
+}
+
+pub(super) fn is_held(push: &PushRow) -> bool {
+    push.release.is_some_and(|it| matches!(it.phase, ReleasePhase::Held | ReleasePhase::HeldLow(_)))
+}
+
+fn has_schedule(push: &PushRow) -> bool {
+    push.options.release.as_ref().is_some_and(ReleasePlan::is_schedule)
+}
+
+/// Indexes a new push, if it is scheduled.
+pub(super) fn add(txn: &mut Txn<'_>, id: PushId, push: &PushRow) {
+    if txn.level() >= Level::V0_3 && is_scheduled(push) {
+        txn.insert(keys::scheduled(push.app, id), &());
+    }
+}
+
+/// Updates the index after the phase of a release has changed.
+pub(super) fn remove_if_over(txn: &mut Txn<'_>, id: PushId, push: &PushRow) {
+    if txn.level() >= Level::V0_3 && has_schedule(push) && !is_scheduled(push) {
+        txn.delete(keys::scheduled(push.app, id));
+    }
+}
+
+/// Records that the pushes so far are not indexed. There may be too many to index in one log entry.
+pub(crate) fn begin_index(txn: &mut Txn<'_>) {
+    if txn.head.last_push >= txn.head.oldest_push.max(1) {
+        let first = txn.push_id(txn.head.last_push + 1);
+        txn.put(keys::first_scheduled(), &first.0);
+    }
+}
+
+/// Returns the id from which the index is complete, at level 8 or later.
+pub(super) fn first_indexed(tables: &impl Read) -> Result<PushId, StoreError> {
+    Ok(PushId(read(tables, &keys::first_scheduled())?.unwrap_or_default()))
+}

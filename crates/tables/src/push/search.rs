@@ -1,0 +1,166 @@
+//! Searches the broad pushes of a block for those that are pending for one terminal.
+//!
+//! The search skips the runs of pushes that the cache [`Runs`](crate::storage::cache::runs::Runs) rules out,
+//! and adds the runs that it reads to that cache. It holds the view's lock, so it gives up after a bounded amount of
+//! work, and the caller retries.
+
+use cluster_proto::TerminalNo;
+
+use crate::storage::{
+    blocks::BlockSets,
+    cache::{
+        owed::{Kept, KeptRows},
+        runs::{Ahead, Run},
+    },
+    db::{Read as _, Steps, Visit},
+    error::StoreError,
+    keys::{self, Key},
+    view::View,
+};
+
+/// Rows of a run. Few where assertions are on, so that tests have runs.
+const RUN_LEN: usize = if cfg!(debug_assertions) { 3 } else { 63 };
+
+/// Of a [`Search`] in its first, second, ... turn. It grows so that a search ends although runs change under it; slowly, since
+/// a push of somebody else waits for a turn at each of its steps.
+pub(super) fn patience(turn: usize) -> usize {
+    turn.div_ceil(32)
+}
+
+/// A callback that receives a row's key, value and sets, and returns whether the search continues.
+type RowVisitor<'a> = &'a mut dyn FnMut(&[u8], &[u8], &BlockSets) -> Result<bool, StoreError>;
+
+/// A search in the rows of a block for the pushes that one terminal is pending for.
+pub(super) struct Search<'a> {
+    view: &'a View,
+    no: TerminalNo,
+    rows: OwedRows<'a>,
+    /// So many more runs are summed up; then it gives up, and the next search gets further. Apply waits for every reader.
+    patience: usize,
+}
+
+impl<'a> Search<'a> {
+    pub(super) fn new(view: &'a View, no: TerminalNo, patience: usize) -> Result<Self, StoreError> {
+        Ok(Self {
+            view,
+            no,
+            rows: OwedRows::of(view, &keys::block_owed_all(no.block()), true, &mut None)?,
+            patience,
+        })
+    }
+
+    /// Whether what was found is not all.
+    pub(super) fn has_given_up(&self) -> bool {
+        self.patience == 0
+    }
+
+    /// Those of `from..end`, which lie in one lot, behind what was asked before.
+    pub(super) fn visit(&mut self, from: Key, end: &Key, found: RowVisitor<'_>) -> Result<(), StoreError> {
+        self.search(from, end, Some(found)).map(drop)
+    }
+
+    /// How many there are of a lot.
+    pub(super) fn count(&mut self, lot: Key) -> Result<usize, StoreError> {
+        let end = keys::prefix_end(&lot);
+        self.search(lot, &end, None)
+    }
+
+    fn search(
+        &mut self,
+        mut from: Key,
+        end: &Key,
+        mut found: Option<RowVisitor<'_>>,
+    ) -> Result<usize, StoreError> {
+        let view = self.view;
+        let no = self.no;
+        let mut all = 0;
+        while from < *end && !self.has_given_up() {
+            let ahead = view.runs.lock().ahead(&from, no);
+            let (border, is_new, is_old) = match ahead {
+                Ahead::Run { end, count, is_current, is_at_its_begin }
+                    if count == 0 || (found.is_none() && is_current && is_at_its_begin) =>
+                {
+                    (from, all) = (end, all + count);
+                    continue;
+                }
+                Ahead::Run { end, is_current, is_at_its_begin, .. } => {
+                    (Some(end), false, is_at_its_begin && !is_current)
+                }
+                Ahead::Unknown(next) => (next, true, false),
+            };
+            let border = border.filter(|border| border < end);
+            let mut read = Vec::new();
+            let mut count = 0;
+            let mut goes_on = true;
+            let mut full_at = None;
+            self.rows.visit(&from, border.as_ref().unwrap_or(end), &mut |key, bytes| {
+                let sets = view.block(keys::push_in(key)?, no.block())?;
+                if sets.pending.contains(no.0) {
+                    count += 1;
+                    goes_on = found.as_mut().map_or(Ok(true), |found| found(key, bytes, &sets))?;
+                }
+                read.push(sets);
+                full_at = (is_new && read.len() == RUN_LEN).then(|| keys::after(Key::from(key)));
+                Ok(goes_on && full_at.is_none())
+            })?;
+            all += count;
+            let Some(next) = full_at.or(border).filter(|_| goes_on) else { break };
+            // Who has found pushes to hand out is about to change them.
+            if (is_new || is_old) && (found.is_none() || count == 0) {
+                let run = Run::of(&read, next.clone());
+                view.runs.lock().insert(from, run);
+                self.patience -= 1;
+            }
+            from = next;
+        }
+        Ok(all)
+    }
+}
+
+/// The rows of one prefix.
+pub(super) enum OwedRows<'a> {
+    Kept(KeptRows),
+    Stored(Steps<'a>),
+}
+
+impl<'a> OwedRows<'a> {
+    /// Whoever connects asks for those of a block, nothing or not; that a terminal has nothing is seldom asked twice.
+    ///
+    /// Calls for different prefixes can share `cursor`, which is opened on demand.
+    pub(super) fn of(
+        view: &'a View,
+        all: &Key,
+        is_kept_empty: bool,
+        cursor: &mut Option<Steps<'a>>,
+    ) -> Result<Self, StoreError> {
+        let end = keys::prefix_end(all);
+        let kept = view.owed.lock().get(all);
+        let kept = match kept {
+            Some(kept) => kept,
+            // Read while the caller holds the view, so nothing newer can be kept by now.
+            None => {
+                let cursor = match cursor {
+                    Some(open) => open,
+                    None => cursor.insert(view.db.owed_steps()?),
+                };
+                let kept = Kept::read(all, &end, cursor)?;
+                if is_kept_empty || !kept.is_nothing() {
+                    view.owed.lock().insert(all, kept.clone());
+                }
+                kept
+            }
+        };
+        Ok(match kept {
+            Kept::Rows(rows) => Self::Kept(rows),
+            Kept::Many => Self::Stored(view.db.steps(all, end)?),
+        })
+    }
+
+    /// As [`Steps::visit`].
+    pub(super) fn visit(&mut self, from: &[u8], end: &[u8], visit: Visit<'_>) -> Result<(), StoreError> {
+        match self {
+            Self::Kept(rows) => rows.visit(from, end, visit),
+            Self::Stored(rows) => rows.visit(from, end, visit),
+        }
+    }
+}

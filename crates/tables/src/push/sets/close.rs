@@ -1,0 +1,109 @@
+//! Writes the row of a new or changed push, and settles the push once nothing is pending.
+
+use cluster_proto::{
+    Level, PushId, State,
+    rows::{AudienceFilterRow, AudienceRow, Sender},
+};
+
+use super::{Home, PushSets};
+use crate::{
+    push::{collapse_keys, taken_sets},
+    storage::{
+        bundle::NewSlot,
+        bundled_messages::NewMessage,
+        db::{Read, read},
+        error::StoreError,
+        keys,
+        txn::Txn,
+    },
+};
+
+impl PushSets {
+    /// Writes the row, and moves a push with nothing pending to the retention queue.
+    pub(crate) fn close(mut self, txn: &mut Txn<'_>) -> Result<(), StoreError> {
+        self.finish(txn)?;
+        match self.home {
+            Home::Row => txn.put(keys::push(self.id), &self.row),
+            Home::Bundle { .. } => txn.update_in_bundle(self.id, &self.row),
+        }
+        Ok(())
+    }
+
+    /// Like [`Self::close`], for a new push, whose message is written too.
+    pub(in crate::push) fn insert(
+        mut self,
+        txn: &mut Txn<'_>,
+        sender: Sender,
+        message: NewMessage<'_>,
+        has_personal: bool,
+        has_category: bool,
+    ) -> Result<(), StoreError> {
+        if self.home == Home::Row {
+            txn.close_bundle();
+            txn.insert(keys::payload(self.id), &*message.decoded());
+            if sender == Sender::Terminal {
+                txn.insert(keys::published(self.id), &());
+            }
+            return self.close(txn);
+        }
+        self.finish(txn)?;
+        let mut new = NewSlot::of_row(self.id, &self.row, sender, has_personal);
+        new.slot.has_category = has_category;
+        txn.add_to_bundle(new, message);
+        Ok(())
+    }
+
+    /// Updates what follows from the states. A bundle keeps its own place in the expiry and retention queues.
+    fn finish(&mut self, txn: &mut Txn<'_>) -> Result<(), StoreError> {
+        debug_assert!(self.is_conserved(), "the states of push {} do not add up to its audience", self.id);
+        if self.row.collapsing {
+            let before = self.collapsing(txn)?;
+            let still = self.pending_of(txn, &before)?;
+            self.row.collapsing = !still.is_empty();
+            if still != before {
+                taken_sets::retain(txn, self.id, &still)?;
+                // Empty, the row goes.
+                *txn.set_mut(keys::collapsing(self.id))? = still;
+            }
+        }
+        if self.row.settled_at_ms.is_none()
+            && self.count(State::Pending) == 0
+            && !self.awaits_audience(txn)?
+        {
+            self.stop_release(txn);
+            self.row.settled_at_ms = Some(txn.now_ms());
+            if self.row.withdrawn.is_some() {
+                txn.delete(keys::withdrawn(self.id));
+            } else if self.home == Home::Row {
+                txn.delete(keys::expiry(self.row.expires_at_ms, self.id));
+            }
+            if self.home == Home::Row {
+                txn.insert(keys::retention(sender_of_row(txn, self.id)?, txn.now_ms(), self.id), &());
+            }
+            if let (Some(keyed), AudienceRow::Broad(_)) = (self.keyed(), &self.row.audience) {
+                keyed.remove(txn, collapse_keys::BROAD, self.id);
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether nobody is pending only because its audience is still to be made.
+    pub(in crate::push) fn awaits_audience(&self, tables: &impl Read) -> Result<bool, StoreError> {
+        if self.row.release.is_none() || self.row.audience_len > 0 || self.row.withdrawn.is_some() {
+            return Ok(false);
+        }
+        Ok(read::<AudienceFilterRow>(tables, &keys::audience_filter(self.id))?
+            .is_some_and(|filter| filter.awaits_audience))
+    }
+
+    /// Checks that the states add up to the audience (I5).
+    fn is_conserved(&self) -> bool {
+        self.counts().by_state.iter().map(|(_, count)| count).sum::<u64>() == self.row.audience_len
+    }
+}
+
+/// Returns who sent a push that has rows of its own.
+pub(crate) fn sender_of_row(txn: &Txn<'_>, id: PushId) -> Result<Sender, StoreError> {
+    let is_published = txn.level() >= Level::V0_3 && txn.get(&keys::published(id))?.is_some();
+    Ok(if is_published { Sender::Terminal } else { Sender::BackEnd })
+}

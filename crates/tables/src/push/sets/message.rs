@@ -1,0 +1,40 @@
+//! Reads the message of a push, in one of its languages.
+
+use cluster_proto::{Message, command::Translation};
+
+use super::{Home, PushSets};
+use crate::storage::{
+    bundled_messages,
+    db::{Read, read},
+    error::StoreError,
+    keys,
+};
+
+impl PushSets {
+    /// Returns the message in the language of the part.
+    pub(crate) fn message(&self, tables: &impl Read) -> Result<Option<Message>, StoreError> {
+        self.message_in(tables, self.part.text())
+    }
+
+    /// Returns the message with one of its translations, or with its default text.
+    pub(in crate::push) fn message_in(
+        &self,
+        tables: &impl Read,
+        text: Option<u8>,
+    ) -> Result<Option<Message>, StoreError> {
+        let message = self.default_message(tables)?;
+        let Some(text) = text else { return Ok(message) };
+        let translation = read::<Translation>(tables, &keys::translation(self.id, text))?;
+        Ok(message
+            .zip(translation)
+            .map(|(message, Translation { payload, .. })| Message { payload, ..message }))
+    }
+
+    fn default_message(&self, tables: &impl Read) -> Result<Option<Message>, StoreError> {
+        let Home::Bundle { messages: last } = self.home else {
+            return read(tables, &keys::payload(self.id));
+        };
+        let key = keys::payload(last);
+        tables.show(&key, |row| bundled_messages::find(&key, row, self.id))?.transpose()
+    }
+}

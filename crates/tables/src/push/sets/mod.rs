@@ -1,0 +1,108 @@
+//! [`PushSets`], the interface through which one push is read and changed.
+//!
+//! It combines the push's row with its audience, and hides whether that is stored in the small or the broad form. After
+//! a change, the caller must call [`PushSets::close`], which writes the row.
+
+mod close;
+mod counts;
+mod message;
+mod owed_rows;
+mod release;
+mod settle;
+mod states;
+mod withdraw;
+
+use cluster_proto::{
+    PushId,
+    rows::{PushRow, Slice, WaveRow},
+};
+
+pub use self::counts::Counts;
+pub(crate) use self::{close::sender_of_row, settle::may_be_untrue};
+use super::{collapse_keys::Keyed, waves};
+use crate::{
+    Tables,
+    storage::{
+        bundle::{Bundle, StoredPush},
+        db::Read,
+        error::StoreError,
+        txn::Txn,
+        view::View,
+    },
+};
+
+/// A push and its states. Changes of the row are written by [`PushSets::close`].
+#[derive(Debug)]
+pub(crate) struct PushSets {
+    pub(crate) id: PushId,
+    pub(crate) row: PushRow,
+    /// Found by the id of a wave: what is read of it is of that part only.
+    pub(crate) part: Slice,
+    pub(crate) home: Home,
+}
+
+/// Where a push is stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Home {
+    /// In rows of its own.
+    Row,
+    /// In a bundle.
+    Bundle {
+        /// The id in the key of the row with its message: the bundle's last id, or its own once the messages are apart.
+        /// The last id grows while the bundle is open, so apply must not read messages then.
+        messages: PushId,
+    },
+}
+
+impl PushSets {
+    /// Opens a push by its own id, or by that of one of its waves.
+    pub(crate) fn open(tables: &impl Read, id: PushId) -> Result<Option<Self>, StoreError> {
+        if let Some(push) = Self::open_whole(tables, id)? {
+            return Ok(Some(push));
+        }
+        let Some(WaveRow { push, slice }) = waves::find(tables, id)? else { return Ok(None) };
+        Ok(Self::open_whole(tables, push)?.map(|push| Self { part: slice, ..push }))
+    }
+
+    /// Opens a push by its own id.
+    pub(crate) fn open_whole(tables: &impl Read, id: PushId) -> Result<Option<Self>, StoreError> {
+        Ok(tables.find_push(id)?.and_then(|stored| match stored {
+            StoredPush::Row(row) => Some(Self::of_row(id, row)),
+            StoredPush::Bundle(bundle) => Self::in_bundle(&bundle, id),
+        }))
+    }
+
+    pub(crate) fn of_row(id: PushId, row: PushRow) -> Self {
+        Self { id, row, part: Slice::All, home: Home::Row }
+    }
+
+    pub(super) fn in_bundle(bundle: &Bundle, id: PushId) -> Option<Self> {
+        let home = Home::Bundle { messages: if bundle.are_messages_apart() { id } else { bundle.last() } };
+        Some(Self { id, row: bundle.push(id)?, part: Slice::All, home })
+    }
+
+    /// Returns when the push expires for the part.
+    pub(crate) fn expires_at_ms(&self) -> u64 {
+        self.part.expires_at_ms(self.row.expires_at_ms)
+    }
+
+    /// Returns whether the push is in a young bundle, where its terminals have no owed rows.
+    pub(super) fn is_young(&self, txn: &Txn<'_>) -> bool {
+        self.home != Home::Row && txn.is_young(self.id)
+    }
+
+    /// What it is found by, if it has a collapse key.
+    pub(crate) fn keyed(&self) -> Option<Keyed<'_>> {
+        self.row.options.collapse_key.as_deref().map(|key| Keyed { app: self.row.app, key })
+    }
+}
+
+impl Tables {
+    pub(super) fn ask_push<T>(
+        &self,
+        push: PushId,
+        question: impl FnOnce(&View, &PushSets) -> Result<T, StoreError>,
+    ) -> Option<T> {
+        self.ask(|view| PushSets::open(view, push)?.map(|push| question(view, &push)).transpose())
+    }
+}

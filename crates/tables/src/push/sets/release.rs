@@ -1,0 +1,125 @@
+//! The release of a push: which terminals its waves contain, and its phase.
+
+use cluster_proto::{
+    Level, PushId, State, TerminalNo,
+    rows::{AudienceRow, ReleasePhase, Slice},
+};
+use roaring::RoaringBitmap;
+
+use super::PushSets;
+use crate::{
+    push::{
+        broad, scheduled,
+        waves::{self, Waves},
+    },
+    storage::{db::Read, error::StoreError, keys, txn::Txn},
+};
+
+impl PushSets {
+    /// None, unless it has a plan.
+    pub(crate) fn waves(&self, tables: &impl Read) -> Result<Waves, StoreError> {
+        match self.row.release {
+            Some(_) => Waves::load(tables, self.id, matches!(self.row.audience, AudienceRow::Small(_))),
+            None => Ok(Waves::default()),
+        }
+    }
+
+    /// Returns those of a set that the push is released to.
+    pub(crate) fn released(
+        &self,
+        tables: &impl Read,
+        set: &RoaringBitmap,
+    ) -> Result<RoaringBitmap, StoreError> {
+        match self.row.release {
+            Some(_) => waves::released(tables, self.id, set),
+            None => Ok(set.clone()),
+        }
+    }
+
+    /// Groups the released terminals of a set by the id under which they get the push.
+    pub(crate) fn by_wave(
+        &self,
+        tables: &impl Read,
+        set: &RoaringBitmap,
+    ) -> Result<Vec<(PushId, RoaringBitmap)>, StoreError> {
+        match self.row.release {
+            Some(_) => waves::group(tables, self.id, set),
+            None => Ok(vec![(self.id, set.clone())]),
+        }
+    }
+
+    /// Returns those of a set that are in the part.
+    pub(crate) fn in_part(
+        &self,
+        tables: &impl Read,
+        set: &RoaringBitmap,
+    ) -> Result<RoaringBitmap, StoreError> {
+        self.in_slice(tables, self.part, set)
+    }
+
+    pub(crate) fn in_slice(
+        &self,
+        tables: &impl Read,
+        slice: Slice,
+        set: &RoaringBitmap,
+    ) -> Result<RoaringBitmap, StoreError> {
+        waves::select(tables, self.id, slice, set)
+    }
+
+    pub(in crate::push) fn pending_in(
+        &self,
+        tables: &impl Read,
+        slice: Slice,
+    ) -> Result<RoaringBitmap, StoreError> {
+        match &self.row.audience {
+            AudienceRow::Small(_) => self.in_slice(tables, slice, &self.whole(tables, State::Pending)?),
+            AudienceRow::Broad(_) => broad::pending_in_slice(tables, self.id, slice),
+        }
+    }
+
+    pub(crate) fn is_released_to(&self, tables: &impl Read, no: TerminalNo) -> Result<bool, StoreError> {
+        Ok(self.row.release.is_none() || waves::with_terminal(tables, self.id, no)?.is_some())
+    }
+
+    /// The push is withdrawn, or settled: nothing more is released. That it was halted stays known.
+    pub(super) fn stop_release(&mut self, txn: &mut Txn<'_>) {
+        let Some(release) = self.row.release else { return };
+        if matches!(release.phase, ReleasePhase::Halted(_)) {
+            txn.delete(keys::halted(self.id));
+        } else if release.phase != ReleasePhase::Done {
+            self.set_phase(txn, ReleasePhase::Done);
+        }
+    }
+
+    /// Leaves the queue of releases, if it was in it.
+    pub(in crate::push) fn set_phase(&mut self, txn: &mut Txn<'_>, phase: ReleasePhase) {
+        let Some(release) = &mut self.row.release else { return };
+        if release.phase == ReleasePhase::Waiting {
+            txn.delete(keys::release_due(release.due_ms, self.id));
+        } else if release.phase == ReleasePhase::Held && txn.level() >= Level::V0_3 {
+            txn.delete(keys::release_held(self.id));
+        }
+        release.phase = phase;
+        scheduled::remove_if_over(txn, self.id, &self.row);
+    }
+
+    /// Moves the start of a release that has not begun from `before_ms` to `from_ms`, and its expiry by the same
+    /// amount.
+    pub(crate) fn live_from(
+        &mut self,
+        txn: &mut Txn<'_>,
+        before_ms: u64,
+        from_ms: u64,
+    ) -> Result<(), StoreError> {
+        txn.delete(keys::expiry(self.row.expires_at_ms, self.id));
+        let ttl_ms = self.row.expires_at_ms.saturating_sub(before_ms);
+        self.row.expires_at_ms = from_ms.saturating_add(ttl_ms);
+        txn.put(keys::expiry(self.row.expires_at_ms, self.id), &());
+        if matches!(self.row.audience, AudienceRow::Small(_)) {
+            // Its wave writes the rows of its terminals anew.
+            return Ok(());
+        }
+        let pending = self.whole(txn, State::Pending)?;
+        self.mark_owed(txn, &Waves::default(), &pending, self.owed_value())
+    }
+}

@@ -1,0 +1,156 @@
+//! Applies receipts to a push: changes of state, and reports from applications.
+
+use cluster_proto::{
+    AppReceipt, PushId, State, TerminalNo, TerminalSet,
+    rows::{AudienceRow, PushRow},
+};
+use roaring::RoaringBitmap;
+
+use super::PushSets;
+use crate::{
+    push::{
+        broad,
+        collapse_keys::Keyed,
+        prefetch::PrefetchedRows,
+        small::{self, Of},
+        wake_sets,
+        waves::Waves,
+    },
+    storage::{
+        blocks::{Reported, by_block},
+        error::StoreError,
+        txn::Txn,
+    },
+};
+
+impl PushSets {
+    /// Moves those of `terminals` whose state allows it to `state` (I4).
+    pub(crate) fn settle(
+        &mut self,
+        txn: &mut Txn<'_>,
+        terminals: &RoaringBitmap,
+        state: State,
+    ) -> Result<(), StoreError> {
+        if may_be_untrue(txn, state) && !terminals.is_empty() {
+            self.settle_exposed(txn, terminals)?;
+        }
+        match self.row.audience {
+            _ if terminals.is_empty() => Ok(()),
+            AudienceRow::Small(_) => self.settle_small(txn, |no| terminals.contains(no.0), state),
+            AudienceRow::Broad(_) => self.settle_broad(txn, &mut PrefetchedRows::default(), terminals, state),
+        }
+    }
+
+    /// The same, of one of the receipts that `ahead` was taken for.
+    pub(crate) fn settle_prefetched(
+        &mut self,
+        txn: &mut Txn<'_>,
+        ahead: &mut PrefetchedRows,
+        terminals: &TerminalSet,
+        state: State,
+    ) -> Result<(), StoreError> {
+        if may_be_untrue(txn, state) {
+            self.settle_exposed(txn, &terminals.bitmap())?;
+        }
+        match self.row.audience {
+            AudienceRow::Small(_) => self.settle_small(txn, |no| terminals.contains(no), state),
+            AudienceRow::Broad(_) => self.settle_broad(txn, ahead, &terminals.bitmap(), state),
+        }
+    }
+
+    /// Settles as sent those of `terminals` that a wake or their inbox may have given the message.
+    fn settle_exposed(&mut self, txn: &mut Txn<'_>, terminals: &RoaringBitmap) -> Result<(), StoreError> {
+        let exposed = wake_sets::may_have_message(txn, self.id, terminals)?;
+        self.settle(txn, &exposed, State::Sent)
+    }
+
+    fn settle_small(
+        &mut self,
+        txn: &mut Txn<'_>,
+        is_named: impl Fn(TerminalNo) -> bool,
+        state: State,
+    ) -> Result<(), StoreError> {
+        let waves = self.waves(txn)?;
+        let is_young = self.is_young(txn);
+        let (of, audience) = parts(self.id, is_young, &mut self.row, &waves);
+        let AudienceRow::Small(targets) = audience else { return Ok(()) };
+        let gained = small::settle(txn, of, targets, is_named, state);
+        self.note(txn, state, gained);
+        Ok(())
+    }
+
+    fn settle_broad(
+        &mut self,
+        txn: &mut Txn<'_>,
+        ahead: &mut PrefetchedRows,
+        terminals: &RoaringBitmap,
+        state: State,
+    ) -> Result<(), StoreError> {
+        let mut gained = RoaringBitmap::new();
+        for (block, terminals) in by_block(terminals) {
+            gained |= self.settle_block(txn, ahead, block, &terminals, state)?;
+        }
+        self.note(txn, state, gained.into());
+        Ok(())
+    }
+
+    fn note(&self, txn: &mut Txn<'_>, state: State, gained: TerminalSet) {
+        debug_assert_ne!(state, State::Pending, "pending is where a push begins");
+        txn.note(self.row.app, self.id, state.code(), gained);
+    }
+
+    /// Settles terminals in one block of a broad push, and returns those whose state changed.
+    fn settle_block(
+        &mut self,
+        txn: &mut Txn<'_>,
+        ahead: &mut PrefetchedRows,
+        block: u16,
+        terminals: &RoaringBitmap,
+        state: State,
+    ) -> Result<RoaringBitmap, StoreError> {
+        let index = self.index();
+        let value = self.owed_value();
+        let AudienceRow::Broad(counts) = &mut self.row.audience else { return Ok(RoaringBitmap::new()) };
+        let settled = broad::settle(txn, ahead, index, counts, (block, terminals), state, value)?;
+        Ok(settled.from_pending | settled.from_sent)
+    }
+
+    /// Adds those of `terminals` that are in the audience to who reported `what`; says who had not yet.
+    pub(crate) fn report(
+        &mut self,
+        txn: &mut Txn<'_>,
+        terminals: &RoaringBitmap,
+        what: AppReceipt,
+    ) -> Result<Reported, StoreError> {
+        let mut all = Reported::default();
+        match &mut self.row.audience {
+            AudienceRow::Small(targets) => all = small::report(targets, terminals, what),
+            AudienceRow::Broad(counts) => {
+                for (block, terminals) in by_block(terminals) {
+                    let reported = broad::report(txn, self.id, counts, block, &terminals, what)?;
+                    all.known += reported.known;
+                    all.gained |= reported.gained;
+                }
+            }
+        }
+        txn.note(self.row.app, self.id, what.code(), all.gained.clone().into());
+        Ok(all)
+    }
+}
+
+/// Returns whether a state says that the terminal never gets the push, while wakes or inboxes are in use.
+pub(crate) fn may_be_untrue(txn: &Txn<'_>, state: State) -> bool {
+    txn.agreed.has_wakes && !matches!(state, State::Delivered | State::Sent)
+}
+
+/// What the rows of a push are found by, and its audience.
+fn parts<'a>(
+    push: PushId,
+    is_young: bool,
+    row: &'a mut PushRow,
+    waves: &'a Waves,
+) -> (Of<'a>, &'a mut AudienceRow) {
+    let PushRow { app, options, audience, .. } = row;
+    let keyed = options.collapse_key.as_deref().map(|key| Keyed { app: *app, key });
+    (Of { push, urgent: options.urgent, is_young, keyed, waves }, audience)
+}

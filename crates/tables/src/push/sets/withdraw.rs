@@ -1,0 +1,120 @@
+//! Stops handing out a push that is withdrawn or replaced.
+
+use cluster_proto::{
+    PushId, State,
+    rows::{AudienceRow, OwedValue, Withdrawn},
+};
+use roaring::RoaringBitmap;
+
+use super::{Home, PushSets};
+use crate::{
+    push::{collapse_keys, handed_out, taken_sets, waves::Waves},
+    storage::{db::Read, error::StoreError, keys, txn::Txn},
+};
+
+impl PushSets {
+    /// Withdraws the push. Pending terminals that do not have it in flight settle, as sent if an earlier connection
+    /// handed it out. The others stay pending until a receipt arrives. A push that was withdrawn before keeps its first
+    /// reason.
+    pub(crate) fn withdraw(
+        &mut self,
+        txn: &mut Txn<'_>,
+        reason: Withdrawn,
+        in_flight: &RoaringBitmap,
+    ) -> Result<(), StoreError> {
+        if self.row.settled_at_ms.is_some() {
+            return Ok(());
+        }
+        let reason = *self.row.withdrawn.get_or_insert(reason);
+        self.stop_release(txn);
+        if self.home == Home::Row {
+            txn.delete(keys::expiry(self.row.expires_at_ms, self.id));
+        }
+        txn.put(keys::withdrawn(self.id), &());
+        let waves = self.waves(txn)?;
+        let handed_out = self.handed_out(txn, &waves)?;
+        // What is not released is in flight nowhere.
+        let in_flight = &self.released(txn, in_flight)?;
+        self.settle(txn, &(handed_out - in_flight), State::Sent)?;
+        // Replaced before it was taken back.
+        self.settle(txn, &(self.replaced(txn)? - in_flight), State::Collapsed)?;
+        let left = self.whole(txn, State::Pending)? - in_flight;
+        self.settle(txn, &left, reason.state())?;
+        let pending = self.whole(txn, State::Pending)?;
+        self.mark_owed(txn, &waves, &pending, self.owed_value())
+    }
+
+    /// Targets that a connection handed it to, under any of its ids, and whose session goes on with it.
+    pub(in crate::push) fn handed_out(
+        &self,
+        txn: &Txn<'_>,
+        waves: &Waves,
+    ) -> Result<RoaringBitmap, StoreError> {
+        let mut handed_out = handed_out::targets(txn, self.id)?;
+        for (wave, _) in waves.iter() {
+            handed_out |= handed_out::targets(txn, *wave)?;
+        }
+        Ok(handed_out)
+    }
+
+    /// Replaces the push by `by` for `terminals`. Those that are pending and do not have it in flight settle, as sent
+    /// if an earlier connection handed it out. The others are not sent it again, and stay pending until a receipt
+    /// arrives.
+    pub(crate) fn collapse(
+        &mut self,
+        txn: &mut Txn<'_>,
+        by: PushId,
+        terminals: &RoaringBitmap,
+        in_flight: &RoaringBitmap,
+    ) -> Result<(), StoreError> {
+        let pending = self.pending_of(txn, terminals)? - self.taken_back(txn)?;
+        // Who is asked already because it was taken back keeps that reason.
+        if pending.is_empty() || self.row.withdrawn.is_some() {
+            return Ok(());
+        }
+        self.row.replaced_by = self.row.replaced_by.max(Some(by));
+        let waves = self.waves(txn)?;
+        // What is not released is in flight nowhere.
+        let in_flight = &self.released(txn, in_flight)?;
+        let held = &pending & in_flight;
+        let free = &pending - in_flight;
+        self.settle(txn, &(self.handed_out(txn, &waves)? & &free), State::Sent)?;
+        self.settle(txn, &free, State::Collapsed)?;
+        self.suspend(txn, held)
+    }
+
+    /// Stops handing the push to these released terminals, which stay pending until a receipt arrives.
+    pub(in crate::push) fn suspend(
+        &mut self,
+        txn: &mut Txn<'_>,
+        held: RoaringBitmap,
+    ) -> Result<(), StoreError> {
+        if held.is_empty() {
+            return Ok(());
+        }
+        *txn.set_mut(keys::collapsing(self.id))? |= &held;
+        self.row.collapsing = true;
+        let owed = self.owed_value();
+        // A row of a small push is one terminal's.
+        let is_small = matches!(self.row.audience, AudienceRow::Small(_));
+        let waves = if is_small { self.waves(txn)? } else { Waves::default() };
+        self.mark_owed(txn, &waves, &held, OwedValue { withdrawn: is_small, ..owed })
+    }
+
+    /// Returns the part of [`Self::collapsing`] that a newer push has replaced.
+    pub(in crate::push) fn replaced(&self, tables: &impl Read) -> Result<RoaringBitmap, StoreError> {
+        Ok(self.collapsing(tables)? - self.taken_back(tables)?)
+    }
+
+    fn taken_back(&self, tables: &impl Read) -> Result<RoaringBitmap, StoreError> {
+        if self.row.collapsing { taken_sets::all(tables, self.id) } else { Ok(RoaringBitmap::new()) }
+    }
+
+    /// Returns the pending terminals that are no longer handed the push, because it is replaced or taken back.
+    pub(crate) fn collapsing(&self, tables: &impl Read) -> Result<RoaringBitmap, StoreError> {
+        if !self.row.collapsing {
+            return Ok(RoaringBitmap::new());
+        }
+        collapse_keys::replaced_for(tables, self.id)
+    }
+}

@@ -1,0 +1,107 @@
+//! Takes a push back from some of its terminals, while it continues for the others.
+//!
+//! Apply does not know who has the push in flight. It therefore suspends the delivery to all of these terminals, as a
+//! collapse does for those in flight, and leaves them pending. The leader finds them in the tables, and settles them
+//! with receipts.
+
+use cluster_proto::{PushId, State, TerminalSet};
+use roaring::RoaringBitmap;
+
+use super::{
+    handed_out,
+    sets::{Home, PushSets},
+    taken_sets,
+};
+use crate::{
+    Tables,
+    storage::{db::Read as _, error::StoreError, keys, txn::Txn},
+};
+
+/// Pending terminals of one wave from which a push is taken back.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TakenBack {
+    /// The id under which the push is dispatched to them.
+    pub wave: PushId,
+    /// The state of those that never got the push.
+    pub state: State,
+    /// The terminals.
+    pub terminals: TerminalSet,
+    /// Those of them whose persistent session has recorded an unfinished delivery.
+    pub handed_out: TerminalSet,
+}
+
+impl Tables {
+    /// Returns the first push after `after` that is being taken back from any terminal.
+    pub fn next_taken_back(&self, after: PushId) -> Option<PushId> {
+        self.ask(|view| {
+            let all = keys::all_taken_back();
+            // Only a scan from the very start learns to skip the deleted rows.
+            let from = if after.0 == 0 { all.clone() } else { keys::prefix_end(&keys::taken_back_of(after)) };
+            let mut next = None;
+            view.scan(&from, keys::prefix_end(&all), &mut |key, _| {
+                next = keys::time_of(key).map(PushId);
+                Ok(false)
+            })?;
+            Ok(next)
+        })
+    }
+
+    /// Returns the terminals from which a push is being taken back.
+    pub fn taken_back(&self, push: PushId) -> Vec<TakenBack> {
+        let parts = self.ask_push(push, |view, push| {
+            let mut parts = Vec::new();
+            for state in taken_sets::STATES {
+                let taken = taken_sets::of(view, push.id, state)?;
+                if taken.is_empty() {
+                    continue;
+                }
+                for (wave, part) in push.by_wave(view, &taken)?.into_iter().filter(|(_, it)| !it.is_empty()) {
+                    let handed_out = (handed_out::targets(view, wave)? & &part).into();
+                    parts.push(TakenBack { wave, state, terminals: part.into(), handed_out });
+                }
+            }
+            Ok(parts)
+        });
+        parts.unwrap_or_default()
+    }
+}
+
+impl PushSets {
+    /// Stops the delivery to those of `terminals` that are pending. They end in `state`, unless they may have the push
+    /// already. An earlier recall, expiry or collapse keeps its effect.
+    pub(crate) fn take_back(
+        &mut self,
+        txn: &mut Txn<'_>,
+        terminals: &RoaringBitmap,
+        state: State,
+    ) -> Result<(), StoreError> {
+        debug_assert!(self.home == Home::Row && taken_sets::STATES.contains(&state));
+        let pending = self.pending_of(txn, terminals)? - self.collapsing(txn)?;
+        if pending.is_empty() || self.row.withdrawn.is_some() {
+            return Ok(());
+        }
+        let released = self.released(txn, &pending)?;
+        self.settle(txn, &(pending - &released), state)?;
+        if !released.is_empty() {
+            *txn.set_mut(keys::taken_back(self.id, state))? |= &released;
+        }
+        self.suspend(txn, released)
+    }
+
+    /// Settles the taken-back ones among `terminals`, whose current connections have not written the push.
+    pub(crate) fn settle_taken_back(
+        &mut self,
+        txn: &mut Txn<'_>,
+        terminals: &RoaringBitmap,
+    ) -> Result<(), StoreError> {
+        if terminals.is_empty() {
+            return Ok(());
+        }
+        for state in taken_sets::STATES {
+            let taken = taken_sets::of(txn, self.id, state)? & terminals;
+            // A drop promises that no earlier connection wrote the push either, which only the leader can tell.
+            self.settle(txn, &taken, if matches!(state, State::Dropped(_)) { State::Sent } else { state })?;
+        }
+        Ok(())
+    }
+}

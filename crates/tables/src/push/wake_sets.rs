@@ -1,0 +1,167 @@
+//! Stores a push's wake and fallback marks, and the terminals that its message may have reached outside MQTT.
+
+use cluster_proto::{
+    AppId, PushId,
+    receipts::ReceiptKind,
+    wake::{JobRow, Mark, Service, WakePushRow},
+};
+use roaring::RoaringBitmap;
+
+use crate::storage::{
+    blocks::by_block,
+    db::Read,
+    error::StoreError,
+    keys::{self, Key},
+    txn::Txn,
+    value::decode_set,
+};
+
+/// One of a push's sets.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum WakeSet {
+    /// The last attempt may have carried the message. A clear refusal removes the terminal again.
+    Claimed,
+    /// The inbox or an earlier attempt may have carried the message.
+    Exposed,
+    /// The terminals with this mark.
+    Marked(Mark),
+    /// The inbox returned the push.
+    Fetched,
+    /// This service accepted the terminal's wake.
+    AcceptedBy(Service),
+    /// A newer push with the same collapse key was released to the terminal before its fallback deadline.
+    Superseded,
+    /// The terminal was handed over to the fallback webhook.
+    HandedOver,
+    /// The terminal was the first device of its user to be [enough](super::enough).
+    First,
+    /// Another device of the terminal's user was enough.
+    Dismissed,
+}
+
+impl WakeSet {
+    fn prefix(self, push: PushId) -> Key {
+        let kind = match self {
+            Self::Claimed => 0,
+            Self::Exposed => 1,
+            Self::Marked(mark) => mark.code(),
+            Self::Superseded => 2,
+            Self::Fetched => 0x1f,
+            Self::AcceptedBy(service) => 0x20 + service as u8,
+            Self::First => 3,
+            Self::Dismissed => 4,
+            Self::HandedOver => ReceiptKind::HandedOver.code(),
+        };
+        keys::wake_set(push, kind)
+    }
+
+    pub(crate) fn all(self, tables: &impl Read, push: PushId) -> Result<RoaringBitmap, StoreError> {
+        let mut all = RoaringBitmap::new();
+        tables.scan_prefix(&self.prefix(push), &mut |key, bytes| {
+            all |= decode_set(key, bytes)?;
+            Ok(true)
+        })?;
+        Ok(all)
+    }
+
+    pub(crate) fn block(
+        self,
+        tables: &impl Read,
+        push: PushId,
+        block: u16,
+    ) -> Result<RoaringBitmap, StoreError> {
+        let key = keys::in_block(self.prefix(push), block);
+        Ok(tables.show(&key, |bytes| decode_set(&key, bytes))?.transpose()?.unwrap_or_default())
+    }
+
+    /// Returns those of `terminals` that are in the set.
+    pub(crate) fn among(
+        self,
+        tables: &impl Read,
+        push: PushId,
+        terminals: &RoaringBitmap,
+    ) -> Result<RoaringBitmap, StoreError> {
+        let mut found = RoaringBitmap::new();
+        for (block, part) in by_block(terminals) {
+            found |= self.block(tables, push, block)? & part;
+        }
+        Ok(found)
+    }
+
+    pub(crate) fn add(
+        self,
+        txn: &mut Txn<'_>,
+        push: PushId,
+        terminals: &RoaringBitmap,
+    ) -> Result<(), StoreError> {
+        for (block, part) in by_block(terminals) {
+            *txn.set_mut(keys::in_block(self.prefix(push), block))? |= part;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn remove(
+        self,
+        txn: &mut Txn<'_>,
+        push: PushId,
+        terminals: &RoaringBitmap,
+    ) -> Result<(), StoreError> {
+        for (block, part) in by_block(terminals) {
+            *txn.set_mut(keys::in_block(self.prefix(push), block))? -= part;
+        }
+        Ok(())
+    }
+}
+
+/// Returns a push's row, without a read in a cluster that never used wakes.
+pub(crate) fn row(txn: &Txn<'_>, push: PushId) -> Result<Option<WakePushRow>, StoreError> {
+    if txn.agreed.has_wakes { txn.read(&keys::wake_push(push)) } else { Ok(None) }
+}
+
+/// Returns those of `terminals` that a wake or their inbox may have given the message.
+pub(super) fn may_have_message(
+    txn: &Txn<'_>,
+    push: PushId,
+    terminals: &RoaringBitmap,
+) -> Result<RoaringBitmap, StoreError> {
+    if row(txn, push)?.is_none() {
+        return Ok(RoaringBitmap::new());
+    }
+    claimed_or_exposed(txn, push, terminals)
+}
+
+/// Like [`may_have_message`], outside a transaction.
+pub(crate) fn claimed_or_exposed(
+    tables: &impl Read,
+    push: PushId,
+    terminals: &RoaringBitmap,
+) -> Result<RoaringBitmap, StoreError> {
+    Ok(WakeSet::Claimed.among(tables, push, terminals)? | WakeSet::Exposed.among(tables, push, terminals)?)
+}
+
+/// Queues a job if the push wakes. `id` is the push, or the wave that is being released.
+pub(crate) fn queue(
+    txn: &mut Txn<'_>,
+    app: AppId,
+    push: PushId,
+    id: PushId,
+    urgent: bool,
+) -> Result<(), StoreError> {
+    if let Some(options) = row(txn, push)?.and_then(|row| row.options) {
+        let grace_until_ms = txn.now_ms().saturating_add(options.grace_ms);
+        txn.put(keys::wake_job(app, id), &JobRow { id, urgent, grace_until_ms });
+    }
+    Ok(())
+}
+
+/// Removes the rows of a purged push, and returns how many there were.
+pub(crate) fn forget(txn: &mut Txn<'_>, app: AppId, push: PushId) -> Result<usize, StoreError> {
+    if row(txn, push)?.is_none() {
+        return Ok(0);
+    }
+    let mut all = txn.keys(&keys::wake_sets(push), usize::MAX)?;
+    all.extend([keys::wake_push(push), keys::wake_job(app, push)]);
+    let count = all.len();
+    all.into_iter().for_each(|key| txn.delete(key));
+    Ok(count)
+}

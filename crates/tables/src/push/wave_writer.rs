@@ -1,0 +1,172 @@
+//! Writes the waves of one step of a release, and tells the leader to dispatch them.
+
+use std::sync::Arc;
+
+use cluster_proto::{
+    PushId, Qos, TerminalSet,
+    rows::{AudienceRow, LocalizedRow, Slice, WaveRow},
+};
+use roaring::RoaringBitmap;
+
+use super::{
+    audience_filter::AudienceFilter, broad, collapse_keys, deadlines, localized, members, sets::PushSets,
+    supersede, texts, wake_sets,
+};
+use crate::{
+    Effect,
+    effect::AcceptedPush,
+    storage::{error::StoreError, keys, txn::Txn},
+};
+
+/// The most steps of a paced release. A large audience at a slow pace is released in larger parts, less often.
+const STEPS_MAX: u64 = 4_096;
+/// Each step makes a wave for every text, so a push with many texts gets fewer steps.
+const WAVES_MAX: u64 = 4 * STEPS_MAX;
+
+/// What the waves of one step have in common.
+pub(super) struct WaveWriter<'a> {
+    pub(super) filter: AudienceFilter,
+    pub(super) localized: Option<&'a LocalizedRow>,
+    /// The push has been dropped for offline terminals.
+    pub(super) is_online_only: bool,
+}
+
+impl WaveWriter<'_> {
+    pub(super) fn steps_max(&self) -> u64 {
+        STEPS_MAX.min(WAVES_MAX / (self.languages().len() as u64 + 1))
+    }
+
+    fn languages(&self) -> &[String] {
+        self.localized.map(|row| row.languages.as_slice()).unwrap_or_default()
+    }
+
+    /// Releases the terminals that are pending in a slice, if there are any.
+    pub(super) fn release(
+        &self,
+        txn: &mut Txn<'_>,
+        sets: &mut PushSets,
+        slice: Slice,
+    ) -> Result<(), StoreError> {
+        let mut pending = sets.pending_in(txn, slice)?;
+        // Below level 8, a small push that is resumed by the id of a wave sees only that wave's terminals.
+        if matches!(sets.row.audience, AudienceRow::Small(_)) {
+            pending = sets.in_part(txn, &pending)?;
+        }
+        let pending = self.filter.pass(txn, sets, pending)?;
+        if pending.is_empty() {
+            return Ok(());
+        }
+        deadlines::start(txn, sets, slice)?;
+        if self.localized.is_some() {
+            let expires_at_ms = sets.row.expires_at_ms;
+            return self.write_by_text(txn, sets, pending, expires_at_ms).map(drop);
+        }
+        let wave = txn.take_push_id();
+        self.write(txn, sets, wave, slice, pending)
+    }
+
+    /// Releases a localized push like one without a plan: its fallback and its best-effort subscribers are served even
+    /// if nobody is pending.
+    pub(super) fn release_all(&self, txn: &mut Txn<'_>, sets: &mut PushSets) -> Result<(), StoreError> {
+        let (pending, expires_at_ms) = (sets.pending_in(txn, Slice::All)?, sets.row.expires_at_ms);
+        let pending = self.filter.pass(txn, sets, pending)?;
+        deadlines::start(txn, sets, Slice::All)?;
+        self.write_by_text(txn, sets, pending, expires_at_ms).map(drop)
+    }
+
+    /// Releases pending terminals whose local time has come.
+    pub(super) fn release_until(
+        &self,
+        txn: &mut Txn<'_>,
+        sets: &mut PushSets,
+        pending: RoaringBitmap,
+        expires_at_ms: u64,
+    ) -> Result<(), StoreError> {
+        let pending = self.filter.pass(txn, sets, pending)?;
+        if pending.is_empty() {
+            return Ok(());
+        }
+        for slice in self.write_by_text(txn, sets, pending, expires_at_ms)? {
+            deadlines::start(txn, sets, slice)?;
+            if let Some(at_ms) = localized::early_expiry(sets, slice) {
+                txn.put(keys::expiry(at_ms, sets.id), &());
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes one wave for each text that is needed, and returns their slices.
+    fn write_by_text(
+        &self,
+        txn: &mut Txn<'_>,
+        sets: &mut PushSets,
+        pending: RoaringBitmap,
+        expires_at_ms: u64,
+    ) -> Result<Vec<Slice>, StoreError> {
+        members::mark_released(txn, sets.id, &pending)?;
+        let mut parts = texts::choose(txn, sets.row.app, self.languages(), pending)?;
+        if is_shown_next(sets) {
+            // Best-effort subscribers get the first wave, which must have the default text.
+            parts.entry(None).or_default();
+        }
+        let mut slices = Vec::new();
+        for (text, part) in parts {
+            let wave = txn.take_push_id();
+            let slice = Slice::Members { wave, text, expires_at_ms };
+            members::insert(txn, sets.id, wave, &part);
+            self.write(txn, sets, wave, slice, part)?;
+            slices.push(slice);
+        }
+        Ok(slices)
+    }
+
+    /// From now on, `pending` are owed the push under the id `wave`.
+    fn write(
+        &self,
+        txn: &mut Txn<'_>,
+        sets: &mut PushSets,
+        wave: PushId,
+        slice: Slice,
+        pending: RoaringBitmap,
+    ) -> Result<(), StoreError> {
+        let shown = is_shown_next(sets) && slice.text().is_none();
+        let Some(release) = &mut sets.row.release else { return Ok(()) };
+        release.released += pending.len();
+        let released = release.released;
+        let row = WaveRow { push: sets.id, slice };
+        txn.insert(keys::wave(wave), &row);
+        txn.insert(keys::wave_of(sets.id, slice.last(), wave), &row);
+        sets.owe_wave(txn, wave, row, &pending)?;
+        wake_sets::queue(txn, sets.row.app, sets.id, wave, sets.row.options.urgent)?;
+        // A push replaces older ones only for the terminals that it is released to.
+        let collapses = sets.keyed().is_some();
+        if collapses {
+            collapse_keys::mark_again(txn, sets.id, released);
+        }
+        let marked = match (slice, &sets.row.audience) {
+            (Slice::Members { .. }, AudienceRow::Broad(_)) => broad::marked_of(txn, sets.id, &pending)?,
+            _ => sets.in_slice(txn, slice, &sets.marked(txn)?)?,
+        };
+        let Some(message) = sets.message_in(txn, slice.text())? else { return Ok(()) };
+        if message.qos != Qos::AtMostOnce && !self.is_online_only {
+            supersede::start(txn, sets, &pending)?;
+        }
+        txn.effects.push(Effect::Accepted(Arc::new(AcceptedPush {
+            head: sets.row.options.head(wave, slice.expires_at_ms(sets.row.expires_at_ms)),
+            of: sets.id,
+            accepted_at_ms: None,
+            message: Arc::new(message),
+            pending: TerminalSet::from(pending),
+            shown,
+            marked: TerminalSet::from(marked),
+            collapses,
+            will_of: None,
+        })));
+        Ok(())
+    }
+}
+
+/// Returns whether best-effort subscribers are still to get the push.
+fn is_shown_next(sets: &PushSets) -> bool {
+    sets.row.shown && sets.row.release.is_some_and(|release| release.released == 0)
+}

@@ -1,0 +1,114 @@
+//! Builds the timeline of one push: when how many terminals reached each state. It scans the app's receipt stream, a
+//! bounded part per call.
+
+use cluster_proto::{
+    PushId, State,
+    fallback::FallbackRow,
+    receipts::{At, ReceiptKind, StreamCursor},
+    wake::WakePushRow,
+};
+
+use super::deltas;
+use crate::{
+    Tables,
+    push::sets::PushSets,
+    storage::{
+        db::{Read, first_not_early, read},
+        error::StoreError,
+        keys,
+    },
+};
+
+/// Of the stream, read in one turn; a row counts as some more bytes than it has.
+const READ_LEN_MAX: usize = 16 * 1024 * 1024;
+const ROW_LEN_MORE: usize = 128;
+
+/// One page of a timeline.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Timeline {
+    /// When, by the time of the log, how many went to what; oldest first.
+    pub gained: Vec<(u64, ReceiptKind, u64)>,
+    /// Where to continue. Its `skip` is the number of receipts that were returned so far, without `sent`.
+    pub next: StreamCursor,
+    /// There is more already.
+    pub has_more: bool,
+    /// The first receipts are removed.
+    pub has_missed: bool,
+}
+
+impl Tables {
+    /// From a place, or from the acceptance of the push. Holds up no commit.
+    pub fn timeline(&self, push: PushId, from: Option<StreamCursor>) -> Option<Timeline> {
+        // Taken first: the rows are of this position or a later one, which is read next time.
+        let end = self.applied().index + 1;
+        self.answered(self.scan_all(|tables| {
+            PushSets::open(tables, push)?.map(|sets| turn(tables, &sets, from, end)).transpose()
+        }))
+    }
+}
+
+fn turn(
+    tables: &impl Read,
+    sets: &PushSets,
+    from: Option<StreamCursor>,
+    end: u64,
+) -> Result<Timeline, StoreError> {
+    let app = sets.row.app;
+    let counts = sets.counts();
+    let kept = deltas::count(tables, sets.row.app)?;
+    let has_missed = kept.begin != (0, 0) && (kept.rows == 0 || kept.first_at_ms > sets.row.accepted_at_ms);
+    let ((index, part), mut told) = match from {
+        Some(from @ StreamCursor { at: At::Deltas { index, part }, .. }) => {
+            ((index, part).max(kept.begin), from.skip())
+        }
+        _ => {
+            let is_early =
+                |key: &[u8], bytes: &[u8]| Ok(deltas::time_of(key, bytes)? < sets.row.accepted_at_ms);
+            let first_of = |index| keys::receipts(app, index, 0);
+            ((first_not_early(tables, (kept.begin.0, end), first_of, is_early)?, 0), 0)
+        }
+    };
+    // Stop reading once all receipts are found. A late acknowledgement removes its terminal from the count of sent, so
+    // those receipts are not counted. They all precede the settlement.
+    let (marks, sent) = (count_marks(tables, sets.id)?, counts.of(State::Sent));
+    let all =
+        counts.audience - counts.of(State::Pending) - sent + counts.reported.iter().sum::<u64>() + marks;
+    let is_over = |told, at_ms| {
+        let is_past = sets.row.settled_at_ms.is_some_and(|settled_ms| at_ms > settled_ms);
+        if has_missed {
+            is_past && counts.reported == [0; 2] && marks == 0
+        } else {
+            told >= all && (sent == 0 || is_past)
+        }
+    };
+    let mut gained = Vec::new();
+    let mut len = 0;
+    let mut stopped_at = None;
+    if index < end {
+        tables.scan(&keys::receipts(app, index, part), keys::receipts(app, end, 0), &mut |key, bytes| {
+            if len >= READ_LEN_MAX {
+                stopped_at = keys::receipts_place_of(key);
+                return Ok(false);
+            }
+            len += bytes.len() + ROW_LEN_MORE;
+            let (at_ms, deltas) = deltas::decode_of(key, bytes, Some(sets.id))?;
+            for delta in deltas.into_iter().filter(|delta| delta.kind.has_set()) {
+                if delta.kind != ReceiptKind::State(State::Sent) {
+                    told += delta.len;
+                }
+                gained.push((at_ms, delta.kind, delta.len));
+            }
+            Ok(!is_over(told, at_ms))
+        })?;
+    }
+    let (index, part) = stopped_at.unwrap_or((end, 0));
+    let next = StreamCursor::deltas(app, index, part).skipping(told);
+    Ok(Timeline { gained, next, has_more: stopped_at.is_some(), has_missed })
+}
+
+/// Returns how many wake and fallback marks a push has given. Each is a receipt too.
+fn count_marks(tables: &impl Read, push: PushId) -> Result<u64, StoreError> {
+    let wakes = read::<WakePushRow>(tables, &keys::wake_push(push))?.unwrap_or_default().counts;
+    let handed_over = read::<FallbackRow>(tables, &keys::fallback(push))?.map_or(0, |row| row.handed_over);
+    Ok(wakes.iter().map(|(_, count)| count).sum::<u64>() + handed_over)
+}

@@ -1,0 +1,224 @@
+//! Stores the webhooks to which receipts, events and fallbacks are posted: their settings, their secrets, and their cursors.
+//!
+//! A webhook gets a new generation whenever it is set, and progress that is reported for an older generation is
+//! ignored.
+
+use bytes::Bytes;
+use cluster_proto::{
+    AppId, Level,
+    command::{OldSecret, Webhook},
+    receipts::{Feed, StreamCursor},
+    rows::{OldSecrets, SkippedItems, WebhookRow},
+};
+
+use crate::{
+    Applied, Refusal, Tables, app, events,
+    storage::{
+        db::{Read as _, read},
+        error::StoreError,
+        keys,
+        txn::Txn,
+        value::Stored as _,
+    },
+};
+
+/// A secret that was replaced signs for so long besides: receivers get the new one meanwhile.
+const OLD_SECRET_MS: u64 = 24 * 3_600 * 1_000;
+
+/// Each makes the signature of every post longer; of more, the oldest end at once.
+const OLD_SECRETS_MAX: usize = 3;
+
+/// Where a stream of an app is posted to.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct WebhookRecord {
+    /// As it was set.
+    pub webhook: Webhook,
+    /// Another one whenever it is set.
+    pub generation: u64,
+    /// Milliseconds since the epoch.
+    pub set_at_ms: u64,
+    /// The receiver responded that it is permanently gone.
+    pub is_gone: bool,
+    /// The receiver has accepted everything before this cursor.
+    pub place: StreamCursor,
+    /// Secrets it had before, which sign as well; the newest first. Some may be over.
+    pub old_secrets: Vec<OldSecret>,
+    /// Items that its receiver refused as too large.
+    pub skipped: SkippedItems,
+}
+
+impl Tables {
+    /// The webhook of an app.
+    pub fn webhook(&self, app: AppId, feed: Feed) -> Option<WebhookRecord> {
+        self.ask(|view| {
+            let row = read::<WebhookRow>(view, &keys::webhook(app, feed))?;
+            let place = read::<StreamCursor>(view, &keys::webhook_place(app, feed))?;
+            let old = read::<OldSecrets>(view, &keys::webhook_old_secrets(app, feed))?.unwrap_or_default();
+            let skipped = read(view, &keys::webhook_skipped(app, feed))?.unwrap_or_default();
+            Ok(row.zip(place).map(|(row, place)| WebhookRecord {
+                webhook: row.webhook,
+                generation: row.generation,
+                set_at_ms: row.set_at_ms,
+                is_gone: row.is_gone,
+                place,
+                old_secrets: old.secrets,
+                skipped,
+            }))
+        })
+    }
+
+    /// The apps with a webhook that is not gone, each with the generation of it.
+    pub fn webhooks(&self, feed: Feed) -> Vec<(AppId, u64)> {
+        self.list_webhooks(feed, false)
+    }
+
+    /// The same for the webhooks that are gone.
+    pub fn gone_webhooks(&self, feed: Feed) -> Vec<(AppId, u64)> {
+        self.list_webhooks(feed, true)
+    }
+
+    fn list_webhooks(&self, feed: Feed, is_gone: bool) -> Vec<(AppId, u64)> {
+        self.ask(|view| {
+            let mut webhooks = Vec::new();
+            view.scan_prefix(&keys::webhooks(feed), &mut |key, bytes| {
+                let row = WebhookRow::decode(key, bytes)?;
+                let app = keys::app_of(key).filter(|_| row.is_gone == is_gone);
+                webhooks.extend(app.map(|app| (app, row.generation)));
+                Ok(true)
+            })?;
+            Ok(webhooks)
+        })
+    }
+}
+
+pub(crate) fn set(
+    txn: &mut Txn<'_>,
+    (app, feed): (AppId, Feed),
+    mut webhook: Webhook,
+    from: Option<StreamCursor>,
+) -> Result<Applied, StoreError> {
+    if !app::exists(txn, app)? {
+        return Ok(Applied::Refused(Refusal::UnknownApp));
+    }
+    let before = txn.read::<WebhookRow>(&keys::webhook(app, feed))?;
+    if webhook.secret.is_empty() {
+        let Some(before) = &before else { return Ok(Applied::Refused(Refusal::NoWebhook)) };
+        webhook.secret = before.webhook.secret.clone();
+    }
+    // What this entry does itself is not of interest to a new one; `head.index` is still that of the entry before.
+    let now = match feed {
+        Feed::Receipts => StreamCursor::deltas(app, txn.head.index + 2, 0),
+        Feed::Events => StreamCursor::events(app, events::stream::end(txn, app)?),
+        Feed::Fallback => StreamCursor::fallback(app, txn.read(&keys::next_hand_over(app))?.unwrap_or(0)),
+    };
+    let place = match (from, &before) {
+        (Some(from), _) => Some(from),
+        (None, Some(_)) => None,
+        (None, None) => Some(now),
+    };
+    if let Some(before) = before {
+        replace_secret(txn, (app, feed), before.webhook.secret, &webhook.secret)?;
+    }
+    let generation = txn.head.commands;
+    let set_at_ms = txn.now_ms();
+    txn.put(keys::webhook(app, feed), &WebhookRow { webhook, generation, set_at_ms, is_gone: false });
+    if let Some(place) = place {
+        txn.put(keys::webhook_place(app, feed), &place);
+    }
+    Ok(Applied::Done)
+}
+
+pub(crate) fn remove(txn: &mut Txn<'_>, app: AppId, feed: Feed) -> Result<Applied, StoreError> {
+    if txn.read::<WebhookRow>(&keys::webhook(app, feed))?.is_some() {
+        txn.delete(keys::webhook(app, feed));
+        txn.delete(keys::webhook_place(app, feed));
+        forget_old_secrets(txn, app, feed, u64::MAX)?;
+        forget_skipped(txn, app, feed)?;
+    }
+    Ok(Applied::Done)
+}
+
+/// Before [`Level::V0_2`] the old one is void at once.
+fn replace_secret(
+    txn: &mut Txn<'_>,
+    (app, feed): (AppId, Feed),
+    old: Bytes,
+    new: &Bytes,
+) -> Result<(), StoreError> {
+    if txn.level() < Level::V0_2 || old == *new {
+        return Ok(());
+    }
+    let now_ms = txn.now_ms();
+    let mut secrets = vec![OldSecret { secret: old, until_ms: now_ms + OLD_SECRET_MS }];
+    let older = txn.read::<OldSecrets>(&keys::webhook_old_secrets(app, feed))?.unwrap_or_default().secrets;
+    // One that is set again is not old any more.
+    secrets.extend(older.into_iter().filter(|older| older.until_ms > now_ms && older.secret != *new));
+    secrets.truncate(OLD_SECRETS_MAX);
+    txn.put(keys::webhook_old_secrets(app, feed), &OldSecrets { secrets });
+    Ok(())
+}
+
+/// Once all of them are over at this time. A row that is not there is not deleted: that would be a change, and below
+/// [`Level::V0_2`] there was none.
+pub(crate) fn forget_old_secrets(
+    txn: &mut Txn<'_>,
+    app: AppId,
+    feed: Feed,
+    at_ms: u64,
+) -> Result<(), StoreError> {
+    let key = keys::webhook_old_secrets(app, feed);
+    let old = txn.read::<OldSecrets>(&key)?;
+    if old.is_some_and(|old| old.secrets.iter().all(|old| old.until_ms <= at_ms)) {
+        txn.delete(key);
+    }
+    Ok(())
+}
+
+pub(crate) fn advance(
+    txn: &mut Txn<'_>,
+    app: AppId,
+    generation: u64,
+    place: StreamCursor,
+    is_gone: bool,
+) -> Result<Applied, StoreError> {
+    let feed = place.feed();
+    let row = txn.read::<WebhookRow>(&keys::webhook(app, feed))?;
+    let Some(row) = row.filter(|row| row.generation == generation) else { return Ok(Applied::Done) };
+    txn.put(keys::webhook_place(app, feed), &place);
+    let now_ms = txn.now_ms();
+    forget_old_secrets(txn, app, feed, now_ms)?;
+    if is_gone && !row.is_gone {
+        txn.put(keys::webhook(app, feed), &WebhookRow { is_gone, ..row });
+    }
+    Ok(Applied::Done)
+}
+
+pub(crate) fn skip(
+    txn: &mut Txn<'_>,
+    app: AppId,
+    generation: u64,
+    place: StreamCursor,
+    item: String,
+) -> Result<Applied, StoreError> {
+    let row = txn.read::<WebhookRow>(&keys::webhook(app, place.feed()))?;
+    if row.is_none_or(|row| row.generation != generation) {
+        return Ok(Applied::Done);
+    }
+    let key = keys::webhook_skipped(app, place.feed());
+    let before = txn.read::<SkippedItems>(&key)?.unwrap_or_default();
+    // A new leader meets the last skipped item again. The place moves with the count, past the earlier ones.
+    if before.last != item {
+        let last_at_ms = txn.now_ms();
+        txn.put(key, &SkippedItems { count: before.count + 1, last_at_ms, last: item });
+    }
+    advance(txn, app, generation, place, false)
+}
+
+/// Deletes only a row that exists, so that the digests of earlier levels stay the same.
+pub(crate) fn forget_skipped(txn: &mut Txn<'_>, app: AppId, feed: Feed) -> Result<(), StoreError> {
+    let key = keys::webhook_skipped(app, feed);
+    if txn.get(&key)?.is_some() {
+        txn.delete(key);
+    }
+    Ok(())
+}

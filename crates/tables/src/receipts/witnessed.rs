@@ -1,0 +1,92 @@
+//! Applies the delivery receipts and the steps of QoS 2 exchanges that edges report. For QoS 0, the leader reports
+//! receipts too.
+
+use cluster_proto::{
+    PushId, State, TerminalSet,
+    link::{ExchangeStep, Origin, Receipt},
+};
+
+use crate::{
+    Applied,
+    push::{
+        handed_out,
+        prefetch::PrefetchedRows,
+        sets::{PushSets, may_be_untrue},
+    },
+    session::exchanges,
+    storage::{error::StoreError, txn::Txn},
+};
+
+pub(crate) fn record(
+    txn: &mut Txn<'_>,
+    origin: Option<&Origin>,
+    mut items: Vec<Receipt>,
+    steps: &[ExchangeStep],
+) -> Result<Applied, StoreError> {
+    txn.noted.reserve(items.len());
+    // The receipts of one push must keep their order.
+    let mut left_upto = PushId(0);
+    items.retain(|receipt| {
+        let is_left = receipt.push <= left_upto || !settle_young(txn, receipt);
+        if is_left {
+            left_upto = left_upto.max(receipt.push);
+        }
+        is_left
+    });
+    let mut ahead = PrefetchedRows::take(txn, &items)?;
+    for receipt in &items {
+        let push = match ahead.next_push() {
+            Some(row) => Some(PushSets::of_row(receipt.push, row)),
+            None => PushSets::open(txn, receipt.push)?,
+        };
+        // Purged: nobody asks any more.
+        let Some(mut push) = push else { continue };
+        match receipt.outcome.state() {
+            Some(state) => push.settle_prefetched(txn, &mut ahead, &receipt.terminals, state)?,
+            None if !not_written(txn, &mut push, receipt)? => continue,
+            None => {}
+        }
+        push.close(txn)?;
+    }
+    ahead.finish();
+    // Only edges have connections.
+    if let Some(origin) = origin {
+        for step in steps {
+            exchanges::step(txn, origin, step)?;
+        }
+    }
+    Ok(Applied::Done)
+}
+
+/// Applies the usual receipt directly in its bundle: that of one terminal, for a young push that is pending for it and not
+/// withdrawn. Returns `false`, and changes nothing, for any other receipt.
+fn settle_young(txn: &mut Txn<'_>, receipt: &Receipt) -> bool {
+    let (Some(state), Some(no)) = (receipt.outcome.state(), receipt.terminals.only()) else { return false };
+    if may_be_untrue(txn, state) {
+        return false;
+    }
+    let Some(app) = txn.settle_young(receipt.push, no, state) else { return false };
+    txn.memory.change_owed(no, -1);
+    txn.note(app, receipt.push, state.code(), TerminalSet::one(no));
+    true
+}
+
+/// *Not written* of a push that is neither withdrawn nor replaced for the terminal leaves it pending: then nothing
+/// changes.
+fn not_written(txn: &mut Txn<'_>, push: &mut PushSets, receipt: &Receipt) -> Result<bool, StoreError> {
+    let terminals = &*receipt.terminals.bitmap();
+    let replaced = push.collapsing(txn)? & terminals;
+    let decided = if push.row.withdrawn.is_some() { terminals.clone() } else { replaced.clone() };
+    if decided.is_empty() {
+        return Ok(false);
+    }
+    // Not on this connection, but on the one before it.
+    let handed_out = handed_out::targets(txn, receipt.push)? & &decided;
+    push.settle(txn, &handed_out, State::Sent)?;
+    push.settle_taken_back(txn, &replaced)?;
+    push.settle(txn, &replaced, State::Collapsed)?;
+    if let Some(why) = push.row.withdrawn {
+        push.settle(txn, &decided, why.state())?;
+    }
+    Ok(true)
+}

@@ -1,0 +1,156 @@
+//! Reads the retained messages that match a filter, in pages of bounded size and cost.
+
+use cluster_proto::{
+    AppId, LeaderMs, PushId,
+    limits::RETAINED_PAGE_LEN_MAX,
+    link::{RetainedAsk, RetainedMessage},
+    rows::RetainedRow,
+};
+use fabric_core::subscriptions::filter::{self, Filter};
+
+use crate::{
+    Tables,
+    storage::{
+        db::{Read, read},
+        error::StoreError,
+        keys::{self, Key},
+        value::Stored as _,
+    },
+};
+
+/// Messages in a page; over it, the page ends and says where to go on.
+const PAGE_MESSAGES_MAX: usize = 256;
+
+/// Topics a page looks at; over it, the page ends and says where to go on.
+const PAGE_VISITED_MAX: usize = 4_096;
+
+/// A page of retained messages.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct RetainedPage {
+    /// By topic; expiry in milliseconds since the epoch.
+    pub messages: Vec<RetainedMessage>,
+    /// There may be more after this topic. A page may be empty and yet not the last: it looks at a bounded number of
+    /// topics.
+    pub next: Option<String>,
+}
+
+impl Tables {
+    /// Retained messages whose topic matches a plain filter, by topic, after `after`, that live at `now_ms` and were
+    /// kept at or before `upto`, the `index` of [`crate::Applied::Session`]. A page has at most
+    /// [`cluster_proto::limits::RETAINED_PAGE_LEN_MAX`] bytes (or one message) and 256 messages, and looks at no more
+    /// than 4,096 topics.
+    pub fn retained(
+        &self,
+        app: AppId,
+        filter: &str,
+        upto: u64,
+        after: Option<&str>,
+        now_ms: u64,
+    ) -> RetainedPage {
+        self.ask(|view| page(view, app, filter, upto, after, now_ms))
+    }
+
+    /// The page that an edge asks for, and the last push of the tables from which it was read.
+    pub fn retained_at(&self, ask: &RetainedAsk, now_ms: u64) -> (RetainedPage, PushId) {
+        let RetainedAsk { app, filter, upto, after } = ask;
+        self.ask(|view| {
+            Ok((page(view, *app, filter, *upto, after.as_deref(), now_ms)?, view.applied().last_push))
+        })
+    }
+
+    /// How many commands were applied: what `upto` of [`Tables::retained`] counts in.
+    pub fn command_index(&self) -> u64 {
+        self.view().head.commands
+    }
+}
+
+/// Messages whose topic matches a filter, by topic, after `after`: those kept at or before `upto` that live at
+/// `now_ms`.
+fn page(
+    tables: &impl Read,
+    app: AppId,
+    filter: &str,
+    upto: u64,
+    after: Option<&str>,
+    now_ms: u64,
+) -> Result<RetainedPage, StoreError> {
+    let Ok(Filter::Plain(filter)) = filter::validate_filter(filter) else {
+        return Ok(RetainedPage::default());
+    };
+    let mut pager = Pager::default();
+    for (from, end) in ranges(app, filter) {
+        let from = after.map_or(from.clone(), |topic| keys::after(keys::retained(app, topic)).max(from));
+        if from >= end {
+            continue;
+        }
+        tables.scan(&from, end, &mut |key, bytes| {
+            let topic = keys::text_of(key).ok_or_else(|| StoreError::damaged("retained key", key))?;
+            let row = RetainedRow::decode(key, bytes)?;
+            let is_live = row.expires_at_ms.is_none_or(|at_ms| at_ms > now_ms);
+            let wanted = row.kept_at <= upto && is_live && filter::matches(topic, filter);
+            if !pager.has_room(wanted.then_some(row.size)) {
+                return Ok(false);
+            }
+            let message = keys::retained_message(app, topic);
+            let message = if wanted { read(tables, &message)? } else { None };
+            let found = |message| RetainedMessage {
+                id: row.id,
+                message,
+                expires_at_ms: row.expires_at_ms.map(LeaderMs),
+            };
+            pager.visited(topic, message.map(found), row.size);
+            Ok(true)
+        })?;
+        if pager.page.next.is_some() {
+            break;
+        }
+    }
+    Ok(pager.page)
+}
+
+/// The parts of the index where a filter's topics lie, in order.
+fn ranges(app: AppId, filter: &str) -> Vec<(Key, Key)> {
+    let exactly = |topic: &str| (keys::retained(app, topic), keys::after(keys::retained(app, topic)));
+    let Some(at) = filter.find(['+', '#']) else { return vec![exactly(filter)] };
+    let literal = &filter[..at];
+    let below = keys::retained(app, literal);
+    let below = (below.clone(), keys::prefix_end(&below));
+    match literal.strip_suffix('/').filter(|_| filter[at..].starts_with('#')) {
+        // `a/#` is also `a`, which topics such as `a!` may lie behind.
+        Some(parent) => vec![exactly(parent), below],
+        None => vec![below],
+    }
+}
+
+/// A page as it fills.
+#[derive(Debug, Default)]
+struct Pager {
+    page: RetainedPage,
+    size: u64,
+    visited: usize,
+    last: String,
+}
+
+impl Pager {
+    /// Whether another topic may be looked at, with a message of a size to take; if not, the page ends after the last.
+    fn has_room(&mut self, size: Option<u64>) -> bool {
+        let is_first = self.page.messages.is_empty();
+        let fits = size.is_none_or(|size| is_first || self.size + size <= RETAINED_PAGE_LEN_MAX as u64);
+        let has_room =
+            self.visited < PAGE_VISITED_MAX && self.page.messages.len() < PAGE_MESSAGES_MAX && fits;
+        if !has_room {
+            self.page.next = Some(std::mem::take(&mut self.last));
+        }
+        has_room
+    }
+
+    fn visited(&mut self, topic: &str, message: Option<RetainedMessage>, size: u64) {
+        self.visited += 1;
+        self.last.clear();
+        self.last.push_str(topic);
+        if let Some(message) = message {
+            self.size += size;
+            self.page.messages.push(message);
+        }
+    }
+}

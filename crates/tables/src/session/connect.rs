@@ -1,0 +1,109 @@
+//! Opens or resumes a session when a terminal connects, and detaches or ends it when the connection closes.
+//!
+//! A CONNECT may be proposed twice around a leader change, so opening a session must be idempotent.
+
+use cluster_proto::{
+    Level, TerminalNo,
+    command::{Holder, OpenSession},
+    link::{Unacknowledged, WillFate},
+    login::OwnRules,
+    rows::SessionRow,
+};
+
+use super::{ExistingSession, answers, ending, exchanges, imported, will_rules, wills};
+use crate::{
+    Applied, session,
+    storage::{error::StoreError, keys, txn::Txn},
+};
+
+pub(crate) fn open(txn: &mut Txn<'_>, open: &OpenSession) -> Result<Applied, StoreError> {
+    let found = match session::find(txn, &open.holder)? {
+        Ok(found) => found,
+        Err(refusal) => return Ok(Applied::Refused(refusal)),
+    };
+    match found {
+        // The same CONNECT again: a proposal may be repeated around a leader change.
+        ExistingSession { no: Some(no), row: Some(row), is_own: true } => go_on(txn, no, row, open, true),
+        ExistingSession { no: Some(no), row: Some(mut row), .. } if !open.clean_start && row.expiry_s > 0 => {
+            row.present = !imported::take_resubscribe(txn, no, &row)?;
+            let will = wills::replaced(txn, no, &mut row)?;
+            let answer = go_on(txn, no, row, open, false)?;
+            wills::publish(txn, will)?;
+            Ok(answer)
+        }
+        ExistingSession { no, row, .. } => {
+            // A session without expiry ends with its connection, which this one replaces.
+            ending::end_found(txn, no, row.as_ref())?;
+            if open.expiry_s == 0 && open.will.is_none() {
+                return Ok(answers::no_session(txn, no));
+            }
+            let (no, mut row) = session::create(txn, &open.holder, open.expiry_s)?;
+            wills::set(txn, no, &mut row, open.will.as_ref());
+            txn.put(keys::session(no), &row);
+            Ok(answers::changed(txn, no, &row))
+        }
+    }
+}
+
+pub(crate) fn open_with_rules(
+    txn: &mut Txn<'_>,
+    request: &OpenSession,
+    own_rules: &OwnRules,
+) -> Result<Applied, StoreError> {
+    let applied = open(txn, request)?;
+    if let (Applied::Session { no: Some(no), .. }, Some(_)) = (&applied, &request.will) {
+        will_rules::set(txn, *no, own_rules);
+    }
+    Ok(applied)
+}
+
+/// The connection holds the session from now on: the same CONNECT again, or another one.
+fn go_on(
+    txn: &mut Txn<'_>,
+    no: TerminalNo,
+    mut row: SessionRow,
+    open: &OpenSession,
+    is_own: bool,
+) -> Result<Applied, StoreError> {
+    wills::set(txn, no, &mut row, open.will.as_ref());
+    session::resume(txn, no, &mut row, &open.holder, open.expiry_s);
+    if let Some(unacknowledged) = open.unacknowledged.as_deref().filter(|_| row.present) {
+        exchanges::hand_on(txn, no, unacknowledged, is_own)?;
+    }
+    let opened = answers::opened(txn, no, &row)?;
+    if let Applied::Session { outbound, .. } = &opened
+        && txn.level() >= Level::V0_3
+    {
+        exchanges::end_recalled(txn, no, outbound)?;
+    }
+    Ok(opened)
+}
+
+pub(crate) fn detach(
+    txn: &mut Txn<'_>,
+    holder: &Holder,
+    expiry_s: u32,
+    will: WillFate,
+    unacknowledged: Option<Vec<Unacknowledged>>,
+) -> Result<Applied, StoreError> {
+    // A newer connection may hold the session by now: what the older one says of it is void.
+    let Ok(ExistingSession { no: Some(no), row: Some(mut row), is_own: true }) = session::find(txn, holder)?
+    else {
+        return Ok(Applied::Done);
+    };
+    if row.detached_at_ms.is_none() && will == WillFate::Discard {
+        wills::discard(txn, no, &mut row);
+        txn.put(keys::session(no), &row);
+    }
+    if expiry_s == 0 {
+        ending::end(txn, &[no])?;
+    } else if row.detached_at_ms.is_none() {
+        let will = wills::lost(txn, no, &mut row, expiry_s, true)?;
+        if let Some(unacknowledged) = unacknowledged {
+            exchanges::hand_on(txn, no, &unacknowledged, false)?;
+        }
+        session::detach(txn, no, &mut row, expiry_s);
+        wills::publish(txn, will)?;
+    }
+    Ok(Applied::Done)
+}

@@ -1,0 +1,379 @@
+//! Stores the unfinished exchanges that a session resumes when its terminal reconnects: outbound deliveries, and
+//! inbound QoS 2 packet ids that wait for PUBREL (MQTT section 4.1.0, "Session state").
+//!
+//! A QoS 2 delivery has a row from its first PUBLISH until PUBCOMP, which each [`Step`] updates. A QoS 1 delivery gets
+//! a row if it is unacknowledged when its edge reports the end of the connection, and is then resent with the same
+//! packet id ([MQTT-4.4.0-1]). That row stays until the next connection ends, so that a CONNECT that is proposed twice
+//! gets the same result. Deliveries that were in flight on a lost edge are still owed, and are sent with new packet
+//! ids.
+//!
+//! A delivery that was begun or sent may have arrived. If its push is withdrawn while the session has no connection,
+//! the terminal settles as sent ([`handed_out`]). A settled push is not resent. The QoS 2 exchange of a recalled push
+//! continues with PUBREL.
+//!
+//! # Ordering
+//! The steps of a connection travel in their own lane, so those of an edge of 0.2.0 may be applied after its end. They are
+//! ignored once another connection has taken over the session. So a row in [`OutboundStage::Sent`] of a detached
+//! session is newer than any step that can still arrive.
+
+use std::collections::BTreeSet;
+
+use cluster_proto::{
+    DropReason, LeaderMs, Level, PushId, State, TerminalNo,
+    link::{ExchangeStep, Inbound, Origin, Outbound, OutboundStage, Step, Unacknowledged},
+    rows::{InboundRow, OutboundRow, Withdrawn},
+};
+
+use crate::{
+    Applied, Tables,
+    push::{abandon, handed_out, sets::PushSets},
+    retained, session,
+    storage::{
+        db::{Read, read},
+        error::StoreError,
+        keys,
+        txn::Txn,
+        value::Stored as _,
+    },
+};
+
+impl Tables {
+    /// Deliveries a session goes on with, as [`crate::Applied::Session`] orders them. Of a session with a connection,
+    /// QoS 1 deliveries are those it took over from the connection before.
+    pub fn outbound(&self, no: TerminalNo) -> Vec<Outbound> {
+        self.ask(|view| outbound(view, no))
+    }
+}
+
+/// Applies a step of a connection that still holds its session, or held it last.
+pub(crate) fn step(txn: &mut Txn<'_>, origin: &Origin, step: &ExchangeStep) -> Result<(), StoreError> {
+    let Some(session) = session::held(txn, step.no, origin, step.bind_no)? else { return Ok(()) };
+    let before = row(txn, step.no, step.packet_id)?;
+    let is_sent = before.as_ref().is_some_and(|row| row.stage == OutboundStage::Sent);
+    if is_sent && session.detached_at_ms.is_some() {
+        return Ok(());
+    }
+    match (step.step, before) {
+        (Step::Begin { push, target }, before) => {
+            if let Some(row) = before.filter(|_| is_sent && txn.agreed.has_quiet_hours) {
+                renumber_held(txn, step.no, &row)?;
+            }
+            // A logout may have overtaken this step. Once the push expires, `is_recalled` cannot tell that any more.
+            let is_taken = txn.level() >= Level::V0_3 && target == step.no && is_taken(txn, push, target)?;
+            let stage = if is_taken { OutboundStage::Received } else { OutboundStage::Begun };
+            put(txn, step.no, step.packet_id, push, target, stage)?;
+        }
+        (Step::Receive, Some(OutboundRow { push, target, stage: OutboundStage::Begun, .. })) => {
+            put(txn, step.no, step.packet_id, push, target, OutboundStage::Received)?;
+        }
+        (Step::Complete, Some(row)) if !is_sent => delete(txn, step.no, step.packet_id, &row),
+        (Step::Receive | Step::Complete, _) => {}
+    }
+    Ok(())
+}
+
+/// Whether a logout or a report to the inbox has settled the push for this terminal.
+fn is_taken(txn: &Txn<'_>, push: PushId, target: TerminalNo) -> Result<bool, StoreError> {
+    if push.is_retained() {
+        return Ok(false);
+    }
+    let Some(sets) = PushSets::open(txn, push)? else { return Ok(false) };
+    let state = sets.state_of(txn, target)?;
+    Ok(state == Some(State::Sent) || state == Some(State::Delivered) && txn.agreed.has_wakes)
+}
+
+/// A connection ended in order, or another one replaces it: what it had not got acknowledged takes the place of what an
+/// earlier one had not. `is_own`: the one that replaces it has the session already, and its steps since then stand.
+pub(super) fn hand_on(
+    txn: &mut Txn<'_>,
+    no: TerminalNo,
+    unacknowledged: &[Unacknowledged],
+    is_own: bool,
+) -> Result<(), StoreError> {
+    let mut sent = Vec::new();
+    txn.scan_prefix(&keys::outbounds(no), &mut |key, bytes| {
+        let row = OutboundRow::decode(key, bytes)?;
+        if row.stage == OutboundStage::Sent {
+            sent.push((packet_id_of(key)?, row));
+        }
+        Ok(true)
+    })?;
+    for (packet_id, row) in &sent {
+        delete(txn, no, *packet_id, row);
+    }
+    for Unacknowledged { packet_id, push, target } in unacknowledged.iter().copied() {
+        // A push that a member has for its share goes to another member instead: nobody knows when this one comes back.
+        if target == no && !(is_own && row(txn, no, packet_id)?.is_some()) {
+            put(txn, no, packet_id, push, target, OutboundStage::Sent)?;
+        }
+    }
+    if txn.agreed.has_quiet_hours && !sent.is_empty() {
+        keep_held(txn, no, sent)?;
+    }
+    Ok(())
+}
+
+/// Restores those of an earlier connection's QoS 1 deliveries that quiet hours may have kept from the last one. Without
+/// its row, such a push would count as never sent when it is withdrawn.
+fn keep_held(
+    txn: &mut Txn<'_>,
+    no: TerminalNo,
+    mut earlier: Vec<(u16, OutboundRow)>,
+) -> Result<(), StoreError> {
+    let (used, recorded): (BTreeSet<u16>, BTreeSet<PushId>) =
+        rows(txn, no)?.into_iter().map(|(packet_id, row)| (packet_id, row.push)).unzip();
+    let reserved: BTreeSet<u16> = earlier.iter().map(|(packet_id, _)| *packet_id).collect();
+    let mut free = (1..=u16::MAX).filter(|id| !used.contains(id) && !reserved.contains(id));
+    earlier.retain(|(_, row)| !recorded.contains(&row.push));
+    earlier.sort_unstable_by_key(|(_, row)| row.order);
+    for (packet_id, OutboundRow { push, target, stage, .. }) in earlier {
+        if may_be_held(txn, push, target)?
+            && let Some(packet_id) = if used.contains(&packet_id) { free.next() } else { Some(packet_id) }
+        {
+            put(txn, no, packet_id, push, target, stage)?;
+        }
+    }
+    Ok(())
+}
+
+/// Copies the row of a held push to a free packet id, because a QoS 2 delivery is taking its own. It keeps its order.
+fn renumber_held(txn: &mut Txn<'_>, no: TerminalNo, row: &OutboundRow) -> Result<(), StoreError> {
+    if !may_be_held(txn, row.push, row.target)? {
+        return Ok(());
+    }
+    let used: BTreeSet<u16> = rows(txn, no)?.into_iter().map(|(packet_id, _)| packet_id).collect();
+    // The connection's next deliveries would take a low id again.
+    if let Some(packet_id) = (1..=u16::MAX).rfind(|id| !used.contains(id)) {
+        txn.put(keys::outbound(no, packet_id), row);
+        handed_out::insert(txn, row.push, row.target, no, packet_id);
+    }
+    Ok(())
+}
+
+fn may_be_held(txn: &Txn<'_>, push: PushId, target: TerminalNo) -> Result<bool, StoreError> {
+    if push.is_retained() {
+        return Ok(false);
+    }
+    let Some(sets) = PushSets::open(txn, push)? else { return Ok(false) };
+    Ok(sets.obeys_quiet_hours(txn)? && sets.is_pending(txn, target)?)
+}
+
+/// Exchanges of pushes that were taken from the terminal end without them, as if PUBREC had come.
+pub(crate) fn end_taken(
+    txn: &mut Txn<'_>,
+    no: TerminalNo,
+    taken: &[(PushId, bool)],
+) -> Result<(), StoreError> {
+    for (packet_id, OutboundRow { push, target, stage, .. }) in rows(txn, no)? {
+        if stage == OutboundStage::Begun
+            && target == no
+            && !push.is_retained()
+            && let Some(sets) = PushSets::open(txn, push)?
+            && taken.iter().any(|(push, _)| *push == sets.id)
+            && (txn.level() >= Level::V0_3 || !is_recalled(txn, &sets, target)?)
+        {
+            put(txn, no, packet_id, push, target, OutboundStage::Received)?;
+        }
+    }
+    Ok(())
+}
+
+/// Records the end of the exchanges that a session resumes with PUBREL because their push was recalled. What [`is_recalled`]
+/// returns may change, and a PUBLISH after PUBREL would be a new message.
+pub(super) fn end_recalled(
+    txn: &mut Txn<'_>,
+    no: TerminalNo,
+    resumed: &[Outbound],
+) -> Result<(), StoreError> {
+    for &Outbound { packet_id, push, target, stage, .. } in resumed {
+        if stage == OutboundStage::Received && row(txn, no, packet_id)?.is_some_and(|row| row.stage != stage)
+        {
+            put(txn, no, packet_id, push, target, stage)?;
+        }
+    }
+    Ok(())
+}
+
+fn row(txn: &Txn<'_>, no: TerminalNo, packet_id: u16) -> Result<Option<OutboundRow>, StoreError> {
+    txn.read(&keys::outbound(no, packet_id))
+}
+
+fn put(
+    txn: &mut Txn<'_>,
+    no: TerminalNo,
+    packet_id: u16,
+    push: PushId,
+    target: TerminalNo,
+    stage: OutboundStage,
+) -> Result<(), StoreError> {
+    if let Some(before) = row(txn, no, packet_id)? {
+        delete(txn, no, packet_id, &before);
+    }
+    let order = next_order(txn);
+    txn.put(keys::outbound(no, packet_id), &OutboundRow { push, target, stage, order });
+    if stage != OutboundStage::Received && !push.is_retained() {
+        handed_out::insert(txn, push, target, no, packet_id);
+    }
+    Ok(())
+}
+
+fn delete(txn: &mut Txn<'_>, no: TerminalNo, packet_id: u16, row: &OutboundRow) {
+    txn.delete(keys::outbound(no, packet_id));
+    if row.stage != OutboundStage::Received && !row.push.is_retained() {
+        handed_out::remove(txn, row.push, row.target, no, packet_id);
+    }
+}
+
+/// Returns the outbound rows of a session by packet id, in the order in which they were written.
+fn rows(tables: &impl Read, no: TerminalNo) -> Result<Vec<(u16, OutboundRow)>, StoreError> {
+    let mut rows = Vec::new();
+    tables.scan_prefix(&keys::outbounds(no), &mut |key, bytes| {
+        let packet_id = packet_id_of(key)?;
+        rows.push((packet_id, OutboundRow::decode(key, bytes)?));
+        Ok(true)
+    })?;
+    rows.sort_unstable_by_key(|(_, row)| row.order);
+    Ok(rows)
+}
+
+/// Outbound deliveries a session goes on with, as [`crate::Applied::Session`] orders them.
+pub(super) fn outbound(tables: &impl Read, no: TerminalNo) -> Result<Vec<Outbound>, StoreError> {
+    let mut received = Vec::new();
+    let mut sent = Vec::new();
+    let mut begun = Vec::new();
+    for (packet_id, row) in rows(tables, no)? {
+        if row.push.is_retained() {
+            let OutboundRow { push, target, stage, .. } = row;
+            let kept = retained::by_id(tables, push)?;
+            let expires_at_ms = kept.as_ref().and_then(|kept| kept.expires_at_ms);
+            let delivery = Outbound { packet_id, push, target, stage, expires_at_ms };
+            match stage {
+                OutboundStage::Received => received.push(delivery),
+                OutboundStage::Begun => begun.push(delivery),
+                // Replaced meanwhile: that came live.
+                OutboundStage::Sent => sent.extend(kept.map(|_| delivery)),
+            }
+            continue;
+        }
+        let push = PushSets::open(tables, row.push)?;
+        let expires_at_ms = Some(LeaderMs(push.as_ref().map_or(0, PushSets::expires_at_ms)));
+        let OutboundRow { push: id, target, stage, .. } = row;
+        // Recalled: its exchange ends without it, as if PUBREC had come.
+        let recalled = match &push {
+            Some(push) if stage == OutboundStage::Begun => {
+                is_recalled(tables, push, target)? || is_settled_unsent(tables, push, target)?
+            }
+            _ => false,
+        };
+        let stage = if recalled { OutboundStage::Received } else { stage };
+        let delivery = Outbound { packet_id, push: id, target, stage, expires_at_ms };
+        match stage {
+            OutboundStage::Received => received.push(delivery),
+            OutboundStage::Begun => begun.push(delivery),
+            OutboundStage::Sent => {
+                // Settled meanwhile (its receipt, an expiry): there is nothing to send again.
+                if let Some(push) = push
+                    && push.is_pending(tables, target)?
+                {
+                    sent.push(delivery);
+                }
+            }
+        }
+    }
+    received.extend(merge(sent, begun));
+    Ok(received)
+}
+
+/// From everyone, or from this target by a logout: only that settles one as sent while the push goes on for others.
+/// Its exchange may have been recorded after the logout.
+fn is_recalled(tables: &impl Read, push: &PushSets, target: TerminalNo) -> Result<bool, StoreError> {
+    Ok(match push.row.withdrawn {
+        Some(withdrawn) => withdrawn == Withdrawn::Cancelled,
+        None => push.row.replaced_by.is_none() && push.state_of(tables, target)? == Some(State::Sent),
+    })
+}
+
+/// Whether the status says that the target never gets the push. A closed connection's Begin may be committed after that.
+/// A share that has lost its last member does not count: the exchange is completed ([MQTT-4.8.2-4]).
+fn is_settled_unsent(tables: &impl Read, push: &PushSets, target: TerminalNo) -> Result<bool, StoreError> {
+    Ok(match push.state_of(tables, target)? {
+        Some(State::Dropped(DropReason::SessionGone) | State::Pending | State::Sent | State::Delivered)
+        | None => false,
+        Some(State::Expired | State::Cancelled | State::Collapsed | State::Dropped(_)) => true,
+    })
+}
+
+/// Each keeps its order. Between them push ids decide, which is the order of dispatch.
+fn merge(left: Vec<Outbound>, right: Vec<Outbound>) -> Vec<Outbound> {
+    let mut left = left.into_iter().peekable();
+    let mut right = right.into_iter().peekable();
+    let mut merged = Vec::with_capacity(left.len() + right.len());
+    loop {
+        let from_left = match (left.peek(), right.peek()) {
+            (Some(a), Some(b)) => a.push <= b.push,
+            (Some(_), None) => true,
+            (None, _) => false,
+        };
+        match if from_left { left.next() } else { right.next() } {
+            Some(delivery) => merged.push(delivery),
+            None => return merged,
+        }
+    }
+}
+
+/// Inbound QoS 2 packet ids that wait for PUBREL, ascending.
+pub(super) fn inbound(tables: &impl Read, no: TerminalNo) -> Result<Vec<u16>, StoreError> {
+    tables.keys(&keys::inbounds(no), usize::MAX)?.iter().map(|key| packet_id_of(key)).collect()
+}
+
+/// Returns the result that a QoS 2 PUBLISH got when it first arrived.
+pub(crate) fn accepted(tables: &impl Read, exchange: &Inbound) -> Result<Option<InboundRow>, StoreError> {
+    read(tables, &keys::inbound(exchange.no, exchange.packet_id))
+}
+
+/// Remembers a QoS 2 PUBLISH until its PUBREL.
+pub(crate) fn accept(txn: &mut Txn<'_>, exchange: &Inbound, row: &InboundRow) {
+    txn.put(keys::inbound(exchange.no, exchange.packet_id), row);
+}
+
+/// PUBREL. Of a connection that does not hold the session any more it is void: the terminal sends it again.
+pub(crate) fn pubrel(
+    txn: &mut Txn<'_>,
+    origin: Option<&Origin>,
+    exchange: &Inbound,
+) -> Result<Applied, StoreError> {
+    // Only edges have connections.
+    if let Some(origin) = origin
+        && session::held(txn, exchange.no, origin, exchange.bind_no)?.is_some()
+    {
+        let key = keys::inbound(exchange.no, exchange.packet_id);
+        if txn.get(&key)?.is_some() {
+            txn.delete(key);
+        }
+    }
+    Ok(Applied::Done)
+}
+
+/// Deletes the exchanges of a session that ends. From level 8, this also drops the pushes that the session has begun for
+/// its shares, because no other member may receive them ([MQTT-4.8.2-5]) and no leader could find that out later.
+pub(super) fn clear(txn: &mut Txn<'_>, no: TerminalNo) -> Result<(), StoreError> {
+    for (packet_id, row) in rows(txn, no)? {
+        delete(txn, no, packet_id, &row);
+        if txn.level() >= Level::V0_3 && row.target != no && row.stage == OutboundStage::Begun {
+            abandon::begun_for_share(txn, row.push, row.target)?;
+        }
+    }
+    for key in txn.keys(&keys::inbounds(no), usize::MAX)? {
+        txn.delete(key);
+    }
+    Ok(())
+}
+
+fn next_order(txn: &mut Txn<'_>) -> u64 {
+    txn.head.steps += 1;
+    txn.head.steps
+}
+
+fn packet_id_of(key: &[u8]) -> Result<u16, StoreError> {
+    keys::packet_id_of(key).ok_or_else(|| StoreError::damaged("exchange key", key))
+}

@@ -1,0 +1,86 @@
+//! Creates sessions that have never had a connection, for imports from other brokers and for bridges.
+
+use cluster_proto::{
+    AppId, Incarnation, NodeId, TerminalId, TerminalNo,
+    command::{Holder, ImportedSession},
+    limits::subscriptions_per_session_max,
+    rows::SessionRow,
+};
+
+use crate::{
+    Applied,
+    session::{self, ExistingSession},
+    storage::{db::Read as _, error::StoreError, keys, txn::Txn},
+    subscription,
+    terminal::numbers,
+};
+
+/// The number of a terminal, if it has a session.
+pub(crate) fn holder(
+    txn: &Txn<'_>,
+    app: AppId,
+    terminal: &TerminalId,
+) -> Result<Option<TerminalNo>, StoreError> {
+    let Some(no) = numbers::find(txn, app, terminal)? else { return Ok(None) };
+    Ok(txn.get(&keys::session(no))?.map(|_| no))
+}
+
+/// The edge of a session that no connection has held. No node has this id.
+pub(super) const NOWHERE: NodeId = NodeId(0);
+
+impl session::SessionRecord {
+    /// Whether no connection has held it yet.
+    pub fn is_imported(&self) -> bool {
+        self.edge == NOWHERE
+    }
+}
+
+/// As if a connection had subscribed, and ended just now. A session that a real one has held stays as it is.
+pub(crate) fn put(
+    txn: &mut Txn<'_>,
+    app: AppId,
+    terminal: TerminalId,
+    imported: &ImportedSession,
+) -> Result<(), StoreError> {
+    let nobody = Holder { app, terminal, edge: NOWHERE, incarnation: Incarnation(0), bind_no: 0 };
+    let (no, mut row) = match session::find(txn, &nobody)? {
+        Ok(ExistingSession { no: Some(no), row: Some(row), is_own: true }) => (no, row),
+        Ok(ExistingSession { row: None, .. }) => session::create(txn, &nobody, imported.expiry_s)?,
+        _ => return Ok(()),
+    };
+    for wanted in imported.subscriptions.iter().filter(|wanted| subscription::is_valid(&wanted.filter)) {
+        if (row.subscriptions as usize) < subscriptions_per_session_max(txn.level()) {
+            row.subscriptions += u32::from(subscription::insert(txn, app, no, wanted)?);
+        }
+    }
+    session::detach(txn, no, &mut row, imported.expiry_s);
+    Ok(())
+}
+
+pub(crate) fn resubscribe(
+    txn: &mut Txn<'_>,
+    app: AppId,
+    terminals: &[TerminalId],
+) -> Result<Applied, StoreError> {
+    for terminal in terminals {
+        if let Some(no) = numbers::find(txn, app, terminal)?
+            && txn.read::<SessionRow>(&keys::session(no))?.is_some_and(|row| row.edge == NOWHERE)
+        {
+            txn.put(keys::resubscribe(no), &());
+        }
+    }
+    Ok(Applied::Done)
+}
+
+/// Whether the session was marked by [`resubscribe`]; removes the mark.
+pub(super) fn take_resubscribe(
+    txn: &mut Txn<'_>,
+    no: TerminalNo,
+    row: &SessionRow,
+) -> Result<bool, StoreError> {
+    let is_marked = row.edge == NOWHERE && txn.get(&keys::resubscribe(no))?.is_some();
+    if is_marked {
+        txn.delete(keys::resubscribe(no));
+    }
+    Ok(is_marked)
+}

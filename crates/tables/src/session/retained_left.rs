@@ -1,0 +1,47 @@
+//! Stores which retained messages a persistent session has not been sent yet, so that its next connection continues
+//! with them.
+
+use cluster_proto::{
+    Level, TerminalNo,
+    link::{Origin, RetainedLeft, RetainedRest},
+};
+
+use crate::{
+    Applied, Tables, session,
+    storage::{
+        db::{Read as _, read},
+        error::StoreError,
+        keys,
+        txn::Txn,
+    },
+};
+
+impl Tables {
+    /// The retained messages that the session of a terminal is still to get.
+    pub fn retained_left(&self, no: TerminalNo) -> Vec<RetainedRest> {
+        self.ask(|view| Ok(read(view, &keys::retained_left(no))?.unwrap_or_default()))
+    }
+}
+
+/// Void unless the connection still holds the session.
+pub(crate) fn record(
+    txn: &mut Txn<'_>,
+    origin: Option<&Origin>,
+    left: &RetainedLeft,
+) -> Result<Applied, StoreError> {
+    let Some(origin) = origin else { return Ok(Applied::Done) };
+    if session::held(txn, left.no, origin, left.bind_no)?.is_some_and(|row| row.expiry_s > 0) {
+        match left.rest.is_empty() {
+            true => clear(txn, left.no)?,
+            false => txn.put(keys::retained_left(left.no), &left.rest),
+        }
+    }
+    Ok(Applied::Done)
+}
+
+pub(super) fn clear(txn: &mut Txn<'_>, no: TerminalNo) -> Result<(), StoreError> {
+    if txn.level() >= Level::V0_3 && txn.get(&keys::retained_left(no))?.is_some() {
+        txn.delete(keys::retained_left(no));
+    }
+    Ok(())
+}

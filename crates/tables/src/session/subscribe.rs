@@ -1,0 +1,88 @@
+//! Applies SUBSCRIBE and UNSUBSCRIBE to a session. A connection that has no stored session gets one with its first
+//! subscription.
+
+use std::collections::BTreeSet;
+
+use cluster_proto::{command::Holder, limits::subscriptions_per_session_max, link::Subscription};
+
+use super::{ExistingSession, answers, ending};
+use crate::{
+    Applied, Refusal, session,
+    storage::{db::Read as _, error::StoreError, keys, txn::Txn},
+    subscription,
+};
+
+pub(crate) fn add(
+    txn: &mut Txn<'_>,
+    holder: &Holder,
+    wanted: &[Subscription],
+) -> Result<Applied, StoreError> {
+    let found = match session::find(txn, holder)? {
+        Ok(found) => found,
+        Err(refusal) => return Ok(Applied::Refused(refusal)),
+    };
+    if is_foreign(&found) {
+        return Ok(Applied::Refused(Refusal::Stale));
+    }
+    let wanted: Vec<_> = wanted.iter().filter(|wanted| subscription::is_valid(&wanted.filter)).collect();
+    if count_after(txn, &found, &wanted)? > subscriptions_per_session_max(txn.level()) {
+        return Ok(Applied::Refused(Refusal::TooManySubscriptions));
+    }
+    let (no, mut row) = match found {
+        ExistingSession { no: Some(no), row: Some(row), is_own: true } => (no, row),
+        ExistingSession { no, row, .. } => {
+            ending::end_found(txn, no, row.as_ref())?;
+            session::create(txn, holder, 0)?
+        }
+    };
+    let before = row.subscriptions;
+    for subscription in wanted {
+        row.subscriptions += u32::from(subscription::insert(txn, holder.app, no, subscription)?);
+    }
+    if row.subscriptions != before {
+        txn.put(keys::session(no), &row);
+    }
+    Ok(answers::changed(txn, no, &row))
+}
+
+pub(crate) fn remove(txn: &mut Txn<'_>, holder: &Holder, filters: &[String]) -> Result<Applied, StoreError> {
+    let found = match session::find(txn, holder)? {
+        Ok(found) => found,
+        Err(refusal) => return Ok(Applied::Refused(refusal)),
+    };
+    if is_foreign(&found) {
+        return Ok(Applied::Refused(Refusal::Stale));
+    }
+    let ExistingSession { no: Some(no), row: Some(mut row), is_own: true } = found else {
+        return Ok(answers::no_session(txn, found.no));
+    };
+    let mut emptied = Vec::new();
+    for filter in filters {
+        let removed = subscription::remove(txn, holder.app, no, filter)?;
+        row.subscriptions -= u32::from(removed.was_there);
+        emptied.extend(removed.emptied);
+    }
+    txn.put(keys::session(no), &row);
+    ending::retire(txn, &emptied)?;
+    Ok(answers::changed(txn, no, &row))
+}
+
+/// Returns whether another connection holds the session. A persistent session belongs to the one that opened it last.
+fn is_foreign(found: &ExistingSession) -> bool {
+    !found.is_own && found.row.as_ref().is_some_and(|row| row.expiry_s > 0)
+}
+
+/// How many subscriptions the session would have.
+fn count_after(
+    txn: &Txn<'_>,
+    found: &ExistingSession,
+    wanted: &[&Subscription],
+) -> Result<usize, StoreError> {
+    let filters: BTreeSet<_> = wanted.iter().map(|wanted| wanted.filter.as_str()).collect();
+    let (Some(no), Some(row), true) = (found.no, &found.row, found.is_own) else { return Ok(filters.len()) };
+    let mut count = row.subscriptions as usize;
+    for filter in filters {
+        count += usize::from(txn.get(&keys::subscription(no, filter))?.is_none());
+    }
+    Ok(count)
+}

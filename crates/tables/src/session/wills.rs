@@ -1,0 +1,212 @@
+//! Stores and publishes wills (MQTT section 3.1.2.5).
+//!
+//! A will is stored with its session until it is published or discarded. So a session with a will has a row while it is
+//! connected, even if it is not persistent.
+//!
+//! ```text
+//!            connection lost                 delay over, session over
+//!  Held ─────────────────────► Due(time) ────────────────────────────► published
+//!   │    no delay, or the session ends now                                 ▲
+//!   ├──────────────────────────────────────────────────────────────────────┘
+//!   └─► discarded: DISCONNECT, or another connection resumes the session before the delay is over
+//! ```
+
+use cluster_proto::{
+    AppId, Level, TerminalId, TerminalNo, Will,
+    command::PushOptions,
+    link::{Origin, WillRenewal},
+    login::WillRight,
+    rows::{SessionRow, WillState},
+};
+
+use super::{
+    held,
+    will_rules::{self, DueWill},
+};
+use crate::{
+    Applied, Tables, app,
+    audience::{self, About},
+    backlog::{ROWS_PER_STEP_MAX, rows_of_push},
+    cluster::publish_ttl,
+    push::accept,
+    retained::{self, Live},
+    storage::{db::Read as _, error::StoreError, keys, txn::Txn},
+    terminal::numbers,
+};
+
+impl Tables {
+    /// Whether a will has to be published at `now_ms`.
+    pub fn wills_due(&self, now_ms: u64) -> bool {
+        let end = keys::will_due(now_ms.saturating_add(1), TerminalNo(0));
+        self.ask(|view| view.any(&keys::wills_due(), end))
+    }
+}
+
+/// The will of a new connection, in place of whatever there is. The caller writes the session's row.
+pub(super) fn set(txn: &mut Txn<'_>, no: TerminalNo, session: &mut SessionRow, will: Option<&Will>) {
+    discard(txn, no, session);
+    if let Some(will) = will {
+        let mut will = will.clone();
+        if txn.level() >= Level::V0_2 && session.expiry_s > 0 {
+            // Needed for No Local, because the edge does not know a temporary number.
+            will.message.publisher = Some(no);
+        }
+        txn.put(keys::will(no), &will);
+        session.will = WillState::Held;
+    }
+}
+
+/// [MQTT-3.14.4-3]. The caller writes the session's row.
+pub(super) fn discard(txn: &mut Txn<'_>, no: TerminalNo, session: &mut SessionRow) {
+    if let WillState::Due(at_ms) = session.will {
+        txn.delete(keys::will_due(at_ms, no));
+    }
+    if session.will != WillState::None {
+        txn.delete(keys::will(no));
+        will_rules::remove(txn, no);
+        session.will = WillState::None;
+    }
+}
+
+/// Has no effect unless the connection still holds the session, with a will.
+pub(crate) fn renew(
+    txn: &mut Txn<'_>,
+    origin: Option<&Origin>,
+    &WillRenewal { no, bind_no, ref right }: &WillRenewal,
+) -> Result<Applied, StoreError> {
+    let session = origin.map(|origin| held(txn, no, origin, bind_no)).transpose()?.flatten();
+    let Some(mut session) = session.filter(|it| it.will != WillState::None) else { return Ok(Applied::Done) };
+    match right {
+        WillRight::Allowed => will_rules::remove(txn, no),
+        WillRight::ByRules(own_rules) => will_rules::set(txn, no, own_rules),
+        WillRight::Refused => {
+            discard(txn, no, &mut session);
+            txn.put(keys::session(no), &session);
+        }
+    }
+    Ok(Applied::Done)
+}
+
+/// Takes the will out, and returns it if it may be published. The caller writes the session's row.
+pub(super) fn take(
+    txn: &mut Txn<'_>,
+    no: TerminalNo,
+    session: &mut SessionRow,
+) -> Result<Option<DueWill>, StoreError> {
+    if session.will == WillState::None {
+        return Ok(None);
+    }
+    let will = txn.read(&keys::will(no))?.map(|will| will_rules::check(txn, no, will)).transpose()?.flatten();
+    discard(txn, no, session);
+    Ok(will)
+}
+
+/// Handles a lost connection whose session expires after `expiry_s`. Returns the will if it is to be published now
+/// ([MQTT-3.1.2-8]); otherwise the will waits for its delay or for [`publish_due`]. The caller writes the session's
+/// row.
+pub(super) fn lost(
+    txn: &mut Txn<'_>,
+    no: TerminalNo,
+    session: &mut SessionRow,
+    expiry_s: u32,
+    may_publish: bool,
+) -> Result<Option<DueWill>, StoreError> {
+    if session.will != WillState::Held {
+        return Ok(None);
+    }
+    let Some(will) = txn.read::<Will>(&keys::will(no))? else { return Ok(None) };
+    let delay_s = will.delay_s.min(expiry_s);
+    if delay_s == 0 && may_publish {
+        let will = will_rules::check(txn, no, will)?;
+        discard(txn, no, session);
+        return Ok(will);
+    }
+    let at_ms = txn.now_ms().saturating_add(u64::from(delay_s) * 1000);
+    txn.put(keys::will_due(at_ms, no), &());
+    session.will = WillState::Due(at_ms);
+    Ok(None)
+}
+
+/// Handles a new connection that resumes the session. Returns the previous connection's will if it is due, and discards
+/// it if its delay is not over ([MQTT-3.1.3-9]). The caller writes the session's row.
+pub(super) fn replaced(
+    txn: &mut Txn<'_>,
+    no: TerminalNo,
+    session: &mut SessionRow,
+) -> Result<Option<DueWill>, StoreError> {
+    let now_ms = txn.now_ms();
+    let is_due = match session.will {
+        WillState::None => false,
+        WillState::Held => txn.read::<Will>(&keys::will(no))?.is_some_and(|will| will.delay_s == 0),
+        WillState::Due(at_ms) => at_ms <= now_ms,
+    };
+    if is_due {
+        return take(txn, no, session);
+    }
+    discard(txn, no, session);
+    Ok(None)
+}
+
+/// Publishes wills whose delay is over, at most `limit`.
+pub(crate) fn publish_due(txn: &mut Txn<'_>, limit: u32) -> Result<Applied, StoreError> {
+    let mut due = Vec::new();
+    if limit > 0 {
+        let end = keys::will_due(txn.now_ms().saturating_add(1), TerminalNo(0));
+        txn.scan(&keys::wills_due(), end, &mut |key, _| {
+            due.extend(keys::no_of(key));
+            Ok(due.len() < limit as usize)
+        })?;
+    }
+    let mut rows = 0;
+    for no in due {
+        let Some(mut session) = txn.read::<SessionRow>(&keys::session(no))? else {
+            return Err(StoreError::damaged("session of a will", &keys::session(no)));
+        };
+        let will = take(txn, no, &mut session)?;
+        txn.put(keys::session(no), &session);
+        rows += publish(txn, will)?;
+        if rows >= ROWS_PER_STEP_MAX && txn.level() >= Level::V0_3 {
+            break;
+        }
+    }
+    Ok(Applied::Done)
+}
+
+/// Publishes wills as pushes to the subscribers of their topics. A will that a quota keeps from being retained is still
+/// published. Returns roughly how many rows were written.
+pub(super) fn publish(
+    txn: &mut Txn<'_>,
+    wills: impl IntoIterator<Item = DueWill>,
+) -> Result<u64, StoreError> {
+    let mut rows = 0;
+    for DueWill { will: Will { message, ttl_ms, .. }, terminal } in wills {
+        if app::find(txn, message.app)?.is_none() {
+            continue;
+        }
+        let audience = audience::subscribers(txn, &About::message(&message, txn.true_ms()))?;
+        rows += rows_of_push(audience.len());
+        if message.retain
+            && let Err(refusal) = retained::keep(txn, &message, ttl_ms, Live::Audience, 0)?
+        {
+            tracing::warn!(
+                target: "raft_store::tables::session::wills",
+                app = %message.app, topic = message.topic, %refusal, "a will is published but not retained, because its app is over a quota"
+            );
+        }
+        let ttl_ms = publish_ttl::of_will(txn, ttl_ms)?;
+        let call = accept::Call { will_of: terminal, ..accept::Call::default() };
+        accept::push(txn, message, audience, ttl_ms, PushOptions::default(), call)?;
+    }
+    Ok(rows)
+}
+
+/// Discards the will of a revoked terminal, even if its connection has already ended.
+pub(crate) fn discard_of_revoked(txn: &mut Txn<'_>, app: AppId, id: &TerminalId) -> Result<(), StoreError> {
+    if let Some(no) = numbers::find(txn, app, id)?
+        && let Some(mut session) = txn.read::<SessionRow>(&keys::session(no))?
+    {
+        discard(txn, no, &mut session);
+        txn.put(keys::session(no), &session);
+    }
+    Ok(())
+}

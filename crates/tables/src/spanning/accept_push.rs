@@ -1,0 +1,255 @@
+//! Accepts a push: checks quotas, resolves the audience, retains the message if requested, and stores the push.
+//!
+//! A retried API call with the same idempotency key, or a repeated QoS 2 PUBLISH, returns the original result instead.
+
+use std::sync::Arc;
+
+use cluster_proto::{
+    AppId, DropReason, Qos, State, TerminalId, TerminalNo,
+    command::{AcceptOption, AcceptPush, IdempotencyKey, Pace},
+    event::What,
+    link::{Inbound, Origin},
+    rows::{AudienceFilterRow, IdempotencyRow, InboundRow},
+};
+
+use crate::{
+    Applied, Effect, Refusal, Tables,
+    app::{self, quotas},
+    audience::{self, About},
+    events::stream,
+    push::{
+        accept::{self, Call},
+        labels,
+        localized::Localized,
+        provenance, release,
+        sets::PushSets,
+        waiting,
+    },
+    retained::{self, Live},
+    session::{self, exchanges},
+    storage::{db::Read as _, error::StoreError, keys, txn::Txn},
+    wake,
+};
+
+impl Tables {
+    /// Whether a push that is kept has this idempotency key.
+    pub fn knows_key(&self, app: AppId, key: &str) -> bool {
+        self.ask(|view| Ok(view.get(&keys::idempotency(app, key))?.is_some()))
+    }
+}
+
+pub(crate) fn accept(
+    txn: &mut Txn<'_>,
+    origin: Option<&Origin>,
+    accept: AcceptPush,
+) -> Result<Applied, StoreError> {
+    accept_as(txn, origin, accept, Call::default())
+}
+
+/// A PUBLISH is an event as often as it is accepted: not when it is refused, nor when QoS 2 brings it again.
+pub(crate) fn accept_as_event(
+    txn: &mut Txn<'_>,
+    origin: &Origin,
+    terminal: TerminalId,
+    push: AcceptPush,
+) -> Result<Applied, StoreError> {
+    let message = push.message.clone();
+    let answer = accept(txn, Some(origin), push)?;
+    if matches!(answer, Applied::Accepted { repeated: false, .. }) {
+        stream::append(txn, message.app, terminal, origin.edge, What::Published(message))?;
+    }
+    Ok(answer)
+}
+
+/// Accepts a back-end's push that has options.
+pub(crate) fn accept_with(
+    txn: &mut Txn<'_>,
+    mut push: AcceptPush,
+    options: Vec<AcceptOption>,
+) -> Result<Applied, StoreError> {
+    let mut filter = AudienceFilterRow::default();
+    let mut is_now_or_never = false;
+    let mut waits_for_device = false;
+    let mut push_labels = None;
+    let mut sent_by = None;
+    let mut wake_options = None;
+    let (mut texts, mut local_time) = (Vec::new(), None);
+    let mut fallback = None;
+    let mut category = None;
+    let mut enough = None;
+    for option in options {
+        match option {
+            AcceptOption::NowOrNever => is_now_or_never = true,
+            AcceptOption::WaitForDevice => waits_for_device = true,
+            AcceptOption::IgnoreOptOut => filter.ignores_opt_out = true,
+            AcceptOption::LateAudience => filter.late = Some(push.audience.clone()),
+            AcceptOption::Labels(given) => push_labels = Some(given),
+            AcceptOption::SentBy(given) => sent_by = Some(given),
+            AcceptOption::Wake(given) => wake_options = Some(given),
+            AcceptOption::Texts(given) => texts = given,
+            AcceptOption::AtLocal(given) => local_time = Some(given),
+            AcceptOption::Fallback(given) => fallback = Some(given),
+            AcceptOption::Category(given) => category = Some(given),
+            AcceptOption::Enough(given) => enough = Some(given),
+        }
+    }
+    let app = push.message.app;
+    let may_wait = waits_for_device
+        || (!is_now_or_never && local_time.is_none() && waiting::is_replacement(txn, &push)?);
+    let place = if may_wait { waiting::Place::find(txn, &mut push, &mut filter)? } else { None };
+    if let Some(refusal) = place.as_ref().and_then(waiting::Place::refusal) {
+        return Ok(answered_before(txn, app, push.idempotency.as_ref())?.unwrap_or(Applied::Refused(refusal)));
+    }
+    let ignores_opt_out = filter.ignores_opt_out;
+    let localized = Localized::new(texts, local_time, push.ttl_ms);
+    let call = Call {
+        filter,
+        fallback,
+        enough,
+        is_online_only: is_now_or_never,
+        localized: localized.as_ref(),
+        category: category.as_deref(),
+        sent_by: sent_by.as_ref(),
+        waits_for_device,
+        ..Call::default()
+    };
+    let applied =
+        if is_now_or_never { accept_now(txn, push, call)? } else { accept_as(txn, None, push, call)? };
+    if let (Applied::Accepted { push, repeated: false, .. }, Some(push_labels)) = (&applied, push_labels) {
+        labels::attach(txn, app, *push, &push_labels);
+    }
+    if let (Applied::Accepted { push, repeated: false, .. }, Some(place)) = (&applied, place) {
+        place.take(txn, *push)?;
+    }
+    if let (Applied::Accepted { push, repeated: false, .. }, Some(options)) = (&applied, wake_options) {
+        wake::jobs::attach(txn, app, *push, options, ignores_opt_out)?;
+    }
+    // Last, because waves depend on the other options.
+    if let (Applied::Accepted { push, repeated: false, .. }, Some(_)) = (&applied, &localized) {
+        release::release_if_immediate(txn, *push, is_now_or_never, audience::late)?;
+    }
+    Ok(applied)
+}
+
+fn accept_as(
+    txn: &mut Txn<'_>,
+    origin: Option<&Origin>,
+    accept: AcceptPush,
+    call: Call<'_>,
+) -> Result<Applied, StoreError> {
+    let AcceptPush { mut message, audience, online, ttl_ms, options, retained_ttl_ms, exchange, idempotency } =
+        accept;
+    let Some(app) = app::find(txn, message.app)? else {
+        return Ok(Applied::Refused(Refusal::UnknownApp));
+    };
+    if let Some(answer) = answered_before(txn, message.app, idempotency.as_ref())? {
+        return Ok(answer);
+    }
+    if let Some(exchange) = &exchange
+        && let Some(answer) = taken_before(txn, origin, exchange)?
+    {
+        return Ok(answer);
+    }
+    let has_waves = options.release.as_ref().is_some_and(|plan| plan.pace != Pace::AtOnce);
+    if let Err(refusal) =
+        audience::check_campaigns(txn, message.app, &audience, has_waves && call.filter.late.is_some())?
+    {
+        return Ok(Applied::Refused(refusal));
+    }
+    if let Some((late, plan)) = call.filter.late.as_ref().zip(options.release.as_ref())
+        && let Err(refusal) = audience::check_pace(txn, message.app, late, &plan.pace)?
+    {
+        return Ok(Applied::Refused(refusal));
+    }
+    let provenance = provenance::of_call(&call, &audience, ttl_ms);
+    // Whom a push is owed to follows from its audience, whoever wrote the message.
+    message.kind = audience.kind();
+    let about = About { online: online.as_ref(), ..About::message(&message, txn.true_ms()) };
+    let audience = match audience::resolve(txn, &audience, &about)? {
+        Ok(audience) => audience,
+        Err(refusal) => return Ok(Applied::Refused(refusal)),
+    };
+    let len = audience.len();
+    let by_back_end = origin.is_none() || idempotency.is_some();
+    let size = if accept::is_kept(message.kind, len, by_back_end) { message.size() as u64 } else { 0 };
+    let size = size + call.localized.map_or(0, Localized::size);
+    if size > 0
+        && let Err(refusal) = quotas::check_stored(txn, message.app, &app, size, None)?
+    {
+        return Ok(Applied::Refused(refusal));
+    }
+    if message.retain
+        && let Err(refusal) = retained::keep(txn, &message, retained_ttl_ms, Live::Audience, size)?
+    {
+        return Ok(Applied::Refused(refusal));
+    }
+    let is_online_only = call.is_online_only || message.qos == Qos::AtMostOnce;
+    let call = Call { idempotency: idempotency.as_ref(), by_back_end, is_online_only, ..call };
+    let push = accept::push(txn, message, audience, ttl_ms, options, call)?;
+    if let Some(provenance) = &provenance {
+        txn.add_provenance(push, provenance);
+    }
+    if let Some(exchange) = &exchange {
+        exchanges::accept(txn, exchange, &InboundRow { push, audience: len });
+    }
+    Ok(Applied::Accepted { push, audience: len, repeated: false })
+}
+
+/// Now or never. A share has the push's time to live to find a member.
+fn accept_now(txn: &mut Txn<'_>, push: AcceptPush, call: Call<'_>) -> Result<Applied, StoreError> {
+    let online = push.online.clone().unwrap_or_default();
+    let answer = accept_as(txn, None, push, call)?;
+    let Applied::Accepted { push, repeated: false, .. } = answer else { return Ok(answer) };
+    let Some(mut sets) = PushSets::open(txn, push)?.filter(|sets| sets.row.settled_at_ms.is_none()) else {
+        return Ok(answer);
+    };
+    let mut offline = sets.in_state(txn, State::Pending)? - online.into_bitmap();
+    let temporary: Vec<_> =
+        offline.iter().rev().map(TerminalNo).take_while(|no| !no.is_registered()).collect();
+    for no in temporary {
+        if txn.get(&keys::share(no))?.is_some() {
+            offline.remove(no.0);
+        }
+    }
+    sets.settle(txn, &offline, State::Dropped(DropReason::Offline))?;
+    sets.close(txn)?;
+    if let Some(Effect::Accepted(accepted)) = txn.effects.last_mut()
+        && accepted.head.id() == push
+    {
+        Arc::make_mut(accepted).pending -= &offline.into();
+    }
+    Ok(answer)
+}
+
+pub(super) fn answered_before(
+    txn: &Txn<'_>,
+    app: AppId,
+    idempotency: Option<&IdempotencyKey>,
+) -> Result<Option<Applied>, StoreError> {
+    let Some(key) = idempotency else { return Ok(None) };
+    let first = txn.read::<IdempotencyRow>(&keys::idempotency(app, &key.key))?;
+    Ok(first.map(|first| {
+        if first.digest != key.digest {
+            return Applied::Refused(Refusal::KeyReused);
+        }
+        Applied::Accepted { push: first.push, audience: first.audience, repeated: true }
+    }))
+}
+
+/// A QoS 2 PUBLISH is taken once ([MQTT-4.3.3-10]). One of a connection that does not hold the session any more is
+/// refused: its terminal sends it again over the connection that does, and may be past its PUBREL there already.
+fn taken_before(
+    txn: &Txn<'_>,
+    origin: Option<&Origin>,
+    exchange: &Inbound,
+) -> Result<Option<Applied>, StoreError> {
+    let held = match origin {
+        Some(origin) => session::held(txn, exchange.no, origin, exchange.bind_no)?,
+        None => None,
+    };
+    if held.is_none() {
+        return Ok(Some(Applied::Refused(Refusal::Stale)));
+    }
+    let first = exchanges::accepted(txn, exchange)?;
+    Ok(first.map(|InboundRow { push, audience }| Applied::Accepted { push, audience, repeated: true }))
+}

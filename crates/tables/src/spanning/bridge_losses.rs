@@ -1,0 +1,76 @@
+//! Counts the messages that bridges lose: those that their edges report, and those that apply drops before an edge sees
+//! them.
+
+use cluster_proto::{
+    DropReason, Level, PushId, State, TerminalId,
+    bridge::{BridgeRecord, BridgeReport, Bridges, Loss},
+    rows::Withdrawn,
+};
+
+use crate::{
+    Applied, Tables,
+    push::sets::PushSets,
+    storage::{db::read, error::StoreError, keys, txn::Txn},
+    terminal::numbers,
+};
+
+impl Tables {
+    /// Of the bridge with this terminal id.
+    pub fn bridge_record(&self, terminal: &TerminalId) -> BridgeRecord {
+        self.ask(|view| read::<BridgeRecord>(view, &keys::bridge_record(terminal))).unwrap_or_default()
+    }
+}
+
+pub(crate) fn record(txn: &mut Txn<'_>, report: &BridgeReport) -> Result<Applied, StoreError> {
+    let Bridges(all) = txn.read(&keys::bridges())?.unwrap_or_default();
+    if all.iter().any(|bridge| bridge.terminal == report.terminal) {
+        let key = keys::bridge_record(&report.terminal);
+        let mut record: BridgeRecord = txn.read(&key)?.unwrap_or_default();
+        if record.update(report, txn.true_ms()) {
+            txn.put(key, &record);
+        }
+    }
+    Ok(Applied::Done)
+}
+
+/// Counts the pushes that this entry has settled for a bridge without delivering them.
+pub(crate) fn count_dropped(txn: &mut Txn<'_>) -> Result<(), StoreError> {
+    let may_be_lost = |kind| {
+        State::from_code(kind).filter(|it| matches!(it, State::Sent | State::Expired | State::Dropped(_)))
+    };
+    if txn.level() < Level::V0_3 || !txn.noted.gains().any(|((.., kind), _)| may_be_lost(kind).is_some()) {
+        return Ok(());
+    }
+    let Bridges(all) = txn.read(&keys::bridges())?.unwrap_or_default();
+    for bridge in all {
+        let Some(no) = numbers::find(txn, bridge.app, &bridge.terminal)? else { continue };
+        let mut losses = Vec::new();
+        for ((app, push, kind), terminals) in txn.noted.gains() {
+            if let Some(state) = may_be_lost(kind).filter(|_| app == bridge.app && terminals.contains(no)) {
+                losses.extend(loss(txn, push, state)?);
+            }
+        }
+        if !losses.is_empty() {
+            let key = keys::bridge_record(&bridge.terminal);
+            let mut record: BridgeRecord = txn.read(&key)?.unwrap_or_default();
+            losses.into_iter().for_each(|loss| record.add(loss, 1, txn.true_ms()));
+            txn.put(key, &record);
+        }
+    }
+    Ok(())
+}
+
+fn loss(txn: &Txn<'_>, push: PushId, state: State) -> Result<Option<Loss>, StoreError> {
+    Ok(match state {
+        State::Expired => Some(Loss::Expired),
+        // A bridge is handed messages before it dials the other broker. Those count as sent when they expire.
+        State::Sent => {
+            let push = PushSets::open_whole(txn, push)?;
+            push.is_some_and(|push| push.row.withdrawn == Some(Withdrawn::Expired)).then_some(Loss::Expired)
+        }
+        State::Dropped(DropReason::OverQuota) => Some(Loss::OverQuota),
+        State::Dropped(DropReason::Offline | DropReason::SessionGone) => Some(Loss::Offline),
+        State::Dropped(DropReason::Refused | DropReason::TooLarge) => Some(Loss::Refused),
+        _ => None,
+    })
+}

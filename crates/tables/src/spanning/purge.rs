@@ -1,0 +1,257 @@
+//! Purges settled pushes. This returns their bytes to the app's quota, records the purge for its receipt stream, and
+//! frees the temporary numbers that waited for them.
+
+use cluster_proto::{
+    AppId, AppReceipt, Level, PushId, PushKind,
+    rows::{AudienceRow, Sender, Slot},
+};
+
+use crate::{
+    Applied,
+    app::quotas,
+    backlog::{PURGED_PER_STEP_MAX, ROWS_PER_STEP_MAX},
+    fallback::stream as hand_overs,
+    push::{
+        audience_filter, enough, labels, late_reports, recalls, release,
+        sets::{self, PushSets},
+        stored, waiting, wake_sets,
+    },
+    receipts::deltas,
+    storage::{
+        bundle::{BUNDLE_LEN_MAX, Bundle, StoredPush},
+        db::Read as _,
+        error::StoreError,
+        keys::{self, Key},
+        txn::Txn,
+    },
+    terminal::{categories, numbers},
+};
+
+/// The messages of a bundle stay together if another of its pushes is due within this time. Apply depends on this.
+const DUE_SOON_MS: u64 = 10_000;
+/// The purge of a push whose fallback is unfinished is tried again after this time. Apply depends on this.
+const POSTPONED_MS: u64 = 3_600_000;
+/// The queue is read in pages of this many keys, because a key may stand for a whole bundle.
+const PAGE_LEN: usize = 128;
+/// So many rows of single pushes in a bundle, such as idempotency keys and labels, count as one item of a step. Apply
+/// depends on this.
+const ROWS_PER_ITEM: usize = 16;
+
+/// Purges about `limit` of a sender's pushes, oldest first. The due pushes of a bundle go together.
+pub(crate) fn pushes(
+    txn: &mut Txn<'_>,
+    sender: Sender,
+    settled_before_ms: u64,
+    limit: u32,
+) -> Result<Applied, StoreError> {
+    txn.write_bundles();
+    remove_due(txn, sender, settled_before_ms, limit as usize)?;
+    find_oldest(txn)?;
+    recalls::forget_purged(txn)?;
+    let limit = if txn.level() >= Level::V0_3 { limit.min(PURGED_PER_STEP_MAX) } else { limit };
+    numbers::give_back_purged(txn, limit as usize)?;
+    Ok(Applied::Done)
+}
+
+fn remove_due(
+    txn: &mut Txn<'_>,
+    sender: Sender,
+    settled_before_ms: u64,
+    limit: usize,
+) -> Result<(), StoreError> {
+    let (mut step, mut from, mut keys_left) = (Step::default(), keys::retentions(sender), limit);
+    while keys_left > 0 {
+        let mut page = Vec::new();
+        txn.scan(&from, keys::retention(sender, settled_before_ms, PushId(0)), &mut |key, _| {
+            page.push(Key::from(key));
+            Ok(page.len() < keys_left.min(PAGE_LEN))
+        })?;
+        keys_left = if page.len() < PAGE_LEN { 0 } else { keys_left - page.len() };
+        for key in page {
+            let push = keys::push_in(&key)?;
+            let is_postponed = sender == Sender::BackEnd && hand_overs::needs(txn, push)?;
+            if !is_postponed && !step.remove(txn, push, settled_before_ms)? {
+                return Ok(());
+            }
+            from = keys::after(key.clone());
+            txn.delete(key);
+            if is_postponed {
+                txn.put(
+                    keys::retention(sender, settled_before_ms.min(txn.now_ms()) + POSTPONED_MS, push),
+                    &(),
+                );
+                step.items += 1;
+            }
+            if (step.pushes >= limit || step.items >= PURGED_PER_STEP_MAX as usize)
+                && txn.level() >= Level::V0_3
+            {
+                return Ok(());
+            }
+        }
+    }
+    Ok(())
+}
+
+/// The work of one command that removes pushes.
+#[derive(Debug, Default)]
+pub(super) struct Step {
+    pushes: usize,
+    /// See [`PURGED_PER_STEP_MAX`].
+    items: usize,
+    /// The rows that it has changed, apart from the few that every push has.
+    rows: u64,
+}
+
+impl Step {
+    /// Removes a settled push or, if it is in a bundle, all pushes there that settled before `settled_before_ms`. Returns
+    /// `false` if that must wait for the next step.
+    pub(super) fn remove(
+        &mut self,
+        txn: &mut Txn<'_>,
+        id: PushId,
+        settled_before_ms: u64,
+    ) -> Result<bool, StoreError> {
+        if self.rows >= ROWS_PER_STEP_MAX && txn.level() >= Level::V0_3 {
+            return Ok(false);
+        }
+        match txn.find_push(id)? {
+            Some(StoredPush::Row(row)) => {
+                self.rows += remove_alone(txn, &PushSets::of_row(id, row))?;
+                self.pushes += 1;
+                self.items += 1;
+            }
+            Some(StoredPush::Bundle(bundle)) if !bundle.is_empty() => {
+                self.rows += txn.file_upto(id, (ROWS_PER_STEP_MAX - self.rows) as usize) as u64;
+                if txn.is_young(id) {
+                    return Ok(false);
+                }
+                self.remove_from(txn, &bundle, settled_before_ms)?;
+            }
+            Some(StoredPush::Bundle(_)) | None => {}
+        }
+        Ok(true)
+    }
+
+    /// The messages of the pushes that stay get rows of their own, unless one of them is about to follow. So one offline
+    /// terminal keeps no other messages, and a bundle whose pushes settle one by one is not copied for each.
+    fn remove_from(
+        &mut self,
+        txn: &mut Txn<'_>,
+        bundle: &Bundle,
+        settled_before_ms: u64,
+    ) -> Result<(), StoreError> {
+        let settled_before =
+            |slot: &Slot, ms: u64| bundle.settled_at_ms(slot).is_some_and(|at_ms| at_ms < ms);
+        let (due, kept): (Vec<_>, Vec<_>) =
+            bundle.slots().partition(|(_, slot)| settled_before(slot, settled_before_ms));
+        let Some(&(last, _)) = due.last() else { return Ok(()) };
+        let mut index_rows = 0;
+        let has_reports = bundle.row().targets.iter().any(|target| target.reported != 0);
+        for &(id, slot) in &due {
+            if has_reports {
+                late_reports::forget(txn, id)?;
+            }
+            if bundle.row().sender == Sender::BackEnd {
+                index_rows += remove_indexes(txn, bundle.app(), id, slot.idempotency.as_deref())?;
+            }
+            if slot.kind == PushKind::Identity {
+                index_rows += wake_sets::forget(txn, bundle.app(), id)?;
+            }
+            if slot.has_category {
+                txn.delete(keys::push_category(id));
+                index_rows += 1;
+            }
+            if slot.has_personal {
+                txn.delete(keys::personal(id));
+            }
+        }
+        count_removed(txn, bundle.app(), last, due.iter().map(|(_, slot)| slot.size).sum())?;
+        let ids = |slots: &[(PushId, &Slot)]| slots.iter().map(|(id, _)| *id).collect::<Vec<_>>();
+        txn.remove_from_bundle(bundle, &ids(&due));
+        self.pushes += due.len();
+        let has_rows =
+            |slot: &Slot| slot.idempotency.is_some() || slot.has_personal || bundle.are_messages_apart();
+        let may_have_labels = txn.agreed.has_labels && bundle.row().sender == Sender::BackEnd;
+        let with_rows = due.iter().filter(|(_, slot)| may_have_labels || has_rows(slot)).count();
+        self.items += (with_rows + index_rows).div_ceil(ROWS_PER_ITEM).max(1);
+        // The slots that stay are written again.
+        self.rows += kept.len() as u64;
+
+        let soon_ms = settled_before_ms.saturating_add(DUE_SOON_MS);
+        if !bundle.are_messages_apart()
+            && !kept.is_empty()
+            && !kept.iter().any(|(_, slot)| settled_before(slot, soon_ms))
+        {
+            txn.set_messages_apart(bundle, &ids(&kept))?;
+            self.rows += BUNDLE_LEN_MAX as u64;
+        }
+        Ok(())
+    }
+}
+
+/// Removes a settled push that has rows of its own. Returns how many sets and waves it had.
+fn remove_alone(txn: &mut Txn<'_>, push: &PushSets) -> Result<u64, StoreError> {
+    let PushSets { id, ref row, .. } = *push;
+    let mut rows = release::remove_waves(txn, push)?;
+    rows += wake_sets::forget(txn, row.app, id)? as u64;
+    rows += hand_overs::forget(txn, push)?;
+    rows += enough::forget(txn, id)?;
+    waiting::forget(txn, push)?;
+    if AppReceipt::ALL.into_iter().any(|what| push.count_reported(what) > 0) {
+        late_reports::forget(txn, id)?;
+    }
+    categories::forget(txn, id)?;
+    audience_filter::forget(txn, push)?;
+    if let AudienceRow::Broad(_) = row.audience {
+        for key in txn.keys(&keys::set_blocks(id), usize::MAX)? {
+            txn.delete(key);
+            rows += 1;
+        }
+    }
+    remove_indexes(txn, row.app, id, row.idempotency.as_deref())?;
+    count_removed(txn, row.app, id, row.size)?;
+    if push.keyed().is_some() {
+        // A mark that the leader did not come to: there is nobody left to replace anything for.
+        txn.delete(keys::collapse(id));
+    }
+    let sender = sets::sender_of_row(txn, id)?;
+    if sender == Sender::Terminal {
+        txn.delete(keys::published(id));
+    }
+    if let Some(at_ms) = row.settled_at_ms {
+        txn.delete(keys::retention(sender, at_ms, id));
+    }
+    if sender == Sender::BackEnd && txn.level() >= Level::V0_3 {
+        txn.delete(keys::provenance(id));
+    }
+    txn.delete(keys::payload(id));
+    txn.delete(keys::push(id));
+    Ok(rows)
+}
+
+/// Removes the rows by which a push is found. Returns how many labels it had.
+fn remove_indexes(txn: &mut Txn<'_>, app: AppId, id: PushId, key: Option<&str>) -> Result<usize, StoreError> {
+    if let Some(key) = key {
+        txn.delete(keys::idempotency(app, key));
+    }
+    labels::forget(txn, app, id)
+}
+
+/// Updates an app's quota and receipt stream for removed pushes, of which `last` has the highest id.
+fn count_removed(txn: &mut Txn<'_>, app: AppId, last: PushId, size: u64) -> Result<(), StoreError> {
+    quotas::count_bytes(txn, app, -(size as i64))?;
+    deltas::forget(txn, app, last)
+}
+
+/// Moves the counter over what is purged, so that nothing scans over it again.
+pub(super) fn find_oldest(txn: &mut Txn<'_>) -> Result<(), StoreError> {
+    txn.write_bundles();
+    let last = txn.push_id(txn.head.last_push);
+    let mut oldest = None;
+    stored::scan(txn, txn.push_id(txn.head.oldest_push)..=last, &mut |push| {
+        oldest = Some(push.id);
+        Ok(false)
+    })?;
+    txn.head.oldest_push = oldest.map_or(txn.head.last_push + 1, PushId::counter);
+    Ok(())
+}

@@ -1,0 +1,25 @@
+//! Raises the cluster's level, and builds the indexes that the new level needs.
+
+use cluster_proto::{Level, settings::ClusterSettings};
+
+use crate::{
+    Applied, cluster,
+    push::scheduled,
+    storage::{error::StoreError, txn::Txn},
+    terminal::{opt_out, users},
+};
+
+pub(crate) fn raise(
+    txn: &mut Txn<'_>,
+    level: Level,
+    settings: ClusterSettings,
+) -> Result<Applied, StoreError> {
+    let before = txn.level();
+    let answer = cluster::raise(txn, level, settings)?;
+    if before < Level::V0_3 && level >= Level::V0_3 {
+        opt_out::index_spellings(txn)?;
+        users::begin(txn)?;
+        scheduled::begin_index(txn);
+    }
+    Ok(answer)
+}

@@ -1,0 +1,197 @@
+//! Converts the tables of an old cluster into those of its successor, during a restore or recovery.
+//!
+//! The old cluster may have kept running after the tables were copied, and assigned more ids. So the counters jump
+//! ahead, and no id of the old cluster can be mistaken for one of the successor. This module also ends all edges,
+//! records the gap in the data, and sets which traffic starts paused.
+
+use cluster_proto::{
+    Incarnation, Level, PushId,
+    audit::Act,
+    raft_rpc::ClusterId,
+    restoration::{Fencing, Gap, OldCluster, Pause, Restoration, RestorationChange},
+    rows::EdgeRow,
+    settings::ClusterSettings,
+};
+use fabric_core::era::Era;
+
+use super::lost_entries::{LostPeriod, beyond, skip_numbers};
+use crate::{
+    cluster::{audit, joins, refusals, restoration},
+    events::connections,
+    push::overdue,
+    receipts::deltas,
+    session::ending,
+    storage::{db::Read as _, error::StoreError, keys, position::EntryPosition, txn::Txn},
+};
+
+/// What the operator asked of a restore or recovery, and what the command found.
+#[derive(Clone, Debug, Default)]
+pub struct Plan {
+    /// The new cluster never calls out and never fences.
+    pub is_rehearsal: bool,
+    /// It fences the old cluster even if that has a majority.
+    pub replaces: bool,
+    /// It delivers nothing until it is resumed.
+    pub holds: bool,
+    /// It does not pause outbound traffic, whatever it finds.
+    pub never_pauses: bool,
+    /// Releases that have come due go out.
+    pub sends_overdue: bool,
+    /// Reasons to pause outbound traffic.
+    pub found: Vec<Pause>,
+}
+
+/// How the new cluster begins.
+#[derive(Clone, Debug)]
+pub struct Recovery {
+    /// Where its log begins.
+    pub position: EntryPosition,
+    /// Milliseconds since the epoch.
+    wall_ms: u64,
+    /// Unless the tables have their own.
+    settings: ClusterSettings,
+    /// For the audit log.
+    act: Act,
+    old: OldCluster,
+    plan: Plan,
+}
+
+impl Recovery {
+    /// `known`: the latest term and index of the old cluster that are known here.
+    pub fn new(
+        known: EntryPosition,
+        lost: LostPeriod,
+        settings: ClusterSettings,
+        act: Act,
+        old: OldCluster,
+        plan: Plan,
+    ) -> Self {
+        let wall_ms = lost.wall_ms;
+        let term = Era::of(known.term).next(wall_ms).first_term();
+        let position = EntryPosition { term, index: beyond(known.index, lost) };
+        Self { position, wall_ms, settings, act, old, plan }
+    }
+
+    /// `before`: the state of the old cluster, if that was restored or recovered itself. Its pauses stay in force.
+    fn restoration(&self, at_ms: u64, before: Option<&Restoration>, held: &[PushId]) -> Restoration {
+        let plan = &self.plan;
+        let inherited = before.filter(|_| !plan.never_pauses);
+        let mut state = Restoration {
+            at_ms,
+            old: self.old.clone(),
+            fencing: match (plan.is_rehearsal, plan.replaces) {
+                (true, _) => Fencing::Never,
+                (false, true) => Fencing::Always,
+                (false, false) => Fencing::Minority,
+            },
+            outbound: plan.is_rehearsal.then_some(Pause::Rehearsal),
+            has_found_old_cluster: false,
+            never_pauses: plan.never_pauses,
+            sends_overdue: plan.sends_overdue,
+            is_delivery_paused: plan.holds || inherited.is_some_and(|before| before.is_delivery_paused),
+            held: before.map(|before| before.held.clone()).unwrap_or_default(),
+        };
+        state.add_held(held);
+        let was_paused = inherited.and_then(|before| before.outbound).map(|_| Pause::Inherited);
+        for reason in plan.found.iter().copied().chain(was_paused).chain(plan.holds.then_some(Pause::Hold)) {
+            state.change(RestorationChange::Pause(reason));
+        }
+        state
+    }
+}
+
+/// Returns the pushes whose release it held.
+pub(crate) fn apply(txn: &mut Txn<'_>, new: &Recovery) -> Result<Vec<PushId>, StoreError> {
+    let from_ms = txn.agreed.time.true_ms(txn.head.at_ms);
+    txn.head.at_ms = txn.head.at_ms.max(txn.agreed.time.log_ms(new.wall_ms));
+    skip_numbers(&mut txn.head, LostPeriod { from_ms, wall_ms: new.wall_ms });
+    become_successor(txn, new)?;
+    let until_ms = new.wall_ms.max(from_ms);
+    let event = txn.head.commands - 1;
+    restoration::add_gap(txn, Gap { from_ms, until_ms, index: new.position.index, event })?;
+    let held = if new.plan.sends_overdue { Vec::new() } else { overdue::hold(txn)? };
+    let before = txn.read::<Restoration>(&keys::restoration())?;
+    txn.put(keys::restoration(), &new.restoration(txn.head.at_ms, before.as_ref(), &held));
+    audit::record(txn, new.act.clone())?;
+    end_edges(txn)?;
+    joins::skip_lost(txn, new.wall_ms)?;
+    // Drains and lost edges concern the nodes of the old cluster.
+    txn.delete(keys::lost_edges());
+    txn.delete(keys::orders());
+    (txn.head.term, txn.head.index) = (new.position.term, new.position.index);
+    deltas::write(txn)?;
+    txn.finish_entry();
+    Ok(held)
+}
+
+fn become_successor(txn: &mut Txn<'_>, new: &Recovery) -> Result<(), StoreError> {
+    let before = txn.agreed.id.unwrap_or(ClusterId::UNNAMED);
+    let first_free = new.wall_ms.max(before.0 + 1);
+    // With an origin of its own, a rehearsal is foreign to the old cluster and to every other copy of it.
+    let (origin, id) = match new.plan.is_rehearsal {
+        true => (ClusterId(first_free), ClusterId(first_free + 1)),
+        false => (txn.agreed.origin.unwrap_or(before), ClusterId(first_free)),
+    };
+    // Older releases would ignore the pauses, and cannot join at this level.
+    super::raise::raise(txn, Level::V0_3, new.settings)?;
+    txn.put(keys::origin(), &origin);
+    txn.put(keys::cluster_id(), &id);
+    (txn.agreed.origin, txn.agreed.id) = (Some(origin), Some(id));
+    Ok(())
+}
+
+/// Treats all edges as lost. A successor refuses the first incarnation with which an edge connects.
+fn end_edges(txn: &mut Txn<'_>) -> Result<(), StoreError> {
+    for key in txn.keys(&keys::edges(), usize::MAX)? {
+        let edge = keys::edge_of(&key).ok_or_else(|| StoreError::damaged("edge key", &key))?;
+        if let Some(row) = txn.read::<EdgeRow>(&key)?.filter(|row| !row.ended) {
+            connections::lose(txn, edge, row.incarnation)?;
+        }
+        ending::end_of_edge(txn, edge, Incarnation(u64::MAX))?;
+        refusals::forget(txn, edge)?;
+        txn.delete(key);
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use cluster_proto::audit::{Actor, Shelf};
+
+    use super::*;
+
+    const NOW_MS: u64 = 1_800_000_000_000;
+
+    fn restoration(plan: Plan, before: Option<&Restoration>) -> Restoration {
+        let act = Act {
+            actor: Actor::default(),
+            action: String::new(),
+            app: String::new(),
+            what: String::new(),
+            shelf: Shelf::Administration,
+        };
+        let (known, settings) = (EntryPosition::default(), ClusterSettings::default());
+        let lost = LostPeriod { from_ms: NOW_MS, wall_ms: NOW_MS };
+        Recovery::new(known, lost, settings, act, OldCluster::default(), plan).restoration(
+            NOW_MS,
+            before,
+            &[],
+        )
+    }
+
+    #[test]
+    fn a_backup_of_a_rehearsal_or_of_a_paused_cluster_is_restored_paused_and_can_be_resumed() {
+        let rehearsal = restoration(Plan { is_rehearsal: true, holds: true, ..Plan::default() }, None);
+        let restored = restoration(Plan::default(), Some(&rehearsal));
+        assert_eq!((restored.outbound, restored.is_delivery_paused), (Some(Pause::Inherited), true));
+        let unpaused = restoration(Plan { never_pauses: true, ..Plan::default() }, Some(&rehearsal));
+        assert_eq!((unpaused.outbound, unpaused.is_delivery_paused), (None, false));
+    }
+
+    #[test]
+    fn a_running_old_cluster_is_remembered_also_if_pauses_are_ruled_out() {
+        let plan = Plan { never_pauses: true, found: vec![Pause::OldClusterRuns], ..Plan::default() };
+        let state = restoration(plan, None);
+        assert_eq!((state.has_found_old_cluster, state.outbound), (true, None));
+    }
+}

@@ -1,0 +1,37 @@
+//! Relays a QoS 0 message through the log, so that it is ordered with pushes and retained messages.
+
+use cluster_proto::{Message, TerminalId};
+
+use crate::{
+    Applied, Effect, Refusal, app,
+    effect::RelayedMessage,
+    push::accept,
+    retained::{self, Live},
+    storage::{error::StoreError, txn::Txn},
+};
+
+/// Uses up a push id, as a push without audience does. Only a retained message is stored; one that a quota refuses
+/// is still relayed in its turn.
+pub(crate) fn relay(
+    txn: &mut Txn<'_>,
+    publisher: TerminalId,
+    message: Message,
+    ttl_ms: Option<u64>,
+    is_over_rate: bool,
+) -> Result<Applied, StoreError> {
+    if !app::exists(txn, message.app)? {
+        return Ok(Applied::Refused(Refusal::UnknownApp));
+    }
+    let is_refused =
+        message.retain && (is_over_rate || retained::keep(txn, &message, ttl_ms, Live::Relay, 0)?.is_err());
+    let position = txn.take_push_id();
+    accept::not_kept(txn);
+    let expires_at_ms = ttl_ms.map(|ttl_ms| txn.now_ms().saturating_add(ttl_ms));
+    txn.effects.push(Effect::Relayed(Box::new(RelayedMessage {
+        position,
+        publisher,
+        message,
+        expires_at_ms,
+    })));
+    Ok(Applied::Relayed { position, is_refused })
+}

@@ -1,0 +1,180 @@
+//! Changes who is signed in on a terminal.
+//!
+//! A change is one command. So a push for the previous user either precedes it in the log and is taken back, or follows it
+//! and does not select the terminal.
+
+use std::collections::BTreeSet;
+
+use cluster_proto::{
+    AppId, TerminalId, TerminalNo,
+    command::NewTerminal,
+    limits::TAGS_MAX,
+    owner::Owner,
+    rows::{Attributes, TerminalRow},
+    sign_in::{SignIn, SignInChange, SignInRow, SignOut},
+};
+
+use super::{
+    sign_out::{credential_date, end_access, end_deliveries},
+    terminals,
+};
+use crate::{
+    Applied, Refusal,
+    app::{self, alias_change},
+    audience,
+    push::release,
+    storage::{db::Read as _, error::StoreError, keys, txn::Txn},
+    terminal::{numbers, owners, profile, registry, sign_ins},
+};
+
+/// A caller whose clock is ahead makes the calls of others outdated for at most this long. Apply depends on this.
+const CLOCK_AHEAD_MAX_MS: u64 = 10_000;
+
+pub(crate) fn change(txn: &mut Txn<'_>, change: SignInChange) -> Result<Applied, StoreError> {
+    match change {
+        SignInChange::In(asked) => sign_in(txn, &asked),
+        SignInChange::Out(asked) => sign_out(txn, &asked),
+        SignInChange::Renew { app, terminal, user } => renew(txn, app, &terminal, &user),
+        SignInChange::SetAliasChange { app, logs_out } => alias_change::set(txn, app, logs_out),
+    }
+}
+
+/// Does what follows from the aliases that a command has changed, whichever command that was.
+#[inline]
+pub(crate) fn finish_command(txn: &mut Txn<'_>) -> Result<(), StoreError> {
+    while let Some(no) = txn.users_left.pop() {
+        end_deliveries(txn, no, true)?;
+        end_access(txn, no)?;
+    }
+    if txn.users_found.is_empty() {
+        return Ok(());
+    }
+    let in_order: BTreeSet<_> = txn.users_found.drain(..).collect();
+    in_order.into_iter().try_for_each(|push| release::advance_if_due(txn, push, None, audience::late))
+}
+
+fn sign_in(txn: &mut Txn<'_>, asked: &SignIn) -> Result<Applied, StoreError> {
+    let SignIn { app, ref terminal, ref user, .. } = *asked;
+    let known = registered(txn, app, terminal)?;
+    let tags = match check(txn, asked, known.as_ref())? {
+        Ok(tags) => tags,
+        Err(refusal) => return Ok(Applied::Refused(refusal)),
+    };
+    let new = NewTerminal { id: terminal.clone(), tags: Some(tags), alias: Some(user.clone()) };
+    let no = match terminals::register(txn, app, std::slice::from_ref(&new))? {
+        Applied::Registered { nos, .. } if nos.len() == 1 => nos[0],
+        refused => return Ok(refused),
+    };
+    let (previous, taken) = match known.filter(|(_, before)| before.alias.as_ref() != Some(user)) {
+        Some((_, before)) => (before.alias, start_afresh(txn, app, no)?),
+        None => (None, 0),
+    };
+    profile::change(txn, app, no, &asked.profile)?;
+    owners::add(txn, app, vec![(terminal.clone(), Owner::Proven)])?;
+
+    let mut row = sign_ins::row(txn, no)?;
+    let is_personal = |key: &String| row.tag_keys.contains(key) || has_key(&asked.tags, key);
+    row.tag_keys = new.tags.into_iter().flatten().map(|(key, _)| key).filter(is_personal).collect();
+    row.tag_keys.dedup();
+    let issued_at = credential_date(txn, app, terminal, &row)?;
+    record(txn, no, SignInRow { issued_at: Some(issued_at), ..row }, asked.requested_at_ms);
+    Ok(Applied::SignedIn { no, issued_at, previous, taken })
+}
+
+type Tags = Vec<(String, String)>;
+
+/// Returns the tags that the terminal has after the sign-in.
+fn check(
+    txn: &Txn<'_>,
+    asked: &SignIn,
+    known: Option<&(TerminalNo, Attributes)>,
+) -> Result<Result<Tags, Refusal>, StoreError> {
+    let mut tags: BTreeSet<_> = asked.tags.iter().cloned().collect();
+    if let Some((no, before)) = known {
+        let is_same_user = before.alias.as_ref() == Some(&asked.user);
+        if !is_same_user && is_outdated(&sign_ins::row(txn, *no)?, asked.requested_at_ms) {
+            return Ok(Err(Refusal::SignInOutdated));
+        }
+        let inherited = sign_ins::inherited(txn, *no, before, Some(&asked.user))?.tags;
+        tags.extend(inherited.into_iter().filter(|(key, _)| !has_key(&asked.tags, key)));
+    }
+    if tags.len() > TAGS_MAX {
+        return Ok(Err(Refusal::TooManyTags));
+    }
+    Ok(profile::check(txn, asked.app, [&asked.profile])?.map(|()| tags.into_iter().collect()))
+}
+
+fn sign_out(txn: &mut Txn<'_>, asked: &SignOut) -> Result<Applied, StoreError> {
+    let Some((no, before)) = registered(txn, asked.app, &asked.terminal)? else { return Ok(Applied::Done) };
+    if asked.user.is_some() && before.alias.is_some() && asked.user != before.alias {
+        return Ok(Applied::Done);
+    }
+    let row = sign_ins::row(txn, no)?;
+    if asked.user.is_some() && row.is_signed_out {
+        // The call may have overtaken the sign-in that it ends.
+        record(txn, no, row, asked.requested_at_ms);
+        return Ok(Applied::Done);
+    }
+    if is_outdated(&row, asked.requested_at_ms) {
+        return Ok(Applied::Refused(Refusal::SignInOutdated));
+    }
+    record(txn, no, row, asked.requested_at_ms);
+    registry::clear_alias(txn, asked.app, no, None)?;
+    Ok(Applied::SignedOut { taken: start_afresh(txn, asked.app, no)? })
+}
+
+fn renew(txn: &mut Txn<'_>, app: AppId, id: &TerminalId, user: &str) -> Result<Applied, StoreError> {
+    let Some((no, _)) = registered(txn, app, id)?.filter(|(_, it)| it.alias.as_deref() == Some(user)) else {
+        return Ok(Applied::Refused(Refusal::NotSignedIn));
+    };
+    let row = sign_ins::row(txn, no)?;
+    // A stolen device that was revoked must not renew its way back in.
+    let revoked_until = txn.read::<u64>(&keys::revoked(app, id))?;
+    if row.device_revoked_until.is_none() && revoked_until.is_some() && row.issued_at <= revoked_until {
+        return Ok(Applied::Refused(Refusal::NotSignedIn));
+    }
+    let issued_at = credential_date(txn, app, id, &row)?;
+    record(txn, no, SignInRow { issued_at: Some(issued_at), ..row }, None);
+    Ok(Applied::SignedIn { no, issued_at, previous: None, taken: 0 })
+}
+
+/// Clears a terminal whose alias has just changed, and returns how many pushes it lost. One that never had a user keeps
+/// its quiet hours and its pushes by tag or id: its guest is the person who signs in.
+fn start_afresh(txn: &mut Txn<'_>, app: AppId, no: TerminalNo) -> Result<u64, StoreError> {
+    // A second sign-out by `finish_command` would revoke the new credential.
+    txn.users_left.clear();
+    let had_user = txn.get(&keys::logged_out_at(no))?.is_some();
+    if had_user {
+        sign_ins::forget_quiet_hours(txn, app, no)?;
+    }
+    let taken = end_deliveries(txn, no, had_user)?;
+    end_access(txn, no)?;
+    Ok(taken)
+}
+
+fn registered(
+    txn: &Txn<'_>,
+    app: AppId,
+    id: &TerminalId,
+) -> Result<Option<(TerminalNo, Attributes)>, StoreError> {
+    match numbers::find(txn, app, id)? {
+        Some(no) if no.is_registered() && app::exists(txn, app)? => {
+            Ok(txn.read::<TerminalRow>(&keys::terminal(no))?.map(|row| (no, row.attributes)))
+        }
+        _ => Ok(None),
+    }
+}
+
+fn is_outdated(row: &SignInRow, requested_at_ms: Option<u64>) -> bool {
+    requested_at_ms.is_some() && requested_at_ms < row.requested_at_ms
+}
+
+fn record(txn: &mut Txn<'_>, no: TerminalNo, row: SignInRow, requested_at_ms: Option<u64>) {
+    let latest_ms = txn.true_ms().saturating_add(CLOCK_AHEAD_MAX_MS);
+    let requested_at_ms = requested_at_ms.map(|at_ms| at_ms.min(latest_ms)).max(row.requested_at_ms);
+    txn.put(keys::sign_in(no), &SignInRow { requested_at_ms, ..row });
+}
+
+fn has_key(tags: &[(String, String)], key: &str) -> bool {
+    tags.iter().any(|(given, _)| given == key)
+}

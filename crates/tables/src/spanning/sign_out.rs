@@ -1,0 +1,59 @@
+//! Removes what a user leaves behind on a terminal, in the command that ends their alias.
+
+use cluster_proto::{AppId, TerminalId, TerminalNo, rows::TerminalRow, sign_in::SignInRow};
+
+use crate::{
+    Effect, app,
+    push::log_out,
+    session::ending,
+    storage::{error::StoreError, keys, txn::Txn},
+    terminal::{sign_ins, wake_address},
+};
+
+/// Takes the pending pushes, all or those to an alias, and ends the session without its will. Returns how many pushes
+/// that were.
+pub(super) fn end_deliveries(txn: &mut Txn<'_>, no: TerminalNo, everything: bool) -> Result<u64, StoreError> {
+    // First, because the session records which of them were handed out.
+    let taken = log_out::take_pending(txn, no, everything)?;
+    ending::end_in_silence(txn, &[no])?;
+    Ok(taken)
+}
+
+/// Revokes the credentials and the inbox secret, removes the wake address, and has the connection closed.
+pub(super) fn end_access(txn: &mut Txn<'_>, no: TerminalNo) -> Result<(), StoreError> {
+    let Some(TerminalRow { app, id, attributes, .. }) = txn.read(&keys::terminal(no))? else { return Ok(()) };
+    let row = sign_ins::row(txn, no)?;
+    let issued_until = credential_date(txn, app, &id, &row)?;
+    let before = txn.read::<u64>(&keys::revoked(app, &id))?.unwrap_or(0);
+    let device_revoked_until = row.device_revoked_until.or(Some(before));
+    txn.put(keys::revoked(app, &id), &issued_until);
+    txn.put(keys::has_sign_outs(app), &());
+    let is_signed_out = attributes.alias.is_none();
+    txn.put(keys::sign_in(no), &SignInRow { issued_at: None, is_signed_out, device_revoked_until, ..row });
+    wake_address::forget(txn, app, no)?;
+    close_connection(txn.effects, (app, id));
+    Ok(())
+}
+
+/// The hint goes before those of the changed attributes, which would give the old connection the next user's topics.
+fn close_connection(effects: &mut Vec<Effect>, terminal: (AppId, TerminalId)) {
+    let at =
+        effects.iter().rposition(|it| !matches!(it, Effect::AttributesChanged(_))).map_or(0, |at| at + 1);
+    match effects[..at].last_mut() {
+        Some(Effect::SignedOut(terminals)) => terminals.push(terminal),
+        _ => effects.insert(at, Effect::SignedOut(vec![terminal])),
+    }
+}
+
+/// Returns the date of a credential that is issued now, in seconds. It follows every revocation, even one in this second,
+/// and no earlier credential has a later date.
+pub(super) fn credential_date(
+    txn: &Txn<'_>,
+    app: AppId,
+    id: &TerminalId,
+    row: &SignInRow,
+) -> Result<u64, StoreError> {
+    let of_app = app::find(txn, app)?.map_or(0, |app| app.revoked_until);
+    let revoked_until = txn.read::<u64>(&keys::revoked(app, id))?.unwrap_or(0).max(of_app);
+    Ok((txn.true_ms() / 1_000).max(revoked_until.saturating_add(1)).max(row.issued_at.unwrap_or(0)))
+}

@@ -1,0 +1,123 @@
+//! Registers, revokes and deletes terminals, and updates their sessions and pending pushes accordingly.
+
+use std::collections::BTreeMap;
+
+use cluster_proto::{
+    AppId, DropReason, Level, State, TerminalId, TerminalNo, TerminalSet, command::NewTerminal,
+};
+use roaring::RoaringBitmap;
+
+use crate::{
+    Applied, Effect, Refusal, app,
+    push::abandon,
+    session::{ending, wills},
+    storage::{error::StoreError, keys, txn::Txn},
+    terminal::{numbers, registry, sign_ins, wake_address},
+};
+
+pub(crate) fn register(
+    txn: &mut Txn<'_>,
+    app: AppId,
+    terminals: &[NewTerminal],
+) -> Result<Applied, StoreError> {
+    let Some(row) = app::find(txn, app)? else { return Ok(Applied::Refused(Refusal::UnknownApp)) };
+    if let Err(refusal) = registry::check_quota(txn, app, &row, terminals)? {
+        return Ok(Applied::Refused(refusal));
+    }
+    let mut nos = Vec::with_capacity(terminals.len());
+    let mut new = BTreeMap::<u16, RoaringBitmap>::new();
+    for terminal in terminals {
+        let known = numbers::find(txn, app, &terminal.id)?.filter(|no| no.is_registered());
+        let no = match known {
+            Some(no) => registry::update(txn, no, terminal)?,
+            None => {
+                ending::end_of_temporary(txn, app, &terminal.id)?;
+                let no = registry::add(txn, app, terminal)?;
+                new.entry(no.block()).or_default().insert(no.0);
+                no
+            }
+        };
+        nos.push(no);
+    }
+    Ok(Applied::Registered { nos, new: registry::admit(txn, app, new)? })
+}
+
+/// Registers a terminal if it is new. A registered terminal keeps its attributes.
+pub(crate) fn register_new(
+    txn: &mut Txn<'_>,
+    app: AppId,
+    terminal: NewTerminal,
+) -> Result<Applied, StoreError> {
+    match numbers::find(txn, app, &terminal.id)? {
+        Some(no) if no.is_registered() => Ok(Applied::Registered { nos: vec![no], new: 0 }),
+        _ => register(txn, app, &[terminal]),
+    }
+}
+
+/// Deletes terminals with all that is theirs. What remains is until when their credentials are void: an old one must
+/// not let anybody in who registers the id again. Those that one entry has no room for stay as they are.
+pub(crate) fn delete(txn: &mut Txn<'_>, app: AppId, terminals: &TerminalSet) -> Result<Applied, StoreError> {
+    let Some(row) = app::find(txn, app)? else { return Ok(Applied::Refused(Refusal::UnknownApp)) };
+    let nos = registry::registered_of(txn, app, terminals)?;
+    let (now, later) = nos.split_at(ending::removable(txn, &nos)?);
+    let deleted = remove(txn, app, now)?;
+    // The largest time any of them may have been issued at: one issued in the second of a revocation is dated after it.
+    let mut issued_until = (txn.true_ms() / 1_000).max(row.revoked_until.saturating_add(1));
+    for (_, id) in &deleted {
+        let before = txn.read::<u64>(&keys::revoked(app, id))?.unwrap_or(0);
+        issued_until = issued_until.max(before.saturating_add(1));
+    }
+    for (no, id) in &deleted {
+        txn.put(keys::revoked(app, id), &issued_until);
+        if txn.level() >= Level::V0_2 {
+            txn.put(keys::former_no(app, id), no);
+        }
+    }
+    let changed = deleted.len() as u64;
+    if changed > 0 {
+        txn.effects.push(Effect::Deleted { app, terminals: deleted, issued_until });
+    }
+    Ok(Applied::Changed { changed, full: 0, next: later.first().copied() })
+}
+
+/// Removes registered terminals of an app, but not their revocations, and returns their ids.
+pub(super) fn remove(
+    txn: &mut Txn<'_>,
+    app: AppId,
+    nos: &[TerminalNo],
+) -> Result<Vec<(TerminalNo, TerminalId)>, StoreError> {
+    let set: RoaringBitmap = nos.iter().map(|no| no.0).collect();
+    // Before their sessions end, which would settle what they are owed for that reason.
+    abandon::all(txn, &set, State::Dropped(DropReason::TerminalDeleted))?;
+    ending::end_in_silence(txn, nos)?;
+    registry::remove(txn, app, nos)
+}
+
+pub(crate) fn revoke(
+    txn: &mut Txn<'_>,
+    app: AppId,
+    terminal: Option<TerminalId>,
+    issued_until: u64,
+) -> Result<Applied, StoreError> {
+    let Some(mut row) = app::find(txn, app)? else { return Ok(Applied::Refused(Refusal::UnknownApp)) };
+    match &terminal {
+        Some(id) => {
+            let key = keys::revoked(app, id);
+            let until = txn.read::<u64>(&key)?.unwrap_or(0).max(issued_until);
+            txn.put(key, &until);
+            if let Some(no) = numbers::find(txn, app, id)? {
+                wake_address::forget(txn, app, no)?;
+                sign_ins::revoked(txn, no)?;
+            }
+            if txn.level() >= Level::V0_2 {
+                wills::discard_of_revoked(txn, app, id)?;
+            }
+        }
+        None => {
+            row.revoked_until = row.revoked_until.max(issued_until);
+            txn.put(keys::app(app), &row);
+        }
+    }
+    txn.effects.push(Effect::Revoked { app, terminal, issued_until });
+    Ok(Applied::Done)
+}

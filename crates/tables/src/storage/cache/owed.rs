@@ -1,0 +1,147 @@
+//! Caches the owed rows of terminals and of blocks. Cached rows stay until a row of the same terminal or block changes.
+//!
+//! Every terminal that connects reads the rows of its block, which are few. A terminal's own rows are read when it
+//! connects and when it acknowledges pushes. If its edge dies before that, they are read again when it reconnects, at
+//! the same time as all other terminals of that edge. One database scan costs more than everything else that the leader
+//! does for such a terminal.
+
+use std::{collections::HashMap, sync::Arc};
+
+use cluster_proto::limits::OWED_PER_PULL_MAX;
+
+use crate::storage::{
+    db::{Prefix, Steps, Visit, prefix},
+    error::StoreError,
+    keys::Key,
+    options::OWED_PREFIX_LEN,
+};
+
+/// The maximum number of cached rows for one terminal or block: one page of a pull. More rows are read from the
+/// database.
+const OF_ONE_MAX: usize = OWED_PER_PULL_MAX;
+
+/// The approximate size limit in bytes, enough for 100,000 terminals that are owed 25 pushes each. At the limit the
+/// cache is cleared.
+const LEN_MAX: usize = 64 * 1024 * 1024;
+
+/// The overhead of one cache entry in bytes, without its rows.
+const ENTRY_LEN: usize = 64;
+
+/// The length of a row's key after the prefix: the lot byte and the push id.
+const SUFFIX_LEN: usize = 9;
+
+/// Committed owed rows by key prefix.
+#[derive(Debug, Default)]
+pub(crate) struct OwedCache {
+    kept: HashMap<Prefix, Kept, foldhash::fast::RandomState>,
+    len: usize,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) enum Kept {
+    Rows(KeptRows),
+    /// The prefix has too many rows to cache. This is recorded so that the attempt is not repeated.
+    Many,
+}
+
+/// All rows of one prefix in key order. Each is encoded as the key's suffix, the value's length in one byte, and the
+/// value.
+#[derive(Clone, Debug)]
+pub(crate) struct KeptRows {
+    prefix: Prefix,
+    bytes: Arc<[u8]>,
+}
+
+impl OwedCache {
+    /// Returns what is cached for the prefix of `key`.
+    pub(crate) fn get(&self, key: &Key) -> Option<Kept> {
+        self.kept.get(&prefix(key)).cloned()
+    }
+
+    pub(crate) fn insert(&mut self, key: &Key, kept: Kept) {
+        if self.len >= LEN_MAX {
+            (self.kept, self.len) = Default::default();
+        }
+        self.len += kept.len();
+        if let Some(before) = self.kept.insert(prefix(key), kept) {
+            self.len -= before.len();
+        }
+    }
+
+    /// Invalidates these prefixes, because some of their rows changed.
+    pub(crate) fn forget(&mut self, changed: &[Prefix]) {
+        for before in changed.iter().filter_map(|prefix| self.kept.remove(prefix)) {
+            self.len -= before.len();
+        }
+    }
+}
+
+impl Kept {
+    /// Reads all rows under a prefix of [`OWED_PREFIX_LEN`] bytes, or returns `Many` if there are too many.
+    pub(crate) fn read(all: &Key, end: &Key, rows: &mut Steps<'_>) -> Result<Self, StoreError> {
+        let mut bytes = Vec::new();
+        let mut len = 0;
+        rows.visit(all, end, &mut |key, value| {
+            let suffix = key.get(OWED_PREFIX_LEN..).filter(|suffix| suffix.len() == SUFFIX_LEN);
+            let (Some(suffix), Ok(value_len)) = (suffix, u8::try_from(value.len())) else {
+                return Err(StoreError::damaged("owed push", key));
+            };
+            bytes.extend_from_slice(suffix);
+            bytes.push(value_len);
+            bytes.extend_from_slice(value);
+            len += 1;
+            Ok(len <= OF_ONE_MAX)
+        })?;
+        if len > OF_ONE_MAX {
+            return Ok(Self::Many);
+        }
+        Ok(Self::Rows(KeptRows { prefix: prefix(all), bytes: bytes.into() }))
+    }
+
+    pub(crate) fn is_nothing(&self) -> bool {
+        matches!(self, Self::Rows(rows) if rows.bytes.is_empty())
+    }
+
+    fn len(&self) -> usize {
+        match self {
+            Self::Rows(rows) => ENTRY_LEN + rows.bytes.len(),
+            Self::Many => ENTRY_LEN,
+        }
+    }
+}
+
+impl KeptRows {
+    fn iter(&self) -> impl Iterator<Item = ([u8; OWED_PREFIX_LEN + SUFFIX_LEN], &[u8])> {
+        let mut rest = &self.bytes[..];
+        std::iter::from_fn(move || {
+            let (suffix, tail) = rest.split_first_chunk::<SUFFIX_LEN>()?;
+            let (len, tail) = tail.split_first()?;
+            let (value, tail) = tail.split_at_checked(usize::from(*len))?;
+            rest = tail;
+            let mut key = [0; OWED_PREFIX_LEN + SUFFIX_LEN];
+            key[..OWED_PREFIX_LEN].copy_from_slice(&self.prefix);
+            key[OWED_PREFIX_LEN..].copy_from_slice(suffix);
+            Some((key, value))
+        })
+    }
+
+    /// Visits the rows in `from..end`, like [`Steps::visit`].
+    pub(crate) fn visit(&self, from: &[u8], end: &[u8], visit: Visit<'_>) -> Result<(), StoreError> {
+        let rows = self.iter().skip_while(|(key, _)| &key[..] < from).take_while(|(key, _)| &key[..] < end);
+        for (key, value) in rows {
+            if !visit(&key, value)? {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns for each key whether its row exists. The keys must be in ascending order.
+    pub(crate) fn have(&self, keys: &[Key]) -> impl Iterator<Item = bool> {
+        let mut rows = self.iter().peekable();
+        keys.iter().map(move |key| {
+            while rows.next_if(|(at, _)| at[..] < key[..]).is_some() {}
+            rows.peek().is_some_and(|(at, _)| at[..] == key[..])
+        })
+    }
+}

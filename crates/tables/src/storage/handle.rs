@@ -1,0 +1,148 @@
+//! [`Tables`], the handle through which the committed tables are read.
+//!
+//! Each domain adds its queries to [`Tables`]. A query sees the tables at one log position, and its cost is bounded by
+//! its `limit` or by the size of its result.
+//!
+//! Queries do not return errors. If reading the local database fails, the query returns an empty result and
+//! [`Tables::failure`] reports the error. The node must then exit.
+
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use cluster_proto::{AppId, receipts::ReceiptKind};
+use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
+
+use super::{
+    db::{Db, Snapshot},
+    error::StoreError,
+    noted::Tally,
+    position::Position,
+    txn::Outcome,
+    view::View,
+};
+
+/// A read-only handle to the committed tables. It is cheap to clone, and a read waits at most for one batch to be
+/// written.
+#[derive(Clone, Debug)]
+pub struct Tables {
+    shared: Arc<Shared>,
+}
+
+#[derive(Debug)]
+struct Shared {
+    /// Locked for writing only to commit a slice of entries or to replace the database.
+    view: RwLock<View>,
+    /// The error of the first read that failed.
+    failure: Mutex<Option<StoreError>>,
+    /// When apply began to wait for the disk, if it is waiting.
+    waits_since: Mutex<Option<Instant>>,
+    /// The counts for metrics that were committed since `take_tally` was last called.
+    tally: Mutex<Tally>,
+}
+
+impl Tables {
+    pub(crate) fn new(view: View) -> Self {
+        let shared = Shared {
+            view: RwLock::new(view),
+            failure: Mutex::new(None),
+            waits_since: Mutex::new(None),
+            tally: Mutex::default(),
+        };
+        Self { shared: Arc::new(shared) }
+    }
+
+    /// Returns the position of the last applied entry.
+    pub fn applied(&self) -> Position {
+        self.view().applied()
+    }
+
+    /// Returns the digest after entry `index`, if that entry is recent enough.
+    pub fn digest_at(&self, index: u64) -> Option<u128> {
+        self.view().digests.get(index)
+    }
+
+    /// Returns the lowest index for which [`Self::digest_at`] has a digest.
+    pub fn digests_begin(&self) -> u64 {
+        self.view().digests.first()
+    }
+
+    /// Returns how long apply has been waiting for the disk to take earlier writes, or `None` if it is not waiting.
+    pub fn waits_for_disk(&self) -> Option<Duration> {
+        self.shared.waits_since.lock().map(|since| since.elapsed())
+    }
+
+    /// Returns and resets the counts of accepted pushes and of terminals that reached each state, by app.
+    pub fn take_tally(&self) -> Vec<(AppId, ReceiptKind, u64)> {
+        let tally = std::mem::take(&mut *self.shared.tally.lock());
+        tally.into_iter().map(|((app, kind), count)| (app, ReceiptKind::from_code(kind), count)).collect()
+    }
+
+    /// Returns the error of the first failed read. Results since then may be incomplete, and the process should exit.
+    pub fn failure(&self) -> Option<StoreError> {
+        self.shared.failure.lock().clone()
+    }
+
+    /// Runs a query at one position. It holds the view's lock, so commits wait for it.
+    pub(crate) fn ask<T: Default>(&self, question: impl FnOnce(&View) -> Result<T, StoreError>) -> T {
+        let answer = question(&self.view());
+        self.answered(answer)
+    }
+
+    /// Like [`Self::ask`], for a query whose cost grows with the data. It reads a snapshot, so commits do not wait for
+    /// it, and it does not use the view's caches.
+    pub(crate) fn ask_snapshot<T: Default>(
+        &self,
+        question: impl FnOnce(&Snapshot<'_>) -> Result<T, StoreError>,
+    ) -> T {
+        self.answered(self.scan_all(|snapshot| question(snapshot)))
+    }
+
+    /// Runs a long read on a snapshot of the database.
+    pub(crate) fn scan_all<T>(&self, scan: impl FnOnce(&mut Snapshot<'_>) -> T) -> T {
+        let view = self.view();
+        let db = view.db.clone();
+        let mut snapshot = db.snapshot();
+        // Release the lock, so that commits do not wait for the scan.
+        drop(view);
+        scan(&mut snapshot)
+    }
+
+    pub(crate) fn answered<T: Default>(&self, answer: Result<T, StoreError>) -> T {
+        answer.unwrap_or_else(|error| {
+            tracing::error!(
+                target: "raft_store::tables::storage::handle",
+                %error, "reading the tables failed; this node must stop"
+            );
+            self.shared.failure.lock().get_or_insert(error);
+            T::default()
+        })
+    }
+
+    pub(crate) fn view(&self) -> RwLockReadGuard<'_, View> {
+        self.shared.view.read()
+    }
+
+    pub(crate) fn view_mut(&self) -> RwLockWriteGuard<'_, View> {
+        self.shared.view.write()
+    }
+
+    /// Waits until the database accepts writes. Call this before taking the write lock: readers, which include
+    /// heartbeats, must not wait for the disk.
+    pub(crate) fn wait_for_room(&self, db: &Db) -> Result<(), StoreError> {
+        *self.shared.waits_since.lock() = Some(Instant::now());
+        let waited = db.wait_for_room();
+        *self.shared.waits_since.lock() = None;
+        waited
+    }
+
+    /// Commits a slice. Readers see all of it or none, because the database, the head and the caches change under one
+    /// lock.
+    pub(crate) fn commit(&self, mut outcome: Outcome, digests: Vec<u128>) -> Result<(), StoreError> {
+        for (what, count) in std::mem::take(&mut outcome.tally) {
+            *self.shared.tally.lock().entry(what).or_default() += count;
+        }
+        self.view_mut().commit(outcome, digests)
+    }
+}

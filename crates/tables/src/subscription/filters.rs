@@ -1,0 +1,139 @@
+//! Maintains the index from topic filters to their subscribers, with one row per filter and block, and finds the
+//! wildcard filters that match a topic.
+
+use std::sync::Arc;
+
+use cluster_proto::{AppId, TerminalNo, rows::FilterChunk};
+use fabric_core::subscriptions::filter::{is_wildcard, matches};
+
+use crate::storage::{cache::memory::Subscribers, db::Read, error::StoreError, keys, txn::Txn, value};
+
+/// What the index says of a subscriber besides that it subscribes.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Marks {
+    /// It is granted QoS 0.
+    pub(crate) qos0: bool,
+    /// It does not want what it published itself.
+    pub(crate) no_local: bool,
+}
+
+/// Adds a subscriber, a session or a share, to the index of a plain filter, or changes its marks.
+pub(super) fn index(
+    txn: &mut Txn<'_>,
+    app: AppId,
+    no: TerminalNo,
+    filter: &str,
+    marks: Marks,
+    is_new: bool,
+) -> Result<(), StoreError> {
+    let chunk = chunk_mut(txn, app, filter, no)?;
+    chunk.any.insert(no.0);
+    change(&mut chunk.qos0, no, marks.qos0);
+    change(&mut chunk.no_local, no, marks.no_local);
+    if is_new && is_wildcard(filter) && count_wildcard(txn, app, filter, 1)? == 1 {
+        txn.memory.wildcards.insert(app, filter);
+    }
+    Ok(())
+}
+
+/// Removes a subscriber from the index of a plain filter.
+pub(super) fn unindex(txn: &mut Txn<'_>, app: AppId, no: TerminalNo, filter: &str) -> Result<(), StoreError> {
+    let chunk = chunk_mut(txn, app, filter, no)?;
+    for set in [&mut chunk.any, &mut chunk.qos0, &mut chunk.no_local] {
+        set.remove(no.0);
+    }
+    if is_wildcard(filter) && count_wildcard(txn, app, filter, -1)? == 0 {
+        txn.memory.wildcards.remove(app, filter);
+    }
+    Ok(())
+}
+
+/// All that subscribe with a filter, by block.
+pub(crate) fn subscribers(txn: &mut Txn<'_>, app: AppId, filter: &str) -> Result<Subscribers, StoreError> {
+    let prefix = keys::filter_blocks(app, filter);
+    if let Some(known) = txn.memory.subscribers(&prefix) {
+        return Ok(known);
+    }
+    let found = read_subscribers(txn, &prefix)?;
+    txn.memory.remember_subscribers(prefix, &found);
+    Ok(found)
+}
+
+/// The same, from the tables, by [`keys::filter_blocks`].
+pub(crate) fn read_subscribers(tables: &impl Read, prefix: &[u8]) -> Result<Subscribers, StoreError> {
+    let mut all = FilterChunk::default();
+    tables.scan_prefix(prefix, &mut |key, bytes| {
+        let FilterChunk { any, qos0, no_local } = value::decode_filter(key, bytes)?;
+        all.any |= any;
+        all.qos0 |= qos0;
+        all.no_local |= no_local;
+        Ok(true)
+    })?;
+    Ok(Subscribers { any: all.any.into(), qos0: all.qos0.into(), no_local: all.no_local.into() })
+}
+
+/// The filters with wildcards that match a topic, from the tables: a walk along the sorted filters, level by level,
+/// that leaves out what no filter begins with.
+pub(crate) fn read_wildcards(
+    tables: &impl Read,
+    app: AppId,
+    topic: &str,
+) -> Result<Vec<Arc<str>>, StoreError> {
+    let begins = |first: &str| tables.keys(&keys::wildcards_of(app, first), 1).map(|found| !found.is_empty());
+    let mut candidates = Vec::new();
+    let mut firsts = vec![String::new()];
+    for level in topic.split('/') {
+        let mut longer = Vec::new();
+        for first in &firsts {
+            candidates.push(format!("{first}#"));
+            for level in [level, "+"] {
+                candidates.push(format!("{first}{level}"));
+                let next = format!("{first}{level}/");
+                if begins(&next)? {
+                    longer.push(next);
+                }
+            }
+        }
+        firsts = longer;
+    }
+    // "a/#" matches "a".
+    candidates.extend(firsts.iter().map(|first| format!("{first}#")));
+    let mut matching = Vec::new();
+    for filter in candidates.iter().filter(|filter| is_wildcard(filter) && matches(topic, filter)) {
+        if tables.get(&keys::wildcard(app, filter))?.is_some() {
+            matching.push(filter.as_str().into());
+        }
+    }
+    Ok(matching)
+}
+
+/// The part of the index a terminal lies in, to change.
+fn chunk_mut<'a>(
+    txn: &'a mut Txn<'_>,
+    app: AppId,
+    filter: &str,
+    no: TerminalNo,
+) -> Result<&'a mut FilterChunk, StoreError> {
+    txn.memory.forget_subscribers(&keys::filter_blocks(app, filter));
+    txn.filter_mut(keys::filter(app, filter, no.block()))
+}
+
+fn change(set: &mut roaring::RoaringBitmap, no: TerminalNo, is_member: bool) {
+    if is_member {
+        set.insert(no.0);
+    } else {
+        set.remove(no.0);
+    }
+}
+
+/// Counts the subscribers of a wildcard filter; the row goes with the last.
+fn count_wildcard(txn: &mut Txn<'_>, app: AppId, filter: &str, by: i64) -> Result<u64, StoreError> {
+    let key = keys::wildcard(app, filter);
+    let count = txn.read::<u64>(&key)?.unwrap_or(0).saturating_add_signed(by);
+    if count == 0 {
+        txn.delete(key);
+    } else {
+        txn.put(key, &count);
+    }
+    Ok(count)
+}

@@ -1,0 +1,180 @@
+//! Stores the category of a push, and each category's opt-out list.
+//!
+//! Entries are also kept by name and by terminal, so the cost of a sign-in does not grow with the app's categories.
+
+use std::collections::BTreeSet;
+
+use cluster_proto::{AppId, PushId, TerminalNo, TerminalSet, audience::OptOut, limits::CATEGORIES_MAX};
+use fabric_core::unicode;
+use roaring::RoaringBitmap;
+
+use crate::{
+    Tables,
+    storage::{
+        blocks::by_block,
+        db::{Read, read},
+        error::StoreError,
+        keys::{self, Key},
+        txn::Txn,
+        value::{self, Stored as _},
+    },
+};
+
+type Categories = BTreeSet<String>;
+
+impl Tables {
+    /// Returns the category of a whole push.
+    pub fn category(&self, push: PushId) -> Option<String> {
+        self.ask(|view| if view.agreed.has_categories { of_push(view, push) } else { Ok(None) })
+    }
+
+    /// Returns the categories that a terminal or its alias has opted out of.
+    pub fn opted_out_categories(&self, app: AppId, no: TerminalNo) -> BTreeSet<String> {
+        self.ask(|view| load(view, &keys::categories_of_terminal(app, no)))
+    }
+
+    /// Returns the app's categories that have opt-outs, each with the length of its list.
+    pub fn opt_out_categories(&self, app: AppId) -> Vec<(String, u64)> {
+        self.ask(|view| {
+            let prefix = keys::category_list_len(app, "");
+            let mut all = Vec::new();
+            view.scan_prefix(&prefix, &mut |key, bytes| {
+                let category = String::from_utf8_lossy(&key[prefix.len()..]).into_owned();
+                all.push((category, u64::decode(key, bytes)?));
+                Ok(true)
+            })?;
+            Ok(all)
+        })
+    }
+}
+
+pub(crate) fn attach(txn: &mut Txn<'_>, push: PushId, category: &str) {
+    enable(txn);
+    txn.insert(keys::push_category(push), &category.to_owned());
+}
+
+/// Removes the category of a purged push that is in no bundle.
+pub(crate) fn forget(txn: &mut Txn<'_>, push: PushId) -> Result<(), StoreError> {
+    if txn.agreed.has_categories && of_push(txn, push)?.is_some() {
+        txn.delete(keys::push_category(push));
+    }
+    Ok(())
+}
+
+fn enable(txn: &mut Txn<'_>) {
+    if !std::mem::replace(&mut txn.agreed.has_categories, true) {
+        txn.put(keys::has_categories(), &());
+    }
+}
+
+pub(crate) fn of_push(tables: &impl Read, push: PushId) -> Result<Option<String>, StoreError> {
+    read(tables, &keys::push_category(push))
+}
+
+/// Returns whether any category of an app has opt-outs.
+pub(super) fn is_used(tables: &impl Read, app: AppId) -> Result<bool, StoreError> {
+    Ok(tables.show(&keys::categories(app), |_| ())?.is_some())
+}
+
+/// Returns those of the terminals that have opted out of a category.
+pub(super) fn among(
+    tables: &impl Read,
+    app: AppId,
+    category: &str,
+    terminals: &TerminalSet,
+) -> Result<RoaringBitmap, StoreError> {
+    let mut out = RoaringBitmap::new();
+    for (block, part) in by_block(&terminals.bitmap()) {
+        let key = keys::out_of_category(app, category, block);
+        out |= part
+            & tables.show(&key, |bytes| value::decode_set(&key, bytes))?.transpose()?.unwrap_or_default();
+    }
+    Ok(out)
+}
+
+/// Returns whether a category has a list, or may get one.
+pub(super) fn has_room(txn: &Txn<'_>, app: AppId, category: &str) -> Result<bool, StoreError> {
+    Ok(txn.get(&keys::category_list_len(app, category))?.is_some()
+        || txn.read::<u64>(&keys::categories(app))?.unwrap_or(0) < CATEGORIES_MAX as u64)
+}
+
+/// Adds a name to a list or removes it. If that changes the list, the caller must [`index`] the name's terminals.
+pub(super) fn set(
+    txn: &mut Txn<'_>,
+    app: AppId,
+    category: &str,
+    name: &OptOut,
+    is_out: bool,
+) -> Result<bool, StoreError> {
+    let name = composed(name);
+    let key = keys::categories_of_name(app, &name);
+    let mut categories = load(txn, &key)?;
+    if categories.contains(category) == is_out {
+        return Ok(false);
+    }
+    let entry = keys::opt_out_in(keys::category_list(app, category), &name);
+    if is_out {
+        enable(txn);
+        categories.insert(category.to_owned());
+        txn.put(entry, &());
+    } else {
+        categories.remove(category);
+        txn.delete(entry);
+    }
+    save(txn, key, &categories);
+    if count(txn, keys::category_list_len(app, category), is_out)? {
+        count(txn, keys::categories(app), is_out)?;
+    }
+    Ok(true)
+}
+
+/// Changes a counter by one, and returns whether it has left or reached zero.
+fn count(txn: &mut Txn<'_>, key: Key, is_up: bool) -> Result<bool, StoreError> {
+    let before = txn.read::<u64>(&key)?.unwrap_or(0);
+    let after = if is_up { before + 1 } else { before.saturating_sub(1) };
+    match after {
+        0 => txn.delete(key),
+        _ => txn.put(key, &after),
+    }
+    Ok(before.min(after) == 0)
+}
+
+/// Updates the indexes for a terminal whose id and alias are now `names`.
+pub(super) fn index(
+    txn: &mut Txn<'_>,
+    app: AppId,
+    no: TerminalNo,
+    names: &[OptOut],
+) -> Result<(), StoreError> {
+    let mut after = Categories::new();
+    for name in names {
+        after.extend(load(txn, &keys::categories_of_name(app, &composed(name)))?);
+    }
+    let key = keys::categories_of_terminal(app, no);
+    let before = load(txn, &key)?;
+    for category in before.difference(&after) {
+        txn.set_mut(keys::out_of_category(app, category, no.block()))?.remove(no.0);
+    }
+    for category in after.difference(&before) {
+        txn.set_mut(keys::out_of_category(app, category, no.block()))?.insert(no.0);
+    }
+    if after != before {
+        save(txn, key, &after);
+    }
+    Ok(())
+}
+
+fn composed(name: &OptOut) -> OptOut {
+    match name {
+        OptOut::Terminal(_) => name.clone(),
+        OptOut::Alias(alias) => OptOut::Alias(unicode::composed(alias)),
+    }
+}
+
+fn load(tables: &impl Read, key: &Key) -> Result<Categories, StoreError> {
+    Ok(read(tables, key)?.unwrap_or_default())
+}
+
+fn save(txn: &mut Txn<'_>, key: Key, categories: &Categories) {
+    if categories.is_empty() { txn.delete(key) } else { txn.put(key, categories) }
+}

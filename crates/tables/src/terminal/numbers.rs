@@ -1,0 +1,185 @@
+//! Assigns terminal numbers, which represent terminals in bitmaps.
+//!
+//! Registered terminals get dense, permanent numbers from 1. An unregistered client gets a temporary number with its
+//! session, and so does a share. A temporary number can be reused once its session or share has ended and every push
+//! that was accepted before then is purged, because then no set can contain it.
+//!
+//! # Limits
+//! A message that waits for an absent session delays the reuse of all numbers that were given up after it. A client
+//! that is registered while it is connected keeps its temporary number until it reconnects.
+
+use cluster_proto::{
+    AppId, PushId, TerminalId, TerminalNo,
+    rows::{Attributes, TerminalRow},
+};
+
+use crate::{
+    Tables,
+    storage::{
+        db::{Read as _, read},
+        error::StoreError,
+        keys::{self, Key},
+        txn::Txn,
+        value,
+        view::View,
+    },
+};
+
+impl Tables {
+    /// Returns the number of a terminal, registered or temporary.
+    pub fn terminal_no(&self, app: AppId, id: &TerminalId) -> Option<TerminalNo> {
+        self.ask(|view| read::<TerminalNo>(view, &keys::terminal_id(app, id)))
+    }
+
+    /// Returns the app and id for each of these numbers, which must be ascending. Nearby rows are read in one pass.
+    pub fn holders(&self, nos: &[TerminalNo]) -> Vec<Option<(AppId, TerminalId)>> {
+        self.ask(|view| holders(view, nos))
+    }
+
+    /// Their ids alone.
+    pub fn terminal_ids(&self, nos: &[TerminalNo]) -> Vec<Option<TerminalId>> {
+        self.holders(nos).into_iter().map(|holder| holder.map(|(_, id)| id)).collect()
+    }
+
+    /// The number that a terminal had when it was deleted.
+    pub fn former_no(&self, app: AppId, id: &TerminalId) -> Option<TerminalNo> {
+        self.ask(|view| read(view, &keys::former_no(app, id)))
+    }
+}
+
+/// Returns the number of a terminal, registered or temporary.
+pub(crate) fn find(txn: &Txn<'_>, app: AppId, id: &TerminalId) -> Result<Option<TerminalNo>, StoreError> {
+    txn.read(&keys::terminal_id(app, id))
+}
+
+/// Gives the next registered number.
+pub(super) fn register(txn: &mut Txn<'_>, app: AppId, id: &TerminalId, attributes: Attributes) -> TerminalNo {
+    txn.head.last_registered += 1;
+    let no = TerminalNo(txn.head.last_registered);
+    debug_assert!(no.is_registered(), "more than 2^31 terminals");
+    insert(txn, app, id, no, attributes);
+    no
+}
+
+/// Returns a client's number, and assigns a temporary one if it has none.
+pub(crate) fn find_or_assign_temporary(
+    txn: &mut Txn<'_>,
+    app: AppId,
+    id: &TerminalId,
+) -> Result<TerminalNo, StoreError> {
+    if let Some(no) = find(txn, app, id)? {
+        keep(txn, no)?;
+        return Ok(no);
+    }
+    let no = assign_temporary(txn)?;
+    insert(txn, app, id, no, Attributes::default());
+    Ok(no)
+}
+
+/// Returns an unused temporary number.
+pub(crate) fn assign_temporary(txn: &mut Txn<'_>) -> Result<TerminalNo, StoreError> {
+    let returned = txn.keys(&keys::temporary_free_all(), 1)?.first().and_then(|key| keys::no_of(key));
+    Ok(match returned {
+        Some(no) => {
+            txn.delete(keys::temporary_free(no));
+            no
+        }
+        None => {
+            let no = TerminalNo(TerminalNo::UNREGISTERED_FIRST.0 + txn.head.temporary);
+            txn.head.temporary += 1;
+            no
+        }
+    })
+}
+
+/// What a number that is not a terminal's is shown as; no terminal is found by that id.
+pub(crate) fn insert_unnamed(txn: &mut Txn<'_>, app: AppId, shown: &TerminalId, no: TerminalNo) {
+    put_row(txn, app, shown, no, Attributes::default());
+}
+
+/// Gives up a temporary number whose session or share has ended. It waits until the pushes that may name it are purged.
+pub(crate) fn free(txn: &mut Txn<'_>, no: TerminalNo) -> Result<(), StoreError> {
+    if no.is_registered() {
+        return Ok(());
+    }
+    if txn.head.oldest_push > txn.head.last_push {
+        return give_back(txn, no);
+    }
+    if let Some(mut row) = txn.read::<TerminalRow>(&keys::terminal(no))? {
+        let upto = txn.push_id(txn.head.last_push);
+        row.waits_for = Some(upto);
+        txn.put(keys::terminal(no), &row);
+        txn.put(keys::temporary_waiting(upto, no), &());
+    }
+    Ok(())
+}
+
+/// Gives back numbers whose pushes are purged, at most `limit`.
+pub(crate) fn give_back_purged(txn: &mut Txn<'_>, limit: usize) -> Result<(), StoreError> {
+    let oldest = txn.push_id(txn.head.oldest_push);
+    let mut purged = Vec::new();
+    txn.scan(
+        &keys::temporary_waiting_all(),
+        keys::temporary_waiting(oldest, TerminalNo(0)),
+        &mut |key, _| {
+            purged.push(Key::from(key));
+            Ok(purged.len() < limit)
+        },
+    )?;
+    for key in purged {
+        if let Some(no) = keys::no_of(&key) {
+            give_back(txn, no)?;
+        }
+        txn.delete(key);
+    }
+    Ok(())
+}
+
+/// Frees a waiting temporary number early, because its app was removed with all pushes that could name it.
+pub(crate) fn give_back_waiting(txn: &mut Txn<'_>, upto: PushId, no: TerminalNo) -> Result<(), StoreError> {
+    txn.delete(keys::temporary_waiting(upto, no));
+    give_back(txn, no)
+}
+
+fn insert(txn: &mut Txn<'_>, app: AppId, id: &TerminalId, no: TerminalNo, attributes: Attributes) {
+    txn.put(keys::terminal_id(app, id), &no);
+    put_row(txn, app, id, no, attributes);
+}
+
+fn put_row(txn: &mut Txn<'_>, app: AppId, id: &TerminalId, no: TerminalNo, attributes: Attributes) {
+    let registered_at_ms = txn.now_ms();
+    let row = TerminalRow { app, id: id.clone(), attributes, registered_at_ms, waits_for: None };
+    txn.put(keys::terminal(no), &row);
+}
+
+/// A number that waits to be given back is used again.
+fn keep(txn: &mut Txn<'_>, no: TerminalNo) -> Result<(), StoreError> {
+    let Some(mut row) = txn.read::<TerminalRow>(&keys::terminal(no))? else { return Ok(()) };
+    if let Some(upto) = row.waits_for.take() {
+        txn.delete(keys::temporary_waiting(upto, no));
+        txn.put(keys::terminal(no), &row);
+    }
+    Ok(())
+}
+
+fn give_back(txn: &mut Txn<'_>, no: TerminalNo) -> Result<(), StoreError> {
+    if let Some(row) = txn.read::<TerminalRow>(&keys::terminal(no))? {
+        // Unless it was registered in the meantime, under another number, or is a share's and never was its.
+        if find(txn, row.app, &row.id)? == Some(no) {
+            txn.delete(keys::terminal_id(row.app, &row.id));
+        }
+        txn.delete(keys::terminal(no));
+        txn.put(keys::temporary_free(no), &());
+    }
+    Ok(())
+}
+
+fn holders(view: &View, nos: &[TerminalNo]) -> Result<Vec<Option<(AppId, TerminalId)>>, StoreError> {
+    let (Some(first), Some(last)) = (nos.first(), nos.last()) else { return Ok(Vec::new()) };
+    let mut rows = view.db.steps(&keys::terminal(*first), keys::after(keys::terminal(*last)))?;
+    let holder_of = |no: &TerminalNo| {
+        let key = keys::terminal(*no);
+        rows.get(&key)?.map(|bytes| value::decode_holder(&key, bytes)).transpose()
+    };
+    nos.iter().map(holder_of).collect()
+}

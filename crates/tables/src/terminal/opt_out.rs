@@ -1,0 +1,299 @@
+//! Stores the opt-out list of an app, and an index of the terminals that the list currently matches.
+//!
+//! The list holds terminal ids and aliases, and its entries outlive the terminals. From level 8 on, an alias on the
+//! list matches all its [spellings]. Besides this general list, each of the app's [categories] has one.
+//!
+//! # Limit
+//! Removing an alias from a list, or adding it to a category's, reads all its terminals in one entry.
+
+use std::collections::BTreeSet;
+
+use cluster_proto::{
+    AppId, PushId, TerminalId, TerminalNo, TerminalSet, audience::OptOut, rows::TerminalRow,
+};
+use fabric_core::unicode;
+use roaring::RoaringBitmap;
+
+use super::{attributes, categories, numbers, spellings};
+use crate::{
+    Applied, Refusal, Tables, app,
+    storage::{
+        blocks::by_block,
+        db::{Read, read},
+        error::StoreError,
+        keys,
+        txn::Txn,
+        value,
+    },
+};
+
+impl Tables {
+    /// Returns the names after `after` on the general list or a category's: terminals, then aliases.
+    pub fn opt_outs(
+        &self,
+        app: AppId,
+        category: Option<&str>,
+        after: Option<&OptOut>,
+        limit: usize,
+    ) -> Vec<OptOut> {
+        self.ask(|view| {
+            let all = category.map_or_else(|| keys::opt_outs(app), |name| keys::category_list(app, name));
+            let from = after.map_or(all.clone(), |after| keys::after(keys::opt_out_in(all.clone(), after)));
+            let mut names = Vec::new();
+            view.scan(&from, keys::prefix_end(&all), &mut |key, _| {
+                names.push(keys::opt_out_of(&all, key).ok_or_else(|| StoreError::damaged("opt-out", key))?);
+                Ok(names.len() < limit)
+            })?;
+            Ok(names)
+        })
+    }
+
+    /// Those of a set that the list means.
+    pub fn opted_out(&self, app: AppId, terminals: &TerminalSet) -> TerminalSet {
+        self.opted_out_of(app, None, terminals)
+    }
+
+    /// Returns those of the terminals for which a push with this category would be dropped.
+    pub fn opted_out_of(&self, app: AppId, category: Option<&str>, terminals: &TerminalSet) -> TerminalSet {
+        self.ask_snapshot(|tables| Ok(on_either_list(tables, app, category, terminals)?.into()))
+    }
+
+    /// Returns whether an opt-out stops a whole push that is already released to a terminal. It does so only where quiet
+    /// hours may have held the push; in apps that never had any, released pushes stay deliverable, as in 0.2.0.
+    pub fn is_declined(&self, app: AppId, push: PushId, no: TerminalNo) -> bool {
+        no.is_registered()
+            && self.app_has_quiet_hours(app)
+            && self.ask(|view| Ok(!of_push(view, app, push, &TerminalSet::one(no))?.is_empty()))
+            && self.is_identity_push(push)
+            && self.obeys_quiet_hours(push)
+            && self
+                .push_source(push)
+                .and_then(|source| source.provenance)
+                .is_some_and(|it| !it.request.ignores_opt_out)
+    }
+}
+
+/// Returns those of the terminals that the general list, or the list of a whole push's category, matches.
+pub(crate) fn of_push(
+    tables: &impl Read,
+    app: AppId,
+    push: PushId,
+    terminals: &TerminalSet,
+) -> Result<RoaringBitmap, StoreError> {
+    let category = if categories::is_used(tables, app)? { categories::of_push(tables, push)? } else { None };
+    on_either_list(tables, app, category.as_deref(), terminals)
+}
+
+/// Returns those of the terminals that the general list or the category's matches.
+pub(crate) fn on_either_list(
+    tables: &impl Read,
+    app: AppId,
+    category: Option<&str>,
+    terminals: &TerminalSet,
+) -> Result<RoaringBitmap, StoreError> {
+    let mut out = among(tables, app, terminals)?;
+    if let Some(category) = category {
+        out |= categories::among(tables, app, category, terminals)?;
+    }
+    Ok(out)
+}
+
+/// Returns `false` if [`of_push`] certainly finds nobody in this app.
+pub(crate) fn may_apply(txn: &Txn<'_>, app: AppId) -> Result<bool, StoreError> {
+    Ok((txn.agreed.has_categories && categories::is_used(txn, app)?) || is_used(txn, app)?)
+}
+
+/// Those of a set that the list means.
+pub(crate) fn among(
+    tables: &impl Read,
+    app: AppId,
+    terminals: &TerminalSet,
+) -> Result<RoaringBitmap, StoreError> {
+    let mut out = RoaringBitmap::new();
+    if is_used(tables, app)? {
+        for (block, part) in by_block(&terminals.bitmap()) {
+            let key = keys::opted_out(app, block);
+            out |= part
+                & tables.show(&key, |bytes| value::decode_set(&key, bytes))?.transpose()?.unwrap_or_default();
+        }
+    }
+    Ok(out)
+}
+
+pub(crate) fn is_used(tables: &impl Read, app: AppId) -> Result<bool, StoreError> {
+    Ok(tables.show(&keys::opt_out_count(app), |_| ())?.is_some())
+}
+
+pub(crate) fn set(
+    txn: &mut Txn<'_>,
+    app: AppId,
+    names: &[OptOut],
+    is_out: bool,
+) -> Result<Applied, StoreError> {
+    if !app::exists(txn, app)? {
+        return Ok(Applied::Refused(Refusal::UnknownApp));
+    }
+    let mut changed = 0;
+    let mut concerned = RoaringBitmap::new();
+    for name in &if is_out { names.to_vec() } else { with_spellings(txn, app, names)? } {
+        let key = keys::opt_out(app, name);
+        match (txn.get(&key)?.is_some(), is_out) {
+            (false, true) => txn.put(key, &()),
+            (true, false) => txn.delete(key),
+            _ => continue,
+        }
+        changed += 1;
+        spellings::follow_opt_out(txn, app, name, is_out);
+        concerned |= named(txn, app, name)?;
+    }
+    if is_out {
+        add_to_index(txn, app, &std::mem::take(&mut concerned))?;
+    }
+    // Each may be on the list by its other name too.
+    for no in concerned.iter().map(TerminalNo) {
+        if let Some(row) = txn.read::<TerminalRow>(&keys::terminal(no))? {
+            index(txn, app, no, Some((&row.id, row.attributes.alias.as_ref())))?;
+        }
+    }
+    let before = read::<u64>(txn, &keys::opt_out_count(app))?.unwrap_or(0);
+    match if is_out { before + changed } else { before.saturating_sub(changed) } {
+        0 => txn.delete(keys::opt_out_count(app)),
+        count => txn.put(keys::opt_out_count(app), &count),
+    }
+    Ok(Applied::Changed { changed, full: 0, next: None })
+}
+
+pub(crate) fn set_for_category(
+    txn: &mut Txn<'_>,
+    app: AppId,
+    category: &str,
+    names: &[OptOut],
+    is_out: bool,
+) -> Result<Applied, StoreError> {
+    if !app::exists(txn, app)? {
+        return Ok(Applied::Refused(Refusal::UnknownApp));
+    }
+    if is_out && !categories::has_room(txn, app, category)? {
+        return Ok(Applied::Refused(Refusal::TooManyCategories));
+    }
+    let mut changed = 0;
+    let mut concerned = RoaringBitmap::new();
+    for name in names {
+        if categories::set(txn, app, category, name, is_out)? {
+            changed += 1;
+            concerned |= named(txn, app, name)?;
+        }
+    }
+    for no in concerned.iter().map(TerminalNo) {
+        if let Some(row) = txn.read::<TerminalRow>(&keys::terminal(no))? {
+            categories::index(txn, app, no, &entries(Some((&row.id, row.attributes.alias.as_ref()))))?;
+        }
+    }
+    Ok(Applied::Changed { changed, full: 0, next: None })
+}
+
+/// Returns the registered terminals that have an id or alias.
+fn named(txn: &Txn<'_>, app: AppId, name: &OptOut) -> Result<RoaringBitmap, StoreError> {
+    match name {
+        OptOut::Terminal(id) => {
+            Ok(numbers::find(txn, app, id)?.iter().filter(|no| no.is_registered()).map(|no| no.0).collect())
+        }
+        OptOut::Alias(alias) => aliased(txn, app, alias),
+    }
+}
+
+/// Returns the entries under which a list may have a terminal.
+fn entries(names: Names<'_>) -> Vec<OptOut> {
+    let Some((id, alias)) = names else { return Vec::new() };
+    alias.cloned().map(OptOut::Alias).into_iter().chain([OptOut::Terminal(id.clone())]).collect()
+}
+
+/// The names, and every other spelling of their aliases that may be on the list.
+fn with_spellings(txn: &Txn<'_>, app: AppId, names: &[OptOut]) -> Result<Vec<OptOut>, StoreError> {
+    let mut all = Vec::new();
+    let mut seen = BTreeSet::new();
+    for name in names {
+        let OptOut::Alias(alias) = name else {
+            all.push(name.clone());
+            continue;
+        };
+        all.extend(spellings::computed(txn, alias).into_iter().map(OptOut::Alias));
+        if seen.insert(unicode::composed(alias)) {
+            all.extend(
+                spellings::mixed_opt_outs(txn, app, alias, usize::MAX)?.into_iter().map(OptOut::Alias),
+            );
+        }
+    }
+    Ok(all)
+}
+
+/// The terminals that have an alias, in any spelling.
+fn aliased(txn: &Txn<'_>, app: AppId, alias: &str) -> Result<RoaringBitmap, StoreError> {
+    let parts = attributes::aliased(txn, app, &spellings::computed(txn, alias))?;
+    Ok(parts.into_values().fold(spellings::mixed_terminals(txn, app, alias)?, |all, part| all | part))
+}
+
+fn add_to_index(txn: &mut Txn<'_>, app: AppId, terminals: &RoaringBitmap) -> Result<(), StoreError> {
+    for (block, part) in by_block(terminals) {
+        *txn.set_mut(keys::opted_out(app, block))? |= part;
+    }
+    Ok(())
+}
+
+/// The cluster has reached level 8: the aliases that are on a list already get their other spellings.
+pub(crate) fn index_spellings(txn: &mut Txn<'_>) -> Result<(), StoreError> {
+    for app in txn.keys(&keys::apps(), usize::MAX)?.iter().filter_map(|key| keys::app_of(key)) {
+        let mut aliases = Vec::new();
+        txn.scan_prefix(&keys::opt_out(app, &OptOut::Alias(String::new())), &mut |key, _| {
+            if let Some(OptOut::Alias(alias)) = keys::opt_out_of(&keys::opt_outs(app), key)
+                && !alias.is_ascii()
+            {
+                aliases.push(alias);
+            }
+            Ok(true)
+        })?;
+        for alias in aliases {
+            let terminals = aliased(txn, app, &alias)?;
+            add_to_index(txn, app, &terminals)?;
+            spellings::follow_opt_out(txn, app, &OptOut::Alias(alias), true);
+        }
+    }
+    Ok(())
+}
+
+/// The id and alias that a terminal has from now on; absent: it is deleted.
+pub(super) type Names<'a> = Option<(&'a TerminalId, Option<&'a String>)>;
+
+/// A terminal is new, has another alias, or is deleted.
+pub(super) fn follow(
+    txn: &mut Txn<'_>,
+    app: AppId,
+    no: TerminalNo,
+    names: Names<'_>,
+) -> Result<(), StoreError> {
+    if txn.agreed.has_categories && categories::is_used(txn, app)? {
+        categories::index(txn, app, no, &entries(names))?;
+    }
+    if is_used(txn, app)? { index(txn, app, no, names) } else { Ok(()) }
+}
+
+fn index(txn: &mut Txn<'_>, app: AppId, no: TerminalNo, names: Names<'_>) -> Result<(), StoreError> {
+    let mut is_out = false;
+    if let Some((id, alias)) = names {
+        let mut aliases = Vec::new();
+        if let Some(alias) = alias {
+            aliases = spellings::computed(txn, alias);
+            is_out = !spellings::mixed_opt_outs(txn, app, alias, 1)?.is_empty();
+        }
+        for name in aliases.into_iter().map(OptOut::Alias).chain([OptOut::Terminal(id.clone())]) {
+            is_out |= txn.get(&keys::opt_out(app, &name))?.is_some();
+        }
+    }
+    let set = txn.set_mut(keys::opted_out(app, no.block()))?;
+    if is_out {
+        set.insert(no.0);
+    } else {
+        set.remove(no.0);
+    }
+    Ok(())
+}

@@ -1,0 +1,29 @@
+//! Records that the cluster, and which apps, have had quiet hours. Until then, delivery reads no profiles.
+//!
+//! The flag is never cleared, because a new leader must find what its predecessor has held.
+
+use cluster_proto::AppId;
+
+use crate::{
+    Tables,
+    storage::{keys, txn::Txn},
+};
+
+impl Tables {
+    /// Returns whether any terminal or app has ever had quiet hours.
+    pub fn has_quiet_hours(&self) -> bool {
+        self.ask(|view| Ok(view.agreed.has_quiet_hours))
+    }
+
+    /// Returns whether an app or any of its terminals has ever had quiet hours.
+    pub fn app_has_quiet_hours(&self, app: AppId) -> bool {
+        self.view().quiet_apps.contains(&app)
+    }
+}
+
+pub(crate) fn set(txn: &mut Txn<'_>, app: AppId) {
+    txn.put(keys::app_has_quiet_hours(app), &());
+    if !std::mem::replace(&mut txn.agreed.has_quiet_hours, true) {
+        txn.put(keys::has_quiet_hours(), &());
+    }
+}

@@ -1,0 +1,74 @@
+//! Checks whether a terminal's credential is revoked.
+//!
+//! A revocation is a time, stored per terminal id or per app. Credentials that were issued up to that time are invalid.
+
+use cluster_proto::{AppId, TerminalId, TerminalNo, sign_in::SignInRow};
+
+use crate::{
+    Tables,
+    storage::{
+        db::{Read as _, read},
+        error::StoreError,
+        keys,
+        view::View,
+    },
+};
+
+/// Whether a terminal may be connected.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Standing {
+    /// It may.
+    Admitted,
+    /// Its credential is void.
+    Revoked,
+    /// The app does not exist or is deleted. This is also the result if the tables cannot be read, so that nobody is
+    /// admitted then.
+    #[default]
+    NoApp,
+}
+
+impl Tables {
+    /// Credentials of the terminal issued at or before this, seconds since the epoch, are void.
+    pub fn revoked_until(&self, app: AppId, id: &TerminalId) -> u64 {
+        self.ask(|view| revoked_until(view, app, id))
+    }
+
+    /// Returns whether a change of user has ever revoked credentials in this app.
+    pub fn has_sign_outs(&self, app: AppId) -> bool {
+        self.ask(|view| Ok(view.get(&keys::has_sign_outs(app))?.is_some()))
+    }
+
+    /// Returns whether nothing but sign-outs has revoked a credential of this date.
+    pub fn is_only_signed_out(&self, app: AppId, id: &TerminalId, issued_at: u64) -> bool {
+        let Some(no) = self.terminal_no(app, id) else { return false };
+        self.ask(|view| {
+            let until = read::<SignInRow>(view, &keys::sign_in(no))?.and_then(|row| row.device_revoked_until);
+            Ok(until.zip(view.app(app)).is_some_and(|(until, app)| issued_at > until.max(app.revoked_until)))
+        })
+    }
+
+    /// Whether a void credential belongs to a terminal that was deleted. `no` is the number in the credential, if any.
+    pub fn was_deleted(&self, app: AppId, id: &TerminalId, no: Option<TerminalNo>) -> bool {
+        let registered = self.terminal_no(app, id).filter(|no| no.is_registered());
+        match no.filter(|no| no.is_registered()) {
+            Some(no) => registered != Some(no),
+            None => registered.is_none() && self.former_no(app, id).is_some(),
+        }
+    }
+
+    /// Whether a terminal may be connected with a credential issued at this time, seconds since the epoch; 0: it has none.
+    pub fn standing(&self, app: AppId, id: &TerminalId, credential_issued_at: u64) -> Standing {
+        self.ask(|view| {
+            let Some(row) = view.app(app) else { return Ok(Standing::NoApp) };
+            let is_void = credential_issued_at != 0
+                && (credential_issued_at <= row.revoked_until
+                    || credential_issued_at <= read::<u64>(view, &keys::revoked(app, id))?.unwrap_or(0));
+            Ok(if is_void { Standing::Revoked } else { Standing::Admitted })
+        })
+    }
+}
+
+fn revoked_until(view: &View, app: AppId, id: &TerminalId) -> Result<u64, StoreError> {
+    let of_app = view.apps.get(&app).map_or(0, |row| row.revoked_until);
+    Ok(read::<u64>(view, &keys::revoked(app, id))?.unwrap_or(0).max(of_app))
+}

@@ -1,0 +1,75 @@
+//! Tracks which of a terminal's attributes belong to its user.
+//!
+//! Pushes and sessions depend on this domain, so what a change of alias means for them is only noted here.
+//! `spanning::sign_in::finish_command` does that work.
+
+use cluster_proto::{
+    AppId, PushId, TerminalNo, profile::ProfileChange, rows::Attributes, sign_in::SignInRow,
+};
+
+use super::profile;
+use crate::{
+    app::alias_change,
+    storage::{error::StoreError, keys, txn::Txn},
+};
+
+pub(crate) fn row(txn: &Txn<'_>, no: TerminalNo) -> Result<SignInRow, StoreError> {
+    Ok(txn.read(&keys::sign_in(no))?.unwrap_or_default())
+}
+
+/// Returns the attributes that a change starts from: without the user's tags, if it gives another `alias`.
+pub(crate) fn inherited(
+    txn: &Txn<'_>,
+    no: TerminalNo,
+    before: &Attributes,
+    alias: Option<&str>,
+) -> Result<Attributes, StoreError> {
+    let mut attributes = before.clone();
+    if before.alias.as_deref().zip(alias).is_some_and(|(old, new)| old != new) {
+        let tag_keys = row(txn, no)?.tag_keys;
+        attributes.tags.retain(|(key, _)| !tag_keys.contains(key));
+    }
+    Ok(attributes)
+}
+
+/// Must be called when the alias of a registered terminal changes.
+pub(super) fn alias_changed(
+    txn: &mut Txn<'_>,
+    app: AppId,
+    no: TerminalNo,
+    before: &Attributes,
+    after: &Attributes,
+) -> Result<(), StoreError> {
+    if let Some(row) = txn.read::<SignInRow>(&keys::sign_in(no))? {
+        txn.put(keys::sign_in(no), &SignInRow { tag_keys: Vec::new(), is_signed_out: false, ..row });
+    }
+    if before.alias.is_some() && alias_change::logs_out(txn, app)? {
+        forget_quiet_hours(txn, app, no)?;
+        txn.users_left.push(no);
+    }
+    note_device(txn, app, after)
+}
+
+/// Must be called when a terminal is revoked, which unlike a sign-out spares no login.
+pub(crate) fn revoked(txn: &mut Txn<'_>, no: TerminalNo) -> Result<(), StoreError> {
+    if let Some(row) = txn.read::<SignInRow>(&keys::sign_in(no))? {
+        txn.put(keys::sign_in(no), &SignInRow { device_revoked_until: None, ..row });
+    }
+    Ok(())
+}
+
+/// Notes that the user with these attributes has a terminal now.
+pub(super) fn note_device(txn: &mut Txn<'_>, app: AppId, attributes: &Attributes) -> Result<(), StoreError> {
+    if let Some(alias) = &attributes.alias
+        && let Some(waiting) = txn.read::<Vec<PushId>>(&keys::waiting_for_device(app, alias))?
+    {
+        txn.users_found.extend(waiting);
+    }
+    Ok(())
+}
+
+/// Quiet hours are the user's choice, whereas language and time zone are settings of the device.
+pub(crate) fn forget_quiet_hours(txn: &mut Txn<'_>, app: AppId, no: TerminalNo) -> Result<(), StoreError> {
+    let removal = ProfileChange { quiet_hours: Some(None), ..ProfileChange::default() };
+    profile::change(txn, app, no, &removal).map(drop)
+}

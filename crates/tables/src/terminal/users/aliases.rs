@@ -1,0 +1,88 @@
+//! Numbers an app's aliases, counts their devices, and lists them.
+
+use cluster_proto::{AppId, rows::AliasRow};
+
+use super::column::NO_USER;
+use crate::{
+    Refusal, Tables,
+    storage::{db::Read as _, error::StoreError, keys, txn::Txn, value::Stored as _},
+};
+
+/// The most rows that one page reads. Users who have left all their devices still have a row for a while.
+const EXAMINED_MAX: usize = 100_000;
+
+/// One page of an app's users.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct AliasPage {
+    /// Each alias, and how many terminals have it.
+    pub aliases: Vec<(String, u32)>,
+    /// The alias after which the next page begins. `None` on the last page.
+    pub next: Option<String>,
+}
+
+impl Tables {
+    /// Lists the aliases that begin with `prefix` and sort after `after`.
+    pub fn aliases(&self, app: AppId, prefix: &str, after: &str, limit: usize) -> Result<AliasPage, Refusal> {
+        let (all, prefix) = (keys::alias(app, ""), keys::alias(app, prefix));
+        let end = keys::prefix_end(&prefix);
+        let from = keys::after(keys::alias(app, after)).clamp(prefix, end.clone());
+        let page = self.ask_snapshot(|tables| {
+            if !super::is_complete(tables)? {
+                return Ok(None);
+            }
+            let (mut page, mut last, mut examined) = (AliasPage::default(), None, 0);
+            tables.scan(&from, end, &mut |key, bytes| {
+                if page.aliases.len() == limit || examined == EXAMINED_MAX {
+                    page.next = last.take();
+                    return Ok(false);
+                }
+                let alias = key.get(all.len()..).and_then(|alias| str::from_utf8(alias).ok());
+                let alias = alias.ok_or_else(|| StoreError::damaged("alias", key))?;
+                let devices = AliasRow::decode(key, bytes)?.devices;
+                if devices > 0 {
+                    page.aliases.push((alias.to_owned(), devices));
+                }
+                last = Some(alias.to_owned());
+                examined += 1;
+                Ok(true)
+            })?;
+            Ok(Some(page))
+        });
+        page.ok_or(Refusal::UsersNotIndexed)
+    }
+}
+
+/// Counts one more device of an alias, and returns the user's number.
+pub(super) fn add_device(txn: &mut Txn<'_>, app: AppId, alias: &str) -> Result<u32, StoreError> {
+    let key = keys::alias(app, alias);
+    let row = match txn.read::<AliasRow>(&key)? {
+        Some(row) => AliasRow { devices: row.devices + 1, ..row },
+        None => {
+            let last = txn.read::<u32>(&keys::last_user_no(app))?.unwrap_or(NO_USER);
+            // Wrapping around would give one user the pushes of another.
+            let Some(user) = last.checked_add(1) else { return Ok(NO_USER) };
+            txn.put(keys::last_user_no(app), &user);
+            AliasRow { user, devices: 1, departures: 0 }
+        }
+    };
+    txn.put(key, &row);
+    Ok(row.user)
+}
+
+/// Changes the counts of an alias, and removes it once nothing refers to its number.
+pub(super) fn update(
+    txn: &mut Txn<'_>,
+    app: AppId,
+    alias: &str,
+    change: impl FnOnce(&mut AliasRow),
+) -> Result<(), StoreError> {
+    let key = keys::alias(app, alias);
+    let Some(mut row) = txn.read::<AliasRow>(&key)? else { return Ok(()) };
+    change(&mut row);
+    if row.devices == 0 && row.departures == 0 {
+        txn.delete(key);
+    } else {
+        txn.put(key, &row);
+    }
+    Ok(())
+}

@@ -1,0 +1,126 @@
+//! Maps terminals to their users, from level 8. A user is an alias, or a terminal without one.
+//!
+//! The index from aliases to terminals has a row for each user, which is too slow to count millions of them. So each of
+//! the [`aliases`] has a dense number, the [`column`](mod@column) holds that number for each terminal, and the [`history`] says
+//! whose a terminal was when an earlier push went out.
+
+pub(crate) mod aliases;
+pub(crate) mod column;
+pub(crate) mod history;
+
+use cluster_proto::{
+    AppId, Level, PushId, TerminalNo,
+    rows::{FormerUser, TerminalRow},
+};
+
+use crate::{
+    Applied, Tables, app,
+    storage::{
+        db::{Read, read},
+        error::StoreError,
+        keys,
+        txn::Txn,
+        value::Stored as _,
+    },
+};
+
+/// The entry that raises the level indexes this many terminals, so a small cluster never waits. Apply depends on this.
+const FIRST_STEP: usize = 4_096;
+
+impl Tables {
+    /// Returns a number that identifies the next item for `IndexUsers`, or `None` if that has nothing to do.
+    pub fn user_index_due(&self) -> Option<u64> {
+        self.ask(|view| {
+            if let Some(no) = read::<TerminalNo>(view, &keys::first_unindexed())? {
+                return Ok(Some(u64::from(no.0)));
+            }
+            let oldest = PushId::new(view.agreed.partition, view.head.oldest_push);
+            Ok(history::before(view, oldest, 1)?.first().map(|(push, _)| push.0))
+        })
+    }
+}
+
+/// Returns whether the index has every alias.
+pub(crate) fn is_complete(tables: &impl Read) -> Result<bool, StoreError> {
+    let level = read::<u32>(tables, &keys::format())?.unwrap_or(0);
+    Ok(level >= Level::V0_3.number() && tables.get(&keys::first_unindexed())?.is_none())
+}
+
+/// Updates the index for a terminal that is registered, changed or deleted.
+pub(super) fn follow(
+    txn: &mut Txn<'_>,
+    app: AppId,
+    no: TerminalNo,
+    before: Option<&str>,
+    after: Option<&str>,
+) -> Result<(), StoreError> {
+    if before == after || txn.level() < Level::V0_3 {
+        return Ok(());
+    }
+    if let Some(alias) = before {
+        let user = index(txn, app, no, alias)?;
+        if user != column::NO_USER && app::exists(txn, app)? {
+            history::record(txn, no, &FormerUser { app, user, alias: alias.to_owned() })?;
+        }
+        aliases::update(txn, app, alias, |row| row.devices = row.devices.saturating_sub(1))?;
+    }
+    let user = after.map(|alias| aliases::add_device(txn, app, alias)).transpose()?;
+    column::set(txn, app, no, user.unwrap_or(column::NO_USER))
+}
+
+/// Returns the user of a terminal that has `alias`, and indexes it first if it got the alias before level 8.
+fn index(txn: &mut Txn<'_>, app: AppId, no: TerminalNo, alias: &str) -> Result<u32, StoreError> {
+    let mut user = column::get(txn, app, no)?;
+    if user == column::NO_USER {
+        user = aliases::add_device(txn, app, alias)?;
+        column::set(txn, app, no, user)?;
+    }
+    Ok(user)
+}
+
+/// Begins to index the existing terminals, when the cluster reaches level 8.
+pub(crate) fn begin(txn: &mut Txn<'_>) -> Result<(), StoreError> {
+    index_from(txn, TerminalNo(0), FIRST_STEP)
+}
+
+/// Applies `IndexUsers`.
+pub(crate) fn step(txn: &mut Txn<'_>, limit: u32) -> Result<Applied, StoreError> {
+    match txn.read(&keys::first_unindexed())? {
+        Some(first) => index_from(txn, first, limit as usize)?,
+        None => history::purge(txn, limit as usize)?,
+    }
+    Ok(Applied::Done)
+}
+
+fn index_from(txn: &mut Txn<'_>, first: TerminalNo, limit: usize) -> Result<(), StoreError> {
+    let (mut rows, mut next) = (Vec::new(), None);
+    let end = keys::after(keys::terminal(TerminalNo(txn.head.last_registered)));
+    txn.scan(&keys::terminal(first), end, &mut |key, bytes| {
+        let no = keys::no_of(key).ok_or_else(|| StoreError::damaged("terminal", key))?;
+        if rows.len() < limit {
+            rows.push((no, TerminalRow::decode(key, bytes)?));
+        } else {
+            next = Some(no);
+        }
+        Ok(next.is_none())
+    })?;
+    for (no, row) in rows {
+        if let Some(alias) = &row.attributes.alias {
+            index(txn, row.app, no, alias)?;
+        }
+    }
+    match next {
+        Some(no) => txn.put(keys::first_unindexed(), &no),
+        None => txn.delete(keys::first_unindexed()),
+    }
+    Ok(())
+}
+
+/// Removes what is left of a deleted app once its terminals are gone. Returns how much of `limit` that took.
+pub(crate) fn forget_app(txn: &mut Txn<'_>, app: AppId, limit: usize) -> Result<usize, StoreError> {
+    if txn.level() < Level::V0_3 {
+        return Ok(0);
+    }
+    txn.delete(keys::last_user_no(app));
+    history::forget_app(txn, app, limit)
+}

@@ -1,0 +1,155 @@
+//! Stores the wake address and the inbox secret of a terminal. A logout, a revocation or a deletion removes both.
+
+use cluster_proto::{
+    AppId, Level, TerminalNo,
+    rows::TerminalRow,
+    wake::{AddressRow, InboxAccess, InboxRow, WakeAppRow, WakeAuthority},
+};
+
+use crate::{
+    Tables, app,
+    storage::{
+        db::{Read, read},
+        error::StoreError,
+        keys,
+        txn::Txn,
+        value::Stored as _,
+    },
+};
+
+/// Scanning past this many rows costs about as much as looking one up.
+const SCAN_GAP_MAX: u32 = 8;
+/// Fewer rows do not repay the start of a scan.
+const SCAN_LEN_MIN: usize = 8;
+
+impl Tables {
+    /// Returns the addresses of those of an app's terminals that have one.
+    pub fn wake_addresses(
+        &self,
+        app: AppId,
+        nos: impl IntoIterator<Item = TerminalNo>,
+    ) -> Vec<(TerminalNo, AddressRow)> {
+        if !self.view().agreed.has_wakes {
+            return Vec::new();
+        }
+        let nos: Vec<_> = nos.into_iter().collect();
+        self.ask_snapshot(|tables| {
+            let mut found = Vec::with_capacity(nos.len());
+            for run in nos.chunk_by(|a, b| a < b && b.0 - a.0 <= SCAN_GAP_MAX) {
+                read_run(tables, run, &mut found)?;
+            }
+            let validity = Validity::of(tables, app)?;
+            found.retain(|(_, row)| validity.covers(&row.authority));
+            Ok(found)
+        })
+    }
+
+    /// Returns when a terminal's last user left, in seconds since the Unix epoch.
+    pub fn logged_out_at(&self, no: TerminalNo) -> Option<u64> {
+        self.ask(|view| read(view, &keys::logged_out_at(no)))
+    }
+
+    /// Returns the terminal's app if the inbox secret is valid.
+    pub fn inbox_app(&self, access: &InboxAccess) -> Option<AppId> {
+        self.ask(|view| inbox_app(view, access))
+    }
+}
+
+/// Reads the addresses of terminals whose numbers are close and ascending.
+fn read_run(
+    tables: &impl Read,
+    run: &[TerminalNo],
+    found: &mut Vec<(TerminalNo, AddressRow)>,
+) -> Result<(), StoreError> {
+    let mut wanted = run.iter().map(|no| (*no, keys::wake_address(*no))).peekable();
+    if run.len() < SCAN_LEN_MIN {
+        for (no, key) in wanted {
+            found.extend(read(tables, &key)?.map(|row| (no, row)));
+        }
+        return Ok(());
+    }
+    let end = keys::prefix_end(&keys::wake_address(run[run.len() - 1]));
+    tables.scan(&keys::wake_address(run[0]), end, &mut |key, bytes| {
+        while let Some((no, its_key)) = wanted.next_if(|(_, its_key)| its_key[..] <= *key) {
+            if its_key[..] == *key {
+                found.push((no, AddressRow::decode(key, bytes)?));
+            }
+        }
+        Ok(true)
+    })
+}
+
+/// Decides which addresses and inbox secrets of an app are still valid.
+pub(crate) struct Validity {
+    /// `None` if the app does not exist.
+    app_revoked_until: Option<u64>,
+    retired_keys: Vec<String>,
+}
+
+impl Validity {
+    pub(crate) fn of(tables: &impl Read, app: AppId) -> Result<Self, StoreError> {
+        Ok(Self {
+            app_revoked_until: app::find(tables, app)?.map(|row| row.revoked_until),
+            retired_keys: read::<WakeAppRow>(tables, &keys::wake_app(app))?.unwrap_or_default().retired_keys,
+        })
+    }
+
+    pub(crate) fn covers(&self, authority: &WakeAuthority) -> bool {
+        self.app_revoked_until == Some(authority.app_revoked_until)
+            && authority.signed_by.as_ref().is_none_or(|kid| !self.retired_keys.contains(kid))
+    }
+}
+
+/// Returns what an inbox secret rests on, if the secret is the terminal's.
+pub(crate) fn inbox_authority(
+    tables: &impl Read,
+    access: &InboxAccess,
+) -> Result<Option<WakeAuthority>, StoreError> {
+    let inbox = read::<InboxRow>(tables, &keys::inbox(access.no))?;
+    // The duration of this comparison reveals at most a part of the hash, which does not lead to the secret.
+    Ok(inbox.filter(|row| row.secret_hash == access.secret_hash).map(|row| row.authority))
+}
+
+pub(crate) fn inbox_app(tables: &impl Read, access: &InboxAccess) -> Result<Option<AppId>, StoreError> {
+    let Some(authority) = inbox_authority(tables, access)? else { return Ok(None) };
+    let Some(terminal) = read::<TerminalRow>(tables, &keys::terminal(access.no))? else { return Ok(None) };
+    Ok(Validity::of(tables, terminal.app)?.covers(&authority).then_some(terminal.app))
+}
+
+/// Stores an address. If another terminal had it, the device has changed its identity, and that terminal loses its inbox too.
+pub(crate) fn put(txn: &mut Txn<'_>, app: AppId, no: TerminalNo, row: &AddressRow) -> Result<(), StoreError> {
+    remove(txn, app, no)?;
+    let target = keys::wake_target(app, &row.address.target);
+    if let Some(previous) = txn.read(&target)? {
+        forget(txn, app, previous)?;
+    }
+    txn.put(target, &no);
+    txn.put(keys::wake_address(no), row);
+    Ok(())
+}
+
+/// Removes the address, and keeps the inbox secret.
+pub(crate) fn remove(txn: &mut Txn<'_>, app: AppId, no: TerminalNo) -> Result<(), StoreError> {
+    if let Some(row) = txn.read::<AddressRow>(&keys::wake_address(no))? {
+        txn.delete(keys::wake_target(app, &row.address.target));
+        txn.delete(keys::wake_address(no));
+    }
+    Ok(())
+}
+
+/// Removes the address and the inbox secret.
+pub(crate) fn forget(txn: &mut Txn<'_>, app: AppId, no: TerminalNo) -> Result<(), StoreError> {
+    if txn.agreed.has_wakes {
+        remove(txn, app, no)?;
+        txn.delete(keys::inbox(no));
+    }
+    Ok(())
+}
+
+/// Like [`forget`], and keeps the previous user's credentials from registering again.
+pub(crate) fn log_out(txn: &mut Txn<'_>, app: AppId, no: TerminalNo) -> Result<(), StoreError> {
+    if txn.level() >= Level::V0_3 && txn.get(&keys::terminal(no))?.is_some() {
+        txn.put(keys::logged_out_at(no), &(txn.true_ms() / 1_000));
+    }
+    forget(txn, app, no)
+}

@@ -1,0 +1,101 @@
+//! Records what a terminal fetches from its inbox, and what it reports there.
+//!
+//! The inbox returns nothing that only a subscription selected, because ACL rules decide on that at the edge.
+
+use cluster_proto::{
+    AppReceipt, PushId, PushKind, State,
+    link::{AppReceipts, PushName},
+    profile::ProfileChange,
+    wake::{InboxAccess, InboxReport, WakePushRow},
+};
+use roaring::RoaringBitmap;
+
+use super::jobs;
+use crate::{
+    Applied, Refusal,
+    push::{
+        sets::PushSets,
+        wake_sets::{self, WakeSet},
+    },
+    receipts::reported,
+    session::exchanges,
+    storage::{error::StoreError, keys, txn::Txn},
+    terminal::{profile, wake_address::inbox_app},
+};
+
+/// A push with a plan must be named by the terminal's wave.
+pub(super) fn fetch(
+    txn: &mut Txn<'_>,
+    access: &InboxAccess,
+    pushes: Vec<PushId>,
+) -> Result<Applied, StoreError> {
+    if inbox_app(txn, access)?.is_none() {
+        return Ok(Applied::Refused(Refusal::TerminalAccessEnded));
+    }
+    let terminal = RoaringBitmap::from([access.no.0]);
+    let mut fetched = Vec::new();
+    for id in pushes {
+        let Some(push) = open(txn, id)? else { continue };
+        if jobs::deliverable(txn, id, &push, &terminal)?.is_empty() || push.is_marked(txn, access.no)? {
+            continue;
+        }
+        if wake_sets::row(txn, push.id)?.is_none() {
+            txn.put(keys::wake_push(push.id), &WakePushRow::default());
+        }
+        WakeSet::Exposed.add(txn, push.id, &terminal)?;
+        WakeSet::Fetched.add(txn, push.id, &terminal)?;
+        fetched.push(id);
+    }
+    Ok(Applied::Fetched(fetched))
+}
+
+pub(super) fn report(
+    txn: &mut Txn<'_>,
+    access: &InboxAccess,
+    report: InboxReport,
+) -> Result<Applied, StoreError> {
+    let Some(app) = inbox_app(txn, access)? else {
+        return Ok(Applied::Refused(Refusal::TerminalAccessEnded));
+    };
+    let no = access.no;
+    let (mut known, mut taken) = (0, Vec::new());
+    for id in report.delivered {
+        let Some(mut push) = open(txn, id)? else { continue };
+        let Some(state) = push.state_of(txn, no)? else { continue };
+        if !push.is_released_to(txn, no)? {
+            continue;
+        }
+        known += 1;
+        if state.may_become(State::Delivered) {
+            push.settle(txn, &RoaringBitmap::from([no.0]), State::Delivered)?;
+            taken.push((push.id, true));
+            push.close(txn)?;
+        }
+    }
+    // A resumed session would repeat a begun QoS 2 delivery, perhaps to the next user.
+    exchanges::end_taken(txn, no, &taken)?;
+    for (what, ids) in [(AppReceipt::Displayed, report.displayed), (AppReceipt::Opened, report.opened)] {
+        let pushes = ids.into_iter().map(PushName::Id).collect();
+        if let Applied::Reported { known: more } =
+            reported::record(txn, &AppReceipts { app, no, what, pushes })?
+        {
+            known += more;
+        }
+    }
+    Ok(Applied::Reported { known })
+}
+
+pub(super) fn set_profile(
+    txn: &mut Txn<'_>,
+    access: &InboxAccess,
+    change: &ProfileChange,
+) -> Result<Applied, StoreError> {
+    match inbox_app(txn, access)? {
+        Some(app) => profile::change(txn, app, access.no, change).map(|_| Applied::Done),
+        None => Ok(Applied::Refused(Refusal::TerminalAccessEnded)),
+    }
+}
+
+fn open(txn: &Txn<'_>, id: PushId) -> Result<Option<PushSets>, StoreError> {
+    Ok(PushSets::open(txn, id)?.filter(|push| push.row.kind == PushKind::Identity))
+}

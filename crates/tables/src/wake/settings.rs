@@ -1,0 +1,124 @@
+//! Changes an app's accounts and origins, and the addresses of its terminals.
+
+use cluster_proto::{
+    AppId, TerminalNo,
+    rows::TerminalRow,
+    wake::{
+        Address, AddressRow, InboxAccess, InboxRow, Registrant, Service, ServiceRow, WakeAppRow,
+        WakeAuthority,
+    },
+};
+
+use crate::{
+    Applied, Refusal, Tables, app,
+    storage::{
+        db::{Read as _, read},
+        error::StoreError,
+        keys,
+        txn::Txn,
+    },
+    terminal::wake_address,
+};
+
+impl Tables {
+    /// Returns an app's wake settings.
+    pub fn wake_settings(&self, app: AppId) -> WakeAppRow {
+        self.ask(|view| read(view, &keys::wake_app(app))).unwrap_or_default()
+    }
+
+    /// Returns the apps that have ever used wakes or inboxes, in ascending order.
+    pub fn waking_apps(&self) -> Vec<AppId> {
+        self.ask(|view| {
+            let all =
+                if view.agreed.has_wakes { view.keys(&keys::wake_apps(), usize::MAX)? } else { Vec::new() };
+            Ok(all
+                .iter()
+                .filter_map(|key| keys::app_of(key))
+                .filter(|app| view.app(*app).is_some())
+                .collect())
+        })
+    }
+}
+
+/// Must precede every other wake row of an app.
+pub(super) fn enable(txn: &mut Txn<'_>, app: AppId) -> Result<(), StoreError> {
+    if !std::mem::replace(&mut txn.agreed.has_wakes, true) {
+        txn.put(keys::has_wakes(), &());
+    }
+    if txn.show(&keys::wake_app(app), |_| ())?.is_none() {
+        txn.put(keys::wake_app(app), &WakeAppRow::default());
+    }
+    Ok(())
+}
+
+pub(super) fn update(
+    txn: &mut Txn<'_>,
+    app: AppId,
+    change: impl FnOnce(&mut WakeAppRow),
+) -> Result<Applied, StoreError> {
+    if !app::exists(txn, app)? {
+        return Ok(Applied::Refused(Refusal::UnknownApp));
+    }
+    enable(txn, app)?;
+    let mut row = txn.read(&keys::wake_app(app))?.unwrap_or_default();
+    change(&mut row);
+    txn.put(keys::wake_app(app), &row);
+    Ok(Applied::Done)
+}
+
+pub(super) fn set_service(
+    txn: &mut Txn<'_>,
+    app: AppId,
+    service: Service,
+    account: Option<ServiceRow>,
+) -> Result<Applied, StoreError> {
+    let version = txn.head.commands;
+    update(txn, app, |row| {
+        row.services.retain(|(other, _)| other.service != service);
+        row.pauses.retain(|pause| pause.service != service);
+        row.services.extend(account.map(|account| (account, version)));
+        row.services.sort_by_key(|(account, _)| account.service);
+    })
+}
+
+pub(super) fn set_address(
+    txn: &mut Txn<'_>,
+    app: AppId,
+    no: TerminalNo,
+    by: Registrant,
+    signed_by: Option<String>,
+    address: Option<Address>,
+    secret_hash: Option<[u8; 32]>,
+) -> Result<Applied, StoreError> {
+    let Some(app_revoked_until) = app::find(txn, app)?.map(|row| row.revoked_until) else {
+        return Ok(Applied::Refused(Refusal::UnknownApp));
+    };
+    let terminal =
+        txn.read::<TerminalRow>(&keys::terminal(no))?.filter(|row| row.app == app && no.is_registered());
+    let Some(terminal) = terminal else { return Ok(Applied::Refused(Refusal::TerminalAccessEnded)) };
+    let own = WakeAuthority { app_revoked_until, signed_by };
+    let authority = match by {
+        Registrant::BackEnd => Some(own),
+        Registrant::Credential(issued_at) => {
+            let revoked = txn.read::<u64>(&keys::revoked(app, &terminal.id))?;
+            let logged_out = txn.read::<u64>(&keys::logged_out_at(no))?;
+            (issued_at > revoked.max(logged_out).unwrap_or(0).max(app_revoked_until)).then_some(own)
+        }
+        Registrant::Inbox(secret_hash) => {
+            wake_address::inbox_authority(txn, &InboxAccess { no, secret_hash })?
+        }
+    };
+    let validity = wake_address::Validity::of(txn, app)?;
+    let Some(authority) = authority.filter(|authority| validity.covers(authority)) else {
+        return Ok(Applied::Refused(Refusal::TerminalAccessEnded));
+    };
+    let Some(address) = address else { return wake_address::forget(txn, app, no).map(|()| Applied::Done) };
+    enable(txn, app)?;
+    let (version, set_at_ms) = (txn.head.commands, txn.true_ms());
+    let row = AddressRow { address, version, set_at_ms, authority, suspended_for: None, back_off: None };
+    wake_address::put(txn, app, no, &row)?;
+    if let Some(secret_hash) = secret_hash {
+        txn.put(keys::inbox(no), &InboxRow { secret_hash, authority: row.authority });
+    }
+    Ok(Applied::Done)
+}

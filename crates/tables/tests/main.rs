@@ -1,0 +1,34 @@
+//! The integration tests of the tables, as one program.
+
+#![allow(clippy::unwrap_used, clippy::print_stdout, reason = "a test fails by panicking and prints its seed")]
+
+mod access;
+mod algebra;
+mod app_receipts;
+mod apps;
+mod audiences;
+mod bundles;
+mod categories;
+mod enough;
+mod eras;
+mod events;
+mod fallback;
+mod joins;
+mod late;
+mod legacy_commands;
+mod levels;
+mod listing;
+mod localized;
+mod logins;
+mod model;
+mod mqtt;
+mod partitions;
+mod profiles;
+mod provenance;
+mod receipts;
+mod releases;
+mod replay;
+mod sign_in;
+mod time;
+mod users;
+mod wakes;
