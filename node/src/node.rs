@@ -26,11 +26,11 @@ mod supervisor;
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use anyhow::Context as _;
-use api::telemetry::{self, Condition, Health, Metrics, http::Pages};
 use edge::EdgeHandle;
 use net::{Certificates, Endpoint, Roles, level::ToldLevel, quic::Alpn, tls::Reload, tokens::Keyring};
 use raft_store::{Failure, OpenError};
 use rustix::{fs, process::umask};
+use telemetry::{Condition, Health, Metrics, http::Pages};
 use tokio::{
     net::TcpListener,
     runtime::{self, Handle},

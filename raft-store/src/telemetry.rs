@@ -1,6 +1,6 @@
 //! The names of this crate's metrics, and the functions that record them.
 //!
-//! Their help texts are in `crates/api/src/telemetry/catalog.rs`.
+//! Their help texts are in `crates/telemetry/src/catalog.rs`.
 
 use std::time::Duration;
 

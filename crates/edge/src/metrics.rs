@@ -1,6 +1,6 @@
 //! The names of an edge's metrics, and the per-shard counters for the hot path.
 //!
-//! The help texts are in `crates/api/src/telemetry/catalog.rs`.
+//! The help texts are in `crates/telemetry/src/catalog.rs`.
 
 use std::collections::BTreeMap;
 

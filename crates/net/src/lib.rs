@@ -35,6 +35,7 @@ pub mod pem;
 mod pinned;
 pub mod pki;
 pub mod quic;
+pub mod retry_after;
 mod setup;
 pub mod spans;
 pub mod tls;

@@ -143,7 +143,7 @@ impl Check {
         self.that((0.0..=1.0).contains(&traces.sample), || {
             "`traces.sample` must be 0 to 1: 0.01 traces one push in a hundred".to_owned()
         });
-        if let Some(Err(why)) = traces.endpoint.as_deref().map(api::telemetry::otlp::url) {
+        if let Some(Err(why)) = traces.endpoint.as_deref().map(telemetry::otlp::url) {
             self.that(false, || format!("`traces.endpoint` {why}"));
         }
     }

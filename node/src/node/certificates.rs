@@ -4,12 +4,12 @@
 use std::{collections::BTreeSet, os::unix::fs::PermissionsExt as _, path::PathBuf, time::Duration};
 
 use anyhow::{Context as _, bail};
-use api::telemetry::{Condition, Health};
 use net::{
     Certificates, Endpoint, Identity, LinkTls,
     certs::CertificatePaths,
     pem::{Authorities, Pair},
 };
+use telemetry::{Condition, Health};
 
 use super::{edge_role, monitoring, roles};
 use crate::config::Config;

@@ -2,13 +2,13 @@
 
 use std::{convert::Infallible, future::pending, sync::Arc};
 
-use api::telemetry::{Condition, Health, watch_cluster};
 use control::{
     ControlHandle, Settings,
     raft::{QuicTransport, RaftServer},
 };
 use net::{Endpoint, quic::Alpn, tokens::Keyring};
 use raft_store::{Agreement, ControlGroup, Options};
+use telemetry::{Condition, Health, watch_cluster};
 use tokio::{runtime::Handle, sync::watch, task::JoinHandle};
 
 use super::{Base, cluster_settings, drained, full_disk, membership, millis};

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use api::telemetry::{Condition, Health};
 use cluster_proto::NodeId;
 use tables::Tables;
+use telemetry::{Condition, Health};
 
 const POLL_EVERY: Duration = Duration::from_millis(250);
 

@@ -4,7 +4,6 @@
 use std::sync::Arc;
 
 use anyhow::Context as _;
-use api::telemetry::{Condition, Health};
 use cluster_proto::NodeId;
 use control::ControlHandle;
 use edge::{ConnectionLimits, EdgeHandle, EdgeOptions, Kind, Limits, Listener, Listeners, Readiness};
@@ -17,6 +16,7 @@ use net::{
     tls::{Clients, Reload, TerminalTls, TlsSlot},
     tokens::Keyring,
 };
+use telemetry::{Condition, Health};
 use tokio::sync::watch;
 
 use super::{Base, drained, millis, open_files, roles, seeds};

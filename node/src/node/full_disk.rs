@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use api::telemetry::{Condition, Health};
 use raft_store::ControlGroup;
+use telemetry::{Condition, Health};
 
 const POLL_EVERY: Duration = Duration::from_millis(250);
 const FULL: &str = "less than storage.disk_reserve is free";

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use api::telemetry::{Condition, Health};
 use cluster_proto::{NodeId, raft_rpc::LogTrust};
 use control::ControlHandle;
 use raft_store::ProposeError;
+use telemetry::{Condition, Health};
 use tokio::time::sleep;
 
 /// Some reasons change without a notification.

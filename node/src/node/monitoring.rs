@@ -1,6 +1,6 @@
 //! Sets up access control for `/metrics`, and the export of traces, from the configuration.
 
-use api::telemetry::{Access, otlp};
+use telemetry::{Access, otlp};
 use tokio::task::JoinHandle;
 
 use crate::config::Config;

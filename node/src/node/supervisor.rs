@@ -15,8 +15,8 @@ use std::{
     time::Duration,
 };
 
-use api::telemetry::Health;
 use sd_notify::NotifyState;
+use telemetry::Health;
 use tokio::{runtime::Handle, task::JoinHandle};
 
 /// The number of pings sent within one watchdog interval.

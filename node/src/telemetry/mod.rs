@@ -1,3 +1,3 @@
-//! The logging of the process. Health checks and metrics are in [`api::telemetry`].
+//! The logging of the process. Health checks and metrics are in [`telemetry`].
 
 pub mod logging;

@@ -2,7 +2,7 @@
 //!
 //! `tests/e2e/tests/released/metrics.rs` reads the tables of that page, and compares them with a running server.
 
-use api::telemetry::catalog::{Metric, SECTIONS};
+use telemetry::catalog::{Metric, SECTIONS};
 
 use super::{assert_current, table};
 
@@ -33,7 +33,7 @@ fn the_metrics_page_is_current() {
         let rows = table(["name", "type", "labels", "description"], metrics.iter().map(row));
         body += &format!("\n## {heading}\n\n{rows}");
     }
-    assert_current("metrics", "crates/api/src/telemetry/catalog.rs", &body);
+    assert_current("metrics", "crates/telemetry/src/catalog.rs", &body);
 }
 
 fn row(metric: &Metric) -> [String; 4] {

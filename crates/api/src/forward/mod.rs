@@ -30,6 +30,7 @@ use std::{
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, header::AUTHORIZATION, request::Parts};
 use metrics::{counter, histogram};
+use telemetry::metrics::{API_CALL_SECONDS, API_CALLS_TOTAL, API_FORWARDED_TOTAL, API_UNKNOWN_TOTAL};
 use tokio::{
     sync::watch,
     time::{Instant, timeout, timeout_at},
@@ -53,7 +54,6 @@ use crate::{
     origin::{self, Arrival, HOPS_HEADER},
     reason::Reason,
     status,
-    telemetry::metrics::{API_CALL_SECONDS, API_CALLS_TOTAL, API_FORWARDED_TOTAL, API_UNKNOWN_TOTAL},
 };
 
 /// How long a call looks for a leader: longer than an election takes.

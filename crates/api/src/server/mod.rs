@@ -14,6 +14,7 @@ use net::{
     tokens::Keyring,
 };
 use raft_store::SystemClock;
+use telemetry::{Health, History};
 use tokio::{
     net::TcpListener,
     sync::{oneshot, watch},
@@ -32,7 +33,6 @@ use crate::{
         version_guard::VersionGuard,
     },
     services::{Services, diagnosis},
-    telemetry::{Health, History},
     tls::CertificateFiles,
     wakes::Wakes,
     webhook::{WebhookOptions, Webhooks},

@@ -12,6 +12,7 @@ use cluster_grpc::admin::{
 };
 use futures_util::{FutureExt as _, future::try_join_all};
 use net::tls::TlsSlot;
+use telemetry::Health;
 use tonic::{service::Routes, transport};
 use tonic_health::{ServingStatus, server::HealthReporter};
 
@@ -21,7 +22,6 @@ use crate::{
     json::{Json, Serves},
     methods::OPEN_LEN_MAX,
     services::Services,
-    telemetry::Health,
 };
 
 /// Calls of one connection at a time; more wait.

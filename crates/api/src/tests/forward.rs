@@ -6,6 +6,7 @@ use cluster_grpc::admin::{
     self, cluster_client::ClusterClient, pushes_client::PushesClient, terminals_client::TerminalsClient,
 };
 use futures_util::FutureExt as _;
+use telemetry::metrics::API_UNKNOWN_TOTAL;
 use tokio::{net::TcpSocket, sync::watch, time::timeout};
 use tonic::{Code, Request};
 
@@ -13,7 +14,6 @@ use super::{Member, Node, THOUSANDS, admin as with_admin, in_time};
 use crate::{
     forward::target::{Remote, Target, follow},
     reason,
-    telemetry::metrics::API_UNKNOWN_TOTAL,
 };
 
 fn push() -> admin::PushRequest {

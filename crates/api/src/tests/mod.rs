@@ -24,6 +24,7 @@ use net::{
     tokens::{self, Keyring},
 };
 use raft_store::{MachineClock as _, SystemClock};
+use telemetry::Health;
 use tokio::{
     net::TcpListener,
     runtime,
@@ -43,7 +44,6 @@ use crate::{
     },
     server::{limited_listener::LimitedListener, serving::Bound},
     services::Services,
-    telemetry::Health,
     tls::ServerTls,
     wakes::Wakes,
     webhook::{WebhookOptions, Webhooks},

@@ -13,6 +13,7 @@ use http_body_util::Full;
 use net::{live_trace::LiveTraces, tokens::Keyring};
 use raft_store::{ClusterSettings, SystemClock};
 use rustls::pki_types::CertificateDer;
+use telemetry::{Health, History};
 use tokio::task::JoinSet;
 use tonic::{Status, body::Body, service::Routes};
 use tower::{Service, ServiceExt as _};
@@ -28,7 +29,6 @@ use crate::{
     reason,
     server::serving::add_services,
     services::Services,
-    telemetry::{Health, History},
 };
 
 const SCOPES: [Scope; 5] = [Scope::Read, Scope::Send, Scope::Push, Scope::Terminals, Scope::Admin];

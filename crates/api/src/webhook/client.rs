@@ -9,11 +9,10 @@ use std::{path::Path, time::Duration};
 use anyhow::Context as _;
 use http::{Method, Request, StatusCode, Uri, header};
 use http_body_util::{BodyExt as _, Full, Limited};
-use net::https;
+use net::{https, retry_after};
 use raft_store::{MachineClock as _, SystemClock};
 
 use super::{batch::Post, sign::Signer};
-use crate::retry_after;
 
 const URL_LEN_MAX: usize = 2_048;
 /// A response body is read up to this size, so that the connection can be reused. A larger body closes the connection.

@@ -28,6 +28,7 @@ fn every_released_metric_is_documented_and_shown_with_its_type_and_labels() {
         "../../crates/edge/src",
         "../../crates/control/src",
         "../../crates/tables/src",
+        "../../crates/telemetry/src",
         "../../raft-store/src",
     ]
     .iter()
@@ -45,7 +46,7 @@ fn every_released_metric_is_documented_and_shown_with_its_type_and_labels() {
     assert_eq!(
         shown.difference(&hold).collect::<Vec<_>>(),
         [""; 0],
-        "add these to crates/api/src/telemetry/catalog.rs, and run `make reference`"
+        "add these to crates/telemetry/src/catalog.rs, and run `make reference`"
     );
     kept::compare("metrics.txt", &hold);
 }

@@ -13,6 +13,7 @@ use futures_util::{
     stream::{BoxStream, once, unfold},
 };
 use net::live_trace::{Event, LiveTrace, Subject, Target, now_us};
+use telemetry::{Health, History};
 use tonic::{Request, Response, Status};
 
 use super::{Machine, elections::Elections};
@@ -21,7 +22,6 @@ use crate::{
     reason::Reason,
     services::{Services, validate},
     status,
-    telemetry::{Health, History},
 };
 
 /// Events in one message.

@@ -4,13 +4,11 @@ use std::{collections::BTreeSet, time::Duration};
 
 use cluster_grpc::admin;
 use futures_util::future::join_all;
+use telemetry::history::{RECENT_MS, STEP_MS};
 use tokio::sync::Semaphore;
 use tonic::{Code, Status};
 
-use crate::{
-    services::diagnosis::nodes::{Known, Nodes},
-    telemetry::history::{RECENT_MS, STEP_MS},
-};
+use crate::services::diagnosis::nodes::{Known, Nodes};
 
 /// A step is collected when every node has had this long to take its sample.
 const SAMPLED_WITHIN_MS: u64 = 1_000;

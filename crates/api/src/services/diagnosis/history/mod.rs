@@ -5,21 +5,18 @@ mod collect;
 use std::{cmp::Reverse, collections::BTreeMap};
 
 use cluster_grpc::admin::{self, CollectedStep, CountedFigures};
+use telemetry::{
+    history::{
+        HOUR_MS, RECENT_MS,
+        figures::{APPS_MAX, add_counts, find},
+    },
+    stages::quantile,
+};
 use tonic::Status;
 
 pub(super) use self::collect::keep_collecting;
 use super::nodes::Nodes;
-use crate::{
-    reason::Reason,
-    services::validate,
-    telemetry::{
-        history::{
-            HOUR_MS, RECENT_MS,
-            figures::{APPS_MAX, add_counts, find},
-        },
-        stages::quantile,
-    },
-};
+use crate::{reason::Reason, services::validate};
 
 const POINTS_MAX: u64 = 720;
 const GROUPS_MAX: usize = 8;

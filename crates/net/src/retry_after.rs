@@ -9,7 +9,7 @@ use jiff::{Timestamp, fmt::rfc2822};
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(3_600);
 
 /// How long the server asks to be left alone.
-pub(crate) fn of(headers: &HeaderMap) -> Option<Duration> {
+pub fn of(headers: &HeaderMap) -> Option<Duration> {
     retry_after(headers.get(RETRY_AFTER)?, Timestamp::now())
 }
 

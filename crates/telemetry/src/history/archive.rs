@@ -18,7 +18,7 @@ const MERGED_STEP_MS: u64 = 15 * 60_000;
 const PAGE_FIGURES_MAX: usize = 25_000;
 
 #[derive(Debug, Default)]
-pub(crate) struct Archive {
+pub struct Archive {
     /// By their ends.
     steps: BTreeMap<u64, CollectedStep>,
     /// The end of the last collected step.
@@ -28,28 +28,28 @@ pub(crate) struct Archive {
 }
 
 impl Archive {
-    pub(crate) fn silent(&self) -> &[u64] {
+    pub fn silent(&self) -> &[u64] {
         &self.silent
     }
 
-    pub(crate) fn oldest_ms(&self) -> Option<u64> {
+    pub fn oldest_ms(&self) -> Option<u64> {
         self.steps.keys().next().copied()
     }
 
     /// Returns the end of a node's latest sample, unless the node no longer has that sample itself.
-    pub(crate) fn latest_ms(&self, node: u64) -> Option<u64> {
+    pub fn latest_ms(&self, node: u64) -> Option<u64> {
         let mut recent = self.steps.range(self.until_ms.saturating_sub(RECENT_MS)..);
         recent.rfind(|(_, step)| figures::find(&step.nodes, node).is_some()).map(|(at_ms, _)| *at_ms)
     }
 
     /// Returns the length of the longest step after `since_ms`.
-    pub(crate) fn resolution_ms(&self, since_ms: u64) -> u64 {
+    pub fn resolution_ms(&self, since_ms: u64) -> u64 {
         let age_ms = self.until_ms.saturating_sub(since_ms.max(self.oldest_ms().unwrap_or(u64::MAX)));
         if age_ms >= MERGED_AFTER_MS { MERGED_STEP_MS } else { STEP_MS }
     }
 
     /// Stores a round of collection: each known node with its samples, or with `None` if it did not respond.
-    pub(crate) fn record(&mut self, until_ms: u64, round: &[(u64, Option<Vec<CountedStep>>)]) {
+    pub fn record(&mut self, until_ms: u64, round: &[(u64, Option<Vec<CountedStep>>)]) {
         for (node, samples) in round {
             for sample in samples.iter().flatten().filter(|sample| sample.at_ms.is_multiple_of(STEP_MS)) {
                 let step = self.steps.entry(sample.at_ms).or_insert_with(|| CollectedStep {
@@ -67,7 +67,7 @@ impl Archive {
     }
 
     /// Returns the next steps for another control node's [`Self::adopt`].
-    pub(crate) fn page(&self, after_ms: u64) -> Vec<CollectedStep> {
+    pub fn page(&self, after_ms: u64) -> Vec<CollectedStep> {
         let mut figures = 0;
         let page = self.steps.range(after_ms.saturating_add(1)..).take_while(|(_, step)| {
             figures += step.nodes.len() + step.missing_nodes.len() + step.apps.len();
@@ -77,7 +77,7 @@ impl Archive {
     }
 
     /// Takes over the steps of which another control node knows more.
-    pub(crate) fn adopt(&mut self, page: Vec<CollectedStep>) {
+    pub fn adopt(&mut self, page: Vec<CollectedStep>) {
         let extent = |step: &CollectedStep| {
             (step.covered_ms, step.nodes.len(), step.nodes.iter().filter(|node| !node.pushes_only).count())
         };
@@ -91,7 +91,7 @@ impl Archive {
     }
 
     /// Returns the completed steps of `step_ms` that end after `since_ms`, oldest first.
-    pub(crate) fn since(&self, since_ms: u64, step_ms: u64) -> Vec<CollectedStep> {
+    pub fn since(&self, since_ms: u64, step_ms: u64) -> Vec<CollectedStep> {
         let mut joined = Vec::<CollectedStep>::new();
         for (end_ms, step) in self.steps.range(..=self.until_ms / step_ms * step_ms).rev() {
             let at_ms = end_ms.next_multiple_of(step_ms);

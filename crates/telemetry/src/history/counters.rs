@@ -19,7 +19,7 @@ use tables::OwedCount;
 use super::figures::{APPS_MAX, entry};
 
 #[derive(Debug, Default)]
-pub(in crate::telemetry) struct Counters {
+pub(crate) struct Counters {
     pushes: Arc<AtomicU64>,
     deliveries: Arc<AtomicU64>,
     connects: Arc<AtomicU64>,
@@ -38,7 +38,7 @@ struct Levels {
 }
 
 impl Counters {
-    pub(in crate::telemetry) fn tee_counter(&self, key: &Key, counter: Counter) -> Counter {
+    pub(crate) fn tee_counter(&self, key: &Key, counter: Counter) -> Counter {
         let copy = match key.name() {
             "carillon_pushes_accepted_total" => &self.pushes,
             "carillon_edge_deliveries_total" => &self.deliveries,
@@ -54,7 +54,7 @@ impl Counters {
         Counter::from_arc(Arc::new(Tee(counter, Arc::clone(copy))))
     }
 
-    pub(in crate::telemetry) fn tee_gauge(&self, key: &Key, gauge: Gauge) -> Gauge {
+    pub(crate) fn tee_gauge(&self, key: &Key, gauge: Gauge) -> Gauge {
         match key.name() {
             "carillon_edge_bindings" => Gauge::from_arc(Arc::new(Tee(gauge, Arc::clone(&self.online)))),
             _ => gauge,
@@ -63,7 +63,7 @@ impl Counters {
 
     /// Returns the counter for `key` if it is one that an edge keeps by app. These are not exported, because an edge
     /// could not remove the series of a deleted app.
-    pub(in crate::telemetry) fn app_counter(&self, key: &Key) -> Option<Counter> {
+    pub(crate) fn app_counter(&self, key: &Key) -> Option<Counter> {
         let add: fn(&mut CountedFigures, u64) = match key.name() {
             "history_connects" => |app, count| app.connects += count,
             "history_refusals" => |app, count| app.refusals += count,
@@ -75,7 +75,7 @@ impl Counters {
     }
 
     /// Counts the pushes and dropped deliveries that this node applied as leader.
-    pub(in crate::telemetry) fn count_applied(&self, tally: &[(AppId, ReceiptKind, u64)]) {
+    pub(crate) fn count_applied(&self, tally: &[(AppId, ReceiptKind, u64)]) {
         let mut apps = self.apps.lock();
         for (app, kind, count) in tally {
             let (pushes, drops) = match kind {
@@ -92,11 +92,7 @@ impl Counters {
     }
 
     /// Sets the apps' levels for the next sample. Both arguments are absent unless this node is the leader.
-    pub(in crate::telemetry) fn set_levels(
-        &self,
-        load: Option<&Load>,
-        owed: Option<&BTreeMap<AppId, OwedCount>>,
-    ) {
+    pub(crate) fn set_levels(&self, load: Option<&Load>, owed: Option<&BTreeMap<AppId, OwedCount>>) {
         let complete = load.filter(|load| load.has_all_bindings);
         *self.levels.lock() = Levels {
             online: complete.map(|load| load.bindings.clone()),

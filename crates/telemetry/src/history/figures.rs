@@ -3,14 +3,14 @@
 use cluster_grpc::admin::CountedFigures;
 
 /// How many active apps one step can hold. All nodes keep the oldest ones, so the sums of those that remain are exact.
-pub(crate) const APPS_MAX: usize = 100;
+pub const APPS_MAX: usize = 100;
 /// How many nodes one step can hold: more than can connect to a leader.
 pub(super) const NODES_MAX: usize = 5_000;
 /// More than any release has.
 const BUCKETS_MAX: usize = 32;
 
 /// Looks up an id in a list that is ordered by id.
-pub(crate) fn find(list: &[CountedFigures], id: u64) -> Option<&CountedFigures> {
+pub fn find(list: &[CountedFigures], id: u64) -> Option<&CountedFigures> {
     list.get(list.binary_search_by_key(&id, |figures| figures.id).ok()?)
 }
 
@@ -24,7 +24,7 @@ pub(super) fn entry(list: &mut Vec<CountedFigures>, id: u64, max: usize) -> Opti
     list.get_mut(index)
 }
 
-pub(crate) fn add_counts(sum: &mut CountedFigures, more: &CountedFigures) {
+pub fn add_counts(sum: &mut CountedFigures, more: &CountedFigures) {
     sum.pushes = sum.pushes.saturating_add(more.pushes);
     sum.connects = sum.connects.saturating_add(more.connects);
     sum.refusals = sum.refusals.saturating_add(more.refusals);

@@ -15,7 +15,7 @@ use http::{Request, Uri, header::CONTENT_TYPE};
 use http_body_util::{BodyExt as _, Full, Limited};
 use metrics::counter;
 use net::{
-    https,
+    https, retry_after,
     spans::{self, SPANS_TOTAL, Span},
 };
 use raft_store::log_throttle::{LogAction, LogThrottle};
@@ -23,8 +23,6 @@ use tokio::{
     sync::mpsc,
     time::{Instant, sleep, timeout},
 };
-
-use crate::retry_after;
 
 const PATH: &str = "/v1/traces";
 /// Spans in one post.

@@ -3,9 +3,9 @@
 //! Every node samples its own counters at the same wall-clock instants, so the samples of different nodes can be added
 //! up. Every control node collects them in its [`Archive`], where they outlive the node that took them.
 
-pub(crate) mod archive;
+pub mod archive;
 mod counters;
-pub(crate) mod figures;
+pub mod figures;
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
@@ -17,12 +17,12 @@ use self::archive::Archive;
 pub(super) use self::counters::Counters;
 use super::{process, stages::Stages};
 
-pub(crate) const STEP_MS: u64 = 5_000;
-pub(crate) const HOUR_MS: u64 = 3_600_000;
+pub const STEP_MS: u64 = 5_000;
+pub const HOUR_MS: u64 = 3_600_000;
 /// After this long, a node's own sample keeps only the figures that 0.2.0 has too.
 const DETAILED_MS: u64 = HOUR_MS;
 /// How long a node keeps its own samples, and how far back a request reaches unless it is `extended`.
-pub(crate) const RECENT_MS: u64 = 6 * HOUR_MS;
+pub const RECENT_MS: u64 = 6 * HOUR_MS;
 
 /// The recent samples of this node, and those that it has collected. Clones share them.
 #[derive(Clone, Debug, Default)]
@@ -41,7 +41,7 @@ impl History {
         &self.0.counters
     }
 
-    pub(crate) fn archive(&self) -> MutexGuard<'_, Archive> {
+    pub fn archive(&self) -> MutexGuard<'_, Archive> {
         self.0.archive.lock()
     }
 
@@ -76,7 +76,7 @@ impl History {
     }
 
     /// Returns the samples merged into steps of `step_ms` that end after `since_ms` and no later than `until_ms`.
-    pub(crate) fn between(&self, since_ms: u64, until_ms: u64, step_ms: u64) -> Vec<CountedStep> {
+    pub fn between(&self, since_ms: u64, until_ms: u64, step_ms: u64) -> Vec<CountedStep> {
         let step_ms = step_ms.clamp(STEP_MS, RECENT_MS);
         let mut joined = Vec::<CountedStep>::new();
         for step in self.0.steps.lock().iter() {

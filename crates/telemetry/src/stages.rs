@@ -74,7 +74,7 @@ impl Stages {
 }
 
 /// Estimates a quantile in seconds by linear interpolation within its bucket. Returns `None` for an empty histogram.
-pub(crate) fn quantile(counts: &[u64], share: f64) -> Option<f64> {
+pub fn quantile(counts: &[u64], share: f64) -> Option<f64> {
     let mut left = counts.iter().map(|count| *count as f64).sum::<f64>() * share;
     let mut lower = 0.0;
     for (count, upper) in counts.iter().map(|count| *count as f64).zip(BOUNDS) {

@@ -10,7 +10,7 @@ mod apps;
 pub mod catalog;
 mod cluster;
 mod health;
-pub(crate) mod history;
+pub mod history;
 pub mod http;
 pub mod metrics;
 pub mod otlp;
@@ -18,7 +18,7 @@ mod page;
 mod process;
 mod recorder;
 mod retired;
-pub(crate) mod stages;
+pub mod stages;
 
 pub use self::{
     access::Access,
