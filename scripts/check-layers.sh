@@ -58,8 +58,9 @@ ours wake        net fabric-core cluster-proto carillon-text health
 ours edge        login wake net fabric-core cluster-proto health
 ours control     tables wake net raft-store fabric-core cluster-proto health
 ours telemetry   control net raft-store tables cluster-grpc cluster-proto carillon-text health
-ours api         telemetry tables cluster-grpc control login wake net raft-store fabric-core cluster-proto carillon-text health
-ours carillon    telemetry tables cluster-grpc api control edge import login wake net raft-store fabric-core cluster-proto carillon-allocator carillon-commit carillon-text health
+ours outbound    control wake net raft-store tables fabric-core cluster-grpc cluster-proto health
+ours api         outbound telemetry tables cluster-grpc control login wake net raft-store fabric-core cluster-proto carillon-text health
+ours carillon    outbound telemetry tables cluster-grpc api control edge import login wake net raft-store fabric-core cluster-proto carillon-allocator carillon-commit carillon-text health
 ours chaos-sys
 ours harness     cluster-grpc cluster-proto chaos-sys
 ours recorded    cluster-proto

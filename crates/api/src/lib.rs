@@ -1,11 +1,10 @@
-//! The API that back-ends, operators and monitoring systems call: gRPC, the same methods over HTTP/JSON, health checks
-//! and metrics. The crate also posts webhooks to back-ends. [`Server`] is the entry point.
+//! The API that back-ends and operators call: gRPC, and the same methods over HTTP/JSON. [`Server`] is the entry point.
 //!
 //! ```text
 //!  caller ──► server ──► json ──► forward ──► services ──► the control group and its tables
 //!                                    │                              │
 //!                                    ▼                              ▼
-//!                              the leader               receipts, events ──► webhook ──► back-end
+//!                              the leader                          outbound ──► back-end
 //! ```
 //! - [`methods`] reads each method's policy from the proto file: which node serves it, and which rights it needs.
 //! - `auth` authenticates callers and checks those rights. `origin` finds a call's address for the audit log,
@@ -13,13 +12,11 @@
 //! - `intake` counts the items of requests before they are decoded, and bounds their memory.
 //! - `json` names no method, because its routes and the OpenAPI document come from the proto file.
 //! - `console` serves the files of the console, which calls the same HTTP/JSON API as any other client.
-//! - `wakes` sends wakes to push services while this node leads.
 //! - Every error has a [`reason`]. Errors of the store become status codes only in [`status`].
 
 mod account;
 mod auth;
 mod console;
-mod events;
 mod forward;
 mod guard;
 mod intake;
@@ -27,20 +24,16 @@ mod json;
 pub mod methods;
 mod origin;
 pub mod reason;
-mod receipts;
 mod server;
 mod services;
 pub mod status;
 mod tls;
 mod token_usage;
-mod wakes;
-mod webhook;
 
 #[cfg(test)]
 mod tests;
 
 pub use self::{
-    events::event_as_json,
     forward::{CONTROL_API, LOCAL_HEADER, answering::first_to_answer, target::ControlApis},
     guard::read_batch,
     json::{from_json, fuzzing::translate_request},
@@ -54,5 +47,4 @@ pub use self::{
         review::HealthOptions,
     },
     tls::{CertificateFiles, NODE_NAME},
-    webhook::{WebhookOptions, check_allowed_host},
 };

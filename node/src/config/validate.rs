@@ -119,7 +119,7 @@ impl Check {
             "`receipts.bytes_max` must be at least 1MB".to_owned()
         });
         for entry in &webhook.allow_hosts {
-            if let Err(advice) = api::check_allowed_host(entry) {
+            if let Err(advice) = outbound::webhook::check_allowed_host(entry) {
                 self.that(false, || format!("`webhook.allow_hosts` has {entry:?}: {advice}"));
             }
         }

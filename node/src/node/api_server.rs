@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use api::{CertificateFiles, Console, Options, Role, Server, WebhookOptions, diagnosis::Machine};
+use api::{CertificateFiles, Console, Options, Role, Server, diagnosis::Machine};
 use control::ControlHandle;
 use net::{level::ToldLevel, tokens::Keyring};
+use outbound::webhook::WebhookOptions;
 
 use super::{Base, Mode, certificates, listen_tcp, open_files};
 use crate::config::Webhook;

@@ -13,6 +13,10 @@ use net::{
     tls::{Reload, TlsSlot, Validity},
     tokens::Keyring,
 };
+use outbound::{
+    wakes::Wakes,
+    webhook::{WebhookOptions, Webhooks},
+};
 use raft_store::SystemClock;
 use telemetry::{Health, History};
 use tokio::{
@@ -34,8 +38,6 @@ use crate::{
     },
     services::{Services, diagnosis},
     tls::CertificateFiles,
-    wakes::Wakes,
-    webhook::{WebhookOptions, Webhooks},
 };
 
 /// How long calls in flight may take to finish when the node stops; streams that watch would never end.

@@ -9,6 +9,7 @@ use cluster_proto::{
 };
 use fabric_core::subscriptions::filter::{Filter, is_own_topic, is_sys_topic, validate_filter};
 use futures_util::stream::{BoxStream, StreamExt as _, try_unfold};
+use outbound::events;
 use raft_store::CommandBody;
 use tables::{
     Tables,
@@ -21,7 +22,7 @@ use super::{
     log_stream::{LogStream, SILENT_MAX, two_beginnings},
     validate,
 };
-use crate::{events, reason::Reason, status};
+use crate::{reason::Reason, status};
 
 /// Of one message.
 const PAGE: PageLimits = PageLimits { rows: 1_000, bytes: 1024 * 1024 };

@@ -36,6 +36,7 @@ use std::{sync::Arc, time::Duration};
 
 use cluster_proto::{AppId, Audience, TerminalSet, audit::Act};
 use control::{ControlHandle, EdgeInfo};
+use outbound::{wakes::Wakes, webhook::Webhooks};
 use raft_store::{Command, CommandBody, ControlGroup};
 use tables::{
     Applied, Tables,
@@ -49,8 +50,6 @@ use crate::{
     forward::token_check,
     reason::Reason,
     status,
-    wakes::Wakes,
-    webhook::Webhooks,
 };
 
 /// The services over the control group. Cheap to clone.

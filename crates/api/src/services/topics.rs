@@ -3,11 +3,12 @@
 use cluster_grpc::admin::{self, topics_server::Topics};
 use cluster_proto::{credential::Scope, link::RetainedMessage};
 use fabric_core::subscriptions::filter::{Filter, is_wildcard, validate_filter};
+use outbound::events::told_properties;
 use tables::{Subscriber, SubscriberCursor};
 use tonic::{Request, Response, Status};
 
 use super::{Services, archive::preview, page, validate::wrong};
-use crate::{events::told_properties, reason::Reason};
+use crate::reason::Reason;
 
 #[tonic::async_trait]
 impl Topics for Services {

@@ -6,6 +6,7 @@ use cluster_proto::{
     command::{EventChange, Webhook},
     fallback::FallbackChange,
 };
+use outbound::webhook::{Secret, oldest_ms};
 use raft_store::CommandBody;
 use tables::{
     WebhookRecord,
@@ -17,7 +18,6 @@ use crate::{
     reason::Reason,
     services::{Services, validate::wrong},
     status,
-    webhook::{Secret, oldest_ms},
 };
 
 const STATES: &str = "accepted, delivered, sent, expired, cancelled, collapsed, dropped, displayed, opened, woken, unwakeable, handed-over";

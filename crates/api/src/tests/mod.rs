@@ -23,6 +23,10 @@ use net::{
     tls::{Loaded, TlsSlot},
     tokens::{self, Keyring},
 };
+use outbound::{
+    wakes::Wakes,
+    webhook::{WebhookOptions, Webhooks},
+};
 use raft_store::{MachineClock as _, SystemClock};
 use telemetry::Health;
 use tokio::{
@@ -45,8 +49,6 @@ use crate::{
     server::{limited_listener::LimitedListener, serving::Bound},
     services::Services,
     tls::ServerTls,
-    wakes::Wakes,
-    webhook::{WebhookOptions, Webhooks},
 };
 
 const TTL_MAX: Duration = Duration::from_secs(86_400);

@@ -133,7 +133,7 @@ async fn read(request: &mut admin::EventsRequest, client: &mut Client, out: &mut
 
 fn show(message: &admin::EventsResponse, out: &mut Out) -> Result<(), Failure> {
     if !out.is_for_people() {
-        let events: Vec<_> = message.events.iter().map(api::event_as_json).collect();
+        let events: Vec<_> = message.events.iter().map(outbound::events::event_as_json).collect();
         let mut json = json!({ "cursor": message.cursor, "missed": message.missed, "events": events });
         if let Some(gap) = message.lost {
             json["lost"] = restored::gap_json(gap);
@@ -146,7 +146,7 @@ fn show(message: &admin::EventsResponse, out: &mut Out) -> Result<(), Failure> {
         note("events were missed: they are no longer stored");
     }
     if out.is_csv() {
-        return out.json(&message.events.iter().map(api::event_as_json).collect::<Vec<_>>());
+        return out.json(&message.events.iter().map(outbound::events::event_as_json).collect::<Vec<_>>());
     }
     message.events.iter().for_each(|event| out.text(&line(event)));
     Ok(())

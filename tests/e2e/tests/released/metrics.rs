@@ -29,6 +29,7 @@ fn every_released_metric_is_documented_and_shown_with_its_type_and_labels() {
         "../../crates/control/src",
         "../../crates/tables/src",
         "../../crates/telemetry/src",
+        "../../crates/outbound/src",
         "../../raft-store/src",
     ]
     .iter()

@@ -15,11 +15,12 @@ mod timeline;
 use cluster_grpc::admin::{self, archive_server::Archive};
 use cluster_proto::PushId;
 use futures_util::stream::{BoxStream, StreamExt as _, try_unfold};
+use outbound::events::told_properties;
 use tables::{PushRecord, receipts::Feed};
 use tonic::{Request, Response, Status};
 
 use super::{Services, page, pushes::release, validate};
-use crate::{events::told_properties, status};
+use crate::status;
 
 /// Names of tags in one answer.
 const TAGS_MAX: usize = 100;

@@ -2,9 +2,10 @@
 
 use cluster_grpc::admin::login::Method;
 use cluster_proto::login::{JwtKeys, LoginMethod};
+use outbound::webhook::check_url;
 use tonic::Status;
 
-use crate::{reason::Reason, services::validate::wrong, webhook::check_url};
+use crate::{reason::Reason, services::validate::wrong};
 
 /// Fills the secrets that `new` leaves empty from `old`. A header never goes to another server, which would reveal it.
 pub(super) fn keep(old: LoginMethod, new: Option<&mut Method>) -> Result<(), Status> {

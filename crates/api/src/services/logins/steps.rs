@@ -11,6 +11,7 @@ use cluster_proto::{
         Secret, StepOptions, USER_NAME,
     },
 };
+use outbound::webhook::check_url;
 use raft_store::CommandBody;
 use tables::Refusal;
 use tonic::Status;
@@ -24,7 +25,6 @@ use crate::{
         validate::{self, invalid, too_much, wrong},
     },
     status,
-    webhook::check_url,
 };
 
 /// As the default and the most. A CONNECT waits for five seconds in all.

@@ -5,12 +5,14 @@ use std::time::Instant;
 use cluster_grpc::admin;
 use cluster_proto::AppId;
 use futures_util::stream::{BoxStream, StreamExt as _, unfold};
+use outbound::{
+    events::gap,
+    receipts::{GoingDown, Reader, ReceiptBatch},
+};
 use tables::receipts::{Feed, StreamCursor};
 use tonic::{Request, Status};
 
 use crate::{
-    events::gap,
-    receipts::{GoingDown, Reader, ReceiptBatch},
     services::{
         Services,
         log_stream::{LogStream, SILENT_MAX, two_beginnings},

@@ -5,9 +5,10 @@ use std::{collections::BTreeMap, time::Duration};
 use cluster_proto::{AppId, bridge::BridgeState};
 use control::BridgePlace;
 use health::{Checks, Kind};
+use outbound::webhook::oldest_ms;
 use tables::receipts::Feed;
 
-use crate::{services::Services, webhook::oldest_ms};
+use crate::services::Services;
 
 type AppNames = BTreeMap<AppId, String>;
 

@@ -6,13 +6,11 @@ use std::time::Duration;
 use cluster_grpc::admin;
 use cluster_proto::{AppId, TerminalNo};
 use net::live_trace::Target;
+use outbound::receipts::{BatchDelta, Reader};
 use roaring::RoaringBitmap;
 
 use super::Sink;
-use crate::{
-    receipts::{BatchDelta, Reader},
-    services::{Services, diagnosis::this_node::remark},
-};
+use crate::services::{Services, diagnosis::this_node::remark};
 
 /// The tables are read at most this often.
 const GATHER: Duration = Duration::from_millis(20);

@@ -19,7 +19,7 @@ const URL_LEN_MAX: usize = 2_048;
 const ANSWER_LEN_MAX: usize = 64 * 1024;
 
 /// Parses a webhook URL. It must use `https`, or `http` to a loopback host, or to any host if `allow_http` is set.
-pub(crate) fn check_url(text: &str, allow_http: bool) -> Result<Uri, String> {
+pub fn check_url(text: &str, allow_http: bool) -> Result<Uri, String> {
     if text.is_empty() || text.len() > URL_LEN_MAX {
         return Err(format!("must be 1 to {URL_LEN_MAX} bytes long"));
     }

@@ -17,35 +17,36 @@ const PAGE: PageLimits = PageLimits { rows: 256, bytes: 512 * 1024 };
 
 /// One message.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct ReceiptBatch {
+pub struct ReceiptBatch {
     /// After it.
-    pub(crate) next: StreamCursor,
-    pub(crate) index: u64,
-    pub(crate) at_ms: u64,
-    pub(crate) is_coalesced: bool,
-    pub(crate) began_at: u64,
+    pub next: StreamCursor,
+    pub index: u64,
+    pub at_ms: u64,
+    pub is_coalesced: bool,
+    pub began_at: u64,
     /// At least one.
-    pub(crate) deltas: Vec<BatchDelta>,
+    pub deltas: Vec<BatchDelta>,
 }
 
 /// What it says of one push and state.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct BatchDelta {
-    pub(crate) push: u64,
-    pub(crate) state: String,
-    pub(crate) reason: &'static str,
+pub struct BatchDelta {
+    pub push: u64,
+    pub state: String,
+    pub reason: &'static str,
     /// How many terminals.
-    pub(crate) terminals: u64,
-    pub(crate) set: Vec<u8>,
-    pub(crate) ids: Vec<String>,
+    pub terminals: u64,
+    pub set: Vec<u8>,
+    pub ids: Vec<String>,
 }
 
 /// The tables could not be read: the node goes down.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct GoingDown;
+pub struct GoingDown;
 
 /// Reads a stream from a place on. Holds one page, and one message.
-pub(crate) struct Reader {
+#[expect(missing_debug_implementations, reason = "the iterator of a bitmap has none")]
+pub struct Reader {
     tables: Tables,
     expand: bool,
     /// Codes of the kinds to tell; none: all.
@@ -69,17 +70,17 @@ struct Naming {
 }
 
 impl Reader {
-    pub(crate) fn new(tables: Tables, place: StreamCursor, expand: bool, kinds: Vec<u8>) -> Self {
+    pub fn new(tables: Tables, place: StreamCursor, expand: bool, kinds: Vec<u8>) -> Self {
         let rows = VecDeque::new();
         Self { tables, expand, kinds, place, rows, upto: place, began_at: 0, naming: None }
     }
 
-    pub(crate) fn place(&self) -> StreamCursor {
+    pub fn place(&self) -> StreamCursor {
         self.place
     }
 
     /// The next message; `None` where there is nothing now.
-    pub(crate) async fn next(&mut self) -> Result<Option<ReceiptBatch>, GoingDown> {
+    pub async fn next(&mut self) -> Result<Option<ReceiptBatch>, GoingDown> {
         loop {
             if let Some(told) = self.name() {
                 self.place = told.next;
@@ -207,7 +208,7 @@ fn batch_delta(delta: &ReceiptDelta, terminals: u64) -> BatchDelta {
 }
 
 /// A page of a stream, with true times. Takes time with its limits.
-pub(crate) fn page(tables: &Tables, from: StreamCursor, limits: PageLimits) -> ReceiptPage {
+pub fn page(tables: &Tables, from: StreamCursor, limits: PageLimits) -> ReceiptPage {
     let mut page = tables.receipts(from, limits);
     page.rows.iter_mut().for_each(|row| row.at_ms = tables.true_ms(row.at_ms));
     page

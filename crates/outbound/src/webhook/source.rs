@@ -101,7 +101,7 @@ async fn read_events(tables: &Tables, place: &mut StreamCursor) -> Result<Vec<It
 }
 
 /// When the first thing after a place happened, by the time of the log.
-pub(crate) fn oldest_ms(tables: &Tables, place: StreamCursor) -> Option<u64> {
+pub fn oldest_ms(tables: &Tables, place: StreamCursor) -> Option<u64> {
     let one = PageLimits { rows: 1, bytes: 1 };
     match place.feed() {
         Feed::Receipts => tables.receipts(place, one).rows.first().map(|row| row.at_ms),

@@ -16,7 +16,7 @@ use tables::{
 use crate::receipts::GoingDown;
 
 /// What one message of the stream holds, and the place after it.
-pub(crate) async fn page(
+pub async fn page(
     tables: &Tables,
     from: StreamCursor,
     limits: PageLimits,
@@ -38,7 +38,7 @@ pub(crate) async fn page(
     tokio::task::spawn_blocking(read).await.map_err(|_| GoingDown)
 }
 
-pub(crate) fn gap(Gap { from_ms, until_ms, .. }: Gap) -> admin::Gap {
+pub fn gap(Gap { from_ms, until_ms, .. }: Gap) -> admin::Gap {
     admin::Gap { from_ms, until_ms }
 }
 
@@ -79,7 +79,7 @@ fn to_proto(id: u64, at_ms: u64, Event { terminal, edge, what, .. }: Event) -> a
     }
 }
 
-pub(crate) fn told_properties(properties: MessageProperties) -> admin::Properties {
+pub fn told_properties(properties: MessageProperties) -> admin::Properties {
     let user =
         properties.user_properties.into_iter().map(|(name, value)| admin::UserProperty { name, value });
     admin::Properties {

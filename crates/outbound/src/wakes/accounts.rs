@@ -15,16 +15,16 @@ const REJECTIONS_MIN: u64 = 8;
 
 /// The recent failures of an account.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct ServiceHealth {
+pub struct ServiceHealth {
     /// The failed attempts since the last accepted one.
-    pub(crate) failures: u64,
-    pub(crate) last_error: String,
+    pub failures: u64,
+    pub last_error: String,
     is_failing: bool,
 }
 
 /// What a node needs to send wakes.
 #[derive(Debug)]
-pub(crate) struct Wakes {
+pub struct Wakes {
     client: Client,
     /// With the version of each account.
     accounts: Mutex<BTreeMap<(AppId, Service), (u64, Account)>>,
@@ -32,7 +32,7 @@ pub(crate) struct Wakes {
 }
 
 impl Wakes {
-    pub(crate) fn new(options: wake::Options) -> anyhow::Result<Arc<Self>> {
+    pub fn new(options: wake::Options) -> anyhow::Result<Arc<Self>> {
         Ok(Arc::new(Self {
             client: Client::new(options)?,
             accounts: Mutex::default(),
@@ -40,11 +40,11 @@ impl Wakes {
         }))
     }
 
-    pub(crate) fn client(&self) -> &Client {
+    pub fn client(&self) -> &Client {
         &self.client
     }
 
-    pub(crate) fn account(&self, app: AppId, row: &ServiceRow, version: u64) -> Result<Account, Invalid> {
+    pub fn account(&self, app: AppId, row: &ServiceRow, version: u64) -> Result<Account, Invalid> {
         let mut accounts = self.accounts.lock();
         if let Some((_, account)) = accounts.get(&(app, row.service)).filter(|(cached, _)| *cached == version)
         {
@@ -55,7 +55,7 @@ impl Wakes {
         Ok(account)
     }
 
-    pub(crate) fn health(&self, app: AppId, service: Service) -> ServiceHealth {
+    pub fn health(&self, app: AppId, service: Service) -> ServiceHealth {
         self.failing
             .lock()
             .get(&(app, service))
@@ -65,7 +65,7 @@ impl Wakes {
     }
 
     /// Updates health and metrics with the result of an attempt.
-    pub(crate) fn observe(&self, app: AppId, service: Service, Response { verdict, text }: Response) {
+    pub fn observe(&self, app: AppId, service: Service, Response { verdict, text }: Response) {
         let result = match verdict {
             Verdict::Accepted => "accepted",
             Verdict::Failed(reason) => reason.name(),

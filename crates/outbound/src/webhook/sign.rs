@@ -11,23 +11,23 @@ const LEN: std::ops::RangeInclusive<usize> = 24..=64;
 
 /// A key that signs what is posted. Never logged.
 #[derive(Clone, PartialEq, Eq)]
-pub(crate) struct Secret(pub Vec<u8>);
+pub struct Secret(pub Vec<u8>);
 
 impl Secret {
     /// Returns a new random secret.
-    pub(crate) fn generate() -> Self {
+    pub fn generate() -> Self {
         Self(rand::random::<[u8; 32]>().to_vec())
     }
 
     /// `whsec_` and base64, as [`Secret::text`] gives it.
-    pub(crate) fn parse(text: &str) -> Result<Self, String> {
+    pub fn parse(text: &str) -> Result<Self, String> {
         let wrong = || "must be whsec_ followed by 24 to 64 bytes in base64".to_owned();
         let bytes = text.strip_prefix(PREFIX).and_then(|rest| STANDARD.decode(rest).ok());
         bytes.filter(|bytes| LEN.contains(&bytes.len())).map(Self).ok_or_else(wrong)
     }
 
     /// Returns the form that a receiver uses to verify signatures.
-    pub(crate) fn text(&self) -> String {
+    pub fn text(&self) -> String {
         format!("{PREFIX}{}", STANDARD.encode(&self.0))
     }
 

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use tables::receipts::StreamCursor;
 
 use crate::{
-    event_as_json,
+    events::event_as_json,
     receipts::{BatchDelta, ReceiptBatch},
 };
 

@@ -16,7 +16,7 @@ use tokio::{
     time::MissedTickBehavior,
 };
 
-pub(crate) use self::accounts::Wakes;
+pub use self::accounts::Wakes;
 use self::sender::Sender;
 
 /// The tables are checked this often for new and deleted apps.
@@ -25,7 +25,7 @@ const THREADS_MAX: usize = 4;
 
 impl Wakes {
     /// Runs until the control group stops.
-    pub(crate) async fn run(self: Arc<Self>, control: ControlHandle) {
+    pub async fn run(self: Arc<Self>, control: ControlHandle) {
         let tables = control.group().tables();
         let mut leadership = control.leadership();
         let mut tick = tokio::time::interval(LOOK_EVERY);

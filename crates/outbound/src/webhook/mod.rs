@@ -36,7 +36,7 @@ use tokio::{task::JoinHandle, time::MissedTickBehavior};
 
 pub use self::hosts::check_allowed_host;
 use self::{client::Client, delivery::Delivery};
-pub(crate) use self::{client::check_url, sign::Secret, source::oldest_ms};
+pub use self::{client::check_url, sign::Secret, source::oldest_ms};
 
 /// The tables are checked this often for webhooks that were set or removed.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
@@ -65,7 +65,7 @@ pub struct WebhookOptions {
 
 /// The progress of the delivery to one webhook.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct WebhookState {
+pub struct WebhookState {
     /// The version of the webhook's settings that this state belongs to.
     pub generation: u64,
     /// The receiver has accepted everything before this cursor.
@@ -87,7 +87,7 @@ impl WebhookState {
 
 /// The webhooks of all apps.
 #[derive(Debug)]
-pub(crate) struct Webhooks {
+pub struct Webhooks {
     options: WebhookOptions,
     client: Client,
     /// Filled while this node leads.
@@ -96,13 +96,13 @@ pub(crate) struct Webhooks {
 
 impl Webhooks {
     /// Reads certificates.
-    pub(crate) fn new(options: WebhookOptions) -> anyhow::Result<Arc<Self>> {
+    pub fn new(options: WebhookOptions) -> anyhow::Result<Arc<Self>> {
         let client = Client::new(options.ca.as_deref(), options.timeout)?;
         Ok(Arc::new(Self { options, client, states: Mutex::default() }))
     }
 
     /// Delivers while this node leads; ends with the group.
-    pub(crate) async fn run(self: Arc<Self>, control: ControlHandle) {
+    pub async fn run(self: Arc<Self>, control: ControlHandle) {
         let mut leadership = control.leadership();
         let mut tick = tokio::time::interval(LOOK_EVERY);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -121,7 +121,7 @@ impl Webhooks {
     }
 
     /// Whether this may be posted to.
-    pub(crate) fn check_url(&self, text: &str) -> Result<Uri, String> {
+    pub fn check_url(&self, text: &str) -> Result<Uri, String> {
         let url = check_url(text, self.options.allow_http)?;
         match hosts::is_allowed(&self.options.allow_hosts, &url) {
             true => Ok(url),
@@ -131,7 +131,7 @@ impl Webhooks {
         }
     }
 
-    pub(crate) fn state_of(&self, hook: Hook) -> Option<WebhookState> {
+    pub fn state_of(&self, hook: Hook) -> Option<WebhookState> {
         self.lock().get(&hook).cloned()
     }
 

@@ -1,0 +1,10 @@
+//! What the leader's node sends to other servers.
+//!
+//! - [`webhook`] posts an app's receipts, events and fallbacks to its back-end.
+//! - [`wakes`] sends wakes to push services.
+//! - [`receipts`] and [`events`] read the streams that webhooks post. The API serves the same streams.
+
+pub mod events;
+pub mod receipts;
+pub mod wakes;
+pub mod webhook;
