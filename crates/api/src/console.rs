@@ -1,4 +1,4 @@
-//! Serves the static files of the web console, which are embedded from `console/dist`.
+//! Serves the static files of the web console. The binary embeds them, so that a change recompiles no library.
 //!
 //! The files contain no cluster data, so they need no token.
 
@@ -41,28 +41,38 @@ struct File {
     prepared: OnceLock<(String, Option<Bytes>)>,
 }
 
-macro_rules! file {
-    ($path:literal, $name:literal, $kind:literal) => {
-        File {
-            path: $path,
-            kind: $kind,
-            bytes: include_bytes!(concat!("../../../console/dist/", $name)),
-            prepared: OnceLock::new(),
-        }
-    };
+static FILES: OnceLock<[File; 4]> = OnceLock::new();
+
+/// The contents of the files in `console/dist`.
+#[derive(Clone, Copy, Debug)]
+pub struct Files {
+    /// `index.html`.
+    pub page: &'static [u8],
+    /// `console.js`.
+    pub script: &'static [u8],
+    /// `console.css`.
+    pub style: &'static [u8],
+    /// `icon.svg`.
+    pub icon: &'static [u8],
 }
 
-static FILES: [File; 4] = [
-    file!("/", "index.html", "text/html; charset=utf-8"),
-    file!("/console.js", "console.js", "text/javascript; charset=utf-8"),
-    file!("/console.css", "console.css", "text/css; charset=utf-8"),
-    file!("/icon.svg", "icon.svg", "image/svg+xml"),
-];
+/// Sets the files that every server of this process serves. A second call changes nothing.
+pub fn install(files: Files) {
+    let file = |path, kind, bytes| File { path, kind, bytes, prepared: OnceLock::new() };
+    FILES.get_or_init(|| {
+        [
+            file("/", "text/html; charset=utf-8", files.page),
+            file("/console.js", "text/javascript; charset=utf-8", files.script),
+            file("/console.css", "text/css; charset=utf-8", files.style),
+            file("/icon.svg", "image/svg+xml", files.icon),
+        ]
+    });
+}
 
 /// Returns the response, or `None` if the request is not for one of the files.
 pub(crate) fn answer(request: &Parts) -> Option<Response<Body>> {
     let is_read = [Method::GET, Method::HEAD].contains(&request.method);
-    let file = FILES.iter().find(|file| is_read && file.path == request.uri.path())?;
+    let file = FILES.get()?.iter().find(|file| is_read && file.path == request.uri.path())?;
     let (tag, packed) =
         file.prepared.get_or_init(|| (format!("W/\"{:016x}\"", xxh3_64(file.bytes)), gzip(file.bytes)));
     let packed = packed.clone().filter(|_| lists(&request.headers, &ACCEPT_ENCODING, "gzip"));
@@ -106,6 +116,7 @@ mod tests {
 
     #[test]
     fn a_file_comes_with_the_policy_packed_if_that_is_asked_for_and_only_once() {
+        install(Files { page: b"<p>", script: b"start()", style: b"p {}", icon: b"<svg/>" });
         let plain = get("/console.js", &[("accept-encoding", "gzip;q=0")]).expect("the script");
         assert_eq!(plain.headers()[header::CONTENT_SECURITY_POLICY], POLICY);
         assert!(!plain.headers().contains_key(header::CONTENT_ENCODING));

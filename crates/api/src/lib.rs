@@ -11,12 +11,12 @@
 //!   `token_usage` records when tokens were last used, and `account` names the app that a call is charged to.
 //! - `intake` counts the items of requests before they are decoded, and bounds their memory.
 //! - `json` names no method, because its routes and the OpenAPI document come from the proto file.
-//! - `console` serves the files of the console, which calls the same HTTP/JSON API as any other client.
+//! - [`console`] serves the files of the console, which calls the same HTTP/JSON API as any other client.
 //! - Every error has a [`reason`]. Errors of the store become status codes only in [`status`].
 
 mod account;
 mod auth;
-mod console;
+pub mod console;
 mod forward;
 mod guard;
 mod intake;
