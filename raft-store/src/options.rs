@@ -47,11 +47,17 @@ pub struct Options {
     /// Whether others may have joined without a change to the configuration. An only voter then listens for a leader at
     /// its start, as with `has_peers`.
     pub accepts_joins: bool,
+    /// All members must have supported a level for this long before it is raised. A raise cannot be undone, and a node that
+    /// crashes right after its upgrade must still be able to return to the old version.
+    pub level_delay: Duration,
     /// The clocks of this machine.
     pub clock: Arc<dyn MachineClock>,
 }
 
 impl Options {
+    /// The default of [`Options::level_delay`].
+    pub const LEVEL_DELAY: Duration = Duration::from_secs(10);
+
     pub(crate) fn of_tables(&self) -> TablesOptions {
         TablesOptions { settings: self.settings, cache_bytes: self.cache_bytes, partition: self.partition }
     }
@@ -76,6 +82,7 @@ impl Options {
             answer_within: Duration::from_secs(10),
             has_peers: false,
             accepts_joins: false,
+            level_delay: Self::LEVEL_DELAY,
             clock: Arc::new(SystemClock),
         }
     }

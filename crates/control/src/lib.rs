@@ -48,6 +48,6 @@ pub use self::{
         UnregisteredPart,
     },
     handle::ControlHandle,
-    leader::{ACCESS_UPKEEP_EVERY, LEASE, Settings},
+    leader::{ACCESS_UPKEEP_EVERY, Settings, Timeouts},
     link::{local::local_links, quic::serve_link},
 };

@@ -3,7 +3,7 @@
 use std::{convert::Infallible, future::pending, sync::Arc};
 
 use control::{
-    ControlHandle, Settings,
+    ControlHandle, Settings, Timeouts,
     raft::{QuicTransport, RaftServer},
 };
 use net::{Endpoint, quic::Alpn, tokens::Keyring};
@@ -52,6 +52,7 @@ impl Control {
             publish_retention_ms: millis(config.push.publish_retention.unwrap_or(config.push.retention)),
             receipts_retention_ms: millis(config.receipts.retention),
             receipts_bytes_max: config.receipts.bytes_max.0,
+            timeouts: timeouts(),
         };
         let (handle, actor) = ControlHandle::new(group, effects, settings, keyring);
         background.extend([
@@ -100,10 +101,17 @@ pub(crate) fn group_options(config: &Config) -> Options {
         cache_bytes: config.storage.cache.0 as usize,
         disk_reserve_bytes: config.storage.disk_reserve.0,
         has_peers: config.cluster.seeds.len() > 1,
+        level_delay: timeouts().level_delay,
         accepts_joins: config.tls.renew,
         version: net::version::full().to_owned(),
         ..Options::new(config.node_id(), config.advertised(), config.node.data_dir.clone())
     }
+}
+
+/// Only a debug build can be given the short timeouts: leaders with different leases could break each other's promises.
+fn timeouts() -> Timeouts {
+    let is_short = std::env::var_os("CARILLON_TEST_TIMEOUTS").is_some_and(|value| value == "short");
+    if cfg!(debug_assertions) && is_short { Timeouts::SHORT } else { Timeouts::PRODUCTION }
 }
 
 async fn fence_when_superseded(transport: Arc<QuicTransport>, group: ControlGroup) {

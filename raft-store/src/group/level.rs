@@ -22,9 +22,6 @@ use crate::{
 };
 
 const POLL_EVERY: Duration = Duration::from_millis(200);
-/// All members must have supported a level for this long before it is raised. A raise cannot be undone, and a node that
-/// crashes right after its upgrade must still be able to return to the old version.
-const SETTLED_AFTER: Duration = Duration::from_secs(10);
 
 /// The task that checks the members' levels while this node leads.
 pub(crate) struct LevelRaiser {
@@ -38,6 +35,8 @@ pub(crate) struct LevelRaiser {
     pub(crate) founded: Arc<AtomicBool>,
     /// This node's cluster settings, which apply to all members from [`Level::V0_2`] on.
     pub(crate) settings: ClusterSettings,
+    /// See [`crate::Options::level_delay`].
+    pub(crate) delay: Duration,
 }
 
 impl LevelRaiser {
@@ -56,7 +55,7 @@ impl LevelRaiser {
                 self.founded.store(false, Ordering::Relaxed);
             }
             let settled_after =
-                if self.founded.load(Ordering::Relaxed) { Duration::ZERO } else { SETTLED_AFTER };
+                if self.founded.load(Ordering::Relaxed) { Duration::ZERO } else { self.delay };
             if let Some(level) = common.look(known, self.tables.level(), Instant::now(), settled_after) {
                 self.raise(level, &check).await;
             } else {
@@ -125,8 +124,9 @@ mod tests {
     #[test]
     fn a_level_is_raised_when_all_have_known_it_for_a_while() {
         let (mut common, begin) = (Common::default(), Instant::now());
-        let mut look =
-            |known, seconds| common.look(known, Level::V0_1, begin + seconds * SECOND, SETTLED_AFTER);
+        let mut look = |known, seconds| {
+            common.look(known, Level::V0_1, begin + seconds * SECOND, crate::Options::LEVEL_DELAY)
+        };
         assert_eq!(look(Some(Level::V0_2), 0), None);
         assert_eq!(look(Some(Level::V0_2), 9), None);
         assert_eq!(look(Some(Level::V0_2), 10), Some(Level::V0_2));
@@ -135,8 +135,9 @@ mod tests {
     #[test]
     fn a_member_that_is_away_or_went_back_begins_the_wait_anew() {
         let (mut common, begin) = (Common::default(), Instant::now());
-        let mut look =
-            |known, seconds| common.look(known, Level::V0_1, begin + seconds * SECOND, SETTLED_AFTER);
+        let mut look = |known, seconds| {
+            common.look(known, Level::V0_1, begin + seconds * SECOND, crate::Options::LEVEL_DELAY)
+        };
         for away in [None, Some(Level::V0_1)] {
             assert_eq!(look(Some(Level::V0_2), 0), None);
             assert_eq!(look(away, 8), None);

@@ -174,6 +174,7 @@ impl Inner {
             leadership: self.leadership.clone(),
             founded: self.founded.clone(),
             settings: options.settings,
+            delay: options.level_delay,
         }
     }
 

@@ -127,6 +127,7 @@ impl Member {
             publish_retention_ms: long_ms,
             receipts_retention_ms: long_ms,
             receipts_bytes_max: 1 << 30,
+            timeouts: control::Timeouts::PRODUCTION,
         };
         let _actors = group.actors.handle().enter();
         let (control, actor) = ControlHandle::new(member, effects, settings, Keyring::default());

@@ -28,6 +28,7 @@ const SETTINGS: Settings = Settings {
     publish_retention_ms: 60_000,
     receipts_retention_ms: 60_000,
     receipts_bytes_max: 1 << 30,
+    timeouts: crate::Timeouts::PRODUCTION,
 };
 
 #[derive(Debug)]

@@ -4,7 +4,7 @@
 use cluster_proto::{NodeId, PushId};
 use tables::Tables;
 
-use super::{event::Now, output::Output, timings::Timings};
+use super::{event::Now, output::Output, timeouts::Timeouts, timings::Timings};
 
 /// What the config says of the leader's work.
 #[derive(Clone, Debug)]
@@ -19,6 +19,8 @@ pub struct Settings {
     pub receipts_retention_ms: u64,
     /// Bytes of them that an app may keep.
     pub receipts_bytes_max: u64,
+    /// How long the leader waits for edges.
+    pub timeouts: Timeouts,
 }
 
 /// What stays the same for as long as a leader exists.

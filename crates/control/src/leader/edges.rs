@@ -34,22 +34,15 @@ use super::{
     event::{Answer, Caller, LinkId, Now},
     logins,
     output::{Output, Waiting},
+    timeouts::Timeouts,
 };
 
-/// An edge may act for this long after it sent the last heartbeat that was answered.
-pub(super) const LEASE_MS: u64 = 5_000;
-/// How long an edge goes on after the last heartbeat that was answered.
-pub const LEASE: std::time::Duration = std::time::Duration::from_millis(LEASE_MS);
 /// How often edges send heartbeats.
 pub(super) const HEARTBEAT_MS: u64 = 500;
 /// A link on which nothing was heard for this long is closed. Its edge, which is without answers, has given it up before.
 pub(super) const EDGE_SILENT_MS: u64 = 4 * HEARTBEAT_MS;
-/// An edge without a link is declared dead this long after it was last heard: its lease plus a margin.
-pub(super) const EDGE_LOST_MS: u64 = LEASE_MS + 1_000;
 /// A tick this late says that this process stood still: meanwhile it could not hear anybody.
 const STOOD_STILL_MS: u64 = 1_000;
-/// A new leader waits this long for edges it knows from the tables to link again.
-pub(super) const RESUME_GRACE_MS: u64 = LEASE_MS + 5_000;
 /// An edge that runs has a link again within this time: three unanswered heartbeats, and an attempt to reach the old leader.
 const REDIAL_MS: u64 = 3_000;
 /// The longest host name, with a port.
@@ -76,8 +69,8 @@ pub(super) struct Edge {
     pub(super) reports_until_ms: u64,
     /// When its last control frame came, in monotonic time.
     heard_ms: u64,
-    /// When it last resumed, in monotonic time.
-    resumed_ms: u64,
+    /// One lease after the edge last resumed, in monotonic time.
+    just_resumed_until_ms: u64,
     phase: Phase,
     /// It has told this leader whom it holds, or began anew since.
     pub(super) told: bool,
@@ -105,7 +98,7 @@ pub(super) struct Resume {
 }
 
 impl Edge {
-    fn new(incarnation: Incarnation, now: Now) -> Self {
+    fn new(incarnation: Incarnation, now: Now, timeouts: Timeouts) -> Self {
         Self {
             incarnation,
             addresses: NodeAddresses::default(),
@@ -118,7 +111,7 @@ impl Edge {
             lost_at_ms: now.mono_ms,
             reports_until_ms: 0,
             heard_ms: now.mono_ms,
-            resumed_ms: now.mono_ms,
+            just_resumed_until_ms: now.mono_ms + timeouts.lease_ms,
             phase: Phase::Unlinked,
             told: false,
             duplicate: DuplicateEdge::default(),
@@ -135,7 +128,7 @@ impl Edge {
 
     /// Whether its lanes may still bring what it has read while it had no link.
     pub(super) fn has_just_resumed(&self, now: Now) -> bool {
-        now.mono_ms < self.resumed_ms + LEASE_MS
+        now.mono_ms < self.just_resumed_until_ms
     }
 
     /// Its process is not about to end.
@@ -189,16 +182,18 @@ pub(super) struct Edges {
     cut_off: bool,
     /// Since when this leader has had a majority, so that edges could link, in monotonic time.
     reachable_since_ms: u64,
+    timeouts: Timeouts,
 }
 
 impl Edges {
     /// Starts with the edges in the tables, which may hold terminals and pushes in flight until they resume or are
     /// declared dead.
     pub(super) fn new(cx: &Context) -> Self {
-        let lost_at_ms = cx.now.mono_ms + RESUME_GRACE_MS;
+        let timeouts = cx.term.settings.timeouts;
+        let lost_at_ms = cx.now.mono_ms + timeouts.resume_grace_ms();
         let reports_until_ms = cx.now.mono_ms + REDIAL_MS;
         let expected = |(node, incarnation)| {
-            (node, Edge { lost_at_ms, reports_until_ms, ..Edge::new(incarnation, cx.now) })
+            (node, Edge { lost_at_ms, reports_until_ms, ..Edge::new(incarnation, cx.now, timeouts) })
         };
         let edges = cx.tables.edges().into_iter().map(expected).collect();
         Self {
@@ -208,6 +203,7 @@ impl Edges {
             reports_until_ms,
             cut_off: false,
             reachable_since_ms: cx.now.mono_ms,
+            timeouts,
         }
     }
 
@@ -249,7 +245,7 @@ impl Edges {
 
     /// Returns whether edges may still be linking and reporting after an election, or a time without a majority.
     pub(super) fn are_returning(&self, now: Now) -> bool {
-        now.mono_ms < self.reachable_since_ms + RESUME_GRACE_MS + LEASE_MS
+        now.mono_ms < self.reachable_since_ms + self.timeouts.resume_grace_ms() + self.timeouts.lease_ms
     }
 
     /// Whether every edge has told this leader whom it holds, even if it has lost its link since.
@@ -298,7 +294,8 @@ impl Edges {
         }
         self.links.insert(link, node);
         let is_new_incarnation = known != Some(hello.incarnation);
-        let edge = self.edges.entry(node).or_insert_with(|| Edge::new(hello.incarnation, cx.now));
+        let edge =
+            self.edges.entry(node).or_insert_with(|| Edge::new(hello.incarnation, cx.now, self.timeouts));
         edge.incarnation = hello.incarnation;
         (edge.addresses, edge.listeners) = (hello.addresses, None);
         edge.link = Some(link);
@@ -343,7 +340,7 @@ impl Edges {
         let welcome = Welcome {
             leader: cx.term.leader,
             term: cx.term.number,
-            lease_ms: LEASE_MS,
+            lease_ms: self.timeouts.lease_ms,
             heartbeat_ms: HEARTBEAT_MS,
             applied,
             apps: cx.tables.apps(),
@@ -411,7 +408,7 @@ impl Edges {
         let edge = self.edges.get_mut(&node)?;
         let Phase::Resuming(resume) = std::mem::replace(&mut edge.phase, Phase::Live) else { return None };
         edge.told = true;
-        edge.resumed_ms = now.mono_ms;
+        edge.just_resumed_until_ms = now.mono_ms + self.timeouts.lease_ms;
         Some(resume)
     }
 
@@ -445,7 +442,8 @@ impl Edges {
             edge.reports_until_ms = now.mono_ms + REDIAL_MS;
             self.reports_until_ms = edge.reports_until_ms;
         }
-        edge.lost_at_ms = if edge.draining { now.mono_ms } else { edge.heard_ms + EDGE_LOST_MS };
+        edge.lost_at_ms =
+            if edge.draining { now.mono_ms } else { edge.heard_ms + self.timeouts.edge_lost_ms() };
         Some((node, edge.duplicate.take()))
     }
 
@@ -489,13 +487,13 @@ impl Edges {
             self.reachable_since_ms = cx.now.mono_ms;
             // They cannot link, and have as long as with a new leader when a majority is back.
             for edge in self.edges.values_mut().filter(|edge| edge.link.is_none() && !edge.draining) {
-                edge.lost_at_ms = edge.lost_at_ms.max(cx.now.mono_ms + RESUME_GRACE_MS);
+                edge.lost_at_ms = edge.lost_at_ms.max(cx.now.mono_ms + self.timeouts.resume_grace_ms());
             }
             return;
         }
         for (node, edge) in &mut self.edges {
             if edge.link.is_none() && edge.lost_at_ms <= cx.now.mono_ms {
-                edge.lost_at_ms = cx.now.mono_ms + EDGE_LOST_MS; // again, should the proposal fail
+                edge.lost_at_ms = cx.now.mono_ms + self.timeouts.edge_lost_ms(); // again, should the proposal fail
                 tracing::info!(
                     edge = %node,
                     "the edge did not reconnect in time and is declared dead; only its persistent sessions are kept"

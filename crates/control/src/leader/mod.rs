@@ -70,6 +70,7 @@ mod shares;
 mod take_back;
 #[cfg(test)]
 mod tests;
+mod timeouts;
 mod timings;
 mod unbind;
 mod unregistered;
@@ -85,7 +86,7 @@ use fabric_core::link::{Binding, Handed, Who};
 use tables::{Applied, Tables};
 
 pub use self::event::{Action, Answer, Caller, Event, LinkId, Now, Question, TICK_MS, Token};
-pub use self::{backlog::ACCESS_UPKEEP_EVERY, context::Settings, edges::LEASE};
+pub use self::{backlog::ACCESS_UPKEEP_EVERY, context::Settings, timeouts::Timeouts};
 use self::{
     backlog::Backlog,
     bind::Binder,

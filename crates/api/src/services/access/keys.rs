@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use cluster_grpc::admin;
 use cluster_proto::access::{AccessChange, KEYS_MAX};
-use control::LEASE;
+use control::Timeouts;
 use net::tokens;
 use raft_store::CommandBody;
 use tables::KeyRecord;
@@ -18,7 +18,7 @@ use crate::{
 
 /// Between a key's announcement and its first signature. An edge that has not heard of it by then has lost its lease, and
 /// asks terminals with an unknown key to try again instead of refusing them.
-const ANNOUNCED_FOR: Duration = LEASE.saturating_add(Duration::from_secs(1));
+const ANNOUNCED_FOR: Duration = Duration::from_millis(Timeouts::PRODUCTION.edge_lost_ms());
 
 impl Services {
     pub(super) fn keys(&self) -> admin::KeysResponse {

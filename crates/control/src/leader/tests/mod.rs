@@ -41,8 +41,7 @@ use tables::{Applied, Refusal, TablesOptions};
 use tokio::sync::oneshot;
 use world::*;
 
-use super::{
-    cluster::CONFIRMED_WITHIN_MS,
-    edges::{EDGE_LOST_MS, EDGE_SILENT_MS, RESUME_GRACE_MS},
-    *,
-};
+use super::{cluster::CONFIRMED_WITHIN_MS, edges::EDGE_SILENT_MS, *};
+
+const EDGE_LOST_MS: u64 = SETTINGS.timeouts.edge_lost_ms();
+const RESUME_GRACE_MS: u64 = SETTINGS.timeouts.resume_grace_ms();

@@ -24,6 +24,7 @@ pub(super) const SETTINGS: Settings = Settings {
     publish_retention_ms: 30_000,
     receipts_retention_ms: 60_000,
     receipts_bytes_max: 1 << 30,
+    timeouts: Timeouts::PRODUCTION,
 };
 
 /// Applies commands to real tables.

@@ -97,6 +97,7 @@ impl Term {
             publish_retention_ms: retention_ms - 2_000,
             receipts_retention_ms: retention_ms,
             receipts_bytes_max: 1 << 20,
+            timeouts: control::Timeouts::PRODUCTION,
         };
         let clock = cx.clock(("node", node));
         let term = Self {
