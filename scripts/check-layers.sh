@@ -68,7 +68,7 @@ ours wake-mocks
 ours chaos-tests cluster-grpc cluster-proto harness wake-mocks
 ours simulation  tables chaos-tests harness control edge wake net raft-store fabric-core cluster-proto
 ours load-test   cluster-grpc cluster-proto carillon-text
-ours fuzz-parsers cluster-grpc api import login net raft-store fabric-core cluster-proto carillon-text
+ours fuzz-parsers carillon edge cluster-grpc api import login net raft-store fabric-core cluster-proto carillon-text
 free fabric-core tokio quinn tonic rustls socket2 rand openraft rocksdb
 free edge        openraft rocksdb tonic
 free control     rumqttd tonic

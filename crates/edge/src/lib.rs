@@ -58,6 +58,8 @@ use tokio::{
     time::timeout,
 };
 
+#[cfg(feature = "fuzzing")]
+pub use self::shard::fuzzing;
 use self::{
     bridges::Bridges,
     hub::{

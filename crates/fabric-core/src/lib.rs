@@ -29,5 +29,7 @@ pub mod profile;
 pub mod quiet;
 pub mod subscriptions;
 pub mod sys;
+#[cfg(feature = "testing")]
+pub mod testing;
 pub mod token_bucket;
 pub mod unicode;

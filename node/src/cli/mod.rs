@@ -11,6 +11,8 @@
 mod client;
 mod commands;
 mod contexts;
+#[cfg(feature = "fuzzing")]
+pub mod fuzzing;
 mod input;
 mod output;
 

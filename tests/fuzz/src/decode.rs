@@ -1,16 +1,23 @@
 //! Feeds bytes from a terminal through the packet guard and the decoder.
 
 use bytes::BytesMut;
+use edge::codec;
 use fabric_core::mqtt::{Malformed, Packet, ProtocolVersion};
-
-use crate::codec;
 
 const LEN_MAX: usize = 64 * 1024;
 
+pub(crate) fn v3(data: &[u8]) -> bool {
+    check(data, &[ProtocolVersion::V31, ProtocolVersion::V311])
+}
+
+pub(crate) fn v5(data: &[u8]) -> bool {
+    check(data, &[ProtocolVersion::V5])
+}
+
 /// Decodes `data` in one piece, and again in pieces whose sizes `data` chooses itself; both must read the same packets
 /// and meet the same end, whatever the bytes are. `versions`: those a connection of this target may speak.
-pub fn check(data: &[u8], versions: &[ProtocolVersion]) {
-    let Some((&choice, bytes)) = data.split_first() else { return };
+fn check(data: &[u8], versions: &[ProtocolVersion]) -> bool {
+    let Some((&choice, bytes)) = data.split_first() else { return false };
     // Half of the inputs begin with CONNECT, the other half is what follows one.
     let version = (choice & 1 == 1).then(|| versions[usize::from(choice >> 1) % versions.len()]);
     let whole = read(version, std::iter::once(bytes));
@@ -23,6 +30,7 @@ pub fn check(data: &[u8], versions: &[ProtocolVersion]) {
             "an error that says nothing: {malformed:?}"
         );
     }
+    matches!(whole, (packets, None) if !packets.is_empty())
 }
 
 /// All packets, and how it ended.

@@ -4,25 +4,19 @@
 //! changed byte changes one input, and coverage guidance finds sequences that random choice does not.
 
 use arbitrary::{Result, Unstructured};
-
-#[path = "../../../crates/fabric-core/tests/session/random.rs"]
-#[allow(dead_code, reason = "the random test itself is not built here")]
-mod random;
-#[path = "../../../crates/fabric-core/tests/session/support.rs"]
-#[allow(dead_code, unused_imports, reason = "words of scripted tests")]
-mod support;
-
-use fabric_core::mqtt::packet::Codes;
-use random::{Conversation, Input};
-use support::*;
+use fabric_core::{
+    mqtt::packet::Codes,
+    testing::{
+        conversation::{Conversation, Input},
+        support::*,
+    },
+};
 
 const INPUTS_MAX: usize = 400;
 
 /// The conversation that `data` stands for.
-pub fn check(data: &[u8]) {
-    if let Ok(conversation) = conversation(&mut Unstructured::new(data)) {
-        conversation.hold();
-    }
+pub(crate) fn check(data: &[u8]) -> bool {
+    conversation(&mut Unstructured::new(data)).map(Conversation::hold).is_ok()
 }
 
 fn conversation(u: &mut Unstructured) -> Result<Conversation> {

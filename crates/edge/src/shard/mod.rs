@@ -34,6 +34,8 @@ mod burst;
 mod connection;
 mod denied;
 mod fanout;
+#[cfg(feature = "fuzzing")]
+pub mod fuzzing;
 mod http_stream;
 mod inbox;
 mod index;

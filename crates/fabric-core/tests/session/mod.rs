@@ -21,5 +21,6 @@ mod shared;
 mod show;
 mod skipped;
 mod subscribe;
-mod support;
 mod will;
+
+use fabric_core::testing::support;

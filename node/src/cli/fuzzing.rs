@@ -1,17 +1,15 @@
-//! Password files, and users as CSV or JSON: every user that is read has a unique name and a valid hash.
+//! Gives the fuzz targets access to the reader of user files.
 
-use std::collections::HashSet;
-
-use login::hash::Hash;
-
-use crate::cli::input::{format::Format, user_file, user_row::UserArgs};
+use super::input::{format::Format, user_file, user_row::UserArgs};
 
 /// Hashing a clear-text password takes milliseconds, so only short inputs are read in the ways that hash.
 const CLEAR_TEXT_LEN_MAX: usize = 64;
 
+/// Returns the name and hash of each user, or `None` if the file is refused.
+///
 /// The first byte chooses `--format` by its lowest two bits, and the options for hashes by the next four.
-pub(crate) fn check(data: &[u8]) -> bool {
-    let Some((choice, file)) = data.split_first() else { return false };
+pub fn read_users(data: &[u8]) -> Option<Vec<(String, String)>> {
+    let (choice, file) = data.split_first()?;
     let format = [None, Some(Format::Lines), Some(Format::Csv), Some(Format::Json)][usize::from(choice & 3)];
     let (hash, salt, rounds) = match choice >> 2 & 15 {
         0 if file.len() <= CLEAR_TEXT_LEN_MAX => (None, None, None),
@@ -22,11 +20,6 @@ pub(crate) fn check(data: &[u8]) -> bool {
     };
     let args =
         UserArgs { hash: hash.map(Into::into), salt: salt.map(Into::into), rounds, ..UserArgs::default() };
-    let Ok(users) = user_file::read(file, format, &args) else { return false };
-    let mut names = HashSet::new();
-    for user in &users {
-        assert!(!user.name.is_empty() && names.insert(&user.name), "{:?}", user.name);
-        assert!(user.hash.parse::<Hash>().is_ok(), "{:?}", user.hash);
-    }
-    true
+    let users = user_file::read(file, format, &args).ok()?;
+    Some(users.into_iter().map(|user| (user.name, user.hash)).collect())
 }

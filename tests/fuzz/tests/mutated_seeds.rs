@@ -11,7 +11,7 @@ const SPECIAL_BYTES: &[u8] = b"\0\x01\x7f\x80\xff\n\r \"\\,:/#+$%{}[]()09";
 
 /// File names and contents, sorted.
 fn seeds(target: &str) -> Vec<(String, Vec<u8>)> {
-    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../corpus").join(target);
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("corpus").join(target);
     let files = fs::read_dir(directory).expect("the target has a corpus").map(|file| {
         let file = file.expect("the corpus can be listed");
         (

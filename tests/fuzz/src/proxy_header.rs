@@ -6,7 +6,8 @@ use std::{
     task::{Context, Poll, Waker},
 };
 
-use super::proxy;
+use edge::fuzzing::proxy_header;
+
 use crate::pieces::{Pieces, piece_len};
 
 pub(crate) fn check(data: &[u8]) -> bool {
@@ -20,9 +21,9 @@ pub(crate) fn check(data: &[u8]) -> bool {
 /// The client's address and the length of the header.
 fn read(data: &[u8], piece_len: usize) -> Result<(Option<SocketAddr>, usize), String> {
     let mut stream = Pieces { rest: data, piece_len };
-    let Poll::Ready(result) = pin!(proxy::read(&mut stream)).poll(&mut Context::from_waker(Waker::noop()))
+    let Poll::Ready(result) = pin!(proxy_header(&mut stream)).poll(&mut Context::from_waker(Waker::noop()))
     else {
         panic!("the reader waits although the stream never does");
     };
-    result.map(|address| (address, data.len() - stream.rest.len())).map_err(|error| error.to_string())
+    result.map(|address| (address, data.len() - stream.rest.len()))
 }
