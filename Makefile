@@ -15,12 +15,12 @@ endif
 export CARILLON_CONTEXTS :=
 unexport CARILLON_CONTEXT
 
-CARGO  := . scripts/env.sh && cargo
-# Programs and tests are named with --bin and --test, and the whole workspace is selected, never -p: what is selected
-# decides on the features of dependencies, and with other features a hundred of them or more are compiled again.
-RELEASE := $(CARGO) build --release --workspace
-# Selecting a test gives the dependencies the features of `make test`, so that both share one build of the program.
-DEBUG  := $(CARGO) build --workspace --bin carillon --test node
+# Everything compiles in one build tree that all checkouts share. BUILD copies the programs to this checkout's target/.
+CACHED := scripts/cached.sh
+CARGO  := $(CACHED) cargo
+BUILD  := scripts/build.sh
+RELEASE := $(BUILD) release
+DEBUG  := $(BUILD) debug carillon
 SETUP  := scripts/setup.sh --quiet
 DIR    ?= .cluster
 MINUTES ?= 5
@@ -37,7 +37,7 @@ setup: ## install what is missing and compile RocksDB once (some 11 minutes, onl
 
 build: ## the carillon binary, release profile
 	@$(SETUP)
-	@$(RELEASE) --bin carillon
+	@$(RELEASE) carillon
 
 package: ## the Debian package and the archive, in dist/
 	@$(SETUP) --package
@@ -49,18 +49,18 @@ image: ## the container image, in dist/
 
 load-test: ## the load-test harness, carillon-load, release profile: docs/internals/load-testing.md
 	@$(SETUP)
-	@$(RELEASE) --bin carillon-load
+	@$(RELEASE) carillon-load
 
-# The dev profile: it compiles in less than half the time, and `make test` goes on from there.
+# With CARILLON=PROGRAM, the demos build nothing.
 demo: ## start three nodes, send pushes, kill the leader, and check that no push is lost
-	@$(SETUP)
-	@$(DEBUG)
+	@$(SETUP) --demo
+	@$(if $(CARILLON),,$(BUILD) demo carillon)
 	@scripts/demo.sh
 
 demo-web: ## a page that gets notifications while its tab is closed: examples/web
-	@$(SETUP) --web
-	@$(DEBUG)
-	@. scripts/env.sh && CARILLON=$${CARILLON:-$$CARGO_TARGET_DIR/debug/carillon} scripts/demo-web.sh
+	@$(SETUP) --demo --web
+	@$(if $(CARILLON),,$(BUILD) demo carillon)
+	@. scripts/env.sh && CARILLON=$${CARILLON:-$$CARGO_TARGET_DIR/demo/carillon} scripts/demo-web.sh
 
 cluster: build ## a three-node cluster left running in DIR (default .cluster); EDGES=n BASE_PORT=p ANONYMOUS=1
 	@scripts/cluster.sh up --dir $(DIR) $(if $(EDGES),--edges $(EDGES)) $(if $(BASE_PORT),--base-port $(BASE_PORT)) $(if $(ANONYMOUS),--anonymous)
@@ -71,7 +71,7 @@ cluster-down: ## stop the cluster of DIR; its data stays
 # The dev profile: it compiles faster, and its assertions are on while processes are killed.
 test: ## all tests, with third-party clients and short chaos runs; CRATE=edge for one crate, and ONLY=text for some of its tests
 	@$(SETUP) $(if $(filter-out mqtt-tests wake,$(CRATE)),,--interop)
-	@scripts/test.sh $(if $(CRATE),$(CRATE) $(ONLY),$(if $(ONLY),$(error ONLY needs CRATE)))
+	@$(CACHED) scripts/test.sh $(if $(CRATE),$(CRATE) $(ONLY),$(if $(ONLY),$(error ONLY needs CRATE)))
 
 interop: ## only the tests with paho-mqtt, gmqtt, MQTT.js and clients generated from OpenAPI
 	@$(MAKE) --no-print-directory test CRATE=mqtt-tests ONLY=interop::
@@ -86,28 +86,28 @@ differential: ## random scripts against Carillon and mosquitto, which must agree
 simulate: ## the deterministic simulation: search for MINUTES=5 [FROM=seed], or replay SEED=N [SHRINK=1 KEEP=n,n EVENTS=60]; RELEASE_BUILD=1
 	$(if $(SEED),,$(if $(SHRINK)$(KEEP)$(EVENTS),$(error SHRINK, KEEP and EVENTS need SEED)))
 	@$(SETUP)
-	@$(if $(RELEASE_BUILD),$(RELEASE),$(CARGO) build --workspace --test simulation) --bin carillon-simulate
+	@$(BUILD) $(if $(RELEASE_BUILD),release,debug) carillon-simulate
 	@. scripts/env.sh && "$$CARGO_TARGET_DIR/$(if $(RELEASE_BUILD),release,debug)/carillon-simulate" \
 	  $(if $(SEED),replay $(SEED) $(if $(filter-out 0,$(SHRINK)),--shrink) $(if $(KEEP),--keep $(KEEP)) $(if $(EVENTS),--events $(EVENTS)),search --minutes $(MINUTES) $(if $(FROM),--from $(FROM)))
 
-simulate-bugs: ## check that the simulation finds each deliberate bug within a minute; patches the sources while it compiles
+simulate-bugs: ## check that the simulation finds each deliberate bug within a minute
 	@$(SETUP)
-	@scripts/simulate-bugs.sh
+	@$(CACHED) scripts/simulate-bugs.sh
 
 chaos: ## faults against a release build: MINUTES=5 SEED=random ONLY=processes,networks,power,disks,clocks,operations
 	@$(SETUP)
-	@$(RELEASE) --bin carillon --bin carillon-chaos
+	@$(RELEASE) carillon carillon-chaos
 	@. scripts/env.sh && "$$CARGO_TARGET_DIR/release/carillon-chaos" run --minutes $(MINUTES) $(if $(SEED),--seed $(SEED)) $(if $(ONLY),--only $(ONLY))
 
 soak: MINUTES = 30
 soak: ## three nodes at half of their highest rate; fails if disk, memory, backlog or latency trend upward: MINUTES=30
 	@$(SETUP)
-	@$(RELEASE) --bin carillon --bin carillon-chaos
+	@$(RELEASE) carillon carillon-chaos
 	@. scripts/env.sh && "$$CARGO_TARGET_DIR/release/carillon-chaos" soak --minutes $(MINUTES)
 
 test-upgrade: ## clusters of every release upgraded under load, in every order, release build: MINUTES=5 SEED=random
 	@$(SETUP)
-	@$(RELEASE) --bin carillon --bin carillon-chaos
+	@$(RELEASE) carillon carillon-chaos
 	@. scripts/env.sh && programs=$$(scripts/released-programs.sh) \
 	  && CARILLON_RELEASED=$$programs "$$CARGO_TARGET_DIR/release/carillon-chaos" upgrade --minutes $(MINUTES) $(if $(SEED),--seed $(SEED))
 
@@ -118,8 +118,8 @@ released: ## record the formats and interfaces of a release, on the released com
 # With ONLY, WITH or QUICK, a trial that leaves the document as it is. Results and plots are kept in target/bench.
 bench: ## Carillon, its release and other brokers in turn: docs/reference/benchmarks.md; ROUNDS=3 OTHER_ROUNDS=3 DURATION=10; a trial: ONLY=row,row WITH=released or QUICK=1
 	@$(SETUP) --bench
-	@$(RELEASE) --bin carillon-load
-	@$(CARGO) build --profile dist -p carillon
+	@$(RELEASE) carillon-load
+	@$(BUILD) dist carillon
 	@scripts/bench.sh $(if $(QUICK),--quick) $(if $(ONLY),--only $(ONLY)) $(if $(WITH),--with $(WITH)) \
 	  $(if $(ROUNDS),--rounds $(ROUNDS)) $(if $(OTHER_ROUNDS),--other-rounds $(OTHER_ROUNDS)) $(if $(DURATION),--seconds $(DURATION)) \
 	  $(if $(ONLY)$(WITH)$(QUICK),,--docs docs/reference/benchmarks.md)
@@ -130,33 +130,33 @@ bench-wire: build ## bytes of a push and of an idle hour, beside HTTP long polli
 
 million: ## a million terminals on this machine, two pushes to all, a killed leader between; TERMINALS=20000: a trial
 	@$(SETUP)
-	@$(RELEASE) --bin carillon --bin carillon-load
+	@$(RELEASE) carillon carillon-load
 	@scripts/million.sh
 
 # With TERMINALS, a trial that leaves the document as it is: 100000 take half a minute.
 bench-status: build ## measure status queries for broad pushes, with 10 million terminals: docs/reference/benchmarks.md
-	@. scripts/env.sh && cargo bench --profile release --workspace --bench status -- \
+	@. scripts/env.sh && $(CARGO) bench --profile release-dev --workspace --bench status -- \
 	  --carillon "$$CARGO_TARGET_DIR/release/carillon" \
 	  $(if $(TERMINALS),--terminals $(TERMINALS),--terminals 10000000 --docs $(CURDIR)/docs/reference/benchmarks.md)
 
 bench-growth: ## check that costs do not grow with the stored data: five cases at N and 10 N, docs/reference/benchmarks.md; ONLY=idle,owed,delete,batch,due
 	@$(SETUP)
-	@$(RELEASE) --bin carillon --bin carillon-chaos
+	@$(RELEASE) carillon carillon-chaos
 	@. scripts/env.sh && "$$CARGO_TARGET_DIR/release/carillon-chaos" growth $(if $(ONLY),--only $(ONLY))
 
 bench-wakes: ## encrypted wakes per second against a mock service: docs/reference/benchmarks.md; ADDRESSES=1000000
 	@$(SETUP)
-	@$(RELEASE) --bin carillon --bin carillon-chaos
+	@$(RELEASE) carillon carillon-chaos
 	@. scripts/env.sh && "$$CARGO_TARGET_DIR/release/carillon-chaos" wakes $(if $(ADDRESSES),--addresses $(ADDRESSES))
 
 bench-people: ## a push in 10 languages and 30 zones, and its status by user: docs/reference/benchmarks.md; TERMINALS=10000000; CARILLON=PATH measures that program
 	@$(SETUP)
-	@$(RELEASE) $(if $(CARILLON),,--bin carillon) --bin carillon-chaos
+	@$(RELEASE) $(if $(CARILLON),,carillon) carillon-chaos
 	@. scripts/env.sh && "$$CARGO_TARGET_DIR/release/carillon-chaos" people $(if $(TERMINALS),--terminals $(TERMINALS))
 
 bench-guard: ## instructions of the hot paths against the stored ones; UPDATE=1 stores new ones
 	@scripts/setup.sh --guard
-	@scripts/bench-guard.sh $(if $(UPDATE),--update)
+	@$(CACHED) scripts/bench-guard.sh $(if $(UPDATE),--update)
 
 fuzz: ## every fuzz target in turn, MINUTES each
 	@for target in $(FUZZ_TARGETS); do scripts/fuzz.sh $$target $$((60 * $(MINUTES))) || exit 1; done
@@ -166,7 +166,7 @@ fuzz-smoke:
 	@for target in $(MQTT_FUZZ_TARGETS); do FUZZ_VERBOSITY=0 scripts/fuzz.sh $$target 10 || exit 1; done
 
 fmt-check:
-	@$(CARGO) fmt --all --check
+	@cargo fmt --all --check
 
 clippy:
 	@$(SETUP)
@@ -229,7 +229,7 @@ check-backends: ## the back-end libraries: generated types, unit tests, and thei
 
 doc:
 	@$(SETUP)
-	@. scripts/env.sh && RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps
+	@RUSTDOCFLAGS="-D warnings" $(CARGO) doc --workspace --no-deps
 
 # The last checks mostly wait for nodes, containers and a browser, so they run side by side.
 ci: fmt-check links layers deny lint-scripts clippy doc test ## the gate: formatting, links, layers, licences, lints, tests, the manual's commands, the console, the client libraries, packages and brief fuzzing; changes nothing
@@ -238,5 +238,5 @@ ci: fmt-check links layers deny lint-scripts clippy doc test ## the gate: format
 
 fix: ## apply formatting and clippy's suggestions
 	@$(SETUP)
-	@$(CARGO) clippy --workspace --all-targets --fix --allow-dirty --allow-staged
-	@$(CARGO) fmt --all
+	@$(CARGO) clippy --workspace --all-targets --fix --allow-no-vcs --allow-dirty
+	@cargo fmt --all

@@ -41,10 +41,10 @@ count() {
 percent() { awk -v now="$1" -v before="$2" 'BEGIN { printf "%+.1f", 100 * (now - before) / before }'; }
 above() { awk -v a="$1" -v b="$2" 'BEGIN { exit !(a > b) }'; }
 
-core=$(built bench --profile release --no-run -p fabric-core --bench guard)
-store=$(built bench --profile release --no-run -p raft-store --bench guard)
-edge=$(built build --release -p edge --example guard)
-api=$(built build --release -p api --example api-guard)
+core=$(built bench --profile release-dev --no-run -p fabric-core --bench guard)
+store=$(built bench --profile release-dev --no-run -p raft-store --bench guard)
+edge=$(built build --profile release-dev -p edge --example guard)
+api=$(built build --profile release-dev -p api --example api-guard)
 
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT

@@ -67,7 +67,7 @@ stop_everything() {
 keep=false
 trap stop_everything EXIT
 trap 'exit 130' INT TERM
-carillon=${CARILLON:-$CARGO_TARGET_DIR/debug/carillon}
+carillon=${CARILLON:-$CARGO_TARGET_DIR/demo/carillon}
 [ -x "$carillon" ] || wrong "no binary at $carillon: run 'make demo', which builds it"
 export CARILLON=$carillon
 

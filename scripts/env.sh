@@ -4,8 +4,8 @@
 
 carillon_cache=${CARILLON_CACHE:-$HOME/.cache/carillon}
 
-# One target directory for every checkout, so that a new one does not build the dependencies again.
-export CARGO_TARGET_DIR="${CARGO_TARGET_DIR:-$carillon_cache/target}"
+# Where this checkout's programs are. Checkouts share builds only through scripts/cached.sh.
+export CARGO_TARGET_DIR="${CARGO_TARGET_DIR:-$PWD/target}"
 
 # Without the kept library nothing is set, and cargo compiles RocksDB itself: slower, same result.
 if [ -z "${ROCKSDB_LIB_DIR:-}" ] && [ -f Cargo.lock ]; then

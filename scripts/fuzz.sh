@@ -15,12 +15,8 @@ cache=${CARILLON_CACHE:-$HOME/.cache/carillon}
 
 # All targets share one program. It needs most of the workspace, so it reuses the dependencies of `make test`.
 scripts/setup.sh --quiet
-# shellcheck source=scripts/env.sh
-. scripts/env.sh
-RUSTC_WORKSPACE_WRAPPER=$PWD/scripts/fuzz-rustc.sh CARGO_INCREMENTAL=0 \
-  cargo build --quiet --workspace --example libfuzzer --features fuzz-parsers/libfuzzer \
-  --config profile.dev.package.libfuzzer-sys.opt-level=2 --config profile.dev.package.libfuzzer-sys.debug=false
-program=$CARGO_TARGET_DIR/debug/examples/libfuzzer
+scripts/build.sh fuzz libfuzzer
+program=${CARGO_TARGET_DIR:-target}/fuzz/libfuzzer
 
 found=$cache/fuzz-corpus/$target
 mkdir -p "$found" "tests/fuzz/artifacts/$target"

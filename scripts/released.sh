@@ -12,7 +12,7 @@ fail() { printf 'released: %s\n' "$*" >&2; exit 1; }
 [ -z "$(git status --porcelain)" ] || fail "commit what is changed first: a release is named after its commit"
 
 # Some of the tests start the program, and `cargo test` does not build it for them.
-cargo build --workspace --bin carillon --test node
+scripts/build.sh debug carillon
 program=${CARILLON:-$CARGO_TARGET_DIR/debug/carillon}
 RELEASE=$("$program" --version | sed -nE 's/.*\(([0-9a-f]{7}).*/\1/p')
 export RELEASE
@@ -21,21 +21,21 @@ git diff --quiet "${RELEASE:?the program names no commit}" HEAD -- ':!tests' ':!
 
 # What programs in use rely on, and what is stored, logged and sent. One test at a time, because some write what others read.
 released() {
-  cargo test --workspace --test released --test node --test e2e -- --test-threads 1 released:: frames_
-  cargo test --workspace --lib released -- --test-threads 1
+  scripts/cached.sh cargo test --workspace --test released --test node --test e2e -- --test-threads 1 released:: frames_
+  scripts/cached.sh cargo test --workspace --lib released -- --test-threads 1
 }
 released
 CARILLON_RECORD=1 released
 
 # Layouts, the API of this level, and logs with the digests that they leave.
-cargo test --workspace --lib --test released keep_what_this_release_writes -- --ignored
+scripts/cached.sh cargo test --workspace --lib --test released keep_what_this_release_writes -- --ignored
 
 # The data directory of a node that was killed, and a backup of it.
-cargo test --workspace --test e2e compatibility:: -- --ignored
+scripts/cached.sh cargo test --workspace --test e2e compatibility:: -- --ignored
 
 # A fact that was seen once by chance is no promise: all that was written holds once more.
 released
-cargo test --workspace --test e2e compatibility::
+scripts/cached.sh cargo test --workspace --test e2e compatibility::
 
 git status --short
 echo "released: $RELEASE is kept; look at the difference, and commit it"

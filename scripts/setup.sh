@@ -2,9 +2,10 @@
 # Prepares a machine to build and try Carillon: system packages, and RocksDB compiled once for all later builds.
 # Safe to run again: when nothing is missing it says so and ends in well under a second.
 #
-#   scripts/setup.sh [--quiet] [--interop] [--bench] [--guard] [--wire] [--package] [--deploy] [--console] [--web] [--clients] [--backends] [--deny] [--lint] [--docs]
+#   scripts/setup.sh [--quiet] [--demo] [--interop] [--bench] [--guard] [--wire] [--package] [--deploy] [--console] [--web] [--clients] [--backends] [--deny] [--lint] [--docs]
 #
 # --quiet: no word when there is nothing to do. --interop: also MQTT and push clients of other vendors, ntfy and OpenAPI generators, for tests.
+# --demo: only what `make demo` needs, with conda-forge's RocksDB if micromamba can install it.
 # --guard: also valgrind, which counts instructions. --bench: that, and the brokers that Carillon is compared with.
 # --wire: also nginx with nchan, and prosody, whose bytes on the wire it is compared with.
 # --package: also what makes the package and the image. --deploy: that, and what tries them, the manifests and the boards.
@@ -17,10 +18,11 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 cache=${CARILLON_CACHE:-$HOME/.cache/carillon}
-quiet=false interop=false bench=false guard=false wire=false package=false deploy=false console=false web=false clients=false backends=false deny=false lint=false docs=false
+quiet=false demo=false interop=false bench=false guard=false wire=false package=false deploy=false console=false web=false clients=false backends=false deny=false lint=false docs=false
 for argument in "$@"; do
   case $argument in
     --quiet) quiet=true ;;
+    --demo) demo=true ;;
     --interop) interop=true ;;
     --bench) bench=true guard=true ;;
     --guard) guard=true ;;
@@ -34,9 +36,12 @@ for argument in "$@"; do
     --deny) deny=true ;;
     --lint) lint=true ;;
     --docs) docs=true ;;
-    *) printf 'setup: unknown option %s (there are --quiet, --interop, --bench, --guard, --wire, --package, --deploy, --console, --web, --clients, --backends, --deny, --lint and --docs)\n' "$argument" >&2; exit 2 ;;
+    *) printf 'setup: unknown option %s (there are --quiet, --demo, --interop, --bench, --guard, --wire, --package, --deploy, --console, --web, --clients, --backends, --deny, --lint and --docs)\n' "$argument" >&2; exit 2 ;;
   esac
 done
+
+compiles=true
+if $demo && [ -n "${CARILLON:-}" ]; then compiles=false; fi
 
 say()  { printf '%s\n' "setup: $*"; }
 fail() { printf '%s\n' "setup: $*" >&2; exit 1; }
@@ -57,18 +62,23 @@ have_libclang() {
 }
 
 missing_packages() {
-  command -v g++           >/dev/null || echo g++
-  have_libclang                       || echo libclang-dev
-  command -v openssl >/dev/null || echo openssl
   command -v mosquitto_sub >/dev/null || echo mosquitto-clients
-  command -v mosquitto_passwd >/dev/null || echo mosquitto
-  PATH=$PATH:/usr/sbin command -v haproxy >/dev/null || echo haproxy
-  [ -f /usr/include/bearssl.h ] || [ -f /usr/include/bearssl/bearssl.h ] || echo libbearssl-dev
   command -v curl          >/dev/null || echo curl
   command -v jq            >/dev/null || echo jq
-  command -v python3       >/dev/null || echo python3
-  command -v xz            >/dev/null || echo xz-utils
-  command -v ip            >/dev/null || echo iproute2
+  if $compiles; then
+    command -v g++   >/dev/null || echo g++
+    have_libclang               || echo libclang-dev
+    command -v rsync >/dev/null || echo rsync
+  fi
+  if ! $demo; then
+    command -v openssl >/dev/null || echo openssl
+    command -v mosquitto_passwd >/dev/null || echo mosquitto
+    PATH=$PATH:/usr/sbin command -v haproxy >/dev/null || echo haproxy
+    [ -f /usr/include/bearssl.h ] || [ -f /usr/include/bearssl/bearssl.h ] || echo libbearssl-dev
+    command -v python3 >/dev/null || echo python3
+    command -v xz      >/dev/null || echo xz-utils
+    command -v ip      >/dev/null || echo iproute2
+  fi
   if $guard; then command -v valgrind >/dev/null || echo valgrind; fi
   if $wire; then
     PATH=$PATH:/usr/sbin command -v nginx >/dev/null || echo nginx
@@ -140,6 +150,18 @@ build_rocksdb() {
   say "RocksDB is ready in $1"
 }
 
+# Fails if the library cannot be installed. Only the demo links it: tests use the static library, as packages do.
+install_prebuilt_rocksdb() {
+  local dir=$cache/rocksdb-prebuilt wanted
+  wanted="rocksdb=$(locked librocksdb-sys | sed 's/.*+//')=*_default"
+  have_stamp "$dir/.installed" "$wanted" && return
+  command -v micromamba >/dev/null || { say "micromamba is missing; with it, the demo would use a prebuilt RocksDB"; return 1; }
+  say "installing a prebuilt RocksDB into $dir"
+  rm -rf "$dir"
+  micromamba create --yes --quiet --prefix "$dir" --override-channels --channel conda-forge "$wanted" \
+    && printf '%s' "$wanted" > "$dir/.installed"
+}
+
 ensure_rocksdb() {
   local version dir
   version=$(locked rocksdb)
@@ -150,7 +172,7 @@ ensure_rocksdb() {
   # One build at a time; who waited finds it done.
   exec 9>"$cache/rocksdb.lock"
   flock -n 9 || { say "another setup is compiling RocksDB: waiting for it"; flock 9; }
-  [ -f "$dir/librocksdb.a" ] || build_rocksdb "$dir"
+  [ -f "$dir/librocksdb.a" ] || { $demo && install_prebuilt_rocksdb; } || build_rocksdb "$dir"
   exec 9>&-
 }
 
@@ -287,13 +309,13 @@ ensure_kotlin() {
 # ---- main --------------------------------------------------------------------------------------------------------
 
 [ "$(uname -s)" = Linux ] || fail "Carillon is built and tried on Linux only; this is $(uname -s)"
-command -v cargo >/dev/null || fail "no cargo: install a Rust toolchain (1.95 or newer) first, see https://rustup.rs"
+! $compiles || command -v cargo >/dev/null || fail "no cargo: install a Rust toolchain (1.95 or newer) first, see https://rustup.rs"
 
 mapfile -t wanted < <(missing_packages)
 if [ "${#wanted[@]}" -gt 0 ]; then install_packages "${wanted[@]}"; fi
 mapfile -t wanted < <(missing_packages)
 [ "${#wanted[@]}" -eq 0 ] || fail "still missing after the installation: ${wanted[*]}"
-ensure_rocksdb
+if $compiles; then ensure_rocksdb; fi
 if $interop; then ensure_interop; fi
 if $console || $web; then
   node -e 'const [major, minor] = process.versions.node.split(".").map(Number); process.exit(major * 100 + minor < 2019 ? 1 : 0)' \

@@ -12,8 +12,7 @@ pub fn installed() -> PathBuf {
     cache.unwrap_or_else(home).join("interop")
 }
 
-/// A script of `interop/`. Cargo runs tests in the directory of their package; a path compiled in would be that of another
-/// checkout when the build cache is shared.
+/// A script of `interop/`. Cargo runs tests in the directory of their package.
 pub fn script(name: &str) -> PathBuf {
     Path::new("interop").join(name)
 }

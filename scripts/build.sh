@@ -1,0 +1,49 @@
+#!/usr/bin/env bash
+# Builds programs in the build tree (scripts/cached.sh), and copies them to this checkout's target/KIND/, where another
+# checkout's build cannot replace them.
+#
+#   scripts/build.sh debug|release PROGRAM...
+#   scripts/build.sh demo|dist carillon
+#   scripts/build.sh fuzz libfuzzer
+set -euo pipefail
+cd "$(dirname "$0")/.."
+# shellcheck source=scripts/env.sh
+. scripts/env.sh
+if [ -z "${CARILLON_BUILD_FOR:-}" ]; then
+  CARILLON_BUILD_FOR=$(realpath -m "$CARGO_TARGET_DIR") exec scripts/cached.sh scripts/build.sh "$@"
+fi
+
+kind=${1:-} programs=("${@:2}")
+built=$CARGO_TARGET_DIR/$kind
+
+# Without a compiled RocksDB, the demo links the shared library that `scripts/setup.sh --demo` has installed.
+build_demo() {
+  local link=() prebuilt=$CARILLON_CACHE/rocksdb-prebuilt/lib
+  if [ -z "${ROCKSDB_LIB_DIR:-}" ] && [ -f "$prebuilt/../.installed" ]; then
+    export ROCKSDB_LIB_DIR=$prebuilt
+    link=("-Clink-arg=-Wl,-rpath,$prebuilt")
+  fi
+  cargo rustc --profile demo --package carillon --bin carillon -- "${link[@]}"
+}
+
+build_fuzzer() {
+  RUSTC_WORKSPACE_WRAPPER=$PWD/scripts/fuzz-rustc.sh CARGO_INCREMENTAL=0 \
+    cargo build --quiet --workspace --example libfuzzer --features fuzz-parsers/libfuzzer \
+    --config profile.dev.package.libfuzzer-sys.opt-level=2 --config profile.dev.package.libfuzzer-sys.debug=false
+}
+
+case $kind in
+  # The selected packages and targets decide the features of dependencies. These give those of `make test`.
+  debug) cargo build --workspace --test node "${programs[@]/#/--bin=}" ;;
+  release) cargo build --profile release-dev --workspace "${programs[@]/#/--bin=}"; built+=-dev ;;
+  dist) cargo build --profile dist --package carillon ;;
+  demo) build_demo ;;
+  fuzz) build_fuzzer; built=$CARGO_TARGET_DIR/debug/examples ;;
+  *) sed -n '5,7s/^# */usage: /p' "$0" >&2; exit 2 ;;
+esac
+
+mkdir -p "$CARILLON_BUILD_FOR/$kind"
+for program in "${programs[@]}"; do
+  # rsync renames the finished copy, so a running program is not disturbed.
+  rsync --perms --times --modify-window=-1 "$built/$program" "$CARILLON_BUILD_FOR/$kind/"
+done
