@@ -27,7 +27,7 @@ MINUTES ?= 5
 FUZZ_TARGETS := $(notdir $(wildcard tests/fuzz/corpus/*))
 MQTT_FUZZ_TARGETS := decode_v3 decode_v5 session
 
-.PHONY: help setup build package image demo demo-web test interop differential load-test bench bench-wire bench-status bench-growth bench-wakes bench-people bench-guard million released cluster cluster-down simulate simulate-bugs chaos soak test-upgrade fuzz fuzz-smoke ci fix fmt-check clippy layers deny lint-scripts docs reference links check-guide console check-console check-clients check-backends check-deploy doc
+.PHONY: help setup build package image demo demo-web test interop differential load-test bench bench-wire bench-status bench-growth bench-wakes bench-people bench-guard million released cluster cluster-down simulate simulate-bugs chaos soak test-upgrade fuzz fuzz-smoke ci fix fmt-check clippy layers deny lint-scripts docs reference links check-guide console check-console check-clients check-backends check-released-clients check-deploy doc
 
 help: ## this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -226,6 +226,11 @@ check-backends: ## the back-end libraries: generated types, unit tests, and thei
 	@$(SETUP) --backends
 	@$(DEBUG)
 	@. scripts/env.sh && CARILLON=$${CARILLON:-$$CARGO_TARGET_DIR/debug/carillon} scripts/check-backends.sh $(if $(UPDATE),--update)
+
+check-released-clients: ## the libraries of every release against this server, and their programs and stores with today's libraries
+	@$(SETUP) --kotlin --backends
+	@$(DEBUG)
+	@. scripts/env.sh && CARILLON=$${CARILLON:-$$CARGO_TARGET_DIR/debug/carillon} scripts/check-released-clients.sh
 
 doc:
 	@$(SETUP)

@@ -3,20 +3,22 @@
 # outside the checkout against three nodes, also in examples/shop. scripts/lint-scripts.sh runs ESLint, Ruff and mypy.
 # `scripts/setup.sh --backends` installs the tools.
 #
-#   CARILLON=PROGRAM scripts/check-backends.sh [--update]
+#   CARILLON=PROGRAM scripts/check-backends.sh [--update | --quick | --packages TREE]
 #
-# --update regenerates the types first. BACKENDS_BASE_PORT is the first of 30 ports; without it, free ones are found.
+# --update regenerates the types first. --quick leaves out the packages. --packages checks only those, of another tree.
+# BACKENDS_BASE_PORT is the first of 30 ports; without it, free ones are found.
 set -euo pipefail
 
 fail() { printf 'backends: %s\n' "$*" >&2; exit 1; }
 
-update=${1:-}
-[[ $update =~ ^(--update)?$ ]] || fail "unknown option '$update': there is only --update"
+mode=${1:-}
+[[ $mode =~ ^(--update|--quick|--packages)?$ ]] || fail "unknown option '$mode': there are --update, --quick and --packages"
 program=$(command -v "${CARILLON:-}") || fail "set CARILLON to the carillon program, or run 'make check-backends'"
 CARILLON=$(realpath "$program")
-root=$(realpath "$(dirname "$0")/..")
+root=$(realpath "${2:-$(dirname "$0")/..}")
 typescript=$root/clients/backend-typescript
 python=$root/clients/backend-python
+shop=$root/examples/shop
 export PATH=${CARILLON_CACHE:-$HOME/.cache/carillon}/backends/bin:$root/clients/node_modules/.bin:$PATH
 export PIP_DISABLE_PIP_VERSION_CHECK=1 npm_config_loglevel=error
 hang_limit_s=300
@@ -46,7 +48,7 @@ listing() { awk -v fence="\`\`\`$1" 'inside && /^```/ { exit } inside; $0 == fen
 
 # compare FRESH COMMITTED
 compare() {
-  if [ -n "$update" ]; then cp "$1"/* "$2"; fi
+  if [ "$mode" = --update ]; then cp "$1"/* "$2"; fi
   diff --brief --exclude __pycache__ "$1" "$2" || fail "the generated types are out of date: run 'make check-backends UPDATE=1'"
 }
 
@@ -57,8 +59,15 @@ check_generated() {
   compare generated/python "$python/carillon_backend/generated"
 }
 
-check_typescript() {
+check_sources() {
   (cd "$typescript" && npm run --silent types && npm run --silent test)
+  prettier --log-level warn --config "$root/clients/.prettierrc.json" --check "$shop"/*.{ts,json,md}
+  [ "$(wc -l <"$shop/backend.ts")" -le 40 ] || fail "examples/shop/backend.ts has over 40 lines: move the work into the library"
+  ruff format --quiet --no-cache --diff --line-length 130 "$python" "$root/clients/generate.py"
+  PYTHONPATH=$python pytest --quiet -p no:cacheprovider "$python/tests" --ignore "$python/tests/test_live.py"
+}
+
+check_typescript() {
   echo '{"type": "module"}' >package.json
   npm pack "$typescript" >/dev/null
   npm install --prefer-offline --ignore-scripts --no-audit --no-fund ./carillon-backend-*.tgz >/dev/null
@@ -71,9 +80,7 @@ check_typescript() {
 
 # Uses the package that check_typescript has built.
 check_shop() {
-  local shop=$root/examples/shop terminal=$root/clients/typescript
-  prettier --log-level warn --config "$root/clients/.prettierrc.json" --check "$shop"/*.{ts,json,md}
-  [ "$(wc -l <"$shop/backend.ts")" -le 40 ] || fail "examples/shop/backend.ts has over 40 lines: move the work into the library"
+  local terminal=$root/clients/typescript
   # Built here, because check-clients.sh may be writing to the library's own dist.
   tsc --project "$terminal/tsconfig.build.json" --outDir terminal/dist
   cp "$terminal/package.json" terminal
@@ -85,7 +92,6 @@ check_shop() {
 }
 
 check_python() {
-  ruff format --quiet --no-cache --diff --line-length 130 "$python" "$root/clients/generate.py"
   pip wheel --quiet --no-index --no-deps --no-build-isolation "$python"
   pip install --quiet --no-index --prefix installed ./carillon_backend-*.whl
   PYTHONPATH=$(echo "$work"/installed/lib/*/site-packages)
@@ -99,11 +105,16 @@ check_python() {
 }
 
 cluster up ${BACKENDS_BASE_PORT:+--base-port "$BACKENDS_BASE_PORT"}
-check_generated
-check_typescript
-# Brings back the node that the tests have killed.
-cluster down
-cluster up
-check_shop
-check_python
+if [ "$mode" != --packages ]; then
+  check_generated
+  check_sources
+fi
+if [ "$mode" != --quick ]; then
+  check_typescript
+  # Brings back the node that the tests have killed.
+  cluster down
+  cluster up
+  check_shop
+  check_python
+fi
 echo "backends: all checks passed"

@@ -2,13 +2,16 @@
 # Checks the client libraries: format, types, unit tests, and the suite against real nodes. scripts/lint-scripts.sh runs
 # ESLint. `scripts/setup.sh --clients` installs the tools.
 #
-#   CARILLON=PROGRAM scripts/check-clients.sh [typescript|kotlin]
+#   CARILLON=PROGRAM scripts/check-clients.sh [--quick] [typescript|kotlin]
 #
+# --quick leaves out the suite, the package and the browsers.
 # SUITE_BASE_PORT is the first of 200 ports for the suite's clusters; without it, free ones are found.
 set -euo pipefail
 
 fail() { printf 'clients: %s\n' "$*" >&2; exit 1; }
 
+quick=false
+if [ "${1:-}" = --quick ]; then quick=true; shift; fi
 only=${1:-}
 [[ $only =~ ^(typescript|kotlin)?$ ]] || fail "unknown library '$only': there are typescript and kotlin"
 program=$(command -v "${CARILLON:-}") || fail "set CARILLON to the carillon program, or run 'make check-clients'"
@@ -20,16 +23,22 @@ run() { npm run --silent --workspace "$1" "$2"; }
 
 check_typescript() {
   local script
-  for script in build types test test:package test:firefox test:chromium; do run typescript $script; done
+  for script in build types test; do run typescript $script; done
+  if $quick; then return; fi
+  for script in test:package test:firefox test:chromium; do run typescript $script; done
   DRIVER='node typescript/build/driver.js' run suite test
 }
 
 check_kotlin() {
-  local tools=${CARILLON_CACHE:-$HOME/.cache/carillon}/kotlin driver
-  if [ -d "$tools" ]; then export CONDA_PREFIX=$tools JAVA_HOME=$tools/lib/jvm PATH=$tools/bin:$PATH; fi
+  local driver
+  # shellcheck source=scripts/kotlin-env.sh
+  . ../scripts/kotlin-env.sh
   (cd kotlin && JAVA_TOOL_OPTIONS=-XX:TieredStopAtLevel=1 ktlint --relative 'src/**/*.kt')
-  make --silent --no-print-directory -C kotlin test
-  driver=$(make --silent --no-print-directory -C kotlin driver)
+  # The build tree keeps the jars of unchanged sources.
+  # shellcheck disable=SC2016
+  ../scripts/cached.sh sh -c 'make --silent --no-print-directory -C clients/kotlin test && cp -r clients/kotlin/build "$0"' "$PWD/kotlin"
+  if $quick; then return; fi
+  driver=$(make --silent --no-print-directory -C kotlin --old-file build/tests.jar driver)
   # The last cluster's closed connections keep its ports in use for a minute.
   if [ -n "${SUITE_BASE_PORT:-}" ]; then SUITE_BASE_PORT=$((SUITE_BASE_PORT + 100)); fi
   DRIVER="cd kotlin && exec $driver" run suite test

@@ -3,6 +3,7 @@
 #
 #   CARILLON=PROGRAM scripts/check-console.sh            changes nothing that git knows
 #   CARILLON=PROGRAM scripts/check-console.sh --update   first writes the types of the API and console/dist anew
+#   CARILLON=PROGRAM scripts/check-console.sh --quick    leaves out the browser
 #
 # The browser gets the pages that the program serves. With --update, or CONSOLE_FROM_DIST=1, it gets console/dist.
 # CONSOLE_BASE_PORT is the first port of the cluster; without it, free ones are found.
@@ -11,9 +12,9 @@ set -euo pipefail
 fail() { printf 'console: %s\n' "$*" >&2; exit 1; }
 
 case ${1:-} in
-  '') update=false ;;
+  '' | --quick) update=false ;;
   --update) update=true; export CONSOLE_FROM_DIST=1 ;;
-  *) sed -n '4,5s/^# *//p' "$0" >&2; exit 2 ;;
+  *) sed -n '4,6s/^# *//p' "$0" >&2; exit 2 ;;
 esac
 if [ -n "${CARILLON:-}" ]; then
   program=$(command -v "$CARILLON") || fail "CARILLON is set to '$CARILLON', which is no program"
@@ -51,6 +52,7 @@ openapi-typescript "$work/openapi.json" >"$work/schema.d.ts"
 if $update; then cp "$work/schema.d.ts" src/api/; fi
 cmp -s "$work/schema.d.ts" src/api/schema.d.ts || fail "the API has changed: run scripts/check-console.sh --update"
 if $update; then tsc; fi
+if [ "${1:-}" = --quick ]; then exit; fi
 
 CONSOLE_CLUSTER=$work/cluster playwright test --output "$work/browser"
 ../scripts/cluster.sh down --dir "$work/cluster" >/dev/null

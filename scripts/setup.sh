@@ -2,7 +2,7 @@
 # Prepares a machine to build and try Carillon: system packages, and RocksDB compiled once for all later builds.
 # Safe to run again: when nothing is missing it says so and ends in well under a second.
 #
-#   scripts/setup.sh [--quiet] [--demo] [--interop] [--bench] [--guard] [--wire] [--package] [--deploy] [--console] [--web] [--clients] [--backends] [--deny] [--lint] [--docs]
+#   scripts/setup.sh [--quiet] [--demo] [--interop] [--bench] [--guard] [--wire] [--package] [--deploy] [--console] [--web] [--kotlin] [--clients] [--backends] [--deny] [--lint] [--docs]
 #
 # --quiet: no word when there is nothing to do. --interop: also MQTT and push clients of other vendors, ntfy and OpenAPI generators, for tests.
 # --demo: only what `make demo` needs, with conda-forge's RocksDB if micromamba can install it.
@@ -10,7 +10,8 @@
 # --wire: also nginx with nchan, and prosody, whose bytes on the wire it is compared with.
 # --package: also what makes the package and the image. --deploy: that, and what tries them, the manifests and the boards.
 # --console: also Node.js, which builds the console, and Chromium and Prometheus, which its tests use.
-# --web: also Node.js and the npm packages of clients/. --clients: that, and Firefox, Chromium, Kotlin, ktlint and JUnit.
+# --web: also Node.js and the npm packages of clients/. --kotlin: that, and Kotlin, ktlint and JUnit.
+# --clients: --kotlin, and Firefox and Chromium.
 # --backends: --web, and the tools that generate, build and test the Python library.
 # --deny: also cargo-deny, which checks the licences and sources of dependencies.
 # --lint: also the linters and type checkers of shell, Python and TypeScript. --docs: also mdBook, which builds the manual.
@@ -18,7 +19,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 cache=${CARILLON_CACHE:-$HOME/.cache/carillon}
-quiet=false demo=false interop=false bench=false guard=false wire=false package=false deploy=false console=false web=false clients=false backends=false deny=false lint=false docs=false
+quiet=false demo=false interop=false bench=false guard=false wire=false package=false deploy=false console=false web=false kotlin=false clients=false backends=false deny=false lint=false docs=false
 for argument in "$@"; do
   case $argument in
     --quiet) quiet=true ;;
@@ -31,12 +32,13 @@ for argument in "$@"; do
     --deploy) package=true deploy=true ;;
     --console) console=true ;;
     --web) web=true ;;
-    --clients) web=true clients=true ;;
+    --kotlin) web=true kotlin=true ;;
+    --clients) web=true kotlin=true clients=true ;;
     --backends) web=true backends=true ;;
     --deny) deny=true ;;
     --lint) lint=true ;;
     --docs) docs=true ;;
-    *) printf 'setup: unknown option %s (there are --quiet, --demo, --interop, --bench, --guard, --wire, --package, --deploy, --console, --web, --clients, --backends, --deny, --lint and --docs)\n' "$argument" >&2; exit 2 ;;
+    *) printf 'setup: unknown option %s (there are --quiet, --demo, --interop, --bench, --guard, --wire, --package, --deploy, --console, --web, --kotlin, --clients, --backends, --deny, --lint and --docs)\n' "$argument" >&2; exit 2 ;;
   esac
 done
 
@@ -89,8 +91,8 @@ missing_packages() {
   if $console || $clients; then command -v chromium >/dev/null || echo chromium; fi
   if $console; then command -v chromium-headless-shell >/dev/null || echo chromium-headless-shell; fi
   if $lint; then command -v shellcheck >/dev/null || echo shellcheck; fi
-  if $clients; then
-    command -v firefox-esr >/dev/null || echo firefox-esr
+  if $clients; then command -v firefox-esr >/dev/null || echo firefox-esr; fi
+  if $kotlin; then
     [ -f /usr/share/java/com.android.json.jar ] || echo libandroid-json-java
     [ -f /usr/share/java/junit4.jar ] || echo junit4
   fi
@@ -297,7 +299,7 @@ ensure_kotlin() {
   have_stamp "$dir/.installed" "${kotlin_tools[*]}" && return
   if ! command -v micromamba >/dev/null; then
     command -v kotlinc >/dev/null && command -v ktlint >/dev/null && return
-    fail "--clients needs micromamba, or else these on PATH: ${kotlin_tools[*]}"
+    fail "Kotlin needs micromamba, or else these on PATH: ${kotlin_tools[*]}"
   fi
   say "installing ${kotlin_tools[*]} into $dir"
   rm -rf "$dir"
@@ -322,7 +324,7 @@ if $console || $web; then
     || fail "the console and the client libraries are built with Node.js 20.19 or newer, and this is $(node -v): see https://nodejs.org"
 fi
 if $web; then ensure_npm_packages clients; fi
-if $clients; then ensure_kotlin "$cache/kotlin"; fi
+if $kotlin; then ensure_kotlin "$cache/kotlin"; fi
 if $backends; then install_python "$cache/backends" "${backend_tools[@]}" "${python_dependencies[@]}"; fi
 if $bench; then ensure_bench; fi
 if $deny; then ensure_tool "$cache/deny" cargo-deny 0.19.0; fi

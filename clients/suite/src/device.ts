@@ -34,7 +34,7 @@ export class Device {
   onCredential: () => Promise<Credential> = () => this.backend.credential();
 
   private readonly store = mkdtempSync(join(inject('directory'), 'store-'));
-  private driver = this.spawn();
+  private driver = this.spawn(process.env.FIRST_DRIVER);
   private channel?: Channel;
   private wakeTtlS = 0;
 
@@ -116,7 +116,7 @@ export class Device {
     return this.call('wake', { body: body.toString('base64') });
   }
 
-  private spawn(): Driver {
+  private spawn(command?: string): Driver {
     const callbacks = {
       credential: async () => ({ ...(await this.onCredential()), edges: [], listeners: this.network.listeners }),
       state: ({ state }: { state: string }) => void this.states.push(state),
@@ -129,6 +129,6 @@ export class Device {
         this.onRecall();
       },
     };
-    return new Driver(callbacks, (line) => this.log.push(line));
+    return new Driver(callbacks, (line) => this.log.push(line), command);
   }
 }

@@ -27,9 +27,10 @@ export class Driver {
   constructor(
     private readonly callbacks: Callbacks,
     private readonly log: (line: string) => void,
+    command: string = process.env.DRIVER!,
   ) {
     // In its own process group, so that `kill` also reaches what the shell has started.
-    this.child = spawn(process.env.DRIVER!, { shell: true, detached: true, cwd: join(import.meta.dirname, '../..') });
+    this.child = spawn(command, { shell: true, detached: true, cwd: join(import.meta.dirname, '../..') });
     let stderr = '';
     this.closed = once(this.child, 'close').then(() => ({ id: 0, error: `the driver has exited\n${stderr}` }));
     this.child.stdin.on('error', (error) => log(String(error)));
