@@ -1,6 +1,6 @@
 //! A rolling upgrade from a released version, while back-ends push and terminals connect and disconnect.
 //!
-//! The runs start from every release, 0.1.0 and 0.2.0. Three control nodes and two edges are upgraded under the chaos
+//! The runs start from every release. Three control nodes and two edges are upgraded under the chaos
 //! load: followers first, leader first, or edges first. Halfway, one node is downgraded and a node of the old release
 //! joins. All chaos checks must hold, and no node may respond with an error. Finally the level must rise, owners and the
 //! second app are added, and the old binary must refuse the data without changing it.
@@ -197,8 +197,9 @@ impl<'a> Upgrade<'a> {
         let old_release_leads = !self.done.contains(&self.run.api.leader().await?);
         let began_ms = now_ms();
         self.run.cluster.operate(&operator, &["transfer-leader", &leader.to_string()]).await?;
-        if old_release_leads {
-            self.old_transfer_ms = began_ms..now_ms();
+        let ended_ms = now_ms();
+        if old_release_leads && self.run.api.cluster_status().await?.level < Level::V0_3.number() {
+            self.old_transfer_ms = began_ms..ended_ms;
         }
         if newcomer == Newcomer::WithSnapshot {
             long_log::make(&self.run.cluster).await?;

@@ -23,11 +23,13 @@ impl Level {
     /// Version 0.2.0 (commit 1e2e079). The log holds the level and the cluster settings, and control nodes compare
     /// their tables.
     pub const V0_2: Self = Self(7);
-    /// Version 0.3.0. A restored cluster can pause delivery and outbound traffic.
+    /// Version 0.3.0 (commit 231269f). A restored cluster can pause delivery and outbound traffic.
     pub const V0_3: Self = Self(8);
+    /// Version 0.4.0, which is not released. New formats belong to this level.
+    pub const V0_4: Self = Self(9);
 
     /// The highest level that this program supports.
-    pub const NEWEST: Self = Self::V0_3;
+    pub const NEWEST: Self = Self::V0_4;
 
     /// Returns the level with this number, if this program supports it.
     pub fn known(number: u32) -> Option<Self> {
@@ -44,7 +46,8 @@ impl Level {
         match self.0 {
             ..=6 => "0.1.0",
             7 => "0.2.0",
-            _ => "0.3.0",
+            8 => "0.3.0",
+            _ => "0.4.0",
         }
     }
 

@@ -11,8 +11,8 @@ resources:
 images:
   - name: carillon
     newName: carillon
-    newTag: 0.3.0
+    newTag: 0.4.0
   # Kubernetes refuses to change a Job: an upgrade leaves this one as it is.
   - name: founder
     newName: carillon
-    newTag: 0.3.0
+    newTag: 0.4.0

@@ -267,7 +267,9 @@ mod tests {
     #[test]
     fn tables_of_another_version_are_refused_and_say_what_to_do() {
         let newer = format!("reads up to {}", Level::NEWEST);
-        for (found, advice) in [(1, "start with an empty data directory"), (9, newer.as_str())] {
+        for (found, advice) in
+            [(1, "start with an empty data directory"), (Level::NEWEST.number() + 1, newer.as_str())]
+        {
             let directory = tempfile::tempdir().expect("temp");
             drop(open(directory.path(), TablesOptions::default()).expect("new"));
             let db = Db::open_current(directory.path()).expect("open");

@@ -40,6 +40,11 @@ pub fn first() -> Result<Option<PathBuf>> {
     Ok(all()?.into_iter().next())
 }
 
+/// The program of 0.2.0, if [`all`] has any.
+pub fn second() -> Result<Option<PathBuf>> {
+    Ok(all()?.into_iter().nth(1))
+}
+
 /// A packed program is unpacked once, below the target directory.
 fn find(folder: &Path, release: &str) -> Result<PathBuf> {
     let plain = folder.join("carillon");

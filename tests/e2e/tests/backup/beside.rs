@@ -6,9 +6,9 @@ use harness::{cluster::find_binary, eventually, released};
 
 use crate::backup::{is_refused, printed, site::Site};
 
-/// This release, and the last one if it is there: that one fences itself on contact with a later cluster.
+/// This version, and the releases that have backups. 0.2.0 fences itself on contact with a later cluster.
 fn old_programs() -> Vec<PathBuf> {
-    [find_binary().unwrap()].into_iter().chain(released::all().unwrap().pop()).collect()
+    [find_binary().unwrap()].into_iter().chain(released::all().unwrap().into_iter().skip(1)).collect()
 }
 
 /// Three nodes of `program` with a backup `b`; node 1 is stopped, empty and upgraded.

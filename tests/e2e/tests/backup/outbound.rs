@@ -120,8 +120,8 @@ fn a_rehearsal_never_calls_out_and_its_backup_is_restored_paused() {
 }
 
 #[test]
-fn a_backup_of_the_last_release_is_paused_at_another_address() {
-    let Some(program) = released::all().unwrap().pop() else { return };
+fn a_backup_of_the_second_release_is_paused_at_another_address() {
+    let Some(program) = released::second().unwrap() else { return };
     let (mut site, servers) = beside_a_backup(program);
     assert!(printed(site.restore("b", 1)).contains("carillon cluster resume"));
     calls_nobody(&mut site, &servers);
@@ -129,7 +129,7 @@ fn a_backup_of_the_last_release_is_paused_at_another_address() {
 
 #[test]
 fn a_backup_that_names_no_ca_is_paused_at_the_old_address_too() {
-    let Some(program) = released::all().unwrap().pop() else { return };
+    let Some(program) = released::second().unwrap() else { return };
     let mut site = Site::start_of(program, 1, 0);
     site.back_up("b");
     site.kill(&[1]);

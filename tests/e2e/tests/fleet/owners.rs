@@ -130,7 +130,7 @@ fn an_anonymous_client_cannot_take_the_session_of_a_user() {
 
 #[test]
 fn an_edge_of_the_second_release_fails_a_step_with_options_that_it_cannot_check() {
-    let Some(old) = released::all().unwrap().into_iter().nth(1) else { return };
+    let Some(old) = released::second().unwrap() else { return };
     let site = with_ann_and_eve("");
     let mut nodes = site.nodes.alone();
     nodes.stop(EDGE);

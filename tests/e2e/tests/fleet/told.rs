@@ -197,7 +197,9 @@ fn unregistered_clients_are_listed_in_pages(broker: &Broker<'_>) {
 
 /// The cases use different terminals, and mostly wait for records, so they run side by side.
 fn run_cases(broker: &Broker<'_>) {
-    eventually("the cluster has its level", || broker.json("cluster status")["level"] == 8);
+    eventually("the cluster has its level", || {
+        broker.json("cluster status")["level"] == cluster_proto::Level::NEWEST.number()
+    });
     let cases: [fn(&Broker<'_>); 8] = [
         a_credential_names_every_listener,
         an_expired_credential_is_called_expired,

@@ -56,7 +56,7 @@ impl Plan {
             people::replace_workload(random, &profile, &mut steps);
         }
         if seed % 40 == 33 {
-            profile.level = cluster_proto::Level::V0_3;
+            profile.level = cluster_proto::Level::NEWEST;
             for step in steps.iter_mut().filter(|step| step.at > SECOND && step.number.is_multiple_of(3)) {
                 step.operation = Operation::BackEnd(BackEndOp::Join);
             }

@@ -100,7 +100,7 @@ impl Profile {
             shards: one_of(random, &[1, 2, 2, 3]),
             level: one_of(
                 random,
-                &[Level::V0_1, Level::V0_2, Level::V0_3, Level::V0_3, Level::V0_3, Level::V0_3],
+                &[Level::V0_1, Level::V0_2, Level::V0_3, Level::NEWEST, Level::NEWEST, Level::NEWEST],
             ),
             has_events: random.random_ratio(1, 3),
             timing: Timing {
@@ -143,7 +143,7 @@ impl Profile {
 
     /// Turns on wakes, inboxes, fallbacks and metadata, and adds two terminals that depend on wakes.
     pub(super) fn add_phones(&mut self, random: &mut StdRng) {
-        (self.has_phones, self.level) = (true, Level::V0_3);
+        (self.has_phones, self.level) = (true, Level::NEWEST);
         self.wake_failure_percent = one_of(random, &[0, 20, 50, 90]);
         for _ in 0..2 {
             let sleeper = TerminalKind { is_sleeper: true, ..TerminalKind::draw(random, true) };
@@ -156,7 +156,7 @@ impl Profile {
 
     /// Prepares for users who sign in and out. That ends sessions, so no terminal is durable.
     pub(super) fn add_people(&mut self) {
-        (self.has_people, self.level, self.limits.owed_per_terminal) = (true, Level::V0_3, 10_000);
+        (self.has_people, self.level, self.limits.owed_per_terminal) = (true, Level::NEWEST, 10_000);
         for kind in &mut self.terminals {
             (kind.is_registered, kind.is_durable) = (true, false);
         }

@@ -174,7 +174,7 @@ mod tests {
         let waits = |members: &[Member]| unfinished(Level::V0_1, members, &[]);
         assert_eq!(
             waits(&[member(1, newest), member(2, Some(Level::V0_1)), member(3, None)]),
-            "level 8 waits for node 2 to be upgraded (release 0.1.0, level 6), node 3 to respond (start it; \
+            "level 9 waits for node 2 to be upgraded (release 0.1.0, level 6), node 3 to respond (start it; \
              if it is gone for good: carillon cluster remove 3)"
         );
         assert!(waits(&[member(1, newest), member(2, newest)]).contains("in a few seconds"));
