@@ -9,7 +9,8 @@ const FAULTS: [&str; 6] = ["CutLeader", "Lose20Percent", "LoseAllPower", "FullDi
 #[test]
 fn every_promise_is_kept_while_networks_power_disks_and_clocks_fail() {
     let (count, only) = (FAULTS.len().to_string(), FAULTS.join(","));
-    let arguments = ["run", "--terminals", "48", "--faults", &count, "--only", &only];
+    let seed = harness::seed().to_string();
+    let arguments = ["run", "--seed", &seed, "--terminals", "48", "--faults", &count, "--only", &only];
     let output = Command::new(env!("CARGO_BIN_EXE_carillon-chaos")).args(arguments).output().unwrap();
     let said = String::from_utf8_lossy(&output.stdout);
     println!("{said}");

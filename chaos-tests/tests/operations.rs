@@ -8,7 +8,8 @@ const STEPS: [&str; 6] = ["EmptyFounder", "Restore", "Recover", "Rehearse", "Rem
 #[test]
 fn operations_lose_only_what_a_restore_or_recovery_may() {
     let (count, only) = (STEPS.len().to_string(), STEPS.join(","));
-    let arguments = ["run", "--terminals", "24", "--faults", &count, "--only", &only];
+    let seed = harness::seed().to_string();
+    let arguments = ["run", "--seed", &seed, "--terminals", "24", "--faults", &count, "--only", &only];
     let output = Command::new(env!("CARGO_BIN_EXE_carillon-chaos")).args(arguments).output().unwrap();
     let said = String::from_utf8_lossy(&output.stdout);
     println!("{said}");

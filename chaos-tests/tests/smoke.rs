@@ -9,7 +9,7 @@ use chaos_tests::{
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_promise_is_kept_while_nodes_are_killed_and_paused() {
-    let seed = env::var("SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or_else(scenario::random_seed);
+    let seed = harness::seed();
     let dir = env::temp_dir().join(format!("carillon-smoke-{}", std::process::id()));
     println!(
         "seed {seed}; to replay: SEED={seed} cargo test --workspace --test chaos smoke::; nodes in {}",

@@ -2,25 +2,29 @@
 
 use std::{env, fs, path::PathBuf};
 
-use chaos_tests::{
-    scenario::random_seed,
-    upgrade::{self, Detours, Newcomer, Options, Order},
-};
+use chaos_tests::upgrade::{self, Detours, Newcomer, Options, Order};
 use harness::{cluster::find_binary, released};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_cluster_of_each_release_is_upgraded_node_by_node_while_it_works() {
-    for old in released::all().unwrap() {
+async fn a_cluster_of_the_last_release_is_upgraded_node_by_node_while_it_works() {
+    if let Some(old) = released::all().unwrap().pop() {
+        upgrade_from(old).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_cluster_of_each_earlier_release_is_upgraded_node_by_node_while_it_works() {
+    for old in released::all().unwrap().into_iter().rev().skip(1) {
         upgrade_from(old).await;
     }
 }
 
 #[cfg(test)]
 async fn upgrade_from(old: PathBuf) {
-    let dir = env::temp_dir().join(format!("carillon-upgrade-{}", std::process::id()));
+    let dir = env::temp_dir().join(harness::unique("carillon-upgrade"));
     println!("the nodes' data and logs are in {}", dir.display());
-    // Another order each time; `make test-upgrade` has them all.
-    let seed = env::var("SEED").map_or_else(|_| random_seed(), |seed| seed.parse().unwrap());
+    // The seed chooses the order; `make test-upgrade` has them all.
+    let seed = harness::seed();
     let order = Order::ALL[seed as usize % Order::ALL.len()];
     println!("SEED={seed}: from {}, {order:?}", old.display());
     let options = Options {

@@ -8,7 +8,6 @@ use std::{
     env, fs,
 };
 
-use chaos_tests::scenario::random_seed;
 use cluster_grpc::admin::{
     AliasList, And, Audience, CreateAppRequest, DeliveredOf, DryRunRequest, DryRunResponse, Everyone,
     GetTerminalRequest, ListTargetsRequest, NewTerminal, Offline, Online, Or, PendingOf, PushRequest,
@@ -39,7 +38,7 @@ const LOOKUPS_MAX: usize = 16;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_push_is_for_exactly_those_its_expression_means_when_it_is_accepted() {
-    let seed = env::var("SEED").map_or_else(|_| random_seed(), |seed| seed.parse().unwrap());
+    let seed = harness::seed();
     println!("SEED={seed} cargo test --workspace --test e2e audiences::");
     let dir = env::temp_dir().join(format!("carillon-product-audiences-{}", std::process::id()));
     let listeners = Listeners { anonymous: true, websocket: false };

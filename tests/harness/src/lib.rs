@@ -69,6 +69,11 @@ pub fn unique(stem: &str) -> String {
     format!("{stem}-{}-{}", std::process::id(), NEXT.fetch_add(1, Ordering::Relaxed))
 }
 
+/// Returns the seed of a random test: `SEED`, which `make ci-full` draws afresh, or else a fixed one.
+pub fn seed() -> u64 {
+    std::env::var("SEED").map_or(1, |seed| seed.parse().expect("SEED is a number"))
+}
+
 /// Waits until it is so; longer than anything takes on a busy machine.
 pub fn eventually(what: &str, mut is_so: impl FnMut() -> bool) {
     const LIMIT: Duration = Duration::from_secs(60);

@@ -1,6 +1,4 @@
-//! Runs the simulation on fixed seeds, on fresh ones, and on the seeds that once found a fault.
-
-use std::time::SystemTime;
+//! Runs the simulation on fixed seeds, on those that `SEED` chooses, and on the seeds that once found a fault.
 
 use simulation::{Branch, Coverage, Plan, run, search};
 
@@ -137,8 +135,8 @@ fn joining_machines_keep_their_ids_and_overuse_no_token() {
 }
 
 #[test]
-fn fresh_seeds_keep_every_invariant() {
-    assert_passes(SystemTime::UNIX_EPOCH.elapsed().unwrap().as_millis() as u64, 10);
+fn the_chosen_seeds_keep_every_invariant() {
+    assert_passes(harness::seed().wrapping_mul(1_000), 10);
 }
 
 #[test]
