@@ -53,18 +53,20 @@ pub fn mqtt() -> SocketAddr {
     server().mqtt
 }
 
-/// The server is dropped only if it did not start.
 impl Drop for Server {
     #[expect(clippy::print_stderr, reason = "the test harness shows it with the failure")]
     fn drop(&mut self) {
-        eprintln!("the server's log:\n{}", self.log());
+        if std::thread::panicking() {
+            eprintln!("the server's log:\n{}", self.log());
+        }
     }
 }
 
 impl Server {
-    fn start() -> Self {
+    /// Starts a server for one test that needs an empty one. Dropping it stops it.
+    pub fn start() -> Self {
         let binary = find_binary().expect("the product");
-        let dir = scratch("dev");
+        let dir = scratch(&crate::unique("dev"));
         let ports = Ports::allocate().expect("ports");
         let here = |port| SocketAddr::from(([127, 0, 0, 1], port));
         let mqtt = here(ports.mqtt);

@@ -13,7 +13,7 @@ use harness::{
     build::Connect,
     client::Client,
     eventually,
-    server::{Server, scratch, server},
+    server::{Server, scratch},
 };
 use recorded::kept;
 
@@ -22,7 +22,8 @@ use crate::released::{members, told::Told};
 #[test]
 fn every_released_answer_for_programs_has_its_fields_and_its_status() {
     let mut told = Told::default();
-    let server = server();
+    // The recorded commands name pushes by id.
+    let server = &Server::start();
     let run = |arguments: &[&str]| server.run(arguments);
     let dir = scratch("json");
     for (name, file) in [("pushes", "pushes.jsonl"), ("terminals", "terminals.txt"), ("ids", "ids.txt")] {
