@@ -1,5 +1,7 @@
 //! Tests how a control group agrees on its level and its settings.
 
+use std::time::Duration;
+
 use cluster_proto::{Level, NodeId};
 use raft_store::{Command, CommandBody, MembershipError, Options, ProposeError, SettingsChange};
 use tables::Applied;
@@ -28,7 +30,8 @@ async fn members_with_different_configurations_have_one_setting_and_equal_tables
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_member_of_an_older_release_holds_the_level_back() {
-    let world = World::start_with(3, |_| {}, &[NodeId(2)]).await;
+    let world =
+        World::start_with(3, |options| options.level_delay = Duration::from_millis(100), &[NodeId(2)]).await;
     for n in 0..20 {
         world.write(&format!("app-{n}")).await;
     }

@@ -14,7 +14,7 @@ use tables::{
     world::{
         DAY_MS,
         audience::{Attributes, Facts, TAGS, attributes, expression, meant},
-        id, message,
+        id, message, rounds,
         store::{Store, accept, connection, create, set, terminals},
     },
 };
@@ -254,7 +254,7 @@ fn hash(set: &TerminalSet) -> HashSet<u32> {
 
 #[test]
 fn expressions_mean_what_sets_say() {
-    for (seed, registered, expressions) in [(1, 40, 400), (2, 300, 400), (3, 66_000, 25)] {
+    for (seed, registered, expressions) in rounds(1, [(1, 40, 400), (2, 300, 400), (3, 66_000, 25)]) {
         let mut world = World::new(seed, registered);
         let mut interesting = 0;
         for _ in 0..expressions {

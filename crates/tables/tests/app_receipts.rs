@@ -13,7 +13,7 @@ use tables::{
     Applied,
     receipts::{PageLimits, ReceiptKind},
     world::{
-        id, message,
+        id, message, rounds,
         store::{Store, accept, set},
     },
 };
@@ -158,7 +158,7 @@ fn hash(set: &TerminalSet) -> HashSet<u32> {
 #[test]
 fn reports_are_what_sets_say() {
     // More than a block of terminals, once.
-    for (seed, registered) in [(1, 66_000), (2, 300), (3, 300)] {
+    for (seed, registered) in rounds(1, [(2, 300), (3, 300), (1, 66_000)]) {
         let mut world = World::new(seed, registered);
         for step in 0..600 {
             match world.rng.random_range(0..20) {

@@ -12,7 +12,7 @@ use cluster_proto::{
 use tables::{
     Applied, Effect, Refusal, TablesOptions,
     world::{
-        DAY_MS, Generator, id, message,
+        DAY_MS, Generator, id, message, rounds,
         store::{Store, accept, connection, create, open, set, terminals, will},
     },
 };
@@ -26,7 +26,7 @@ const OF_NO_APP: [u8; 10] = [0x00, 0x01, 0x03, 0x04, 0x06, 0x07, 0x09, 0x0b, 0x1
 #[test]
 fn a_deleted_app_leaves_nothing_whatever_was_in_it() {
     for (seed, limit, is_raised) in
-        [(1, 1, false), (2, 7, true), (3, 1_000, false), (4, 64, true), (5, 1, true)]
+        rounds(2, [(1, 1, false), (2, 7, true), (3, 1_000, false), (4, 64, true), (5, 1, true)])
     {
         let (shadow_dir, dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let (shadow, mut shadow_machine) = tables::open(shadow_dir.path(), TablesOptions::default()).unwrap();

@@ -6,7 +6,7 @@ use std::path::Path;
 use cluster_proto::{AppId, settings::ClusterSettings};
 use tables::{
     EntryPosition, StateMachine, Tables, TablesOptions,
-    world::{Entry, Generator},
+    world::{Entry, Generator, rounds},
 };
 use tempfile::TempDir;
 
@@ -64,7 +64,7 @@ fn open(path: &Path, cache_bytes: usize) -> (Tables, StateMachine) {
 
 #[test]
 fn any_slicing_and_any_cache_give_the_same_digests() {
-    for seed in [11, 12] {
+    for seed in rounds(1, [11, 12]) {
         let reference = Reference::new(seed);
         for (slice, cache_bytes) in [(1, 0), (2, 2_000), (7, 0), (50, 1 << 20), (ENTRIES, 0)] {
             let directory = tempfile::tempdir().unwrap();

@@ -1,6 +1,7 @@
 //! Runs the simulation on fixed seeds, on those that `SEED` chooses, and on the seeds that once found a fault.
 
 use simulation::{Branch, Coverage, Plan, run, search};
+use tables::world::is_full_size;
 
 /// The seeds that found a fault in the product.
 const KEPT: &[(u64, &str)] = &[
@@ -82,7 +83,7 @@ fn assert_passes(first: u64, count: u64) {
 
 #[test]
 fn the_first_seeds_keep_every_invariant() {
-    assert_passes(0, 20);
+    assert_passes(0, if is_full_size() { 20 } else { 5 });
 }
 
 #[test]
@@ -136,7 +137,7 @@ fn joining_machines_keep_their_ids_and_overuse_no_token() {
 
 #[test]
 fn the_chosen_seeds_keep_every_invariant() {
-    assert_passes(harness::seed().wrapping_mul(1_000), 10);
+    assert_passes(harness::seed().wrapping_mul(1_000), if is_full_size() { 10 } else { 1 });
 }
 
 #[test]

@@ -12,7 +12,7 @@ use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 use crate::{
     TablesOptions,
     world::{
-        message,
+        message, rounds,
         store::{Store, accept, connection, set},
     },
 };
@@ -50,7 +50,7 @@ pub(super) fn went(prefetched: Option<bool>, by_rows: bool) {
 
 #[test]
 fn an_empty_and_a_full_cache_take_different_ways_to_the_same_digests() {
-    for seed in 0..4 {
+    for seed in rounds(1, 0..4) {
         let store = sequence(seed);
         for slice in [1, 3] {
             let (full, ways) = replay(&store, slice, usize::MAX);

@@ -47,6 +47,16 @@ pub const DAY_MS: u64 = 24 * 3_600 * 1_000;
 
 pub type Entry = (EntryPosition, Option<CommandBatch>);
 
+/// Returns whether long random tests run at their full size, as in `make ci-full`.
+pub fn is_full_size() -> bool {
+    std::env::var_os("CARILLON_TEST_SIZE").is_some_and(|size| size == "full")
+}
+
+/// Returns all rounds of a random test at full size, and otherwise the first `quick` ones.
+pub fn rounds<T>(quick: usize, all: impl IntoIterator<Item = T>) -> impl Iterator<Item = T> {
+    all.into_iter().take(if is_full_size() { usize::MAX } else { quick })
+}
+
 /// Draws commands; looks at the tables so that most of them hit something.
 pub struct Generator {
     pub rng: StdRng,

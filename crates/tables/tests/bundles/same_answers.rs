@@ -14,7 +14,7 @@ use rand::Rng as _;
 use tables::{
     PendingCount, PushQuery, PushRecord, Queue, Tables, TablesOptions,
     receipts::PageLimits,
-    world::{ANONYMOUS, Entry, Generator, REGISTERED},
+    world::{ANONYMOUS, Entry, Generator, REGISTERED, rounds},
 };
 
 const OWN_KEY: &str = "own-";
@@ -22,7 +22,7 @@ const APPS: [AppId; 2] = [AppId::DEFAULT, AppId(2)];
 
 #[test]
 fn a_bundled_push_answers_every_query_like_a_push_with_rows_of_its_own() {
-    for seed in 1..=3 {
+    for seed in rounds(1, 1..=3) {
         run(seed);
     }
 }
@@ -34,7 +34,7 @@ fn run(seed: u64) {
     let mut generator = Generator::new(seed, single.clone());
     let (mut keys, mut has_shared_rows) = (0, false);
     let rows = |tables: &Tables| tables.rows_by_tag().unwrap().get(&0x30).copied();
-    for slice in 0..150 {
+    for slice in rounds(50, 0..150) {
         let mut entries = match slice {
             0 => vec![first_entry(&mut generator)],
             _ => (0..generator.rng.random_range(1..4)).map(|_| generator.entry_of_every_kind()).collect(),

@@ -10,19 +10,19 @@ use rand::{Rng, seq::IndexedRandom as _};
 use tables::{
     Applied, Effect, StateMachine, TablesOptions,
     effect::AcceptedPush,
-    world::{Entry, Generator, REGISTERED, TOPICS, id, message},
+    world::{Entry, Generator, REGISTERED, TOPICS, id, message, rounds},
 };
 
 use super::same_answers::first_entry;
 
 #[test]
 fn a_bundle_changes_the_tables_exactly_as_a_command_for_each_push_does() {
-    for seed in 1..=3 {
+    for seed in rounds(1, 1..=3) {
         let directories = [(); 2].map(|()| tempfile::tempdir().unwrap());
         let [(bundled, mut machine), (single, mut single_machine)] =
             directories.each_ref().map(|it| tables::open(it.path(), TablesOptions::default()).unwrap());
         let mut generator = Generator::new(seed, single.clone());
-        for nth in 0..300 {
+        for nth in rounds(150, 0..300) {
             let entry = if nth == 0 { first_entry(&mut generator) } else { generator.entry_of_every_kind() };
             let bundle = bundle(&mut generator.rng);
             let expected = apply(&mut single_machine, entry.clone(), bundle.unbundled().collect());

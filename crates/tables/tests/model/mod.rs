@@ -23,7 +23,7 @@ use cluster_proto::{
 use rand::Rng as _;
 use tables::{
     Applied, EntryPosition, Refusal, TablesOptions,
-    world::{DAY_MS, Generator},
+    world::{DAY_MS, Generator, is_full_size, rounds},
 };
 
 use self::{numbers::Numbers, pushes::Pushes, retained::Retained, sessions::Session, shares::Shares};
@@ -36,15 +36,17 @@ const WILL_TTL_MS: u64 = 1_500;
 #[test]
 fn tables_agree_with_plain_maps() {
     let mut all = Seen::default();
-    for (seed, cache_bytes) in [(5, 1 << 20), (2, 30_000), (3, 0), (4, 1 << 20)] {
+    for (seed, cache_bytes) in rounds(1, [(5, 1 << 20), (2, 30_000), (3, 0), (4, 1 << 20)]) {
         all.add(run(Level::V0_1, seed, cache_bytes, 300));
     }
-    all.assert_was_interesting();
+    if is_full_size() {
+        all.assert_was_interesting();
+    }
 }
 
 #[test]
 fn tables_with_bundles_agree_with_plain_maps() {
-    for seed in [6, 7] {
+    for seed in rounds(1, [6, 7]) {
         assert!(run(Level::V0_3, seed, 1 << 20, 300).purged > 0);
     }
 }
@@ -68,7 +70,7 @@ fn run(level: Level, seed: u64, cache_bytes: usize, slices: usize) -> Seen {
         generator.skip_entry();
         (model.commands, model.is_raised) = (1, true);
     }
-    for slice in 0..slices {
+    for slice in rounds(120, 0..slices) {
         let mut entries = Vec::new();
         if slice == 0 {
             entries.push(generator.world());
