@@ -70,6 +70,7 @@ ours simulation  tables chaos-tests harness control edge wake net raft-store fab
 ours load-test   cluster-grpc cluster-proto carillon-text
 ours fuzz-parsers carillon edge cluster-grpc api import login net raft-store fabric-core cluster-proto carillon-text
 free fabric-core tokio quinn tonic rustls socket2 rand openraft rocksdb
+free tables      openraft quinn tonic
 free edge        openraft rocksdb tonic
 free control     rumqttd tonic
 free api         rumqttd
@@ -80,6 +81,11 @@ features() { cargo tree --locked "$@" -e normal,build,dev --prefix none --format
 while read -r package; do
   complain "$package has other features in the workspace: add them in tests/features/Cargo.toml"
 done < <(comm -23 <(features -p workspace-features) <(features --workspace))
+
+# These crates log under the targets that released log filters name. Below `info`, other targets would be dropped.
+while read -r file; do
+  complain "$file logs without \`target:\`: use raft_store::tables::MODULE, api::telemetry::MODULE or api::MODULE"
+done < <(grep -rlPz '\b(trace|debug|info|warn|error)!\((?!\s*target:)' crates/{tables,telemetry,outbound}/src)
 
 mapfile -t crates < <(jq -r '.packages[].manifest_path | rtrimstr("/Cargo.toml")' <<<"$metadata")
 scripts/check-modules.py "${crates[@]}" || broken=1
