@@ -3,13 +3,7 @@
 
 SHELL := /bin/bash
 .DEFAULT_GOAL := help
-# Only the last step of `make ci` runs targets in parallel.
-ifndef PARALLEL
 .NOTPARALLEL:
-else
-# Cargo would look for the job server that these flags name.
-unexport MAKEFLAGS MFLAGS
-endif
 
 # Tests and demos must neither call nor change the clusters that the developer's command line remembers.
 export CARILLON_CONTEXTS :=
@@ -21,16 +15,25 @@ CARGO  := $(CACHED) cargo
 BUILD  := scripts/build.sh
 RELEASE := $(BUILD) release
 DEBUG  := $(BUILD) debug carillon
+WITH_PROGRAM := . scripts/env.sh && CARILLON=$${CARILLON:-$$CARGO_TARGET_DIR/debug/carillon}
 SETUP  := scripts/setup.sh --quiet
 DIR    ?= .cluster
 MINUTES ?= 5
 FUZZ_TARGETS := $(notdir $(wildcard tests/fuzz/corpus/*))
 MQTT_FUZZ_TARGETS := decode_v3 decode_v5 session
 
-.PHONY: help setup build package image demo demo-web test interop differential load-test bench bench-wire bench-status bench-growth bench-wakes bench-people bench-guard million released cluster cluster-down simulate simulate-bugs chaos soak test-upgrade fuzz fuzz-smoke ci fix fmt-check clippy layers deny lint-scripts docs reference links check-guide console check-console check-clients check-backends check-released-clients check-deploy doc
+# The stages of the two tiers: docs/internals/testing.md.
+PARTS := crates mqtt e2e chaos
+LINT_STAGES := fmt-check links layers deny lint-scripts clippy
+TEST_STAGES := build-tests $(PARTS:%=test-%-quick) check-guide
+LIBRARY_STAGES := check-console-quick check-clients-quick check-backends-quick
+QUICK_STAGES := $(LINT_STAGES) $(TEST_STAGES) $(LIBRARY_STAGES)
+STAGES := $(QUICK_STAGES) $(PARTS:%=test-%) check-console check-clients check-backends check-released-clients check-deploy fuzz-smoke doc
+
+.PHONY: $(STAGES) ci-full help setup build package image demo demo-web test interop differential load-test bench bench-wire bench-status bench-growth bench-wakes bench-people bench-guard million released cluster cluster-down simulate simulate-bugs chaos soak test-upgrade fuzz ci fix docs reference console
 
 help: ## this list
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-22s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 setup: ## install what is missing and compile RocksDB once (some 11 minutes, only the first time)
 	@scripts/setup.sh
@@ -69,9 +72,26 @@ cluster-down: ## stop the cluster of DIR; its data stays
 	@scripts/cluster.sh down --dir $(DIR)
 
 # The dev profile: it compiles faster, and its assertions are on while processes are killed.
-test: ## all tests, with third-party clients and short chaos runs; CRATE=edge for one crate, and ONLY=text for some of its tests
-	@$(SETUP) $(if $(filter-out mqtt-tests wake,$(CRATE)),,--interop)
-	@$(CACHED) scripts/test.sh $(if $(CRATE),$(CRATE) $(ONLY),$(if $(ONLY),$(error ONLY needs CRATE)))
+test: ## the quick tier's tests; CRATE=edge for all of one crate, and ONLY=text for some of those
+ifdef CRATE
+	@$(SETUP) $(if $(filter mqtt-tests wake,$(CRATE)),--interop)
+	@$(CACHED) scripts/test.sh $(CRATE) $(ONLY)
+else
+	$(if $(ONLY),$(error ONLY needs CRATE))
+	@scripts/gate.sh $(TEST_STAGES)
+endif
+
+build-tests:
+	@$(SETUP)
+	@$(CARGO) build --workspace --tests
+
+$(PARTS:%=test-%-quick): test-%-quick:
+	@$(SETUP)
+	@$(CACHED) scripts/test.sh --quick $*
+
+$(PARTS:%=test-%): test-%:
+	@$(SETUP) --interop
+	@programs=$$(scripts/released-programs.sh) && CARILLON_RELEASED=$$programs $(CACHED) scripts/test.sh --full $*
 
 interop: ## only the tests with paho-mqtt, gmqtt, MQTT.js and clients generated from OpenAPI
 	@$(MAKE) --no-print-directory test CRATE=mqtt-tests ONLY=interop::
@@ -161,7 +181,7 @@ bench-guard: ## instructions of the hot paths against the stored ones; UPDATE=1 
 fuzz: ## every fuzz target in turn, MINUTES each
 	@for target in $(FUZZ_TARGETS); do scripts/fuzz.sh $$target $$((60 * $(MINUTES))) || exit 1; done
 
-# A few seconds each, from the corpus that is kept. `make test` runs the other targets briefly, without libFuzzer.
+# A few seconds each, from the corpus that is kept. `make test` runs all targets briefly, without libFuzzer.
 fuzz-smoke:
 	@for target in $(MQTT_FUZZ_TARGETS); do FUZZ_VERBOSITY=0 scripts/fuzz.sh $$target 10 || exit 1; done
 
@@ -215,31 +235,37 @@ console: ## builds the web console into console/dist, which is committed: docs/i
 check-console: ## the console's types, tests and build, and a walk through it in Chromium against three nodes
 	@$(SETUP) --console
 	@$(DEBUG)
-	@. scripts/env.sh && CARILLON=$${CARILLON:-$$CARGO_TARGET_DIR/debug/carillon} scripts/check-console.sh
+	@$(WITH_PROGRAM) scripts/check-console.sh
 
 check-clients: ## the client libraries: types, lints, unit tests, the suite against three nodes, and browsers; ONLY=typescript or kotlin
 	@$(SETUP) --clients
 	@$(DEBUG)
-	@. scripts/env.sh && CARILLON=$${CARILLON:-$$CARGO_TARGET_DIR/debug/carillon} scripts/check-clients.sh $(ONLY)
+	@$(WITH_PROGRAM) scripts/check-clients.sh $(ONLY)
 
 check-backends: ## the back-end libraries: generated types, unit tests, and their packages against three nodes; UPDATE=1 regenerates
 	@$(SETUP) --backends
 	@$(DEBUG)
-	@. scripts/env.sh && CARILLON=$${CARILLON:-$$CARGO_TARGET_DIR/debug/carillon} scripts/check-backends.sh $(if $(UPDATE),--update)
+	@$(WITH_PROGRAM) scripts/check-backends.sh $(if $(UPDATE),--update)
 
 check-released-clients: ## the libraries of every release against this server, and their programs and stores with today's libraries
 	@$(SETUP) --kotlin --backends
 	@$(DEBUG)
-	@. scripts/env.sh && CARILLON=$${CARILLON:-$$CARGO_TARGET_DIR/debug/carillon} scripts/check-released-clients.sh
+	@$(WITH_PROGRAM) scripts/check-released-clients.sh
 
 doc:
 	@$(SETUP)
 	@RUSTDOCFLAGS="-D warnings" $(CARGO) doc --workspace --no-deps
 
-# The last checks mostly wait for nodes, containers and a browser, so they run side by side.
-ci: fmt-check links layers deny lint-scripts clippy doc test ## the gate: formatting, links, layers, licences, lints, tests, the manual's commands, the console, the client libraries, packages and brief fuzzing; changes nothing
-	@$(SETUP) --console --clients --backends --deploy
-	@CONSOLE_BASE_PORT=22000 SUITE_BASE_PORT=23000 BACKENDS_BASE_PORT=24000 $(MAKE) --no-print-directory PARALLEL=1 --jobs 3 --output-sync check-deploy check-clients check-console check-backends fuzz-smoke check-guide
+$(LIBRARY_STAGES): check-%-quick:
+	@$(SETUP) --lint --kotlin --backends
+	@$(DEBUG)
+	@$(WITH_PROGRAM) scripts/check-$*.sh --quick
+
+ci: ## the gate: linters, type checkers, `make test`, and the unit tests of the console and the libraries
+	@scripts/gate.sh $(QUICK_STAGES)
+
+ci-full: ## the gate and all other checks, except stages that have passed with the same inputs; STAGES="test-e2e doc" for some
+	@scripts/gate.sh --resume $(STAGES)
 
 fix: ## apply formatting and clippy's suggestions
 	@$(SETUP)

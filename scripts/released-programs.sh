@@ -16,7 +16,7 @@ say() { printf 'released-programs: %s\n' "$*" >&2; }
 
 build() {
   git cat-file -e "$1^{commit}" 2>/dev/null || { say "this clone lacks commit $1: run git fetch --unshallow"; exit 1; }
-  say "building release $1, once on this machine: this takes several minutes"
+  say "building release $1, once on this machine: this takes half an hour, unless CARILLON_RELEASED provides it"
   git clone --quiet --shared --no-checkout . "$work/$1"
   git -C "$work/$1" checkout --quiet --detach "$1"
   (cd "$work/$1" && CARGO_TARGET_DIR=$work/target cargo build --locked --release --workspace --bin carillon >&2)
