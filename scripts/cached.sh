@@ -5,13 +5,14 @@
 #
 # Cargo judges sources by path and modification time. In the copy, only files with other contents get a new time, so any
 # checkout reuses exactly what is still valid. A lock keeps other checkouts out until the command ends. Source files that
-# the command writes are copied back.
+# the command writes are copied back; deletions are not.
 set -euo pipefail
 [ $# -gt 0 ] || { echo "usage: scripts/cached.sh COMMAND..." >&2; exit 2; }
 checkout=$(realpath "$(dirname "$0")/..")
 CARILLON_CACHE=$(realpath -m "${CARILLON_CACHE:-$HOME/.cache/carillon}")
 tree=$CARILLON_CACHE/src
-stamp=$CARILLON_CACHE/src.copied
+# The sources as they were before the command.
+base=$CARILLON_CACHE/src.base
 if [ "$checkout" = "$tree" ]; then exec "$@"; fi
 
 # Relative paths would mean something else in the copy.
@@ -23,34 +24,38 @@ if [ -z "${CARILLON_COMMIT:-}" ] && [ -e .git ]; then
   export CARILLON_COMMIT
 fi
 
-copy() { rsync --recursive --links --perms --checksum --exclude /.git --filter ':- .gitignore' "$@"; }
+copy() { rsync --recursive --links --perms --checksum "$@" --exclude /.git --filter ':- .gitignore'; }
+same() { cmp -s "$1" "$2" || [[ ! -e $1 && ! -e $2 ]]; }
 
 copy_back() {
   local file
-  # rsync lists the files that differ and that git does not ignore.
-  copy --dry-run --8-bit-output --out-format %n "$tree/" "$checkout/" | while IFS= read -r file; do
-    if [ ! -f "$tree/$file" ] || [ ! "$tree/$file" -nt "$stamp" ]; then continue; fi
-    if [ "$checkout/$file" -nt "$stamp" ]; then
-      echo "cached: $file was edited while the command wrote it; the edit is kept, so run the command again" >&2
+  while IFS= read -r file; do
+    if [ ! -f "$tree/$file" ]; then continue; fi
+    if same "$checkout/$file" "$base/$file"; then
+      (cd "$tree" && cp --no-dereference --parents "$file" "$checkout")
     else
-      (cd "$tree" && cp --parents "$file" "$checkout")
+      echo "cached: $file was edited while the command wrote it; the edit is kept, so run the command again" >&2
+      status=1
     fi
-  done
+  done < <(copy --dry-run --8-bit-output --out-format %n "$tree/" "$base/")
 }
 
 mkdir -p "$tree"
 exec 9>"$CARILLON_CACHE/src.lock"
 flock --nonblock 9 || { echo "cached: waiting for another command in $tree" >&2; flock 9; }
-copy --delete-after --force "$checkout/" "$tree/"
-touch "$stamp"
+copy --delete-excluded --force --filter 'P /target/***' --filter 'P /clients/kotlin/build/***' "$checkout/" "$tree/"
+copy --delete-excluded --force "$tree/" "$base/"
 
 cd "$tree"
+export CARILLON_CHECKOUT=$checkout GIT_CEILING_DIRECTORIES=$CARILLON_CACHE
 export CARILLON_CACHE CARGO_TARGET_DIR=$CARILLON_CACHE/target
 # shellcheck source=scripts/env.sh
 . scripts/env.sh
 status=0
-# With a trap, bash keeps the lock until the command has ended. A process that a test leaves behind must not inherit it.
-trap : INT TERM HUP
-"$@" 9>&- || status=$?
-copy_back
+# Bash runs a trap only when the command has ended, and the subshell keeps the lock even if this script is killed. A
+# process that a test leaves behind must not inherit the lock.
+trap 'exit 130' INT TERM HUP
+(trap : INT TERM HUP; "$@" 9>&-; exit $?) || status=$?
+# A command that was killed may have written half a file.
+if [ $status -lt 128 ]; then copy_back; fi
 exit $status

@@ -5,7 +5,8 @@
 carillon_cache=${CARILLON_CACHE:-$HOME/.cache/carillon}
 
 # Where this checkout's programs are. Checkouts share builds only through scripts/cached.sh.
-export CARGO_TARGET_DIR="${CARGO_TARGET_DIR:-$PWD/target}"
+# The default is not exported, so that it does not follow the shell into another checkout.
+CARGO_TARGET_DIR=$(printenv CARGO_TARGET_DIR || echo "$PWD/target")
 
 # Without the kept library nothing is set, and cargo compiles RocksDB itself: slower, same result.
 if [ -z "${ROCKSDB_LIB_DIR:-}" ] && [ -f Cargo.lock ]; then

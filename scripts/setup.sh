@@ -171,10 +171,11 @@ ensure_rocksdb() {
   dir=$cache/rocksdb-$version
   [ -f "$dir/librocksdb.a" ] && return 0
   mkdir -p "$cache"
+  if $demo && (flock 8 && install_prebuilt_rocksdb) 8>"$cache/rocksdb-prebuilt.lock"; then return 0; fi
   # One build at a time; who waited finds it done.
   exec 9>"$cache/rocksdb.lock"
   flock -n 9 || { say "another setup is compiling RocksDB: waiting for it"; flock 9; }
-  [ -f "$dir/librocksdb.a" ] || { $demo && install_prebuilt_rocksdb; } || build_rocksdb "$dir"
+  [ -f "$dir/librocksdb.a" ] || build_rocksdb "$dir"
   exec 9>&-
 }
 

@@ -82,8 +82,11 @@ fn version(path: &Path) -> String {
 
 /// The commit this was built from, as far as git knows.
 fn commit() -> String {
+    // The build tree of scripts/cached.sh is no repository.
+    let checkout = std::env::var_os("CARILLON_CHECKOUT").unwrap_or_else(|| ".".into());
     let git = |arguments: &[&str]| {
-        let answer = std::process::Command::new("git").args(arguments).output().ok()?;
+        let answer =
+            std::process::Command::new("git").current_dir(&checkout).args(arguments).output().ok()?;
         answer.status.success().then(|| String::from_utf8_lossy(&answer.stdout).trim().to_owned())
     };
     let commit = git(&["rev-parse", "--short", "HEAD"]).unwrap_or_else(|| "an unknown commit".into());
