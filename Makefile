@@ -9,6 +9,12 @@ SHELL := /bin/bash
 export CARILLON_CONTEXTS :=
 unexport CARILLON_CONTEXT
 
+# Once scripts/released-programs.sh has provided every release, the quick tier runs its rolling upgrade.
+RELEASED := $(or $(CARILLON_CACHE),$(HOME)/.cache/carillon)/released
+ifeq ($(words $(wildcard $(RELEASED)/*/carillon)),$(words $(wildcard tests/harness/released/*)))
+export CARILLON_RELEASED ?= $(RELEASED)
+endif
+
 # Everything compiles in one build tree that all checkouts share. BUILD copies the programs to this checkout's target/.
 CACHED := scripts/cached.sh
 CARGO  := $(CACHED) cargo
@@ -72,7 +78,7 @@ cluster-down: ## stop the cluster of DIR; its data stays
 	@scripts/cluster.sh down --dir $(DIR)
 
 # The dev profile: it compiles faster, and its assertions are on while processes are killed.
-test: ## the quick tier's tests; CRATE=edge for all of one crate, and ONLY=text for some of those
+test: ## the quick tier's tests; CRATE=edge for those of one crate, and ONLY=text for some of those
 ifdef CRATE
 	@$(SETUP) $(if $(filter mqtt-tests wake,$(CRATE)),--interop)
 	@$(CACHED) scripts/test.sh $(CRATE) $(ONLY)

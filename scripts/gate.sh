@@ -11,6 +11,10 @@ resume=false
 if [ "${1:-}" = --resume ]; then resume=true; shift; fi
 [ $# -gt 0 ] || { sed -n '4,5s/^# */usage: /p' "$0" >&2; exit 2; }
 
+# Either would record passes that did not happen: a make that ignores errors or runs nothing, or a git that lists no file.
+if [[ ${MAKEFLAGS:-} =~ ^[A-Za-z]*[intq] ]]; then echo "gate: run make without -i, -n, -t and -q" >&2; exit 2; fi
+[ ! -e .git ] || git ls-files >/dev/null
+
 # Prints the paths that a stage does not read. Every other file that git does not ignore is an input.
 unread() {
   case $1 in fmt-check | links | layers | deny | lint-scripts) return ;; esac
@@ -23,17 +27,25 @@ unread() {
   esac
 }
 
+# with_inputs STAGE COMMAND...: a file that is deleted but still in git's index counts as its error message.
+with_inputs() {
+  local excluded
+  read -r -d '' -a excluded < <(unread "$1") || true
+  git ls-files -z --cached --others --exclude-standard -- . "${excluded[@]/#/:!}" | sort -z | xargs -0 "${@:2}" 2>&1 || true
+}
+
+change_times() { with_inputs "$1" stat --format '%z %n'; }
+
 # Prints the name of the file that records a pass of the stage with today's inputs.
 record() {
-  local excluded hash
-  read -r -d '' -a excluded < <(unread "$1") || true
+  local hash
   hash=$({
     rustc --version
-    echo "$(id -u) ${CARILLON_RELEASED:+released} ${SEED:-} ${ONLY:-} ${UPDATE:-} ${SCRIPTS:-}"
+    echo "$(id -u) ${CARILLON_RELEASED:+released}"
+    env | grep -E '^(SEED|ONLY|SCRIPTS|PROFILE|RUSTFLAGS|CARILLON_RECORD|(UPDATE|CARILLON_TEST|PROPTEST|WORST)\w*)=' | sort || true
     [ -z "${CARILLON:-}" ] || sha256sum "$(command -v "$CARILLON")"
-    # A file that is deleted but still in git's index is hashed as its error message.
-    git ls-files -z --cached --others --exclude-standard -- . "${excluded[@]/#/:!}" | sort -z \
-      | xargs -0 sh -c 'sha256sum -- "$@"; find "$@" -perm -u+x' sh 2>&1 || true
+    with_inputs "$1" sha256sum
+    with_inputs "$1" stat --format '%a %N'
   } | sha256sum)
   echo "$cache/passed/$1-${hash%% *}"
 }
@@ -47,13 +59,14 @@ trap 'exit 130' INT TERM
 verdict=passed
 for stage in "$@"; do
   # Without git, nothing is recorded.
-  before=$([ ! -e .git ] || record "$stage") started=$SECONDS
+  before='' times='' started=$SECONDS
+  if [ -e .git ]; then times=$(change_times "$stage") before=$(record "$stage"); fi
   if $resume && [ -e "$before" ]; then
     result='passed earlier with the same inputs'
   elif make --no-print-directory "$stage"; then
     result=passed
     # A file that was edited meanwhile may or may not have been tested.
-    if [ -n "$before" ] && [ "$(record "$stage")" = "$before" ]; then touch "$before"; fi
+    if [ -n "$before" ] && [ "$(change_times "$stage")" = "$times" ]; then touch "$before"; fi
   else
     result=FAILED verdict=FAILED
     rm -f "$before"

@@ -79,6 +79,11 @@ case "$*" in
     case $1 in chaos-tests | e2e-tests | mqtt-tests) build_program ;; esac
     if [ "$1" = chaos-tests ]; then RUST_TEST_THREADS=2; fi
     # With workspace-features, the dependencies have the same features as in the build of the whole workspace.
-    cargo test --no-fail-fast --package "$1" --package workspace-features --tests -- --quiet "${@:2}"
+    run=(cargo test --no-fail-fast --package "$1" --package workspace-features --tests -- --quiet "${@:2}")
+    if [ $# -gt 1 ]; then
+      found=$("${run[@]}" --list)
+      [[ $found == *': test'* ]] || fail "no test of $1 matches '${*:2}'"
+    fi
+    "${run[@]}"
     ;;
 esac
