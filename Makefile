@@ -108,12 +108,12 @@ differential: ## random scripts against Carillon and mosquitto, which must agree
 	@export SEED=$(or $(SEED),$$RANDOM$$RANDOM) SCRIPTS=$(or $(SCRIPTS),2000) && echo "SEED=$$SEED" \
 	  && $(CARGO) test --workspace --test mqtt differential:: -- --test-threads 1
 
-# The dev profile shares its build with `make test`, and has assertions on.
+# The dev profile shares its dependencies with `make test`, and has assertions on.
 simulate: ## the deterministic simulation: search for MINUTES=5 [FROM=seed], or replay SEED=N [SHRINK=1 KEEP=n,n EVENTS=60]; RELEASE_BUILD=1
 	$(if $(SEED),,$(if $(SHRINK)$(KEEP)$(EVENTS),$(error SHRINK, KEEP and EVENTS need SEED)))
 	@$(SETUP)
-	@$(BUILD) $(if $(RELEASE_BUILD),release,debug) carillon-simulate
-	@. scripts/env.sh && "$$CARGO_TARGET_DIR/$(if $(RELEASE_BUILD),release,debug)/carillon-simulate" \
+	@$(BUILD) $(if $(RELEASE_BUILD),release,simulation) carillon-simulate
+	@. scripts/env.sh && "$$CARGO_TARGET_DIR/$(if $(RELEASE_BUILD),release,simulation)/carillon-simulate" \
 	  $(if $(SEED),replay $(SEED) $(if $(filter-out 0,$(SHRINK)),--shrink) $(if $(KEEP),--keep $(KEEP)) $(if $(EVENTS),--events $(EVENTS)),search --minutes $(MINUTES) $(if $(FROM),--from $(FROM)))
 
 simulate-bugs: ## check that the simulation finds each deliberate bug within a minute

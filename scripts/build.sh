@@ -5,6 +5,7 @@
 #   scripts/build.sh debug|release PROGRAM...
 #   scripts/build.sh demo|dist carillon
 #   scripts/build.sh fuzz libfuzzer
+#   scripts/build.sh simulation carillon-simulate
 set -euo pipefail
 cd "$(dirname "$0")/.."
 # shellcheck source=scripts/env.sh
@@ -38,8 +39,12 @@ case $kind in
   release) cargo build --profile release-dev --workspace "${programs[@]/#/--bin=}"; built+=-dev ;;
   dist) cargo build --profile dist --package carillon ;;
   demo) build_demo ;;
+  simulation)
+    cargo build --config .cargo/simulation.toml --workspace --test simulation --bin carillon-simulate
+    built=$CARGO_TARGET_DIR/debug
+    ;;
   fuzz) build_fuzzer; built=$CARGO_TARGET_DIR/debug/examples ;;
-  *) sed -n '5,7s/^# */usage: /p' "$0" >&2; exit 2 ;;
+  *) sed -n '5,8s/^# */usage: /p' "$0" >&2; exit 2 ;;
 esac
 
 mkdir -p "$CARILLON_BUILD_FOR/$kind"

@@ -25,7 +25,7 @@ trap 'rm -rf "$scratch"' EXIT
 (
   git apply "$patch"
   trap 'git apply --reverse "$patch"' EXIT
-  cargo build --workspace --test simulation --bin carillon-simulate
+  cargo build --config .cargo/simulation.toml --workspace --test simulation --bin carillon-simulate
   mv "$CARGO_TARGET_DIR/debug/carillon-simulate" "$scratch"
 )
 
