@@ -2,7 +2,7 @@
 //! nodes recommend in their logs. Each time, ten pushes are timed before the leader is killed, and ten after.
 //!
 //! The delay between nodes applies from their start. Back-ends have no delay to any node, and the terminal connects to a
-//! dedicated edge. `make test` includes a short run.
+//! dedicated edge. `make ci-full` includes a short run.
 
 use std::{
     collections::BTreeSet,

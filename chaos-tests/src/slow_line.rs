@@ -1,7 +1,7 @@
 //! Checks that a lagging follower catches up over a link on which a full append takes many seconds.
 //!
 //! The follower must catch up on 3 MiB within twice the transfer time plus 10 s. The link drops packets that would wait
-//! over 100 ms. `make test` includes this run.
+//! over 100 ms. `make ci-full` includes this run.
 
 use std::{
     path::Path,

@@ -1,7 +1,7 @@
 //! Operator procedures. They follow the manual and use the command line, while back-ends push to every machine.
 //!
 //! Each operation can follow any other: it establishes its own preconditions, and leaves at least three voters.
-//! `ONLY=operations` adds ten faults of the other kinds, and `make test` has a short run.
+//! `ONLY=operations` adds ten faults of the other kinds, and `make ci-full` has a short run.
 //!
 //! The seed decides whether the cluster is bootstrapped with one control node or three, and with this program or a
 //! released one. The cluster first grows to three voters and is upgraded; a cluster of 0.1.0 gets the features after

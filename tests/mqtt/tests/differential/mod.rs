@@ -1,7 +1,7 @@
 //! Differential tests: random scripts of several clients are played against Carillon and against a real mosquitto.
 //!
 //! The MQTT 3.1.1 and 5 clients connect, take over, resume, subscribe, unsubscribe, publish, retain, leave wills, stop
-//! acknowledging and disconnect, often without waiting for responses. `make test` runs seeds 1 to 40, and also plays
+//! acknowledging and disconnect, often without waiting for responses. `make ci-full` runs 40 seeds, and also plays
 //! mosquitto against mosquitto to check the test itself.
 //!
 //! After every step, each client must have observed the same at both brokers: messages with their order, QoS and retain
