@@ -62,8 +62,10 @@ fn issued() -> Vec<String> {
         jti: None,
     };
     let admin = ApiClaims { app: None, app_id: None, scopes: vec![Scope::Admin], ..push.clone() };
+    let send =
+        ApiClaims { scopes: vec![Scope::Send], jti: Some("0123456789abcdef".to_owned()), ..push.clone() };
     let terminals = [least, most].map(|claims| (issue_terminal(&key(), &claims), json(claims)));
-    let apis = [push, admin].map(|claims| (issue_api(&key(), &claims), json(claims)));
+    let apis = [push, admin, send].map(|claims| (issue_api(&key(), &claims), json(claims)));
     terminals
         .into_iter()
         .chain(apis)

@@ -71,3 +71,19 @@ fn back_ends_of_the_second_release_keep_their_results_and_rights() {
     assert!(printed(run_with(&old, &site, &with_token(LIST_PUSH))).contains("left out: nobody"));
     printed(run_with(&old, &site, &with_token("events")));
 }
+
+#[test]
+fn back_ends_of_the_third_release_keep_their_results_and_send_tokens() {
+    let Some((mut site, old)) = start(2) else { return };
+    let token = printed(run_with(&old, &site, "token shop --scope send"));
+    let with_token = |line: &str| format!("{line} --token {}", token.trim());
+    let labelled = with_token("push --to all --topic news --label a=b --idempotency-key k --json");
+    let first = json(run_with(&old, &site, &labelled));
+
+    upgrade(&mut site);
+    for retry in [site.run(&labelled), run_with(&old, &site, &labelled)] {
+        let retry = json(retry);
+        assert_eq!((&retry["push"], &retry["repeated"]), (&first["push"], &true.into()));
+    }
+    is_refused(run_with(&old, &site, &with_token("events")), "SCOPE_MISSING");
+}

@@ -12,7 +12,7 @@ use crate::{
 };
 
 pub(in crate::services) const TOPIC_DEFAULT: &str = "notifications";
-const DATA_MAX: usize = 64;
+pub(crate) const DATA_MAX: usize = 64;
 
 /// Sets the payload, the content type, and the topic if there is none.
 pub(super) fn into_payload(

@@ -20,9 +20,9 @@ use crate::{
 };
 
 const GRACE_DEFAULT_MS: u64 = 5_000;
-const GRACE_MAX_MS: u64 = 3_600_000;
+pub(crate) const GRACE_MAX_MS: u64 = 3_600_000;
 const PLACEHOLDER_DEFAULT: &str = "New notification";
-const PLACEHOLDER_LEN_MAX: usize = 128;
+pub(crate) const PLACEHOLDER_LEN_MAX: usize = 128;
 
 pub(super) fn read(asked: &admin::WakeOptions, request: &admin::PushRequest) -> Result<WakeOptions, Status> {
     if request.now_or_never {

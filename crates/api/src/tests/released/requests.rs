@@ -4,13 +4,17 @@
 use std::collections::BTreeSet;
 
 use cluster_grpc::admin::{DESCRIPTORS, PushRequest};
-use cluster_proto::{AppId, limits};
+use cluster_proto::{AppId, bridge, campaign, command, event, join, limits, login, profile, sign_in};
 use prost_reflect::{DescriptorPool, DynamicMessage, MessageDescriptor, ReflectMessage as _, Value};
 use recorded::kept::{self, Facts};
 
 use crate::{
     forward::REQUEST_LEN_MAX,
-    services::{apps::API_TOKEN_TTL_MAX_S, pushes::request, validate},
+    services::{
+        apps::API_TOKEN_TTL_MAX_S,
+        pushes::{notification, request, wake_options},
+        validate,
+    },
     tests::TTL_MAX,
 };
 
@@ -85,6 +89,28 @@ fn a_request_that_was_small_enough_still_is() {
         ("seconds of a credential", validate::CREDENTIAL_TTL_MAX.as_secs() as usize),
         ("seconds of a token", API_TOKEN_TTL_MAX_S as usize),
         ("pushes of an application's report", limits::APP_RECEIPTS_PER_PUBLISH_MAX),
+        ("labels of a push", campaign::LABELS_MAX),
+        ("pushes of a label in an audience", campaign::PUSHES_IN_AUDIENCE_MAX),
+        ("translations of a push", command::TEXTS_MAX),
+        ("pushes that wait for a user's next device", sign_in::WAITING_PER_USER_MAX),
+        ("values of a compared tag", limits::COMPARED_ROWS_MAX),
+        ("saved audiences", limits::SAVED_AUDIENCES_MAX),
+        ("bytes of a saved audience", limits::SAVED_AUDIENCE_LEN_MAX),
+        ("bytes of a category", limits::CATEGORY_LEN_MAX),
+        ("categories with opt-outs", limits::CATEGORIES_MAX),
+        ("irregular quiet hours", profile::IRREGULAR_QUIET_HOURS_MAX),
+        ("bridges", bridge::BRIDGES_MAX),
+        ("filters of a bridge", bridge::FILTERS_MAX),
+        ("event filters", event::FILTERS_MAX),
+        ("login steps", login::STEPS_MAX),
+        ("ACL rules", login::RULES_MAX),
+        ("bytes of all logins", login::LOGINS_LEN_MAX),
+        ("users of a call", login::USERS_PER_CHANGE_MAX),
+        ("bytes of a user name", login::USER_NAME_LEN_MAX),
+        ("join tokens", join::TOKENS_MAX),
+        ("data values of a notification", notification::DATA_MAX),
+        ("milliseconds of a wake's grace", wake_options::GRACE_MAX_MS as usize),
+        ("bytes of a wake's placeholder", wake_options::PLACEHOLDER_LEN_MAX),
     ] {
         let allowed =
             text.lines().filter_map(|line| line.strip_prefix(name)?.strip_prefix(": ")?.parse().ok());
