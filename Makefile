@@ -21,7 +21,7 @@ CARGO  := $(CACHED) cargo
 BUILD  := scripts/build.sh
 RELEASE := $(BUILD) release
 DEBUG  := $(BUILD) debug carillon
-WITH_PROGRAM := . scripts/env.sh && CARILLON=$${CARILLON:-$$CARGO_TARGET_DIR/debug/carillon}
+WITH_PROGRAM := CARILLON=$${CARILLON:-$$PWD/target/debug/carillon}
 SETUP  := scripts/setup.sh --quiet
 DIR    ?= .cluster
 MINUTES ?= 5
@@ -69,7 +69,7 @@ demo: ## start three nodes, send pushes, kill the leader, and check that no push
 demo-web: ## a page that gets notifications while its tab is closed: examples/web
 	@$(SETUP) --demo --web
 	@$(if $(CARILLON),,$(BUILD) demo carillon)
-	@. scripts/env.sh && CARILLON=$${CARILLON:-$$CARGO_TARGET_DIR/demo/carillon} scripts/demo-web.sh
+	@CARILLON=$${CARILLON:-$$PWD/target/demo/carillon} scripts/demo-web.sh
 
 cluster: build ## a three-node cluster left running in DIR (default .cluster); EDGES=n BASE_PORT=p ANONYMOUS=1
 	@scripts/cluster.sh up --dir $(DIR) $(if $(EDGES),--edges $(EDGES)) $(if $(BASE_PORT),--base-port $(BASE_PORT)) $(if $(ANONYMOUS),--anonymous)
@@ -106,14 +106,14 @@ differential: ## random scripts against Carillon and mosquitto, which must agree
 	@$(SETUP)
 	@$(DEBUG)
 	@export SEED=$(or $(SEED),$$RANDOM$$RANDOM) SCRIPTS=$(or $(SCRIPTS),2000) && echo "SEED=$$SEED" \
-	  && $(CARGO) test --workspace --test mqtt differential:: -- --test-threads 1
+	  && $(WITH_PROGRAM) $(CARGO) test --workspace --test mqtt differential:: -- --test-threads 1
 
 # The dev profile shares its dependencies with `make test`, and has assertions on.
 simulate: ## the deterministic simulation: search for MINUTES=5 [FROM=seed], or replay SEED=N [SHRINK=1 KEEP=n,n EVENTS=60]; RELEASE_BUILD=1
 	$(if $(SEED),,$(if $(SHRINK)$(KEEP)$(EVENTS),$(error SHRINK, KEEP and EVENTS need SEED)))
 	@$(SETUP)
 	@$(BUILD) $(if $(RELEASE_BUILD),release,simulation) carillon-simulate
-	@. scripts/env.sh && "$$CARGO_TARGET_DIR/$(if $(RELEASE_BUILD),release,simulation)/carillon-simulate" \
+	@target/$(if $(RELEASE_BUILD),release,simulation)/carillon-simulate \
 	  $(if $(SEED),replay $(SEED) $(if $(filter-out 0,$(SHRINK)),--shrink) $(if $(KEEP),--keep $(KEEP)) $(if $(EVENTS),--events $(EVENTS)),search --minutes $(MINUTES) $(if $(FROM),--from $(FROM)))
 
 simulate-bugs: ## check that the simulation finds each deliberate bug within a minute
@@ -123,19 +123,19 @@ simulate-bugs: ## check that the simulation finds each deliberate bug within a m
 chaos: ## faults against a release build: MINUTES=5 SEED=random ONLY=processes,networks,power,disks,clocks,operations
 	@$(SETUP)
 	@$(RELEASE) carillon carillon-chaos
-	@. scripts/env.sh && "$$CARGO_TARGET_DIR/release/carillon-chaos" run --minutes $(MINUTES) $(if $(SEED),--seed $(SEED)) $(if $(ONLY),--only $(ONLY))
+	@target/release/carillon-chaos run --minutes $(MINUTES) $(if $(SEED),--seed $(SEED)) $(if $(ONLY),--only $(ONLY))
 
 soak: MINUTES = 30
 soak: ## three nodes at half of their highest rate; fails if disk, memory, backlog or latency trend upward: MINUTES=30
 	@$(SETUP)
 	@$(RELEASE) carillon carillon-chaos
-	@. scripts/env.sh && "$$CARGO_TARGET_DIR/release/carillon-chaos" soak --minutes $(MINUTES)
+	@target/release/carillon-chaos soak --minutes $(MINUTES)
 
 test-upgrade: ## clusters of every release upgraded under load, in every order, release build: MINUTES=5 SEED=random
 	@$(SETUP)
 	@$(RELEASE) carillon carillon-chaos
-	@. scripts/env.sh && programs=$$(scripts/released-programs.sh) \
-	  && CARILLON_RELEASED=$$programs "$$CARGO_TARGET_DIR/release/carillon-chaos" upgrade --minutes $(MINUTES) $(if $(SEED),--seed $(SEED))
+	@programs=$$(scripts/released-programs.sh) \
+	  && CARILLON_RELEASED=$$programs target/release/carillon-chaos upgrade --minutes $(MINUTES) $(if $(SEED),--seed $(SEED))
 
 released: ## record the formats and interfaces of a release, on the released commit: docs/internals/testing.md
 	@$(SETUP)
@@ -152,7 +152,7 @@ bench: ## Carillon, its release and other brokers in turn: docs/reference/benchm
 
 bench-wire: build ## bytes of a push and of an idle hour, beside HTTP long polling and XMPP: docs/reference/benchmarks.md
 	@$(SETUP) --wire
-	@. scripts/env.sh && scripts/bench-wire.py "$$CARGO_TARGET_DIR/release/carillon"
+	@scripts/bench-wire.py "$$PWD/target/release/carillon"
 
 million: ## a million terminals on this machine, two pushes to all, a killed leader between; TERMINALS=20000: a trial
 	@$(SETUP)
@@ -161,24 +161,24 @@ million: ## a million terminals on this machine, two pushes to all, a killed lea
 
 # With TERMINALS, a trial that leaves the document as it is: 100000 take half a minute.
 bench-status: build ## measure status queries for broad pushes, with 10 million terminals: docs/reference/benchmarks.md
-	@. scripts/env.sh && $(CARGO) bench --profile release-dev --workspace --bench status -- \
-	  --carillon "$$CARGO_TARGET_DIR/release/carillon" \
+	@$(CARGO) bench --profile release-dev --workspace --bench status -- \
+	  --carillon "$$PWD/target/release/carillon" \
 	  $(if $(TERMINALS),--terminals $(TERMINALS),--terminals 10000000 --docs $(CURDIR)/docs/reference/benchmarks.md)
 
 bench-growth: ## check that costs do not grow with the stored data: five cases at N and 10 N, docs/reference/benchmarks.md; ONLY=idle,owed,delete,batch,due
 	@$(SETUP)
 	@$(RELEASE) carillon carillon-chaos
-	@. scripts/env.sh && "$$CARGO_TARGET_DIR/release/carillon-chaos" growth $(if $(ONLY),--only $(ONLY))
+	@target/release/carillon-chaos growth $(if $(ONLY),--only $(ONLY))
 
 bench-wakes: ## encrypted wakes per second against a mock service: docs/reference/benchmarks.md; ADDRESSES=1000000
 	@$(SETUP)
 	@$(RELEASE) carillon carillon-chaos
-	@. scripts/env.sh && "$$CARGO_TARGET_DIR/release/carillon-chaos" wakes $(if $(ADDRESSES),--addresses $(ADDRESSES))
+	@target/release/carillon-chaos wakes $(if $(ADDRESSES),--addresses $(ADDRESSES))
 
 bench-people: ## a push in 10 languages and 30 zones, and its status by user: docs/reference/benchmarks.md; TERMINALS=10000000; CARILLON=PATH measures that program
 	@$(SETUP)
 	@$(RELEASE) $(if $(CARILLON),,carillon) carillon-chaos
-	@. scripts/env.sh && "$$CARGO_TARGET_DIR/release/carillon-chaos" people $(if $(TERMINALS),--terminals $(TERMINALS))
+	@target/release/carillon-chaos people $(if $(TERMINALS),--terminals $(TERMINALS))
 
 bench-guard: ## instructions of the hot paths against the stored ones; UPDATE=1 stores new ones
 	@scripts/setup.sh --guard
@@ -231,7 +231,7 @@ check-guide: ## the commands of docs/start/quickstart.md, as printed, against a 
 check-deploy: ## package, image, manifests, dashboard, alerts and the commands of docs/operate/deploy.md: deploy/README.md
 	@$(SETUP) --deploy
 	@$(DEBUG)
-	@. scripts/env.sh && export CARILLON=$${CARILLON:-$$CARGO_TARGET_DIR/debug/carillon} PATH=$$PATH:/usr/sbin \
+	@export $(WITH_PROGRAM) PATH=$$PATH:/usr/sbin \
 	  && deploy/check-monitoring.sh && deploy/check-image.sh && deploy/check-operations.sh
 
 console: ## builds the web console into console/dist, which is committed: docs/internals/console-development.md

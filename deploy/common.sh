@@ -18,7 +18,7 @@ pack() { tar --format=gnu --sort=name --mtime="@$SOURCE_DATE_EPOCH" --numeric-ow
 
 # Compiles from nothing but the sources: no path of this machine, and nothing kept of a build of other sources.
 build() {
-  local target=$CARGO_TARGET_DIR/published crates=${CARGO_HOME:-$HOME/.cargo}/registry/src from maps=()
+  local target=$PWD/target/published crates=${CARGO_HOME:-$HOME/.cargo}/registry/src from maps=()
   cargo fetch --locked --quiet
   for from in "$crates"/*; do maps+=("$from=/crates"); done
   maps+=("$PWD=." "$target=/target")

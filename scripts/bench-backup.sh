@@ -6,11 +6,9 @@
 # The programs are $CARILLON and the carillon-load beside it.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-# shellcheck source=scripts/env.sh
-. scripts/env.sh
 
 terminals=${TERMINALS:-10000000} rate=${RATE:-500} load_s=${LOAD_S:-20} rounds=${ROUNDS:-3}
-export CARILLON=${CARILLON:-$CARGO_TARGET_DIR/release/carillon}
+export CARILLON=${CARILLON:-$PWD/target/release/carillon}
 harness=$(dirname "$CARILLON")/carillon-load
 
 say()  { printf '%s\n' "$*"; }

@@ -5,11 +5,9 @@
 # $CARILLON; the browser is that of `make check-console`.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-# shellcheck source=scripts/env.sh
-. scripts/env.sh
 
 terminals=${TERMINALS:-1000000} texts=${TEXTS:-100000}
-export CARILLON=${CARILLON:-$CARGO_TARGET_DIR/release/carillon}
+export CARILLON=${CARILLON:-$PWD/target/release/carillon}
 
 fail() { printf 'bench-looking: %s\n' "$*" >&2; exit 1; }
 

@@ -10,7 +10,7 @@ cd "$(dirname "$0")/.."
 . scripts/env.sh
 
 release=1e2e079 # the aims in load-test/src/bench/rows.rs are multiples of this one
-kept=$CARGO_TARGET_DIR/released
+kept=$PWD/target/released
 PATH=$PATH:/usr/sbin:${CARILLON_CACHE:-$HOME/.cache/carillon}/peers/bin
 
 say() { printf 'bench: %s\n' "$*" >&2; }
@@ -24,7 +24,7 @@ keep() {
   return 1
 }
 
-contestants=(--carillon "${CARILLON:-$CARGO_TARGET_DIR/dist/carillon}")
+contestants=(--carillon "${CARILLON:-$PWD/target/dist/carillon}")
 
 # Its clusters are started by its own script, because today's may use options that it does not have.
 if ! keep "$kept/cluster-$release.sh" git show "$release:scripts/cluster.sh"; then
@@ -39,4 +39,4 @@ for peer in mosquitto flashmq rumqttd nats-server; do
   if program=$(command -v $peer); then contestants+=("--${peer%-server}" "$program"); fi
 done
 
-exec "${CARILLON_LOAD:-$CARGO_TARGET_DIR/release/carillon-load}" bench "${contestants[@]}" "$@"
+exec "${CARILLON_LOAD:-$PWD/target/release/carillon-load}" bench "${contestants[@]}" "$@"

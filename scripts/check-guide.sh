@@ -1,12 +1,10 @@
 #!/usr/bin/env bash
 # The commands of docs/start/quickstart.md work as printed: every fenced `sh` block, in order, in one shell, in an empty directory,
-# with carillon from CARGO_TARGET_DIR (debug, or PROFILE=release) first in the path. The first command that fails ends
+# with carillon from target/ (debug, or PROFILE=release) first in the path. The first command that fails ends
 # it with its line in the guide. Where the kernel allows, all of it runs in a network of its own, so that the ports of
 # the guide are free; otherwise they must be, and those that are taken are named.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-# shellcheck source=scripts/env.sh
-. scripts/env.sh
 guide=$PWD/docs/start/quickstart.md
 limit_s=${LIMIT_S:-300}
 
@@ -21,7 +19,7 @@ taken() {
   done
 }
 
-carillon=$CARGO_TARGET_DIR/${PROFILE:-debug}/carillon
+carillon=$PWD/target/${PROFILE:-debug}/carillon
 [ -x "$carillon" ] || { echo "guide: there is no $carillon: cargo build --workspace --bin carillon" >&2; exit 1; }
 for needed in curl jq mosquitto_sub mosquitto_pub; do
   command -v "$needed" >/dev/null || { echo "guide: $needed is not installed" >&2; exit 1; }

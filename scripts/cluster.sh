@@ -50,7 +50,7 @@ find_binary() {
     carillon=$(command -v "$CARILLON") || fail "CARILLON is set to '$CARILLON', which is no program"
     return
   fi
-  target=${CARGO_TARGET_DIR:-$(realpath "$(dirname "$0")/..")/target}
+  target=$(realpath "$(dirname "$0")/..")/target
   for candidate in "$target/release/carillon" "$target/debug/carillon" "$target/demo/carillon"; do
     if [ -x "$candidate" ] && { [ -z "$newest" ] || [ "$candidate" -nt "$newest" ]; }; then newest=$candidate; fi
   done

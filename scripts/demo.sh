@@ -3,8 +3,6 @@
 # them offline; the leader is killed; nothing accepted is lost. Fails if a step has an unexpected result.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-# shellcheck source=scripts/env.sh
-. scripts/env.sh
 
 work=$(mktemp -d "${TMPDIR:-/tmp}/carillon-demo.XXXXXX")
 step_limit_s=20        # anything the story waits for happens within this
@@ -67,7 +65,7 @@ stop_everything() {
 keep=false
 trap stop_everything EXIT
 trap 'exit 130' INT TERM
-carillon=${CARILLON:-$CARGO_TARGET_DIR/demo/carillon}
+carillon=${CARILLON:-$PWD/target/demo/carillon}
 [ -x "$carillon" ] || wrong "no binary at $carillon: run 'make demo', which builds it"
 export CARILLON=$carillon
 

@@ -8,8 +8,6 @@
 # The result stays in target/drain/; the cluster goes.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-# shellcheck source=scripts/env.sh
-. scripts/env.sh
 
 terminals=${TERMINALS:-100000}
 files_per_edge=1000 # beside those of terminals
@@ -17,8 +15,8 @@ files_per_edge=1000 # beside those of terminals
 fail() { printf 'drain: %s\n' "$*" >&2; exit 1; }
 
 [[ $terminals =~ ^[1-9][0-9]*$ ]] || fail "TERMINALS is a number, as 20000"
-harness=${CARILLON_LOAD:-$CARGO_TARGET_DIR/release/carillon-load}
-export CARILLON=${CARILLON:-$CARGO_TARGET_DIR/release/carillon}
+harness=${CARILLON_LOAD:-$PWD/target/release/carillon-load}
+export CARILLON=${CARILLON:-$PWD/target/release/carillon}
 [ -x "$harness" ] && [ -x "$CARILLON" ] || fail "not built yet: run 'make build load-test', or set CARILLON and CARILLON_LOAD"
 
 files=$(ulimit -Hn)

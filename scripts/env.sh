@@ -4,7 +4,7 @@
 
 carillon_cache=${CARILLON_CACHE:-$HOME/.cache/carillon}
 
-# Where this checkout's programs are. Checkouts share builds only through scripts/cached.sh.
+# Where plain cargo builds. Make ignores it: see scripts/cached.sh.
 # The default is not exported, so that it does not follow the shell into another checkout.
 CARGO_TARGET_DIR=$(printenv CARGO_TARGET_DIR || echo "$PWD/target")
 

@@ -16,7 +16,7 @@ cache=${CARILLON_CACHE:-$HOME/.cache/carillon}
 # All targets share one program. It needs most of the workspace, so it reuses the dependencies of `make test`.
 scripts/setup.sh --quiet
 scripts/build.sh fuzz libfuzzer
-program=${CARGO_TARGET_DIR:-target}/fuzz/libfuzzer
+program=target/fuzz/libfuzzer
 
 found=$cache/fuzz-corpus/$target
 mkdir -p "$found" "tests/fuzz/artifacts/$target"

@@ -6,8 +6,6 @@
 # The result and a page with plots stay in target/million/; the cluster goes.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-# shellcheck source=scripts/env.sh
-. scripts/env.sh
 
 terminals=${TERMINALS:-1000000}
 files_per_edge=1000        # beside those of terminals
@@ -17,8 +15,8 @@ say()  { printf '%s\n' "$*"; }
 fail() { printf 'million: %s\n' "$*" >&2; exit 1; }
 
 [[ $terminals =~ ^[1-9][0-9]*$ ]] || fail "TERMINALS is a number, as 20000"
-harness=$CARGO_TARGET_DIR/release/carillon-load
-export CARILLON=${CARILLON:-$CARGO_TARGET_DIR/release/carillon}
+harness=$PWD/target/release/carillon-load
+export CARILLON=${CARILLON:-$PWD/target/release/carillon}
 [ -x "$harness" ] && [ -x "$CARILLON" ] || fail "not built yet: run 'make million'"
 
 available_kib=$(awk '$1 == "MemAvailable:" { print $2 }' /proc/meminfo)

@@ -4,8 +4,6 @@
 # names it.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-# shellcheck source=scripts/env.sh
-. scripts/env.sh
 
 fail() { printf 'released: %s\n' "$*" >&2; exit 1; }
 
@@ -13,9 +11,9 @@ fail() { printf 'released: %s\n' "$*" >&2; exit 1; }
 
 # Some of the tests start the program, and `cargo test` does not build it for them.
 scripts/build.sh debug carillon
-program=${CARILLON:-$CARGO_TARGET_DIR/debug/carillon}
+program=${CARILLON:-$PWD/target/debug/carillon}
 RELEASE=$("$program" --version | sed -nE 's/.*\(([0-9a-f]{7}).*/\1/p')
-export RELEASE
+export RELEASE CARILLON=$program
 git diff --quiet "${RELEASE:?the program names no commit}" HEAD -- ':!tests' ':!scripts' \
   || fail "$program was built from commit $RELEASE; since then, only tests/ and scripts/ may have changed"
 

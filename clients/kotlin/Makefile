@@ -11,7 +11,8 @@ TEST := src/test/kotlin/carillon
 .PHONY: test driver
 .DELETE_ON_ERROR:
 
-build/carillon.jar: $(MAIN) $(wildcard $(MAIN)/*.kt)
+# scripts/setup.sh names the version of kotlinc.
+build/carillon.jar: Makefile $(wildcard ../../scripts/setup.sh) $(MAIN) $(wildcard $(MAIN)/*.kt)
 	$(KOTLINC) -Xexplicit-api=strict -module-name carillon -cp $(JSON_JAR) -d $@ $(MAIN)
 
 build/tests.jar: build/carillon.jar $(TEST) $(wildcard $(TEST)/*.kt)
