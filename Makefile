@@ -9,9 +9,11 @@ SHELL := /bin/bash
 export CARILLON_CONTEXTS :=
 unexport CARILLON_CONTEXT
 
-# Once scripts/released-programs.sh has provided every release, the quick tier runs its rolling upgrade.
+# The quick tier's rolling upgrade needs the released programs: the team's, or those of scripts/released-programs.sh.
 RELEASED := $(or $(CARILLON_CACHE),$(HOME)/.cache/carillon)/released
-ifeq ($(words $(wildcard $(RELEASED)/*/carillon)),$(words $(wildcard tests/harness/released/*)))
+ifneq ($(wildcard ../shared/released),)
+export CARILLON_RELEASED ?= $(abspath ../shared/released)
+else ifeq ($(words $(wildcard $(RELEASED)/*/carillon)),$(words $(wildcard tests/harness/released/*)))
 export CARILLON_RELEASED ?= $(RELEASED)
 endif
 
@@ -34,9 +36,10 @@ LINT_STAGES := fmt-check links layers deny lint-scripts clippy
 TEST_STAGES := build-tests $(PARTS:%=test-%-quick) check-guide
 LIBRARY_STAGES := check-console-quick check-clients-quick check-backends-quick
 QUICK_STAGES := $(LINT_STAGES) $(TEST_STAGES) $(LIBRARY_STAGES)
-STAGES := $(QUICK_STAGES) $(PARTS:%=test-%) check-console check-clients check-backends check-released-clients check-deploy fuzz-smoke doc
+ALL_STAGES := $(QUICK_STAGES) $(PARTS:%=test-%) check-console check-clients check-backends check-released-clients check-deploy fuzz-smoke doc
+STAGES := $(ALL_STAGES)
 
-.PHONY: $(STAGES) ci-full help setup build package image demo demo-web test interop differential load-test bench bench-wire bench-status bench-growth bench-wakes bench-people bench-guard million released cluster cluster-down simulate simulate-bugs chaos soak test-upgrade fuzz ci fix docs reference console
+.PHONY: $(ALL_STAGES) ci-full help setup build package image demo demo-web test interop differential load-test bench bench-wire bench-status bench-growth bench-wakes bench-people bench-guard million released cluster cluster-down simulate simulate-bugs chaos soak test-upgrade fuzz ci fix docs reference console
 
 help: ## this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-22s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -271,6 +274,7 @@ ci: ## the gate: linters, type checkers, `make test`, and the unit tests of the 
 	@scripts/gate.sh $(QUICK_STAGES)
 
 ci-full: ## the gate and all other checks, except stages that have passed with the same inputs; STAGES="test-e2e doc" for some
+	$(foreach stage,$(filter-out $(ALL_STAGES),$(STAGES)),$(error there is no stage $(stage); choose from $(ALL_STAGES)))
 	@scripts/gate.sh --resume $(STAGES)
 
 fix: ## apply formatting and clippy's suggestions

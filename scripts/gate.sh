@@ -41,7 +41,11 @@ record() {
   local hash
   hash=$({
     rustc --version
-    echo "$(id -u) ${CARILLON_RELEASED:+released}"
+    id -u
+    # Tests are skipped without the released programs, and without the ntfy that micromamba installs.
+    if [ "$1" = test-chaos-quick ]; then echo "${CARILLON_RELEASED:+released}"; fi
+    if [ "$1" = test-crates ]; then command -v micromamba || true; fi
+    if [[ $1 == check-* ]]; then node --version 2>/dev/null || true; fi
     env | grep -E '^(SEED|ONLY|SCRIPTS|PROFILE|RUSTFLAGS|CARILLON_RECORD|(UPDATE|CARILLON_TEST|PROPTEST|WORST)\w*)=' | sort || true
     [ -z "${CARILLON:-}" ] || sha256sum "$(command -v "$CARILLON")"
     with_inputs "$1" sha256sum
@@ -65,6 +69,9 @@ for stage in "$@"; do
     result='passed earlier with the same inputs'
   elif make --no-print-directory "$stage"; then
     result=passed
+    if [ "$stage" = test-chaos-quick ] && [ -z "${CARILLON_RELEASED:-}" ]; then
+      result='passed WITHOUT the rolling upgrade, which needs scripts/released-programs.sh once'
+    fi
     # A file that was edited meanwhile may or may not have been tested.
     if [ -n "$before" ] && [ "$(change_times "$stage")" = "$times" ]; then touch "$before"; fi
   else

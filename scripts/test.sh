@@ -16,6 +16,9 @@ fail() { printf 'test: %s\n' "$*" >&2; exit 2; }
 # Many tests wait for sockets and timers, so more of them run at once than a small machine has cores.
 export RUST_TEST_THREADS=${RUST_TEST_THREADS:-5}
 
+# A test program that hangs is stopped after this time. It would otherwise keep the build tree locked.
+hang_limit=15m
+
 # Cargo builds the program only for the tests of its own package.
 build_program() { cargo build --quiet --workspace --bin carillon --test node; }
 
@@ -33,7 +36,8 @@ test_crates() {
 # test_program NAME ARGUMENT...: all tests run in one process, in which they share their servers.
 test_program() {
   if [ "$1" = chaos ]; then RUST_TEST_THREADS=2; fi
-  cargo test --workspace --test "$1" -- "${@:2}"
+  cargo test --config "target.'cfg(all())'.runner='timeout --foreground --verbose $hang_limit'" \
+    --workspace --test "$1" -- "${@:2}"
 }
 
 # Runs the tests that tests/quick.txt lists for a program. Refuses a list that has fallen behind the tests.
@@ -55,6 +59,7 @@ test_listed() {
 
 if [ "${1:-}" = --full ]; then
   unset CARILLON_TEST_TIMEOUTS
+  hang_limit=60m
   export SEED=${SEED:-$((RANDOM * 32768 + RANDOM))}
   export PROPTEST_RNG_SEED=$SEED CARILLON_TEST_SIZE=full
   echo "test: to replay, run make test-${2:-} SEED=$SEED"
