@@ -53,6 +53,7 @@ esac
 
 mkdir -p "$CARILLON_CHECKOUT/target/$kind"
 for program in "${programs[@]}"; do
+  [ -f "$built/$program" ] || { echo "build: cargo wrote no $built/$program; unset CARGO_BUILD_TARGET and build.target" >&2; exit 1; }
   # rsync renames the finished copy, so a running program is not disturbed.
   rsync --perms --times --modify-window=-1 "$built/$program" "$CARILLON_CHECKOUT/target/$kind/"
 done

@@ -10,6 +10,10 @@ cache=${CARILLON_CACHE:-$HOME/.cache/carillon}
 resume=false
 if [ "${1:-}" = --resume ]; then resume=true; shift; fi
 [ $# -gt 0 ] || { sed -n '4,5s/^# */usage: /p' "$0" >&2; exit 2; }
+for stage in "$@"; do
+  # Make would find nothing to do for the name of a file, and succeed.
+  if [ -e "$stage" ]; then echo "gate: $stage is a path, not a stage" >&2; exit 2; fi
+done
 
 # Either would record passes that did not happen: a make that ignores errors or runs nothing, or a git that lists no file.
 if [[ ${MAKEFLAGS:-} =~ ^[A-Za-z]*[intq] ]]; then echo "gate: run make without -i, -n, -t and -q" >&2; exit 2; fi

@@ -18,6 +18,7 @@ export RUST_TEST_THREADS=${RUST_TEST_THREADS:-5}
 
 # A test program that hangs is stopped after this time. It would otherwise keep the build tree locked.
 hang_limit=15m
+cargo_test() { cargo test --config "target.'cfg(all())'.runner='timeout --foreground --verbose $hang_limit'" "$@"; }
 
 # Cargo builds the program only for the tests of its own package.
 build_program() { cargo build --quiet --workspace --bin carillon --test node; }
@@ -28,16 +29,15 @@ test_crates() {
   if cargo nextest --version >/dev/null 2>&1; then
     cargo nextest run "${packages[@]}" --tests --filterset 'not binary(=chaos)' -- "$@"
   else
-    cargo test --no-fail-fast "${packages[@]}" --exclude chaos-tests --tests -- "$@"
-    cargo test --package chaos-tests --package workspace-features --lib --bins
+    cargo_test --no-fail-fast "${packages[@]}" --exclude chaos-tests --tests -- "$@"
+    cargo_test --package chaos-tests --package workspace-features --lib --bins
   fi
 }
 
 # test_program NAME ARGUMENT...: all tests run in one process, in which they share their servers.
 test_program() {
   if [ "$1" = chaos ]; then RUST_TEST_THREADS=2; fi
-  cargo test --config "target.'cfg(all())'.runner='timeout --foreground --verbose $hang_limit'" \
-    --workspace --test "$1" -- "${@:2}"
+  cargo_test --workspace --test "$1" -- "${@:2}"
 }
 
 # Runs the tests that tests/quick.txt lists for a program. Refuses a list that has fallen behind the tests.
@@ -81,10 +81,11 @@ case "$*" in
   -*) fail "expected --quick or --full, and then crates, mqtt, e2e or chaos" ;;
   '') for part in crates mqtt e2e chaos; do scripts/test.sh --quick $part; done ;;
   *)
+    hang_limit=60m
     case $1 in chaos-tests | e2e-tests | mqtt-tests) build_program ;; esac
     if [ "$1" = chaos-tests ]; then RUST_TEST_THREADS=2; fi
     # With workspace-features, the dependencies have the same features as in the build of the whole workspace.
-    run=(cargo test --no-fail-fast --package "$1" --package workspace-features --tests -- --quiet "${@:2}")
+    run=(cargo_test --no-fail-fast --package "$1" --package workspace-features --tests -- --quiet "${@:2}")
     if [ $# -gt 1 ]; then
       found=$("${run[@]}" --list)
       [[ $found == *': test'* ]] || fail "no test of $1 matches '${*:2}'"
