@@ -14,6 +14,9 @@ cd "$(dirname "$0")/.."
 # shellcheck source=scripts/kotlin-env.sh
 . scripts/kotlin-env.sh
 
+# The clusters follow each other, and closed connections keep their ports in use for a minute.
+unset SUITE_BASE_PORT BACKENDS_BASE_PORT
+
 files=(clients examples scripts docs/backend/libraries.md)
 libraries=(clients/{typescript/src,kotlin/src/main,backend-typescript/src,backend-python/carillon_backend})
 # These use only the libraries' public functions. The Kotlin driver is not listed, because its released jar is run.
