@@ -266,7 +266,8 @@ impl Audience {
         usize::from(matches!(self, Self::Users(_))) + self.members().iter().map(Self::users).sum::<usize>()
     }
 
-    fn names(&self) -> usize {
+    /// Returns how many terminal ids and aliases the expression lists.
+    pub fn names(&self) -> usize {
         match self {
             Self::Terminals(ids) | Self::Known(ids) => ids.len(),
             Self::Aliases(names) => names.len(),

@@ -1,5 +1,6 @@
 //! The commands and rows with which users sign in and out of terminals. All need [`Level::V0_3`](crate::Level::V0_3).
 
+use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 
 use crate::{AppId, PushId, TerminalId, TerminalNo, TerminalSet, profile::ProfileChange};
@@ -90,6 +91,19 @@ impl HandedPushes {
                 .pushes
                 .binary_search_by_key(&id, |(id, _)| *id)
                 .is_ok_and(|at| self.pushes[at].1.contains(no))
+    }
+
+    /// Returns those of `terminals` that may have the push that is dispatched as `id`. That includes the terminals that
+    /// this list does not describe.
+    pub fn may_have_among(&self, terminals: &RoaringBitmap, id: PushId) -> RoaringBitmap {
+        if id <= self.after || id > self.upto {
+            return terminals.clone();
+        }
+        let mut may_have = terminals - &*self.terminals.bitmap();
+        if let Ok(at) = self.pushes.binary_search_by_key(&id, |(id, _)| *id) {
+            may_have |= terminals & &*self.pushes[at].1.bitmap();
+        }
+        may_have
     }
 }
 

@@ -59,7 +59,8 @@ impl Options {
     pub const LEVEL_DELAY: Duration = Duration::from_secs(10);
 
     pub(crate) fn of_tables(&self) -> TablesOptions {
-        TablesOptions { settings: self.settings, cache_bytes: self.cache_bytes, partition: self.partition }
+        let Self { settings, cache_bytes, partition, .. } = *self;
+        TablesOptions { settings, cache_bytes, partition, ..TablesOptions::default() }
     }
 
     /// Returns the default options for a node.

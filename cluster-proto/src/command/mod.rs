@@ -25,7 +25,10 @@ pub use self::{
     bundle::{AcceptBundle, BundledPush},
     domains::{AudienceChange, BridgeChange, ImportChange, ImportedSession, TerminalChange},
     localized::{IfPast, LocalTime, TEXTS_MAX, Translation, ZoneGroup, ZoneHash},
-    push::{AcceptOption, AcceptPush, IdempotencyKey, OnLow, Pace, PushOptions, ReleasePlan, Stage},
+    push::{
+        AcceptOption, AcceptPush, IdempotencyKey, OnLow, Pace, PushOptions, ReleasePlan, ResolvedAudience,
+        ResolvedLate, Stage,
+    },
     session::{Holder, OpenSession},
 };
 pub use crate::attributes::{AttributeChange, NewTerminal, ValueChange};
@@ -132,7 +135,8 @@ pub enum CommandBody {
         /// The incarnation that ended.
         incarnation: Incarnation,
     },
-    /// Creates, resumes or replaces a persistent session. Returns `Applied::Session`.
+    /// Creates, resumes or replaces a persistent session. Returns `Applied::Session`, or `Applied::Unfinished` while the
+    /// session that it replaces is being removed.
     OpenSession(OpenSession),
     /// Records that a connection ended. Its session expires after `expiry_s`, or at once if that is 0. Has no effect if
     /// a newer connection holds the session.
@@ -492,6 +496,10 @@ pub enum CommandBody {
     Monitoring(crate::monitoring::MonitoringChange),
     /// Sets whether new apps sign a user out when an alias changes, and refuse unknown ids.
     SetStrictApps(bool),
+    /// Does one step of the [work](crate::rows::Work) that earlier commands have deferred. Returns `Applied::Continued`.
+    ContinueDeferred,
+    /// Applies a command that may release a wave of a push, with the push's late audience already resolved.
+    WithResolved(Box<ResolvedLate>, Box<CommandBody>),
 }
 
 impl CommandBody {
@@ -594,6 +602,8 @@ impl CommandBody {
             Self::AcceptPushNow(_) | Self::AcceptPushOn(..) | Self::AcceptLabelled(..) => Level::V0_2,
             Self::SetTime { .. } | Self::ReleaseReached(_) => Level::V0_2,
             Self::SetStrictApps(_) => Level::V0_3,
+            Self::ContinueDeferred => Level::V0_4,
+            Self::WithResolved(_, body) => body.since().max(Level::V0_4),
             Self::SetUnknownIds(..) | Self::SkipWebhookItem { .. } | Self::Restoration(_) => Level::V0_3,
             Self::Relay { .. } | Self::Mark | Self::RetainedLeft(_) | Self::Fallback(_) => Level::V0_3,
             Self::SetPublishTtl(_) | Self::SetDeniedPublish { .. } | Self::Wake(_) => Level::V0_3,

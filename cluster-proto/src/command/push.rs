@@ -69,6 +69,48 @@ pub enum AcceptOption {
     Enough(crate::enough::Enough),
     /// The push waits until its audience, which must be one alias, has a terminal.
     WaitForDevice,
+    /// The terminals that the audience selects, which apply then need not find.
+    Resolved(Box<ResolvedAudience>),
+}
+
+/// An audience that the leader has resolved on a snapshot of its tables, because that takes too long for apply.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ResolvedAudience {
+    /// The last log entry that the snapshot includes.
+    pub index: u64,
+    /// That entry's log time.
+    pub at_ms: u64,
+    /// The selected terminals that the audience names by alias or through `users`.
+    pub personal: TerminalSet,
+    /// The other selected terminals.
+    pub others: TerminalSet,
+    /// See [`crate::link::PushDelivery::targets_marked`].
+    pub marked: TerminalSet,
+}
+
+/// The late audience of a push, resolved for its next wave.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ResolvedLate {
+    /// The push.
+    pub push: PushId,
+    /// The terminals that the audience selects.
+    pub now: ResolvedAudience,
+    /// For the first wave of a push at a local time: also those that it may select later.
+    pub eventually: Option<ResolvedAudience>,
+}
+
+impl ResolvedLate {
+    /// Returns about how many bytes the sets take in the log.
+    pub fn size(&self) -> usize {
+        self.now.size() + self.eventually.as_ref().map_or(0, ResolvedAudience::size)
+    }
+}
+
+impl ResolvedAudience {
+    /// Returns about how many bytes the sets take in the log.
+    pub fn size(&self) -> usize {
+        [&self.personal, &self.others, &self.marked].iter().map(|set| set.serialized_size()).sum()
+    }
 }
 
 impl AcceptOption {
@@ -82,6 +124,7 @@ impl AcceptOption {
 
     pub(super) fn since(&self) -> Level {
         match self {
+            Self::Resolved(_) => Level::V0_4,
             Self::WaitForDevice => Level::V0_3,
             Self::Texts(_) | Self::AtLocal(_) => Level::V0_3,
             Self::SentBy(_) => Level::V0_3,

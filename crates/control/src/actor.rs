@@ -33,6 +33,7 @@ use tokio::{
 
 use crate::{
     batch::Batch,
+    late_audience::propose_resolved,
     leader::{Action, Event, Leader, LinkId, Now, Question, Settings, TICK_MS, Token},
     live_trace::LeaderTracer,
     queues::LinkSender,
@@ -474,9 +475,21 @@ impl Actor {
             if let Some(tracer) = &tracer {
                 leading.trace_action(tracer, &action);
             }
-            let Action::Propose(token, command) = action else {
-                leading.send(action);
-                continue;
+            let (token, command) = match action {
+                Action::Propose(token, command) => (token, command),
+                Action::ProposeResolved(token, push, body) => {
+                    leading.proposals.push(Box::pin(propose_resolved(
+                        self.group.clone(),
+                        token,
+                        push,
+                        *body,
+                    )));
+                    continue;
+                }
+                action => {
+                    leading.send(action);
+                    continue;
+                }
             };
             if batch.is_full() {
                 leading.propose(&self.group, std::mem::take(&mut batch));
@@ -522,7 +535,7 @@ impl Leading {
                 return;
             }
             Action::Close(link) => (link, false),
-            Action::Propose(..) => return,
+            Action::Propose(..) | Action::ProposeResolved(..) => return,
         };
         if !sent {
             // A full queue is an edge that cannot keep up: it resumes, and gets what it lacks from the tables. The

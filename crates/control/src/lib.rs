@@ -20,6 +20,7 @@ mod answers;
 mod batch;
 mod handle;
 mod inbox;
+mod late_audience;
 mod leader;
 mod leadership;
 mod link;

@@ -100,13 +100,20 @@ pub enum Applied {
         issued_at: u64,
         /// The user whom the command signed out.
         previous: Option<String>,
-        /// How many pending pushes the terminal lost.
+        /// How many pending pushes the terminal lost at once. See [`crate::Tables::taken_in_steps`].
         taken: u64,
     },
     /// A user was signed out.
     SignedOut {
-        /// How many pending pushes the terminal lost.
+        /// How many pending pushes the terminal lost at once. See [`crate::Tables::taken_in_steps`].
         taken: u64,
+    },
+    /// The command has done what one entry allows, and must be proposed again.
+    Unfinished,
+    /// Deferred work was continued.
+    Continued {
+        /// The terminals that are no longer [cut off](crate::Tables::is_cut_off).
+        freed: TerminalSet,
     },
     /// The terminals that may be woken.
     Claimed(TerminalSet),

@@ -6,10 +6,11 @@
 //! recorded as refused, because the response may be lost and the edge may send the command again.
 
 use cluster_proto::{
+    Level,
     audit::Act,
     command::{
         AudienceChange, BridgeChange, Command, CommandBatch, CommandBody, EventChange, ImportChange,
-        TerminalChange,
+        ResolvedLate, TerminalChange,
     },
     link::{Inbound, Origin},
     receipts::Feed,
@@ -29,13 +30,13 @@ use super::{
     session::{connect, ending, exchanges, imported, retained_left, subscribe, wills},
     spanning::{
         accept_bundle, accept_push, admit, bridge_losses, bridges, edge_lives, import, log_out, lost_entries,
-        profiles, purge, raise, relay, remove_app, sign_in, terminals, time,
+        profiles, purge, raise, relay, remove_app, sign_in, steps, terminals, time,
     },
-    storage::{error::StoreError, position::EntryPosition, txn::Txn},
+    storage::{budget::Budget, error::StoreError, meter::Meter, position::EntryPosition, txn::Txn},
     terminal::{last_connection, opt_out, profile, registry, seen, users},
     wake,
 };
-use crate::{Applied, Refusal};
+use crate::{Applied, Refusal, weight::weight};
 
 /// Applies one entry, and returns one result per command.
 pub(super) fn entry(
@@ -44,6 +45,9 @@ pub(super) fn entry(
     batch: Option<CommandBatch>,
 ) -> Result<Vec<Applied>, StoreError> {
     debug_assert!(position.index > txn.head.index, "entries are applied in order, once");
+    let limit = RowLimit::new(txn, batch.as_ref());
+    txn.budget =
+        if txn.level() >= Level::V0_4 { Budget::of(txn.agreed.step_rows) } else { Budget::UNLIMITED };
     lost_entries::begin_entry(txn, position)?;
     let mut results = Vec::new();
     if let Some(batch) = batch {
@@ -61,8 +65,40 @@ pub(super) fn entry(
     super::push::enough::settle_other_devices(txn)?;
     bridge_losses::count_dropped(txn)?;
     deltas::write(txn)?;
+    limit.check(position);
     txn.finish_entry();
     Ok(results)
+}
+
+/// The rows that one entry may read and write. Only debug builds check it, and only from level 9 on.
+struct RowLimit(Option<(Meter, u64)>);
+
+impl RowLimit {
+    /// Weights and charges estimate the cost of rows, and several cached rows cost as much as one stored row.
+    const ROWS_PER_ESTIMATED: u64 = 8;
+    /// Some work cannot be divided, such as writing the rows of a block that becomes sparse. So tests with very small
+    /// steps get the limit of steps of this size.
+    const STEP_ROWS_MIN: u32 = 256;
+
+    fn new(txn: &Txn<'_>, batch: Option<&CommandBatch>) -> Self {
+        Self((cfg!(debug_assertions) && txn.level() >= Level::V0_4).then(|| {
+            let commands = batch.iter().flat_map(|batch| &batch.commands);
+            let weights: u64 = commands.map(|command| weight(&command.body)).sum();
+            let budget = u64::from(txn.agreed.step_rows.max(Self::STEP_ROWS_MIN));
+            (Meter::start(), (weights + budget) * Self::ROWS_PER_ESTIMATED)
+        }))
+    }
+
+    fn check(&self, position: EntryPosition) {
+        if let Some((meter, rows_max)) = self.0 {
+            debug_assert!(
+                meter.rows() <= rows_max,
+                "entry {} touched {} rows, but its weight and budget allow {rows_max}; defer the work that depends on the stored data",
+                position.index,
+                meter.rows()
+            );
+        }
+    }
 }
 
 fn command(txn: &mut Txn<'_>, command: Command) -> Result<Applied, StoreError> {
@@ -111,6 +147,7 @@ fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result
         CommandBody::Rebalance { rate, terminals } => drains::rebalance(txn, rate, terminals),
         CommandBody::AbortRebalance => drains::end_rebalance(txn, None),
         CommandBody::Rebalanced { since_ms } => drains::end_rebalance(txn, Some(since_ms)),
+        CommandBody::ContinueDeferred => steps::step(txn),
 
         // Keys, tokens and logins.
         CommandBody::InstallKey(key) => signing::install_key(txn, &key),
@@ -148,6 +185,7 @@ fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result
         CommandBody::AfterExchange(previous, body) => after_exchange(txn, origin, &previous, *body),
         CommandBody::ReleasePushes { limit } => release::advance_due(txn, limit, audience::late),
         CommandBody::ReleaseReached(reached) => release::advance_reached(txn, &reached, audience::late),
+        CommandBody::WithResolved(resolved, body) => with_resolved(txn, origin, resolved, *body),
         CommandBody::HoldPush { app, push } => release::hold(txn, app, push),
         CommandBody::ResumePush { app, push } => release::resume(txn, app, push, audience::late),
         CommandBody::Collapse { by, pushes, released, next } => {
@@ -306,6 +344,18 @@ fn with_handed(
     let answer = self::body(txn, origin, body)?;
     sign_in::finish_command(txn)?;
     txn.handed = None;
+    Ok(answer)
+}
+
+fn with_resolved(
+    txn: &mut Txn<'_>,
+    origin: Option<&Origin>,
+    resolved: Box<ResolvedLate>,
+    body: CommandBody,
+) -> Result<Applied, StoreError> {
+    txn.resolved = Some(resolved);
+    let answer = self::body(txn, origin, body)?;
+    txn.resolved = None;
     Ok(answer)
 }
 

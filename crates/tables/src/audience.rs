@@ -5,9 +5,8 @@
 //! universe is the topic's subscribers, including unregistered clients and shares. For an identity push, it is the
 //! app's registered terminals. So the laws of sets hold, and `a and not b` is a minus b.
 //!
-//! # Limits
-//! - Apply resolves a whole audience in one entry. It holds all subscribers of the topic in memory, and reads all
-//!   pushes of a label that the expression names.
+//! # Cost
+//! - From level 9, the leader resolves a [costly](ahead) audience on a snapshot, and apply only confirms the result.
 //! - A late audience is resolved again for every wave.
 //! - Unless a few ids or aliases narrow it, `users` may read the user of each of the app's terminals, and every change
 //!   of user since the oldest push that it names. All `users` of an expression share these reads.
@@ -16,6 +15,7 @@
 //!
 //! A dry run reads a RocksDB snapshot, so commits do not wait for it.
 
+mod ahead;
 mod eventual;
 mod plan;
 mod unknown_tags;
@@ -24,7 +24,7 @@ use std::sync::Arc;
 
 use cluster_proto::{AppId, Audience, Level, Message, PushId, PushKind, TerminalId, TerminalNo, TerminalSet};
 
-pub(super) use self::plan::check_pace;
+pub(super) use self::{ahead::resolve_or_confirm, plan::check_pace};
 use super::{
     Tables,
     push::{audience_filter::Matching, resolved::Resolved},
@@ -97,7 +97,7 @@ pub(crate) trait Source: Read {
 
     /// Whether an identity push marks the terminals that only their subscription chooses.
     fn marks_subscribers(&self) -> bool {
-        false
+        true
     }
 }
 
@@ -210,10 +210,27 @@ pub(super) fn late(
 ) -> Result<Resolved, StoreError> {
     let Some(message) = txn.read::<Message>(&keys::payload(push))? else { return Ok(Resolved::default()) };
     let about = About { own: Some(push), ..About::message(&message, txn.true_ms()) };
+    let given = txn.resolved.clone().filter(|given| given.push == push);
+    let given = given.as_ref().and_then(|given| match matching {
+        Matching::Now => Some(&given.now),
+        Matching::Eventually => given.eventually.as_ref(),
+    });
+    match given.map(|given| ahead::confirm(txn, &about, given)).transpose()?.flatten() {
+        Some(confirmed) => Ok(confirmed),
+        None => resolve_late(txn, audience, &about, matching),
+    }
+}
+
+fn resolve_late(
+    source: &mut impl Source,
+    audience: &Audience,
+    about: &About<'_>,
+    matching: Matching,
+) -> Result<Resolved, StoreError> {
     let resolved = match matching {
-        Matching::Now => resolve(txn, audience, &about)?,
-        Matching::Eventually => match saved::expanded(txn, about.app, audience)? {
-            Ok(audience) => resolve(txn, &eventual::widened(&audience), &about)?,
+        Matching::Now => resolve(source, audience, about)?,
+        Matching::Eventually => match saved::expanded(source, about.app, audience)? {
+            Ok(audience) => resolve(source, &eventual::widened(&audience), about)?,
             Err(refusal) => Err(refusal),
         },
     };

@@ -19,7 +19,7 @@
 //! Each domain keeps the access to its rows, its commands and its queries together, and uses only the domains before
 //! it:
 //!
-//! 1. `storage`: the database, keys, caches, and apply's transaction.
+//! 1. `storage`: the database, keys, caches, and apply's transaction; and `deferred`, the queues of long work.
 //! 2. `cluster`: level, settings, signing keys, API tokens, edges, the audit log.
 //! 3. `app`: apps and their quotas.
 //! 4. `retained`: retained messages.
@@ -47,6 +47,7 @@ mod audience;
 mod backlog;
 mod cluster;
 mod compaction;
+mod deferred;
 pub mod effect;
 mod events;
 mod export;
@@ -65,6 +66,7 @@ mod stream_page;
 mod subscription;
 mod terminal;
 mod wake;
+mod weight;
 #[cfg(feature = "testing")]
 pub mod world;
 
@@ -107,11 +109,14 @@ pub use self::{
         recovery::{Plan, Recovery},
     },
     storage::{
+        budget::STEP_ROWS,
         error::{OpenError, StoreError},
         handle::Tables,
+        meter::Meter,
         options::ROCKSDB_FILES,
         position::{EntryPosition, Position},
     },
     subscription::pages::{Subscriber, SubscriberCursor, SubscriberPage},
     terminal::{registry::TerminalRecord, revocations::Standing, users::aliases::AliasPage},
+    weight::{ENTRY_WEIGHT_MAX, weight},
 };

@@ -9,7 +9,7 @@ use std::{
 
 use cluster_proto::{
     Level, Partition,
-    rows::{Head, TimeRow},
+    rows::{DeferredRow, Head, TimeRow},
     settings::ClusterSettings,
 };
 use parking_lot::Mutex;
@@ -18,6 +18,7 @@ use super::{
     app,
     cluster::restoration::RESTART_REQUESTED,
     storage::{
+        budget::STEP_ROWS,
         cache::{
             blocks::BlockCache, digests::RecentDigests, profile_changes::ProfileChanges, shares::ShareIndex,
         },
@@ -41,6 +42,9 @@ pub struct TablesOptions {
     pub settings: ClusterSettings,
     /// The size in bytes of the cache for the decoded sets of broad pushes.
     pub cache_bytes: usize,
+    /// The budget of one entry for work that can be deferred. It must be the same on every member, so only tests
+    /// change it.
+    pub step_rows: u32,
 }
 
 impl Default for TablesOptions {
@@ -49,6 +53,7 @@ impl Default for TablesOptions {
             partition: Partition::FIRST,
             settings: ClusterSettings::default(),
             cache_bytes: 256 * 1024 * 1024,
+            step_rows: STEP_ROWS,
         }
     }
 }
@@ -73,6 +78,8 @@ pub(super) fn view(db: Db, options: &TablesOptions) -> Result<View, OpenError> {
             has_enough: false,
             has_quiet_hours: false,
             must_restart_deadlines: false,
+            deferred: DeferredRow::default(),
+            step_rows: options.step_rows,
         },
         digests: RecentDigests::new(0, 0),
         cache: Mutex::new(BlockCache::new(options.cache_bytes)),
@@ -101,6 +108,7 @@ pub(super) fn view(db: Db, options: &TablesOptions) -> Result<View, OpenError> {
     view.agreed.has_fallbacks = read::<()>(&view, &keys::has_fallbacks())?.is_some();
     view.agreed.must_restart_deadlines =
         read::<u64>(&view, &keys::deadlines_restarted())? == Some(RESTART_REQUESTED);
+    view.agreed.deferred = read(&view, &keys::deferred())?.unwrap_or_default();
     view.agreed.time = read(&view, &keys::time())?.unwrap_or_default();
     match read(&view, &keys::head())? {
         Some(head) => view.head = head,

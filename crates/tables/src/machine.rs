@@ -77,10 +77,23 @@ impl StateMachine {
         membership: Option<Vec<u8>>,
         effects: &mut Vec<Effect>,
     ) -> Result<Vec<Vec<Applied>>, StoreError> {
+        self.apply_observed(entries, membership, effects, || ())
+    }
+
+    /// Like [`Self::apply`], and calls `after_slice` whenever a slice is committed. A large entry ends its slice.
+    pub fn apply_observed(
+        &mut self,
+        entries: Vec<(EntryPosition, Option<CommandBatch>)>,
+        membership: Option<Vec<u8>>,
+        effects: &mut Vec<Effect>,
+        mut after_slice: impl FnMut(),
+    ) -> Result<Vec<Vec<Applied>>, StoreError> {
         let mut entries = entries.into_iter();
         let mut results = self.apply_slice(&mut entries, membership, effects)?;
+        after_slice();
         while entries.len() > 0 {
             results.extend(self.apply_slice(&mut entries, None, effects)?);
+            after_slice();
         }
         Ok(results)
     }

@@ -14,7 +14,8 @@ const ENTRIES: usize = 220;
 
 fn options(cache_bytes: usize) -> TablesOptions {
     let settings = ClusterSettings { owed_per_terminal_max: 20, retained_max: 4, ..Default::default() };
-    TablesOptions { settings, cache_bytes, ..TablesOptions::default() }
+    // Steps are small, so that much work is deferred.
+    TablesOptions { settings, cache_bytes, step_rows: 40, ..TablesOptions::default() }
 }
 
 /// A log, and the digests of the run that made it: of the chain after every entry, and of a scan at the end.

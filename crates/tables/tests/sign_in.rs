@@ -30,7 +30,7 @@ const LOGGED_OUT: Option<State> = Some(State::Dropped(DropReason::LoggedOut));
 /// Has enough terminals for a broad push.
 fn store() -> Store {
     let mut store = Store::new();
-    store.apply(CommandBody::Raise { level: Level::V0_3, settings: ClusterSettings::default() });
+    store.apply(CommandBody::Raise { level: Level::NEWEST, settings: ClusterSettings::default() });
     store.register(100);
     store
 }

@@ -60,6 +60,9 @@ pub(super) fn oldest(task: PeriodicTask, cx: &Context, settling: &Settling, seen
             tables.apps_being_removed().first().map(|app| Oldest::Undated(app.0.into()))
         }
         PeriodicTask::EndLostConnections => tables.lost_connections_due().then_some(Oldest::Undated(0)),
+        PeriodicTask::ContinueDeferred => tables.deferred_due().map(Oldest::Undated),
+        // Its pushes are in the backlog of `ReleasePushes`.
+        PeriodicTask::ReleaseCostly => None,
         // Its pushes count as collapsing, so they are in the backlog of `SettleLost`.
         PeriodicTask::TakeBack => None,
         // They only refresh the leader's memory.

@@ -213,6 +213,7 @@ impl Binder<'_> {
                 let opened = Opened { session, present, expiry_s, subscriptions, outbound, inbound };
                 self.finish(key, numbered, opened);
             }
+            Ok(Applied::Unfinished) => self.open(key, self.cx.tables.terminal_no(key.0, &key.1)),
             Ok(Applied::Refused(Refusal::Stale)) => self.refuse(key, RefuseReason::Stale),
             Ok(Applied::Refused(_)) => self.refuse(key, RefuseReason::NotAuthorized),
             Ok(_)

@@ -32,6 +32,9 @@ const EDGES_WAIT_MAX_MS: u64 = 60_000;
 /// audience, there may always be some.
 const CATCHING_UP_MAX_PERCENT: u64 = 5;
 
+/// So many due releases are searched for those with and without a costly audience.
+const RELEASES_SEARCHED_MAX: usize = 512;
+
 pub(super) fn expire_pushes(
     cx: &Context,
     flight: &InFlightPushes<'_>,
@@ -120,17 +123,39 @@ pub(super) fn release_pushes(cx: &Context, flight: &InFlightPushes<'_>, limit: u
         return None;
     }
     let mut due = cx.tables.releases_due(cx.now.wall_ms, limit as usize);
+    let has_costly = due.iter().any(|(push, _)| cx.tables.has_costly_waves(*push));
+    if has_costly {
+        due = cx.tables.releases_due(cx.now.wall_ms, RELEASES_SEARCHED_MAX.max(limit as usize));
+        due.retain(|(push, _)| !cx.tables.has_costly_waves(*push));
+        due.truncate(limit as usize);
+    }
     due.truncate(fitting(cx, due.iter().map(|(push, _)| *push)));
     let asks_who_could = due.iter().any(|(_, asks)| *asks);
     due.retain(|(_, asks)| !asks || flight.is_known());
     if due.is_empty() {
         return None;
     }
-    let reached = |(push, asks)| (push, if asks { reached(cx, flight, push) } else { 0 });
-    Some(match asks_who_could {
-        true => CommandBody::ReleaseReached(due.into_iter().map(reached).collect()),
+    Some(match asks_who_could || has_costly {
+        true => release_of(cx, flight, due),
         false => CommandBody::ReleasePushes { limit: due.len() as u32 },
     })
+}
+
+/// Returns the first due push whose late audience is too costly for apply, and the command that releases it.
+pub(super) fn release_costly(cx: &Context, flight: &InFlightPushes<'_>) -> Option<(PushId, CommandBody)> {
+    if cx.is_delivery_paused {
+        return None;
+    }
+    let mut due = cx.tables.releases_due(cx.now.wall_ms, RELEASES_SEARCHED_MAX).into_iter();
+    let (push, asks) =
+        due.find(|(push, asks)| (!asks || flight.is_known()) && cx.tables.has_costly_waves(*push))?;
+    Some((push, release_of(cx, flight, vec![(push, asks)])))
+}
+
+/// Each push comes with whether its release depends on how many terminals it has reached.
+fn release_of(cx: &Context, flight: &InFlightPushes<'_>, due: Vec<(PushId, bool)>) -> CommandBody {
+    let reached = |(push, asks)| (push, if asks { reached(cx, flight, push) } else { 0 });
+    CommandBody::ReleaseReached(due.into_iter().map(reached).collect())
 }
 
 /// How many of these pushes, from the first on, one step has room for, judging by their audiences.

@@ -11,7 +11,7 @@ use cluster_proto::{
     },
     sign_in::HandedPushes,
 };
-use raft_store::{Command, ProposeError};
+use raft_store::{Command, CommandBody, ProposeError};
 use tables::{
     Applied, Effect,
     effect::{AcceptedPush, RelayedMessage},
@@ -189,6 +189,9 @@ pub enum Action {
     Transient(LinkId, Transient, Order),
     /// Propose, in the order of these actions; the answer comes back as [`Event::Applied`].
     Propose(Token, Box<Command>),
+    /// Add the late audience of a push to a command on another thread ([`tables::Tables::with_late_audience`]), and then
+    /// propose that.
+    ProposeResolved(Token, PushId, Box<CommandBody>),
     /// Close the link: the edge will resume.
     Close(LinkId),
 }

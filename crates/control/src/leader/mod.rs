@@ -141,6 +141,8 @@ pub struct Leader {
     withheld: Withheld,
     // What nobody asks for.
     periodic_tasks: PeriodicTasks,
+    /// Whether the last `ContinueDeferred` failed.
+    has_step_failed: bool,
     backlog: Backlog,
     settling: Settling,
     taking_back: take_back::TakingBack,
@@ -171,6 +173,7 @@ impl Leader {
             handed: Handed::default(),
             withheld: Withheld::default(),
             periodic_tasks: PeriodicTasks::new(now),
+            has_step_failed: false,
             backlog: Backlog::default(),
             taking_back: take_back::TakingBack::default(),
             settling: Settling::new(cx.term.inherited),
@@ -218,10 +221,14 @@ impl Leader {
                 self.logins.follow(cx, edges.welcome_links());
                 self.follow_pause();
             }
-            Event::Deleted(app, terminals) => self.unbinder().terminals_deleted(app, terminals),
+            Event::Deleted(app, terminals) => {
+                self.unbinder().terminals_deleted(app, terminals);
+                self.begin_deferred();
+            }
             Event::SignedOut(terminals) => {
                 self.logins.follow(cx, edges.welcome_links());
                 self.unbinder().signed_out(&terminals);
+                self.begin_deferred();
             }
             Event::CredentialsUnknown => edges.close_all(&mut cx.out),
             Event::Applied(token, result) => self.applied(token, result),
@@ -303,7 +310,10 @@ impl Leader {
                 }
             }
             Waiting::EdgeEnded(node, life) if result.is_ok() => self.edge_ended(node, life),
-            Waiting::Bind(app, terminal) => self.binder().committed(&(app, terminal), result),
+            Waiting::Bind(app, terminal) => {
+                self.binder().committed(&(app, terminal), result);
+                self.begin_deferred();
+            }
             Waiting::Registered(admission) => admission::committed(cx, &admission, &result),
             Waiting::Detached { link, request, discards } => self.detached(link, request, discards, &result),
             Waiting::Changed(change) => self.subscriptions_changed(&change, result),
@@ -351,6 +361,7 @@ impl Leader {
             },
             Waiting::Profiles(link) => profiles::reply(cx, link, result.is_ok()),
             Waiting::Connections => self.unrecorded.answered(cx, &result),
+            Waiting::PeriodicTask(PeriodicTask::ContinueDeferred) => self.deferred_answered(&result),
             Waiting::PeriodicTask(task) => self.step_answered(task, &result),
             Waiting::Page(task) => self.page_answered(task, &result),
             Waiting::EdgeEnded(..) | Waiting::Retried(_) | Waiting::Nothing => {}

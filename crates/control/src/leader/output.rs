@@ -157,6 +157,14 @@ impl Output {
         self.push(Action::Propose(token, Box::new(command)));
     }
 
+    /// Like [`Self::propose`], once the late audience of `push` has been resolved. Later proposals may overtake it.
+    pub(super) fn propose_resolved(&mut self, push: PushId, body: CommandBody, waiting: Waiting) {
+        self.token_counter += 1;
+        let token = Token(self.token_counter);
+        self.waiting.push(token.0, waiting);
+        self.push(Action::ProposeResolved(token, push, Box::new(body)));
+    }
+
     /// Repeats a command whose first outcome is unknown. A failure says nothing about that first attempt, which may
     /// still be committed, so the command is retried with every tick until it is applied.
     pub(super) fn propose_until_applied(&mut self, command: Command, waiting: Waiting) {

@@ -38,11 +38,13 @@ pub(super) enum PeriodicTask {
     PurgePublishes,
     HandOver,
     TakeBack,
+    ContinueDeferred,
+    ReleaseCostly,
 }
 
 impl PeriodicTask {
     /// In the order in which a tick begins them.
-    pub(super) const ALL: [Self; 22] = [
+    pub(super) const ALL: [Self; 24] = [
         Self::ExpirePushes,
         Self::ExpireSessions,
         Self::ReleasePushes,
@@ -65,6 +67,8 @@ impl PeriodicTask {
         Self::IndexUsers,
         Self::HandOver,
         Self::TakeBack,
+        Self::ContinueDeferred,
+        Self::ReleaseCostly,
     ];
 
     /// Its name in metrics and in `carillon doctor`, if it can have a backlog in the tables.
@@ -89,7 +93,8 @@ impl PeriodicTask {
             Self::FreeNumbers => "free_numbers",
             Self::IndexUsers => "index_users",
             Self::HandOver => "hand_over",
-            Self::ForgetHanded | Self::CountTotals | Self::TakeBack => return None,
+            Self::ContinueDeferred => "deferred_work",
+            Self::ForgetHanded | Self::CountTotals | Self::TakeBack | Self::ReleaseCostly => return None,
         })
     }
 
@@ -120,7 +125,9 @@ impl PeriodicTask {
             // A step also ends after 8 MiB.
             Self::PurgeReceipts | Self::PurgeEvents => Bounds { least: 4_096, doubled: 16_384, most: 65_536 },
             // They take no limit.
-            Self::RecordSeen | Self::CountTotals => Bounds::from(1),
+            Self::RecordSeen | Self::CountTotals | Self::ContinueDeferred | Self::ReleaseCostly => {
+                Bounds::from(1)
+            }
         }
     }
 
@@ -139,6 +146,8 @@ impl PeriodicTask {
             | Self::RemoveApps
             | Self::HandOver
             | Self::TakeBack
+            | Self::ContinueDeferred
+            | Self::ReleaseCostly
             | Self::Collapse => 0,
             Self::ForgetHanded
             | Self::CountTotals

@@ -64,6 +64,8 @@ pub(super) struct Pulls {
     long: BTreeMap<TerminalNo, Pull>,
     /// The keys of `long`, in the order of their turns.
     turns: VecDeque<TerminalNo>,
+    /// They wait until the pushes that were cut off from their terminals are settled.
+    cut_off: BTreeMap<TerminalNo, Pull>,
 }
 
 impl Pulls {
@@ -150,7 +152,11 @@ impl Pulls {
         }
         let (_, linked) = roster.edges.on(pull.link)?;
         let Some(rows) = rows else {
-            self.defer(pull);
+            if cx.tables.is_cut_off(no) {
+                self.cut_off.insert(no, pull);
+            } else {
+                self.defer(pull);
+            }
             return None;
         };
         let (is_last, last_read) = (rows.len() < max.into(), rows.last().map(|row| row.head.id()));
@@ -191,10 +197,25 @@ impl Pulls {
         }
     }
 
+    /// Gives the pulls that waited for a cut-off another turn: those of the `freed` terminals, or else all.
+    pub(super) fn continue_cut_off(&mut self, freed: Option<&TerminalSet>) {
+        let pulls: Vec<_> = match freed {
+            Some(freed) => freed.iter().filter_map(|no| self.cut_off.remove(&no)).collect(),
+            None => std::mem::take(&mut self.cut_off).into_values().collect(),
+        };
+        for pull in pulls {
+            // The pull of a newer connection may be there already.
+            if self.long.get(&pull.request.no).is_none_or(|other| other.request.epoch < pull.request.epoch) {
+                self.defer(Pull { turn: 0, ..pull });
+            }
+        }
+    }
+
     /// Drops the postponed pulls of terminals that rewind, which could otherwise be served after their next pull.
     pub(super) fn forget(&mut self, terminals: &TerminalSet) {
         self.waiting.retain(|(_, no), _| !terminals.contains(*no));
         self.long.retain(|no, _| !terminals.contains(*no));
+        self.cut_off.retain(|no, _| !terminals.contains(*no));
         self.turns.retain(|no| !terminals.contains(*no));
     }
 

@@ -189,7 +189,11 @@ impl Restoring {
         let lacks: Vec<_> = rows.iter().filter(|row| !self.has(no, row)).map(|row| row.head.id()).collect();
         let more = lacks.iter().filter(|push| !self.missing.contains_key(push)).count();
         let is_decided = rows.iter().all(|row| offer.withheld.awaited_by(row, no).is_none());
-        if rows.len() >= OWED_PER_PULL_MAX || !is_decided || self.missing.len() + more > SENT_AGAIN_MAX {
+        if rows.len() >= OWED_PER_PULL_MAX
+            || !is_decided
+            || cx.tables.is_cut_off(no)
+            || self.missing.len() + more > SENT_AGAIN_MAX
+        {
             self.behind.insert(no);
             return false;
         }

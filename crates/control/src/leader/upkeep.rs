@@ -3,6 +3,7 @@
 
 use cluster_proto::PushId;
 use raft_store::{Command, CommandBody};
+use tables::Applied;
 
 use super::{
     Leader,
@@ -60,10 +61,44 @@ impl Leader {
     }
 
     fn step(&mut self, task: PeriodicTask) {
+        if task == PeriodicTask::ReleaseCostly {
+            return self.release_costly();
+        }
         if let Some((body, waiting)) = self.proposal(task, self.periodic_tasks.limit(task)) {
             self.periodic_tasks.under_way(self.cx.now, self.cx.tables.applied(), task);
             self.cx.out.propose(Command::own(body), waiting);
         }
+    }
+
+    /// Has one due release proposed whose audience must be resolved first. Other releases do not wait for that.
+    fn release_costly(&mut self) {
+        let task = PeriodicTask::ReleaseCostly;
+        let flight = InFlightPushes::new(&self.roster, &mut self.handed, &mut self.shares);
+        if let Some((push, body)) = due::release_costly(&self.cx, &flight) {
+            self.periodic_tasks.under_way(self.cx.now, self.cx.tables.applied(), task);
+            self.cx.out.propose_resolved(push, body, Waiting::Page(task));
+        }
+    }
+
+    /// Starts on the work that a command has just deferred, without waiting for the next tick.
+    pub(super) fn begin_deferred(&mut self) {
+        let task = PeriodicTask::ContinueDeferred;
+        if self.cx.tables.deferred_len() > 0 && self.periodic_tasks.begin(self.cx.now, task) {
+            self.step(task);
+        }
+    }
+
+    pub(super) fn deferred_answered(&mut self, result: &Answer) {
+        // A step that failed may yet free terminals, so all pulls are tried again after the next step and the last.
+        let follows_failure = std::mem::replace(&mut self.has_step_failed, result.is_err());
+        let freed = match result {
+            Ok(Applied::Continued { freed }) if !follows_failure && self.cx.tables.deferred_len() > 0 => {
+                Some(freed)
+            }
+            _ => None,
+        };
+        self.pulls.continue_cut_off(freed);
+        self.step_answered(PeriodicTask::ContinueDeferred, result);
     }
 
     /// Does one step of at most `limit` items, and returns the command whose answer ends the step.
@@ -90,6 +125,12 @@ impl Leader {
             PeriodicTask::EndLostConnections => due::end_lost_connections(cx, limit).map(awaited),
             PeriodicTask::HandOver => due::hand_over(cx, &self.roster.edges, limit).map(awaited),
             PeriodicTask::RemoveApps => self.unbinder().remove_app(limit).map(awaited),
+            PeriodicTask::ContinueDeferred if cx.tables.deferred_len() == 0 => {
+                self.pulls.continue_cut_off(None);
+                None
+            }
+            PeriodicTask::ContinueDeferred => Some(awaited(CommandBody::ContinueDeferred)),
+            PeriodicTask::ReleaseCostly => None,
             PeriodicTask::RecordSeen => self.roster.seen.record(cx),
             PeriodicTask::RecallHalted => paged(self.recaller().recall_halted(page)),
             PeriodicTask::Collapse => {

@@ -20,7 +20,12 @@ pub(crate) use self::users::check_pace;
 use super::{About, Source, Stop, named, registered, subscribers};
 use crate::{
     Refusal,
-    push::{broad, labels, resolved::Resolved, sets::PushSets, wake_sets::WakeSet},
+    push::{
+        broad, labels,
+        resolved::Resolved,
+        sets::{PushSets, sign_outs},
+        wake_sets::WakeSet,
+    },
     storage::{
         blocks::by_block,
         db::Read,
@@ -115,8 +120,10 @@ enum Plan {
     Set(BTreeMap<u16, RoaringBitmap>),
     /// A row of an index for each block.
     Rows(Key),
-    /// Who of a broad push is in a state.
-    Push(PushId, State),
+    /// The terminals that a broad push was delivered to.
+    Delivered(PushId),
+    /// The terminals that a broad push is pending for.
+    Pending(Box<PushSets>),
     /// Who of a broad push reported this.
     Reported(PushId, AppReceipt),
     Registered,
@@ -151,8 +158,9 @@ impl Plan {
             Audience::Topic => Self::Subscribers,
             Audience::Online => Self::Online,
             Audience::Offline => Self::Not(Box::new(Self::Online)),
-            Audience::Delivered(push) => Self::of_push(tables, app, *push, State::Delivered)?,
-            Audience::Pending(push) => Self::of_push(tables, app, *push, State::Pending)?,
+            Audience::Delivered(push) | Audience::Pending(push) => {
+                Self::of_push(tables, app, *push, audience)?
+            }
             Audience::Sample(sample) => Self::Sample(*sample),
             Audience::And(members) => Self::And(members.iter().map(one).collect::<Result<_, _>>()?),
             Audience::Or(members) => Self::Or(members.iter().map(one).collect::<Result<_, _>>()?),
@@ -222,12 +230,20 @@ impl Plan {
         Ok(Self::Set(sets))
     }
 
-    fn of_push(tables: &impl Read, app: AppId, push: PushId, state: State) -> Result<Self, Stop> {
+    fn of_push(tables: &impl Read, app: AppId, push: PushId, leaf: &Audience) -> Result<Self, Stop> {
         let sets = push_of(tables, app, push)?;
         Ok(match sets.row.audience {
-            AudienceRow::Small(_) => Self::Set(not_deleted(tables, app, &sets.whole(tables, state)?)?),
-            AudienceRow::Broad(_) => Self::Push(sets.id, state),
+            AudienceRow::Small(_) => Self::Set(not_deleted(tables, app, &with_status(tables, &sets, leaf)?)?),
+            AudienceRow::Broad(_) => Self::of_broad(sets, leaf),
         })
+    }
+
+    /// `leaf` is `delivered` or `pending`.
+    fn of_broad(push: PushSets, leaf: &Audience) -> Self {
+        match leaf {
+            Audience::Pending(_) => Self::Pending(Box::new(push)),
+            _ => Self::Delivered(push.id),
+        }
     }
 
     /// Returns the terminals of every `users` that is not below a `not`.
@@ -268,7 +284,8 @@ impl Plan {
         Ok(match self {
             Self::Set(set) | Self::Users(set) => Some(set.keys().copied().collect()),
             Self::Rows(prefix) => Some(row_blocks(tables, prefix)?),
-            Self::Push(push, _) | Self::Reported(push, _) => {
+            Self::Pending(push) => Some(broad::blocks(tables, push.id)?.into_iter().collect()),
+            Self::Delivered(push) | Self::Reported(push, _) => {
                 Some(broad::blocks(tables, *push)?.into_iter().collect())
             }
             Self::Subscribers => Some(given.subscribers.keys().copied().collect()),
@@ -318,7 +335,8 @@ impl Plan {
             Self::Zone(zone) => part & profile::in_zone(tables, given.app, zone, block)?,
             Self::Online => of(&given.online),
             Self::Rows(prefix) => part & row(tables, prefix, block)?,
-            Self::Push(push, state) => part & tables.block(*push, block)?.in_state(*state),
+            Self::Delivered(push) => part & tables.block(*push, block)?.in_state(State::Delivered),
+            Self::Pending(push) => sign_outs::without_taken(tables, push, push.pending_of(tables, part)?)?,
             Self::Reported(push, what) => part & tables.block(*push, block)?.reported(*what),
             // A block holds either only registered or only temporary numbers, and `part` has no deleted terminal,
             // whether it came from the registered terminals or from the subscribers.
@@ -370,7 +388,7 @@ fn with_status(tables: &impl Read, push: &PushSets, leaf: &Audience) -> Result<R
     let marked = |mark| WakeSet::Marked(mark).all(tables, push.id);
     match leaf {
         Audience::Delivered(_) => push.whole(tables, State::Delivered),
-        Audience::Pending(_) => push.whole(tables, State::Pending),
+        Audience::Pending(_) => sign_outs::without_taken(tables, push, push.whole(tables, State::Pending)?),
         Audience::Reported(_, what) => push.reported(tables, *what),
         Audience::Woken(_) => marked(Mark::Woken),
         Audience::Unwakeable(_) => Unwakeable::ALL.into_iter().map(Mark::Unwakeable).map(marked).union(),
@@ -380,7 +398,7 @@ fn with_status(tables: &impl Read, push: &PushSets, leaf: &Audience) -> Result<R
 }
 
 /// Who of a push's audience is still there, by block.
-fn not_deleted(
+pub(super) fn not_deleted(
     tables: &impl Read,
     app: AppId,
     set: &RoaringBitmap,

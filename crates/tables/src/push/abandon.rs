@@ -1,11 +1,15 @@
-//! Settles the pending pushes of terminals that were deleted, or whose sessions have ended.
+//! Settles the pending pushes of terminals that were deleted, or whose sessions have ended. From level 9, only single
+//! pushes are settled here, and backlogs are [cut off](super::cut_off).
 
 use std::collections::BTreeMap;
 
-use cluster_proto::{DropReason, PushId, State, TerminalNo, rows::OwedValue};
+use cluster_proto::{DropReason, PushId, PushKind, State, TerminalNo, rows::OwedValue};
 use roaring::RoaringBitmap;
 
-use super::{handed_out, sets::PushSets};
+use super::{
+    handed_out,
+    sets::{PushSets, sign_outs},
+};
 use crate::storage::{
     blocks::by_block,
     db::Read,
@@ -35,6 +39,25 @@ pub(crate) fn begun_for_share(txn: &mut Txn<'_>, push: PushId, share: TerminalNo
         push.close(txn)?;
     }
     Ok(())
+}
+
+/// Settles a push whose unfinished delivery ends with the terminal's session, while the session's row still shows that
+/// the terminal may have it. An identity push stays pending unless the terminal is deleted or signed out.
+pub(crate) fn handed_out(
+    txn: &mut Txn<'_>,
+    push: PushId,
+    no: TerminalNo,
+    is_deleted: bool,
+) -> Result<(), StoreError> {
+    let Some(mut push) = PushSets::open(txn, push)? else { return Ok(()) };
+    let terminal = RoaringBitmap::from([no.0]);
+    sign_outs::settle(txn, &mut push, &terminal)?;
+    if is_deleted {
+        push.settle(txn, &terminal, State::Dropped(DropReason::TerminalDeleted))?;
+    } else if push.row.kind == PushKind::Topic {
+        push.settle(txn, &terminal, State::Dropped(DropReason::SessionGone))?;
+    }
+    push.close(txn)
 }
 
 /// Selects pushes by their owed rows.

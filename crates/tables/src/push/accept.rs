@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use cluster_proto::{
     AppId, LeaderMs, Level, Message, PushHead, PushId, PushKind, TerminalId, TerminalSet,
-    command::{IdempotencyKey, PushOptions},
+    command::{IdempotencyKey, PushOptions, ResolvedAudience},
     enough::Enough,
     fallback::FallbackOptions,
     limits::SMALL_AUDIENCE_MAX,
@@ -42,6 +42,7 @@ pub(crate) struct Call<'a> {
     pub(crate) by_back_end: bool,
     pub(crate) waits_for_device: bool,
     pub(crate) sent_by: Option<&'a cluster_proto::provenance::SentBy>,
+    pub(crate) resolved: Option<&'a ResolvedAudience>,
     pub(crate) filter: AudienceFilterRow,
     pub(crate) localized: Option<&'a Localized>,
     pub(crate) category: Option<&'a str>,
@@ -136,6 +137,7 @@ pub(crate) fn insert(
         fallback,
         is_online_only,
         sent_by: _,
+        resolved: _,
         waits_for_device: _,
     }: Call<'_>,
 ) -> Result<NewPush, StoreError> {

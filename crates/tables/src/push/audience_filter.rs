@@ -7,7 +7,12 @@ use cluster_proto::{
 };
 use roaring::RoaringBitmap;
 
-use super::{deadlines, frozen, localized, resolved::Resolved, sets::PushSets, small};
+use super::{
+    deadlines, frozen, localized,
+    resolved::Resolved,
+    sets::{PushSets, sign_outs, verdict},
+    small,
+};
 use crate::{
     storage::{db::Read as _, error::StoreError, keys, txn::Txn},
     terminal::{categories, opt_out},
@@ -54,6 +59,7 @@ impl AudienceFilter {
         txn.put(keys::audience_filter(sets.id), &AudienceFilterRow { awaits_audience: false, ..filter });
         (sets.row.audience_len, sets.row.shown) = (audience.len(), audience.shown);
         frozen::store(txn, sets, audience)?;
+        verdict::note_frozen(txn, sets.id);
         deadlines::start_for_over_quota(txn, sets)?;
         Ok(Self { ignores_opt_out, meant })
     }
@@ -65,7 +71,8 @@ impl AudienceFilter {
         sets: &mut PushSets,
         pending: RoaringBitmap,
     ) -> Result<RoaringBitmap, StoreError> {
-        let mut pending = TerminalSet::from(pending);
+        let taken = sign_outs::settle(txn, sets, &pending)?;
+        let mut pending = TerminalSet::from(pending - taken);
         if let Some(left) =
             self.meant.as_ref().map(|meant| pending.clone() - meant).filter(|left| !left.is_empty())
         {
@@ -118,8 +125,8 @@ pub(super) fn drop_opted_out(
 
 /// Removes what is kept here, and who was named by alias.
 pub(crate) fn forget(txn: &mut Txn<'_>, sets: &PushSets) -> Result<(), StoreError> {
-    let filter = sets.row.release.map(|_| keys::audience_filter(sets.id));
-    for key in filter.into_iter().chain([keys::personal(sets.id)]) {
+    let filter = sets.row.release.map(|_| [keys::audience_filter(sets.id), keys::frozen_at(sets.id)]);
+    for key in filter.into_iter().flatten().chain([keys::personal(sets.id)]) {
         if txn.get(&key)?.is_some() {
             txn.delete(key);
         }

@@ -15,7 +15,7 @@
 use std::collections::BTreeMap;
 
 use cluster_proto::{
-    AppReceipt, PushId, State, TerminalNo,
+    AppId, AppReceipt, Level, PushId, State, TerminalNo,
     rows::{KIND_AUDIENCE, OwedValue, Slice, WaveRow},
 };
 use roaring::RoaringBitmap;
@@ -44,6 +44,8 @@ fn is_sparse(audience: u64, pending: u64) -> bool {
 /// What the owed rows of a push are found by.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Index {
+    pub(crate) app: AppId,
+    pub(crate) is_topic: bool,
     pub(crate) push: PushId,
     pub(crate) urgent: bool,
     /// Released by a plan.
@@ -55,6 +57,11 @@ impl Index {
     fn of_block(self, block: u16) -> Key {
         let key = if self.is_planned { keys::block_planned } else { keys::block_pending };
         key(self.urgent, block, self.push)
+    }
+
+    /// The row by which the app finds [`Self::of_block`], from level 9 on.
+    pub(super) fn by_app(self, block: u16) -> Key {
+        keys::block_owed_by_app(self.app, block, self.is_topic, self.push)
     }
 
     /// Returns the waves of those of `terminals` that are in one.
@@ -105,6 +112,9 @@ pub(super) fn accept(
             rows.into_iter().for_each(|(key, row)| txn.insert(key, &row));
         } else {
             txn.insert(index.of_block(block), &value);
+            if txn.level() >= Level::V0_4 {
+                txn.insert(index.by_app(block), &());
+            }
         }
         txn.insert_block(index.push, block, any, marked);
     }
@@ -160,6 +170,9 @@ fn follow_owed(
         }
     } else if is_sparse(audience, pending) {
         txn.delete(index.of_block(block));
+        if txn.level() >= Level::V0_4 {
+            txn.delete(index.by_app(block));
+        }
         let rows = index.of_terminals(txn, &sets.pending, &sets.marked, value)?;
         rows.into_iter().for_each(|(key, row)| txn.insert(key, &row));
     }

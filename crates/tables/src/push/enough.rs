@@ -2,14 +2,15 @@
 //!
 //! This happens in the log entry that records the first device's receipt, so it needs no hint, and no later pull, wave
 //! or wake includes the others. The push is [taken back](super::take_back) from them, and they are told to
-//! [dismiss](super::dismissals) it. Exactly one device is first, even if several report in one entry.
+//! [dismiss](super::dismissals) it. Exactly one device is first, even if several report in one entry. Receipts beyond
+//! the entry's budget are [deferred](crate::deferred), as if they had arrived later.
 
 use std::collections::BTreeMap;
 
 use cluster_proto::{
-    DropReason, PushId, State, TerminalNo,
+    DropReason, PushId, State, TerminalNo, TerminalSet,
     enough::Enough,
-    rows::{AudienceRow, TerminalRow},
+    rows::{AudienceRow, QueueId, TerminalRow, Work},
 };
 use roaring::{MultiOps as _, RoaringBitmap};
 
@@ -21,16 +22,24 @@ use super::{
 };
 use crate::{
     Tables,
+    deferred::{self, Rest},
     storage::{
         blocks::by_block,
         bundle::StoredPush,
         db::{Read, read},
         error::StoreError,
-        keys,
+        keys::{self, Key},
         txn::Txn,
     },
     terminal::attributes::aliased,
 };
+
+// Apply depends on these constants.
+
+/// So many receipts for a push are acted on even if the entry's budget is spent.
+const FEW_RECEIPTS: usize = 16;
+/// The cost of finding the other devices of a terminal's user.
+const ROWS_PER_RECEIPT: usize = 6;
 
 impl Tables {
     /// Returns the receipt that is enough, if the push has this option.
@@ -86,17 +95,63 @@ pub(crate) fn settle_other_devices(txn: &mut Txn<'_>) -> Result<(), StoreError> 
     // Removing more than is added keeps the queue short between purges.
     dismissals::trim(txn, 2 * by_push.len())?;
     for (id, receipts) in by_push {
-        let Some(mut push) = PushSets::open_whole(txn, id)? else { continue };
+        let Some(push) = PushSets::open_whole(txn, id)? else { continue };
         // A delivery that was under way may have arrived after its notice.
         let late = WakeSet::Dismissed.among(txn, id, &receipts.delivered)?;
-        let (first, others) = split_users(txn, &push, receipts.enough)?;
-        WakeSet::First.add(txn, id, &first)?;
-        WakeSet::Dismissed.add(txn, id, &others)?;
-        dismissals::queue(txn, &push, &(late | &others))?;
-        if !others.is_empty() {
-            push.take_back(txn, &others, State::Dropped(DropReason::OtherDevice))?;
-            push.close(txn)?;
+        let queue = QueueId::Receipts(push.row.app);
+        // A receipt must not overtake a deferred one, which may be that of the user's first device.
+        let has_queue = txn.agreed.deferred.items > 0 && txn.get(&keys::work_queue(queue))?.is_some();
+        let room = if has_queue { 0 } else { FEW_RECEIPTS + txn.budget.items(ROWS_PER_RECEIPT) };
+        let (now, later) = split_at(receipts.enough, room);
+        txn.budget.charge((now.len() as usize).saturating_sub(FEW_RECEIPTS) * ROWS_PER_RECEIPT);
+        dismiss_others(txn, push, now, late)?;
+        if !later.is_empty() {
+            deferred::append(txn, queue, Work::SettleOtherDevices(id, later.into()))?;
         }
+    }
+    Ok(())
+}
+
+/// Continues with the deferred receipts of `terminals`, from `cursor` on.
+pub(crate) fn step(
+    txn: &mut Txn<'_>,
+    push: PushId,
+    terminals: &TerminalSet,
+    cursor: &Key,
+) -> Result<Rest, StoreError> {
+    let Some(push) = PushSets::open_whole(txn, push)? else { return Ok(None) };
+    let mut left = terminals.bitmap().into_owned();
+    left.remove_range(..keys::no_of(cursor).map_or(0, |no| no.0));
+    let (now, later) = split_at(left, txn.budget.items(ROWS_PER_RECEIPT));
+    txn.budget.charge(now.len() as usize * ROWS_PER_RECEIPT);
+    dismiss_others(txn, push, now, RoaringBitmap::new())?;
+    Ok(later.min().map(|no| keys::terminal(TerminalNo(no))))
+}
+
+/// Returns the `len` lowest terminals, and the others.
+fn split_at(mut terminals: RoaringBitmap, len: usize) -> (RoaringBitmap, RoaringBitmap) {
+    let Some(first_later) = u32::try_from(len).ok().and_then(|len| terminals.select(len)) else {
+        return (terminals, RoaringBitmap::new());
+    };
+    let now = terminals.range(..first_later).collect();
+    terminals.remove_range(..first_later);
+    (now, terminals)
+}
+
+/// Dismisses the other devices of the users of `enough`, and repeats the notice for the `late` ones.
+fn dismiss_others(
+    txn: &mut Txn<'_>,
+    mut push: PushSets,
+    enough: RoaringBitmap,
+    late: RoaringBitmap,
+) -> Result<(), StoreError> {
+    let (first, others) = split_users(txn, &push, enough)?;
+    WakeSet::First.add(txn, push.id, &first)?;
+    WakeSet::Dismissed.add(txn, push.id, &others)?;
+    dismissals::queue(txn, &push, &(late | &others))?;
+    if !others.is_empty() {
+        push.take_back(txn, &others, State::Dropped(DropReason::OtherDevice))?;
+        push.close(txn)?;
     }
     Ok(())
 }

@@ -45,3 +45,20 @@ pub(crate) fn targets(tables: &impl Read, push: PushId) -> Result<RoaringBitmap,
     })?;
     Ok(targets)
 }
+
+/// Like [`targets`], but only between the lowest and the highest of `terminals`.
+pub(super) fn targets_around(
+    tables: &impl Read,
+    push: PushId,
+    terminals: &RoaringBitmap,
+) -> Result<RoaringBitmap, StoreError> {
+    let mut targets = RoaringBitmap::new();
+    if let Some((first, last)) = terminals.min().zip(terminals.max()) {
+        let [first, last] = [first, last].map(|no| keys::handed_out_for(push, TerminalNo(no)));
+        tables.scan(&first, keys::prefix_end(&last), &mut |key, _| {
+            targets.extend(keys::handed_out_target_of(key).map(|no| no.0));
+            Ok(true)
+        })?;
+    }
+    Ok(targets)
+}

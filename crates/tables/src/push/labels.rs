@@ -9,7 +9,7 @@ use roaring::RoaringBitmap;
 
 use super::{
     broad,
-    sets::{Counts, PushSets},
+    sets::{Counts, PushSets, sign_outs},
 };
 use crate::{
     Refusal, Tables,
@@ -124,7 +124,7 @@ pub(crate) fn visit_audience(
             return Ok(Err(Refusal::CampaignTooLarge(label.to_string())));
         }
         let terminals = match who {
-            Who::Pending => sets.whole(tables, State::Pending)?,
+            Who::Pending => sign_outs::without_taken(tables, &sets, sets.whole(tables, State::Pending)?)?,
             Who::Delivered => sets.whole(tables, State::Delivered)?,
             Who::Reported(what) => sets.reported(tables, what)?,
         };

@@ -62,7 +62,7 @@ impl Localized {
 }
 
 /// Returns a push's row, without a read if it has no waves.
-pub(super) fn row(tables: &impl Read, push: &PushSets) -> Result<Option<LocalizedRow>, StoreError> {
+pub(crate) fn row(tables: &impl Read, push: &PushSets) -> Result<Option<LocalizedRow>, StoreError> {
     if push.row.release.is_some() { read(tables, &keys::localized(push.id)) } else { Ok(None) }
 }
 

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use cluster_proto::{DropReason, PushId, State, TerminalNo, TerminalSet};
 use roaring::RoaringBitmap;
 
-use super::{abandon, provenance, sets::PushSets};
+use super::{abandon, sets::PushSets};
 use crate::{
     Applied, Tables,
     storage::{
@@ -50,14 +50,14 @@ pub(crate) fn pending_for(
     Ok(pending)
 }
 
-/// Takes the pushes that [`pending_for`] finds, and returns their number. An unreleased push to `all` stays, because it is
+/// Below level 9: takes the pushes that [`pending_for`] finds, and returns their number. An unreleased push to `all` stays, because it is
 /// meant for the next user just as much.
 pub(crate) fn take_pending(txn: &mut Txn<'_>, no: TerminalNo, everything: bool) -> Result<u64, StoreError> {
     let young = txn.young_owed(no).into_iter().map(|(push, _)| push).collect();
     let mut pushes = Vec::new();
     for push in pending_for(txn, young, no, everything)? {
         let Some(sets) = PushSets::open(txn, push)? else { continue };
-        if sets.is_released_to(txn, no)? || !provenance::is_to_all(txn, &sets)? {
+        if sets.is_released_to(txn, no)? || !sets.is_to_all(txn)? {
             pushes.push((push, may_be_in_flight(txn, &sets, no)?));
         }
     }

@@ -4,16 +4,18 @@
 //! audience ([`small`], [`broad`]) and their indexes, and hides whether the push is stored in a bundle.
 //!
 //! The lifecycle of a push is in [`accept`], [`release`], [`audience_filter`], [`collapse`], [`withdraw`], [`log_out`]
-//! and [`abandon`]. The queries are in [`status`] for API callers, [`dispatch`] for the leader, [`owed`] for a
+//! and [`cut_off`]. The queries are in [`status`] for API callers, [`dispatch`] for the leader, [`owed`] for a
 //! terminal's backlog, and [`pending_count`] for metrics.
 
 pub(super) mod abandon;
 pub(super) mod accept;
 pub(super) mod audience_filter;
+pub(super) mod block_index;
 pub(super) mod broad;
 pub(super) mod campaigns;
 pub(super) mod collapse;
 mod collapse_keys;
+pub(super) mod cut_off;
 pub(super) mod deadlines;
 pub(crate) mod direct;
 mod dismissals;

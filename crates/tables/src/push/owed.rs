@@ -23,7 +23,7 @@ use super::{
     waves,
 };
 use crate::{
-    Tables,
+    Tables, deferred,
     storage::{
         db::{Read, Steps, Visit},
         error::StoreError,
@@ -83,7 +83,7 @@ impl Tables {
     /// its own last.
     ///
     /// `None`: too many broad pushes had to be read for one turn. The next `turn` (from 1) goes on from
-    /// what this one has found.
+    /// what this one has found. Also `None` while the terminal [is cut off](Self::is_cut_off).
     pub fn owed_page(
         &self,
         no: TerminalNo,
@@ -180,6 +180,9 @@ fn page<'a>(
     patience: usize,
     cursor: &mut Option<Steps<'a>>,
 ) -> Result<Option<Vec<OwedRow>>, StoreError> {
+    if deferred::is_cut_off(view, &view.agreed, no)? {
+        return Ok(None);
+    }
     let own = OwedRows::of(view, &keys::owed_all(no), false, cursor)?;
     let mut rows = Rows { view, no, now_ms, own, of_block: Search::new(view, no, patience)? };
     let mut owed = rows.of_priority(true, (after.urgent, upto), limit)?;

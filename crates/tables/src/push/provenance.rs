@@ -18,7 +18,6 @@ use crate::{
     Tables,
     storage::{
         bundle::StoredPush,
-        bundled_messages,
         db::{Read, read},
         error::StoreError,
         keys,
@@ -40,7 +39,7 @@ impl Tables {
     /// Returns where a push comes from. A wave's id stands for its whole push.
     pub fn push_source(&self, push: PushId) -> Option<PushSource> {
         self.ask_push(push, |view, push| {
-            let provenance = stored(view, push)?;
+            let provenance = push.provenance(view)?;
             let filter: Option<AudienceFilterRow> = match push.row.release {
                 Some(_) => read(view, &keys::audience_filter(push.id))?,
                 None => None,
@@ -62,7 +61,7 @@ impl PushSets {
         }
         // The sender is cheaper to read, but below level 8 terminals' messages were stored as a back-end's.
         Ok(self.row.kind == PushKind::Identity
-            || (sender(tables, self)? == Sender::BackEnd && stored(tables, self)?.is_some()))
+            || (sender(tables, self)? == Sender::BackEnd && self.provenance(tables)?.is_some()))
     }
 }
 
@@ -79,12 +78,6 @@ pub(crate) fn of_call<'a>(call: &Call<'a>, audience: &'a Audience, ttl_ms: u64) 
     Some(provenance)
 }
 
-/// Returns whether a back-end addressed the push to `all`.
-pub(super) fn is_to_all(tables: &impl Read, push: &PushSets) -> Result<bool, StoreError> {
-    let all = WrittenAudience::Whole(Cow::Owned(Audience::All));
-    Ok(stored(tables, push)?.is_some_and(|provenance| provenance.request.audience == all))
-}
-
 pub(super) fn sender(tables: &impl Read, push: &PushSets) -> Result<Sender, StoreError> {
     if push.home != Home::Row
         && let Some(StoredPush::Bundle(bundle)) = tables.find_push(push.id)?
@@ -92,10 +85,4 @@ pub(super) fn sender(tables: &impl Read, push: &PushSets) -> Result<Sender, Stor
         return Ok(bundle.row().sender);
     }
     Ok(if tables.get(&keys::published(push.id))?.is_some() { Sender::Terminal } else { Sender::BackEnd })
-}
-
-fn stored(tables: &impl Read, push: &PushSets) -> Result<Option<Provenance<'static>>, StoreError> {
-    let Home::Bundle { messages } = push.home else { return read(tables, &keys::provenance(push.id)) };
-    let key = keys::payload(messages);
-    tables.show(&key, |row| bundled_messages::find_provenance(&key, row, push.id))?.unwrap_or(Ok(None))
 }

@@ -8,7 +8,10 @@ use cluster_proto::{
 use roaring::RoaringBitmap;
 
 use super::{collapse_keys::Keyed, resolved::Resolved, waves::Waves};
-use crate::storage::{blocks::Reported, db::Read as _, error::StoreError, keys, txn::Txn};
+use crate::{
+    deferred,
+    storage::{blocks::Reported, db::Read as _, error::StoreError, keys, txn::Txn},
+};
 
 /// Settled at accept.
 pub(super) const OVER_QUOTA: State = State::Dropped(DropReason::OverQuota);
@@ -115,7 +118,9 @@ pub(super) fn is_over_quota(txn: &mut Txn<'_>, no: TerminalNo) -> Result<bool, S
             count
         }
     };
-    Ok(u64::from(count) >= txn.settings().owed_per_terminal_max)
+    let (count, max) = (u64::from(count), txn.settings().owed_per_terminal_max);
+    // Pushes that are cut off but not settled yet must not displace new ones.
+    Ok(count >= max && (count >= max.saturating_mul(2) || !deferred::is_cut_off(txn, &txn.agreed, no)?))
 }
 
 fn owed_len(txn: &Txn<'_>, no: TerminalNo) -> Result<usize, StoreError> {

@@ -13,7 +13,7 @@ use cluster_proto::{
 use super::{ExistingSession, answers, ending, exchanges, imported, will_rules, wills};
 use crate::{
     Applied, session,
-    storage::{error::StoreError, keys, txn::Txn},
+    storage::{db::Read as _, error::StoreError, keys, txn::Txn},
 };
 
 pub(crate) fn open(txn: &mut Txn<'_>, open: &OpenSession) -> Result<Applied, StoreError> {
@@ -33,7 +33,12 @@ pub(crate) fn open(txn: &mut Txn<'_>, open: &OpenSession) -> Result<Applied, Sto
         }
         ExistingSession { no, row, .. } => {
             // A session without expiry ends with its connection, which this one replaces.
-            ending::end_found(txn, no, row.as_ref())?;
+            if let Some(no) = no.filter(|_| row.is_some()) {
+                ending::end(txn, &[no])?;
+                if txn.get(&keys::session(no))?.is_some() {
+                    return Ok(Applied::Unfinished);
+                }
+            }
             if open.expiry_s == 0 && open.will.is_none() {
                 return Ok(answers::no_session(txn, no));
             }

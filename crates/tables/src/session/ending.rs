@@ -1,26 +1,25 @@
-//! Ends sessions: settles their pending topic pushes, publishes their wills, and frees their temporary numbers. It also
-//! bounds how much of this work one entry does.
+//! Ends sessions: removes their subscriptions and exchanges, cuts off their topic pushes, publishes their wills, and frees
+//! their temporary numbers.
 //!
-//! # Limit
-//! A session that ends with its own connection, or by Clean Start, settles its whole backlog at once, and one entry may
-//! have many of them. So does a share that loses its last member.
-//! Below level 8, the sessions that end with their edge are bounded only by their number.
+//! If a session has more rows than the entry's budget allows, it stays as a *remnant* that belongs to no connection and
+//! cannot be resumed, and the rest of its removal is deferred. The terminal's next session must wait for that.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use cluster_proto::{
-    AppId, DropReason, Incarnation, Level, NodeId, State, TerminalId, TerminalNo,
-    rows::{SessionRow, TerminalRow},
+    AppId, DropReason, Level, SessionId, State, TerminalId, TerminalNo, TerminalSet,
+    rows::{Cause, QueueId, SessionRow, TerminalRow, Work},
 };
-use roaring::RoaringBitmap;
 
-use super::{exchanges, imported, wills};
+use super::{exchanges, imported, room, will_rules::DueWill, wills};
 use crate::{
     Applied, Tables,
     backlog::ROWS_PER_STEP_MAX,
-    push::abandon,
+    deferred,
+    push::{abandon, cut_off},
     session,
     storage::{
+        budget::Budget,
         db::Read as _,
         error::StoreError,
         keys::{self, Key},
@@ -30,16 +29,19 @@ use crate::{
     terminal::numbers,
 };
 
-/// The maximum number of sessions that end, and of wills that are published, in the entry that declares their edge
-/// dead. The others become due at once, and are handled in steps ([`cluster_proto::command::CommandBody::ExpireSessions`],
-/// [`cluster_proto::command::CommandBody::PublishWills`]).
-const ENDED_AT_ONCE_MAX: usize = 1_000;
+// Apply depends on these constants.
 
-/// Sessions that expire before the rows of their wills are counted.
-const EXPIRED_TOGETHER: usize = 256;
+/// Sessions that expire before the cost of their wills is checked: below level 9, and from then on.
+const EXPIRED_TOGETHER: [usize; 2] = [256, 32];
+/// The cost of ending a session that has few subscriptions and exchanges.
+pub(super) const ROWS_PER_SESSION: usize = 16;
+/// So many subscriptions and exchanges are few. They are removed even if the budget is spent.
+const FEW_PARTS: usize = 4;
+/// The cost of removing each further one.
+const ROWS_PER_PART: usize = 4;
 
-/// Rows that one entry may touch for terminals that are removed, about.
-const REMOVED_ROWS_MAX: usize = 10_000;
+/// The [`SessionRow::bind_no`] of a remnant. Edges number their connections from 1.
+const NO_CONNECTION: u64 = 0;
 
 impl Tables {
     /// Whether a detached session has to end at `now_ms`.
@@ -50,108 +52,165 @@ impl Tables {
 }
 
 pub(crate) fn expire(txn: &mut Txn<'_>, limit: u32) -> Result<Applied, StoreError> {
+    txn.budget.grant(txn.agreed.step_rows);
+    let limit = (limit as usize).min(txn.budget.items(ROWS_PER_SESSION));
     let mut due = Vec::new();
     if limit > 0 {
         let end = keys::session_expiry(txn.now_ms().saturating_add(1), TerminalNo(0));
         txn.scan(&keys::session_expiries(), end, &mut |key, _| {
             due.extend(keys::no_of(key));
-            Ok(due.len() < limit as usize)
+            Ok(due.len() < limit)
         })?;
     }
-    if txn.level() >= Level::V0_2 {
-        due.truncate(endable(txn, &due)?);
+    if (Level::V0_2..Level::V0_4).contains(&txn.level()) {
+        due.truncate(room::endable(txn, &due)?);
     }
     if txn.level() < Level::V0_3 {
         return end(txn, &due).map(|()| Applied::Done);
     }
     let mut rows = 0;
-    for part in due.chunks(EXPIRED_TOGETHER) {
+    for part in due.chunks(EXPIRED_TOGETHER[usize::from(txn.level() >= Level::V0_4)]) {
+        txn.budget.charge(part.len() * ROWS_PER_SESSION);
         let wills = end_without_wills(txn, part)?;
         rows += wills::publish(txn, wills)?;
-        if rows >= ROWS_PER_STEP_MAX {
+        if rows >= ROWS_PER_STEP_MAX || txn.budget.is_spent() {
             break;
         }
     }
     Ok(Applied::Done)
 }
 
-/// Handles the end of an edge's incarnations up to `upto`: persistent sessions are detached, and the others end.
-pub(crate) fn end_of_edge(txn: &mut Txn<'_>, edge: NodeId, upto: Incarnation) -> Result<(), StoreError> {
-    let mut ending = Vec::new();
-    let mut wills = Vec::new();
-    for key in txn.keys(&keys::edge_sessions(edge), usize::MAX)? {
-        let Some(no) = keys::no_of(&key) else { continue };
-        match txn.read::<SessionRow>(&keys::session(no))? {
-            Some(row) if row.incarnation > upto => {}
-            Some(row) if row.expiry_s == 0 && ending.len() < ENDED_AT_ONCE_MAX => ending.push(no),
-            Some(mut row) => {
-                let expiry_s = row.expiry_s;
-                if expiry_s > 0 {
-                    let may_publish = wills.len() < ENDED_AT_ONCE_MAX;
-                    wills.extend(wills::lost(txn, no, &mut row, expiry_s, may_publish)?);
-                }
-                session::detach(txn, no, &mut row, expiry_s);
-            }
-            None => txn.delete(key),
-        }
-    }
-    if txn.level() >= Level::V0_3 {
-        for no in ending.split_off(endable(txn, &ending)?) {
-            if let Some(mut row) = txn.read::<SessionRow>(&keys::session(no))? {
-                session::detach(txn, no, &mut row, 0);
-            }
-        }
-    }
-    end(txn, &ending)?;
-    wills::publish(txn, wills).map(drop)
-}
-
-/// Ends sessions, settles the topic pushes they were owed, and publishes their wills, for which the end of the session
-/// is the end of any delay.
+/// Ends sessions and publishes their wills, for which the end of the session is the end of any delay.
 pub(super) fn end(txn: &mut Txn<'_>, nos: &[TerminalNo]) -> Result<(), StoreError> {
     let wills = end_without_wills(txn, nos)?;
     wills::publish(txn, wills).map(drop)
 }
 
-/// Ends sessions whose terminals are removed: their wills are not published.
+/// Ends sessions without publishing their wills.
 pub(crate) fn end_in_silence(txn: &mut Txn<'_>, nos: &[TerminalNo]) -> Result<(), StoreError> {
     end_without_wills(txn, nos).map(drop)
 }
 
-fn end_without_wills(
-    txn: &mut Txn<'_>,
-    nos: &[TerminalNo],
-) -> Result<Vec<super::will_rules::DueWill>, StoreError> {
-    let mut ended = Vec::new();
-    let mut wills = Vec::new();
-    for no in nos {
-        let Some(mut row) = txn.read::<SessionRow>(&keys::session(*no))? else { continue };
-        let Some(terminal) = txn.read::<TerminalRow>(&keys::terminal(*no))? else { continue };
-        for key in txn.keys(&keys::subscriptions(*no), usize::MAX)? {
-            let filter = keys::text_of(&key).ok_or_else(|| StoreError::damaged("subscription key", &key))?;
-            ended.extend(subscription::remove(txn, terminal.app, *no, filter)?.emptied);
-        }
-        exchanges::clear(txn, *no)?;
-        session::retained_left::clear(txn, *no)?;
-        imported::take_resubscribe(txn, *no, &row)?;
-        wills.extend(wills::take(txn, *no, &mut row)?);
-        session::unindex(txn, *no, &row);
-        txn.delete(keys::session(*no));
-        txn.head.sessions -= 1;
-        ended.push(*no);
-    }
-    retire(txn, &ended)?;
-    Ok(wills)
+/// Ends a session without leaving a remnant, for a command that cannot be repeated. Its backlog may still be deferred.
+pub(crate) fn end_at_once(txn: &mut Txn<'_>, no: TerminalNo, publishes_will: bool) -> Result<(), StoreError> {
+    let mut ended = Ended::default();
+    let budget = std::mem::replace(&mut txn.budget, Budget::UNLIMITED);
+    end_one(txn, no, false, &mut ended)?;
+    txn.budget = budget;
+    retire(txn, &ended.to_retire)?;
+    wills::publish(txn, ended.wills.into_iter().filter(|_| publishes_will)).map(drop)
 }
 
-/// Settles the topic pushes that sessions or shares without any subscription left are owed, and frees their numbers.
-pub(super) fn retire(txn: &mut Txn<'_>, nos: &[TerminalNo]) -> Result<(), StoreError> {
-    let ended: RoaringBitmap = nos.iter().map(|no| no.0).collect();
-    abandon::topics(txn, &ended, State::Dropped(DropReason::SessionGone))?;
-    for no in &ended {
-        numbers::free(txn, TerminalNo(no))?;
+/// Ends the sessions of terminals that are being deleted, in order, until one leaves a remnant. Returns how many of the
+/// terminals precede that one. The caller cuts off their pushes.
+pub(crate) fn end_of_deleted(txn: &mut Txn<'_>, nos: &[TerminalNo]) -> Result<usize, StoreError> {
+    let mut ended = Ended::default();
+    let mut len = 0;
+    while len < nos.len() && end_one(txn, nos[len], true, &mut ended)? {
+        len += 1;
     }
-    Ok(())
+    retire(txn, &ended.to_retire).map(|()| len)
+}
+
+/// Continues the removal of a remnant, and returns whether it is gone.
+pub(crate) fn remove_remnant(txn: &mut Txn<'_>, no: TerminalNo, id: SessionId) -> Result<bool, StoreError> {
+    txn.budget.charge(1);
+    if !txn.read::<SessionRow>(&keys::session(no))?.is_some_and(|row| row.session == id && is_remnant(&row)) {
+        return Ok(true);
+    }
+    end_in_silence(txn, &[no])?;
+    txn.budget.charge(ROWS_PER_SESSION);
+    Ok(txn.get(&keys::session(no))?.is_none())
+}
+
+fn is_remnant(row: &SessionRow) -> bool {
+    row.bind_no == NO_CONNECTION && row.expiry_s == 0
+}
+
+/// What follows from sessions that have ended.
+#[derive(Default)]
+struct Ended {
+    /// The sessions that are gone, and the shares whose last members they were.
+    to_retire: Vec<(AppId, TerminalNo)>,
+    wills: Vec<DueWill>,
+}
+
+fn end_without_wills(txn: &mut Txn<'_>, nos: &[TerminalNo]) -> Result<Vec<DueWill>, StoreError> {
+    let mut ended = Ended::default();
+    for no in nos {
+        end_one(txn, *no, false, &mut ended)?;
+    }
+    retire(txn, &ended.to_retire)?;
+    Ok(ended.wills)
+}
+
+/// Ends a terminal's session, if it has one. Returns `false` if a remnant is left.
+fn end_one(
+    txn: &mut Txn<'_>,
+    no: TerminalNo,
+    is_deleted: bool,
+    ended: &mut Ended,
+) -> Result<bool, StoreError> {
+    let Some(mut row) = txn.read::<SessionRow>(&keys::session(no))? else { return Ok(true) };
+    let Some(TerminalRow { app, .. }) = txn.read(&keys::terminal(no))? else { return Ok(true) };
+    let Parts { subscriptions, exchanges, are_all } = Parts::next(txn, no)?;
+    for key in &subscriptions {
+        let filter = keys::text_of(key).ok_or_else(|| StoreError::damaged("subscription key", key))?;
+        ended.to_retire.extend(subscription::remove(txn, app, no, filter)?.emptied.map(|share| (app, share)));
+    }
+    exchanges::remove(txn, no, exchanges, is_deleted && are_all)?;
+    session::retained_left::clear(txn, no)?;
+    imported::take_resubscribe(txn, no, &row)?;
+    ended.wills.extend(wills::take(txn, no, &mut row)?);
+    session::unindex(txn, no, &row);
+    if are_all {
+        txn.delete(keys::session(no));
+        txn.head.sessions -= 1;
+        ended.to_retire.extend((!is_deleted).then_some((app, no)));
+    } else {
+        if !is_remnant(&row) {
+            deferred::append(txn, QueueId::Endings(app), Work::RemoveSession(no, row.session))?;
+        }
+        row.subscriptions = row.subscriptions.saturating_sub(subscriptions.len() as u32);
+        (row.bind_no, row.expiry_s, row.detached_at_ms) = (NO_CONNECTION, 0, Some(txn.now_ms()));
+        txn.put(keys::session(no), &row);
+    }
+    Ok(are_all)
+}
+
+/// The keys of a session's rows that are removed in this entry.
+struct Parts {
+    subscriptions: Vec<Key>,
+    exchanges: Vec<Key>,
+    are_all: bool,
+}
+
+impl Parts {
+    fn next(txn: &mut Txn<'_>, no: TerminalNo) -> Result<Self, StoreError> {
+        let limit = FEW_PARTS + txn.budget.items(ROWS_PER_PART);
+        let (subscriptions, more) = deferred::page(txn, &keys::subscriptions(no), &Key::new(), limit)?;
+        let (exchanges, rest) =
+            deferred::page(txn, &keys::exchanges(no), &Key::new(), limit - subscriptions.len())?;
+        txn.budget.charge((subscriptions.len() + exchanges.len()).saturating_sub(FEW_PARTS) * ROWS_PER_PART);
+        Ok(Self { subscriptions, exchanges, are_all: more.is_none() && rest.is_none() })
+    }
+}
+
+/// Cuts off the topic pushes of sessions or shares that have no subscription left, and frees their numbers.
+pub(super) fn retire(txn: &mut Txn<'_>, ended: &[(AppId, TerminalNo)]) -> Result<(), StoreError> {
+    let all: TerminalSet = ended.iter().map(|(_, no)| *no).collect();
+    if txn.level() >= Level::V0_4 {
+        let mut by_app = BTreeMap::<AppId, TerminalSet>::new();
+        for (app, no) in ended {
+            by_app.entry(*app).or_default().insert(*no);
+        }
+        for (app, terminals) in by_app {
+            cut_off::record(txn, app, terminals, Cause::SessionEnded)?;
+        }
+    } else {
+        abandon::topics(txn, &all.bitmap(), State::Dropped(DropReason::SessionGone))?;
+    }
+    all.iter().try_for_each(|no| numbers::free(txn, no))
 }
 
 /// Ends the session of an id that is being registered, if it has a temporary number. A session cannot change its
@@ -159,64 +218,6 @@ pub(super) fn retire(txn: &mut Txn<'_>, nos: &[TerminalNo]) -> Result<(), StoreE
 pub(crate) fn end_of_temporary(txn: &mut Txn<'_>, app: AppId, id: &TerminalId) -> Result<(), StoreError> {
     match numbers::find(txn, app, id)? {
         Some(no) if !no.is_registered() => end(txn, &[no]),
-        _ => Ok(()),
-    }
-}
-
-/// How many of these terminals, from the first on, one entry has room to remove with all that is theirs. At least the
-/// first: a terminal goes as a whole.
-pub(crate) fn removable(txn: &Txn<'_>, nos: &[TerminalNo]) -> Result<usize, StoreError> {
-    // What many in a block are owed is looked at once for all of them, so the first one's costs nothing more.
-    let mut blocks: BTreeSet<u16> = nos.first().map(|no| no.block()).into_iter().collect();
-    with_room(txn, nos, |no| {
-        let mut rows = vec![keys::subscriptions(no), keys::outbounds(no), keys::inbounds(no)];
-        rows.push(keys::owed_all(no));
-        if blocks.insert(no.block()) {
-            rows.push(keys::block_owed_all(no.block()));
-        }
-        (rows, txn.young_owed(no).len())
-    })
-}
-
-/// Like [`removable`], for sessions that end. From level 8 their backlogs and exchanges count too, because settling one
-/// push may rewrite a whole bundle.
-fn endable(txn: &Txn<'_>, nos: &[TerminalNo]) -> Result<usize, StoreError> {
-    if txn.level() < Level::V0_3 {
-        return with_room(txn, nos, |no| ([keys::subscriptions(no)], 0));
-    }
-    with_room(txn, nos, |no| {
-        ([keys::subscriptions(no), keys::owed_all(no), keys::outbounds(no)], txn.young_owed(no).len())
-    })
-}
-
-/// How many of `nos` have fewer than [`REMOVED_ROWS_MAX`] rows together; at least the first.
-/// `rows_of` returns the prefixes of a terminal's rows, and how many more count as rows.
-fn with_room<P: IntoIterator<Item = Key>>(
-    txn: &Txn<'_>,
-    nos: &[TerminalNo],
-    mut rows_of: impl FnMut(TerminalNo) -> (P, usize),
-) -> Result<usize, StoreError> {
-    let mut left = REMOVED_ROWS_MAX;
-    for (n, no) in nos.iter().enumerate() {
-        let (prefixes, more) = rows_of(*no);
-        left = left.saturating_sub(more);
-        for prefix in prefixes {
-            left -= txn.keys(&prefix, left)?.len();
-        }
-        if left == 0 {
-            return Ok(n.max(1));
-        }
-    }
-    Ok(nos.len())
-}
-
-pub(super) fn end_found(
-    txn: &mut Txn<'_>,
-    no: Option<TerminalNo>,
-    row: Option<&SessionRow>,
-) -> Result<(), StoreError> {
-    match (no, row) {
-        (Some(no), Some(_)) => end(txn, &[no]),
         _ => Ok(()),
     }
 }

@@ -31,7 +31,7 @@ use crate::{
     storage::{
         db::{Read, read},
         error::StoreError,
-        keys,
+        keys::{self, Key},
         txn::Txn,
         value::Stored as _,
     },
@@ -219,7 +219,7 @@ fn put(
 
 fn delete(txn: &mut Txn<'_>, no: TerminalNo, packet_id: u16, row: &OutboundRow) {
     txn.delete(keys::outbound(no, packet_id));
-    if row.stage != OutboundStage::Received && !row.push.is_retained() {
+    if is_handed_out(row) {
         handed_out::remove(txn, row.push, row.target, no, packet_id);
     }
 }
@@ -354,19 +354,40 @@ pub(crate) fn pubrel(
     Ok(Applied::Done)
 }
 
-/// Deletes the exchanges of a session that ends. From level 8, this also drops the pushes that the session has begun for
-/// its shares, because no other member may receive them ([MQTT-4.8.2-5]) and no leader could find that out later.
-pub(super) fn clear(txn: &mut Txn<'_>, no: TerminalNo) -> Result<(), StoreError> {
-    for (packet_id, row) in rows(txn, no)? {
-        delete(txn, no, packet_id, &row);
+/// Deletes exchanges of a session that ends. From level 8, this also drops the pushes that the session has begun for its
+/// shares, because no other member may receive them ([MQTT-4.8.2-5]) and no leader could find that out later.
+pub(super) fn remove(
+    txn: &mut Txn<'_>,
+    no: TerminalNo,
+    exchanges: Vec<Key>,
+    is_deleted: bool,
+) -> Result<(), StoreError> {
+    let outbounds = keys::outbounds(no);
+    for key in exchanges {
+        let row = if key.starts_with(&outbounds) { txn.read::<OutboundRow>(&key)? } else { None };
+        let Some(row) = row else {
+            txn.delete(key);
+            continue;
+        };
+        if txn.level() >= Level::V0_4 && row.target == no && is_handed_out(&row) {
+            abandon::handed_out(txn, row.push, no, is_deleted)?;
+        }
+        delete(txn, no, packet_id_of(&key)?, &row);
         if txn.level() >= Level::V0_3 && row.target != no && row.stage == OutboundStage::Begun {
             abandon::begun_for_share(txn, row.push, row.target)?;
         }
     }
-    for key in txn.keys(&keys::inbounds(no), usize::MAX)? {
-        txn.delete(key);
-    }
     Ok(())
+}
+
+/// Returns the pushes of a session's unfinished deliveries to itself that the terminal may have received.
+pub(crate) fn handed_out_to(txn: &Txn<'_>, no: TerminalNo) -> Result<Vec<PushId>, StoreError> {
+    let own = rows(txn, no)?.into_iter().filter(|(_, row)| row.target == no && is_handed_out(row));
+    Ok(own.map(|(_, row)| row.push).collect())
+}
+
+fn is_handed_out(row: &OutboundRow) -> bool {
+    row.stage != OutboundStage::Received && !row.push.is_retained()
 }
 
 fn next_order(txn: &mut Txn<'_>) -> u64 {

@@ -8,7 +8,9 @@ pub(super) mod connect;
 pub(super) mod ending;
 pub(super) mod exchanges;
 pub(super) mod imported;
+pub(super) mod lost_edge;
 pub(super) mod retained_left;
+pub(super) mod room;
 pub(super) mod subscribe;
 mod will_rules;
 pub(super) mod wills;
@@ -172,9 +174,13 @@ fn resume(txn: &mut Txn<'_>, no: TerminalNo, row: &mut SessionRow, holder: &Hold
 
 /// Its connection ended; it ends later.
 fn detach(txn: &mut Txn<'_>, no: TerminalNo, row: &mut SessionRow, expiry_s: u32) {
+    detach_at(txn, no, row, expiry_s, txn.now_ms());
+}
+
+fn detach_at(txn: &mut Txn<'_>, no: TerminalNo, row: &mut SessionRow, expiry_s: u32, at_ms: u64) {
     unindex(txn, no, row);
     row.expiry_s = expiry_s;
-    row.detached_at_ms = Some(txn.now_ms());
+    row.detached_at_ms = Some(at_ms);
     if let Some(ends_at_ms) = row.ends_at_ms() {
         txn.put(keys::session_expiry(ends_at_ms, no), &());
     }

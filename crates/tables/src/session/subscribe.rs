@@ -31,7 +31,9 @@ pub(crate) fn add(
     let (no, mut row) = match found {
         ExistingSession { no: Some(no), row: Some(row), is_own: true } => (no, row),
         ExistingSession { no, row, .. } => {
-            ending::end_found(txn, no, row.as_ref())?;
+            if let Some(no) = no.filter(|_| row.is_some()) {
+                ending::end_at_once(txn, no, true)?;
+            }
             session::create(txn, holder, 0)?
         }
     };
@@ -60,7 +62,7 @@ pub(crate) fn remove(txn: &mut Txn<'_>, holder: &Holder, filters: &[String]) -> 
     for filter in filters {
         let removed = subscription::remove(txn, holder.app, no, filter)?;
         row.subscriptions -= u32::from(removed.was_there);
-        emptied.extend(removed.emptied);
+        emptied.extend(removed.emptied.map(|share| (holder.app, share)));
     }
     txn.put(keys::session(no), &row);
     ending::retire(txn, &emptied)?;

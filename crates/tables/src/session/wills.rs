@@ -34,6 +34,9 @@ use crate::{
     terminal::numbers,
 };
 
+/// The cost of a will apart from its audience. Apply depends on this.
+const ROWS_PER_WILL: usize = 8;
+
 impl Tables {
     /// Whether a will has to be published at `now_ms`.
     pub fn wills_due(&self, now_ms: u64) -> bool {
@@ -158,6 +161,7 @@ pub(crate) fn publish_due(txn: &mut Txn<'_>, limit: u32) -> Result<Applied, Stor
         })?;
     }
     let mut rows = 0;
+    txn.budget.grant(txn.agreed.step_rows);
     for no in due {
         let Some(mut session) = txn.read::<SessionRow>(&keys::session(no))? else {
             return Err(StoreError::damaged("session of a will", &keys::session(no)));
@@ -165,7 +169,7 @@ pub(crate) fn publish_due(txn: &mut Txn<'_>, limit: u32) -> Result<Applied, Stor
         let will = take(txn, no, &mut session)?;
         txn.put(keys::session(no), &session);
         rows += publish(txn, will)?;
-        if rows >= ROWS_PER_STEP_MAX && txn.level() >= Level::V0_3 {
+        if (rows >= ROWS_PER_STEP_MAX && txn.level() >= Level::V0_3) || txn.budget.is_spent() {
             break;
         }
     }
@@ -185,6 +189,7 @@ pub(super) fn publish(
         }
         let audience = audience::subscribers(txn, &About::message(&message, txn.true_ms()))?;
         rows += rows_of_push(audience.len());
+        txn.budget.charge(ROWS_PER_WILL + audience.len().min(64) as usize + audience.len() as usize / 2_048);
         if message.retain
             && let Err(refusal) = retained::keep(txn, &message, ttl_ms, Live::Audience, 0)?
         {

@@ -77,6 +77,7 @@ pub(crate) fn accept_with(
     let mut fallback = None;
     let mut category = None;
     let mut enough = None;
+    let mut resolved = None;
     for option in options {
         match option {
             AcceptOption::NowOrNever => is_now_or_never = true,
@@ -90,6 +91,7 @@ pub(crate) fn accept_with(
             AcceptOption::AtLocal(given) => local_time = Some(given),
             AcceptOption::Fallback(given) => fallback = Some(given),
             AcceptOption::Category(given) => category = Some(given),
+            AcceptOption::Resolved(given) => resolved = Some(given),
             AcceptOption::Enough(given) => enough = Some(given),
         }
     }
@@ -111,6 +113,7 @@ pub(crate) fn accept_with(
         category: category.as_deref(),
         sent_by: sent_by.as_ref(),
         waits_for_device,
+        resolved: resolved.as_deref(),
         ..Call::default()
     };
     let applied =
@@ -165,7 +168,7 @@ fn accept_as(
     // Whom a push is owed to follows from its audience, whoever wrote the message.
     message.kind = audience.kind();
     let about = About { online: online.as_ref(), ..About::message(&message, txn.true_ms()) };
-    let audience = match audience::resolve(txn, &audience, &about)? {
+    let audience = match audience::resolve_or_confirm(txn, &audience, &about, call.resolved)? {
         Ok(audience) => audience,
         Err(refusal) => return Ok(Applied::Refused(refusal)),
     };

@@ -1,7 +1,7 @@
 //! Records a successful login: the terminal's owner, its registration and its attributes.
 
 use cluster_proto::{
-    TerminalNo,
+    Level, TerminalNo,
     command::NewTerminal,
     limits::TAGS_MAX,
     owner::{Login, Registration},
@@ -54,7 +54,9 @@ fn relabel(txn: &mut Txn<'_>, no: TerminalNo, login: &Login) -> Result<Applied, 
     let ends_sign_in = alias != row.attributes.alias
         && row.attributes.alias.is_some()
         && txn.read::<SignInRow>(&keys::sign_in(no))?.is_some();
-    if alias != row.attributes.alias {
+    if alias != row.attributes.alias && txn.level() >= Level::V0_4 {
+        log_out::personal(txn, login.app, no)?;
+    } else if alias != row.attributes.alias {
         let young = txn.young_owed(no).into_iter().map(|(push, _)| push).collect();
         let mut pushes = Vec::new();
         for push in pending_for(txn, young, no, false)? {
@@ -69,7 +71,7 @@ fn relabel(txn: &mut Txn<'_>, no: TerminalNo, login: &Login) -> Result<Applied, 
         return Ok(Applied::Done);
     }
     sign_ins::forget_quiet_hours(txn, login.app, no)?;
-    let taken = sign_out::end_deliveries(txn, no, true)?;
+    let taken = sign_out::end_deliveries(txn, login.app, &[no], true)?;
     sign_out::end_access(txn, no)?;
     let issued_at = sign_out::credential_date(txn, login.app, &labelled.id, &sign_ins::row(txn, no)?)?;
     Ok(Applied::SignedIn { no, issued_at, previous: row.attributes.alias, taken })

@@ -91,7 +91,7 @@ pub(crate) fn remove(txn: &mut Txn<'_>, name: String) -> Result<Applied, StoreEr
         return Ok(Applied::Refused(Refusal::UnknownBridge(name)));
     };
     if let Some(no) = imported::holder(txn, bridge.app, &bridge.terminal)? {
-        ending::end_in_silence(txn, &[no])?;
+        ending::end_at_once(txn, no, false)?;
     }
     forget_record(txn, &bridge);
     txn.put(keys::bridges(), &Bridges(all));

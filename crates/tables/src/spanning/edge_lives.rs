@@ -7,7 +7,7 @@ use crate::{
     Applied,
     cluster::{monitoring, refusals},
     events::connections,
-    session::ending,
+    session::lost_edge,
     storage::{error::StoreError, keys, txn::Txn},
 };
 
@@ -28,7 +28,7 @@ pub(crate) fn started(
         _ => {}
     }
     let earlier = Incarnation(incarnation.0.saturating_sub(1));
-    ending::end_of_edge(txn, edge, earlier)?;
+    lost_edge::begin(txn, edge, earlier)?;
     monitoring::edge_started(txn, edge)?;
     refusals::forget(txn, edge)?;
     txn.put(keys::edge(edge), &EdgeRow { incarnation, ended: false, seqs: [0; 3] });
@@ -48,7 +48,7 @@ pub(crate) fn ended(
     if let Some(row) = row.as_ref().filter(|row| !row.ended) {
         connections::lose(txn, edge, row.incarnation)?;
     }
-    ending::end_of_edge(txn, edge, incarnation)?;
+    lost_edge::begin(txn, edge, incarnation)?;
     refusals::forget(txn, edge)?;
     let seqs = row.filter(|row| row.incarnation == incarnation).map_or([0; 3], |row| row.seqs);
     txn.put(keys::edge(edge), &EdgeRow { incarnation, ended: true, seqs });

@@ -1,10 +1,15 @@
 //! Logs a user out of a terminal, for `terminal logout` or when a login changes the terminal's alias.
 
-use cluster_proto::{PushId, TerminalNo};
+use cluster_proto::{AppId, PushId, TerminalNo};
+use roaring::RoaringBitmap;
 
+use super::sign_out;
 use crate::{
     Applied,
-    push::log_out,
+    push::{
+        log_out,
+        sets::{PushSets, sign_outs},
+    },
     session::exchanges,
     storage::{error::StoreError, txn::Txn},
 };
@@ -19,4 +24,27 @@ pub(crate) fn apply(
     let taken = log_out::take(txn, no, pushes)?;
     exchanges::end_taken(txn, no, pushes)?;
     Ok(taken)
+}
+
+/// Cuts off the pushes that name the terminal by an alias, while its session goes on.
+pub(super) fn personal(txn: &mut Txn<'_>, app: AppId, no: TerminalNo) -> Result<(), StoreError> {
+    let terminal = RoaringBitmap::from([no.0]);
+    let mut begun = Vec::new();
+    for id in exchanges::handed_out_to(txn, no)? {
+        if let Some(push) = PushSets::open(txn, id)?
+            && push.is_pending(txn, no)?
+        {
+            begun.push(push.id);
+        }
+    }
+    sign_out::cut_off_pushes(txn, app, &[no], false)?;
+    // The session may be resumed before the cut-off's steps reach the pushes that it would repeat.
+    let mut taken = Vec::new();
+    for id in begun {
+        let Some(mut push) = PushSets::open(txn, id)? else { continue };
+        sign_outs::settle(txn, &mut push, &terminal)?;
+        taken.extend((!push.is_pending(txn, no)?).then_some((id, true)));
+        push.close(txn)?;
+    }
+    exchanges::end_taken(txn, no, &taken)
 }

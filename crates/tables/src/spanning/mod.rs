@@ -17,5 +17,6 @@ pub(super) mod relay;
 pub(super) mod remove_app;
 pub(super) mod sign_in;
 mod sign_out;
+pub(super) mod steps;
 pub(super) mod terminals;
 pub(super) mod time;

@@ -4,8 +4,8 @@ use cluster_proto::{Level, settings::ClusterSettings};
 
 use crate::{
     Applied, cluster,
-    push::scheduled,
-    storage::{error::StoreError, txn::Txn},
+    push::{block_index, scheduled},
+    storage::{budget::Budget, error::StoreError, txn::Txn},
     terminal::{opt_out, users},
 };
 
@@ -20,6 +20,10 @@ pub(crate) fn raise(
         opt_out::index_spellings(txn)?;
         users::begin(txn)?;
         scheduled::begin_index(txn);
+    }
+    if before < Level::V0_4 && level >= Level::V0_4 {
+        txn.budget = Budget::of(txn.agreed.step_rows);
+        block_index::begin(txn)?;
     }
     Ok(answer)
 }

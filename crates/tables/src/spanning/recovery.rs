@@ -14,13 +14,16 @@ use cluster_proto::{
 };
 use fabric_core::era::Era;
 
-use super::lost_entries::{LostPeriod, beyond, skip_numbers};
+use super::{
+    lost_entries::{LostPeriod, beyond, skip_numbers},
+    steps,
+};
 use crate::{
     cluster::{audit, joins, refusals, restoration},
     events::connections,
     push::overdue,
     receipts::deltas,
-    session::ending,
+    session::lost_edge,
     storage::{db::Read as _, error::StoreError, keys, position::EntryPosition, txn::Txn},
 };
 
@@ -142,12 +145,14 @@ fn become_successor(txn: &mut Txn<'_>, new: &Recovery) -> Result<(), StoreError>
 
 /// Treats all edges as lost. A successor refuses the first incarnation with which an edge connects.
 fn end_edges(txn: &mut Txn<'_>) -> Result<(), StoreError> {
+    // Deferred work may name an edge whose id the successor uses again.
+    steps::run(txn)?;
     for key in txn.keys(&keys::edges(), usize::MAX)? {
         let edge = keys::edge_of(&key).ok_or_else(|| StoreError::damaged("edge key", &key))?;
         if let Some(row) = txn.read::<EdgeRow>(&key)?.filter(|row| !row.ended) {
             connections::lose(txn, edge, row.incarnation)?;
         }
-        ending::end_of_edge(txn, edge, Incarnation(u64::MAX))?;
+        lost_edge::begin(txn, edge, Incarnation(u64::MAX))?;
         refusals::forget(txn, edge)?;
         txn.delete(key);
     }

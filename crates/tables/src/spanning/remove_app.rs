@@ -11,7 +11,7 @@
 use cluster_proto::{
     AppId, DropReason, Level, PushId, State, TerminalNo,
     receipts::Feed,
-    rows::{AppRow, Removal, TerminalRow},
+    rows::{AppRow, QueueId, Removal, TerminalRow},
 };
 
 use super::{bridges, purge, terminals};
@@ -22,7 +22,7 @@ use crate::{
     push::{audience_filter, recalls, sets::PushSets, stored},
     receipts::webhooks,
     retained,
-    session::ending,
+    session::{ending, room},
     storage::{
         db::Read as _,
         error::StoreError,
@@ -30,17 +30,23 @@ use crate::{
         txn::Txn,
         value::Stored as _,
     },
-    terminal::{numbers, users},
+    terminal::{numbers, registry, users},
 };
+
+/// The cost of removing a terminal that has a session. Apply depends on this.
+const ROWS_PER_TERMINAL: usize = 32;
 
 pub(crate) fn step(txn: &mut Txn<'_>, app: AppId, limit: u32) -> Result<Applied, StoreError> {
     let Some(row) = txn.read::<AppRow>(&keys::app(app))? else { return Ok(Applied::Done) };
     let (Some(removal), 1..) = (row.removal, limit) else { return Ok(Applied::Done) };
     let limit = limit as usize;
+    txn.budget.grant(txn.agreed.step_rows);
     let next = match removal {
         Removal::Pending(after) => settle_pushes(txn, app, after, limit)?,
         // Each has some rows of its own, and may be owed thousands of pushes.
-        Removal::Terminals => remove_terminals(txn, app, limit.div_ceil(8))?,
+        Removal::Terminals => {
+            remove_terminals(txn, app, limit.div_ceil(8).min(txn.budget.items(ROWS_PER_TERMINAL)))?
+        }
         Removal::Pushes(after) => remove_pushes(txn, app, after, limit)?,
         Removal::Numbers(upto, no) => return_numbers(txn, app, (upto, no), limit)?,
         Removal::Rest => match remove_rest(txn, app, limit)? && audit::keep_deleted(txn, app, limit)? {
@@ -61,15 +67,28 @@ fn remove_terminals(txn: &mut Txn<'_>, app: AppId, limit: usize) -> Result<Remov
         nos.push(TerminalNo::decode(key, bytes)?);
         Ok(nos.len() < limit)
     })?;
-    let now = ending::removable(txn, &nos)?;
-    let is_last = nos.len() < limit && now == nos.len();
+    let now = if txn.level() < Level::V0_4 { room::removable(txn, &nos)? } else { nos.len() };
+    let mut is_last = nos.len() < limit && now == nos.len();
     nos.truncate(now);
-    let (registered, temporary): (Vec<_>, Vec<_>) = nos.iter().copied().partition(|no| no.is_registered());
-    terminals::remove(txn, app, &registered)?;
+    let (mut registered, temporary): (Vec<_>, Vec<_>) =
+        nos.iter().copied().partition(|no| no.is_registered());
+    if txn.level() < Level::V0_4 {
+        terminals::clear_at_once(txn, &registered)?;
+    } else {
+        let cleared = terminals::clear(txn, app, &registered)?;
+        is_last &= registered.split_off(cleared).is_empty();
+    }
+    registry::remove(txn, app, &registered)?;
     ending::end_in_silence(txn, &temporary)?;
-    // A client is not found by its id any more; its number waits.
-    let ids = ids.into_iter().zip(nos).filter(|(_, no)| !no.is_registered());
-    ids.for_each(|(id, _)| txn.delete(id));
+    // A client is not found by its id any more; its number waits. A remnant of its session is found again next time.
+    for (id, no) in ids.into_iter().zip(nos).filter(|(_, no)| !no.is_registered()) {
+        match txn.get(&keys::session(no))? {
+            Some(_) => is_last = false,
+            None => txn.delete(id),
+        }
+    }
+    // The remnant of a client that was registered meanwhile has no id.
+    is_last &= txn.get(&keys::work_queue(QueueId::Endings(app)))?.is_none();
     Ok(if is_last { Removal::Pushes(PushId(0)) } else { Removal::Terminals })
 }
 
@@ -167,7 +186,9 @@ fn remove_rest(txn: &mut Txn<'_>, app: AppId, limit: usize) -> Result<bool, Stor
         [keys::user(app, ""), keys::readmissions(app), keys::saved_audience(app, ""), keys::opt_outs(app)];
     let of_level_8 =
         [keys::owners(app), keys::owner_checks(app), keys::categories(app), keys::mixed_opt_outs(app)];
-    for all in of_terminals.into_iter().chain(by_name).chain(of_level_8) {
+    for all in
+        of_terminals.into_iter().chain(by_name).chain(of_level_8).chain([keys::recent_departures_of(app)])
+    {
         let some = txn.keys(&all, left)?;
         left -= some.len();
         some.into_iter().for_each(|key| txn.delete(key));

@@ -42,9 +42,11 @@ pub(crate) fn change(txn: &mut Txn<'_>, change: SignInChange) -> Result<Applied,
 /// Does what follows from the aliases that a command has changed, whichever command that was.
 #[inline]
 pub(crate) fn finish_command(txn: &mut Txn<'_>) -> Result<(), StoreError> {
-    while let Some(no) = txn.users_left.pop() {
-        end_deliveries(txn, no, true)?;
-        end_access(txn, no)?;
+    // A command changes the terminals of one app.
+    if let Some(&(app, _)) = txn.users_left.first() {
+        let nos: Vec<_> = txn.users_left.drain(..).rev().map(|(_, no)| no).collect();
+        end_deliveries(txn, app, &nos, true)?;
+        nos.into_iter().try_for_each(|no| end_access(txn, no))?;
     }
     if txn.users_found.is_empty() {
         return Ok(());
@@ -147,7 +149,7 @@ fn start_afresh(txn: &mut Txn<'_>, app: AppId, no: TerminalNo) -> Result<u64, St
     if had_user {
         sign_ins::forget_quiet_hours(txn, app, no)?;
     }
-    let taken = end_deliveries(txn, no, had_user)?;
+    let taken = end_deliveries(txn, app, &[no], had_user)?;
     end_access(txn, no)?;
     Ok(taken)
 }

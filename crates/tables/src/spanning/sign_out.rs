@@ -1,22 +1,51 @@
 //! Removes what a user leaves behind on a terminal, in the command that ends their alias.
 
-use cluster_proto::{AppId, TerminalId, TerminalNo, rows::TerminalRow, sign_in::SignInRow};
+use cluster_proto::{
+    AppId, Level, TerminalId, TerminalNo, TerminalSet,
+    rows::{Cause, TerminalRow},
+    sign_in::SignInRow,
+};
 
 use crate::{
     Effect, app,
-    push::log_out,
+    push::{cut_off, log_out},
     session::ending,
     storage::{error::StoreError, keys, txn::Txn},
-    terminal::{sign_ins, wake_address},
+    terminal::{departures, sign_ins, wake_address},
 };
 
-/// Takes the pending pushes, all or those to an alias, and ends the session without its will. Returns how many pushes
-/// that were.
-pub(super) fn end_deliveries(txn: &mut Txn<'_>, no: TerminalNo, everything: bool) -> Result<u64, StoreError> {
-    // First, because the session records which of them were handed out.
-    let taken = log_out::take_pending(txn, no, everything)?;
-    ending::end_in_silence(txn, &[no])?;
+/// Takes the pending pushes of an app's terminals, all or those to an alias, and ends their sessions without the wills.
+/// Returns how many pushes were taken at once.
+pub(super) fn end_deliveries(
+    txn: &mut Txn<'_>,
+    app: AppId,
+    nos: &[TerminalNo],
+    everything: bool,
+) -> Result<u64, StoreError> {
+    // The pushes come first, because a session records which of them were handed out.
+    if txn.level() >= Level::V0_4 {
+        let taken = cut_off_pushes(txn, app, nos, everything)?;
+        ending::end_in_silence(txn, nos)?;
+        return Ok(taken);
+    }
+    let mut taken = 0;
+    for no in nos {
+        taken += log_out::take_pending(txn, *no, everything)?;
+        ending::end_in_silence(txn, &[*no])?;
+    }
     Ok(taken)
+}
+
+/// Cuts off the pushes of users who have left, from level 9 on.
+pub(super) fn cut_off_pushes(
+    txn: &mut Txn<'_>,
+    app: AppId,
+    nos: &[TerminalNo],
+    everything: bool,
+) -> Result<u64, StoreError> {
+    let terminals: TerminalSet = nos.iter().copied().collect();
+    departures::record(txn, app, &terminals, everything)?;
+    cut_off::record(txn, app, terminals, Cause::SignedOut { everything, handed: txn.handed.clone() })
 }
 
 /// Revokes the credentials and the inbox secret, removes the wake address, and has the connection closed.

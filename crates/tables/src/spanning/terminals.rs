@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 
 use cluster_proto::{
-    AppId, DropReason, Level, State, TerminalId, TerminalNo, TerminalSet, command::NewTerminal,
+    AppId, DropReason, Level, State, TerminalId, TerminalNo, TerminalSet, command::NewTerminal, rows::Cause,
 };
 use roaring::RoaringBitmap;
 
 use crate::{
     Applied, Effect, Refusal, app,
-    push::abandon,
-    session::{ending, wills},
+    push::{abandon, cut_off, sets::sign_outs},
+    session::{ending, room, wills},
     storage::{error::StoreError, keys, txn::Txn},
     terminal::{numbers, registry, sign_ins, wake_address},
 };
@@ -59,8 +59,8 @@ pub(crate) fn register_new(
 pub(crate) fn delete(txn: &mut Txn<'_>, app: AppId, terminals: &TerminalSet) -> Result<Applied, StoreError> {
     let Some(row) = app::find(txn, app)? else { return Ok(Applied::Refused(Refusal::UnknownApp)) };
     let nos = registry::registered_of(txn, app, terminals)?;
-    let (now, later) = nos.split_at(ending::removable(txn, &nos)?);
-    let deleted = remove(txn, app, now)?;
+    let (now, later) = nos.split_at(clear(txn, app, &nos)?);
+    let deleted = registry::remove(txn, app, now)?;
     // The largest time any of them may have been issued at: one issued in the second of a revocation is dated after it.
     let mut issued_until = (txn.true_ms() / 1_000).max(row.revoked_until.saturating_add(1));
     for (_, id) in &deleted {
@@ -80,17 +80,25 @@ pub(crate) fn delete(txn: &mut Txn<'_>, app: AppId, terminals: &TerminalSet) -> 
     Ok(Applied::Changed { changed, full: 0, next: later.first().copied() })
 }
 
-/// Removes registered terminals of an app, but not their revocations, and returns their ids.
-pub(super) fn remove(
-    txn: &mut Txn<'_>,
-    app: AppId,
-    nos: &[TerminalNo],
-) -> Result<Vec<(TerminalNo, TerminalId)>, StoreError> {
+/// Takes the sessions and pending pushes from registered terminals that are about to be removed. Returns for how many
+/// of them, from the first on, this entry had room.
+pub(super) fn clear(txn: &mut Txn<'_>, app: AppId, nos: &[TerminalNo]) -> Result<usize, StoreError> {
+    if txn.level() < Level::V0_4 {
+        let now = &nos[..room::removable(txn, nos)?];
+        return clear_at_once(txn, now).map(|()| now.len());
+    }
+    let len = ending::end_of_deleted(txn, nos)?;
+    cut_off::record(txn, app, nos[..len].iter().copied().collect(), Cause::Deleted)?;
+    nos[..len].iter().try_for_each(|no| sign_outs::start_count(txn, *no, None))?;
+    Ok(len)
+}
+
+/// Like [`clear`] for all the terminals, below level 9.
+pub(super) fn clear_at_once(txn: &mut Txn<'_>, nos: &[TerminalNo]) -> Result<(), StoreError> {
     let set: RoaringBitmap = nos.iter().map(|no| no.0).collect();
     // Before their sessions end, which would settle what they are owed for that reason.
     abandon::all(txn, &set, State::Dropped(DropReason::TerminalDeleted))?;
-    ending::end_in_silence(txn, nos)?;
-    registry::remove(txn, app, nos)
+    ending::end_in_silence(txn, nos)
 }
 
 pub(crate) fn revoke(

@@ -94,6 +94,15 @@ impl Changes {
         self.ordered = Default::default();
     }
 
+    pub(super) fn len(&self) -> usize {
+        self.rows.len()
+    }
+
+    /// Returns how many rows the current entry has changed.
+    pub(super) fn touched_len(&self) -> usize {
+        self.touched.len()
+    }
+
     pub(super) fn get(&self, key: &Key) -> Option<&Change> {
         self.rows.get(key).map(|row| &row.change)
     }
@@ -101,6 +110,7 @@ impl Changes {
     /// Returns the change of a key, for the current entry to overwrite. Pass `is_absent` only if the row certainly does
     /// not exist at this point.
     pub(super) fn touch(&mut self, key: Key, is_absent: bool) -> &mut Change {
+        super::meter::count(0);
         let tag = tag_of(&key);
         let entry = self.rows.entry(key);
         let place = (tag, entry.index());

@@ -28,6 +28,7 @@ use super::{
     bundle::{Bundle, StoredPush, end_of_bundles},
     error::{OpenError, StoreError},
     keys::{self, Family, Key},
+    meter,
     options::{self, OWED_PREFIX_LEN},
     scan_start::ScanStarts,
     value::Stored,
@@ -208,6 +209,7 @@ pub(crate) type Prefix = [u8; OWED_PREFIX_LEN];
 impl Steps<'_> {
     /// Returns the value of a key.
     pub(crate) fn get(&mut self, key: &Key) -> Result<Option<&[u8]>, StoreError> {
+        meter::count(0);
         let mut passed = 0;
         while passed < ROWS_PASSED_MAX && self.is_before(key) {
             self.rows.next();
@@ -220,6 +222,7 @@ impl Steps<'_> {
 
     /// Returns whether any key has this prefix.
     pub(crate) fn has(&mut self, prefix: &Key) -> Result<bool, StoreError> {
+        meter::count(0);
         self.go_to(prefix);
         self.rows.status()?;
         Ok(self.rows.key().is_some_and(|at| at.starts_with(prefix)))
@@ -245,6 +248,7 @@ impl Steps<'_> {
     pub(crate) fn visit(&mut self, from: &[u8], end: &[u8], visit: Visit<'_>) -> Result<(), StoreError> {
         self.go_to(from);
         while let Some((key, value)) = self.rows.item().filter(|(key, _)| *key < end) {
+            meter::count(value.len());
             if !visit(key, value)? {
                 return Ok(());
             }
@@ -560,6 +564,7 @@ fn first_if_bundle(rows: &DBRawIterator<'_>, id: PushId) -> Result<Option<Stored
 /// Visits the remaining rows of an iterator, like [`Read::scan`].
 pub(super) fn visit_rows(mut rows: DBRawIterator<'_>, visit: Visit<'_>) -> Result<(), StoreError> {
     while let Some((key, value)) = rows.item() {
+        meter::count(value.len());
         if !visit(key, value)? {
             return Ok(());
         }

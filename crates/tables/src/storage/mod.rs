@@ -4,6 +4,7 @@
 //! Apply reads and writes through a [`txn::Txn`], and queries read a [`view::View`]. Both implement [`db::Read`].
 
 pub(super) mod blocks;
+pub(super) mod budget;
 pub(super) mod bundle;
 pub(super) mod bundled_messages;
 pub(super) mod cache;
@@ -16,6 +17,7 @@ mod inspect;
 mod key;
 pub(super) mod keys;
 mod merge;
+pub(super) mod meter;
 pub(super) mod noted;
 pub(super) mod options;
 pub(super) mod position;

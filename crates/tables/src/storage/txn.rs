@@ -17,7 +17,7 @@ use std::{
 use cluster_proto::{
     AppId, AppReceipt, Level, Partition, PushId, State, TerminalNo, TerminalSet,
     raft_rpc::ClusterId,
-    rows::{FilterChunk, Head, KIND_AUDIENCE, KIND_MARKED, TimeRow, encode_set},
+    rows::{DeferredRow, FilterChunk, Head, KIND_AUDIENCE, KIND_MARKED, TimeRow, encode_set},
     settings::ClusterSettings,
 };
 use parking_lot::Mutex;
@@ -28,6 +28,7 @@ use xxhash_rust::xxh3::{Xxh3, xxh3_64_with_seed};
 use self::bundles::Bundles;
 use super::{
     blocks::{BlockSets, Reported, Settled},
+    budget::Budget,
     bundle::StoredPush,
     cache::{
         blocks::BlockCache,
@@ -40,6 +41,7 @@ use super::{
     db::{Db, Prefix, Read, Visit, prefix, read},
     error::StoreError,
     keys::{self, Family, Key},
+    meter,
     noted::{Noted, Tally},
     value::{self, Stored, Value},
     young::{Young, YoungChanges},
@@ -76,15 +78,19 @@ pub(crate) struct Txn<'a> {
     pub(crate) agreed: Agreed,
     pub(crate) effects: &'a mut Vec<Effect>,
     pub(crate) head: Head,
+    /// What the current entry may still spend on work that it can defer.
+    pub(crate) budget: Budget,
     /// Changes that the share index takes over at commit.
     pub(crate) share_changes: Vec<ShareChange>,
     work: &'a mut Workspace,
     /// The changes of delivery state in the current entry, for the receipt streams.
     pub(crate) noted: Noted,
     /// The terminals whose previous users are signed out when the current command ends.
-    pub(crate) users_left: Vec<TerminalNo>,
+    pub(crate) users_left: Vec<(AppId, TerminalNo)>,
     /// What the current command says of the pushes in flight to such terminals.
     pub(crate) handed: Option<Box<cluster_proto::sign_in::HandedPushes>>,
+    /// The late audience that the current command brings along.
+    pub(crate) resolved: Option<Box<cluster_proto::command::ResolvedLate>>,
     /// The pushes that waited for a user whom the current command has given a terminal.
     pub(crate) users_found: Vec<PushId>,
     /// The blocks of broad pushes that this slice has read, with its changes. They enter the block cache at commit.
@@ -143,11 +149,13 @@ impl<'a> Txn<'a> {
             agreed,
             effects,
             head,
+            budget: Budget::UNLIMITED,
             share_changes: Vec::new(),
             work,
             noted: Noted::default(),
             users_left: Vec::new(),
             handed: None,
+            resolved: None,
             users_found: Vec::new(),
             blocks: RefCell::default(),
             unread: RefCell::default(),
@@ -190,6 +198,14 @@ impl<'a> Txn<'a> {
     pub(crate) fn take_push_id(&mut self) -> PushId {
         self.head.last_push += 1;
         self.push_id(self.head.last_push)
+    }
+
+    /// Runs `work`, and charges the rows that it changes to the budget.
+    pub(crate) fn charged<T>(&mut self, work: impl FnOnce(&mut Self) -> T) -> T {
+        let before = self.work.changes.touched_len();
+        let result = work(self);
+        self.budget.charge(self.work.changes.touched_len() - before);
+        result
     }
 
     pub(crate) fn read<T: Stored>(&self, key: &Key) -> Result<Option<T>, StoreError> {
@@ -564,10 +580,17 @@ impl Read for Txn<'_> {
     }
 
     fn show<T>(&self, key: &Key, look: impl FnOnce(&[u8]) -> T) -> Result<Option<T>, StoreError> {
-        match self.work.changes.get(key) {
+        let mut len = 0;
+        let look = |bytes: &[u8]| {
+            len = bytes.len();
+            look(bytes)
+        };
+        let shown = match self.work.changes.get(key) {
             Some(change) => Ok(change.show(look)),
             None => self.show_stored(key, look),
-        }
+        };
+        meter::count(len);
+        shown
     }
 
     fn scan(&self, from: &[u8], end: Key, visit: Visit<'_>) -> Result<(), StoreError> {
@@ -575,6 +598,7 @@ impl Read for Txn<'_> {
         let mut changed = changes.range(Key::from(from), end.clone()).peekable();
         let mut stored = self.db.iterator(from, end)?;
         loop {
+            meter::count(stored.value().map_or(0, <[u8]>::len));
             // A change takes precedence over the stored row with the same key.
             let change = changed.next_if(|(key, _)| stored.key().is_none_or(|other| key[..] <= *other));
             let (go_on, is_stored) = match (change, stored.item()) {
@@ -595,6 +619,7 @@ impl Read for Txn<'_> {
     }
 
     fn block(&self, push: PushId, block: u16) -> Result<Arc<BlockSets>, StoreError> {
+        meter::count(0);
         if let Some(sets) = self.blocks.borrow().get(&(push, block)) {
             return Ok(sets.clone());
         }
@@ -606,6 +631,7 @@ impl Read for Txn<'_> {
     }
 
     fn find_push(&self, id: PushId) -> Result<Option<StoredPush>, StoreError> {
+        meter::count(0);
         self.find_push_or_bundle(id)
     }
 }
@@ -637,4 +663,8 @@ pub(crate) struct Agreed {
     pub(crate) has_quiet_hours: bool,
     /// Whether fallback deadlines restart at the next entry that has a time.
     pub(crate) must_restart_deadlines: bool,
+    /// A copy of the row that all queues of deferred work share.
+    pub(crate) deferred: DeferredRow,
+    /// See [`crate::TablesOptions::step_rows`]. No command changes it.
+    pub(crate) step_rows: u32,
 }

@@ -168,6 +168,10 @@ stored! {
     cluster_proto::fallback::FallbackRow => "fallback of a push",
     cluster_proto::fallback::DeadlineRow => "fallback deadline",
     cluster_proto::fallback::HandOverRow => "handed-over terminals",
+    cluster_proto::rows::DeferredRow => "deferred work",
+    cluster_proto::rows::QueueRow => "queue of deferred work",
+    cluster_proto::rows::WorkRow => "item of deferred work",
+    cluster_proto::rows::CutOffCount => "count of cut-offs",
 }
 
 /// Decodes a stored set.

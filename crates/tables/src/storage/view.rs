@@ -24,6 +24,7 @@ use super::{
     db::{Db, Read, Visit, bundle_after, read, visit_rows},
     error::StoreError,
     keys::{self, Key},
+    meter,
     position::{EntryPosition, Position},
     txn::{Agreed, Outcome},
     young::Young,
@@ -54,11 +55,13 @@ pub(crate) struct View {
 
 impl Read for View {
     fn get(&self, key: &Key) -> Result<Option<Vec<u8>>, StoreError> {
-        self.db.get(key)
+        self.db.get(key).inspect(|value| meter::count(value.as_ref().map_or(0, Vec::len)))
     }
 
     fn show<T>(&self, key: &Key, look: impl FnOnce(&[u8]) -> T) -> Result<Option<T>, StoreError> {
-        Ok(self.db.get_pinned(key)?.map(|bytes| look(&bytes)))
+        let value = self.db.get_pinned(key)?;
+        meter::count(value.as_ref().map_or(0, |bytes| bytes.len()));
+        Ok(value.map(|bytes| look(&bytes)))
     }
 
     fn scan(&self, from: &[u8], end: Key, visit: Visit<'_>) -> Result<(), StoreError> {
@@ -66,6 +69,7 @@ impl Read for View {
     }
 
     fn block(&self, push: PushId, block: u16) -> Result<Arc<BlockSets>, StoreError> {
+        meter::count(0);
         if let Some(sets) = self.cache.lock().get(push, block) {
             return Ok(sets);
         }
@@ -76,6 +80,7 @@ impl Read for View {
     }
 
     fn find_push(&self, id: PushId) -> Result<Option<StoredPush>, StoreError> {
+        meter::count(0);
         let last_read = || self.last_read.lock().clone().filter(|bundle| bundle.covers(id));
         if let Some(bundle) = self.young.covering(id).cloned().or_else(last_read) {
             return Ok(Some(StoredPush::Bundle(bundle)));

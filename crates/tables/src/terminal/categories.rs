@@ -139,13 +139,13 @@ fn count(txn: &mut Txn<'_>, key: Key, is_up: bool) -> Result<bool, StoreError> {
     Ok(before.min(after) == 0)
 }
 
-/// Updates the indexes for a terminal whose id and alias are now `names`.
+/// Updates the indexes for a terminal whose id and alias are now `names`, and returns the categories that it is out of.
 pub(super) fn index(
     txn: &mut Txn<'_>,
     app: AppId,
     no: TerminalNo,
     names: &[OptOut],
-) -> Result<(), StoreError> {
+) -> Result<Categories, StoreError> {
     let mut after = Categories::new();
     for name in names {
         after.extend(load(txn, &keys::categories_of_name(app, &composed(name)))?);
@@ -161,7 +161,7 @@ pub(super) fn index(
     if after != before {
         save(txn, key, &after);
     }
-    Ok(())
+    Ok(after)
 }
 
 fn composed(name: &OptOut) -> OptOut {

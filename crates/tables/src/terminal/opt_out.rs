@@ -3,13 +3,15 @@
 //! The list holds terminal ids and aliases, and its entries outlive the terminals. From level 8 on, an alias on the
 //! list matches all its [spellings]. Besides this general list, each of the app's [categories] has one.
 //!
-//! # Limit
-//! Removing an alias from a list, or adding it to a category's, reads all its terminals in one entry.
+//! An opt-out takes effect at once. After an opt-in, a terminal leaves the index when it has been checked against the rest
+//! of the list, which for a widely shared alias is [deferred](crate::deferred).
 
 use std::collections::BTreeSet;
 
 use cluster_proto::{
-    AppId, PushId, TerminalId, TerminalNo, TerminalSet, audience::OptOut, rows::TerminalRow,
+    AppId, Level, PushId, TerminalId, TerminalNo, TerminalSet,
+    audience::OptOut,
+    rows::{QueueId, TerminalRow, Work},
 };
 use fabric_core::unicode;
 use roaring::RoaringBitmap;
@@ -17,15 +19,19 @@ use roaring::RoaringBitmap;
 use super::{attributes, categories, numbers, spellings};
 use crate::{
     Applied, Refusal, Tables, app,
+    deferred::{self, Rest},
     storage::{
         blocks::by_block,
         db::{Read, read},
         error::StoreError,
-        keys,
+        keys::{self, Key},
         txn::Txn,
         value,
     },
 };
+
+/// The cost of checking one terminal against a list. Apply depends on this.
+const ROWS_PER_TERMINAL: usize = 6;
 
 impl Tables {
     /// Returns the names after `after` on the general list or a category's: terminals, then aliases.
@@ -150,11 +156,7 @@ pub(crate) fn set(
         add_to_index(txn, app, &std::mem::take(&mut concerned))?;
     }
     // Each may be on the list by its other name too.
-    for no in concerned.iter().map(TerminalNo) {
-        if let Some(row) = txn.read::<TerminalRow>(&keys::terminal(no))? {
-            index(txn, app, no, Some((&row.id, row.attributes.alias.as_ref())))?;
-        }
-    }
+    begin_indexing(txn, app, None, concerned)?;
     let before = read::<u64>(txn, &keys::opt_out_count(app))?.unwrap_or(0);
     match if is_out { before + changed } else { before.saturating_sub(changed) } {
         0 => txn.delete(keys::opt_out_count(app)),
@@ -184,12 +186,56 @@ pub(crate) fn set_for_category(
             concerned |= named(txn, app, name)?;
         }
     }
-    for no in concerned.iter().map(TerminalNo) {
-        if let Some(row) = txn.read::<TerminalRow>(&keys::terminal(no))? {
-            categories::index(txn, app, no, &entries(Some((&row.id, row.attributes.alias.as_ref()))))?;
+    if is_out && txn.level() >= Level::V0_4 {
+        for (block, part) in by_block(&concerned) {
+            *txn.set_mut(keys::out_of_category(app, category, block))? |= part;
         }
     }
+    begin_indexing(txn, app, Some(category), concerned)?;
     Ok(Applied::Changed { changed, full: 0, next: None })
+}
+
+fn begin_indexing(
+    txn: &mut Txn<'_>,
+    app: AppId,
+    category: Option<&str>,
+    terminals: RoaringBitmap,
+) -> Result<(), StoreError> {
+    let terminals = TerminalSet::from(terminals);
+    if index_step(txn, app, category, &terminals, &Key::new())?.is_some() {
+        let work = Work::IndexOptOuts { category: category.map(str::to_owned), terminals };
+        deferred::append(txn, QueueId::OptOuts(app), work)?;
+    }
+    Ok(())
+}
+
+/// Checks terminals against the general list or a category's, from `cursor` on, and updates that list's index.
+pub(crate) fn index_step(
+    txn: &mut Txn<'_>,
+    app: AppId,
+    category: Option<&str>,
+    terminals: &TerminalSet,
+    cursor: &Key,
+) -> Result<Rest, StoreError> {
+    for no in terminals.bitmap().range(keys::no_of(cursor).map_or(0, |no| no.0)..).map(TerminalNo) {
+        if txn.budget.is_spent() {
+            return Ok(Some(keys::terminal(no)));
+        }
+        txn.budget.charge(ROWS_PER_TERMINAL);
+        let row = txn.read::<TerminalRow>(&keys::terminal(no))?;
+        let names = row.as_ref().map(|row| (&row.id, row.attributes.alias.as_ref()));
+        match category {
+            None => index(txn, app, no, names)?,
+            Some(category) => {
+                let categories = categories::index(txn, app, no, &entries(names))?;
+                // The terminal may have lost its alias between the opt-out and this step.
+                if !categories.contains(category) && txn.level() >= Level::V0_4 {
+                    txn.set_mut(keys::out_of_category(app, category, no.block()))?.remove(no.0);
+                }
+            }
+        }
+    }
+    Ok(None)
 }
 
 /// Returns the registered terminals that have an id or alias.

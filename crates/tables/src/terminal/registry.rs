@@ -203,6 +203,7 @@ pub(crate) fn clear_alias(
         let attributes =
             Attributes { alias: None, ..sign_ins::inherited(txn, no, &row.attributes, Some(""))? };
         relabel(txn, no, row, attributes)?;
+        super::departures::record(txn, app, &TerminalSet::one(no), false)?;
     }
     // A retry that names the old alias must not remove the next user's address.
     if only.is_none() {

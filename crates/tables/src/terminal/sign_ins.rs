@@ -45,7 +45,7 @@ pub(super) fn alias_changed(
     }
     if before.alias.is_some() && alias_change::logs_out(txn, app)? {
         forget_quiet_hours(txn, app, no)?;
-        txn.users_left.push(no);
+        txn.users_left.push((app, no));
     }
     note_device(txn, app, after)
 }

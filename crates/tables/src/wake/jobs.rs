@@ -13,7 +13,7 @@ use super::{marks, settings};
 use crate::{
     Applied, Tables, app,
     push::{
-        sets::PushSets,
+        sets::{PushSets, sign_outs},
         wake_sets::{self, WakeSet},
     },
     storage::{
@@ -128,7 +128,7 @@ pub(super) fn deliverable(
         return Ok(RoaringBitmap::new());
     }
     let in_wave = push.in_part(txn, terminals)?;
-    Ok(push.pending_of(txn, &in_wave)? - push.collapsing(txn)?)
+    sign_outs::without_taken(txn, push, push.pending_of(txn, &in_wave)? - push.collapsing(txn)?)
 }
 
 fn remaining(tables: &impl Read, job: PushId) -> Result<RoaringBitmap, StoreError> {

@@ -7,8 +7,8 @@ use cluster_proto::{
     audit::{Act, Actor, Shelf},
     bundle::OpenBundle,
     command::{
-        AcceptBundle, BundledPush, Command, CommandBody, Holder, NewTerminal, OnLow, OpenSession, Pace,
-        QuotaChange, Quotas, ReleasePlan, Stage, Webhook,
+        AcceptBundle, AcceptOption, BundledPush, Command, CommandBody, Holder, NewTerminal, OnLow,
+        OpenSession, Pace, QuotaChange, Quotas, ReleasePlan, Stage, Webhook,
     },
     credential::SigningKey,
     link::{AppReceipts, Lane, PushName, Subscription, SubscriptionOptions},
@@ -61,6 +61,10 @@ impl Generator {
                 batch.commands.push(Command::own(super::localized::change(self.index, batch.at_ms)));
                 batch.commands.push(Command::own(super::fallback::change(self.index, batch.at_ms)));
             }
+            if self.tables.level() >= Level::V0_4 && self.index.is_multiple_of(2) {
+                batch.commands.push(Command::own(CommandBody::ContinueDeferred));
+                batch.commands.extend(self.resolved(batch.at_ms).into_iter().map(Command::own));
+            }
             if self.tables.level() >= Level::V0_3 && self.index.is_multiple_of(16) {
                 let app = self.tables.app_by_name("other").unwrap_or(AppId::DEFAULT);
                 let setting =
@@ -100,6 +104,21 @@ impl Generator {
             }
         }
         (position, batch)
+    }
+
+    /// Now and then a push with a late audience that was resolved ahead, and a release of it. Draws nothing.
+    fn resolved(&self, at_ms: u64) -> Vec<CommandBody> {
+        let mut push =
+            accept(message(PushKind::Identity, "a", None), Audience::Users(Box::new(Audience::All)));
+        push.options.release = Some(ReleasePlan { not_before_ms: 0, pace: Pace::PerSecond(60) });
+        let resolved = self.tables.resolve_ahead(&push, at_ms).ok().flatten();
+        let Some(resolved) = resolved.filter(|_| self.index.is_multiple_of(20)) else { return Vec::new() };
+        let options = vec![AcceptOption::LateAudience, AcceptOption::Resolved(Box::new(resolved))];
+        let due = self.tables.releases_due(u64::MAX, 64).into_iter().map(|(push, _)| push);
+        let releases = due.map(|push| {
+            self.tables.with_late_audience(push, at_ms, CommandBody::ReleaseReached(vec![(push, 1)]))
+        });
+        releases.chain([CommandBody::accept_push(push, options)]).collect()
     }
 
     /// An edge's bundle with an event, a message that apply refuses, and one that the leader has refused.

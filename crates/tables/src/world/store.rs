@@ -43,8 +43,17 @@ impl Store {
     }
 
     pub fn of(partition: Partition, settings: ClusterSettings) -> Self {
+        Self::open(TablesOptions { partition, settings, ..TablesOptions::default() })
+    }
+
+    /// Like [`Self::new`], with a budget of `step_rows` for each entry.
+    pub fn with_steps_of(step_rows: u32) -> Self {
+        Self::open(TablesOptions { step_rows, ..TablesOptions::default() })
+    }
+
+    fn open(options: TablesOptions) -> Self {
         let directory = tempfile::tempdir().unwrap();
-        let options = TablesOptions { partition, settings, cache_bytes: 1 << 20 };
+        let options = TablesOptions { cache_bytes: 1 << 20, ..options };
         let (tables, machine) = crate::open(directory.path(), options).unwrap();
         let (log, effects, seqs) = Default::default();
         let mut store = Self { directory, tables, machine, at_ms: 1_000, log, effects, seqs };
@@ -58,15 +67,26 @@ impl Store {
     pub fn reopened(self) -> Self {
         let Self { directory, tables, machine, at_ms, log, effects, seqs } = self;
         machine.flush().unwrap();
-        let partition = tables.partition();
+        let (partition, step_rows) = (tables.partition(), tables.view().agreed.step_rows);
         drop((tables, machine));
-        let options = TablesOptions { partition, cache_bytes: 1 << 20, ..TablesOptions::default() };
+        let options =
+            TablesOptions { partition, step_rows, cache_bytes: 1 << 20, ..TablesOptions::default() };
         let (tables, machine) = crate::open(directory.path(), options).unwrap();
         Self { directory, tables, machine, at_ms, log, effects, seqs }
     }
 
     pub fn apply(&mut self, body: CommandBody) -> Applied {
         self.entry(vec![Command::own(body)]).pop().unwrap()
+    }
+
+    /// Continues the deferred work until there is none, and returns how many entries that took.
+    pub fn finish_deferred(&mut self) -> usize {
+        let mut entries = 0;
+        while self.tables.deferred_len() > 0 {
+            self.apply(CommandBody::ContinueDeferred);
+            entries += 1;
+        }
+        entries
     }
 
     /// Applies the blank entry with which a leader begins its term.

@@ -205,6 +205,11 @@ impl World {
                         self.leader.handle(self.now, Event::Applied(token, Ok(applied)));
                     }
                     Action::Propose(token, command) => self.held.push((token, *command)),
+                    Action::ProposeResolved(token, push, body) => {
+                        let body = self.tables.with_late_audience(push, self.now.wall_ms, *body);
+                        let applied = self.commit(Command::own(body));
+                        self.leader.handle(self.now, Event::Applied(token, Ok(applied)));
+                    }
                 }
             }
         }

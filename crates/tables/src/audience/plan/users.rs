@@ -7,7 +7,7 @@
 use std::cell::RefCell;
 
 use cluster_proto::{
-    AppId, Audience, State,
+    AppId, Audience,
     campaign::Who,
     command::Pace,
     limits::PACED_USERS_TERMINALS_MAX,
@@ -119,8 +119,9 @@ fn status_in_scope(
 ) -> Result<RoaringBitmap, StoreError> {
     let Some(scope) = &given.scope else { return with_status(tables, push, leaf) };
     let plan = match (&push.row.audience, leaf) {
-        (AudienceRow::Broad(_), Audience::Delivered(_)) => Plan::Push(push.id, State::Delivered),
-        (AudienceRow::Broad(_), Audience::Pending(_)) => Plan::Push(push.id, State::Pending),
+        (AudienceRow::Broad(_), Audience::Delivered(_) | Audience::Pending(_)) => {
+            Plan::of_broad(push.clone(), leaf)
+        }
         (AudienceRow::Broad(_), Audience::Reported(_, what)) => Plan::Reported(push.id, *what),
         _ => return Ok(with_status(tables, push, leaf)? & scope),
     };

@@ -1,6 +1,12 @@
-//! Reads the message of a push, in one of its languages.
+//! Reads the message of a push, in one of its languages, and the provenance that is stored beside it.
 
-use cluster_proto::{Message, command::Translation};
+use std::borrow::Cow;
+
+use cluster_proto::{
+    Audience, Message,
+    command::Translation,
+    provenance::{Provenance, WrittenAudience},
+};
 
 use super::{Home, PushSets};
 use crate::storage::{
@@ -28,6 +34,21 @@ impl PushSets {
         Ok(message
             .zip(translation)
             .map(|(message, Translation { payload, .. })| Message { payload, ..message }))
+    }
+
+    pub(in crate::push) fn provenance(
+        &self,
+        tables: &impl Read,
+    ) -> Result<Option<Provenance<'static>>, StoreError> {
+        let Home::Bundle { messages } = self.home else { return read(tables, &keys::provenance(self.id)) };
+        let key = keys::payload(messages);
+        tables.show(&key, |row| bundled_messages::find_provenance(&key, row, self.id))?.unwrap_or(Ok(None))
+    }
+
+    /// Returns whether a back-end addressed the push to `all`.
+    pub(in crate::push) fn is_to_all(&self, tables: &impl Read) -> Result<bool, StoreError> {
+        let all = WrittenAudience::Whole(Cow::Owned(Audience::All));
+        Ok(self.provenance(tables)?.is_some_and(|provenance| provenance.request.audience == all))
     }
 
     fn default_message(&self, tables: &impl Read) -> Result<Option<Message>, StoreError> {

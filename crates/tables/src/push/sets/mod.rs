@@ -9,7 +9,9 @@ mod message;
 mod owed_rows;
 mod release;
 mod settle;
+pub(crate) mod sign_outs;
 mod states;
+pub(super) mod verdict;
 mod withdraw;
 
 use cluster_proto::{
@@ -32,7 +34,7 @@ use crate::{
 };
 
 /// A push and its states. Changes of the row are written by [`PushSets::close`].
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct PushSets {
     pub(crate) id: PushId,
     pub(crate) row: PushRow,

@@ -76,7 +76,8 @@ impl PushSets {
     /// What the owed rows of a broad audience are found by.
     pub(crate) fn index(&self) -> Index {
         let is_planned = self.row.release.is_some();
-        Index { push: self.id, urgent: self.row.options.urgent, is_planned }
+        let is_topic = self.row.kind == PushKind::Topic;
+        Index { app: self.row.app, is_topic, push: self.id, urgent: self.row.options.urgent, is_planned }
     }
 
     /// What the owed indexes say of it.

@@ -6,7 +6,7 @@ use cluster_proto::{
 };
 use roaring::RoaringBitmap;
 
-use super::PushSets;
+use super::{PushSets, sign_outs};
 use crate::{
     push::{
         broad,
@@ -31,7 +31,20 @@ impl PushSets {
         terminals: &RoaringBitmap,
         state: State,
     ) -> Result<(), StoreError> {
-        if may_be_untrue(txn, state) && !terminals.is_empty() {
+        if says_unsent(state) {
+            sign_outs::settle(txn, self, terminals)?;
+        }
+        self.settle_now(txn, terminals, state)
+    }
+
+    /// Like [`Self::settle`], without giving precedence to deferred sign-outs.
+    pub(in crate::push) fn settle_now(
+        &mut self,
+        txn: &mut Txn<'_>,
+        terminals: &RoaringBitmap,
+        state: State,
+    ) -> Result<(), StoreError> {
+        if txn.agreed.has_wakes && says_unsent(state) && !terminals.is_empty() {
             self.settle_exposed(txn, terminals)?;
         }
         match self.row.audience {
@@ -50,7 +63,10 @@ impl PushSets {
         state: State,
     ) -> Result<(), StoreError> {
         if may_be_untrue(txn, state) {
-            self.settle_exposed(txn, &terminals.bitmap())?;
+            sign_outs::settle(txn, self, &terminals.bitmap())?;
+            if txn.agreed.has_wakes {
+                self.settle_exposed(txn, &terminals.bitmap())?;
+            }
         }
         match self.row.audience {
             AudienceRow::Small(_) => self.settle_small(txn, |no| terminals.contains(no), state),
@@ -138,9 +154,14 @@ impl PushSets {
     }
 }
 
-/// Returns whether a state says that the terminal never gets the push, while wakes or inboxes are in use.
+/// Returns whether a state says that the terminal never gets the push, while a wake, an inbox or a deferred
+/// sign-out may know better.
 pub(crate) fn may_be_untrue(txn: &Txn<'_>, state: State) -> bool {
-    txn.agreed.has_wakes && !matches!(state, State::Delivered | State::Sent)
+    (txn.agreed.has_wakes || txn.agreed.deferred.items > 0) && says_unsent(state)
+}
+
+fn says_unsent(state: State) -> bool {
+    !matches!(state, State::Delivered | State::Sent)
 }
 
 /// What the rows of a push are found by, and its audience.

@@ -12,6 +12,7 @@ mod app;
 mod audience;
 mod category;
 mod cluster;
+mod deferred;
 mod enough;
 mod event;
 mod fallback;
@@ -33,9 +34,9 @@ mod wake;
 use cluster_proto::{AppId, PushId, TerminalNo};
 
 pub(crate) use self::{
-    access::*, app::*, audience::*, category::*, cluster::*, enough::*, event::*, fallback::*, join::*,
-    localized::*, login::*, owed::*, profile::*, push::*, receipts::*, retained::*, session::*, sign_in::*,
-    subscription::*, terminal::*, user::*, wake::*,
+    access::*, app::*, audience::*, category::*, cluster::*, deferred::*, enough::*, event::*, fallback::*,
+    join::*, localized::*, login::*, owed::*, profile::*, push::*, receipts::*, retained::*, session::*,
+    sign_in::*, subscription::*, terminal::*, user::*, wake::*,
 };
 use super::error::StoreError;
 pub(crate) use super::key::Key;
@@ -177,6 +178,7 @@ mod tag {
     // Before version 6 of the tables, owed rows had the tags 0x50 to 0x57.
     pub(super) const OWED: u8 = 0x58;
     pub(super) const BLOCK_OWED: u8 = 0x59;
+    pub(super) const BLOCK_OWED_BY_APP: u8 = 0x5a;
 
     pub(super) const SET: u8 = 0x60;
 
@@ -278,6 +280,10 @@ mod tag {
 
     pub(super) const SIGN_IN: u8 = 0xd0;
     pub(super) const WAITING_FOR_DEVICE: u8 = 0xd1;
+
+    pub(super) const DEFERRED: u8 = 0xe8;
+    pub(super) const CUT_OFF: u8 = 0xe9;
+    pub(super) const RECENT_DEPARTURES: u8 = 0xea;
 }
 
 struct Builder(Key);
@@ -359,7 +365,9 @@ pub(crate) fn queue_of(key: &[u8]) -> Option<&[u8]> {
         | tag::RETAINED
         | tag::RECEIPTS
         | tag::EVENT
+        | tag::RECENT_DEPARTURES
         | tag::BLOCK_OWED => key.get(..5),
+        tag::BLOCK_OWED_BY_APP => key.get(..8),
         _ => None,
     }
 }

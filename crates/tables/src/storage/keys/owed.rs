@@ -1,6 +1,6 @@
 //! Keys for owed rows, which index the pending pushes by terminal and by block.
 
-use cluster_proto::{PushId, TerminalNo};
+use cluster_proto::{AppId, PushId, TerminalNo};
 
 use super::{Builder, Key, tag};
 
@@ -65,4 +65,30 @@ pub(crate) fn block_planneds(urgent: bool, block: u16) -> Key {
 /// The prefix of all owed rows of a block. It is padded to the length of [`owed_all`], which Bloom filters cover.
 pub(crate) fn block_owed_all(block: u16) -> Key {
     Builder::new(tag::BLOCK_OWED).u16(block).u16(0).done()
+}
+
+/// The prefix of the owed rows of all blocks.
+pub(crate) fn all_block_owed() -> Key {
+    Builder::new(tag::BLOCK_OWED).done()
+}
+
+/// Returns the block in a [`block_pending`] or [`block_planned`] key.
+pub(crate) fn owing_block_of(key: &[u8]) -> Option<u16> {
+    key.get(1..)?.first_chunk().map(|bytes| u16::from_be_bytes(*bytes))
+}
+
+/// (app, block, is topic push, push): the block has an owed row for this push. Apps share blocks, so from level 9
+/// this index finds the pushes of one app without reading those of the others.
+pub(crate) fn block_owed_by_app(app: AppId, block: u16, is_topic: bool, push: PushId) -> Key {
+    Builder(block_owed_of_app(app, block, is_topic)).u64(push.0).done()
+}
+
+/// The prefix of an app's [`block_owed_by_app`] keys for one block and kind of push.
+pub(crate) fn block_owed_of_app(app: AppId, block: u16, is_topic: bool) -> Key {
+    Builder::new(tag::BLOCK_OWED_BY_APP).u32(app.0).u16(block).u8(is_topic.into()).done()
+}
+
+/// Returns whether a key is one of a terminal's owed rows, or their prefix.
+pub(crate) fn is_owed_by_terminal(key: &[u8]) -> bool {
+    key.first() == Some(&tag::OWED)
 }

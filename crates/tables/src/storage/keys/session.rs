@@ -60,6 +60,11 @@ pub(crate) fn wills_due() -> Key {
     Builder::new(tag::WILL_DUE).done()
 }
 
+/// The prefix of a session's exchanges in both directions.
+pub(crate) fn exchanges(no: TerminalNo) -> Key {
+    Builder::new(tag::EXCHANGE).u32(no.0).done()
+}
+
 /// (number, packet id) → an unfinished delivery of the session.
 pub(crate) fn outbound(no: TerminalNo, packet_id: u16) -> Key {
     Builder::new(tag::EXCHANGE).u32(no.0).u8(direction::OUTBOUND).u16(packet_id).done()

@@ -36,6 +36,9 @@ const YOUNG_BUNDLES_MAX: usize = 8 * 1024;
 /// bundle into memory. Small in debug builds, so that tests reach it.
 const HELD_BUNDLES_MAX: usize = if cfg!(debug_assertions) { 8 } else { 4 * 1024 };
 
+/// A slice also ends once it has changed this many rows, because readers wait while they are written.
+const CHANGED_ROWS_MAX: usize = 2 * 1024;
+
 /// The state of the bundles within one slice.
 pub(super) struct Bundles<'a> {
     young: &'a Young,
@@ -152,6 +155,8 @@ impl Txn<'_> {
     /// Returns whether the slice should be committed before the next entry.
     pub(crate) fn is_full(&self) -> bool {
         self.bundles.held.borrow().len() >= HELD_BUNDLES_MAX
+            || self.work.changes.len() >= CHANGED_ROWS_MAX
+            || self.budget.is_spent()
     }
 
     /// See [`crate::storage::db::Read::find_push`].

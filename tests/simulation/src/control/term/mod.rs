@@ -202,6 +202,15 @@ impl Term {
                     links.close(cx, link);
                     continue;
                 }
+                Action::ProposeResolved(token, push, body) => {
+                    commands.push(Command::own(self.tables.with_late_audience(
+                        push,
+                        cx.time.wall_ms(),
+                        *body,
+                    )));
+                    callers.push(Proposer::Leader(token));
+                    continue;
+                }
                 Action::Propose(token, command) => {
                     commands.push(*command);
                     callers.push(Proposer::Leader(token));

@@ -1,0 +1,121 @@
+//! The rows of deferred work: what commands have left for later log entries. All need
+//! [`Level::V0_4`](crate::Level::V0_4).
+
+use serde::{Deserialize, Serialize};
+
+use crate::{AppId, Incarnation, NodeId, PushId, SessionId, TerminalNo, TerminalSet, sign_in::HandedPushes};
+
+/// What all queues of deferred work share. The row exists while there is any work.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeferredRow {
+    /// The number of items in all queues.
+    pub items: u64,
+    /// The queue that had the last turn.
+    pub last_turn: Option<QueueId>,
+    /// Whether [`Work::IndexBlocks`] is unfinished.
+    pub is_indexing: bool,
+}
+
+/// Names a queue of deferred work. The queues take turns.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum QueueId {
+    /// Work that belongs to no app.
+    Cluster,
+    /// The ended sessions and deleted terminals of an app.
+    Endings(AppId),
+    /// The changes of user in an app.
+    SignOuts(AppId),
+    /// The changes of an app's opt-out lists.
+    OptOuts(AppId),
+    /// The receipts for an app's pushes that have the option `enough`.
+    Receipts(AppId),
+}
+
+/// A queue of deferred work. The row exists while the queue has an item.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct QueueRow {
+    /// The queue.
+    pub id: QueueId,
+    /// The ordinal of the first item.
+    pub first: u64,
+    /// The ordinal after the last item.
+    pub end: u64,
+    /// How many items, from the first on, were begun together.
+    pub begun: u32,
+    /// The key at which those items continue; empty at their start.
+    pub cursor: Vec<u8>,
+}
+
+/// One item of a queue.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WorkRow {
+    /// The [`super::Head::commands`] of the command that left the work.
+    pub command: u64,
+    /// What is left to do.
+    pub work: Work,
+}
+
+/// Work whose cost depends on the stored data.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Work {
+    /// Indexes the owed rows of blocks by app, for the broad pushes from before level 9.
+    IndexBlocks,
+    /// Detaches or ends the sessions that a dead edge held.
+    EndEdge {
+        /// The edge.
+        edge: NodeId,
+        /// Its last dead incarnation.
+        upto: Incarnation,
+        /// When the edge was declared dead, in log time.
+        at_ms: u64,
+    },
+    /// Removes the subscriptions and exchanges of a session that has ended.
+    RemoveSession(TerminalNo, SessionId),
+    /// Settles the pushes that were cut off from terminals.
+    Settle(CutOff),
+    /// Updates the index of opted-out terminals after a list has changed.
+    IndexOptOuts {
+        /// The list's category, or `None` for the general list.
+        category: Option<String>,
+        /// The terminals that the changed names match.
+        terminals: TerminalSet,
+    },
+    /// Takes a push back from the other devices of these terminals' users, because their receipts are enough.
+    SettleOtherDevices(PushId, TerminalSet),
+}
+
+/// Takes pending pushes from terminals.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CutOff {
+    /// The terminals or shares, all of one app.
+    pub terminals: TerminalSet,
+    /// The last push id that was assigned before the cut-off. Later pushes stay.
+    pub upto: PushId,
+    /// Decides which pushes are taken, and their final state.
+    pub cause: Cause,
+}
+
+/// Why pushes are cut off.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Cause {
+    /// The session has ended, or the share has lost its last member. Takes the topic pushes.
+    SessionEnded,
+    /// The terminal was deleted. Takes all pushes.
+    Deleted,
+    /// The user has left.
+    SignedOut {
+        /// Whether all pushes are taken, or only those that name the terminal by an alias.
+        everything: bool,
+        /// The pushes in flight. Without it, every released push counts as sent.
+        handed: Option<Box<HandedPushes>>,
+    },
+}
+
+/// Counts the unsettled [cut-offs](CutOff) of one terminal. The row exists while there is one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CutOffCount {
+    /// Those of any cause.
+    pub all: u32,
+    /// Those with [`Cause::SignedOut`].
+    pub sign_outs: u32,
+}

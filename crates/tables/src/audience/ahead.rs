@@ -1,0 +1,169 @@
+//! Resolves costly audiences ahead of apply, on a snapshot of the leader's tables.
+//!
+//! The result goes into the log. The push then counts as accepted at the time of the snapshot: apply leaves out the
+//! terminals that have lost such pushes since, because they were deleted, lost their user or unsubscribed.
+
+use cluster_proto::{
+    AppId, Audience, Level, Message, PushId, PushKind, TerminalSet,
+    command::{AcceptPush, CommandBody, ResolvedAudience, ResolvedLate},
+    rows::{AudienceFilterRow, Head},
+};
+use roaring::MultiOps as _;
+
+use super::{About, plan, resolve, resolve_late, subscribers};
+use crate::{
+    Refusal, Tables,
+    app::quotas,
+    push::{audience_filter::Matching, localized, resolved::Resolved, sets::PushSets},
+    saved,
+    storage::{
+        db::{Snapshot, read},
+        error::StoreError,
+        keys,
+        txn::Txn,
+        view::View,
+    },
+    terminal::departures,
+};
+
+/// A larger result would not fit into a log entry beside the largest message, so apply resolves that audience itself.
+const RESOLVED_SIZE_MAX: usize = 4 * 1024 * 1024;
+/// The cost of looking up a terminal id or an alias.
+const ROWS_PER_NAME: usize = 8;
+
+impl Tables {
+    /// Returns whether resolving an audience may take more than one entry's budget.
+    pub fn is_costly(&self, app: AppId, audience: &Audience) -> bool {
+        match audience {
+            Audience::Terminals(_) | Audience::Aliases(_) if audience.names() == 1 => false,
+            _ => self.ask(|view| is_costly(view, app, audience)),
+        }
+    }
+
+    /// Resolves the audience of a push at `now_ms`. Returns `None` if the result is too large for the log.
+    pub fn resolve_ahead(&self, push: &AcceptPush, now_ms: u64) -> Result<Option<ResolvedAudience>, Refusal> {
+        let about = About::message(&push.message, self.true_ms(now_ms));
+        let about = About { kind: push.audience.kind(), online: push.online.as_ref(), ..about };
+        let resolved = self.scan_all(|snapshot| match resolve(snapshot, &push.audience, &about)? {
+            Ok(resolved) => for_log(snapshot, resolved).map(|resolved| Some(Ok(resolved))),
+            Err(refusal) => Ok(Some(Err(refusal))),
+        });
+        Ok(self.answered(resolved).transpose()?.filter(|resolved| resolved.size() <= RESOLVED_SIZE_MAX))
+    }
+
+    /// Returns whether the next wave of a push needs a costly audience.
+    pub fn has_costly_waves(&self, push: PushId) -> bool {
+        self.ask(|view| {
+            let Some(push) = PushSets::open(view, push)? else { return Ok(false) };
+            let late =
+                read::<AudienceFilterRow>(view, &keys::audience_filter(push.id))?.and_then(|row| row.late);
+            late.map_or(Ok(false), |late| is_costly(view, push.row.app, &late))
+        })
+    }
+
+    /// Resolves the late audience of a push at `now_ms`, and adds it to a command that may release the next wave.
+    pub fn with_late_audience(&self, push: PushId, now_ms: u64, body: CommandBody) -> CommandBody {
+        let true_ms = self.true_ms(now_ms);
+        let resolved = self.answered(self.scan_all(|snapshot| late(snapshot, push, true_ms)));
+        match resolved.filter(|resolved| resolved.size() <= RESOLVED_SIZE_MAX) {
+            Some(resolved) => CommandBody::WithResolved(Box::new(resolved), Box::new(body)),
+            None => body,
+        }
+    }
+}
+
+fn is_costly(view: &View, app: AppId, audience: &Audience) -> Result<bool, StoreError> {
+    let step_rows = view.agreed.step_rows as usize;
+    let Ok(audience) = saved::expanded(view, app, audience)? else { return Ok(false) };
+    if view.agreed.level < Level::V0_4 {
+        return Ok(false);
+    }
+    if audience.names() * ROWS_PER_NAME > step_rows
+        || audience.mentions(&|it| matches!(it, Audience::Campaign(..)))
+    {
+        return Ok(true);
+    }
+    let reads_each_terminal = |part: &Audience| match part {
+        Audience::Compared(_) | Audience::HasTag(_) => true,
+        Audience::Users(_) | Audience::Sample(_) | Audience::Seen(_) => !is_narrowed_by_names(&audience),
+        _ => false,
+    };
+    let sessions = if audience.mentions_topic() { view.head.sessions } else { 0 };
+    Ok(audience.mentions(&reads_each_terminal)
+        && quotas::count(view, app)?.terminals + sessions > step_rows as u64)
+}
+
+fn is_narrowed_by_names(audience: &Audience) -> bool {
+    match audience {
+        Audience::Terminals(_) | Audience::Known(_) | Audience::Aliases(_) => true,
+        Audience::And(members) => members.iter().any(is_narrowed_by_names),
+        Audience::Or(members) => members.iter().all(is_narrowed_by_names),
+        _ => false,
+    }
+}
+
+fn late(snapshot: &mut Snapshot<'_>, id: PushId, true_ms: u64) -> Result<Option<ResolvedLate>, StoreError> {
+    let Some(sets) = PushSets::open(snapshot, id)? else { return Ok(None) };
+    let push = sets.id;
+    let filter = read::<AudienceFilterRow>(snapshot, &keys::audience_filter(push))?.unwrap_or_default();
+    let Some((audience, message)) = filter.late.zip(read::<Message>(snapshot, &keys::payload(push))?) else {
+        return Ok(None);
+    };
+    let about = About { own: Some(push), ..About::message(&message, true_ms) };
+    let has_local_time = localized::row(snapshot, &sets)?.is_some_and(|row| row.local_time.is_some());
+    let mut resolve = |matching| {
+        let resolved = resolve_late(snapshot, &audience, &about, matching)?;
+        for_log(snapshot, resolved)
+    };
+    let now = resolve(Matching::Now)?;
+    let eventually =
+        (filter.awaits_audience && has_local_time).then(|| resolve(Matching::Eventually)).transpose()?;
+    Ok(Some(ResolvedLate { push, now, eventually }))
+}
+
+fn for_log(snapshot: &Snapshot<'_>, resolved: Resolved) -> Result<ResolvedAudience, StoreError> {
+    let Head { index, at_ms, .. } = read(snapshot, &keys::head())?.unwrap_or_default();
+    let Resolved { any, marked, personal, shown: _ } = resolved;
+    Ok(ResolvedAudience { index, at_ms, others: any - &personal, personal, marked })
+}
+
+/// Returns the terminals of a new push: those that were `given`, if they are recent enough, or else resolved here.
+#[inline]
+pub(crate) fn resolve_or_confirm(
+    txn: &mut Txn<'_>,
+    audience: &Audience,
+    about: &About<'_>,
+    given: Option<&ResolvedAudience>,
+) -> Result<Result<Resolved, Refusal>, StoreError> {
+    match given.map(|given| confirm(txn, about, given)).transpose()?.flatten() {
+        Some(confirmed) => Ok(Ok(confirmed)),
+        None => resolve(txn, audience, about),
+    }
+}
+
+/// Returns what is left of an audience that was resolved earlier, or `None` if that was too long ago to tell.
+pub(super) fn confirm(
+    txn: &mut Txn<'_>,
+    about: &About<'_>,
+    given: &ResolvedAudience,
+) -> Result<Option<Resolved>, StoreError> {
+    let Some(departures) = departures::since(txn, about.app, given.index, given.at_ms)? else {
+        return Ok(None);
+    };
+    let any =
+        ((&*given.personal.bitmap() - departures.left) | &*given.others.bitmap()) - departures.signed_out;
+    let (any, marked) = match about.kind {
+        PushKind::Identity => {
+            let any = TerminalSet::from(plan::not_deleted(txn, about.app, &any)?.into_values().union());
+            let marked = &given.marked & &any;
+            (any, marked)
+        }
+        PushKind::Topic => {
+            let subscribed = subscribers(txn, about)?;
+            let any = &subscribed.any & &any.into();
+            let marked = &subscribed.marked & &any;
+            (any, marked)
+        }
+    };
+    Ok(Some(Resolved { personal: &given.personal & &any, any, marked, shown: false }))
+}

@@ -1,0 +1,150 @@
+//! Stores the queues of deferred work.
+//!
+//! A command whose cost depends on the stored data does what the entry's [budget](crate::storage::budget) allows, and
+//! queues the rest. [`crate::spanning::steps`] continues the queues in turn, each from its stored cursor.
+
+use cluster_proto::{
+    Level, TerminalNo,
+    rows::{CutOffCount, DeferredRow, QueueId, QueueRow, Work, WorkRow},
+};
+
+use crate::{
+    Tables,
+    storage::{
+        db::{Read, read},
+        error::StoreError,
+        keys::{self, Key},
+        txn::{Agreed, Txn},
+        value::Stored as _,
+    },
+};
+
+/// The key at which unfinished work continues, or `None` if the work is finished.
+pub(crate) type Rest = Option<Key>;
+
+impl Tables {
+    /// Returns how many items of work are deferred.
+    pub fn deferred_len(&self) -> u64 {
+        self.view().agreed.deferred.items
+    }
+
+    /// Returns the numbers ([`crate::Position::commands`]) of the commands that left the first and the last item of a
+    /// queue, or `None` if the queue is empty.
+    pub fn deferred_by(&self, queue: QueueId) -> Option<(u64, u64)> {
+        self.ask(|view| {
+            if view.agreed.deferred.items == 0 {
+                return Ok(None);
+            }
+            let Some(row) = read::<QueueRow>(view, &keys::work_queue(queue))? else { return Ok(None) };
+            Ok(Some((item(view, queue, row.first)?.command, item(view, queue, row.end - 1)?.command)))
+        })
+    }
+
+    /// Returns the number of the command that left the next item of deferred work.
+    pub fn deferred_due(&self) -> Option<u64> {
+        self.ask(|view| {
+            let next = next_queue(view, view.agreed.deferred)?;
+            next.map(|queue| Ok(item(view, queue.id, queue.first)?.command)).transpose()
+        })
+    }
+
+    /// Returns whether a terminal's backlog is withheld until pushes that were cut off from it are settled.
+    pub fn is_cut_off(&self, no: TerminalNo) -> bool {
+        self.ask(|view| is_cut_off(view, &view.agreed, no))
+    }
+}
+
+#[inline]
+pub(crate) fn is_cut_off(tables: &impl Read, agreed: &Agreed, no: TerminalNo) -> Result<bool, StoreError> {
+    Ok(agreed.deferred.items > 0 && read::<CutOffCount>(tables, &keys::cut_off(no))?.is_some())
+}
+
+/// Appends work that the current command leaves.
+pub(crate) fn append(txn: &mut Txn<'_>, id: QueueId, work: Work) -> Result<(), StoreError> {
+    debug_assert!(txn.level() >= Level::V0_4, "nothing is deferred below level 9");
+    let empty = QueueRow { id, first: 0, end: 0, begun: 0, cursor: Vec::new() };
+    let queue = txn.read(&keys::work_queue(id))?.unwrap_or(empty);
+    txn.put(keys::work(id, queue.end), &WorkRow { command: txn.head.commands, work });
+    txn.put(keys::work_queue(id), &QueueRow { end: queue.end + 1, ..queue });
+    update(txn, |all| all.items += 1);
+    Ok(())
+}
+
+pub(crate) fn item(tables: &impl Read, queue: QueueId, ordinal: u64) -> Result<WorkRow, StoreError> {
+    let key = keys::work(queue, ordinal);
+    read(tables, &key)?.ok_or_else(|| StoreError::damaged(WorkRow::NAME, &key))
+}
+
+/// Returns all items of a queue, in order.
+pub(crate) fn items(tables: &impl Read, id: QueueId) -> Result<Vec<WorkRow>, StoreError> {
+    let ordinals =
+        read::<QueueRow>(tables, &keys::work_queue(id))?.map_or(0..0, |queue| queue.first..queue.end);
+    ordinals.map(|ordinal| item(tables, id, ordinal)).collect()
+}
+
+/// Returns the queue whose turn is next. While the blocks are being indexed, only that work can go on.
+pub(crate) fn next_queue(tables: &impl Read, all: DeferredRow) -> Result<Option<QueueRow>, StoreError> {
+    if all.items == 0 {
+        return Ok(None);
+    }
+    let after_last = all.last_turn.filter(|_| !all.is_indexing).map(|id| keys::after(keys::work_queue(id)));
+    let mut next = None;
+    for from in after_last.into_iter().chain([keys::work_queues()]) {
+        if next.is_none() {
+            tables.scan(&from, keys::prefix_end(&keys::work_queues()), &mut |key, bytes| {
+                next = Some(QueueRow::decode(key, bytes)?);
+                Ok(false)
+            })?;
+        }
+    }
+    Ok(next)
+}
+
+/// Records the turn of a queue, which has worked on its first `begun` items.
+pub(crate) fn end_turn(txn: &mut Txn<'_>, id: QueueId, begun: u32, rest: Rest) -> Result<(), StoreError> {
+    let key = keys::work_queue(id);
+    // The work may have appended to its own queue.
+    let queue = txn.read::<QueueRow>(&key)?.ok_or_else(|| StoreError::damaged(QueueRow::NAME, &key))?;
+    let finished = if rest.is_none() { u64::from(begun) } else { 0 };
+    let first = queue.first + finished;
+    (queue.first..first).for_each(|ordinal| txn.delete(keys::work(id, ordinal)));
+    match rest {
+        Some(cursor) => txn.put(key, &QueueRow { begun, cursor: cursor.into_vec(), ..queue }),
+        None if first == queue.end => txn.delete(key),
+        None => txn.put(key, &QueueRow { first, begun: 0, cursor: Vec::new(), ..queue }),
+    }
+    update(txn, |all| (all.items, all.last_turn) = (all.items - finished, Some(id)));
+    Ok(())
+}
+
+/// Changes the row that all queues share.
+pub(crate) fn update(txn: &mut Txn<'_>, change: impl FnOnce(&mut DeferredRow)) {
+    let mut all = txn.agreed.deferred;
+    change(&mut all);
+    if all.items == 0 {
+        txn.agreed.deferred = DeferredRow::default();
+        txn.delete(keys::deferred());
+    } else {
+        txn.agreed.deferred = all;
+        txn.put(keys::deferred(), &all);
+    }
+}
+
+/// Returns up to `limit` keys with a prefix from `cursor` on, and the key that follows them.
+pub(crate) fn page(
+    tables: &impl Read,
+    prefix: &Key,
+    cursor: &Key,
+    limit: usize,
+) -> Result<(Vec<Key>, Rest), StoreError> {
+    let (mut page, mut rest) = (Vec::new(), None);
+    tables.scan(cursor.max(prefix), keys::prefix_end(prefix), &mut |key, _| {
+        if page.len() < limit {
+            page.push(Key::from(key));
+        } else {
+            rest = Some(Key::from(key));
+        }
+        Ok(rest.is_none())
+    })?;
+    Ok((page, rest))
+}

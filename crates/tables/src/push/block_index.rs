@@ -1,0 +1,40 @@
+//! Indexes the owed rows of blocks by app, for the broad pushes that were accepted below level 9.
+
+use cluster_proto::rows::{QueueId, Work};
+
+use super::sets::PushSets;
+use crate::{
+    deferred::{self, Rest},
+    storage::{
+        error::StoreError,
+        keys::{self, Key},
+        txn::Txn,
+    },
+};
+
+/// Indexing reads the owed row and its push, and writes one row.
+const ROWS_EACH: usize = 3;
+
+/// Must be called when the cluster reaches level 9.
+pub(crate) fn begin(txn: &mut Txn<'_>) -> Result<(), StoreError> {
+    if step(txn, &Key::new())?.is_some() {
+        deferred::append(txn, QueueId::Cluster, Work::IndexBlocks)?;
+        deferred::update(txn, |all| all.is_indexing = true);
+    }
+    Ok(())
+}
+
+pub(crate) fn step(txn: &mut Txn<'_>, cursor: &Key) -> Result<Rest, StoreError> {
+    let (page, rest) = deferred::page(txn, &keys::all_block_owed(), cursor, txn.budget.items(ROWS_EACH))?;
+    txn.budget.charge(page.len() * ROWS_EACH);
+    for key in page {
+        let block = keys::owing_block_of(&key).ok_or_else(|| StoreError::damaged("owed key", &key))?;
+        if let Some(push) = PushSets::open_whole(txn, keys::push_in(&key)?)? {
+            txn.put(push.index().by_app(block), &());
+        }
+    }
+    if rest.is_none() && txn.agreed.deferred.is_indexing {
+        deferred::update(txn, |all| all.is_indexing = false);
+    }
+    Ok(rest)
+}

@@ -1,0 +1,99 @@
+//! Takes the pending pushes from terminals whose session has ended, whose user has left, or that were deleted.
+//!
+//! A [`CutOff`] is settled at once as far as the entry's budget allows ([`sweep`]), and the rest is deferred. Until then
+//! the pushes count as pending, but the cut-off is in effect:
+//!
+//! - The terminal's backlog cannot be read, so a new connection or an inbox gets nothing.
+//! - Whatever would settle or release a push of a user who has left, wake the terminal for it, or select the terminal by it, asks
+//!   [`sign_outs`] first.
+//!
+//! A push of an ended session or a deleted terminal that expires or is recalled meanwhile gets that state instead.
+
+mod sweep;
+
+use cluster_proto::{
+    AppId, TerminalSet,
+    rows::{Cause, CutOff, CutOffCount, QueueId, Work, WorkRow},
+};
+
+use self::sweep::Sweep;
+use super::sets::{sign_outs, verdict::Cut};
+use crate::{
+    deferred::{self, Rest},
+    storage::{
+        error::StoreError,
+        keys::{self, Key},
+        txn::Txn,
+    },
+};
+
+/// Cuts off the pushes that terminals of an app are owed now. Returns how many of them this has settled at once.
+pub(crate) fn record(
+    txn: &mut Txn<'_>,
+    app: AppId,
+    terminals: TerminalSet,
+    cause: Cause,
+) -> Result<u64, StoreError> {
+    if terminals.is_empty() {
+        return Ok(0);
+    }
+    let is_sign_out = matches!(cause, Cause::SignedOut { .. });
+    let cut_off = CutOff { terminals, upto: txn.push_id(txn.head.last_push), cause };
+    let mut sweep = Sweep::new(app, vec![Cut::new(txn.head.commands, &cut_off)], true);
+    let is_finished = !txn.agreed.deferred.is_indexing && sweep.run(txn, &Key::new())?.is_none();
+    let taken = sweep.taken().sum();
+    if is_sign_out && let Some(no) = cut_off.terminals.only() {
+        sign_outs::start_count(txn, no, (!is_finished).then_some(taken))?;
+    }
+    if !is_finished {
+        count(txn, app, &cut_off, 1)?;
+        let queue = if is_sign_out { QueueId::SignOuts(app) } else { QueueId::Endings(app) };
+        deferred::append(txn, queue, Work::Settle(cut_off))?;
+    }
+    Ok(taken)
+}
+
+/// Continues consecutive items of one queue. Adds the terminals whose backlog can be read again to `freed`.
+pub(crate) fn step(
+    txn: &mut Txn<'_>,
+    (queue, app): (QueueId, AppId),
+    items: &[WorkRow],
+    cursor: &Key,
+    freed: &mut TerminalSet,
+) -> Result<Rest, StoreError> {
+    let mut sweep = Sweep::new(app, Cut::of_items(items), queue != QueueId::SignOuts(app));
+    let rest = sweep.run(txn, cursor)?;
+    sign_outs::add_to_counts(txn, sweep.cuts(), sweep.taken())?;
+    if rest.is_none() {
+        for cut in sweep.cuts() {
+            *freed |= &txn.charged(|txn| count(txn, app, cut.cut_off, -1))?;
+        }
+    }
+    Ok(rest)
+}
+
+/// Adds a deferred cut-off to the counts of its terminals, or subtracts a settled one. Returns the terminals that have
+/// none left.
+fn count(txn: &mut Txn<'_>, app: AppId, cut_off: &CutOff, by: i32) -> Result<TerminalSet, StoreError> {
+    let mut freed = TerminalSet::new();
+    for no in cut_off.terminals.iter() {
+        let mut count: CutOffCount = txn.read(&keys::cut_off(no))?.unwrap_or_default();
+        count.all = count.all.saturating_add_signed(by);
+        if matches!(cut_off.cause, Cause::SignedOut { .. }) {
+            count.sign_outs = count.sign_outs.saturating_add_signed(by);
+            let signing_out = txn.set_mut(keys::signing_out(app, no.block()))?;
+            if count.sign_outs > 0 {
+                signing_out.insert(no.0);
+            } else {
+                signing_out.remove(no.0);
+            }
+        }
+        if count.all > 0 {
+            txn.put(keys::cut_off(no), &count);
+        } else {
+            txn.delete(keys::cut_off(no));
+            freed.insert(no);
+        }
+    }
+    Ok(freed)
+}

@@ -1,0 +1,186 @@
+//! Finds the pushes that cut-offs take, and settles them until the entry's budget is spent.
+//!
+//! The rows of blocks come before those of terminals, because between two steps a push can move from the former to the
+//! latter, but not back.
+
+use std::collections::BTreeMap;
+
+use cluster_proto::{
+    AppId, PushId, TerminalNo,
+    rows::{Cause, OwedValue},
+};
+use roaring::{MultiOps as _, RoaringBitmap};
+
+use crate::{
+    deferred::{self, Rest},
+    push::sets::{
+        PushSets, sign_outs,
+        verdict::{Cut, Verdict},
+    },
+    storage::{
+        blocks::by_block,
+        db::Read as _,
+        error::StoreError,
+        keys::{self, Key},
+        txn::Txn,
+        value::Stored as _,
+    },
+};
+
+// Apply depends on these constants. They are charged in addition to the changed rows.
+
+/// Reading the sets of one block of a broad push, and recording their change.
+const ROWS_PER_BLOCK: usize = 16;
+/// Reading a push, and recording its change.
+const ROWS_PER_PUSH: usize = 2;
+/// So many cut-offs are checked against a push for the cost of one row.
+const CUTS_PER_ROW: usize = 16;
+/// What one of a terminal's own rows is expected to cost in all.
+const ROWS_PER_OWED: usize = 5;
+/// The rows of blocks are read in pages of this many.
+const PAGE_LEN: usize = 64;
+
+/// Settles several cut-offs of one app together, so that each push is read once for all of them.
+pub(super) struct Sweep<'a> {
+    app: AppId,
+    cuts: Vec<Cut<'a>>,
+    /// Whether the app's deferred sign-outs take precedence. They do unless these cut-offs are the first of them.
+    follows_sign_outs: bool,
+    /// How many pushes each cut-off has taken.
+    taken: Vec<u64>,
+    only_topics: bool,
+    upto: PushId,
+}
+
+/// Pushes that were found in the rows of terminals, each with those terminals.
+type Found = BTreeMap<PushId, RoaringBitmap>;
+
+impl<'a> Sweep<'a> {
+    pub(super) fn new(app: AppId, cuts: Vec<Cut<'a>>, follows_sign_outs: bool) -> Self {
+        let only_topics = cuts.iter().all(|cut| cut.cut_off.cause == Cause::SessionEnded);
+        let upto = cuts.iter().map(|cut| cut.cut_off.upto).max().unwrap_or_default();
+        Self { app, taken: vec![0; cuts.len()], cuts, follows_sign_outs, only_topics, upto }
+    }
+
+    pub(super) fn cuts(&self) -> &[Cut<'a>] {
+        &self.cuts
+    }
+
+    pub(super) fn taken(&self) -> impl Iterator<Item = u64> {
+        self.taken.iter().copied()
+    }
+
+    /// Continues at `cursor`. Terminals that are owed nothing are finished even if the budget is spent.
+    pub(super) fn run(&mut self, txn: &mut Txn<'_>, cursor: &Key) -> Result<Rest, StoreError> {
+        let terminals = self.cuts.iter().map(|cut| &cut.terminals).union();
+        if keys::is_owed_by_terminal(cursor) {
+            return self.of_terminals(txn, &terminals, cursor);
+        }
+        match self.of_blocks(txn, &terminals, cursor)? {
+            None => self.of_terminals(txn, &terminals, &Key::new()),
+            rest => Ok(rest),
+        }
+    }
+
+    fn of_blocks(
+        &mut self,
+        txn: &mut Txn<'_>,
+        terminals: &RoaringBitmap,
+        cursor: &Key,
+    ) -> Result<Rest, StoreError> {
+        for (block, part) in by_block(terminals) {
+            for is_topic in [false, true].into_iter().skip(self.only_topics.into()) {
+                let prefix = keys::block_owed_of_app(self.app, block, is_topic);
+                let mut from = Some(cursor.clone()).filter(|cursor| *cursor < keys::prefix_end(&prefix));
+                while let Some(at) = from {
+                    let len = txn.budget.items(ROWS_PER_BLOCK).clamp(1, PAGE_LEN);
+                    let (page, next) = deferred::page(txn, &prefix, &at, len)?;
+                    from = next;
+                    for key in page {
+                        let push = keys::push_in(&key)?;
+                        if push > self.upto {
+                            from = None;
+                        } else if txn.budget.is_spent() {
+                            return Ok(Some(key));
+                        } else {
+                            txn.budget.charge(ROWS_PER_BLOCK);
+                            self.take(txn, push, &part)?;
+                        }
+                    }
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    fn of_terminals(
+        &mut self,
+        txn: &mut Txn<'_>,
+        terminals: &RoaringBitmap,
+        cursor: &Key,
+    ) -> Result<Rest, StoreError> {
+        let (mut found, mut rest) = (Found::new(), None);
+        let mut room = txn.budget.items(ROWS_PER_OWED);
+        for no in terminals.iter().map(TerminalNo) {
+            if rest.is_none() && *cursor < keys::prefix_end(&keys::owed_all(no)) {
+                rest = self.find(txn, no, cursor, &mut room, &mut found)?;
+            }
+        }
+        for (push, terminals) in found {
+            self.take(txn, push, &terminals)?;
+        }
+        Ok(rest)
+    }
+
+    /// Adds what one terminal is owed to `found`, as far as there is `room`.
+    fn find(
+        &self,
+        txn: &mut Txn<'_>,
+        no: TerminalNo,
+        cursor: &Key,
+        room: &mut usize,
+        found: &mut Found,
+    ) -> Result<Rest, StoreError> {
+        let prefix = keys::owed_all(no);
+        let is_meant =
+            |push: PushId, value: &OwedValue| push <= self.upto && (value.topic || !self.only_topics);
+        // Each row with its push, if that is meant. A young push counts with the row that it gets when it is filed.
+        let mut rows = BTreeMap::new();
+        for (id, _) in txn.young_owed(no).into_iter().filter(|(push, value)| is_meant(*push, value)) {
+            let key = PushSets::open_whole(txn, id)?.map(|push| keys::owed(push.row.options.urgent, no, id));
+            rows.extend(key.filter(|key| key >= cursor).map(|key| (key, Some(id))));
+        }
+        let mut stored = 0;
+        txn.scan(cursor.max(&prefix), keys::prefix_end(&prefix), &mut |key, bytes| {
+            let value = OwedValue::decode(key, bytes)?;
+            let push = value.wave.map_or_else(|| keys::push_in(key), |wave| Ok(wave.push))?;
+            rows.insert(Key::from(key), is_meant(push, &value).then_some(push));
+            stored += 1;
+            Ok(stored <= *room)
+        })?;
+        for (key, push) in rows {
+            if *room == 0 {
+                return Ok(Some(key));
+            }
+            *room -= 1;
+            txn.budget.charge(1);
+            if let Some(push) = push {
+                found.entry(push).or_default().insert(no.0);
+            }
+        }
+        Ok(None)
+    }
+
+    fn take(&mut self, txn: &mut Txn<'_>, id: PushId, among: &RoaringBitmap) -> Result<(), StoreError> {
+        txn.budget.charge(ROWS_PER_PUSH + self.cuts.len() / CUTS_PER_ROW);
+        txn.charged(|txn| {
+            let Some(mut push) = PushSets::open_whole(txn, id)? else { return Ok(()) };
+            let has_changed = self.follows_sign_outs && !sign_outs::settle(txn, &mut push, among)?.is_empty();
+            let verdict = Verdict::new(txn, &push, &self.cuts, among)?;
+            txn.budget.charge(verdict.rows_read);
+            verdict.apply(txn, &mut push)?;
+            verdict.by_cut.iter().for_each(|(at, taken)| self.taken[*at] += taken);
+            if has_changed || !verdict.is_empty() { push.close(txn) } else { Ok(()) }
+        })
+    }
+}

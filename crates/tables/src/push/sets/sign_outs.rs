@@ -1,0 +1,108 @@
+//! Makes [deferred](crate::push::cut_off) sign-outs take effect for a push before their steps reach it, and counts the pushes that they take.
+
+use cluster_proto::{
+    Level, TerminalNo,
+    rows::{Cause, QueueId, WorkRow},
+};
+use roaring::RoaringBitmap;
+
+use super::{
+    PushSets,
+    verdict::{Cut, Verdict},
+};
+use crate::{
+    Tables, deferred,
+    storage::{
+        blocks::by_block,
+        db::{Read, read},
+        error::StoreError,
+        keys,
+        txn::Txn,
+        value::decode_set,
+    },
+};
+
+impl Tables {
+    /// Returns how many pushes the last sign-out of this terminal alone has taken so far, if that was deferred.
+    pub fn taken_in_steps(&self, no: TerminalNo) -> Option<u64> {
+        self.ask(|view| read(view, &keys::taken_in_steps(no)))
+    }
+}
+
+/// Settles a push for those of `terminals` that a deferred sign-out takes it from. Returns them; if there are any, the
+/// caller must close the push.
+#[inline]
+pub(crate) fn settle(
+    txn: &mut Txn<'_>,
+    push: &mut PushSets,
+    terminals: &RoaringBitmap,
+) -> Result<RoaringBitmap, StoreError> {
+    if txn.agreed.deferred.items == 0 {
+        return Ok(RoaringBitmap::new());
+    }
+    let (terminals, items) = concerning(txn, push, terminals)?;
+    let cuts = Cut::of_items(&items);
+    let verdict = Verdict::new(txn, push, &cuts, &terminals)?;
+    verdict.apply(txn, push)?;
+    for (at, taken) in &verdict.by_cut {
+        add_to_counts(txn, &cuts[*at..=*at], [*taken])?;
+    }
+    Ok(verdict.terminals())
+}
+
+/// Returns the `pending` terminals of a push without those that a deferred sign-out takes it from.
+pub(crate) fn without_taken(
+    tables: &impl Read,
+    push: &PushSets,
+    pending: RoaringBitmap,
+) -> Result<RoaringBitmap, StoreError> {
+    let (terminals, items) = concerning(tables, push, &pending)?;
+    Ok(pending - Verdict::new(tables, push, &Cut::of_items(&items), &terminals)?.terminals())
+}
+
+/// Returns those of `terminals` that have a deferred sign-out and, if there are any, the app's deferred sign-outs.
+fn concerning(
+    tables: &impl Read,
+    push: &PushSets,
+    terminals: &RoaringBitmap,
+) -> Result<(RoaringBitmap, Vec<WorkRow>), StoreError> {
+    let queue = QueueId::SignOuts(push.row.app);
+    let mut signing_out = RoaringBitmap::new();
+    if !terminals.is_empty() && tables.show(&keys::work_queue(queue), |_| ())?.is_some() {
+        for (block, part) in by_block(terminals) {
+            let key = keys::signing_out(push.row.app, block);
+            signing_out |=
+                part & tables.show(&key, |bytes| decode_set(&key, bytes))?.transpose()?.unwrap_or_default();
+        }
+    }
+    let items = if signing_out.is_empty() { Vec::new() } else { deferred::items(tables, queue)? };
+    Ok((signing_out, items))
+}
+
+/// Stores how many pushes a deferred sign-out has taken at once, or removes the count of an earlier one.
+pub(crate) fn start_count(txn: &mut Txn<'_>, no: TerminalNo, taken: Option<u64>) -> Result<(), StoreError> {
+    let key = keys::taken_in_steps(no);
+    match taken {
+        Some(taken) => txn.put(key, &taken),
+        None if txn.level() >= Level::V0_4 && txn.get(&key)?.is_some() => txn.delete(key),
+        None => {}
+    }
+    Ok(())
+}
+
+pub(in crate::push) fn add_to_counts(
+    txn: &mut Txn<'_>,
+    cuts: &[Cut<'_>],
+    taken: impl IntoIterator<Item = u64>,
+) -> Result<(), StoreError> {
+    for (cut, taken) in cuts.iter().zip(taken) {
+        if taken > 0
+            && matches!(cut.cut_off.cause, Cause::SignedOut { .. })
+            && let Some(no) = cut.cut_off.terminals.only()
+            && let Some(before) = txn.read::<u64>(&keys::taken_in_steps(no))?
+        {
+            txn.put(keys::taken_in_steps(no), &(before + taken));
+        }
+    }
+    Ok(())
+}

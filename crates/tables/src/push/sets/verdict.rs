@@ -1,0 +1,181 @@
+//! Decides what cut-offs mean for one push. The result does not depend on how long after the cut-off it is asked for.
+
+use cluster_proto::{
+    DropReason, PushId, PushKind, State, TerminalSet,
+    rows::{Cause, CutOff, Work, WorkRow},
+    sign_in::HandedPushes,
+};
+use roaring::RoaringBitmap;
+
+use super::PushSets;
+use crate::{
+    push::handed_out,
+    storage::{
+        db::{Read, read},
+        error::StoreError,
+        keys,
+        txn::Txn,
+    },
+};
+
+/// A cut-off, ready to be applied to many pushes.
+pub(in crate::push) struct Cut<'a> {
+    /// The number of the command that made it.
+    command: u64,
+    pub(in crate::push) cut_off: &'a CutOff,
+    pub(in crate::push) terminals: RoaringBitmap,
+}
+
+impl<'a> Cut<'a> {
+    pub(in crate::push) fn new(command: u64, cut_off: &'a CutOff) -> Self {
+        Self { command, cut_off, terminals: cut_off.terminals.bitmap().into_owned() }
+    }
+
+    pub(in crate::push) fn of_items(items: &'a [WorkRow]) -> Vec<Self> {
+        let of_item = |item: &'a WorkRow| match &item.work {
+            Work::Settle(cut_off) => Some(Self::new(item.command, cut_off)),
+            _ => None,
+        };
+        items.iter().filter_map(of_item).collect()
+    }
+}
+
+/// The terminals from which cut-offs take one push.
+#[derive(Default)]
+pub(in crate::push) struct Verdict {
+    by_state: Vec<(State, RoaringBitmap)>,
+    /// How many terminals each cut-off takes the push from, by its place in the list.
+    pub(in crate::push) by_cut: Vec<(usize, u64)>,
+    /// The rows that were read beyond the few that every push needs.
+    pub(in crate::push) rows_read: usize,
+}
+
+impl Verdict {
+    /// Decides for the terminals in `among`. If several cut-offs take the push from a terminal, the first one decides.
+    pub(in crate::push) fn new(
+        tables: &impl Read,
+        push: &PushSets,
+        cuts: &[Cut<'_>],
+        among: &RoaringBitmap,
+    ) -> Result<Self, StoreError> {
+        let mut verdict = Self::default();
+        let mut pending = push.pending_of(tables, among)?;
+        if pending.is_empty() {
+            return Ok(verdict);
+        }
+        // A late audience that was resolved after a cut-off has selected the terminal as it is since.
+        let frozen_at = match push.row.release {
+            Some(_) => read::<u64>(tables, &keys::frozen_at(push.id))?,
+            None => None,
+        };
+        let mut facts = None;
+        for (at, cut) in cuts.iter().enumerate() {
+            if push.id > cut.cut_off.upto
+                || frozen_at >= Some(cut.command)
+                || pending.is_disjoint(&cut.terminals)
+            {
+                continue;
+            }
+            let mut taken = &cut.terminals & &pending;
+            match &cut.cut_off.cause {
+                Cause::SessionEnded if push.row.kind != PushKind::Topic => continue,
+                Cause::SessionEnded => verdict.add(State::Dropped(DropReason::SessionGone), &taken),
+                Cause::Deleted => verdict.add(State::Dropped(DropReason::TerminalDeleted), &taken),
+                Cause::SignedOut { everything, handed } => {
+                    let facts = match &mut facts {
+                        Some(facts) => facts,
+                        None => facts.insert(Facts::read(tables, push, &pending, &mut verdict.rows_read)?),
+                    };
+                    if !everything {
+                        let personal = read::<TerminalSet>(tables, &keys::personal(push.id))?;
+                        taken &= &*personal.unwrap_or_default().bitmap();
+                    }
+                    let (released, sent) = facts.released(&taken, cut.cut_off.upto, handed.as_deref());
+                    // An unreleased push to `all` is meant for the next user just as much.
+                    if released != taken && push.is_to_all(tables)? {
+                        taken = released;
+                    }
+                    verdict.add(State::Sent, &sent);
+                    verdict.add(State::Dropped(DropReason::LoggedOut), &(&taken - sent));
+                }
+            }
+            pending -= &taken;
+            verdict.by_cut.push((at, taken.len()));
+        }
+        Ok(verdict)
+    }
+
+    fn add(&mut self, state: State, terminals: &RoaringBitmap) {
+        match self.by_state.iter_mut().find(|(of, _)| *of == state) {
+            Some((_, all)) => *all |= terminals,
+            None if terminals.is_empty() => {}
+            None => self.by_state.push((state, terminals.clone())),
+        }
+    }
+
+    pub(in crate::push) fn is_empty(&self) -> bool {
+        self.by_state.is_empty()
+    }
+
+    pub(in crate::push) fn terminals(self) -> RoaringBitmap {
+        self.by_state.into_iter().fold(RoaringBitmap::new(), |all, (_, terminals)| all | terminals)
+    }
+
+    /// Gives the terminals their final states. The caller closes the push.
+    pub(in crate::push) fn apply(&self, txn: &mut Txn<'_>, push: &mut PushSets) -> Result<(), StoreError> {
+        self.by_state.iter().try_for_each(|(state, terminals)| push.settle_now(txn, terminals, *state))
+    }
+}
+
+/// What decides whether terminals may have received a push.
+struct Facts {
+    /// The released terminals, by the id under which they get the push.
+    waves: Vec<(PushId, RoaringBitmap)>,
+    /// Those whose session has recorded an unfinished delivery.
+    handed_out: RoaringBitmap,
+}
+
+impl Facts {
+    fn read(
+        tables: &impl Read,
+        push: &PushSets,
+        terminals: &RoaringBitmap,
+        rows_read: &mut usize,
+    ) -> Result<Self, StoreError> {
+        let waves = push.by_wave(tables, terminals)?;
+        let mut handed_out = RoaringBitmap::new();
+        for (id, part) in &waves {
+            let around = handed_out::targets_around(tables, *id, part)?;
+            *rows_read += 1 + around.len() as usize / 8;
+            handed_out |= around & part;
+        }
+        Ok(Self { waves, handed_out })
+    }
+
+    /// Returns those of `terminals` that the push was released to up to the id `upto`, and those that may have it.
+    fn released(
+        &self,
+        terminals: &RoaringBitmap,
+        upto: PushId,
+        handed: Option<&HandedPushes>,
+    ) -> (RoaringBitmap, RoaringBitmap) {
+        let (mut released, mut sent) = (RoaringBitmap::new(), terminals & &self.handed_out);
+        for (id, wave) in self.waves.iter().filter(|(id, _)| *id <= upto) {
+            let part = terminals & wave;
+            match handed {
+                Some(handed) => sent |= handed.may_have_among(&part, *id),
+                None => sent |= &part,
+            }
+            released |= part;
+        }
+        sent &= &released;
+        (released, sent)
+    }
+}
+
+/// Must be called when the late audience of a push is stored, so that no earlier cut-off takes that push.
+pub(in crate::push) fn note_frozen(txn: &mut Txn<'_>, push: PushId) {
+    if txn.agreed.deferred.items > 0 {
+        txn.put(keys::frozen_at(push), &txn.head.commands.clone());
+    }
+}

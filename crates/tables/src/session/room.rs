@@ -1,0 +1,63 @@
+//! Estimates how many sessions or terminals one entry can remove with their backlogs, below level 9. From that level on,
+//! backlogs are settled in steps.
+
+use std::collections::BTreeSet;
+
+use cluster_proto::{Level, TerminalNo};
+
+use crate::storage::{
+    db::Read as _,
+    error::StoreError,
+    keys::{self, Key},
+    txn::Txn,
+};
+
+/// Rows that one entry may touch for terminals that are removed, about.
+const REMOVED_ROWS_MAX: usize = 10_000;
+
+/// How many of these terminals, from the first on, one entry has room to remove with all that is theirs. At least the
+/// first: a terminal goes as a whole.
+pub(crate) fn removable(txn: &Txn<'_>, nos: &[TerminalNo]) -> Result<usize, StoreError> {
+    // What many in a block are owed is looked at once for all of them, so the first one's costs nothing more.
+    let mut blocks: BTreeSet<u16> = nos.first().map(|no| no.block()).into_iter().collect();
+    with_room(txn, nos, |no| {
+        let mut rows = vec![keys::subscriptions(no), keys::outbounds(no), keys::inbounds(no)];
+        rows.push(keys::owed_all(no));
+        if blocks.insert(no.block()) {
+            rows.push(keys::block_owed_all(no.block()));
+        }
+        (rows, txn.young_owed(no).len())
+    })
+}
+
+/// Like [`removable`], for sessions that end. From level 8 their backlogs and exchanges count too, because settling one
+/// push may rewrite a whole bundle.
+pub(super) fn endable(txn: &Txn<'_>, nos: &[TerminalNo]) -> Result<usize, StoreError> {
+    if txn.level() < Level::V0_3 {
+        return with_room(txn, nos, |no| ([keys::subscriptions(no)], 0));
+    }
+    with_room(txn, nos, |no| {
+        ([keys::subscriptions(no), keys::owed_all(no), keys::outbounds(no)], txn.young_owed(no).len())
+    })
+}
+
+/// How many of `nos` have fewer than [`REMOVED_ROWS_MAX`] rows together; at least the first.
+/// `rows_of` returns the prefixes of a terminal's rows, and how many more count as rows.
+fn with_room<P: IntoIterator<Item = Key>>(
+    txn: &Txn<'_>,
+    nos: &[TerminalNo],
+    mut rows_of: impl FnMut(TerminalNo) -> (P, usize),
+) -> Result<usize, StoreError> {
+    let mut left = REMOVED_ROWS_MAX;
+    for (n, no) in nos.iter().enumerate() {
+        let (prefixes, more) = rows_of(*no);
+        left = left.saturating_sub(more);
+        for prefix in prefixes {
+            left -= txn.keys(&prefix, left)?.len();
+        }
+        if left == 0 {
+            return Ok(n.max(1));
+        }
+    }
+    Ok(nos.len())
+}

@@ -1,0 +1,96 @@
+//! Continues [deferred](crate::deferred) work. The queues take turns, so the work of one app delays that of another by
+//! at most one turn.
+
+use cluster_proto::{
+    TerminalSet,
+    rows::{QueueId, QueueRow, Work, WorkRow},
+};
+
+use crate::{
+    Applied,
+    deferred::{self, Rest},
+    push::{block_index, cut_off, enough},
+    session::{ending, lost_edge},
+    storage::{
+        error::StoreError,
+        keys::{self, Key},
+        txn::Txn,
+    },
+    terminal::opt_out,
+};
+
+// Apply depends on these constants.
+
+/// A turn gets this part of a step's rows.
+const TURNS_PER_STEP: u32 = 2;
+/// Consecutive cut-offs are settled together until they have this many terminals.
+const TERMINALS_TOGETHER: u64 = 256;
+/// The cost of reading an item, and of looking up what one of its terminals is owed.
+const ROWS_PER_ITEM: usize = 2;
+
+/// Applies `ContinueDeferred`.
+pub(crate) fn step(txn: &mut Txn<'_>) -> Result<Applied, StoreError> {
+    txn.budget.grant(txn.agreed.step_rows);
+    run(txn).map(|freed| Applied::Continued { freed })
+}
+
+/// Works until the budget is spent. Returns the terminals that are no longer cut off.
+pub(super) fn run(txn: &mut Txn<'_>) -> Result<TerminalSet, StoreError> {
+    let mut freed = TerminalSet::new();
+    while !txn.budget.is_spent()
+        && let Some(queue) = deferred::next_queue(txn, txn.agreed.deferred)?
+    {
+        let withheld = txn.budget.withhold(txn.agreed.step_rows.div_ceil(TURNS_PER_STEP));
+        let (items, terminals) = next_items(txn, &queue)?;
+        let rest = work(txn, queue.id, &items, &Key::from(&queue.cursor[..]), &mut freed)?;
+        // Charged afterwards, so that every turn makes progress.
+        txn.budget.charge((items.len() + terminals as usize) * ROWS_PER_ITEM);
+        txn.charged(|txn| deferred::end_turn(txn, queue.id, items.len() as u32, rest))?;
+        txn.budget.restore(withheld);
+    }
+    Ok(freed)
+}
+
+/// Returns the first item of a queue or several cut-offs, and the number of their terminals.
+fn next_items(txn: &Txn<'_>, queue: &QueueRow) -> Result<(Vec<WorkRow>, u64), StoreError> {
+    let (mut items, mut terminals) = (Vec::new(), 0);
+    // A cursor is valid only for the items that were begun together.
+    let end = if queue.begun > 0 { queue.first + u64::from(queue.begun) } else { queue.end };
+    for ordinal in queue.first..end {
+        let item = deferred::item(txn, queue.id, ordinal)?;
+        let Work::Settle(cut_off) = &item.work else {
+            items.extend(items.is_empty().then_some(item));
+            break;
+        };
+        terminals += cut_off.terminals.len();
+        items.push(item);
+        if terminals >= TERMINALS_TOGETHER {
+            break;
+        }
+    }
+    Ok((items, terminals))
+}
+
+fn work(
+    txn: &mut Txn<'_>,
+    queue: QueueId,
+    items: &[WorkRow],
+    cursor: &Key,
+    freed: &mut TerminalSet,
+) -> Result<Rest, StoreError> {
+    match (items.first().map(|item| &item.work), queue) {
+        (Some(Work::IndexBlocks), _) => block_index::step(txn, cursor),
+        (Some(&Work::EndEdge { edge, upto, at_ms }), _) => lost_edge::step(txn, (edge, upto), at_ms, cursor),
+        (Some(&Work::RemoveSession(no, id)), _) => Ok((!ending::remove_remnant(txn, no, id)?).then(Key::new)),
+        (Some(Work::Settle(_)), QueueId::Endings(app) | QueueId::SignOuts(app)) => {
+            cut_off::step(txn, (queue, app), items, cursor, freed)
+        }
+        (Some(Work::IndexOptOuts { category, terminals }), QueueId::OptOuts(app)) => {
+            opt_out::index_step(txn, app, category.as_deref(), terminals, cursor)
+        }
+        (Some(Work::SettleOtherDevices(push, terminals)), _) => enough::step(txn, *push, terminals, cursor),
+        (None | Some(Work::Settle(_) | Work::IndexOptOuts { .. }), _) => {
+            Err(StoreError::damaged("queue of deferred work", &keys::work_queue(queue)))
+        }
+    }
+}

@@ -1,0 +1,66 @@
+//! Keys for deferred work, and for what makes its cut-offs take effect at once.
+
+use cluster_proto::{AppId, PushId, TerminalNo, rows::QueueId};
+
+use super::{Builder, Key, tag};
+
+/// → what all queues share.
+pub(crate) fn deferred() -> Key {
+    Builder::new(tag::DEFERRED).u8(0).done()
+}
+
+/// The prefix of all [`work_queue`] keys.
+pub(crate) fn work_queues() -> Key {
+    Builder::new(tag::DEFERRED).u8(1).done()
+}
+
+/// queue → its bounds and its cursor.
+pub(crate) fn work_queue(queue: QueueId) -> Key {
+    with_queue(Builder(work_queues()), queue).done()
+}
+
+/// (queue, ordinal) → an item of deferred work.
+pub(crate) fn work(queue: QueueId, ordinal: u64) -> Key {
+    with_queue(Builder::new(tag::DEFERRED).u8(2), queue).u64(ordinal).done()
+}
+
+fn with_queue(key: Builder, queue: QueueId) -> Builder {
+    let (app, kind) = match queue {
+        QueueId::Cluster => (0, 0),
+        QueueId::Endings(app) => (app.0, 1),
+        QueueId::SignOuts(app) => (app.0, 2),
+        QueueId::OptOuts(app) => (app.0, 3),
+        QueueId::Receipts(app) => (app.0, 4),
+    };
+    key.u32(app).u8(kind)
+}
+
+/// terminal → how many of its cut-offs are unsettled.
+pub(crate) fn cut_off(no: TerminalNo) -> Key {
+    Builder::new(tag::CUT_OFF).u8(0).u32(no.0).done()
+}
+
+/// (app, block) → the terminals that have an unsettled sign-out.
+pub(crate) fn signing_out(app: AppId, block: u16) -> Key {
+    Builder::new(tag::CUT_OFF).u8(1).u32(app.0).u16(block).done()
+}
+
+/// terminal → how many pushes its last sign-out has taken, if that was deferred.
+pub(crate) fn taken_in_steps(no: TerminalNo) -> Key {
+    Builder::new(tag::CUT_OFF).u8(2).u32(no.0).done()
+}
+
+/// push → the command that stored its late audience, if any work was deferred then.
+pub(crate) fn frozen_at(push: PushId) -> Key {
+    Builder::new(tag::CUT_OFF).u8(3).u64(push.0).done()
+}
+
+/// (app, time, index of the entry before, is sign-out) → the terminals whose users left in an entry.
+pub(crate) fn recent_departures(app: AppId, at_ms: u64, index: u64, is_sign_out: bool) -> Key {
+    Builder(recent_departures_of(app)).u64(at_ms).u64(index).u8(is_sign_out.into()).done()
+}
+
+/// The prefix of an app's [`recent_departures`] keys.
+pub(crate) fn recent_departures_of(app: AppId) -> Key {
+    Builder::new(tag::RECENT_DEPARTURES).u32(app.0).done()
+}

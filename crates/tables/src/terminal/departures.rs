@@ -1,0 +1,72 @@
+//! Remembers for a few minutes which terminals have lost their users, so that an audience that was resolved on an earlier
+//! snapshot does not reach the next users.
+
+use cluster_proto::{AppId, Level, TerminalSet};
+use roaring::RoaringBitmap;
+
+use crate::storage::{
+    db::Read,
+    error::StoreError,
+    keys::{self, Key},
+    txn::Txn,
+    value::decode_set,
+};
+
+/// Rows are kept at least this long. Apply depends on this.
+const KEPT_MS: u64 = 300_000;
+
+/// The terminals whose users have left since some entry.
+#[derive(Debug, Default)]
+pub(crate) struct Departures {
+    /// Those that have lost the pushes to their alias.
+    pub(crate) left: RoaringBitmap,
+    /// Those that have lost all pushes.
+    pub(crate) signed_out: RoaringBitmap,
+}
+
+pub(crate) fn record(
+    txn: &mut Txn<'_>,
+    app: AppId,
+    terminals: &TerminalSet,
+    is_sign_out: bool,
+) -> Result<(), StoreError> {
+    if txn.level() < Level::V0_4 {
+        return Ok(());
+    }
+    // The head still has the index of the previous entry.
+    let key = keys::recent_departures(app, txn.now_ms(), txn.head.index, is_sign_out);
+    let set = txn.set_mut(key)?;
+    let is_new = set.is_empty();
+    *set |= &*terminals.bitmap();
+    if is_new {
+        // Removing two rows for each new one keeps up.
+        let (mut old, end) =
+            (Vec::new(), keys::recent_departures(app, txn.now_ms().saturating_sub(KEPT_MS), 0, false));
+        txn.scan(&keys::recent_departures_of(app), end, &mut |key, _| {
+            old.push(Key::from(key));
+            Ok(old.len() < 2)
+        })?;
+        old.into_iter().for_each(|key| txn.delete(key));
+    }
+    Ok(())
+}
+
+/// Returns the departures after the entry with this index and time, or `None` if that is too long ago.
+pub(crate) fn since(
+    txn: &Txn<'_>,
+    app: AppId,
+    index: u64,
+    at_ms: u64,
+) -> Result<Option<Departures>, StoreError> {
+    if txn.now_ms().saturating_sub(at_ms) >= KEPT_MS {
+        return Ok(None);
+    }
+    let mut all = Departures::default();
+    let end = keys::prefix_end(&keys::recent_departures_of(app));
+    txn.scan(&keys::recent_departures(app, at_ms, index, false), end, &mut |key, bytes| {
+        let set = if key.last() == Some(&1) { &mut all.signed_out } else { &mut all.left };
+        *set |= decode_set(key, bytes)?;
+        Ok(true)
+    })?;
+    Ok(Some(all))
+}

@@ -1,0 +1,207 @@
+//! Estimates the work of a command from its contents alone, in [rows](crate::storage::budget).
+//!
+//! The proposer limits the weight of a log entry. Work beyond the weight depends on the stored data, and must be charged
+//! to the entry's budget and deferred. Debug builds check that for every entry.
+
+use cluster_proto::{
+    Audience, TerminalSet,
+    access::AccessChange,
+    command::{
+        AcceptOption, AcceptPush, AttributeChange, AudienceChange, BridgeChange, CommandBody, EventChange,
+        ImportChange, NewTerminal, TerminalChange,
+    },
+    fallback::FallbackChange,
+    login::LoginChange,
+    wake::{AttemptResult, WakeChange},
+};
+
+use crate::{backlog::ROWS_PER_STEP_MAX, storage::budget::STEP_ROWS};
+
+/// The proposer adds no further call to an entry that would weigh more than this.
+pub const ENTRY_WEIGHT_MAX: u64 = STEP_ROWS as u64;
+
+/// A command that changes a few rows.
+const SMALL: u64 = 4;
+/// Opening or ending a session, or changing the user of a terminal.
+const SESSION: u64 = 16;
+/// Registering or changing a terminal, apart from its tags.
+const TERMINAL: u64 = 4;
+/// A step of background work fills an entry.
+const STEP: u64 = ENTRY_WEIGHT_MAX;
+
+/// Returns the weight of a command. The match has no wildcard, so a new command does not compile without one.
+pub fn weight(body: &CommandBody) -> u64 {
+    use CommandBody as Body;
+    match body {
+        Body::Audited { body, .. } | Body::AfterExchange(_, body) => SMALL + weight(body),
+        Body::WithHanded(handed, body) => handed.terminals.len() * SESSION + weight(body),
+
+        Body::AcceptPush(push) | Body::AcceptPushNow(push) | Body::AcceptPushOn(push, _) => {
+            of_push(push, &[])
+        }
+        Body::AcceptLabelled(push, ..) | Body::Events(EventChange::Publish(_, push)) => of_push(push, &[]),
+        Body::AcceptPushWith(push, options) => of_push(push, options),
+        Body::AcceptBundle(bundle) => bundle.pushes.heads().map(|push| names(&push.audience).max(1)).sum(),
+        Body::RecordReceipts { items, steps } => {
+            items.iter().map(|item| of_set(&item.terminals)).sum::<u64>() + len(steps) * SMALL
+        }
+        Body::RecordAppReceipts(receipts) => len(&receipts.pushes) * SMALL,
+        Body::ExpirePushes { pushes } | Body::Collapse { pushes, .. } => {
+            pushes.iter().map(|(_, in_flight)| SMALL + in_flight.len()).sum()
+        }
+        Body::CancelPush { in_flight, .. } => SMALL + in_flight.len(),
+        Body::ReleaseReached(pushes) => len(pushes) * SESSION,
+        Body::WithResolved(resolved, body) => of_bytes(resolved.size()) + weight(body),
+        Body::Retain { message, .. } | Body::Relay { message, .. } => SMALL + of_bytes(message.size()),
+
+        Body::OpenSession(open) | Body::OpenSessionWithRules(open, _) => {
+            SESSION + open.unacknowledged.as_deref().map_or(0, len) * SMALL
+        }
+        Body::DetachSession { unacknowledged, .. } => {
+            SESSION + unacknowledged.as_deref().map_or(0, len) * SMALL
+        }
+        Body::Subscribe { subscriptions, .. } => SMALL + len(subscriptions) * SMALL,
+        Body::Unsubscribe { filters, .. } => SMALL + len(filters) * SMALL,
+
+        Body::RegisterTerminals { terminals, .. } => terminals.iter().map(of_new).sum(),
+        Body::UpdateTerminals { terminals, change, .. } => of_update(terminals, change),
+        Body::DeleteTerminals { terminals, .. } => terminals.len() * (SESSION + TERMINAL),
+        Body::RecordSeen { terminals, .. } => of_set(terminals),
+        Body::Terminal(change) => of_terminal_change(change),
+        Body::Audience(AudienceChange::SetOptOuts { names, .. })
+        | Body::Audience(AudienceChange::SetCategoryOptOuts { names, .. }) => len(names) * SMALL,
+        Body::Import(change) => of_import(change),
+        Body::Login(change) => of_login(change),
+        Body::Wake(change) => of_wake(change),
+        Body::Access(AccessChange::NoteTokens(tokens)) => len(tokens) * SMALL,
+        Body::Access(AccessChange::RevokeAll { revocations, .. }) => len(revocations) * SMALL,
+        Body::Bridge(BridgeChange::Add(bridge, _)) => SESSION + len(&bridge.outward) * SMALL,
+        Body::Fleet(_) => weight(&body.clone().into_current()),
+
+        Body::ContinueDeferred => STEP,
+        Body::ExpireSessions { limit }
+        | Body::PublishWills { limit }
+        | Body::ExpireRetained { limit }
+        | Body::ReleasePushes { limit }
+        | Body::PurgePushes { limit, .. }
+        | Body::PurgePublishes { limit, .. }
+        | Body::PurgeReceipts { limit, .. }
+        | Body::RemoveApp { limit, .. }
+        | Body::SetTime { limit, .. }
+        | Body::Access(AccessChange::Expire { limit })
+        | Body::Audience(AudienceChange::IndexUsers { limit })
+        | Body::Events(EventChange::EndLost { limit } | EventChange::Purge { limit, .. })
+        | Body::Fallback(FallbackChange::HandOver { limit, .. }) => {
+            (u64::from(*limit) * SMALL).min(ROWS_PER_STEP_MAX)
+        }
+
+        Body::Nothing | Body::Mark | Body::PubRel(_) => 1,
+        Body::CreateApp { .. } | Body::DeleteApp { .. } | Body::SetQuotas { .. } => SMALL,
+        Body::SetSubscriptionQuota { .. } | Body::SetUnknownIds(..) | Body::SetStrictApps(_) => SMALL,
+        Body::SetDeniedPublish { .. } | Body::SetPublishTtl(_) | Body::ChangeSettings(_) => SMALL,
+        Body::InstallKey(_) | Body::Revoke { .. } | Body::Access(_) | Body::Raise { .. } => SMALL,
+        Body::EdgeStarted { .. } | Body::EdgeEnded { .. } | Body::Monitoring(_) | Body::Restoration(_) => {
+            SMALL
+        }
+        Body::Drain { .. } | Body::Undrain { .. } => SMALL,
+        Body::Rebalance { .. } | Body::AbortRebalance | Body::Rebalanced { .. } => SMALL,
+        Body::HoldPush { .. } | Body::ResumePush { .. } | Body::RetainedLeft(_) | Body::RenewWill(_) => SMALL,
+        Body::SetWebhook { .. } | Body::RemoveWebhook { .. } => SMALL,
+        Body::AdvanceWebhook { .. } | Body::SkipWebhookItem { .. } => SMALL,
+        Body::Audience(AudienceChange::Save { .. })
+        | Body::Bridge(_)
+        | Body::Events(_)
+        | Body::Fallback(_) => SMALL,
+    }
+}
+
+fn of_push(push: &AcceptPush, options: &[AcceptOption]) -> u64 {
+    let resolved = options.iter().find_map(|option| match option {
+        AcceptOption::Resolved(resolved) => Some(of_bytes(resolved.size())),
+        _ => None,
+    });
+    let audience = resolved.unwrap_or_else(|| names(&push.audience) * 2);
+    SMALL + audience + of_bytes(push.message.size()) + len(options)
+}
+
+fn of_terminal_change(change: &TerminalChange) -> u64 {
+    match change {
+        TerminalChange::UpdateTagValues { terminals, change, values, .. } => {
+            of_update(terminals, change) + terminals.len() * (len(&values.add) + len(&values.remove))
+        }
+        TerminalChange::UpdateProfiles { terminals, attributes, .. } => {
+            of_update(terminals, &attributes.0) + terminals.len() * TERMINAL
+        }
+        TerminalChange::RegisterNew(_, terminal) => of_new(terminal),
+        TerminalChange::Register(_, all) => all.iter().map(|one| TERMINAL + of_new(&one.terminal)).sum(),
+        TerminalChange::LogOut { pushes, .. } => len(pushes) * SMALL,
+        TerminalChange::RecordConnections(all) => len(all) * 2,
+        TerminalChange::RecordProfiles(_, all) => len(all) * TERMINAL,
+        TerminalChange::ClearAlias { .. } | TerminalChange::SignIn(_) => SESSION,
+        TerminalChange::SetProfileDefaults(..) => SMALL,
+    }
+}
+
+fn of_new(terminal: &NewTerminal) -> u64 {
+    TERMINAL + terminal.tags.as_deref().map_or(0, len) + u64::from(terminal.alias.is_some()) * TERMINAL
+}
+
+fn of_update(terminals: &TerminalSet, change: &AttributeChange) -> u64 {
+    terminals.len() * (TERMINAL + len(&change.set) + u64::from(change.alias.is_some()) * TERMINAL)
+}
+
+fn of_import(change: &ImportChange) -> u64 {
+    match change {
+        ImportChange::Add { terminals, retained, .. } => {
+            let subscriptions =
+                terminals.iter().flat_map(|(_, session)| session).map(|it| len(&it.subscriptions));
+            len(terminals) * SESSION + (subscriptions.sum::<u64>() + len(retained)) * SMALL
+        }
+        ImportChange::Resubscribe(_, terminals) => len(terminals) * SMALL,
+    }
+}
+
+fn of_login(change: &LoginChange) -> u64 {
+    match change {
+        LoginChange::SetUsers(_, users) => len(users) * SMALL,
+        LoginChange::SetUserRules(_, users) => len(users) * SMALL,
+        LoginChange::AddOwners(_, owners) => len(owners) * SMALL,
+        LoginChange::ProveIds(_, ids) => len(ids) * SMALL,
+        _ => SESSION,
+    }
+}
+
+fn of_wake(change: &WakeChange) -> u64 {
+    let of_result = |result: &AttemptResult| match result {
+        AttemptResult::Marked(_, set) | AttemptResult::Unclaimed(set) | AttemptResult::AcceptedBy(_, set) => {
+            SMALL + of_set(set)
+        }
+        AttemptResult::Gone(_) | AttemptResult::Rejected(_) | AttemptResult::BackOff(..) => SMALL,
+    };
+    match change {
+        WakeChange::Claim { with_message, with_signal, .. } => {
+            SMALL + of_set(with_message) + of_set(with_signal)
+        }
+        WakeChange::Record(_, results) => results.iter().map(of_result).sum(),
+        WakeChange::Finish(_, pushes) | WakeChange::Fetch(_, pushes) => len(pushes) * SMALL,
+        WakeChange::Report(_, it) => (len(&it.delivered) + len(&it.displayed) + len(&it.opened)) * SMALL,
+        _ => SESSION,
+    }
+}
+
+/// A few terminals of a push have a row each, and many share the sets of their blocks.
+fn of_set(set: &TerminalSet) -> u64 {
+    set.len().min(64) + set.len() / 256
+}
+
+fn of_bytes(len: usize) -> u64 {
+    len as u64 / 512
+}
+
+fn names(audience: &Audience) -> u64 {
+    audience.names() as u64
+}
+
+fn len<T>(items: &[T]) -> u64 {
+    items.len() as u64
+}

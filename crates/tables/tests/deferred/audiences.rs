@@ -1,0 +1,78 @@
+//! Tests audiences that are resolved ahead of apply.
+
+use cluster_proto::{
+    Audience, PushKind, Sample, TerminalSet,
+    command::{AcceptOption, AcceptPush, CommandBody},
+};
+use tables::world::store::{connection, set, terminals};
+
+use super::*;
+
+fn users() -> Audience {
+    Audience::Users(Box::new(Audience::All))
+}
+
+fn resolved(store: &Store, push: &AcceptPush) -> Vec<AcceptOption> {
+    vec![AcceptOption::Resolved(Box::new(store.tables.resolve_ahead(push, store.at_ms).unwrap().unwrap()))]
+}
+
+#[test]
+fn an_audience_is_costly_if_it_reads_each_terminal_of_a_large_app_or_many_names() {
+    let (small, large) = (store(256, 100), store(256, 300));
+    let narrowed = Audience::And(vec![Audience::Aliases(vec!["old-1".to_owned()]), users()]);
+    let audiences = [users(), narrowed, Audience::All, Audience::Terminals(terminals(0..100))];
+    assert_eq!(audiences.clone().map(|it| large.tables.is_costly(APP, &it)), [true, false, false, true]);
+    assert_eq!(audiences.map(|it| small.tables.is_costly(APP, &it)), [false, false, false, true]);
+}
+
+#[test]
+fn terminals_that_lose_their_user_or_are_deleted_after_the_snapshot_are_left_out() {
+    let mut store = store(256, 100);
+    store.apply(change_users(0..1, "before", &[]));
+    let push = push_to(APP, users());
+    let options = resolved(&store, &push);
+    store.apply(change_users(1..2, "after", &[]));
+    store.apply(CommandBody::DeleteTerminals { app: APP, terminals: set([3]) });
+    let push = send(&mut store, push, options);
+    assert_eq!(store.tables.audience(push), Some(set([1].into_iter().chain(4..=100))));
+}
+
+#[test]
+fn a_session_that_ends_after_the_snapshot_is_owed_nothing() {
+    let mut store = store(256, 3);
+    (0..3).for_each(|n| _ = store.subscribe(&connection(n, 1, 1), "a"));
+    let everyone = Audience::Sample(Sample::new(0, 10_000).unwrap());
+    let push = accept(message(PushKind::Topic, "a", None), Audience::And(vec![Audience::Topic, everyone]));
+    let options = resolved(&store, &push);
+    store.lose(&connection(1, 1, 1), 0);
+    let push = send(&mut store, push, options);
+    assert_eq!(store.tables.audience(push), Some(set([1, 3])));
+}
+
+#[test]
+fn a_snapshot_that_is_too_old_to_confirm_is_not_used() {
+    let mut store = store(256, 2);
+    let push = push_to(APP, Audience::Aliases(vec!["old-0".to_owned()]));
+    let options = resolved(&store, &push);
+    for user in ["new", "newer", "newest"] {
+        store.apply(change_users(0..1, user, &[]));
+        store.at_ms += 400_000;
+    }
+    let push = send(&mut store, push, options);
+    assert_eq!(store.tables.audience(push), Some(TerminalSet::new()));
+}
+
+#[test]
+fn a_late_audience_that_was_resolved_ahead_is_released_without_the_next_users() {
+    let mut store = store(64, 100);
+    let push = scheduled(&store, push_to(APP, users()));
+    let push = send(&mut store, push, vec![AcceptOption::LateAudience]);
+    assert!(store.tables.has_costly_waves(push));
+    store.apply(register(APP, 100..101, "late"));
+    store.at_ms += 1_000;
+    let release =
+        store.tables.with_late_audience(push, store.at_ms, CommandBody::ReleaseReached(vec![(push, 0)]));
+    store.apply(change_users(0..1, "new", &[]));
+    store.apply(release);
+    assert_eq!(store.tables.audience(push), Some(set(2..=101)));
+}
