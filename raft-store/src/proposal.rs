@@ -183,6 +183,8 @@ pub(crate) struct Encoded {
     pub(crate) unbundled: usize,
     /// The number of pushes among the commands.
     pub(crate) pushes: usize,
+    /// The sum of the commands' [weights](tables::weight).
+    pub(crate) weight: u64,
     since: Level,
 }
 
@@ -203,6 +205,7 @@ impl Encoded {
             count: commands.len(),
             unbundled: commands.iter().map(|command| command.body.pushes().max(1)).sum(),
             pushes: commands.iter().map(|command| command.body.pushes()).sum(),
+            weight: commands.iter().map(|command| tables::weight(&command.body)).sum(),
             since: commands.iter().map(|command| command.body.since()).max().unwrap_or(Level::V0_1),
         })
     }

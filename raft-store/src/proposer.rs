@@ -2,7 +2,7 @@
 //!
 //! An idle proposer writes a command at once. Two entries may be in flight, so that the second travels to the followers
 //! while the first is being fsynced. Commands that arrive meanwhile are batched into the next entry, up to
-//! [`PROPOSAL_BATCH_LEN_MAX`] bytes. So the batch size follows the load. Every entry has a fixed cost on each member, so a
+//! [`PROPOSAL_BATCH_LEN_MAX`] bytes and [`ENTRY_WEIGHT_MAX`]. So the batch size follows the load. Every entry has a fixed cost on each member, so a
 //! small batch does not follow a bulk entry that is still in flight, but grows meanwhile.
 //!
 //! Commands enter the log in the order they were queued, also across retries.
@@ -21,7 +21,7 @@ use std::{
 
 use cluster_proto::{Level, NodeId, limits::PROPOSAL_BATCH_LEN_MAX};
 use futures_util::future::BoxFuture;
-use tables::Applied;
+use tables::{Applied, ENTRY_WEIGHT_MAX};
 use tokio::{
     sync::{mpsc, oneshot},
     time::{Instant, sleep, timeout},
@@ -209,6 +209,7 @@ impl Proposer {
             retry: VecDeque::new(),
             open: Vec::new(),
             open_bytes: 0,
+            open_weight: 0,
             spill: None,
             last_ms: 0,
         };
@@ -267,6 +268,7 @@ struct Task<L> {
     /// The requests of the next batch.
     open: Vec<Request>,
     open_bytes: usize,
+    open_weight: u64,
     /// A request that was taken from the queue, and follows those.
     spill: Option<Request>,
     last_ms: u64,
@@ -329,19 +331,22 @@ impl<L: Log> Task<L> {
     /// Adds as many queued requests to the open batch as fit, and returns whether to submit it now.
     fn fill_batch(&mut self) -> bool {
         while let Some(next) = self.spill.take().or_else(|| self.requests.try_recv().ok()) {
-            if !self.open.is_empty() && self.open_bytes + next.bytes.bytes > PROPOSAL_BATCH_LEN_MAX {
+            let (bytes, weight) =
+                (self.open_bytes + next.bytes.bytes, self.open_weight + next.commands.weight);
+            if !self.open.is_empty() && (bytes > PROPOSAL_BATCH_LEN_MAX || weight > ENTRY_WEIGHT_MAX) {
                 self.spill = Some(next);
                 return true;
             }
-            self.open_bytes += next.bytes.bytes;
+            (self.open_bytes, self.open_weight) = (bytes, weight);
             self.open.push(next);
         }
-        self.in_flight.back().is_none_or(|entry| self.open_bytes >= entry.next_bytes_min)
+        self.open_weight >= ENTRY_WEIGHT_MAX
+            || self.in_flight.back().is_none_or(|entry| self.open_bytes >= entry.next_bytes_min)
     }
 
     async fn submit_open(&mut self) {
         let mut requests = std::mem::take(&mut self.open);
-        self.open_bytes = 0;
+        (self.open_bytes, self.open_weight) = (0, 0);
         // Skip requests whose callers have stopped waiting.
         requests.retain(|request| !request.reply.is_closed());
         if !requests.is_empty() {

@@ -9,27 +9,34 @@ use raft_store::{Command, CommandBody};
 
 use crate::leader::Token;
 
-/// Commands for one call of the proposer, which takes a bounded number of bytes.
+/// Commands for one call of the proposer, which become part of one log entry.
 #[derive(Default)]
 pub(crate) struct Batch {
     pub(crate) tokens: Vec<Token>,
     pub(crate) commands: Vec<Command>,
     bytes: usize,
+    weight: u64,
 }
 
 impl Batch {
     pub(crate) fn with_capacity(commands: usize) -> Self {
-        Self { tokens: Vec::with_capacity(commands), commands: Vec::with_capacity(commands), bytes: 0 }
+        Self {
+            tokens: Vec::with_capacity(commands),
+            commands: Vec::with_capacity(commands),
+            ..Self::default()
+        }
     }
 
     pub(crate) fn add(&mut self, token: Token, command: Command) {
         self.bytes += size(&command.body);
+        self.weight += tables::weight(&command.body);
         self.tokens.push(token);
         self.commands.push(command);
     }
 
     pub(crate) fn is_full(&self) -> bool {
-        self.bytes >= PROPOSAL_BATCH_LEN_MAX
+        // Half an entry, so that the last command seldom exceeds a whole one.
+        self.bytes >= PROPOSAL_BATCH_LEN_MAX || self.weight >= tables::ENTRY_WEIGHT_MAX / 2
     }
 }
 
