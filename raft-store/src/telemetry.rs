@@ -25,6 +25,8 @@ pub const COMMANDS_TOTAL: &str = "carillon_proposed_commands_total";
 pub const LOG_WRITE_SECONDS: &str = "carillon_log_write_seconds";
 /// One slice of entries applied.
 pub const APPLY_SECONDS: &str = "carillon_apply_seconds";
+/// The CPU time of the longest recent slice.
+pub const APPLY_LONGEST_SECONDS: &str = "carillon_apply_longest_seconds";
 /// From the making of a push's entry until a majority has it on disk.
 pub const PUSH_ON_DISK_SECONDS: &str = "carillon_push_on_disk_seconds";
 /// From the same moment until the leader has applied it.
@@ -73,6 +75,10 @@ pub(crate) fn log_written(took: Duration) {
 
 pub(crate) fn applied(took: Duration) {
     histogram!(APPLY_SECONDS).record(took);
+}
+
+pub(crate) fn longest_slice(cpu: Duration) {
+    gauge!(APPLY_LONGEST_SECONDS).set(cpu);
 }
 
 pub(crate) fn pushes_on_disk(pushes: usize, took: Duration) {

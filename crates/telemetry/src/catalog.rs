@@ -304,6 +304,12 @@ const RAFT: &[Metric] = &[
         "Duration of one write to the Raft log, including its fsync.",
     ),
     histogram("carillon_apply_seconds", "", "Time to apply one batch of committed log entries."),
+    gauge(
+        "carillon_apply_longest_seconds",
+        "",
+        "The CPU time of the longest log entry in the one to two minutes before the last entry. Small entries \
+         that were applied together with it are included. All apps wait while an entry is applied.",
+    ),
     gauge("carillon_disk_free_bytes", "", "Free space on the file system of the data directory."),
     gauge(
         "carillon_replica_differs",

@@ -19,6 +19,7 @@ use parking_lot::Mutex;
 use tables::{Applied, Effect, EntryPosition, Flusher, StateMachine, effect};
 use tokio::sync::{mpsc::Sender as EffectSender, oneshot};
 
+use super::longest_slice::LongestSlice;
 use crate::{
     proposal::Proposal,
     snapshot::{SnapshotDir, SnapshotStore, Stored},
@@ -105,7 +106,8 @@ impl ApplyThread {
         let (jobs, queue) = mpsc::channel();
         progress.set_durable(machine.durable_position());
         let flusher = machine.flusher();
-        let thread = Thread { machine, snapshots, effects, progress, hints: Vec::new() };
+        let thread =
+            Thread { machine, snapshots, effects, progress, hints: Vec::new(), longest: LongestSlice::new() };
         // Health: reported as `Kind::Task`.
         let join = thread::Builder::new().name("apply".to_owned()).spawn(move || thread.run(&queue))?;
         Ok((Self { jobs, flusher }, join))
@@ -159,6 +161,7 @@ struct Thread {
     effects: EffectSender<Effect>,
     progress: ApplyProgress,
     hints: Vec<Effect>,
+    longest: LongestSlice,
 }
 
 impl Thread {
@@ -211,8 +214,10 @@ impl Thread {
         let membership = membership.or_else(|| (founding > 0).then(StoredMembership::default));
         let membership = membership.map(|m| postcard::to_stdvec(&m)).transpose().map_err(io::Error::other)?;
         let begin = Instant::now();
-        let mut answers =
-            self.machine.apply(batches, membership, &mut self.hints).map_err(io::Error::other)?;
+        self.longest.begin();
+        let answers =
+            self.machine.apply_observed(batches, membership, &mut self.hints, || self.longest.next());
+        let mut answers = answers.map_err(io::Error::other)?;
         telemetry::applied(begin.elapsed());
         answers.splice(0..0, (0..founding).map(|_| Vec::new()));
         self.progress.set_durable(self.machine.durable_position());

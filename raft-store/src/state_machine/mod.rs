@@ -1,6 +1,7 @@
 //! openraft's state machine: the adapter, and the thread that owns the tables' write side.
 
 pub(crate) mod apply_thread;
+mod longest_slice;
 pub(crate) mod raft_adapter;
 
 pub(crate) use apply_thread::{ApplyProgress, ApplyThread};
