@@ -6,13 +6,14 @@ use cluster_proto::{
     audience::{OptOut, check_alias},
     command::AudienceChange,
     limits::SAVED_AUDIENCE_LEN_MAX,
+    rows::QueueId,
 };
 use fabric_core::audience::Text;
 use raft_store::CommandBody;
 use tables::Applied;
 use tonic::{Request, Response, Status};
 
-use super::{Services, audience_request, category, page, validate};
+use super::{Services, audience_request, category, deferred::DeferredWork, page, validate};
 use crate::{reason::Reason, status};
 
 /// Of saved audiences, each of which may be large.
@@ -161,7 +162,10 @@ impl Services {
             ),
         };
         let act = caller.routine(if is_out { "opt-out.add" } else { "opt-out.remove" }, app_name, what);
-        match self.propose_as(act, CommandBody::Audience(change)).await? {
+        let deferred = DeferredWork::from_now(&self.tables, QueueId::OptOuts(app));
+        let applied = self.propose_as(act, CommandBody::Audience(change)).await?;
+        deferred.finished().await;
+        match applied {
             Applied::Changed { changed, .. } => Ok(admin::OptOutResponse { changed }),
             other => Err(status::unexpected(&other)),
         }

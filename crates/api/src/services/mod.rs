@@ -15,6 +15,7 @@ mod audit;
 mod bridges;
 mod category;
 pub(crate) mod cluster;
+mod deferred;
 pub mod diagnosis;
 mod events;
 mod fallbacks;

@@ -80,6 +80,31 @@ fn the_next_user_gets_nothing_that_was_queued_or_unacknowledged() {
 }
 
 #[test]
+fn a_backlog_that_takes_several_log_entries_is_settled_when_the_call_returns() {
+    let nodes = nodes();
+    let _steady = nodes.steady();
+    let shop = Shop::new(&nodes, "logout");
+    let [list, batch] = ["list", "batch"].map(|name| std::env::temp_dir().join(unique(name)));
+    let register = |user: &str| {
+        let lines: String = (0..63).map(|n| format!("t{n},{user}\n")).collect();
+        std::fs::write(&list, format!("id,alias\nbox,{user}\n{lines}")).unwrap();
+        nodes.command(&shop.arguments(&format!("terminal register --from-file {}", list.display())));
+    };
+    register("ada");
+    std::fs::write(&batch, "{\"to\": \"all\", \"topic\": \"orders\"}\n".repeat(100)).unwrap();
+    nodes.command(&shop.arguments(&format!("push --batch {}", batch.display())));
+    let last = shop.push("all", "last");
+
+    register("bob");
+    let status = shop.run(&format!("status {last}"));
+    assert_eq!([&status["pending"], &status["dropped"]], [0, 64]);
+    let mut device = shop.open(&shop.credential("terminal renew box --user bob"));
+    shop.push("alias:bob", "end");
+    assert_eq!(device.texts_until("end"), [""; 0]);
+    [list, batch].into_iter().try_for_each(std::fs::remove_file).unwrap();
+}
+
+#[test]
 fn a_sign_out_ends_renewals_and_keeps_only_what_describes_the_device() {
     let nodes = nodes();
     let _steady = nodes.steady();

@@ -23,7 +23,8 @@ use tonic::{Code, Request, Status, Streaming};
 use tonic_types::ErrorInfo;
 
 use super::{
-    check::{Checked, Checker, Online},
+    audiences::Audiences,
+    check::{Checked, Checker},
     default_qos,
     proposals::Proposals,
     request,
@@ -59,11 +60,30 @@ impl Services {
         &self,
         caller: &Caller,
         trace: &CallTrace,
-        mut request: admin::PushRequest,
+        request: admin::PushRequest,
         qos_default: Qos,
     ) -> Result<admin::PushResponse, Status> {
+        self.push_checked(caller, self.check_one(caller, trace, request, qos_default).await).await
+    }
+
+    async fn check_one(
+        &self,
+        caller: &Caller,
+        trace: &CallTrace,
+        mut request: admin::PushRequest,
+        qos_default: Qos,
+    ) -> Result<Box<Checked>, Status> {
         let checked = Checker::new(self, caller, trace).check(&mut request, qos_default).await;
-        let checked = Online::default().fill_in(self, checked).await?;
+        Audiences::default().fill_in(self, checked).await
+    }
+
+    /// Proposes the push when it is first polled.
+    async fn push_checked(
+        &self,
+        caller: &Caller,
+        checked: Result<Box<Checked>, Status>,
+    ) -> Result<admin::PushResponse, Status> {
+        let checked = checked?;
         let mut proposals = Proposals::new(self, caller, false, 1);
         let push = self.propose_push(&mut proposals, checked);
         self.accepted(caller, &mut proposals, push).await
@@ -146,7 +166,7 @@ impl Services {
                 Proposals::new(self, &caller, self.tables.level() >= Level::V0_3, checked.len());
             let mut begun = Vec::with_capacity(checked.len());
             let mut room = window.len();
-            let mut online = Online::default();
+            let mut audiences = Audiences::default();
             while room > 0
                 && let Some(push) = checked.next()
             {
@@ -156,7 +176,7 @@ impl Services {
                 });
                 room -= usize::from(is_open);
                 begun.push(
-                    online.fill_in(self, push).await.map(|push| self.propose_push(&mut proposals, push)),
+                    audiences.fill_in(self, push).await.map(|push| self.propose_push(&mut proposals, push)),
                 );
             }
             let answered = results.len();
@@ -243,9 +263,11 @@ impl Services {
                         let index = count;
                         count += 1;
                         let reserved = handover.take().reserved;
+                        // This may take long, and the next push must not overtake it.
+                        let checked = self.check_one(&caller, trace, request, Qos::AtMostOnce).await;
                         let answer = async move {
                             let _until_answered = reserved;
-                            services.push_one(&caller, trace, request, Qos::AtMostOnce).await
+                            services.push_checked(&caller, checked).await
                         };
                         let begun = begin(answer).await;
                         in_flight.push(async move { result(index, finish(begun).await) });

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use cluster_grpc::admin;
 use cluster_proto::{
-    AppId, Audience, PushKind, Qos, TerminalSet,
+    AppId, Audience, PushKind, Qos,
     command::{AcceptOption, AcceptPush},
     limits::SESSION_EXPIRY_MAX,
     provenance::AudienceText,
@@ -161,29 +161,6 @@ impl<'a> Checker<'a> {
     }
 }
 
-/// Who is online, asked at most once for all pushes of a window.
-#[derive(Debug, Default)]
-pub(super) struct Online(Option<TerminalSet>);
-
-impl Online {
-    /// Fills in who is online, where that matters.
-    pub(super) async fn fill_in(
-        &mut self,
-        services: &Services,
-        checked: Result<Box<Checked>, Status>,
-    ) -> Result<Box<Checked>, Status> {
-        let mut checked = checked?;
-        let Checked { accept, options, .. } = &mut *checked;
-        if options.contains(&AcceptOption::NowOrNever) || accept.audience.mentions_online() {
-            if self.0.is_none() {
-                self.0 = services.online_for(&Audience::Online).await?;
-            }
-            accept.online = self.0.as_ref().map(|online| services.those_that_matter(accept, online));
-        }
-        Ok(checked)
-    }
-}
-
 impl Services {
     /// Refuses a push whose parts contradict each other, unless apply will answer it by its idempotency key.
     async fn reconcile(&self, asked: &Asked, accept: &mut AcceptPush) -> Result<(), Status> {
@@ -193,7 +170,11 @@ impl Services {
         self.refuse_unless_repeated(accept, conflict).await
     }
 
-    async fn refuse_unless_repeated(&self, accept: &AcceptPush, conflict: Status) -> Result<(), Status> {
+    pub(super) async fn refuse_unless_repeated(
+        &self,
+        accept: &AcceptPush,
+        conflict: Status,
+    ) -> Result<(), Status> {
         let Some(call) = &accept.idempotency else { return Err(conflict) };
         self.linearize().await?;
         if self.tables.knows_key(accept.message.app, &call.key) { Ok(()) } else { Err(conflict) }
@@ -207,16 +188,5 @@ impl Services {
             // It is owed to a terminal, and would outlive the session.
             PushKind::Identity => ttl_ms.min(SESSION_EXPIRY_MAX.as_millis() as u64),
         }
-    }
-
-    /// Who is online goes into the log: for a push to a few, not a million others.
-    fn those_that_matter(&self, accept: &AcceptPush, online: &TerminalSet) -> TerminalSet {
-        let AcceptPush { audience, message, .. } = accept;
-        let meant = (!audience.mentions_online())
-            .then(|| {
-                self.tables.resolve(audience, message.app, &message.topic, None, self.group().now_ms()).ok()
-            })
-            .flatten();
-        meant.map_or_else(|| online.clone(), |meant| &meant & online)
     }
 }

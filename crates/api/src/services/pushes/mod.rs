@@ -1,5 +1,6 @@
 //! The `Pushes` service: accepts, dry-runs, holds and recalls pushes, and reports their status.
 
+mod audiences;
 mod batches;
 mod check;
 mod conflicts;
@@ -251,7 +252,13 @@ impl Services {
         command: impl FnOnce(AppId, PushId) -> CommandBody,
     ) -> Result<Response<admin::StatusResponse>, Status> {
         let (app, push, act) = self.push_to_change(request, action, |asked| (asked.app, asked.push)).await?;
-        self.commit_as(act, command(app, push)).await?;
+        let mut body = command(app, push);
+        if matches!(body, CommandBody::ResumePush { .. }) && self.tables.has_costly_waves(push) {
+            self.linearize().await?;
+            let now_ms = self.group().now_ms();
+            body = self.read_long(move |tables| tables.with_late_audience(push, now_ms, body)).await?;
+        }
+        self.commit_as(act, body).await?;
         self.status_of(app, push).await.map(Response::new).map_err(status::done_but)
     }
 

@@ -9,6 +9,7 @@ use cluster_proto::{
     audit::Act,
     command::{AttributeChange, TerminalChange, ValueChange},
     profile::ProfileChange,
+    rows::QueueId,
 };
 use fabric_core::audience::Text;
 use raft_store::CommandBody;
@@ -23,8 +24,8 @@ use crate::{
 };
 
 /// Terminals whose attributes one command changes.
-const UPDATED_AT_ONCE: usize = 10_000;
-/// Terminals one command deletes at most; it stops before, and says where, if they are owed much.
+const UPDATED_AT_ONCE: usize = 1_000;
+/// Terminals that one command deletes or signs out. A deletion may stop earlier, and then says where.
 const DELETED_AT_ONCE: usize = 200;
 /// The most memory for the attributes that one command reads and writes, and the estimate for a tag beside its text.
 const ATTRIBUTES_COST_MAX: usize = 16 * 1024 * 1024;
@@ -36,6 +37,7 @@ struct StepSize {
     terminals: usize,
     /// The cost of the tags that each terminal gets.
     added: usize,
+    signs_out: bool,
 }
 
 impl Services {
@@ -80,8 +82,9 @@ impl Services {
         // A sign-out costs about as much as a deletion.
         let signs_out = change.alias.is_some() && self.tables.alias_change_logs_out(app);
         let terminals = if signs_out { DELETED_AT_ONCE } else { UPDATED_AT_ONCE };
-        let size = StepSize { terminals, added: cost(&change.set) + cost(&values.add) };
-        let (changed, left) = self.in_steps(act, &meant, size, signs_out, "changed", body).await?;
+        let size = StepSize { terminals, added: cost(&change.set) + cost(&values.add), signs_out };
+        let (changed, left) =
+            self.in_steps(act, &meant, size, QueueId::SignOuts(app), "changed", body).await?;
         Ok(admin::UpdateTerminalsResponse { changed, left, warnings })
     }
 
@@ -106,8 +109,8 @@ impl Services {
         let act = caller.routine("terminal.delete", name, Text(&audience));
         let meant = self.resolve_audience(app, audience, String::new()).await?;
         let body = |terminals| CommandBody::DeleteTerminals { app, terminals };
-        let size = StepSize { terminals: DELETED_AT_ONCE, added: 0 };
-        let (deleted, _) = self.in_steps(act, &meant, size, false, "deleted", body).await?;
+        let size = StepSize { terminals: DELETED_AT_ONCE, added: 0, signs_out: false };
+        let (deleted, _) = self.in_steps(act, &meant, size, QueueId::Endings(app), "deleted", body).await?;
         Ok(admin::DeleteTerminalsResponse { deleted })
     }
 
@@ -118,7 +121,7 @@ impl Services {
         act: Act,
         meant: &TerminalSet,
         size: StepSize,
-        signs_out: bool,
+        queue: QueueId,
         done: &str,
         body: impl Fn(TerminalSet) -> CommandBody,
     ) -> Result<(u64, u64), Status> {
@@ -130,8 +133,8 @@ impl Services {
                 meant.bitmap().range(from.0..).take(size.terminals).map(TerminalNo).collect();
             let step = self.read_long(move |tables| first_that_fit(tables, &next, size.added)).await?;
             let Some(last) = step.bitmap().max() else { return Ok((all_changed, all_full)) };
-            let leaving = if signs_out { step.clone() } else { TerminalSet::new() };
-            let failed = match self.change_users(leaving, body(step).audited(act.take())).await {
+            let leaving = if size.signs_out { step.clone() } else { TerminalSet::new() };
+            let failed = match self.change_users(queue, leaving, body(step).audited(act.take())).await {
                 Ok(Applied::Changed { changed, full, next }) => {
                     all_changed += changed;
                     all_full += full;

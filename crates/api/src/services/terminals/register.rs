@@ -5,7 +5,9 @@ use std::pin::Pin;
 
 use bytes::Bytes;
 use cluster_grpc::admin::{self, RegisterStreamResponse, Stop};
-use cluster_proto::{AppId, TerminalNo, TerminalSet, command::TerminalChange, profile::Registration};
+use cluster_proto::{
+    AppId, TerminalNo, TerminalSet, command::TerminalChange, profile::Registration, rows::QueueId,
+};
 use futures_util::{
     FutureExt as _, StreamExt as _,
     stream::{FuturesOrdered, Stream},
@@ -24,7 +26,9 @@ use crate::{
     intake::{Handed, Handover, Intake, Reserved},
     reason::{self, Reason},
     services::{
-        Services, spelling,
+        Services,
+        deferred::DeferredWork,
+        spelling,
         validate::{self, invalid, too_much},
     },
     status,
@@ -34,6 +38,9 @@ use crate::{
 const IN_FLIGHT_MAX: usize = 8;
 /// Most terminals in one message of a stream.
 const MESSAGE_MAX: usize = 100_000;
+
+/// The most terminals that get another alias in one command. That costs several times as much as a registration.
+const ALIAS_CHANGES_MAX: u64 = 256;
 
 impl Services {
     /// Checks all terminals before it registers any. Each is read again when its turn comes.
@@ -90,21 +97,25 @@ impl Services {
         }
         let mut all = Vec::with_capacity(len);
         let mut registered = 0;
+        let mut chunk = Vec::new();
         loop {
-            let terminals = Chunk::next_of(&mut rest)?;
-            if terminals.is_empty() {
+            if chunk.is_empty() {
+                chunk = Chunk::next_of(&mut rest)?;
+            }
+            if chunk.is_empty() {
                 return Ok((all, registered));
             }
-            let leaving = self.signed_out_by(app, &terminals);
-            let failed = match self.change_users(leaving, command(app, terminals)).await {
-                Ok(Applied::Registered { nos, new }) => {
-                    all.extend(nos);
-                    registered += new;
-                    continue;
-                }
-                Ok(other) => status::unexpected(&other),
-                Err(failed) => failed,
-            };
+            let (terminals, leaving) = self.next_command(app, &mut chunk);
+            let failed =
+                match self.change_users(QueueId::SignOuts(app), leaving, command(app, terminals)).await {
+                    Ok(Applied::Registered { nos, new }) => {
+                        all.extend(nos);
+                        registered += new;
+                        continue;
+                    }
+                    Ok(other) => status::unexpected(&other),
+                    Err(failed) => failed,
+                };
             return Err(match all.len() {
                 0 => failed,
                 n => status::after(&format!("the first {n} of {len} terminals are registered"), &failed),
@@ -112,14 +123,24 @@ impl Services {
         }
     }
 
-    /// Returns the terminals whose users these registrations may sign out.
-    fn signed_out_by(&self, app: AppId, all: &[Registration]) -> TerminalSet {
-        if !self.tables.alias_change_logs_out(app) {
-            return TerminalSet::new();
+    /// Takes the registrations of one command from the front of a chunk. Also returns the terminals whose users they may
+    /// sign out.
+    fn next_command(&self, app: AppId, chunk: &mut Vec<Registration>) -> (Vec<Registration>, TerminalSet) {
+        let (mut len, mut changed) = (0, TerminalSet::new());
+        for Registration { terminal, .. } in &*chunk {
+            if changed.len() == ALIAS_CHANGES_MAX {
+                break;
+            }
+            len += 1;
+            if let Some(no) =
+                terminal.alias.as_deref().and_then(|alias| self.with_other_alias(app, &terminal.id, alias))
+            {
+                changed.insert(no);
+            }
         }
-        all.iter()
-            .filter_map(|one| self.with_other_alias(app, &one.terminal.id, one.terminal.alias.as_deref()?))
-            .collect()
+        let rest = chunk.split_off(len);
+        let leaving = if self.tables.alias_change_logs_out(app) { changed } else { TerminalSet::new() };
+        (std::mem::replace(chunk, rest), leaving)
     }
 
     /// Registers what a stream brings. Only a wrong beginning is an error: once something is done, the answer says how
@@ -268,12 +289,16 @@ impl Run {
 
     /// Waits for room: the caller's stream is read no faster than the log takes it.
     async fn propose_gathered(&mut self) -> Result<(), Box<Stop>> {
-        let terminals = std::mem::take(&mut self.gathered).terminals;
-        if terminals.is_empty() {
-            return Ok(());
+        let mut chunk = std::mem::take(&mut self.gathered).terminals;
+        while !chunk.is_empty() {
+            self.propose_next(&mut chunk).await?;
         }
-        let len = terminals.len() as u64;
-        let first = self.items - len;
+        Ok(())
+    }
+
+    /// Proposes one command from the front of `chunk`, which holds the last items that were taken from the stream.
+    async fn propose_next(&mut self, chunk: &mut Vec<Registration>) -> Result<(), Box<Stop>> {
+        let first = self.items - chunk.len() as u64;
         if self.services.group().disk_full() {
             return Err(stop(first, &status::disk_full()));
         }
@@ -282,16 +307,21 @@ impl Run {
                 self.take(answer)?;
             }
         }
+        let (terminals, leaving) = self.services.next_command(self.app, chunk);
+        let len = terminals.len() as u64;
         self.warning = self
             .warning
             .take()
             .or_else(|| terminals.iter().find_map(|one| spelling::of_terminal(&one.terminal)));
-        let leaving = self.services.signed_out_by(self.app, &terminals);
+        let deferred = DeferredWork::from_now(&self.services.tables, QueueId::SignOuts(self.app));
         // The command is encoded at once, so that no answer holds its terminals.
         let body = command(self.app, terminals);
         let proposed = self.services.control.change_users(leaving, body).await;
-        self.in_flight
-            .push_back(Box::pin(async move { (first, len, proposed.one().await.map_err(status::propose)) }));
+        self.in_flight.push_back(Box::pin(async move {
+            let answer = proposed.one().await.map_err(status::propose);
+            deferred.finished().await;
+            (first, len, answer)
+        }));
         match self.in_flight.next().now_or_never().flatten() {
             Some(answer) => self.take(answer),
             None => Ok(()),

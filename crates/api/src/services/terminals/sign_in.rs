@@ -8,6 +8,7 @@ use cluster_proto::{
     audience::check_alias,
     audit::Act,
     command::{NewTerminal, TerminalChange},
+    rows::QueueId,
     sign_in::{SignIn, SignInChange, SignOut},
 };
 use raft_store::CommandBody;
@@ -18,7 +19,7 @@ use super::credentials::Grant;
 use crate::{
     auth::Caller,
     reason::Reason,
-    services::{Services, profile, spelling, validate},
+    services::{Services, deferred::DeferredWork, profile, spelling, validate},
     status,
 };
 
@@ -53,6 +54,7 @@ impl Services {
 
         self.outwait_logout(app, &id).await;
         let changed: TerminalSet = self.with_other_alias(app, &id, &user).into_iter().collect();
+        let is_same_user = changed.is_empty();
         let body = command(SignInChange::In(Box::new(SignIn {
             app,
             terminal: id.clone(),
@@ -62,10 +64,11 @@ impl Services {
             requested_at_ms: Some(asked.requested_at_ms).filter(|at_ms| *at_ms > 0),
         })));
         let act = self.kept(caller.routine("terminal.sign-in", name, &id));
-        let applied = self.change_users(changed, body.audited(act)).await?;
+        let applied = self.change_users(QueueId::SignOuts(app), changed, body.audited(act)).await?;
         let Applied::SignedIn { no, issued_at, previous, taken } = applied else {
             return Err(status::unexpected(&applied));
         };
+        let taken = if is_same_user { taken } else { self.tables.taken_in_steps(no).unwrap_or(taken) };
         let issuer = self.credential_issuer(app, name, grant).await?;
         let credential = Some(issuer.credential(id, no, issued_at).map_err(|error| status::issue(&error))?);
         Ok(admin::SignInResponse { credential, previous_user: previous.unwrap_or_default(), taken, warnings })
@@ -102,9 +105,13 @@ impl Services {
         // A deleted terminal keeps its revocation, which tells it from a misspelt id.
         let is_known =
             || self.tables.terminal_no(app, &id).is_some() || self.tables.revoked_until(app, &id) > 0;
-        let changed: TerminalSet = self.tables.terminal_no(app, &id).into_iter().collect();
-        match self.change_users(changed, body.audited(self.kept(act))).await? {
-            Applied::SignedOut { taken } => Ok(admin::SignOutResponse { signed_out: true, taken }),
+        let no = self.tables.terminal_no(app, &id);
+        let body = body.audited(self.kept(act));
+        match self.change_users(QueueId::SignOuts(app), no.into_iter().collect(), body).await? {
+            Applied::SignedOut { taken } => {
+                let taken = no.and_then(|no| self.tables.taken_in_steps(no)).unwrap_or(taken);
+                Ok(admin::SignOutResponse { signed_out: true, taken })
+            }
             Applied::Done if is_known() => Ok(admin::SignOutResponse::default()),
             Applied::Done => Err(status::no_terminal(&id)),
             other => Err(status::unexpected(&other)),
@@ -129,13 +136,18 @@ impl Services {
         issuer.credential(id, no, issued_at).map_err(|error| status::issue(&error))
     }
 
-    /// Proposes a command that may sign out the users of these terminals.
+    /// Proposes a command that may sign out the users of these terminals, and waits for what it defers to `queue`.
     pub(super) async fn change_users(
         &self,
+        queue: QueueId,
         terminals: TerminalSet,
         body: CommandBody,
     ) -> Result<Applied, Status> {
-        self.control.change_users(terminals, body).await.one().await.map_err(status::propose)
+        let deferred = DeferredWork::from_now(&self.tables, queue);
+        let applied =
+            self.control.change_users(terminals, body).await.one().await.map_err(status::propose)?;
+        deferred.finished().await;
+        Ok(applied)
     }
 
     /// Returns the number of a terminal, unless it has this alias already.

@@ -221,8 +221,8 @@ async fn failures_of_the_log_have_their_own_codes() {
     let mut client = PushesClient::new(node.channel().await);
     let mut push = async |request| code(client.push(admin(&node.member, request)).await);
     // More than an entry has room for.
-    let of = Some(admin::audience::Of::Terminals(admin::TerminalList {
-        ids: (0..60_000).map(|n| format!("{n:0128}")).collect(),
+    let of = Some(admin::audience::Of::Aliases(admin::AliasList {
+        names: (0..60_000).map(|n| format!("{n:0128}")).collect(),
     }));
     assert_eq!(
         push(admin::PushRequest { audience: Some(admin::Audience { of }), ..to_all("") }).await,
