@@ -84,6 +84,9 @@ branches! {
     OtherDevice: "another device was enough",
     Joined: "a machine used a join token",
     OptedOut: "an opt-out dropped a push",
+    Deferred: "a command's work was continued in a later entry",
+    DeferredAcrossFailover: "a new leader inherited deferred work",
+    DeferredAtRise: "the rise of the level deferred its index",
 }
 
 /// How often each [`Branch`] was reached.

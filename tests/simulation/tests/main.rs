@@ -125,6 +125,17 @@ fn people_get_one_text_outside_their_quiet_hours_and_nothing_of_the_last_user() 
 }
 
 #[test]
+fn work_in_small_steps_keeps_every_invariant_across_failovers() {
+    let mut coverage = Coverage::default();
+    for seed in (4_000_002..).step_by(3).take(if is_full_size() { 60 } else { 10 }) {
+        let report = run(&Plan::draw(seed), false);
+        assert_eq!(report.violation, None, "seed {seed}");
+        coverage += &report.coverage;
+    }
+    assert!(!coverage.missed().contains(&Branch::Deferred));
+}
+
+#[test]
 fn joining_machines_keep_their_ids_and_overuse_no_token() {
     let mut coverage = Coverage::default();
     for seed in [33, 73, 113] {

@@ -5,7 +5,7 @@
 
 use std::path::PathBuf;
 
-use raft_store::{ClusterSettings, CommandBatch};
+use raft_store::{ClusterSettings, Command, CommandBatch, CommandBody};
 use tables::{Applied, Effect, EntryPosition, StateMachine, Tables, TablesOptions};
 use tempfile::TempDir;
 
@@ -44,7 +44,8 @@ impl Log {
         let limits = &cx.profile.limits;
         let settings =
             ClusterSettings { owed_per_terminal_max: limits.owed_per_terminal, ..Default::default() };
-        let options = TablesOptions { settings, cache_bytes: limits.table_cache_bytes, ..Default::default() };
+        let (cache_bytes, step_rows) = (limits.table_cache_bytes, limits.step_rows);
+        let options = TablesOptions { settings, cache_bytes, step_rows, ..Default::default() };
         let mut log = Self { entries: Vec::new(), replicas: Vec::new(), options, directory };
         log.replicas = (0..REPLICAS).map(|node| log.open(node)).collect();
         log
@@ -79,6 +80,14 @@ impl Log {
             .apply(vec![(position, batch.clone())], None, &mut hints)
             .expect("apply succeeds")
             .concat();
+        if tables.deferred_len() > 0 {
+            let is_rise = |command: &Command| matches!(command.body, CommandBody::Raise { .. });
+            cx.reach(match &batch {
+                None => Branch::DeferredAcrossFailover,
+                Some(batch) if batch.commands.iter().any(is_rise) => Branch::DeferredAtRise,
+                Some(_) => Branch::Deferred,
+            });
+        }
         let digest = tables.applied().digest;
         cx.trace.mix(cx.time.now(), &digest.to_le_bytes());
         let commands = batch.as_ref().map_or(&[][..], |batch| &batch.commands);
@@ -141,6 +150,9 @@ impl Log {
             self.replicas.iter().map(|replica| replica.tables.scan_digest().expect("a scan")).collect();
         if rows.iter().any(|digest| *digest != rows[0]) {
             cx.oracle.fail("I8", "the replicas have equal digests but different rows".to_owned());
+        }
+        if self.tables(0).deferred_len() > 0 {
+            cx.oracle.fail("tables", "deferred work is unfinished".to_owned());
         }
         if let Some(error) = self.replicas.iter().find_map(|replica| replica.tables.failure()) {
             cx.oracle.fail("tables", format!("a read failed: {error}"));

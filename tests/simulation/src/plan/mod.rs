@@ -20,6 +20,9 @@ const MORE_PHONES_FROM: u64 = 2_000_000;
 /// From this seed on, one in eight has people. Below it, only one in 40 has.
 const MORE_PEOPLE_FROM: u64 = 3_000_000;
 
+/// From this seed on, one in three has so small a budget for each log entry that most long work is deferred.
+const SMALL_STEPS_FROM: u64 = 4_000_000;
+
 /// What a run does. The same plan gives the same run.
 #[derive(Clone, Debug)]
 pub struct Plan {
@@ -50,6 +53,9 @@ impl Plan {
             profile.add_phones(random);
         } else if seed % 40 == 2 || (seed >= MORE_PEOPLE_FROM && seed % 10 == 4) {
             profile.add_people();
+        }
+        if seed >= SMALL_STEPS_FROM && seed.is_multiple_of(3) {
+            profile.limits.step_rows = profile::one_of(random, &[1, 1, 8, 32]);
         }
         let mut steps = draw::steps(random, &profile);
         if profile.has_people {

@@ -54,6 +54,8 @@ pub(crate) struct Limits {
     pub(crate) socket_bytes: usize,
     pub(crate) owed_per_terminal: u64,
     pub(crate) table_cache_bytes: usize,
+    /// The budget of a log entry for work that can be deferred.
+    pub(crate) step_rows: u32,
     pub(crate) retention_ms: u64,
     /// The app's rate limit, which here applies to terminals only; 0 for none.
     pub(crate) pushes_per_s: u64,
@@ -119,6 +121,7 @@ impl Profile {
                 socket_bytes: one_of(random, &[32 << 10, 1 << 20]),
                 owed_per_terminal: one_of(random, &[4, 10_000, 10_000, 10_000]),
                 table_cache_bytes: one_of(random, &[0, 1 << 20]),
+                step_rows: tables::STEP_ROWS,
                 retention_ms: one_of(random, &[25_000, 3_600_000]),
                 // Drawn from a copy of the generator, so that the kept seeds draw the same operations.
                 pushes_per_s: one_of(&mut StdRng::from_rng(&mut random.clone()), &[0, 0, 0, 0, 0, 0, 3, 20]),

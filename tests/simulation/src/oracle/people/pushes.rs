@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cluster_proto::{DropReason, PushId, State, TerminalNo, command::AcceptOption, enough::Enough};
+use cluster_proto::{
+    AppId, Audience, DropReason, PushId, State, TerminalNo, command::AcceptOption, enough::Enough,
+};
 use tables::{Counts, Tables};
 
 use super::persons::{History, Person};
@@ -87,8 +89,13 @@ impl Accepted {
             return false;
         }
         // The tables show the end of the entry. If that has released the push too, only the state tells which came first.
-        let state = tables.state_of(self.id, recipient.no);
-        let is_taken = matches!(state, Some(State::Sent | State::Dropped(DropReason::LoggedOut)));
+        let is_taken = match tables.state_of(self.id, recipient.no) {
+            // A push that waits for the steps of a sign-out no longer selects its terminal.
+            Some(State::Pending) => tables
+                .resolve(&Audience::Pending(self.id), AppId::DEFAULT, "", None, 0)
+                .is_ok_and(|pending| !pending.contains(recipient.no)),
+            state => matches!(state, Some(State::Sent | State::Dropped(DropReason::LoggedOut))),
+        };
         if is_taken && tables.dispatched_to(self.id, recipient.no).is_some() {
             return false;
         }
