@@ -168,7 +168,7 @@ bench-status: build ## measure status queries for broad pushes, with 10 million 
 	  --carillon "$$PWD/target/release/carillon" \
 	  $(if $(TERMINALS),--terminals $(TERMINALS),--terminals 10000000 --docs $(CURDIR)/docs/reference/benchmarks.md)
 
-bench-growth: ## check that costs do not grow with the stored data: five cases at N and 10 N, docs/reference/benchmarks.md; ONLY=idle,owed,delete,batch,due
+bench-growth: ## check that costs do not grow with the stored data: each long command at N and 10 N, docs/reference/benchmarks.md; ONLY=idle,change-users
 	@$(SETUP)
 	@$(RELEASE) carillon carillon-chaos
 	@target/release/carillon-chaos growth $(if $(ONLY),--only $(ONLY))

@@ -16,7 +16,7 @@ use crate::{
     api::Api,
     disturb::disturb,
     faults::{Fault, Kind, Schedule, Step},
-    features::{People, Sleepers},
+    features::{Crowd, People, Sleepers},
     operations::{Opening, issue_send_token},
     run::{Report, Run, setup},
 };
@@ -79,7 +79,8 @@ pub async fn run(options: &Options, mut tell: impl FnMut(String)) -> Result<Repo
     let started = Instant::now();
     let mut tell = |what: String| tell(format!("{:4} s  {what}", started.elapsed().as_secs()));
     open(&mut run, &opening, &mut tell).await.map_err(|error| run.explain(error))?;
-    let is_level_8 = run.api.cluster_status().await?.level >= Level::V0_3.number();
+    let level = run.api.cluster_status().await?.level;
+    let is_level_8 = level >= Level::V0_3.number();
     let mut sleepers = if is_level_8 {
         Some(Box::pin(Sleepers::start(&run.cluster, &mock)).await.context("wakes")?)
     } else {
@@ -87,6 +88,11 @@ pub async fn run(options: &Options, mut tell: impl FnMut(String)) -> Result<Repo
     };
     let mut people = if is_level_8 {
         Some(Box::pin(People::start(&run.cluster, &mock)).await.context("people")?)
+    } else {
+        None
+    };
+    let mut crowd = if level >= Level::V0_4.number() {
+        Some(Crowd::start(&run.cluster, &run.api).await.context("the crowd")?)
     } else {
         None
     };
@@ -100,7 +106,7 @@ pub async fn run(options: &Options, mut tell: impl FnMut(String)) -> Result<Repo
         let is_early = matches!(options.length, Length::Time(time) if started.elapsed() < time / 2);
         let Some(step) = next(&mut schedule, &mut put_off, is_early).filter(|_| !over) else { break };
         run.set_restless();
-        let healed = Box::pin(endure(&mut run, sleepers.as_mut(), people.as_mut(), step))
+        let healed = Box::pin(endure(&mut run, sleepers.as_mut(), people.as_mut(), crowd.as_mut(), step))
             .await
             .with_context(|| format!("{step}"));
         tell(format!("{step}: {}", healed.map_err(|error| run.explain(error))?));
@@ -108,6 +114,7 @@ pub async fn run(options: &Options, mut tell: impl FnMut(String)) -> Result<Repo
     if let Some(sleepers) = sleepers {
         tell(Box::pin(sleepers.finish(&run.cluster, &run.api, &mock)).await.context("wakes")?);
     }
+    crowd.iter().for_each(|crowd| tell(crowd.summary()));
     let report = run.finish().await?;
     tell("all pushes settled".to_owned());
     Ok(report)
@@ -159,6 +166,7 @@ async fn endure(
     run: &mut Run,
     mut sleepers: Option<&mut Sleepers>,
     mut people: Option<&mut People>,
+    mut crowd: Option<&mut Crowd>,
     step: Step,
 ) -> Result<String> {
     run.cluster.nodes.iter_mut().for_each(Node::must_stay);
@@ -169,8 +177,14 @@ async fn endure(
     if let Some(sleepers) = &mut sleepers {
         sleepers.before(&run.cluster, &run.api, step.fault).await.context("wakes")?;
     }
+    if let Some(crowd) = &mut crowd {
+        crowd.before(&run.api).await.context("the crowd")?;
+    }
     let seen = disturb(run, step.fault, step.lasts).await?;
     let recovered = run.recover().await?;
+    if let Some(crowd) = crowd {
+        crowd.after(&run.api).await.context("the crowd")?;
+    }
     if let Some(sleepers) = sleepers {
         sleepers.after(&run.cluster, &run.api, step.fault).await.context("wakes")?;
     }

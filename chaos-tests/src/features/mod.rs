@@ -3,10 +3,11 @@
 //! Messages that terminals publish to [`CHAT`] go to a shared subscription, over a bridge to mosquitto, into the event
 //! stream and to a webhook. Messages come in over the same bridge, receipts go to a second webhook, some terminals log in
 //! by password, an ACL rule forbids one topic, and pushes have labels. `Tenants` adds owners and a second app,
-//! `Sleepers` adds wakes, inboxes, fallbacks and recall notices, and `People` adds users, languages, local times and
-//! quiet hours.
+//! `Sleepers` adds wakes, inboxes, fallbacks and recall notices, `People` adds users, languages, local times and
+//! quiet hours, and `Crowd` adds work that is done in steps.
 
 mod bridge;
+mod crowd;
 mod events;
 mod inbox;
 mod intruder;
@@ -29,6 +30,7 @@ use tokio::task::JoinSet;
 use self::{bridge::Bridge, events::Reader, subscriber::Subscriber, user::User, webhooks::Receiver};
 pub(crate) use self::{
     bridge::wait_passed,
+    crowd::Crowd,
     logins::check_guards,
     people::{APP as PEOPLE_APP, People},
     sleepers::{APP as SLEEPERS_APP, Sleepers},

@@ -1,6 +1,7 @@
 //! Checks that CPU cost grows with the work done, and not with the amount of idle stored data. Each case runs on a fresh
 //! node at one size and at ten times that size, while a client of another app must not be delayed.
 
+mod long_commands;
 mod site;
 
 use std::{path::Path, time::Duration};
@@ -13,6 +14,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use self::site::{Cost, Site};
 
 const WAIT_MAX: Duration = Duration::from_millis(250);
+const ENTRY_MAX: Duration = Duration::from_millis(50);
 const ONE_PART: &str = r#""to": "tag:part=0""#;
 const IDLE: Duration = Duration::from_secs(15);
 const SCHEDULED_IN: Duration = Duration::from_secs(40);
@@ -30,6 +32,22 @@ pub enum Case {
     Batch,
     /// 20,000 scheduled pushes that are released, expire and are purged at the same time.
     Due,
+    /// Giving new users to 5,000 terminals with 100 pushes pending.
+    ChangeUsers,
+    /// Deleting 5,000 terminals with 100 pushes pending.
+    DeleteTerminals,
+    /// 100 subscribers, each owed 1,000 pushes, that lose their connections together.
+    Stalled,
+    /// Ending a session with 10,000 subscriptions.
+    Subscriptions,
+    /// Losing an edge with 1,000 sessions.
+    LostEdge,
+    /// A push to the users of a seventh of 100,000 terminals, at once and with a late audience.
+    Users,
+    /// A push to a list of 10,000 ids.
+    Names,
+    /// Opting an alias of 20,000 terminals out of a category, and in again.
+    OptIn,
 }
 
 impl Case {
@@ -78,6 +96,14 @@ impl Case {
                 site.measure(async { site.push(200 * times, ONE_PART).await.map(drop) }).await
             }
             Self::Due => due_together(site, 20_000 * times).await,
+            Self::ChangeUsers => long_commands::change_users(site, 5_000 * times).await,
+            Self::DeleteTerminals => long_commands::delete_terminals(site, 5_000 * times).await,
+            Self::Stalled => long_commands::drop_stalled(site, 100 * times).await,
+            Self::Subscriptions => long_commands::end_large_session(site, 10_000 * times).await,
+            Self::LostEdge => long_commands::lose_edge(site, 1_000 * times).await,
+            Self::Users => long_commands::push_to_users(site, 100_000 * times).await,
+            Self::Names => long_commands::push_to_names(site, 10_000 * times).await,
+            Self::OptIn => long_commands::opt_out_and_in(site, 20_000 * times).await,
         }
     }
 }
@@ -100,24 +126,28 @@ pub async fn run(dir: &Path, only: &[Case], mut tell: impl FnMut(String)) -> Res
     for case in if only.is_empty() { Case::value_variants() } else { only } {
         let mut costs = Vec::new();
         for times in [1, 10] {
-            let mut site = Site::start(&dir.join(format!("{case:?}-{times}")), case.settings()).await?;
+            let edges = u64::from(*case == Case::LostEdge);
+            let mut site =
+                Site::start(&dir.join(format!("{case:?}-{times}")), edges, case.settings()).await?;
             let cost = Box::pin(case.cost(&mut site, times)).await?;
             site.stop().await?;
             tell(format!(
-                "{case:?}, {times} N: {:.2?} of CPU in {:.1?}; others waited at most {:.0?}",
-                cost.cpu, cost.took, cost.waited
+                "{case:?}, {times} N: {:.2?} of CPU in {:.1?}, the longest entry {:.0?}; others waited at most {:.0?}",
+                cost.cpu, cost.took, cost.longest_entry, cost.waited
             ));
             costs.push(cost);
         }
         let ratio = costs[1].cpu.div_duration_f64(costs[0].cpu);
         tell(format!("{case:?}: {ratio:.1} times the CPU; the limit is {}", case.ratio_max()));
-        if ratio > case.ratio_max() || costs.iter().any(|cost| cost.waited > WAIT_MAX) {
+        if ratio > case.ratio_max()
+            || costs.iter().any(|cost| cost.waited > WAIT_MAX || cost.longest_entry > ENTRY_MAX)
+        {
             failed.push(case);
         }
     }
     ensure!(
         failed.is_empty(),
-        "{failed:?}: CPU cost grows too fast, or another app waited longer than {WAIT_MAX:?}"
+        "{failed:?}: CPU cost grows too fast, an entry took over {ENTRY_MAX:?}, or another app waited longer than {WAIT_MAX:?}"
     );
     Ok(())
 }

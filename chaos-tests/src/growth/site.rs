@@ -30,6 +30,8 @@ const LIMIT: Duration = Duration::from_secs(600);
 pub(super) struct Cost {
     pub(super) cpu: Duration,
     pub(super) took: Duration,
+    /// The CPU time of the longest log entry, possibly one of the preparation.
+    pub(super) longest_entry: Duration,
     /// The longest time from a push of the other app to its terminal.
     pub(super) waited: Duration,
 }
@@ -40,9 +42,9 @@ pub(super) struct Site {
 }
 
 impl Site {
-    pub(super) async fn start(dir: &Path, settings: &'static str) -> Result<Self> {
+    pub(super) async fn start(dir: &Path, edges: u64, settings: &'static str) -> Result<Self> {
         let cluster =
-            Cluster::start_tuned(dir, 1, 0, Listeners { anonymous: true, websocket: false }, settings)
+            Cluster::start_tuned(dir, 1, edges, Listeners { anonymous: true, websocket: false }, settings)
                 .await?;
         let site = Self { cluster, dir: dir.to_owned() };
         site.command(&format!("app create {APP}")).await?;
@@ -78,6 +80,64 @@ impl Site {
             (0..count).map(|n| format!("t{n} part={}\n", n % parts)).collect::<String>(),
         )?;
         self.command("terminal register --from-file list").await.map(drop)
+    }
+
+    /// Like [`Self::register`] in seven parts, with the alias that `user` returns for each.
+    pub(super) async fn register_users(&self, count: u32, user: impl Fn(u32) -> String) -> Result<()> {
+        let lines: String = (0..count).map(|n| format!("t{n},{},{}\n", user(n), n % 7)).collect();
+        fs::write(self.dir.join("list.csv"), format!("id,alias,part\n{lines}"))?;
+        self.command("terminal register --from-file list.csv").await.map(drop)
+    }
+
+    /// Connects `t0` and so on to the last node, without persistent sessions, and subscribes each to these filters.
+    pub(super) async fn subscribers(&self, count: u32, filters: &[String]) -> Result<Vec<Connection>> {
+        fs::write(self.dir.join("ids"), (0..count).map(|n| format!("t{n}\n")).collect::<String>())?;
+        let credentials = self.command("terminal credential --from-file ids").await?;
+        let node = self.cluster.nodes.last().context("no node")?;
+        let mut connections = Vec::new();
+        for line in credentials.lines() {
+            let credential: serde_json::Value = serde_json::from_str(line)?;
+            let [id, token] =
+                ["terminal", "token"].map(|field| credential[field].as_str().map(str::to_owned));
+            let login = Login {
+                id: id.context("no id")?,
+                token,
+                address: node.at(node.ports.mqtt),
+                persistent: false,
+                will: None,
+            };
+            let mut connection = Connection::v5(&login);
+            for some in filters.chunks(500) {
+                connection.subscribe(some)?;
+                while !matches!(connection.next().await?, Incoming::Subscribed) {}
+            }
+            connections.push(connection);
+        }
+        Ok(connections)
+    }
+
+    pub(super) async fn kill_edge(&mut self) -> Result<()> {
+        self.cluster.node(2).kill().await
+    }
+
+    /// Until this command prints something that lacks `text`.
+    pub(super) async fn wait_without(&self, line: &str, text: &str) -> Result<()> {
+        while self.command(line).await?.contains(text) {
+            sleep(PUSH_EVERY).await;
+        }
+        Ok(())
+    }
+
+    /// Until a push has an audience, and the given number of it is pending.
+    pub(super) async fn wait_pending(&self, push: &str, count: u64) -> Result<()> {
+        loop {
+            let status: serde_json::Value =
+                serde_json::from_str(&self.command(&format!("status {push} --json")).await?)?;
+            if status["audience"] != 0 && status["pending"] == count {
+                return Ok(());
+            }
+            sleep(PUSH_EVERY).await;
+        }
     }
 
     /// So many with these fields, in which `{n}` goes round from 0 to 999; answers the last.
@@ -151,7 +211,9 @@ impl Site {
             Ok(longest)
         };
         let ((cpu, took), waited) = tokio::try_join!(Box::pin(work), Box::pin(waits))?;
-        Ok(Cost { cpu, took, waited })
+        let longest_entry =
+            Duration::from_secs_f64(self.node().metric("carillon_apply_longest_seconds").await?);
+        Ok(Cost { cpu, took, longest_entry, waited })
     }
 
     fn connection(&self, id: &str, token: Option<String>) -> Connection {

@@ -1,0 +1,147 @@
+//! A fifth app, whose terminals all get new users just before each fault. Their backlogs are so long that the fault tends
+//! to interrupt the steps that settle them.
+
+use std::sync::Arc;
+
+use anyhow::{Context as _, Result, ensure};
+use cluster_grpc::admin::{
+    Audience, GetTerminalRequest, NewTerminal, PushBatchRequest, PushRequest, RegisterRequest, StatusRequest,
+    StatusResponse, audience::Of, pushes_client::PushesClient, terminals_client::TerminalsClient,
+};
+use harness::cluster::{Cluster, READY_LIMIT, wait_until};
+use tokio::task::JoinSet;
+
+use crate::api::Api;
+
+const APP: &str = "crowd";
+/// The largest audience in which each terminal has a row of its own.
+const TERMINALS: u64 = 64;
+const BACKLOG: usize = if cfg!(debug_assertions) { 80 } else { 1_000 };
+
+#[derive(Debug, Default)]
+pub(crate) struct Crowd {
+    round: u32,
+    /// The rounds whose backlogs were not settled yet when the fault began.
+    interrupted: u32,
+    /// This round's pushes to the previous users.
+    backlog: Vec<u64>,
+    /// A push to the new users.
+    welcome: u64,
+    /// The call that changes the users responds only after the steps.
+    call: JoinSet<Result<()>>,
+}
+
+impl Crowd {
+    pub(crate) async fn start(cluster: &Cluster, api: &Api) -> Result<Self> {
+        cluster.command(&["app", "create", APP, "--alias-change", "logout"]).await?;
+        register(api, 0).await.map(|()| Self::default())
+    }
+
+    /// Returns as soon as the users have changed.
+    pub(crate) async fn before(&mut self, api: &Arc<Api>) -> Result<()> {
+        self.round += 1;
+        let round = self.round;
+        let labelled = |n| PushRequest {
+            labels: [("round".to_owned(), round.to_string())].into(),
+            ..push("all", round, n)
+        };
+        self.backlog = push_all(api, (0..BACKLOG).map(labelled).collect()).await?;
+        let caller = api.clone();
+        self.call.spawn(async move { register(&caller, round).await });
+        while alias_of_first(api).await? != alias(0, round) {
+            self.call.try_join_next().transpose()?.transpose()?;
+        }
+        let reminder = push(&format!("pending:round={round}"), round, BACKLOG);
+        let [reminder, welcome] = push_all(api, vec![reminder, push("all", round, BACKLOG + 1)]).await?[..]
+        else {
+            anyhow::bail!("two pushes did not get two ids");
+        };
+        self.welcome = welcome;
+        ensure!(status(api, reminder).await?.audience == 0, "a reminder has selected the next users");
+        self.interrupted += u32::from(status(api, self.backlog[0]).await?.pending > 0);
+        Ok(())
+    }
+
+    /// After the fault, when all nodes are ready.
+    pub(crate) async fn after(&mut self, api: &Api) -> Result<()> {
+        // The call may be waiting for a node that is gone, and its command is committed.
+        self.call.shutdown().await;
+        for &push in self.backlog.iter().step_by(BACKLOG / 8).chain(self.backlog.last()) {
+            let settled = async || Ok(Some(status(api, push).await?).filter(|status| status.pending == 0));
+            let status = wait_until("the previous users' pushes settle", READY_LIMIT, settled).await?;
+            let logged_out = status.dropped_by_reason.get("logged-out").copied().unwrap_or(0);
+            ensure!(status.sent + logged_out == TERMINALS, "a previous user's push has {status:?}");
+        }
+        let welcome = status(api, self.welcome).await?;
+        ensure!(welcome.pending == TERMINALS, "a push to the new users has {welcome:?}");
+        Ok(())
+    }
+
+    pub(crate) fn summary(&self) -> String {
+        format!(
+            "{} of {} faults began while backlogs were being settled in steps",
+            self.interrupted, self.round
+        )
+    }
+}
+
+fn alias(terminal: u64, round: u32) -> String {
+    format!("user-{terminal}-{round}")
+}
+
+fn push(to: &str, round: u32, n: usize) -> PushRequest {
+    PushRequest {
+        app: APP.to_owned(),
+        audience: Some(Audience { of: Some(Of::Expression(to.to_owned())) }),
+        topic: "news".to_owned(),
+        qos: 1,
+        idempotency_key: format!("{round}-{n}"),
+        ..PushRequest::default()
+    }
+}
+
+#[expect(clippy::disallowed_methods, reason = "it rebuilds a status that a node has returned")]
+async fn push_all(api: &Api, requests: Vec<PushRequest>) -> Result<Vec<u64>> {
+    let results = api.repeat("push to the crowd", |channel| {
+        let request = api.request(PushBatchRequest { requests: requests.clone() });
+        async move {
+            let results = PushesClient::new(channel).push_batch(request).await?.into_inner().results;
+            match results.iter().find(|result| result.response.is_none()) {
+                Some(failed) => Err(tonic::Status::new((failed.code as i32).into(), &failed.message)),
+                None => Ok(results),
+            }
+        }
+    });
+    Ok(results.await?.into_iter().filter_map(|result| Some(result.response?.push)).collect())
+}
+
+async fn register(api: &Api, round: u32) -> Result<()> {
+    let terminal =
+        |n| NewTerminal { id: format!("t{n}"), alias: Some(alias(n, round)), ..Default::default() };
+    let request = RegisterRequest { app: APP.to_owned(), terminals: (0..TERMINALS).map(terminal).collect() };
+    let registered = api.repeat("register the crowd", |channel| {
+        let request = api.request(request.clone());
+        async move { TerminalsClient::new(channel).register(request).await }
+    });
+    registered.await.map(drop)
+}
+
+async fn alias_of_first(api: &Api) -> Result<String> {
+    let terminal = api.repeat("get a terminal of the crowd", |channel| {
+        let request = api.request(GetTerminalRequest {
+            app: APP.to_owned(),
+            id: "t0".to_owned(),
+            ..Default::default()
+        });
+        async move { TerminalsClient::new(channel).get(request).await }
+    });
+    Ok(terminal.await?.into_inner().alias)
+}
+
+async fn status(api: &Api, push: u64) -> Result<StatusResponse> {
+    let status = api.repeat("status of the crowd", |channel| {
+        let request = api.request(StatusRequest { push, app: APP.to_owned() });
+        async move { PushesClient::new(channel).status(request).await }
+    });
+    Ok(status.await.with_context(|| format!("push {push}"))?.into_inner())
+}

@@ -1,0 +1,106 @@
+//! The growth cases of the commands whose cost depends on the stored data. Each lasts until the last step is done.
+
+use anyhow::Result;
+use jiff::{SignedDuration, Timestamp};
+
+use super::site::{Cost, Site};
+
+const TO_ALL: &str = r#""to": "all""#;
+/// Has `subscribers` print a line that contains the filter of each subscription.
+const LIST_SUBSCRIPTIONS: &str = "subscribers --limit 1";
+
+/// Returns the last of the pending pushes.
+async fn users_with_backlogs(site: &mut Site, terminals: u32) -> Result<String> {
+    site.command("app update grows --alias-change logout").await?;
+    site.register_users(terminals, |n| format!("old-{n}")).await?;
+    let last = site.push(100, TO_ALL).await?;
+    site.restart().await.map(|()| last)
+}
+
+pub(super) async fn change_users(site: &mut Site, terminals: u32) -> Result<Cost> {
+    let last = users_with_backlogs(site, terminals).await?;
+    site.measure(async {
+        site.register_users(terminals, |n| format!("new-{n}")).await?;
+        site.wait_pending(&last, 0).await
+    })
+    .await
+}
+
+pub(super) async fn delete_terminals(site: &mut Site, terminals: u32) -> Result<Cost> {
+    let last = users_with_backlogs(site, terminals).await?;
+    site.measure(async {
+        site.command("terminal delete --where all --yes").await?;
+        site.wait_pending(&last, 0).await
+    })
+    .await
+}
+
+/// The subscribers are in groups of 50, so that each has a row for each of its pushes.
+pub(super) async fn drop_stalled(site: &mut Site, subscribers: u32) -> Result<Cost> {
+    let groups = subscribers / 50;
+    site.register(subscribers, groups).await?;
+    let connections = site.subscribers(subscribers, &["a".to_owned()]).await?;
+    let mut last = Vec::new();
+    for group in 0..groups {
+        last.push(site.push(1_000, &format!(r#""to": "topic and tag:part={group}""#)).await?);
+    }
+    site.measure(async {
+        drop(connections);
+        for push in &last {
+            site.wait_pending(push, 0).await?;
+        }
+        Ok(())
+    })
+    .await
+}
+
+pub(super) async fn end_large_session(site: &mut Site, subscriptions: u32) -> Result<Cost> {
+    site.command("app update grows --subscriptions 100000").await?;
+    let filters: Vec<_> = (0..subscriptions).map(|n| format!("filter/{n}")).collect();
+    let connection = site.subscribers(1, &filters).await?;
+    site.measure(async {
+        drop(connection);
+        site.wait_without(LIST_SUBSCRIPTIONS, "filter/").await
+    })
+    .await
+}
+
+pub(super) async fn lose_edge(site: &mut Site, sessions: u32) -> Result<Cost> {
+    let _connections = site.subscribers(sessions, &["filter/all".to_owned()]).await?;
+    site.kill_edge().await?;
+    site.measure(site.wait_without(LIST_SUBSCRIPTIONS, "filter/")).await
+}
+
+pub(super) async fn push_to_users(site: &mut Site, terminals: u32) -> Result<Cost> {
+    // Neighbours share a user and are in different parts, so two in seven are selected.
+    site.register_users(terminals, |n| format!("user-{}", n / 2)).await?;
+    site.restart().await?;
+    site.measure(async {
+        let to_users = r#""to": "users(tag:part=0)""#;
+        let at_once = site.push(1, to_users).await?;
+        let at = Timestamp::now() + SignedDuration::from_secs(2);
+        let late = site.push(1, &format!(r#"{to_users}, "at": "{at}", "late_audience": true"#)).await?;
+        let selected = 2 * u64::from(terminals.div_ceil(7));
+        site.wait_pending(&at_once, selected).await?;
+        site.wait_pending(&late, selected).await
+    })
+    .await
+}
+
+pub(super) async fn push_to_names(site: &mut Site, names: u32) -> Result<Cost> {
+    site.register(names, 7).await?;
+    site.restart().await?;
+    let ids: Vec<_> = (0..names).map(|n| format!("t{n}")).collect();
+    site.measure(async { site.push(1, &format!(r#""to": "terminal:{}""#, ids.join(","))).await.map(drop) })
+        .await
+}
+
+pub(super) async fn opt_out_and_in(site: &mut Site, terminals: u32) -> Result<Cost> {
+    site.register_users(terminals, |_| "shared".to_owned()).await?;
+    site.restart().await?;
+    site.measure(async {
+        site.command("opt-out add --alias shared --category news").await?;
+        site.command("opt-out remove --alias shared --category news").await.map(drop)
+    })
+    .await
+}
