@@ -36,6 +36,8 @@ mod long_read_tests;
 pub(super) mod members;
 pub(super) mod overdue;
 pub(super) mod owed;
+#[cfg(test)]
+mod owed_tests;
 pub(super) mod pending_count;
 pub(super) mod prefetch;
 pub(super) mod provenance;

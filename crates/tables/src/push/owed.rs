@@ -183,7 +183,7 @@ fn page<'a>(
     if deferred::is_cut_off(view, &view.agreed, no)? {
         return Ok(None);
     }
-    let own = OwedRows::of(view, &keys::owed_all(no), false, cursor)?;
+    let own = OwedRows::of_terminal(view, no, cursor)?;
     let mut rows = Rows { view, no, now_ms, own, of_block: Search::new(view, no, patience)? };
     let mut owed = rows.of_priority(true, (after.urgent, upto), limit)?;
     owed.extend(rows.of_priority(false, (after.ordinary, upto), limit - owed.len())?);
@@ -239,9 +239,7 @@ struct Rows<'a> {
 impl<'a> Rows<'a> {
     /// From the database: those of a share change all the time, and few at once are asked for.
     fn new(view: &'a View, no: TerminalNo, now_ms: u64, patience: usize) -> Result<Self, StoreError> {
-        let all = keys::owed_all(no);
-        let own = OwedRows::Stored(view.db.steps(&all, keys::prefix_end(&all))?);
-        Ok(Self { view, no, now_ms, own, of_block: Search::new(view, no, patience)? })
+        Ok(Self { view, no, now_ms, own: OwedRows::Queued(view), of_block: Search::new(view, no, patience)? })
     }
 
     /// Urgent ones are asked for first.
@@ -285,7 +283,10 @@ impl<'a> Rows<'a> {
                 }
                 Ok(owed.len() - before < limit)
             };
-            self.own.visit(&key(urgent, no, first), &keys::after(key(urgent, no, upto)), visit)?;
+            let from = key(urgent, no, first);
+            // Only a scan from the start of the lot finds its first row for later scans.
+            let from = keys::queue_of(&from).filter(|_| first == PushId(1)).unwrap_or(&from);
+            self.own.visit(from, &keys::after(key(urgent, no, upto)), visit)?;
         }
         Ok(())
     }

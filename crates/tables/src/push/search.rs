@@ -41,12 +41,7 @@ pub(super) struct Search<'a> {
 
 impl<'a> Search<'a> {
     pub(super) fn new(view: &'a View, no: TerminalNo, patience: usize) -> Result<Self, StoreError> {
-        Ok(Self {
-            view,
-            no,
-            rows: OwedRows::of(view, &keys::block_owed_all(no.block()), true, &mut None)?,
-            patience,
-        })
+        Ok(Self { view, no, rows: OwedRows::of_block(view, no.block())?, patience })
     }
 
     /// Whether what was found is not all.
@@ -120,39 +115,41 @@ impl<'a> Search<'a> {
 /// The rows of one prefix.
 pub(super) enum OwedRows<'a> {
     Kept(KeptRows),
+    /// Those of a block, which a search visits in many short ranges.
     Stored(Steps<'a>),
+    /// Those of a terminal. Each visit has an iterator of its own, which stays within the range and starts at the lot's
+    /// [first row](crate::storage::scan_start), so it does not pass over the rows of pushes that settled earlier.
+    Queued(&'a View),
 }
 
 impl<'a> OwedRows<'a> {
-    /// Whoever connects asks for those of a block, nothing or not; that a terminal has nothing is seldom asked twice.
-    ///
-    /// Calls for different prefixes can share `cursor`, which is opened on demand.
-    pub(super) fn of(
+    /// Every terminal that connects reads these, so they are cached even if there are none.
+    fn of_block(view: &'a View, block: u16) -> Result<Self, StoreError> {
+        let all = keys::block_owed_all(block);
+        let end = keys::prefix_end(&all);
+        Ok(match cached(view, &all, true, || Kept::read(&all, &end, &mut view.db.owed_steps()?))? {
+            Kept::Rows(rows) => Self::Kept(rows),
+            Kept::Many => Self::Stored(view.db.steps(&all, end)?),
+        })
+    }
+
+    /// Calls for different terminals can share `cursor`, which is opened on demand.
+    pub(super) fn of_terminal(
         view: &'a View,
-        all: &Key,
-        is_kept_empty: bool,
+        no: TerminalNo,
         cursor: &mut Option<Steps<'a>>,
     ) -> Result<Self, StoreError> {
-        let end = keys::prefix_end(all);
-        let kept = view.owed.lock().get(all);
-        let kept = match kept {
-            Some(kept) => kept,
-            // Read while the caller holds the view, so nothing newer can be kept by now.
-            None => {
-                let cursor = match cursor {
-                    Some(open) => open,
-                    None => cursor.insert(view.db.owed_steps()?),
-                };
-                let kept = Kept::read(all, &end, cursor)?;
-                if is_kept_empty || !kept.is_nothing() {
-                    view.owed.lock().insert(all, kept.clone());
-                }
-                kept
-            }
+        let all = keys::owed_all(no);
+        let read = || {
+            let cursor = match cursor {
+                Some(open) => open,
+                None => cursor.insert(view.db.brief_owed_steps()?),
+            };
+            Kept::read(&all, &keys::prefix_end(&all), cursor)
         };
-        Ok(match kept {
+        Ok(match cached(view, &all, false, read)? {
             Kept::Rows(rows) => Self::Kept(rows),
-            Kept::Many => Self::Stored(view.db.steps(all, end)?),
+            Kept::Many => Self::Queued(view),
         })
     }
 
@@ -161,6 +158,24 @@ impl<'a> OwedRows<'a> {
         match self {
             Self::Kept(rows) => rows.visit(from, end, visit),
             Self::Stored(rows) => rows.visit(from, end, visit),
+            Self::Queued(view) => view.scan(from, Key::from(end), visit),
         }
     }
+}
+
+/// The caller holds the view, so nothing newer can be cached while `read` runs.
+fn cached(
+    view: &View,
+    all: &Key,
+    is_kept_empty: bool,
+    read: impl FnOnce() -> Result<Kept, StoreError>,
+) -> Result<Kept, StoreError> {
+    if let Some(kept) = view.owed.lock().get(all) {
+        return Ok(kept);
+    }
+    let kept = read()?;
+    if is_kept_empty || !kept.is_nothing() {
+        view.owed.lock().insert(all, kept.clone());
+    }
+    Ok(kept)
 }

@@ -19,8 +19,8 @@ use std::{
 use cluster_proto::PushId;
 use parking_lot::Mutex;
 use rocksdb::{
-    ColumnFamily, DB, DBPinnableSlice, DBRawIterator, FlushOptions, ReadOptions, WriteBatch, WriteOptions,
-    checkpoint::Checkpoint,
+    ColumnFamily, DB, DBPinnableSlice, DBRawIterator, ErrorKind, FlushOptions, ReadOptions, WriteBatch,
+    WriteOptions, checkpoint::Checkpoint,
 };
 
 use super::{
@@ -40,6 +40,9 @@ const PREFIX: &str = "tables-";
 
 /// How many rows an iterator steps over to reach a key before it seeks instead.
 const ROWS_PASSED_MAX: usize = 12;
+
+/// How many deleted rows and tombstones in a row [`Db::brief_owed_steps`] passes over.
+const DELETED_PASSED_MAX: u64 = 256;
 
 /// An open database directory.
 pub(crate) struct Db {
@@ -116,7 +119,17 @@ impl Db {
     /// Returns a cursor for ascending lookups of owed rows. Each requested key or range must belong to one terminal or
     /// block: a seek reads only the files that may have its prefix, and stops at the end of the prefix.
     pub(crate) fn owed_steps(&self) -> Result<Steps<'_>, StoreError> {
+        self.owed_steps_with(ReadOptions::default())
+    }
+
+    /// Like [`Self::owed_steps`], but a lookup [gives up](Steps::has_given_up) among many deleted rows.
+    pub(crate) fn brief_owed_steps(&self) -> Result<Steps<'_>, StoreError> {
         let mut options = ReadOptions::default();
+        options.set_max_skippable_internal_keys(DELETED_PASSED_MAX);
+        self.owed_steps_with(options)
+    }
+
+    fn owed_steps_with(&self, mut options: ReadOptions) -> Result<Steps<'_>, StoreError> {
         // Otherwise a seek would skip the tombstones of all following prefixes until it finds a row.
         options.set_prefix_same_as_start(true);
         let rows = self.rocks.raw_iterator_cf_opt(self.family(Family::Owed)?, options);
@@ -226,6 +239,11 @@ impl Steps<'_> {
         self.go_to(prefix);
         self.rows.status()?;
         Ok(self.rows.key().is_some_and(|at| at.starts_with(prefix)))
+    }
+
+    /// Returns whether the last lookup failed only because it found too many deleted rows.
+    pub(crate) fn has_given_up(&self) -> bool {
+        self.rows.status().is_err_and(|error| error.kind() == ErrorKind::Incomplete)
     }
 
     fn go_to(&mut self, from: &[u8]) {

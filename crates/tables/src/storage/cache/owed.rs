@@ -40,7 +40,7 @@ pub(crate) struct OwedCache {
 #[derive(Clone, Debug)]
 pub(crate) enum Kept {
     Rows(KeptRows),
-    /// The prefix has too many rows to cache. This is recorded so that the attempt is not repeated.
+    /// The prefix has too many rows to cache, or too many deleted ones to pass over. This is recorded so that the attempt is not repeated.
     Many,
 }
 
@@ -81,7 +81,7 @@ impl Kept {
     pub(crate) fn read(all: &Key, end: &Key, rows: &mut Steps<'_>) -> Result<Self, StoreError> {
         let mut bytes = Vec::new();
         let mut len = 0;
-        rows.visit(all, end, &mut |key, value| {
+        let read = rows.visit(all, end, &mut |key, value| {
             let suffix = key.get(OWED_PREFIX_LEN..).filter(|suffix| suffix.len() == SUFFIX_LEN);
             let (Some(suffix), Ok(value_len)) = (suffix, u8::try_from(value.len())) else {
                 return Err(StoreError::damaged("owed push", key));
@@ -91,10 +91,11 @@ impl Kept {
             bytes.extend_from_slice(value);
             len += 1;
             Ok(len <= OF_ONE_MAX)
-        })?;
-        if len > OF_ONE_MAX {
+        });
+        if len > OF_ONE_MAX || (read.is_err() && rows.has_given_up()) {
             return Ok(Self::Many);
         }
+        read?;
         Ok(Self::Rows(KeptRows { prefix: prefix(all), bytes: bytes.into() }))
     }
 

@@ -368,6 +368,8 @@ pub(crate) fn queue_of(key: &[u8]) -> Option<&[u8]> {
         | tag::RECENT_DEPARTURES
         | tag::BLOCK_OWED => key.get(..5),
         tag::BLOCK_OWED_BY_APP => key.get(..8),
+        // One queue per terminal and lot.
+        tag::OWED => key.get(..6),
         _ => None,
     }
 }
