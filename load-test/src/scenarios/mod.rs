@@ -2,6 +2,7 @@
 
 mod churn;
 mod conn;
+mod consumers;
 mod deliver;
 mod drain;
 mod kill;
@@ -34,6 +35,10 @@ pub(crate) enum Scenario {
     Fanin(deliver::FaninArgs),
     /// Sends messages to a shared subscription, so that each goes to one subscriber
     Sharedsub(deliver::SharedsubArgs),
+    /// Sends messages from many publishers to one persistent member of a share; with --rate, shows whether it keeps up
+    Consumer(consumers::ConsumerArgs),
+    /// Lets such a consumer return to a backlog several times: measures the cost of reading it at each return
+    ConsumerBacklog(consumers::BacklogArgs),
     /// Reconnects persistent sessions, and delivers the messages that were queued while they were offline
     OfflineBacklog(sessions::BacklogArgs),
     /// Drops all connections at once, and reconnects all clients
@@ -61,6 +66,8 @@ impl Scenario {
             Self::P2p(args) => Box::pin(deliver::p2p(args)).await,
             Self::Fanin(args) => Box::pin(deliver::fanin(args)).await,
             Self::Sharedsub(args) => Box::pin(deliver::sharedsub(args)).await,
+            Self::Consumer(args) => Box::pin(consumers::keep_up(args)).await,
+            Self::ConsumerBacklog(args) => Box::pin(consumers::backlog(args)).await,
             Self::OfflineBacklog(args) => Box::pin(sessions::backlog(args)).await,
             Self::ReconnectStorm(args) => Box::pin(sessions::storm(args)).await,
             Self::Limit(args) => Box::pin(limit::run(args)).await,
@@ -80,6 +87,8 @@ impl Scenario {
             Self::P2p(args) => &args.common,
             Self::Fanin(args) => &args.common,
             Self::Sharedsub(args) => &args.common,
+            Self::Consumer(args) => &args.common,
+            Self::ConsumerBacklog(args) => &args.consumer.common,
             Self::OfflineBacklog(args) => &args.common,
             Self::ReconnectStorm(args) => &args.common,
             Self::Limit(args) => &args.common,
