@@ -15,7 +15,7 @@ use crate::{Message, codec::append_value, encoded::EncodedMessage};
 pub const BUNDLE_LEN_MAX: usize = 64;
 /// A bundle takes no more messages once it has this many bytes, and no message that is larger. So a bundle takes less room
 /// in a queue than the largest single message.
-const BUNDLE_BYTES: usize = 16 * 1024;
+pub const BUNDLE_BYTES: usize = 16 * 1024;
 
 /// Encoded messages, each with a head.
 #[derive(Clone)]
@@ -64,6 +64,14 @@ impl<Head> OpenBundle<Head> {
         self.items.push((head, start..self.bytes.len()));
     }
 
+    /// Like [`Self::push`], for a message that is encoded already.
+    pub fn push_encoded(&mut self, head: Head, message: EncodedMessage<'_>) {
+        debug_assert!(!self.is_full());
+        let start = self.bytes.len();
+        self.bytes.extend_from_slice(message.0);
+        self.items.push((head, start..self.bytes.len()));
+    }
+
     /// Returns the finished bundle.
     pub fn close(self) -> Bundle<Head> {
         Bundle { items: self.items, bytes: self.bytes.into() }
@@ -87,7 +95,7 @@ impl<Head> Bundle<Head> {
     }
 
     /// Returns the heads in order.
-    pub fn heads(&self) -> impl DoubleEndedIterator<Item = &Head> {
+    pub fn heads(&self) -> impl DoubleEndedIterator<Item = &Head> + Clone {
         self.items.iter().map(|(head, _)| head)
     }
 

@@ -64,6 +64,9 @@ pub const INFLIGHT_PER_TERMINAL_MAX: usize = 64;
 /// The maximum number of pushes that an edge queues for a terminal behind its in-flight window. Beyond that, the
 /// terminal has to catch up by pulling.
 pub const QUEUED_PER_TERMINAL_MAX: usize = 128;
+/// The maximum number of unacknowledged pushes that one member holds for all of its shares. An edge queues them in
+/// addition to [`QUEUED_PER_TERMINAL_MAX`].
+pub const SHARED_WINDOW_MAX: usize = 1_024;
 /// The number of urgent pushes that may be queued beyond [`QUEUED_PER_TERMINAL_MAX`].
 pub const URGENT_BEYOND_MAX: usize = 32;
 /// The maximum number of pushes in one response to a pull.

@@ -90,6 +90,8 @@ pub enum Deliver {
     Rewind(TerminalSet),
     /// Precedes a push that obeys quiet hours and has best-effort subscribers on this edge. Needs [`crate::Level::V0_3`].
     Mute(Mute),
+    /// Like one [`Self::Assigned`] for each push. Needs [`crate::Level::V0_4`].
+    AssignedBundle(Bundle<AssignedPush>),
 }
 
 /// The terminals whose best-effort subscriptions must not receive a push, because they are in their quiet hours.
@@ -110,6 +112,7 @@ impl Deliver {
     pub fn weight(&self) -> usize {
         match self {
             Self::Bundle(all) => all.pushes.len(),
+            Self::AssignedBundle(all) => all.len(),
             Self::OwedMany(many) => many.weight(),
             _ => 1,
         }
@@ -188,6 +191,38 @@ impl SharedDelivery {
             message: None,
             urgent: head.is_urgent(),
         }
+    }
+
+    /// Returns the push's head.
+    #[inline]
+    pub fn head(&self) -> PushHead<LeaderMs> {
+        PushHead::new(self.to.push, self.expires_at_ms).with_urgency(self.urgent)
+    }
+}
+
+/// The head of a message in [`Deliver::AssignedBundle`]. The fields mean the same as those of [`SharedDelivery`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AssignedPush {
+    /// The push, the share that receipts name, and the member.
+    pub to: SharedInFlight,
+    /// The QoS granted to the member's subscription.
+    pub granted: Qos,
+    /// The time from which the push must not be handed out.
+    pub expires_at_ms: LeaderMs,
+    /// Whether another member held the push before.
+    pub dup: bool,
+    /// Whether the push overtakes ordinary pushes.
+    pub urgent: bool,
+    /// The number with which the edge returns the push.
+    pub assignment: Assignment,
+}
+
+impl AssignedPush {
+    /// Takes everything but the message from a delivery.
+    #[inline]
+    pub fn new(delivery: &SharedDelivery, assignment: Assignment) -> Self {
+        let SharedDelivery { to, granted, expires_at_ms, dup, urgent, .. } = *delivery;
+        Self { to, granted, expires_at_ms, dup, urgent, assignment }
     }
 
     /// Returns the push's head.

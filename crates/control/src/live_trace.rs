@@ -56,7 +56,9 @@ impl LeaderTracer<'_> {
         let (kind, how) = match frame {
             Deliver::Push(_) | Deliver::Timed(..) | Deliver::Bundle(_) => ("dispatched", "to"),
             Deliver::Owed(_) => ("dispatched", "as owed, to"),
-            Deliver::Shared(_) | Deliver::Assigned(..) => ("dispatched", "for a shared subscription, to"),
+            Deliver::Shared(_) | Deliver::Assigned(..) | Deliver::AssignedBundle(_) => {
+                ("dispatched", "for a shared subscription, to")
+            }
             _ => ("withdrawn", "from"),
         };
         let pushes = match frame {
@@ -71,6 +73,9 @@ impl LeaderTracer<'_> {
             }
             Deliver::Shared(delivery) | Deliver::Assigned(delivery, _) => {
                 vec![(delivery.to.push, Whom::One(delivery.to.member))]
+            }
+            Deliver::AssignedBundle(all) => {
+                all.heads().map(|one| (one.to.push, Whom::One(one.to.member))).collect()
             }
             Deliver::Withdraw { push, targets } => vec![(*push, Whom::Many(targets))],
             Deliver::WithdrawShared(held)

@@ -145,6 +145,8 @@ pub(crate) enum ShardDelivery {
     Withdraw(PushId, TerminalSet),
     /// A push for a share, for this member.
     Shared(TerminalNo, Queued<Outgoing>),
+    /// Like one [`Self::Shared`] for each message, which the shard decodes.
+    SharedBundle(Bundle<(TerminalNo, Queued<Outgoing>)>),
     /// Take back what a member holds for its share.
     WithdrawShared(SharedInFlight, Option<Assignment>),
     /// See [`cluster_proto::link::Deliver::Reclaim`].
@@ -204,6 +206,16 @@ pub(crate) struct DirectPart {
 
 /// A session's request that waits for a response.
 pub(crate) type Asker = (ConnId, RequestNo);
+
+/// The outcomes of pushes that one member held.
+#[derive(Debug)]
+pub(crate) struct ShareReceipts {
+    pub(crate) member: TerminalNo,
+    /// See [`cluster_proto::link::Credit::receive_maximum`].
+    pub(crate) receive_maximum: Option<u16>,
+    /// Each with its share.
+    pub(crate) receipts: Vec<(PushId, Outcome, TerminalNo)>,
+}
 
 /// Messages of one shard's terminals, and who waits for each. Never empty.
 #[derive(Debug, Default)]
@@ -268,8 +280,8 @@ pub(crate) enum ToHub {
     RetainedLeft { conn: ConnId, terminal: TerminalId, left: Box<RetainedLeft> },
     /// What became of pushes, each for a terminal.
     Receipts(Vec<(PushId, Outcome, TerminalNo)>),
-    /// The same for a share, which leaves for the leader at once.
-    ShareReceipt(PushId, Outcome, TerminalNo),
+    /// The same for shares.
+    ShareReceipts(ShareReceipts),
     /// A step of an outbound QoS 2 exchange, behind the receipts before it; answered if there is a request.
     Step { conn: ConnId, request: Option<RequestNo>, step: ExchangeStep },
     /// Answered when the receipts before it are committed.

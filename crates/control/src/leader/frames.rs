@@ -99,6 +99,7 @@ impl Leader {
                 });
             }
             SessionRequestBody::Lookup(lookup) => self.lookups.serve(cx, roster, link, lookup),
+            SessionRequestBody::Credits(credits) => self.shares.credit(roster, link, &credits),
             // The link passes these to `crate::inbox` instead.
             SessionRequestBody::Inbox(_) => cx.out.refuse(link, request, RefuseReason::Unavailable),
         }

@@ -2,9 +2,10 @@
 
 use cluster_proto::{
     Assignment, Outcome, PushId, TerminalSet,
+    bundle::Bundle,
     link::{
-        DirectPush, DirectPushes, Owed, OwedMany, OwedPush, PushDelivery, SharedDelivery, SharedInFlight,
-        Timing,
+        AssignedPush, DirectPush, DirectPushes, Owed, OwedMany, OwedPush, PushDelivery, SharedDelivery,
+        SharedInFlight, Timing,
     },
 };
 use fabric_core::mqtt::{MessageHandle as _, Queued, Shared};
@@ -149,6 +150,24 @@ impl Deliverer<'_> {
         let shared = Some(Shared { share: to.share, granted, assignment });
         let queued = Queued { dup, shared, ..Queued::new(head, message) };
         self.send(shard, ShardDelivery::Shared(to.member, queued));
+    }
+
+    pub(super) fn shared_bundle(&mut self, pushes: &Bundle<AssignedPush>) {
+        let mut by_shard: Vec<_> = (0..self.cx.ports.len()).map(|_| Vec::new()).collect();
+        for (index, push) in pushes.heads().enumerate() {
+            let AssignedPush { to, granted, dup, assignment, .. } = *push;
+            let Some(shard) = self.bindings.shard_of(to.member) else {
+                self.link.machine.share_receipt(to.push, Outcome::Returned(assignment), to.share);
+                continue;
+            };
+            let head = self.link.machine.leader_clock().edge_head(push.head());
+            let shared = Some(Shared { share: to.share, granted, assignment: Some(assignment) });
+            let queued = Queued { dup, shared, ..Queued::new(head, None) };
+            by_shard[usize::from(shard)].push((index, (to.member, queued)));
+        }
+        for (shard, parts) in (0u16..).zip(by_shard).filter(|(_, parts)| !parts.is_empty()) {
+            self.send(shard, ShardDelivery::SharedBundle(pushes.select(parts)));
+        }
     }
 
     /// Like [`Self::withdraw`].

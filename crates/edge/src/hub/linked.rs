@@ -18,6 +18,7 @@ use super::{
     binds::{Binder, Binds},
     changes::{Changer, Changes, PendingChange},
     context::Context,
+    credits::Credits,
     deliveries::Deliverer,
     ending::Ending,
     ends::Ends,
@@ -66,6 +67,7 @@ pub(super) struct Linked {
     // Reset when the link is lost.
     resume: Option<Resume>,
     pulls: Pulls,
+    credits: Credits,
     retained: RetainedAsks,
     pub(super) logins: LoginAsks,
     pub(super) inbox: InboxRequests,
@@ -94,6 +96,7 @@ impl Linked {
             recording: VecDeque::new(),
             resume: None,
             pulls: Pulls::default(),
+            credits: Credits::default(),
             retained: RetainedAsks::default(),
             logins: LoginAsks::default(),
             inbox: InboxRequests::default(),
@@ -162,6 +165,7 @@ impl Linked {
         self.resume = None;
         self.lookups.link_lost();
         self.pulls = Pulls::default();
+        self.credits = Credits::default();
         self.retained = RetainedAsks::default();
         self.logins = LoginAsks::default();
         self.inbox = InboxRequests::default();
@@ -183,6 +187,7 @@ impl Linked {
         self.recording.clear();
         self.payloads.abandon_fetches();
         self.pulls = Pulls::default();
+        self.credits = Credits::default();
         self.retained = RetainedAsks::default();
         self.inbox = InboxRequests::default();
         // The next leader may be that of a restored cluster, which never had events.
@@ -199,6 +204,7 @@ impl Linked {
     pub(super) fn flush(&mut self, cx: &mut Context) {
         self.filters.send_changes(&mut self.link);
         self.pulls.send(&mut self.link);
+        self.credits.send(&mut self.link);
         self.lookups.send(&mut self.link);
         self.retained.send(cx, &mut self.link.machine, &self.bindings);
         self.link.machine.flush_receipts(cx.now_ms);
@@ -255,9 +261,7 @@ impl Linked {
             ToHub::Receipts(all) => {
                 all.into_iter().for_each(|(push, outcome, no)| self.link.machine.receipt(push, outcome, no));
             }
-            ToHub::ShareReceipt(push, outcome, share) => {
-                self.link.machine.share_receipt(push, outcome, share)
-            }
+            ToHub::ShareReceipts(receipts) => self.credits.add(&mut self.link, receipts),
             ToHub::Step { conn, request, step } => {
                 let seq = self.link.machine.step(step);
                 self.recording.extend(request.map(|request| (seq, conn, request)));
@@ -347,6 +351,7 @@ impl Linked {
             Deliver::Withdraw { push, targets } => self.deliverer(cx).withdraw(push, &targets),
             Deliver::Shared(delivery) => self.deliverer(cx).shared(delivery, None),
             Deliver::Assigned(delivery, assignment) => self.deliverer(cx).shared(delivery, Some(assignment)),
+            Deliver::AssignedBundle(all) => self.deliverer(cx).shared_bundle(&all),
             Deliver::WithdrawShared(held) => self.deliverer(cx).withdraw_shared(held, None),
             Deliver::WithdrawAssigned(held, assignment) => {
                 self.deliverer(cx).withdraw_shared(held, Some(assignment))

@@ -17,6 +17,7 @@ mod binds;
 mod cache;
 mod changes;
 mod context;
+mod credits;
 mod deliveries;
 mod ending;
 mod ends;

@@ -41,9 +41,11 @@ impl Ports {
 
     pub(crate) fn push(&mut self, shard: u16, message: ToShard) {
         let port = &mut self.ports[usize::from(shard)];
-        if let ToShard::Deliver(_, ShardDelivery::Bundle(_, pushes)) = &message {
-            port.bundled += pushes.len().saturating_sub(1);
-        }
+        port.bundled += match &message {
+            ToShard::Deliver(_, ShardDelivery::Bundle(_, pushes)) => pushes.len().saturating_sub(1),
+            ToShard::Deliver(_, ShardDelivery::SharedBundle(pushes)) => pushes.len().saturating_sub(1),
+            _ => 0,
+        };
         port.gathered.push(message);
     }
 

@@ -188,10 +188,13 @@ impl<T: Transport> Shard<T> {
 
     fn receipt(&mut self, slot: u32, push: PushId, outcome: Outcome, share: Option<TerminalNo>) {
         match (share, self.no_of(slot)) {
-            (Some(share), _) => self.tell_hub(ToHub::ShareReceipt(push, outcome, share)),
+            (Some(share), Some(no)) => {
+                let receive_maximum = self.connections[slot as usize].session.receive_maximum();
+                to_hub::add_share_receipt(&mut self.to_hub, (no, receive_maximum), (push, outcome, share));
+            }
             (None, Some(no)) => to_hub::add_receipt(&mut self.to_hub, (push, outcome, no)),
             // Nothing is tracked for a terminal without a number.
-            (None, None) => return,
+            (_, None) => return,
         }
         self.counters.receipts.add(1);
     }

@@ -5,7 +5,7 @@ use cluster_proto::{
 };
 use fabric_core::mqtt::Queued;
 
-use super::{Shard, Transport};
+use super::{Shard, Transport, to_hub};
 use crate::{
     codec::Outgoing,
     messages::{DirectPart, LinkNo, OwedPart, PushPart, ShardDelivery, ToHub},
@@ -34,6 +34,12 @@ impl<T: Transport> Shard<T> {
             ShardDelivery::Owed { no, epoch, pushes, live } => self.deliver_owed(no, epoch, pushes, live),
             ShardDelivery::Withdraw(push, targets) => self.withdraw(push, &targets),
             ShardDelivery::Shared(member, queued) => self.deliver_shared(member, queued),
+            ShardDelivery::SharedBundle(all) => {
+                for ((member, queued), message) in all.iter() {
+                    let message = Some(Outgoing::new(message.decode()));
+                    self.deliver_shared(*member, Queued { message, ..queued.clone() });
+                }
+            }
             ShardDelivery::WithdrawShared(held, assignment) => self.withdraw_shared(held, assignment),
             ShardDelivery::Reclaim(held, assignment) => self.reclaim(held, assignment),
             ShardDelivery::Rewind(targets) => targets.iter().for_each(|no| self.rewind(no)),
@@ -129,7 +135,8 @@ impl<T: Transport> Shard<T> {
     fn deliver_shared(&mut self, member: TerminalNo, queued: Queued<Outgoing>) {
         let Some(slot) = self.linked.slot_of(member) else {
             let Some(shared) = queued.shared else { return };
-            return self.tell_hub(ToHub::ShareReceipt(queued.head.id(), shared.returned(), shared.share));
+            let receipt = (queued.head.id(), shared.returned(), shared.share);
+            return to_hub::add_share_receipt(&mut self.to_hub, (member, None), receipt);
         };
         if queued.message.is_none() {
             self.await_payload(queued.head.id(), slot);

@@ -4,7 +4,7 @@
 
 use cluster_proto::{Message, Outcome, PushId, TerminalNo, link::BundledPublish};
 
-use crate::messages::{Asker, BundledPublishes, ToHub};
+use crate::messages::{Asker, BundledPublishes, ShareReceipts, ToHub};
 
 /// The most receipts in one message, which bounds the hub's work for it.
 const RECEIPTS_MAX: usize = 1_024;
@@ -20,13 +20,33 @@ pub(super) fn add_receipt(to_hub: &mut Vec<ToHub>, receipt: (PushId, Outcome, Te
     }
 }
 
+pub(super) fn add_share_receipt(
+    to_hub: &mut Vec<ToHub>,
+    (member, receive_maximum): (TerminalNo, Option<u16>),
+    receipt: (PushId, Outcome, TerminalNo),
+) {
+    match &mut to_hub[..] {
+        [.., ToHub::ShareReceipts(all)] | [.., ToHub::ShareReceipts(all), ToHub::Bundle(_)]
+            if all.member == member && all.receipts.len() < RECEIPTS_MAX =>
+        {
+            all.receipts.push(receipt);
+        }
+        _ => to_hub.push(ToHub::ShareReceipts(ShareReceipts {
+            member,
+            receive_maximum,
+            receipts: vec![receipt],
+        })),
+    }
+}
+
 pub(super) fn add_publish(to_hub: &mut Vec<ToHub>, asker: Asker, head: BundledPublish, message: &Message) {
     let add = |open: &mut BundledPublishes| {
         open.messages.push(head, message);
         open.askers.push(asker);
     };
     match &mut to_hub[..] {
-        [.., ToHub::Bundle(open)] | [.., ToHub::Bundle(open), ToHub::Receipts(_)]
+        [.., ToHub::Bundle(open)]
+        | [.., ToHub::Bundle(open), ToHub::Receipts(_) | ToHub::ShareReceipts(_)]
             if !open.messages.is_full() =>
         {
             add(open)

@@ -420,6 +420,11 @@ impl EdgeLink {
         self.outbox.add_step(step)
     }
 
+    /// Sends the receipts so far at the next flush, without collecting more.
+    pub fn hurry_receipts(&mut self) {
+        self.outbox.hurry();
+    }
+
     /// Hurries the receipts so far. They are committed when [`EdgeOutput::Recorded`] has come to the returned sequence.
     pub fn await_receipts(&mut self) -> u64 {
         let seq = self.outbox.covering_seq();

@@ -19,8 +19,10 @@ const IN_FLIGHT_MAX: u64 = 2;
 /// once, and a busy one gets fewer batches (measured: a push reached 100,000 terminals in 4 s instead of 6).
 const GATHER: u64 = 10;
 /// The maximum time that receipts are collected for a batch. They are sent at once if a connection begins, ends or
-/// waits for them, or if they concern a share.
+/// waits for them.
 const GATHER_MS_MAX: u64 = 250;
+/// A batch with this many receipts of shares is sent at once, because their pushes still fill the shares' backlogs.
+const SHARE_RECEIPTS_MAX: usize = 512;
 /// The open batch is closed at about this size: an eighth of the largest frame.
 const BATCH_LEN_MAX: usize = 1024 * 1024;
 /// What one more (push, outcome), one more terminal and one more step may add to a batch, at most, in bytes.
@@ -42,6 +44,7 @@ pub struct Outbox {
     open: PushMap<SmallVec<[(Outcome, Terminals); 1]>>,
     open_steps: Vec<ExchangeStep>,
     open_len: usize,
+    open_share_receipts: usize,
     closed: Lane<Receipts>,
     /// A batch under way, and when it was sent.
     timed: Option<(u64, EdgeMs)>,
@@ -56,6 +59,7 @@ impl Default for Outbox {
             open: PushMap::default(),
             open_steps: Vec::new(),
             open_len: 0,
+            open_share_receipts: 0,
             closed: Lane::new(usize::MAX),
             timed: None,
             gather_ms: 0,
@@ -80,10 +84,13 @@ impl Outbox {
         }
     }
 
-    /// The same of a share: the leader gives its member more only when it knows what that has.
+    /// Like [`Self::add`], for a share. A returned push is sent at once, because another member waits for it.
     pub fn add_of_share(&mut self, push: PushId, outcome: Outcome, share: TerminalNo) {
+        self.open_share_receipts += 1;
         self.add(push, outcome, share);
-        self.hurry();
+        if outcome.state().is_none() || self.open_share_receipts >= SHARE_RECEIPTS_MAX {
+            self.hurry();
+        }
     }
 
     /// Keeps a step until it is committed: when everything up to the sequence answered is.
@@ -199,7 +206,7 @@ impl Outbox {
         }
         let items = self.open_receipts();
         let steps = std::mem::take(&mut self.open_steps);
-        (self.open, self.open_len) = (PushMap::default(), 0);
+        (self.open, self.open_len, self.open_share_receipts) = (PushMap::default(), 0, 0);
         self.closed.push(|seq| Receipts { seq, items, steps });
     }
 
@@ -288,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn receipts_of_a_share_do_not_gather() {
+    fn receipts_of_a_share_gather_until_they_are_many_or_return_a_push() {
         let mut outbox = Outbox::default();
         deliver(&mut outbox, 0..1);
         outbox.next_unsent(EdgeMs(0)).expect("a batch");
@@ -298,8 +305,17 @@ mod tests {
         let temporary = TerminalNo::UNREGISTERED_FIRST;
         outbox.add(PUSH, Outcome::Delivered, temporary);
         assert_eq!(outbox.next_unsent(EdgeMs(100)), None, "receipts of terminals gather, registered or not");
-        outbox.add_of_share(PUSH, Outcome::Delivered, TerminalNo(temporary.0 + 1));
+        let share = TerminalNo(temporary.0 + 1);
+        for push in 0..SHARE_RECEIPTS_MAX as u64 {
+            assert_eq!(outbox.next_unsent(EdgeMs(100)), None);
+            outbox.add_of_share(PushId(push), Outcome::Delivered, share);
+        }
         outbox.next_unsent(EdgeMs(100)).expect("a batch");
+        outbox.committed(EdgeMs(200), 3);
+        outbox.add_of_share(PUSH, Outcome::Sent, share);
+        assert_eq!(outbox.next_unsent(EdgeMs(200)), None);
+        outbox.add_of_share(PushId(2), Outcome::NotWritten, share);
+        outbox.next_unsent(EdgeMs(200)).expect("a batch");
     }
 
     #[test]

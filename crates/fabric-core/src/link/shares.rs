@@ -17,22 +17,23 @@
 //! A QoS 2 delivery that has begun stays with its member as long as the session exists ([MQTT-4.8.2-4]), and ends with
 //! that session ([MQTT-4.8.2-5]), unless the member's edge returns it unwritten.
 //!
-//! Memory is bounded (I10). A member holds at most [`SHARED_WINDOW`] pushes across all its shares, in addition to those
-//! that its session resumes, and every returned push was held before. Pushes for which no member has room stay in the
-//! tables.
+//! Memory is bounded (I10). A member's window limits what it holds across all its shares, in addition to the
+//! pushes that its session resumes, and every returned push was held before. Pushes for which no member has room stay in
+//! the tables.
+
+mod window;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 use cluster_proto::{
     Assignment, Outcome, PushId, Qos, TerminalNo, TerminalSet,
-    limits::{OWED_PER_PULL_MAX, QUEUED_PER_TERMINAL_MAX},
+    limits::OWED_PER_PULL_MAX,
+    link::{Credit, HeldForShare, SharedInFlight},
 };
 
-/// Pushes a member may hold unanswered, for all of its shares together. Less than half of what a connection queues,
-/// so that shared pushes do not make a live terminal fall behind.
-pub const SHARED_WINDOW: usize = 32;
-const _: () = assert!(SHARED_WINDOW < QUEUED_PER_TERMINAL_MAX / 2);
+pub use self::window::SHARED_WINDOW;
+use self::window::Window;
 
 /// All shares with a connected member, or with something held.
 #[derive(Debug, Default)]
@@ -45,6 +46,8 @@ pub struct ShareTurns {
     ready: BTreeSet<TerminalNo>,
     /// Members that could not take a push, and are left out until their next receipt or [`ShareTurns::unpause`].
     paused: BTreeSet<TerminalNo>,
+    /// Members whose window may shrink, or that hold more than it allows.
+    busy: BTreeSet<TerminalNo>,
     /// Every edge has told what its members hold: before, a push of the tables may be with any of them. One that is just
     /// dispatched is with nobody.
     is_whole: bool,
@@ -77,6 +80,17 @@ struct Held {
     dup: bool,
     /// Only a receipt with this number returns the push. Any other that says "not written" is about an earlier assignment.
     assignment: Option<Assignment>,
+    place: Place,
+}
+
+/// Whether a held push counts against its member's window.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Place {
+    Taken,
+    /// Like `Taken`, and the member was asked to return the push.
+    Reclaimed,
+    /// The member has acknowledged the push, and the receipt is not committed yet.
+    Freed,
 }
 
 #[derive(Debug, Default)]
@@ -86,6 +100,19 @@ struct Member {
     /// Its shares, while it is connected.
     shares: BTreeSet<TerminalNo>,
     held: BTreeSet<(PushId, TerminalNo)>,
+    /// How many of `held` are [`Place::Freed`].
+    freed: usize,
+    window: Window,
+}
+
+impl Member {
+    fn room(&self) -> usize {
+        self.window.room(self.held.len(), self.freed)
+    }
+
+    fn surplus(&self) -> usize {
+        self.window.surplus(self.held.len() - self.freed)
+    }
 }
 
 /// A push was given to a member.
@@ -190,7 +217,7 @@ impl ShareTurns {
     /// receipts may be on their way.
     pub fn disconnect(&mut self, member: TerminalNo) {
         let Some(m) = self.members.get_mut(&member) else { return };
-        m.live = false;
+        (m.live, m.window) = (false, Window::default());
         let shares = std::mem::take(&mut m.shares);
         self.paused.remove(&member);
         for share in shares {
@@ -250,7 +277,7 @@ impl ShareTurns {
     /// Lets the share itself hold a push in place of its member, whose number a new connection needs.
     pub fn hold_in_place(&mut self, share: TerminalNo, push: PushId) {
         if let Some(held) = self.unhold(share, push) {
-            self.hold(share, push, Held { member: share, ..held });
+            self.hold(share, push, Held { member: share, place: Place::Taken, ..held });
         }
     }
 
@@ -278,12 +305,13 @@ impl ShareTurns {
         let Some(gone) = self.shares.remove(&share) else { return };
         self.numbers.remove(share);
         self.ready.remove(&share);
-        let holders = gone.held.iter().map(|(push, held)| (held.member, Some(*push)));
+        let holders = gone.held.iter().map(|(push, held)| (held.member, Some((*push, held.place))));
         for (member, push) in holders.chain(gone.members.keys().map(|member| (*member, None))) {
             let Some(m) = self.members.get_mut(&member) else { continue };
             m.shares.remove(&share);
-            if let Some(push) = push {
+            if let Some((push, place)) = push {
                 m.held.remove(&(push, share));
+                m.freed -= usize::from(place == Place::Freed);
             }
             self.update_open(member);
             self.forget_member_if_idle(member);
@@ -344,8 +372,20 @@ impl ShareTurns {
         let granted = *s.members.get(&member)?;
         let dup = s.returned.remove(&push).unwrap_or(false);
         s.last = member;
-        self.hold(share, push, Held { member, granted, begun: false, dup, assignment: None });
+        self.hold(
+            share,
+            push,
+            Held { member, granted, begun: false, dup, assignment: None, place: Place::Taken },
+        );
         Some(Given { member, granted, dup })
+    }
+
+    /// Notes that a member was given a message of which its edge should not queue many.
+    pub fn gave_large(&mut self, member: TerminalNo) {
+        if let Some(m) = self.members.get_mut(&member) {
+            m.window.limit_pace();
+            self.update_open(member);
+        }
     }
 
     /// A returned push is owed no more.
@@ -430,7 +470,11 @@ impl ShareTurns {
         }
         s.returned.remove(&push);
         let granted = s.members.get(&member).copied().unwrap_or_default();
-        self.hold(share, push, Held { member, granted, begun, dup: true, assignment: None });
+        self.hold(
+            share,
+            push,
+            Held { member, granted, begun, dup: true, assignment: None, place: Place::Taken },
+        );
         true
     }
 
@@ -439,6 +483,61 @@ impl ShareTurns {
         let held = self.shares.get_mut(&share).and_then(|s| s.held.get_mut(&push));
         if let Some(held) = held.filter(|held| held.member == member) {
             held.begun = true;
+        }
+    }
+
+    /// Frees the places of pushes that a member has acknowledged. It holds them until their receipts are committed.
+    pub fn credit(&mut self, credit: &Credit) {
+        let Some(m) = self.members.get_mut(&credit.member) else { return };
+        for (push, share) in &credit.pushes {
+            let held = self.shares.get_mut(share).and_then(|s| s.held.get_mut(push));
+            if let Some(held) = held.filter(|held| held.member == credit.member && held.place != Place::Freed)
+            {
+                held.place = Place::Freed;
+                m.freed += 1;
+            }
+        }
+        // The commit of a receipt may overtake its credit, which still shows the member's pace.
+        m.window.acknowledged(credit.pushes.len(), credit.receive_maximum);
+        self.busy.insert(credit.member);
+        self.update_open(credit.member);
+    }
+
+    /// Ends a period of the members' pace. Returns the pushes to reclaim: the newest of a member that has slowed down,
+    /// if another member has room. Each is returned once.
+    pub fn end_period(&mut self) -> Vec<HeldForShare> {
+        let mut reclaimed = Vec::new();
+        for member in std::mem::take(&mut self.busy) {
+            let Some(m) = self.members.get_mut(&member) else { continue };
+            m.window.end_period();
+            if m.window.has_pace() || m.surplus() > 0 {
+                self.busy.insert(member);
+            }
+            self.update_open(member);
+            self.reclaim_surplus(member, &mut reclaimed);
+        }
+        reclaimed
+    }
+
+    fn reclaim_surplus(&mut self, member: TerminalNo, reclaimed: &mut Vec<HeldForShare>) {
+        let Some(m) = self.members.get(&member) else { return };
+        if !m.live || !m.shares.iter().any(|share| self.has_room(*share)) {
+            return;
+        }
+        let mut left = m.surplus();
+        for &(push, share) in m.held.iter().rev() {
+            if left == 0 {
+                return;
+            }
+            let Some(s) = self.shares.get_mut(&share) else { continue };
+            let Some(held) = s.held.get_mut(&push).filter(|held| held.place != Place::Freed) else {
+                continue;
+            };
+            left -= 1;
+            if held.place == Place::Taken && !held.begun && !s.open.is_empty() {
+                held.place = Place::Reclaimed;
+                reclaimed.push((SharedInFlight { push, share, member }, held.assignment));
+            }
         }
     }
 
@@ -484,7 +583,12 @@ impl ShareTurns {
     fn hold(&mut self, share: TerminalNo, push: PushId, held: Held) {
         if let Some(s) = self.shares.get_mut(&share) {
             s.held.insert(push, held);
-            self.members.entry(held.member).or_default().held.insert((push, share));
+            let m = self.members.entry(held.member).or_default();
+            m.held.insert((push, share));
+            // A new leader learns of a large window only from what the member holds.
+            if m.surplus() > 0 {
+                self.busy.insert(held.member);
+            }
             self.update_open(held.member);
         }
     }
@@ -494,6 +598,7 @@ impl ShareTurns {
         let held = self.shares.get_mut(&share)?.held.remove(&push)?;
         if let Some(m) = self.members.get_mut(&held.member) {
             m.held.remove(&(push, share));
+            m.freed -= usize::from(held.place == Place::Freed);
             self.paused.remove(&held.member);
             self.update_open(held.member);
             self.forget_member_if_idle(held.member);
@@ -515,7 +620,7 @@ impl ShareTurns {
     /// Whether a member may be given pushes has perhaps changed.
     fn update_open(&mut self, member: TerminalNo) {
         let Some(m) = self.members.get(&member) else { return };
-        let is_open = m.live && m.held.len() < SHARED_WINDOW && !self.paused.contains(&member);
+        let is_open = m.live && m.room() > 0 && !self.paused.contains(&member);
         for share in &m.shares {
             let Some(s) = self.shares.get_mut(share) else { continue };
             if is_open {
@@ -533,7 +638,7 @@ impl ShareTurns {
     fn room(&self, s: &Share) -> usize {
         let mut room = 0;
         for member in &s.open {
-            room += SHARED_WINDOW - self.members.get(member).map_or(SHARED_WINDOW, |m| m.held.len());
+            room += self.members.get(member).map_or(0, Member::room);
             if room >= OWED_PER_PULL_MAX {
                 return OWED_PER_PULL_MAX;
             }

@@ -224,3 +224,88 @@ fn a_push_that_was_left_out_is_read_again() {
     assert!(matches!(shared.wants(SHARE), Want::Page { after: PushId(3), .. }));
     assert_eq!(shared.give(SHARE, PushId(5)), None, "held");
 }
+
+/// Gives new pushes until nobody has room, and returns them.
+fn fill(shared: &mut ShareTurns, last: &mut u64) -> Vec<u64> {
+    let first = *last + 1;
+    while shared.give(SHARE, PushId(*last + 1)).is_some() {
+        *last += 1;
+    }
+    (first..=*last).collect()
+}
+
+fn acknowledge(shared: &mut ShareTurns, member: TerminalNo, receive_maximum: Option<u16>, pushes: &[u64]) {
+    let pushes = pushes.iter().map(|push| (PushId(*push), SHARE)).collect();
+    shared.credit(&Credit { member, receive_maximum, pushes });
+}
+
+/// Lets `A` acknowledge everything for some round trips without any commit, and returns the size of each round.
+fn run_promptly(shared: &mut ShareTurns, last: &mut u64, rounds: usize) -> Vec<usize> {
+    let round = |_| {
+        let given = fill(shared, last);
+        acknowledge(shared, A, None, &given);
+        given.len()
+    };
+    (0..rounds).map(round).collect()
+}
+
+#[test]
+fn a_prompt_members_window_doubles_without_commits_until_too_many_receipts_are_uncommitted() {
+    let (mut shared, mut last) = (share_of(&[A]), 0);
+    assert_eq!(run_promptly(&mut shared, &mut last, 10), [32, 64, 128, 256, 512, 1024, 1024, 1024, 32, 0]);
+    assert_eq!(shared.holder(SHARE, PushId(1)), Some(A), "until the commit");
+    (1..=last).for_each(|push| assert_eq!(shared.settled(SHARE, PushId(push)), Some(A)));
+    assert_eq!(fill(&mut shared, &mut last).len(), 1024);
+}
+
+#[test]
+fn a_slow_member_holds_little_more_than_its_receive_maximum() {
+    for (receive_maximum, window) in [(Some(1), 2), (Some(64), 65), (None, 33)] {
+        let (mut shared, mut last) = (share_of(&[A]), 0);
+        for push in 1..=100 {
+            fill(&mut shared, &mut last);
+            acknowledge(&mut shared, A, receive_maximum, &[push]);
+            shared.end_period();
+        }
+        fill(&mut shared, &mut last);
+        assert_eq!(last - 100, window, "{receive_maximum:?}");
+    }
+}
+
+#[test]
+fn a_repeated_or_foreign_credit_frees_no_further_place() {
+    let (mut shared, mut last) = (share_of(&[A]), 0);
+    fill(&mut shared, &mut last);
+    online(&mut shared, B);
+    acknowledge(&mut shared, B, None, &[2]);
+    shared.set_live(B, false);
+    acknowledge(&mut shared, A, None, &[1, 1]);
+    (0..2).for_each(|_| drop(shared.end_period()));
+    assert_eq!(fill(&mut shared, &mut last).len(), 1);
+    shared.settled(SHARE, PushId(1));
+    assert_eq!(fill(&mut shared, &mut last).len(), 0);
+}
+
+#[test]
+fn a_member_that_stalls_is_asked_once_for_its_surplus_when_another_has_room() {
+    let (mut shared, mut last) = (share_of(&[A]), 0);
+    run_promptly(&mut shared, &mut last, 5);
+    let held = fill(&mut shared, &mut last);
+    assert!((0..3).all(|_| shared.end_period().is_empty()), "nobody else could take them");
+    online(&mut shared, B);
+    let asked: Vec<_> = shared.end_period().iter().rev().map(|(held, _)| held.push.0).collect();
+    assert_eq!(asked, held[SHARED_WINDOW..]);
+    assert_eq!(shared.end_period(), []);
+}
+
+#[test]
+fn a_large_message_or_a_new_connection_shrinks_the_window() {
+    let (mut shared, mut last) = (share_of(&[A, B]), 0);
+    shared.set_live(B, false);
+    run_promptly(&mut shared, &mut last, 5);
+    shared.gave_large(A);
+    assert_eq!(fill(&mut shared, &mut last).len(), 2 * SHARED_WINDOW);
+    shared.take_back(A);
+    online(&mut shared, A);
+    assert_eq!(give_again(&mut shared).len(), SHARED_WINDOW);
+}

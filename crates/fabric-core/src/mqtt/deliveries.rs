@@ -15,7 +15,7 @@
 //! In `Live`, the queue takes pushes as they are dispatched. In the other states it skips them, and later pulls from
 //! the leader what the terminal is owed after `after`. The leader learns from the resume what a paused terminal lacks,
 //! and sends it. The queue is bounded by [`QUEUED_PER_TERMINAL_MAX`] (I10): a push that does not fit makes a live
-//! terminal fall behind, and a pull never requests more than fits.
+//! terminal fall behind, and a pull never requests more than fits. Pushes for shares have a bound of their own.
 //!
 //! An urgent push is queued behind other urgent pushes and deliveries that have begun, and before the remaining
 //! ordinary pushes. A full queue takes [`URGENT_BEYOND_MAX`] more urgent pushes. Every urgent push arrives when it is
@@ -29,7 +29,7 @@ use std::collections::VecDeque;
 
 use cluster_proto::{
     EdgeMs, PushHead, PushId, Qos, TerminalNo,
-    limits::{OWED_PER_PULL_MAX, QUEUED_PER_TERMINAL_MAX, URGENT_BEYOND_MAX},
+    limits::{OWED_PER_PULL_MAX, QUEUED_PER_TERMINAL_MAX, SHARED_WINDOW_MAX, URGENT_BEYOND_MAX},
     link::{After, Order},
 };
 
@@ -148,6 +148,8 @@ pub(super) struct Deliveries<M> {
     resumed: LazyDeque<PushId>,
     /// Of the queue: pushes that [`QUEUED_PER_TERMINAL_MAX`] bounds.
     pushes: u16,
+    /// Of the queue: pushes for shares, which [`SHARED_WINDOW_MAX`] bounds.
+    shared: u16,
     /// Of the queue: retained messages, bounded by the page they came in.
     retained: u16,
     /// Messages without status that follow a push which is still to be pulled; by that push.
@@ -185,6 +187,7 @@ impl<M> Deliveries<M> {
             window: Window::new(window),
             resumed: LazyDeque::default(),
             pushes: 0,
+            shared: 0,
             retained: 0,
             following: None,
             shown_len: 0,
@@ -324,7 +327,7 @@ impl<M> Deliveries<M> {
             // An exchange that the leader has ended with PUBREL gets no receipt.
             return entry.is_open();
         }
-        if self.feed != Feed::Live || !self.has_room(waiting.queued.head) {
+        if self.feed != Feed::Live || usize::from(self.shared) >= SHARED_WINDOW_MAX {
             return false;
         }
         self.put(waiting);
@@ -429,7 +432,7 @@ impl<M> Deliveries<M> {
                 None => place,
                 Some(Some(after)) => (can_be_owed && self.may_lack(after)).then_some(after).max(place),
                 Some(None) => {
-                    self.count(waiting.origin, -1);
+                    self.count(&waiting, -1);
                     continue;
                 }
             };
@@ -491,12 +494,13 @@ impl<M> Deliveries<M> {
     }
 
     fn note(&mut self, waiting: &Waiting<M>) {
-        self.count(waiting.origin, 1);
+        self.count(waiting, 1);
         self.unbegun |= waiting.qos == Qos::ExactlyOnce && waiting.packet_id.is_none();
     }
 
-    fn count(&mut self, origin: Origin, by: i16) {
-        let counter = match origin {
+    fn count(&mut self, waiting: &Waiting<M>, by: i16) {
+        let counter = match waiting.origin {
+            Origin::Push if waiting.queued.shared.is_some() => &mut self.shared,
             Origin::Push => &mut self.pushes,
             Origin::Retained(_) => &mut self.retained,
             Origin::Shown { blocks, .. } => {
@@ -533,7 +537,7 @@ impl<M> Deliveries<M> {
     pub(super) fn unqueue(&mut self, push: PushId, share: Option<TerminalNo>) -> Option<Waiting<M>> {
         let at = self.queue.iter().position(|waiting| waiting.is(push, share))?;
         let waiting = self.queue.remove(at)?;
-        self.count(waiting.origin, -1);
+        self.count(&waiting, -1);
         Some(waiting)
     }
 
@@ -545,7 +549,7 @@ impl<M> Deliveries<M> {
     pub(super) fn pop(&mut self) -> Option<Waiting<M>> {
         let waiting = self.queue.pop_front();
         if let Some(waiting) = &waiting {
-            self.count(waiting.origin, -1);
+            self.count(waiting, -1);
         }
         waiting
     }

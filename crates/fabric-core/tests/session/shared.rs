@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use cluster_proto::Assignment;
+use cluster_proto::{Assignment, limits::SHARED_WINDOW_MAX};
 
 use super::support::*;
 
@@ -90,8 +90,14 @@ fn a_member_that_cannot_take_it_says_so() {
     assert_eq!(receipts(&behind.queue(shared(1, QOS1))), not_written(1));
     let mut full = Terminal::live(V5);
     full.room = 0;
+    (1..=SHARED_WINDOW_MAX as u64).for_each(|id| assert_eq!(receipts(&full.queue(shared(id, QOS1))), []));
+    assert_eq!(receipts(&full.queue(shared(9_999, QOS1))), not_written(9_999));
     (1..=QUEUED_PER_TERMINAL_MAX as u64).for_each(|id| drop(full.push(id)));
-    assert_eq!(receipts(&full.queue(shared(1, QOS1))), not_written(1));
+    assert_eq!(
+        full.session.in_flight().count(),
+        SHARED_WINDOW_MAX + QUEUED_PER_TERMINAL_MAX,
+        "its own have room"
+    );
     let mut gone = Terminal::live(V5);
     gone.room = 0;
     gone.queue(shared(1, QOS1));

@@ -15,6 +15,16 @@ impl Tables {
     pub fn begun_by(&self, push: PushId, share: TerminalNo) -> Option<TerminalNo> {
         self.ask(|view| holder(view, push, share))
     }
+
+    /// Returns whether [`Self::begun_by`] finds a member for any of these pushes, which must ascend.
+    pub fn is_any_begun(&self, pushes: impl Iterator<Item = PushId>, share: TerminalNo) -> bool {
+        let prefixes: Vec<_> = pushes.map(|push| keys::handed_out_for(push, share)).collect();
+        let (Some(first), Some(last)) = (prefixes.first(), prefixes.last()) else { return false };
+        self.ask(|view| {
+            let mut rows = view.db.steps(first, keys::prefix_end(last))?;
+            prefixes.iter().try_fold(false, |is_found, prefix| Ok(is_found || rows.has(prefix)?))
+        })
+    }
 }
 
 /// Returns a terminal whose session resumes the delivery of `push` for `target`.

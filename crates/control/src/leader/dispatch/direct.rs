@@ -19,6 +19,8 @@ type Unsent = (LinkId, (usize, DirectPush));
 /// Where a push goes.
 enum Route {
     Link(LinkId),
+    /// The target is a share, which chooses a member.
+    Share,
     /// The terminal is offline or catching up, and will pull the push.
     Nowhere,
 }
@@ -31,20 +33,32 @@ impl Dispatcher<'_> {
             let is_plain = self.is_next(push) && !(has_quiet_hours && self.may_be_held(push, message));
             let Some(route) = is_plain.then(|| self.route(push, message)).flatten() else {
                 self.send_direct(all, &mut unsent);
+                self.flight.shares.flush(self.cx);
                 self.accepted(&AcceptedPush::direct(all.accepted_at_ms, push, message));
                 continue;
             };
             self.state.hinted = self.state.hinted.max(push.push);
             self.state.last = push.push;
-            if let Route::Link(link) = route {
-                let target = TerminalSet::one(push.target);
-                self.flight.handed.add(push.push, &target);
-                let dispatching = Dispatching::untraced(push.push, all.accepted_at_ms);
-                self.cx.timings.handed(self.cx.now.wall_ms, dispatching, target);
-                unsent.push((link, (index, *push)));
+            // A member may have subscriptions of its own, so the two kinds of bundle must not overtake each other.
+            match route {
+                Route::Link(link) => {
+                    self.flight.shares.flush(self.cx);
+                    let target = TerminalSet::one(push.target);
+                    self.flight.handed.add(push.push, &target);
+                    let dispatching = Dispatching::untraced(push.push, all.accepted_at_ms);
+                    self.cx.timings.handed(self.cx.now.wall_ms, dispatching, target);
+                    unsent.push((link, (index, *push)));
+                }
+                Route::Share => {
+                    self.send_direct(all, &mut unsent);
+                    let flight = &mut self.flight;
+                    flight.shares.dispatch_direct(self.cx, flight.roster, flight.handed, push, message);
+                }
+                Route::Nowhere => {}
             }
         }
         self.send_direct(all, &mut unsent);
+        self.flight.shares.flush(self.cx);
     }
 
     /// Returns whether nothing must be read, decided or sent before this push.
@@ -73,15 +87,20 @@ impl Dispatcher<'_> {
             && self.obeys_quiet_hours(app, fields.kind, push.head())
     }
 
-    /// Returns `None` if the push may be traced, is for a share, or must go to a second edge or to one that takes no bundle.
+    /// Returns `None` if the push may be traced, or must go to a second edge or to one that takes no bundle.
     fn route(&self, push: &DirectPush, message: EncodedMessage<'_>) -> Option<Route> {
         let roster = self.flight.roster;
         let binding = roster.presence().numbered(push.target).filter(|binding| binding.live || push.urgent);
         let node = binding.map(|binding| binding.edge);
-        let is_shown_elsewhere = push.best_effort && self.relay.is_shown(message, |edge| Some(edge) != node);
+        let is_share = self.flight.shares.numbers().contains(push.target);
+        let is_shown_elsewhere =
+            push.best_effort && self.relay.is_shown(message, |edge| is_share || Some(edge) != node);
         let may_be_traced = spans::are_on() && !message.fields().user_properties.is_empty();
-        if is_shown_elsewhere || may_be_traced || self.flight.shares.numbers().contains(push.target) {
+        if is_shown_elsewhere || may_be_traced {
             return None;
+        }
+        if is_share {
+            return Some(Route::Share);
         }
         let Some(node) = node else { return Some(Route::Nowhere) };
         roster.edges.get(node).filter(|edge| edge.speaks(Level::V0_3))?.live_link().map(Route::Link)

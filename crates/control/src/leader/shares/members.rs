@@ -284,6 +284,11 @@ impl Shares {
             }
         }
         self.turns.unpause();
+        for (held, assignment) in self.turns.end_period() {
+            if let Some(link) = roster.link_speaking(held.member, Level::V0_4) {
+                cx.out.deliver(link, Deliver::Reclaim(held, assignment));
+            }
+        }
         // A share may have lost its last member.
         for share in self.queues.shares() {
             self.send_queued(cx, roster, share, PushId(0));

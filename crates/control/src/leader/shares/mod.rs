@@ -6,15 +6,24 @@
 //!
 //! On a link of level 8, each assignment has a number, so that a late response to one does not return the push from its
 //! next member. A member that returns a push is skipped until its next receipt, or for 200 ms.
+//!
+//! On a link of level 9, small messages travel in bundles, and the edge returns credit for each acknowledgement.
 
+mod bundles;
 mod members;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_proto::{
-    Assignment, Level, Message, NodeId, Outcome, PushId, SessionId, TerminalNo, TerminalSet,
+    Assignment, LeaderMs, Level, Message, NodeId, Outcome, PushHead, PushId, SessionId, TerminalNo,
+    TerminalSet,
+    bundle::BUNDLE_BYTES,
+    encoded::EncodedMessage,
     limits::INLINE_PAYLOAD_LEN_MAX,
-    link::{Deliver, Order, Receipt, Receipts, SharedDelivery, SharedInFlight, Step, Transient},
+    link::{
+        AssignedPush, Credit, Deliver, DirectPush, Order, Receipt, Receipts, SharedDelivery, SharedInFlight,
+        Step, Transient,
+    },
 };
 use fabric_core::link::{
     Handed, ShareTurns,
@@ -22,6 +31,7 @@ use fabric_core::link::{
 };
 use tables::{OwedRow, effect::AcceptedPush};
 
+use self::bundles::Unsent;
 use super::{
     context::Context,
     event::{Action, LinkId},
@@ -32,6 +42,9 @@ use super::{
 
 /// Reads of the tables for one share after one event; what is left is done after the next.
 const READS_PER_EVENT_MAX: usize = 64;
+/// The same for the pushes that those reads find.
+const PUSHES_PER_EVENT_MAX: usize = 1_024;
+
 #[derive(Debug, Default)]
 pub(super) struct Shares {
     /// Whose turn it is, and who holds what.
@@ -41,6 +54,7 @@ pub(super) struct Shares {
     /// The pushes that their share holds in place of a member.
     held_in_place: BTreeMap<(PushId, TerminalNo), members::InPlace>,
     queues: ShareQueues,
+    unsent: Unsent,
     /// See [`Self::take_drops`].
     drops: Vec<Receipt>,
     last_assignment: Option<Assignment>,
@@ -85,6 +99,12 @@ impl Shares {
             self.serve_share(cx, roster, handed, offer, share);
             self.send_queued(cx, roster, share, PushId(0));
         }
+        self.flush(cx);
+    }
+
+    /// Sends the pushes that were assigned. Must precede every other delivery that could overtake them.
+    pub(super) fn flush(&mut self, cx: &mut Context) {
+        self.unsent.flush(cx);
     }
 
     fn serve_share(
@@ -95,14 +115,18 @@ impl Shares {
         offer: Offer<'_>,
         share: TerminalNo,
     ) {
+        let mut found = 0;
         for _ in 0..READS_PER_EVENT_MAX {
+            if found >= PUSHES_PER_EVENT_MAX {
+                break;
+            }
             match self.turns.wants(share) {
                 Want::Nothing => return,
                 Want::Again(push) => {
                     let before = PushId(push.0.saturating_sub(1));
                     match cx.tables.owed(share, before, push, cx.now.wall_ms, 1).first() {
                         Some(row) if offer.withheld.awaited_by(row, share).is_none() => {
-                            self.give(cx, roster, handed, share, row);
+                            self.give(cx, roster, handed, share, row, true);
                         }
                         _ => self.turns.drop_returned(share, push),
                     }
@@ -110,6 +134,8 @@ impl Shares {
                 Want::Page { after, max } => {
                     let rows = cx.tables.owed(share, after, offer.upto, cx.now.wall_ms, max);
                     let (mut is_last, mut upto) = (rows.len() < max, after);
+                    let may_be_begun = cx.tables.is_any_begun(rows.iter().map(|row| row.head.id()), share);
+                    found += rows.len();
                     for row in rows {
                         // If a member's edge turns out to have no link, its free window no longer counts.
                         if !self.turns.has_room(share) {
@@ -117,7 +143,7 @@ impl Shares {
                             break;
                         }
                         if offer.withheld.awaited_by(&row, share).is_none() {
-                            self.give(cx, roster, handed, share, &row);
+                            self.give(cx, roster, handed, share, &row, may_be_begun);
                         }
                         upto = row.head.id();
                     }
@@ -136,10 +162,12 @@ impl Shares {
         handed: &mut Handed,
         share: TerminalNo,
         row: &OwedRow,
+        may_be_begun: bool,
     ) {
         let push = row.head.id();
         // The leader misses a committed Begin if the link or the response was lost, or if an earlier leader received it.
-        if self.turns.holder(share, push).is_none()
+        if may_be_begun
+            && self.turns.holder(share, push).is_none()
             && let Some(member) = cx.tables.begun_by(push, share)
         {
             handed.add_one(push, share);
@@ -147,8 +175,36 @@ impl Shares {
             return self.note_found_begun(cx, SharedInFlight { push, share, member });
         }
         self.send_queued(cx, roster, share, push);
-        if let Some(given) = self.turns.give(share, push) {
-            self.send(cx, roster, handed, delivery(share, row, given), None);
+        let Some(given) = self.turns.give(share, push) else { return };
+        let delivery = delivery(share, row.head, given);
+        // The edge is likely to have the message of a broad push.
+        if let Some(link) = roster.link_speaking(given.member, Level::V0_4).filter(|_| row.is_small)
+            && let Some(message) = cx.tables.message_within(push, BUNDLE_BYTES)
+        {
+            let head = self.assign(cx, handed, &delivery);
+            return self.unsent.of_link(cx, link).push(head, &message);
+        }
+        self.turns.gave_large(given.member);
+        self.send(cx, roster, handed, delivery, None);
+    }
+
+    /// Like [`Self::dispatch`], for a push whose whole audience is one share. The caller must [`Self::flush`].
+    pub(super) fn dispatch_direct(
+        &mut self,
+        cx: &mut Context,
+        roster: &Roster,
+        handed: &mut Handed,
+        push: &DirectPush,
+        message: EncodedMessage<'_>,
+    ) {
+        let Some(given) = self.turns.arrived(push.target, push.push) else { return };
+        let delivery = delivery(push.target, push.head(), given);
+        match roster.link_speaking(given.member, Level::V0_4) {
+            Some(link) => {
+                let head = self.assign(cx, handed, &delivery);
+                self.unsent.of_link(cx, link).push_encoded(head, message);
+            }
+            None => self.send(cx, roster, handed, delivery, Some(&message.decode())),
         }
     }
 
@@ -168,8 +224,10 @@ impl Shares {
             let node = roster.edge_of(given.member);
             let is_new = node.is_some_and(|node| kept_by.insert(node));
             let message = is_new.then_some(&*push.message);
-            let row = OwedRow { head: push.head, of: push.of, marked: false, is_small: false };
-            self.send(cx, roster, handed, delivery(share, &row, given), message);
+            if push.message.size() > BUNDLE_BYTES {
+                self.turns.gave_large(given.member);
+            }
+            self.send(cx, roster, handed, delivery(share, push.head, given), message);
         }
     }
 
@@ -186,15 +244,24 @@ impl Shares {
             // Not reached at the moment: another is tried.
             return self.turns.not_written(share, push, member);
         };
-        handed.add_one(push, share);
+        self.flush(cx);
         delivery.message = message.filter(|m| m.payload.len() <= INLINE_PAYLOAD_LEN_MAX).cloned();
         if roster.link_speaking(member, Level::V0_3).is_none() {
+            handed.add_one(push, share);
             return cx.out.deliver(link, Deliver::Shared(delivery));
         }
+        let assignment = self.assign(cx, handed, &delivery).assignment;
+        cx.out.deliver(link, Deliver::Assigned(delivery, assignment));
+    }
+
+    /// Numbers a delivery, and records it as in flight.
+    fn assign(&mut self, cx: &Context, handed: &mut Handed, delivery: &SharedDelivery) -> AssignedPush {
+        let SharedInFlight { push, share, .. } = delivery.to;
+        handed.add_one(push, share);
         let assignment = self.last_assignment.map_or(Assignment::first_of(cx.term.number), Assignment::next);
         self.last_assignment = Some(assignment);
         self.turns.set_assignment(share, push, Some(assignment));
-        cx.out.deliver(link, Deliver::Assigned(delivery, assignment));
+        AssignedPush::new(delivery, assignment)
     }
 
     /// Returns the frame that withdraws an expired or recalled push from its holder.
@@ -238,6 +305,7 @@ impl Shares {
                 count_dropped();
                 continue;
             };
+            self.flush(cx);
             let ttl_ms =
                 transient.ttl_ms.map(|ms| ms.saturating_sub(cx.now.mono_ms.saturating_sub(since_ms)));
             cx.out.push(Action::Transient(
@@ -254,6 +322,13 @@ impl Shares {
     }
 
     // ------------------------------------------------------------ receipts
+
+    /// Frees places in the windows of the members that are bound over this link.
+    pub(super) fn credit(&mut self, roster: &Roster, link: LinkId, credits: &[Credit]) {
+        for credit in credits.iter().filter(|credit| roster.link_of(credit.member) == Some(link)) {
+            self.turns.credit(credit);
+        }
+    }
 
     /// Removes the responses to assignments that have ended, and turns the other returns into `NotWritten`.
     pub(super) fn screen(&self, items: &mut Vec<Receipt>) {
@@ -361,6 +436,10 @@ fn count_dropped() {
     metrics::counter!("carillon_link_transient_dropped_total").increment(1);
 }
 
-fn delivery(share: TerminalNo, row: &OwedRow, Given { member, granted, dup }: Given) -> SharedDelivery {
-    SharedDelivery { dup, ..SharedDelivery::new(row.head, share, member, granted) }
+fn delivery(
+    share: TerminalNo,
+    head: PushHead<LeaderMs>,
+    Given { member, granted, dup }: Given,
+) -> SharedDelivery {
+    SharedDelivery { dup, ..SharedDelivery::new(head, share, member, granted) }
 }

@@ -1,6 +1,7 @@
 //! Tests delivery to shared subscriptions.
 
 mod resume;
+mod windows;
 
 use cluster_proto::{DropReason, link::Order};
 

@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 
 use cluster_proto::{
     Assignment, MessageProperties,
+    bundle::Bundle,
     command::{NewTerminal, PushOptions, Quotas},
     link::{
-        After, Bind, Bound, Hello, Owed, PushDelivery, Receipt, SessionReplyBody, SessionRequestBody,
-        SharedDelivery, SharedInFlight, Subscribe, Subscription, Unacknowledged, Unbind, Unsubscribe,
-        WillFate,
+        After, AssignedPush, Bind, Bound, Hello, Owed, PushDelivery, Receipt, SessionReplyBody,
+        SessionRequestBody, SharedDelivery, SharedInFlight, Subscribe, Subscription, Unacknowledged, Unbind,
+        Unsubscribe, WillFate,
     },
 };
 use raft_store::CommandBatch;
@@ -63,6 +64,8 @@ pub(super) struct World {
     sent: BTreeMap<LinkId, Vec<Sent>>,
     /// The latest assignment of each push, by link.
     pub(super) assignments: BTreeMap<(LinkId, PushId), Assignment>,
+    /// The length of each bundle of assignments.
+    pub(super) assigned_bundles: Vec<usize>,
     /// The requests that were answered with `Rebound`.
     pub(super) rebounds: Vec<u64>,
     requests: u64,
@@ -102,6 +105,7 @@ impl World {
             now: START,
             sent: BTreeMap::new(),
             assignments: BTreeMap::new(),
+            assigned_bundles: Vec::new(),
             requests: 0,
             seqs: BTreeMap::new(),
             commits: true,
@@ -193,6 +197,7 @@ impl World {
                         self.assignments.insert((link, delivery.to.push), assignment);
                         self.record(link, Sent::Deliver(Deliver::Shared(delivery)));
                     }
+                    Action::Deliver(link, Deliver::AssignedBundle(all)) => self.record_assigned(link, &all),
                     Action::Deliver(link, Deliver::WithdrawAssigned(held, assignment)) => {
                         assert_eq!(self.assignments[&(link, held.push)], assignment);
                         self.record(link, Sent::Deliver(Deliver::WithdrawShared(held)));
@@ -212,6 +217,16 @@ impl World {
                     }
                 }
             }
+        }
+    }
+
+    fn record_assigned(&mut self, link: LinkId, all: &Bundle<AssignedPush>) {
+        self.assigned_bundles.push(all.len());
+        for (push, message) in all.iter() {
+            self.assignments.insert((link, push.to.push), push.assignment);
+            let delivery = SharedDelivery::new(push.head(), push.to.share, push.to.member, push.granted);
+            let delivery = SharedDelivery { dup: push.dup, message: Some(message.decode()), ..delivery };
+            self.record(link, Sent::Deliver(Deliver::Shared(delivery)));
         }
     }
 

@@ -43,6 +43,8 @@ pub(super) struct Live<M> {
     pub(super) has_removed_forbidden: bool,
     pub(super) will: WillFate,
     pub(super) packet_len_max: u32,
+    /// See [`super::Session::receive_maximum`].
+    pub(super) receive_maximum: Option<u16>,
     pub(super) keep_alive: KeepAlive,
     pub(super) deliveries: Deliveries<M>,
     pub(super) skipped: Option<Box<Skipped>>,
@@ -118,6 +120,7 @@ impl<M: MessageHandle> Live<M> {
             has_removed_forbidden: false,
             will: WillFate::Publish,
             packet_len_max,
+            receive_maximum: None,
             keep_alive: KeepAlive::new(keep_alive_s, at.ms),
             deliveries,
             skipped: None,

@@ -265,6 +265,11 @@ impl<M: MessageHandle> Session<M> {
         self.live().and_then(|live| live.session)
     }
 
+    /// Returns the terminal's Receive Maximum within [`SessionConfig::inflight_max`], unless it has stated no limit.
+    pub fn receive_maximum(&self) -> Option<u16> {
+        self.live()?.receive_maximum
+    }
+
     /// The last ordinary push queued here.
     pub fn after(&self) -> PushId {
         self.live().map_or(PushId(0), |live| live.deliveries.after.ordinary)

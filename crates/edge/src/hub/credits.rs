@@ -1,0 +1,48 @@
+//! Passes the receipts of shares to the outbox, and returns credit for them to the leader once per turn of the hub.
+
+use cluster_proto::{
+    Level,
+    link::{Credit, SessionRequestBody},
+};
+
+use super::link::Link;
+use crate::messages::ShareReceipts;
+
+/// A frame is sent once it has this many pushes.
+const PUSHES_MAX: usize = 4 * 1024;
+
+#[derive(Debug, Default)]
+pub(super) struct Credits {
+    unsent: Vec<Credit>,
+    pushes: usize,
+}
+
+impl Credits {
+    /// Credit that is lost with a link returns when the receipts are committed.
+    pub(super) fn add(
+        &mut self,
+        link: &mut Link,
+        ShareReceipts { member, receive_maximum, receipts }: ShareReceipts,
+    ) {
+        receipts.iter().for_each(|&(push, outcome, share)| link.machine.share_receipt(push, outcome, share));
+        if !link.speaks(Level::V0_4) {
+            // An older leader gives the member more only after the commit.
+            return link.machine.hurry_receipts();
+        }
+        let settled = receipts.into_iter().filter(|(_, outcome, _)| outcome.state().is_some());
+        let pushes: Vec<_> = settled.map(|(push, _, share)| (push, share)).collect();
+        if !pushes.is_empty() && link.machine.is_live() {
+            self.pushes += pushes.len();
+            self.unsent.push(Credit { member, receive_maximum, pushes });
+        }
+        if self.pushes >= PUSHES_MAX {
+            self.send(link);
+        }
+    }
+
+    pub(super) fn send(&mut self, link: &mut Link) {
+        if !self.unsent.is_empty() {
+            link.machine.request(SessionRequestBody::Credits(std::mem::take(self).unsent));
+        }
+    }
+}
