@@ -4,12 +4,13 @@
 use cluster_proto::link::UnbindReason;
 use fabric_core::mqtt::CloseCause;
 
-use super::{Shard, Transport, stalled::packet_len};
+use super::{
+    Shard, Transport,
+    stalled::{DISCONNECT, packet_len},
+};
 
 /// Reads of a connection that is taken over: more than the buffers of a socket hold.
 const LAST_READS_MAX: u8 = u8::MAX;
-/// The first byte of a DISCONNECT packet.
-const DISCONNECT: u8 = 0xe0;
 
 impl<T: Transport> Shard<T> {
     /// Handles the waiting packets of a connection that is about to be redirected, if a DISCONNECT is among them. A terminal

@@ -2,16 +2,20 @@
 //! read.
 
 use bytes::BytesMut;
-use fabric_core::mqtt::{CloseCause, Packet};
+use fabric_core::mqtt::CloseCause;
 
 use super::{READ_LEN, Shard, Transport};
-use crate::log_limiter::Limit;
+use crate::{codec, log_limiter::Limit};
 
-/// How far a stalled connection is read in search of PINGREQ or DISCONNECT.
+/// How far a stalled connection is read in search of PINGREQ, acknowledgements or DISCONNECT.
 const READ_AHEAD_MAX: usize = 4 * READ_LEN;
 /// A connection whose output is full is closed after so long without progress.
 const NO_PROGRESS_MS: u64 = 30_000;
 const PINGREQ: [u8; 2] = [0xc0, 0];
+/// The first bytes of PUBACK, PUBREC and PUBCOMP.
+const ACKNOWLEDGEMENTS: [u8; 3] = [0x40, 0x50, 0x70];
+/// The first byte of a DISCONNECT packet.
+pub(super) const DISCONNECT: u8 = 0xe0;
 
 impl<T: Transport> Shard<T> {
     /// Called once a second while the connection is stalled.
@@ -19,7 +23,7 @@ impl<T: Transport> Shard<T> {
         let now_ms = self.now_ms;
         let Some(connection) = self.connections.get_mut(slot as usize) else { return };
         if !connection.is_output_full() {
-            return self.answer_pings(slot);
+            return self.handle_out_of_turn(slot);
         }
         // The socket takes bytes long before it is reported writable, and that shows the terminal's progress.
         (connection.blocked, connection.dirty) = (false, true);
@@ -33,12 +37,27 @@ impl<T: Transport> Shard<T> {
         }
     }
 
-    /// Answers PINGREQ ahead of the packets that wait, so that the terminal does not give up the connection.
-    fn answer_pings(&mut self, slot: u32) {
-        let pings = self.read_ahead(slot, take_pings).unwrap_or(0);
-        self.stats.packets_received += pings;
-        for _ in 0..pings {
-            self.with_session(slot, |session, at, out| session.handle_packet(at, Packet::PingReq, out));
+    /// Handles PINGREQ and the acknowledgements of deliveries ahead of the packets that wait. Otherwise the terminal would
+    /// give up the connection, or its messages would wait forever for room in its own backlog.
+    fn handle_out_of_turn(&mut self, slot: u32) {
+        let Some(mut taken) = self.read_ahead(slot, take_out_of_turn) else { return };
+        let version = self.connections[slot as usize].session.decode_version();
+        let len_max = self.shared.session_config.packet_len_max as usize;
+        while !taken.is_empty() {
+            match codec::decode(&mut taken, version, len_max) {
+                Ok(Some(packet)) => {
+                    self.stats.packets_received += 1;
+                    if self.is_traced {
+                        self.trace_packet(slot, &packet);
+                    }
+                    self.with_session(slot, |session, at, out| session.handle_packet(at, packet, out));
+                }
+                Ok(None) => return,
+                Err(malformed) => {
+                    self.with_session(slot, |session, _, out| session.handle_malformed(malformed, out));
+                    return;
+                }
+            }
         }
     }
 
@@ -61,15 +80,16 @@ impl<T: Transport> Shard<T> {
     }
 }
 
-/// Removes every PINGREQ from bytes that begin with a packet, and returns how many there were. Stops at a packet that is
-/// incomplete or has no valid length: the decoder deals with that in its turn.
-fn take_pings(bytes: &mut BytesMut) -> u64 {
+/// Removes and returns every PINGREQ, PUBACK, PUBREC and PUBCOMP from bytes that begin with a packet. Stops at a DISCONNECT,
+/// and at a packet that is incomplete or has no valid length: the decoder deals with that in its turn.
+fn take_out_of_turn(bytes: &mut BytesMut) -> BytesMut {
     let mut read = 0;
     let mut kept = 0;
-    let mut pings = 0;
-    while let Some(len) = packet_len(&bytes[read..]) {
-        if bytes[read..read + len] == PINGREQ {
-            pings += 1;
+    let mut taken = BytesMut::new();
+    while let Some(len) = packet_len(&bytes[read..]).filter(|_| bytes[read] != DISCONNECT) {
+        let packet = &bytes[read..read + len];
+        if packet == PINGREQ || ACKNOWLEDGEMENTS.contains(&packet[0]) {
+            taken.extend_from_slice(packet);
         } else {
             bytes.copy_within(read..read + len, kept);
             kept += len;
@@ -79,7 +99,7 @@ fn take_pings(bytes: &mut BytesMut) -> u64 {
     let rest = bytes.len() - read;
     bytes.copy_within(read.., kept);
     bytes.truncate(kept + rest);
-    pings
+    taken
 }
 
 /// The length of the first packet, if it is complete.
@@ -98,7 +118,17 @@ mod tests {
         let publish = [&[0x30, 0x82, 1][..], &PINGREQ.repeat(65)].concat();
         let begun = [0x30, 5, 0xc0, 0];
         let mut bytes = BytesMut::from(&[&PINGREQ[..], &publish, &PINGREQ, &publish, &begun].concat()[..]);
-        assert_eq!(take_pings(&mut bytes), 2);
+        assert_eq!(take_out_of_turn(&mut bytes)[..], PINGREQ.repeat(2));
         assert_eq!(bytes[..], [&publish[..], &publish, &begun].concat());
+    }
+
+    #[test]
+    fn acknowledgements_of_deliveries_are_taken_out_up_to_a_disconnect() {
+        let [puback, pubrec, pubrel, pubcomp] = [0x40, 0x50, 0x62, 0x70].map(|first| [first, 2, 0, 1]);
+        let end = [DISCONNECT, 0];
+        let mut bytes =
+            BytesMut::from(&[&puback[..], &pubrel, &pubrec, &pubcomp, &end, &puback].concat()[..]);
+        assert_eq!(take_out_of_turn(&mut bytes)[..], [puback, pubrec, pubcomp].concat());
+        assert_eq!(bytes[..], [&pubrel[..], &end, &puback].concat());
     }
 }
