@@ -13,9 +13,16 @@ use crate::api::Api;
 const LIMIT: Duration = Duration::from_secs(90);
 const POLL: Duration = Duration::from_millis(500);
 /// Runs shift clocks by days and keep no backup schedule, and their push services fail on purpose. A bridge's loss is
-/// reported for a day, and the receiver of fallbacks stops before this check.
-const EXPECTED: [&str; 6] =
-    ["bridge-loss", "backup-age", "token-expiry", "wake-service", "fallback-webhook", "issuer"];
+/// reported for a day, the receiver of fallbacks stops before this check, and one backlog was full until just now.
+const EXPECTED: [&str; 7] = [
+    "backlog-full",
+    "bridge-loss",
+    "backup-age",
+    "token-expiry",
+    "wake-service",
+    "fallback-webhook",
+    "issuer",
+];
 
 /// `spares` do not run. One that was in service until a restore or recovery is rightly reported as a lost edge.
 pub(crate) async fn wait_until_clear(api: &Api, spares: &[Node]) -> Result<()> {

@@ -144,8 +144,9 @@ impl Run {
 
     /// Adds owners and a second app, if the cluster has the level for them. The operator's program must have it too.
     pub(crate) async fn start_tenants(&mut self) -> Result<()> {
-        if self.api.cluster_status().await?.level >= Level::V0_3.number() {
-            self.tenants = Some(Box::pin(Tenants::start(&self.cluster, &self.world)).await?);
+        let level = self.api.cluster_status().await?.level;
+        if level >= Level::V0_3.number() {
+            self.tenants = Some(Box::pin(Tenants::start(&self.cluster, &self.world, level)).await?);
         }
         Ok(())
     }
@@ -293,6 +294,10 @@ impl Run {
         self.world.evidence().finals = finals;
         look_for_lost(&api, &self.world).await?;
         wait_complete(&self.world).await;
+        let backlog = match &mut self.tenants {
+            Some(tenants) => tenants.finish(&self.world).await,
+            None => Ok(()),
+        };
         let health = crate::health::wait_until_clear(&api, &self.cluster.spares).await;
         // Their logins write to the log, which must stand still for the digests.
         drop(self.tenants);
@@ -304,7 +309,8 @@ impl Run {
         let mut evidence = std::mem::take(&mut *self.world.evidence());
         evidence.digests.extend(digests);
         let mut report = judge(&evidence, self.cluster).await?;
-        report.violations.extend(health.err().map(|error| format!("{error:#}")));
+        let errors = [backlog, health].into_iter().filter_map(Result::err);
+        report.violations.extend(errors.map(|error| format!("{error:#}")));
         Ok(report)
     }
 }

@@ -71,6 +71,10 @@ test('apps, webhooks and tokens are administered', async ({ page }) => {
   await field(page, 'Pushes per second').fill('50');
   await confirm(page, 'Save');
   await expect(page.getByRole('row', { name: 'shop' })).toContainText(/0 of 100.*At most 50/);
+  await button(page, 'Backlogs of shop').click();
+  await field(page, "When a subscriber's backlog is full").selectOption('WHEN_FULL_WAIT');
+  await confirm(page, 'Save');
+  await expect(page.getByRole('row', { name: 'shop' })).toContainText('Wait');
 
   // Nothing happens in this app, so nothing is ever posted.
   await field(page, 'App').selectOption('shop');

@@ -2,13 +2,14 @@
 //!
 //! Messages that terminals publish to [`CHAT`] go to a shared subscription, over a bridge to mosquitto, into the event
 //! stream and to a webhook. Messages come in over the same bridge, receipts go to a second webhook, some terminals log in
-//! by password, an ACL rule forbids one topic, and pushes have labels. `Tenants` adds owners and a second app,
+//! by password, an ACL rule forbids one topic, and pushes have labels. `Tenants` adds owners and a second app with a full backlog,
 //! `Sleepers` adds wakes, inboxes, fallbacks and recall notices, `People` adds users, languages, local times and
 //! quiet hours, and `Crowd` adds work that is done in steps.
 
 mod bridge;
 mod crowd;
 mod events;
+mod full_backlog;
 mod inbox;
 mod intruder;
 mod labels;

@@ -1,7 +1,7 @@
 //! A second app, whose terminals log in with tokens of another issuer. They have the ids of terminals of the first app,
 //! and subscribe to all of its topics.
 
-use std::{fs, sync::Arc};
+use std::{fs, net::SocketAddrV4, sync::Arc};
 
 use anyhow::Result;
 use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
@@ -24,7 +24,9 @@ use crate::{
 };
 use harness::cluster::{Cluster, Node, READY_LIMIT, wait_until};
 
-const APP: &str = "second";
+pub(super) const APP: &str = "second";
+/// The only topic to which its terminals may publish.
+pub(super) const JOBS: &str = "jobs";
 const SECRET: &str = "the secret of the issuer of the second app";
 const STEP: &str = "login add jwt --name second --user-prefix second- --require fleet=chaos --user-claim account \
                     --terminal mqtt:client-id --register --tag round --relabel --secret-file";
@@ -77,10 +79,15 @@ async fn configure(cluster: &Cluster, filters: &[String]) -> Result<()> {
     fs::write(&file, SECRET)?;
     cluster.command(&["app", "create", APP]).await?;
     cluster.command(&["app", "update", APP, "--denied-publish", "drop"]).await?;
-    let filters = filters.iter().map(String::as_str).chain(["users/{user}"]);
-    let rules: Vec<_> = filters.map(|filter| format!("allow subscribe {filter}")).collect();
+    let filters = filters.iter().map(String::as_str).chain(["users/{user}", JOBS]);
+    let mut rules: Vec<_> = filters.map(|filter| format!("allow subscribe {filter}")).collect();
+    rules.push(format!("allow publish {JOBS}"));
     command(cluster, ["login", "rules", "set"].into_iter().chain(rules.iter().map(String::as_str))).await?;
     command(cluster, STEP.split(' ').chain([&*file.to_string_lossy()])).await.map(drop)
+}
+
+pub(super) fn connect(id: &str, address: SocketAddrV4) -> Connection {
+    user(OWNER, FLEET, 0).connect(id, address)
 }
 
 /// A login must change its terminal's tag. Then all terminals get a push, on a topic that the first app uses too.

@@ -1,11 +1,13 @@
-//! The features of level 8: terminals with owners, a second app, and an intruder who tries the ids of both.
+//! The features from level 8 on: terminals with owners, a second app, an intruder who tries the ids of both, and from level 9
+//! a full backlog.
 
 use std::sync::Arc;
 
 use anyhow::{Context, Result};
+use cluster_proto::Level;
 use tokio::task::JoinSet;
 
-use super::{intruder, owners, second_app, user::addresses};
+use super::{full_backlog::FullBacklog, intruder, owners, second_app, user::addresses};
 use crate::{evidence::now_ms, world::World};
 use harness::cluster::Cluster;
 
@@ -13,11 +15,12 @@ use harness::cluster::Cluster;
 #[derive(Debug)]
 pub(crate) struct Tenants {
     probes: u64,
+    full_backlog: Option<FullBacklog>,
     _clients: JoinSet<()>,
 }
 
 impl Tenants {
-    pub(crate) async fn start(cluster: &Cluster, world: &Arc<World>) -> Result<Self> {
+    pub(crate) async fn start(cluster: &Cluster, world: &Arc<World>, level: u32) -> Result<Self> {
         let mut clients = JoinSet::new();
         let attempts = [
             owners::start(cluster, world, &mut clients).await.context("owners")?,
@@ -25,7 +28,19 @@ impl Tenants {
         ];
         intruder::start(attempts.concat(), addresses(cluster), world, &mut clients).await?;
         world.evidence().features.tenants_since_ms = Some(now_ms());
-        Ok(Self { probes: 0, _clients: clients })
+        let full_backlog = match level >= Level::V0_4.number() {
+            true => Some(FullBacklog::start(cluster).await.context("the full backlog")?),
+            false => None,
+        };
+        Ok(Self { probes: 0, full_backlog, _clients: clients })
+    }
+
+    /// After the last fault, when all nodes are ready.
+    pub(crate) async fn finish(&mut self, world: &World) -> Result<()> {
+        match self.full_backlog.take() {
+            Some(backlog) => backlog.finish(world).await,
+            None => Ok(()),
+        }
     }
 
     /// After each fault, when all nodes are ready.

@@ -500,6 +500,13 @@ pub enum CommandBody {
     ContinueDeferred,
     /// Applies a command that may release a wave of a push, with the push's late audience already resolved.
     WithResolved(Box<ResolvedLate>, Box<CommandBody>),
+    /// Sets what happens to an app's topic pushes when a subscriber's backlog is full.
+    SetWhenFull {
+        /// The app to change.
+        app: AppId,
+        /// Whether publishers are slowed and then refused. Otherwise the pushes are dropped for that subscriber.
+        waits: bool,
+    },
 }
 
 impl CommandBody {
@@ -604,6 +611,7 @@ impl CommandBody {
             Self::SetStrictApps(_) => Level::V0_3,
             Self::ContinueDeferred => Level::V0_4,
             Self::WithResolved(_, body) => body.since().max(Level::V0_4),
+            Self::SetWhenFull { .. } => Level::V0_4,
             Self::SetUnknownIds(..) | Self::SkipWebhookItem { .. } | Self::Restoration(_) => Level::V0_3,
             Self::Relay { .. } | Self::Mark | Self::RetainedLeft(_) | Self::Fallback(_) => Level::V0_3,
             Self::SetPublishTtl(_) | Self::SetDeniedPublish { .. } | Self::Wake(_) => Level::V0_3,

@@ -217,6 +217,14 @@ pub enum PublishOutcome {
     NoSubscribers,
     /// The results of a [`PublishBody::Bundle`].
     Each(BundleResults),
+    /// No result yet: precedes the response, and asks the edge to hold back acknowledgements because a subscriber's
+    /// backlog is full. Needs [`crate::Level::V0_4`].
+    Delay {
+        /// A bit for each message whose connection must wait. A message outside a bundle has the lowest bit.
+        messages: u64,
+        /// How long it must wait.
+        ms: u16,
+    },
 }
 
 /// The results of a bundle's messages. Each field has a bit per message, and a message without any bit is accepted.

@@ -1713,6 +1713,13 @@ export interface components {
              * @enum {string}
              */
             unknownIds?: "UNKNOWN_IDS_UNSPECIFIED" | "SKIP" | "REFUSE";
+            /**
+             * @description WHEN_FULL_UNSPECIFIED: In a request: no change.
+             *     WHEN_FULL_DROP: The default: further messages are acknowledged, and dropped for that subscriber as `over-quota`.
+             *     WHEN_FULL_WAIT: Further messages are stored and acknowledged late. At four times the limit they are refused.
+             * @enum {string}
+             */
+            whenFull?: "WHEN_FULL_UNSPECIFIED" | "WHEN_FULL_DROP" | "WHEN_FULL_WAIT";
         };
         /**
          * @description An expression that selects terminals. It is evaluated when the push is committed, and the result is then fixed. An
@@ -2150,6 +2157,14 @@ export interface components {
              * @enum {string}
              */
             unknownIds?: "UNKNOWN_IDS_UNSPECIFIED" | "SKIP" | "REFUSE";
+            /**
+             * @description If set, it is applied even if the app already exists.
+             *     WHEN_FULL_UNSPECIFIED: In a request: no change.
+             *     WHEN_FULL_DROP: The default: further messages are acknowledged, and dropped for that subscriber as `over-quota`.
+             *     WHEN_FULL_WAIT: Further messages are stored and acknowledged late. At four times the limit they are refused.
+             * @enum {string}
+             */
+            whenFull?: "WHEN_FULL_UNSPECIFIED" | "WHEN_FULL_DROP" | "WHEN_FULL_WAIT";
         };
         /** @description What a terminal needs to connect. */
         Credential: {
@@ -2268,7 +2283,7 @@ export interface components {
                 metadata: {
                     [key: string]: string;
                 };
-                /** @description The cause of the error, for programs. More reasons may be added to these: FIELD_MISSING, FIELD_INVALID, FIELD_TOO_LARGE, FIELDS_CONFLICT, TOPIC_INVALID, PAYLOAD_TOO_LARGE, WAKE_TOO_LARGE, TTL_TOO_LONG, TERMINAL_ID_INVALID, LABEL_INVALID, EXPRESSION_MALFORMED, AUDIENCE_INVALID, RELEASE_INVALID, CURSOR_INVALID, REQUEST_MALFORMED, TOKEN_MISSING, TOKEN_INVALID, TOKEN_EXPIRED, TOKEN_REVOKED, JOIN_TOKEN_INVALID, JOIN_TOKEN_EXPIRED, JOIN_TOKEN_USED_UP, SCOPE_MISSING, APP_NOT_ALLOWED, OPERATOR_NEEDED, APP_NOT_FOUND, PUSH_NOT_FOUND, TERMINAL_NOT_FOUND, RELEASE_NOT_FOUND, WEBHOOK_NOT_FOUND, WAKE_SERVICE_NOT_FOUND, WAKE_ADDRESS_NOT_FOUND, TOKEN_NOT_FOUND, JOIN_TOKEN_NOT_FOUND, LOGIN_NOT_FOUND, AUDIENCE_NOT_FOUND, BRIDGE_NOT_FOUND, KEY_NOT_FOUND, NODE_NOT_FOUND, PATH_NOT_FOUND, IDEMPOTENCY_KEY_REUSED, LOGIN_EXISTS, BRIDGE_EXISTS, CLUSTER_INITIALISED, CLUSTER_NOT_INITIALISED, MEMBERSHIP_REFUSED, JOIN_REFUSED, NO_ISSUER, LAST_NODE, APP_BEING_REMOVED, APP_PROTECTED, TOKEN_IN_USE, KEY_IN_USE, ALIAS_CHANGED, NOT_SIGNED_IN, SIGN_IN_OUTDATED, UPGRADE_UNFINISHED, WAKE_KEYS_UNREADABLE, OUTBOUND_PAUSED, REHEARSAL, REQUEST_TOO_LARGE, QUOTA_EXCEEDED, LOGINS_FULL, RATE_EXCEEDED, TOO_MANY_CALLS, TOO_MANY_TRACES, DISK_FULL, NO_LEADER, LEADER_CHANGED, PRESENCE_UNKNOWN, NODE_NOT_READY, OUTCOME_UNKNOWN, REQUEST_INCOMPLETE, METHOD_NOT_ALLOWED, INTERNAL. */
+                /** @description The cause of the error, for programs. More reasons may be added to these: FIELD_MISSING, FIELD_INVALID, FIELD_TOO_LARGE, FIELDS_CONFLICT, TOPIC_INVALID, PAYLOAD_TOO_LARGE, WAKE_TOO_LARGE, TTL_TOO_LONG, TERMINAL_ID_INVALID, LABEL_INVALID, EXPRESSION_MALFORMED, AUDIENCE_INVALID, RELEASE_INVALID, CURSOR_INVALID, REQUEST_MALFORMED, TOKEN_MISSING, TOKEN_INVALID, TOKEN_EXPIRED, TOKEN_REVOKED, JOIN_TOKEN_INVALID, JOIN_TOKEN_EXPIRED, JOIN_TOKEN_USED_UP, SCOPE_MISSING, APP_NOT_ALLOWED, OPERATOR_NEEDED, APP_NOT_FOUND, PUSH_NOT_FOUND, TERMINAL_NOT_FOUND, RELEASE_NOT_FOUND, WEBHOOK_NOT_FOUND, WAKE_SERVICE_NOT_FOUND, WAKE_ADDRESS_NOT_FOUND, TOKEN_NOT_FOUND, JOIN_TOKEN_NOT_FOUND, LOGIN_NOT_FOUND, AUDIENCE_NOT_FOUND, BRIDGE_NOT_FOUND, KEY_NOT_FOUND, NODE_NOT_FOUND, PATH_NOT_FOUND, IDEMPOTENCY_KEY_REUSED, LOGIN_EXISTS, BRIDGE_EXISTS, CLUSTER_INITIALISED, CLUSTER_NOT_INITIALISED, MEMBERSHIP_REFUSED, JOIN_REFUSED, NO_ISSUER, LAST_NODE, APP_BEING_REMOVED, APP_PROTECTED, TOKEN_IN_USE, KEY_IN_USE, ALIAS_CHANGED, NOT_SIGNED_IN, SIGN_IN_OUTDATED, UPGRADE_UNFINISHED, WAKE_KEYS_UNREADABLE, OUTBOUND_PAUSED, REHEARSAL, REQUEST_TOO_LARGE, QUOTA_EXCEEDED, BACKLOG_FULL, LOGINS_FULL, RATE_EXCEEDED, TOO_MANY_CALLS, TOO_MANY_TRACES, DISK_FULL, NO_LEADER, LEADER_CHANGED, PRESENCE_UNKNOWN, NODE_NOT_READY, OUTCOME_UNKNOWN, REQUEST_INCOMPLETE, METHOD_NOT_ALLOWED, INTERNAL. */
                 reason: string;
             };
         };
@@ -5166,6 +5181,13 @@ export interface operations {
                      * @enum {string}
                      */
                     unknownIds?: "UNKNOWN_IDS_UNSPECIFIED" | "SKIP" | "REFUSE";
+                    /**
+                     * @description WHEN_FULL_UNSPECIFIED: In a request: no change.
+                     *     WHEN_FULL_DROP: The default: further messages are acknowledged, and dropped for that subscriber as `over-quota`.
+                     *     WHEN_FULL_WAIT: Further messages are stored and acknowledged late. At four times the limit they are refused.
+                     * @enum {string}
+                     */
+                    whenFull?: "WHEN_FULL_UNSPECIFIED" | "WHEN_FULL_DROP" | "WHEN_FULL_WAIT";
                 };
             };
         };

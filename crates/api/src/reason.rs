@@ -205,6 +205,8 @@ reasons! {
         /// the cluster's `bridges`, `event_filters`, `keys` or `revocations`.
         /// A user has the quota `waiting_pushes`.
         QuotaExceeded = "QUOTA_EXCEEDED" => "Make room, or raise the quota.",
+        /// A subscriber of the topic has `max` pushes waiting, and the app's `when_full` is `WHEN_FULL_WAIT`.
+        BacklogFull = "BACKLOG_FULL" => "Retry later; `carillon doctor` names the subscriber.",
         /// Login steps, ACL rules and revocation lists have together reached their size limit.
         LoginsFull = "LOGINS_FULL" => "Remove some: see docs/reference/limits.md.",
         /// The app pushes faster than its rate limit allows.

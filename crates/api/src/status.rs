@@ -226,6 +226,9 @@ pub(crate) fn refusal(refusal: &Refusal) -> Status {
         Refusal::KeyReused => Reason::IdempotencyKeyReused,
         Refusal::TerminalQuota(max) => return over_quota("terminals", *max, refusal),
         Refusal::StoredQuota(max) => return over_quota("stored_bytes", *max, refusal),
+        Refusal::BacklogFull(max) => {
+            return Reason::BacklogFull.status_with([("max", max.to_string())], refusal.to_string());
+        }
         Refusal::RevocationsFull(max) => return over_quota("revocations", *max, refusal),
         Refusal::AppBeingRemoved => Reason::AppBeingRemoved,
         Refusal::DefaultApp => Reason::AppProtected,

@@ -212,9 +212,11 @@ impl<T: Transport> SteppedEdge<T> {
         self.shared.link.has_lease(now_ms)
     }
 
-    /// Returns the highest number of pushes that one connection has queued or in flight.
-    pub fn most_pushes_held(&self) -> usize {
-        self.shards.iter().map(Shard::most_pushes_held).max().unwrap_or(0)
+    /// Returns the highest number of pushes that one connection has queued or in flight: its own, and those of shares.
+    pub fn most_pushes_held(&self) -> [usize; 2] {
+        [false, true].map(|for_shares| {
+            self.shards.iter().map(|shard| shard.most_pushes_held(for_shares)).max().unwrap_or(0)
+        })
     }
 
     /// Returns how many items of each kind wait for the leader.

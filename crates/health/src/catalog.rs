@@ -114,6 +114,22 @@ kinds! {
         problem_s: NEVER,
         advice: "`carillon bridge list` gives the remedy for each kind of loss; this finding ends a day after the last loss",
     }
+    /// The pushes that were dropped for a terminal or share within the last hour, because its backlog was full.
+    BacklogDrops {
+        code: "backlog-drops",
+        subject: "the backlog of {name}",
+        warning_s: 0,
+        problem_s: NEVER,
+        advice: "start the consumer or make it faster; `carillon app update {app} --when-full wait` slows publishers instead of dropping their messages; this finding ends an hour after the last drop",
+    }
+    /// A terminal or share for which publishers are slowed or refused.
+    BacklogFull {
+        code: "backlog-full",
+        subject: "the backlog of {name}",
+        warning_s: 60,
+        problem_s: NEVER,
+        advice: "start the consumer, make it faster or add members to its share; if it is obsolete, end its session by connecting once with Clean Start",
+    }
     /// An app's webhook for receipts.
     ReceiptWebhook {
         code: "receipt-webhook",

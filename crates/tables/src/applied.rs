@@ -188,6 +188,12 @@ pub enum Refusal {
          purged, remove retained messages, or raise its quota with `carillon app update --stored-bytes`"
     )]
     StoredQuota(u64),
+    /// A subscriber's backlog takes no more topic pushes, and the app does not drop them. Holds the backlog's limit.
+    #[error(
+        "a subscriber of this topic has {0} pushes waiting, and the app has `--when-full wait`: retry later; \
+         `carillon doctor` names the subscriber"
+    )]
+    BacklogFull(u64),
     /// A deleted app with this name is still being removed.
     #[error(
         "a deleted app with this name is still being removed: retry when that has finished, or choose another name"

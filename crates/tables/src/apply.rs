@@ -166,6 +166,7 @@ fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result
         CommandBody::SetStrictApps(is_on) => Ok(app::strict::set(txn, is_on)),
         CommandBody::SetUnknownIds(app, setting) => app::unknown_ids::set(txn, app, setting),
         CommandBody::SetDeniedPublish { app, drops } => app::denied_publish::set(txn, app, drops),
+        CommandBody::SetWhenFull { app, waits } => app::when_full::set(txn, app, waits),
 
         // Terminals and audiences.
         CommandBody::RegisterTerminals { app, terminals } => terminals::register(txn, app, &terminals),

@@ -90,6 +90,7 @@ pub use self::{
         campaigns::FoundCampaigns,
         collapse::ToCollapse,
         edition::Edition,
+        full::FULL_DELAY_MS_MAX,
         funnel::{Funnel, FunnelBy, FunnelCounts, FunnelOf},
         labels::CampaignPush,
         listing::{FoundPush, FoundPushes, ListKind, PushQuery},
@@ -111,6 +112,7 @@ pub use self::{
     storage::{
         budget::STEP_ROWS,
         error::{OpenError, StoreError},
+        full_backlogs::{FullBacklog, Occurrences},
         handle::Tables,
         meter::Meter,
         options::ROCKSDB_FILES,

@@ -14,6 +14,7 @@ mod enough;
 mod eras;
 mod events;
 mod fallback;
+mod full_backlogs;
 mod joins;
 mod late;
 mod legacy_commands;

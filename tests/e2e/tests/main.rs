@@ -12,6 +12,7 @@ mod diagnosis;
 mod drain;
 mod error_reasons;
 mod fleet;
+mod full_backlogs;
 mod http_json;
 mod monitoring;
 mod people;

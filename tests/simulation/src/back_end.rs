@@ -19,7 +19,7 @@ use cluster_proto::{
 use control::machine::{Answer, Question};
 use fabric_core::mqtt::rules;
 use raft_store::{ClusterSettings, CommandBody, ProposeError};
-use tables::{Applied, Tables};
+use tables::{Applied, Refusal, Tables};
 use tokio::sync::oneshot;
 
 use crate::{
@@ -104,6 +104,7 @@ pub(crate) fn setup(profile: &Profile, key: SigningKey) -> Vec<CommandBody> {
         let save = AudienceChange::Save { app: APP, name: SAVED.to_owned(), audience: Some(even()) };
         bodies.push(CommandBody::Audience(save));
     }
+    bodies.extend(profile.waits_when_full.then_some(CommandBody::SetWhenFull { app: APP, waits: true }));
     if profile.has_phones {
         bodies.extend(Service::ALL.map(set_account));
         let (url, secret) = ("https://sms.example/".to_owned(), Bytes::from_static(b"secret"));
@@ -314,6 +315,9 @@ impl BackEnd {
                 self.accepted.push(*push);
                 self.latest = Some(((*push, key), began_at));
             }
+            // Like the API's caller, the back-end cannot tell whether an earlier attempt was accepted.
+            (Request::Push(..), Ok(Applied::Refused(Refusal::BacklogFull(_))))
+                if cx.profile.waits_when_full => {}
             (Request::Push(key, ..), Ok(other)) => {
                 cx.oracle.fail("API", format!("{key:?} was refused: {other:?}"))
             }

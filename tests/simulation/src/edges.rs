@@ -175,7 +175,7 @@ impl Edge {
             return Some(format!("the link of edge {} is {:?}", self.index, edge.link_state()));
         }
         // A member still receives its queued pushes after its share has ended and they have settled.
-        let deliveries = ("deliveries", edge.most_pushes_held());
+        let deliveries = ("deliveries", edge.most_pushes_held().iter().sum());
         let (kind, count) = edge.waiting().chain([deliveries]).find(|(_, count)| *count > 0)?;
         Some(format!("edge {} has items that wait: {kind} ({count})", self.index))
     }

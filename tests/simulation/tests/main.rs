@@ -61,6 +61,7 @@ const KEPT: &[(u64, &str)] = &[
     (344101, "a retained QoS 2 message that had waited for a pull blocked its connection's queue"),
     (343458, "a leader that had long lost its quorum accepted a clean start, and the session survived"),
     (1001156, "a new leader reassigned a share's push that a former member had acknowledged"),
+    (108, "a terminal's acknowledgements waited behind messages that its own full backlog refused"),
 ];
 
 /// The seeds at which a check demanded more than Carillon promises.
@@ -133,6 +134,19 @@ fn work_in_small_steps_keeps_every_invariant_across_failovers() {
         coverage += &report.coverage;
     }
     assert!(!coverage.missed().contains(&Branch::Deferred));
+}
+
+#[test]
+fn publishers_wait_for_full_backlogs_and_no_acknowledged_message_is_dropped() {
+    let mut coverage = Coverage::default();
+    for seed in (12..).step_by(40).take(if is_full_size() { 20 } else { 5 }) {
+        let report = run(&Plan::draw(seed), false);
+        assert_eq!(report.violation, None, "seed {seed}");
+        coverage += &report.coverage;
+    }
+    for branch in [Branch::PublisherSlowed, Branch::BacklogFull] {
+        assert!(!coverage.missed().contains(&branch), "no seed reached {branch:?}");
+    }
 }
 
 #[test]

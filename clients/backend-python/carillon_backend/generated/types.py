@@ -1698,6 +1698,12 @@ class App(TypedDict):
     SKIP: The push goes to the registered terminals, and the others are returned in `unknown`.
     REFUSE: The push is refused with `TERMINAL_NOT_FOUND`.
     """
+    when_full: Literal["WHEN_FULL_UNSPECIFIED", "WHEN_FULL_DROP", "WHEN_FULL_WAIT"]
+    """
+    WHEN_FULL_UNSPECIFIED: In a request: no change.
+    WHEN_FULL_DROP: The default: further messages are acknowledged, and dropped for that subscriber as `over-quota`.
+    WHEN_FULL_WAIT: Further messages are stored and acknowledged late. At four times the limit they are refused.
+    """
 
 
 class AppsCreate(TypedDict):
@@ -1730,6 +1736,13 @@ class AppsCreate(TypedDict):
     SKIP: The push goes to the registered terminals, and the others are returned in `unknown`.
     REFUSE: The push is refused with `TERMINAL_NOT_FOUND`.
     """
+    when_full: NotRequired[Literal["WHEN_FULL_UNSPECIFIED", "WHEN_FULL_DROP", "WHEN_FULL_WAIT"]]
+    """
+    If set, it is applied even if the app already exists.
+    WHEN_FULL_UNSPECIFIED: In a request: no change.
+    WHEN_FULL_DROP: The default: further messages are acknowledged, and dropped for that subscriber as `over-quota`.
+    WHEN_FULL_WAIT: Further messages are stored and acknowledged late. At four times the limit they are refused.
+    """
 
 
 class AppsUpdate(TypedDict):
@@ -1756,6 +1769,12 @@ class AppsUpdate(TypedDict):
     UNKNOWN_IDS_UNSPECIFIED: In a request: no change.
     SKIP: The push goes to the registered terminals, and the others are returned in `unknown`.
     REFUSE: The push is refused with `TERMINAL_NOT_FOUND`.
+    """
+    when_full: NotRequired[Literal["WHEN_FULL_UNSPECIFIED", "WHEN_FULL_DROP", "WHEN_FULL_WAIT"]]
+    """
+    WHEN_FULL_UNSPECIFIED: In a request: no change.
+    WHEN_FULL_DROP: The default: further messages are acknowledged, and dropped for that subscriber as `over-quota`.
+    WHEN_FULL_WAIT: Further messages are stored and acknowledged late. At four times the limit they are refused.
     """
 
 

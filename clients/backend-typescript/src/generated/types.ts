@@ -70,6 +70,13 @@ export interface components {
        * @enum {string}
        */
       unknownIds: 'UNKNOWN_IDS_UNSPECIFIED' | 'SKIP' | 'REFUSE';
+      /**
+       * @description WHEN_FULL_UNSPECIFIED: In a request: no change.
+       *     WHEN_FULL_DROP: The default: further messages are acknowledged, and dropped for that subscriber as `over-quota`.
+       *     WHEN_FULL_WAIT: Further messages are stored and acknowledged late. At four times the limit they are refused.
+       * @enum {string}
+       */
+      whenFull: 'WHEN_FULL_UNSPECIFIED' | 'WHEN_FULL_DROP' | 'WHEN_FULL_WAIT';
     };
     AppsCreate: {
       /**
@@ -104,6 +111,14 @@ export interface components {
        * @enum {string}
        */
       unknownIds?: 'UNKNOWN_IDS_UNSPECIFIED' | 'SKIP' | 'REFUSE';
+      /**
+       * @description If set, it is applied even if the app already exists.
+       *     WHEN_FULL_UNSPECIFIED: In a request: no change.
+       *     WHEN_FULL_DROP: The default: further messages are acknowledged, and dropped for that subscriber as `over-quota`.
+       *     WHEN_FULL_WAIT: Further messages are stored and acknowledged late. At four times the limit they are refused.
+       * @enum {string}
+       */
+      whenFull?: 'WHEN_FULL_UNSPECIFIED' | 'WHEN_FULL_DROP' | 'WHEN_FULL_WAIT';
     };
     AppsDelete: {
       /** @description Must repeat the app's name. */
@@ -199,6 +214,13 @@ export interface components {
        * @enum {string}
        */
       unknownIds?: 'UNKNOWN_IDS_UNSPECIFIED' | 'SKIP' | 'REFUSE';
+      /**
+       * @description WHEN_FULL_UNSPECIFIED: In a request: no change.
+       *     WHEN_FULL_DROP: The default: further messages are acknowledged, and dropped for that subscriber as `over-quota`.
+       *     WHEN_FULL_WAIT: Further messages are stored and acknowledged late. At four times the limit they are refused.
+       * @enum {string}
+       */
+      whenFull?: 'WHEN_FULL_UNSPECIFIED' | 'WHEN_FULL_DROP' | 'WHEN_FULL_WAIT';
     };
     ArchiveBreakdown: {
       /** @description The app's name. Empty means the app `default`. */

@@ -1,3 +1,4 @@
+import { useState } from 'preact/hooks';
 import { answer, api } from '../../api/client';
 import type { App, Quotas } from '../../api/types';
 import type { Values } from '../../lib/form';
@@ -5,7 +6,7 @@ import { count } from '../../lib/format';
 import { go } from '../../lib/router';
 import { useSession } from '../../lib/session';
 import { Action } from '../../ui/Action';
-import { Field } from '../../ui/Field';
+import { Field, Select, type Options } from '../../ui/Field';
 
 const QUOTAS = [
   ['terminals', 'Registered terminals'],
@@ -70,6 +71,47 @@ export function EditQuotas({ app: { name, quotas } }: { app: App }) {
     >
       <p class="muted">Lowering a quota removes nothing that the app already has.</p>
       <QuotaFields quotas={quotas} />
+    </Action>
+  );
+}
+
+const WHEN_FULL: Options<App['whenFull']> = [
+  ['WHEN_FULL_DROP', 'Drop further messages for that subscriber'],
+  ['WHEN_FULL_WAIT', 'Slow the publishers, then refuse their messages'],
+];
+
+function WhenFullField({ initial }: { initial: string }) {
+  const [value, setValue] = useState(initial);
+  return (
+    <Select
+      label="When a subscriber's backlog is full"
+      hint="Waiting loses no acknowledged message, but one absent subscriber holds up everyone who publishes to its topics."
+      name="whenFull"
+      options={WHEN_FULL}
+      value={value}
+      onValue={setValue}
+    />
+  );
+}
+
+export function EditWhenFull({ app: { name, whenFull } }: { app: App }) {
+  const params = { path: { name } };
+  const read = async () => (await answer(api.GET('/v1/apps/{name}', { params }))).whenFull;
+  const run = (values: Values) =>
+    api
+      .PATCH('/v1/apps/{name}', { params, body: { whenFull: values.text('whenFull') as App['whenFull'] } })
+      .then(() => `The setting of ${name} was saved.`);
+  return (
+    <Action
+      label="Backlogs"
+      name={`Backlogs of ${name}`}
+      look="small"
+      title={`Backlogs of ${name}`}
+      confirm="Save"
+      replaces={{ shown: whenFull, read }}
+      run={run}
+    >
+      <WhenFullField initial={whenFull} />
     </Action>
   );
 }

@@ -11,7 +11,7 @@ import { Loaded } from '../../ui/Notice';
 import { Page } from '../../ui/Page';
 import { Pager, usePages } from '../../ui/Pager';
 import { Table } from '../../ui/Table';
-import { CreateApp, DeleteApp, EditQuotas } from './AppActions';
+import { CreateApp, DeleteApp, EditQuotas, EditWhenFull } from './AppActions';
 
 const PAGE = 25;
 
@@ -70,6 +70,11 @@ export function Apps() {
                       <span class="muted">No limit</span>
                     ),
                 },
+                {
+                  head: 'When full',
+                  class: 'roomy',
+                  cell: ({ whenFull }) => (whenFull === 'WHEN_FULL_WAIT' ? 'Wait' : 'Drop'),
+                },
                 { head: 'Time zone', class: 'roomy', cell: ({ defaultTimeZone }) => defaultTimeZone },
                 {
                   head: 'Quiet hours',
@@ -83,6 +88,7 @@ export function Apps() {
                     <div class="row end">
                       {app.name !== 'default' && <DeleteApp app={app} />}
                       <EditQuotas app={app} />
+                      <EditWhenFull app={app} />
                     </div>
                   ),
                 },

@@ -41,12 +41,14 @@ impl Apps for Services {
             quotas,
             unknown_ids,
             denied_publish,
+            when_full,
         } = request.into_inner();
         validate::new_app(&name)?;
         let defaults = profile::defaults(default_time_zone.as_deref(), quiet_hours.as_deref())?;
         let logs_out = self.read_alias_change(alias_change)?;
         let unknown_ids = read_unknown_ids(unknown_ids)?;
         let drops = self.read_denied_publish(denied_publish)?;
+        let waits = self.read_when_full(when_full)?;
         let subscriptions = subscriptions(quotas)?.filter(|_| self.tables.app_by_name(&name).is_none());
         let act = caller.act(APP_CREATE, &name, changes_in_words(quotas, unknown_ids, drops));
         let quotas = Quotas::default().changed(&change(quotas));
@@ -58,6 +60,7 @@ impl Apps for Services {
                 self.set_alias_change(&caller, (app, &name), logs_out).await.map_err(status::done_but)?;
                 self.set_profile_defaults(&caller, (app, &name), defaults).await.map_err(status::done_but)?;
                 self.set_denied_publish(app, drops).await.map_err(status::done_but)?;
+                self.set_when_full(&caller, (app, &name), waits).await.map_err(status::done_but)?;
                 self.describe_app(app, name).await.map(Response::new)
             }
             other => Err(status::unexpected(&other)),
@@ -86,12 +89,14 @@ impl Apps for Services {
             quotas,
             unknown_ids,
             denied_publish,
+            when_full,
         } = request.into_inner();
         let name = validate::app_name(&name).to_owned();
         let app = self.app(&name).await?;
         let subscriptions = subscriptions(quotas)?;
         let unknown_ids = read_unknown_ids(unknown_ids)?;
         let drops = self.read_denied_publish(denied_publish)?;
+        let waits = self.read_when_full(when_full)?;
         let logs_out = self.read_alias_change(alias_change)?;
         let defaults = profile::defaults(default_time_zone.as_deref(), quiet_hours.as_deref())?;
         let body = CommandBody::SetQuotas { app, change: change(quotas) };
@@ -102,6 +107,7 @@ impl Apps for Services {
         self.set_alias_change(&caller, (app, &name), logs_out).await.map_err(status::done_but)?;
         self.set_profile_defaults(&caller, (app, &name), defaults).await.map_err(status::done_but)?;
         self.set_denied_publish(app, drops).await.map_err(status::done_but)?;
+        self.set_when_full(&caller, (app, &name), waits).await.map_err(status::done_but)?;
         self.describe_app(app, name).await.map(Response::new)
     }
 
@@ -265,6 +271,7 @@ impl Services {
             stored_bytes,
             connections,
             alias_change: self.alias_change(app).into(),
+            when_full: self.when_full(app).into(),
             unknown_ids,
             denied_publish,
         })

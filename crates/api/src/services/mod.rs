@@ -32,6 +32,7 @@ mod topics;
 pub(crate) mod validate;
 mod wakes;
 mod webhooks;
+mod when_full;
 
 use std::{sync::Arc, time::Duration};
 

@@ -2,6 +2,7 @@
 //! changes. Each kind is numbered in its own sequence (lane), so that duplicates and gaps are detected.
 
 pub(super) mod bundles;
+mod delays;
 
 use std::collections::BTreeMap;
 
@@ -357,6 +358,7 @@ pub(super) fn published(
     result: Answer,
 ) {
     let Publishing { link, seq, refused, topic, publisher } = publishing;
+    delays::announce(cx, edges, (link, seq), result.iter().enumerate());
     // Asked now, as by dispatch: a filter that was subscribed to just before may have come behind the PUBLISH.
     let showing = || topic.iter().flat_map(|(app, topic)| relay.showing(*app, topic));
     match (publisher, &result) {
@@ -489,9 +491,10 @@ fn holder(origin: &Origin, app: AppId, terminal: &TerminalId, bind_no: u64) -> H
 
 fn refuse_reason(refusal: &Refusal) -> RefuseReason {
     match refusal {
-        Refusal::TooManySubscriptions | Refusal::RetainedQuota | Refusal::StoredQuota(_) => {
-            RefuseReason::Quota
-        }
+        Refusal::TooManySubscriptions
+        | Refusal::RetainedQuota
+        | Refusal::StoredQuota(_)
+        | Refusal::BacklogFull(_) => RefuseReason::Quota,
         Refusal::Stale => RefuseReason::Stale,
         _ => RefuseReason::NotAuthorized,
     }

@@ -300,6 +300,7 @@ impl Binder<'_> {
     }
 
     fn close(&mut self, conn: ConnId, reason: UnbindReason) {
+        self.cx.delays.end(&mut self.cx.ports, conn);
         self.cx.respond(conn, ToShard::Close(conn, CloseCause::Unbound(reason)));
     }
 

@@ -6,7 +6,7 @@ use cluster_proto::EdgeMs;
 use metrics::counter;
 use net::level::ToldLevel;
 
-use super::{event::Action, ports::Ports};
+use super::{delays::Delays, event::Action, ports::Ports};
 use crate::{
     log_limiter::Notices,
     messages::{ConnId, ToShard},
@@ -21,6 +21,7 @@ pub(super) struct Context {
     /// The level that the node reports.
     pub(super) level: ToldLevel,
     pub(super) ports: Ports,
+    pub(super) delays: Delays,
     pub(super) actions: Vec<Action>,
     pub(super) notices: Notices,
     /// The number of QoS 0 messages that the hub has dropped.

@@ -4,7 +4,7 @@
 //! counts only while it is the leader.
 
 use cluster_proto::{
-    Level,
+    EdgeMs, Level,
     drain::{Intake, SendAway},
     link::EdgeControl,
 };
@@ -120,6 +120,7 @@ fn spread(cx: &mut Context, mut count: u64, leave: Leave) {
     if count == 0 {
         return;
     }
+    cx.delays.end_upto(&mut cx.ports, EdgeMs::NEVER);
     let connected = cx.shared.connected_by_shard();
     let mut all: u64 = connected.iter().sum();
     for (shard, here) in (0u16..).zip(connected) {

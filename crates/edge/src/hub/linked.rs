@@ -313,6 +313,9 @@ impl Linked {
             {
                 self.publishes.answer_some(cx, seq, result, each.deferred);
             }
+            FromLeader::Published(Published { seq, result: Ok(PublishOutcome::Delay { messages, ms }) }) => {
+                self.publishes.delay(cx, seq, messages, ms);
+            }
             FromLeader::Published(published) => machine.handle_published(published),
             FromLeader::Committed(committed) => machine.handle_committed(cx.now_ms, committed),
             FromLeader::Payload(payload) => self.payloads.fetched(cx, payload),

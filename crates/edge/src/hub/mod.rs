@@ -18,6 +18,7 @@ mod cache;
 mod changes;
 mod context;
 mod credits;
+mod delays;
 mod deliveries;
 mod ending;
 mod ends;
@@ -59,6 +60,7 @@ use net::level::ToldLevel;
 
 use self::{
     context::Context,
+    delays::Delays,
     ending::Ending,
     event::{Action, Event, Queues, ToLeader},
     leaving::Leaving,
@@ -126,7 +128,8 @@ impl Hub {
             requests_max: REQUESTS_MAX,
         };
         let (ports, notices) = (Ports::new(shards), Notices::default());
-        let cx = Context { now_ms: now.ms, shared, level, ports, actions: Vec::new(), notices, dropped: 0 };
+        let (delays, actions) = (Delays::default(), Vec::new());
+        let cx = Context { now_ms: now.ms, shared, level, ports, delays, actions, notices, dropped: 0 };
         Self {
             linked: Linked::new(&cx, Link::new(EdgeLink::new(options, now.ms), cx.shared.link.clone())),
             leaving: Leaving::new(&cx.shared.limits),
@@ -181,7 +184,7 @@ impl Hub {
     pub(crate) fn deadline_ms(&self) -> EdgeMs {
         let sys_ms = self.sys.as_ref().map_or(EdgeMs::NEVER, |sys| sys.next_ms);
         let link_ms = self.linked.link.machine.poll_timeout().min(self.linked.exit_at_ms());
-        sys_ms.min(link_ms).min(self.leaving.departure.poll_timeout())
+        sys_ms.min(link_ms).min(self.leaving.departure.poll_timeout()).min(self.cx.delays.next_end_ms())
     }
 
     /// Returns whether the hub takes deliveries. They wait on their stream while there is no lease (the response to a
@@ -198,7 +201,7 @@ impl Hub {
 
     /// Returns how many items of each kind wait for the leader.
     pub(crate) fn waiting(&self) -> impl Iterator<Item = (&'static str, usize)> + use<> {
-        self.linked.waiting().into_iter()
+        self.linked.waiting().into_iter().chain([("delayed publishers", self.cx.delays.len())])
     }
 
     /// Sends the bridges' counters and states to the leader. Only a cluster whose leaders know bridges has any.
@@ -276,6 +279,7 @@ impl Hub {
             sys.publish(cx, linked.link.machine.cluster_stats(), linked.filters.sys_apps());
         }
         linked.flush(cx);
+        cx.delays.end_upto(&mut cx.ports, cx.now_ms);
         self.follow_link();
         self.linked.renew_lease(&mut self.cx);
         if self.linked.exit_at_ms() <= self.cx.now_ms {
@@ -471,6 +475,7 @@ impl Hub {
         }
         self.cx.actions.push(Action::StopBridges);
         self.linked.ending = Some(Ending::new(self.cx.ports.len(), is_stopping));
+        self.cx.delays.end_upto(&mut self.cx.ports, EdgeMs::NEVER);
         self.cx.ports.push_all(|| match is_stopping {
             true => ToShard::Drain,
             false => ToShard::CloseAll(CloseCause::ServerUnavailable),

@@ -79,7 +79,7 @@ struct Askers {
 
 impl Askers {
     /// Returns the responses for all who still wait, apart from the `deferred` ones.
-    fn answer(&mut self, result: PublishResult, deferred: u64) -> ToShard {
+    fn answer(&mut self, result: PublishResult, deferred: u64) -> Vec<(Asker, PublishResult)> {
         let skipped = self.answered | deferred;
         self.answered |= !deferred;
         let mut answers = Vec::with_capacity(self.all.len());
@@ -89,8 +89,14 @@ impl Askers {
                 if let Ok(PublishOutcome::Each(each)) = result { each.get(index) } else { result },
             ));
         }
-        ToShard::PublishedAll(answers)
+        answers
     }
+}
+
+/// Sends responses to the shard of `conn`, except those whose connections are delayed.
+fn respond(cx: &mut Context, conn: ConnId, mut answers: Vec<(Asker, PublishResult)>) {
+    answers.retain(|(asker, result)| !cx.delays.hold(*asker, *result));
+    cx.respond(conn, ToShard::PublishedAll(answers));
 }
 
 /// Connections whose retained QoS 0 messages wait for their commit, and what they sent behind them.
@@ -152,7 +158,21 @@ impl Publishes {
     /// Responds to the messages of a bundle that are not `deferred`. The bundle stays in its lane.
     pub(super) fn answer_some(&mut self, cx: &mut Context, seq: u64, result: PublishResult, deferred: u64) {
         if let Some(PendingPublish { conn, what: What::Bundle(askers), .. }) = self.pending.get_mut(seq) {
-            cx.respond(*conn, askers.answer(result, deferred));
+            respond(cx, *conn, askers.answer(result, deferred));
+        }
+    }
+
+    /// Delays the connections that have sent these messages: see [`PublishOutcome::Delay`].
+    pub(super) fn delay(&mut self, cx: &mut Context, seq: u64, messages: u64, ms: u16) {
+        let until_ms = cx.now_ms + u64::from(ms);
+        match self.pending.get_mut(seq) {
+            Some(PendingPublish { what: What::Bundle(askers), .. }) => {
+                let named = askers.all.iter().enumerate().filter(|(index, _)| messages >> index & 1 == 1);
+                named.for_each(|(_, (conn, _))| cx.delays.begin(*conn, until_ms));
+            }
+            Some(pending) => cx.delays.begin(pending.conn, until_ms),
+            // The response came first, among the deliveries.
+            None => {}
         }
     }
 
@@ -196,7 +216,7 @@ impl Publisher<'_> {
         let terminal = first.terminal.clone();
         let mut askers = Askers { all: askers, answered: 0 };
         if self.state.messages() >= PUBLISHES_MAX || self.state.bytes >= PUBLISHES_LEN_MAX {
-            return self.cx.respond(conn, askers.answer(Err(RefuseReason::Quota), 0));
+            return respond(self.cx, conn, askers.answer(Err(RefuseReason::Quota), 0));
         }
         self.state.bundled += askers.all.len() - 1;
         let pending = PendingPublish { conn, what: What::Bundle(askers), size: bundle.size() };
@@ -318,10 +338,11 @@ impl Publisher<'_> {
         // Committed before the leader changed: whether anybody subscribes is not known any more.
         let result = result.unwrap_or(Ok(PublishOutcome::Accepted));
         match what {
+            What::Asked(request) if self.cx.delays.hold((conn, request), result) => {}
             What::Asked(request) => self.cx.respond(conn, ToShard::Published(conn, request, result)),
             What::Bundle(mut askers) => {
                 self.state.bundled -= askers.all.len() - 1;
-                self.cx.respond(conn, askers.answer(result, 0));
+                respond(self.cx, conn, askers.answer(result, 0));
             }
             What::RetainedLeft => {}
             What::RenewWill => self.cx.respond(conn, ToShard::WillRenewed(conn)),
@@ -379,9 +400,7 @@ mod tests {
         let mut askers =
             Askers { all: (0..3).map(|serial| (conn(serial), RequestNo(1))).collect(), answered: 0 };
         let mut answer = |result, deferred| {
-            let ToShard::PublishedAll(all) = askers.answer(Ok(result), deferred) else {
-                panic!("no answers")
-            };
+            let all = askers.answer(Ok(result), deferred);
             all.iter().map(|((conn, _), result)| (conn.serial, result.is_ok())).collect::<Vec<_>>()
         };
         let mut each = cluster_proto::link::BundleResults::default();

@@ -1,7 +1,7 @@
 //! Handles the messages that a shard receives from the hub and from other shards.
 
 use cluster_proto::{
-    AppId, PushId, TerminalId,
+    AppId, PushId, TerminalId, TerminalNo,
     link::{Order, OutboundStage, PublishOutcome, PublishResult, RefuseReason, SharedInFlight, UnbindReason},
 };
 use fabric_core::mqtt::{Changed, CloseCause, RequestNo};
@@ -230,8 +230,13 @@ impl<T: Transport> Shard<T> {
         self.tell_hub(ToHub::Report(link, Box::new(report)));
     }
 
-    pub(crate) fn most_pushes_held(&self) -> usize {
-        self.connections.iter().map(|(_, it)| it.session.in_flight().count()).max().unwrap_or(0)
+    pub(crate) fn most_pushes_held(&self, for_shares: bool) -> usize {
+        let is_counted = |(_, share): &(PushId, Option<TerminalNo>)| share.is_some() == for_shares;
+        self.connections
+            .iter()
+            .map(|(_, it)| it.session.in_flight().filter(is_counted).count())
+            .max()
+            .unwrap_or(0)
     }
 
     fn link_live(&mut self, link: LinkNo) {

@@ -7,6 +7,7 @@ pub(super) mod denied_publish;
 pub(super) mod quotas;
 pub(super) mod strict;
 pub(super) mod unknown_ids;
+pub(super) mod when_full;
 
 use cluster_proto::{
     AppId, Level, PushId,

@@ -2,16 +2,15 @@
 //! late audience has stopped selecting.
 
 use cluster_proto::{
-    Audience, DropReason, PushId, PushKind, State, TerminalSet, limits::SMALL_AUDIENCE_MAX,
+    AppId, Audience, DropReason, PushId, PushKind, State, TerminalSet, limits::SMALL_AUDIENCE_MAX,
     rows::AudienceFilterRow,
 };
 use roaring::RoaringBitmap;
 
 use super::{
-    deadlines, frozen, localized,
+    deadlines, frozen, full, localized,
     resolved::Resolved,
     sets::{PushSets, sign_outs, verdict},
-    small,
 };
 use crate::{
     storage::{db::Read as _, error::StoreError, keys, txn::Txn},
@@ -52,7 +51,7 @@ impl AudienceFilter {
             has_local_time.then(|| resolve(txn, sets.id, late, Matching::Eventually)).transpose()?;
         let (audience, meant) = match eventual {
             Some(eventual) if eventual.len() > meant.len() => {
-                (without_unmatched_over_quota(txn, eventual, &meant.any)?, Some(meant.any))
+                (without_unmatched_over_quota(txn, sets.row.app, eventual, &meant.any)?, Some(meant.any))
             }
             _ => (meant, None),
         };
@@ -90,6 +89,7 @@ impl AudienceFilter {
 /// A terminal over its quota is dropped at once and never filtered, so a fallback would hand it over without a match.
 fn without_unmatched_over_quota(
     txn: &mut Txn<'_>,
+    app: AppId,
     mut audience: Resolved,
     matching: &TerminalSet,
 ) -> Result<Resolved, StoreError> {
@@ -99,7 +99,7 @@ fn without_unmatched_over_quota(
     }
     let mut over_quota = TerminalSet::new();
     for no in audience.any.iter().filter(|no| !matching.contains(*no)) {
-        if small::is_over_quota(txn, no)? {
+        if full::is_over_quota(txn, app, no)? {
             over_quota.insert(no);
         }
     }

@@ -10,8 +10,8 @@ use cluster_proto::{
 
 use super::{
     accept::{Content, remember},
+    full,
     resolved::Resolved,
-    small,
 };
 use crate::storage::{bundle::NewSlot, error::StoreError, txn::Txn};
 
@@ -25,7 +25,7 @@ pub(crate) fn insert(
     sender: Sender,
 ) -> Result<Option<DirectPush>, StoreError> {
     let Some(target) = audience.any.only().filter(|_| audience.personal.is_empty()) else { return Ok(None) };
-    if small::is_over_quota(txn, target)? {
+    if full::is_over_quota(txn, app, target)? {
         return Ok(None);
     }
     let id = txn.take_push_id();

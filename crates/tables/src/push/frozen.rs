@@ -47,7 +47,7 @@ pub(super) fn store(
     }
     let pending = if is_small {
         let value = OwedValue { held: sets.row.release.is_some(), ..value };
-        let targets = small::accept(txn, of, &audience, value)?;
+        let targets = small::accept(txn, sets.row.app, of, &audience, value)?;
         let over_quota = small::in_state(&targets, OVER_QUOTA);
         let pending = audience.any - &over_quota;
         txn.note(sets.row.app, sets.id, OVER_QUOTA.code(), over_quota);

@@ -23,6 +23,7 @@ mod dispatch;
 pub(super) mod edition;
 pub(super) mod enough;
 mod frozen;
+pub(super) mod full;
 pub(super) mod funnel;
 pub(super) mod handed_out;
 pub(super) mod labels;

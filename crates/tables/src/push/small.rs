@@ -2,16 +2,13 @@
 //! is in a young bundle, one owed row per pending terminal.
 
 use cluster_proto::{
-    AppReceipt, DropReason, PushId, State, TerminalNo, TerminalSet,
+    AppId, AppReceipt, DropReason, PushId, State, TerminalNo, TerminalSet,
     rows::{OwedValue, SmallTarget},
 };
 use roaring::RoaringBitmap;
 
-use super::{collapse_keys::Keyed, resolved::Resolved, waves::Waves};
-use crate::{
-    deferred,
-    storage::{blocks::Reported, db::Read as _, error::StoreError, keys, txn::Txn},
-};
+use super::{collapse_keys::Keyed, full, resolved::Resolved, waves::Waves};
+use crate::storage::{blocks::Reported, error::StoreError, full_backlogs::Overflow, keys, txn::Txn};
 
 /// Settled at accept.
 pub(super) const OVER_QUOTA: State = State::Dropped(DropReason::OverQuota);
@@ -31,6 +28,7 @@ pub(crate) struct Of<'a> {
 /// Makes the targets of a new push. Those who are owed too much already settle at once.
 pub(super) fn accept(
     txn: &mut Txn<'_>,
+    app: AppId,
     Of { push, urgent, is_young, keyed, .. }: Of<'_>,
     audience: &Resolved,
     value: OwedValue,
@@ -38,13 +36,15 @@ pub(super) fn accept(
     let mut targets = Vec::with_capacity(audience.len() as usize);
     for terminal in audience.any.iter() {
         let marked = audience.marked.contains(terminal);
-        let state = if is_over_quota(txn, terminal)? { OVER_QUOTA } else { State::Pending };
+        let state = if full::is_over_quota(txn, app, terminal)? { OVER_QUOTA } else { State::Pending };
         if state == State::Pending {
             if !is_young {
                 txn.insert(keys::owed(urgent, terminal, push), &OwedValue { marked, ..value });
             }
             txn.memory.change_owed(terminal, 1);
             keyed.into_iter().for_each(|keyed| keyed.insert(txn, terminal, push));
+        } else {
+            full::note(txn, app, terminal, Overflow::Dropped)?;
         }
         targets.push(SmallTarget { no: terminal.0, marked, state: state.code(), reported: 0 });
     }
@@ -106,30 +106,4 @@ fn bit(what: AppReceipt) -> u8 {
 
 pub(super) fn in_state(targets: &[SmallTarget], state: State) -> TerminalSet {
     targets.iter().filter(|target| target.state == state.code()).map(|target| TerminalNo(target.no)).collect()
-}
-
-/// Returns whether the terminal is already owed the maximum number of small pushes.
-pub(super) fn is_over_quota(txn: &mut Txn<'_>, no: TerminalNo) -> Result<bool, StoreError> {
-    let count = match txn.memory.owed(no) {
-        Some(count) => count,
-        None => {
-            let count = owed_len(txn, no)? as u32;
-            txn.memory.remember_owed(no, count);
-            count
-        }
-    };
-    let (count, max) = (u64::from(count), txn.settings().owed_per_terminal_max);
-    // Pushes that are cut off but not settled yet must not displace new ones.
-    Ok(count >= max && (count >= max.saturating_mul(2) || !deferred::is_cut_off(txn, &txn.agreed, no)?))
-}
-
-fn owed_len(txn: &Txn<'_>, no: TerminalNo) -> Result<usize, StoreError> {
-    let [urgent, ordinary] = [true, false].map(|urgent| keys::owed_by(urgent, no));
-    let mut len = txn.young_owed(no).len();
-    // Opening a second iterator costs more than skipping the urgent broad pushes between the two prefixes.
-    txn.scan(&urgent, keys::prefix_end(&ordinary), &mut |key, _| {
-        len += usize::from(key.starts_with(&urgent) || key.starts_with(&ordinary));
-        Ok(true)
-    })?;
-    Ok(len)
 }

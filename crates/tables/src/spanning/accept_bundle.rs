@@ -16,12 +16,13 @@ use cluster_proto::{
 use super::accept_push;
 use crate::{
     Applied, Effect, Refusal,
-    app::{self, quotas},
+    app::{self, quotas, when_full},
     audience::{self, About},
     cluster::refusals,
     push::{
         accept::{self, Call, Content, NewPush},
         direct,
+        full::Awaited,
     },
     storage::{bundled_messages::NewMessage, error::StoreError, txn::Txn},
     terminal::opt_out,
@@ -80,6 +81,7 @@ struct App {
     id: AppId,
     row: AppRow,
     has_opt_outs: bool,
+    waits_when_full: bool,
     /// The stored bytes that the app's count does not include yet.
     uncounted: u64,
 }
@@ -113,6 +115,14 @@ impl Accepting<'_> {
             Ok(audience) => audience,
             Err(refusal) => return Ok(Applied::Refused(refusal)),
         };
+        let awaited = match app.waits_when_full && kind == PushKind::Topic && message.qos != Qos::AtMostOnce {
+            true => Awaited::find(txn, app.id, &audience)?,
+            false => Ok(Awaited::default()),
+        };
+        let awaited = match awaited {
+            Ok(awaited) => awaited,
+            Err(refusal) => return Ok(Applied::Refused(refusal)),
+        };
         let (len, size) = (audience.len(), message.size() as u64);
         if accept::is_kept(kind, len, by_back_end) {
             if let Err(refusal) = quotas::check_stored(txn, app.id, &app.row, app.uncounted + size, None)? {
@@ -128,6 +138,7 @@ impl Accepting<'_> {
             && txn.level() >= Level::V0_3
             && let Some(direct) = direct::insert(txn, content, &audience, push, sender)?
         {
+            awaited.delay(txn, content.app, direct.push, sender)?;
             self.add_provenance(txn, direct.push, push);
             self.direct.push((index, direct));
             return Ok(Applied::Accepted { push: direct.push, audience: len, repeated: false });
@@ -139,6 +150,7 @@ impl Accepting<'_> {
         let call = Call { idempotency, by_back_end, filter, category, ..Call::default() };
         let new = accept::insert(txn, content, audience, push.ttl_ms, push.options(), call)?;
         let id = new.head.id();
+        awaited.delay(txn, content.app, id, sender)?;
         self.add_provenance(txn, id, push);
         match as_direct(&new).filter(|_| message.qos != Qos::AtMostOnce) {
             Some(direct) => self.direct.push((index, direct)),
@@ -183,7 +195,9 @@ impl Accepting<'_> {
         if self.app.as_ref().is_none_or(|app| app.id != id) {
             self.count_bytes(txn)?;
             let has_opt_outs = opt_out::is_used(txn, id)?;
-            self.app = app::find(txn, id)?.map(|row| App { id, row, has_opt_outs, uncounted: 0 });
+            let waits_when_full = when_full::waits(txn, id)?;
+            self.app =
+                app::find(txn, id)?.map(|row| App { id, row, has_opt_outs, waits_when_full, uncounted: 0 });
         }
         Ok(self.app.as_mut())
     }

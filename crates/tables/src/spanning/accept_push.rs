@@ -5,20 +5,21 @@
 use std::sync::Arc;
 
 use cluster_proto::{
-    AppId, DropReason, Qos, State, TerminalId, TerminalNo,
+    AppId, DropReason, PushKind, Qos, State, TerminalId, TerminalNo,
     command::{AcceptOption, AcceptPush, IdempotencyKey, Pace},
     event::What,
     link::{Inbound, Origin},
-    rows::{AudienceFilterRow, IdempotencyRow, InboundRow},
+    rows::{AudienceFilterRow, IdempotencyRow, InboundRow, Sender},
 };
 
 use crate::{
     Applied, Effect, Refusal, Tables,
-    app::{self, quotas},
+    app::{self, quotas, when_full},
     audience::{self, About},
     events::stream,
     push::{
         accept::{self, Call},
+        full::Awaited,
         labels,
         localized::Localized,
         provenance, release,
@@ -172,6 +173,16 @@ fn accept_as(
         Ok(audience) => audience,
         Err(refusal) => return Ok(Applied::Refused(refusal)),
     };
+    let (app_id, is_online_only) = (message.app, call.is_online_only || message.qos == Qos::AtMostOnce);
+    let may_wait = message.kind == PushKind::Topic && !is_online_only && call.filter.late.is_none();
+    let awaited = match may_wait && when_full::waits(txn, app_id)? {
+        true => Awaited::find(txn, app_id, &audience)?,
+        false => Ok(Awaited::default()),
+    };
+    let awaited = match awaited {
+        Ok(awaited) => awaited,
+        Err(refusal) => return Ok(Applied::Refused(refusal)),
+    };
     let len = audience.len();
     let by_back_end = origin.is_none() || idempotency.is_some();
     let size = if accept::is_kept(message.kind, len, by_back_end) { message.size() as u64 } else { 0 };
@@ -186,9 +197,9 @@ fn accept_as(
     {
         return Ok(Applied::Refused(refusal));
     }
-    let is_online_only = call.is_online_only || message.qos == Qos::AtMostOnce;
     let call = Call { idempotency: idempotency.as_ref(), by_back_end, is_online_only, ..call };
     let push = accept::push(txn, message, audience, ttl_ms, options, call)?;
+    awaited.delay(txn, app_id, push, if by_back_end { Sender::BackEnd } else { Sender::Terminal })?;
     if let Some(provenance) = &provenance {
         txn.add_provenance(push, provenance);
     }

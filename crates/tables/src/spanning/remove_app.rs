@@ -217,6 +217,9 @@ fn finish(txn: &mut Txn<'_>, app: AppId, name: &str) -> Result<Applied, StoreErr
         webhooks::remove(txn, app, Feed::Fallback)?;
         txn.delete(keys::next_hand_over(app));
     }
+    if txn.level() >= Level::V0_4 {
+        txn.delete(keys::waits_when_full(app));
+    }
     if txn.agreed.has_wakes {
         txn.delete(keys::wake_app(app));
     }

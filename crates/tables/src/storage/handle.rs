@@ -11,13 +11,14 @@ use std::{
     time::{Duration, Instant},
 };
 
-use cluster_proto::{AppId, receipts::ReceiptKind};
+use cluster_proto::{AppId, PushId, receipts::ReceiptKind};
 use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use super::{
     db::{Db, Snapshot},
     error::StoreError,
-    noted::Tally,
+    full_backlogs::{FullBacklog, FullBacklogs},
+    noted::{StateCounts, Tally},
     position::Position,
     txn::Outcome,
     view::View,
@@ -39,7 +40,8 @@ struct Shared {
     /// When apply began to wait for the disk, if it is waiting.
     waits_since: Mutex<Option<Instant>>,
     /// The counts for metrics that were committed since `take_tally` was last called.
-    tally: Mutex<Tally>,
+    tally: Mutex<StateCounts>,
+    full_backlogs: Mutex<FullBacklogs>,
 }
 
 impl Tables {
@@ -49,6 +51,7 @@ impl Tables {
             failure: Mutex::new(None),
             waits_since: Mutex::new(None),
             tally: Mutex::default(),
+            full_backlogs: Mutex::default(),
         };
         Self { shared: Arc::new(shared) }
     }
@@ -77,6 +80,17 @@ impl Tables {
     pub fn take_tally(&self) -> Vec<(AppId, ReceiptKind, u64)> {
         let tally = std::mem::take(&mut *self.shared.tally.lock());
         tally.into_iter().map(|((app, kind), count)| (app, ReceiptKind::from_code(kind), count)).collect()
+    }
+
+    /// Returns the backlogs that have been full since this log time, as far as this process has seen, and forgets the others.
+    pub fn full_backlogs(&self, since_ms: u64) -> Vec<FullBacklog> {
+        self.shared.full_backlogs.lock().since(since_ms)
+    }
+
+    /// Returns the messages of terminals in `first..=last` that have just entered a full backlog, each with the
+    /// milliseconds by which its acknowledgement should be delayed.
+    pub fn delays(&self, first: PushId, last: PushId) -> Vec<(PushId, u16)> {
+        self.shared.full_backlogs.lock().delays(first, last)
     }
 
     /// Returns the error of the first failed read. Results since then may be incomplete, and the process should exit.
@@ -140,7 +154,9 @@ impl Tables {
     /// Commits a slice. Readers see all of it or none, because the database, the head and the caches change under one
     /// lock.
     pub(crate) fn commit(&self, mut outcome: Outcome, digests: Vec<u128>) -> Result<(), StoreError> {
-        for (what, count) in std::mem::take(&mut outcome.tally) {
+        let Tally { states, full_backlogs } = std::mem::take(&mut outcome.tally);
+        self.shared.full_backlogs.lock().add(full_backlogs);
+        for (what, count) in states {
             *self.shared.tally.lock().entry(what).or_default() += count;
         }
         self.view_mut().commit(outcome, digests)

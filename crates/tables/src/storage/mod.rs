@@ -11,6 +11,7 @@ pub(super) mod cache;
 mod changes;
 pub(super) mod db;
 pub(super) mod error;
+pub(super) mod full_backlogs;
 pub(super) mod garbage;
 pub(super) mod handle;
 mod inspect;

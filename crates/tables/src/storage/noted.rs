@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 
 use cluster_proto::{AppId, PushId, TerminalSet, receipts::ReceiptKind};
 
+use super::full_backlogs::Found;
+
 /// The notes of the current entry, and the counts for metrics.
 #[derive(Debug, Default)]
 pub(crate) struct Noted {
@@ -16,11 +18,21 @@ pub(crate) struct Noted {
 /// The app, the push and the receipt kind that a note belongs to.
 pub(crate) type About = (AppId, PushId, u8);
 
-/// The number of accepted pushes, and of terminals that reached each state, by app and receipt kind. Used for metrics,
-/// and not stored.
-pub(super) type Tally = BTreeMap<(AppId, u8), u64>;
+/// What is counted for metrics and reports, and not stored.
+#[derive(Debug, Default)]
+pub(super) struct Tally {
+    pub(super) states: StateCounts,
+    pub(super) full_backlogs: Found,
+}
+
+/// The number of accepted pushes, and of terminals that reached each state, by app and receipt kind.
+pub(super) type StateCounts = BTreeMap<(AppId, u8), u64>;
 
 impl Noted {
+    pub(crate) fn full_backlogs(&mut self) -> &mut Found {
+        &mut self.tally.full_backlogs
+    }
+
     /// Takes the entry's notes, sorted and merged into one per app, push and kind, and adds them to the tally.
     pub(crate) fn take(&mut self) -> Vec<(About, Note)> {
         let mut notes = std::mem::take(&mut self.entry);
@@ -29,7 +41,7 @@ impl Noted {
         notes.dedup_by(|(about, note), (first, kept)| about == first && kept.take_in(note));
         for alike in notes.chunk_by(|((app, _, kind), _), (other, _)| (*app, *kind) == (other.0, other.2)) {
             let ((app, _, kind), _) = alike[0];
-            *self.tally.entry((app, kind)).or_default() +=
+            *self.tally.states.entry((app, kind)).or_default() +=
                 alike.iter().map(|(_, note)| note.count()).sum::<u64>();
         }
         notes

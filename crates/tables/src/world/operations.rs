@@ -62,7 +62,9 @@ impl Generator {
                 batch.commands.push(Command::own(super::fallback::change(self.index, batch.at_ms)));
             }
             if self.tables.level() >= Level::V0_4 && self.index.is_multiple_of(2) {
-                batch.commands.push(Command::own(CommandBody::ContinueDeferred));
+                let when_full =
+                    CommandBody::SetWhenFull { app: AppId::DEFAULT, waits: self.index.is_multiple_of(6) };
+                batch.commands.extend([CommandBody::ContinueDeferred, when_full].map(Command::own));
                 batch.commands.extend(self.resolved(batch.at_ms).into_iter().map(Command::own));
             }
             if self.tables.level() >= Level::V0_3 && self.index.is_multiple_of(16) {

@@ -75,13 +75,18 @@ pub(in crate::cli) async fn require_level_7(option: &str, client: &mut Client) -
 
 /// Returns whether the cluster has reached the level of 0.3.0.
 pub(in crate::cli) async fn has_level_8(client: &mut Client) -> Result<bool, Failure> {
+    has(Level::V0_3, client).await
+}
+
+/// Works for level 8 and higher, because older nodes do not report their level.
+async fn has(level: Level, client: &mut Client) -> Result<bool, Failure> {
     let ask = |channel, request| async move {
         match client::access(channel).caller(request).await {
             Err(status) if status.code() == Code::Unimplemented => Ok(Response::new(Default::default())),
             answer => answer,
         }
     };
-    Ok(client.call(admin::CallerRequest {}, rpc!(access.caller, ask)).await?.level >= Level::V0_3.number())
+    Ok(client.call(admin::CallerRequest {}, rpc!(access.caller, ask)).await?.level >= level.number())
 }
 
 /// Fails if one of these options is used and the cluster lacks the level of 0.3.0.
@@ -89,11 +94,20 @@ pub(in crate::cli) async fn require_level_8(
     options: &[(&str, bool)],
     client: &mut Client,
 ) -> Result<(), Failure> {
+    require(Level::V0_3, options, client).await
+}
+
+/// Fails if one of these options is used and the cluster lacks this level, which is 8 or higher.
+pub(in crate::cli) async fn require(
+    level: Level,
+    options: &[(&str, bool)],
+    client: &mut Client,
+) -> Result<(), Failure> {
     match options.iter().find(|(_, is_used)| *is_used) {
-        Some((option, _)) if !has_level_8(client).await? => Err(client::refused(&Reason::UpgradeUnfinished.status(format!(
+        Some((option, _)) if !has(level, client).await? => Err(client::refused(&Reason::UpgradeUnfinished.status(format!(
             "the upgrade of the cluster is not finished: {option} needs release {} or a later one on every control \
              node, and nothing was done",
-            Level::V0_3.version()
+            level.version()
         )))),
         _ => Ok(()),
     }

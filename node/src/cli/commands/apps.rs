@@ -2,6 +2,7 @@
 
 use clap::{Args, Subcommand, ValueEnum};
 use cluster_grpc::admin;
+use cluster_proto::Level;
 use serde_json::json;
 
 use crate::cli::{
@@ -50,6 +51,14 @@ pub(super) enum DeniedPublish {
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
+pub(super) enum WhenFull {
+    /// Acknowledge further messages, and drop them for that subscriber
+    Drop,
+    /// Slow the publishers, and finally refuse their messages
+    Wait,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
 pub(super) enum AliasChange {
     /// The terminal keeps its pending pushes, credentials and session
     Keep,
@@ -67,6 +76,9 @@ pub(super) struct SettingsArgs {
     /// What to do when a terminal publishes to a topic that its permissions deny
     #[arg(long, value_name = "disconnect|drop")]
     denied_publish: Option<DeniedPublish>,
+    /// What to do with a topic's messages when a subscriber's backlog is full
+    #[arg(long, value_name = "drop|wait")]
+    when_full: Option<WhenFull>,
     /// What to do when a terminal's alias is replaced or removed
     #[arg(long, value_name = "keep|logout")]
     alias_change: Option<AliasChange>,
@@ -95,6 +107,7 @@ impl SettingsArgs {
             quotas: Some(self.quotas.into()),
             unknown_ids: to_proto(self.unknown_ids),
             denied_publish: checked(self.denied_publish, client).await?,
+            when_full: checked_when_full(self.when_full, client).await?,
             alias_change: checked_alias_change(self.alias_change, client).await?,
             default_time_zone: self.default_time_zone,
             quiet_hours: self.quiet_hours,
@@ -145,6 +158,7 @@ pub(super) async fn run(command: AppCommand, client: &mut Client, out: &mut Out)
                 quotas: given.quotas,
                 unknown_ids,
                 denied_publish: given.denied_publish,
+                when_full: given.when_full,
                 alias_change: given.alias_change,
                 default_time_zone: given.default_time_zone,
                 quiet_hours: given.quiet_hours,
@@ -228,6 +242,20 @@ async fn checked_alias_change(setting: Option<AliasChange>, client: &mut Client)
     Ok(setting.into())
 }
 
+async fn checked_when_full(setting: Option<WhenFull>, client: &mut Client) -> Result<i32, Failure> {
+    level::require(Level::V0_4, &[("--when-full", setting.is_some())], client).await?;
+    let setting = match setting {
+        None => admin::WhenFull::Unspecified,
+        Some(WhenFull::Drop) => admin::WhenFull::Drop,
+        Some(WhenFull::Wait) => admin::WhenFull::Wait,
+    };
+    Ok(setting.into())
+}
+
+fn when_full(app: &admin::App) -> &'static str {
+    if app.when_full() == admin::WhenFull::Wait { "wait" } else { "drop" }
+}
+
 fn alias_change(app: &admin::App) -> &'static str {
     if app.alias_change() == admin::AliasChange::Logout { "logout" } else { "keep" }
 }
@@ -266,6 +294,7 @@ fn json(app: &admin::App) -> serde_json::Value {
         "stored_bytes": app.stored_bytes,
         "unknown_ids": unknown_ids(app),
         "denied_publish": denied_publish(app),
+        "when_full": when_full(app),
         "alias_change": alias_change(app),
         "default_time_zone": app.default_time_zone,
         "quiet_hours": Some(&app.quiet_hours).filter(|hours| !hours.is_empty()),
@@ -313,6 +342,8 @@ fn show(app: &admin::App, out: &mut Out) -> Result<(), Failure> {
             + denied_publish(app)
             + "\nalias change: "
             + alias_change(app)
+            + "\nwhen full: "
+            + when_full(app)
             + &defaults(app)
     })
 }

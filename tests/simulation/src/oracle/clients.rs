@@ -25,7 +25,7 @@ pub(super) struct Clients {
     pub(super) denied_since: Option<Since>,
     /// Whether they ever did, which ends subscriptions.
     pub(super) was_denied: bool,
-    pub(super) has_rate_limit: bool,
+    pub(super) may_refuse: bool,
     /// Set once the cluster is at level 8.
     pub(super) level_8_since: Option<Since>,
     /// Each edge that has resumed with a current leader, and when that leader received its report.
@@ -104,7 +104,7 @@ impl Clients {
             connections: Vec::new(),
             denied_since: None,
             was_denied: false,
-            has_rate_limit: profile.limits.pushes_per_s > 0,
+            may_refuse: profile.limits.pushes_per_s > 0 || profile.waits_when_full,
             level_8_since: None,
             resumes: Vec::new(),
         }

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use cluster_proto::{
     Epoch, Incarnation, NodeId, TerminalNo,
     link::{
-        Deliver, EdgeControl, Lane, LeaderControl, Origin, OutboundStage, PublishBody, SessionReplyBody,
-        SessionRequestBody,
+        Deliver, EdgeControl, Lane, LeaderControl, Origin, OutboundStage, PublishBody, PublishOutcome,
+        Published, SessionReplyBody, SessionRequestBody,
     },
 };
 use control::machine::Leader;
@@ -132,6 +132,12 @@ pub(super) fn edge_received(frame: &ToEdge, coverage: &mut Coverage) -> Checked 
         ToEdge::Deliver(Deliver::Bundle(all)) if all.pushes.len() > 1 => {
             coverage.reach(Branch::BundleDelivered)
         }
+        ToEdge::Deliver(Deliver::AssignedBundle(all)) if all.len() > 1 => {
+            coverage.reach(Branch::AssignedBundle)
+        }
+        ToEdge::Frame(FromLeader::Published(Published {
+            result: Ok(PublishOutcome::Delay { .. }), ..
+        })) => coverage.reach(Branch::PublisherSlowed),
         ToEdge::Deliver(Deliver::Published(_)) => coverage.reach(Branch::DeferredResponse),
         ToEdge::Deliver(Deliver::OwedMany(many)) if !many.messages.is_empty() => {
             coverage.reach(Branch::MessageInPage)

@@ -40,6 +40,7 @@ pub(super) struct Ledger {
     pub(super) acknowledged: BTreeSet<(Key, usize)>,
     /// The number of pushes that a terminal may be owed.
     quota: u64,
+    waits_when_full: bool,
 }
 
 #[derive(Debug)]
@@ -124,11 +125,19 @@ impl Sent {
 
     /// Returns whether the first attempt may have been refused while later messages were accepted.
     pub(super) fn may_be_overtaken(&self, clients: &Clients) -> bool {
-        self.is_resent && clients.has_rate_limit && !self.keeps_order
+        self.is_resent && clients.may_refuse && !self.keeps_order
     }
 
     pub(super) fn has_late_audience(&self) -> bool {
         matches!(self.push, Some(Push { manner: Manner::Scheduled { late_audience: true, .. }, .. }))
+    }
+
+    /// Returns whether `--when-full wait` refuses it instead of dropping it.
+    fn waits_for_room(&self) -> bool {
+        let is_plain_topic_push =
+            |push: Push| matches!((push.to, push.manner), (Target::Topic(_), Manner::Plain));
+        self.qos != Qos::AtMostOnce
+            && (self.publisher.is_some() || self.push.is_some_and(is_plain_topic_push))
     }
 
     fn check_refusal(&self, key: Key) -> Checked {
@@ -164,6 +173,7 @@ impl Ledger {
             acknowledged: BTreeSet::new(),
             purged: BTreeSet::new(),
             quota,
+            waits_when_full: profile.waits_when_full,
         }
     }
 
@@ -271,18 +281,21 @@ impl Ledger {
         for key in keys {
             let Some(sent) = self.messages.get_mut(&key) else { continue };
             let (may_grow, may_be_acknowledged) = (sent.has_late_audience(), sent.qos != Qos::AtMostOnce);
-            let Some(logged @ Logged { id: Some(_), .. }) = &mut sent.logged else { continue };
+            let must_not_drop = self.waits_when_full && sent.waits_for_room();
+            let Some(logged @ &mut Logged { id: Some(id), .. }) = sent.logged.as_mut() else { continue };
             let is_acknowledged = |terminal: Option<usize>| match terminal {
                 Some(terminal) => self.acknowledged.contains(&(key, terminal)),
                 None => self.acknowledged.range((key, 0)..=(key, usize::MAX)).next().is_some(),
             };
             let exists = logged.follow(now, tables, may_grow, is_acknowledged, coverage)?;
-            let is_unfounded = |it: &&Member| match it.state {
+            let is_unfounded = |(no, it): &(&TerminalNo, &Member)| match it.state {
                 State::Expired => sent.expires_from.is_none_or(|from| it.since < from),
-                State::Dropped(DropReason::OverQuota) => !may_be_over_quota,
+                State::Dropped(DropReason::OverQuota) => {
+                    !may_be_over_quota || (must_not_drop && exists && !tables.marked(id).contains(**no))
+                }
                 _ => false,
             };
-            let unfounded = logged.members.values().find(is_unfounded);
+            let unfounded = logged.members.iter().find(is_unfounded);
             ensure(unfounded.is_none(), "status", || format!("{key:?} ended without cause: {unfounded:?}"))?;
             let may_change =
                 |it: &Member| it.state == State::Pending || (it.state == State::Sent && may_be_acknowledged);

@@ -21,7 +21,7 @@ use cluster_proto::{
     AppId, Level, Message, Outcome, PushId, Qos, State, TerminalNo,
     access::AccessChange,
     command::{EventChange, OpenSession, Pace, TerminalChange},
-    limits::{QUEUED_PER_TERMINAL_MAX, URGENT_BEYOND_MAX},
+    limits::{QUEUED_PER_TERMINAL_MAX, SHARED_WINDOW_MAX, URGENT_BEYOND_MAX},
     link::{EdgeControl, SessionRequestBody},
 };
 use control::machine::{Leader, TICK_MS};
@@ -29,7 +29,7 @@ use edge::stepped::ToLeader;
 use fabric_core::link::Who;
 use harness::{Version, packet::Publish};
 use raft_store::{Command, CommandBody};
-use tables::{Applied, Effect, Tables};
+use tables::{Applied, Effect, Refusal, Tables};
 
 pub(crate) use self::promptness::REACHED_WITHIN;
 pub use self::violation::Violation;
@@ -364,13 +364,22 @@ impl Oracle {
         }
     }
 
-    /// `held`: the most pushes that one connection of the edge has queued or in flight.
-    pub(crate) fn check_queues(&mut self, profile: &Profile, edge: usize, held: usize) {
+    /// Takes the most pushes that one connection of the edge has queued or in flight, for itself and for shares.
+    pub(crate) fn check_queues(
+        &mut self,
+        profile: &Profile,
+        edge: usize,
+        [held, held_for_shares]: [usize; 2],
+    ) {
         if held >= QUEUED_PER_TERMINAL_MAX {
             self.coverage.reach(Branch::FullQueue);
         }
-        if held > QUEUED_PER_TERMINAL_MAX + URGENT_BEYOND_MAX + usize::from(profile.limits.in_flight) {
-            self.fail("I10", format!("a connection of edge {edge} holds {held} pushes"));
+        let own_max = QUEUED_PER_TERMINAL_MAX + URGENT_BEYOND_MAX + usize::from(profile.limits.in_flight);
+        if held > own_max || held_for_shares > SHARED_WINDOW_MAX {
+            self.fail(
+                "I10",
+                format!("a connection of edge {edge} holds {held} pushes, or {held_for_shares} for shares"),
+            );
         }
     }
 
@@ -475,6 +484,7 @@ impl Oracle {
         match (body, result) {
             (_, Applied::Duplicate) => self.coverage.reach(Branch::RepeatedCommand),
             (_, Applied::Gap(_)) => self.coverage.reach(Branch::LaneGap),
+            (_, Applied::Refused(Refusal::BacklogFull(_))) => self.coverage.reach(Branch::BacklogFull),
             (_, Applied::Accepted { repeated: true, .. }) => self.coverage.reach(Branch::RepeatedPush),
             (
                 CommandBody::AcceptPush(it) | CommandBody::AcceptPushWith(it, _),

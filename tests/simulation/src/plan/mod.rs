@@ -53,6 +53,8 @@ impl Plan {
             profile.add_phones(random);
         } else if seed % 40 == 2 || (seed >= MORE_PEOPLE_FROM && seed % 10 == 4) {
             profile.add_people();
+        } else if matches!(seed % 40, 12 | 28) {
+            profile.wait_when_full();
         }
         if seed >= SMALL_STEPS_FROM && seed.is_multiple_of(3) {
             profile.limits.step_rows = profile::one_of(random, &[1, 1, 8, 32]);

@@ -26,6 +26,8 @@ pub(crate) struct Profile {
     pub(crate) has_phones: bool,
     /// See [`Self::add_people`].
     pub(crate) has_people: bool,
+    /// See [`Self::wait_when_full`].
+    pub(crate) waits_when_full: bool,
     /// How many wakes the services do not simply accept, until the faults stop.
     pub(crate) wake_failure_percent: u64,
 }
@@ -130,6 +132,7 @@ impl Profile {
             is_share_only: false,
             has_phones: false,
             has_people: false,
+            waits_when_full: false,
             wake_failure_percent: 0,
         }
     }
@@ -165,6 +168,11 @@ impl Profile {
         }
     }
 
+    /// Sets `--when-full wait`, with backlogs so short that publishers are slowed and refused.
+    pub(super) fn wait_when_full(&mut self) {
+        (self.waits_when_full, self.level, self.limits.owed_per_terminal) = (true, Level::NEWEST, 2);
+    }
+
     /// Returns the number of terminals that operations use, which is also the index of the reader.
     pub(crate) fn active(&self) -> usize {
         self.terminals.len() - 1
@@ -192,6 +200,9 @@ impl fmt::Display for Profile {
             f,
             "{edges} edges of {shards} shards, level {level}, events: {has_events}\n{timing:?}\n{limits:?}"
         )?;
+        if self.waits_when_full {
+            writeln!(f, "publishers wait for full backlogs")?;
+        }
         if self.has_phones {
             writeln!(f, "with phones; {} % of the wakes fail", self.wake_failure_percent)?;
         }

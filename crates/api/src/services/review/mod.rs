@@ -3,9 +3,11 @@
 //! Each round lists its subjects afresh, so a subject disappears when it is removed or this node stops leading.
 //!
 //! - `outbound`: bridges, webhooks and push services.
+//! - `backlogs`: terminals and shares whose backlogs are full.
 //! - `cluster`: lost edges, the age of the last backup, and nodes of another cluster.
 //! - `tokens`: API tokens that expire soon. These have slower rounds of their own.
 
+mod backlogs;
 mod cluster;
 mod outbound;
 mod tokens;
@@ -38,11 +40,12 @@ pub struct HealthOptions {
 pub(super) struct Review {
     options: HealthOptions,
     checks: Mutex<Checks>,
+    logged_backlogs: Mutex<backlogs::Logged>,
 }
 
 impl Services {
     pub(crate) fn with_health_options(self, options: HealthOptions) -> Self {
-        Self { review: Arc::new(Review { options, checks: Mutex::default() }), ..self }
+        Self { review: Arc::new(Review { options, ..Review::default() }), ..self }
     }
 
     /// Never ends.
@@ -73,6 +76,7 @@ impl Services {
             // A pause after a restore has its own finding.
             let calls_out = leads && !tables.is_outbound_paused();
             services.review_wakes(checks, &apps, calls_out);
+            services.review_backlogs(checks, &apps, leads);
             if calls_out {
                 services.review_bridges(checks, &apps, &places);
                 services.review_webhooks(checks, &apps);

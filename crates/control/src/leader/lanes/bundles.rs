@@ -9,7 +9,9 @@ use cluster_proto::{
 use raft_store::{Command, CommandBody};
 use tables::Applied;
 
-use super::{Lanes, give_up_link, is_bound_elsewhere, may_be_superseded, origin, refuse_reason, ttl_of};
+use super::{
+    Lanes, delays, give_up_link, is_bound_elsewhere, may_be_superseded, origin, refuse_reason, ttl_of,
+};
 use crate::leader::{
     context::Context,
     dispatch::Dispatch,
@@ -89,6 +91,8 @@ pub(in crate::leader) fn published(
     let Ok(Applied::Bundle(applied)) = result else {
         return not_applied(cx, edges, dispatch, publishing, result);
     };
+    let proposed = messages.heads().enumerate().filter(|(_, message)| message.refused.is_none());
+    delays::announce(cx, edges, (link, seq), proposed.map(|(index, _)| index).zip(applied));
     let (own, mut applied) = (edges.node_of(link), applied.iter());
     let (mut results, mut deferred_upto) = (BundleResults::default(), None);
     for (index, (&Checked { publisher, refused }, message)) in messages.iter().enumerate() {

@@ -1,6 +1,6 @@
 //! Tests how the leader proposes, answers and dispatches the bundles of an edge.
 
-use cluster_proto::{bundle::OpenBundle, command::QuotaChange};
+use cluster_proto::{bundle::OpenBundle, command::QuotaChange, settings::SettingsChange};
 
 use super::*;
 
@@ -164,4 +164,32 @@ fn the_queue_to_an_edge_holds_no_more_pushes_in_bundles_than_singly() {
     assert_eq!(fill(), 1_024);
     queues.deliver.try_recv().expect("a frame");
     assert_eq!(fill(), 1);
+}
+
+#[test]
+fn only_the_publishers_to_a_full_backlog_are_delayed_and_an_older_edge_gets_only_the_refusal() {
+    let (mut w, [from, _, old]) = world(Level::V0_3);
+    let settings = ClusterSettings::default();
+    w.apply(CommandBody::Raise { level: Level::NEWEST, settings });
+    let change = SettingsChange { owed_per_terminal_max: Some(1), ..SettingsChange::default() };
+    w.apply(CommandBody::ChangeSettings(change));
+    w.apply(CommandBody::SetWhenFull { app: AppId::DEFAULT, waits: true });
+    publish(&mut w, from, 1, &["a", "a", "a"].map(on));
+    w.take(from);
+
+    publish(&mut w, from, 2, &["a", "b", "a", "nobody"].map(on));
+    let sent = w.take(from);
+    let delays = sent.iter().filter_map(|sent| match sent {
+        Sent::Published(Published { seq: 2, result: Ok(PublishOutcome::Delay { messages, ms }) }) => {
+            Some((*messages, *ms))
+        }
+        _ => None,
+    });
+    assert_eq!(delays.collect::<Vec<_>>(), [(0b100, 5_000), (0b001, 2_363)]);
+    assert_eq!(results(&sent), [ACCEPTED, ACCEPTED, REFUSED, Ok(PublishOutcome::NoSubscribers)]);
+
+    w.take(old);
+    publish(&mut w, old, 1, &[on("a")]);
+    let sent = w.take(old);
+    assert_eq!((sent.len(), results(&sent)[0]), (1, REFUSED));
 }

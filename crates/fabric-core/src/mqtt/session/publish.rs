@@ -220,8 +220,8 @@ impl<M: MessageHandle> Live<M> {
         let reason = match result {
             Ok(PublishOutcome::Accepted) => Reason::SUCCESS,
             Ok(PublishOutcome::NoSubscribers) => Reason::NO_MATCHING_SUBSCRIBERS,
-            // This is no result for a single message.
-            Ok(PublishOutcome::Each(_)) => Reason::UNSPECIFIED_ERROR,
+            // These are no results for a single message.
+            Ok(PublishOutcome::Each(_) | PublishOutcome::Delay { .. }) => Reason::UNSPECIFIED_ERROR,
             Err(refused) => reason::refused_request(refused),
         };
         self.inbound.answer(request, reason);

@@ -59,6 +59,11 @@ pub(crate) fn dropping_apps() -> Key {
     Builder::new(tag::DROPS_DENIED).done()
 }
 
+/// app: present if the app's publishers wait for a full backlog.
+pub(crate) fn waits_when_full(app: AppId) -> Key {
+    Builder::new(tag::WAITS_WHEN_FULL).u32(app.0).done()
+}
+
 /// name → app.
 pub(crate) fn app_name(name: &str) -> Key {
     Builder::new(tag::APP_NAME).tail(name)

@@ -222,6 +222,7 @@ mod tag {
     pub(super) const WEBHOOK_SKIPPED: u8 = 0x9c;
     pub(super) const EVENT_WEBHOOK_SKIPPED: u8 = 0x9d;
     pub(super) const STRICT_APPS: u8 = 0x9e;
+    pub(super) const WAITS_WHEN_FULL: u8 = 0x9f;
 
     pub(super) const APP_AUDIT: u8 = 0xa0;
     pub(super) const APP_AUDIT_COUNT: u8 = 0xa1;

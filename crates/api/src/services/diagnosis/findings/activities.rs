@@ -8,7 +8,9 @@ use health::Kind;
 use super::{Findings, PROBLEM, WARNING, group, reports, span};
 
 /// The leader reports these for the cluster, so their findings do not name it.
-const OF_CLUSTER: [Kind; 10] = [
+const OF_CLUSTER: [Kind; 12] = [
+    Kind::BacklogDrops,
+    Kind::BacklogFull,
     Kind::Bridge,
     Kind::BridgeLoss,
     Kind::ReceiptWebhook,

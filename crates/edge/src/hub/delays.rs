@@ -1,0 +1,68 @@
+//! Slows the publishers to a full backlog, by holding back the responses to their messages.
+//!
+//! A session stops reading once its Receive Maximum of messages has no response, and still answers PINGREQ. That limit
+//! also bounds what is held here. The messages are committed or refused already, so ending a delay early is always safe.
+
+use std::collections::BTreeMap;
+
+use cluster_proto::{EdgeMs, link::PublishResult};
+
+use super::ports::Ports;
+use crate::messages::{Asker, ConnId, ToShard};
+
+#[derive(Debug, Default)]
+pub(super) struct Delays {
+    held: foldhash::HashMap<ConnId, Held>,
+    /// The keys of `held`, by the end of their delay.
+    ends: BTreeMap<End, ConnId>,
+    begun: u64,
+}
+
+/// A time, and a number that makes it unique.
+type End = (EdgeMs, u64);
+
+#[derive(Debug)]
+struct Held {
+    end: End,
+    answers: Vec<(Asker, PublishResult)>,
+}
+
+impl Delays {
+    pub(super) fn len(&self) -> usize {
+        self.held.len()
+    }
+
+    /// Holds a connection's responses until this time. A delay that has begun is not prolonged.
+    pub(super) fn begin(&mut self, conn: ConnId, until_ms: EdgeMs) {
+        self.held.entry(conn).or_insert_with(|| {
+            self.begun += 1;
+            self.ends.insert((until_ms, self.begun), conn);
+            Held { end: (until_ms, self.begun), answers: Vec::new() }
+        });
+    }
+
+    /// Keeps a response if its connection is delayed, and returns whether it did.
+    #[inline]
+    pub(super) fn hold(&mut self, asker: Asker, result: PublishResult) -> bool {
+        !self.held.is_empty()
+            && self.held.get_mut(&asker.0).map(|held| held.answers.push((asker, result))).is_some()
+    }
+
+    pub(super) fn next_end_ms(&self) -> EdgeMs {
+        self.ends.first_key_value().map_or(EdgeMs::NEVER, |((at_ms, _), _)| *at_ms)
+    }
+
+    /// Ends the delays that last until this time at most.
+    pub(super) fn end_upto(&mut self, ports: &mut Ports, upto_ms: EdgeMs) {
+        while let Some((_, &conn)) = self.ends.first_key_value().filter(|((at_ms, _), _)| *at_ms <= upto_ms) {
+            self.end(ports, conn);
+        }
+    }
+
+    /// Must precede the order to close a connection, whose terminal would otherwise repeat the stored messages.
+    pub(super) fn end(&mut self, ports: &mut Ports, conn: ConnId) {
+        let Some(Held { end, answers }) = self.held.remove(&conn) else { return };
+        self.ends.remove(&end);
+        ports.push(conn.shard, ToShard::PublishedAll(answers));
+    }
+}

@@ -1,0 +1,31 @@
+//! The per-app setting that makes publishers wait for a subscriber whose backlog is full.
+
+use cluster_proto::AppId;
+
+use crate::{
+    Applied, Refusal, Tables, app,
+    storage::{db::Read, error::StoreError, keys, txn::Txn},
+};
+
+impl Tables {
+    /// Returns whether this app's publishers are slowed and refused, instead of their messages being dropped.
+    pub fn waits_when_full(&self, app: AppId) -> bool {
+        self.ask(|view| waits(view, app))
+    }
+}
+
+/// Always `false` below level 9, where the row cannot exist.
+pub(crate) fn waits(tables: &impl Read, app: AppId) -> Result<bool, StoreError> {
+    Ok(tables.show(&keys::waits_when_full(app), |_| ())?.is_some())
+}
+
+pub(crate) fn set(txn: &mut Txn<'_>, app: AppId, waits: bool) -> Result<Applied, StoreError> {
+    if !app::exists(txn, app)? {
+        return Ok(Applied::Refused(Refusal::UnknownApp));
+    }
+    match waits {
+        true => txn.put(keys::waits_when_full(app), &()),
+        false => txn.delete(keys::waits_when_full(app)),
+    }
+    Ok(Applied::Done)
+}

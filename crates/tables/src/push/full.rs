@@ -1,0 +1,152 @@
+//! Decides what becomes of a small push for a terminal or share that is owed `owed-per-terminal-max` pushes or more.
+//!
+//! By default the push is dropped for it. In an app with `--when-full wait`, the backlog grows beyond the limit:
+//!
+//! | multiple of the limit | a topic push with QoS 1 or 2 | any other push |
+//! | --- | --- | --- |
+//! | from 1 | is stored, and its publisher is acknowledged late | is stored |
+//! | from 4 | is refused | is stored |
+//! | from 5 | | is dropped |
+//!
+//! The first step leaves room for the messages that publishers send before they notice the delay, and the second for
+//! wills, which nobody could refuse. Only the refusal keeps acknowledged messages from being dropped: the delay is advice
+//! to the edge, and is lost with a link.
+
+use cluster_proto::{
+    AppId, PushId, TerminalNo,
+    limits::SMALL_AUDIENCE_MAX,
+    rows::{Sender, TerminalRow},
+};
+
+use super::resolved::Resolved;
+use crate::{
+    Refusal,
+    app::when_full,
+    deferred,
+    storage::{
+        db::Read as _,
+        error::StoreError,
+        full_backlogs::{FullBacklog, Overflow},
+        keys,
+        txn::Txn,
+    },
+};
+
+// Apply depends on these two multiples.
+const REFUSED_FROM: u64 = 4;
+const DROPPED_FROM: u64 = 5;
+
+/// The delay of an acknowledgement just before messages are refused, and of a refusal. Clients commonly wait 10 s or more.
+pub const FULL_DELAY_MS_MAX: u16 = 5_000;
+/// The number of different delays, which bounds the frames for one bundle.
+const DELAY_STEPS: u64 = 32;
+
+/// The subscribers for which a push must wait.
+#[derive(Debug, Default)]
+pub(crate) struct Awaited {
+    full: Vec<TerminalNo>,
+    delay_ms: u16,
+}
+
+impl Awaited {
+    /// Finds the full backlogs among the subscribers of a topic push with QoS 1 or 2, in an app that waits. A subscriber
+    /// that has asked only for QoS 0 holds up nobody.
+    pub(crate) fn find(
+        txn: &mut Txn<'_>,
+        app: AppId,
+        audience: &Resolved,
+    ) -> Result<Result<Self, Refusal>, StoreError> {
+        let mut awaited = Self::default();
+        if audience.len() > SMALL_AUDIENCE_MAX as u64 {
+            return Ok(Ok(awaited));
+        }
+        let limit = txn.settings().owed_per_terminal_max;
+        let refused_from = limit.saturating_mul(REFUSED_FROM);
+        for no in audience.any.iter().filter(|no| !audience.marked.contains(*no)) {
+            let mut owed = owed(txn, no)?;
+            if owed >= limit && deferred::is_cut_off(txn, &txn.agreed, no)? {
+                // Most of them are about to be settled.
+                owed = owed.saturating_sub(refused_from);
+            }
+            if owed >= refused_from {
+                note(txn, app, no, Overflow::Refused)?;
+                return Ok(Err(Refusal::BacklogFull(refused_from)));
+            }
+            if owed >= limit {
+                awaited.full.push(no);
+                awaited.delay_ms = awaited.delay_ms.max(delay_ms(owed - limit, refused_from - limit));
+            }
+        }
+        Ok(Ok(awaited))
+    }
+
+    /// Records that the push was accepted, for [`crate::Tables::delays`]. A back-end's call is not delayed.
+    #[inline]
+    pub(crate) fn delay(
+        &self,
+        txn: &mut Txn<'_>,
+        app: AppId,
+        push: PushId,
+        sender: Sender,
+    ) -> Result<(), StoreError> {
+        if self.full.is_empty() || sender == Sender::BackEnd {
+            return Ok(());
+        }
+        txn.noted.full_backlogs().delay(push, self.delay_ms);
+        self.full.iter().try_for_each(|no| note(txn, app, *no, Overflow::Delayed))
+    }
+}
+
+/// The delay grows with the square, so that it is fine enough for a fast subscriber and long enough for a slow one.
+fn delay_ms(beyond: u64, room: u64) -> u16 {
+    let step = beyond * DELAY_STEPS / room + 1;
+    (u64::from(FULL_DELAY_MS_MAX) * step * step / (DELAY_STEPS * DELAY_STEPS)) as u16
+}
+
+/// Returns whether a small push is dropped for this terminal.
+#[inline]
+pub(super) fn is_over_quota(txn: &mut Txn<'_>, app: AppId, no: TerminalNo) -> Result<bool, StoreError> {
+    let (owed, limit) = (owed(txn, no)?, txn.settings().owed_per_terminal_max);
+    if owed < limit {
+        return Ok(false);
+    }
+    let multiple = if when_full::waits(txn, app)? { DROPPED_FROM } else { 1 };
+    // Pushes that are cut off but not settled yet must not displace new ones.
+    let room = if deferred::is_cut_off(txn, &txn.agreed, no)? { 2 * multiple } else { multiple };
+    Ok(owed >= limit.saturating_mul(room))
+}
+
+/// Counts a push for the reports of full backlogs. The name is read now, because the number may soon be another's.
+pub(super) fn note(txn: &mut Txn<'_>, app: AppId, no: TerminalNo, what: Overflow) -> Result<(), StoreError> {
+    let at_ms = txn.now_ms();
+    if txn.noted.full_backlogs().count(app, no, what, at_ms) {
+        return Ok(());
+    }
+    let consumer = txn.read::<TerminalRow>(&keys::terminal(no))?.map(|row| row.id);
+    let mut backlog = FullBacklog::new(app, consumer);
+    backlog.count(what, at_ms);
+    txn.noted.full_backlogs().add(no, backlog);
+    Ok(())
+}
+
+/// Returns how many small pushes a terminal is owed.
+#[inline]
+fn owed(txn: &mut Txn<'_>, no: TerminalNo) -> Result<u64, StoreError> {
+    if let Some(count) = txn.memory.owed(no) {
+        return Ok(count.into());
+    }
+    let count = count_owed(txn, no)? as u32;
+    txn.memory.remember_owed(no, count);
+    Ok(count.into())
+}
+
+fn count_owed(txn: &Txn<'_>, no: TerminalNo) -> Result<usize, StoreError> {
+    let [urgent, ordinary] = [true, false].map(|urgent| keys::owed_by(urgent, no));
+    let mut len = txn.young_owed(no).len();
+    // Opening a second iterator costs more than skipping the urgent broad pushes between the two prefixes.
+    txn.scan(&urgent, keys::prefix_end(&ordinary), &mut |key, _| {
+        len += usize::from(key.starts_with(&urgent) || key.starts_with(&ordinary));
+        Ok(true)
+    })?;
+    Ok(len)
+}
