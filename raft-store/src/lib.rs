@@ -63,5 +63,5 @@ pub use group::reads::ReadError;
 pub use leadership::{LED_WITHIN, Leadership, Positions};
 pub use membership::{Member, MembershipError};
 pub use options::Options;
-pub use proposer::{ProposeError, Proposed};
+pub use proposer::{NoResult, ProposeError, Proposed};
 pub use proposer_guard::propose_without_raft;

@@ -61,9 +61,9 @@ pub enum ProposeError {
         /// The current leader, if known.
         leader: Option<NodeId>,
     },
-    /// The command may or may not commit: after it entered the log, leadership was lost or the result took too long.
+    /// The command has entered the log, and may or may not commit.
     #[error("the outcome is unknown")]
-    Unknown,
+    Unknown(NoResult),
     /// The proposer's queue is full.
     #[error("too many commands are waiting to be written to the log; retry later")]
     Full,
@@ -89,13 +89,27 @@ pub enum ProposeError {
     Stopped,
 }
 
+impl ProposeError {
+    /// The unknown outcome of a command whose leader was lost.
+    pub const LEADER_LOST: Self = Self::Unknown(NoResult::LeaderLost);
+}
+
+/// Why the outcome of a command is unknown.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NoResult {
+    /// This node lost its leadership or its quorum, or stopped.
+    LeaderLost,
+    /// This node still leads, but has not applied the command in time.
+    Slow,
+}
+
 /// Why an entry has no result.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Refused {
     /// The entry is not in the log, and a retry may soon succeed.
     Retry,
     NotLeader(Option<NodeId>),
-    Unknown,
+    Unknown(NoResult),
     Stopped,
 }
 
@@ -163,7 +177,7 @@ impl Proposed {
 
     /// Waits for the result of a single command.
     pub async fn one(self) -> Result<Applied, ProposeError> {
-        self.await?.pop().ok_or(ProposeError::Unknown)
+        self.await?.pop().ok_or(ProposeError::LEADER_LOST)
     }
 }
 
@@ -172,7 +186,7 @@ impl Future for Proposed {
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Answers> {
         // The task was cancelled while it held the request, which may or may not have been submitted.
-        Pin::new(&mut self.0).poll(cx).map(|answers| answers.unwrap_or(Err(ProposeError::Unknown)))
+        Pin::new(&mut self.0).poll(cx).map(|answers| answers.unwrap_or(Err(ProposeError::LEADER_LOST)))
     }
 }
 
@@ -377,7 +391,7 @@ impl<L: Log> Task<L> {
         let Some(InFlight { batch, .. }) = self.in_flight.pop_front() else { return };
         // A resubmitted batch is older than those that wait for a retry, and any other is newer. Once a newer batch may
         // be in the log, they can no longer be written in order.
-        if !batch.is_resubmitted && matches!(outcome, Ok(_) | Err(Refused::Unknown)) {
+        if !batch.is_resubmitted && matches!(outcome, Ok(_) | Err(Refused::Unknown(_))) {
             for overtaken in self.retry.drain(..) {
                 overtaken.refuse(&ProposeError::NotLeader { leader: None });
             }
@@ -390,7 +404,7 @@ impl<L: Log> Task<L> {
             }
             Err(Refused::Retry) => ProposeError::NotLeader { leader: None },
             Err(Refused::NotLeader(leader)) => ProposeError::NotLeader { leader },
-            Err(Refused::Unknown) => ProposeError::Unknown,
+            Err(Refused::Unknown(why)) => ProposeError::Unknown(why),
             Err(Refused::Stopped) => ProposeError::Stopped,
         };
         batch.refuse(&refusal);
@@ -411,7 +425,7 @@ impl Batch {
         for request in self.requests {
             let own: Vec<_> = answers.by_ref().take(request.commands.count).collect();
             let complete = own.len() == request.commands.count;
-            drop(request.reply.send(if complete { Ok(own) } else { Err(ProposeError::Unknown) }));
+            drop(request.reply.send(if complete { Ok(own) } else { Err(ProposeError::LEADER_LOST) }));
         }
     }
 

@@ -15,7 +15,7 @@ struct Decoding;
 impl Log for Decoding {
     async fn submit(&self, proposal: Proposal, _: usize) -> BoxFuture<'static, Outcome> {
         let results = proposal.decode().map(|batch| vec![Applied::Done; batch.commands.len()]);
-        std::future::ready(results.map_err(|_| Refused::Unknown)).boxed()
+        std::future::ready(results.map_err(|_| Refused::Unknown(crate::NoResult::LeaderLost))).boxed()
     }
 
     async fn now_ms(&self) -> u64 {

@@ -28,7 +28,7 @@ impl Log for ByHand {
         self.submitted
             .send(Submitted { names, at_ms: batch.at_ms, stored_len: proposal.stored_len(), answer })
             .expect("test is gone");
-        outcome.map(|outcome| outcome.unwrap_or(Err(Refused::Unknown))).boxed()
+        outcome.map(|outcome| outcome.unwrap_or(Err(Refused::Unknown(NoResult::LeaderLost)))).boxed()
     }
 
     async fn now_ms(&self) -> u64 {
@@ -248,7 +248,8 @@ async fn an_entry_refused_for_too_long_was_certainly_not_done() {
 async fn each_fate_of_an_entry_reaches_its_callers() {
     let fates = [
         (Refused::NotLeader(Some(NodeId(3))), ProposeError::NotLeader { leader: Some(NodeId(3)) }),
-        (Refused::Unknown, ProposeError::Unknown),
+        (Refused::Unknown(NoResult::LeaderLost), ProposeError::LEADER_LOST),
+        (Refused::Unknown(NoResult::Slow), ProposeError::Unknown(NoResult::Slow)),
         (Refused::Stopped, ProposeError::Stopped),
     ];
     let mut world = World::new();

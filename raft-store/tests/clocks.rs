@@ -111,7 +111,7 @@ impl Clocks {
             let leader = self.leader().await;
             match leader.propose(accept_push()).await {
                 Ok(Applied::Accepted { push, .. }) => break (leader, push),
-                Err(ProposeError::NotLeader { .. } | ProposeError::Unknown) => {}
+                Err(ProposeError::NotLeader { .. } | ProposeError::Unknown(_)) => {}
                 other => panic!("{other:?}"),
             }
         };

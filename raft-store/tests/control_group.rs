@@ -261,7 +261,10 @@ async fn a_leader_cut_off_promises_nothing_and_joins_again() {
     world.wires.cut(old, true);
     let cut_at = Instant::now();
     let refused = group.propose(create_app("alone")).await;
-    assert!(matches!(refused, Err(ProposeError::Unknown | ProposeError::NotLeader { .. })), "{refused:?}");
+    assert!(
+        matches!(refused, Err(ProposeError::LEADER_LOST | ProposeError::NotLeader { .. })),
+        "{refused:?}"
+    );
     assert!(group.linearize().await.is_err());
     let alone = cut_at.elapsed();
     let last_led = group.last_led();

@@ -220,7 +220,7 @@ reasons! {
         DiskFull = "DISK_FULL" => "Free disk space.",
     }
     Unavailable {
-        /// No leader accepted the call.
+        /// No leader accepted the call, or the leader is slow to apply its log.
         NoLeader = "NO_LEADER" => "Retry.",
         /// The leader changed during a stream.
         LeaderChanged = "LEADER_CHANGED" => "Reopen the stream, with the last cursor for receipts and events.",

@@ -9,23 +9,39 @@ use cluster_proto::{
     limits::SAVED_AUDIENCES_MAX,
 };
 use net::tokens::{AuthError, IssueError};
-use raft_store::{MembershipError, ProposeError, proposer::PROPOSAL_LEN_MAX};
+use raft_store::{MembershipError, NoResult, ProposeError, proposer::PROPOSAL_LEN_MAX};
 use tables::{Applied, Refusal};
 use tonic::{Code, Status};
 
 use crate::reason::{self, Reason};
 
+const UNKNOWN: &str = "the outcome is unknown: ";
 /// Advice that goes with every unknown outcome.
 const REPEAT: &str = "retry the call, and for a push use the same idempotency key";
+/// Ends the message of a call that had no effect.
+const NOT_DONE: &str = "; nothing was done, try again";
+const SLOW: &str = "the leader is running, but is slow to commit or apply its log (see `carillon doctor`)";
 
 /// The outcome is unknown: the call may or may not have taken effect.
 pub fn unknown(why: &str) -> Status {
-    Reason::OutcomeUnknown.status(format!("the outcome is unknown: {why}; {REPEAT}"))
+    Reason::OutcomeUnknown.status(format!("{UNKNOWN}{why}; {REPEAT}"))
 }
 
 /// No leader took the call: nothing was done, and another try may succeed.
 pub fn unavailable(why: &str) -> Status {
     not_done(Reason::NoLeader, why)
+}
+
+/// The leader has a quorum, but could not confirm in time that its tables are current.
+pub(crate) fn slow_read() -> Status {
+    unavailable(SLOW)
+}
+
+/// Returns the cause that a status of this module names, without its advice.
+pub(crate) fn cause(status: &Status) -> &str {
+    let message = status.message();
+    let unknown = || message.strip_prefix(UNKNOWN)?.strip_suffix(REPEAT)?.strip_suffix("; ");
+    message.strip_suffix(NOT_DONE).or_else(unknown).unwrap_or(message)
 }
 
 /// The leader that answers a stream is none any more; what its caller does then.
@@ -45,7 +61,7 @@ pub(crate) fn going_down() -> Status {
 }
 
 fn not_done(reason: Reason, why: &str) -> Status {
-    reason.status(format!("{why}; nothing was done, try again"))
+    reason.status(format!("{why}{NOT_DONE}"))
 }
 
 /// The method declares no valid policy in `carillon.proto`, so nobody may call it.
@@ -89,7 +105,10 @@ pub fn no_app(name: &str) -> Status {
 pub(crate) fn propose(error: ProposeError) -> Status {
     match error {
         ProposeError::NotLeader { .. } => unavailable("this node is not the leader"),
-        ProposeError::Unknown => unknown("the leader was lost while the call was in flight"),
+        ProposeError::Unknown(NoResult::LeaderLost) => {
+            unknown("the leader was lost while the call was in flight")
+        }
+        ProposeError::Unknown(NoResult::Slow) => unknown(SLOW),
         ProposeError::Full => {
             Reason::TooManyCalls.status("too many calls are waiting for the log: try again at a lower rate")
         }
@@ -162,7 +181,7 @@ pub(crate) fn too_large(limit: usize) -> Status {
 /// nothing is.
 pub(crate) fn after(done: &str, status: &Status) -> Status {
     match status.code() {
-        Code::Unavailable => unknown(&format!("{done}; then the leader was lost")),
+        Code::Unavailable => unknown(&format!("{done}; then: {}", cause(status))),
         _ => reason::reworded(status, format!("{done}; then: {}", status.message())),
     }
 }
@@ -170,10 +189,10 @@ pub(crate) fn after(done: &str, status: &Status) -> Status {
 /// What was asked is done, but how it stands could not be read any more.
 pub(crate) fn done_but(status: Status) -> Status {
     match status.code() {
-        Code::Unavailable => unknown(
-            "the change was committed, but the leader was lost before it could return \
-             the new state",
-        ),
+        Code::Unavailable => unknown(&format!(
+            "the change was committed, but the new state could not be read: {}",
+            cause(&status)
+        )),
         _ => status,
     }
 }
@@ -341,8 +360,22 @@ mod tests {
     fn certainly_not_done_and_maybe_done_are_different_codes() {
         assert_eq!(propose(ProposeError::NotLeader { leader: None }).code(), Code::Unavailable);
         assert_eq!(propose(ProposeError::Stopped).code(), Code::Unavailable);
-        assert_eq!(propose(ProposeError::Unknown).code(), Code::Unknown);
-        assert!(propose(ProposeError::Unknown).message().contains("same idempotency key"));
+        assert_eq!(propose(ProposeError::LEADER_LOST).code(), Code::Unknown);
+        assert!(propose(ProposeError::LEADER_LOST).message().contains("same idempotency key"));
+    }
+
+    #[test]
+    fn a_slow_commit_has_the_code_and_reason_of_a_lost_leader_but_is_called_slow() {
+        let slow = propose(ProposeError::Unknown(NoResult::Slow));
+        assert_eq!(cause(&slow), SLOW);
+        for status in [slow, after("2 terminals are changed", &slow_read()), done_but(slow_read())] {
+            assert_eq!((status.code(), &*reason::info(&status).reason), (Code::Unknown, "OUTCOME_UNKNOWN"));
+            let message = status.message();
+            assert!(
+                message.contains("slow") && !message.contains("lost") && !message.contains(NOT_DONE),
+                "{message}"
+            );
+        }
     }
 
     #[test]

@@ -120,7 +120,7 @@ impl ControlHandle {
             return Err(ProposeError::Stopped);
         }
         // Leadership was lost with it: it may have been proposed.
-        answer.await.unwrap_or(Err(ProposeError::Unknown))
+        answer.await.unwrap_or(Err(ProposeError::LEADER_LOST))
     }
 
     /// Returns the edges that have QoS 0 subscribers of a topic which are not in the tables.

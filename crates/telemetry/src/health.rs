@@ -24,6 +24,8 @@ pub enum Condition {
     Drain,
     /// The control member's disk has room, or no other member can lead.
     Disk,
+    /// The control node applies the entries that are committed.
+    Apply,
 }
 
 /// The node's readiness. Clones share it. Every required condition starts as unmet.

@@ -69,6 +69,10 @@ impl Control {
                 "replica_state",
                 watch_tables(handle.group().agreement(), health.clone()),
             )),
+            tokio::spawn(health::task(
+                "apply_state",
+                watch_apply(handle.group().is_apply_stuck(), health.clone()),
+            )),
             tokio::spawn(health::task("yield_leadership", handle.group().clone().yield_lead())),
             tokio::spawn(health::task(
                 "disk_space",
@@ -160,6 +164,21 @@ async fn watch_tables(mut agreement: watch::Receiver<Agreement>, health: Health)
             Agreement::Undecided { .. } => health.met_but(Condition::Tables, now.to_string()),
         }
         if agreement.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+/// Makes the node unready while its apply is stuck: its tables are stale, and as the leader it completes no write.
+async fn watch_apply(mut is_stuck: watch::Receiver<bool>, health: Health) {
+    loop {
+        match *is_stuck.borrow_and_update() {
+            true => {
+                health.unmet(Condition::Apply, "applying the log stood still for 10 s, and has not caught up")
+            }
+            false => health.met(Condition::Apply),
+        }
+        if is_stuck.changed().await.is_err() {
             return;
         }
     }

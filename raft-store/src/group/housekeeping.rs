@@ -21,6 +21,7 @@ use tokio::{
     time::{Instant, MissedTickBehavior, interval},
 };
 
+use super::stuck_apply::StuckApply;
 use crate::{
     Failure, LED_WITHIN,
     clock::Clock,
@@ -66,6 +67,7 @@ pub(crate) struct Housekeeping {
     pub(crate) positions: watch::Receiver<Positions>,
     pub(crate) clock: Clock,
     pub(crate) failed: watch::Sender<Option<Failure>>,
+    pub(crate) is_apply_stuck: watch::Sender<bool>,
 }
 
 /// The state carried from one tick to the next.
@@ -93,6 +95,7 @@ impl Housekeeping {
             snapshot_asked_for: 0,
             bytes_at_snapshot: 0,
         };
+        let mut stuck = StuckApply::default();
         let check = health::Check::new(health::Kind::Task, "housekeeping");
         loop {
             tick.tick().await;
@@ -118,7 +121,9 @@ impl Housekeeping {
             telemetry::level(self.tables.level());
             self.check_disk();
             let applied = metrics.last_applied.map(|at| at.index);
-            if applied != seen.applied || applied >= metrics.local_committed.map(|at| at.index) {
+            let committed = metrics.local_committed.map(|at| at.index);
+            self.show_stuck(stuck.tick(applied, committed));
+            if applied != seen.applied || applied >= committed {
                 seen.applied = applied;
                 seen.progressed_at = Instant::now();
             }
@@ -134,6 +139,16 @@ impl Housekeeping {
     fn fail(&self, reason: String) {
         tracing::error!(%reason, "the control group member failed");
         self.failed.send_replace(Some(Failure::Broken(reason)));
+    }
+
+    fn show_stuck(&self, is_stuck: bool) {
+        if !self.is_apply_stuck.send_if_modified(|was| std::mem::replace(was, is_stuck) != is_stuck) {
+            return;
+        }
+        match is_stuck {
+            true => tracing::warn!("apply is stuck, so this node is not ready; check its disk and CPU"),
+            false => tracing::info!("apply has caught up"),
+        }
     }
 
     fn check_disk(&self) {

@@ -22,6 +22,7 @@ mod rejoin;
 mod restored;
 mod running;
 mod start;
+mod stuck_apply;
 
 use std::{
     collections::BTreeSet,
@@ -94,6 +95,7 @@ struct Inner {
     leadership: watch::Receiver<Leadership>,
     positions: watch::Receiver<Positions>,
     failed: watch::Sender<Option<Failure>>,
+    is_apply_stuck: watch::Sender<bool>,
     disks: Arc<Disks>,
     /// Whether this process bootstrapped the cluster.
     founded: Arc<AtomicBool>,
@@ -318,6 +320,11 @@ impl ControlGroup {
     /// Watches for a fatal failure of this member. The process must exit when the value becomes `Some`.
     pub fn failed(&self) -> watch::Receiver<Option<Failure>> {
         self.inner.failed.subscribe()
+    }
+
+    /// Whether committed entries have waited 10 s without one being applied, and are not all applied yet.
+    pub fn is_apply_stuck(&self) -> watch::Receiver<bool> {
+        self.inner.is_apply_stuck.subscribe()
     }
 
     /// Whether an [`Effect::Revoked`], [`Effect::Deleted`], [`Effect::SignedOut`],

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use cluster_proto::NodeId;
 use futures_util::future::{self, BoxFuture, FutureExt, TryFutureExt};
 use openraft::{
+    async_runtime::watch::WatchReceiver as _,
     errors::{ClientWriteError, ForwardReason},
     impls::ProgressResponder,
     raft::ClientWriteResult,
@@ -14,9 +15,9 @@ use tokio::sync::watch;
 
 use crate::{
     clock::Clock,
-    leadership::Leadership,
+    leadership::{self, LED_WITHIN, Leadership},
     proposal::Proposal,
-    proposer::{Log, Outcome, Refused},
+    proposer::{Log, NoResult, Outcome, Refused},
     state_machine::Raft,
     telemetry,
     type_config::TypeConfig,
@@ -26,6 +27,7 @@ use crate::{
 const APPLY_MAX: Duration = Duration::from_secs(10);
 /// The longest that a proposal waits for a new leader to establish the log time. After that it uses the local estimate.
 const TIME_MAX: Duration = Duration::from_secs(8);
+const LEADER_LOST: Refused = Refused::Unknown(NoResult::LeaderLost);
 
 pub(crate) struct RaftLog {
     pub(crate) raft: Raft,
@@ -51,13 +53,18 @@ impl Log for RaftLog {
         if self.raft.client_write_ff(proposal, Some(responder)).await.is_err() {
             return future::ready(Err(Refused::Stopped)).boxed();
         }
+        let (raft, clock) = (self.raft.clone(), self.clock.clone());
         let outcome = async move {
             tokio::select! {
                 biased;
-                answered = answer => answered.map_or(Err(Refused::Unknown), outcome),
+                answered = answer => answered.map_or(Err(LEADER_LOST), outcome),
                 // The entry may be in the log, and the next leader may keep or overwrite it.
-                () = deposed(leadership, term) => Err(Refused::Unknown),
-                () = tokio::time::sleep(APPLY_MAX) => Err(Refused::Unknown),
+                () = deposed(leadership, term) => Err(LEADER_LOST),
+                () = tokio::time::sleep(APPLY_MAX) => {
+                    let last_led = leadership::last_led(&raft.metrics().borrow_watched(), &clock);
+                    let leads = last_led.is_some_and(|(_, ago)| ago < LED_WITHIN);
+                    Err(if leads { Refused::Unknown(NoResult::Slow) } else { LEADER_LOST })
+                }
             }
         };
         let is_new = |answer: &&Applied| matches!(answer, Applied::Accepted { repeated: false, .. });
@@ -108,10 +115,10 @@ fn outcome(result: ClientWriteResult<TypeConfig>) -> Outcome {
             Err(Refused::NotLeader(forward.leader_id.map(NodeId)))
         }
         // Appended here and then overwritten by another leader, but a copy may still survive and be committed.
-        Err(ClientWriteError::LogEntryDiscarded(_)) => Err(Refused::Unknown),
+        Err(ClientWriteError::LogEntryDiscarded(_)) => Err(LEADER_LOST),
         // These errors belong to membership changes, which do not use this path.
         Err(ClientWriteError::ChangeMembershipError(_) | ClientWriteError::PreconditionFailed(_)) => {
-            Err(Refused::Unknown)
+            Err(LEADER_LOST)
         }
     }
 }

@@ -386,7 +386,7 @@ impl World {
                 let (_, leader) = self.leader(&[]).await;
                 match leader.propose(create_app(name)).await {
                     Ok(applied) => return applied,
-                    Err(ProposeError::NotLeader { .. } | ProposeError::Unknown) => {
+                    Err(ProposeError::NotLeader { .. } | ProposeError::Unknown(_)) => {
                         tokio::task::yield_now().await
                     }
                     Err(error) => panic!("write {name}: {error}"),

@@ -125,7 +125,11 @@ impl Services {
 
     /// After it, the tables hold everything that was answered before it was called.
     async fn linearize(&self) -> Result<(), Status> {
-        self.group().linearize().await.map(drop).map_err(|_| status::unavailable("there is no leader now"))
+        match self.group().linearize().await {
+            Ok(_) => Ok(()),
+            Err(_) if token_check::leads(self.group()) => Err(status::slow_read()),
+            Err(_) => Err(status::unavailable("there is no leader now")),
+        }
     }
 
     /// Before signing without a log write: a leader that was replaced has missed revocations.

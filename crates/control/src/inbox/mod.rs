@@ -121,8 +121,8 @@ async fn until_known<F: Future<Output = Result<Applied, ProposeError>>>(
     mut propose: impl FnMut() -> F,
 ) -> Result<Applied, ProposeError> {
     let mut result = propose().await;
-    if result == Err(ProposeError::Unknown) {
-        while matches!(result, Err(ProposeError::Unknown | ProposeError::Full)) {
+    if matches!(result, Err(ProposeError::Unknown(_))) {
+        while matches!(result, Err(ProposeError::Unknown(_) | ProposeError::Full)) {
             sleep(RETRY_AFTER).await;
             result = propose().await;
         }
@@ -133,6 +133,7 @@ async fn until_known<F: Future<Output = Result<Applied, ProposeError>>>(
 #[cfg(test)]
 mod tests {
     use ProposeError::{Full, NotLeader, Unknown};
+    use raft_store::NoResult;
 
     use super::*;
 
@@ -140,8 +141,8 @@ mod tests {
     async fn only_an_unknown_outcome_is_repeated_and_only_while_this_node_leads() {
         for script in [
             vec![Err(Full)],
-            vec![Err(Unknown), Err(Full), Ok(Applied::Done)],
-            vec![Err(Unknown), Err(NotLeader { leader: None })],
+            vec![Err(Unknown(NoResult::Slow)), Err(Full), Ok(Applied::Done)],
+            vec![Err(Unknown(NoResult::LeaderLost)), Err(NotLeader { leader: None })],
         ] {
             let mut results = script.iter().cloned();
             let result = until_known(|| std::future::ready(results.next().unwrap())).await;

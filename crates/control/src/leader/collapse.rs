@@ -96,7 +96,7 @@ pub(super) fn answered(
             begin(cx, flight, withheld, by);
         }
         // It may still be committed, with who had them then: nobody else is handed them before that is certain.
-        Err(ProposeError::Unknown) => propose(cx, flight, withheld, by, &replaced),
+        Err(ProposeError::Unknown(_)) => propose(cx, flight, withheld, by, &replaced),
         // The periodic task proposes again.
         Err(_) => {}
     }

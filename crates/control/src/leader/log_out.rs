@@ -25,7 +25,7 @@ impl Recaller<'_> {
                     |id: &PushId| self.flight.roster.is_bound(no) && self.flight.handed.holds(*id, no);
                 let held_as = |push| (push, self.cx.tables.dispatched_as(push).into_iter().find(is_held));
                 let pushes = pushes.into_iter().map(held_as).collect();
-                let out = LoggingOut { no, pushes, reply, is_repeated: false };
+                let out = LoggingOut { no, pushes, reply, unknown: None };
                 return self.cx.out.propose(command(&out), Waiting::LoggedOut(out));
             }
         };
@@ -35,18 +35,19 @@ impl Recaller<'_> {
 
     /// Returns the pushes of which it is known now whether they are taken.
     pub(super) fn logged_out(&mut self, mut out: LoggingOut, result: Answer) -> Vec<PushId> {
-        if result.is_err() && out.is_repeated {
+        if let (Err(_), Some(why)) = (&result, out.unknown) {
             // The retries may last as long as an outage, so the caller does not wait for them.
-            let _ = std::mem::replace(&mut out.reply, oneshot::channel().0).send(Err(ProposeError::Unknown));
+            let _ =
+                std::mem::replace(&mut out.reply, oneshot::channel().0).send(Err(ProposeError::Unknown(why)));
             self.cx.out.propose_until_applied(command(&out), Waiting::LoggedOut(out));
             return Vec::new();
         }
-        if result == Err(ProposeError::Unknown) {
-            out.is_repeated = true;
+        if let Err(ProposeError::Unknown(why)) = result {
+            out.unknown = Some(why);
             self.cx.out.propose(command(&out), Waiting::LoggedOut(out));
             return Vec::new();
         }
-        let LoggingOut { no, pushes, reply, is_repeated } = out;
+        let LoggingOut { no, pushes, reply, unknown } = out;
         self.withheld.end_log_out(no);
         let roster = self.flight.roster;
         if let Some(link) =
@@ -60,9 +61,9 @@ impl Recaller<'_> {
             }
         }
         // A repetition that finds nothing pending does not tell how many pushes an earlier attempt has taken.
-        let is_count_unknown = is_repeated && matches!(result, Ok(Applied::Changed { changed: 0, .. }));
+        let unknown = unknown.filter(|_| matches!(result, Ok(Applied::Changed { changed: 0, .. })));
         // A caller that left needs no answer.
-        let _ = reply.send(if is_count_unknown { Err(ProposeError::Unknown) } else { result });
+        let _ = reply.send(unknown.map_or(result, |why| Err(ProposeError::Unknown(why))));
         pushes.into_iter().map(|(push, _)| push).collect()
     }
 }

@@ -74,8 +74,8 @@ pub(super) struct LoggingOut {
     /// Each with the id under which it is in flight, if it is.
     pub(super) pushes: Vec<(PushId, Option<PushId>)>,
     pub(super) reply: oneshot::Sender<Answer>,
-    /// An earlier attempt has an unknown outcome.
-    pub(super) is_repeated: bool,
+    /// Why an earlier attempt has an unknown outcome, if one has.
+    pub(super) unknown: Option<raft_store::NoResult>,
 }
 
 /// A change of subscriptions under way.

@@ -78,7 +78,7 @@ impl Recaller<'_> {
     /// Returns whether the outcome of the recall is known now. Once it is committed the tables say so; if it failed, the
     /// push is handed out as if nothing had been.
     pub(super) fn answered(&mut self, push: PushId, result: &Answer) -> bool {
-        if *result == Err(ProposeError::Unknown)
+        if matches!(result, Err(ProposeError::Unknown(_)))
             && let Some((app, _)) = self.cx.tables.whole_push(push)
         {
             // It may still be committed, with who had it then: asked again until that is certain.

@@ -74,7 +74,7 @@ impl Services {
         };
         match self.commit_as(Act { shelf, ..act }, body).await {
             // A token that nobody received is as good as none.
-            Err(why) if why.code() == Code::Unknown => Err(status::unavailable("the leader was lost")),
+            Err(why) if why.code() == Code::Unknown => Err(status::unavailable(status::cause(&why))),
             done => done.map(|()| (token, id)),
         }
     }

@@ -51,7 +51,7 @@ impl<'a> Proposals<'a> {
             category: None,
             proposed: VecDeque::new(),
             results: vec::IntoIter::default(),
-            common: repeat_n(Err(ProposeError::Unknown), 0),
+            common: repeat_n(Err(ProposeError::LEADER_LOST), 0),
         }
     }
 
@@ -90,7 +90,7 @@ impl<'a> Proposals<'a> {
                 of_all => self.common = repeat_n(of_all, pushes),
             }
         }
-        self.results.next().map(Ok).or_else(|| self.common.next()).unwrap_or(Err(ProposeError::Unknown))
+        self.results.next().map(Ok).or_else(|| self.common.next()).unwrap_or(Err(ProposeError::LEADER_LOST))
     }
 
     fn unbundled(

@@ -40,18 +40,18 @@ impl Services {
         };
         let take = async {
             let mut pending = self.read_long(move |tables| tables.pending_for(no, asked.everything)).await?;
-            let mut taken = Some(0);
+            let mut taken = Ok(0);
             pending.retain(|push| *push <= last);
             for pushes in pending.chunks(TAKEN_AT_ONCE) {
                 match self.control.log_out(no, pushes.to_vec()).await {
                     Ok(Applied::Changed { changed, .. }) => taken = taken.map(|taken| taken + changed),
                     Ok(other) => return Err(status::unexpected(&other)),
                     // The remaining pushes must not wait for the caller's retry.
-                    Err(ProposeError::Unknown) => taken = None,
+                    Err(unknown @ ProposeError::Unknown(_)) => taken = Err(unknown),
                     Err(error) => return Err(status::propose(error)),
                 }
             }
-            taken.ok_or_else(|| status::propose(ProposeError::Unknown))
+            taken.map_err(status::propose)
         };
         take.await.map_err(|failed| status::after("the terminal's alias is removed", &failed))
     }

@@ -212,7 +212,7 @@ fn a_bind_whose_outcome_is_unknown_is_asked_for_again() {
     w.request(a, SessionRequestBody::Bind(w.lasting("tv-1")));
     w.take(a);
     let (token, _) = w.held.pop().expect("a proposal");
-    w.event(Event::Applied(token, Err(ProposeError::Unknown)));
+    w.event(Event::Applied(token, Err(ProposeError::LEADER_LOST)));
     assert!(w.take(a).iter().any(|sent| matches!(sent, Sent::Closed)));
 }
 

@@ -18,7 +18,7 @@ fn assert_withheld_until(state: State, settle: impl FnOnce(&mut World, PushId, T
     let Applied::Accepted { push, .. } = w.apply(keyed()) else { panic!("refused") };
     w.commits = false;
     settle(&mut w, push, no);
-    for error in [ProposeError::Unknown, ProposeError::Full, ProposeError::Full] {
+    for error in [ProposeError::LEADER_LOST, ProposeError::Full, ProposeError::Full] {
         w.leader.cx.out.retry_failed();
         w.run();
         let (token, _) = w.held.pop().expect("a proposal");
@@ -45,7 +45,11 @@ fn a_logout_with_an_unknown_outcome_is_retried_until_it_is_applied() {
     assert_withheld_until(State::Dropped(DropReason::LoggedOut), |w, push, no| {
         w.event(Event::Ask(Question::LogOut(no, vec![push], reply)));
     });
-    assert_eq!(result.try_recv(), Ok(Err(ProposeError::Unknown)), "the caller does not wait for the retries");
+    assert_eq!(
+        result.try_recv(),
+        Ok(Err(ProposeError::LEADER_LOST)),
+        "the caller does not wait for the retries"
+    );
 }
 
 #[test]
@@ -56,7 +60,7 @@ fn a_collapse_with_an_unknown_outcome_is_retried_until_it_is_applied() {
 #[test]
 fn a_repeated_logout_reports_a_count_only_if_that_is_exact() {
     let exact = Ok(Applied::Changed { changed: 1, full: 0, next: None });
-    for (was_committed, expected) in [(false, exact), (true, Err(ProposeError::Unknown))] {
+    for (was_committed, expected) in [(false, exact), (true, Err(ProposeError::LEADER_LOST))] {
         let mut w = World::new();
         let no = w.register(&["tv-1"])[0];
         let Applied::Accepted { push, .. } = w.apply(keyed()) else { panic!("refused") };
@@ -68,7 +72,7 @@ fn a_repeated_logout_reports_a_count_only_if_that_is_exact() {
             w.commit(command);
         }
         w.commits = true;
-        w.event(Event::Applied(token, Err(ProposeError::Unknown)));
+        w.event(Event::Applied(token, Err(ProposeError::LEADER_LOST)));
         assert_eq!(result.try_recv(), Ok(expected));
         assert!(w.state_has(push, State::Dropped(DropReason::LoggedOut), no));
     }

@@ -51,7 +51,7 @@ impl Term {
                 respond(cx, commit.call, commit.pending.reply(applied));
             }
             // The withdrawal must follow a report that may have been committed.
-            (Err(error), Some(_)) if commit.is_repeated || error == ProposeError::Unknown => {
+            (Err(error), Some(_)) if commit.is_repeated || matches!(error, ProposeError::Unknown(_)) => {
                 commit.is_repeated = true;
                 cx.time.after(RETRY_AFTER, self.event(TermEvent::InboxRetry(commit)));
             }

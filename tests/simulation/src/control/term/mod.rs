@@ -360,7 +360,7 @@ impl Term {
         };
         let mut proposal = Proposal { at_ms: cx.time.wall_ms(), commands, callers };
         if use_up(&mut self.responses_to_lose, cx) {
-            self.fail(cx, std::mem::take(&mut proposal.callers), &ProposeError::Unknown);
+            self.fail(cx, std::mem::take(&mut proposal.callers), &ProposeError::LEADER_LOST);
         }
         self.proposals.push_back(proposal);
         self.schedule_commit(cx);
@@ -387,7 +387,7 @@ impl Term {
         let late =
             self.proposals.iter_mut().filter(|proposal| proposal.at_ms + TIMEOUT_MS <= cx.time.wall_ms());
         let callers = late.flat_map(|proposal| std::mem::take(&mut proposal.callers)).collect();
-        self.fail(cx, callers, &ProposeError::Unknown);
+        self.fail(cx, callers, &ProposeError::LEADER_LOST);
         cx.time.after(100 * MS, self.event(TermEvent::Commit));
         Vec::new()
     }

@@ -278,6 +278,10 @@ fn unready(report: &NodeReport, is_bootstrapped: bool, may_have_leader: bool, fo
             "certificate" => {
                 ("link", "give the node a certificate from this cluster's CA, and send it SIGHUP")
             }
+            "apply" => (
+                "not-ready",
+                "check the node's disk and CPU; if they do not explain this, save `carillon doctor --bundle FILE` for a bug report",
+            ),
             "tables" => ("digests", Kind::Digests.advice()),
             _ => ("not-ready", "if this persists, read the node's log"),
         };
