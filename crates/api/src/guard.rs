@@ -15,7 +15,7 @@ use crate::{
 /// Counts, decodes and validates a request as gRPC frames it. Returns `None` if any push is refused.
 #[doc(hidden)]
 pub fn read_batch(framed: &[u8]) -> Option<Vec<AcceptPush>> {
-    wire::most_items(&methods::own_api()?.get_message_by_name("carillon.v1.PushBatchRequest")?, framed)
+    wire::added_cost(&methods::own_api()?.get_message_by_name("carillon.v1.PushBatchRequest")?, framed)
         .ok()?;
     let mut requests =
         request::batch(PushBatchRequest::decode(framed.get(wire::PREFIX_LEN..)?).ok()?).ok()?;

@@ -2,12 +2,13 @@
 //!
 //! A request first reserves memory for its bytes as they arrive (`receive`, `stream`). It never waits for that memory,
 //! because unread bytes would block the other calls of its HTTP/2 connection. Then its items are counted (`tally`,
-//! `wire`), up to the first excess, and it waits for the memory that decoding needs. Apps share both kinds of memory as
+//! `wire`), up to the first excess, and it waits for the memory that decoding and `expansion` need. Apps share both kinds as
 //! `pool` describes, and small requests have pools of their own. A service that keeps a message for longer, or decodes
 //! it in parts, uses the `handover`: a push of a stream keeps its memory until its response.
 //!
 //! Whether a token may act in the request's app is checked only after decoding.
 
+mod expansion;
 mod handover;
 mod pool;
 mod receive;
@@ -28,6 +29,7 @@ use tonic::Status;
 
 use self::pool::{Pool, Share};
 pub(crate) use self::{
+    expansion::EXPANDED_PART_LEN,
     handover::{Handed, Handover},
     receive::{Incomplete, discard},
 };

@@ -5,7 +5,7 @@ use std::cell::RefCell;
 
 use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
 
-use super::tally::EXPRESSION;
+use super::{expansion::Expands, tally::EXPRESSION};
 
 thread_local! {
     static SCHEMA: RefCell<Schema> = const { RefCell::new(Schema(Vec::new())) };
@@ -25,6 +25,7 @@ pub(super) struct Field {
     pub(super) content: Content,
     pub(super) is_list: bool,
     pub(super) is_expression: bool,
+    pub(super) expands: Option<Expands>,
 }
 
 #[derive(Clone, Copy)]
@@ -66,6 +67,7 @@ impl Schema {
             name: descriptor.name().into(),
             is_list: descriptor.is_list(),
             is_expression: descriptor.full_name() == EXPRESSION,
+            expands: Expands::of(&descriptor),
             descriptor,
             content,
         }))

@@ -35,6 +35,8 @@ pub(crate) struct Tally {
     total: usize,
     /// Items that the service will make of audience expressions.
     parsed: usize,
+    /// Bytes by which the pushes grow after they are decoded.
+    pub(super) expansion: usize,
 }
 
 impl Tally {
@@ -46,6 +48,7 @@ impl Tally {
             in_part: 0,
             total: 0,
             parsed: 0,
+            expansion: 0,
         }
     }
 

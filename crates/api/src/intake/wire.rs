@@ -7,6 +7,7 @@ use tonic::Status;
 
 use super::{
     Intake,
+    expansion::{EXPANSION_MAX, Expansion},
     schema::{Content, Field, Schema, Type},
     tally::{ITEMS_MAX, Tally, check_string, is_decoded_in_parts},
 };
@@ -80,16 +81,17 @@ impl Intake {
     ) -> Result<usize, Status> {
         let (framed, len) = (framed.clone(), framed.len());
         let is_in_parts = input.as_ref().is_some_and(is_decoded_in_parts);
-        let items = self.parse(len, move || input.map_or(Ok(0), |input| most_items(&input, &framed))).await?;
+        let cost = self.parse(len, move || input.map_or(Ok(0), |input| added_cost(&input, &framed))).await?;
         Ok(match is_in_parts {
             true => len + ITEM_COST * (len / 2).min(IN_PARTS_ITEMS_MAX),
-            false => COPIES * len + ITEM_COST * items,
+            false => COPIES * len + cost,
         })
     }
 }
 
-/// The server decodes every complete message of a body, even where a method takes one.
-pub(crate) fn most_items(input: &MessageDescriptor, mut framed: &[u8]) -> Result<usize, Status> {
+/// Returns the memory for a request's items and expansion. The server decodes every complete message of a body, even
+/// where a method takes one.
+pub(crate) fn added_cost(input: &MessageDescriptor, mut framed: &[u8]) -> Result<usize, Status> {
     let empty = Tally::new(input);
     let mut most = 0;
     while let Some(message) = framed_len(framed).and_then(|len| framed.split_off(..len)) {
@@ -98,7 +100,7 @@ pub(crate) fn most_items(input: &MessageDescriptor, mut framed: &[u8]) -> Result
             let of = schema.type_of(input);
             walk(schema, of, &message[PREFIX_LEN..], 0, &mut tally)
         })?;
-        most = most.max(tally.total());
+        most = most.max(ITEM_COST * tally.total() + COPIES * tally.expansion.min(EXPANSION_MAX));
     }
     Ok(most)
 }
@@ -120,11 +122,13 @@ fn walk(
         return Err(malformed(schema, "messages are nested too deeply"));
     }
     let is_map_entry = schema.message(of).is_map_entry();
+    let mut expansion = Expansion::default();
     while !bytes.is_empty() {
         let (number, value) =
             next_field(&mut bytes).ok_or_else(|| malformed(schema, "a field is incomplete"))?;
-        let Some(&Field { descriptor: ref field, ref name, content, is_list, is_expression, .. }) =
-            schema.field(of, number)
+        let Some(&Field {
+            descriptor: ref field, ref name, content, is_list, is_expression, expands, ..
+        }) = schema.field(of, number)
         else {
             continue;
         };
@@ -132,6 +136,9 @@ fn walk(
             (Content::Message(inner), Value::Delimited(bytes)) => {
                 if !is_map_entry {
                     tally.add(name, depth == 0)?;
+                }
+                if let Some(field) = expands {
+                    expansion.add(field, bytes);
                 }
                 // A part that is decoded alone and is too short for too many items needs no counting.
                 if depth > 0 || bytes.len() > 2 * ITEMS_MAX || !is_decoded_in_parts(schema.message(of)) {
@@ -154,12 +161,44 @@ fn walk(
             (0..items).try_for_each(|_| tally.add(name, depth == 0))?;
         }
     }
+    tally.expansion += expansion.len();
     Ok(())
 }
 
 #[cfg(test)]
 mod tests {
+    use cluster_grpc::admin::{Notification, PushBatchRequest, PushRequest, Text};
+    use prost::Message as _;
+
     use super::*;
+
+    /// Returns the added cost of a batch of notifications with this `data`.
+    fn cost(pushes: usize, data: &str, translations: usize) -> usize {
+        let titled = || Notification { title: "t".to_owned(), ..Default::default() };
+        let text = Text { notification: Some(titled()), ..Default::default() };
+        let push = PushRequest {
+            notification: Some(Box::new(Notification {
+                data: [("k".to_owned(), data.to_owned())].into(),
+                ..titled()
+            })),
+            texts: (0..translations).map(|n| (n.to_string(), text.clone())).collect(),
+            ..Default::default()
+        };
+        let batch = PushBatchRequest { requests: vec![push; pushes] }.encode_to_vec();
+        let framed = [&[0][..], &(batch.len() as u32).to_be_bytes(), &batch].concat();
+        let input = crate::methods::own_api().unwrap().get_message_by_name("carillon.v1.PushBatchRequest");
+        added_cost(&input.unwrap(), &framed).unwrap()
+    }
+
+    #[test]
+    fn inherited_values_and_escapes_count_up_to_what_a_call_expands_at_a_time() {
+        let plain = "x".repeat(15_000);
+        assert!(cost(1, &plain, 0) < 1_000);
+        assert!(cost(1, &plain, 64) > COPIES * 64 * 15_000);
+        assert!(cost(1, &"\u{1}".repeat(15_000), 0) > COPIES * 5 * 15_000);
+        assert_eq!(cost(4, &plain, 64) - cost(3, &plain, 64), cost(5, &plain, 64) - cost(4, &plain, 64));
+        assert!(cost(200, &plain, 64) < 16 << 20);
+    }
 
     #[test]
     fn short_fields_are_read_like_all_others() {

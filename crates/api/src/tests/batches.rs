@@ -74,6 +74,27 @@ async fn a_large_batch_and_a_stream_are_accepted_in_their_order() {
 }
 
 #[tokio::test]
+async fn a_batch_that_is_expanded_in_parts_keeps_its_order_and_the_place_of_each_result() {
+    let node = Node::leading(Member::founded().await);
+    let mut client = PushesClient::new(node.channel().await);
+    let titled = || admin::Notification { title: "t".to_owned(), ..Default::default() };
+    let text = admin::Text { notification: Some(titled()), ..Default::default() };
+    let data = [("k".to_owned(), "x".repeat(15_000))].into();
+    let request = admin::PushRequest {
+        notification: Some(Box::new(admin::Notification { data, ..titled() })),
+        texts: (100..164).map(|region| (format!("es-{region}"), text.clone())).collect(),
+        qos: 1,
+        ..push("a")
+    };
+    let mut requests = vec![request; 5];
+    requests[3].priority = 7;
+    let request = with_admin(&node.member, admin::PushBatchRequest { requests });
+    let results = client.push_batch(request).await.expect("answered").into_inner().results;
+    let pushes: Vec<_> = results.iter().map(|result| result.response.as_ref().map(|it| it.push)).collect();
+    assert_eq!(pushes, [Some(1), Some(2), Some(3), None, Some(4)], "{results:?}");
+}
+
+#[tokio::test]
 async fn a_batch_has_a_bound_and_an_app_of_its_own_for_each() {
     let node = Node::leading(Member::founded().await);
     let mut client = PushesClient::new(node.channel().await);

@@ -5,6 +5,7 @@ use std::{
     future::{Future, poll_fn},
     pin::Pin,
     task::Poll,
+    vec,
 };
 
 use cluster_grpc::admin::{self, PushResult};
@@ -30,11 +31,11 @@ use super::{
     request,
     traced::{CallTrace, PushTrace},
     unknown::Named,
-    window::Window,
+    window::{SETS_LEN_MAX, Window},
 };
 use crate::{
     auth::{Caller, StreamCaller},
-    intake::Handover,
+    intake::{EXPANDED_PART_LEN, Handover},
     reason::{self, Reason},
     services::{Services, spelling},
     status,
@@ -142,7 +143,7 @@ impl Services {
         Ok(answer)
     }
 
-    /// All are checked first, and then proposed in their order, a window at a time: the proposer gathers them into entries.
+    /// Checks the pushes and proposes them in their order. A batch that grows when it is checked is taken in parts.
     pub(super) async fn batch(
         &self,
         request: Request<admin::PushBatchRequest>,
@@ -151,23 +152,53 @@ impl Services {
         let (metadata, _, request) = request.into_parts();
         let mut requests = request::batch(request)?;
         let trace = CallTrace::of(&metadata);
-        let mut checked = Vec::with_capacity(requests.len());
         let (mut checker, qos_default) =
             (Checker::new(self, &caller, &trace), default_qos::by_place(&metadata));
-        for (place, request) in requests.iter_mut().enumerate() {
-            checked.push(checker.check(request, qos_default(place)).await);
-        }
-        drop(requests);
         let mut window = Window::default();
-        let mut results = Vec::with_capacity(checked.len());
-        let mut checked = checked.into_iter();
+        let count = requests.len();
+        let mut results = Vec::with_capacity(count);
+        while results.len() < count {
+            let (mut part, mut grown) = (Vec::with_capacity(count - results.len()), 0);
+            for (place, request) in requests.iter_mut().enumerate().skip(results.len()) {
+                let given = request.payload.len() + request.text.len();
+                let checked = checker.check(request, qos_default(place)).await;
+                grown += checked.as_ref().map_or(0, |push| push.texts_len().saturating_sub(given));
+                part.push(checked);
+                if grown >= EXPANDED_PART_LEN {
+                    break;
+                }
+            }
+            if let Err(stop) = self.propose_part(&caller, part.into_iter(), &mut window, &mut results).await {
+                results.resize(count, Err(stop));
+            }
+        }
+        if results.iter().all(is_unavailable)
+            && let Some(Err(status)) = results.first()
+        {
+            // Nothing of it was done: so the call is made again at whoever leads now.
+            return Err(status.clone());
+        }
+        let failed = results.iter().filter(|answer| answer.is_err()).count() as u32;
+        let results = (0..).zip(results).map(|(index, answer)| result(index, answer)).collect();
+        Ok(admin::PushBatchResponse { results, failed })
+    }
+
+    /// Proposes pushes a window at a time, and appends their results. Returns the failure that ends the batch, if any.
+    async fn propose_part(
+        &self,
+        caller: &Caller,
+        mut checked: vec::IntoIter<Result<Box<Checked>, Status>>,
+        window: &mut Window,
+        results: &mut Vec<Result<admin::PushResponse, Status>>,
+    ) -> Result<(), Status> {
         while checked.len() > 0 {
             let mut proposals =
-                Proposals::new(self, &caller, self.tables.level() >= Level::V0_3, checked.len());
+                Proposals::new(self, caller, self.tables.level() >= Level::V0_3, checked.len());
             let mut begun = Vec::with_capacity(checked.len());
             let mut room = window.len();
-            let mut audiences = Audiences::default();
+            let (mut audiences, mut sets_len) = (Audiences::default(), 0);
             while room > 0
+                && sets_len < SETS_LEN_MAX
                 && let Some(push) = checked.next()
             {
                 // One that names its terminals is as large as its work, and the call is bounded.
@@ -175,14 +206,15 @@ impl Services {
                     !matches!(push.accept.audience, Audience::Terminals(_) | Audience::Known(_))
                 });
                 room -= usize::from(is_open);
-                begun.push(
-                    audiences.fill_in(self, push).await.map(|push| self.propose_push(&mut proposals, push)),
-                );
+                begun.push(audiences.fill_in(self, push).await.map(|push| {
+                    sets_len += push.sets_len();
+                    self.propose_push(&mut proposals, push)
+                }));
             }
             let answered = results.len();
             for push in begun {
                 results.push(match push {
-                    Ok(push) => self.accepted(&caller, &mut proposals, push).await,
+                    Ok(push) => self.accepted(caller, &mut proposals, push).await,
                     Err(status) => Err(status),
                 });
             }
@@ -195,18 +227,11 @@ impl Services {
                 .find(|status| is_passing(status))
                 .cloned();
             if let Some(stop) = stop {
-                results.extend(checked.by_ref().map(|push| Err(push.err().unwrap_or_else(|| stop.clone()))));
+                results.extend(checked.map(|push| Err(push.err().unwrap_or_else(|| stop.clone()))));
+                return Err(stop);
             }
         }
-        if results.iter().all(is_unavailable)
-            && let Some(Err(status)) = results.first()
-        {
-            // Nothing of it was done: so the call is made again at whoever leads now.
-            return Err(status.clone());
-        }
-        let failed = results.iter().filter(|answer| answer.is_err()).count() as u32;
-        let results = (0..).zip(results).map(|(index, answer)| result(index, answer)).collect();
-        Ok(admin::PushBatchResponse { results, failed })
+        Ok(())
     }
 
     /// Works on a stream in a task of its own, which ends with the stream, its caller's patience, or this leadership.
@@ -239,6 +264,8 @@ impl Services {
     ) -> Result<(), Status> {
         let mut count = 0;
         let mut window = Window::default();
+        // The largest sets of terminals among the pushes that were proposed since the last answer.
+        let mut sets_len = 0;
         let mut in_flight = FuturesUnordered::new();
         // Why nothing more is taken; what was taken is answered first.
         let mut end = None;
@@ -248,6 +275,7 @@ impl Services {
                 Some(answer) = in_flight.next() => {
                     let answer: PushResult = answer;
                     answer.response.iter().for_each(|response| window.accepted(response.audience));
+                    window.logged_sets(std::mem::take(&mut sets_len));
                     if answer.code == Code::Unavailable as u32 && !self.control.leadership().borrow().is_leader {
                         end = Some(Err(status::leader_changed("open another stream")));
                     }
@@ -265,6 +293,7 @@ impl Services {
                         let reserved = handover.take().reserved;
                         // This may take long, and the next push must not overtake it.
                         let checked = self.check_one(&caller, trace, request, Qos::AtMostOnce).await;
+                        sets_len = sets_len.max(checked.as_ref().map_or(0, |push| push.sets_len()));
                         let answer = async move {
                             let _until_answered = reserved;
                             services.push_checked(&caller, checked).await

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use cluster_grpc::admin;
 use cluster_proto::{
-    AppId, Audience, PushKind, Qos,
+    AppId, Audience, PushKind, Qos, TerminalSet,
     command::{AcceptOption, AcceptPush},
     limits::SESSION_EXPIRY_MAX,
     provenance::AudienceText,
@@ -32,6 +32,26 @@ pub(super) struct Checked {
     pub(super) written: Option<AudienceText>,
     pub(super) app_has_quiet_hours: bool,
     pub(super) trace: PushTrace,
+}
+
+impl Checked {
+    /// Returns the bytes of the payload and all translations.
+    pub(super) fn texts_len(&self) -> usize {
+        let translations = self.options.iter().flat_map(|option| match option {
+            AcceptOption::Texts(texts) => &texts[..],
+            _ => &[],
+        });
+        self.accept.message.payload.len() + translations.map(|text| text.payload.len()).sum::<usize>()
+    }
+
+    /// Returns the bytes that the command has for who is online and for a resolved audience.
+    pub(super) fn sets_len(&self) -> usize {
+        let resolved = self.options.iter().map(|option| match option {
+            AcceptOption::Resolved(resolved) => resolved.size(),
+            _ => 0,
+        });
+        self.accept.online.as_ref().map_or(0, TerminalSet::serialized_size) + resolved.sum::<usize>()
+    }
 }
 
 /// Holds what all pushes of one call share, so that it is read once.
