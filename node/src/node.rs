@@ -68,6 +68,8 @@ pub struct Threads {
     network: Handle,
     /// One thread for the leader and the edge's hub. Without a control role it is the network's.
     hub: Handle,
+    /// One thread that relays QoS 0 messages between edges. Without a control role it is the network's.
+    relay: Handle,
 }
 
 /// Runs a node (see [`run`], [`dev`]) on threads of its own, and returns when they have ended. A process that exits while
@@ -90,11 +92,13 @@ where
     let main = start("carillon", None)?;
     let network = start("network", Some(if has_control { NETWORK_THREADS } else { 1 }))?;
     let hub = has_control.then(|| start("hub", Some(1))).transpose()?;
+    let relay = has_control.then(|| start("relay", Some(1))).transpose()?;
+    let or_network = |own: &Option<runtime::Runtime>| own.as_ref().unwrap_or(&network).handle().clone();
     let threads =
-        Threads { network: network.handle().clone(), hub: hub.as_ref().unwrap_or(&network).handle().clone() };
+        Threads { network: network.handle().clone(), hub: or_network(&hub), relay: or_network(&relay) };
     let ended = main.block_on(node(threads));
     // Each waits for its threads.
-    drop((hub, network, main));
+    drop((hub, relay, network, main));
     ended
 }
 
@@ -262,8 +266,8 @@ impl Node {
         // Report readiness only now, because clients look for the token of `carillon dev` as soon as it is ready.
         self.base.health.met(Condition::Serving);
         tracing::info!(node = self.base.config.node_id().0, "started");
-        let Threads { network, hub } = self.base.threads.clone();
-        self.base.background.extend(supervisor::started(self.base.health.clone(), vec![network, hub]));
+        let Threads { network, hub, relay } = self.base.threads.clone();
+        self.base.background.extend(supervisor::started(self.base.health.clone(), vec![network, hub, relay]));
         let failed = async {
             match &self.control {
                 Some(control) => wait_failed(control.handle.group().failed()).await,

@@ -37,6 +37,7 @@ use crate::{
     leader::{Action, Event, Leader, LinkId, Now, Question, Settings, TICK_MS, Token},
     live_trace::LeaderTracer,
     queues::LinkSender,
+    relay::Relays,
 };
 
 /// Heartbeats waiting for the leader. When full, readers of control streams wait.
@@ -78,6 +79,7 @@ pub(crate) struct ActorHandle {
     pub(crate) work: mpsc::Sender<Event>,
     pub(crate) questions: mpsc::Sender<Question>,
     pub(crate) live_traces: LiveTraces,
+    pub(crate) relays: Relays,
 }
 
 impl ActorHandle {
@@ -109,6 +111,7 @@ pub(crate) struct Actor {
     /// Verifies the API's callers; follows the tables on every member.
     keyring: Keyring,
     live_traces: LiveTraces,
+    relays: Relays,
     /// Of the revocations in it.
     revocations_version: u64,
     leading: Option<Leading>,
@@ -159,6 +162,7 @@ impl Actor {
             leadership,
             keyring,
             live_traces: live_traces.clone(),
+            relays: Relays::default(),
             revocations_version: 0,
             leading: None,
             started_ms,
@@ -174,6 +178,7 @@ impl Actor {
             work: work_tx,
             questions: questions_tx,
             live_traces,
+            relays: actor.relays.clone(),
         };
         (actor, handle)
     }
@@ -347,6 +352,7 @@ impl Actor {
             return;
         }
         if let Some(old) = self.leading.take() {
+            self.relays.set_routes(Default::default());
             tracing::info!(
                 term = old.term,
                 "this node is no longer the leader; closing the links to all edges"
@@ -356,6 +362,7 @@ impl Actor {
         if is_leader && self.group.knows_time() {
             tracing::info!(term, "this node is the leader; waiting for edges to resume");
             let leader = Leader::new(self.me, term, self.group.tables(), self.settings.clone(), self.now());
+            self.relays.set_routes(leader.routes());
             self.leading =
                 Some(Leading { term, leader, links: BTreeMap::new(), proposals: Proposals::new() });
         }
@@ -487,7 +494,7 @@ impl Actor {
                     continue;
                 }
                 action => {
-                    leading.send(action);
+                    leading.send(action, &self.relays);
                     continue;
                 }
             };
@@ -516,7 +523,7 @@ impl Leading {
         }));
     }
 
-    fn send(&mut self, action: Action) {
+    fn send(&mut self, action: Action, relays: &Relays) {
         let (link, sent) = match action {
             Action::Control(link, frame) => (link, self.with(link, |l| l.control.try_send(frame).is_ok())),
             Action::Session(link, frame) => (link, self.with(link, |l| l.session.try_send(frame).is_ok())),
@@ -527,15 +534,9 @@ impl Leading {
                 (link, self.with(link, |l| l.committed.try_send(frame).is_ok()))
             }
             Action::Deliver(link, frame) => (link, self.with(link, |l| l.deliver.try_send(frame))),
-            Action::Transient(link, frame, after) => {
-                // QoS 0: what does not fit is dropped and counted.
-                if !self.with(link, |l| l.relay(frame, after)) {
-                    metrics::counter!("carillon_link_transient_dropped_total").increment(1);
-                }
-                return;
-            }
+            Action::Transient(link, frame, order) => return relays.send(link, frame, order),
             Action::Close(link) => (link, false),
-            Action::Propose(..) | Action::ProposeResolved(..) => return,
+            Action::EndDetour(_) | Action::Propose(..) | Action::ProposeResolved(..) => return,
         };
         if !sent {
             // A full queue is an edge that cannot keep up: it resumes, and gets what it lacks from the tables. The

@@ -7,7 +7,10 @@ use cluster_proto::{
 use net::{live_trace::LiveTraces, tokens::Keyring};
 use raft_store::{Command, CommandBody, ControlGroup, Leadership, ProposeError, Proposed};
 use tables::{Applied, Effect};
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::{
+    runtime::Handle,
+    sync::{mpsc, oneshot, watch},
+};
 
 use crate::{
     EdgeInfo, Holding, Load, Moves, UnregisteredFrom, UnregisteredPart,
@@ -24,6 +27,7 @@ pub struct ControlHandle {
     actor: ActorHandle,
     inboxes: Inboxes,
     leadership: watch::Receiver<Leadership>,
+    relay_thread: Handle,
 }
 
 impl ControlHandle {
@@ -38,7 +42,17 @@ impl ControlHandle {
         let (task, actor) = Actor::new(group.own().0, group.clone(), effects, settings, keyring);
         let leadership = leadership::follow(group.clone());
         let inboxes = Inboxes::new(group.clone(), actor.questions.clone());
-        (Self { group, actor, inboxes, leadership }, task.run())
+        (Self { group, actor, inboxes, leadership, relay_thread: Handle::current() }, task.run())
+    }
+
+    /// Has QoS 0 messages relayed on `thread`, instead of on the runtime that created the handle.
+    #[must_use]
+    pub fn relaying_on(self, thread: Handle) -> Self {
+        Self { relay_thread: thread, ..self }
+    }
+
+    pub(crate) fn relay_thread(&self) -> &Handle {
+        &self.relay_thread
     }
 
     /// Who leads, while there are signs of it.

@@ -4,6 +4,7 @@
 //!   when a push is finished.
 //! - `actor`: the task that owns that state while this node is the leader, and executes its decisions.
 //! - `link`, `queues`: the connections from edges, over QUIC or within the process.
+//! - `relay`: the queues into which links relay QoS 0 messages, outside that task.
 //! - `inbox`: the HTTP requests of terminals, which edges forward.
 //! - `wakes`: which wakes are claimed and sent.
 //! - `quiet`: who is in their quiet hours.
@@ -28,6 +29,7 @@ mod live_trace;
 mod queues;
 mod quiet;
 pub mod raft;
+mod relay;
 mod wakes;
 
 /// The leader's state machines without their tasks and links, for the simulation and the sender of wakes.
@@ -37,7 +39,7 @@ pub mod machine {
             InboxRates,
             plan::{InboxPlan, PendingReply, delivered_waves, plan_inbox},
         },
-        leader::{Action, Answer, Caller, Event, Leader, LinkId, Now, Question, TICK_MS, Token},
+        leader::{Action, Answer, Caller, Event, Leader, LinkId, LinkRelay, Now, Question, TICK_MS, Token},
         link::read_payload,
         wakes::{Ticket, Wake, WakeSender},
     };

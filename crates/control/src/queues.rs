@@ -1,11 +1,15 @@
 //! The bounded queues of frames from the leader to one edge, one queue per stream of the link.
 
-use std::collections::VecDeque;
+use std::{
+    collections::VecDeque,
+    sync::{Arc, Weak},
+};
 
 use cluster_proto::{
     Level,
     link::{Committed, Deliver, LeaderControl, Order, Published, SessionReply, Transient},
 };
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use crate::leader::Caller;
@@ -37,28 +41,58 @@ pub(crate) struct LinkSender {
 }
 
 impl LinkSender {
-    /// Queues a QoS 0 message, among the deliveries if the edge takes it there. Returns whether there was room.
-    pub(crate) fn relay(&mut self, transient: Transient, order: Order) -> bool {
-        if self.caller.level < Level::V0_3 {
-            return self.transient.try_send(transient).is_ok();
+    pub(crate) fn outlet(&self) -> Outlet {
+        match self.caller.level < Level::V0_3 {
+            true => Outlet::Stream(self.transient.downgrade()),
+            false => Outlet::Deliveries(Arc::downgrade(&self.deliver.0)),
         }
-        self.deliver.len() < TRANSIENT_AMONG_DELIVERIES_MAX
-            && self.deliver.try_send(Deliver::Transient(order, transient))
     }
 }
 
-/// The queue of the deliver stream, whose bound counts each push of a bundle.
+/// Where the QoS 0 messages for an edge are queued, from any thread. An outlet does not keep its link open.
 #[derive(Debug)]
-pub(crate) struct DeliverQueue {
+pub(crate) enum Outlet {
+    Deliveries(Weak<Mutex<Deliveries>>),
+    /// For an edge that takes none among its deliveries.
+    Stream(mpsc::WeakSender<Transient>),
+}
+
+impl Outlet {
+    /// Queues a message, and returns whether the link is open and had room.
+    pub(crate) fn try_send(&self, transient: Transient, order: Order) -> bool {
+        match self {
+            Self::Stream(queue) => queue.upgrade().is_some_and(|queue| queue.try_send(transient).is_ok()),
+            Self::Deliveries(queue) => queue.upgrade().is_some_and(|queue| {
+                let mut queue = queue.lock();
+                queue.len() < TRANSIENT_AMONG_DELIVERIES_MAX
+                    && queue.try_send(Deliver::Transient(order, transient))
+            }),
+        }
+    }
+}
+
+/// The queue of the deliver stream, which the leader shares with the link's [`Outlet`].
+#[derive(Debug)]
+pub(crate) struct DeliverQueue(Arc<Mutex<Deliveries>>);
+
+impl DeliverQueue {
+    /// Returns whether there was room.
+    pub(crate) fn try_send(&mut self, frame: Deliver) -> bool {
+        self.0.lock().try_send(frame)
+    }
+}
+
+/// Frames for the deliver stream, whose bound counts each push of a bundle.
+#[derive(Debug)]
+pub(crate) struct Deliveries {
     sender: mpsc::Sender<Deliver>,
     /// Of the last frames, which include all that are still queued.
     weights: VecDeque<usize>,
     total: usize,
 }
 
-impl DeliverQueue {
-    /// Returns whether there was room.
-    pub(crate) fn try_send(&mut self, mut frame: Deliver) -> bool {
+impl Deliveries {
+    fn try_send(&mut self, mut frame: Deliver) -> bool {
         if let Deliver::OwedMany(many) = &mut frame
             && self.len() >= MESSAGES_IN_PAGES_MAX
         {
@@ -98,7 +132,8 @@ pub(crate) fn queues(caller: Caller) -> (LinkSender, Queues) {
     let (published, published_rx) = mpsc::channel(PUBLISHED_QUEUE_MAX);
     let (committed, committed_rx) = mpsc::channel(QUEUE_MAX);
     let (sender, deliver_rx) = mpsc::channel(DELIVER_QUEUE_MAX);
-    let deliver = DeliverQueue { sender, weights: VecDeque::new(), total: 0 };
+    let deliver =
+        DeliverQueue(Arc::new(Mutex::new(Deliveries { sender, weights: VecDeque::new(), total: 0 })));
     let (transient, transient_rx) = mpsc::channel(TRANSIENT_QUEUE_MAX);
     let queues = Queues {
         control: control_rx,
@@ -116,6 +151,31 @@ mod tests {
     use cluster_proto::{AppId, Message, PushId, PushKind, Qos, link::OwedMany};
 
     use super::*;
+
+    #[test]
+    fn an_outlet_has_a_bound_and_does_not_keep_its_link_open() {
+        for (level, max) in
+            [(Level::V0_2, TRANSIENT_QUEUE_MAX), (Level::NEWEST, TRANSIENT_AMONG_DELIVERIES_MAX)]
+        {
+            let (sender, queues) = queues(Caller { level, address: None });
+            let outlet = sender.outlet();
+            let (origin, topic) = (cluster_proto::NodeId(1), "t".to_owned());
+            let transient = Transient {
+                origin,
+                app: AppId::DEFAULT,
+                topic,
+                ttl_ms: None,
+                members: None,
+                body: "x".into(),
+            };
+            assert_eq!(
+                (0..=max).filter(|_| outlet.try_send(transient.clone(), Order::default())).count(),
+                max
+            );
+            drop(sender);
+            assert!(queues.deliver.is_closed() && queues.transient.is_closed());
+        }
+    }
 
     #[test]
     fn pages_on_a_slow_link_hold_only_a_mebibyte_of_messages() {

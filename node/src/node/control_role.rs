@@ -55,6 +55,7 @@ impl Control {
             timeouts: timeouts(),
         };
         let (handle, actor) = ControlHandle::new(group, effects, settings, keyring);
+        let handle = handle.relaying_on(threads.relay.clone());
         background.extend([
             threads.network.spawn(health::task(
                 "node_connections",

@@ -53,6 +53,7 @@ branches! {
     Qos2Resumed: "a QoS 2 delivery continued on another connection",
     Qos2Repeated: "a terminal repeated a QoS 2 PUBLISH",
     Fence: "a PUBLISH waited for earlier QoS 0 messages",
+    Detour: "a QoS 0 message was relayed by the leader's task",
     Mark: "the end of a connection waited for its messages",
     WillPublished: "a will was published",
     DelayedWill: "the delay of a will ended",

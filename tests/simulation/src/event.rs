@@ -115,6 +115,8 @@ pub(crate) enum TermEvent {
     BatchEnd,
     Commit,
     Hint(Effect),
+    /// A QoS 0 message that its link has not relayed reaches the leader.
+    Detour(LinkId, Box<control::machine::Event>),
     Answer(Token, Answer),
     /// A partitioned leader learns that it was deposed.
     StepDown,

@@ -15,6 +15,7 @@ impl Leader {
         let node = process.hello.edge;
         let link = process.link;
         let is_new_incarnation = self.roster.edges.greet(&mut self.cx, process);
+        self.relay.edge_unlinked(node);
         self.binds.edge_greeted(node);
         self.shares.members_unreachable(&self.roster, node);
         match is_new_incarnation {
@@ -25,7 +26,7 @@ impl Leader {
 
     pub(super) fn welcome(&mut self, node: NodeId, link: LinkId) {
         let Some(receipts) = self.roster.edges.welcome(&mut self.cx, node, link) else { return };
-        self.relay.edge_welcomed(node);
+        self.relay.edge_welcomed(node, link);
         self.binds.edge_welcomed(node, receipts);
         self.cluster.edge_welcomed(&mut self.cx, &self.roster.edges, &mut self.quotas, node);
     }

@@ -37,6 +37,17 @@ pub struct Caller {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Token(pub(super) u64);
 
+/// Counts the QoS 0 messages of one link and app that pass through the leader's task. Each has a clone until its frames
+/// are queued.
+#[derive(Clone, Debug, Default)]
+pub struct Detour(Arc<()>);
+
+impl Detour {
+    pub(super) fn is_under_way(&mut self) -> bool {
+        Arc::get_mut(&mut self.0).is_none()
+    }
+}
+
 /// What became of a proposal.
 pub type Answer = Result<Applied, ProposeError>;
 
@@ -62,8 +73,8 @@ pub enum Event {
     Publish(LinkId, Publish),
     /// A frame on its receipts stream.
     Receipts(LinkId, Receipts),
-    /// A frame on its transient stream, and its place among the pushes.
-    Transient(LinkId, Transient, Order),
+    /// A frame on its transient stream that the link's relay has left to the leader, and its place among the pushes.
+    Transient(LinkId, Transient, Order, Detour),
     /// The link is gone.
     LinkClosed(LinkId),
     /// A push was applied.
@@ -187,6 +198,8 @@ pub enum Action {
     Deliver(LinkId, Deliver),
     /// Send as [`Deliver::Transient`], or to an older edge on its transient stream; dropped when that is full (QoS 0).
     Transient(LinkId, Transient, Order),
+    /// Drop this once the earlier actions are carried out.
+    EndDetour(Detour),
     /// Propose, in the order of these actions; the answer comes back as [`Event::Applied`].
     Propose(Token, Box<Command>),
     /// Add the late audience of a push to a command on another thread ([`tables::Tables::with_late_audience`]), and then

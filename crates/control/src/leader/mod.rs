@@ -63,6 +63,7 @@ mod relay;
 mod resume;
 mod resumed_order;
 mod roster;
+mod routes;
 mod seen;
 mod settle;
 mod share_queues;
@@ -86,6 +87,7 @@ use fabric_core::link::{Binding, Handed, Who};
 use tables::{Applied, Tables};
 
 pub use self::event::{Action, Answer, Caller, Event, LinkId, Now, Question, TICK_MS, Token};
+pub use self::routes::{LinkRelay, Routes};
 pub use self::{backlog::ACCESS_UPKEEP_EVERY, context::Settings, timeouts::Timeouts};
 use self::{
     backlog::Backlog,
@@ -194,8 +196,9 @@ impl Leader {
             Event::Receipts(link, receipts) => {
                 lanes::receipts(cx, &self.roster, &self.shares, &mut self.withheld, link, receipts)
             }
-            Event::Transient(link, transient, order) => {
-                self.relay.relay(cx, &self.roster, &mut self.shares, link, (transient, order));
+            Event::Transient(link, transient, order, detour) => {
+                self.relay.relay(cx, &self.roster, &mut self.shares, link, &transient, order);
+                cx.out.push(Action::EndDetour(detour));
             }
             Event::LinkClosed(link) => self.link_closed(link),
             Event::Accepted(push) => self.dispatcher().accepted(&push),
@@ -295,6 +298,11 @@ impl Leader {
         self.cx.out.take()
     }
 
+    /// Returns the routes by which links relay QoS 0 messages.
+    pub fn routes(&self) -> Routes {
+        self.relay.routes()
+    }
+
     /// Returns the binding that this leader has for a terminal.
     pub fn binding(&self, who: &Who) -> Option<Binding> {
         self.roster.presence().get(who).copied()
@@ -388,7 +396,7 @@ impl Leader {
         self.cluster.follow_agreement(cx, &roster.edges, &mut self.quotas);
         self.logins.follow(cx, roster.edges.welcome_links());
         self.lanes.chosen.follow(cx, roster.edges.welcome_links());
-        self.relay.tell_who_forwards(cx, &roster.edges);
+        self.relay.tick(cx, &roster.edges);
         self.lookups.send_recalls(cx, roster);
         roster.follow_day(cx);
         roster.sweep_overlaps(now);

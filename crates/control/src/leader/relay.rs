@@ -1,5 +1,5 @@
-//! Relays QoS 0 messages between edges. Some subscriptions are known only to their edge, so this module tracks which edge
-//! wants which topics.
+//! Tracks which edge wants which topics, because some subscriptions are known only to their edge. Also relays the QoS 0
+//! messages that need the leader: those from the log, and those for shares. `routes` relays all others.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,6 @@ use cluster_proto::{
     encoded::EncodedMessage,
     link::{Deliver, FilterDelta, FilterUse, LeaderControl, Order, Transient},
 };
-use fabric_core::link::EdgeFilters;
 use tables::effect::RelayedMessage;
 
 use super::{
@@ -16,54 +15,72 @@ use super::{
     edges::Edges,
     event::{Action, LinkId},
     roster::Roster,
+    routes::Routes,
     shares::Shares,
 };
 
+/// The filters of lost links that a tick removes.
+const SWEPT_PER_TICK: usize = 8 * 1024;
+
 #[derive(Debug, Default)]
 pub(super) struct Relay {
-    filters: EdgeFilters,
+    routes: Routes,
     /// Edges that were told to forward QoS 0 messages.
     forwarding: BTreeSet<NodeId>,
 }
 
 impl Relay {
+    pub(super) fn routes(&self) -> Routes {
+        self.routes.clone()
+    }
+
     pub(super) fn update(&mut self, cx: &mut Context, edges: &Edges, node: NodeId, delta: FilterDelta) {
-        self.filters.update(node, delta);
+        self.routes.0.write().filters.update(node, delta);
         self.tell_who_forwards(cx, edges);
     }
 
     /// On a new link nothing has been said, by either side.
-    pub(super) fn edge_welcomed(&mut self, node: NodeId) {
-        self.filters.forget(node);
-        self.forwarding.remove(&node);
+    pub(super) fn edge_welcomed(&mut self, node: NodeId, link: LinkId) {
+        self.edge_ended(node);
+        self.routes.0.write().links.insert(node, link);
     }
 
     pub(super) fn edge_unlinked(&mut self, node: NodeId) {
-        self.filters.forget(node);
+        let mut routes = self.routes.0.write();
+        routes.filters.forget(node);
+        routes.links.remove(&node);
     }
 
     pub(super) fn edge_ended(&mut self, node: NodeId) {
+        self.edge_unlinked(node);
         self.forwarding.remove(&node);
+    }
+
+    pub(super) fn tick(&mut self, cx: &mut Context, edges: &Edges) {
+        self.routes.0.write().filters.sweep(SWEPT_PER_TICK);
+        self.tell_who_forwards(cx, edges);
     }
 
     /// Edges that show messages on a topic to subscribers that are in no audience.
     pub(super) fn showing(&self, app: AppId, topic: &str) -> impl Iterator<Item = NodeId> {
-        self.filters.matching(app, topic, FilterUse::BestEffort)
+        self.routes.0.read().filters.matching(app, topic, FilterUse::BestEffort).into_iter()
     }
 
     /// Returns whether one of the edges that `is_meant` shows a message. Parses the topic only if the app needs that.
     pub(super) fn is_shown(&self, message: EncodedMessage<'_>, is_meant: impl FnMut(NodeId) -> bool) -> bool {
         let app = message.app();
-        self.filters.has_any(app, FilterUse::BestEffort) && self.showing(app, message.topic()).any(is_meant)
+        let may_show = self.routes.0.read().filters.may_have(app, FilterUse::BestEffort);
+        may_show && self.showing(app, message.topic()).any(is_meant)
     }
 
     /// Tells each edge whether QoS 0 messages have takers it does not know: subscribers of other edges, or members of
     /// shares, between whom the leader chooses.
     pub(super) fn tell_who_forwards(&mut self, cx: &mut Context, edges: &Edges) {
         let has_shares = cx.tables.has_shares();
+        let routes = self.routes.0.read();
         for (node, edge) in edges.iter() {
             let Some(link) = edge.live_link() else { continue };
-            let forward = has_shares || self.filters.any_beside(node);
+            let forward = has_shares || routes.filters.any_beside(node);
             let is_news = if forward { self.forwarding.insert(node) } else { self.forwarding.remove(&node) };
             if is_news {
                 cx.out.control(link, LeaderControl::ForwardTransient(forward));
@@ -79,19 +96,16 @@ impl Relay {
         roster: &Roster,
         shares: &mut Shares,
         from: LinkId,
-        (mut transient, order): (Transient, Order),
+        transient: &Transient,
+        order: Order,
     ) {
-        transient.members = None; // the leader chooses
         if roster.edges.on(from).is_none() {
             return;
         }
-        for node in self.filters.matching(transient.app, &transient.topic, FilterUse::Any) {
-            let link = roster.edges.link(node);
-            if let Some(link) = link.filter(|_| node != transient.origin) {
-                cx.out.push(Action::Transient(link, transient.clone(), order));
-            }
+        for link in self.routes.0.read().targets(transient) {
+            cx.out.push(Action::Transient(link, transient.clone(), order));
         }
-        shares.relay(cx, roster, &transient, order);
+        shares.relay(cx, roster, transient, order);
     }
 
     /// A QoS 0 message from the log also goes to the edge that it came from. It may be the last value of its topic, so it
@@ -116,7 +130,7 @@ impl Relay {
         let app = message.app;
         let topic = message.topic.clone();
         let transient = Transient { origin, app, topic, ttl_ms, members: None, body };
-        for node in self.filters.matching(app, &transient.topic, FilterUse::Any) {
+        for node in self.routes.0.read().filters.matching(app, &transient.topic, FilterUse::Any) {
             let Some(edge) = roster.edges.get(node) else { continue };
             let Some(link) = edge.live_link() else { continue };
             cx.out.push(match edge.speaks(Level::V0_3) {

@@ -24,7 +24,11 @@ use net::{
 use raft_store::ControlGroup;
 use serde::{Serialize, de::DeserializeOwned};
 use tables::Tables;
-use tokio::{runtime::Handle, sync::mpsc, task::JoinSet};
+use tokio::{
+    runtime::Handle,
+    sync::{mpsc, watch},
+    task::JoinSet,
+};
 
 use crate::{
     ControlHandle,
@@ -72,10 +76,11 @@ impl Link {
         let actor = self.handle.actor();
         let tables = self.handle.group().tables();
         let (sender, queues) = queues(self.caller);
+        let _outlet = actor.relays.list(self.id, sender.outlet());
         let replies = sender.session.downgrade();
         actor.links.send(LinkEvent::Opened(self.id, sender, hello.clone())).await?;
         let mut tasks = JoinSet::new();
-        // Health (7 tasks): serves one inbound connection.
+        // Health (8 tasks): serves one inbound connection.
         tasks.spawn(session::read(
             self.id,
             session.from_edge,
@@ -85,8 +90,10 @@ impl Link {
         ));
         tasks.spawn(tell(queues.session, session.to_edge));
         tasks.spawn(self.converse(receipts, Event::Receipts, queues.committed));
-        let link = (self.id, self.caller.level);
-        tasks.spawn(published::read(link, publish.from_edge, transient.from_edge, actor.work.clone()));
+        let (link, relayed) = ((hello.edge, self.id, self.caller.level), watch::Sender::new(0));
+        tasks.spawn(published::read(self.id, publish.from_edge, actor.work.clone(), relayed.subscribe()));
+        let relay = published::relay(link, transient.from_edge, self.handle.clone(), relayed);
+        tasks.spawn_on(relay, self.handle.relay_thread());
         tasks.spawn(tell(queues.published, publish.to_edge));
         tasks.spawn(tell(queues.transient, transient.to_edge));
         let read = move |fetch| read_payload(&tables, fetch);

@@ -1,45 +1,76 @@
-//! Reads the messages that terminals publish. An edge sends them on two streams, and this module merges the streams so
-//! that the leader gets each publisher's messages in order.
+//! Reads the messages that terminals publish. An edge sends them on two streams. Those of the transient stream are
+//! relayed here, and the publish stream waits for them at each fence, which keeps each publisher's messages in order.
 
 use anyhow::{Context as _, Result, bail};
 use cluster_proto::{
-    Level,
+    Level, NodeId,
     link::{Order, Publish, PublishBody, Transient},
 };
 use net::link::Source;
-use tokio::sync::{mpsc, watch};
+use tokio::{
+    sync::{mpsc, watch},
+    task::yield_now,
+};
 
-use crate::leader::{Event, LinkId};
+use crate::{
+    ControlHandle,
+    leader::{Event, LinkId, LinkRelay},
+};
 
-/// Returns when either stream ends.
-pub(super) async fn read(
-    (link, level): (LinkId, Level),
-    mut publishes: Source<Publish>,
+/// The messages that one link relays before the others get a turn.
+const RELAYED_PER_TURN: usize = 128;
+
+/// `relayed` counts the messages that are queued for their edges or for the leader.
+pub(super) async fn relay(
+    (edge, link, level): (NodeId, LinkId, Level),
     mut transients: Source<Transient>,
-    work: mpsc::Sender<Event>,
+    handle: ControlHandle,
+    relayed: watch::Sender<u64>,
 ) -> Result<()> {
-    let (count, mut counted) = watch::channel(0_u64);
-    let read_transients = async {
-        while let Some(mut transient) = transients.recv().await? {
-            let order = match level >= Level::V0_3 {
-                true => transient
-                    .take_order()
-                    .context("the edge sent a QoS 0 message without its position among the pushes")?,
-                false => Order::default(),
-            };
-            work.send(Event::Transient(link, transient, order)).await?;
-            count.send_modify(|count| *count += 1);
+    let actor = handle.actor();
+    let mut relay = None;
+    let mut batch = Vec::new();
+    while let Some(first) = transients.recv().await? {
+        batch.push(with_order(first, level)?);
+        while batch.len() < RELAYED_PER_TURN
+            && let Some(next) = transients.try_recv()?
+        {
+            batch.push(with_order(next, level)?);
         }
-        bail!("the edge closed the link")
-    };
-    let read_publishes = async {
-        while let Some(publish) = publishes.recv().await? {
-            match publish.body {
-                PublishBody::Fence(sent) => drop(counted.wait_for(|count| *count >= sent).await?),
-                _ => work.send(Event::Publish(link, publish)).await?,
-            }
+        // An edge forwards only after its welcome, so the link's leader has set its routes by now.
+        let relay = relay.get_or_insert_with(|| {
+            LinkRelay::new(actor.relays.routes(), handle.group().tables(), edge, link)
+        });
+        let count = batch.len();
+        for event in
+            relay.relay(batch.drain(..), |to, transient, order| actor.relays.send(to, transient, order))
+        {
+            actor.work.send(event).await?;
         }
-        bail!("the edge closed the link")
-    };
-    tokio::try_join!(read_transients, read_publishes).map(|((), ())| ())
+        relayed.send_modify(|relayed| *relayed += count as u64);
+        if count == RELAYED_PER_TURN {
+            yield_now().await;
+        }
+    }
+    bail!("the edge closed the link")
+}
+
+fn with_order(mut transient: Transient, level: Level) -> Result<(Transient, Order)> {
+    let order = if level >= Level::V0_3 { transient.take_order() } else { Some(Order::default()) };
+    Ok((transient, order.context("the edge sent a QoS 0 message without its position among the pushes")?))
+}
+
+pub(super) async fn read(
+    link: LinkId,
+    mut publishes: Source<Publish>,
+    work: mpsc::Sender<Event>,
+    mut relayed: watch::Receiver<u64>,
+) -> Result<()> {
+    while let Some(publish) = publishes.recv().await? {
+        match publish.body {
+            PublishBody::Fence(sent) => drop(relayed.wait_for(|count| *count >= sent).await?),
+            _ => work.send(Event::Publish(link, publish)).await?,
+        }
+    }
+    bail!("the edge closed the link")
 }

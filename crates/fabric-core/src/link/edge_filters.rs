@@ -2,7 +2,9 @@
 //! send topic pushes to best-effort subscribers outside their audience.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet, VecDeque, btree_set},
+    hash::{BuildHasher as _, RandomState},
+    num::NonZeroU64,
     ops::{Index, IndexMut},
 };
 
@@ -11,25 +13,59 @@ use cluster_proto::{
     link::{FilterDelta, FilterUse},
 };
 
-use crate::subscriptions::FilterTree;
+use crate::subscriptions::{FilterTree, filter::is_wildcard};
 
-/// The filters of all edges. Bounded by the subscriptions of connected terminals.
+/// The filters of all edges, in one index for each app, so that a lookup costs the same with any number of edges.
 ///
-/// Each edge has its own trees: nearly all filters are of one terminal, on one edge, and cost no more than their text;
-/// what an edge reported goes with it at once; and a topic is looked up once for each edge, which is little beside the
-/// frame that is sent to it.
+/// Bounded by the subscriptions of connected terminals, and by those of forgotten edges that wait for [`Self::sweep`].
 #[derive(Debug, Default)]
 pub struct EdgeFilters {
-    /// An edge without filters is not in it.
-    by_edge: BTreeMap<NodeId, BTreeMap<AppId, Filters>>,
+    apps: BTreeMap<AppId, AppFilters>,
+    /// An edge without filters has no report.
+    reports: BTreeMap<NodeId, Report>,
+    /// The edge of each of those reports. A filter of any other report is ignored.
+    edges: BTreeMap<ReportNo, NodeId>,
+    last_report: ReportNo,
+    forgotten: VecDeque<(ReportNo, AppId, btree_set::IntoIter<Filter>)>,
+    hasher: RandomState,
 }
 
-/// The filters of one app on one edge.
+/// Numbers the reports. An edge that is forgotten and reports again gets a new number.
+type ReportNo = u32;
+
+/// Stands for a filter's text, which would take most of the memory. The hash has a secret key, so clients cannot make
+/// filters collide.
+type FilterHash = NonZeroU64;
+
+/// The filters that one edge has reported.
+#[derive(Debug)]
+struct Report {
+    no: ReportNo,
+    filters: BTreeMap<AppId, BTreeSet<Filter>>,
+}
+
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Filter {
+    Exact(FilterHash),
+    Wildcard(Box<str>),
+}
+
 #[derive(Debug, Default)]
-struct Filters {
-    tree: FilterTree<PerUse<bool>>,
-    /// How many have each use. Most apps have no best-effort filters, and their pushes need no lookup.
+struct AppFilters {
+    /// Not a hash map, whose growth would stall the leader once it has millions of entries.
+    uses: BTreeMap<(FilterHash, ReportNo), PerUse<bool>>,
+    wildcards: FilterTree<FilterHash>,
+    /// How many entries have each use. Most apps have no best-effort filters, and their pushes need no lookup.
     counts: PerUse<usize>,
+}
+
+impl AppFilters {
+    fn holders(&self, hash: FilterHash) -> impl Iterator<Item = (ReportNo, PerUse<bool>)> {
+        self.uses
+            .range((hash, 0)..)
+            .take_while(move |((of, _), _)| *of == hash)
+            .map(|((_, no), uses)| (*no, *uses))
+    }
 }
 
 /// A value for each use of a filter.
@@ -62,61 +98,143 @@ impl<T> IndexMut<FilterUse> for PerUse<T> {
 impl EdgeFilters {
     /// Takes over a change an edge reported.
     pub fn update(&mut self, edge: NodeId, delta: FilterDelta) {
+        // So edges that keep resuming cannot add filters faster than their old ones are swept.
+        self.sweep(delta.added.len());
         for (app, filter, used_for) in delta.removed {
             self.remove(edge, app, &filter, used_for);
         }
         for (app, filter, used_for) in delta.added {
-            let Filters { tree, counts } = self.by_edge.entry(edge).or_default().entry(app).or_default();
-            let is_used = &mut tree.get_or_insert_with(&filter, PerUse::default)[used_for];
-            counts[used_for] += usize::from(!std::mem::replace(is_used, true));
+            self.add(edge, app, &filter, used_for);
         }
     }
 
-    /// Forgets everything an edge reported.
+    /// Forgets everything an edge reported. This takes effect at once, and [`Self::sweep`] frees the memory.
     pub fn forget(&mut self, edge: NodeId) {
-        self.by_edge.remove(&edge);
+        let Some(Report { no, filters }) = self.reports.remove(&edge) else { return };
+        self.edges.remove(&no);
+        self.forgotten.extend(filters.into_iter().map(|(app, filters)| (no, app, filters.into_iter())));
     }
 
-    /// Edges with a subscriber of this use for `topic`.
-    pub fn matching(&self, app: AppId, topic: &str, used_for: FilterUse) -> impl Iterator<Item = NodeId> {
-        self.by_edge.iter().filter_map(move |(edge, apps)| {
-            let mut matches = false;
-            let filters = apps.get(&app).filter(|filters| filters.counts[used_for] > 0)?;
-            filters.tree.for_each_match(topic, |uses| matches |= uses[used_for]);
-            matches.then_some(*edge)
-        })
+    /// Removes up to `limit` filters of forgotten edges.
+    pub fn sweep(&mut self, limit: usize) {
+        for _ in 0..limit {
+            let Some((no, app, filters)) = self.forgotten.front_mut() else { return };
+            let (no, app, filter) = (*no, *app, filters.next());
+            if filters.len() == 0 {
+                self.forgotten.pop_front();
+            }
+            if let Some(filter) = filter {
+                self.end_uses(app, no, &filter, &[FilterUse::Any, FilterUse::BestEffort]);
+            }
+        }
     }
 
-    /// Returns whether any edge has a filter of this app and use.
-    pub fn has_any(&self, app: AppId, used_for: FilterUse) -> bool {
-        self.by_edge.values().filter_map(|apps| apps.get(&app)).any(|filters| filters.counts[used_for] > 0)
+    /// Returns the edges with a subscriber of this use for `topic`, in ascending order.
+    pub fn matching(&self, app: AppId, topic: &str, used_for: FilterUse) -> Vec<NodeId> {
+        let mut edges = Vec::new();
+        let Some(filters) = self.apps.get(&app).filter(|filters| filters.counts[used_for] > 0) else {
+            return edges;
+        };
+        let mut add_holders = |hash: &FilterHash| {
+            let holders = filters.holders(*hash).filter(|(_, uses)| uses[used_for]);
+            edges.extend(holders.filter_map(|(no, _)| self.edges.get(&no)));
+        };
+        add_holders(&self.hash(topic));
+        filters.wildcards.for_each_match(topic, add_holders);
+        edges.sort_unstable();
+        edges.dedup();
+        edges
+    }
+
+    /// Returns false if no edge has a filter of this app and use.
+    pub fn may_have(&self, app: AppId, used_for: FilterUse) -> bool {
+        self.apps.get(&app).is_some_and(|filters| filters.counts[used_for] > 0)
     }
 
     /// Whether any edge other than `edge` has a subscriber at all.
     pub fn any_beside(&self, edge: NodeId) -> bool {
-        self.by_edge.keys().any(|other| *other != edge)
+        self.reports.keys().any(|other| *other != edge)
     }
 
-    fn remove(&mut self, edge: NodeId, app: AppId, filter: &str, used_for: FilterUse) {
-        let Some(apps) = self.by_edge.get_mut(&edge) else { return };
-        let Some(Filters { tree, counts }) = apps.get_mut(&app) else { return };
-        let Some(uses) = tree.get_mut(filter) else { return };
-        counts[used_for] -= usize::from(std::mem::take(&mut uses[used_for]));
+    fn hash(&self, text: &str) -> FilterHash {
+        FilterHash::new(self.hasher.hash_one(text)).unwrap_or(FilterHash::MIN)
+    }
+
+    fn add(&mut self, edge: NodeId, app: AppId, text: &str, used_for: FilterUse) {
+        let hash = self.hash(text);
+        let report = self.reports.entry(edge).or_insert_with(|| {
+            self.last_report = self.last_report.wrapping_add(1);
+            self.edges.insert(self.last_report, edge);
+            Report { no: self.last_report, filters: BTreeMap::new() }
+        });
+        let AppFilters { uses, wildcards, counts } = self.apps.entry(app).or_default();
+        let uses = uses.entry((hash, report.no)).or_default();
         if *uses == PerUse::default() {
-            tree.remove(filter);
+            let filter = Filter::new(text, hash);
+            if let Filter::Wildcard(_) = filter {
+                wildcards.insert(text, hash);
+            }
+            report.filters.entry(app).or_default().insert(filter);
         }
-        if tree.is_empty() {
-            apps.remove(&app);
+        counts[used_for] += usize::from(!std::mem::replace(&mut uses[used_for], true));
+    }
+
+    fn remove(&mut self, edge: NodeId, app: AppId, text: &str, used_for: FilterUse) {
+        let Some(no) = self.reports.get(&edge).map(|report| report.no) else { return };
+        let filter = Filter::new(text, self.hash(text));
+        if self.end_uses(app, no, &filter, &[used_for])
+            && let Some(Report { filters, .. }) = self.reports.get_mut(&edge)
+            && let Some(of_app) = filters.get_mut(&app)
+        {
+            of_app.remove(&filter);
+            if of_app.is_empty() {
+                filters.remove(&app);
+            }
+            if filters.is_empty() {
+                self.forget(edge);
+            }
         }
-        if apps.is_empty() {
-            self.by_edge.remove(&edge);
+    }
+
+    /// Returns whether these were the report's last uses of the filter.
+    fn end_uses(&mut self, app: AppId, no: ReportNo, filter: &Filter, ended: &[FilterUse]) -> bool {
+        let hash = match filter {
+            Filter::Exact(hash) => *hash,
+            Filter::Wildcard(text) => self.hash(text),
+        };
+        let Some(filters) = self.apps.get_mut(&app) else { return false };
+        let Some(uses) = filters.uses.get_mut(&(hash, no)) else { return false };
+        for used_for in ended {
+            filters.counts[*used_for] -= usize::from(std::mem::take(&mut uses[*used_for]));
         }
+        if *uses != PerUse::default() {
+            return false;
+        }
+        filters.uses.remove(&(hash, no));
+        if let Filter::Wildcard(text) = filter
+            && filters.holders(hash).next().is_none()
+        {
+            filters.wildcards.remove(text);
+        }
+        if filters.uses.is_empty() {
+            self.apps.remove(&app);
+        }
+        true
+    }
+}
+
+impl Filter {
+    fn new(text: &str, hash: FilterHash) -> Self {
+        if is_wildcard(text) { Self::Wildcard(text.into()) } else { Self::Exact(hash) }
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use proptest::prelude::*;
+
     use super::*;
+    use crate::subscriptions::filter::matches;
 
     fn uses(filter: &str, uses: &[FilterUse]) -> Vec<(AppId, String, FilterUse)> {
         uses.iter().map(|used_for| (AppId::DEFAULT, filter.to_owned(), *used_for)).collect()
@@ -127,7 +245,7 @@ mod tests {
     }
 
     fn matching(filters: &EdgeFilters, used_for: FilterUse) -> Vec<NodeId> {
-        filters.matching(AppId::DEFAULT, "news/sport", used_for).collect()
+        filters.matching(AppId::DEFAULT, "news/sport", used_for)
     }
 
     #[test]
@@ -151,6 +269,50 @@ mod tests {
         filters.update(NodeId(1), FilterDelta { added: Vec::new(), removed: uses("news/+", &[BestEffort]) });
         assert_eq!((matching(&filters, BestEffort), matching(&filters, Any)), (vec![], vec![NodeId(1)]));
         filters.update(NodeId(1), FilterDelta { added: Vec::new(), removed: uses("news/+", &[Any]) });
-        assert!(filters.by_edge.is_empty(), "nothing is kept for an edge without filters");
+        assert!(
+            filters.reports.is_empty() && filters.apps.is_empty(),
+            "nothing is kept for an edge without filters"
+        );
+    }
+
+    const FILTERS: [&str; 5] = ["news/sport", "news/+", "#", "news", "+/tv"];
+
+    proptest! {
+        #[test]
+        fn the_index_agrees_with_a_list_and_is_empty_after_its_last_sweep(
+            steps in prop::collection::vec((0..8, 0..3_u64, 0..2_u32, 0..FILTERS.len(), any::<bool>()), 0..80),
+        ) {
+            let use_of = |is_any| if is_any { FilterUse::Any } else { FilterUse::BestEffort };
+            let mut filters = EdgeFilters::default();
+            let mut list = BTreeSet::<(NodeId, AppId, usize, bool)>::new();
+            for (kind, edge, app, filter, is_any) in steps {
+                let (edge, app) = (NodeId(edge), AppId(app));
+                let one = vec![(app, FILTERS[filter].to_owned(), use_of(is_any))];
+                match kind {
+                    0 => {
+                        filters.forget(edge);
+                        list.retain(|(of, ..)| *of != edge);
+                    }
+                    1 => filters.sweep(2),
+                    2 | 3 => {
+                        filters.update(edge, FilterDelta { added: Vec::new(), removed: one });
+                        list.remove(&(edge, app, filter, is_any));
+                    }
+                    _ => {
+                        filters.update(edge, FilterDelta { added: one, removed: Vec::new() });
+                        list.insert((edge, app, filter, is_any));
+                    }
+                }
+                for topic in ["news/sport", "news", "a/tv"] {
+                    let found = list.iter().filter(|it| (it.1, it.3) == (app, is_any) && matches(topic, FILTERS[it.2]));
+                    let expected = Vec::from_iter(found.map(|it| it.0).collect::<BTreeSet<_>>());
+                    prop_assert_eq!(filters.matching(app, topic, use_of(is_any)), expected);
+                }
+                prop_assert_eq!(filters.any_beside(edge), list.iter().any(|it| it.0 != edge));
+            }
+            (0..3).for_each(|edge| filters.forget(NodeId(edge)));
+            filters.sweep(usize::MAX);
+            prop_assert!(filters.apps.is_empty() && filters.edges.is_empty());
+        }
     }
 }

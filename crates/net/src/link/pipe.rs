@@ -42,7 +42,8 @@ impl<T: DeserializeOwned> Source<T> {
         }
     }
 
-    fn try_recv(&mut self) -> Result<Option<T>, FrameError> {
+    /// The next frame, if it has arrived.
+    pub fn try_recv(&mut self) -> Result<Option<T>, FrameError> {
         match self {
             Self::Stream(stream) => stream.try_recv(),
             Self::Queue(queue) => Ok(queue.try_recv().ok()),

@@ -192,6 +192,7 @@ impl Control {
                 match event {
                     TermEvent::Tick => term.tick(cx, links),
                     TermEvent::Turn => term.take_turn(cx, links),
+                    TermEvent::Detour(link, event) => term.end_detour(cx, links, link, *event),
                     TermEvent::Hint(hint) => term.hint(cx, links, hint),
                     TermEvent::Answer(token, answer) => {
                         term.handle(cx, links, machine::Event::Applied(token, answer))

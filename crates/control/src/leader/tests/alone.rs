@@ -405,7 +405,7 @@ fn an_edge_is_told_to_forward_once_on_each_link() {
             b.cx.out.take()[..],
             [Action::Control(LINK, LeaderControl::ForwardTransient(true))]
         ));
-        relay.edge_welcomed(EDGE);
+        relay.edge_welcomed(EDGE, LINK);
     }
 }
 

@@ -304,12 +304,65 @@ fn a_transient_message_goes_to_one_live_member_of_each_share_also_at_its_origin(
         members: Some(vec![TerminalNo(77)]),
         body: "x".into(),
     };
-    w.event(Event::Transient(a, transient.clone(), Order::default()));
+    let mut relay = LinkRelay::new(w.leader.routes(), w.tables.clone(), NodeId(1), a);
+    let other = Transient { topic: "other".to_owned(), ..transient.clone() };
+    let batch = [transient, other].map(|transient| (transient, Order::default()));
+    relay.relay(batch, |_, _, _| panic!("no edge has a filter")).into_iter().for_each(|event| w.event(event));
     let sent = w.take(a);
     let members = Some(vec![clients[0].no()]);
     assert!(matches!(&sent[..], [Sent::Transient(relayed)] if relayed.members == members), "{sent:?}");
-    w.event(Event::Transient(a, Transient { topic: "other".to_owned(), ..transient }, Order::default()));
-    assert!(w.take(a).is_empty());
+}
+
+/// Links an edge that has a subscriber of all topics.
+fn link_subscribed_edge(w: &mut World, edge: u64) -> LinkId {
+    let link = w.link_edge(edge);
+    let delta = FilterDelta { added: vec![(APP, "#".to_owned(), FilterUse::Any)], removed: Vec::new() };
+    w.event(Event::Control(link, EdgeControl::Filters(delta)));
+    link
+}
+
+/// Relays a message of edge 1. Returns the links that get it at once, and the events for the leader.
+fn relay_one(relay: &mut LinkRelay, topic: &str) -> (Vec<LinkId>, Vec<Event>) {
+    let transient = Transient {
+        origin: NodeId(1),
+        app: APP,
+        topic: topic.to_owned(),
+        ttl_ms: None,
+        members: None,
+        body: "x".into(),
+    };
+    let mut links = Vec::new();
+    let events = relay.relay([(transient, Order::default())], |link, _, _| links.push(link));
+    (links, events)
+}
+
+#[test]
+fn a_transient_message_bypasses_the_leader_unless_it_would_overtake_one_for_a_share() {
+    let mut w = World::new();
+    let [a, b] = [1, 2].map(|edge| link_subscribed_edge(&mut w, edge));
+    let binds = vec![(b, w.bind("m-1"))];
+    members(&mut w, binds, Qos::AtMostOnce);
+    w.take(b);
+    let mut relay = LinkRelay::new(w.leader.routes(), w.tables.clone(), NodeId(1), a);
+    assert!(matches!(relay_one(&mut relay, "before"), (links, events) if links == [b] && events.is_empty()));
+    let (for_share, behind) = (relay_one(&mut relay, "news"), relay_one(&mut relay, "behind"));
+    assert!(for_share.0.is_empty() && behind.0.is_empty());
+    for_share.1.into_iter().chain(behind.1).for_each(|event| w.event(event));
+    let topic = |sent| if let Sent::Transient(transient) = sent { Some(transient.topic) } else { None };
+    assert_eq!(w.take(b).into_iter().filter_map(topic).collect::<Vec<_>>(), ["news", "news", "behind"]);
+    assert_eq!(relay_one(&mut relay, "after").0, [b]);
+}
+
+#[test]
+fn a_replaced_link_neither_relays_nor_gets_transient_messages() {
+    let mut w = World::new();
+    let [a, b, c] = [1, 2, 3].map(|edge| link_subscribed_edge(&mut w, edge));
+    let mut relay = LinkRelay::new(w.leader.routes(), w.tables.clone(), NodeId(1), a);
+    assert_eq!(relay_one(&mut relay, "t").0.len(), 2);
+    w.event(Event::LinkClosed(b));
+    assert_eq!(relay_one(&mut relay, "t").0, [c]);
+    w.hello(LinkId(77), 1);
+    assert_eq!(relay_one(&mut relay, "t").0, []);
 }
 
 #[test]

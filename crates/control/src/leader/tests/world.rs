@@ -204,6 +204,7 @@ impl World {
                     }
                     Action::Deliver(link, frame) => self.record(link, Sent::Deliver(frame)),
                     Action::Transient(link, frame, _) => self.record(link, Sent::Transient(frame)),
+                    Action::EndDetour(_) => {}
                     Action::Close(link) => self.record(link, Sent::Closed),
                     Action::Propose(token, command) if self.commits => {
                         let applied = self.commit(*command);

@@ -3,9 +3,10 @@
 
 mod fallback;
 mod inbox;
+mod relay;
 mod wakes;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use cluster_proto::{
     Level, NodeId, PushId,
@@ -17,7 +18,10 @@ use cluster_proto::{
 };
 use control::{
     Settings,
-    machine::{self, Action, Answer, Caller, InboxRates, Leader, LinkId, Now, TICK_MS, Token, read_payload},
+    machine::{
+        self, Action, Answer, Caller, InboxRates, Leader, LinkId, LinkRelay, Now, TICK_MS, Token,
+        read_payload,
+    },
 };
 use edge::stepped::ToLeader;
 use net::link::FromLeader;
@@ -61,6 +65,8 @@ pub(super) struct Term {
     /// As in `ControlGroup::last_hinted_push` and `ControlGroup::take_credentials_unknown`.
     hinted: PushId,
     are_credentials_unknown: bool,
+    relays: BTreeMap<LinkId, LinkRelay>,
+    detours: Fifo,
     sender: Sender,
     inbox_rates: InboxRates,
     /// How far this leader has read the stream of hand-overs.
@@ -105,6 +111,8 @@ impl Term {
             node,
             leader: Leader::new(NodeId(node as u64 + 1), number, tables.clone(), settings, now(cx, clock)),
             hinted: tables.applied().last_push,
+            relays: BTreeMap::new(),
+            detours: Fifo::default(),
             sender: Sender::new(tables.clone()),
             inbox_rates: InboxRates::default(),
             posted_upto: None,
@@ -198,6 +206,7 @@ impl Term {
                 Action::Transient(link, frame, order) => {
                     (link, ToEdge::Deliver(Deliver::Transient(order, frame)))
                 }
+                Action::EndDetour(_) => continue,
                 Action::Close(link) => {
                     links.close(cx, link);
                     continue;
@@ -229,6 +238,8 @@ impl Term {
         let event = match frame {
             ToLeader::Control(EdgeControl::Hello(hello)) => {
                 link.term = Some(self.number);
+                self.relays
+                    .insert(id, LinkRelay::new(self.leader.routes(), self.tables.clone(), hello.edge, id));
                 let address = Some(([10, 0, 0, link.edge as u8], 7_000).into());
                 machine::Event::Opened(id, Caller { level: Level::NEWEST, address }, hello)
             }
@@ -251,12 +262,7 @@ impl Term {
                 link.publishes.push_back(frame);
                 return self.read_publishes(cx, links, id);
             }
-            ToLeader::Transient(mut frame) => {
-                link.transients += 1;
-                let order = frame.take_order().expect("an edge of this version sends the order");
-                self.handle(cx, links, machine::Event::Transient(id, frame, order));
-                return self.read_publishes(cx, links, id);
-            }
+            ToLeader::Transient(frame) => return self.relay(cx, links, id, frame),
         };
         self.handle(cx, links, event);
     }
