@@ -173,10 +173,10 @@ bench-growth: ## check that costs do not grow with the stored data: each long co
 	@$(RELEASE) carillon carillon-chaos
 	@target/release/carillon-chaos growth $(if $(ONLY),--only $(ONLY))
 
-bench-wakes: ## encrypted wakes per second against a mock service: docs/reference/benchmarks.md; ADDRESSES=1000000
+bench-wakes: ## encrypted wakes per second against a mock service, and the CPU time of one node and of three: docs/reference/benchmarks.md; ADDRESSES=1000000 NODES=3
 	@$(SETUP)
 	@$(RELEASE) carillon carillon-chaos
-	@target/release/carillon-chaos wakes $(if $(ADDRESSES),--addresses $(ADDRESSES))
+	@target/release/carillon-chaos wakes $(if $(ADDRESSES),--addresses $(ADDRESSES)) $(if $(NODES),--nodes $(NODES))
 
 bench-people: ## a push in 10 languages and 30 zones, and its status by user: docs/reference/benchmarks.md; TERMINALS=10000000; CARILLON=PATH measures that program
 	@$(SETUP)

@@ -94,11 +94,14 @@ enum Command {
         #[arg(long)]
         dir: Option<PathBuf>,
     },
-    /// Measures how fast one node sends encrypted wakes to a mock service.
+    /// Measures how fast one node and a group send encrypted wakes to a mock service.
     Wakes {
         /// Number of Web Push addresses.
         #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u64).range(1..))]
         addresses: u64,
+        /// Control nodes of the group. With 1, only the single node is measured.
+        #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..=7))]
+        nodes: u64,
     },
     /// Measures how long one node takes to accept a push in 10 languages and 30 zones, and to count it by user.
     People {
@@ -170,9 +173,9 @@ async fn work(command: Command) -> ExitCode {
                 distance::run(&dir, &round_trips, idle_only, |line| println!("{line}")).await?;
                 remove(&dir, temporary)
             }
-            Command::Wakes { addresses } => {
+            Command::Wakes { addresses, nodes } => {
                 let (dir, temporary) = directory(None);
-                Box::pin(wake_rate::run(&dir, addresses, |line| println!("{line}"))).await?;
+                Box::pin(wake_rate::run(&dir, addresses, nodes, |line| println!("{line}"))).await?;
                 remove(&dir, temporary)
             }
             Command::People { terminals } => {

@@ -1,4 +1,4 @@
-//! Measures how fast one node sends encrypted wakes to a mock Web Push service in this process.
+//! Measures how fast control nodes send encrypted wakes to a mock Web Push service in this process, and their CPU time.
 
 use std::{fs, num::NonZero, path::Path, sync::Arc, thread, time::Duration};
 
@@ -29,15 +29,33 @@ const ROUNDS: u64 = 2;
 const AGREEMENTS_PER_CORE: usize = 20_000;
 const LIMIT: Duration = Duration::from_secs(1_800);
 
-/// Pushes twice to all addresses: first without connections to the service, and then with them.
-pub async fn run(dir: &Path, addresses: u64, tell: impl Fn(String)) -> Result<()> {
+/// Measures one node and then a group of `nodes`, and compares the CPU time of their busiest nodes.
+pub async fn run(dir: &Path, addresses: u64, nodes: u64, tell: impl Fn(String)) -> Result<()> {
+    let alone = measure(&dir.join("alone"), addresses, 1, &tell).await?;
+    if nodes > 1 {
+        let ratio = measure(&dir.join("group"), addresses, nodes, &tell).await?.div_duration_f64(alone);
+        tell(format!("the busiest of {nodes} nodes needs {ratio:.2} times the CPU time of a single node"));
+    }
+    Ok(())
+}
+
+/// Pushes twice to all addresses: first without connections to the service, and then with them. Returns the CPU time of
+/// the busiest node for both.
+async fn measure(dir: &Path, addresses: u64, nodes: u64, tell: &impl Fn(String)) -> Result<Duration> {
     let mock = Mock::with(Settings { only_counts: true, ..Settings::default() });
-    let cluster = Cluster::start_tuned(dir, 1, 0, Listeners::default(), &mock.node_config()).await?;
-    let (node, back_end) = (&cluster.nodes[0], Arc::new(BackEnd::new(&cluster)?));
+    let mut cluster = Cluster::start_tuned(dir, nodes, 0, Listeners::default(), &mock.node_config()).await?;
+    let back_end = Arc::new(BackEnd::new(&cluster)?);
     phones::set_services(&cluster, &mock, "default").await?;
     register_all(&back_end, &mock.device(Kind::WebPush), addresses).await?;
+    let leader = back_end.leader().await?;
+    let leader = cluster.node(leader).data_dir();
+    let cpu = || cluster.nodes.iter().map(Node::cpu).collect::<Result<Vec<_>>>();
+    let cpu_since = |before: &[Duration]| -> Result<Vec<_>> {
+        Ok(cpu()?.into_iter().zip(before).map(|(now, before)| now - *before).collect())
+    };
+    let mut total = vec![Duration::ZERO; cluster.nodes.len()];
     for round in 0..ROUNDS {
-        let (cpu_before, resident_before) = (node.cpu()?, resident_mib(node)?);
+        let (cpu_before, resident_before) = (cpu()?, resident_mib(&leader)?);
         let push = back_end.push(request(round)).await?.push;
         let accepted = Instant::now();
         while mock.counts().accepted == round * addresses && accepted.elapsed() < LIMIT {
@@ -50,21 +68,27 @@ pub async fn run(dir: &Path, addresses: u64, tell: impl Fn(String)) -> Result<()
             if wake.woken == addresses {
                 break;
             }
-            resident = resident.max(resident_mib(node)?);
+            resident = resident.max(resident_mib(&leader)?);
             sleep(Duration::from_millis(100)).await;
         }
         ensure!(mock.counts().accepted == (round + 1) * addresses, "some wakes were repeated");
+        let used = cpu_since(&cpu_before)?;
+        total.iter_mut().zip(&used).for_each(|(total, used)| *total += *used);
+        let describe = |(node, used): (&Node, &Duration)| {
+            format!("{:.1}{}", used.as_secs_f64(), if node.data_dir() == leader { " (leader)" } else { "" })
+        };
         tell(format!(
-            "{addresses} wakes: {:.0} per second, {:.0} per CPU-second of the node; the first after {} ms; \
-             resident {resident_before} MiB before, at most {resident} MiB",
+            "{addresses} wakes: {:.0} per second; CPU-seconds by node: {}; the first after {} ms; \
+             the leader's resident memory {resident_before} MiB before, at most {resident} MiB",
             addresses as f64 / accepted.elapsed().as_secs_f64(),
-            addresses as f64 / (node.cpu()? - cpu_before).as_secs_f64(),
+            cluster.nodes.iter().zip(&used).map(describe).collect::<Vec<_>>().join(", "),
             first.as_millis(),
         ));
         let ceiling = tokio::task::spawn_blocking(key_agreement_rate).await?;
         tell(format!("key agreement alone, on all cores: {ceiling:.0} per second"));
     }
-    cluster.stop().await
+    cluster.stop().await?;
+    total.into_iter().max().context("the cluster has no nodes")
 }
 
 /// RFC 8291 needs a new key and an agreement for each message, so this rate is the machine's ceiling.
@@ -128,8 +152,8 @@ fn request(round: u64) -> PushRequest {
     }
 }
 
-fn resident_mib(node: &Node) -> Result<u64> {
-    let pid = fs::read_to_string(node.data_dir().with_file_name("pid"))?;
+fn resident_mib(data_dir: &Path) -> Result<u64> {
+    let pid = fs::read_to_string(data_dir.with_file_name("pid"))?;
     let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
     let kib = status.lines().find_map(|line| line.strip_prefix("VmRSS:")?.split_whitespace().next());
     Ok(kib.context("the process has no VmRSS")?.parse::<u64>()? / 1_024)

@@ -40,6 +40,8 @@ pub enum RaftCall {
     Probe,
     /// The leader asks a voter for its [`DiskSpace`]. Needs [`Level::V0_3`].
     Disk,
+    /// The leader has a member send wakes: [`crate::wake::WakeRequest`]. Needs [`Level::V0_4`].
+    Wakes,
 }
 
 /// How much space is free on a member's disk.

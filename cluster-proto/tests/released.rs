@@ -92,6 +92,14 @@ fn raft() -> String {
         .with::<raft_rpc::LogTrustRequest>()
         .with::<raft_rpc::ReportRequest>()
         .with::<raft_rpc::Report>()
+        .with::<Qos>()
+        .with::<PushKind>()
+        .with::<wake::Form>()
+        .with::<wake::Target>()
+        .with::<wake::Unwakeable>()
+        .with::<wake::Verdict>()
+        .with::<wake::WakeRequest>()
+        .with::<wake::WakeReply>()
         .text()
 }
 

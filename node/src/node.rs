@@ -220,17 +220,18 @@ impl Node {
         let mut base = Base::start(config, &certificates, mode, threads).await?;
         let api_keyring = Keyring::default();
         let level = ToldLevel::default();
-        let control = match roles.control {
+        let mut control = match roles.control {
             true => Some(Control::start(&mut base, api_keyring.clone()).await?),
             false => None,
         };
-        let handle = control.as_ref().map(|control| &control.handle);
         // Without a control role the API has no keys but those that the edge gets over its link.
         let edge_keyring = if roles.control { Keyring::default() } else { api_keyring.clone() };
-        let live_traces = handle.map(|control| control.live_traces()).unwrap_or_default();
+        let live_traces = control.as_ref().map(|control| control.handle.live_traces()).unwrap_or_default();
         let machine = ThisMachine::new(base.config.clone(), live_traces.clone());
         let api =
-            api_server::start(&mut base, mode, handle, api_keyring, level.clone(), machine.clone()).await?;
+            api_server::start(&mut base, mode, control.as_mut(), api_keyring, level.clone(), machine.clone())
+                .await?;
+        let handle = control.as_ref().map(|control| &control.handle);
         let edge = match roles.edge {
             true => Some(edge_role::start(&mut base, handle, edge_keyring, level, live_traces).await?),
             false => None,

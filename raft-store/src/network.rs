@@ -147,7 +147,8 @@ impl Peer {
                     | RaftCall::Report
                     | RaftCall::LogTrust
                     | RaftCall::Probe
-                    | RaftCall::Disk => RPCTypes::AppendEntries,
+                    | RaftCall::Disk
+                    | RaftCall::Wakes => RPCTypes::AppendEntries,
                     RaftCall::InstallSnapshot => RPCTypes::InstallSnapshot,
                     RaftCall::TransferLeader => RPCTypes::TransferLeader,
                     RaftCall::Vote | RaftCall::PreVote => RPCTypes::Vote,

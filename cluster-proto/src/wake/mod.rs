@@ -4,14 +4,18 @@
 //! stored beside the states.
 
 mod address;
+mod assignment;
 mod command;
 mod push;
+mod response;
 
 pub use self::{
     address::{
         Address, AddressRow, BackOff, InboxAccess, InboxRow, Registrant, Service, ServiceRow, Target,
         TerminalKey, WakeAppRow, WakeAuthority, WakePause,
     },
+    assignment::{AssignedWake, WakeContent, WakeReply, WakeRequest},
     command::{Attempt, AttemptResult, InboxReport, WakeChange},
     push::{Form, JobRow, Mark, NOTIFICATION_TYPE, Unwakeable, WakeOptions, WakePushRow},
+    response::{Response, Verdict},
 };

@@ -6,7 +6,7 @@
 //! - `link`, `queues`: the connections from edges, over QUIC or within the process.
 //! - `relay`: the queues into which links relay QoS 0 messages, outside that task.
 //! - `inbox`: the HTTP requests of terminals, which edges forward.
-//! - `wakes`: which wakes are claimed and sent.
+//! - `wakes`: which wakes are claimed, and which node sends them.
 //! - `quiet`: who is in their quiet hours.
 //! - `leadership`: which node is the leader, as far as recent evidence shows.
 //! - `handle`, `answers`: the API's queries to the leader, and their results.
@@ -39,9 +39,15 @@ pub mod machine {
             InboxRates,
             plan::{InboxPlan, PendingReply, delivered_waves, plan_inbox},
         },
-        leader::{Action, Answer, Caller, Event, Leader, LinkId, LinkRelay, Now, Question, TICK_MS, Token},
+        leader::{
+            Action, Answer, Caller, Event, Leader, LinkId, LinkRelay, Now, Question, Routes, TICK_MS, Token,
+        },
         link::read_payload,
-        wakes::{Ticket, Wake, WakeSender},
+        wakes::{
+            Ticket, Wake, WakeOutcome, WakeSender,
+            assignments::{Assignments, WAKE_CALL_TIMEOUT_MS},
+            placement::{CallFailure, Placement},
+        },
     };
 }
 

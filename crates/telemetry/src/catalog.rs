@@ -408,6 +408,17 @@ const WAKES: &[Metric] = &[
         "Attempts to wake a terminal through `webpush`, `fcm` or `apns`. The result is `accepted`, `retry`, \
          `unknown`, or the reason for which the terminal is unwakeable.",
     ),
+    counter(
+        "carillon_wake_node_attempts_total",
+        "",
+        "Attempts to wake a terminal that this node has begun, as the leader or for it.",
+    ),
+    counter(
+        "carillon_wake_node_failures_total",
+        "`node`; `reason`: `not-sent`, `lost`",
+        "Wakes that the leader has taken back from a control node. `not-sent`: the node could not send the wake. \
+         `lost`: it stopped responding, so the wake may arrive twice.",
+    ),
     gauge("carillon_wakes_waiting", "`app`", "Wakes that the leader has still to send, by app number."),
     counter(
         "carillon_edge_inbox_requests_total",

@@ -18,11 +18,12 @@ pub mod inbox_secret;
 mod invalid;
 mod keys;
 mod network;
-mod response;
 pub mod schedule;
 mod service;
 mod texts;
 mod transport;
+
+pub use cluster_proto::wake::{Response, Verdict};
 
 pub use self::{
     address::destination,
@@ -32,7 +33,6 @@ pub use self::{
     envelope::Envelope,
     invalid::Invalid,
     network::{Network, is_public},
-    response::{Response, Verdict},
     service::Account,
     transport::Resolver,
 };

@@ -33,6 +33,8 @@ use crate::Verdict;
 
 /// The most attempts without a recorded result, and so the most that a new leader repeats.
 pub const IN_FLIGHT_MAX: u64 = 4_096;
+/// The verdict of an attempt whose node has not reported it. A node that has lost the leader stops within this wait.
+pub const LOST: Verdict = Verdict::Unknown(std::time::Duration::from_secs(2));
 /// Destinations that have accepted nothing since their last failure share this part, so they cannot crowd out the others.
 const UNPROVEN_IN_FLIGHT_MAX: u64 = 1_024;
 /// Beyond either limit, further jobs wait in the tables.
@@ -242,6 +244,27 @@ impl Schedule {
         now_ms: u64,
     ) -> Option<Mark> {
         let pause_ms = self.destinations.get_mut(destination)?.respond(no, verdict, now_ms);
+        self.mark_or_retry(job, no, verdict, (now_ms, pause_ms))
+    }
+
+    /// Like [`Self::respond`] with [`LOST`], but the destination is not blamed.
+    pub fn lose(&mut self, destination: &str, job: JobKey, no: TerminalNo, now_ms: u64) -> Option<Mark> {
+        self.destinations.get_mut(destination)?.in_flight -= 1;
+        self.mark_or_retry(job, no, LOST, (now_ms, 0))
+    }
+
+    /// Returns whether an earlier attempt for this terminal had no response.
+    pub fn is_repetition(&self, job: JobKey, no: TerminalNo) -> bool {
+        self.jobs.get(&job).is_some_and(|job| job.unanswered[0].contains(no.0))
+    }
+
+    fn mark_or_retry(
+        &mut self,
+        job: JobKey,
+        no: TerminalNo,
+        verdict: Verdict,
+        (now_ms, pause_ms): (u64, u64),
+    ) -> Option<Mark> {
         let retry_after_ms = match verdict {
             Verdict::Accepted => return self.mark(job, Mark::Woken),
             Verdict::Failed(reason) => return self.mark(job, Mark::Unwakeable(reason)),

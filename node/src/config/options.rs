@@ -152,6 +152,7 @@ settings! {
     wake.allow_networks: "Private or loopback networks, like 10.1.0.0/16, that Web Push endpoints may lead to, as your own UnifiedPush server needs. Terminals choose their endpoints, so list as little as possible.";
     wake.ca: "CAs (PEM) to trust for push services, in addition to those of the system.";
     wake.key_file: "A file with the key that encrypts the keys of push services in the log, the tables and backups. All control nodes need the same. If empty, they are stored unencrypted.";
+    wake.leader_only: "Whether this node sends all wakes itself while it leads, and none otherwise. Set it on every control node to keep wakes on the leader.";
     wake.fcm_url: "For tests: the https URL of a server that stands in for FCM, with its OAuth endpoint at /token. If empty, Google is called.";
     wake.apns_url: "For tests: the https URL of a server that stands in for APNs. If empty, Apple is called.";
 

@@ -279,6 +279,7 @@ pub struct Wake {
     pub allow_networks: Vec<String>,
     pub ca: Option<PathBuf>,
     pub key_file: Option<PathBuf>,
+    pub leader_only: bool,
     pub fcm_url: Option<String>,
     pub apns_url: Option<String>,
 }
@@ -286,7 +287,7 @@ pub struct Wake {
 impl Wake {
     /// Returns the options for calling push services, or an error if a network is malformed.
     pub fn options(&self) -> anyhow::Result<wake::Options> {
-        let Self { allow_networks, ca, key_file, fcm_url, apns_url } = self.clone();
+        let Self { allow_networks, ca, key_file, fcm_url, apns_url, .. } = self.clone();
         let network = |text: &String| {
             text.parse::<wake::Network>()
                 .map_err(|why| anyhow::anyhow!("`wake.allow_networks` has {text:?}: {why}"))

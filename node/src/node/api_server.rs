@@ -3,18 +3,17 @@
 use std::sync::Arc;
 
 use api::{CertificateFiles, Console, Options, Role, Server, diagnosis::Machine};
-use control::ControlHandle;
 use net::{level::ToldLevel, tokens::Keyring};
 use outbound::webhook::WebhookOptions;
 
-use super::{Base, Mode, certificates, listen_tcp, open_files};
+use super::{Base, Mode, certificates, control_role::Control, listen_tcp, open_files};
 use crate::config::Webhook;
 
 /// `control` is present if the node has the control role. `level` is the cluster's level as the node's edge learns it.
 pub(super) async fn start(
     base: &mut Base,
     mode: Mode,
-    control: Option<&ControlHandle>,
+    control: Option<&mut Control>,
     keyring: Keyring,
     level: ToldLevel,
     machine: Arc<dyn Machine>,
@@ -31,9 +30,10 @@ pub(super) async fn start(
         Mode::Cluster => Some(CertificateFiles { node: certificates::paths(config)?, public }),
         Mode::Dev => None,
     };
-    let role = match control.cloned() {
+    let role = match control {
         Some(control) => Role::Control {
-            control,
+            control: control.handle.clone(),
+            wake_peers: control.wake_peers.take(),
             ttl_max: config.push.ttl_max,
             webhooks: Box::new(webhooks(&config.webhook)),
             wakes: Box::new(config.wake.options()?),

@@ -4,9 +4,10 @@ use std::{convert::Infallible, future::pending, sync::Arc};
 
 use control::{
     ControlHandle, Settings, Timeouts,
-    raft::{QuicTransport, RaftServer},
+    raft::{QuicTransport, RaftServer, WakeCaller},
 };
 use net::{Endpoint, quic::Alpn, tokens::Keyring};
+use outbound::wakes::WakePeers;
 use raft_store::{Agreement, ControlGroup, Options};
 use telemetry::{Condition, Health, watch_cluster};
 use tokio::{runtime::Handle, sync::watch, task::JoinHandle};
@@ -17,6 +18,8 @@ use crate::config::Config;
 /// A running member of the control group.
 pub(super) struct Control {
     pub(super) handle: ControlHandle,
+    /// The API server takes this, because it runs the sender of wakes.
+    pub(super) wake_peers: Option<Box<WakePeers>>,
     actor: JoinHandle<()>,
 }
 
@@ -54,6 +57,12 @@ impl Control {
             receipts_bytes_max: config.receipts.bytes_max.0,
             timeouts: timeouts(),
         };
+        let wake_peers = (!config.wake.leader_only).then(|| {
+            Box::new(WakePeers {
+                caller: WakeCaller::new(endpoint.clone(), partition, group.clone()),
+                calls: raft.accept_wakes(),
+            })
+        });
         let (handle, actor) = ControlHandle::new(group, effects, settings, keyring);
         let handle = handle.relaying_on(threads.relay.clone());
         background.extend([
@@ -84,7 +93,7 @@ impl Control {
             let watch = drained::watch_tables(handle.group().tables(), config.node_id(), health.clone());
             background.push(tokio::spawn(health::task("drain_state", watch)));
         }
-        Ok(Self { handle, actor: threads.hub.spawn(health::task("leader", actor)) })
+        Ok(Self { handle, wake_peers, actor: threads.hub.spawn(health::task("leader", actor)) })
     }
 
     /// Transfers leadership, joins Raft's threads and closes the log. The tables close when their last handle is

@@ -3,14 +3,14 @@
 use cluster_proto::{
     PushId,
     link::{Deliver, InboxReply, InboxRequest},
+    wake::{Response, WakeReply, WakeRequest},
 };
-use control::machine::{Answer, LinkId, PendingReply, Ticket, Token};
+use control::machine::{Answer, CallFailure, LinkId, PendingReply, Ticket, Token};
 use edge::stepped::{Cause, Task, ToLeader};
 use harness::packet::Packet;
 use net::link::FromLeader;
 use raft_store::Command;
 use tables::Effect;
-use wake::Verdict;
 
 use crate::{plan::Step, scheduler::Micros};
 
@@ -133,7 +133,11 @@ pub(crate) enum SenderEvent {
     Answer(Answer),
     /// Proposes the round's commands again.
     Retry,
-    Response(Ticket, Verdict),
+    Response(Ticket, Response),
+    /// A call arrives at this node. The reply takes this long, unless it is lost.
+    Request(usize, Box<WakeRequest>, Option<Micros>),
+    /// The call to this node ends.
+    Reply(usize, Result<WakeReply, CallFailure>),
 }
 
 #[derive(Debug)]

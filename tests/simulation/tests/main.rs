@@ -98,6 +98,8 @@ fn seeds_with_phones_lose_no_wake_and_hand_over_exactly_who_lacks_a_push() {
     for branch in [
         Branch::Woken,
         Branch::WakeRetried,
+        Branch::WakeByFollower,
+        Branch::WakeTakenBack,
         Branch::WithdrawnAfterWake,
         Branch::Fetched,
         Branch::HandedOver,

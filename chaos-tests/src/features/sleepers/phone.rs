@@ -35,12 +35,10 @@ impl Phone {
     }
 
     pub(super) fn expect(&mut self, push: u64, term: u64, fault: Fault) {
-        // After these, no leader that still runs has missed a response.
-        let only_ends_processes = matches!(
-            fault,
-            Fault::KillLeader | Fault::KillFollower | Fault::KillEdge | Fault::KillAll | Fault::StopLeader
-        );
-        self.wakes.expect(push, term, self.loses_responses || !only_ends_processes);
+        // After these, no leader that still runs has missed a response. A follower takes those of its wakes along.
+        let keeps_responses =
+            matches!(fault, Fault::KillLeader | Fault::KillEdge | Fault::KillAll | Fault::StopLeader);
+        self.wakes.expect(push, term, self.loses_responses || !keeps_responses);
     }
 
     pub(super) fn missing(&self) -> Vec<String> {

@@ -14,7 +14,7 @@ use net::{
     tokens::Keyring,
 };
 use outbound::{
-    wakes::Wakes,
+    wakes::{WakePeers, Wakes},
     webhook::{WebhookOptions, Webhooks},
 };
 use raft_store::SystemClock;
@@ -91,6 +91,8 @@ pub enum Role {
         webhooks: Box<WebhookOptions>,
         /// How push services are called.
         wakes: Box<wake::Options>,
+        /// `None` if the node shares no wakes with the other control nodes.
+        wake_peers: Option<Box<WakePeers>>,
         /// The directory of the node's issuer, and the lifetime of the certificates that it signs for other nodes.
         issuer: Option<Box<(net::pki::IdentityDir, Duration)>>,
     },
@@ -127,11 +129,14 @@ impl Server {
             Role::Edge { control_api, .. } => Peers::Listed(control_api.clone()),
         };
         let (services, version_guard) = match options.role {
-            Role::Control { control, ttl_max, webhooks, wakes, issuer } => {
+            Role::Control { control, ttl_max, webhooks, wakes, wake_peers, issuer } => {
                 let webhooks = Webhooks::new(*webhooks)?;
                 tasks.spawn(health::task("webhooks", webhooks.clone().run(control.clone())));
                 let wakes = Wakes::new(*wakes)?;
-                tasks.spawn(health::task("wakes", wakes.clone().run(control.clone())));
+                tasks.spawn(health::task(
+                    "wakes",
+                    wakes.clone().run(control.clone(), wake_peers.map(|peers| *peers)),
+                ));
                 tasks.spawn(health::task("leader_address", follow(control.clone(), target)));
                 let version_guard = VersionGuard::Read(control.group().tables());
                 let services = Services::new(control, authorizer.clone(), ttl_max, webhooks, wakes)

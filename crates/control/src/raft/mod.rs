@@ -2,6 +2,7 @@
 //!
 //! - [`transport`]: the client side, with one cached connection per target.
 //! - [`server`]: the server side, which also decides whose calls are accepted.
+//! - `wakes`: the leader's calls that have other nodes send wakes.
 //!
 //! `docs/internals/decisions/0004-raft-over-quic.md` explains how the calls are divided among streams.
 
@@ -13,9 +14,11 @@ mod group;
 mod lane;
 mod peer;
 mod snapshot_io;
+mod wakes;
 
 #[cfg(test)]
 mod tests;
 
-pub use server::{RaftHandler, RaftServer};
+pub use server::{RaftHandler, RaftServer, WakeCall};
 pub use transport::QuicTransport;
+pub use wakes::WakeCaller;

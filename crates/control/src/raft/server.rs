@@ -33,7 +33,10 @@ use net::{
 };
 use parking_lot::Mutex;
 use raft_store::transport::{BoxFuture, SnapshotStream};
-use tokio::{sync::Semaphore, task::JoinSet};
+use tokio::{
+    sync::{Semaphore, mpsc, oneshot},
+    task::JoinSet,
+};
 use tracing::{debug, info, warn};
 
 use super::{cluster_relation::ClusterRelation, snapshot_io};
@@ -79,6 +82,18 @@ pub struct RaftServer(Arc<Inner>);
 struct Inner {
     handler: Arc<dyn RaftHandler>,
     admission: Mutex<Admission>,
+    wakes: Mutex<Option<mpsc::Sender<WakeCall>>>,
+}
+
+/// A [`RaftCall::Wakes`] of another node.
+#[derive(Debug)]
+pub struct WakeCall {
+    /// The caller.
+    pub from: NodeId,
+    /// The encoded request.
+    pub body: Bytes,
+    /// Takes the encoded reply. An error, or dropping this, promises that none of the request's wakes is sent.
+    pub reply: oneshot::Sender<Result<Bytes, String>>,
 }
 
 /// Why a call is not served.
@@ -145,7 +160,8 @@ impl Admission {
             | RaftCall::Report
             | RaftCall::LogTrust
             | RaftCall::Probe
-            | RaftCall::Disk => false,
+            | RaftCall::Disk
+            | RaftCall::Wakes => false,
         };
         let removed = !members.is_empty() && !members.contains(&from) && self.seen.contains(&from);
         if elects && removed { Err(Refusal::Removed(from)) } else { Ok(()) }
@@ -155,7 +171,14 @@ impl Admission {
 impl RaftServer {
     /// Serves with `handler`.
     pub fn new(handler: Arc<dyn RaftHandler>) -> Self {
-        Self(Arc::new(Inner { handler, admission: Mutex::default() }))
+        Self(Arc::new(Inner { handler, admission: Mutex::default(), wakes: Mutex::default() }))
+    }
+
+    /// Returns the calls to send wakes, which are refused until now. When the queue is full, callers wait.
+    pub fn accept_wakes(&self) -> mpsc::Receiver<WakeCall> {
+        let (calls, received) = mpsc::channel(CALLS_MAX);
+        *self.0.wakes.lock() = Some(calls);
+        received
     }
 
     /// Serves one connection until it ends. Dropping the future ends it, and what is being handled.
@@ -286,7 +309,13 @@ impl Inner {
         let refusal = refusal.filter(|_| !matches!(frame.call, RaftCall::Probe | RaftCall::LogTrust));
         let result = match refusal.map_or_else(|| self.admit(from, frame.call), Err) {
             Ok(()) => {
-                let answer = self.handler.call(from, level, frame.call, frame.body).await;
+                let answer = match frame.call {
+                    RaftCall::Wakes => self
+                        .pass_on_wakes(from, frame.body)
+                        .await
+                        .unwrap_or_else(|| Err("the called node sends no wakes for the leader".to_owned())),
+                    call => self.handler.call(from, level, call, frame.body).await,
+                };
                 answer.map_or_else(RaftResult::Err, RaftResult::Ok)
             }
             Err(refusal) => {
@@ -295,6 +324,13 @@ impl Inner {
             }
         };
         RaftAnswer { id, result }
+    }
+
+    async fn pass_on_wakes(&self, from: NodeId, body: Bytes) -> Option<Result<Bytes, String>> {
+        let calls = self.wakes.lock().clone()?;
+        let (reply, replied) = oneshot::channel();
+        calls.send(WakeCall { from, body, reply }).await.ok()?;
+        replied.await.ok()
     }
 
     /// The connection stays: the caller would dial again and again, and tell of each time.

@@ -94,6 +94,7 @@ impl WakeSender {
                 destination: Arc::clone(&batch.destination),
                 job: batch.job,
                 collapse_key: collapse_key.clone(),
+                is_repetition: self.schedule.is_repetition(batch.job, no),
             };
             wakes.push(Wake { ticket, address: row, content: Arc::clone(content) });
         }

@@ -5,24 +5,27 @@
 //!
 //! - `claims`: turns the schedule's batches into claims, and committed claims into wakes.
 //! - `held`: keeps the wakes that wait for the end of quiet hours.
+//! - `placement`: decides which node sends each wake, and `assignments` is the other nodes' side of that.
 //! - `results`: collects what the next log entry records.
 
+pub(crate) mod assignments;
 mod claims;
 mod held;
+pub(crate) mod placement;
 mod results;
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use cluster_proto::{
-    AppId, PushId, TerminalNo, TerminalSet,
+    AppId, NodeId, PushId, TerminalNo, TerminalSet,
     wake::{AddressRow, Attempt, Mark, Service, Unwakeable, WakeAppRow, WakeChange},
 };
 use raft_store::{Command, CommandBody};
 use roaring::RoaringBitmap;
 use tables::Tables;
 use wake::{
-    Content, Verdict,
-    schedule::{JobKey, Schedule},
+    Content, Response, Verdict,
+    schedule::{Batch, JobKey, LOST, Schedule},
 };
 
 use self::{claims::Claim, held::Held, results::Results};
@@ -50,9 +53,23 @@ pub struct Ticket {
     pub attempt: Attempt,
     /// The address's service.
     pub service: Service,
+    /// The push or wave.
+    pub job: JobKey,
     destination: Arc<str>,
-    job: JobKey,
     collapse_key: Option<Arc<str>>,
+    /// An earlier attempt had no response.
+    is_repetition: bool,
+}
+
+/// What has become of an attempt.
+#[derive(Debug)]
+pub enum WakeOutcome {
+    /// The attempt was made.
+    Responded(Response),
+    /// This node has certainly not sent the wake, and another node may.
+    NotSent(NodeId),
+    /// This node may have sent the wake, but its result will never arrive.
+    Lost(NodeId),
 }
 
 /// The state machine that sends an app's wakes. It runs on log time.
@@ -72,7 +89,8 @@ pub struct WakeSender {
     claims: Vec<Claim>,
     /// The collapse keys in flight. A service keeps the wake that arrives last, so the next one waits for the response.
     collapsing: BTreeSet<(TerminalNo, Arc<str>)>,
-    responses: Vec<(Ticket, Verdict)>,
+    /// Without a verdict if the result is lost.
+    responses: Vec<(Ticket, Option<Verdict>)>,
     results: Results,
 }
 
@@ -140,7 +158,29 @@ impl WakeSender {
 
     /// Takes the result of an attempt, for the next round.
     pub fn respond(&mut self, ticket: Ticket, verdict: Verdict) {
-        self.responses.push((ticket, verdict));
+        self.responses.push((ticket, Some(verdict)));
+    }
+
+    /// Like [`Self::respond`], for any outcome.
+    pub fn end_attempt(&mut self, ticket: Ticket, outcome: &WakeOutcome) {
+        match outcome {
+            WakeOutcome::Responded(response) => self.respond(ticket, response.verdict),
+            WakeOutcome::Lost(_) => self.responses.push((ticket, None)),
+            WakeOutcome::NotSent(_) => self.take_back(ticket),
+        }
+    }
+
+    /// The wake is claimed anew, so that a logout or recall meanwhile stops it.
+    fn take_back(
+        &mut self,
+        Ticket { attempt: Attempt { no, .. }, job, destination, collapse_key, .. }: Ticket,
+    ) {
+        if let Some(key) = collapse_key {
+            self.collapsing.remove(&(no, key));
+        }
+        self.results.unclaim(job.id, no);
+        let batch = Batch { destination, job, terminals: [no.0].into() };
+        self.schedule.release(&batch, batch.terminals.clone(), &RoaringBitmap::new());
     }
 
     /// Returns the commands of the next log entry, which are safe to repeat. If there are any, [`Self::committed`] must
@@ -173,8 +213,9 @@ impl WakeSender {
     }
 
     fn collect(&mut self) {
-        for (ticket, mut verdict) in std::mem::take(&mut self.responses) {
-            let Ticket { attempt, service, destination, job, collapse_key } = ticket;
+        for (ticket, response) in std::mem::take(&mut self.responses) {
+            let Ticket { attempt, service, destination, job, collapse_key, .. } = ticket;
+            let mut verdict = response.unwrap_or(LOST);
             if verdict.blames_address() && self.is_outdated(attempt) {
                 verdict = Verdict::RetryAddress(Duration::ZERO);
             }
@@ -185,7 +226,11 @@ impl WakeSender {
                 self.results.accepted_by(job.id, attempt.no, service);
             }
             self.results.add_verdict(job.id, attempt, verdict, self.now_ms);
-            if let Some(mark) = self.schedule.respond(&destination, job, attempt.no, verdict, self.now_ms) {
+            let mark = match response {
+                Some(_) => self.schedule.respond(&destination, job, attempt.no, verdict, self.now_ms),
+                None => self.schedule.lose(&destination, job, attempt.no, self.now_ms),
+            };
+            if let Some(mark) = mark {
                 self.results.mark(job.id, attempt.no, mark);
             }
         }

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use cluster_proto::{
     AppId,
-    wake::{Service, ServiceRow, Unwakeable},
+    wake::{Service, ServiceRow, Unwakeable, WakeAppRow},
 };
 use parking_lot::Mutex;
 use tables::Tables;
@@ -55,6 +55,19 @@ impl Wakes {
         Ok(account)
     }
 
+    /// Opens the account at a service, if `settings` has it in this version.
+    pub(super) fn account_at(
+        &self,
+        app: AppId,
+        settings: &WakeAppRow,
+        service: Service,
+        version: u64,
+    ) -> Result<Account, String> {
+        let stored = settings.service(service).filter(|(_, stored)| *stored == version);
+        let (row, _) = stored.ok_or("the node's tables have another version of the account")?;
+        self.account(app, row, version).map_err(|invalid| invalid.to_string())
+    }
+
     pub fn health(&self, app: AppId, service: Service) -> ServiceHealth {
         self.failing
             .lock()
@@ -65,7 +78,7 @@ impl Wakes {
     }
 
     /// Updates health and metrics with the result of an attempt.
-    pub fn observe(&self, app: AppId, service: Service, Response { verdict, text }: Response) {
+    pub fn observe(&self, app: AppId, service: Service, Response { verdict, text, .. }: Response) {
         let result = match verdict {
             Verdict::Accepted => "accepted",
             Verdict::Failed(reason) => reason.name(),
@@ -100,6 +113,18 @@ impl Wakes {
     pub(super) fn replaced(&self, app: AppId, service: Service, version: Option<u64>) {
         self.accounts.lock().retain(|key, (cached, _)| *key != (app, service) || Some(*cached) == version);
         self.failing.lock().remove(&(app, service));
+    }
+
+    /// Closes the connections of accounts that were removed or replaced, which only the leader notices otherwise.
+    pub(super) fn forget_outdated(&self, tables: &Tables) {
+        let cached: Vec<_> =
+            self.accounts.lock().iter().map(|(key, (version, _))| (*key, *version)).collect();
+        for ((app, service), cached) in cached {
+            let version = tables.wake_settings(app).version(service);
+            if version != Some(cached) {
+                self.replaced(app, service, version);
+            }
+        }
     }
 
     pub(super) fn forget_deleted(&self, tables: &Tables) {

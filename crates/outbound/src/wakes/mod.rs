@@ -1,36 +1,62 @@
-//! Sends wakes while this node leads, with one task per app, on threads that do nothing else.
+//! Sends wakes, on threads that do nothing else. The leader has one task per app, which shares the work with the other
+//! control nodes.
 //!
 //! - `sender`: connects an app's state machine to the log and to the services.
+//! - `follower`: sends what the leader assigns to this node.
+//! - `attempts`: makes the requests of both.
 //! - `accounts`: keeps the connections, tokens and health of each account.
 
 mod accounts;
+mod attempts;
+mod follower;
 mod sender;
 
 use std::{collections::BTreeMap, num::NonZero, sync::Arc, time::Duration};
 
 use cluster_proto::AppId;
-use control::ControlHandle;
+use control::{
+    ControlHandle,
+    raft::{WakeCall, WakeCaller},
+};
 use tokio::{
     runtime::{self, Handle, Runtime},
+    sync::mpsc,
     task::JoinHandle,
-    time::MissedTickBehavior,
+    time::{MissedTickBehavior, interval},
 };
 
 pub use self::accounts::Wakes;
-use self::sender::Sender;
+use self::{follower::Follower, sender::Sender};
 
 /// The tables are checked this often for new and deleted apps.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
-const THREADS_MAX: usize = 4;
+const FORGET_ACCOUNTS_EVERY: Duration = Duration::from_secs(30);
+/// On a machine with more cores than this, two are left to the log and the network.
+const ALL_CORES_UPTO: usize = 4;
+
+/// How a node shares wakes with the other control nodes.
+#[derive(Debug)]
+pub struct WakePeers {
+    /// For this node as the leader.
+    pub caller: WakeCaller,
+    /// The calls of another leader.
+    pub calls: mpsc::Receiver<WakeCall>,
+}
 
 impl Wakes {
-    /// Runs until the control group stops.
-    pub async fn run(self: Arc<Self>, control: ControlHandle) {
+    /// Runs until the control group stops. Without `peers`, this node sends all wakes while it leads, and none otherwise.
+    pub async fn run(self: Arc<Self>, control: ControlHandle, peers: Option<WakePeers>) {
+        let (caller, mut calls) = match peers {
+            Some(WakePeers { caller, calls }) => (Some(Arc::new(caller)), calls),
+            None => (None, mpsc::channel(1).1),
+        };
         let tables = control.group().tables();
         let mut leadership = control.leadership();
-        let mut tick = tokio::time::interval(LOOK_EVERY);
+        let mut tick = interval(LOOK_EVERY);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut senders = Senders::default();
+        let mut forget = interval(FORGET_ACCOUNTS_EVERY);
+        forget.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let (mut senders, mut follower) = (Senders::default(), Follower::default());
         let check = health::Check::new(health::Kind::Task, "wakes");
         loop {
             let raft_store::Leadership { term, is_leader, .. } = *leadership.borrow_and_update();
@@ -39,9 +65,12 @@ impl Wakes {
                 apps.clear();
             }
             self.forget_deleted(&tables);
+            follower.follow(&control);
             senders.retain(term, &apps);
             let started = apps.into_iter().try_for_each(|app| {
-                senders.ensure(term, app, |requests| Sender::new(&control, &self, app, term, requests))
+                senders.ensure(term, app, |requests| {
+                    Sender::new(&control, &self, caller.clone(), app, term, requests)
+                })
             });
             check.record(&started);
             if let Err(error) = started {
@@ -50,11 +79,21 @@ impl Wakes {
                     %error, "cannot start the threads that send wakes; retrying"
                 );
             }
-            tokio::select! {
-                _ = tick.tick() => {}
-                changed = leadership.changed() => if changed.is_err() {
-                    return;
-                },
+            loop {
+                tokio::select! {
+                    _ = tick.tick() => break,
+                    changed = leadership.changed() => match changed {
+                        Ok(()) => break,
+                        Err(_) => return,
+                    },
+                    _ = forget.tick() => self.forget_outdated(&tables),
+                    Some(WakeCall { from, body, reply }) = calls.recv() => {
+                        let threads = senders.runtimes().map_err(|error| error.to_string());
+                        let served = threads.and_then(|[_, requests]| follower.serve((&control, &self), requests.handle(), from, &body));
+                        // If the connection is gone, the leader counts the attempts as lost.
+                        let _ = reply.send(served);
+                    }
+                }
             }
         }
     }
@@ -85,15 +124,20 @@ impl Senders {
         app: AppId,
         sender: impl FnOnce(Handle) -> Sender,
     ) -> std::io::Result<()> {
-        let [rounds, requests] = match &mut self.runtimes {
-            Some(runtimes) => runtimes,
-            none => none.insert(start_runtimes()?),
-        };
-        // Health: reported as `Kind::WakeService`.
-        self.running
-            .entry((term, app))
-            .or_insert_with(|| rounds.spawn(sender(requests.handle().clone()).run()));
+        if !self.running.contains_key(&(term, app)) {
+            let [rounds, requests] = self.runtimes()?;
+            // Health: reported as `Kind::WakeService`.
+            let task = rounds.spawn(sender(requests.handle().clone()).run());
+            self.running.insert((term, app), task);
+        }
         Ok(())
+    }
+
+    fn runtimes(&mut self) -> std::io::Result<&[Runtime; 2]> {
+        match &mut self.runtimes {
+            Some(runtimes) => Ok(runtimes),
+            none => Ok(none.insert(start_runtimes()?)),
+        }
     }
 }
 
@@ -104,11 +148,12 @@ impl Drop for Senders {
 }
 
 fn start_runtimes() -> std::io::Result<[Runtime; 2]> {
-    let threads = std::thread::available_parallelism().map_or(1, NonZero::get).min(THREADS_MAX);
+    let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
+    let threads = cores.saturating_sub(2).max(cores.min(ALL_CORES_UPTO));
     let start = |name: &str, threads| {
         runtime::Builder::new_multi_thread().worker_threads(threads).thread_name(name).enable_all().build()
     };
-    let rounds = start("wake-rounds", threads.div_ceil(2))?;
+    let rounds = start("wake-rounds", cores.min(ALL_CORES_UPTO).div_ceil(2))?;
     match start("wake", threads) {
         Ok(requests) => Ok([rounds, requests]),
         Err(error) => {

@@ -1,30 +1,33 @@
-//! Connects an app's [`WakeSender`] to the log and to the services, during one term.
+//! Connects an app's [`WakeSender`] to the log, the services and the other control nodes, during one term.
 
 use std::{sync::Arc, time::Duration};
 
-use cluster_proto::{AppId, wake::Service};
+use cluster_proto::{
+    AppId, Level, NodeId,
+    wake::{Service, WakeReply},
+};
 use control::{
     ControlHandle,
-    machine::{Ticket, Wake, WakeSender},
+    machine::{CallFailure, Placement, Ticket, Wake, WakeOutcome, WakeSender},
+    raft::WakeCaller,
 };
-use futures_util::{StreamExt as _, stream::FuturesUnordered};
-use parking_lot::Mutex;
-use raft_store::Command;
+use raft_store::{Command, Member};
 use tables::Applied;
 use tokio::{
     runtime::Handle,
     task::JoinSet,
     time::{Instant, sleep, sleep_until},
 };
-use wake::{Response, Verdict};
 
-use super::Wakes;
+use super::{
+    Wakes,
+    attempts::{Attempt, Attempts},
+};
 
 const BUSY_ROUND: Duration = Duration::from_millis(10);
 const IDLE_ROUND: Duration = Duration::from_millis(50);
 const COMMIT_RETRY: Duration = Duration::from_millis(200);
-/// The requests of one task share a write to the socket.
-const WAKES_PER_TASK: usize = 32;
+const READ_MEMBERS_EVERY_MS: u64 = 1_000;
 
 pub(super) struct Sender {
     control: ControlHandle,
@@ -35,8 +38,13 @@ pub(super) struct Sender {
     /// The versions of the accounts, in the order of [`Service::ALL`].
     accounts: [Option<u64>; Service::ALL.len()],
     requests: Handle,
-    in_flight: JoinSet<()>,
-    responses: Arc<Mutex<Vec<(Ticket, Response)>>>,
+    placement: Placement,
+    own: Attempts<Ticket>,
+    /// `None` keeps all wakes on this node.
+    caller: Option<Arc<WakeCaller>>,
+    calls: JoinSet<(NodeId, Result<WakeReply, CallFailure>)>,
+    members: Vec<Member>,
+    read_members_at_ms: u64,
     waiting: metrics::Gauge,
 }
 
@@ -44,6 +52,7 @@ impl Sender {
     pub(super) fn new(
         control: &ControlHandle,
         wakes: &Arc<Wakes>,
+        caller: Option<Arc<WakeCaller>>,
         app: AppId,
         term: u64,
         requests: Handle,
@@ -56,8 +65,12 @@ impl Sender {
             machine: WakeSender::new(control.group().tables(), app),
             accounts: Default::default(),
             requests,
-            in_flight: JoinSet::new(),
-            responses: Arc::default(),
+            placement: Placement::new(control.group().own().0, term, app),
+            own: Attempts::default(),
+            caller,
+            calls: JoinSet::new(),
+            members: Vec::new(),
+            read_members_at_ms: 0,
             waiting: metrics::gauge!("carillon_wakes_waiting", "app" => app.to_string()),
         }
     }
@@ -77,6 +90,7 @@ impl Sender {
                 let wakes = self.machine.committed(applied);
                 self.send(wakes);
             }
+            self.call_peers();
             let waiting = self.machine.waiting();
             self.waiting.set(waiting as f64);
             let is_idle = commands.is_empty() && waiting == 0;
@@ -85,12 +99,21 @@ impl Sender {
     }
 
     fn collect(&mut self) {
-        while self.in_flight.try_join_next().is_some() {}
-        let responses = std::mem::take(&mut *self.responses.lock());
-        for (ticket, response) in responses {
+        let now_ms = self.control.group().now_ms();
+        for (ticket, response) in self.own.take_responses() {
+            self.placement.responded(ticket, response, now_ms);
+        }
+        while let Some(Ok((node, result))) = self.calls.try_join_next() {
+            self.placement.replied(node, result, now_ms);
+        }
+        for (ticket, outcome) in self.placement.take_outcomes() {
             let service = ticket.service;
-            self.machine.respond(ticket, response.verdict);
-            self.wakes.observe(self.app, service, response);
+            self.machine.end_attempt(ticket, &outcome);
+            match outcome {
+                WakeOutcome::Responded(response) => self.wakes.observe(self.app, service, response),
+                WakeOutcome::NotSent(node) => count_failure(node, "not-sent"),
+                WakeOutcome::Lost(node) => count_failure(node, "lost"),
+            }
         }
     }
 
@@ -121,32 +144,37 @@ impl Sender {
 
     fn send(&mut self, wakes: Vec<Wake>) {
         let group = self.control.group();
-        let now_ms = group.tables().true_ms(group.now_ms());
-        let mut wakes = wakes.into_iter().peekable();
-        while wakes.peek().is_some() {
-            let attempts: FuturesUnordered<_> =
-                wakes.by_ref().take(WAKES_PER_TASK).map(|wake| self.attempt(wake, now_ms)).collect();
-            // Health: reported as `Kind::WakeService`.
-            self.in_flight.spawn_on(attempts.collect(), &self.requests);
-        }
+        let now_ms = group.now_ms();
+        let attempts =
+            self.placement.place(wakes, now_ms).into_iter().map(|Wake { ticket, address, content }| {
+                let account = self.wakes.account_at(
+                    self.app,
+                    self.machine.settings(),
+                    ticket.service,
+                    ticket.attempt.account,
+                );
+                Attempt { key: ticket, account, address, content }
+            });
+        self.own.start(&self.requests, attempts, group.tables().true_ms(now_ms));
     }
 
-    fn attempt(&self, wake: Wake, now_ms: u64) -> impl Future<Output = ()> + use<> {
-        let Wake { ticket, address, content } = wake;
-        let (row, version) =
-            self.machine.settings().service(ticket.service).expect("the round used this account");
-        let account = self.wakes.account(self.app, row, *version);
-        let responses = Arc::clone(&self.responses);
-        async move {
-            let response = match account {
-                // The future is large, so it is allocated by the thread that polls it.
-                Ok(account) => Box::pin(account.send(&address, &content, now_ms)).await,
-                // The wakes wait until the operator has corrected the key.
-                Err(invalid) => {
-                    Response { verdict: Verdict::RetryService(Duration::ZERO), text: invalid.to_string() }
-                }
+    fn call_peers(&mut self) {
+        let Some(caller) = &self.caller else { return };
+        let (group, now_ms) = (self.control.group(), self.control.group().now_ms());
+        let tables = group.tables();
+        if self.machine.waiting() > 0 && now_ms >= self.read_members_at_ms && tables.level() >= Level::V0_4 {
+            self.read_members_at_ms = now_ms + READ_MEMBERS_EVERY_MS;
+            self.members = group.members();
+            self.placement.set_members(&self.members.iter().map(|member| member.id).collect::<Vec<_>>());
+        }
+        for (node, request) in self.placement.requests(now_ms, tables.true_ms(now_ms)) {
+            let Some(member) = self.members.iter().find(|member| member.id == node).cloned() else {
+                self.placement.replied(node, Err(CallFailure::Refused), now_ms);
+                continue;
             };
-            responses.lock().push((ticket, response));
+            let caller = Arc::clone(caller);
+            // Health: the caller gets the outcome.
+            self.calls.spawn(async move { (node, caller.call(&member, &request).await) });
         }
     }
 }
@@ -155,4 +183,9 @@ impl Drop for Sender {
     fn drop(&mut self) {
         self.waiting.set(0.0);
     }
+}
+
+fn count_failure(node: NodeId, reason: &'static str) {
+    metrics::counter!("carillon_wake_node_failures_total", "node" => node.to_string(), "reason" => reason)
+        .increment(1);
 }

@@ -85,7 +85,8 @@ impl OAuth {
         };
         let body = format!("grant_type={GRANT_TYPE}&assertion={jwt}");
         let reply = self.server.pool.send(request, body.into()).await.map_err(|failure| {
-            Verdict::RetryService(OUTAGE_RETRY).because(format!("cannot log in to Google: {}", failure.text))
+            let text = format!("cannot log in to Google: {}", failure.text);
+            Response { verdict: Verdict::RetryService(OUTAGE_RETRY), text, ..failure }
         })?;
         let json = reply.json();
         if reply.status == 200

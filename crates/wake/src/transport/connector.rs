@@ -90,7 +90,7 @@ impl Connector {
         if addresses.is_empty() {
             return Err(Verdict::Failed(Unwakeable::AddressForbidden).because(
                 "the endpoint is not on the public internet: if the server is yours, add it to wake.allow_networks",
-            ));
+            ).local());
         }
         Ok(addresses)
     }
@@ -115,5 +115,5 @@ async fn connect_tcp(delay: Duration, ip: IpAddr, port: u16) -> io::Result<TcpSt
 }
 
 pub(super) fn cannot_connect(why: &str) -> Response {
-    Verdict::RetryService(RETRY).because(format!("cannot connect to the service: {why}"))
+    Verdict::RetryService(RETRY).because(format!("cannot connect to the service: {why}")).local()
 }

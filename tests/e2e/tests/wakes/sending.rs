@@ -20,10 +20,16 @@ struct Site {
 
 impl Site {
     async fn start(nodes: u64) -> Self {
+        Self::start_with(nodes, "").await
+    }
+
+    /// `settings` continue the section `[wake]`.
+    async fn start_with(nodes: u64, settings: &str) -> Self {
         let (mock, dir) = (Mock::start(), TempDir::new().unwrap());
         let listeners = Listeners { anonymous: true, websocket: false };
-        let cluster =
-            Cluster::start_tuned(dir.path(), nodes, 0, listeners, &mock.node_config()).await.unwrap();
+        let cluster = Cluster::start_tuned(dir.path(), nodes, 0, listeners, &(mock.node_config() + settings))
+            .await
+            .unwrap();
         set_services(&cluster, &mock, "default").await.unwrap();
         Self { back_end: BackEnd::new(&cluster).unwrap(), cluster, mock, _dir: dir }
     }
@@ -54,6 +60,24 @@ impl Site {
         let status = self.back_end.status_when(push, "the marks", has_marks).await.unwrap();
         assert_eq!(self.mock.violations(), [""; 0]);
         status
+    }
+
+    async fn browsers(&self, count: usize) -> Vec<Device> {
+        let mut devices = Vec::new();
+        for n in 0..count {
+            devices.push(self.device(&format!("browser-{n}"), Kind::WebPush, &[]).await);
+        }
+        devices
+    }
+
+    /// Returns the ids of the leader and of both followers.
+    async fn roles(&self) -> [u64; 3] {
+        let leader = self.back_end.leader().await.unwrap();
+        [leader, leader % 3 + 1, (leader + 1) % 3 + 1]
+    }
+
+    async fn attempts_of(&mut self, node: u64) -> f64 {
+        self.cluster.node(node).metric("carillon_wake_node_attempts_total").await.unwrap()
     }
 
     async fn listed(&self, push: u64, state: TargetState) -> Vec<String> {
@@ -136,4 +160,66 @@ async fn a_new_leader_repeats_only_the_wake_that_had_no_response() {
     site.cluster.node(leader).kill().await.unwrap();
     site.marked(push, 3, 0).await;
     assert_eq!([&silent, &throttled, &prompt].map(Device::attempts), [2, 2, 1]);
+}
+
+#[tokio::test]
+async fn followers_send_wakes_and_one_that_may_not_reach_the_service_costs_none() {
+    let mut site = Site::start(3).await;
+    let [_, able, unable] = site.roles().await;
+    let networks =
+        site.mock.node_config().lines().find(|line| line.starts_with("allow_networks")).unwrap().to_owned();
+    site.cluster.node(unable).remove_config(&networks).unwrap();
+    site.cluster.node(unable).restart().await.unwrap();
+    site.cluster.wait_ready().await.unwrap();
+    let (devices, mut pushes) = (site.browsers(12).await, 0);
+    while site.attempts_of(able).await.min(site.attempts_of(unable).await) == 0.0 {
+        pushes += 1;
+        assert!(pushes < 100, "a follower gets no wakes");
+        let push = site.push(&pushes.to_string(), "all", WakeOptions::default()).await;
+        site.marked(push, 12, 0).await;
+    }
+    for device in devices {
+        let titles: Vec<_> =
+            device.received().iter().map(|wake| wake.envelope["notification"]["title"].clone()).collect();
+        assert_eq!(titles, vec![TITLE; pushes]);
+    }
+}
+
+#[tokio::test]
+async fn the_wakes_of_a_killed_follower_are_repeated_once() {
+    let mut site = Site::start(3).await;
+    let [leader, follower, _] = site.roles().await;
+    let devices = site.browsers(8).await;
+    for round in 0..10 {
+        // The followers get wakes once they have replied to the leader, which calls them after this push.
+        let push = site.push(&format!("first-{round}"), "all", WakeOptions::default()).await;
+        site.marked(push, 8, 0).await;
+        let (before, attempts) = (site.attempts_of(follower).await, devices[0].attempts());
+        devices.iter().for_each(|device| device.script([Script::Hang]));
+        let push = site.push(&format!("hanging-{round}"), "all", WakeOptions::default()).await;
+        until("all wakes hang", async || devices.iter().all(|device| device.attempts() > attempts)).await;
+        let held = site.attempts_of(follower).await - before;
+        if held > 0.0 {
+            site.cluster.node(follower).kill().await.unwrap();
+        }
+        site.marked(push, 8, 0).await;
+        assert!(devices.iter().all(|device| device.attempts() == attempts + 2));
+        if held > 0.0 {
+            let lost = format!("carillon_wake_node_failures_total{{node=\"{follower}\",reason=\"lost\"}}");
+            return assert_eq!(site.cluster.node(leader).metric(&lost).await.unwrap(), held);
+        }
+    }
+    panic!("the follower gets no wakes");
+}
+
+#[tokio::test]
+async fn a_setting_keeps_wakes_on_the_leader() {
+    let mut site = Site::start_with(3, "leader_only = true\n").await;
+    let [leader, ..] = site.roles().await;
+    site.browsers(8).await;
+    for key in ["a", "b", "c"] {
+        let push = site.push(key, "all", WakeOptions::default()).await;
+        site.marked(push, 8, 0).await;
+    }
+    assert_eq!(site.attempts_of(leader).await, 24.0);
 }

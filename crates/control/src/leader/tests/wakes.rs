@@ -1,5 +1,7 @@
 //! Tests the sender of wakes against real tables.
 
+mod placement;
+
 use std::time::Duration;
 
 use cluster_proto::{

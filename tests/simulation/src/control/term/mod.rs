@@ -113,7 +113,7 @@ impl Term {
             hinted: tables.applied().last_push,
             relays: BTreeMap::new(),
             detours: Fifo::default(),
-            sender: Sender::new(tables.clone()),
+            sender: Sender::new(cx, number, node, tables.clone()),
             inbox_rates: InboxRates::default(),
             posted_upto: None,
             tables,

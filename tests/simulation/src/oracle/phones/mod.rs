@@ -6,13 +6,14 @@ mod fallback;
 mod log;
 mod wakes;
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use cluster_proto::{
     Message, PushId, TerminalNo,
     link::{After, InboxCall, InboxCaller, InboxPage, InboxRefusal, InboxReply, InboxRequest},
+    wake::AddressRow,
 };
-use control::machine::{InboxPlan, PendingReply, Wake};
+use control::machine::{InboxPlan, PendingReply};
 use tables::HandOver;
 use wake::Verdict;
 
@@ -134,29 +135,62 @@ impl Oracle {
         self.check(|it| it.phones.get(push, terminal)?.judge(check, rule));
     }
 
+    /// The leader gives a claimed wake to a node.
+    pub(crate) fn wake_claimed(&mut self, term: u64, terminal: usize, push: PushId, address: &AddressRow) {
+        let is_current = self.phones.addresses.note_used(terminal, &address.address.target, address.version);
+        let is_deposed = term < self.phones.term;
+        self.judge("wakes", push, terminal, |_| {
+            require(is_current || is_deposed, "was sent to an address that the terminal does not have")
+        });
+    }
+
     pub(crate) fn wake_sent(
         &mut self,
         now: Micros,
         term: u64,
-        terminal: usize,
-        wake: &Wake,
-        verdict: Verdict,
-        responds_after: Micros,
+        (terminal, push): (usize, PushId),
+        versions: (u64, u64),
+        (verdict, responds_after): (Verdict, Micros),
     ) {
-        let is_current =
-            self.phones.addresses.note_used(terminal, &wake.address.address.target, wake.address.version);
-        let is_deposed = term < self.phones.term;
         let (sent_at_ms, responded_at_ms) = (wall_ms(now), wall_ms(now + responds_after));
-        let versions = (wake.ticket.attempt.address, wake.ticket.attempt.account);
         let mut last_term = None;
-        self.judge("wakes", wake.content.envelope.id, terminal, |it| {
-            require(is_current || is_deposed, "was sent to an address that the terminal does not have")?;
+        self.judge("wakes", push, terminal, |it| {
             last_term = it.wakes()?.attempts.last().map(|last| last.term);
             it.wakes()?.attempt(Attempt { term, versions, sent_at_ms, verdict, responded_at_ms })
         });
         if let Some(last) = last_term {
             self.coverage.reach(if last == term { Branch::WakeRetried } else { Branch::WakeInherited });
         }
+    }
+
+    pub(crate) fn wake_taken_back(&mut self, terminal: usize, push: PushId, is_sent: bool) {
+        self.coverage.reach(Branch::WakeTakenBack);
+        self.judge("wakes", push, terminal, |_| require(!is_sent, "was sent, but counts as not sent"));
+    }
+
+    /// To the leader, this attempt has an unknown outcome, whether or not it was made and whatever the service said.
+    pub(crate) fn wake_lost(
+        &mut self,
+        now: Micros,
+        term: u64,
+        (terminal, push): (usize, PushId),
+        used: cluster_proto::wake::Attempt,
+        is_sent: bool,
+    ) {
+        if is_sent {
+            self.coverage.reach(Branch::WakeLostWithNode);
+        }
+        let (versions, now_ms) = ((used.address, used.account), wall_ms(now));
+        let verdict = Verdict::Unknown(Duration::ZERO);
+        let lost = Attempt { term, versions, sent_at_ms: now_ms, verdict, responded_at_ms: now_ms };
+        self.judge("wakes", push, terminal, |it| {
+            let wakes = it.wakes()?;
+            match wakes.attempts.iter_mut().rfind(|last| is_sent && last.term == term) {
+                Some(last) => *last = lost,
+                None => wakes.attempt(lost)?,
+            }
+            Ok(())
+        });
     }
 
     /// A service has taken a message for a terminal, or the inbox has returned it.

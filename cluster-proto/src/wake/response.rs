@@ -2,19 +2,31 @@
 
 use std::time::Duration;
 
-use cluster_proto::wake::Unwakeable;
+use serde::{Deserialize, Serialize};
+
+use super::Unwakeable;
 
 /// What a service said, or why it said nothing.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Response {
     /// What to do next.
     pub verdict: Verdict,
     /// Plain words that are safe to show and to log.
     pub text: String,
+    /// The service certainly has not got the wake, and the cause may be this node's network or configuration.
+    pub is_local: bool,
+}
+
+impl Response {
+    /// Marks a failure that another node may not have.
+    #[must_use]
+    pub fn local(self) -> Self {
+        Self { is_local: true, ..self }
+    }
 }
 
 /// What follows from an attempt. Each duration is the least time to wait.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Verdict {
     /// The service accepted the wake.
     Accepted,
@@ -39,7 +51,8 @@ impl Verdict {
         )
     }
 
-    pub(crate) fn because(self, text: impl Into<String>) -> Response {
-        Response { verdict: self, text: text.into() }
+    /// Returns a response with this verdict.
+    pub fn because(self, text: impl Into<String>) -> Response {
+        Response { verdict: self, text: text.into(), is_local: false }
     }
 }
