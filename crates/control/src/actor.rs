@@ -3,13 +3,18 @@
 //! With a single owner, presence and dispatch need no locks, and decisions are made in the order of events. The state is
 //! created when the node gains leadership and dropped when it loses it. The links are then closed, and the edges find the
 //! new leader.
+//!
+//! The task works in turns of bounded size. A turn takes some events from one queue, responds to the heartbeats, does one
+//! step of each kind of long work, and carries out the resulting actions.
 
 #[cfg(test)]
 mod tests;
+mod turn_meter;
+mod turn_queue;
 
 use std::{
     collections::BTreeMap,
-    future::Future,
+    future::{Future, ready},
     pin::Pin,
     time::{Duration, Instant},
 };
@@ -31,6 +36,10 @@ use tokio::{
     time::MissedTickBehavior,
 };
 
+use self::{
+    turn_meter::{Turn, TurnMeter},
+    turn_queue::TurnQueue,
+};
 use crate::{
     batch::Batch,
     late_audience::propose_resolved,
@@ -49,8 +58,6 @@ const CONTROL_MAX: usize = 4_096;
 const WORK_MAX: usize = 16 * 1024;
 /// Questions of the API waiting for the leader; when full, callers wait.
 const QUESTIONS_MAX: usize = 1_024;
-/// Events handled between two looks at heartbeats and at everything else: some pulls take half a millisecond.
-const EVENTS_PER_TURN: usize = 64;
 /// A turn that takes longer is logged, and a majority that has not answered for longer is logged and asked: edges give up
 /// their links after 1.5 s without an answer.
 const SLOW: Duration = Duration::from_millis(750);
@@ -72,7 +79,7 @@ pub(crate) enum LinkEvent {
 #[derive(Clone, Debug)]
 pub(crate) struct ActorHandle {
     pub(crate) links: mpsc::Sender<LinkEvent>,
-    /// They are answered also while an edge with many terminals resumes.
+    /// They get their responses in every turn.
     heartbeats: mpsc::Sender<Event>,
     /// What comes on the other streams, in a queue of its own: behind thousands of terminals that connect at once, a
     /// heartbeat would be answered too late, and its edge would give up the link and begin again.
@@ -102,10 +109,10 @@ pub(crate) struct Actor {
     me: NodeId,
     group: ControlGroup,
     settings: Settings,
-    effects: mpsc::Receiver<Effect>,
-    links: mpsc::Receiver<LinkEvent>,
+    effects: TurnQueue<Effect>,
+    links: TurnQueue<LinkEvent>,
     heartbeats: mpsc::Receiver<Event>,
-    work: mpsc::Receiver<Event>,
+    work: TurnQueue<Event>,
     questions: mpsc::Receiver<Question>,
     leadership: watch::Receiver<Leadership>,
     /// Verifies the API's callers; follows the tables on every member.
@@ -124,6 +131,7 @@ pub(crate) struct Actor {
     asking: Option<JoinHandle<()>>,
     asked_at: Option<Instant>,
     slow: LogThrottle,
+    meter: TurnMeter,
 }
 
 /// What exists only while this node leads.
@@ -154,10 +162,10 @@ impl Actor {
             me,
             group,
             settings,
-            effects,
-            links,
+            effects: TurnQueue::new(effects),
+            links: TurnQueue::new(links),
             heartbeats,
-            work,
+            work: TurnQueue::new(work),
             questions,
             leadership,
             keyring,
@@ -171,6 +179,7 @@ impl Actor {
             asking: None,
             asked_at: None,
             slow: LogThrottle::default(),
+            meter: TurnMeter::new(),
         };
         let handle = ActorHandle {
             links: links_tx,
@@ -189,60 +198,78 @@ impl Actor {
         tick.set_missed_tick_behavior(MissedTickBehavior::Skip);
         self.follow_leadership();
         self.follow_keys();
-        let mut frames = Vec::with_capacity(EVENTS_PER_TURN);
-        let mut events = Vec::with_capacity(EVENTS_PER_TURN);
-        let mut effects = Vec::with_capacity(EVENTS_PER_TURN);
         let check = health::Check::new(health::Kind::Task, "leader");
         loop {
             let _step = check.step();
-            self.keep_links();
-            let has_more = self.advance_binds();
-            self.carry_out();
+            let has_steps = self.end_turn();
+            if has_steps || self.effects.len() + self.work.len() + self.links.len() > 0 {
+                // The local links run on this thread, and take what was dispatched while the processor's cache has it.
+                yield_now().await;
+            }
             tokio::select! {
-                () = yield_now(), if has_more => {}
-                changed = self.leadership.changed() => match changed {
-                    Ok(()) => self.follow_leadership(),
-                    Err(_) => return,
-                },
-                n = self.links.recv_many(&mut frames, EVENTS_PER_TURN) => {
-                    if n == 0 {
+                () = ready(()), if has_steps => self.meter.begin(Turn::Steps),
+                changed = self.leadership.changed() => {
+                    if changed.is_err() {
                         return;
                     }
-                    for event in frames.drain(..) {
-                        self.link_event(event);
-                        self.restore().await;
-                    }
+                    self.meter.begin(Turn::Links);
+                    self.follow_leadership();
                 }
-                Some(heartbeat) = self.heartbeats.recv() => self.heartbeat(heartbeat),
-                n = self.work.recv_many(&mut events, EVENTS_PER_TURN) => {
-                    if n == 0 {
-                        return;
-                    }
-                    self.take_work(&mut events, &mut effects).await;
+                frames = self.links.next_turn() => {
+                    let Some(frames) = frames else { return };
+                    self.meter.begin(Turn::Links);
+                    frames.into_iter().for_each(|event| self.link_event(event));
                 }
-                1.. = self.effects.recv_many(&mut effects, EVENTS_PER_TURN) => self.effects(&mut effects).await,
+                Some(heartbeat) = self.heartbeats.recv() => {
+                    self.meter.begin(Turn::Links);
+                    self.heartbeat(heartbeat);
+                }
+                events = self.work.next_turn() => {
+                    let Some(events) = events else { return };
+                    self.take_work(events).await;
+                }
+                Some(effects) = self.effects.next_turn() => self.effects(effects),
                 Some(question) = self.questions.recv() => {
                     if matches!(question, Question::ChangeUsers(..)) {
                         // A push that is not dispatched yet would count as sent.
-                        self.take_queued_effects(&mut effects).await;
+                        self.take_queued_effects().await;
                     }
+                    self.meter.begin(Turn::Question);
                     self.ask(question);
                 }
-                answers = next_answers(&mut self.leading) => self.answered(answers),
-                _ = tick.tick() => {
-                    if self.leading.is_none() {
-                        self.follow_leadership();
-                    }
-                    // A snapshot may have brought keys without a hint.
-                    self.follow_keys();
-                    if self.group.take_credentials_unknown() {
-                        self.handle(Event::CredentialsUnknown);
-                    }
-                    self.rescan();
-                    self.handle(Event::Tick);
+                answers = next_answers(&mut self.leading) => {
+                    self.meter.begin(Turn::Commits);
+                    self.answered(answers);
                 }
+                _ = tick.tick() => self.tick(),
             }
         }
+    }
+
+    /// Returns whether some long work has further steps.
+    fn end_turn(&mut self) -> bool {
+        self.keep_links();
+        let now = self.now();
+        let advance = |leading: &mut Leading| leading.leader.restore(now) | leading.leader.advance_binds(now);
+        let has_steps = self.leading.as_mut().is_some_and(advance);
+        self.carry_out();
+        self.meter.end();
+        has_steps
+    }
+
+    fn tick(&mut self) {
+        self.meter.begin(Turn::Tick);
+        self.meter.publish();
+        if self.leading.is_none() {
+            self.follow_leadership();
+        }
+        // A snapshot may have brought keys without a hint.
+        self.follow_keys();
+        if self.group.take_credentials_unknown() {
+            self.handle(Event::CredentialsUnknown);
+        }
+        self.rescan();
+        self.handle(Event::Tick);
     }
 
     /// What is due in every turn, however much else there is to do: edges whose heartbeats are not answered in time give
@@ -303,30 +330,6 @@ impl Actor {
         }
     }
 
-    /// Takes in the terminals of an edge that resumes, before anything else happens. Of hundreds of thousands that takes
-    /// seconds: meanwhile the heartbeats of all edges are answered, or they would give up their links, and resume in turn.
-    async fn restore(&mut self) {
-        loop {
-            if self.leadership.has_changed().unwrap_or(false) {
-                self.follow_leadership();
-            }
-            let now = self.now();
-            let Some(leading) = &mut self.leading else { return };
-            if !leading.leader.restore(now) {
-                return;
-            }
-            self.keep_links();
-            self.carry_out();
-            yield_now().await;
-        }
-    }
-
-    /// Returns whether there are more to advance, in another turn.
-    fn advance_binds(&mut self) -> bool {
-        let now = self.now();
-        self.leading.as_mut().is_some_and(|leading| leading.leader.advance_binds(now))
-    }
-
     fn now(&self) -> Now {
         Now { mono_ms: self.mono_ms(), wall_ms: self.group.now_ms() }
     }
@@ -381,31 +384,34 @@ impl Actor {
         }
     }
 
-    async fn effects(&mut self, effects: &mut Vec<Effect>) {
+    fn effects(&mut self, effects: Vec<Effect>) {
+        self.meter.begin(Turn::Hints);
         let now = self.now();
-        let is_full = effects.len() == EVENTS_PER_TURN;
-        effects.drain(..).for_each(|effect| self.effect(now, effect));
-        if is_full {
-            // The links run on this thread, and take what was dispatched while the processor's cache has it.
-            self.carry_out();
-            yield_now().await;
-        }
+        effects.into_iter().for_each(|effect| self.effect(now, effect));
     }
 
-    async fn take_work(&mut self, events: &mut Vec<Event>, effects: &mut Vec<Effect>) {
+    async fn take_work(&mut self, events: Vec<Event>) {
         // The hint of a sign-out is queued before the next user has a credential, and would close that user's connection
         // if the Bind overtook it.
         if events.iter().any(is_bind) {
-            self.take_queued_effects(effects).await;
+            self.take_queued_effects().await;
         }
-        self.handle_all(events.drain(..));
+        self.meter.begin(Turn::Requests);
+        self.handle_all(events.into_iter());
     }
 
-    async fn take_queued_effects(&mut self, effects: &mut Vec<Effect>) {
-        for _ in 0..self.effects.len().div_ceil(EVENTS_PER_TURN) {
-            effects.extend(std::iter::from_fn(|| self.effects.try_recv().ok()).take(EVENTS_PER_TURN));
-            self.effects(effects).await;
-            self.keep_links();
+    /// Handles the hints that are queued now, in turns of their own.
+    async fn take_queued_effects(&mut self) {
+        let mut left = self.effects.len();
+        while left > 0
+            && let Some(effects) = self.effects.next_turn().await
+        {
+            left = left.saturating_sub(effects.len());
+            self.effects(effects);
+            self.end_turn();
+            if left > 0 {
+                yield_now().await;
+            }
         }
     }
 
@@ -413,7 +419,7 @@ impl Actor {
     fn rescan(&mut self) {
         // Read first, so that an empty queue means that all hints up to this push were taken.
         let hinted = self.group.last_hinted_push();
-        if self.effects.is_empty() {
+        if self.effects.len() == 0 {
             self.handle(Event::Rescan(hinted));
         }
     }

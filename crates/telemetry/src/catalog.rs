@@ -159,6 +159,12 @@ const PUSHES: &[Metric] = &[
         "Leader only. Deliveries that were handed to edges and still lack a receipt.",
     ),
     gauge(
+        "carillon_leader_longest_turn_seconds",
+        "`turn`: `steps`, `links`, `requests`, `hints`, `question`, `commits`, `tick`",
+        "The CPU time of the longest turn of the leader's task in the last one to two minutes, by what the turn \
+         began with. Heartbeats, connections and deliveries wait during a turn. Turns below 1 ms count as 0.",
+    ),
+    gauge(
         "carillon_quiet_held_terminals",
         "",
         "Leader only. Connected terminals with pushes that are held until their quiet hours end.",

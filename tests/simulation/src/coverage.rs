@@ -22,6 +22,8 @@ branches! {
     LinkLost: "a link was cut",
     Takeover: "a connection was taken over",
     TakeoverDuringResume: "a connection was taken over while its edge resumed",
+    PushBetweenSteps: "a push was dispatched between two steps of a resume",
+    RequestBetweenSteps: "a session request came between two steps of a resume",
     AbandonedBind: "a Bind was given up on a lost link",
     RepeatedCommand: "an edge repeated a command that was applied",
     LaneGap: "a command followed a gap in its lane",

@@ -111,6 +111,8 @@ pub(crate) enum TermEvent {
     Tick,
     /// The leader continues the Binds that waited.
     Turn,
+    /// The next step of a resume.
+    Restore,
     /// The last push of a batch was added.
     BatchEnd,
     Commit,

@@ -152,6 +152,19 @@ fn publishers_wait_for_full_backlogs_and_no_acknowledged_message_is_dropped() {
 }
 
 #[test]
+fn a_leader_that_serves_between_the_steps_of_a_resume_keeps_every_invariant() {
+    let mut coverage = Coverage::default();
+    for seed in (5..).step_by(3).take(8) {
+        let report = run(&Plan::draw(seed), false);
+        assert_eq!(report.violation, None, "seed {seed}");
+        coverage += &report.coverage;
+    }
+    for branch in [Branch::PushBetweenSteps, Branch::RequestBetweenSteps, Branch::FellBehind] {
+        assert!(!coverage.missed().contains(&branch), "no seed reached {branch:?}");
+    }
+}
+
+#[test]
 fn joining_machines_keep_their_ids_and_overuse_no_token() {
     let mut coverage = Coverage::default();
     for seed in [33, 73, 113] {

@@ -14,7 +14,7 @@ use raft_store::{
     transport::{BoxFuture, SnapshotStream, Transport, TransportError},
 };
 
-use super::*;
+use super::{turn_queue::TURN_WEIGHT, *};
 use crate::{
     leader::Caller,
     queues::{Queues, queues},
@@ -92,7 +92,7 @@ async fn link_edge(actor: &mut Actor) -> Queues {
     let started = actor.leading.as_mut().expect("leading").proposals.next().await;
     actor.answered(started.expect("a proposal"));
     actor.handle(Event::Control(LINK, EdgeControl::ResumeDone));
-    actor.restore().await;
+    while actor.end_turn() {}
     edge
 }
 
@@ -100,13 +100,13 @@ async fn link_edge(actor: &mut Actor) -> Queues {
 async fn a_queued_sign_out_does_not_close_the_next_users_connection() {
     let dir = tempfile::tempdir().expect("directory");
     let group = leading_group(dir.path()).await;
-    let (hints, effects) = mpsc::channel(2 * EVENTS_PER_TURN);
+    let (hints, effects) = mpsc::channel(2 * TURN_WEIGHT);
     let (mut actor, _handle) = Actor::new(ME, group.clone(), effects, SETTINGS, Keyring::default());
     actor.follow_leadership();
     let mut edge = link_edge(&mut actor).await;
 
     let (app, terminal) = (AppId::DEFAULT, TerminalId::new("box").expect("an id"));
-    for _ in 0..=EVENTS_PER_TURN {
+    for _ in 0..=TURN_WEIGHT {
         hints.try_send(Effect::SignedOut(vec![(app, terminal.clone())])).expect("room");
     }
     let body = SessionRequestBody::Bind(Bind {
@@ -120,13 +120,9 @@ async fn a_queued_sign_out_does_not_close_the_next_users_connection() {
         after_receipts: 0,
         will: None,
     });
-    let mut events = vec![Event::Session(LINK, SessionRequest { request: 1, body })];
-    actor.take_work(&mut events, &mut Vec::new()).await;
-    while actor.advance_binds() {}
-    while let Ok(overtaken) = actor.effects.try_recv() {
-        actor.handle(overtaken.into());
-    }
-    actor.carry_out();
+    actor.take_work(vec![Event::Session(LINK, SessionRequest { request: 1, body })]).await;
+    while actor.end_turn() {}
+    actor.take_queued_effects().await;
 
     let reply = edge.session.try_recv().expect("a reply").body;
     assert!(matches!(reply, SessionReplyBody::Bound(_) | SessionReplyBody::Rebound(..)), "{reply:?}");

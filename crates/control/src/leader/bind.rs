@@ -12,7 +12,7 @@
 //! As in a takeover, a Bind also waits for the edge of a connection whose disconnect event is not committed yet.
 
 use cluster_proto::{
-    AppId, Incarnation, Level, NodeId, SessionId, State, TerminalId, TerminalNo,
+    AppId, Incarnation, Level, NodeId, SessionId, State, TerminalId, TerminalNo, TerminalSet,
     command::{Holder, OpenSession},
     limits::{FRAME_LEN_MAX, SUBSCRIPTIONS_PER_PART_MAX},
     link::{
@@ -311,7 +311,7 @@ impl Binder<'_> {
         self.roster.bind(who, Binding { app, edge: job.asked.edge, epoch, live: false });
         if let Some(no) = no {
             if job.overlaps {
-                self.roster.note_overlap(self.cx.now, job.asked.edge, no);
+                self.roster.note_overlaps(self.cx.now, job.asked.edge, &TerminalSet::one(no));
             }
             self.dispatch.bound(no, self.cx.tables.applied().last_push);
             self.shares.refresh_member(self.cx, self.roster, self.handed, no);

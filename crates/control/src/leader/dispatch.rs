@@ -14,14 +14,13 @@ use cluster_proto::{
     limits::{INLINE_PAYLOAD_LEN_MAX, SMALL_AUDIENCE_MAX},
     link::{Deliver, Published, PushDelivery, SessionReply, Timing},
 };
-use fabric_core::link::Handed;
 use tables::effect::{AcceptedPush, RelayedMessage};
 
 use self::mutes::Mutes;
 use super::{
     collapse,
     context::Context,
-    edges::Edges,
+    edges::{Edge, Edges},
     event::LinkId,
     in_flight::InFlightPushes,
     precedence::{Precedence, Slot},
@@ -53,6 +52,8 @@ pub(super) struct Dispatch {
     pub(super) precedence: Precedence,
     pub(super) quiet: QuietGate,
     mutes: Mutes,
+    /// The targets of the pushes that were dispatched while their edge was being restored.
+    unsent: BTreeMap<NodeId, TerminalSet>,
 }
 
 /// What has a position among the pushes, and is in no table.
@@ -79,6 +80,7 @@ impl Dispatch {
             precedence: Precedence::after(last),
             quiet: QuietGate::default(),
             mutes: Mutes::default(),
+            unsent: BTreeMap::new(),
         }
     }
 
@@ -90,6 +92,11 @@ impl Dispatch {
             *upto = last_push;
             nos.insert(no);
         }
+    }
+
+    /// Returns the terminals of an edge that have missed a push while the edge was being restored.
+    pub(super) fn take_unsent(&mut self, node: NodeId) -> TerminalSet {
+        self.unsent.remove(&node).unwrap_or_default()
     }
 
     /// Returns whether a hint may name a terminal for which the push is not pending any more.
@@ -270,6 +277,9 @@ impl Dispatcher<'_> {
         let timing = Some(dispatching.timing);
         for (node, targets) in self.targets_by_edge(push) {
             handed |= &targets;
+            if self.flight.roster.edges.get(node).is_some_and(Edge::is_restoring) {
+                *self.state.unsent.entry(node).or_default() |= &targets;
+            }
             // An edge does not keep what it is sent for a single terminal.
             if targets.len() != 1 {
                 kept_by.insert(node);
@@ -387,32 +397,4 @@ fn send(
         None => Deliver::Push(delivery),
     };
     cx.out.deliver(link, frame);
-}
-
-/// After Resume: what these live terminals are owed and neither hold nor have answered.
-pub(super) fn send_again(
-    cx: &mut Context,
-    edges: &Edges,
-    handed: &mut Handed,
-    node: NodeId,
-    push: PushId,
-    targets: TerminalSet,
-) {
-    let Some(record) = cx.tables.push(push) else { return };
-    handed.add(push, &targets);
-    let again = AcceptedPush {
-        head: record.options.head(push, record.expires_at_ms),
-        of: push,
-        accepted_at_ms: record.release.is_none().then_some(LeaderMs(record.accepted_at_ms)),
-        message: record.message,
-        pending: TerminalSet::new(),
-        shown: false,
-        marked: cx.tables.marked(push),
-        collapses: false,
-        will_of: None,
-    };
-    let dispatching = cx.timings.begin(cx.now.wall_ms, &again);
-    // The edge may well have the payload cached; it asks if not. Best-effort subscribers were shown it once.
-    send(cx, edges, node, &again, targets.clone(), None, Some(dispatching.timing));
-    cx.timings.handed(cx.now.wall_ms, dispatching, targets);
 }

@@ -53,6 +53,7 @@ impl Leader {
             self.forget_terminals_of(node);
             self.relay.edge_ended(node);
             self.binds.edge_ended(node);
+            self.dispatch.take_unsent(node);
             self.cluster.edge_ended(node);
             self.edges_changed();
         }

@@ -2,9 +2,9 @@
 //! edge dead.
 //!
 //! ```text
-//!  Unlinked ─► Hello ─► Starting (a new incarnation) ─► Resuming ─► Live
-//!   │  ▲                                                              │
-//!   │  └─────────────── the link is closed, or silent ────────────────┘
+//!  Unlinked ─► Hello ─► Starting (a new incarnation) ─► Resuming ─► Restoring ─► Live
+//!   │  ▲                                                                           │
+//!   │  └──────────────────── the link is closed, or silent ────────────────────────┘
 //!   └► declared dead, when its lease is over
 //! ```
 //!
@@ -15,13 +15,14 @@
 //! the actor proposes an empty entry. A confirmation lasts longer than an election, because slow responses may come only
 //! once a second.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 use cluster_proto::{
-    Incarnation, LeaderMs, Level, NodeId, PushId, PushKind, TerminalSet,
+    Incarnation, LeaderMs, Level, NodeId, PushId, PushKind, TerminalNo, TerminalSet,
     drain::Intake,
     link::{
-        BindingReport, EdgeControl, HeldForShare, Lane, LeaderControl, ListenerKind, NodeAddresses, Welcome,
+        BindingReport, EdgeControl, FilterDelta, HeldForShare, Lane, LeaderControl, ListenerKind,
+        NodeAddresses, Welcome,
     },
     monitoring::MonitoringChange,
 };
@@ -45,6 +46,8 @@ pub(super) const EDGE_SILENT_MS: u64 = 4 * HEARTBEAT_MS;
 const STOOD_STILL_MS: u64 = 1_000;
 /// An edge that runs has a link again within this time: three unanswered heartbeats, and an attempt to reach the old leader.
 const REDIAL_MS: u64 = 3_000;
+/// A restored edge reports within this time which connections have ended while it had no link.
+const REPORTS_MS: u64 = 1_000;
 /// The longest host name, with a port.
 const ADDRESS_CHARS_MAX: usize = 260;
 
@@ -85,16 +88,21 @@ enum Phase {
     Starting,
     /// It is being received.
     Resuming(Resume),
+    /// Its resume is complete, and names these terminals. The leader [restores](super::resume) them in steps.
+    Restoring(TerminalSet),
     /// Deliveries flow.
     Live,
 }
 
-/// What an edge has told of its terminals so far.
+/// What an edge has reported so far. The frames are only stored, so that the heartbeats behind them are not delayed.
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Resume {
-    pub(super) bindings: Vec<BindingReport>,
-    pub(super) in_flight: BTreeMap<PushId, TerminalSet>,
+    pub(super) bindings: VecDeque<Vec<BindingReport>>,
+    pub(super) in_flight: VecDeque<Vec<(PushId, TerminalSet)>>,
+    pub(super) filters: VecDeque<FilterDelta>,
     pub(super) shared: Vec<HeldForShare>,
+    /// The numbers in `bindings`.
+    numbers: TerminalSet,
 }
 
 impl Edge {
@@ -124,6 +132,19 @@ impl Edge {
 
     pub(super) fn is_live(&self) -> bool {
         self.phase == Phase::Live
+    }
+
+    pub(super) fn is_resuming(&self) -> bool {
+        matches!(self.phase, Phase::Resuming(_))
+    }
+
+    pub(super) fn is_restoring(&self) -> bool {
+        matches!(self.phase, Phase::Restoring(_))
+    }
+
+    /// Returns whether the edge is being restored, and has reported this terminal.
+    pub(super) fn is_restoring_with(&self, no: TerminalNo) -> bool {
+        matches!(&self.phase, Phase::Restoring(numbers) if numbers.contains(no))
     }
 
     /// Whether its lanes may still bring what it has read while it had no link.
@@ -233,6 +254,10 @@ impl Edges {
     /// Whether every edge that may hold something in flight has told so.
     pub(super) fn all_live(&self) -> bool {
         self.edges.values().all(Edge::is_live)
+    }
+
+    pub(super) fn is_any_restoring(&self) -> bool {
+        self.edges.values().any(Edge::is_restoring)
     }
 
     /// Returns how long ago the most silent edge was heard, or `None` if an edge may hold receipts from a time without a link.
@@ -387,29 +412,41 @@ impl Edges {
             (EdgeControl::Listeners(listeners), _) => edge.listeners = Some(listeners),
             (EdgeControl::Draining, _) => edge.draining = true,
             (EdgeControl::Intake(intake), _) => edge.intake = intake,
-            (EdgeControl::Bindings(reports), Phase::Resuming(resume)) => resume.bindings.extend(reports),
+            (EdgeControl::Bindings(reports), Phase::Resuming(resume)) => {
+                resume.numbers |= &reports.iter().filter_map(|report| report.no).collect();
+                resume.bindings.push_back(reports);
+            }
+            (EdgeControl::Filters(delta), Phase::Resuming(resume)) => resume.filters.push_back(delta),
             (EdgeControl::SharedInFlight(held), Phase::Resuming(resume)) => {
                 resume.shared.extend(held.into_iter().map(|held| (held, None)));
             }
             (EdgeControl::AssignedInFlight(held), Phase::Resuming(resume)) => {
                 resume.shared.extend(held.into_iter().map(|(held, assignment)| (held, Some(assignment))));
             }
-            (EdgeControl::InFlight(items), Phase::Resuming(resume)) => {
-                for (push, set) in items {
-                    *resume.in_flight.entry(push).or_default() |= &set;
-                }
-            }
+            (EdgeControl::InFlight(items), Phase::Resuming(resume)) => resume.in_flight.push_back(items),
             _ => {}
         }
     }
 
     /// The edge has told everything. `None`: it was not resuming.
-    pub(super) fn resume_done(&mut self, now: Now, node: NodeId) -> Option<Resume> {
+    pub(super) fn resume_done(&mut self, node: NodeId) -> Option<Resume> {
         let edge = self.edges.get_mut(&node)?;
-        let Phase::Resuming(resume) = std::mem::replace(&mut edge.phase, Phase::Live) else { return None };
+        let Phase::Resuming(resume) = &mut edge.phase else { return None };
+        let mut resume = std::mem::take(resume);
+        edge.phase = Phase::Restoring(std::mem::take(&mut resume.numbers));
+        Some(resume)
+    }
+
+    /// The leader has restored everything that the edge has reported.
+    pub(super) fn restored(&mut self, now: Now, node: NodeId, since_ms: u64) {
+        let Some(edge) = self.edges.get_mut(&node) else { return };
+        edge.phase = Phase::Live;
         edge.told = true;
         edge.just_resumed_until_ms = now.mono_ms + self.timeouts.lease_ms;
-        Some(resume)
+        // The edge could not report while it waited for the leader.
+        let waited_ms = (now.mono_ms - since_ms).min(REPORTS_MS);
+        edge.reports_until_ms = edge.reports_until_ms.max(now.mono_ms + waited_ms);
+        self.reports_until_ms = self.reports_until_ms.max(edge.reports_until_ms);
     }
 
     // ------------------------------------------------------------ going
@@ -461,16 +498,6 @@ impl Edges {
             }
         }
         silent
-    }
-
-    /// Since then no edge could link, nor link again: that time does not count against them.
-    pub(super) fn excuse(&mut self, now: Now, since_ms: u64) {
-        for edge in self.edges.values_mut() {
-            match edge.link {
-                Some(_) => edge.heard_ms = now.mono_ms,
-                None => edge.lost_at_ms += now.mono_ms - since_ms,
-            }
-        }
     }
 
     pub(super) fn is_cut_off(&self) -> bool {

@@ -5,6 +5,7 @@ use tokio::sync::oneshot;
 
 use super::{
     Leader, LinkId, admission,
+    edges::Edge,
     pull::{self, Pull},
     resume::Restoring,
 };
@@ -30,11 +31,14 @@ impl Leader {
             EdgeControl::Bridges(states) => self.bridges.reported(node, states),
             EdgeControl::BridgeReports(reports) => self.bridges.record(cx, reports),
             EdgeControl::Connections(report) => self.unrecorded.reported(cx, report),
+            EdgeControl::Filters(_) if edges.get(node).is_some_and(Edge::is_resuming) => {
+                edges.note(node, frame)
+            }
             EdgeControl::Filters(delta) => self.relay.update(cx, edges, node, delta),
             EdgeControl::ResumeDone => {
-                let Some(resume) = edges.resume_done(cx.now, node) else { return cx.out.close(link) };
-                self.restoring =
-                    Some(Restoring::new(cx.now, &mut self.roster, &mut self.handed, node, link, resume));
+                let Some(resume) = edges.resume_done(node) else { return cx.out.close(link) };
+                self.roster.begin_confirming(node);
+                self.restoring.insert(link, Restoring::new(cx.now, node, link, resume));
             }
             EdgeControl::Heartbeat { nonce, stats } => self.cluster.heartbeat(cx, node, link, nonce, stats),
             EdgeControl::Unbound { epoch, receipts_seq, unacknowledged } => {

@@ -5,23 +5,15 @@
 //! socket. If the terminal has left its edge by then, the push counts as sent: it was handed out, and no acknowledgement
 //! will come.
 
-use std::collections::BTreeMap;
-
 use cluster_proto::{
-    AppId, NodeId, Outcome, PushId, TerminalId, TerminalNo, TerminalSet,
+    AppId, Outcome, PushId, TerminalId, TerminalNo, TerminalSet,
+    limits::SMALL_AUDIENCE_MAX,
     link::{Deliver, Receipt},
 };
 use fabric_core::link::{Handed, Who};
 use tables::Tables;
 
-use super::{
-    context::{Context, Term},
-    drops,
-    output::Waiting,
-    roster::Roster,
-    shares::Shares,
-    withheld::Withheld,
-};
+use super::{context::Context, drops, output::Waiting, roster::Roster, shares::Shares, withheld::Withheld};
 use crate::{Holding, quiet};
 
 /// A push is in flight to whoever was handed it and is still connected, itself or by a member of its share.
@@ -69,12 +61,13 @@ impl<'a> InFlightPushes<'a> {
     pub(super) fn holders(&self, tables: &Tables, push: PushId) -> TerminalSet {
         let mut all = TerminalSet::new();
         for id in tables.dispatched_as(push) {
-            let is_held = |no: &TerminalNo| {
-                self.roster.is_bound(*no)
-                    || self.shares.holder(*no, id).is_some_and(|member| self.roster.is_bound(member))
-                    || self.shares.awaits_receipt(*no, id)
+            let is_held = |share: &TerminalNo| {
+                self.shares.holder(*share, id).is_some_and(|member| self.roster.is_bound(member))
+                    || self.shares.awaits_receipt(*share, id)
             };
-            all |= &self.handed.of(id).iter().filter(is_held).collect();
+            let handed = self.handed.of(id);
+            all |= &self.roster.bound_among(&handed);
+            all |= &(&handed & self.shares.numbers()).iter().filter(is_held).collect();
         }
         all
     }
@@ -91,28 +84,25 @@ impl<'a> InFlightPushes<'a> {
         }
     }
 
-    /// Certainly: nobody can have written it to the terminal, or to a member of the share.
-    fn was_never_handed(&self, term: &Term, push: PushId, no: TerminalNo) -> bool {
-        if self.shares.numbers().contains(no) {
-            return self.shares.is_unwritten(no, push);
-        }
-        push > term.inherited && !self.handed.holds(push, no)
-    }
-
     /// Asks the edges about those who are pending for a push that was taken back from them.
     pub(super) fn ask_about(&self, cx: &mut Context, push: PushId, pending: &TerminalSet) {
-        let mut by_edge: BTreeMap<NodeId, TerminalSet> = BTreeMap::new();
-        let mut nowhere = TerminalSet::new();
-        let mut unwritten = TerminalSet::new();
-        for no in pending.iter() {
-            if let Some(node) = self.roster.edge_of(no) {
-                by_edge.entry(node).or_default().insert(no);
-            } else if self.shares.withdraw(cx, self.roster, push, no) {
+        let by_edge = self.roster.split(pending);
+        let unbound = by_edge.values().fold(pending.clone(), |rest, part| rest - part);
+        let shares = &unbound & self.shares.numbers();
+        let mut nowhere = unbound - &shares;
+        // An earlier leader may have handed the push to anybody.
+        let mut unwritten = match push > cx.term.inherited {
+            true => nowhere.clone() - &self.handed.of(push),
+            false => TerminalSet::new(),
+        };
+        nowhere -= &unwritten;
+        for share in shares.iter() {
+            if self.shares.withdraw(cx, self.roster, push, share) {
                 // Its holder answers.
-            } else if self.was_never_handed(&cx.term, push, no) {
-                unwritten.insert(no);
+            } else if self.shares.is_unwritten(share, push) {
+                unwritten.insert(share);
             } else {
-                nowhere.insert(no);
+                nowhere.insert(share);
             }
         }
         for (node, targets) in by_edge {
@@ -137,7 +127,8 @@ impl<'a> InFlightPushes<'a> {
         push: PushId,
         pending: &TerminalSet,
     ) {
-        let mut offline: TerminalSet = pending.iter().filter(|no| !self.is_online(&cx.tables, *no)).collect();
+        let mut offline = pending.clone() - &self.roster.bound_among(pending);
+        offline -= &self.online_shares(&cx.tables, &offline);
         if cx.tables.has_quiet_hours()
             && cx.tables.obeys_quiet_hours(push)
             && let Some((app, _)) = cx.tables.whole_push(push)
@@ -150,13 +141,18 @@ impl<'a> InFlightPushes<'a> {
         }
     }
 
-    /// Whether a QoS 0 push may still reach it: a terminal that is bound, or a share with a member that is.
-    fn is_online(&self, tables: &Tables, no: TerminalNo) -> bool {
-        if self.roster.is_bound(no) || self.shares.is_online(no) {
-            return true;
-        }
+    /// Returns the shares among `nos` that have a connected member.
+    fn online_shares(&self, tables: &Tables, nos: &TerminalSet) -> TerminalSet {
         // A share that was just made may not be known here yet.
-        let is_new_share = !no.is_registered() && tables.is_share(no);
-        is_new_share && tables.share_members(no).iter().any(|(member, _)| self.roster.is_bound(*member))
+        let is_online = |no: &TerminalNo| {
+            self.shares.is_online(*no)
+                || (!no.is_registered()
+                    && tables.is_share(*no)
+                    && tables.share_members(*no).iter().any(|(member, _)| self.roster.is_bound(*member)))
+        };
+        if nos.len() <= SMALL_AUDIENCE_MAX as u64 {
+            return nos.iter().filter(is_online).collect();
+        }
+        (nos & &(tables.share_numbers() | self.shares.numbers())).iter().filter(is_online).collect()
     }
 }

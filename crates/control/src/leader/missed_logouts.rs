@@ -14,48 +14,45 @@ use tables::Tables;
 
 use super::{edges::Edges, event::LinkId, output::Output, roster::Roster};
 
-/// Reads of the tables between two checks for heartbeats.
-const READS_PER_STEP_MAX: usize = 256;
+/// Reading the status of a push counts as one more item for each this many terminals of its audience.
+const AUDIENCE_PER_ITEM: u64 = 16 * 1024;
 /// An edge below level 8 needs a frame for each push, and gets only the newest, so that its queue does not overflow.
 const SINGLE_FRAMES_MAX: usize = 1_024;
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct MissedLogouts {
-    /// The reported pushes whose status has not been read.
-    unread: Vec<PushId>,
-    /// The reported deliveries that count as sent or delivered, and whose session has not been read.
-    sent: Vec<(PushId, TerminalNo)>,
+    /// A reported push, and the terminals for which it counts as sent or delivered and whose session has not been read.
+    sent: Option<(PushId, std::vec::IntoIter<TerminalNo>)>,
     found: BTreeMap<PushId, TerminalSet>,
 }
 
 impl MissedLogouts {
-    pub(super) fn new(in_flight: &BTreeMap<PushId, TerminalSet>) -> Self {
-        Self { unread: in_flight.keys().copied().collect(), sent: Vec::new(), found: BTreeMap::new() }
-    }
-
-    /// Checks some more of what the edge has reported, and returns whether that was all.
+    /// Checks about `items` of the pushes in flight, which it removes. Returns whether that was all.
     pub(super) fn step(
         &mut self,
         tables: &Tables,
         roster: &Roster,
         edge: NodeId,
-        in_flight: &BTreeMap<PushId, TerminalSet>,
+        in_flight: &mut BTreeMap<PushId, TerminalSet>,
+        mut items: usize,
     ) -> bool {
         let has_inboxes = !tables.waking_apps().is_empty();
-        for _ in 0..READS_PER_STEP_MAX {
-            if let Some((push, no)) = self.sent.pop() {
+        while items > 0 {
+            items -= 1;
+            if let Some((push, no)) = self.sent.as_mut().and_then(|(push, nos)| Some((*push, nos.next()?))) {
                 // The reports also name shares, and connections that have ended.
                 if roster.is_bound_at(no, edge) && !must_be_completed(tables, push, no) {
                     self.found.entry(push).or_default().insert(no);
                 }
-            } else if let Some(push) = self.unread.pop() {
-                let reported_in =
-                    |state| &tables.targets(push, state).unwrap_or_default() & &in_flight[&push];
+            } else if let Some((push, reported)) = in_flight.pop_last() {
+                let reported_in = |state| &tables.targets(push, state).unwrap_or_default() & &reported;
                 let mut sent = reported_in(State::Sent);
                 if has_inboxes {
                     sent |= &reported_in(State::Delivered);
                 }
-                self.sent.extend(sent.iter().map(|no| (push, no)));
+                self.sent = Some((push, Vec::from_iter(sent.iter()).into_iter()));
+                let audience = tables.counts(push).map_or(0, |counts| counts.audience);
+                items = items.saturating_sub((audience / AUDIENCE_PER_ITEM) as usize);
             } else {
                 return true;
             }

@@ -79,6 +79,8 @@ mod upkeep;
 mod user_changes;
 mod withheld;
 
+use std::collections::BTreeMap;
+
 use cluster_proto::{
     Level, NodeId, PushId,
     link::{Receipt, SessionReply, SessionReplyBody},
@@ -127,7 +129,9 @@ pub struct Leader {
     unrecorded: last_connections::Unrecorded,
     bridges: bridges::Bridges,
     drains: Drains,
-    restoring: Option<Restoring>,
+    restoring: BTreeMap<LinkId, Restoring>,
+    /// The items of a resume that one step restores.
+    resume_step: usize,
     binds: BindQueue,
     postponed: Postponed,
     // What comes in.
@@ -162,7 +166,8 @@ impl Leader {
             unrecorded: last_connections::Unrecorded::default(),
             bridges: bridges::Bridges::default(),
             drains: Drains::default(),
-            restoring: None,
+            restoring: BTreeMap::new(),
+            resume_step: resume::STEP_ITEMS,
             binds: BindQueue::default(),
             postponed: Postponed::default(),
             lanes: Lanes::default(),
@@ -242,29 +247,7 @@ impl Leader {
         if self.dispatch.has_following() {
             self.dispatcher().send_due();
         }
-        // While an edge is being taken in, that waits with everything else.
-        if self.restoring.is_none() {
-            self.serve_shares();
-        }
-    }
-
-    /// Takes in some more terminals of the edge that resumes; returns whether there is one. Until it is done, only
-    /// heartbeats may be handled: for everything else an edge resumes at once.
-    pub fn restore(&mut self, now: Now) -> bool {
-        let Some(mut edge) = self.restoring.take() else { return false };
-        self.cx.now = now;
-        let offer = self.dispatch.offer(&self.withheld);
-        let Self { cx, roster, handed, shares, .. } = self;
-        if edge.step(cx, roster, handed, shares, &mut self.dispatch.quiet, offer) {
-            let node = edge.node;
-            edge.finish(cx, roster, handed, shares, &mut self.dispatch.quiet);
-            self.binder().edge_resumed(node);
-            self.edges_changed();
-            self.serve_shares();
-        } else {
-            self.restoring = Some(edge);
-        }
-        true
+        self.serve_shares();
     }
 
     /// Some of the binds that may have nothing more to wait for go on, and some of the pulls; returns whether there
@@ -291,6 +274,11 @@ impl Leader {
     /// No majority answers this leader, or one does again: asked for with every tick.
     pub fn set_cut_off(&mut self, cut_off: bool) {
         self.roster.edges.set_cut_off(cut_off);
+    }
+
+    /// Sets how many items one step of a resume restores, so that a simulation with few terminals takes several steps.
+    pub fn set_resume_step(&mut self, items: usize) {
+        self.resume_step = items.max(1);
     }
 
     /// What is to be done, in order. Call after every event.
@@ -399,7 +387,7 @@ impl Leader {
         self.relay.tick(cx, &roster.edges);
         self.lookups.send_recalls(cx, roster);
         roster.follow_day(cx);
-        roster.sweep_overlaps(now);
+        roster.sweep(now);
         cx.timings.tick(now.wall_ms);
         self.drains.tick(cx, roster);
         self.bridges.tick(cx, &roster.edges);
@@ -440,6 +428,10 @@ impl Leader {
     }
 
     fn end_quiet_hours(&mut self) {
+        // A resume decides for each of its terminals whether it rewinds, and a terminal must not be told twice.
+        if self.roster.edges.is_any_restoring() {
+            return;
+        }
         let released = self.dispatch.quiet.review(&self.cx, &self.roster);
         if !released.is_empty() {
             self.pulls.forget(&released);

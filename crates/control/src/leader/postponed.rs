@@ -2,14 +2,18 @@
 //!
 //! An edge without a link cannot report a DISCONNECT. If the terminal were bound elsewhere meanwhile, the will that it
 //! had discarded would be published. The Bind therefore waits until that edge has had time to reconnect.
+//!
+//! A Bind also waits while the terminal's last edge is being [restored](super::resume), because that edge sends its
+//! receipts and responds to a takeover only afterwards.
 
 use std::collections::{BTreeMap, VecDeque};
 
-use cluster_proto::link::RefuseReason;
+use cluster_proto::{TerminalNo, link::RefuseReason};
 
 use super::{
     bind_queue::{Asked, Key},
     context::Context,
+    edges::Edge,
     output::Output,
     roster::Roster,
 };
@@ -34,7 +38,7 @@ impl Postponed {
         asked: Asked,
     ) -> Option<Asked> {
         self.refuse_older(&mut cx.out, key);
-        if !may_have_disconnected(cx, roster, key, &asked) {
+        if !must_wait(cx, roster, key, &asked) {
             return Some(asked);
         }
         self.binds.insert(key.clone(), asked);
@@ -68,17 +72,25 @@ impl Postponed {
     }
 }
 
-/// Whether another edge holds the terminal's will, and may not have reported the end of that connection yet.
-fn may_have_disconnected(cx: &Context, roster: &Roster, (app, terminal): &Key, asked: &Asked) -> bool {
-    if cx.now.mono_ms >= roster.edges.reports_until_ms {
+fn must_wait(cx: &Context, roster: &Roster, key: &Key, asked: &Asked) -> bool {
+    if cx.now.mono_ms >= roster.edges.reports_until_ms && !roster.edges.is_any_restoring() {
         return false;
     }
-    let no = cx.tables.terminal_no(*app, terminal);
-    let Some(session) = no.and_then(|no| cx.tables.session(no)) else { return false };
+    let Some(no) = cx.tables.terminal_no(key.0, &key.1) else { return false };
+    // Once the terminal has connected elsewhere, the report is outdated.
+    let is_reported = |(node, edge): (_, &Edge)| {
+        edge.is_restoring_with(no) && roster.edge_of(no).is_none_or(|bound_at| bound_at == node)
+    };
+    roster.edges.iter().any(is_reported) || may_have_disconnected(cx, roster, key, no, asked)
+}
+
+/// Whether another edge holds the terminal's will, and may not have reported the end of that connection yet.
+fn may_have_disconnected(cx: &Context, roster: &Roster, key: &Key, no: TerminalNo, asked: &Asked) -> bool {
+    let Some(session) = cx.tables.session(no) else { return false };
     let Some(edge) = roster.edges.get(session.edge) else { return false };
     session.has_will
         && session.edge != asked.edge
         && edge.incarnation == session.incarnation
-        && cx.now.mono_ms < edge.reports_until_ms
-        && (!edge.is_live() || roster.binding_of(*app, terminal, no).is_none())
+        && (cx.now.mono_ms < edge.reports_until_ms || edge.is_restoring())
+        && (!edge.is_live() || roster.binding_of(key.0, &key.1, Some(no)).is_none())
 }

@@ -127,7 +127,8 @@ impl QuietGate {
             roster.set_live(no, binding.epoch, false);
             shares.set_live(no, false);
             let Some(edge) = roster.edges.get(binding.edge) else { continue };
-            let Some(link) = edge.live_link() else { continue };
+            // An edge that is being restored reads the frame when it is live.
+            let Some(link) = edge.link.filter(|_| edge.is_live() || edge.is_restoring()) else { continue };
             if edge.speaks(Level::V0_3) {
                 by_link.entry(link).or_default().insert(no);
             } else if let Some(terminal) = cx.tables.terminal_by_no(no) {

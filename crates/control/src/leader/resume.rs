@@ -1,237 +1,254 @@
-//! Rebuilds the leader's state when an edge resumes on a new link: restores the terminals that the edge reports, sends
-//! them the pending pushes that they do not have, and repeats the withdrawals of logouts.
+//! Rebuilds the leader's state when an edge resumes on a new link: restores the terminals, filters and pushes in flight
+//! that the edge reports, has the terminals pull that may lack a push, and repeats the withdrawals of logouts.
 //!
-//! This handles about 60,000 terminals per second. Other edges wait their turn while their heartbeats get responses, and
-//! that time does not count towards declaring an edge dead. For 5 s after an edge has resumed, its `Push` and `Relay` are
-//! refused as `Stale` if their terminal is bound to another edge.
+//! This is done in steps, between which the leader serves the other edges. The edge with the fewest terminals left goes
+//! first. Until its last step an edge is not live, so nothing is delivered to it and it sends only heartbeats. Meanwhile:
+//!
+//! - Its bindings from before the resume stay valid, until a report replaces them or the last step ends them.
+//! - Dispatch notes which of its terminals miss a push, and the last step has them pull.
+//! - A Bind for one of its terminals is [postponed](super::postponed).
+//!
+//! For 5 s after an edge has resumed, its `Push` and `Relay` are refused as `Stale` if their terminal is bound to another
+//! edge.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 use cluster_proto::{
     AppId, Level, NodeId, PushId, TerminalId, TerminalNo, TerminalSet,
     limits::OWED_PER_PULL_MAX,
-    link::{BindingReport, Deliver, HeldForShare, LeaderControl, UnbindReason},
+    link::{BindingReport, Deliver, LeaderControl, UnbindReason},
 };
-use fabric_core::link::{Binding, Handed, Who};
+use fabric_core::link::{Binding, Who};
 use tables::{OwedRow, Standing, Tables};
 
 use super::{
-    context::Context,
-    dispatch,
+    Leader,
     edges::Resume,
     event::{LinkId, Now},
     missed_logouts::MissedLogouts,
-    quiet_gate::QuietGate,
     roster::Roster,
-    shares::Shares,
-    withheld::Offer,
 };
 use crate::quiet::is_quiet;
 
-/// The terminals that are restored between two checks for heartbeats: some milliseconds.
-const RESTORED_TOGETHER_MAX: usize = 512;
+/// The terminals or pushes that one step restores. A step with filters takes one frame of them.
+pub(super) const STEP_ITEMS: usize = 256;
+/// While any app has quiet hours, a terminal counts as this many items, because its pending pushes may have to be read.
+const ITEMS_WITH_QUIET_HOURS: usize = 8;
 
-/// Pushes that an edge is sent again for all who lack them. Each is read with its message, and heartbeats wait meanwhile;
-/// who lacks others pulls.
-const SENT_AGAIN_MAX: usize = 1_024;
-
-/// An edge whose terminals are being taken in.
+/// An edge that is being restored.
 #[derive(Debug)]
 pub(super) struct Restoring {
-    pub(super) node: NodeId,
+    node: NodeId,
     link: LinkId,
     since_ms: u64,
-    bindings: std::vec::IntoIter<BindingReport>,
+    /// What is left of the edge's frames.
+    resume: Resume,
+    /// The reported pushes in flight that have not been checked for logouts.
     in_flight: BTreeMap<PushId, TerminalSet>,
-    shared: Vec<HeldForShare>,
-    /// The terminals that `in_flight` names.
+    /// The part of the reported pushes that names shares.
+    of_shares: BTreeMap<PushId, TerminalSet>,
+    /// The terminals with a push in flight.
     with_pushes: TerminalSet,
-    /// Whom it had before.
-    before: TerminalSet,
-    /// What its terminals are owed and do not have.
-    missing: BTreeMap<PushId, TerminalSet>,
     /// Terminals that were live, and have to pull.
     behind: TerminalSet,
-    /// Terminals that have to pull from the start, because quiet hours may have held what they lack.
-    to_rewind: TerminalSet,
     missed: MissedLogouts,
 }
 
 impl Restoring {
-    pub(super) fn new(
-        now: Now,
-        roster: &mut Roster,
-        handed: &mut Handed,
-        node: NodeId,
-        link: LinkId,
-        resume: Resume,
-    ) -> Self {
-        let Resume { mut bindings, in_flight, shared } = resume;
-        bindings.sort_unstable_by_key(|report| report.no);
-        // Whom it does not report any more is gone; their Unbind comes again with its other requests.
-        let before = roster.unbind_all_at(node);
-        let mut with_pushes = TerminalSet::new();
-        for (push, set) in &in_flight {
-            handed.add(*push, set);
-            with_pushes |= set;
-        }
+    pub(super) fn new(now: Now, node: NodeId, link: LinkId, resume: Resume) -> Self {
         Self {
             node,
             link,
             since_ms: now.mono_ms,
-            bindings: bindings.into_iter(),
-            missed: MissedLogouts::new(&in_flight),
-            in_flight,
-            shared,
-            with_pushes,
-            before,
-            missing: BTreeMap::new(),
+            resume,
+            in_flight: BTreeMap::new(),
+            of_shares: BTreeMap::new(),
+            with_pushes: TerminalSet::new(),
             behind: TerminalSet::new(),
-            to_rewind: TerminalSet::new(),
+            missed: MissedLogouts::default(),
         }
-    }
-
-    /// Takes in some more terminals; returns whether that was all.
-    pub(super) fn step(
-        &mut self,
-        cx: &mut Context,
-        roster: &mut Roster,
-        handed: &mut Handed,
-        shares: &mut Shares,
-        quiet: &mut QuietGate,
-        offer: Offer<'_>,
-    ) -> bool {
-        let reports: Vec<_> = self.bindings.by_ref().take(RESTORED_TOGETHER_MAX).collect();
-        // In the order of the tables: one pass finds all of them.
-        let nos: Vec<_> = reports.iter().filter_map(|report| report.no).collect();
-        let mut holders = cx.tables.holders(&nos).into_iter();
-        let owed = cx.tables.who_is_owed(&nos);
-        let incarnation = roster.edges.get(self.node).map(|edge| edge.incarnation).unwrap_or_default();
-        // Another connection has opened their session. If an edge has reported that connection, the epochs decide.
-        let elsewhere = cx.tables.connected_elsewhere(&nos, self.node, incarnation);
-        let taken_over: TerminalSet = elsewhere.iter().filter(|no| !roster.is_bound(*no)).collect();
-        let has_quiet_hours = cx.tables.has_quiet_hours();
-        let can_rewind = roster.edges.get(self.node).is_some_and(|edge| edge.speaks(Level::V0_3));
-        for report in reports {
-            let holder = report.no.and_then(|_| holders.next()?);
-            let bound = admit(&cx.tables, roster, &report, holder, &taken_over)
-                .and_then(|who| self.bind(cx, roster, shares, &report, who));
-            match bound {
-                Ok(Who::Numbered(no)) => {
-                    // An uncommitted receipt may be of the terminal's previous connection.
-                    if self.with_pushes.contains(no) {
-                        roster.note_overlap(cx.now, self.node, no);
-                    }
-                    shares.member_restored(cx, roster, handed, no);
-                    let lacks_nothing = report.no == Some(no) && !owed.contains(no);
-                    quiet.forget(no);
-                    let must_rewind = has_quiet_hours
-                        && !lacks_nothing
-                        && no.is_registered()
-                        && cx.tables.app_has_quiet_hours(report.app)
-                        && (can_rewind || is_quiet(&cx.tables, report.app, no, cx.now.wall_ms))
-                        && self.may_lack_held_push(cx, offer, no);
-                    if must_rewind {
-                        self.to_rewind.insert(no);
-                    }
-                    // Otherwise it pulls.
-                    let is_live = report.live
-                        && !must_rewind
-                        && (lacks_nothing || self.note_what_it_lacks(cx, offer, no));
-                    roster.set_live(no, report.epoch, is_live);
-                    shares.set_live(no, is_live);
-                }
-                Ok(Who::Named(..)) => {}
-                Err(reason) => {
-                    let BindingReport { app, terminal, epoch, .. } = report;
-                    cx.out.control(self.link, LeaderControl::Unbind { terminal, app, epoch, reason });
-                }
-            }
-        }
-        self.bindings.len() == 0 && self.missed.step(&cx.tables, roster, self.node, &self.in_flight)
-    }
-
-    /// An error: a newer binding won while this edge was away.
-    fn bind(
-        &self,
-        cx: &mut Context,
-        roster: &mut Roster,
-        shares: &mut Shares,
-        report: &BindingReport,
-        who: Who,
-    ) -> Result<Who, UnbindReason> {
-        let BindingReport { app, ref terminal, epoch, live, .. } = *report;
-        let binding = Binding { app, edge: self.node, epoch, live };
-        if let Some(older) = roster.restore(&who, terminal, binding).map_err(|_| UnbindReason::TakenOver)? {
-            // That edge resumed first.
-            roster.ask_to_unbind(&mut cx.out, app, terminal, older, UnbindReason::TakenOver);
-            if let Who::Numbered(no) = who {
-                shares.member_gone(no);
-            }
-        }
-        Ok(who)
-    }
-
-    fn may_lack_held_push(&self, cx: &Context, offer: Offer<'_>, no: TerminalNo) -> bool {
-        let rows = cx.tables.owed(no, PushId(0), offer.upto, cx.now.wall_ms, OWED_PER_PULL_MAX);
-        rows.len() >= OWED_PER_PULL_MAX
-            || rows.iter().any(|row| !self.has(no, row) && cx.tables.obeys_quiet_hours(row.of))
     }
 
     fn has(&self, no: TerminalNo, row: &OwedRow) -> bool {
         self.in_flight.get(&row.head.id()).is_some_and(|set| set.contains(no))
     }
+}
 
-    /// Notes what a terminal that was live is owed and does not have. `false`: that is too much to sort out here, or not
-    /// certain yet, and the terminal has to pull.
-    fn note_what_it_lacks(&mut self, cx: &Context, offer: Offer<'_>, no: TerminalNo) -> bool {
-        let rows = cx.tables.owed(no, PushId(0), offer.upto, cx.now.wall_ms, OWED_PER_PULL_MAX);
-        let lacks: Vec<_> = rows.iter().filter(|row| !self.has(no, row)).map(|row| row.head.id()).collect();
-        let more = lacks.iter().filter(|push| !self.missing.contains_key(push)).count();
-        let is_decided = rows.iter().all(|row| offer.withheld.awaited_by(row, no).is_none());
-        if rows.len() >= OWED_PER_PULL_MAX
-            || !is_decided
-            || cx.tables.is_cut_off(no)
-            || self.missing.len() + more > SENT_AGAIN_MAX
-        {
-            self.behind.insert(no);
+impl Leader {
+    /// Does one step of a resume, and returns whether there are more. Any event may be handled between two steps.
+    pub fn restore(&mut self, now: Now) -> bool {
+        self.restoring.retain(|link, _| self.roster.edges.on(*link).is_some());
+        let next = self.restoring.values().min_by_key(|edge| edge.resume.bindings.len());
+        let Some(mut edge) = next.map(|edge| edge.link).and_then(|link| self.restoring.remove(&link)) else {
             return false;
+        };
+        self.cx.now = now;
+        if self.restore_step(&mut edge) {
+            self.finish_restoring(edge);
+        } else {
+            self.restoring.insert(edge.link, edge);
         }
-        for push in lacks {
-            self.missing.entry(push).or_default().insert(no);
-        }
-        true
+        self.serve_shares();
+        !self.restoring.is_empty()
     }
 
-    /// All terminals are taken in: the edge is told so, and gets what they lack.
-    pub(super) fn finish(
-        self,
-        cx: &mut Context,
-        roster: &mut Roster,
-        handed: &mut Handed,
-        shares: &mut Shares,
-        quiet: &mut QuietGate,
-    ) {
-        let Self {
-            node, link, since_ms, in_flight, shared, before, missing, behind, to_rewind, missed, ..
-        } = self;
-        shares.members_gone(roster, &before);
-        let conflicts = shares.restore(cx, roster, handed, node, &in_flight, &shared);
+    /// Returns whether everything is restored.
+    fn restore_step(&mut self, edge: &mut Restoring) -> bool {
+        let items = self.resume_step;
+        if let Some(pushes) = take_some(&mut edge.resume.in_flight, items) {
+            self.restore_in_flight(edge, pushes);
+            return false;
+        }
+        let items_each = if self.cx.tables.has_quiet_hours() { ITEMS_WITH_QUIET_HOURS } else { 1 };
+        if let Some(reports) = take_some(&mut edge.resume.bindings, items.div_ceil(items_each)) {
+            self.restore_terminals(edge, reports);
+            return false;
+        }
+        if !edge.missed.step(&self.cx.tables, &self.roster, edge.node, &mut edge.in_flight, items) {
+            return false;
+        }
+        if let Some(delta) = edge.resume.filters.pop_front() {
+            self.relay.update(&mut self.cx, &self.roster.edges, edge.node, delta);
+        }
+        edge.resume.filters.is_empty()
+    }
+
+    fn restore_in_flight(&mut self, edge: &mut Restoring, pushes: Vec<(PushId, TerminalSet)>) {
+        let shares = self.cx.tables.share_numbers();
+        for (push, set) in pushes {
+            self.handed.add(push, &set);
+            edge.with_pushes |= &set;
+            if set.intersection_len(&shares) > 0 {
+                *edge.of_shares.entry(push).or_default() |= &(&set & &shares);
+            }
+            *edge.in_flight.entry(push).or_default() |= &set;
+        }
+    }
+
+    fn restore_terminals(&mut self, edge: &mut Restoring, mut reports: Vec<BindingReport>) {
+        // In the order of the tables: one pass finds all of them.
+        reports.sort_unstable_by_key(|report| (report.no, report.epoch));
+        let replaced = self.drop_unconfirmed(edge.node, &reports);
+        let tables = self.cx.tables.clone();
+        let nos: Vec<_> = reports.iter().filter_map(|report| report.no).collect();
+        let mut holders = tables.holders(&nos).into_iter();
+        let owed = tables.who_is_owed(&nos);
+        let incarnation = self.roster.edges.get(edge.node).map(|edge| edge.incarnation).unwrap_or_default();
+        // Another connection has opened their session. If an edge has reported that connection, the epochs decide.
+        let elsewhere = tables.connected_elsewhere(&nos, edge.node, incarnation);
+        let taken_over: TerminalSet = elsewhere.iter().filter(|no| !self.roster.is_bound(*no)).collect();
+        let has_quiet_hours = tables.has_quiet_hours();
+        let mut to_rewind = TerminalSet::new();
+        for report in reports {
+            let holder = report.no.and_then(|_| holders.next()?);
+            let bound = admit(&tables, &self.roster, &report, holder, &taken_over)
+                .and_then(|who| self.restore_binding(edge.node, &report, who));
+            match bound {
+                Ok(Who::Numbered(no)) => {
+                    self.shares.member_restored(&mut self.cx, &self.roster, &mut self.handed, no);
+                    self.dispatch.quiet.forget(no);
+                    let may_lack = report.no != Some(no) || owed.contains(no);
+                    if may_lack && has_quiet_hours && self.must_rewind(edge, report.app, no) {
+                        to_rewind.insert(no);
+                    } else if may_lack && report.live {
+                        edge.behind.insert(no);
+                    } else if report.live {
+                        self.roster.set_live(no, report.epoch, true);
+                    }
+                }
+                Ok(Who::Named(..)) => {}
+                Err(reason) => {
+                    let BindingReport { app, terminal, epoch, .. } = report;
+                    self.cx.out.control(edge.link, LeaderControl::Unbind { terminal, app, epoch, reason });
+                }
+            }
+        }
+        for no in replaced.into_iter().filter(|no| !self.roster.is_bound(*no)) {
+            self.shares.member_gone(no);
+        }
+        self.dispatch.quiet.rewind(&mut self.cx, &mut self.roster, &mut self.shares, &to_rewind);
+    }
+
+    /// Removes the bindings that these terminals had at the edge before its resume. Returns their numbers.
+    fn drop_unconfirmed(&mut self, node: NodeId, reports: &[BindingReport]) -> Vec<TerminalNo> {
+        let mut dropped = Vec::new();
+        for BindingReport { app, terminal, no, .. } in reports {
+            let no = no.or_else(|| self.cx.tables.terminal_no(*app, terminal));
+            for who in no.map(Who::Numbered).into_iter().chain([Who::Named(*app, terminal.clone())]) {
+                dropped.extend(self.roster.drop_unconfirmed(node, &who));
+            }
+        }
+        dropped
+    }
+
+    /// An error: a newer binding won while this edge was away.
+    fn restore_binding(
+        &mut self,
+        node: NodeId,
+        report: &BindingReport,
+        who: Who,
+    ) -> Result<Who, UnbindReason> {
+        let BindingReport { app, ref terminal, epoch, .. } = *report;
+        let binding = Binding { app, edge: node, epoch, live: false };
+        if let Some(older) =
+            self.roster.restore(&who, terminal, binding).map_err(|_| UnbindReason::TakenOver)?
+        {
+            // That edge resumed first.
+            self.roster.ask_to_unbind(&mut self.cx.out, app, terminal, older, UnbindReason::TakenOver);
+            if let Who::Numbered(no) = who {
+                self.shares.member_gone(no);
+            }
+        }
+        Ok(who)
+    }
+
+    /// Returns whether a terminal has to pull from the start, because quiet hours may have held a push that it lacks.
+    fn must_rewind(&self, edge: &Restoring, app: AppId, no: TerminalNo) -> bool {
+        let (tables, now_ms) = (&self.cx.tables, self.cx.now.wall_ms);
+        let can_rewind = self.roster.edges.get(edge.node).is_some_and(|edge| edge.speaks(Level::V0_3));
+        let may_lack_held_push = || {
+            let rows = tables.owed(no, PushId(0), self.dispatch.last(), now_ms, OWED_PER_PULL_MAX);
+            rows.len() >= OWED_PER_PULL_MAX
+                || rows.iter().any(|row| !edge.has(no, row) && tables.obeys_quiet_hours(row.of))
+        };
+        no.is_registered()
+            && tables.app_has_quiet_hours(app)
+            && (can_rewind || is_quiet(tables, app, no, now_ms))
+            && may_lack_held_push()
+    }
+
+    fn finish_restoring(&mut self, edge: Restoring) {
+        let Restoring { node, link, since_ms, resume, of_shares, with_pushes, mut behind, missed, .. } = edge;
+        let Self { cx, roster, handed, shares, dispatch, .. } = self;
+        // Whom the edge does not report any more is gone; their Unbind comes again with its other requests.
+        let gone = roster.end_unconfirmed(node);
+        roster.edges.restored(cx.now, node, since_ms);
+        let unsent = dispatch.take_unsent(node);
+        if let Some(terminals) = roster.by_edge().get(&node) {
+            // These stay live here, like terminals whose queues are full: the edge skips them until they have pulled.
+            behind = (&behind & &terminals.bound) | &(&unsent & &terminals.live);
+            // An uncommitted receipt may be of the terminal's previous connection.
+            roster.note_overlaps(cx.now, node, &(&with_pushes & &terminals.bound));
+        }
+        shares.members_gone(roster, &gone);
+        shares.members_reachable(roster, node);
+        let conflicts = shares.restore(cx, roster, handed, node, &of_shares, &resume.shared);
         missed.withdraw(&mut cx.out, &roster.edges, link);
         cx.out.control(link, LeaderControl::Resumed);
-        for (push, targets) in missing {
-            dispatch::send_again(cx, &roster.edges, handed, node, push, targets);
-        }
         if !behind.is_empty() {
             cx.out.deliver(link, Deliver::Behind(behind));
         }
-        quiet.rewind(cx, roster, shares, &to_rewind);
-        for frame in conflicts {
-            cx.out.deliver(link, frame);
-        }
-        roster.edges.excuse(cx.now, since_ms);
+        conflicts.into_iter().for_each(|frame| cx.out.deliver(link, frame));
         tracing::info!(edge = %node, terminals = roster.len_at(node), "edge resumed");
+        self.binder().edge_resumed(node);
+        self.edges_changed();
     }
+}
+
+/// Removes up to `limit` items from the first frame.
+fn take_some<T>(frames: &mut VecDeque<Vec<T>>, limit: usize) -> Option<Vec<T>> {
+    let first = frames.front_mut()?;
+    if first.len() > limit { Some(first.drain(..limit).collect()) } else { frames.pop_front() }
 }
 
 /// Who a reported terminal is by the tables, or why it must go. `holder`: of the number it is reported with.

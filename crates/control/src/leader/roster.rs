@@ -3,10 +3,11 @@
 //! Bindings are indexed twice: by terminal, and in a set per edge, with which a large audience is intersected. Only this
 //! module changes the two indexes, so they stay consistent.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 use cluster_proto::{
     AppId, Epoch, Level, NodeId, TerminalId, TerminalNo, TerminalSet,
+    limits::SMALL_AUDIENCE_MAX,
     link::{Deliver, LeaderControl, UnbindReason},
 };
 use fabric_core::link::{Binding, Presence, Who};
@@ -24,6 +25,8 @@ use crate::EdgeInfo;
 
 /// An edge whose receipts are later than this has lost its link.
 const OVERLAP_MS: u64 = 10_000;
+/// The overlaps that begin within this time share a set, and end with the first of them.
+const OVERLAPS_GROUPED_MS: u64 = 1_000;
 
 /// The numbered terminals of one edge.
 #[derive(Debug, Default)]
@@ -31,8 +34,11 @@ pub(super) struct Terminals {
     pub(super) bound: TerminalSet,
     /// Those that live Delivers reach.
     pub(super) live: TerminalSet,
-    /// Those that were bound before all receipts of their last connection were in, and until when those are expected.
-    overlapping: BTreeMap<TerminalNo, u64>,
+    /// Those that were bound before the edge's last resume, and that the resume has not confirmed yet.
+    unconfirmed: TerminalSet,
+    /// Those that were bound before all receipts of their last connection were in, by the time until which those are
+    /// expected, in ascending order.
+    overlapping: VecDeque<(u64, TerminalSet)>,
 }
 
 #[derive(Debug)]
@@ -42,8 +48,6 @@ pub(super) struct Roster {
     pub(super) reconnects: Reconnects,
     presence: Presence,
     by_edge: BTreeMap<NodeId, Terminals>,
-    /// When the overlaps that have ended are next removed, in monotonic time.
-    sweep_ms: u64,
 }
 
 impl Roster {
@@ -55,7 +59,6 @@ impl Roster {
             reconnects: Reconnects::default(),
             presence: Presence::default(),
             by_edge: BTreeMap::new(),
-            sweep_ms: 0,
         }
     }
 
@@ -82,6 +85,25 @@ impl Roster {
 
     pub(super) fn is_bound_at(&self, no: TerminalNo, node: NodeId) -> bool {
         self.edge_of(no) == Some(node)
+    }
+
+    /// Returns those of `nos` that are bound, by edge.
+    pub(super) fn split(&self, nos: &TerminalSet) -> BTreeMap<NodeId, TerminalSet> {
+        let mut parts: BTreeMap<NodeId, TerminalSet> = BTreeMap::new();
+        if nos.len() > SMALL_AUDIENCE_MAX as u64 {
+            let all = self.by_edge.iter().map(|(node, edge)| (*node, &edge.bound & nos));
+            parts.extend(all.filter(|(_, part)| !part.is_empty()));
+        } else {
+            for (node, no) in nos.iter().filter_map(|no| Some((self.edge_of(no)?, no))) {
+                parts.entry(node).or_default().insert(no);
+            }
+        }
+        parts
+    }
+
+    /// Returns those of `nos` that are bound.
+    pub(super) fn bound_among(&self, nos: &TerminalSet) -> TerminalSet {
+        self.split(nos).values().fold(TerminalSet::new(), |all, part| all | part)
     }
 
     /// The link on which deliveries reach a terminal.
@@ -211,28 +233,55 @@ impl Roster {
         }
     }
 
-    /// Notes that receipts of a terminal's last connection may still arrive.
-    pub(super) fn note_overlap(&mut self, now: Now, node: NodeId, no: TerminalNo) {
-        self.by_edge.entry(node).or_default().overlapping.insert(no, now.mono_ms + OVERLAP_MS);
+    /// Notes that receipts of the last connections of these terminals may still arrive.
+    pub(super) fn note_overlaps(&mut self, now: Now, node: NodeId, nos: &TerminalSet) {
+        let overlapping = &mut self.by_edge.entry(node).or_default().overlapping;
+        let until_ms = now.mono_ms + OVERLAP_MS;
+        match overlapping.back_mut().filter(|(last_ms, _)| until_ms < last_ms + OVERLAPS_GROUPED_MS) {
+            Some((_, last)) => *last |= nos,
+            None => overlapping.push_back((until_ms, nos.clone())),
+        }
     }
 
-    /// Frees the overlaps that have ended, of which a resume leaves one per terminal with a push in flight.
-    pub(super) fn sweep_overlaps(&mut self, now: Now) {
-        if now.mono_ms < self.sweep_ms {
-            return;
-        }
-        self.sweep_ms = now.mono_ms + OVERLAP_MS;
+    /// Frees the overlaps that have ended, and some of the bindings that ended with their edge.
+    pub(super) fn sweep(&mut self, now: Now) {
+        self.presence.sweep();
         for terminals in self.by_edge.values_mut() {
-            terminals.overlapping.retain(|_, until_ms| now.mono_ms < *until_ms);
+            terminals.overlapping.retain(|(until_ms, _)| now.mono_ms < *until_ms);
         }
     }
 
     /// Returns whether a receipt from this edge may be of an earlier connection than the one that is bound.
     pub(super) fn may_have_reconnected(&self, now: Now, node: NodeId, no: TerminalNo) -> bool {
+        let overlaps = |(until_ms, nos): &(u64, TerminalSet)| now.mono_ms < *until_ms && nos.contains(no);
         self.edge_of(no).is_some_and(|at| at != node)
-            || self.by_edge.get(&node).is_some_and(|terminals| {
-                terminals.overlapping.get(&no).is_some_and(|until_ms| now.mono_ms < *until_ms)
-            })
+            || self.by_edge.get(&node).is_some_and(|terminals| terminals.overlapping.iter().any(overlaps))
+    }
+
+    /// An edge's resume begins. Its bindings stay until [`Self::end_unconfirmed`], unless the resume replaces them.
+    pub(super) fn begin_confirming(&mut self, node: NodeId) {
+        self.presence.begin_generation(node);
+        if let Some(terminals) = self.by_edge.get_mut(&node) {
+            terminals.unconfirmed = terminals.bound.clone();
+        }
+    }
+
+    /// Removes a binding from before an edge's resume, so that the edge's report can take its place even with a lower
+    /// epoch. Returns the number it was bound under.
+    pub(super) fn drop_unconfirmed(&mut self, node: NodeId, who: &Who) -> Option<TerminalNo> {
+        let binding = *self.presence.earlier(who).filter(|binding| binding.edge == node)?;
+        self.unbind(who, binding)
+    }
+
+    /// Ends the bindings that an edge has not reported again, and returns the numbered ones.
+    pub(super) fn end_unconfirmed(&mut self, node: NodeId) -> TerminalSet {
+        self.presence.end_earlier(node);
+        let Some(terminals) = self.by_edge.get_mut(&node) else { return TerminalSet::new() };
+        let gone = std::mem::take(&mut terminals.unconfirmed);
+        terminals.bound -= &gone;
+        terminals.live -= &gone;
+        terminals.overlapping.clear();
+        gone
     }
 
     /// An edge reports a binding. Returns the older one that another edge has, or as an error the newer one that stays.
@@ -264,9 +313,14 @@ impl Roster {
     /// owed pushes. (It may have had that number in an earlier session, and still have been bound by its name.)
     /// Returns whether the client had no number.
     pub(super) fn give_number(&mut self, app: AppId, terminal: &TerminalId, no: TerminalNo) -> bool {
+        let replaced = self.edge_of(no);
         let is_new = self.presence.give_number(app, terminal, no);
         if is_new && let Some(node) = self.edge_of(no) {
+            replaced.into_iter().for_each(|replaced| self.remove(replaced, no));
             self.add(node, no);
+            if self.presence.earlier(&Who::Numbered(no)).is_some() {
+                self.by_edge.entry(node).or_default().unconfirmed.insert(no);
+            }
         }
         is_new
     }
@@ -292,23 +346,19 @@ impl Roster {
 
     /// Returns the numbered terminals that were bound there.
     pub(super) fn unbind_all_at(&mut self, node: NodeId) -> TerminalSet {
-        self.presence.unbind_named_of(node);
-        let bound = self.by_edge.remove(&node).unwrap_or_default().bound;
-        for no in bound.iter() {
-            let who = Who::Numbered(no);
-            if let Some(binding) = self.presence.get(&who).copied().filter(|b| b.edge == node) {
-                self.presence.unbind(&who, binding.epoch);
-            }
-        }
-        bound
+        self.presence.begin_generation(node);
+        self.presence.end_earlier(node);
+        self.by_edge.remove(&node).unwrap_or_default().bound
     }
 
     pub(super) fn follow_day(&mut self, cx: &mut Context) {
-        self.seen.follow_day(cx, self.by_edge.values().flat_map(|terminals| terminals.bound.iter()));
+        self.seen.follow_day(cx, self.by_edge.values().map(|terminals| &terminals.bound));
     }
 
     fn add(&mut self, node: NodeId, no: TerminalNo) {
-        self.by_edge.entry(node).or_default().bound.insert(no);
+        let terminals = self.by_edge.entry(node).or_default();
+        terminals.bound.insert(no);
+        terminals.unconfirmed.remove(no);
         self.seen.note(no);
     }
 
@@ -316,7 +366,10 @@ impl Roster {
         if let Some(terminals) = self.by_edge.get_mut(&node) {
             terminals.bound.remove(no);
             terminals.live.remove(no);
-            terminals.overlapping.remove(&no);
+            terminals.unconfirmed.remove(no);
+            for (_, nos) in &mut terminals.overlapping {
+                nos.remove(no);
+            }
         }
     }
 }

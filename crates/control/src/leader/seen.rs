@@ -33,7 +33,11 @@ impl Seen {
     }
 
     /// When a day begins, whoever is connected was seen on it.
-    pub(super) fn follow_day(&mut self, cx: &mut Context, connected: impl Iterator<Item = TerminalNo>) {
+    pub(super) fn follow_day<'a>(
+        &mut self,
+        cx: &mut Context,
+        connected: impl Iterator<Item = &'a TerminalSet>,
+    ) {
         let day = cx.tables.day(cx.now.wall_ms);
         if day == self.day {
             return;
@@ -44,8 +48,9 @@ impl Seen {
             let body = CommandBody::RecordSeen { day: self.day, terminals };
             cx.out.propose(Command::own(body), Waiting::Nothing);
         }
-        *self = Self::new(day);
-        connected.for_each(|no| self.note(no));
+        let mut registered = connected.fold(TerminalSet::new(), |all, part| all | part).into_bitmap();
+        registered.remove_range(TerminalNo::UNREGISTERED_FIRST.0..);
+        *self = Self { fresh: registered.into(), ..Self::new(day) };
     }
 
     /// What to propose, if anybody is new or a day is too old to keep.

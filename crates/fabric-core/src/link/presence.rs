@@ -1,7 +1,10 @@
 //! The leader's record of which terminal is connected to which edge. A new leader rebuilds it from the edges' resumes.
 //!
-//! Terminals with a number are stored in the pages of a dense array, so a binding takes 32 bytes and a lookup two index
+//! Terminals with a number are stored in the pages of a dense array, so a binding takes 40 bytes and a lookup two index
 //! operations. Clients without a number (anonymous, with nothing replicated) are looked up by id.
+//!
+//! Each binding belongs to a generation of its edge. All bindings of a generation end at once when it is declared void,
+//! however many they are, and [`Presence::sweep`] frees their memory later.
 
 use std::collections::BTreeMap;
 
@@ -34,22 +37,50 @@ const PAGE_LEN: usize = 1 << 12;
 /// By one call of [`Presence::temporary_from`].
 const PAGES_SEARCHED_MAX: usize = 32;
 
+/// The pages that one call of [`Presence::sweep`] reads.
+const PAGES_SWEPT_MAX: usize = 8;
+/// The same for clients without a number.
+const NAMED_SWEPT_MAX: usize = 8_192;
+
+type Name = (AppId, TerminalId);
+
+#[derive(Clone, Copy, Debug)]
+struct Entry {
+    binding: Binding,
+    generation: u64,
+}
+
 #[derive(Debug)]
 struct Page {
-    slots: Box<[Option<Binding>]>,
+    slots: Box<[Option<Entry>]>,
     used: usize,
+}
+
+/// The bindings of one edge that are not void.
+#[derive(Debug)]
+struct AtEdge {
+    /// New bindings belong to this generation.
+    generation: u64,
+    /// By generation and app.
+    counts: BTreeMap<(u64, AppId), u64>,
 }
 
 /// All bindings.
 #[derive(Debug, Default)]
 pub struct Presence {
-    /// By the upper bits of the number; a page exists while it holds a binding.
+    /// By the upper bits of the number; a page exists while it holds an entry.
     pages: BTreeMap<u32, Page>,
-    named: BTreeMap<(AppId, TerminalId), Binding>,
+    named: BTreeMap<Name, Entry>,
     /// How many there are of each app that has any.
     by_app: BTreeMap<AppId, u64>,
-    /// The same by edge.
-    by_edge: BTreeMap<NodeId, u64>,
+    /// The edges that have any.
+    by_edge: BTreeMap<NodeId, AtEdge>,
+    last_generation: u64,
+    /// The void generations, with the number of their entries that are still stored.
+    void: BTreeMap<u64, u64>,
+    /// Where the sweep continues.
+    next_page: u32,
+    next_name: Option<Name>,
 }
 
 impl Presence {
@@ -65,19 +96,20 @@ impl Presence {
 
     /// How many terminals are bound to an edge, with a number or without.
     pub fn at(&self, edge: NodeId) -> u64 {
-        self.by_edge.get(&edge).copied().unwrap_or(0)
+        self.by_edge.get(&edge).map_or(0, |at| at.counts.values().sum())
     }
 
-    /// Some bindings of an app, at most `limit`. Looks at those of all apps, until it has them.
+    /// Some bindings of an app, at most `limit`. Looks at the numbered ones of all apps, until it has them.
     pub fn of_app(&self, app: AppId, limit: usize) -> Vec<(Who, Binding)> {
-        let named = self.named.iter().map(|((app, id), binding)| (Who::Named(*app, id.clone()), *binding));
+        let named = self.named_from(app, None).map(|(id, binding)| (Who::Named(app, id.clone()), *binding));
         let numbered = self.pages.iter().flat_map(|(number, page)| {
-            let first = number * PAGE_LEN as u32;
-            let slots = page.slots.iter().zip(first..);
-            slots.filter_map(|(slot, no)| Some((Who::Numbered(TerminalNo(no)), (*slot)?)))
+            let slots = page.slots.iter().zip((number * PAGE_LEN as u32..=u32::MAX).map(TerminalNo));
+            slots.filter_map(|(slot, no)| {
+                let entry = slot.as_ref().filter(|entry| entry.binding.app == app)?;
+                Some((Who::Numbered(no), *self.valid(entry)?))
+            })
         });
-        let limit = limit.min(self.connected(app) as usize);
-        named.chain(numbered).filter(|(_, binding)| binding.app == app).take(limit).collect()
+        named.chain(numbered).take(limit.min(self.connected(app) as usize)).collect()
     }
 
     /// The clients of an app that have no number, in the order of their ids.
@@ -87,11 +119,20 @@ impl Presence {
         after: Option<&TerminalId>,
         limit: usize,
     ) -> Vec<(TerminalId, NodeId)> {
+        let later = self.named_from(app, after).filter(|(id, _)| Some(*id) != after);
+        later.take(limit).map(|(id, binding)| (id.clone(), binding.edge)).collect()
+    }
+
+    fn named_from(
+        &self,
+        app: AppId,
+        from: Option<&TerminalId>,
+    ) -> impl Iterator<Item = (&TerminalId, &Binding)> + use<'_> {
         // Ids have no control characters, so a space is the first of all.
-        let Some(from) = after.cloned().or_else(|| TerminalId::new(" ").ok()) else { return Vec::new() };
-        let own = self.named.range((app, from)..).take_while(|((of, _), _)| *of == app);
-        let later = own.filter(|((_, id), _)| Some(id) != after);
-        later.take(limit).map(|((_, id), binding)| (id.clone(), binding.edge)).collect()
+        let from = from.cloned().or_else(|| TerminalId::new(" ").ok());
+        let all = from.into_iter().flat_map(move |from| self.named.range((app, from)..));
+        let own = all.take_while(move |((of, _), _)| *of == app);
+        own.filter_map(|((_, id), entry)| Some((id, self.valid(entry)?)))
     }
 
     /// Returns the clients of an app with a temporary number from `from` on, and the number to continue at. All apps
@@ -110,7 +151,8 @@ impl Presence {
                 return (found, Some(TerminalNo(first)));
             }
             for (slot, no) in page.slots.iter().zip((first..=u32::MAX).map(TerminalNo)) {
-                let Some(binding) = slot.filter(|binding| binding.app == app && no >= from) else { continue };
+                let binding = slot.as_ref().and_then(|entry| self.valid(entry));
+                let Some(binding) = binding.filter(|it| it.app == app && no >= from) else { continue };
                 if found.len() == limit {
                     return (found, Some(no));
                 }
@@ -120,22 +162,32 @@ impl Presence {
         (found, None)
     }
 
-    fn count(&mut self, added: Option<Binding>, removed: Option<Binding>) {
-        count(&mut self.by_app, added.map(|it| it.app), removed.map(|it| it.app));
-        count(&mut self.by_edge, added.map(|it| it.edge), removed.map(|it| it.edge));
-    }
-
     /// The binding of `who`, if it is online.
     pub fn get(&self, who: &Who) -> Option<&Binding> {
-        match who {
-            Who::Numbered(no) => self.numbered(*no),
-            Who::Named(app, terminal) => self.named.get(&(*app, terminal.clone())),
-        }
+        self.valid(self.entry(who)?)
     }
 
     /// The binding of a numbered terminal.
     pub fn numbered(&self, no: TerminalNo) -> Option<&Binding> {
-        self.pages.get(&page_of(no))?.slots[slot(no)].as_ref()
+        self.valid(self.pages.get(&page_of(no))?.slots[slot(no)].as_ref()?)
+    }
+
+    /// Returns the binding of `who` if it is older than the last [`Self::begin_generation`] of its edge.
+    pub fn earlier(&self, who: &Who) -> Option<&Binding> {
+        let entry = self.entry(who)?;
+        let at = self.by_edge.get(&entry.binding.edge)?;
+        self.valid(entry).filter(|_| entry.generation != at.generation)
+    }
+
+    fn entry(&self, who: &Who) -> Option<&Entry> {
+        match who {
+            Who::Numbered(no) => self.pages.get(&page_of(*no))?.slots[slot(*no)].as_ref(),
+            Who::Named(app, terminal) => self.named.get(&(*app, terminal.clone())),
+        }
+    }
+
+    fn valid<'a>(&self, entry: &'a Entry) -> Option<&'a Binding> {
+        (!self.void.contains_key(&entry.generation)).then_some(&entry.binding)
     }
 
     /// Binds `who`, unless it has a binding with a higher epoch; answers the binding that lost.
@@ -144,42 +196,28 @@ impl Presence {
         if let Some(newer) = existing.filter(|b| b.epoch > binding.epoch) {
             return Err(newer);
         }
-        match who {
-            Who::Numbered(no) => {
-                let page = self.pages.entry(page_of(no)).or_insert_with(Page::new);
-                page.used += usize::from(page.slots[slot(no)].is_none());
-                page.slots[slot(no)] = Some(binding);
-            }
-            Who::Named(app, terminal) => {
-                self.named.insert((app, terminal), binding);
-            }
-        }
-        self.count(Some(binding), existing);
+        let at = self.by_edge.entry(binding.edge).or_insert_with(|| {
+            self.last_generation += 1;
+            AtEdge { generation: self.last_generation, counts: BTreeMap::new() }
+        });
+        let generation = at.generation;
+        *at.counts.entry((generation, binding.app)).or_default() += 1;
+        *self.by_app.entry(binding.app).or_default() += 1;
+        self.store(who, Entry { binding, generation });
         Ok(existing)
     }
 
     /// Removes the binding of `who` if it still has this epoch.
     pub fn unbind(&mut self, who: &Who, epoch: Epoch) -> Option<Binding> {
         let binding = *self.get(who).filter(|b| b.epoch == epoch)?;
-        self.count(None, Some(binding));
-        match who {
-            Who::Named(app, terminal) => self.named.remove(&(*app, terminal.clone())),
-            Who::Numbered(no) => {
-                let page = self.pages.get_mut(&page_of(*no))?;
-                let gone = page.slots[slot(*no)].take();
-                page.used -= usize::from(gone.is_some());
-                if page.used == 0 {
-                    self.pages.remove(&page_of(*no));
-                }
-                gone
-            }
-        }
+        self.remove(who);
+        Some(binding)
     }
 
     /// Marks a numbered terminal live or catching up; answers its edge if it is bound with this epoch.
     pub fn set_live(&mut self, no: TerminalNo, epoch: Epoch, live: bool) -> Option<NodeId> {
-        let binding = self.pages.get_mut(&page_of(no))?.slots[slot(no)].as_mut()?;
-        (binding.epoch == epoch).then(|| {
+        let Entry { binding, generation } = self.pages.get_mut(&page_of(no))?.slots[slot(no)].as_mut()?;
+        (binding.epoch == epoch && !self.void.contains_key(generation)).then(|| {
             binding.live = live;
             binding.edge
         })
@@ -187,16 +225,100 @@ impl Presence {
 
     /// Moves the binding of a client that has just been given a temporary number.
     pub fn give_number(&mut self, app: AppId, terminal: &TerminalId, no: TerminalNo) -> bool {
-        let Some(binding) = self.named.remove(&(app, terminal.clone())) else { return false };
-        self.count(None, Some(binding));
-        self.bind(Who::Numbered(no), binding).is_ok()
+        let Some(entry) = self.named.remove(&(app, terminal.clone())) else { return false };
+        let is_moved =
+            self.valid(&entry).is_some_and(|own| self.numbered(no).is_none_or(|it| it.epoch <= own.epoch));
+        match is_moved {
+            true => self.store(Who::Numbered(no), entry),
+            false => self.discount(entry),
+        }
+        is_moved
     }
 
-    /// Removes every binding of clients without a number on `edge`.
-    pub fn unbind_named_of(&mut self, edge: NodeId) {
-        let gone: Vec<_> = self.named.values().filter(|b| b.edge == edge).copied().collect();
-        self.named.retain(|_, binding| binding.edge != edge);
-        gone.into_iter().for_each(|binding| self.count(None, Some(binding)));
+    /// Separates the present bindings of an edge from those that follow. They stay valid until [`Self::end_earlier`].
+    pub fn begin_generation(&mut self, edge: NodeId) {
+        if let Some(at) = self.by_edge.get_mut(&edge) {
+            self.last_generation += 1;
+            at.generation = self.last_generation;
+        }
+    }
+
+    /// Ends the bindings of an edge that are older than its last [`Self::begin_generation`].
+    pub fn end_earlier(&mut self, edge: NodeId) {
+        let Some(at) = self.by_edge.get_mut(&edge) else { return };
+        let current = at.generation;
+        for ((generation, app), count) in at.counts.extract_if(.., |(of, _), _| *of != current) {
+            *self.void.entry(generation).or_default() += count;
+            subtract(&mut self.by_app, app, count);
+        }
+        if at.counts.is_empty() {
+            self.by_edge.remove(&edge);
+        }
+    }
+
+    /// Frees the entries of some ended bindings. Repeated calls free all of them.
+    pub fn sweep(&mut self) {
+        if self.void.is_empty() {
+            return;
+        }
+        let is_void = |entry: &Entry| self.void.contains_key(&entry.generation);
+        let mut found = Vec::new();
+        let mut pages = self.pages.range(self.next_page..);
+        for (number, page) in pages.by_ref().take(PAGES_SWEPT_MAX) {
+            let slots = page.slots.iter().zip((number * PAGE_LEN as u32..=u32::MAX).map(TerminalNo));
+            let void = slots.filter(|(slot, _)| slot.as_ref().is_some_and(is_void));
+            found.extend(void.map(|(_, no)| Who::Numbered(no)));
+        }
+        self.next_page = pages.next().map_or(0, |(number, _)| *number);
+        let mut named = match self.next_name.take() {
+            Some(name) => self.named.range(name..),
+            None => self.named.range(..),
+        };
+        let void = named.by_ref().take(NAMED_SWEPT_MAX).filter(|(_, entry)| is_void(entry));
+        found.extend(void.map(|((app, id), _)| Who::Named(*app, id.clone())));
+        self.next_name = named.next().map(|(name, _)| name.clone());
+        found.iter().for_each(|who| self.remove(who));
+    }
+
+    /// Stores an entry that is counted already.
+    fn store(&mut self, who: Who, entry: Entry) {
+        let replaced = match who {
+            Who::Numbered(no) => {
+                let page = self.pages.entry(page_of(no)).or_insert_with(Page::new);
+                page.used += usize::from(page.slots[slot(no)].is_none());
+                page.slots[slot(no)].replace(entry)
+            }
+            Who::Named(app, terminal) => self.named.insert((app, terminal), entry),
+        };
+        replaced.into_iter().for_each(|replaced| self.discount(replaced));
+    }
+
+    fn remove(&mut self, who: &Who) {
+        let removed = match who {
+            Who::Named(app, terminal) => self.named.remove(&(*app, terminal.clone())),
+            Who::Numbered(no) => {
+                let Some(page) = self.pages.get_mut(&page_of(*no)) else { return };
+                let removed = page.slots[slot(*no)].take();
+                page.used -= usize::from(removed.is_some());
+                if page.used == 0 {
+                    self.pages.remove(&page_of(*no));
+                }
+                removed
+            }
+        };
+        removed.into_iter().for_each(|removed| self.discount(removed));
+    }
+
+    fn discount(&mut self, Entry { binding, generation }: Entry) {
+        if self.void.contains_key(&generation) {
+            return subtract(&mut self.void, generation, 1);
+        }
+        subtract(&mut self.by_app, binding.app, 1);
+        let Some(at) = self.by_edge.get_mut(&binding.edge) else { return };
+        subtract(&mut at.counts, (generation, binding.app), 1);
+        if at.counts.is_empty() {
+            self.by_edge.remove(&binding.edge);
+        }
     }
 }
 
@@ -206,14 +328,10 @@ impl Page {
     }
 }
 
-fn count<K: Ord>(counts: &mut BTreeMap<K, u64>, added: Option<K>, removed: Option<K>) {
-    if let Some(key) = added {
-        *counts.entry(key).or_default() += 1;
-    }
-    if let Some(key) = removed
-        && let Some(count) = counts.get_mut(&key)
-    {
-        *count -= 1;
+/// Removes a count that reaches 0.
+fn subtract<K: Ord>(counts: &mut BTreeMap<K, u64>, key: K, amount: u64) {
+    if let Some(count) = counts.get_mut(&key) {
+        *count -= amount;
         if *count == 0 {
             counts.remove(&key);
         }
@@ -289,12 +407,38 @@ mod tests {
             TerminalNo::UNREGISTERED_FIRST,
         );
         assert_eq!(count(&presence), 3);
-        presence.unbind_named_of(NodeId(1));
+        presence.unbind(&named("b"), Epoch { term: 1, counter: 8 });
         presence.unbind(&numbered, Epoch { term: 1, counter: 5 });
         assert_eq!(count(&presence), 2);
         presence.unbind(&numbered, Epoch { term: 1, counter: 6 });
         assert_eq!(count(&presence), 1);
         presence.unbind(&Who::Numbered(TerminalNo::UNREGISTERED_FIRST), Epoch { term: 1, counter: 7 });
-        assert!(presence.by_app.is_empty());
+        assert!(presence.by_app.is_empty() && presence.by_edge.is_empty());
+    }
+
+    #[test]
+    fn the_earlier_bindings_of_an_edge_end_at_once_and_are_freed_in_steps() {
+        let mut presence = Presence::default();
+        let named = |n: u32| Who::Named(AppId::DEFAULT, TerminalId::new(&format!("c{n}")).expect("id"));
+        let numbered = |n: u32| Who::Numbered(TerminalNo(n * 8));
+        for who in (0..10_000).flat_map(|n| [named(n), numbered(n)]) {
+            presence.bind(who, binding(1, 5)).expect("bind");
+        }
+        presence.bind(numbered(1), binding(2, 6)).expect("a takeover");
+        presence.begin_generation(NodeId(1));
+        presence.bind(named(2), binding(1, 5)).expect("reported again");
+        assert_eq!([2, 3].map(|n| presence.earlier(&named(n)).is_some()), [false, true]);
+        assert_eq!(presence.connected(AppId::DEFAULT), 20_000);
+
+        presence.end_earlier(NodeId(1));
+        assert_eq!((presence.connected(AppId::DEFAULT), presence.at(NodeId(1))), (2, 1));
+        assert_eq!((presence.get(&named(3)), presence.get(&numbered(3))), (None, None));
+        assert_eq!(presence.set_live(TerminalNo(24), Epoch { term: 1, counter: 5 }, true), None);
+        assert_eq!(presence.named_after(AppId::DEFAULT, None, 9).len(), 1);
+        assert_eq!(presence.bind(numbered(3), binding(2, 1)), Ok(None), "an ended binding has no epoch");
+
+        let sweeps = std::iter::from_fn(|| (!presence.void.is_empty()).then(|| presence.sweep())).count();
+        assert_eq!((sweeps, presence.pages.len(), presence.named.len()), (3, 1, 1));
+        assert_eq!(presence.of_app(AppId::DEFAULT, 9).len(), 3);
     }
 }

@@ -193,6 +193,7 @@ impl Control {
                     TermEvent::Tick => term.tick(cx, links),
                     TermEvent::Turn => term.take_turn(cx, links),
                     TermEvent::Detour(link, event) => term.end_detour(cx, links, link, *event),
+                    TermEvent::Restore => term.restore(cx, links),
                     TermEvent::Hint(hint) => term.hint(cx, links, hint),
                     TermEvent::Answer(token, answer) => {
                         term.handle(cx, links, machine::Event::Applied(token, answer))

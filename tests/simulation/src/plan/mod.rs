@@ -13,7 +13,7 @@ use self::{
     operation::{BackEndOp, Operation},
     profile::Profile,
 };
-use crate::scheduler::{Micros, SECOND};
+use crate::scheduler::{MS, Micros, SECOND};
 
 /// From this seed on, one in four has phones. Below it, only one in 20 has.
 const MORE_PHONES_FROM: u64 = 2_000_000;
@@ -59,6 +59,8 @@ impl Plan {
         if seed >= SMALL_STEPS_FROM && seed.is_multiple_of(3) {
             profile.limits.step_rows = profile::one_of(random, &[1, 1, 8, 32]);
         }
+        let choice = if seed >= SMALL_STEPS_FROM { seed / 3 } else { seed };
+        profile.resume_step = [None, Some(10 * MS), Some(100 * MS)][(choice % 3) as usize];
         let mut steps = draw::steps(random, &profile);
         if profile.has_people {
             people::replace_workload(random, &profile, &mut steps);

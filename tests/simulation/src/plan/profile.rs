@@ -30,6 +30,8 @@ pub(crate) struct Profile {
     pub(crate) waits_when_full: bool,
     /// How many wakes the services do not simply accept, until the faults stop.
     pub(crate) wake_failure_percent: u64,
+    /// If set, the leader restores a resume item by item, with up to this much time between two steps.
+    pub(crate) resume_step: Option<Micros>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -134,6 +136,7 @@ impl Profile {
             has_people: false,
             waits_when_full: false,
             wake_failure_percent: 0,
+            resume_step: None,
         }
     }
 
@@ -202,6 +205,9 @@ impl fmt::Display for Profile {
         )?;
         if self.waits_when_full {
             writeln!(f, "publishers wait for full backlogs")?;
+        }
+        if let Some(delay) = self.resume_step {
+            writeln!(f, "resumes take steps up to {delay} µs apart")?;
         }
         if self.has_phones {
             writeln!(f, "with phones; {} % of the wakes fail", self.wake_failure_percent)?;

@@ -261,6 +261,13 @@ impl Shares {
         members.into_iter().for_each(|no| self.turns.set_live(no, false));
     }
 
+    /// An edge has been restored: its live members are given pushes again.
+    pub(in crate::leader) fn members_reachable(&mut self, roster: &Roster, node: NodeId) {
+        let Some(terminals) = roster.by_edge().get(&node) else { return };
+        let members: Vec<_> = self.turns.members().filter(|no| terminals.live.contains(*no)).collect();
+        members.into_iter().for_each(|no| self.turns.set_live(no, true));
+    }
+
     pub(in crate::leader) fn tick(&mut self, cx: &mut Context, roster: &Roster) {
         let over: Vec<_> = self
             .leaving

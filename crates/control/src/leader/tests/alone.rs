@@ -5,14 +5,8 @@ use fabric_core::link::{Binding, Who};
 
 use super::*;
 use crate::leader::{
-    bind_queue::Asked,
-    collapse,
-    duplicate_edge::DuplicateEdge,
-    edges::{Edges, Resume},
-    output::Output,
-    periodic_tasks::Round,
-    seen::Seen,
-    withheld::Offer,
+    bind_queue::Asked, collapse, duplicate_edge::DuplicateEdge, edges::Edges, output::Output,
+    periodic_tasks::Round, seen::Seen, withheld::Offer,
 };
 
 const EDGE: NodeId = NodeId(1);
@@ -36,7 +30,7 @@ impl Bench {
         let mut roster = Roster::new(&cx);
         roster.edges.greet(&mut cx, process(LINK, 1));
         roster.edges.welcome(&mut cx, EDGE, LINK);
-        roster.edges.resume_done(cx.now, EDGE);
+        roster.edges.restored(START, EDGE, START.mono_ms);
         let mut bench = Self { cx, roster, handed: Handed::default(), withheld: Withheld::default(), log };
         bench.apply(CommandBody::CreateApp { name: "default".to_owned(), quotas: Quotas::default() });
         bench.commit_proposals();
@@ -351,35 +345,6 @@ fn a_terminal_bound_elsewhere_leaves_the_sets_of_its_old_edge() {
         .bind(Who::Numbered(no), Binding { edge: other, epoch: Epoch { counter: 2, ..EPOCH }, ..BINDING });
     assert_eq!((b.roster.len_at(EDGE), b.roster.len_at(other)), (0, 1));
     assert!(b.roster.by_edge().values().all(|terminals| terminals.live.is_empty()));
-}
-
-#[test]
-fn the_terminals_of_a_resume_are_taken_in_step_by_step() {
-    let (mut b, mut shares) = (Bench::new(), Shares::default());
-    let report = |(n, no)| BindingReport {
-        app: APP,
-        terminal: tv(n),
-        no: Some(no),
-        epoch: EPOCH,
-        after: PushId(0),
-        live: true,
-        credential_issued_at: 0,
-    };
-    let bindings = b.register(600).into_iter().enumerate().map(report).collect();
-    let resume = Resume { bindings, ..Resume::default() };
-    let mut restoring = Restoring::new(START, &mut b.roster, &mut b.handed, EDGE, LINK, resume);
-    let offer = Offer { upto: PushId(0), withheld: &b.withheld };
-    for expected in [(false, 512), (true, 600)] {
-        let is_done = restoring.step(
-            &mut b.cx,
-            &mut b.roster,
-            &mut b.handed,
-            &mut shares,
-            &mut Default::default(),
-            offer,
-        );
-        assert_eq!((is_done, b.roster.len_at(EDGE)), expected);
-    }
 }
 
 #[test]

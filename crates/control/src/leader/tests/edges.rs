@@ -7,53 +7,6 @@ fn heartbeat(nonce: u64) -> EdgeControl {
 }
 
 #[test]
-fn after_a_leader_change_only_what_an_edge_lacks_is_sent_again() {
-    let mut w = World::new();
-    let nos = w.register(&["tv-1"]);
-    let a = w.link_edge(1);
-    let client = w.connect(a, w.bind("tv-1"));
-    let held = w.push_to(&["tv-1"]);
-    let lost = w.push_to(&["tv-1"]);
-    w.change_leader();
-    let link = LinkId(777);
-    w.hello(link, 1);
-    w.event(Event::Control(link, EdgeControl::Bindings(vec![client.report(held, true)])));
-    w.event(Event::Control(link, EdgeControl::InFlight(vec![(held, TerminalSet::one(nos[0]))])));
-    w.take(link);
-    w.event(Event::Control(link, EdgeControl::ResumeDone));
-    let again: Vec<_> = deliveries(&w.take(link)).iter().map(|d| d.push).collect();
-    assert_eq!(again, [lost]);
-    let next = w.push_to(&["tv-1"]);
-    assert_eq!(deliveries(&w.take(link))[0].push, next, "live again");
-}
-
-#[test]
-fn who_lacks_more_than_an_edge_is_sent_again_has_to_pull() {
-    let mut w = World::new();
-    let ids: Vec<_> = (0..19).map(|n| format!("tv-{n}")).collect();
-    let ids: Vec<_> = ids.iter().map(String::as_str).collect();
-    let nos = w.register(&ids);
-    let a = w.link_edge(1);
-    let clients: Vec<_> = ids.iter().map(|id| w.connect(a, w.bind(id))).collect();
-    // 60 for each but the last: 1,020 for the first 17 of them, and 1,024 are sent again.
-    for id in &ids[..18] {
-        for _ in 0..60 {
-            w.push_to(&[id]);
-        }
-    }
-    let last = w.push_to(&["tv-18"]);
-    w.change_leader();
-    let link = w.relink(1, clients.iter().map(|client| client.report(PushId(0), true)).collect(), Vec::new());
-    let sent = w.take(link);
-    let again = deliveries(&sent);
-    assert_eq!((again.len(), again.last().map(|delivery| delivery.push)), (1_021, Some(last)));
-    let behind = |sent: &Sent| matches!(sent, Sent::Deliver(Deliver::Behind(set)) if *set == TerminalSet::one(nos[17]));
-    assert!(sent.iter().any(behind));
-    w.push_to(&["tv-17", "tv-18"]);
-    assert_eq!(deliveries(&w.take(link))[0].targets, TerminalSet::one(nos[18]));
-}
-
-#[test]
 fn who_is_online_is_known_when_every_edge_has_told_this_leader() {
     let mut w = World::new();
     let nos = w.register(&["tv-1", "tv-2", "tv-3"]);
@@ -194,40 +147,6 @@ fn a_leader_that_stood_still_takes_nobody_for_silent() {
     assert!(w.leader.roster.edges.node_of(a).is_some(), "heard of late, not silent");
     w.pass(TICK_MS);
     assert!(w.leader.roster.edges.node_of(a).is_none());
-}
-
-#[test]
-fn heartbeats_are_answered_while_an_edge_resumes_and_nobody_is_ended_for_that_time() {
-    let mut w = World::new();
-    let ids: Vec<_> = (0..1_500).map(|n| format!("tv-{n}")).collect();
-    let ids: Vec<_> = ids.iter().map(String::as_str).collect();
-    w.register(&ids);
-    let (a, _) = (w.link_edge(1), w.link_edge(2));
-    let clients: Vec<_> = ids.iter().map(|id| w.connect(a, w.bind(id))).collect();
-    w.change_leader();
-    let lost_at_ms = w.leader.roster.edges.get(NodeId(2)).expect("an edge").lost_at_ms;
-    let link = LinkId(777);
-    w.hello(link, 1);
-    let reports = clients.iter().map(|client| client.report(PushId(0), true)).collect();
-    w.event(Event::Control(link, EdgeControl::Bindings(reports)));
-    w.take(link);
-    w.leader.handle(w.now, Event::Control(link, EdgeControl::ResumeDone));
-    let mut looks = 0;
-    while w.leader.restore(w.now) {
-        w.now.mono_ms += 1_000;
-        looks += 1;
-        w.leader.handle(w.now, Event::Confirmed(w.now.mono_ms));
-        w.leader.handle(w.now, Event::Control(link, heartbeat(looks)));
-        w.run();
-        let is_answer = |sent: &Sent| matches!(sent, Sent::Control(LeaderControl::HeartbeatAck { .. }));
-        assert!(w.take(link).iter().any(is_answer), "look {looks}");
-    }
-    assert!(looks > 2, "{looks}");
-    assert_eq!(w.leader.roster.by_edge()[&NodeId(1)].live.len(), 1_500);
-    assert_eq!(
-        w.leader.roster.edges.get(NodeId(2)).expect("an edge").lost_at_ms,
-        lost_at_ms + (looks - 1) * 1_000
-    );
 }
 
 #[test]

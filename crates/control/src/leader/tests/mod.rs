@@ -22,6 +22,7 @@ mod lost_edges;
 mod pulls;
 mod quiet_hours;
 mod releases;
+mod resume;
 mod retained;
 mod settle;
 mod shares;

@@ -54,6 +54,8 @@ pub(super) struct Term {
     bundle: Option<(OpenBundle<BundledPush>, Vec<usize>)>,
     is_commit_scheduled: bool,
     is_turn_scheduled: bool,
+    /// A resume has had a step, and its next one is scheduled.
+    is_restoring: bool,
     /// From when until when no quorum responds.
     pub(super) without_quorum: (Micros, Micros),
     /// The number of coming proposals that are refused, and of those whose response is lost.
@@ -106,10 +108,15 @@ impl Term {
             timeouts: control::Timeouts::PRODUCTION,
         };
         let clock = cx.clock(("node", node));
+        let mut leader =
+            Leader::new(NodeId(node as u64 + 1), number, tables.clone(), settings, now(cx, clock));
+        if cx.profile.resume_step.is_some() {
+            leader.set_resume_step(1);
+        }
         let term = Self {
             number,
             node,
-            leader: Leader::new(NodeId(node as u64 + 1), number, tables.clone(), settings, now(cx, clock)),
+            leader,
             hinted: tables.applied().last_push,
             relays: BTreeMap::new(),
             detours: Fifo::default(),
@@ -122,6 +129,7 @@ impl Term {
             bundle: None,
             is_commit_scheduled: false,
             is_turn_scheduled: false,
+            is_restoring: false,
             without_quorum: (0, 0),
             to_refuse: 0,
             responses_to_lose: 0,
@@ -164,8 +172,17 @@ impl Term {
     /// Passes an event to the leader, and carries out its actions.
     pub(super) fn handle(&mut self, cx: &mut Context, links: &mut Links, event: machine::Event) {
         let now = now(cx, self.clock);
+        if self.is_restoring {
+            match event {
+                machine::Event::Accepted(_) | machine::Event::Direct(_) => cx.reach(Branch::PushBetweenSteps),
+                machine::Event::Session(..) => cx.reach(Branch::RequestBetweenSteps),
+                _ => {}
+            }
+        }
         self.leader.handle(now, event);
-        while self.leader.restore(now) {}
+        if !self.is_restoring {
+            self.step_resumes(cx);
+        }
         // A real leader handles a batch of events before it continues the Binds.
         if cx.time.below(4, "turn") == 0 {
             self.schedule_turn(cx);
@@ -173,6 +190,23 @@ impl Term {
         } else {
             self.advance_binds(cx, links);
         }
+    }
+
+    fn step_resumes(&mut self, cx: &mut Context) {
+        let now = now(cx, self.clock);
+        let Some(delay_max) = cx.profile.resume_step else {
+            while self.leader.restore(now) {}
+            return;
+        };
+        self.is_restoring = self.leader.restore(now);
+        if self.is_restoring {
+            cx.time.after(cx.time.below(delay_max, "resume step"), self.event(TermEvent::Restore));
+        }
+    }
+
+    pub(super) fn restore(&mut self, cx: &mut Context, links: &mut Links) {
+        self.step_resumes(cx);
+        self.advance_binds(cx, links);
     }
 
     fn schedule_turn(&mut self, cx: &mut Context) {
