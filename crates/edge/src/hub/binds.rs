@@ -316,10 +316,11 @@ impl Binder<'_> {
             return;
         }
         // The Bound of this binding may still be on its way.
-        for bind in
-            self.binds.pending.values_mut().filter(|bind| bind.app == app && bind.terminal == *terminal)
-        {
-            bind.ended_upto = bind.ended_upto.max(Some(epoch));
+        if self.binds.is_pending(app, terminal) {
+            let pending = self.binds.pending.values_mut();
+            for bind in pending.filter(|bind| bind.app == app && bind.terminal == *terminal) {
+                bind.ended_upto = bind.ended_upto.max(Some(epoch));
+            }
         }
         // The unacknowledged deliveries were reported in the connection's own Unbind.
         if !self.ends.ask(epoch) {

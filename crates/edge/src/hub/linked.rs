@@ -207,7 +207,7 @@ impl Linked {
         self.credits.send(&mut self.link);
         self.lookups.send(&mut self.link);
         self.retained.send(cx, &mut self.link.machine, &self.bindings);
-        self.link.machine.flush_receipts(cx.now_ms);
+        self.link.machine.flush(cx.now_ms);
         if let Some(ending) = &mut self.ending {
             ending.advance(cx.now_ms, &mut self.link.machine);
         }

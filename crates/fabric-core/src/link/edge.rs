@@ -36,14 +36,17 @@ use crate::era::Era;
 
 /// A control node answers Hello from memory; one that does not is stopped or overloaded.
 const GREETING_TIMEOUT_MS: u64 = 3_000;
-/// Resume of a full edge is some megabytes, and the leader may wait for a first commit of its term. While it answers
-/// heartbeats it is taking in other edges, and this one's turn will come.
+/// Resume of a full edge is some megabytes, and the leader may wait for a first commit of its term. While the leader
+/// responds to heartbeats, it is restoring this edge or others.
 const RESUMING_TIMEOUT_MS: u64 = 10_000;
 /// For so long after it last heard from a leader, the edge avoids leaders of earlier terms. They were deposed, and step down
 /// well within this time. After it, an earlier term is that of a cluster that has replaced the edge's.
 const DEPOSED_WITHIN_MS: u64 = 10_000;
 /// Heartbeats without an answer before the leader counts as lost.
 const HEARTBEATS_MISSED_MAX: usize = 3;
+
+/// The longest time that session requests are collected for a batch.
+const COLLECT_REQUESTS_MS: u64 = 2;
 
 /// What the machine needs to know about its edge.
 #[derive(Clone, Debug)]
@@ -104,6 +107,8 @@ pub struct EdgeLink {
     publishes: Lane<Publish>,
     outbox: Outbox,
     requests: Requests,
+    /// When the collected requests are sent at the latest.
+    requests_due_ms: EdgeMs,
     outputs: VecDeque<EdgeOutput>,
 }
 
@@ -136,6 +141,7 @@ impl EdgeLink {
             publishes: Lane::new(options.publishes_max),
             outbox: Outbox::default(),
             requests: Requests::new(options.requests_max),
+            requests_due_ms: EdgeMs::NEVER,
             outputs: VecDeque::new(),
             options,
         }
@@ -146,12 +152,14 @@ impl EdgeLink {
         self.outputs.pop_front()
     }
 
-    /// When to call [`EdgeLink::handle_timeout`] and [`EdgeLink::flush_receipts`].
+    /// When to call [`EdgeLink::handle_timeout`] and [`EdgeLink::flush`].
     pub fn poll_timeout(&self) -> EdgeMs {
         match self.state {
-            EdgeState::Live | EdgeState::Draining => {
-                self.next_heartbeat_ms.min(self.deadline_ms).min(self.outbox.due_ms())
-            }
+            EdgeState::Live | EdgeState::Draining => self
+                .next_heartbeat_ms
+                .min(self.deadline_ms)
+                .min(self.outbox.due_ms())
+                .min(self.requests_due_ms),
             EdgeState::Resuming => self.deadline_ms.min(self.next_heartbeat_ms),
             _ => self.deadline_ms,
         }
@@ -400,7 +408,7 @@ impl EdgeLink {
         seq
     }
 
-    /// An outcome of a terminal. Call [`EdgeLink::flush_receipts`] after a batch of these.
+    /// An outcome of a terminal. Call [`EdgeLink::flush`] after a batch of these.
     pub fn receipt(&mut self, push: PushId, outcome: Outcome, no: TerminalNo) {
         self.outbox.add(push, outcome, no);
     }
@@ -435,13 +443,16 @@ impl EdgeLink {
         seq
     }
 
-    /// Sends what receipts gathered, unless it is too early or enough batches are under way.
-    pub fn flush_receipts(&mut self, now_ms: EdgeMs) {
+    /// Sends the collected receipts and session requests that are due. Must be called after every batch of inputs.
+    pub fn flush(&mut self, now_ms: EdgeMs) {
         if !self.is_live() {
             return;
         }
-        while let Some(batch) = self.outbox.next_unsent(now_ms) {
-            self.outputs.push_back(EdgeOutput::Receipts(batch));
+        self.send_receipts(now_ms);
+        if self.requests.is_collecting() && now_ms < self.requests_due_ms {
+            self.requests_due_ms = self.requests_due_ms.min(now_ms + COLLECT_REQUESTS_MS);
+        } else {
+            self.send_requests();
         }
     }
 
@@ -468,7 +479,9 @@ impl EdgeLink {
         if is_held {
             self.requests.hold(request, self.outbox.covering_seq());
         }
-        self.send_requests();
+        if !self.requests.is_collecting() {
+            self.send_requests();
+        }
         Some(request)
     }
 
@@ -581,7 +594,14 @@ impl EdgeLink {
         self.send_requests();
     }
 
+    fn send_receipts(&mut self, now_ms: EdgeMs) {
+        while let Some(batch) = self.outbox.next_unsent(now_ms) {
+            self.outputs.push_back(EdgeOutput::Receipts(batch));
+        }
+    }
+
     fn send_requests(&mut self) {
+        self.requests_due_ms = EdgeMs::NEVER;
         while self.is_live()
             && let Some(request) = self.requests.next_unsent(self.outbox.committed_seq())
         {
@@ -598,7 +618,7 @@ impl EdgeLink {
         if self.draining {
             self.control(EdgeControl::Draining);
         }
-        self.flush_receipts(now_ms);
+        self.send_receipts(now_ms);
         self.send_publishes();
         self.send_requests();
         self.outputs.push_back(EdgeOutput::Live);

@@ -14,6 +14,12 @@ use cluster_proto::{
 /// Subscriptions kept for a Bound that is still to come (I10). A leader sends fewer: the last part is in the Bound.
 pub(super) const SUBSCRIPTIONS_AHEAD_MAX: usize = subscriptions_per_session_max(Level::NEWEST);
 
+/// While this many requests are unanswered, further ones are collected and sent together. Each packet and each log entry
+/// has a fixed cost at the leader.
+const BUSY_FROM: usize = 16;
+/// The most requests that are collected.
+const BATCH_MAX: u64 = 256;
+
 /// The parts of a reply hold more subscriptions than a session can have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TooManyParts;
@@ -116,6 +122,13 @@ impl Requests {
     /// The request that was just taken, and all that are kept behind it, wait until receipts are committed.
     pub fn hold(&mut self, request: u64, receipts_seq: u64) {
         self.held.push_back((request, receipts_seq));
+    }
+
+    /// Returns whether there are unsent requests that should wait for more, because the leader is busy with earlier ones.
+    pub fn is_collecting(&self) -> bool {
+        let last = self.kept.last_key_value().map_or(0, |(last, _)| *last);
+        (1..BATCH_MAX).contains(&last.saturating_sub(self.on_link_upto))
+            && self.kept.range(..=self.on_link_upto).nth(BUSY_FROM - 1).is_some()
     }
 
     /// The next of those that are kept, to be sent on this link; receipts are committed up to `receipts_seq`.

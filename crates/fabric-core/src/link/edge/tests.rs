@@ -246,7 +246,7 @@ fn a_leader_below_level_8_is_sent_no_number_of_an_assignment() {
     let mut link = live_link();
     let (share, assignment) = (TerminalNo(9), Assignment::first_of(1));
     link.share_receipt(PushId(1), Outcome::Returned(assignment), share);
-    link.flush_receipts(EdgeMs(0));
+    link.flush(EdgeMs(0));
     link.share_receipt(PushId(2), Outcome::Returned(assignment), share);
     link.handle_disconnected(EdgeMs(10));
     link.handle_timeout(link.poll_timeout());
@@ -264,7 +264,7 @@ fn a_leader_below_level_8_is_sent_no_number_of_an_assignment() {
     link.share_receipt(PushId(3), Outcome::Returned(assignment), share);
     link.handle_control(EdgeMs(20), LeaderControl::Resumed);
     link.handle_committed(EdgeMs(21), Committed { seq: 2 });
-    link.flush_receipts(EdgeMs(21));
+    link.flush(EdgeMs(21));
     let mut sent = Vec::new();
     for output in drain(&mut link) {
         if let EdgeOutput::Receipts(batch) = output {
@@ -297,7 +297,7 @@ fn nothing_numbered_is_sent_before_resumed() {
     let mut link = EdgeLink::new(options(), EdgeMs(0));
     link.publish(|seq| publish(seq, 1));
     link.receipt(PushId(1), Outcome::Delivered, TerminalNo(1));
-    link.flush_receipts(EdgeMs(0));
+    link.flush(EdgeMs(0));
     link.request(subscribe());
     link.handle_timeout(EdgeMs(0));
     link.handle_connected(EdgeMs(0), Level::NEWEST);
@@ -355,7 +355,7 @@ fn unbound_names_a_sequence_that_covers_the_receipts_before_it() {
     link.receipt(PushId(1), Outcome::Delivered, TerminalNo(1));
     let unacknowledged = Some(vec![Unacknowledged { packet_id: 3, push: PushId(2), target: TerminalNo(1) }]);
     link.unbound(Epoch::default(), unacknowledged.clone());
-    link.flush_receipts(EdgeMs(0));
+    link.flush(EdgeMs(0));
     let outputs = drain(&mut link);
     let unbound = EdgeControl::Unbound { epoch: Epoch::default(), receipts_seq: 1, unacknowledged };
     assert_eq!(outputs[0], EdgeOutput::Control(unbound));
@@ -366,9 +366,9 @@ fn unbound_names_a_sequence_that_covers_the_receipts_before_it() {
 fn a_step_is_recorded_when_its_batch_is_committed_or_was_applied_before_the_leader_changed() {
     let mut link = live_link();
     let first = link.step(step(1));
-    link.flush_receipts(EdgeMs(0));
+    link.flush(EdgeMs(0));
     let second = link.step(step(2));
-    link.flush_receipts(EdgeMs(0));
+    link.flush(EdgeMs(0));
     link.handle_committed(EdgeMs(5), Committed { seq: first });
     assert!(drain(&mut link).contains(&EdgeOutput::Recorded { seq: first }));
     link.handle_disconnected(EdgeMs(10));
@@ -383,7 +383,7 @@ fn awaited_receipts_are_recorded_with_their_commit_or_at_once_if_none_is_left() 
     let mut link = live_link();
     link.receipt(PushId(1), Outcome::Delivered, TerminalNo(1));
     let seq = link.await_receipts();
-    link.flush_receipts(EdgeMs(0));
+    link.flush(EdgeMs(0));
     assert!(matches!(&drain(&mut link)[..], [EdgeOutput::Receipts(batch)] if batch.seq == seq));
     link.handle_committed(EdgeMs(5), Committed { seq });
     assert_eq!(drain(&mut link), [EdgeOutput::Recorded { seq }]);
@@ -421,7 +421,7 @@ fn the_end_of_a_connection_waits_for_the_receipts_before_it_and_only_pulls_overt
         };
         let [before, end, behind, pull] =
             [subscribe(), unbind(expiry_s), bind(), pull].map(|body| link.request(body).expect("room"));
-        link.flush_receipts(EdgeMs(0));
+        link.flush(EdgeMs(0));
         assert_eq!(requests_sent(&mut link), [before, pull]);
         if is_link_lost {
             link.handle_disconnected(EdgeMs(10));
@@ -503,4 +503,22 @@ fn a_leader_that_sends_more_subscriptions_than_a_session_has_is_left_and_asked_a
 
     go_live(&mut link, EdgeMs(3_000), Vec::new());
     assert!(drain(&mut link).contains(&EdgeOutput::Session(SessionRequest { request, body: bind() })));
+}
+
+#[test]
+fn while_many_requests_are_unanswered_the_next_ones_travel_together() {
+    let mut link = live_link();
+    let ask = |link: &mut EdgeLink, count, now_ms| {
+        (0..count).for_each(|_| assert!(link.request(bind()).is_some()));
+        link.flush(EdgeMs(now_ms));
+        drain(link).iter().filter(|output| matches!(output, EdgeOutput::Session(_))).count()
+    };
+    assert_eq!(ask(&mut link, 20, 0), 16, "an idle leader gets requests at once");
+    assert_eq!((ask(&mut link, 5, 1), link.poll_timeout()), (0, EdgeMs(COLLECT_REQUESTS_MS)));
+    assert_eq!(ask(&mut link, 0, COLLECT_REQUESTS_MS), 9);
+    assert_eq!(ask(&mut link, 300, 10), 256, "a full batch does not wait");
+    for request in 1..=270 {
+        link.handle_session_reply(EdgeMs(10), SessionReply { request, body: SessionReplyBody::Unbound });
+    }
+    assert_eq!(ask(&mut link, 0, 10), 44, "the leader has caught up");
 }

@@ -37,7 +37,7 @@ fn an_incarnation_declared_over_dials_again_only_as_a_new_life() {
 fn an_edge_begins_a_new_incarnation_if_the_log_has_lost_its_committed_receipts() {
     let mut link = live_link();
     link.receipt(PushId(1), Outcome::Delivered, TerminalNo(1));
-    link.flush_receipts(EdgeMs(100));
+    link.flush(EdgeMs(100));
     link.handle_committed(EdgeMs(101), Committed { seq: 1 });
     link.handle_disconnected(EdgeMs(102));
     go_live(&mut link, EdgeMs(3_000), vec![(LaneName::Receipts, 1)]);

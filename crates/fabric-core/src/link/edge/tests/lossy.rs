@@ -132,7 +132,7 @@ impl World {
             self.steps.push((self.link.step(step(packet_id)), packet_id));
         }
         if random.random_bool(0.5) {
-            self.link.flush_receipts(self.now_ms);
+            self.link.flush(self.now_ms);
         }
     }
 
@@ -203,11 +203,11 @@ impl World {
 
     /// Without further faults everything is answered.
     fn settle(&mut self) {
-        self.link.flush_receipts(self.now_ms);
+        self.link.flush(self.now_ms);
         for _ in 0..100_000 {
             self.now_ms += 5;
             self.progress();
-            self.link.flush_receipts(self.now_ms);
+            self.link.flush(self.now_ms);
             self.collect();
             self.leader_reads();
             self.edge_reads();
