@@ -39,7 +39,7 @@ QUICK_STAGES := $(LINT_STAGES) $(TEST_STAGES) $(LIBRARY_STAGES)
 ALL_STAGES := $(QUICK_STAGES) $(PARTS:%=test-%) check-console check-clients check-backends check-released-clients check-deploy fuzz-smoke doc
 STAGES := $(ALL_STAGES)
 
-.PHONY: $(ALL_STAGES) ci-full help setup build package image demo demo-web test interop differential load-test bench bench-wire bench-status bench-growth bench-wakes bench-people bench-guard million released cluster cluster-down simulate simulate-bugs chaos soak test-upgrade fuzz ci fix docs reference console
+.PHONY: $(ALL_STAGES) ci-full help setup build package image demo demo-web test interop differential load-test bench bench-wire bench-status bench-growth bench-wakes bench-people bench-guard million fleet released cluster cluster-down simulate simulate-bugs chaos soak test-upgrade fuzz ci fix docs reference console
 
 help: ## this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-22s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -161,6 +161,11 @@ million: ## a million terminals on this machine, two pushes to all, a killed lea
 	@$(SETUP)
 	@$(RELEASE) carillon carillon-load
 	@scripts/million.sh
+
+fleet: ## three control nodes under synthetic edges: ARGS="--terminals 1000000", or ARGS=compare for real edges beside them
+	@$(SETUP)
+	@$(RELEASE) carillon carillon-load
+	@scripts/fleet.sh $(ARGS)
 
 # With TERMINALS, a trial that leaves the document as it is: 100000 take half a minute.
 bench-status: build ## measure status queries for broad pushes, with 10 million terminals: docs/reference/benchmarks.md

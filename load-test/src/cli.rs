@@ -2,7 +2,7 @@
 
 use clap::{Parser, Subcommand};
 
-use crate::{bench::BenchArgs, relay::RelayArgs, report::ReportArgs, scenarios::Scenario};
+use crate::{bench::BenchArgs, fleet::FleetArgs, relay::RelayArgs, report::ReportArgs, scenarios::Scenario};
 
 /// Puts load on any MQTT broker or on Carillon's push API, and reports the server's CPU and memory cost.
 #[derive(Debug, Parser)]
@@ -23,6 +23,9 @@ pub(crate) struct Cli {
 pub(crate) enum Command {
     #[command(flatten)]
     Scenario(Box<Scenario>),
+    /// Loads a cluster's control nodes with synthetic edges, whose terminals have no sockets: see scripts/fleet.sh. Never
+    /// use it on a cluster that is in service
+    Fleet(Box<FleetArgs>),
     /// Writes an HTML report with plots from saved results
     Report(ReportArgs),
     /// Runs a set of scenarios against several brokers in turn, and compares them

@@ -11,7 +11,7 @@ use anyhow::{Result, ensure};
 const LIMIT: Duration = Duration::from_secs(2);
 
 /// The body that a node answers with; an error where it does not say 200.
-pub(super) fn get(address: SocketAddr, path: &str) -> Result<String> {
+pub(crate) fn get(address: SocketAddr, path: &str) -> Result<String> {
     let mut stream = TcpStream::connect_timeout(&address, LIMIT)?;
     stream.set_read_timeout(Some(LIMIT))?;
     // Version 1.0: the answer ends with the connection, and comes in one piece.
@@ -25,7 +25,7 @@ pub(super) fn get(address: SocketAddr, path: &str) -> Result<String> {
 }
 
 /// The value of a metric without labels; zero where it is not told yet.
-pub(super) fn metric(page: &str, name: &str) -> f64 {
+pub(crate) fn metric(page: &str, name: &str) -> f64 {
     let value = |line: &str| line.strip_prefix(name)?.strip_prefix(' ')?.trim().parse().ok();
     page.lines().find_map(value).unwrap_or(0.0)
 }

@@ -10,6 +10,8 @@ mod cli;
 mod clock;
 mod coordinator;
 mod figures;
+mod fleet;
+mod http;
 mod latency;
 mod outcome;
 mod output;
@@ -28,14 +30,15 @@ use tokio::{
     task::LocalSet,
 };
 
-use self::{
-    cli::{Cli, Command},
-    scenarios::Scenario,
-};
+use self::cli::{Cli, Command};
 
 fn main() -> Result<()> {
     match Cli::parse().command {
-        Command::Scenario(scenario) => run(&scenario),
+        Command::Scenario(scenario) => output::write(scenario.output(), &run(scenario.run())?),
+        Command::Fleet(args) => {
+            let (outcome, result) = run(Box::pin(fleet::run(&args)))?;
+            output::write(&args.output, &outcome).and(result)
+        }
         Command::Report(args) => report::run(args),
         Command::Bench(args) => bench::run(&args),
         Command::Worker => worker::run(),
@@ -43,16 +46,15 @@ fn main() -> Result<()> {
     }
 }
 
-fn run(scenario: &Scenario) -> Result<()> {
+fn run<T>(scenario: impl Future<Output = Result<T>>) -> Result<T> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let outcome = LocalSet::new().block_on(&runtime, async {
+    LocalSet::new().block_on(&runtime, async {
         tokio::select! {
-            outcome = scenario.run() => outcome,
+            outcome = scenario => outcome,
             // What is dropped with the scenario ends its processes and removes its files.
             why = interrupted() => bail!(why?),
         }
-    });
-    output::write(scenario.output(), &outcome?)
+    })
 }
 
 async fn interrupted() -> Result<&'static str> {

@@ -12,10 +12,10 @@ use std::{
 
 use anyhow::{Context as _, Result, bail, ensure};
 use cluster_grpc::admin::{
-    ClusterStatusRequest, CreateAppRequest, Credential, DrainRequest, Drains, GetDrainsRequest,
-    IssueCredentialsRequest, NewTerminal, NodeRequest, PushBatchRequest, PushRequest, PushResponse,
-    PushResult, ReceiptsRequest, ReceiptsResponse, RegisterRequest, StatusRequest, StatusResponse,
-    apps_client::AppsClient, cluster_client::ClusterClient, pushes_client::PushesClient,
+    Audience, ClusterStatusRequest, CreateAppRequest, Credential, DeleteTerminalsRequest, DrainRequest,
+    Drains, GetDrainsRequest, IssueCredentialsRequest, NewTerminal, NodeRequest, PushBatchRequest,
+    PushRequest, PushResponse, PushResult, ReceiptsRequest, ReceiptsResponse, RegisterRequest, StatusRequest,
+    StatusResponse, apps_client::AppsClient, cluster_client::ClusterClient, pushes_client::PushesClient,
     terminals_client::TerminalsClient,
 };
 use tokio::{
@@ -36,6 +36,8 @@ const TRY_WITHIN: Duration = Duration::from_secs(15);
 const CALL_WITHIN: Duration = Duration::from_secs(60);
 /// All tries of the first one, whose address may be wrong.
 const FIRST_WITHIN: Duration = Duration::from_secs(8);
+/// All tries of a deletion, which may cover millions of terminals.
+const DELETE_WITHIN: Duration = Duration::from_secs(3_600);
 const PAUSE: Duration = Duration::from_millis(20);
 /// The name in every node's certificate.
 const TLS_NAME: &str = "carillon";
@@ -131,7 +133,10 @@ impl Api {
 
     /// Creates an app, unless it exists.
     pub(crate) async fn create_app(&self, name: String) -> Result<()> {
-        let request = CreateAppRequest { name, ..Default::default() };
+        self.create_app_with(CreateAppRequest { name, ..Default::default() }).await
+    }
+
+    pub(crate) async fn create_app_with(&self, request: CreateAppRequest) -> Result<()> {
         let created = self.call("create an app", request, async |channel, request| {
             AppsClient::new(channel).create(request).await
         });
@@ -161,19 +166,37 @@ impl Api {
     }
 
     /// Registers terminals, where they are not.
-    pub(crate) async fn register(&self, mut ids: impl Iterator<Item = String>) -> Result<()> {
+    pub(crate) async fn register(&self, ids: impl Iterator<Item = String>) -> Result<()> {
+        self.register_in("", ids.map(|id| NewTerminal { id, ..Default::default() })).await
+    }
+
+    pub(crate) async fn register_in(
+        &self,
+        app: &str,
+        mut all: impl Iterator<Item = NewTerminal>,
+    ) -> Result<()> {
         loop {
-            let terminal = |id| NewTerminal { id, ..Default::default() };
-            let terminals: Vec<_> = ids.by_ref().take(TERMINALS_PER_CALL).map(terminal).collect();
+            let terminals: Vec<_> = all.by_ref().take(TERMINALS_PER_CALL).collect();
             if terminals.is_empty() {
                 return Ok(());
             }
-            let request = RegisterRequest { app: String::new(), terminals };
+            let request = RegisterRequest { app: app.to_owned(), terminals };
             let registered = self.call("register terminals", request, async |channel, request| {
                 TerminalsClient::new(channel).register(request).await
             });
             registered.await?;
         }
+    }
+
+    /// A call that times out is repeated, and continues where it was interrupted.
+    pub(crate) async fn delete_terminals(&self, app: &str, audience: Audience) -> Result<()> {
+        let request =
+            DeleteTerminalsRequest { app: app.to_owned(), ids: Vec::new(), audience: Some(audience) };
+        let patient = Self { patience: DELETE_WITHIN, ..self.clone() };
+        let deleted = patient.call("delete terminals", request, async |channel, request| {
+            TerminalsClient::new(channel).delete(request).await
+        });
+        deleted.await.map(drop)
     }
 
     /// Pushes until it is accepted.
@@ -202,7 +225,11 @@ impl Api {
     }
 
     pub(crate) async fn status(&self, push: u64) -> Result<StatusResponse> {
-        let request = StatusRequest { push, app: String::new() };
+        self.status_in("", push).await
+    }
+
+    pub(crate) async fn status_in(&self, app: &str, push: u64) -> Result<StatusResponse> {
+        let request = StatusRequest { push, app: app.to_owned() };
         self.call("query the status of a push", request, async |channel, request| {
             PushesClient::new(channel).status(request).await
         })

@@ -6,7 +6,6 @@
 mod capacity;
 mod contestants;
 mod document;
-mod http;
 mod machine;
 mod peers;
 mod ports;

@@ -13,13 +13,14 @@ use anyhow::{Context as _, Result, ensure};
 use super::{
     BenchArgs, capacity,
     contestants::{Lineup, Subject},
-    document, http,
+    document,
     machine::Confined,
     peers, process,
     rows::{Carillon, PUSHES_PER_FSYNC, Row},
     servers::{Node, Server, end_of_log},
 };
 use crate::{
+    http,
     outcome::{Figure, Outcome},
     report,
 };

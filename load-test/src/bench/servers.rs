@@ -12,7 +12,8 @@ use std::{
 use anyhow::{Context as _, Result, bail};
 use serde::Deserialize;
 
-use super::{http, ports, process};
+use super::{ports, process};
+use crate::http;
 
 /// A server must serve within this.
 const START_LIMIT: Duration = Duration::from_secs(60);

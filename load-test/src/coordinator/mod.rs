@@ -1,6 +1,7 @@
 //! The coordinator of a run. It starts the workers, takes them through the steps of a scenario, measures each step, and
 //! builds the result.
 
+mod control_cost;
 mod credentials;
 mod machine;
 mod meter;
@@ -16,15 +17,16 @@ use std::{cell::Cell, future::Future, pin::pin, rc::Rc};
 
 use anyhow::{Context as _, Result, bail, ensure};
 
+pub(crate) use self::{
+    control_cost::ControlCost,
+    plan::{Plan, command_line, tag},
+    site::{Node, Site},
+};
 use self::{
     credentials::Credentials,
     meter::{Cost, Mark, Meter},
     progress::Watch,
     workers::Workers,
-};
-pub(crate) use self::{
-    plan::{Plan, tag},
-    site::Node,
 };
 use crate::{
     args::{Carrier, LoadArgs},

@@ -172,7 +172,7 @@ fn conditions(common: &Common, special: Vec<(String, String)>) -> Vec<(String, S
 }
 
 /// The command that repeats this one, without secrets.
-fn command_line(words: impl Iterator<Item = String>) -> String {
+pub(crate) fn command_line(words: impl Iterator<Item = String>) -> String {
     let mut is_secret = false;
     let mut told = vec!["carillon-load".to_owned()];
     for word in words.skip(1) {

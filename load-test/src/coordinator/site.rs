@@ -47,13 +47,17 @@ struct Cluster {
 #[derive(Clone, Debug, Deserialize)]
 pub(crate) struct Node {
     pub(crate) id: u64,
-    pid: u32,
+    pub(super) pid: u32,
     roles: Vec<String>,
     mqtt: String,
     mqtts: String,
     ws: String,
     wss: String,
     api: String,
+    #[serde(default)]
+    pub(crate) http: String,
+    #[serde(default)]
+    pub(crate) link: String,
     log: PathBuf,
 }
 
@@ -83,7 +87,7 @@ impl Site {
         })
     }
 
-    fn of_cluster(dir: &Path, carrier: Carrier) -> Result<Self> {
+    pub(crate) fn of_cluster(dir: &Path, carrier: Carrier) -> Result<Self> {
         let path = dir.join("cluster.json");
         let text = carillon_text::read(&path).with_context(|| {
             format!(
@@ -222,6 +226,8 @@ mod tests {
             ws: address(300),
             wss: address(400),
             api: address(500),
+            http: String::new(),
+            link: String::new(),
             log: "/none/log".into(),
         }
     }

@@ -12,7 +12,7 @@ use super::{condition, kill::leading, subscribers};
 use crate::{
     args::{Common, count},
     clock::now_ns,
-    coordinator::{Plan, Run, tag},
+    coordinator::{ControlCost, Plan, Run, tag},
     figures::{
         CONNECTIONS, CONNECTIONS_LOST, DUPLICATES, Findings, KERNEL_PER_CONNECTION, LOST,
         RESIDENT_PER_CONNECTION,
@@ -51,19 +51,29 @@ pub(super) async fn run(args: &MillionArgs) -> Result<Outcome> {
     let api = run.api()?;
     let nodes = run.nodes()?.to_vec();
 
+    // The same figures as those of `fleet`, for comparing real edges with synthetic ones.
+    let (mut cost, mut costs, each) =
+        (ControlCost::new(&nodes)?, Findings::default(), (args.clients, "terminal"));
+    cost.begin();
     let before = run.mark();
     let stay = Connect { clean: false, ..run.usual(GroupName::Subscribers) };
     let connected = run.connect(stay).await?;
     let connecting = run.measured(connected, &before);
     let terminals = connecting.tally.connected;
+    cost.end("connect", api.leader().await?, each, &mut costs);
 
     let before = run.mark();
     let push = |number| broadcast(&api, &topic, args, number, terminals);
     let work = async {
+        cost.begin();
         let first = push(0).await?;
+        cost.end("push", api.leader().await?, each, &mut costs);
+        cost.begin();
         // Terminals are on other nodes.
         leading(&api, &nodes).await?.kill()?;
-        Ok::<_, anyhow::Error>([first, push(1).await?])
+        let second = push(1).await?;
+        cost.end("kill-leader", api.leader().await?, each, &mut costs);
+        Ok::<_, anyhow::Error>([first, second])
     };
     let ([first, second], mut tally) = run.hold_during(false, work).await?;
     tally.add_step(&run.drain(vec![2]).await?);
@@ -93,6 +103,7 @@ pub(super) async fn run(args: &MillionArgs) -> Result<Outcome> {
     found.add("CPU-seconds of both pushes", phase.cost.cpu_s, "s");
     found.add_times("connect", connecting.tally.connecting);
     found.add_times("delivery", phase.tally.latency);
+    found.figures.append(&mut costs.figures);
     Ok(run.finish(found).await)
 }
 
