@@ -54,6 +54,8 @@ const HEARTBEATS_MAX: usize = 1_024;
 /// Other control frames of links waiting for the leader: about what a hundred edges with 20,000 terminals each say when
 /// all resume at once. When full, their readers wait, and heartbeats behind them.
 const CONTROL_MAX: usize = 4_096;
+/// Session requests waiting for the leader. When full, the readers of session streams wait.
+const SESSIONS_MAX: usize = 4_096;
 /// Everything else that edges ask and tell. When full, link readers wait: edges feel it as back-pressure on their lanes.
 const WORK_MAX: usize = 16 * 1024;
 /// Questions of the API waiting for the leader; when full, callers wait.
@@ -84,6 +86,8 @@ pub(crate) struct ActorHandle {
     /// What comes on the other streams, in a queue of its own: behind thousands of terminals that connect at once, a
     /// heartbeat would be answered too late, and its edge would give up the link and begin again.
     pub(crate) work: mpsc::Sender<Event>,
+    /// The session streams, which wait while the log has enough of their writes.
+    pub(crate) sessions: mpsc::Sender<Event>,
     pub(crate) questions: mpsc::Sender<Question>,
     pub(crate) live_traces: LiveTraces,
     pub(crate) relays: Relays,
@@ -113,6 +117,7 @@ pub(crate) struct Actor {
     links: TurnQueue<LinkEvent>,
     heartbeats: mpsc::Receiver<Event>,
     work: TurnQueue<Event>,
+    sessions: TurnQueue<Event>,
     questions: mpsc::Receiver<Question>,
     leadership: watch::Receiver<Leadership>,
     /// Verifies the API's callers; follows the tables on every member.
@@ -154,6 +159,7 @@ impl Actor {
         let (links_tx, links) = mpsc::channel(CONTROL_MAX);
         let (heartbeats_tx, heartbeats) = mpsc::channel(HEARTBEATS_MAX);
         let (work_tx, work) = mpsc::channel(WORK_MAX);
+        let (sessions_tx, sessions) = mpsc::channel(SESSIONS_MAX);
         let (questions_tx, questions) = mpsc::channel(QUESTIONS_MAX);
         let leadership = group.leadership();
         let started_ms = group.boot_ms();
@@ -166,6 +172,7 @@ impl Actor {
             links: TurnQueue::new(links),
             heartbeats,
             work: TurnQueue::new(work),
+            sessions: TurnQueue::new(sessions),
             questions,
             leadership,
             keyring,
@@ -185,6 +192,7 @@ impl Actor {
             links: links_tx,
             heartbeats: heartbeats_tx,
             work: work_tx,
+            sessions: sessions_tx,
             questions: questions_tx,
             live_traces,
             relays: actor.relays.clone(),
@@ -202,7 +210,9 @@ impl Actor {
         loop {
             let _step = check.step();
             let has_steps = self.end_turn();
-            if has_steps || self.effects.len() + self.work.len() + self.links.len() > 0 {
+            let takes_sessions = self.leading.as_ref().is_none_or(|it| it.leader.takes_session_requests());
+            if has_steps || self.effects.len() + self.work.len() + self.sessions.len() + self.links.len() > 0
+            {
                 // The local links run on this thread, and take what was dispatched while the processor's cache has it.
                 yield_now().await;
             }
@@ -226,8 +236,10 @@ impl Actor {
                 }
                 events = self.work.next_turn() => {
                     let Some(events) = events else { return };
-                    self.take_work(events).await;
+                    self.meter.begin(Turn::Lanes);
+                    self.handle_all(events.into_iter());
                 }
+                Some(events) = self.sessions.next_turn(), if takes_sessions => self.take_sessions(events).await,
                 Some(effects) = self.effects.next_turn() => self.effects(effects),
                 Some(question) = self.questions.recv() => {
                     if matches!(question, Question::ChangeUsers(..)) {
@@ -390,13 +402,13 @@ impl Actor {
         effects.into_iter().for_each(|effect| self.effect(now, effect));
     }
 
-    async fn take_work(&mut self, events: Vec<Event>) {
+    async fn take_sessions(&mut self, events: Vec<Event>) {
         // The hint of a sign-out is queued before the next user has a credential, and would close that user's connection
         // if the Bind overtook it.
         if events.iter().any(is_bind) {
             self.take_queued_effects().await;
         }
-        self.meter.begin(Turn::Requests);
+        self.meter.begin(Turn::Sessions);
         self.handle_all(events.into_iter());
     }
 

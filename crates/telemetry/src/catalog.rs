@@ -160,7 +160,7 @@ const PUSHES: &[Metric] = &[
     ),
     gauge(
         "carillon_leader_longest_turn_seconds",
-        "`turn`: `steps`, `links`, `requests`, `hints`, `question`, `commits`, `tick`",
+        "`turn`: `steps`, `links`, `lanes`, `sessions`, `hints`, `question`, `commits`, `tick`",
         "The CPU time of the longest turn of the leader's task in the last one to two minutes, by what the turn \
          began with. Heartbeats, connections and deliveries wait during a turn. Turns below 1 ms count as 0.",
     ),

@@ -16,7 +16,8 @@ const PERIOD: Duration = Duration::from_secs(60);
 pub(super) enum Turn {
     Steps,
     Links,
-    Requests,
+    Lanes,
+    Sessions,
     Hints,
     Question,
     Commits,
@@ -24,7 +25,7 @@ pub(super) enum Turn {
 }
 
 /// The labels, in the order of [`Turn`].
-const LABELS: [&str; 7] = ["steps", "links", "requests", "hints", "question", "commits", "tick"];
+const LABELS: [&str; 8] = ["steps", "links", "lanes", "sessions", "hints", "question", "commits", "tick"];
 
 #[derive(Debug)]
 pub(super) struct TurnMeter {

@@ -117,6 +117,10 @@ use self::{
     withheld::Withheld,
 };
 
+/// While this many session writes are being committed, further session requests wait. The log is one queue, so every other
+/// command would wait for a whole storm of connects.
+const SESSION_WRITES_MAX: usize = 1_024;
+
 /// The leader's state for one term. It routes each event to the state machines that it owns.
 #[derive(Debug)]
 pub struct Leader {
@@ -264,6 +268,11 @@ impl Leader {
             self.advance_pulls();
         }
         self.pulls.wants_turn() || self.binds.wants_turn() || self.postponed.wants_turn()
+    }
+
+    /// Returns whether the frames of the session streams should be read now.
+    pub fn takes_session_requests(&self) -> bool {
+        self.cx.out.session_writes() < SESSION_WRITES_MAX
     }
 
     /// Whether new pushes are refused, as when the disk is nearly full. Set with every tick.

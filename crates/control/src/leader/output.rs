@@ -57,6 +57,12 @@ pub(super) enum Waiting {
     Nothing,
 }
 
+impl Waiting {
+    fn is_session_write(&self) -> bool {
+        matches!(self, Self::Bind(..) | Self::Detached { .. } | Self::Changed(_))
+    }
+}
+
 /// A login that waits until its terminal is registered, or its owner is recorded.
 #[derive(Debug)]
 pub(super) struct Admission {
@@ -123,6 +129,8 @@ pub(super) struct Output {
     waiting: Unanswered<Waiting>,
     /// The retried commands that have failed since the last tick. Bounded by the proposals that were in the log.
     failed: Vec<(Command, Waiting)>,
+    /// The unanswered proposals that open, change or detach a session.
+    session_writes: usize,
 }
 
 impl Output {
@@ -153,6 +161,7 @@ impl Output {
     pub(super) fn propose(&mut self, command: Command, waiting: Waiting) {
         self.token_counter += 1;
         let token = Token(self.token_counter);
+        self.session_writes += usize::from(waiting.is_session_write());
         self.waiting.push(token.0, waiting);
         self.push(Action::Propose(token, Box::new(command)));
     }
@@ -192,8 +201,15 @@ impl Output {
                 None
             }
             Waiting::Retried(retried) => Some(retried.1),
-            waiting => Some(waiting),
+            waiting => {
+                self.session_writes -= usize::from(waiting.is_session_write());
+                Some(waiting)
+            }
         }
+    }
+
+    pub(super) fn session_writes(&self) -> usize {
+        self.session_writes
     }
 
     pub(super) fn take(&mut self) -> Vec<Action> {

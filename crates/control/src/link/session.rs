@@ -23,7 +23,7 @@ pub(super) async fn read(
     let mut serving = JoinSet::new();
     while let Some(frame) = from_edge.recv().await? {
         let SessionRequest { request, body: SessionRequestBody::Inbox(asked) } = frame else {
-            handle.actor().work.send(Event::Session(link, frame)).await?;
+            handle.actor().sessions.send(Event::Session(link, frame)).await?;
             continue;
         };
         // The edge keeps to this bound, so one of the tasks has replied already.
