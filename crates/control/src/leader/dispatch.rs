@@ -20,7 +20,7 @@ use self::mutes::Mutes;
 use super::{
     collapse,
     context::Context,
-    edges::{Edge, Edges},
+    edges::Edges,
     event::LinkId,
     in_flight::InFlightPushes,
     precedence::{Precedence, Slot},
@@ -276,9 +276,10 @@ impl Dispatcher<'_> {
         let dispatching = self.cx.timings.begin(self.cx.now.wall_ms, push);
         let timing = Some(dispatching.timing);
         for (node, targets) in self.targets_by_edge(push) {
-            handed |= &targets;
-            if self.flight.roster.edges.get(node).is_some_and(Edge::is_restoring) {
-                *self.state.unsent.entry(node).or_default() |= &targets;
+            match self.flight.roster.edges.get(node) {
+                Some(edge) if edge.is_live() => handed |= &targets,
+                Some(edge) if edge.is_restoring() => *self.state.unsent.entry(node).or_default() |= &targets,
+                _ => {}
             }
             // An edge does not keep what it is sent for a single terminal.
             if targets.len() != 1 {

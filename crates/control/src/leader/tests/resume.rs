@@ -64,6 +64,8 @@ fn other_edges_are_served_between_two_steps_and_a_restored_terminal_pulls_what_i
     bind_between_steps(&mut w, b, "tv-5");
     assert!(w.bound(b).is_some());
     assert_eq!(finish_resume(&mut w), TerminalSet::from_iter([restored.no(), unrestored.no()]));
+    let page = w.pull(LINK, restored.no(), restored.bound.epoch, PushId(0));
+    assert_eq!(page.pushes.iter().map(|push| push.dup).collect::<Vec<_>>(), [false]);
 }
 
 #[test]
