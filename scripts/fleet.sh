@@ -12,7 +12,7 @@ fail() { printf 'fleet: %s\n' "$*" >&2; exit 1; }
 
 harness=${CARILLON_LOAD:-$PWD/target/release/carillon-load}
 export CARILLON=${CARILLON:-$PWD/target/release/carillon}
-[ -x "$harness" ] && [ -x "$CARILLON" ] || fail "the programs are not built yet: run 'make fleet'"
+[[ -x $harness && -x $CARILLON ]] || fail "the programs are not built yet: run 'make fleet'"
 out=${OUT:-target/fleet}
 mkdir -p "$out"
 
@@ -42,8 +42,10 @@ if [ "${1:-}" != compare ]; then
 fi
 
 terminals=${TERMINALS:-15000}
-run 2 million --clients "$terminals" --keep-alive 600 --connecting 4000 >/dev/null
-run 0 fleet --terminals "$terminals" --edges 2 --subscribe 'load/run/{n}' --steps push,kill-leader >/dev/null
+# The cost of a connect depends on the size of the batches, so both runs connect at the same rate.
+rate=${CONNECT_RATE:-2000}
+run 2 million --clients "$terminals" --connect-rate "$rate" --keep-alive 600 --connecting 4000 >/dev/null
+run 0 fleet --terminals "$terminals" --connect-rate "$rate" --edges 2 --subscribe 'load/run/{n}' --steps push,kill-leader >/dev/null
 printf '%-64s %10s %10s\n' "µs, with $terminals terminals" real synthetic
 jq --raw-output --slurp '(.[1].figures | INDEX(.name)) as $synthetic | .[0].figures[]
   | select(.name | test("CPU per terminal, (leader|each follower)$"))

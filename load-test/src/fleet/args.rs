@@ -5,7 +5,7 @@ use std::{fmt, path::PathBuf};
 use anyhow::{Result, ensure};
 use clap::ValueEnum;
 
-use crate::args::{OutputArgs, count};
+use crate::args::{OutputArgs, count, positive};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct FleetArgs {
@@ -35,6 +35,9 @@ pub(crate) struct FleetArgs {
     /// Maximum number of terminals that connect concurrently
     #[arg(long, value_name = "N", default_value = "4000", value_parser = count)]
     pub(super) connecting: u32,
+    /// First connections per second; a low rate makes small batches, which cost more [default: unlimited]
+    #[arg(long, value_name = "R", value_parser = positive)]
+    pub(super) connect_rate: Option<f64>,
     /// Seconds until the terminals of lost edges reconnect; by default the edges are declared dead first
     #[arg(long, value_name = "S", default_value_t = 8)]
     pub(super) reconnect_after: u64,

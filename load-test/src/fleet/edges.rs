@@ -44,6 +44,14 @@ struct Running {
     orders: mpsc::UnboundedSender<Vec<Transient>>,
 }
 
+impl Running {
+    fn change(&self, change: impl FnOnce(&mut Edge)) {
+        change(&mut self.edge.borrow_mut());
+        // The driver ends only when this sender is dropped.
+        let _ = self.orders.send(Vec::new());
+    }
+}
+
 #[derive(Debug)]
 pub(super) struct Edges {
     running: Vec<Running>,
@@ -105,18 +113,19 @@ impl Edges {
         self.terminals.borrow_mut().are_stalled = are_stalled;
     }
 
-    /// Changes each edge, which gets its position among the edges.
-    pub(super) fn order(&self, change: impl Fn(usize, &mut Edge)) {
-        for (position, running) in self.running.iter().enumerate() {
-            change(position, &mut running.edge.borrow_mut());
-            // The driver ends only when this sender is dropped.
-            let _ = running.orders.send(Vec::new());
-        }
+    pub(super) fn change_all(&self, change: impl Fn(&mut Edge)) {
+        self.running.iter().for_each(|running| running.change(&change));
     }
 
     /// Deals the terminals out to the edges one by one, as a load balancer would.
     pub(super) fn connect(&self, indexes: &(impl Iterator<Item = u32> + Clone)) {
-        self.order(|position, edge| edge.connect(indexes.clone().skip(position).step_by(self.running.len())));
+        let (edges, first) = (self.running.len(), indexes.clone().next().unwrap_or(0) as usize);
+        for (running, position) in self.running.iter().cycle().skip(first % edges).zip(0..edges) {
+            let mut own = indexes.clone().skip(position).step_by(edges).peekable();
+            if own.peek().is_some() {
+                running.change(|edge| edge.connect(own));
+            }
+        }
     }
 
     /// Ends a tenth of the edges without notice, and returns their terminals.

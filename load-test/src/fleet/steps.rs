@@ -12,6 +12,7 @@ use tokio::time::{Instant, sleep};
 use super::{
     PAYLOAD_LEN,
     args::{FleetArgs, Step},
+    edge::Edge,
     edges::{Edges, STALLED_AFTER},
     terminals,
 };
@@ -59,7 +60,15 @@ impl Steps<'_> {
     }
 
     pub(super) async fn connect(&self) -> Result<()> {
-        self.edges.connect(&(0..self.args.terminals));
+        let (began, all, mut next) = (Instant::now(), self.args.terminals, 0);
+        while next < all {
+            let due =
+                self.args.connect_rate.map_or(all, |rate| (began.elapsed().as_secs_f64() * rate) as u32);
+            let end = due.min(all);
+            self.edges.connect(&(next..end));
+            next = end;
+            sleep(Duration::from_millis(1)).await;
+        }
         self.edges.until_steady(self.all()).await
     }
 
@@ -102,7 +111,7 @@ impl Steps<'_> {
                 self.check_delivered(push).await
             }
             Step::CleanStart => {
-                self.edges.order(|_, edge| edge.start_clean());
+                self.edges.change_all(Edge::start_clean);
                 self.check_backlog_dropped(all).await
             }
             Step::ChangeUsers => {
@@ -167,7 +176,7 @@ impl Steps<'_> {
                 push.0
             );
         }
-        self.edges.order(|_, edge| edge.forget_backlog());
+        self.edges.change_all(Edge::forget_backlog);
         Ok(())
     }
 
