@@ -419,7 +419,7 @@ mod tests {
     #[test]
     fn the_earlier_bindings_of_an_edge_end_at_once_and_are_freed_in_steps() {
         let mut presence = Presence::default();
-        let named = |n: u32| Who::Named(AppId::DEFAULT, TerminalId::new(&format!("c{n}")).expect("id"));
+        let named = |n: u32| Who::Named(AppId::DEFAULT, TerminalId::new(format!("c{n}")).expect("id"));
         let numbered = |n: u32| Who::Numbered(TerminalNo(n * 8));
         for who in (0..10_000).flat_map(|n| [named(n), numbered(n)]) {
             presence.bind(who, binding(1, 5)).expect("bind");
