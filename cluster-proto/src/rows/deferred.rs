@@ -27,8 +27,8 @@ pub enum QueueId {
     SignOuts(AppId),
     /// The changes of an app's opt-out lists.
     OptOuts(AppId),
-    /// The receipts for an app's pushes that have the option `enough`.
-    Receipts(AppId),
+    /// The work that receipts have left for an app's pushes.
+    Pushes(AppId),
 }
 
 /// A queue of deferred work. The row exists while the queue has an item.
@@ -82,6 +82,8 @@ pub enum Work {
     },
     /// Takes a push back from the other devices of these terminals' users, because their receipts are enough.
     SettleOtherDevices(PushId, TerminalSet),
+    /// Gives each of the few terminals that are still owed a broad push in this block a row of its own.
+    MakeSparse(PushId, u16),
 }
 
 /// Takes pending pushes from terminals.

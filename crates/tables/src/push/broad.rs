@@ -5,7 +5,8 @@
 //! push that has a row for the terminal's block. So a nearly settled push would still cost every terminal of the block
 //! a check. When few terminals of a block are pending ([`is_sparse`]), the push is *sparse* there, and each of them
 //! gets its own row instead. The pending set only shrinks, so a push becomes sparse in a block once. It then writes
-//! rows for at most an eighth of its audience there, or for [`ALWAYS_SPARSE`] terminals.
+//! rows for at most an eighth of its audience there, or for [`ALWAYS_SPARSE`] terminals. If the entry's budget is
+//! spent, writing them is [deferred](crate::deferred), and the block keeps its row until then.
 //!
 //! # Release plans
 //! A push with a plan is pending for its whole audience, but owed only to the released terminals, under the ids of
@@ -16,17 +17,20 @@ use std::collections::BTreeMap;
 
 use cluster_proto::{
     AppId, AppReceipt, Level, PushId, State, TerminalNo,
-    rows::{KIND_AUDIENCE, OwedValue, Slice, WaveRow},
+    rows::{KIND_AUDIENCE, OwedValue, QueueId, Slice, WaveRow, Work},
 };
 use roaring::RoaringBitmap;
 
 use super::{members, prefetch::PrefetchedRows, resolved::Resolved, waves};
-use crate::storage::{
-    blocks::{BlockSets, Reported, Settled, blocks_of, by_block},
-    db::Read,
-    error::StoreError,
-    keys::{self, Key},
-    txn::Txn,
+use crate::{
+    deferred,
+    storage::{
+        blocks::{BlockSets, Reported, Settled, blocks_of, by_block},
+        db::Read,
+        error::StoreError,
+        keys::{self, Key},
+        txn::Txn,
+    },
 };
 
 /// A block with at most this many pending terminals is sparse, however small its audience. A few rows cost less than a
@@ -36,7 +40,7 @@ const ALWAYS_SPARSE: u64 = 16;
 /// The maximum number of pending terminals in a sparse block: 1 in 64.
 const SPARSE_MAX: u64 = 1_024;
 
-/// Whether those pending in a block have rows of their own, rather than one for the block. Depends on what is stored only.
+/// Returns whether the pending terminals of a block should have rows of their own, rather than one for the block.
 fn is_sparse(audience: u64, pending: u64) -> bool {
     pending <= (audience / 8).clamp(ALWAYS_SPARSE, SPARSE_MAX)
 }
@@ -62,6 +66,18 @@ impl Index {
     /// The row by which the app finds [`Self::of_block`], from level 9 on.
     pub(super) fn by_app(self, block: u16) -> Key {
         keys::block_owed_by_app(self.app, block, self.is_topic, self.push)
+    }
+
+    /// Returns whether the pending terminals of a block have rows of their own.
+    fn has_own_rows(
+        self,
+        txn: &Txn<'_>,
+        block: u16,
+        audience: u64,
+        pending: u64,
+    ) -> Result<bool, StoreError> {
+        Ok(is_sparse(audience, pending)
+            && (txn.agreed.deferred.items == 0 || txn.get(&self.of_block(block))?.is_none()))
     }
 
     /// Returns the waves of those of `terminals` that are in one.
@@ -162,20 +178,43 @@ fn follow_owed(
     let sets = txn.block(index.push, block)?;
     let audience = sets.audience.len();
     let pending = sets.pending.len();
-    if is_sparse(audience, pending + gone.len()) {
+    if index.has_own_rows(txn, block, audience, pending + gone.len())? {
         let waves = index.waves_of(txn, gone)?;
         for no in gone {
             let id = waves.get(&no).map_or(index.push, |(id, _)| *id);
             txn.delete(keys::owed_broad(index.urgent, TerminalNo(no), id));
         }
-    } else if is_sparse(audience, pending) {
-        txn.delete(index.of_block(block));
-        if txn.level() >= Level::V0_4 {
-            txn.delete(index.by_app(block));
-        }
-        let rows = index.of_terminals(txn, &sets.pending, &sets.marked, value)?;
-        rows.into_iter().for_each(|(key, row)| txn.insert(key, &row));
+    } else if pending == 0 || (is_sparse(audience, pending) && !txn.budget.is_spent()) {
+        make_sparse(txn, index, block, value)?;
+    } else if is_sparse(audience, pending) && !is_sparse(audience, pending + gone.len()) {
+        deferred::append(txn, QueueId::Pushes(index.app), Work::MakeSparse(index.push, block))?;
     }
+    Ok(())
+}
+
+/// Does the deferred work of [`make_sparse`], unless a later receipt has.
+pub(super) fn make_sparse_late(
+    txn: &mut Txn<'_>,
+    index: Index,
+    block: u16,
+    value: OwedValue,
+) -> Result<(), StoreError> {
+    match txn.get(&index.of_block(block))? {
+        Some(_) => make_sparse(txn, index, block, value),
+        None => Ok(()),
+    }
+}
+
+/// Replaces the row of a block by one for each pending terminal.
+fn make_sparse(txn: &mut Txn<'_>, index: Index, block: u16, value: OwedValue) -> Result<(), StoreError> {
+    txn.delete(index.of_block(block));
+    if txn.level() >= Level::V0_4 {
+        txn.delete(index.by_app(block));
+    }
+    let sets = txn.block(index.push, block)?;
+    let rows = index.of_terminals(txn, &sets.pending, &sets.marked, value)?;
+    txn.budget.charge(rows.len());
+    rows.into_iter().for_each(|(key, row)| txn.insert(key, &row));
     Ok(())
 }
 
@@ -188,7 +227,7 @@ pub(super) fn follow_wave(
     value: OwedValue,
 ) -> Result<(), StoreError> {
     let sets = txn.block(index.push, block)?;
-    if is_sparse(sets.audience.len(), sets.pending.len()) {
+    if index.has_own_rows(txn, block, sets.audience.len(), sets.pending.len())? {
         let pending = &(&sets.audience & pending);
         // They were held, under the push's own id.
         for no in pending {
@@ -210,7 +249,7 @@ pub(super) fn mark_owed(
     value: OwedValue,
 ) -> Result<(), StoreError> {
     let sets = txn.block(index.push, block)?;
-    if is_sparse(sets.audience.len(), sets.pending.len()) {
+    if index.has_own_rows(txn, block, sets.audience.len(), sets.pending.len())? {
         let rows = index.of_terminals(txn, pending, &sets.marked, value)?;
         rows.into_iter().for_each(|(key, row)| txn.put(key, &row));
     } else {

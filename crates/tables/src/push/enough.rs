@@ -98,7 +98,7 @@ pub(crate) fn settle_other_devices(txn: &mut Txn<'_>) -> Result<(), StoreError> 
         let Some(push) = PushSets::open_whole(txn, id)? else { continue };
         // A delivery that was under way may have arrived after its notice.
         let late = WakeSet::Dismissed.among(txn, id, &receipts.delivered)?;
-        let queue = QueueId::Receipts(push.row.app);
+        let queue = QueueId::Pushes(push.row.app);
         // A receipt must not overtake a deferred one, which may be that of the user's first device.
         let has_queue = txn.agreed.deferred.items > 0 && txn.get(&keys::work_queue(queue))?.is_some();
         let room = if has_queue { 0 } else { FEW_RECEIPTS + txn.budget.items(ROWS_PER_RECEIPT) };

@@ -9,7 +9,7 @@ use cluster_proto::{
 use crate::{
     Applied,
     deferred::{self, Rest},
-    push::{block_index, cut_off, enough},
+    push::{block_index, cut_off, enough, sets::PushSets},
     session::{ending, lost_edge},
     storage::{
         error::StoreError,
@@ -89,6 +89,9 @@ fn work(
             opt_out::index_step(txn, app, category.as_deref(), terminals, cursor)
         }
         (Some(Work::SettleOtherDevices(push, terminals)), _) => enough::step(txn, *push, terminals, cursor),
+        (Some(&Work::MakeSparse(push, block)), _) => PushSets::open_whole(txn, push)?
+            .map_or(Ok(()), |push| push.make_sparse(txn, block))
+            .map(|()| None),
         (None | Some(Work::Settle(_) | Work::IndexOptOuts { .. }), _) => {
             Err(StoreError::damaged("queue of deferred work", &keys::work_queue(queue)))
         }

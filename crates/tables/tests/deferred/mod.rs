@@ -6,6 +6,7 @@ mod audiences;
 mod cut_offs;
 mod same_result;
 mod sessions;
+mod sparse_blocks;
 
 use std::ops::Range;
 

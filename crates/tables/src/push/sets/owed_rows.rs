@@ -73,6 +73,11 @@ impl PushSets {
         Ok(())
     }
 
+    /// Gives the few pending terminals of a block rows of their own, if they have none yet.
+    pub(crate) fn make_sparse(&self, txn: &mut Txn<'_>, block: u16) -> Result<(), StoreError> {
+        broad::make_sparse_late(txn, self.index(), block, self.owed_value())
+    }
+
     /// What the owed rows of a broad audience are found by.
     pub(crate) fn index(&self) -> Index {
         let is_planned = self.row.release.is_some();

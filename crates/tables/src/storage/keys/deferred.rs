@@ -30,7 +30,7 @@ fn with_queue(key: Builder, queue: QueueId) -> Builder {
         QueueId::Endings(app) => (app.0, 1),
         QueueId::SignOuts(app) => (app.0, 2),
         QueueId::OptOuts(app) => (app.0, 3),
-        QueueId::Receipts(app) => (app.0, 4),
+        QueueId::Pushes(app) => (app.0, 4),
     };
     key.u32(app).u8(kind)
 }
