@@ -88,11 +88,10 @@ impl Unbinder<'_> {
         if !self.roster.edges.all_live() {
             return None;
         }
-        let bound = self.roster.presence().of_app(app, UNBOUND_PER_STEP);
-        if bound.is_empty() {
+        if self.roster.presence().connected(app) == 0 {
             return Some(CommandBody::RemoveApp { app, limit });
         }
-        for (who, binding) in bound {
+        for (who, binding) in self.roster.presence().of_app(app, UNBOUND_PER_STEP) {
             let id = match &who {
                 Who::Named(_, id) => Some(id.clone()),
                 Who::Numbered(no) => self.cx.tables.terminal_by_no(*no).map(|record| record.id),

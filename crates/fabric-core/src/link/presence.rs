@@ -34,7 +34,7 @@ pub enum Who {
 
 /// Terminals of one page. Larger ones would cost a small cluster as much as a full one.
 const PAGE_LEN: usize = 1 << 12;
-/// By one call of [`Presence::temporary_from`].
+/// By one call of [`Presence::temporary_from`] or [`Presence::of_app`].
 const PAGES_SEARCHED_MAX: usize = 32;
 
 /// The pages that one call of [`Presence::sweep`] reads.
@@ -53,7 +53,8 @@ struct Entry {
 #[derive(Debug)]
 struct Page {
     slots: Box<[Option<Entry>]>,
-    used: usize,
+    /// How many entries each app has here.
+    used: BTreeMap<AppId, u64>,
 }
 
 /// The bindings of one edge that are not void.
@@ -99,17 +100,19 @@ impl Presence {
         self.by_edge.get(&edge).map_or(0, |at| at.counts.values().sum())
     }
 
-    /// Some bindings of an app, at most `limit`. Looks at the numbered ones of all apps, until it has them.
+    /// Returns up to `limit` bindings of an app, from a bounded number of pages. It may return none although the app has
+    /// some, until [`Self::sweep`] has freed the app's ended bindings.
     pub fn of_app(&self, app: AppId, limit: usize) -> Vec<(Who, Binding)> {
         let named = self.named_from(app, None).map(|(id, binding)| (Who::Named(app, id.clone()), *binding));
-        let numbered = self.pages.iter().flat_map(|(number, page)| {
+        let pages = self.pages.iter().filter(|(_, page)| page.used.contains_key(&app));
+        let numbered = pages.take(PAGES_SEARCHED_MAX).flat_map(|(number, page)| {
             let slots = page.slots.iter().zip((number * PAGE_LEN as u32..=u32::MAX).map(TerminalNo));
             slots.filter_map(|(slot, no)| {
                 let entry = slot.as_ref().filter(|entry| entry.binding.app == app)?;
                 Some((Who::Numbered(no), *self.valid(entry)?))
             })
         });
-        named.chain(numbered).take(limit.min(self.connected(app) as usize)).collect()
+        named.chain(numbered).take(limit).collect()
     }
 
     /// The clients of an app that have no number, in the order of their ids.
@@ -285,8 +288,10 @@ impl Presence {
         let replaced = match who {
             Who::Numbered(no) => {
                 let page = self.pages.entry(page_of(no)).or_insert_with(Page::new);
-                page.used += usize::from(page.slots[slot(no)].is_none());
-                page.slots[slot(no)].replace(entry)
+                *page.used.entry(entry.binding.app).or_default() += 1;
+                page.slots[slot(no)]
+                    .replace(entry)
+                    .inspect(|old| subtract(&mut page.used, old.binding.app, 1))
             }
             Who::Named(app, terminal) => self.named.insert((app, terminal), entry),
         };
@@ -299,8 +304,8 @@ impl Presence {
             Who::Numbered(no) => {
                 let Some(page) = self.pages.get_mut(&page_of(*no)) else { return };
                 let removed = page.slots[slot(*no)].take();
-                page.used -= usize::from(removed.is_some());
-                if page.used == 0 {
+                removed.iter().for_each(|old| subtract(&mut page.used, old.binding.app, 1));
+                if page.used.is_empty() {
                     self.pages.remove(&page_of(*no));
                 }
                 removed
@@ -324,7 +329,7 @@ impl Presence {
 
 impl Page {
     fn new() -> Self {
-        Self { slots: vec![None; PAGE_LEN].into_boxed_slice(), used: 0 }
+        Self { slots: vec![None; PAGE_LEN].into_boxed_slice(), used: BTreeMap::new() }
     }
 }
 
