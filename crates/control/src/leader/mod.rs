@@ -73,6 +73,7 @@ mod take_back;
 mod tests;
 mod timeouts;
 mod timings;
+mod turn_budget;
 mod unbind;
 mod unregistered;
 mod upkeep;
@@ -86,7 +87,7 @@ use cluster_proto::{
     link::{Receipt, SessionReply, SessionReplyBody},
 };
 use fabric_core::link::{Binding, Handed, Who};
-use tables::{Applied, Tables};
+use tables::{Applied, Meter, Tables};
 
 pub use self::event::{Action, Answer, Caller, Event, LinkId, Now, Question, TICK_MS, Token};
 pub use self::routes::{LinkRelay, Routes};
@@ -113,6 +114,7 @@ use self::{
     roster::Roster,
     settle::Settling,
     shares::Shares,
+    turn_budget::TurnBudget,
     unbind::Unbinder,
     withheld::Withheld,
 };
@@ -125,6 +127,7 @@ const SESSION_WRITES_MAX: usize = 1_024;
 #[derive(Debug)]
 pub struct Leader {
     cx: Context,
+    budget: TurnBudget,
     // Edges and their terminals.
     roster: Roster,
     cluster: Cluster,
@@ -163,6 +166,7 @@ impl Leader {
     pub fn new(me: NodeId, term: u64, tables: Tables, settings: Settings, now: Now) -> Self {
         let cx = Context::new(me, term, tables, settings, now);
         Self {
+            budget: TurnBudget::default(),
             roster: Roster::new(&cx),
             cluster: Cluster::new(&cx.tables),
             logins: logins::SentToEdges::new(&cx.tables),
@@ -195,6 +199,7 @@ impl Leader {
     /// Takes in one event; what to do about it is then in [`Leader::take_actions`].
     pub fn handle(&mut self, now: Now, event: Event) {
         self.cx.now = now;
+        let meter = Meter::start();
         let cx = &mut self.cx;
         let edges = &self.roster.edges;
         match event {
@@ -252,12 +257,14 @@ impl Leader {
             self.dispatcher().send_due();
         }
         self.serve_shares();
+        self.budget.charge(meter);
     }
 
     /// Some of the binds that may have nothing more to wait for go on, and some of the pulls; returns whether there
     /// are others.
     pub fn advance_binds(&mut self, now: Now) -> bool {
         self.cx.now = now;
+        let meter = Meter::start();
         for key in self.binds.next_turn() {
             self.binder().advance(&key);
         }
@@ -267,6 +274,7 @@ impl Leader {
         if self.pulls.wants_turn() {
             self.advance_pulls();
         }
+        self.budget.charge(meter);
         self.pulls.wants_turn() || self.binds.wants_turn() || self.postponed.wants_turn()
     }
 
@@ -290,9 +298,11 @@ impl Leader {
         self.resume_step = items.max(1);
     }
 
-    /// What is to be done, in order. Call after every event.
+    /// Ends a turn, and returns what is to be done, in order.
     pub fn take_actions(&mut self) -> Vec<Action> {
-        self.cx.out.take()
+        let actions = self.cx.out.take();
+        self.budget.end_turn(actions.len());
+        actions
     }
 
     /// Returns the routes by which links relay QoS 0 messages.

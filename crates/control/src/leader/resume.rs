@@ -19,7 +19,7 @@ use cluster_proto::{
     link::{BindingReport, Deliver, LeaderControl, UnbindReason},
 };
 use fabric_core::link::{Binding, Who};
-use tables::{OwedRow, Standing, Tables};
+use tables::{Meter, OwedRow, Standing, Tables};
 
 use super::{
     Leader,
@@ -83,12 +83,14 @@ impl Leader {
             return false;
         };
         self.cx.now = now;
+        let meter = Meter::start();
         if self.restore_step(&mut edge) {
             self.finish_restoring(edge);
         } else {
             self.restoring.insert(edge.link, edge);
         }
         self.serve_shares();
+        self.budget.charge(meter);
         !self.restoring.is_empty()
     }
 

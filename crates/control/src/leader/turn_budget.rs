@@ -1,0 +1,27 @@
+//! Makes debug builds and the simulation fail when one turn of the leader does too much work.
+
+use tables::{Meter, STEP_ROWS};
+
+/// The same as for a log entry without weight. Most rows that the leader reads are cached.
+const ROWS_MAX: u64 = 8 * STEP_ROWS as u64;
+
+/// Counts the rows that the leader has read since its actions were last taken.
+#[derive(Debug, Default)]
+pub(super) struct TurnBudget {
+    rows: u64,
+}
+
+impl TurnBudget {
+    pub(super) fn charge(&mut self, meter: Meter) {
+        self.rows += meter.rows();
+    }
+
+    /// Each action counts as a row.
+    pub(super) fn end_turn(&mut self, actions: usize) {
+        let rows = std::mem::take(&mut self.rows);
+        debug_assert!(
+            rows + actions as u64 <= ROWS_MAX,
+            "a turn of the leader read {rows} rows and made {actions} actions, but may do {ROWS_MAX} in all; do that work in steps"
+        );
+    }
+}
