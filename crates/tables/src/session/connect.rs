@@ -12,9 +12,12 @@ use cluster_proto::{
 
 use super::{ExistingSession, answers, ending, exchanges, imported, will_rules, wills};
 use crate::{
-    Applied, session,
+    Applied, deferred, session,
     storage::{db::Read as _, error::StoreError, keys, txn::Txn},
 };
+
+/// The weight of a CONNECT covers so many subscriptions and exchanges. Apply depends on this.
+const ROWS_IN_WEIGHT: usize = 32;
 
 pub(crate) fn open(txn: &mut Txn<'_>, open: &OpenSession) -> Result<Applied, StoreError> {
     let found = match session::find(txn, &open.holder)? {
@@ -22,6 +25,12 @@ pub(crate) fn open(txn: &mut Txn<'_>, open: &OpenSession) -> Result<Applied, Sto
         Err(refusal) => return Ok(Applied::Refused(refusal)),
     };
     match found {
+        ExistingSession { no: Some(no), row: Some(row), is_own }
+            if (if is_own { row.present } else { !open.clean_start && row.expiry_s > 0 })
+                && must_wait(txn, no, &row)? =>
+        {
+            Ok(Applied::Unfinished)
+        }
         // The same CONNECT again: a proposal may be repeated around a leader change.
         ExistingSession { no: Some(no), row: Some(row), is_own: true } => go_on(txn, no, row, open, true),
         ExistingSession { no: Some(no), row: Some(mut row), .. } if !open.clean_start && row.expiry_s > 0 => {
@@ -50,6 +59,13 @@ pub(crate) fn open(txn: &mut Txn<'_>, open: &OpenSession) -> Result<Applied, Sto
     }
 }
 
+/// Returns whether a session cannot be resumed in this entry. While the terminal is cut off, the session would repeat
+/// pushes of the previous user.
+fn must_wait(txn: &Txn<'_>, no: TerminalNo, row: &SessionRow) -> Result<bool, StoreError> {
+    let is_large = row.subscriptions as usize > ROWS_IN_WEIGHT;
+    Ok((is_large && txn.budget.is_spent()) || deferred::is_cut_off(txn, &txn.agreed, no)?)
+}
+
 pub(crate) fn open_with_rules(
     txn: &mut Txn<'_>,
     request: &OpenSession,
@@ -76,9 +92,11 @@ fn go_on(
         exchanges::hand_on(txn, no, unacknowledged, is_own)?;
     }
     let opened = answers::opened(txn, no, &row)?;
-    if let Applied::Session { outbound, .. } = &opened
+    if let Applied::Session { subscriptions, outbound, inbound, .. } = &opened
         && txn.level() >= Level::V0_3
     {
+        txn.budget
+            .charge((subscriptions.len() + outbound.len() + inbound.len()).saturating_sub(ROWS_IN_WEIGHT));
         exchanges::end_recalled(txn, no, outbound)?;
     }
     Ok(opened)

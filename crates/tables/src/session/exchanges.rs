@@ -25,8 +25,11 @@ use cluster_proto::{
 };
 
 use crate::{
-    Applied, Tables,
-    push::{abandon, handed_out, sets::PushSets},
+    Applied, Tables, deferred,
+    push::{
+        abandon, handed_out,
+        sets::{PushSets, sign_outs},
+    },
     retained, session,
     storage::{
         db::{Read, read},
@@ -72,13 +75,16 @@ pub(crate) fn step(txn: &mut Txn<'_>, origin: &Origin, step: &ExchangeStep) -> R
     Ok(())
 }
 
-/// Whether a logout or a report to the inbox has settled the push for this terminal.
+/// Returns whether a logout or a report to the inbox has taken the push from this terminal.
 fn is_taken(txn: &Txn<'_>, push: PushId, target: TerminalNo) -> Result<bool, StoreError> {
     if push.is_retained() {
         return Ok(false);
     }
     let Some(sets) = PushSets::open(txn, push)? else { return Ok(false) };
     let state = sets.state_of(txn, target)?;
+    if state == Some(State::Pending) && deferred::is_cut_off(txn, &txn.agreed, target)? {
+        return Ok(sign_outs::without_taken(txn, &sets, [target.0].into())?.is_empty());
+    }
     Ok(state == Some(State::Sent) || state == Some(State::Delivered) && txn.agreed.has_wakes)
 }
 

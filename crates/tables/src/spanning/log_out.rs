@@ -38,7 +38,7 @@ pub(super) fn personal(txn: &mut Txn<'_>, app: AppId, no: TerminalNo) -> Result<
         }
     }
     sign_out::cut_off_pushes(txn, app, &[no], false)?;
-    // The session may be resumed before the cut-off's steps reach the pushes that it would repeat.
+    // The cut-off's steps settle pushes, but end no QoS 2 exchanges.
     let mut taken = Vec::new();
     for id in begun {
         let Some(mut push) = PushSets::open(txn, id)? else { continue };
