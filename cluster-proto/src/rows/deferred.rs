@@ -114,10 +114,10 @@ pub enum Cause {
 }
 
 /// Counts the unsettled [cut-offs](CutOff) of one terminal. The row exists while there is one.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CutOffCount {
     /// Those of any cause.
     pub all: u32,
-    /// Those with [`Cause::SignedOut`].
-    pub sign_outs: u32,
+    /// The ordinals of those in [`QueueId::SignOuts`], in ascending order.
+    pub sign_outs: Vec<u64>,
 }

@@ -3,6 +3,8 @@
 //! A command whose cost depends on the stored data does what the entry's [budget](crate::storage::budget) allows, and
 //! queues the rest. [`crate::spanning::steps`] continues the queues in turn, each from its stored cursor.
 
+use std::ops::Range;
+
 use cluster_proto::{
     Level, TerminalNo,
     rows::{CutOffCount, DeferredRow, QueueId, QueueRow, Work, WorkRow},
@@ -59,6 +61,11 @@ pub(crate) fn is_cut_off(tables: &impl Read, agreed: &Agreed, no: TerminalNo) ->
     Ok(agreed.deferred.items > 0 && read::<CutOffCount>(tables, &keys::cut_off(no))?.is_some())
 }
 
+/// Returns the ordinals of a queue's items.
+pub(crate) fn ordinals(tables: &impl Read, id: QueueId) -> Result<Range<u64>, StoreError> {
+    Ok(read::<QueueRow>(tables, &keys::work_queue(id))?.map_or(0..0, |queue| queue.first..queue.end))
+}
+
 /// Appends work that the current command leaves.
 pub(crate) fn append(txn: &mut Txn<'_>, id: QueueId, work: Work) -> Result<(), StoreError> {
     debug_assert!(txn.level() >= Level::V0_4, "nothing is deferred below level 9");
@@ -73,13 +80,6 @@ pub(crate) fn append(txn: &mut Txn<'_>, id: QueueId, work: Work) -> Result<(), S
 pub(crate) fn item(tables: &impl Read, queue: QueueId, ordinal: u64) -> Result<WorkRow, StoreError> {
     let key = keys::work(queue, ordinal);
     read(tables, &key)?.ok_or_else(|| StoreError::damaged(WorkRow::NAME, &key))
-}
-
-/// Returns all items of a queue, in order.
-pub(crate) fn items(tables: &impl Read, id: QueueId) -> Result<Vec<WorkRow>, StoreError> {
-    let ordinals =
-        read::<QueueRow>(tables, &keys::work_queue(id))?.map_or(0..0, |queue| queue.first..queue.end);
-    ordinals.map(|ordinal| item(tables, id, ordinal)).collect()
 }
 
 /// Returns the queue whose turn is next. While the blocks are being indexed, only that work can go on.

@@ -46,8 +46,9 @@ pub(crate) fn record(
         sign_outs::start_count(txn, no, (!is_finished).then_some(taken))?;
     }
     if !is_finished {
-        count(txn, app, &cut_off, 1)?;
         let queue = if is_sign_out { QueueId::SignOuts(app) } else { QueueId::Endings(app) };
+        let ordinal = deferred::ordinals(txn, queue)?.end;
+        count(txn, app, &cut_off, Some(ordinal))?;
         deferred::append(txn, queue, Work::Settle(cut_off))?;
     }
     Ok(taken)
@@ -66,23 +67,31 @@ pub(crate) fn step(
     sign_outs::add_to_counts(txn, sweep.cuts(), sweep.taken())?;
     if rest.is_none() {
         for cut in sweep.cuts() {
-            *freed |= &txn.charged(|txn| count(txn, app, cut.cut_off, -1))?;
+            *freed |= &txn.charged(|txn| count(txn, app, cut.cut_off, None))?;
         }
     }
     Ok(rest)
 }
 
-/// Adds a deferred cut-off to the counts of its terminals, or subtracts a settled one. Returns the terminals that have
+/// Adds the deferred cut-off with this ordinal to the counts of its terminals, or subtracts a settled one. Returns the terminals that have
 /// none left.
-fn count(txn: &mut Txn<'_>, app: AppId, cut_off: &CutOff, by: i32) -> Result<TerminalSet, StoreError> {
+fn count(
+    txn: &mut Txn<'_>,
+    app: AppId,
+    cut_off: &CutOff,
+    added: Option<u64>,
+) -> Result<TerminalSet, StoreError> {
     let mut freed = TerminalSet::new();
     for no in cut_off.terminals.iter() {
         let mut count: CutOffCount = txn.read(&keys::cut_off(no))?.unwrap_or_default();
-        count.all = count.all.saturating_add_signed(by);
+        count.all = count.all.saturating_add_signed(if added.is_some() { 1 } else { -1 });
         if matches!(cut_off.cause, Cause::SignedOut { .. }) {
-            count.sign_outs = count.sign_outs.saturating_add_signed(by);
+            match added {
+                Some(ordinal) => count.sign_outs.push(ordinal),
+                None => drop(count.sign_outs.drain(..count.sign_outs.len().min(1))),
+            }
             let signing_out = txn.set_mut(keys::signing_out(app, no.block()))?;
-            if count.sign_outs > 0 {
+            if !count.sign_outs.is_empty() {
                 signing_out.insert(no.0);
             } else {
                 signing_out.remove(no.0);

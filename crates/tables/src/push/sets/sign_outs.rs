@@ -1,8 +1,10 @@
 //! Makes [deferred](crate::push::cut_off) sign-outs take effect for a push before their steps reach it, and counts the pushes that they take.
 
+use std::collections::BTreeSet;
+
 use cluster_proto::{
     Level, TerminalNo,
-    rows::{Cause, QueueId, WorkRow},
+    rows::{Cause, CutOffCount, QueueId, WorkRow},
 };
 use roaring::RoaringBitmap;
 
@@ -41,6 +43,7 @@ pub(crate) fn settle(
         return Ok(RoaringBitmap::new());
     }
     let (terminals, items) = concerning(txn, push, terminals)?;
+    txn.budget.charge(2 * items.len());
     let cuts = Cut::of_items(&items);
     let verdict = Verdict::new(txn, push, &cuts, &terminals)?;
     verdict.apply(txn, push)?;
@@ -60,7 +63,7 @@ pub(crate) fn without_taken(
     Ok(pending - Verdict::new(tables, push, &Cut::of_items(&items), &terminals)?.terminals())
 }
 
-/// Returns those of `terminals` that have a deferred sign-out and, if there are any, the app's deferred sign-outs.
+/// Returns those of `terminals` that have a deferred sign-out and at least those sign-outs, in order.
 fn concerning(
     tables: &impl Read,
     push: &PushSets,
@@ -68,15 +71,24 @@ fn concerning(
 ) -> Result<(RoaringBitmap, Vec<WorkRow>), StoreError> {
     let queue = QueueId::SignOuts(push.row.app);
     let mut signing_out = RoaringBitmap::new();
-    if !terminals.is_empty() && tables.show(&keys::work_queue(queue), |_| ())?.is_some() {
+    let all = if terminals.is_empty() { 0..0 } else { deferred::ordinals(tables, queue)? };
+    if !all.is_empty() {
         for (block, part) in by_block(terminals) {
             let key = keys::signing_out(push.row.app, block);
             signing_out |=
                 part & tables.show(&key, |bytes| decode_set(&key, bytes))?.transpose()?.unwrap_or_default();
         }
     }
-    let items = if signing_out.is_empty() { Vec::new() } else { deferred::items(tables, queue)? };
-    Ok((signing_out, items))
+    let mut ordinals = BTreeSet::new();
+    if signing_out.len() > all.end - all.start {
+        ordinals.extend(all);
+    } else {
+        for no in signing_out.iter().map(TerminalNo) {
+            ordinals.extend(read::<CutOffCount>(tables, &keys::cut_off(no))?.unwrap_or_default().sign_outs);
+        }
+    }
+    let items = ordinals.into_iter().map(|ordinal| deferred::item(tables, queue, ordinal));
+    Ok((signing_out, items.collect::<Result<_, _>>()?))
 }
 
 /// Stores how many pushes a deferred sign-out has taken at once, or removes the count of an earlier one.
