@@ -115,6 +115,8 @@ fn to_collapse(tables: &impl Read, by: PushId, limit: usize) -> Result<Option<To
     let gets = gets(tables, &new)?;
     let mut found = BTreeSet::new();
     let (mut looked_at, mut last) = (0, None);
+    // Replacing a broad push changes its sets in every block, and the rows of up to one terminal in 64.
+    let rows_per_broad = 1 + gets.len() as usize / 256;
     // A small push looks at its own terminals, and at the broad pushes; a broad one at everything with the key.
     let prefixes: Vec<_> = match &new.row.audience {
         AudienceRow::Small(_) => {
@@ -134,7 +136,7 @@ fn to_collapse(tables: &impl Read, by: PushId, limit: usize) -> Result<Option<To
             if push < by && (no == BROAD || gets.contains(no.0)) {
                 found.insert(push);
             }
-            looked_at += 1;
+            looked_at += if no == BROAD { rows_per_broad } else { 1 };
             last = Some((no, push));
             Ok(looked_at < limit)
         })?;

@@ -254,6 +254,18 @@ pub(crate) fn advance_if_due(
     sets.close(txn)
 }
 
+/// Releases a push whose user has got a terminal. Once the budget is spent, the push returns to the queue of releases.
+pub(crate) fn advance_waiting(txn: &mut Txn<'_>, push: PushId, resolve: Resolve) -> Result<(), StoreError> {
+    if !txn.budget.is_spent() {
+        return txn.charged(|txn| advance_if_due(txn, push, None, resolve));
+    }
+    let release = PushSets::open(txn, push)?.and_then(|sets| sets.row.release);
+    if let Some(release) = release.filter(|release| release.phase == ReleasePhase::Waiting) {
+        txn.put(keys::release_due(release.due_ms, push), &());
+    }
+    Ok(())
+}
+
 /// Takes the last step of an expiring push at a local time, so that the terminals it has missed get their fallback.
 pub(super) fn finish_zones(
     txn: &mut Txn<'_>,

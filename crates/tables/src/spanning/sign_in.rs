@@ -52,7 +52,7 @@ pub(crate) fn finish_command(txn: &mut Txn<'_>) -> Result<(), StoreError> {
         return Ok(());
     }
     let in_order: BTreeSet<_> = txn.users_found.drain(..).collect();
-    in_order.into_iter().try_for_each(|push| release::advance_if_due(txn, push, None, audience::late))
+    in_order.into_iter().try_for_each(|push| release::advance_waiting(txn, push, audience::late))
 }
 
 fn sign_in(txn: &mut Txn<'_>, asked: &SignIn) -> Result<Applied, StoreError> {

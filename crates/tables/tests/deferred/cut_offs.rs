@@ -65,6 +65,7 @@ fn a_push_that_waited_for_the_next_user_survives_the_steps() {
     let waiting = send(&mut store, to_next, vec![AcceptOption::WaitForDevice]);
     store.apply(CommandBody::ReleasePushes { limit: 10 });
     store.apply(change_users(0..1, "new", &[]));
+    store.apply(CommandBody::ReleasePushes { limit: 10 });
     assert!(store.finish_deferred() > 0);
     assert_eq!(pull(&store, 1), Some(vec![waiting]));
 }

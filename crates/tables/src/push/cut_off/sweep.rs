@@ -37,6 +37,8 @@ const ROWS_PER_PUSH: usize = 2;
 const CUTS_PER_ROW: usize = 16;
 /// What one of a terminal's own rows is expected to cost in all.
 const ROWS_PER_OWED: usize = 5;
+/// So many young pushes are listed for the cost of one row.
+const YOUNG_PER_ROW: usize = 4;
 /// The rows of blocks are read in pages of this many.
 const PAGE_LEN: usize = 64;
 
@@ -142,11 +144,16 @@ impl<'a> Sweep<'a> {
         found: &mut Found,
     ) -> Result<Rest, StoreError> {
         let prefix = keys::owed_all(no);
+        if *room == 0 && !txn.some_young_owed(no, 1).is_empty() {
+            return Ok(Some(cursor.max(&prefix).clone()));
+        }
+        let young = txn.young_owed(no);
+        let rows_for_young = young.len() / YOUNG_PER_ROW;
         let is_meant =
             |push: PushId, value: &OwedValue| push <= self.upto && (value.topic || !self.only_topics);
         // Each row with its push, if that is meant. A young push counts with the row that it gets when it is filed.
         let mut rows = BTreeMap::new();
-        for (id, _) in txn.young_owed(no).into_iter().filter(|(push, value)| is_meant(*push, value)) {
+        for (id, _) in young.into_iter().filter(|(push, value)| is_meant(*push, value)) {
             let key = PushSets::open_whole(txn, id)?.map(|push| keys::owed(push.row.options.urgent, no, id));
             rows.extend(key.filter(|key| key >= cursor).map(|key| (key, Some(id))));
         }
@@ -158,6 +165,7 @@ impl<'a> Sweep<'a> {
             stored += 1;
             Ok(stored <= *room)
         })?;
+        txn.budget.charge(rows_for_young);
         for (key, push) in rows {
             if *room == 0 {
                 return Ok(Some(key));
@@ -168,6 +176,7 @@ impl<'a> Sweep<'a> {
                 found.entry(push).or_default().insert(no.0);
             }
         }
+        *room = room.saturating_sub(rows_for_young / ROWS_PER_OWED);
         Ok(None)
     }
 

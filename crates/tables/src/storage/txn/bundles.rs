@@ -287,6 +287,11 @@ impl Txn<'_> {
 
     /// Returns the pushes of young bundles that a terminal is owed, in no particular order.
     pub(crate) fn young_owed(&self, no: TerminalNo) -> Vec<(PushId, OwedValue)> {
+        self.some_young_owed(no, usize::MAX)
+    }
+
+    /// Returns at most `limit` of [`Self::young_owed`].
+    pub(crate) fn some_young_owed(&self, no: TerminalNo, limit: usize) -> Vec<(PushId, OwedValue)> {
         let Bundles { young, created, created_pending, .. } = &self.bundles;
         let (pending, upto) = &mut *created_pending.borrow_mut();
         // The last bundle that was indexed may have grown since.
@@ -298,7 +303,7 @@ impl Txn<'_> {
             }
         }
         let ids = young.owed_ids(no).chain(pending.of_terminal(no)).filter(|id| self.is_young(*id));
-        ids.filter_map(|id| Some((id, self.bundles.covering(id)?.owed(id, no)?))).collect()
+        ids.filter_map(|id| Some((id, self.bundles.covering(id)?.owed(id, no)?))).take(limit).collect()
     }
 
     /// Writes the rows of the bundles that were changed, and closes the open one.
