@@ -183,7 +183,7 @@ impl Leader {
             dispatch: Dispatch::after(cx.term.inherited),
             pulls: Pulls::default(),
             lookups: lookups::Lookups::default(),
-            shares: Shares::default(),
+            shares: Shares::after(cx.term.inherited),
             relay: Relay::default(),
             handed: Handed::default(),
             withheld: Withheld::default(),

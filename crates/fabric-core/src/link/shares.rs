@@ -48,9 +48,9 @@ pub struct ShareTurns {
     paused: BTreeSet<TerminalNo>,
     /// Members whose window may shrink, or that hold more than it allows.
     busy: BTreeSet<TerminalNo>,
-    /// Every edge has told what its members hold: before, a push of the tables may be with any of them. One that is just
-    /// dispatched is with nobody.
-    is_whole: bool,
+    /// Pushes up to this id are not given yet, because an edge that has not resumed may hold them. Later pushes overtake
+    /// them, which shared subscriptions allow ([MQTT-4.6.0-6]).
+    unreported: PushId,
 }
 
 #[derive(Debug)]
@@ -143,6 +143,11 @@ pub enum Want {
 }
 
 impl ShareTurns {
+    /// Returns the state of a new leader, whose predecessors may have given the pushes up to `inherited`.
+    pub fn after(inherited: PushId) -> Self {
+        Self { unreported: inherited, ..Self::default() }
+    }
+
     // ------------------------------------------------------------ who is there
 
     /// The numbers of all shares in here.
@@ -172,9 +177,8 @@ impl ShareTurns {
 
     /// Every edge has told what its members hold: from now on what is in the tables is given.
     pub fn set_whole(&mut self) {
-        if !self.is_whole {
-            self.is_whole = true;
-            self.ready.extend(self.shares.keys());
+        if std::mem::take(&mut self.unreported) > PushId(0) {
+            self.read_again_from(PushId(1));
         }
     }
 
@@ -322,15 +326,8 @@ impl ShareTurns {
 
     /// A push for `share` is dispatched. `None`: it comes when there is room, and after what is before it.
     pub fn arrived(&mut self, share: TerminalNo, push: PushId) -> Option<Given> {
-        let is_whole = self.is_whole;
         let s = self.shares.get_mut(&share)?;
-        if !is_whole {
-            // It does not wait for an edge that was perhaps lost with the leader before; what is older comes later
-            // (shared subscriptions promise no order, [MQTT-4.6.0-6]).
-            s.behind = true;
-            return self.give(share, push);
-        }
-        if s.behind || !s.returned.is_empty() || s.open.is_empty() {
+        if s.behind || s.first_returned(self.unreported).is_some() || s.open.is_empty() {
             s.behind = true;
             return None;
         }
@@ -340,7 +337,7 @@ impl ShareTurns {
 
     /// Shares that may have something to give to somebody.
     pub fn take_ready(&mut self) -> BTreeSet<TerminalNo> {
-        if self.is_whole { std::mem::take(&mut self.ready) } else { BTreeSet::new() }
+        std::mem::take(&mut self.ready)
     }
 
     /// More is to be done for this share than was done now.
@@ -350,12 +347,12 @@ impl ShareTurns {
 
     /// What to read from the tables for `share`.
     pub fn wants(&self, share: TerminalNo) -> Want {
-        let Some(s) = self.shares.get(&share).filter(|_| self.is_whole) else { return Want::Nothing };
+        let Some(s) = self.shares.get(&share) else { return Want::Nothing };
         let room = self.room(s);
-        match s.returned.keys().next() {
+        match s.first_returned(self.unreported) {
             _ if room == 0 => Want::Nothing,
-            Some(push) => Want::Again(*push),
-            None if s.behind => Want::Page { after: s.after, max: room },
+            Some(push) => Want::Again(push),
+            None if s.behind => Want::Page { after: s.after.max(self.unreported), max: room },
             None => Want::Nothing,
         }
     }
@@ -415,10 +412,11 @@ impl ShareTurns {
 
     /// Whether a push up to `upto` may still wait for a connected member to have room.
     pub fn has_backlog(&self, share: TerminalNo, upto: PushId) -> bool {
-        let Some(s) = self.shares.get(&share).filter(|s| self.is_whole && !s.members.is_empty()) else {
+        let Some(s) = self.shares.get(&share).filter(|s| !s.members.is_empty()) else {
             return false;
         };
-        (s.behind && s.after < upto) || s.returned.keys().next().is_some_and(|push| *push <= upto)
+        (s.behind && s.after.max(self.unreported) < upto)
+            || s.first_returned(self.unreported).is_some_and(|push| push <= upto)
     }
 
     /// The next live member in turn, for a message nobody keeps.
@@ -679,6 +677,10 @@ impl Share {
             after: PushId(0),
             behind: true,
         }
+    }
+
+    fn first_returned(&self, after: PushId) -> Option<PushId> {
+        self.returned.range((Bound::Excluded(after), Bound::Unbounded)).next().map(|(push, _)| *push)
     }
 }
 

@@ -163,11 +163,13 @@ fn a_member_that_unsubscribes_keeps_what_it_holds_and_gets_no_more() {
 
 #[test]
 fn before_every_edge_has_told_what_its_members_hold_only_new_pushes_are_given() {
-    let mut shared = ShareTurns::default();
+    let mut shared = ShareTurns::after(PushId(5));
     assert!(shared.join(SHARE, A, Qos::AtLeastOnce), "the first connected member");
     shared.set_live(A, true);
+    assert_eq!(shared.take_ready(), BTreeSet::from([SHARE]));
+    assert!(matches!(shared.wants(SHARE), Want::Page { after: PushId(5), .. }), "a new backlog is read");
+    shared.has_read(SHARE, PushId(6), true);
     assert_eq!(arrive(&mut shared, 7), Some(A));
-    assert!(shared.take_ready().is_empty());
     assert_eq!(shared.wants(SHARE), Want::Nothing);
     assert!(shared.claim(SHARE, PushId(3), B, false));
     shared.set_whole();

@@ -63,6 +63,11 @@ pub(super) struct Shares {
 }
 
 impl Shares {
+    /// See [`ShareTurns::after`].
+    pub(super) fn after(inherited: PushId) -> Self {
+        Self { turns: ShareTurns::after(inherited), ..Self::default() }
+    }
+
     /// Of the shares with a connected member, or with something held.
     pub(super) fn numbers(&self) -> &TerminalSet {
         self.turns.numbers()
