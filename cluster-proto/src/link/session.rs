@@ -57,20 +57,6 @@ pub enum SessionRequestBody {
     Inbox(Box<InboxRequest>),
     /// Requests metadata or recalls. The response is [`super::Deliver::Lookup`]. Needs [`crate::Level::V0_3`].
     Lookup(Lookup),
-    /// Frees places in the windows of shares' members before the receipts are committed. It gets no reply, and is not
-    /// resent. Needs [`crate::Level::V0_4`].
-    Credits(Vec<Credit>),
-}
-
-/// The pushes that a member of shares has just acknowledged, or that need no acknowledgement.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Credit {
-    /// The member.
-    pub member: TerminalNo,
-    /// Its Receive Maximum within the edge's limit, if it has stated one.
-    pub receive_maximum: Option<u16>,
-    /// Each push with its share.
-    pub pushes: Vec<(PushId, TerminalNo)>,
 }
 
 impl SessionRequestBody {

@@ -86,8 +86,10 @@ pub(crate) struct ActorHandle {
     /// What comes on the other streams, in a queue of its own: behind thousands of terminals that connect at once, a
     /// heartbeat would be answered too late, and its edge would give up the link and begin again.
     pub(crate) work: mpsc::Sender<Event>,
-    /// The session streams, which wait while the log has enough of their writes.
+    /// The writes of the session streams, which wait while the log has enough of them.
     pub(crate) sessions: mpsc::Sender<Event>,
+    /// The other requests of the session streams, which may overtake the writes.
+    pub(crate) reads: mpsc::Sender<Event>,
     pub(crate) questions: mpsc::Sender<Question>,
     pub(crate) live_traces: LiveTraces,
     pub(crate) relays: Relays,
@@ -118,6 +120,7 @@ pub(crate) struct Actor {
     heartbeats: mpsc::Receiver<Event>,
     work: TurnQueue<Event>,
     sessions: TurnQueue<Event>,
+    reads: TurnQueue<Event>,
     questions: mpsc::Receiver<Question>,
     leadership: watch::Receiver<Leadership>,
     /// Verifies the API's callers; follows the tables on every member.
@@ -160,6 +163,7 @@ impl Actor {
         let (heartbeats_tx, heartbeats) = mpsc::channel(HEARTBEATS_MAX);
         let (work_tx, work) = mpsc::channel(WORK_MAX);
         let (sessions_tx, sessions) = mpsc::channel(SESSIONS_MAX);
+        let (reads_tx, reads) = mpsc::channel(SESSIONS_MAX);
         let (questions_tx, questions) = mpsc::channel(QUESTIONS_MAX);
         let leadership = group.leadership();
         let started_ms = group.boot_ms();
@@ -173,6 +177,7 @@ impl Actor {
             heartbeats,
             work: TurnQueue::new(work),
             sessions: TurnQueue::new(sessions),
+            reads: TurnQueue::new(reads),
             questions,
             leadership,
             keyring,
@@ -193,6 +198,7 @@ impl Actor {
             heartbeats: heartbeats_tx,
             work: work_tx,
             sessions: sessions_tx,
+            reads: reads_tx,
             questions: questions_tx,
             live_traces,
             relays: actor.relays.clone(),
@@ -211,8 +217,8 @@ impl Actor {
             let _step = check.step();
             let has_steps = self.end_turn();
             let takes_sessions = self.leading.as_ref().is_none_or(|it| it.leader.takes_session_requests());
-            if has_steps || self.effects.len() + self.work.len() + self.sessions.len() + self.links.len() > 0
-            {
+            let requests = self.work.len() + self.sessions.len() + self.reads.len();
+            if has_steps || self.effects.len() + requests + self.links.len() > 0 {
                 // The local links run on this thread, and take what was dispatched while the processor's cache has it.
                 yield_now().await;
             }
@@ -240,6 +246,7 @@ impl Actor {
                     self.handle_all(events.into_iter());
                 }
                 Some(events) = self.sessions.next_turn(), if takes_sessions => self.take_sessions(events).await,
+                Some(events) = self.reads.next_turn() => self.session_requests(events),
                 Some(effects) = self.effects.next_turn() => self.effects(effects),
                 Some(question) = self.questions.recv() => {
                     if matches!(question, Question::ChangeUsers(..)) {
@@ -403,13 +410,34 @@ impl Actor {
     }
 
     async fn take_sessions(&mut self, events: Vec<Event>) {
+        // A Subscribe that overtook its filter would be acknowledged before messages are relayed to its edge.
+        self.take_queued_reads().await;
         // The hint of a sign-out is queued before the next user has a credential, and would close that user's connection
         // if the Bind overtook it.
         if events.iter().any(is_bind) {
             self.take_queued_effects().await;
         }
+        self.session_requests(events);
+    }
+
+    fn session_requests(&mut self, events: Vec<Event>) {
         self.meter.begin(Turn::Sessions);
         self.handle_all(events.into_iter());
+    }
+
+    /// Handles the reads that are queued now, in turns of their own.
+    async fn take_queued_reads(&mut self) {
+        let mut left = self.reads.len();
+        while left > 0
+            && let Some(events) = self.reads.next_turn().await
+        {
+            left = left.saturating_sub(events.len());
+            self.session_requests(events);
+            self.end_turn();
+            if left > 0 {
+                yield_now().await;
+            }
+        }
     }
 
     /// Handles the hints that are queued now, in turns of their own.

@@ -58,6 +58,10 @@ impl Weighed for Event {
         match self {
             Self::Control(_, EdgeControl::Bindings(reports)) => reports.len() / TURN_WEIGHT,
             Self::Control(_, EdgeControl::Filters(delta)) => filters(delta),
+            // Each frees a place, for which a message may be read.
+            Self::Control(_, EdgeControl::Credits(credits)) => {
+                credits.iter().map(|credit| credit.pushes.len()).sum::<usize>() / TURN_WEIGHT
+            }
             Self::Session(_, request) => match &request.body {
                 SessionRequestBody::Pulls(pulls) => pulls.len() / ITEMS_PER_EVENT,
                 SessionRequestBody::Filters(delta) => filters(delta),

@@ -19,8 +19,8 @@ use super::{
 
 /// A takeover waits this long for the old edge's answer and receipts.
 const TAKEOVER_WAIT_MS: u64 = 2_000;
-/// The wait goes on while the old edge's publishes are being committed, because the old connection's last messages, will
-/// and DISCONNECT may be behind them; but no longer than this.
+/// The wait goes on while the old edge's publishes are being committed or session writes are queued, because the old
+/// connection's last messages, will and DISCONNECT may be behind them; but no longer than this.
 const TAKEOVER_DRAIN_MAX_MS: u64 = 60_000;
 /// Binds that go on in one turn. The loss of an edge may end the waits of thousands at once, and no heartbeat is answered
 /// during a turn.
@@ -112,6 +112,8 @@ pub(super) struct BindQueue {
     /// The number of proposals under way that discard a will, by terminal. Its Bind waits for them: if one failed and
     /// the Bind did not, the will would be published.
     discarding: BTreeMap<Key, u32>,
+    /// Until then, session writes count as queued.
+    sessions_wait_until_ms: u64,
     epoch_counter: u64,
 }
 
@@ -255,6 +257,11 @@ impl BindQueue {
         !self.going_on.is_empty()
     }
 
+    /// Records that the log has so many session writes that further ones are queued.
+    pub(super) fn sessions_wait(&mut self, now: Now) {
+        self.sessions_wait_until_ms = now.mono_ms + TAKEOVER_WAIT_MS;
+    }
+
     /// Bounded waiting: after it, at worst the terminal gets again what it has (at most its in-flight window).
     pub(super) fn expire_waits(&mut self, now: Now) {
         for (key, job) in &mut self.jobs {
@@ -268,7 +275,8 @@ impl BindQueue {
             job.overlaps = match &job.stage {
                 Stage::TakingOver { from, .. }
                     if now.mono_ms < job.deadline_ms + TAKEOVER_DRAIN_MAX_MS - TAKEOVER_WAIT_MS
-                        && self.receipts.get(from).is_some_and(|edge| edge.publishes.is_busy(now)) =>
+                        && (now.mono_ms < self.sessions_wait_until_ms
+                            || self.receipts.get(from).is_some_and(|edge| edge.publishes.is_busy(now))) =>
                 {
                     continue;
                 }

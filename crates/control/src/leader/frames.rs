@@ -30,6 +30,7 @@ impl Leader {
             }
             EdgeControl::Bridges(states) => self.bridges.reported(node, states),
             EdgeControl::BridgeReports(reports) => self.bridges.record(cx, reports),
+            EdgeControl::Credits(credits) => self.shares.credit(&self.roster, link, &credits),
             EdgeControl::Connections(report) => self.unrecorded.reported(cx, report),
             EdgeControl::Filters(_) if edges.get(node).is_some_and(Edge::is_resuming) => {
                 edges.note(node, frame)
@@ -103,9 +104,11 @@ impl Leader {
                 });
             }
             SessionRequestBody::Lookup(lookup) => self.lookups.serve(cx, roster, link, lookup),
-            SessionRequestBody::Credits(credits) => self.shares.credit(roster, link, &credits),
             // The link passes these to `crate::inbox` instead.
             SessionRequestBody::Inbox(_) => cx.out.refuse(link, request, RefuseReason::Unavailable),
+        }
+        if !self.takes_session_requests() {
+            self.binds.sessions_wait(self.cx.now);
         }
     }
 

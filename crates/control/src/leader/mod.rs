@@ -278,7 +278,7 @@ impl Leader {
         self.pulls.wants_turn() || self.binds.wants_turn() || self.postponed.wants_turn()
     }
 
-    /// Returns whether the frames of the session streams should be read now.
+    /// Returns whether the writes of the session streams should be handled now.
     pub fn takes_session_requests(&self) -> bool {
         self.cx.out.session_writes() < SESSION_WRITES_MAX
     }
@@ -394,6 +394,9 @@ impl Leader {
         cx.out.retry_failed();
         self.withheld.user_changes.tick(cx);
         roster.edges.end_lost(cx);
+        if cx.out.session_writes() >= SESSION_WRITES_MAX {
+            self.binds.sessions_wait(now);
+        }
         self.binds.expire_waits(now);
         self.postponed.tick();
         self.proven.record(cx);

@@ -1,4 +1,7 @@
 //! Reads a link's session stream. Inbox requests are served by tasks of their own, and all others go to the actor.
+//!
+//! Requests that write to the log keep their order, and wait while the log has enough of them. The others overtake them,
+//! as they already may at the edge. No write overtakes an earlier request.
 
 use anyhow::{Result, bail};
 use cluster_proto::link::{
@@ -12,18 +15,62 @@ use crate::{
     leader::{Event, LinkId},
 };
 
+/// The writes of one link that may wait for the actor. When full, the stream is not read.
+const WRITES_MAX: usize = 8 * 1024;
+
 /// `replies` is weak, because the actor closes a link by dropping its queues.
 pub(super) async fn read(
     link: LinkId,
-    mut from_edge: Source<SessionRequest>,
+    from_edge: Source<SessionRequest>,
     replies: mpsc::WeakSender<SessionReply>,
     handle: ControlHandle,
+    reads: Handle,
+) -> Result<()> {
+    let (writes, mut waiting) = mpsc::channel(WRITES_MAX);
+    let sessions = handle.actor().sessions.clone();
+    let forward = async move {
+        while let Some(frame) = waiting.recv().await {
+            sessions.send(Event::Session(link, frame)).await?;
+        }
+        Ok(())
+    };
+    // The writes that were read before the stream ended are still forwarded.
+    let (sorted, forwarded) = tokio::join!(sort(link, from_edge, writes, replies, &handle, reads), forward);
+    sorted.and(forwarded)
+}
+
+fn is_write(body: &SessionRequestBody) -> bool {
+    match body {
+        SessionRequestBody::Bind(_)
+        | SessionRequestBody::BindWithRules(..)
+        | SessionRequestBody::Unbind(_)
+        | SessionRequestBody::Subscribe(_)
+        | SessionRequestBody::Unsubscribe(_)
+        | SessionRequestBody::Login(_) => true,
+        SessionRequestBody::Pull { .. }
+        | SessionRequestBody::Pulls(_)
+        | SessionRequestBody::Retained(_)
+        | SessionRequestBody::Filters(_)
+        | SessionRequestBody::Lookup(_)
+        | SessionRequestBody::Inbox(_) => false,
+    }
+}
+
+async fn sort(
+    link: LinkId,
+    mut from_edge: Source<SessionRequest>,
+    writes: mpsc::Sender<SessionRequest>,
+    replies: mpsc::WeakSender<SessionReply>,
+    handle: &ControlHandle,
     reads: Handle,
 ) -> Result<()> {
     let mut serving = JoinSet::new();
     while let Some(frame) = from_edge.recv().await? {
         let SessionRequest { request, body: SessionRequestBody::Inbox(asked) } = frame else {
-            handle.actor().sessions.send(Event::Session(link, frame)).await?;
+            match is_write(&frame.body) {
+                true => writes.send(frame).await?,
+                false => handle.actor().reads.send(Event::Session(link, frame)).await?,
+            }
             continue;
         };
         // The edge keeps to this bound, so one of the tasks has replied already.

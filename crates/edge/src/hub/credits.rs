@@ -1,9 +1,6 @@
 //! Passes the receipts of shares to the outbox, and returns credit for them to the leader once per turn of the hub.
 
-use cluster_proto::{
-    Level,
-    link::{Credit, SessionRequestBody},
-};
+use cluster_proto::{Level, link::Credit};
 
 use super::link::Link;
 use crate::messages::ShareReceipts;
@@ -18,7 +15,6 @@ pub(super) struct Credits {
 }
 
 impl Credits {
-    /// Credit that is lost with a link returns when the receipts are committed.
     pub(super) fn add(
         &mut self,
         link: &mut Link,
@@ -42,7 +38,7 @@ impl Credits {
 
     pub(super) fn send(&mut self, link: &mut Link) {
         if !self.unsent.is_empty() {
-            link.machine.request(SessionRequestBody::Credits(std::mem::take(self).unsent));
+            link.machine.credit(std::mem::take(self).unsent);
         }
     }
 }

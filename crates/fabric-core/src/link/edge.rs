@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, VecDeque};
 use cluster_proto::{
     EdgeMs, Epoch, Incarnation, LeaderMs, Level, NodeId, Outcome, PushId, TerminalNo, TerminalSet,
     link::{
-        BindingReport, Committed, EdgeControl, ExchangeStep, FilterDelta, HeldForShare, Hello,
+        BindingReport, Committed, Credit, EdgeControl, ExchangeStep, FilterDelta, HeldForShare, Hello,
         Lane as LaneName, LeaderControl, NodeAddresses, Publish, Published, SessionReply, SessionRequestBody,
         Stats, Unacknowledged, Welcome,
     },
@@ -426,6 +426,13 @@ impl EdgeLink {
     /// [`EdgeOutput::Recorded`] has come to the sequence answered. Flush as after outcomes.
     pub fn step(&mut self, step: ExchangeStep) -> u64 {
         self.outbox.add_step(step)
+    }
+
+    /// Returns credit for acknowledged pushes of shares. Credit that is lost with a link returns with the receipts.
+    pub fn credit(&mut self, credits: Vec<Credit>) {
+        if self.is_live() {
+            self.control(EdgeControl::Credits(credits));
+        }
     }
 
     /// Sends the receipts so far at the next flush, without collecting more.

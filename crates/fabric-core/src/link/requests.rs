@@ -222,7 +222,6 @@ pub(super) fn is_kept(body: &SessionRequestBody) -> bool {
             | SessionRequestBody::Login(_)
             | SessionRequestBody::Inbox(_)
             | SessionRequestBody::Lookup(_)
-            | SessionRequestBody::Credits(_)
             | SessionRequestBody::Filters(_)
     )
 }

@@ -170,6 +170,19 @@ fn a_queued_takeover_gets_its_turn_with_the_last_receipt_of_the_old_edge() {
 }
 
 #[test]
+fn a_takeover_waits_longer_while_the_old_connections_disconnect_may_be_queued() {
+    let (mut queue, key, old) = (BindQueue::default(), (APP, tv(0)), NodeId(2));
+    let at = |ms| Now { mono_ms: START.mono_ms + ms, ..START };
+    queue.edge_greeted(old);
+    queue.begin(START, &key, asked(1), Some(Binding { edge: old, ..BINDING }));
+    queue.sessions_wait(at(9_000));
+    queue.expire_waits(at(10_000));
+    assert!(!queue.wants_turn());
+    queue.expire_waits(at(11_000));
+    assert_eq!(queue.next_turn(), [key]);
+}
+
+#[test]
 fn only_the_newest_bind_waits_behind_the_one_under_way() {
     let (mut queue, mut out, key) = (BindQueue::default(), Output::default(), (APP, tv(0)));
     queue.begin(START, &key, asked(1), None);

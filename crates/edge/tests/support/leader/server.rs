@@ -121,6 +121,7 @@ impl Server {
             EdgeControl::Hello(_)
             | EdgeControl::Version(_)
             | EdgeControl::InFlight(_)
+            | EdgeControl::Credits(_)
             | EdgeControl::Intake(_) => {}
         }
         Some(())
@@ -130,7 +131,6 @@ impl Server {
         let body = match body {
             SessionRequestBody::Login(_) => panic!("this leader has told no logins"),
             SessionRequestBody::Lookup(_) => panic!("no client of this leader asks for metadata"),
-            SessionRequestBody::Credits(_) => return Some(()),
             SessionRequestBody::Inbox(_) => panic!("this leader has no inboxes"),
             SessionRequestBody::Filters(delta) => {
                 self.log().filters.push(delta);

@@ -35,7 +35,7 @@ fn acknowledge(w: &mut World, member: &Client, share: TerminalNo) -> Vec<u64> {
     assert!(given.iter().all(|delivery| delivery.message.is_some()));
     let pushes = given.iter().map(|delivery| (delivery.to.push, share)).collect();
     let credit = Credit { member: member.no(), receive_maximum: None, pushes };
-    w.request(member.link, SessionRequestBody::Credits(vec![credit]));
+    w.event(Event::Control(member.link, EdgeControl::Credits(vec![credit])));
     given.iter().map(|delivery| delivery.to.push.0).collect()
 }
 
@@ -66,7 +66,7 @@ fn credit_from_another_edge_frees_nothing() {
     publish_bundles(&mut w, from, 1);
     w.take(member.link);
     let credit = Credit { member: member.no(), receive_maximum: None, pushes: vec![(PushId(1), share)] };
-    w.request(from, SessionRequestBody::Credits(vec![credit]));
+    w.event(Event::Control(from, EdgeControl::Credits(vec![credit])));
     assert_eq!(given(&mut w, &member), []);
 }
 
