@@ -104,6 +104,8 @@ pub struct Limits {
     pub strict_receive_maximum: bool,
     /// See [`fabric_core::mqtt::SessionConfig::ordered_qos0`].
     pub ordered_qos0: bool,
+    /// The members of shares return no credit, so their windows do not grow.
+    pub fixed_share_window: bool,
     /// A connection whose output is full is closed even if its terminal reads.
     pub disconnect_on_full_output: bool,
     /// A CONNECT waits this long for a leader.
@@ -136,6 +138,7 @@ impl Default for Limits {
             keep_alive_s_max: 0,
             strict_receive_maximum: false,
             ordered_qos0: true,
+            fixed_share_window: false,
             disconnect_on_full_output: false,
             bind_timeout: Duration::from_secs(5),
             isolation_grace: Duration::from_secs(60),

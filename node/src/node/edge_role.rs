@@ -123,6 +123,7 @@ fn limits(config: &Config) -> Limits {
         publish_bytes_rate: mqtt.publish_bytes_rate.0,
         strict_receive_maximum: mqtt.strict_receive_maximum,
         ordered_qos0: mqtt.ordered_qos0,
+        fixed_share_window: mqtt.fixed_share_window,
         disconnect_on_full_output: mqtt.disconnect_on_full_output,
         keep_alive_s_max: u16::try_from(mqtt.keep_alive_max.as_secs()).unwrap_or(u16::MAX),
         sys_interval: mqtt.sys_interval,

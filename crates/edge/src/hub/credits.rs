@@ -2,7 +2,7 @@
 
 use cluster_proto::{Level, link::Credit};
 
-use super::link::Link;
+use super::{context::Context, link::Link};
 use crate::messages::ShareReceipts;
 
 /// A frame is sent once it has this many pushes.
@@ -17,12 +17,13 @@ pub(super) struct Credits {
 impl Credits {
     pub(super) fn add(
         &mut self,
+        cx: &Context,
         link: &mut Link,
         ShareReceipts { member, receive_maximum, receipts }: ShareReceipts,
     ) {
         receipts.iter().for_each(|&(push, outcome, share)| link.machine.share_receipt(push, outcome, share));
-        if !link.speaks(Level::V0_4) {
-            // An older leader gives the member more only after the commit.
+        if cx.shared.limits.fixed_share_window || !link.speaks(Level::V0_4) {
+            // The leader gives the member more only after the commit.
             return link.machine.hurry_receipts();
         }
         let settled = receipts.into_iter().filter(|(_, outcome, _)| outcome.state().is_some());

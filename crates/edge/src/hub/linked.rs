@@ -261,7 +261,7 @@ impl Linked {
             ToHub::Receipts(all) => {
                 all.into_iter().for_each(|(push, outcome, no)| self.link.machine.receipt(push, outcome, no));
             }
-            ToHub::ShareReceipts(receipts) => self.credits.add(&mut self.link, receipts),
+            ToHub::ShareReceipts(receipts) => self.credits.add(cx, &mut self.link, receipts),
             ToHub::Step { conn, request, step } => {
                 let seq = self.link.machine.step(step);
                 self.recording.extend(request.map(|request| (seq, conn, request)));
