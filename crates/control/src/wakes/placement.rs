@@ -15,7 +15,7 @@ use cluster_proto::{
     AppId, NodeId,
     wake::{WakeReply, WakeRequest},
 };
-use wake::Response;
+use wake::{Response, Verdict};
 
 use self::{obstacles::Obstacles, peer::Peer};
 use super::{Ticket, Wake, WakeOutcome};
@@ -172,10 +172,11 @@ impl Placement {
         let tries_another = if response.is_local {
             let available = self.peers.iter().filter(|(_, peer)| peer.is_available(now_ms));
             let mut nodes = available.map(|(node, _)| *node).chain([self.own]);
-            match self.obstacles.add(destination, node, now_ms) {
-                true => nodes.any(|other| self.obstacles.may_try(destination, other, now_ms)),
-                false => node != self.own,
-            }
+            let is_noted = self.obstacles.add(destination, node, now_ms);
+            // A follower's configuration must not give a final status that the leader's would not.
+            let is_refusal = matches!(response.verdict, Verdict::Failed(_));
+            (node != self.own && (is_refusal || !is_noted))
+                || (is_noted && nodes.any(|other| self.obstacles.may_try(destination, other, now_ms)))
         } else {
             self.obstacles.remove(destination, node);
             false
