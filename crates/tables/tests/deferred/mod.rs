@@ -4,6 +4,7 @@
 
 mod audiences;
 mod cut_offs;
+mod logins;
 mod same_result;
 mod sessions;
 mod sparse_blocks;
