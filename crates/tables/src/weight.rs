@@ -23,7 +23,7 @@ pub const ENTRY_WEIGHT_MAX: u64 = STEP_ROWS as u64;
 /// A command that changes a few rows.
 const SMALL: u64 = 4;
 /// Opening or ending a session, or changing the user of a terminal.
-const SESSION: u64 = 16;
+const SESSION: u64 = 32;
 /// Registering or changing a terminal, apart from its tags.
 const TERMINAL: u64 = 4;
 /// A step of background work fills an entry.

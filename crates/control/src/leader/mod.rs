@@ -121,7 +121,7 @@ use self::{
 
 /// While this many session writes are being committed, further session requests wait. The log is one queue, so every other
 /// command would wait for a whole storm of connects.
-const SESSION_WRITES_MAX: usize = 1_024;
+const SESSION_WRITES_MAX: usize = 384;
 
 /// The leader's state for one term. It routes each event to the state machines that it owns.
 #[derive(Debug)]

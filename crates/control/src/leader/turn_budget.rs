@@ -2,8 +2,8 @@
 
 use tables::{Meter, STEP_ROWS};
 
-/// The same as for a log entry without weight. Most rows that the leader reads are cached.
-const ROWS_MAX: u64 = 8 * STEP_ROWS as u64;
+/// The same as for a full log entry. Most rows that the leader reads are cached.
+const ROWS_MAX: u64 = 16 * STEP_ROWS as u64;
 
 /// Counts the rows that the leader has read since its actions were last taken.
 #[derive(Debug, Default)]

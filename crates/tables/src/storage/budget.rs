@@ -5,7 +5,7 @@
 //! [meter](super::meter) counts those.
 
 /// The rows that one entry may spend, unless a test chooses fewer. Apply depends on this.
-pub const STEP_ROWS: u32 = 8 * 1024;
+pub const STEP_ROWS: u32 = 4 * 1024;
 
 /// What the current entry may still spend. Work checks the budget before each item, so the last item may exceed it.
 #[derive(Clone, Copy, Debug)]

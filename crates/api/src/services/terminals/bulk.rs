@@ -26,7 +26,7 @@ use crate::{
 /// Terminals whose attributes one command changes.
 const UPDATED_AT_ONCE: usize = 1_000;
 /// Terminals that one command deletes or signs out. A deletion may stop earlier, and then says where.
-const DELETED_AT_ONCE: usize = 200;
+const DELETED_AT_ONCE: usize = 64;
 /// The most memory for the attributes that one command reads and writes, and the estimate for a tag beside its text.
 const ATTRIBUTES_COST_MAX: usize = 16 * 1024 * 1024;
 const TAG_COST: usize = 128;

@@ -34,13 +34,13 @@ use crate::{
     status,
 };
 
-/// Commands of one stream under way.
-const IN_FLIGHT_MAX: usize = 8;
+/// Commands of one stream under way. Other calls wait behind them.
+const IN_FLIGHT_MAX: usize = 3;
 /// Most terminals in one message of a stream.
 const MESSAGE_MAX: usize = 100_000;
 
 /// The most terminals that get another alias in one command. That costs several times as much as a registration.
-const ALIAS_CHANGES_MAX: u64 = 256;
+const ALIAS_CHANGES_MAX: u64 = 64;
 
 impl Services {
     /// Checks all terminals before it registers any. Each is read again when its turn comes.
