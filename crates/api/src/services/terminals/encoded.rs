@@ -9,9 +9,9 @@ use tonic::Status;
 use crate::reason::Reason;
 
 /// The most in one command: terminals, their bytes, their tags, and their bytes in the request.
-const CHUNK_TERMINALS: usize = 5_000;
+const CHUNK_TERMINALS: usize = 1_000;
 const CHUNK_BYTES: usize = 512 * 1024;
-const CHUNK_TAGS: usize = 32 * 1024;
+const CHUNK_TAGS: usize = 8 * 1024;
 const CHUNK_READ_BYTES: usize = 2 * CHUNK_BYTES;
 /// Estimated memory of a terminal, its profile or a tag, beside its text.
 const ITEM_COST: usize = 96;

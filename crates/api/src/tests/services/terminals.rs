@@ -246,7 +246,7 @@ async fn a_stream_of_terminals_stops_when_its_token_ends() {
     let (messages, taken) = tokio::sync::mpsc::channel(1);
     let request = admin(&node.member, stream_of(taken));
     let call = tokio::spawn(async move { client.register_stream(request).await });
-    // As many as one command has.
+    // They fill whole commands.
     let terminals = stream(5_000).into_iter().flat_map(|message| message.terminals).collect();
     messages.send(admin::RegisterRequest { app: String::new(), terminals }).await.expect("open");
     eventually(async || node.member.group().tables().terminal_by_no(TerminalNo(5_000)).is_some()).await;
@@ -276,7 +276,7 @@ async fn a_stream_that_is_refused_in_the_middle_says_where_and_how_much_is_done(
     let stop = answer.stopped.expect("stopped");
     assert_eq!(
         (answer.registered + answer.updated, stop.item, stop.code.as_str(), stop.reason.as_str()),
-        (5_000, 5_000, "RESOURCE_EXHAUSTED", "QUOTA_EXCEEDED")
+        (7_000, 7_000, "RESOURCE_EXHAUSTED", "QUOTA_EXCEEDED")
     );
     assert_eq!(stop.metadata["max"], "7000");
     assert!(stop.message.contains("raise its quota"), "{}", stop.message);
