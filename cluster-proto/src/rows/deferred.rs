@@ -84,6 +84,15 @@ pub enum Work {
     SettleOtherDevices(PushId, TerminalSet),
     /// Gives each of the few terminals that are still owed a broad push in this block a row of its own.
     MakeSparse(PushId, u16),
+    /// Deletes the owed rows of terminals in one block for which a broad push is no longer pending.
+    DeleteOwedRows {
+        /// The push, which may be purged by then.
+        push: PushId,
+        /// Whether the push is urgent.
+        urgent: bool,
+        /// The terminals, by the id in the keys of their rows: that of the push or of a wave.
+        rows: Vec<(PushId, TerminalSet)>,
+    },
 }
 
 /// Takes pending pushes from terminals.

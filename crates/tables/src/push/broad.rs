@@ -16,12 +16,12 @@
 use std::collections::BTreeMap;
 
 use cluster_proto::{
-    AppId, AppReceipt, Level, PushId, State, TerminalNo,
+    AppId, AppReceipt, Level, PushId, State, TerminalNo, TerminalSet,
     rows::{KIND_AUDIENCE, OwedValue, QueueId, Slice, WaveRow, Work},
 };
 use roaring::RoaringBitmap;
 
-use super::{members, prefetch::PrefetchedRows, resolved::Resolved, waves};
+use super::{members, prefetch::PrefetchedRows, resolved::Resolved, stale_rows, waves};
 use crate::{
     deferred,
     storage::{
@@ -180,10 +180,11 @@ fn follow_owed(
     let pending = sets.pending.len();
     if index.has_own_rows(txn, block, audience, pending + gone.len())? {
         let waves = index.waves_of(txn, gone)?;
+        let mut rows = BTreeMap::<PushId, TerminalSet>::new();
         for no in gone {
-            let id = waves.get(&no).map_or(index.push, |(id, _)| *id);
-            txn.delete(keys::owed_broad(index.urgent, TerminalNo(no), id));
+            rows.entry(waves.get(&no).map_or(index.push, |(id, _)| *id)).or_default().insert(TerminalNo(no));
         }
+        stale_rows::remove(txn, index.app, (index.push, block), index.urgent, &Vec::from_iter(rows))?;
     } else if pending == 0 || (is_sparse(audience, pending) && !txn.budget.is_spent()) {
         make_sparse(txn, index, block, value)?;
     } else if is_sparse(audience, pending) && !is_sparse(audience, pending + gone.len()) {

@@ -51,6 +51,7 @@ mod search;
 pub(super) mod sets;
 mod small;
 mod spread;
+pub(super) mod stale_rows;
 pub(super) mod status;
 pub(super) mod stored;
 pub(super) mod supersede;

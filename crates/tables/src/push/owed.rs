@@ -20,7 +20,7 @@ use cluster_proto::{
 use super::{
     collapse_keys,
     search::{self, OwedRows, Search},
-    waves,
+    stale_rows, waves,
 };
 use crate::{
     Tables, deferred,
@@ -278,7 +278,10 @@ impl<'a> Rows<'a> {
                 let push = keys::push_in(key)?;
                 let value = OwedValue::decode(key, bytes)?;
                 let of = value.wave.map_or(push, |wave| wave.push);
-                if is_live(&value, now_ms) && !is_replaced(view, &value, of, no)? {
+                if is_live(&value, now_ms)
+                    && !is_replaced(view, &value, of, no)?
+                    && (is_small || !stale_rows::is_stale(view, &view.agreed, of, no)?)
+                {
                     owed.push(OwedRow { is_small, ..OwedRow::new(push, of, urgent, value) });
                 }
                 Ok(owed.len() - before < limit)
@@ -390,7 +393,7 @@ fn is_replaced(
 
 /// How many pushes are pending for a terminal, counted up to `limit`. `None` as of [`page`].
 fn len(view: &View, no: TerminalNo, limit: usize, patience: usize) -> Result<Option<usize>, StoreError> {
-    let mut len = view.keys(&keys::owed_all(no), limit)?.len() + view.young.owed_ids(no).take(limit).count();
+    let mut len = own_pushes(view, no, limit)?.len() + view.young.owed_ids(no).take(limit).count();
     let mut of_block = Search::new(view, no, patience)?;
     for urgent in [true, false] {
         len += of_block.count(keys::block_pendings(urgent, no.block()))?;
@@ -401,12 +404,8 @@ fn len(view: &View, no: TerminalNo, limit: usize, patience: usize) -> Result<Opt
 
 /// The lowest id of a push that is pending for a terminal, if any is. The outer `None` as of [`page`].
 fn oldest(view: &View, no: TerminalNo, patience: usize) -> Result<Option<Option<PushId>>, StoreError> {
-    let mut pushes = Vec::from_iter(view.young.owed_ids(no).min());
-    view.scan_prefix(&keys::owed_all(no), &mut |key, bytes| {
-        let id = keys::push_in(key)?;
-        pushes.push(OwedValue::decode(key, bytes)?.wave.map_or(id, |wave| wave.push));
-        Ok(true)
-    })?;
+    let mut pushes = own_pushes(view, no, usize::MAX)?;
+    pushes.extend(view.young.owed_ids(no).min());
     let mut of_block = Search::new(view, no, patience)?;
     for urgent in [true, false] {
         for lot in [keys::block_pendings(urgent, no.block()), keys::block_planneds(urgent, no.block())] {
@@ -418,4 +417,18 @@ fn oldest(view: &View, no: TerminalNo, patience: usize) -> Result<Option<Option<
         }
     }
     Ok((!of_block.has_given_up()).then(|| pushes.into_iter().min()))
+}
+
+/// Returns up to `limit` pending pushes for which the terminal has a row of its own.
+fn own_pushes(view: &View, no: TerminalNo, limit: usize) -> Result<Vec<PushId>, StoreError> {
+    let mut pushes = Vec::new();
+    view.scan_prefix(&keys::owed_all(no), &mut |key, bytes| {
+        let id = keys::push_in(key)?;
+        let push = OwedValue::decode(key, bytes)?.wave.map_or(id, |wave| wave.push);
+        if !(keys::is_owed_broad(key) && stale_rows::is_stale(view, &view.agreed, push, no)?) {
+            pushes.push(push);
+        }
+        Ok(pushes.len() < limit)
+    })?;
+    Ok(pushes)
 }

@@ -13,7 +13,8 @@
 //! - A terminal whose row was taken is settled by the same command, and settling through the sets deletes that row too.
 //! - A missing row proves nothing. The sets are read in that case, and from then on they decide, whatever was taken.
 //!
-//! A push with a plan always uses its sets, because its rows are stored under the ids of its waves.
+//! A push with a plan always uses its sets, because its rows are stored under the ids of its waves. So does a block with
+//! [stale rows](stale_rows).
 
 use std::{collections::HashMap, vec};
 
@@ -24,6 +25,7 @@ use cluster_proto::{
 };
 use roaring::RoaringBitmap;
 
+use super::stale_rows;
 use crate::storage::{
     blocks::by_block,
     bundle::StoredPush,
@@ -34,7 +36,7 @@ use crate::storage::{
 };
 
 /// As many rows are looked up before reading the sets of a block costs less.
-const BY_ROWS_MAX: u64 = 32;
+const BY_ROWS_MAX: u64 = stale_rows::AT_ONCE_MAX;
 
 /// Rows that one command looks for at once, some 30 MiB. An edge whose terminals all connect again names about 100,000 in a
 /// batch of receipts.
@@ -62,6 +64,11 @@ impl PrefetchedRows {
         let mut pushes = Vec::with_capacity(receipts.len());
         let mut wanted = Wanted::default();
         for of_push in receipts.chunk_by(|one, other| one.push == other.push) {
+            // The rows of a large receipt may become stale, so another receipt must not have taken any of them.
+            if of_push.len() > 1 && of_push.iter().any(|receipt| receipt.terminals.len() > BY_ROWS_MAX) {
+                pushes.resize(pushes.len() + of_push.len(), None);
+                continue;
+            }
             for receipt in of_push {
                 // Of a push with two outcomes, the second is to see the row as the first leaves it.
                 pushes.push(wanted.add(txn, receipt)?.filter(|_| of_push.len() == 1));
@@ -89,7 +96,7 @@ impl PrefetchedRows {
         let by_rows = match ahead {
             // One of them may have been settled since. Its row was missing then, so the sets were read.
             Some(are_taken) => are_taken && !txn.has_read(push, block),
-            None => is_cheaper(txn, push, block, terminals) && take_now(txn, push, urgent, terminals)?,
+            None => is_cheaper(txn, push, block, terminals)? && take_now(txn, push, urgent, terminals)?,
         };
         #[cfg(test)]
         tests::went(ahead, by_rows);
@@ -106,8 +113,15 @@ impl PrefetchedRows {
 }
 
 /// Whether the rows of these cost less than the sets of their block.
-fn is_cheaper(txn: &Txn<'_>, push: PushId, block: u16, terminals: &RoaringBitmap) -> bool {
-    terminals.len() <= BY_ROWS_MAX && !txn.has_in_memory(push, block)
+fn is_cheaper(
+    txn: &Txn<'_>,
+    push: PushId,
+    block: u16,
+    terminals: &RoaringBitmap,
+) -> Result<bool, StoreError> {
+    Ok(terminals.len() <= BY_ROWS_MAX
+        && !txn.has_in_memory(push, block)
+        && !stale_rows::has_any(txn, push, block)?)
 }
 
 /// Deletes the rows of terminals if all of them are there.
@@ -145,7 +159,7 @@ impl Wanted {
         let row = Some(row).filter(|row| row.release.is_none());
         if let Some(PushRow { audience: AudienceRow::Broad(_), options, .. }) = &row {
             for (block, part) in by_block(&terminals.bitmap()) {
-                if self.rows.len() < TAKEN_ROWS_MAX && is_cheaper(txn, push, block, &part) {
+                if self.rows.len() < TAKEN_ROWS_MAX && is_cheaper(txn, push, block, &part)? {
                     let with = self.settling.len() as u32;
                     let is_ordinary = !options.urgent;
                     self.settling.push((push, block, state));

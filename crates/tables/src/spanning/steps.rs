@@ -9,7 +9,7 @@ use cluster_proto::{
 use crate::{
     Applied,
     deferred::{self, Rest},
-    push::{block_index, cut_off, enough, sets::PushSets},
+    push::{block_index, cut_off, enough, sets::PushSets, stale_rows},
     session::{ending, lost_edge},
     storage::{
         error::StoreError,
@@ -92,6 +92,9 @@ fn work(
         (Some(&Work::MakeSparse(push, block)), _) => PushSets::open_whole(txn, push)?
             .map_or(Ok(()), |push| push.make_sparse(txn, block))
             .map(|()| None),
+        (Some(Work::DeleteOwedRows { push, urgent, rows }), _) => {
+            stale_rows::step(txn, *push, *urgent, rows).map(|()| None)
+        }
         (None | Some(Work::Settle(_) | Work::IndexOptOuts { .. }), _) => {
             Err(StoreError::damaged("queue of deferred work", &keys::work_queue(queue)))
         }

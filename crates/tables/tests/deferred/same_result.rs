@@ -87,7 +87,10 @@ impl Run {
             assert_eq!(pull(&self.in_steps, no), pull(&self.at_once, no), "{:?}", TerminalNo(no));
         }
         let [expected, found] = [&self.at_once, &self.in_steps].map(|it| it.tables.rows_by_tag().unwrap());
-        assert_eq!([0x5a, 0xe8].map(|tag| found.get(&tag)), [0x5a, 0xe8].map(|tag| expected.get(&tag)));
+        assert_eq!(
+            [0x58, 0x5a, 0xe8].map(|tag| found.get(&tag)),
+            [0x58, 0x5a, 0xe8].map(|tag| expected.get(&tag))
+        );
     }
 }
 

@@ -55,6 +55,11 @@ pub(crate) fn frozen_at(push: PushId) -> Key {
     Builder::new(tag::CUT_OFF).u8(3).u64(push.0).done()
 }
 
+/// (push, block) → the terminals whose owed rows for the push are yet to be deleted.
+pub(crate) fn stale_owed(push: PushId, block: u16) -> Key {
+    Builder::new(tag::CUT_OFF).u8(4).u64(push.0).u16(block).done()
+}
+
 /// (app, time, index of the entry before, is sign-out) → the terminals whose users left in an entry.
 pub(crate) fn recent_departures(app: AppId, at_ms: u64, index: u64, is_sign_out: bool) -> Key {
     Builder(recent_departures_of(app)).u64(at_ms).u64(index).u8(is_sign_out.into()).done()

@@ -92,3 +92,8 @@ pub(crate) fn block_owed_of_app(app: AppId, block: u16, is_topic: bool) -> Key {
 pub(crate) fn is_owed_by_terminal(key: &[u8]) -> bool {
     key.first() == Some(&tag::OWED)
 }
+
+/// Returns whether one of a terminal's owed rows has an [`owed_broad`] key.
+pub(crate) fn is_owed_broad(key: &[u8]) -> bool {
+    key.get(5).is_some_and(|byte| [true, false].map(|urgent| lot(urgent, true)).contains(byte))
+}
