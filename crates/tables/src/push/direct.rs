@@ -10,7 +10,7 @@ use cluster_proto::{
 
 use super::{
     accept::{Content, remember},
-    full,
+    full, owed_count,
     resolved::Resolved,
 };
 use crate::storage::{bundle::NewSlot, error::StoreError, txn::Txn};
@@ -34,7 +34,7 @@ pub(crate) fn insert(
         remember(txn, app, key, id, 1);
     }
     txn.note_accepted(app, id, 1);
-    txn.memory.change_owed(target, 1);
+    owed_count::increment(txn, target);
     let slot = Slot {
         offset: 0,
         targets_end: 0,

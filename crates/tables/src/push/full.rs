@@ -18,13 +18,12 @@ use cluster_proto::{
     rows::{Sender, TerminalRow},
 };
 
-use super::resolved::Resolved;
+use super::{owed_count, resolved::Resolved};
 use crate::{
     Refusal,
     app::when_full,
     deferred,
     storage::{
-        db::Read as _,
         error::StoreError,
         full_backlogs::{FullBacklog, Overflow},
         keys,
@@ -63,7 +62,7 @@ impl Awaited {
         let limit = txn.settings().owed_per_terminal_max;
         let refused_from = limit.saturating_mul(REFUSED_FROM);
         for no in audience.any.iter().filter(|no| !audience.marked.contains(*no)) {
-            let mut owed = owed(txn, no)?;
+            let mut owed = u64::from(owed_count::get(txn, no)?);
             if owed >= limit && deferred::is_cut_off(txn, &txn.agreed, no)? {
                 // Most of them are about to be settled.
                 owed = owed.saturating_sub(refused_from);
@@ -106,7 +105,7 @@ fn delay_ms(beyond: u64, room: u64) -> u16 {
 /// Returns whether a small push is dropped for this terminal.
 #[inline]
 pub(super) fn is_over_quota(txn: &mut Txn<'_>, app: AppId, no: TerminalNo) -> Result<bool, StoreError> {
-    let (owed, limit) = (owed(txn, no)?, txn.settings().owed_per_terminal_max);
+    let (owed, limit) = (u64::from(owed_count::get(txn, no)?), txn.settings().owed_per_terminal_max);
     if owed < limit {
         return Ok(false);
     }
@@ -127,26 +126,4 @@ pub(super) fn note(txn: &mut Txn<'_>, app: AppId, no: TerminalNo, what: Overflow
     backlog.count(what, at_ms);
     txn.noted.full_backlogs().add(no, backlog);
     Ok(())
-}
-
-/// Returns how many small pushes a terminal is owed.
-#[inline]
-fn owed(txn: &mut Txn<'_>, no: TerminalNo) -> Result<u64, StoreError> {
-    if let Some(count) = txn.memory.owed(no) {
-        return Ok(count.into());
-    }
-    let count = count_owed(txn, no)? as u32;
-    txn.memory.remember_owed(no, count);
-    Ok(count.into())
-}
-
-fn count_owed(txn: &Txn<'_>, no: TerminalNo) -> Result<usize, StoreError> {
-    let [urgent, ordinary] = [true, false].map(|urgent| keys::owed_by(urgent, no));
-    let mut len = txn.young_owed(no).len();
-    // Opening a second iterator costs more than skipping the urgent broad pushes between the two prefixes.
-    txn.scan(&urgent, keys::prefix_end(&ordinary), &mut |key, _| {
-        len += usize::from(key.starts_with(&urgent) || key.starts_with(&ordinary));
-        Ok(true)
-    })?;
-    Ok(len)
 }

@@ -57,7 +57,7 @@ pub(crate) fn targets(tables: &impl Read, push: PushId) -> Result<RoaringBitmap,
 }
 
 /// Like [`targets`], but only between the lowest and the highest of `terminals`.
-pub(super) fn targets_around(
+pub(crate) fn targets_around(
     tables: &impl Read,
     push: PushId,
     terminals: &RoaringBitmap,

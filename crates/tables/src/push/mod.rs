@@ -37,6 +37,7 @@ mod long_read_tests;
 pub(super) mod members;
 pub(super) mod overdue;
 pub(super) mod owed;
+pub(super) mod owed_count;
 #[cfg(test)]
 mod owed_tests;
 pub(super) mod pending_count;

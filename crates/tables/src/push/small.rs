@@ -7,7 +7,7 @@ use cluster_proto::{
 };
 use roaring::RoaringBitmap;
 
-use super::{collapse_keys::Keyed, full, resolved::Resolved, waves::Waves};
+use super::{collapse_keys::Keyed, full, owed_count, resolved::Resolved, waves::Waves};
 use crate::storage::{blocks::Reported, error::StoreError, full_backlogs::Overflow, keys, txn::Txn};
 
 /// Settled at accept.
@@ -41,7 +41,7 @@ pub(super) fn accept(
             if !is_young {
                 txn.insert(keys::owed(urgent, terminal, push), &OwedValue { marked, ..value });
             }
-            txn.memory.change_owed(terminal, 1);
+            owed_count::increment(txn, terminal);
             keyed.into_iter().for_each(|keyed| keyed.insert(txn, terminal, push));
         } else {
             full::note(txn, app, terminal, Overflow::Dropped)?;
@@ -52,14 +52,13 @@ pub(super) fn accept(
 }
 
 /// Settles the named terminals, and returns those whose state changed.
-#[must_use]
 pub(super) fn settle(
     txn: &mut Txn<'_>,
     Of { push, urgent, is_young, keyed, waves }: Of<'_>,
     targets: &mut [SmallTarget],
     is_named: impl Fn(TerminalNo) -> bool,
     state: State,
-) -> TerminalSet {
+) -> Result<TerminalSet, StoreError> {
     let mut gained = TerminalSet::new();
     for target in targets.iter_mut().filter(|target| is_named(TerminalNo(target.no))) {
         // A state of a newer version is final.
@@ -72,11 +71,11 @@ pub(super) fn settle(
             if !is_young {
                 txn.delete(keys::owed(urgent, TerminalNo(target.no), waves.of_terminal(push, target.no).0));
             }
-            txn.memory.change_owed(TerminalNo(target.no), -1);
+            owed_count::decrement(txn, TerminalNo(target.no))?;
             keyed.into_iter().for_each(|keyed| keyed.remove(txn, TerminalNo(target.no), push));
         }
     }
-    gained
+    Ok(gained)
 }
 
 /// Adds those of `terminals` that are in the audience to who reported `what`.

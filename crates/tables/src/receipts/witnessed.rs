@@ -9,7 +9,7 @@ use cluster_proto::{
 use crate::{
     Applied,
     push::{
-        handed_out,
+        handed_out, owed_count,
         prefetch::PrefetchedRows,
         sets::{PushSets, may_be_untrue},
     },
@@ -20,21 +20,21 @@ use crate::{
 pub(crate) fn record(
     txn: &mut Txn<'_>,
     origin: Option<&Origin>,
-    mut items: Vec<Receipt>,
+    items: Vec<Receipt>,
     steps: &[ExchangeStep],
 ) -> Result<Applied, StoreError> {
     txn.noted.reserve(items.len());
     // The receipts of one push must keep their order.
     let mut left_upto = PushId(0);
-    items.retain(|receipt| {
-        let is_left = receipt.push <= left_upto || !settle_young(txn, receipt);
-        if is_left {
+    let mut left = Vec::new();
+    for receipt in items {
+        if receipt.push <= left_upto || !settle_young(txn, &receipt)? {
             left_upto = left_upto.max(receipt.push);
+            left.push(receipt);
         }
-        is_left
-    });
-    let mut ahead = PrefetchedRows::take(txn, &items)?;
-    for receipt in &items {
+    }
+    let mut ahead = PrefetchedRows::take(txn, &left)?;
+    for receipt in &left {
         let push = match ahead.next_push() {
             Some(row) => Some(PushSets::of_row(receipt.push, row)),
             None => PushSets::open(txn, receipt.push)?,
@@ -60,15 +60,17 @@ pub(crate) fn record(
 
 /// Applies the usual receipt directly in its bundle: that of one terminal, for a young push that is pending for it and not
 /// withdrawn. Returns `false`, and changes nothing, for any other receipt.
-fn settle_young(txn: &mut Txn<'_>, receipt: &Receipt) -> bool {
-    let (Some(state), Some(no)) = (receipt.outcome.state(), receipt.terminals.only()) else { return false };
+fn settle_young(txn: &mut Txn<'_>, receipt: &Receipt) -> Result<bool, StoreError> {
+    let (Some(state), Some(no)) = (receipt.outcome.state(), receipt.terminals.only()) else {
+        return Ok(false);
+    };
     if may_be_untrue(txn, state) {
-        return false;
+        return Ok(false);
     }
-    let Some(app) = txn.settle_young(receipt.push, no, state) else { return false };
-    txn.memory.change_owed(no, -1);
+    let Some(app) = txn.settle_young(receipt.push, no, state) else { return Ok(false) };
+    owed_count::decrement(txn, no)?;
     txn.note(app, receipt.push, state.code(), TerminalSet::one(no));
-    true
+    Ok(true)
 }
 
 /// *Not written* of a push that is neither withdrawn nor replaced for the terminal leaves it pending: then nothing
@@ -81,7 +83,7 @@ fn not_written(txn: &mut Txn<'_>, push: &mut PushSets, receipt: &Receipt) -> Res
         return Ok(false);
     }
     // Not on this connection, but on the one before it.
-    let handed_out = handed_out::targets(txn, receipt.push)? & &decided;
+    let handed_out = handed_out::targets_around(txn, receipt.push, &decided)? & &decided;
     push.settle(txn, &handed_out, State::Sent)?;
     push.settle_taken_back(txn, &replaced)?;
     push.settle(txn, &replaced, State::Collapsed)?;

@@ -100,6 +100,8 @@ pub(crate) struct Txn<'a> {
     /// The blocks whose audience this slice has stored.
     new_blocks: Vec<(PushId, u16)>,
     bundles: Bundles<'a>,
+    /// The current entry's changes to [`keys::owed_count`] rows. Each is written once, however many pushes change it.
+    owed_counts: BTreeMap<TerminalNo, Option<u32>>,
 }
 
 /// For each block of a push, the terminals that were moved to each state, in order.
@@ -160,6 +162,7 @@ impl<'a> Txn<'a> {
             blocks: RefCell::default(),
             unread: RefCell::default(),
             new_blocks: Vec::new(),
+            owed_counts: BTreeMap::new(),
         }
     }
 
@@ -295,6 +298,24 @@ impl<'a> Txn<'a> {
         }
     }
 
+    pub(crate) fn stored_owed_count(&self, no: TerminalNo) -> Result<Option<u32>, StoreError> {
+        self.owed_counts.get(&no).map_or_else(|| self.read(&keys::owed_count(no)), |count| Ok(*count))
+    }
+
+    /// Stores a terminal's count of owed pushes, or deletes it.
+    pub(crate) fn store_owed_count(&mut self, no: TerminalNo, count: Option<u32>) {
+        self.owed_counts.insert(no, count);
+    }
+
+    fn write_owed_counts(&mut self) {
+        while let Some((no, count)) = self.owed_counts.pop_first() {
+            match count {
+                Some(count) => self.put(keys::owed_count(no), &count),
+                None => self.delete(keys::owed_count(no)),
+            }
+        }
+    }
+
     /// Writes the audience of one block of a new broad push.
     pub(crate) fn insert_block(
         &mut self,
@@ -409,6 +430,7 @@ impl<'a> Txn<'a> {
     pub(crate) fn finish_entry(&mut self) {
         self.write_bundles();
         self.file_due();
+        self.write_owed_counts();
         let mut hash = Xxh3::new();
         hash.update(&self.head.digest.to_be_bytes());
         self.work.changes.end_entry(&mut hash);
@@ -423,6 +445,8 @@ impl<'a> Txn<'a> {
     }
 
     pub(crate) fn finish(mut self) -> Result<Outcome, StoreError> {
+        // A recovery has no entry.
+        self.write_owed_counts();
         self.put(keys::head(), &self.head.clone());
         let rows = self.work.changes.net();
         let withdrawns = keys::withdrawns();

@@ -5,6 +5,7 @@
 mod audiences;
 mod cut_offs;
 mod logins;
+mod long_backlogs;
 mod same_result;
 mod sessions;
 mod sparse_blocks;

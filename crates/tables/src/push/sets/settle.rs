@@ -90,7 +90,7 @@ impl PushSets {
         let is_young = self.is_young(txn);
         let (of, audience) = parts(self.id, is_young, &mut self.row, &waves);
         let AudienceRow::Small(targets) = audience else { return Ok(()) };
-        let gained = small::settle(txn, of, targets, is_named, state);
+        let gained = small::settle(txn, of, targets, is_named, state)?;
         self.note(txn, state, gained);
         Ok(())
     }

@@ -73,12 +73,12 @@ impl Memory {
         page[(no.0 % PAGE_LEN) as usize] = count;
     }
 
-    /// Adjusts a terminal's count after its owed rows changed, if the count is cached.
-    pub(crate) fn change_owed(&mut self, no: TerminalNo, by: i32) {
+    /// Adjusts a terminal's count after its owed rows changed, and returns it, if the count is cached.
+    pub(crate) fn change_owed(&mut self, no: TerminalNo, by: i32) -> Option<u32> {
         let count = self.owed.get_mut(&(no.0 / PAGE_LEN)).map(|page| &mut page[(no.0 % PAGE_LEN) as usize]);
-        if let Some(count) = count.filter(|count| **count != UNCOUNTED) {
-            *count = count.saturating_add_signed(by);
-        }
+        let count = count.filter(|count| **count != UNCOUNTED)?;
+        *count = count.saturating_add_signed(by);
+        Some(*count)
     }
 
     pub(crate) fn subscribers(&self, filter: &Key) -> Option<Subscribers> {

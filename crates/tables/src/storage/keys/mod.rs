@@ -285,6 +285,7 @@ mod tag {
     pub(super) const DEFERRED: u8 = 0xe8;
     pub(super) const CUT_OFF: u8 = 0xe9;
     pub(super) const RECENT_DEPARTURES: u8 = 0xea;
+    pub(super) const OWED_COUNT: u8 = 0xeb;
 }
 
 struct Builder(Key);

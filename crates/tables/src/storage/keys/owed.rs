@@ -41,6 +41,11 @@ pub(crate) fn owed_all(no: TerminalNo) -> Key {
     Builder::new(tag::OWED).u32(no.0).done()
 }
 
+/// terminal → how many small pushes it is owed, if they are many.
+pub(crate) fn owed_count(no: TerminalNo) -> Key {
+    Builder::new(tag::OWED_COUNT).u32(no.0).done()
+}
+
 /// (block, push): a broad push without a plan is pending for many terminals of the block.
 pub(crate) fn block_pending(urgent: bool, block: u16, push: PushId) -> Key {
     Builder(block_pendings(urgent, block)).u64(push.0).done()

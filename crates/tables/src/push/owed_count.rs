@@ -1,0 +1,61 @@
+//! Counts the small pushes that each terminal is owed, for the limit of its backlog.
+//!
+//! Apply caches the counts. After a restart it counts a short backlog again. From level 9 the count of a long one is
+//! stored, because one entry may name thousands of terminals with full backlogs.
+
+use cluster_proto::{Level, TerminalNo};
+
+use crate::storage::{db::Read as _, error::StoreError, keys, txn::Txn};
+
+/// A count is stored when a push raises it to this or more, and until it falls below. Apply depends on this.
+const STORED_FROM: u32 = 32;
+
+/// Returns how many small pushes a terminal is owed.
+#[inline]
+pub(super) fn get(txn: &mut Txn<'_>, no: TerminalNo) -> Result<u32, StoreError> {
+    if let Some(count) = txn.memory.owed(no) {
+        return Ok(count);
+    }
+    let count = match txn.stored_owed_count(no)? {
+        Some(count) => count,
+        None => count_rows(txn, no)?,
+    };
+    txn.memory.remember_owed(no, count);
+    Ok(count)
+}
+
+/// Counts a new pending push. The caller has checked the limit, so the count from before that push is cached.
+#[inline]
+pub(super) fn increment(txn: &mut Txn<'_>, no: TerminalNo) {
+    debug_assert!(txn.memory.owed(no).is_some(), "the limit of the backlog was not checked");
+    if let Some(count) = txn.memory.change_owed(no, 1)
+        && count >= STORED_FROM
+        && txn.level() >= Level::V0_4
+    {
+        txn.store_owed_count(no, Some(count));
+    }
+}
+
+/// Counts a push that is no longer pending.
+#[inline]
+pub(crate) fn decrement(txn: &mut Txn<'_>, no: TerminalNo) -> Result<(), StoreError> {
+    let is_short = txn.memory.change_owed(no, -1).is_some_and(|count| count + 1 < STORED_FROM);
+    if !is_short
+        && txn.level() >= Level::V0_4
+        && let Some(count) = txn.stored_owed_count(no)?
+    {
+        txn.store_owed_count(no, (count > STORED_FROM).then(|| count - 1));
+    }
+    Ok(())
+}
+
+fn count_rows(txn: &Txn<'_>, no: TerminalNo) -> Result<u32, StoreError> {
+    let [urgent, ordinary] = [true, false].map(|urgent| keys::owed_by(urgent, no));
+    let mut len = txn.young_owed(no).len();
+    // Opening a second iterator costs more than skipping the urgent broad pushes between the two prefixes.
+    txn.scan(&urgent, keys::prefix_end(&ordinary), &mut |key, _| {
+        len += usize::from(key.starts_with(&urgent) || key.starts_with(&ordinary));
+        Ok(true)
+    })?;
+    Ok(len as u32)
+}
