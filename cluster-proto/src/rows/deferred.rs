@@ -29,6 +29,8 @@ pub enum QueueId {
     OptOuts(AppId),
     /// The work that receipts have left for an app's pushes.
     Pushes(AppId),
+    /// The owed rows of an app's broad pushes. No other work waits for them.
+    OwedRows(AppId),
 }
 
 /// A queue of deferred work. The row exists while the queue has an item.

@@ -188,7 +188,7 @@ fn follow_owed(
     } else if pending == 0 || (is_sparse(audience, pending) && !txn.budget.is_spent()) {
         make_sparse(txn, index, block, value)?;
     } else if is_sparse(audience, pending) && !is_sparse(audience, pending + gone.len()) {
-        deferred::append(txn, QueueId::Pushes(index.app), Work::MakeSparse(index.push, block))?;
+        deferred::append(txn, QueueId::OwedRows(index.app), Work::MakeSparse(index.push, block))?;
     }
     Ok(())
 }

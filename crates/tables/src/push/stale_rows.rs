@@ -42,7 +42,7 @@ pub(super) fn remove(
         let stale = txn.set_mut(keys::stale_owed(push, block))?;
         rows.iter().for_each(|(_, terminals)| *stale |= &*terminals.bitmap());
         let work = Work::DeleteOwedRows { push, urgent, rows: rows.to_vec() };
-        deferred::append(txn, QueueId::Pushes(app), work)?;
+        deferred::append(txn, QueueId::OwedRows(app), work)?;
     } else {
         txn.budget.charge(len as usize);
         delete(txn, urgent, rows);

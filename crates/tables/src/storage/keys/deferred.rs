@@ -31,6 +31,7 @@ fn with_queue(key: Builder, queue: QueueId) -> Builder {
         QueueId::SignOuts(app) => (app.0, 2),
         QueueId::OptOuts(app) => (app.0, 3),
         QueueId::Pushes(app) => (app.0, 4),
+        QueueId::OwedRows(app) => (app.0, 5),
     };
     key.u32(app).u8(kind)
 }
