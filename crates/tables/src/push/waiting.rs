@@ -5,7 +5,7 @@
 //! Expiry, recall and hold need not know the list: it may name pushes that have stopped waiting.
 
 use cluster_proto::{
-    AppId, Audience, PushId, Qos,
+    AppId, Audience, Level, PushId, Qos,
     command::{AcceptPush, ReleasePlan},
     rows::{AudienceFilterRow, ReleasePhase},
     sign_in::WAITING_PER_USER_MAX,
@@ -52,7 +52,7 @@ impl Place {
     ) -> Result<Option<Self>, StoreError> {
         let app = push.message.app;
         let Some(user) = only_user(&push.audience) else { return Ok(None) };
-        if filter.late.is_none() && has_device(txn, app, user)? {
+        if filter.late.is_none() && has_device(txn, app, user)? && !has_unreleased(txn, app, user)? {
             return Ok(None);
         }
         let mut place = Self { app, user: user.clone(), ahead: Vec::new(), replaced: Vec::new() };
@@ -128,6 +128,20 @@ pub(crate) fn forget(txn: &mut Txn<'_>, push: &PushSets) -> Result<(), StoreErro
         false => txn.put(key, &others),
     }
     Ok(())
+}
+
+/// Returns whether a push that waited for the user is due, because its release did not fit into the entry that gave the
+/// user a terminal. A newer push must neither overtake it nor fail to replace it.
+fn has_unreleased(txn: &Txn<'_>, app: AppId, user: &str) -> Result<bool, StoreError> {
+    for id in list(txn, app, user)?.into_iter().rev() {
+        let release = PushSets::open(txn, id)?.filter(lacks_audience).and_then(|push| push.row.release);
+        if let Some(release) = release.filter(|release| release.due_ms <= txn.now_ms())
+            && txn.get(&keys::release_due(release.due_ms, id))?.is_some()
+        {
+            return Ok(txn.level() >= Level::V0_4);
+        }
+    }
+    Ok(false)
 }
 
 fn awaited_user(tables: &impl Read, push: &PushSets) -> Result<Option<String>, StoreError> {

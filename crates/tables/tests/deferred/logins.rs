@@ -75,3 +75,20 @@ fn pushes_that_wait_for_many_new_users_are_released_in_steps() {
     store.apply(CommandBody::ReleasePushes { limit: 100 });
     assert_eq!(owed(&store), pushes);
 }
+
+#[test]
+fn a_newer_push_replaces_a_waiting_one_whose_release_was_deferred() {
+    let mut store = store(64, 0);
+    let keyed = |n: u32| {
+        let mut push = to_user(&format!("new-{n}"));
+        push.options.collapse_key = Some("score".to_owned());
+        push
+    };
+    (0..100).for_each(|n| _ = send(&mut store, keyed(n), vec![AcceptOption::WaitForDevice]));
+    store.apply(CommandBody::ReleasePushes { limit: 100 });
+    store.apply(register(APP, 0..100, "new"));
+    assert_eq!(pull(&store, 100), Some(Vec::new()));
+    let newer = send(&mut store, keyed(99), vec![AcceptOption::WaitForDevice]);
+    store.apply(CommandBody::ReleasePushes { limit: 100 });
+    assert_eq!(pull(&store, 100), Some(vec![newer]));
+}
