@@ -213,7 +213,7 @@ impl Binder<'_> {
                 let opened = Opened { session, present, expiry_s, subscriptions, outbound, inbound };
                 self.finish(key, numbered, opened);
             }
-            Ok(Applied::Unfinished) => self.open(key, self.cx.tables.terminal_no(key.0, &key.1)),
+            Ok(Applied::Unfinished) => self.open_again(key),
             Ok(Applied::Refused(Refusal::Stale)) => self.refuse(key, RefuseReason::Stale),
             Ok(Applied::Refused(_)) => self.refuse(key, RefuseReason::NotAuthorized),
             Ok(_)
@@ -232,6 +232,15 @@ impl Binder<'_> {
                 }
                 self.refuse(key, RefuseReason::Unavailable);
             }
+        }
+    }
+
+    fn open_again(&mut self, key: &Key) {
+        let resumes = self.queue.get(key).is_some_and(|job| !job.asked.bind.clean_start);
+        match self.cx.tables.terminal_no(key.0, &key.1) {
+            // A retry would do no work, and take the place of another terminal's session write.
+            Some(no) if resumes && self.cx.tables.is_cut_off(no) => self.queue.wait_while_cut_off(key, no),
+            no => self.open(key, no),
         }
     }
 

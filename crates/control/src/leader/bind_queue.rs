@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use cluster_proto::{
-    AppId, Epoch, NodeId, TerminalId, TerminalNo,
+    AppId, Epoch, NodeId, TerminalId, TerminalNo, TerminalSet,
     link::{Bind, RefuseReason, Unacknowledged},
     login::OwnRules,
 };
@@ -59,6 +59,8 @@ pub(super) struct Job {
     pub(super) taken_over: Option<Epoch>,
     /// Its wait has timed out while receipts of the last connection may still come from its own edge.
     pub(super) overlaps: bool,
+    /// Its terminal was cut off and is no longer, so OpenSession must be proposed again.
+    is_freed: bool,
     deadline_ms: u64,
 }
 
@@ -107,6 +109,8 @@ pub(super) struct BindQueue {
     taking_over: BTreeMap<Epoch, Key>,
     /// Those that may have nothing more to wait for, each about once; some may be gone.
     going_on: VecDeque<Key>,
+    /// Those whose sessions cannot be resumed until deferred work has settled their terminals' pushes.
+    cut_off: BTreeMap<TerminalNo, Key>,
     /// Of the edges that were greeted and have not ended.
     receipts: BTreeMap<NodeId, Progress>,
     /// The number of proposals under way that discard a will, by terminal. Its Bind waits for them: if one failed and
@@ -160,6 +164,7 @@ impl BindQueue {
             unacknowledged: None,
             taken_over: None,
             overlaps: false,
+            is_freed: false,
             deadline_ms,
         };
         self.jobs.insert(key.clone(), job);
@@ -196,9 +201,8 @@ impl BindQueue {
 
     /// Returns whether the wait of a Bind is over. If not, it gets another turn when the awaited commands are applied.
     pub(super) fn advance(&mut self, key: &Key) -> bool {
-        let Some(Job { stage: Stage::AwaitingReceipts(waits), .. }) = self.jobs.get(key) else {
-            return false;
-        };
+        let Some(job) = self.jobs.get_mut(key) else { return false };
+        let Stage::AwaitingReceipts(waits) = &job.stage else { return std::mem::take(&mut job.is_freed) };
         for (edge, seq) in waits {
             if let Some(receipts) = self.receipts.get_mut(edge).filter(|receipts| receipts.applied < *seq) {
                 receipts.awaited.entry(*seq).or_default().push(key.clone());
@@ -224,6 +228,25 @@ impl BindQueue {
     pub(super) fn opening(&mut self, key: &Key, bound: Option<(Who, Epoch)>) {
         if let Some(job) = self.jobs.get_mut(key) {
             job.stage = Stage::Opening(bound);
+        }
+    }
+
+    /// Lets an opening Bind wait for [`Self::continue_cut_off`].
+    pub(super) fn wait_while_cut_off(&mut self, key: &Key, no: TerminalNo) {
+        self.cut_off.insert(no, key.clone());
+    }
+
+    /// Continues the Binds of the terminals that are no longer cut off, or with `None` of all.
+    pub(super) fn continue_cut_off(&mut self, freed: Option<&TerminalSet>) {
+        let keys: Vec<Key> = match freed {
+            Some(freed) => freed.iter().filter_map(|no| self.cut_off.remove(&no)).collect(),
+            None => std::mem::take(&mut self.cut_off).into_values().collect(),
+        };
+        for key in keys {
+            if let Some(job) = self.jobs.get_mut(&key) {
+                job.is_freed = true;
+                self.going_on.push_back(key);
+            }
         }
     }
 

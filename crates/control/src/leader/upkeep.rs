@@ -89,7 +89,7 @@ impl Leader {
     }
 
     pub(super) fn deferred_answered(&mut self, result: &Answer) {
-        // A step that failed may yet free terminals, so all pulls are tried again after the next step and the last.
+        // A step that failed may yet free terminals, so all pulls and Binds are tried again after the next step and the last.
         let follows_failure = std::mem::replace(&mut self.has_step_failed, result.is_err());
         let freed = match result {
             Ok(Applied::Continued { freed }) if !follows_failure && self.cx.tables.deferred_len() > 0 => {
@@ -98,6 +98,7 @@ impl Leader {
             _ => None,
         };
         self.pulls.continue_cut_off(freed);
+        self.binds.continue_cut_off(freed);
         self.step_answered(PeriodicTask::ContinueDeferred, result);
     }
 
@@ -127,6 +128,7 @@ impl Leader {
             PeriodicTask::RemoveApps => self.unbinder().remove_app(limit).map(awaited),
             PeriodicTask::ContinueDeferred if cx.tables.deferred_len() == 0 => {
                 self.pulls.continue_cut_off(None);
+                self.binds.continue_cut_off(None);
                 None
             }
             PeriodicTask::ContinueDeferred => Some(awaited(CommandBody::ContinueDeferred)),
