@@ -48,6 +48,8 @@ pub(super) fn database() -> Options {
     options.set_db_write_buffer_size(MEMTABLES_LEN_MAX);
     options.set_max_background_jobs(2);
     options.set_max_open_files(open_files_max().min(OPEN_FILES_MAX));
+    // The last reader of a flushed memtable would otherwise free it, in a log entry or a turn of the leader.
+    options.set_avoid_unnecessary_blocking_io(true);
     options.set_keep_log_file_num(4);
     options
 }
