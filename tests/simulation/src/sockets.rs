@@ -184,6 +184,7 @@ impl Transport for Socket {
         let kernel = &mut *self.kernel.borrow_mut();
         let len = kernel.received.len().min(len_max);
         if len == 0 && !kernel.has_ended {
+            kernel.is_awaited = true;
             return Err(io::ErrorKind::WouldBlock.into());
         }
         buffer.extend_from_slice(kernel.received.drain(..len).as_slice());

@@ -6,6 +6,7 @@ use tables::world::is_full_size;
 /// The seeds that found a fault in the product.
 const KEPT: &[(u64, &str)] = &[
     (6, "a resumed QoS 2 delivery overtook an earlier QoS 1 push"),
+    (388, "a client whose messages waited for its own backlog could acknowledge only once a second"),
     (1723, "an urgent push upset the order of the resumed deliveries"),
     (29, "a will was published because its DISCONNECT failed to commit and the next CONNECT did not"),
     (72, "a QoS 0 push was pulled while its drop was being committed"),

@@ -34,6 +34,8 @@ pub(crate) struct Connection<T> {
     pub(super) progress_ms: EdgeMs,
     /// Packets in `unread` wait until there is less output.
     pub(super) is_paused_by_output: bool,
+    /// A tick has found the connection stalled, and it has not been read in turn since.
+    pub(super) has_stalled_long: bool,
     /// It is about to be closed, and is read so many more times, whatever its rate and output.
     pub(super) last_reads: Option<u8>,
     pub(super) published: Published,
@@ -80,6 +82,15 @@ impl<T: Transport> Connection<T> {
     /// Whether a live connection is not read from.
     pub(super) fn is_stalled(&self) -> bool {
         !self.may_decode() && self.session.is_live()
+    }
+
+    /// Returns whether acknowledgements may have arrived behind packets that have been waiting for long.
+    pub(super) fn may_have_acknowledged(&self) -> bool {
+        self.has_stalled_long
+            && self.is_stalled()
+            && !self.is_output_full()
+            && self.socket.is_readable()
+            && self.session.in_flight().next().is_some()
     }
 
     /// It published too fast, and is not read from until then.

@@ -51,6 +51,7 @@ impl<T: Transport> Shard<T> {
         }
         let Some(connection) = self.connection(slot, serial) else { return };
         match connection.readiness() {
+            None if connection.may_have_acknowledged() => return self.handle_out_of_turn(slot),
             None => return,
             Some(Ready::Read) => self.read_ready(slot, serial),
             Some(Ready::Write) => {
@@ -80,6 +81,7 @@ impl<T: Transport> Shard<T> {
         let mut shared = std::mem::take(&mut self.read_buffer);
         let now_ms = self.now_ms;
         let Some(connection) = self.connection(slot, serial) else { return false };
+        connection.has_stalled_long = false;
         // A packet that began in an earlier read goes on in the connection's own buffer.
         let own = connection.unread.is_some();
         let mut buffer =

@@ -23,6 +23,8 @@ impl<T: Transport> Shard<T> {
         let now_ms = self.now_ms;
         let Some(connection) = self.connections.get_mut(slot as usize) else { return };
         if !connection.is_output_full() {
+            // The publish rate limit is meant to pause all reading.
+            connection.has_stalled_long = connection.paused_until_ms().is_none();
             return self.handle_out_of_turn(slot);
         }
         // The socket takes bytes long before it is reported writable, and that shows the terminal's progress.
@@ -39,7 +41,7 @@ impl<T: Transport> Shard<T> {
 
     /// Handles PINGREQ and the acknowledgements of deliveries ahead of the packets that wait. Otherwise the terminal would
     /// give up the connection, or its messages would wait forever for room in its own backlog.
-    fn handle_out_of_turn(&mut self, slot: u32) {
+    pub(super) fn handle_out_of_turn(&mut self, slot: u32) {
         let Some(mut taken) = self.read_ahead(slot, take_out_of_turn) else { return };
         let version = self.connections[slot as usize].session.decode_version();
         let len_max = self.shared.session_config.packet_len_max as usize;
