@@ -68,19 +68,17 @@ const SLOW_FORGOTTEN_AFTER: Duration = Duration::from_secs(60);
 /// How long ago a majority answered is looked at this often.
 const LOOK_AT_MAJORITY_EVERY: Duration = Duration::from_millis(250);
 
-/// What links tell the actor on their control streams.
+/// An edge said Hello on a new connection.
 #[derive(Debug)]
-pub(crate) enum LinkEvent {
-    /// An edge said Hello on a new connection.
-    Opened(LinkId, LinkSender, Hello),
-    /// Anything else it says there, or that the connection is gone.
-    Said(Event),
-}
+pub(crate) struct Opened(pub(crate) LinkId, pub(crate) LinkSender, pub(crate) Hello);
 
 /// Where links and the API reach the actor.
 #[derive(Clone, Debug)]
 pub(crate) struct ActorHandle {
-    pub(crate) links: mpsc::Sender<LinkEvent>,
+    /// A queue of its own: behind the reports of other edges, an edge would be declared dead before it is greeted.
+    pub(crate) opened: mpsc::Sender<Opened>,
+    /// What edges say on their control streams, and that their connections are gone.
+    pub(crate) links: mpsc::Sender<Event>,
     /// They get their responses in every turn.
     heartbeats: mpsc::Sender<Event>,
     /// What comes on the other streams, in a queue of its own: behind thousands of terminals that connect at once, a
@@ -102,7 +100,7 @@ impl ActorHandle {
         let event = Event::Control(link, frame);
         match is_heartbeat {
             true => self.heartbeats.send(event).await?,
-            false => self.links.send(LinkEvent::Said(event)).await?,
+            false => self.links.send(event).await?,
         }
         Ok(())
     }
@@ -116,7 +114,8 @@ pub(crate) struct Actor {
     group: ControlGroup,
     settings: Settings,
     effects: TurnQueue<Effect>,
-    links: TurnQueue<LinkEvent>,
+    opened: mpsc::Receiver<Opened>,
+    links: TurnQueue<Event>,
     heartbeats: mpsc::Receiver<Event>,
     work: TurnQueue<Event>,
     sessions: TurnQueue<Event>,
@@ -159,6 +158,7 @@ impl Actor {
         settings: Settings,
         keyring: Keyring,
     ) -> (Self, ActorHandle) {
+        let (opened_tx, opened) = mpsc::channel(CONTROL_MAX);
         let (links_tx, links) = mpsc::channel(CONTROL_MAX);
         let (heartbeats_tx, heartbeats) = mpsc::channel(HEARTBEATS_MAX);
         let (work_tx, work) = mpsc::channel(WORK_MAX);
@@ -173,6 +173,7 @@ impl Actor {
             group,
             settings,
             effects: TurnQueue::new(effects),
+            opened,
             links: TurnQueue::new(links),
             heartbeats,
             work: TurnQueue::new(work),
@@ -194,6 +195,7 @@ impl Actor {
             meter: TurnMeter::new(),
         };
         let handle = ActorHandle {
+            opened: opened_tx,
             links: links_tx,
             heartbeats: heartbeats_tx,
             work: work_tx,
@@ -234,7 +236,15 @@ impl Actor {
                 frames = self.links.next_turn() => {
                     let Some(frames) = frames else { return };
                     self.meter.begin(Turn::Links);
-                    frames.into_iter().for_each(|event| self.link_event(event));
+                    // No frame of a link may overtake its Hello.
+                    while let Ok(opened) = self.opened.try_recv() {
+                        self.link_opened(opened);
+                    }
+                    self.handle_all(frames.into_iter());
+                }
+                Some(opened) = self.opened.recv() => {
+                    self.meter.begin(Turn::Links);
+                    self.link_opened(opened);
                 }
                 Some(heartbeat) = self.heartbeats.recv() => {
                     self.meter.begin(Turn::Links);
@@ -390,17 +400,12 @@ impl Actor {
         }
     }
 
-    fn link_event(&mut self, event: LinkEvent) {
-        match event {
-            LinkEvent::Said(event) => self.handle(event),
-            LinkEvent::Opened(link, sender, hello) => {
-                // Dropping the sender closes the connection; the edge tries elsewhere.
-                let Some(leading) = &mut self.leading else { return };
-                let caller = sender.caller;
-                leading.links.insert(link, (hello.edge, sender));
-                self.handle(Event::Opened(link, caller, hello));
-            }
-        }
+    fn link_opened(&mut self, Opened(link, sender, hello): Opened) {
+        // Dropping the sender closes the connection; the edge tries elsewhere.
+        let Some(leading) = &mut self.leading else { return };
+        let caller = sender.caller;
+        leading.links.insert(link, (hello.edge, sender));
+        self.handle(Event::Opened(link, caller, hello));
     }
 
     fn effects(&mut self, effects: Vec<Effect>) {

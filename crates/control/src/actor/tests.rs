@@ -87,7 +87,7 @@ async fn leading_group(dir: &Path) -> ControlGroup {
 async fn link_edge(actor: &mut Actor) -> Queues {
     let (sender, edge) = queues(Caller { level: Level::NEWEST, address: None });
     let hello = Hello { edge: NodeId(2), incarnation: Incarnation(1), addresses: NodeAddresses::default() };
-    actor.link_event(LinkEvent::Opened(LINK, sender, hello));
+    actor.link_opened(Opened(LINK, sender, hello));
     actor.carry_out();
     let started = actor.leading.as_mut().expect("leading").proposals.next().await;
     actor.answered(started.expect("a proposal"));

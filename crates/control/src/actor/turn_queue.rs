@@ -5,7 +5,6 @@ use cluster_proto::link::{EdgeControl, FilterDelta, SessionRequestBody};
 use tables::Effect;
 use tokio::sync::mpsc;
 
-use super::LinkEvent;
 use crate::leader::Event;
 
 /// The weight of one turn. An ordinary event weighs 1, and some of those take half a millisecond.
@@ -72,15 +71,6 @@ impl Weighed for Event {
                 receipts.items.len() / TURN_WEIGHT + (terminals / SET_MEMBERS_PER_EVENT) as usize
             }
             _ => 0,
-        }
-    }
-}
-
-impl Weighed for LinkEvent {
-    fn extra_weight(&self) -> usize {
-        match self {
-            Self::Opened(..) => 0,
-            Self::Said(event) => event.extra_weight(),
         }
     }
 }

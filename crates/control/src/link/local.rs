@@ -17,7 +17,6 @@ use tokio::{runtime::Handle, sync::mpsc, time::timeout};
 use super::{FAREWELL, Link};
 use crate::{
     ControlHandle,
-    actor::LinkEvent,
     leader::{Caller, Event},
 };
 
@@ -64,6 +63,6 @@ impl Local {
 impl Drop for Local {
     fn drop(&mut self) {
         // Where the queue is full, the leader notices the silence.
-        let _ = self.link.handle.actor().links.try_send(LinkEvent::Said(Event::LinkClosed(self.link.id)));
+        let _ = self.link.handle.actor().links.try_send(Event::LinkClosed(self.link.id));
     }
 }

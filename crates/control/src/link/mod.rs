@@ -32,7 +32,7 @@ use tokio::{
 
 use crate::{
     ControlHandle,
-    actor::LinkEvent,
+    actor::Opened,
     leader::{Caller, Event, LinkId},
     queues::queues,
 };
@@ -78,7 +78,7 @@ impl Link {
         let (sender, queues) = queues(self.caller);
         let _outlet = actor.relays.list(self.id, sender.outlet());
         let replies = sender.session.downgrade();
-        actor.links.send(LinkEvent::Opened(self.id, sender, hello.clone())).await?;
+        actor.opened.send(Opened(self.id, sender, hello.clone())).await?;
         let mut tasks = JoinSet::new();
         // Health (8 tasks): serves one inbound connection.
         tasks.spawn(session::read(

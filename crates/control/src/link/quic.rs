@@ -11,7 +11,6 @@ use tokio::{runtime::Handle, time::timeout};
 use super::{FAREWELL, Link};
 use crate::{
     ControlHandle,
-    actor::LinkEvent,
     leader::{Caller, Event},
 };
 
@@ -32,7 +31,7 @@ pub async fn serve_link(handle: ControlHandle, Connection { peer, quic, level, .
     };
     quic.close(code, why);
     // Bounded queue: waits for the actor rather than losing the news. An error means the node is stopping.
-    let _ = link.handle.actor().links.send(LinkEvent::Said(Event::LinkClosed(link.id))).await;
+    let _ = link.handle.actor().links.send(Event::LinkClosed(link.id)).await;
 }
 
 async fn serve(link: &Link, quic: &quinn::Connection) -> Result<()> {
