@@ -57,6 +57,7 @@ mod login;
 mod machine;
 mod push;
 pub mod receipts;
+mod resume;
 mod retained;
 mod saved;
 mod session;

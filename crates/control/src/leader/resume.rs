@@ -14,7 +14,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use cluster_proto::{
-    AppId, Level, NodeId, PushId, TerminalId, TerminalNo, TerminalSet,
+    AppId, Level, NodeId, PushId, TerminalNo, TerminalSet,
     limits::OWED_PER_PULL_MAX,
     link::{BindingReport, Deliver, LeaderControl, UnbindReason},
 };
@@ -133,7 +133,7 @@ impl Leader {
         let replaced = self.drop_unconfirmed(edge.node, &reports);
         let tables = self.cx.tables.clone();
         let nos: Vec<_> = reports.iter().filter_map(|report| report.no).collect();
-        let mut holders = tables.holders(&nos).into_iter();
+        let surely_admitted = tables.surely_admitted(&reports);
         let owed = tables.who_is_owed(&nos);
         let incarnation = self.roster.edges.get(edge.node).map(|edge| edge.incarnation).unwrap_or_default();
         // Another connection has opened their session. If an edge has reported that connection, the epochs decide.
@@ -141,10 +141,12 @@ impl Leader {
         let taken_over: TerminalSet = elsewhere.iter().filter(|no| !self.roster.is_bound(*no)).collect();
         let has_quiet_hours = tables.has_quiet_hours();
         let mut to_rewind = TerminalSet::new();
-        for report in reports {
-            let holder = report.no.and_then(|_| holders.next()?);
-            let bound = admit(&tables, &self.roster, &report, holder, &taken_over)
-                .and_then(|who| self.restore_binding(edge.node, &report, who));
+        for (report, is_sure) in reports.into_iter().zip(surely_admitted) {
+            let who = match report.no {
+                Some(no) if is_sure && !taken_over.contains(no) => Ok(Who::Numbered(no)),
+                _ => admit(&tables, &self.roster, &report, &taken_over),
+            };
+            let bound = who.and_then(|who| self.restore_binding(edge.node, &report, who));
             match bound {
                 Ok(Who::Numbered(no)) => {
                     self.shares.member_restored(&mut self.cx, &self.roster, &mut self.handed, no);
@@ -253,12 +255,11 @@ fn take_some<T>(frames: &mut VecDeque<Vec<T>>, limit: usize) -> Option<Vec<T>> {
     if first.len() > limit { Some(first.drain(..limit).collect()) } else { frames.pop_front() }
 }
 
-/// Who a reported terminal is by the tables, or why it must go. `holder`: of the number it is reported with.
+/// Who a reported terminal is by the tables, or why it must go.
 fn admit(
     tables: &Tables,
     roster: &Roster,
     report: &BindingReport,
-    holder: Option<(AppId, TerminalId)>,
     taken_over: &TerminalSet,
 ) -> Result<Who, UnbindReason> {
     match tables.standing(report.app, &report.terminal, report.credential_issued_at) {
@@ -279,7 +280,7 @@ fn admit(
     };
     // If an edge has reported the other connection by name, the epochs decide.
     let is_named = || roster.binding_of(report.app, &report.terminal, None).is_some();
-    match holder {
+    match tables.holders(&[no]).pop().flatten() {
         _ if taken_over.contains(no) && !is_named() => Err(UnbindReason::TakenOver),
         Some((app, terminal)) if app == report.app && terminal == report.terminal => Ok(Who::Numbered(no)),
         None if no.is_registered() => Err(UnbindReason::Deleted),

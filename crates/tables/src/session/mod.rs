@@ -19,13 +19,19 @@ use cluster_proto::{
     Incarnation, NodeId, SessionId, TerminalNo, TerminalSet,
     command::Holder,
     link::Origin,
-    rows::{SessionRow, WillState},
+    rows::{QueueId, SessionRow, WillState},
 };
 
 use super::{
     Tables, app,
     cluster::edges,
-    storage::{db::read, error::StoreError, keys, txn::Txn, value::Stored as _},
+    storage::{
+        db::{Read as _, read},
+        error::StoreError,
+        keys,
+        txn::Txn,
+        value::Stored as _,
+    },
     terminal::numbers,
 };
 use crate::Refusal;
@@ -80,8 +86,16 @@ impl Tables {
         let (Some(first), Some(last)) = (nos.first(), nos.last()) else { return TerminalSet::new() };
         self.ask(|view| {
             let mut rows = view.db.steps(&keys::session(*first), keys::after(keys::session(*last)))?;
+            // An edge's part of this index is dense, unlike its sessions. While the end of an earlier incarnation is
+            // deferred, it also has the sessions of that one.
+            let is_index_current = view.get(&keys::work_queue(QueueId::Cluster))?.is_none();
+            let [from, upto] = [first, last].map(|no| keys::edge_session(edge, *no));
+            let mut index = view.db.steps(&from, keys::after(upto))?;
             let mut elsewhere = TerminalSet::new();
             for no in nos {
+                if is_index_current && index.get(&keys::edge_session(edge, *no))?.is_some() {
+                    continue;
+                }
                 let key = keys::session(*no);
                 let Some(row) = rows.get(&key)?.map(|bytes| SessionRow::decode(&key, bytes)).transpose()?
                 else {

@@ -39,6 +39,11 @@ impl Tables {
         !self.view().shares.is_empty()
     }
 
+    /// Whether an app has any share.
+    pub fn app_has_shares(&self, app: AppId) -> bool {
+        self.view().shares.has_any_of(app)
+    }
+
     /// Whether a number is a share's.
     pub fn is_share(&self, no: TerminalNo) -> bool {
         !no.is_registered() && self.view().shares.contains(no)

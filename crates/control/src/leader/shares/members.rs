@@ -61,7 +61,9 @@ impl Shares {
         no: TerminalNo,
     ) {
         let Some(binding) = roster.presence().numbered(no).copied() else { return };
-        let memberships: BTreeMap<TerminalNo, Qos> = cx.tables.memberships(no).into_iter().collect();
+        let memberships =
+            if cx.tables.app_has_shares(binding.app) { cx.tables.memberships(no) } else { Vec::new() };
+        let memberships: BTreeMap<TerminalNo, Qos> = memberships.into_iter().collect();
         for share in self.turns.shares_of(no) {
             if !memberships.contains_key(&share) {
                 self.leave(cx, roster, share, no);

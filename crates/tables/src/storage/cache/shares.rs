@@ -60,6 +60,10 @@ impl ShareIndex {
         self.rows.is_empty()
     }
 
+    pub(crate) fn has_any_of(&self, app: AppId) -> bool {
+        self.filters.contains_key(&app)
+    }
+
     pub(crate) fn contains(&self, no: TerminalNo) -> bool {
         self.rows.contains_key(&no)
     }
