@@ -89,7 +89,7 @@ settings! {
     mqtt.publish_rate: "The rate limit on PUBLISH packets per second and connection. A connection that exceeds it is read more slowly. 0 means no limit.";
     mqtt.publish_bytes_rate: "The rate limit on the bytes of PUBLISH packets per second and connection. 0B means no limit.";
     mqtt.receive_max: "The Receive Maximum: how many unacknowledged PUBLISH packets with QoS 1 and 2 a terminal may have in flight.";
-    mqtt.inflight_max: "The maximum number of unacknowledged pushes in flight to one terminal.";
+    mqtt.inflight_max: "The maximum number of unacknowledged pushes in flight to one terminal. Unless this is lowered, a prompt member of a shared subscription may have 256 with QoS 1.";
     mqtt.strict_receive_maximum: "Disconnect an MQTT 5 terminal that exceeds the Receive Maximum, with reason code 0x93. If false, its connection is read more slowly.";
     mqtt.ordered_qos0: "Keep QoS 0 messages in order: one that is retained, or could overtake a message with QoS 1 or 2, waits for a commit. If false, it is delivered immediately, possibly out of order.";
     mqtt.fixed_share_window: "Give a member of a shared subscription at most 32 messages whose receipts are not committed. That is slower, but fewer are delivered again after its edge is lost.";

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use anyhow::Context as _;
-use cluster_proto::NodeId;
+use cluster_proto::{NodeId, limits::INFLIGHT_PER_TERMINAL_MAX};
 use control::ControlHandle;
 use edge::{ConnectionLimits, EdgeHandle, EdgeOptions, Kind, Limits, Listener, Listeners, Readiness};
 use fabric_core::mqtt::SessionConfig;
@@ -21,6 +21,9 @@ use tokio::sync::watch;
 
 use super::{Base, drained, millis, open_files, roles, seeds};
 use crate::config::{ClientAuth, ClientIdentity, Config};
+
+/// The QoS 1 pushes in flight to a member of shares: enough for 20,000 a second with a round trip of 10 ms.
+const SHARED_INFLIGHT_MAX: u16 = 256;
 
 /// `control` is present if the node has the control role. The edge updates `keyring` and `level` from the leader.
 pub(super) async fn start(
@@ -103,6 +106,12 @@ fn limits(config: &Config) -> Limits {
         session_expiry_s_max: u32::try_from(mqtt.session_expiry_max.as_secs()).unwrap_or(u32::MAX),
         packet_len_max: u32::try_from(mqtt.packet_size_max.0).unwrap_or(u32::MAX),
         inflight_max: u16::try_from(mqtt.inflight_max).unwrap_or(u16::MAX),
+        // A limit that the operator has lowered applies to shares too.
+        shared_inflight_max: if mqtt.inflight_max < INFLIGHT_PER_TERMINAL_MAX {
+            0
+        } else {
+            SHARED_INFLIGHT_MAX
+        },
         receive_maximum: mqtt.receive_max,
         topic_alias_maximum: mqtt.topic_alias_max,
         subscriptions_max: mqtt.subscriptions_per_session,

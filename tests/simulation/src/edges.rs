@@ -186,6 +186,7 @@ impl Edge {
         let limits = cx.profile.limits;
         let session = SessionConfig {
             inflight_max: limits.in_flight,
+            shared_inflight_max: limits.shared_in_flight,
             receive_maximum: limits.receive_maximum,
             ..Default::default()
         };

@@ -64,6 +64,8 @@ pub(super) struct Window {
     /// In the order the ids were given. Terminals acknowledge in that order ([MQTT-4.6.0-2]), so a search ends at once.
     entries: VecDeque<InFlight>,
     window: u16,
+    /// The window for a share's push with QoS 1, which is at least as large.
+    shared_window: u16,
     last_packet_id: u16,
     /// So many ids after the last are known to be free.
     free_ids: u16,
@@ -75,7 +77,14 @@ pub(super) struct Window {
 impl Window {
     pub(super) fn new(window: u16) -> Self {
         debug_assert!(window > 0, "Receive Maximum 0 is refused by the decoder");
-        Self { entries: VecDeque::new(), window, last_packet_id: 0, free_ids: 0, abandoning: None }
+        Self {
+            entries: VecDeque::new(),
+            window,
+            shared_window: window,
+            last_packet_id: 0,
+            free_ids: 0,
+            abandoning: None,
+        }
     }
 
     /// How many packet ids may still be given.
@@ -83,9 +92,19 @@ impl Window {
         usize::from(self.window).saturating_sub(self.entries.len())
     }
 
+    pub(super) fn widen_for_shares(&mut self, window: u16) {
+        self.shared_window = window.max(self.window);
+    }
+
+    /// Returns whether this delivery may be given a packet id.
+    pub(super) fn has_room_for(&self, share: Option<TerminalNo>, qos: Qos) -> bool {
+        let is_wide = share.is_some() && qos == Qos::AtLeastOnce;
+        self.entries.len() < usize::from(if is_wide { self.shared_window } else { self.window })
+    }
+
     /// Gives a packet id; there must be room.
     pub(super) fn claim(&mut self, push: PushId, share: Option<TerminalNo>, qos: Qos, phase: Phase) -> u16 {
-        debug_assert!(self.room() > 0);
+        debug_assert!(self.has_room_for(share, qos));
         let packet_id = self.next_packet_id();
         let (resumed, withdrawn_at_s) = (false, None);
         self.entries.push_back(InFlight { packet_id, push, share, qos, phase, resumed, withdrawn_at_s });
@@ -210,6 +229,18 @@ mod tests {
                 window.remove(id);
             }
         }
+    }
+
+    #[test]
+    fn only_a_shares_push_with_qos_1_has_the_wider_window() {
+        let (mut window, share) = (Window::new(1), Some(TerminalNo(7)));
+        window.widen_for_shares(2);
+        claim(&mut window, 1);
+        assert!(
+            !window.has_room_for(None, Qos::AtLeastOnce) && !window.has_room_for(share, Qos::ExactlyOnce)
+        );
+        window.claim(PushId(2), share, Qos::AtLeastOnce, Phase::Sent);
+        assert!(!window.has_room_for(share, Qos::AtLeastOnce));
     }
 
     #[test]

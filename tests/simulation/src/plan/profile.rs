@@ -52,6 +52,8 @@ pub(crate) struct Timing {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Limits {
     pub(crate) in_flight: u16,
+    /// The window for the QoS 1 pushes of shares, if that is larger.
+    pub(crate) shared_in_flight: u16,
     pub(crate) receive_maximum: u16,
     pub(crate) payload_cache_bytes: usize,
     pub(crate) shard_inbox: usize,
@@ -119,6 +121,7 @@ impl Profile {
             },
             limits: Limits {
                 in_flight: one_of(random, &[1, 2, 8, 64]),
+                shared_in_flight: 0,
                 receive_maximum: one_of(random, &[1, 4, 128]),
                 payload_cache_bytes: one_of(random, &[0, 2_000, 64 << 20]),
                 shard_inbox: one_of(random, &[1, 4, 1_024]),
@@ -174,6 +177,7 @@ impl Profile {
     /// Sets `--when-full wait`, with backlogs so short that publishers are slowed and refused.
     pub(super) fn wait_when_full(&mut self) {
         (self.waits_when_full, self.level, self.limits.owed_per_terminal) = (true, Level::NEWEST, 2);
+        self.limits.shared_in_flight = 4 * self.limits.in_flight;
     }
 
     /// Returns the number of terminals that operations use, which is also the index of the reader.

@@ -264,7 +264,8 @@ impl Session {
             return;
         }
         let own_window = if self.kind.version == Version::V5 { self.kind.window } else { u16::MAX };
-        let window = usize::from(own_window.min(wire.cx.profile.limits.in_flight));
+        let limits = wire.cx.profile.limits;
+        let window = usize::from(own_window.min(limits.in_flight.max(limits.shared_in_flight)));
         if !self.in_flight.insert(publish.id) {
             wire.cx
                 .oracle

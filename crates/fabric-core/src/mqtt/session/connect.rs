@@ -159,6 +159,9 @@ impl<M: MessageHandle> Session<M> {
         let window = opening.receive_maximum.min(self.cx.config.inflight_max);
         let mut live = Live::new(at, keep_alive_s, window, opening.packet_len_max, &bound);
         live.alias_maximum = opening.alias_maximum;
+        live.deliveries
+            .window
+            .widen_for_shares(opening.receive_maximum.min(self.cx.config.shared_inflight_max));
         live.receive_maximum = (opening.receive_maximum < u16::MAX).then_some(window);
         live.extras = extras;
         live.resume(bound, outbound, out);

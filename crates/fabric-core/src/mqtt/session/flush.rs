@@ -38,7 +38,7 @@ impl<M: MessageHandle> Live<M> {
             (Qos::AtMostOnce, _) => true,
             (_, Some(packet_id)) => self.deliveries.window.may_write(packet_id),
             (Qos::ExactlyOnce, None) if self.is_recorded() => false,
-            (_, None) => self.deliveries.window.room() > 0,
+            (qos, None) => self.deliveries.window.has_room_for(next.share(), qos),
         }
     }
 

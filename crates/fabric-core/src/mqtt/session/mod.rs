@@ -67,6 +67,8 @@ pub struct SessionConfig {
     pub ordered_qos0: bool,
     /// Pushes handed to one terminal and not acknowledged; its own Receive Maximum lowers it.
     pub inflight_max: u16,
+    /// Takes the place of `inflight_max` for the QoS 1 pushes of shares, if it is larger.
+    pub shared_inflight_max: u16,
     /// Topic aliases a terminal may use.
     pub topic_alias_maximum: u16,
     /// Most subscriptions of a session, until [`Session::limit_subscriptions`].
@@ -87,6 +89,7 @@ impl Default for SessionConfig {
             strict_receive_maximum: false,
             ordered_qos0: true,
             inflight_max: INFLIGHT_PER_TERMINAL_MAX as u16,
+            shared_inflight_max: 0,
             topic_alias_maximum: 32,
             subscriptions_max: SUBSCRIPTIONS_PER_SESSION_DEFAULT,
             response_information: None,
