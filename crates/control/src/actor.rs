@@ -489,6 +489,9 @@ impl Actor {
     fn handle_at(&mut self, now: Now, event: Event) {
         if let Some(leading) = &mut self.leading {
             if matches!(event, Event::Tick) {
+                if self.links.len() >= CONTROL_MAX / 8 {
+                    leading.leader.frames_wait(now);
+                }
                 leading.leader.set_refusing(self.group.accepts_pushes().is_err());
                 leading.leader.set_cut_off(self.group.last_led().is_none_or(|(_, ago)| ago >= LED_WITHIN));
             }

@@ -11,6 +11,8 @@ use crate::leader::Event;
 pub(super) const TURN_WEIGHT: usize = 64;
 /// This many terminals, filters or receipts that are handled one by one weigh as much as an event.
 const ITEMS_PER_EVENT: usize = 8;
+/// The same for the reports of a resume, which are only stored until they are restored in steps.
+const REPORTS_PER_EVENT: usize = 256;
 /// The same for terminals that are handled as a set.
 const SET_MEMBERS_PER_EVENT: u64 = 16 * 1024;
 
@@ -55,7 +57,7 @@ impl Weighed for Event {
     fn extra_weight(&self) -> usize {
         let filters = |delta: &FilterDelta| (delta.added.len() + delta.removed.len()) / ITEMS_PER_EVENT;
         match self {
-            Self::Control(_, EdgeControl::Bindings(reports)) => reports.len() / TURN_WEIGHT,
+            Self::Control(_, EdgeControl::Bindings(reports)) => reports.len() / REPORTS_PER_EVENT,
             Self::Control(_, EdgeControl::Filters(delta)) => filters(delta),
             // Each frees a place, for which a message may be read.
             Self::Control(_, EdgeControl::Credits(credits)) => {

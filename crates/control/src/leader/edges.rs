@@ -484,6 +484,13 @@ impl Edges {
         Some((node, edge.duplicate.take()))
     }
 
+    /// Counts all edges as heard, because their frames may be among those that the leader has yet to handle.
+    pub(super) fn frames_wait(&mut self, now: Now) {
+        for edge in self.edges.values_mut().filter(|edge| edge.link.is_some()) {
+            edge.heard_ms = now.mono_ms;
+        }
+    }
+
     /// The links to close with this tick. A machine that went away says nothing, and QUIC alone would wait for it much longer.
     pub(super) fn silent(&mut self, now: Now) -> Vec<(NodeId, LinkId)> {
         let ticked_ms = std::mem::replace(&mut self.ticked_ms, now.mono_ms);

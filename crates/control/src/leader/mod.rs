@@ -283,6 +283,11 @@ impl Leader {
         self.cx.out.session_writes() < SESSION_WRITES_MAX
     }
 
+    /// Records that many control frames are queued. A heartbeat may be behind them on its stream.
+    pub fn frames_wait(&mut self, now: Now) {
+        self.roster.edges.frames_wait(now);
+    }
+
     /// Whether new pushes are refused, as when the disk is nearly full. Set with every tick.
     pub fn set_refusing(&mut self, is_refusing: bool) {
         self.lanes.set_refusing(is_refusing);

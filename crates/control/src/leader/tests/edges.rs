@@ -138,6 +138,19 @@ fn a_leader_that_is_cut_off_ends_no_edge_and_waits_for_all_when_a_majority_is_ba
 }
 
 #[test]
+fn an_edge_is_not_silent_while_its_heartbeats_may_wait_behind_queued_frames() {
+    let mut w = World::new();
+    let link = w.link_edge(1);
+    for _ in 0..2 * EDGE_SILENT_MS / TICK_MS {
+        w.leader.frames_wait(w.now);
+        w.pass(TICK_MS);
+    }
+    assert!(w.leader.roster.edges.node_of(link).is_some());
+    (0..EDGE_SILENT_MS / TICK_MS).for_each(|_| w.pass(TICK_MS));
+    assert!(w.leader.roster.edges.node_of(link).is_none());
+}
+
+#[test]
 fn a_leader_that_stood_still_takes_nobody_for_silent() {
     let mut w = World::new();
     let a = w.link_edge(1);
