@@ -18,9 +18,13 @@ use fabric_core::link::{EdgeLink, EdgeOutput, SessionAnswer};
 use roaring::RoaringBitmap;
 
 use super::terminals::{self, Feed, Terminal, Terminals};
+use crate::clock::now_ns;
 
 /// A terminal whose CONNECT was refused tries again after this time.
 const RETRY_MS: u64 = 250;
+
+/// All edges share one thread, which pauses this long after preparing a resume so that the others can send heartbeats.
+const RESUME_PAUSE_MS: u64 = 20;
 
 /// What all edges of a run share.
 #[derive(Clone, Debug)]
@@ -53,6 +57,8 @@ pub(super) struct Edge {
     to_start_clean: RoaringBitmap,
     refused: RoaringBitmap,
     retry_at_ms: EdgeMs,
+    /// The Welcome that this edge has yet to respond to, and when it tries next.
+    welcomed: Option<(Welcome, EdgeMs)>,
     asked: HashMap<u64, Asked>,
     last_bind_no: u32,
     /// The sequence number that covers the receipts of all connections that have ended.
@@ -74,6 +80,7 @@ impl Edge {
             to_start_clean: RoaringBitmap::new(),
             refused: RoaringBitmap::new(),
             retry_at_ms: EdgeMs::NEVER,
+            welcomed: None,
             asked: HashMap::new(),
             last_bind_no: 0,
             ended_receipts: 0,
@@ -115,7 +122,8 @@ impl Edge {
     }
 
     pub(super) fn deadline_ms(&self) -> EdgeMs {
-        self.link.poll_timeout().min(self.retry_at_ms)
+        let resume_at_ms = self.welcomed.as_ref().map_or(EdgeMs::NEVER, |(_, at_ms)| *at_ms);
+        self.link.poll_timeout().min(self.retry_at_ms).min(resume_at_ms)
     }
 
     /// Handles the link's outputs and sends what is due, until there is an output for the network.
@@ -126,7 +134,7 @@ impl Edge {
                 self.link.poll_output()
             })?;
             match output {
-                EdgeOutput::Welcomed(welcome) => self.resume(&welcome, all),
+                EdgeOutput::Welcomed(welcome) => self.welcomed = Some((welcome, now_ms)),
                 EdgeOutput::Live => self.pull_again(all),
                 EdgeOutput::Lost => all.counts.links_lost += 1,
                 EdgeOutput::StartNewLife { .. } => {
@@ -148,6 +156,13 @@ impl Edge {
     }
 
     fn flush(&mut self, now_ms: EdgeMs, all: &mut Terminals) {
+        match self.welcomed.take() {
+            Some((welcome, _)) if now_ms >= all.next_resume_ms => {
+                self.resume(&welcome, all);
+                all.next_resume_ms = EdgeMs(now_ns() / 1_000_000 + RESUME_PAUSE_MS);
+            }
+            waiting => self.welcomed = waiting.map(|(welcome, _)| (welcome, all.next_resume_ms)),
+        }
         if now_ms >= self.retry_at_ms {
             self.retry_at_ms = EdgeMs::NEVER;
             self.to_connect |= std::mem::take(&mut self.refused);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use cluster_proto::{Epoch, PushId, TerminalId, TerminalNo};
+use cluster_proto::{EdgeMs, Epoch, PushId, TerminalId, TerminalNo};
 use roaring::RoaringBitmap;
 
 const ID_PREFIX: &str = "fleet-";
@@ -52,6 +52,8 @@ pub(super) struct Terminals {
     pub(super) counts: Counts,
     /// While this is set, terminals acknowledge nothing.
     pub(super) are_stalled: bool,
+    /// No edge prepares its resume before this time.
+    pub(super) next_resume_ms: EdgeMs,
     /// Why the run cannot continue.
     pub(super) failure: Option<String>,
 }
@@ -64,6 +66,7 @@ impl Terminals {
             received: BTreeMap::new(),
             counts: Counts::default(),
             are_stalled: false,
+            next_resume_ms: EdgeMs(0),
             failure: None,
         }
     }
