@@ -22,7 +22,7 @@ use std::{
 
 use cluster_proto::{
     Level, NodeId,
-    link::{EdgeControl, Hello, RefuseReason, SessionReply, SessionReplyBody},
+    link::{EdgeControl, Hello},
 };
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use net::{live_trace::LiveTraces, tokens::Keyring};
@@ -38,7 +38,7 @@ use tokio::{
 };
 
 use self::{
-    session_queue::{SessionQueue, Write, Writes},
+    session_queue::{SessionQueue, Write},
     turn_meter::{Turn, TurnMeter},
     turn_queue::{TurnQueue, Weighed},
 };
@@ -416,13 +416,7 @@ impl Actor {
         effects.into_iter().for_each(|effect| self.effect(now, effect));
     }
 
-    async fn take_sessions(&mut self, Writes { due: writes, overtaken }: Writes) {
-        if let Some(leading) = &mut self.leading {
-            for (link, request) in overtaken {
-                let body = SessionReplyBody::Refused(RefuseReason::Stale);
-                leading.send(Action::Session(link, SessionReply { request, body }), &self.relays);
-            }
-        }
+    async fn take_sessions(&mut self, writes: Vec<Write>) {
         // A Subscribe that overtook its filter would be acknowledged before messages are relayed to its edge.
         self.take_queued(|actor| &mut actor.reads, Self::session_requests).await;
         // The hint of a sign-out is queued before the next user has a credential, and would close that user's connection

@@ -1,13 +1,13 @@
 //! Queues the session writes of all links. The apps take turns, and so do the links of each app, so that a storm of connects
 //! delays neither another app nor another edge.
 //!
-//! The writes of one app on one link keep their order. So do the subscription changes of one link, which the edge has
-//! numbered: a change whose turn has come takes the link's earlier changes with it. These may then overtake connects and
-//! disconnects of their own app, but never those of their own connection, because an edge sends them only while that
-//! connection is bound.
+//! The subscription changes of one link keep their order, because the edge has numbered them: a change whose turn has come
+//! takes the link's earlier changes with it. These may then overtake connects and disconnects, but never those of their own
+//! connection, because an edge sends them only while that connection is bound.
 //!
-//! A terminal that gives up on a busy edge and connects to another has two Binds here. If the newer one is served first,
-//! the older one must be refused, because it would take the session from the live connection.
+//! The writes of one terminal keep their order too, whatever their links: while it has a write in the queue of one link,
+//! its later ones join that queue. Otherwise an old Bind could take the session from a newer connection, and a new Bind
+//! could publish a will that the queued DISCONNECT discards.
 
 use std::{
     collections::{BTreeMap, VecDeque, btree_map::Entry},
@@ -32,28 +32,17 @@ const RECEIVED_MAX: usize = 1_024;
 
 pub(crate) type Write = (LinkId, SessionRequest);
 
-#[derive(Debug, Default)]
-pub(super) struct Writes {
-    pub(super) due: Vec<Write>,
-    /// The Binds that a newer one of their terminal has overtaken, by their request numbers.
-    pub(super) overtaken: Vec<(LinkId, u64)>,
-}
+type Terminal = (AppId, TerminalId);
 
 #[derive(Debug)]
 struct Queued {
     /// Counts the writes in the order of their arrival.
     ordinal: u64,
+    link: LinkId,
+    terminal: Option<Terminal>,
     /// `None` stands for the link's change with this ordinal, which may have been taken already.
     request: Option<Box<SessionRequest>>,
     bytes: usize,
-}
-
-/// The Binds of one terminal.
-#[derive(Debug, Default)]
-struct Binds {
-    queued: usize,
-    /// The ordinal of the newest one that was served.
-    served: u64,
 }
 
 /// All maps and queues in it have at least one item.
@@ -63,7 +52,8 @@ pub(super) struct SessionQueue {
     /// `None` holds the requests that belong to no app.
     apps: RoundRobin<Option<AppId>, RoundRobin<LinkId, VecDeque<Queued>>>,
     changes: BTreeMap<LinkId, VecDeque<(u64, SessionRequest)>>,
-    binds: BTreeMap<(AppId, TerminalId), Binds>,
+    /// The link in whose queue a terminal has writes, and their number.
+    terminals: BTreeMap<Terminal, (LinkId, usize)>,
     last_ordinal: u64,
     /// The size of the writes in `apps`.
     bytes: usize,
@@ -71,8 +61,8 @@ pub(super) struct SessionQueue {
 
 impl SessionQueue {
     pub(super) fn new(receiver: mpsc::Receiver<Write>) -> Self {
-        let (apps, changes, binds) = Default::default();
-        Self { receiver, apps, changes, binds, last_ordinal: 0, bytes: 0 }
+        let (apps, changes, terminals) = Default::default();
+        Self { receiver, apps, changes, terminals, last_ordinal: 0, bytes: 0 }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -81,7 +71,7 @@ impl SessionQueue {
 
     /// Waits for the writes of the next turn. Unless `is_open`, this only receives writes and never returns. Returns
     /// `None` once the queue is closed. This is cancel safe.
-    pub(super) async fn next_turn(&mut self, is_open: bool) -> Option<Writes> {
+    pub(super) async fn next_turn(&mut self, is_open: bool) -> Option<Vec<Write>> {
         while !is_open || self.bytes == 0 {
             if self.bytes >= BYTES_MAX {
                 return pending().await;
@@ -93,40 +83,39 @@ impl SessionQueue {
             let Some(Ok(write)) = (self.bytes < BYTES_MAX).then(|| self.receiver.try_recv()) else { break };
             self.push(write);
         }
-        let mut writes = Writes::default();
-        for _ in 0..TURN_WEIGHT {
-            let Some((ordinal, (link, request))) = self.pop() else { continue };
-            match self.serve_bind(&request, ordinal) {
-                true => writes.due.push((link, request)),
-                false => writes.overtaken.push((link, request.request)),
-            }
-        }
-        Some(writes)
+        Some((0..TURN_WEIGHT).filter_map(|_| self.pop()).collect())
     }
 
-    /// Drops the writes of a closed link. The edge sends those that it still needs on its next link.
+    /// Drops the writes in the queues of a closed link. The edge sends those that it still needs on its next link, and the
+    /// leader ignores any that wait in other queues.
     pub(super) fn forget(&mut self, link: LinkId) {
         self.changes.remove(&link);
         let mut dropped = Vec::new();
         self.apps.items.retain(|_, links| {
-            dropped.extend(links.items.remove(&link));
+            let (own, others): (VecDeque<_>, _) =
+                links.items.remove(&link).into_iter().flatten().partition(|queued| queued.link == link);
+            dropped.extend(own);
+            if !others.is_empty() {
+                links.items.insert(link, others);
+            }
             !links.items.is_empty()
         });
-        for Queued { request, bytes, .. } in dropped.into_iter().flatten() {
-            self.bytes -= bytes;
-            if let Some(request) = request {
-                self.serve_bind(&request, 0);
-            }
+        for Queued { terminal, bytes, .. } in dropped {
+            self.subtract(terminal, bytes);
         }
     }
 
     fn push(&mut self, (link, request): Write) {
         self.last_ordinal += 1;
-        let (app, ordinal) = (app_of(&request.body), self.last_ordinal);
-        let bytes = size_of::<(Queued, SessionRequest)>() + codec::encoded_len(&request);
-        if let Some(bind) = request.body.bind() {
-            self.binds.entry((bind.app, bind.terminal.clone())).or_default().queued += 1;
-        }
+        let ordinal = self.last_ordinal;
+        let terminal = terminal_of(&request.body);
+        let app = terminal.as_ref().map(|(app, _)| *app).or_else(|| app_of_login(&request.body));
+        let bytes = size_of::<(Queued, SessionRequest, Terminal)>() + codec::encoded_len(&request);
+        let queue = terminal.clone().map_or(link, |terminal| {
+            let (queue, len) = self.terminals.entry(terminal).or_insert((link, 0));
+            *len += 1;
+            *queue
+        });
         let request = match request.body {
             SessionRequestBody::Subscribe(_) | SessionRequestBody::Unsubscribe(_) => {
                 self.changes.entry(link).or_default().push_back((ordinal, request));
@@ -135,50 +124,47 @@ impl SessionQueue {
             _ => Some(Box::new(request)),
         };
         let links = self.apps.items.entry(app).or_default();
-        links.items.entry(link).or_default().push_back(Queued { ordinal, request, bytes });
+        links.items.entry(queue).or_default().push_back(Queued { ordinal, link, terminal, request, bytes });
         self.bytes += bytes;
     }
 
-    /// Gives the next app its turn, and returns a write with its ordinal. Returns `None` if no app has a write, or if the
-    /// next one was taken before.
-    fn pop(&mut self) -> Option<(u64, Write)> {
+    /// Gives the next app its turn. Returns `None` if no app has a write, or if the next one was taken before.
+    fn pop(&mut self) -> Option<Write> {
         let (app, links) = self.apps.next()?;
-        let (link, queue) = links.next()?;
-        let Queued { ordinal, request, bytes } = queue.pop_front()?;
-        self.bytes -= bytes;
-        let taken = request.map(|request| (ordinal, *request)).or_else(|| {
-            let changes = self.changes.get_mut(&link)?;
-            let first = changes.pop_front_if(|(first, _)| *first <= ordinal);
-            if changes.is_empty() {
-                self.changes.remove(&link);
+        let (owner, queue) = links.next()?;
+        let Queued { ordinal, link, .. } = *queue.front()?;
+        let mut change = None;
+        if queue.front()?.request.is_none()
+            && let Entry::Occupied(mut changes) = self.changes.entry(link)
+        {
+            change = changes.get_mut().pop_front_if(|(first, _)| *first <= ordinal);
+            if changes.get().is_empty() {
+                changes.remove();
             }
-            first
-        });
-        if taken.as_ref().is_some_and(|(taken, _)| *taken < ordinal) {
-            queue.push_front(Queued { ordinal, request: None, bytes });
-            self.bytes += bytes;
         }
+        if let Some((_, earlier)) = change.take_if(|(first, _)| *first < ordinal) {
+            return Some((link, earlier));
+        }
+        let Queued { terminal, request, bytes, .. } = queue.pop_front()?;
         if queue.is_empty() {
-            links.items.remove(&link);
+            links.items.remove(&owner);
         }
         if links.items.is_empty() {
             self.apps.items.remove(&app);
         }
-        taken.map(|(ordinal, request)| (ordinal, (link, request)))
+        self.subtract(terminal, bytes);
+        request.map(|request| *request).or(change.map(|(_, change)| change)).map(|request| (link, request))
     }
 
-    /// Notes that a request has left the queue. Returns `false` if it is a Bind that was overtaken.
-    fn serve_bind(&mut self, request: &SessionRequest, ordinal: u64) -> bool {
-        let Some(bind) = request.body.bind() else { return true };
-        let Entry::Occupied(mut entry) = self.binds.entry((bind.app, bind.terminal.clone())) else {
-            return true;
-        };
-        let Binds { queued, served } = *entry.get();
-        match queued - 1 {
-            0 => drop(entry.remove()),
-            queued => drop(entry.insert(Binds { queued, served: served.max(ordinal) })),
+    /// Accounts for a write that has left its queue.
+    fn subtract(&mut self, terminal: Option<Terminal>, bytes: usize) {
+        self.bytes -= bytes;
+        if let Some(Entry::Occupied(mut entry)) = terminal.map(|terminal| self.terminals.entry(terminal)) {
+            match entry.get_mut() {
+                (_, len @ 2..) => *len -= 1,
+                _ => drop(entry.remove()),
+            }
         }
-        served < ordinal
     }
 }
 
@@ -204,19 +190,25 @@ impl<K: Copy + Ord, V> RoundRobin<K, V> {
     }
 }
 
-fn app_of(body: &SessionRequestBody) -> Option<AppId> {
+fn terminal_of(body: &SessionRequestBody) -> Option<Terminal> {
     match body {
-        SessionRequestBody::Unbind(Unbind { app, .. })
-        | SessionRequestBody::Subscribe(Subscribe { app, .. })
-        | SessionRequestBody::Unsubscribe(Unsubscribe { app, .. }) => Some(*app),
-        SessionRequestBody::Login(ask) => match &**ask {
-            LoginAsk::User(app, _) | LoginAsk::Admit { app, .. } | LoginAsk::KnownElsewhere((app, _), _) => {
-                Some(*app)
-            }
-            LoginAsk::AdmitLogin { login, .. } => Some(login.app),
-            LoginAsk::Voided(_) => None,
-        },
-        body => body.bind().map(|bind| bind.app),
+        SessionRequestBody::Unbind(Unbind { app, terminal, .. })
+        | SessionRequestBody::Subscribe(Subscribe { app, terminal, .. })
+        | SessionRequestBody::Unsubscribe(Unsubscribe { app, terminal, .. }) => {
+            Some((*app, terminal.clone()))
+        }
+        body => body.bind().map(|bind| (bind.app, bind.terminal.clone())),
+    }
+}
+
+fn app_of_login(body: &SessionRequestBody) -> Option<AppId> {
+    let SessionRequestBody::Login(ask) = body else { return None };
+    match &**ask {
+        LoginAsk::User(app, _) | LoginAsk::Admit { app, .. } | LoginAsk::KnownElsewhere((app, _), _) => {
+            Some(*app)
+        }
+        LoginAsk::AdmitLogin { login, .. } => Some(login.app),
+        LoginAsk::Voided(_) => None,
     }
 }
 
@@ -230,8 +222,13 @@ mod tests {
 
     use super::*;
 
+    fn terminal(n: u64) -> TerminalId {
+        TerminalId::new(format!("tv-{n}")).expect("an id")
+    }
+
+    /// Each write has a terminal of its own.
     fn write(request: u64, link: u64, app: u32, is_change: bool) -> Write {
-        let (app, terminal, epoch) = (AppId(app), TerminalId::new("tv").expect("an id"), Epoch::default());
+        let (app, terminal, epoch) = (AppId(app), terminal(request), Epoch::default());
         let body = match is_change {
             true => SessionRequestBody::Unsubscribe(Unsubscribe {
                 seq: request,
@@ -269,8 +266,9 @@ mod tests {
     /// Returns the indexes of the writes in the order in which they are served.
     fn drain(mut queue: SessionQueue) -> Vec<usize> {
         let turns = std::iter::from_fn(|| queue.next_turn(true).now_or_never().flatten());
-        let order = turns.flat_map(|turn| turn.due).map(|(_, write)| write.request as usize).collect();
+        let order = turns.flatten().map(|(_, write)| write.request as usize).collect();
         assert!(queue.is_empty() && queue.apps.items.is_empty() && queue.changes.is_empty());
+        assert!(queue.terminals.is_empty());
         order
     }
 
@@ -285,28 +283,35 @@ mod tests {
         assert_eq!(served(&writes)[..3], [0, 10_000, 1]);
     }
 
-    #[test]
-    fn a_bind_that_a_newer_one_of_its_terminal_has_overtaken_is_not_served() {
-        let bind = |request, link| {
-            let bind = Bind {
-                app: AppId(1),
-                terminal: TerminalId::new("tv").expect("an id"),
-                no: None,
-                credential_issued_at: 0,
-                clean_start: true,
-                session_expiry_s: 60,
-                bind_no: request,
-                after_receipts: 0,
-                will: None,
-            };
-            (LinkId(link), SessionRequest { request, body: SessionRequestBody::Bind(bind) })
+    fn bind(request: u64, link: u64, of: u64) -> Write {
+        let bind = Bind {
+            app: AppId(1),
+            terminal: terminal(of),
+            no: None,
+            credential_issued_at: 0,
+            clean_start: true,
+            session_expiry_s: 60,
+            bind_no: request,
+            after_receipts: 0,
+            will: None,
         };
-        let mut queue = queue_of(&[(1, 1, false)]);
-        [bind(1, 1), bind(2, 2), bind(3, 1)].into_iter().for_each(|write| queue.push(write));
-        let Writes { due, overtaken } = queue.next_turn(true).now_or_never().flatten().expect("a turn");
-        assert!(due.iter().map(|(_, write)| write.request).eq([0, 2, 3]));
-        assert_eq!(overtaken, [(LinkId(1), 1)]);
-        assert!(queue.binds.is_empty());
+        (LinkId(link), SessionRequest { request, body: SessionRequestBody::Bind(bind) })
+    }
+
+    #[test]
+    fn a_bind_follows_the_writes_of_its_terminal_on_another_link_and_delays_no_other_terminal() {
+        let mut queue = queue_of(&[(1, 1, false); 3]);
+        [bind(3, 2, 2), bind(4, 2, 9), bind(5, 3, 2)].into_iter().for_each(|write| queue.push(write));
+        assert_eq!(drain(queue), [0, 4, 1, 2, 3, 5]);
+    }
+
+    #[test]
+    fn a_bind_outlasts_the_link_in_whose_queue_it_waits() {
+        let mut queue = queue_of(&[(1, 1, false); 3]);
+        queue.push(bind(3, 2, 2));
+        queue.forget(LinkId(1));
+        queue.push(bind(4, 3, 2));
+        assert_eq!(drain(queue), [3, 4]);
     }
 
     #[test]

@@ -121,7 +121,7 @@ async fn a_queued_sign_out_does_not_close_the_next_users_connection() {
         will: None,
     });
     let due = vec![(LINK, SessionRequest { request: 1, body })];
-    actor.take_sessions(Writes { due, ..Writes::default() }).await;
+    actor.take_sessions(due).await;
     while actor.end_turn() {}
     actor.take_queued_effects().await;
 
