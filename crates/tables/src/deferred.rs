@@ -138,7 +138,11 @@ pub(crate) fn page(
     limit: usize,
 ) -> Result<(Vec<Key>, Rest), StoreError> {
     let (mut page, mut rest) = (Vec::new(), None);
-    tables.scan(cursor.max(prefix), keys::prefix_end(prefix), &mut |key, _| {
+    let end = keys::prefix_end(prefix);
+    if *cursor >= end {
+        return Ok((page, rest));
+    }
+    tables.scan(cursor.max(prefix), end, &mut |key, _| {
         if page.len() < limit {
             page.push(Key::from(key));
         } else {

@@ -15,7 +15,7 @@ use super::{exchanges, imported, room, will_rules::DueWill, wills};
 use crate::{
     Applied, Tables,
     backlog::ROWS_PER_STEP_MAX,
-    deferred,
+    deferred::{self, Rest},
     push::{abandon, cut_off},
     session,
     storage::{
@@ -39,6 +39,8 @@ pub(super) const ROWS_PER_SESSION: usize = 16;
 const FEW_PARTS: usize = 4;
 /// The cost of removing each further one.
 const ROWS_PER_PART: usize = 4;
+/// The most that [`end_at_once`] may be asked to remove for a terminal.
+const PARTS_AT_ONCE_MAX: usize = 1_024;
 
 /// The [`SessionRow::bind_no`] of a remnant. Edges number their connections from 1.
 const NO_CONNECTION: u64 = 0;
@@ -89,6 +91,11 @@ pub(super) fn end(txn: &mut Txn<'_>, nos: &[TerminalNo]) -> Result<(), StoreErro
 /// Ends sessions without publishing their wills.
 pub(crate) fn end_in_silence(txn: &mut Txn<'_>, nos: &[TerminalNo]) -> Result<(), StoreError> {
     end_without_wills(txn, nos).map(drop)
+}
+
+/// Returns whether a session has too many subscriptions and exchanges for [`end_at_once`].
+pub(super) fn needs_steps(txn: &Txn<'_>, no: TerminalNo) -> Result<bool, StoreError> {
+    Ok(txn.level() >= Level::V0_4 && Parts::read(txn, no, None, PARTS_AT_ONCE_MAX)?.rest.is_some())
 }
 
 /// Ends a session without leaving a remnant, for a command that cannot be repeated. Its backlog may still be deferred.
@@ -153,7 +160,16 @@ fn end_one(
 ) -> Result<bool, StoreError> {
     let Some(mut row) = txn.read::<SessionRow>(&keys::session(no))? else { return Ok(true) };
     let Some(TerminalRow { app, .. }) = txn.read(&keys::terminal(no))? else { return Ok(true) };
-    let Parts { subscriptions, exchanges, are_all } = Parts::next(txn, no)?;
+    let cursor = if is_remnant(&row) { txn.get(&keys::remnant_cursor(no))? } else { None };
+    let limit = FEW_PARTS + txn.budget.items(ROWS_PER_PART);
+    let Parts { subscriptions, exchanges, rest } = Parts::read(txn, no, cursor.as_deref(), limit)?;
+    txn.budget.charge((subscriptions.len() + exchanges.len()).saturating_sub(FEW_PARTS) * ROWS_PER_PART);
+    let are_all = rest.is_none();
+    match rest {
+        Some(rest) => txn.put_bytes(keys::remnant_cursor(no), rest.into_vec()),
+        None if cursor.is_some() => txn.delete(keys::remnant_cursor(no)),
+        None => {}
+    }
     for key in &subscriptions {
         let filter = keys::text_of(key).ok_or_else(|| StoreError::damaged("subscription key", key))?;
         ended.to_retire.extend(subscription::remove(txn, app, no, filter)?.emptied.map(|share| (app, share)));
@@ -182,17 +198,17 @@ fn end_one(
 struct Parts {
     subscriptions: Vec<Key>,
     exchanges: Vec<Key>,
-    are_all: bool,
+    rest: Rest,
 }
 
 impl Parts {
-    fn next(txn: &mut Txn<'_>, no: TerminalNo) -> Result<Self, StoreError> {
-        let limit = FEW_PARTS + txn.budget.items(ROWS_PER_PART);
-        let (subscriptions, more) = deferred::page(txn, &keys::subscriptions(no), &Key::new(), limit)?;
+    /// Without the `cursor`, each step would pass over the tombstones of all earlier ones.
+    fn read(txn: &Txn<'_>, no: TerminalNo, cursor: Option<&[u8]>, limit: usize) -> Result<Self, StoreError> {
+        let cursor = Key::from(cursor.unwrap_or_default());
+        let (subscriptions, more) = deferred::page(txn, &keys::subscriptions(no), &cursor, limit)?;
         let (exchanges, rest) =
-            deferred::page(txn, &keys::exchanges(no), &Key::new(), limit - subscriptions.len())?;
-        txn.budget.charge((subscriptions.len() + exchanges.len()).saturating_sub(FEW_PARTS) * ROWS_PER_PART);
-        Ok(Self { subscriptions, exchanges, are_all: more.is_none() && rest.is_none() })
+            deferred::page(txn, &keys::exchanges(no), &cursor, limit - subscriptions.len())?;
+        Ok(Self { subscriptions, exchanges, rest: more.or(rest) })
     }
 }
 

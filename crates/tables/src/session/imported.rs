@@ -48,6 +48,10 @@ pub(crate) fn put(
         Ok(ExistingSession { row: None, .. }) => session::create(txn, &nobody, imported.expiry_s)?,
         _ => return Ok(()),
     };
+    // The session may be the remnant of an earlier import, whose removal ends here.
+    if txn.get(&keys::remnant_cursor(no))?.is_some() {
+        txn.delete(keys::remnant_cursor(no));
+    }
     for wanted in imported.subscriptions.iter().filter(|wanted| subscription::is_valid(&wanted.filter)) {
         if (row.subscriptions as usize) < subscriptions_per_session_max(txn.level()) {
             row.subscriptions += u32::from(subscription::insert(txn, app, no, wanted)?);

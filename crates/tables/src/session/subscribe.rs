@@ -32,6 +32,10 @@ pub(crate) fn add(
         ExistingSession { no: Some(no), row: Some(row), is_own: true } => (no, row),
         ExistingSession { no, row, .. } => {
             if let Some(no) = no.filter(|_| row.is_some()) {
+                // One of the two connections is gone, and the commit of its end will remove its session in steps.
+                if ending::needs_steps(txn, no)? {
+                    return Ok(Applied::Refused(Refusal::Stale));
+                }
                 ending::end_at_once(txn, no, true)?;
             }
             session::create(txn, holder, 0)?

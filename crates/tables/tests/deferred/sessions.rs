@@ -7,7 +7,7 @@ use cluster_proto::{
 };
 use tables::{
     Applied,
-    world::store::{connection, open, set, will},
+    world::store::{connection, open, set, subscribe, will},
 };
 
 use super::*;
@@ -87,7 +87,16 @@ fn a_session_with_many_subscriptions_is_removed_without_its_terminal_returning()
     let meanwhile = store.publish("t/999");
     assert!(store.finish_deferred() > 1);
     assert_eq!((store.tables.sessions_len(), store.count(meanwhile, State::Pending)), (0, 0));
-    assert_eq!(store.tables.rows_by_tag().unwrap().get(&0x21), None);
+    assert_eq!((store.tables.rows_by_tag().unwrap().get(&0x21), leftovers(&store)), (None, 0));
+}
+
+#[test]
+fn a_late_subscribe_of_another_connection_is_refused_instead_of_ending_a_large_session_at_once() {
+    let mut store = store(64, 1);
+    subscribe_to_many(&mut store, 0, 2_000);
+    let late = subscribe(&connection(0, 2, 1), "late", Qos::AtLeastOnce);
+    assert_eq!(store.apply(late), Applied::Refused(tables::Refusal::Stale));
+    assert_eq!(store.tables.subscriptions(TerminalNo(1)).len(), 2_000);
 }
 
 #[test]

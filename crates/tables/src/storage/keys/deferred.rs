@@ -61,6 +61,11 @@ pub(crate) fn stale_owed(push: PushId, block: u16) -> Key {
     Builder::new(tag::CUT_OFF).u8(4).u64(push.0).u16(block).done()
 }
 
+/// terminal → the key at which the removal of its ended session continues.
+pub(crate) fn remnant_cursor(no: TerminalNo) -> Key {
+    Builder::new(tag::CUT_OFF).u8(5).u32(no.0).done()
+}
+
 /// (app, time, index of the entry before, is sign-out) → the terminals whose users left in an entry.
 pub(crate) fn recent_departures(app: AppId, at_ms: u64, index: u64, is_sign_out: bool) -> Key {
     Builder(recent_departures_of(app)).u64(at_ms).u64(index).u8(is_sign_out.into()).done()
