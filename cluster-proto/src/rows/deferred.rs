@@ -31,6 +31,8 @@ pub enum QueueId {
     Pushes(AppId),
     /// The owed rows of an app's broad pushes. No other work waits for them.
     OwedRows(AppId),
+    /// The sessions of an app whose edges are dead.
+    LostSessions(AppId),
 }
 
 /// A queue of deferred work. The row exists while the queue has an item.
@@ -62,15 +64,8 @@ pub struct WorkRow {
 pub enum Work {
     /// Indexes the owed rows of blocks by app, for the broad pushes from before level 9.
     IndexBlocks,
-    /// Detaches or ends the sessions that a dead edge held.
-    EndEdge {
-        /// The edge.
-        edge: NodeId,
-        /// Its last dead incarnation.
-        upto: Incarnation,
-        /// When the edge was declared dead, in log time.
-        at_ms: u64,
-    },
+    /// Divides the sessions that a dead edge held among the queues of their apps.
+    EndEdge(DeadEdge),
     /// Removes the subscriptions and exchanges of a session that has ended.
     RemoveSession(TerminalNo, SessionId),
     /// Settles the pushes that were cut off from terminals.
@@ -95,6 +90,19 @@ pub enum Work {
         /// The terminals, by the id in the keys of their rows: that of the push or of a wave.
         rows: Vec<(PushId, TerminalSet)>,
     },
+    /// Detaches or ends the sessions of these terminals, if the dead edge still holds them.
+    EndLostSessions(DeadEdge, TerminalSet),
+}
+
+/// An edge that was declared dead.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeadEdge {
+    /// The edge.
+    pub edge: NodeId,
+    /// Its last dead incarnation.
+    pub upto: Incarnation,
+    /// When the edge was declared dead, in log time. Session expiry and will delays count from then.
+    pub at_ms: u64,
 }
 
 /// Takes pending pushes from terminals.

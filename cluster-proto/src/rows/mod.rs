@@ -21,7 +21,7 @@ pub use self::{
     app::{AppCount, AppRow, Removal},
     bundle::{BundleRow, Sender, Slot},
     cluster::{EdgeRow, Head, LANES, RefusedInBundles, RefusedRow, TimeRow},
-    deferred::{Cause, CutOff, CutOffCount, DeferredRow, QueueId, QueueRow, Work, WorkRow},
+    deferred::{Cause, CutOff, CutOffCount, DeadEdge, DeferredRow, QueueId, QueueRow, Work, WorkRow},
     push::{
         AudienceFilterRow, AudienceRow, CollapseRow, GroupPace, IdempotencyRow, KIND_AUDIENCE, KIND_MARKED,
         LocalizedRow, OwedValue, PushRow, ReleasePhase, ReleaseRow, Slice, SmallTarget, WaveRow, Withdrawn,

@@ -66,6 +66,16 @@ pub(crate) fn ordinals(tables: &impl Read, id: QueueId) -> Result<Range<u64>, St
     Ok(read::<QueueRow>(tables, &keys::work_queue(id))?.map_or(0..0, |queue| queue.first..queue.end))
 }
 
+/// Returns whether any queue that `is_meant` has an item.
+pub(crate) fn any_queue(tables: &impl Read, is_meant: impl Fn(QueueId) -> bool) -> Result<bool, StoreError> {
+    let mut is_found = false;
+    tables.scan_prefix(&keys::work_queues(), &mut |key, bytes| {
+        is_found = is_meant(QueueRow::decode(key, bytes)?.id);
+        Ok(!is_found)
+    })?;
+    Ok(is_found)
+}
+
 /// Appends work that the current command leaves.
 pub(crate) fn append(txn: &mut Txn<'_>, id: QueueId, work: Work) -> Result<(), StoreError> {
     debug_assert!(txn.level() >= Level::V0_4, "nothing is deferred below level 9");

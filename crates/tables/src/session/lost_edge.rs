@@ -1,11 +1,14 @@
 //! Handles the sessions of an edge that is dead: persistent sessions are detached, and the others end.
 //!
 //! The edge's row refuses the commands of a dead incarnation at once, and a new connection takes a session over whether
-//! or not it was detached. So the sessions can follow in steps.
+//! or not it was detached. So the sessions can follow in steps. They are first divided among their apps, which is cheap, so
+//! that the wills of one app do not delay those of another.
+
+use std::collections::BTreeMap;
 
 use cluster_proto::{
-    Incarnation, Level, NodeId,
-    rows::{QueueId, SessionRow, Work},
+    AppId, Incarnation, Level, NodeId, TerminalSet,
+    rows::{DeadEdge, QueueId, SessionRow, TerminalRow, Work},
 };
 
 use super::{
@@ -31,34 +34,68 @@ const ENDED_AT_ONCE_MAX: usize = 1_000;
 const PAGE_LEN: usize = 32;
 /// The cost of detaching a session.
 const ROWS_PER_DETACHED: usize = 6;
+/// The cost of finding the app of a session.
+const ROWS_PER_DIVIDED: usize = 2;
 
 /// Handles the end of an edge's incarnations up to `upto`.
 pub(crate) fn begin(txn: &mut Txn<'_>, edge: NodeId, upto: Incarnation) -> Result<(), StoreError> {
     if txn.level() < Level::V0_4 {
         return at_once(txn, edge, upto);
     }
-    let at_ms = txn.now_ms();
-    if step(txn, (edge, upto), at_ms, &Key::new())?.is_some() {
-        deferred::append(txn, QueueId::Cluster, Work::EndEdge { edge, upto, at_ms })?;
+    let dead = DeadEdge { edge, upto, at_ms: txn.now_ms() };
+    let limit = txn.budget.items(ROWS_PER_SESSION);
+    let (page, None) = deferred::page(txn, &keys::edge_sessions(edge), &Key::new(), limit)? else {
+        return deferred::append(txn, QueueId::Cluster, Work::EndEdge(dead));
+    };
+    for (app, terminals) in by_app(txn, &page)? {
+        if end_sessions(txn, dead, &terminals, &Key::new())?.is_some() {
+            deferred::append(txn, QueueId::LostSessions(app), Work::EndLostSessions(dead, terminals))?;
+        }
     }
     Ok(())
 }
 
-/// Continues at `cursor`. Session expiry and will delays count from `at_ms`.
-pub(crate) fn step(
+/// Continues [`Work::EndEdge`] at `cursor`.
+pub(crate) fn divide(txn: &mut Txn<'_>, dead: DeadEdge, cursor: &Key) -> Result<Rest, StoreError> {
+    let limit = txn.budget.items(ROWS_PER_DIVIDED);
+    let (page, rest) = deferred::page(txn, &keys::edge_sessions(dead.edge), cursor, limit)?;
+    for (app, terminals) in by_app(txn, &page)? {
+        let work = Work::EndLostSessions(dead, terminals);
+        txn.charged(|txn| deferred::append(txn, QueueId::LostSessions(app), work))?;
+    }
+    Ok(rest)
+}
+
+fn by_app(txn: &mut Txn<'_>, page: &[Key]) -> Result<BTreeMap<AppId, TerminalSet>, StoreError> {
+    txn.budget.charge(page.len() * ROWS_PER_DIVIDED);
+    let mut by_app = BTreeMap::<AppId, TerminalSet>::new();
+    for key in page {
+        let Some(no) = keys::no_of(key) else { continue };
+        match txn.read::<TerminalRow>(&keys::terminal(no))? {
+            Some(row) => _ = by_app.entry(row.app).or_default().insert(no),
+            None => txn.delete(key.clone()),
+        }
+    }
+    Ok(by_app)
+}
+
+/// Continues [`Work::EndLostSessions`] at `cursor`.
+pub(crate) fn end_sessions(
     txn: &mut Txn<'_>,
-    (edge, upto): (NodeId, Incarnation),
-    at_ms: u64,
+    DeadEdge { edge, upto, at_ms }: DeadEdge,
+    terminals: &TerminalSet,
     cursor: &Key,
 ) -> Result<Rest, StoreError> {
-    let mut cursor = cursor.clone();
-    loop {
-        let limit = txn.budget.items(ROWS_PER_SESSION).min(PAGE_LEN);
-        let (page, rest) = deferred::page(txn, &keys::edge_sessions(edge), &cursor, limit)?;
+    let first = keys::no_of(cursor).map_or(0, |no| no.0);
+    let mut left = terminals.iter().skip_while(|no| no.0 < first).peekable();
+    while left.peek().is_some() && !txn.budget.is_spent() {
         let (mut ending, mut wills) = (Vec::new(), Vec::new());
-        for key in page {
-            let Some(no) = keys::no_of(&key) else { continue };
+        for no in left.by_ref().take(txn.budget.items(ROWS_PER_SESSION).min(PAGE_LEN)) {
             txn.budget.charge(ROWS_PER_DETACHED);
+            let key = keys::edge_session(edge, no);
+            if txn.get(&key)?.is_none() {
+                continue;
+            }
             match txn.read::<SessionRow>(&keys::session(no))? {
                 Some(row) if row.incarnation > upto => {}
                 Some(row) if row.expiry_s == 0 => ending.push(no),
@@ -73,11 +110,8 @@ pub(crate) fn step(
         txn.budget.charge(ending.len() * ROWS_PER_SESSION);
         ending::end(txn, &ending)?;
         wills::publish(txn, wills)?;
-        match rest {
-            Some(next) if !txn.budget.is_spent() => cursor = next,
-            rest => return Ok(rest),
-        }
     }
+    Ok(left.next().map(|no| keys::edge_session(edge, no)))
 }
 
 fn at_once(txn: &mut Txn<'_>, edge: NodeId, upto: Incarnation) -> Result<(), StoreError> {

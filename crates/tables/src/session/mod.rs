@@ -25,16 +25,10 @@ use cluster_proto::{
 use super::{
     Tables, app,
     cluster::edges,
-    storage::{
-        db::{Read as _, read},
-        error::StoreError,
-        keys,
-        txn::Txn,
-        value::Stored as _,
-    },
+    storage::{db::read, error::StoreError, keys, txn::Txn, value::Stored as _},
     terminal::numbers,
 };
-use crate::Refusal;
+use crate::{Refusal, deferred};
 
 /// A session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -88,7 +82,10 @@ impl Tables {
             let mut rows = view.db.steps(&keys::session(*first), keys::after(keys::session(*last)))?;
             // An edge's part of this index is dense, unlike its sessions. While the end of an earlier incarnation is
             // deferred, it also has the sessions of that one.
-            let is_index_current = view.get(&keys::work_queue(QueueId::Cluster))?.is_none();
+            let is_index_current = view.agreed.deferred.items == 0
+                || !deferred::any_queue(view, |id| {
+                    matches!(id, QueueId::Cluster | QueueId::LostSessions(_))
+                })?;
             let [from, upto] = [first, last].map(|no| keys::edge_session(edge, *no));
             let mut index = view.db.steps(&from, keys::after(upto))?;
             let mut elsewhere = TerminalSet::new();

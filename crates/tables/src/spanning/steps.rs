@@ -80,7 +80,10 @@ fn work(
 ) -> Result<Rest, StoreError> {
     match (items.first().map(|item| &item.work), queue) {
         (Some(Work::IndexBlocks), _) => block_index::step(txn, cursor),
-        (Some(&Work::EndEdge { edge, upto, at_ms }), _) => lost_edge::step(txn, (edge, upto), at_ms, cursor),
+        (Some(&Work::EndEdge(dead)), _) => lost_edge::divide(txn, dead, cursor),
+        (Some(Work::EndLostSessions(dead, terminals)), _) => {
+            lost_edge::end_sessions(txn, *dead, terminals, cursor)
+        }
         (Some(&Work::RemoveSession(no, id)), _) => Ok((!ending::remove_remnant(txn, no, id)?).then(Key::new)),
         (Some(Work::Settle(_)), QueueId::Endings(app) | QueueId::SignOuts(app)) => {
             cut_off::step(txn, (queue, app), items, cursor, freed)

@@ -32,6 +32,7 @@ fn with_queue(key: Builder, queue: QueueId) -> Builder {
         QueueId::OptOuts(app) => (app.0, 3),
         QueueId::Pushes(app) => (app.0, 4),
         QueueId::OwedRows(app) => (app.0, 5),
+        QueueId::LostSessions(app) => (app.0, 6),
     };
     key.u32(app).u8(kind)
 }
