@@ -46,6 +46,8 @@ const PAGE_LEN: usize = 64;
 pub(super) struct Sweep<'a> {
     app: AppId,
     cuts: Vec<Cut<'a>>,
+    /// Each terminal with the place of a cut-off that names it, sorted. Empty if there is only one cut-off.
+    places: Vec<(u32, usize)>,
     /// Whether the app's deferred sign-outs take precedence. They do unless these cut-offs are the first of them.
     follows_sign_outs: bool,
     /// How many pushes each cut-off has taken.
@@ -61,7 +63,12 @@ impl<'a> Sweep<'a> {
     pub(super) fn new(app: AppId, cuts: Vec<Cut<'a>>, follows_sign_outs: bool) -> Self {
         let only_topics = cuts.iter().all(|cut| cut.cut_off.cause == Cause::SessionEnded);
         let upto = cuts.iter().map(|cut| cut.cut_off.upto).max().unwrap_or_default();
-        Self { app, taken: vec![0; cuts.len()], cuts, follows_sign_outs, only_topics, upto }
+        let mut places = Vec::new();
+        if cuts.len() > 1 {
+            (0..).zip(&cuts).for_each(|(at, cut)| places.extend(cut.terminals.iter().map(|no| (no, at))));
+            places.sort_unstable();
+        }
+        Self { app, taken: vec![0; cuts.len()], cuts, places, follows_sign_outs, only_topics, upto }
     }
 
     pub(super) fn cuts(&self) -> &[Cut<'a>] {
@@ -93,7 +100,7 @@ impl<'a> Sweep<'a> {
         for (block, part) in by_block(terminals) {
             for is_topic in [false, true].into_iter().skip(self.only_topics.into()) {
                 let prefix = keys::block_owed_of_app(self.app, block, is_topic);
-                let mut from = Some(cursor.clone()).filter(|cursor| *cursor < keys::prefix_end(&prefix));
+                let mut from = Some(cursor.clone());
                 while let Some(at) = from {
                     let len = txn.budget.items(ROWS_PER_BLOCK).clamp(1, PAGE_LEN);
                     let (page, next) = deferred::page(txn, &prefix, &at, len)?;
@@ -180,12 +187,28 @@ impl<'a> Sweep<'a> {
         Ok(None)
     }
 
+    /// Returns the places of at least those cut-offs that name any of `terminals`, in order.
+    fn concerning(&self, terminals: &RoaringBitmap) -> Vec<usize> {
+        if terminals.len() >= self.cuts.len() as u64 {
+            return (0..self.cuts.len()).collect();
+        }
+        let of_terminal = |no: u32| {
+            let first = self.places.partition_point(|(other, _)| *other < no);
+            self.places[first..].iter().take_while(move |(other, _)| *other == no).map(|(_, at)| *at)
+        };
+        let mut places: Vec<_> = terminals.iter().flat_map(of_terminal).collect();
+        places.sort_unstable();
+        places.dedup();
+        places
+    }
+
     fn take(&mut self, txn: &mut Txn<'_>, id: PushId, among: &RoaringBitmap) -> Result<(), StoreError> {
-        txn.budget.charge(ROWS_PER_PUSH + self.cuts.len() / CUTS_PER_ROW);
+        let places = self.concerning(among);
+        txn.budget.charge(ROWS_PER_PUSH + places.len() / CUTS_PER_ROW);
         txn.charged(|txn| {
             let Some(mut push) = PushSets::open_whole(txn, id)? else { return Ok(()) };
             let has_changed = self.follows_sign_outs && !sign_outs::settle(txn, &mut push, among)?.is_empty();
-            let verdict = Verdict::new(txn, &push, &self.cuts, among)?;
+            let verdict = Verdict::new(txn, &push, places.iter().map(|at| (*at, &self.cuts[*at])), among)?;
             txn.budget.charge(verdict.rows_read);
             verdict.apply(txn, &mut push)?;
             verdict.by_cut.iter().for_each(|(at, taken)| self.taken[*at] += taken);

@@ -45,7 +45,7 @@ pub(crate) fn settle(
     let (terminals, items) = concerning(txn, push, terminals)?;
     txn.budget.charge(2 * items.len());
     let cuts = Cut::of_items(&items);
-    let verdict = Verdict::new(txn, push, &cuts, &terminals)?;
+    let verdict = Verdict::new(txn, push, cuts.iter().enumerate(), &terminals)?;
     verdict.apply(txn, push)?;
     for (at, taken) in &verdict.by_cut {
         add_to_counts(txn, &cuts[*at..=*at], [*taken])?;
@@ -60,7 +60,8 @@ pub(crate) fn without_taken(
     pending: RoaringBitmap,
 ) -> Result<RoaringBitmap, StoreError> {
     let (terminals, items) = concerning(tables, push, &pending)?;
-    Ok(pending - Verdict::new(tables, push, &Cut::of_items(&items), &terminals)?.terminals())
+    let cuts = Cut::of_items(&items);
+    Ok(pending - Verdict::new(tables, push, cuts.iter().enumerate(), &terminals)?.terminals())
 }
 
 /// Returns those of `terminals` that have a deferred sign-out and at least those sign-outs, in order.

@@ -51,11 +51,12 @@ pub(in crate::push) struct Verdict {
 }
 
 impl Verdict {
-    /// Decides for the terminals in `among`. If several cut-offs take the push from a terminal, the first one decides.
-    pub(in crate::push) fn new(
+    /// Decides for the terminals in `among`. Each cut-off comes with its place in their list. If several take the push from a
+    /// terminal, the first one decides.
+    pub(in crate::push) fn new<'a>(
         tables: &impl Read,
         push: &PushSets,
-        cuts: &[Cut<'_>],
+        cuts: impl Iterator<Item = (usize, &'a Cut<'a>)>,
         among: &RoaringBitmap,
     ) -> Result<Self, StoreError> {
         let mut verdict = Self::default();
@@ -69,7 +70,7 @@ impl Verdict {
             None => None,
         };
         let (mut facts, mut personal) = (None, None);
-        for (at, cut) in cuts.iter().enumerate() {
+        for (at, cut) in cuts {
             if push.id > cut.cut_off.upto
                 || frozen_at >= Some(cut.command)
                 || pending.is_disjoint(&cut.terminals)
