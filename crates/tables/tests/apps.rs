@@ -75,6 +75,7 @@ fn a_deleted_app_leaves_nothing_whatever_was_in_it() {
         let mut after = tables.rows_by_tag().unwrap();
         // The upgrade records where the index of scheduled pushes begins.
         assert!(after.remove(&0xd5).unwrap_or(0) <= usize::from(is_raised), "seed {seed}");
+        assert_eq!(after.remove(&0x76).unwrap_or(0), usize::from(is_raised), "and that of the spans of ids");
         let left: Vec<_> = after.keys().filter(|tag| !OF_NO_APP.contains(tag)).collect();
         assert!(left.is_empty(), "seed {seed}, limit {limit}: {after:x?}");
         assert_eq!((after[&0x03], after[&0x04], tables.sessions_len()), (1, 1, 0));

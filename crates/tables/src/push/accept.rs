@@ -20,7 +20,7 @@ use super::{
     release,
     resolved::Resolved,
     sets::{Home, PushSets},
-    supersede,
+    spans, supersede,
 };
 use crate::{
     Effect,
@@ -167,6 +167,7 @@ pub(crate) fn insert(
             release,
             audience: AudienceRow::Small(Vec::new()),
         };
+        spans::add(txn, app, push)?;
         if let Some(localized) = localized {
             localized.insert(txn, push);
         }

@@ -12,6 +12,7 @@ use super::{
     accept::{Content, remember},
     full, owed_count,
     resolved::Resolved,
+    spans,
 };
 use crate::storage::{bundle::NewSlot, error::StoreError, txn::Txn};
 
@@ -34,6 +35,7 @@ pub(crate) fn insert(
         remember(txn, app, key, id, 1);
     }
     txn.note_accepted(app, id, 1);
+    spans::add(txn, app, id)?;
     owed_count::increment(txn, target);
     let slot = Slot {
         offset: 0,

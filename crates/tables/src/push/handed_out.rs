@@ -1,13 +1,15 @@
 //! Indexes by push the deliveries that were written to a connection, and that the session will resume.
 //!
 //! Such a delivery may have arrived. So if its push is recalled, expires or is replaced, the terminal settles as sent.
+//! A broad push can have millions, so from level 9 their targets are also in sets.
 
-use cluster_proto::{PushId, TerminalNo};
+use cluster_proto::{Level, PushId, TerminalNo};
 use roaring::RoaringBitmap;
 
+use super::spans;
 use crate::{
     Tables,
-    storage::{db::Read, error::StoreError, keys, txn::Txn},
+    storage::{db::Read, error::StoreError, keys, txn::Txn, value::decode_set},
 };
 
 impl Tables {
@@ -38,27 +40,64 @@ pub(super) fn holder(
 }
 
 /// The session of `no` goes on with a delivery for `target`: itself, or its share.
-pub(crate) fn insert(txn: &mut Txn<'_>, push: PushId, target: TerminalNo, no: TerminalNo, packet_id: u16) {
+pub(crate) fn insert(
+    txn: &mut Txn<'_>,
+    (push, is_broad): (PushId, bool),
+    target: TerminalNo,
+    no: TerminalNo,
+    packet_id: u16,
+) -> Result<(), StoreError> {
     txn.put(keys::handed_out(push, target, no, packet_id), &());
+    if has_sets(txn, push, is_broad)? {
+        txn.set_mut(keys::handed_out_set(push, target))?.insert(target.0);
+    }
+    Ok(())
 }
 
-pub(crate) fn remove(txn: &mut Txn<'_>, push: PushId, target: TerminalNo, no: TerminalNo, packet_id: u16) {
+pub(crate) fn remove(
+    txn: &mut Txn<'_>,
+    push: PushId,
+    target: TerminalNo,
+    no: TerminalNo,
+    packet_id: u16,
+) -> Result<(), StoreError> {
     txn.delete(keys::handed_out(push, target, no, packet_id));
+    let key = keys::handed_out_set(push, target);
+    if txn.level() >= Level::V0_4
+        && txn.existing_set_mut(key.clone())?.is_some()
+        && holder(txn, push, target)?.is_none()
+    {
+        txn.set_mut(key)?.remove(target.0);
+    }
+    Ok(())
 }
 
-/// Returns the targets whose sessions resume a delivery of `push`, between the lowest and the highest of `terminals`.
+/// Returns the targets whose sessions resume a delivery of `push`: at least those among `terminals`.
 pub(crate) fn targets_around(
     tables: &impl Read,
     push: PushId,
+    is_broad: bool,
     terminals: &RoaringBitmap,
 ) -> Result<RoaringBitmap, StoreError> {
     let mut targets = RoaringBitmap::new();
-    if let Some((first, last)) = terminals.min().zip(terminals.max()) {
-        let [first, last] = [first, last].map(|no| keys::handed_out_for(push, TerminalNo(no)));
+    let Some(ends) = terminals.min().zip(terminals.max()) else { return Ok(targets) };
+    let ends = <[u32; 2]>::from(ends).map(TerminalNo);
+    if has_sets(tables, push, is_broad)? {
+        let [first, last] = ends.map(|no| keys::handed_out_set(push, no));
+        tables.scan(&first, keys::after(last), &mut |key, bytes| {
+            targets |= decode_set(key, bytes)?;
+            Ok(true)
+        })?;
+    } else {
+        let [first, last] = ends.map(|no| keys::handed_out_for(push, no));
         tables.scan(&first, keys::prefix_end(&last), &mut |key, _| {
             targets.extend(keys::handed_out_target_of(key).map(|no| no.0));
             Ok(true)
         })?;
     }
     Ok(targets)
+}
+
+fn has_sets(tables: &impl Read, push: PushId, is_broad: bool) -> Result<bool, StoreError> {
+    Ok(is_broad && push >= spans::first_indexed(tables)?)
 }

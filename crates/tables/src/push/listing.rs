@@ -1,6 +1,6 @@
 //! Lists and searches an app's pushes, newest first.
 //!
-//! Only labels and scheduled pushes have indexes; other searches scan push rows. Each call does a bounded
+//! Only labels and scheduled pushes have indexes; other searches scan the rows around the app's pushes. Each call does a bounded
 //! amount of work, and returns where to continue.
 
 use cluster_proto::{
@@ -196,7 +196,9 @@ impl<F: Fn(&Counts, Option<State>) -> bool> Search<'_, F> {
 
     fn scan(&mut self, oldest: PushId, end: PushId) -> Result<(), StoreError> {
         let Some(last) = end.0.checked_sub(1) else { return Ok(()) };
-        stored::scan_back(self.tables, oldest..=PushId(last), &mut |push| self.look_at(push))
+        stored::scan_back_for(self.tables, self.query.app, oldest..=PushId(last), &mut |push| {
+            self.look_at(push)
+        })
     }
 
     fn is_of_kind(&mut self, push: &PushSets) -> Result<bool, StoreError> {

@@ -51,6 +51,7 @@ pub(super) mod scheduled;
 mod search;
 pub(super) mod sets;
 mod small;
+pub(super) mod spans;
 mod spread;
 pub(super) mod stale_rows;
 pub(super) mod status;

@@ -2,9 +2,9 @@
 
 use std::ops::RangeInclusive;
 
-use cluster_proto::PushId;
+use cluster_proto::{AppId, PushId};
 
-use super::sets::PushSets;
+use super::{sets::PushSets, spans};
 use crate::storage::{
     bundle::{StoredPush, end_of_bundles},
     db::{Read, Snapshot},
@@ -29,12 +29,68 @@ pub(crate) fn scan(
     })
 }
 
-/// Like [`scan`], in descending order.
-pub(super) fn scan_back(
-    tables: &Snapshot<'_>,
+/// Like [`scan`], but skips the [spans] of ids in which `app` has no push. The pushes of other apps that are read all the same
+/// are visited too, so that the caller can count its work.
+pub(crate) fn scan_for(
+    tables: &impl Read,
+    app: AppId,
     ids: RangeInclusive<PushId>,
     visit: Visit<'_>,
 ) -> Result<(), StoreError> {
+    let first_indexed = spans::first_indexed(tables)?;
+    let mut next = Some(*ids.start());
+    while let Some(from) = next.take() {
+        let from = if from < first_indexed { Some(from) } else { spans::next(tables, app, from)? };
+        let Some(from) = from else { break };
+        let mut run = Run { app, span: spans::span_of(from), first_indexed, left_at: None };
+        scan(tables, from..=*ids.end(), &mut |push| run.visit(push, visit))?;
+        next = run.left_at.map(|id| PushId(id.0 + 1));
+    }
+    Ok(())
+}
+
+/// Like [`scan_for`], in descending order.
+pub(super) fn scan_back_for(
+    tables: &Snapshot<'_>,
+    app: AppId,
+    ids: RangeInclusive<PushId>,
+    visit: Visit<'_>,
+) -> Result<(), StoreError> {
+    let first_indexed = spans::first_indexed(tables)?;
+    let last_unindexed = PushId(first_indexed.0.saturating_sub(1));
+    let mut next = Some(*ids.end());
+    while let Some(upto) = next.take() {
+        let upto =
+            spans::previous(tables, app, upto)?.unwrap_or(last_unindexed).max(last_unindexed).min(upto);
+        let mut run = Run { app, span: spans::span_of(upto), first_indexed, left_at: None };
+        scan_back(tables, *ids.start()..=upto, &mut |push| run.visit(push, visit))?;
+        next = run.left_at.map(|id| PushId(id.0 - 1));
+    }
+    Ok(())
+}
+
+/// A part of a scan for one app. It ends in the first span that the app is not known to have a push in.
+struct Run {
+    app: AppId,
+    span: PushId,
+    first_indexed: PushId,
+    /// The last push that was visited, if the scan is to continue with another run.
+    left_at: Option<PushId>,
+}
+
+impl Run {
+    fn visit(&mut self, push: PushSets, visit: Visit<'_>) -> Result<bool, StoreError> {
+        let id = push.id;
+        if push.row.app == self.app || id < self.first_indexed {
+            self.span = spans::span_of(id);
+        }
+        let goes_on = visit(push)?;
+        self.left_at = (goes_on && spans::span_of(id) != self.span).then_some(id);
+        Ok(goes_on && self.left_at.is_none())
+    }
+}
+
+fn scan_back(tables: &Snapshot<'_>, ids: RangeInclusive<PushId>, visit: Visit<'_>) -> Result<(), StoreError> {
     if ids.is_empty() {
         return Ok(());
     }

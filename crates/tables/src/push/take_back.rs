@@ -56,7 +56,8 @@ impl Tables {
                     continue;
                 }
                 for (wave, part) in push.by_wave(view, &taken)?.into_iter().filter(|(_, it)| !it.is_empty()) {
-                    let handed_out = (handed_out::targets_around(view, wave, &part)? & &part).into();
+                    let handed_out =
+                        (handed_out::targets_around(view, wave, push.is_broad(), &part)? & &part).into();
                     parts.push(TakenBack { wave, state, terminals: part.into(), handed_out });
                 }
             }

@@ -169,7 +169,7 @@ fn next_pushes(
     let mut pushes = Vec::new();
     let mut looked_at = 0;
     let mut next = PushId(upto.0.saturating_add(1));
-    stored::scan(tables, first..=upto, &mut |push| {
+    stored::scan_for(tables, app, first..=upto, &mut |push| {
         let id = push.id;
         if push.row.app == app {
             pushes.push(push);

@@ -83,7 +83,7 @@ fn not_written(txn: &mut Txn<'_>, push: &mut PushSets, receipt: &Receipt) -> Res
         return Ok(false);
     }
     // Not on this connection, but on the one before it.
-    let handed_out = handed_out::targets_around(txn, receipt.push, &decided)? & &decided;
+    let handed_out = handed_out::targets_around(txn, receipt.push, push.is_broad(), &decided)? & &decided;
     push.settle(txn, &handed_out, State::Sent)?;
     push.settle_taken_back(txn, &replaced)?;
     push.settle(txn, &replaced, State::Collapsed)?;

@@ -69,7 +69,7 @@ pub(crate) fn step(txn: &mut Txn<'_>, origin: &Origin, step: &ExchangeStep) -> R
         (Step::Receive, Some(OutboundRow { push, target, stage: OutboundStage::Begun, .. })) => {
             put(txn, step.no, step.packet_id, push, target, OutboundStage::Received)?;
         }
-        (Step::Complete, Some(row)) if !is_sent => delete(txn, step.no, step.packet_id, &row),
+        (Step::Complete, Some(row)) if !is_sent => delete(txn, step.no, step.packet_id, &row)?,
         (Step::Receive | Step::Complete, _) => {}
     }
     Ok(())
@@ -105,7 +105,7 @@ pub(super) fn hand_on(
         Ok(true)
     })?;
     for (packet_id, row) in &sent {
-        delete(txn, no, *packet_id, row);
+        delete(txn, no, *packet_id, row)?;
     }
     for Unacknowledged { packet_id, push, target } in unacknowledged.iter().copied() {
         // A push that a member has for its share goes to another member instead: nobody knows when this one comes back.
@@ -151,7 +151,7 @@ fn renumber_held(txn: &mut Txn<'_>, no: TerminalNo, row: &OutboundRow) -> Result
     // The connection's next deliveries would take a low id again.
     if let Some(packet_id) = (1..=u16::MAX).rfind(|id| !used.contains(id)) {
         txn.put(keys::outbound(no, packet_id), row);
-        handed_out::insert(txn, row.push, row.target, no, packet_id);
+        index(txn, no, packet_id, row.push, row.target)?;
     }
     Ok(())
 }
@@ -213,21 +213,33 @@ fn put(
     stage: OutboundStage,
 ) -> Result<(), StoreError> {
     if let Some(before) = row(txn, no, packet_id)? {
-        delete(txn, no, packet_id, &before);
+        delete(txn, no, packet_id, &before)?;
     }
     let order = next_order(txn);
     txn.put(keys::outbound(no, packet_id), &OutboundRow { push, target, stage, order });
     if stage != OutboundStage::Received && !push.is_retained() {
-        handed_out::insert(txn, push, target, no, packet_id);
+        index(txn, no, packet_id, push, target)?;
     }
     Ok(())
 }
 
-fn delete(txn: &mut Txn<'_>, no: TerminalNo, packet_id: u16, row: &OutboundRow) {
+fn index(
+    txn: &mut Txn<'_>,
+    no: TerminalNo,
+    packet_id: u16,
+    push: PushId,
+    target: TerminalNo,
+) -> Result<(), StoreError> {
+    let is_broad = PushSets::open(txn, push)?.is_some_and(|push| push.is_broad());
+    handed_out::insert(txn, (push, is_broad), target, no, packet_id)
+}
+
+fn delete(txn: &mut Txn<'_>, no: TerminalNo, packet_id: u16, row: &OutboundRow) -> Result<(), StoreError> {
     txn.delete(keys::outbound(no, packet_id));
     if is_handed_out(row) {
-        handed_out::remove(txn, row.push, row.target, no, packet_id);
+        handed_out::remove(txn, row.push, row.target, no, packet_id)?;
     }
+    Ok(())
 }
 
 /// Returns the outbound rows of a session by packet id, in the order in which they were written.
@@ -378,7 +390,7 @@ pub(super) fn remove(
         if txn.level() >= Level::V0_4 && row.target == no && is_handed_out(&row) {
             abandon::handed_out(txn, row.push, no, is_deleted)?;
         }
-        delete(txn, no, packet_id_of(&key)?, &row);
+        delete(txn, no, packet_id_of(&key)?, &row)?;
         if txn.level() >= Level::V0_3 && row.target != no && row.stage == OutboundStage::Begun {
             abandon::begun_for_share(txn, row.push, row.target)?;
         }

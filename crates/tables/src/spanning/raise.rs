@@ -4,7 +4,7 @@ use cluster_proto::{Level, settings::ClusterSettings};
 
 use crate::{
     Applied, cluster,
-    push::{block_index, scheduled},
+    push::{block_index, scheduled, spans},
     storage::{budget::Budget, error::StoreError, txn::Txn},
     terminal::{opt_out, users},
 };
@@ -23,6 +23,7 @@ pub(crate) fn raise(
     }
     if before < Level::V0_4 && level >= Level::V0_4 {
         txn.budget = Budget::of(txn.agreed.step_rows);
+        spans::begin(txn);
         block_index::begin(txn)?;
     }
     Ok(answer)

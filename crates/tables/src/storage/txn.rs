@@ -93,6 +93,8 @@ pub(crate) struct Txn<'a> {
     pub(crate) resolved: Option<Box<cluster_proto::command::ResolvedLate>>,
     /// The pushes that waited for a user whom the current command has given a terminal.
     pub(crate) users_found: Vec<PushId>,
+    /// The app and the span of push ids that this slice has last indexed.
+    pub(crate) last_span: Option<(AppId, PushId)>,
     /// The blocks of broad pushes that this slice has read, with its changes. They enter the block cache at commit.
     blocks: RefCell<BTreeMap<(PushId, u16), Arc<BlockSets>>>,
     /// Changes to blocks that were not read. They are replayed if the slice reads the block later.
@@ -159,6 +161,7 @@ impl<'a> Txn<'a> {
             handed: None,
             resolved: None,
             users_found: Vec::new(),
+            last_span: None,
             blocks: RefCell::default(),
             unread: RefCell::default(),
             new_blocks: Vec::new(),
@@ -283,6 +286,13 @@ impl<'a> Txn<'a> {
             Change::Set(set) => Ok(set),
             _ => Err(StoreError::damaged("set", &key)),
         }
+    }
+
+    /// Like [`Self::set_mut`], but writes nothing for a chunk that does not exist.
+    pub(crate) fn existing_set_mut(&mut self, key: Key) -> Result<Option<&mut RoaringBitmap>, StoreError> {
+        let exists =
+            matches!(self.work.changes.get(&key), Some(Change::Set(_))) || self.show(&key, |_| ())?.is_some();
+        exists.then(|| self.set_mut(key)).transpose()
     }
 
     /// Like [`Self::set_mut`], for a chunk of the filter index.

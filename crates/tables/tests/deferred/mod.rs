@@ -4,8 +4,10 @@
 
 mod audiences;
 mod cut_offs;
+mod handed_out;
 mod logins;
 mod long_backlogs;
+mod other_apps;
 mod same_result;
 mod sessions;
 mod sparse_blocks;

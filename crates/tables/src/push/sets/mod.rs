@@ -16,7 +16,7 @@ mod withdraw;
 
 use cluster_proto::{
     PushId,
-    rows::{PushRow, Slice, WaveRow},
+    rows::{AudienceRow, PushRow, Slice, WaveRow},
 };
 
 pub use self::counts::Counts;
@@ -86,6 +86,10 @@ impl PushSets {
     /// Returns when the push expires for the part.
     pub(crate) fn expires_at_ms(&self) -> u64 {
         self.part.expires_at_ms(self.row.expires_at_ms)
+    }
+
+    pub(crate) fn is_broad(&self) -> bool {
+        matches!(self.row.audience, AudienceRow::Broad(_))
     }
 
     /// Returns whether the push is in a young bundle, where its terminals have no owed rows.

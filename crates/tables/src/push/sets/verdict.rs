@@ -159,7 +159,7 @@ impl Facts {
         let waves = push.by_wave(tables, terminals)?;
         let mut handed_out = RoaringBitmap::new();
         for (id, part) in &waves {
-            let around = handed_out::targets_around(tables, *id, part)?;
+            let around = handed_out::targets_around(tables, *id, push.is_broad(), part)?;
             *rows_read += 1 + around.len() as usize / 8;
             handed_out |= around & part;
         }

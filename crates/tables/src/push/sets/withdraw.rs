@@ -51,9 +51,9 @@ impl PushSets {
         waves: &Waves,
         terminals: &RoaringBitmap,
     ) -> Result<RoaringBitmap, StoreError> {
-        let mut handed_out = handed_out::targets_around(txn, self.id, terminals)?;
+        let mut handed_out = handed_out::targets_around(txn, self.id, self.is_broad(), terminals)?;
         for (wave, _) in waves.iter() {
-            handed_out |= handed_out::targets_around(txn, *wave, terminals)?;
+            handed_out |= handed_out::targets_around(txn, *wave, self.is_broad(), terminals)?;
         }
         Ok(handed_out & terminals)
     }

@@ -189,6 +189,7 @@ mod tag {
     // The family of pushes has no free tag. Among large rows, these tombstones would look like much garbage.
     pub(super) const PUBLISH_RETENTION: u8 = 0x74;
     pub(super) const PUBLISHED: u8 = 0x75;
+    pub(super) const SPAN: u8 = 0x76;
 
     pub(super) const RECEIPTS: u8 = 0x80;
     pub(super) const RECEIPT_COUNT: u8 = 0x81;
@@ -286,6 +287,7 @@ mod tag {
     pub(super) const CUT_OFF: u8 = 0xe9;
     pub(super) const RECENT_DEPARTURES: u8 = 0xea;
     pub(super) const OWED_COUNT: u8 = 0xeb;
+    pub(super) const HANDED_OUT_SET: u8 = 0xec;
 }
 
 struct Builder(Key);
@@ -368,6 +370,7 @@ pub(crate) fn queue_of(key: &[u8]) -> Option<&[u8]> {
         | tag::RECEIPTS
         | tag::EVENT
         | tag::RECENT_DEPARTURES
+        | tag::SPAN
         | tag::BLOCK_OWED => key.get(..5),
         tag::BLOCK_OWED_BY_APP => key.get(..8),
         // One queue per terminal and lot.

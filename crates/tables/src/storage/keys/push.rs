@@ -181,6 +181,27 @@ pub(crate) fn first_scheduled() -> Key {
     Builder::new(tag::SCHEDULED).done()
 }
 
+/// (app, first id of a span): the app has stored a push in this span of ids.
+pub(crate) fn span(app: AppId, first: PushId) -> Key {
+    Builder(spans_of(app)).u64(first.0).done()
+}
+
+/// The prefix of an app's [`span`] keys.
+pub(crate) fn spans_of(app: AppId) -> Key {
+    Builder::new(tag::SPAN).u32(app.0).done()
+}
+
+/// → the first push id that was assigned at level 9. Earlier ones have no [`span`] and no [`handed_out_set`].
+pub(crate) fn first_of_level_9() -> Key {
+    Builder::new(tag::SPAN).done()
+}
+
+/// (broad push, number / 512) → the targets that have a [`handed_out`] key. A set is smaller than a block, because every
+/// delivery rewrites it.
+pub(crate) fn handed_out_set(push: PushId, target: TerminalNo) -> Key {
+    Builder::new(tag::HANDED_OUT_SET).u64(push.0).u32(target.0 / 512).done()
+}
+
 /// (push, target, number, packet id): this delivery was handed out, and the session will resume it.
 pub(crate) fn handed_out(push: PushId, target: TerminalNo, no: TerminalNo, packet_id: u16) -> Key {
     Builder::new(tag::HANDED_OUT).u64(push.0).u32(target.0).u32(no.0).u16(packet_id).done()

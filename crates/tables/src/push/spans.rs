@@ -1,0 +1,83 @@
+//! Indexes the spans of push ids in which each app has stored a push, so that a scan for a quiet app skips most pushes of a
+//! busy one. A row for each push would cost too much, and a busy app does not need the index.
+
+use cluster_proto::{AppId, Level, PushId};
+
+use crate::storage::{
+    db::{Read, Snapshot, read},
+    error::StoreError,
+    keys::{self, Key},
+    txn::Txn,
+};
+
+// Apply depends on these constants.
+
+/// The number of ids in a span.
+const SPAN_LEN: u64 = 1_024;
+/// Each new row of an app deletes up to this many that only purged pushes have needed.
+const DELETED_PER_ADDED: usize = 4;
+
+/// Returns the first id of the span that contains `id`.
+pub(super) fn span_of(id: PushId) -> PushId {
+    PushId(id.0 - id.0 % SPAN_LEN)
+}
+
+/// Must be called when the cluster reaches level 9. The earlier pushes stay unindexed.
+pub(crate) fn begin(txn: &mut Txn<'_>) {
+    let first = txn.push_id(txn.head.last_push + 1);
+    txn.put(keys::first_of_level_9(), &first.0);
+}
+
+/// Returns the id from which pushes are in the indexes of level 9.
+pub(super) fn first_indexed(tables: &impl Read) -> Result<PushId, StoreError> {
+    Ok(PushId(read(tables, &keys::first_of_level_9())?.unwrap_or(u64::MAX)))
+}
+
+/// Must be called for each push that is stored.
+#[inline]
+pub(super) fn add(txn: &mut Txn<'_>, app: AppId, id: PushId) -> Result<(), StoreError> {
+    let span = (app, span_of(id));
+    if txn.level() < Level::V0_4 || txn.last_span.replace(span) == Some(span) {
+        return Ok(());
+    }
+    add_row(txn, app, span.1)
+}
+
+fn add_row(txn: &mut Txn<'_>, app: AppId, span: PushId) -> Result<(), StoreError> {
+    if txn.get(&keys::span(app, span))?.is_some() {
+        return Ok(());
+    }
+    let oldest = span_of(txn.push_id(txn.head.oldest_push)).min(span);
+    let mut purged = Vec::new();
+    txn.scan(&keys::spans_of(app), keys::span(app, oldest), &mut |key, _| {
+        purged.push(Key::from(key));
+        Ok(purged.len() < DELETED_PER_ADDED)
+    })?;
+    purged.into_iter().for_each(|key| txn.delete(key));
+    txn.put(keys::span(app, span), &());
+    Ok(())
+}
+
+/// Returns the first id, from an indexed one on, that may be a push of the app.
+pub(super) fn next(tables: &impl Read, app: AppId, from: PushId) -> Result<Option<PushId>, StoreError> {
+    let mut next = None;
+    tables.scan(&keys::span(app, span_of(from)), keys::prefix_end(&keys::spans_of(app)), &mut |key, _| {
+        next = Some(keys::push_in(key)?.max(from));
+        Ok(false)
+    })?;
+    Ok(next)
+}
+
+/// Returns the last indexed id up to `upto` that may be a push of the app.
+pub(super) fn previous(
+    tables: &Snapshot<'_>,
+    app: AppId,
+    upto: PushId,
+) -> Result<Option<PushId>, StoreError> {
+    let mut previous = None;
+    tables.scan_back(&keys::spans_of(app), keys::after(keys::span(app, upto)), &mut |key, _| {
+        previous = Some(PushId(keys::push_in(key)?.0 + (SPAN_LEN - 1)).min(upto));
+        Ok(false)
+    })?;
+    Ok(previous)
+}

@@ -1,0 +1,107 @@
+//! Tests that the work for one app neither reads nor waits for much data of another.
+
+use cluster_proto::{
+    command::{Command, Holder},
+    rows::QueueId,
+};
+use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+use tables::{
+    PushQuery,
+    world::store::{connection, open},
+};
+
+use super::*;
+
+fn fill(store: &mut Store, app: AppId, count: usize) -> Vec<PushId> {
+    let push = Command::own(CommandBody::AcceptPush(push_to(app, Audience::Terminals(Vec::new()))));
+    let id = |applied| match applied {
+        Applied::Accepted { push, .. } => push,
+        other => panic!("{other:?}"),
+    };
+    store.entry(vec![push; count]).into_iter().map(id).collect()
+}
+
+/// Returns the ids of an app's pushes, oldest first.
+fn listed(store: &Store, app: AppId, page_len: usize) -> Vec<PushId> {
+    let (mut query, mut all) = (PushQuery { app, ..PushQuery::default() }, Vec::new());
+    loop {
+        let page = store.tables.find_pushes(&query, page_len, |_, _| true);
+        all.extend(page.pushes.iter().map(|push| push.id));
+        let Some((next, _)) = page.next else { return all.into_iter().rev().collect() };
+        query.before = Some(next);
+    }
+}
+
+/// Returns the number of steps.
+fn remove(store: &mut Store, app: AppId) -> usize {
+    store.apply(CommandBody::DeleteApp { app });
+    let mut steps = 0;
+    while !store.tables.apps_being_removed().is_empty() {
+        store.apply(CommandBody::RemoveApp { app, limit: 512 });
+        steps += 1;
+    }
+    steps
+}
+
+#[test]
+fn removing_a_quiet_app_takes_as_many_steps_beside_any_number_of_other_pushes() {
+    let steps = [3, 12].map(|thousands| {
+        let mut store = store(tables::STEP_ROWS, 1);
+        let quiet = create_other_app(&mut store);
+        fill(&mut store, quiet, 1);
+        (0..thousands).for_each(|_| _ = fill(&mut store, APP, 1_024));
+        fill(&mut store, quiet, 1);
+        remove(&mut store, quiet)
+    });
+    assert_eq!(steps[0], steps[1]);
+}
+
+#[test]
+fn each_push_of_an_app_is_listed_and_removed_wherever_it_lies_among_others_and_at_any_level() {
+    for seed in 0..3 {
+        let (mut store, mut rng, mut own) = (Store::new(), StdRng::seed_from_u64(seed), Vec::new());
+        raise(&mut store, Level::V0_3);
+        let quiet = create_other_app(&mut store);
+        let mut others = 0;
+        for round in 0..6 {
+            if round == seed * 2 {
+                raise(&mut store, Level::V0_4);
+            }
+            others += fill(&mut store, APP, rng.random_range(1..2_500)).len();
+            own.extend(fill(&mut store, quiet, rng.random_range(1..40)));
+        }
+        assert_eq!([1, 1_000].map(|page_len| listed(&store, quiet, page_len)), [own.clone(), own.clone()]);
+        remove(&mut store, quiet);
+        assert!(own.iter().all(|push| store.tables.counts(*push).is_none()), "seed {seed}");
+        assert_eq!(listed(&store, APP, 1_000).len(), others);
+    }
+}
+
+#[test]
+fn the_spans_of_purged_pushes_are_forgotten() {
+    let mut store = store(tables::STEP_ROWS, 1);
+    for _ in 0..6 {
+        fill(&mut store, APP, 1_000);
+        store.purge();
+    }
+    assert!(store.tables.rows_by_tag().unwrap()[&0x76] <= 3);
+}
+
+#[test]
+fn the_few_sessions_of_an_app_on_a_lost_edge_do_not_wait_for_the_many_of_another() {
+    let mut store = store(256, 1_000);
+    let other = create_other_app(&mut store);
+    populate(&mut store, other, 1);
+    let connect = |holder: Holder| Command::own(CommandBody::OpenSession(open(&holder, 60)));
+    let last = Holder { app: other, ..connection(0, 1, 1) };
+    store.entry((0..1_000).map(|n| connection(n, 1, 1)).chain([last]).map(connect).collect());
+    store.end_edge(1, 1);
+    let is_detached =
+        |store: &Store, no| store.tables.session(TerminalNo(no)).unwrap().detached_at_ms.is_some();
+    while !is_detached(&store, 1_001) {
+        store.apply(CommandBody::ContinueDeferred);
+    }
+    assert!(!is_detached(&store, 600) && store.tables.deferred_by(QueueId::LostSessions(APP)).is_some());
+    store.finish_deferred();
+    assert!((1..=1_000).all(|no| is_detached(&store, no)));
+}
