@@ -216,6 +216,9 @@ impl Actor {
         tick.set_missed_tick_behavior(MissedTickBehavior::Skip);
         self.follow_leadership();
         self.follow_keys();
+        let tables = self.group.tables();
+        // Health: reported as `Kind::Task`.
+        tokio::task::spawn_blocking(move || tables.weigh_filters());
         let check = health::Check::new(health::Kind::Task, "leader");
         loop {
             let _step = check.step();

@@ -35,6 +35,12 @@ impl Tables {
         weight(body) + self.weight_of_topics(body)
     }
 
+    /// Reads all filters, so that [`Self::weight_of_topics`] knows the broad ones before their first push. This may take
+    /// seconds, and delays no commit.
+    pub fn weigh_filters(&self) {
+        self.answered(self.scan_all(|snapshot| self.filter_costs().load(snapshot)));
+    }
+
     /// Estimates the rows that a command's pushes write for the subscribers of their topics. That work cannot be deferred,
     /// because a push is accepted with its audience.
     pub fn weight_of_topics(&self, body: &CommandBody) -> u64 {

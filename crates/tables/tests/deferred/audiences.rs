@@ -72,8 +72,8 @@ fn a_push_weighs_as_much_as_the_subscribers_of_its_topic_cost() {
         })
     };
     assert_eq!(weights(&store), [64, 84, 0]);
-    let mut store = store.reopened();
-    store.publish("all/some");
+    let store = store.reopened();
+    store.tables.weigh_filters();
     assert_eq!(weights(&store), [64, 84, 0]);
 }
 

@@ -1,7 +1,7 @@
 //! Estimates how many rows a push to a topic writes, so that the proposer can limit such pushes in one log entry.
 //!
-//! Apply notes the filters with many subscribers when it changes or reads them, so a new process knows none at first. The
-//! estimates decide only how commands are divided among entries.
+//! The filters with many subscribers are read once after a start, and apply notes them when it changes or reads them.
+//! The estimates decide only how commands are divided among entries.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use cluster_proto::{AppId, TerminalSet};
 use fabric_core::subscriptions::FilterTree;
 use parking_lot::RwLock;
 
-use crate::storage::blocks::blocks_of;
+use crate::storage::{blocks::blocks_of, db::Read, error::StoreError, keys, value::decode_filter};
 
 /// A filter with at most this many subscribers is not noted.
 const FEW: u64 = 8;
@@ -22,6 +22,23 @@ const FILTERS_PER_APP_MAX: usize = 100_000;
 pub(crate) struct FilterCosts(RwLock<BTreeMap<AppId, FilterTree<u64>>>);
 
 impl FilterCosts {
+    /// Replaces all estimates.
+    pub(crate) fn load(&self, tables: &impl Read) -> Result<(), StoreError> {
+        let loaded = Self::default();
+        tables.scan_prefix(&keys::filters(), &mut |key, bytes| {
+            let in_block = decode_filter(key, bytes)?.any.len();
+            if in_block > FEW {
+                let (app, filter) = keys::app_of(key)
+                    .zip(keys::filter_in(key))
+                    .ok_or_else(|| StoreError::damaged("filter key", key))?;
+                loaded.change(app, filter, |rows| *rows += in_block.min(ROWS_PER_BLOCK_MAX));
+            }
+            Ok(true)
+        })?;
+        *self.0.write() = loaded.0.into_inner();
+        Ok(())
+    }
+
     pub(crate) fn of_topic(&self, app: AppId, topic: &str) -> u64 {
         let mut rows = 0;
         if let Some(filters) = self.0.read().get(&app) {

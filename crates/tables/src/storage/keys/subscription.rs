@@ -24,6 +24,11 @@ pub(crate) fn filter_blocks(app: AppId, filter: &str) -> Key {
     Builder::new(tag::FILTER).u32(app.0).text(filter).done()
 }
 
+/// The prefix of the filters of all apps.
+pub(crate) fn filters() -> Key {
+    Builder::new(tag::FILTER).done()
+}
+
 /// The prefix of all filters of an app, sorted by length and then by bytes.
 pub(crate) fn filters_of(app: AppId) -> Key {
     Builder::new(tag::FILTER).u32(app.0).done()
