@@ -552,6 +552,18 @@ fn a_local_time_reminder_hands_over_no_terminal_over_its_quota_that_never_matche
 }
 
 #[test]
+fn an_expiry_takes_the_last_step_of_a_local_time_only_until_its_release_has() {
+    let mut store = store(2);
+    let local = AcceptOption::AtLocal(local_time(store.at_ms + HOUR_MS, HOUR_MS));
+    let plain = send_with(&mut store, to_all(), vec![local.clone()]);
+    let push = send_with(&mut store, to_all(), vec![local, AcceptOption::Fallback(LACKING)]);
+    store.at_ms += 10 * HOUR_MS;
+    assert_eq!([plain, push].map(|push| store.tables.expiry_releases(push, store.at_ms)), [false, true]);
+    store.apply(CommandBody::ReleasePushes { limit: 2 });
+    assert!(!store.tables.expiry_releases(push, store.at_ms));
+}
+
+#[test]
 fn a_handed_over_terminal_counts_for_the_fallback_and_for_the_channel_that_failed_it() {
     for size in SIZES {
         let mut store = store(size);

@@ -35,12 +35,24 @@ const CATCHING_UP_MAX_PERCENT: u64 = 5;
 /// So many due releases are searched for those with and without a costly audience.
 const RELEASES_SEARCHED_MAX: usize = 512;
 
+/// The rows of a push with a larger audience are large sets, each of which costs as much as several small rows.
+const LARGE_SETS_FROM: u64 = 1_024;
+const ROWS_PER_LARGE_SET: u64 = 4;
+
 pub(super) fn expire_pushes(
     cx: &Context,
     flight: &InFlightPushes<'_>,
     limit: u32,
 ) -> Option<(CommandBody, Waiting)> {
     let mut due = cx.tables.due(cx.now.wall_ms, limit as usize);
+    // `release_costly` goes first, or apply would have to resolve the audience.
+    let awaits_release =
+        |push| cx.tables.expiry_releases(push, cx.now.wall_ms) && cx.tables.has_costly_waves(push);
+    if due.iter().copied().any(awaits_release) {
+        due = cx.tables.due(cx.now.wall_ms, RELEASES_SEARCHED_MAX + limit as usize);
+        due.retain(|push| !awaits_release(*push));
+        due.truncate(limit as usize);
+    }
     if due.is_empty() || !flight.is_known() {
         return None;
     }
@@ -164,8 +176,7 @@ fn fitting(cx: &Context, pushes: impl Iterator<Item = PushId>) -> usize {
     let has_room = |push: &PushId| {
         let has_room = rows < ROWS_PER_STEP_MAX;
         let audience = cx.tables.counts(*push).map_or(0, |counts| counts.audience);
-        // The rows of a broad push are large sets.
-        rows += rows_of_push(audience) * if audience > 1_024 { 4 } else { 1 };
+        rows += rows_of_push(audience) * if audience > LARGE_SETS_FROM { ROWS_PER_LARGE_SET } else { 1 };
         has_room
     };
     pushes.take_while(has_room).count()

@@ -36,6 +36,12 @@ pub(super) struct AudienceFilter {
 }
 
 impl AudienceFilter {
+    /// For a push whose audience the current command has resolved.
+    pub(super) fn of_new_push(txn: &Txn<'_>, sets: &PushSets) -> Result<Self, StoreError> {
+        let filter = txn.read::<AudienceFilterRow>(&keys::audience_filter(sets.id))?.unwrap_or_default();
+        Ok(Self { ignores_opt_out: filter.ignores_opt_out || sets.row.kind == PushKind::Topic, meant: None })
+    }
+
     /// A push that awaits its audience gets it here.
     pub(super) fn new(txn: &mut Txn<'_>, sets: &mut PushSets, resolve: Resolve) -> Result<Self, StoreError> {
         let filter = txn.read::<AudienceFilterRow>(&keys::audience_filter(sets.id))?.unwrap_or_default();

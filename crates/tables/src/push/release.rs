@@ -33,6 +33,9 @@ const STEP_MS: u64 = 1_000;
 /// A stage that has reached nobody is looked at again after so long.
 const NOBODY_REACHED_MS: u64 = 10_000;
 
+/// Releasing a push that has waited for a device reads about so many rows. Apply depends on this.
+const ROWS_READ_PER_WAITING: usize = 16;
+
 /// The whole, in hundredths of a percent.
 const WHOLE: u64 = 10_000;
 
@@ -43,6 +46,19 @@ impl Tables {
             let asks =
                 |push| Ok((push, PushSets::open(view, push)?.is_some_and(|sets| asks_who_could(&sets))));
             due(view, now_ms, limit)?.into_iter().map(asks).collect()
+        })
+    }
+
+    /// Returns whether the expiry of a push would [take the last step](finish_zones) of a release that is due at `now_ms`.
+    pub fn expiry_releases(&self, push: PushId, now_ms: u64) -> bool {
+        self.ask(|view| {
+            let sets = if view.agreed.has_fallbacks { PushSets::open(view, push)? } else { None };
+            let Some((release, sets)) = sets.and_then(|sets| sets.row.release.map(|it| (it, sets))) else {
+                return Ok(false);
+            };
+            Ok(release.due_ms.max(sets.row.expires_at_ms) <= now_ms
+                && view.get(&keys::release_due(release.due_ms, sets.id))?.is_some()
+                && has_last_step(view, &sets)?)
         })
     }
 
@@ -136,7 +152,10 @@ pub(crate) fn release_if_immediate(
         return Ok(());
     }
     let localized = localized::row(txn, &sets)?;
-    let filter = AudienceFilter::new(txn, &mut sets, resolve)?;
+    let filter = match txn.level() >= Level::V0_4 {
+        true => AudienceFilter::of_new_push(txn, &sets)?,
+        false => AudienceFilter::new(txn, &mut sets, resolve)?,
+    };
     WaveWriter { filter, localized: localized.as_ref(), is_online_only }.release_all(txn, &mut sets)?;
     sets.set_phase(txn, ReleasePhase::Done);
     sets.close(txn)
@@ -257,6 +276,7 @@ pub(crate) fn advance_if_due(
 /// Releases a push whose user has got a terminal. Once the budget is spent, the push returns to the queue of releases.
 pub(crate) fn advance_waiting(txn: &mut Txn<'_>, push: PushId, resolve: Resolve) -> Result<(), StoreError> {
     if !txn.budget.is_spent() {
+        txn.budget.charge(ROWS_READ_PER_WAITING);
         return txn.charged(|txn| advance_if_due(txn, push, None, resolve));
     }
     let release = PushSets::open(txn, push)?.and_then(|sets| sets.row.release);
@@ -272,13 +292,16 @@ pub(super) fn finish_zones(
     sets: &mut PushSets,
     resolve: Resolve,
 ) -> Result<(), StoreError> {
-    if sets.row.release.is_some_and(|release| release.phase == ReleasePhase::Waiting)
-        && deadlines::row(txn, sets.id)?.is_some()
-        && local_time::of(txn, sets)?.is_some()
-    {
+    if txn.agreed.has_fallbacks && has_last_step(txn, sets)? {
         advance(txn, sets, None, resolve)?;
     }
     Ok(())
+}
+
+fn has_last_step(tables: &impl Read, sets: &PushSets) -> Result<bool, StoreError> {
+    Ok(sets.row.release.is_some_and(|release| release.phase == ReleasePhase::Waiting)
+        && tables.get(&keys::fallback(sets.id))?.is_some()
+        && local_time::of(tables, sets)?.is_some())
 }
 
 /// Whether its next stage depends on how many could have got it.

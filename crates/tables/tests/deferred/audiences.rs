@@ -116,3 +116,15 @@ fn a_late_audience_that_was_resolved_ahead_is_released_without_the_next_users() 
     store.apply(release);
     assert_eq!(store.tables.audience(push), Some(set(2..=101)));
 }
+
+#[test]
+fn a_late_audience_is_not_resolved_again_for_the_texts_of_a_push_that_goes_out_at_once() {
+    let mut store = store(256, 4_000);
+    let push = push_to(APP, users());
+    let mut options = resolved(&store, &push);
+    options.extend([AcceptOption::LateAudience, tables::world::localized::texts()]);
+    let meter = tables::Meter::start();
+    let push = send(&mut store, push, options);
+    assert!(meter.rows() < 1_000, "{} rows", meter.rows());
+    assert_eq!(pull(&store, 4_000), Some(vec![push]));
+}
