@@ -109,10 +109,10 @@ impl PeriodicTask {
             | Self::SettleLost => Bounds::from(256),
             // Bundles are cheap to purge, and each edge may have 65,536 messages ahead of a step.
             Self::PurgePushes | Self::PurgePublishes => {
-                Bounds { least: 256, doubled: 4_096, most: 512 * 1024 }
+                Bounds { least: 256, doubled: 1_024, most: 512 * 1024 }
             }
             // One wave may write rows for many blocks, but as many pushes may be scheduled as are accepted.
-            Self::ReleasePushes => Bounds { least: 16, doubled: 1_024, most: 16_384 },
+            Self::ReleasePushes => Bounds { least: 16, doubled: 256, most: 16_384 },
             // These propose a command for each item.
             Self::SettleOffline => Bounds { least: 256, doubled: 1_024, most: 4_096 },
             Self::Collapse => Bounds { least: 64, doubled: 256, most: 1_024 },
