@@ -201,8 +201,7 @@ impl<M> Deliveries<M> {
     /// so an older push is a repetition.
     pub(super) fn push_live(&mut self, waiting: Waiting<M>) {
         let head = waiting.queued.head;
-        let is_live = if head.is_urgent() { self.urgent_live } else { self.feed == Feed::Live };
-        if !is_live || self.has_passed(head) {
+        if !self.is_live_for(head) || self.has_passed(head) {
             return;
         }
         if self.has_begun(head.id()) {
@@ -213,6 +212,11 @@ impl<M> Deliveries<M> {
         } else {
             self.miss(head);
         }
+    }
+
+    /// Returns whether dispatched pushes of this one's priority are taken.
+    pub(super) fn is_live_for(&self, head: PushHead<EdgeMs>) -> bool {
+        if head.is_urgent() { self.urgent_live } else { self.feed == Feed::Live }
     }
 
     /// Takes a dispatched push without queueing it, if nothing has to be written before it and the window has room. The

@@ -32,7 +32,7 @@ impl<M: MessageHandle> Session<M> {
         live.flush(cx, at, out);
     }
 
-    /// Like [`Self::handle_push`] for each push. None may be for a share.
+    /// Like [`Self::handle_push`] for each push. All must have the same priority, and none may be for a share.
     pub fn handle_pushes(
         &mut self,
         at: Moment,

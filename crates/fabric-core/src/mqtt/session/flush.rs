@@ -74,7 +74,8 @@ impl<M: MessageHandle> Live<M> {
         out: &mut Vec<Action<M>>,
     ) {
         let is_open = !cx.awaits_permissions && self.pending.is_empty() && self.extras != Extras::Metadata;
-        while let Some(queued) = pushes.next() {
+        // A terminal that has fallen behind pulls the rest.
+        while let Some(queued) = pushes.next().filter(|queued| self.deliveries.is_live_for(queued.head)) {
             debug_assert!(queued.shared.is_none());
             let waiting = self.waiting(queued);
             let may_write = is_open && at.room > 0 && self.skipped.is_none() && !waiting.is_expired(at.ms);
