@@ -131,6 +131,25 @@ async fn however_often_a_connection_was_armed_a_look_at_it_arms_it_once() {
     assert_eq!(shard.wheel.len(), before + 1);
 }
 
+#[tokio::test]
+async fn only_a_small_bundle_waits_for_more_and_only_while_many_await_their_commits() {
+    let mut shard = shard(Limits::default());
+    let (mut client, slot) = join(&mut shard).await;
+    shard.to_hub.clear();
+    shard.linked.shared.set_level(cluster_proto::Level::NEWEST);
+    let mut publish = async |shard: &mut Shard<Socket>, packet_ids: std::ops::Range<u8>| {
+        let packets: Vec<u8> = packet_ids.flat_map(|id| [0x32, 5, 0, 1, b'a', 0, id]).collect();
+        client.write_all(&packets).expect("write");
+        settle().await;
+        serve(shard, slot);
+        shard.is_collecting()
+    };
+    assert!(!publish(&mut shard, 1..2).await);
+    shard.shared.has_many_publishes.store(true, Ordering::Relaxed);
+    assert!(publish(&mut shard, 2..SMALL_BUNDLE as u8).await);
+    assert!(!publish(&mut shard, 100..101).await);
+}
+
 #[test]
 fn a_burst_is_bounded_by_its_messages_and_by_their_bytes() {
     let mut burst = Burst::default();

@@ -597,27 +597,32 @@ fn session_requests_wait_while_the_log_has_enough_session_writes() {
     assert!(w.leader.takes_session_requests());
 }
 
-#[test]
-fn a_resume_is_not_proposed_again_until_its_terminals_pushes_are_settled() {
-    let mut w = World::new();
+/// Replaces a session whose backlog needs steps, and holds the commits of those. Returns the session's last client.
+pub(super) fn cut_off(w: &mut World, id: &str) -> (LinkId, Client) {
     w.apply(CommandBody::Raise { level: Level::NEWEST, settings: Default::default() });
-    let no = w.register(&["tv-1"])[0];
     let link = w.link_edge(1);
-    let mut client = w.connect(link, w.lasting("tv-1"));
+    let mut client = w.connect(link, w.lasting(id));
     w.subscribe(&mut client, "news", Qos::AtLeastOnce);
     w.unbind(&client, LASTS);
     (0..3_000).for_each(|_| _ = w.push_news(Qos::AtLeastOnce));
     w.commits = false;
     let holder = cluster_proto::command::Holder {
         app: AppId::DEFAULT,
-        terminal: terminal("tv-1"),
+        terminal: terminal(id),
         edge: NodeId(1),
         incarnation: Incarnation(1),
         bind_no: client.bind_no + 1,
     };
     let open = tables::world::store::open(&holder, LASTS);
     w.apply(CommandBody::OpenSession(cluster_proto::command::OpenSession { clean_start: true, ..open }));
+    (link, client)
+}
 
+#[test]
+fn a_resume_is_not_proposed_again_until_its_terminals_pushes_are_settled() {
+    let mut w = World::new();
+    let no = w.register(&["tv-1"])[0];
+    let (link, client) = cut_off(&mut w, "tv-1");
     w.request(link, SessionRequestBody::Bind(Bind { bind_no: client.bind_no + 2, ..w.lasting("tv-1") }));
     while w.leader.cx.out.session_writes() > 0 && w.tables.is_cut_off(no) {
         w.commit_held();

@@ -14,7 +14,6 @@ use crate::{
 };
 
 const HASH: [u8; 32] = [7; 32];
-const LASTS: u32 = 60;
 
 fn world() -> (World, TerminalNo) {
     let mut w = World::new();
@@ -116,22 +115,7 @@ fn nothing_is_proposed_for_a_wrong_secret_number_or_origin() {
 #[test]
 fn a_fetch_must_be_retried_while_the_pushes_of_an_ended_session_are_being_settled() {
     let (mut w, no) = world();
-    w.apply(CommandBody::Raise { level: Level::NEWEST, settings: ClusterSettings::default() });
-    let link = w.link_edge(1);
-    let mut client = w.connect(link, w.lasting("phone"));
-    w.subscribe(&mut client, "news", Qos::AtLeastOnce);
-    w.unbind(&client, LASTS);
-    (0..3_000).for_each(|_| _ = w.push_news(Qos::AtLeastOnce));
-    w.commits = false;
-    let holder = cluster_proto::command::Holder {
-        app: APP,
-        terminal: terminal("phone"),
-        edge: NodeId(1),
-        incarnation: Incarnation(1),
-        bind_no: client.bind_no + 1,
-    };
-    let open = tables::world::store::open(&holder, LASTS);
-    w.apply(CommandBody::OpenSession(cluster_proto::command::OpenSession { clean_start: true, ..open }));
+    binds::cut_off(&mut w, "phone");
     assert!(w.tables.is_cut_off(no));
     assert_eq!(refusal(&w, fetch(no)), InboxRefusal::Unavailable);
 }
