@@ -95,6 +95,7 @@ branches! {
     OptedOut: "an opt-out dropped a push",
     Deferred: "a command's work was continued in a later entry",
     DeferredAcrossFailover: "a new leader inherited deferred work",
+    DeferredInBackup: "a backup with deferred work was restored",
     DeferredAtRise: "the rise of the level deferred its index",
 }
 

@@ -129,14 +129,18 @@ fn people_get_one_text_outside_their_quiet_hours_and_nothing_of_the_last_user() 
 }
 
 #[test]
-fn work_in_small_steps_keeps_every_invariant_across_failovers() {
+fn work_in_small_steps_keeps_every_invariant_across_failovers_backups_and_the_rise_of_the_level() {
     let mut coverage = Coverage::default();
     for seed in (4_000_002..).step_by(3).take(if is_full_size() { 60 } else { 10 }) {
         let report = run(&Plan::draw(seed), false);
         assert_eq!(report.violation, None, "seed {seed}");
         coverage += &report.coverage;
     }
-    assert!(!coverage.missed().contains(&Branch::Deferred));
+    let branches =
+        [Branch::Deferred, Branch::DeferredInBackup, Branch::DeferredAcrossFailover, Branch::DeferredAtRise];
+    for branch in branches {
+        assert!(!coverage.missed().contains(&branch), "no seed reached {branch:?}");
+    }
 }
 
 #[test]

@@ -9,17 +9,22 @@ use raft_store::{ClusterSettings, Command, CommandBatch, CommandBody};
 use tables::{Applied, Effect, EntryPosition, StateMachine, Tables, TablesOptions};
 use tempfile::TempDir;
 
+use super::{backup, idle_app};
 use crate::{context::Context, coverage::Branch, scratch, trace::brief};
 
 pub(crate) const REPLICAS: usize = 3;
 /// The most entries that a follower applies at once.
 const SLICE_MAX: u64 = 200;
+/// A backup follows one in so many entries that leave deferred work.
+const BACKUP_ONE_IN: u64 = 16;
 
 #[derive(Debug)]
 pub(super) struct Log {
     entries: Vec<Entry>,
     replicas: Vec<Replica>,
     options: TablesOptions,
+    /// A run takes at most one backup.
+    has_backup: bool,
     /// Last, so that the databases are closed before their files are removed.
     directory: TempDir,
 }
@@ -46,7 +51,8 @@ impl Log {
             ClusterSettings { owed_per_terminal_max: limits.owed_per_terminal, ..Default::default() };
         let (cache_bytes, step_rows) = (limits.table_cache_bytes, limits.step_rows);
         let options = TablesOptions { settings, cache_bytes, step_rows, ..Default::default() };
-        let mut log = Self { entries: Vec::new(), replicas: Vec::new(), options, directory };
+        let mut log =
+            Self { entries: Vec::new(), replicas: Vec::new(), options, has_backup: false, directory };
         log.replicas = (0..REPLICAS).map(|node| log.open(node)).collect();
         log
     }
@@ -63,6 +69,17 @@ impl Log {
 
     pub(super) fn is_behind(&self, node: usize) -> bool {
         self.replicas[node].machine.applied_position().index < self.entries.len() as u64
+    }
+
+    /// Commits the last entry of the bootstrap, whose commands the oracle does not follow.
+    pub(super) fn add_idle_app(&mut self, cx: &mut Context) {
+        let position = EntryPosition { term: 1, index: self.entries.len() as u64 + 1 };
+        let commands = idle_app::setup().into_iter().map(Command::own).collect();
+        let batch = Some(CommandBatch { at_ms: cx.time.wall_ms(), commands });
+        let Replica { tables, machine, .. } = &mut self.replicas[0];
+        machine.apply(vec![(position, batch.clone())], None, &mut Vec::new()).expect("apply succeeds");
+        cx.oracle.applied(cx.time.now(), tables, &[], &[], &[]);
+        self.entries.push(Entry { position, batch, digest: tables.applied().digest });
     }
 
     /// Commits an entry, and applies it on `node`, which must not be behind.
@@ -87,6 +104,10 @@ impl Log {
                 Some(batch) if batch.commands.iter().any(is_rise) => Branch::DeferredAtRise,
                 Some(_) => Branch::Deferred,
             });
+            if !self.has_backup && cx.time.below(BACKUP_ONE_IN, ("backup", position.index)) == 0 {
+                self.has_backup = true;
+                backup::check(cx, machine, self.directory.path(), &self.options);
+            }
         }
         let digest = tables.applied().digest;
         cx.trace.mix(cx.time.now(), &digest.to_le_bytes());
@@ -153,6 +174,9 @@ impl Log {
         }
         if self.tables(0).deferred_len() > 0 {
             cx.oracle.fail("tables", "deferred work is unfinished".to_owned());
+        }
+        if cx.profile.has_idle_app && !idle_app::is_indexed(self.tables(0)) {
+            cx.oracle.fail("tables", "the rise of the level has not indexed every broad push".to_owned());
         }
         if let Some(error) = self.replicas.iter().find_map(|replica| replica.tables.failure()) {
             cx.oracle.fail("tables", format!("a read failed: {error}"));

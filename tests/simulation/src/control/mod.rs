@@ -3,6 +3,8 @@
 //! The script stands for Raft. It keeps Raft's guarantees, and uses all the freedom that they leave: a commit takes any
 //! time, any prefix of a failed leader's proposals is committed by the next one, and a deposed leader may run on.
 
+mod backup;
+mod idle_app;
 mod log;
 mod term;
 
@@ -62,6 +64,9 @@ impl Control {
         for body in bodies {
             let batch = CommandBatch { at_ms: cx.time.wall_ms(), commands: vec![Command::own(body)] };
             log.commit(cx, 0, 1, Some(batch));
+        }
+        if cx.profile.has_idle_app {
+            log.add_idle_app(cx);
         }
         cx.time.after(0, Event::Control(ControlEvent::Elect));
         Self {

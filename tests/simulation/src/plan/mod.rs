@@ -58,6 +58,7 @@ impl Plan {
         }
         if seed >= SMALL_STEPS_FROM && seed.is_multiple_of(3) {
             profile.limits.step_rows = profile::one_of(random, &[1, 1, 8, 32]);
+            profile.has_idle_app = profile.level < cluster_proto::Level::NEWEST;
         }
         let choice = if seed >= SMALL_STEPS_FROM { seed / 3 } else { seed };
         profile.resume_step = [None, Some(10 * MS), Some(100 * MS)][(choice % 3) as usize];
@@ -70,6 +71,10 @@ impl Plan {
             for step in steps.iter_mut().filter(|step| step.at > SECOND && step.number.is_multiple_of(3)) {
                 step.operation = Operation::BackEnd(BackEndOp::Join);
             }
+        }
+        let middle = steps.len() / 2;
+        if let Some(step) = steps.get_mut(middle).filter(|_| profile.has_idle_app) {
+            step.operation = Operation::BackEnd(BackEndOp::RaiseLevel);
         }
         let calm_at = steps.last().map_or(0, |step| step.at) + 2 * SECOND;
         Self { seed, profile, steps, calm_at }

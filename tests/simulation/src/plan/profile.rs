@@ -26,6 +26,8 @@ pub(crate) struct Profile {
     pub(crate) has_phones: bool,
     /// See [`Self::add_people`].
     pub(crate) has_people: bool,
+    /// A second app has broad pushes pending when the level rises.
+    pub(crate) has_idle_app: bool,
     /// See [`Self::wait_when_full`].
     pub(crate) waits_when_full: bool,
     /// How many wakes the services do not simply accept, until the faults stop.
@@ -137,6 +139,7 @@ impl Profile {
             is_share_only: false,
             has_phones: false,
             has_people: false,
+            has_idle_app: false,
             waits_when_full: false,
             wake_failure_percent: 0,
             resume_step: None,
