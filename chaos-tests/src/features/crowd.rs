@@ -111,8 +111,8 @@ fn push(to: &str, round: u32, n: usize) -> PushRequest {
 }
 
 #[expect(clippy::disallowed_methods, reason = "it rebuilds a status that a node has returned")]
-async fn push_all(api: &Api, requests: Vec<PushRequest>) -> Result<Vec<u64>> {
-    let results = api.repeat("push to the crowd", |channel| {
+pub(super) async fn push_all(api: &Api, requests: Vec<PushRequest>) -> Result<Vec<u64>> {
+    let results = api.repeat("push a batch", |channel| {
         let request = api.request(PushBatchRequest { requests: requests.clone() });
         async move {
             let results = PushesClient::new(channel).push_batch(request).await?.into_inner().results;

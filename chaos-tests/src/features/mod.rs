@@ -4,13 +4,14 @@
 //! stream and to a webhook. Messages come in over the same bridge, receipts go to a second webhook, some terminals log in
 //! by password, an ACL rule forbids one topic, and pushes have labels. `Tenants` adds owners and a second app with a full backlog,
 //! `Sleepers` adds wakes, inboxes, fallbacks and recall notices, `People` adds users, languages, local times and
-//! quiet hours, and `Crowd` adds work that is done in steps.
+//! quiet hours, and `Crowd` and `Inherited` add work that is done in steps.
 
 mod bridge;
 mod crowd;
 mod events;
 mod full_backlog;
 mod inbox;
+mod inherited;
 mod intruder;
 mod labels;
 mod logins;
@@ -32,6 +33,7 @@ use self::{bridge::Bridge, events::Reader, subscriber::Subscriber, user::User, w
 pub(crate) use self::{
     bridge::wait_passed,
     crowd::Crowd,
+    inherited::Inherited,
     logins::check_guards,
     people::{APP as PEOPLE_APP, People},
     sleepers::{APP as SLEEPERS_APP, Sleepers},

@@ -2,11 +2,15 @@
 
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
+use cluster_proto::Level;
 use rand::seq::SliceRandom;
 use tokio::time::sleep;
 
-use crate::run::{Run, pick};
+use crate::{
+    features::Inherited,
+    run::{Run, pick},
+};
 use harness::cluster::{READY_LIMIT, find_binary, wait_until};
 
 /// Drains any node, restarts it, ends the drain and rebalances.
@@ -27,6 +31,10 @@ pub(super) async fn drain(run: &mut Run, lasts: Duration) -> Result<String> {
 pub(super) async fn upgrade(run: &mut Run) -> Result<String> {
     let binary = find_binary()?;
     let before = run.api.cluster_status().await?.level;
+    let inherited = match before < Level::V0_4.number() {
+        true => Some(Inherited::start(&run.cluster, &run.api).await.context("pushes before the upgrade")?),
+        false => None,
+    };
     let mut ids: Vec<u64> = run.cluster.nodes.iter().map(|node| node.id).collect();
     ids.shuffle(&mut run.rng);
     run.cluster.set_binary(&binary);
@@ -41,5 +49,8 @@ pub(super) async fn upgrade(run: &mut Run) -> Result<String> {
         Ok(is_raised.then_some(status.level))
     })
     .await?;
+    if let Some(inherited) = inherited {
+        inherited.finish(&run.api).await.context("the pushes from before the upgrade")?;
+    }
     Ok(format!("nodes {ids:?} were restarted with this program, from level {before} to {level}"))
 }
