@@ -1,9 +1,10 @@
 //! The growth cases of the commands whose cost depends on the stored data. Each lasts until the last step is done.
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use jiff::{SignedDuration, Timestamp};
 
-use super::site::{Cost, Site};
+use super::site::{Cost, Site, receive};
+use crate::terminal::connection::Incoming;
 
 const TO_ALL: &str = r#""to": "all""#;
 /// Has `subscribers` print a line that contains the filter of each subscription.
@@ -137,5 +138,79 @@ pub(super) async fn push_at_local_time(site: &mut Site, terminals: u32) -> Resul
 /// The subscribers read nothing meanwhile.
 pub(super) async fn burst(site: &mut Site, subscribers: u32) -> Result<Cost> {
     let _connections = site.subscribers(subscribers, &["a".to_owned()]).await?;
-    site.measure(async { site.push(1_000, r#""to": "topic""#).await.map(drop) }).await
+    site.measure(async {
+        let last = site.push(1_000, r#""to": "topic""#).await?;
+        site.wait_pending(&last, subscribers.into()).await
+    })
+    .await
+}
+
+pub(super) async fn recall_recorded(site: &mut Site, sessions: u32) -> Result<Cost> {
+    site.register(sessions, 7).await?;
+    let connections = site.connect(sessions, true).await?;
+    let push = site.push(1, TO_ALL).await?;
+    for mut connection in connections {
+        while !matches!(connection.next().await?, Incoming::Message { .. }) {}
+    }
+    site.restart().await?;
+    let cost = site.measure(async {
+        site.command(&format!("cancel {push}")).await?;
+        site.wait_pending(&push, 0).await
+    });
+    let cost = cost.await?;
+    let status = site.json(&format!("status {push}")).await?;
+    ensure!(status["sent"] == sessions, "the recalled push has {status}");
+    Ok(cost)
+}
+
+pub(super) async fn acknowledge_enough(site: &mut Site, users: u32) -> Result<Cost> {
+    site.register_users(10 * users, |n| format!("user-{}", n % users)).await?;
+    let mut connections = site.connect(users, false).await?;
+    let push = site.push(1, &format!(r#"{TO_ALL}, "enough": "delivered""#)).await?;
+    site.measure(async {
+        for connection in &mut connections {
+            receive(connection).await?;
+            // This sends the acknowledgement.
+            connection.next().await?;
+        }
+        site.wait_pending(&push, 0).await
+    })
+    .await
+}
+
+pub(super) async fn release_waiting(site: &mut Site, users: u32) -> Result<Cost> {
+    let last = site.push(users, r#""to": "alias:user-{i}", "wait_for_device": true"#).await?;
+    site.restart().await?;
+    site.measure(async {
+        site.register_users(users, |n| format!("user-{n}")).await?;
+        site.wait_pending(&last, 1).await
+    })
+    .await
+}
+
+/// The deletion waits for the index that the rise builds.
+pub(super) async fn raise(site: &mut Site, pushes: u32) -> Result<Cost> {
+    site.register(100, 7).await?;
+    let last = site.push(pushes, TO_ALL).await?;
+    site.restart().await?;
+    site.measure(async {
+        site.wait_raised().await?;
+        site.command("terminal delete t0").await?;
+        site.wait_pending(&last, 99).await
+    })
+    .await
+}
+
+pub(super) async fn delete_quiet_app(site: &mut Site, other_pushes: u32) -> Result<Cost> {
+    const PUSH: &str = "push --app quiet --to all --topic a";
+    site.register(1_000, 7).await?;
+    site.command("app create quiet").await?;
+    site.command(PUSH).await?;
+    site.push(other_pushes, r#""to": "terminal:t{n}""#).await?;
+    site.command(PUSH).await?;
+    site.measure(async {
+        site.command("pushes --app quiet").await?;
+        site.delete_app("quiet").await
+    })
+    .await
 }

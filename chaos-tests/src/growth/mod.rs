@@ -8,10 +8,11 @@ use std::{path::Path, time::Duration};
 
 use anyhow::{Result, ensure};
 use clap::ValueEnum;
+use harness::{cluster::find_binary, released};
 use jiff::Timestamp;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use self::site::{Cost, Site};
+use self::site::{APP, Cost, Site};
 
 const WAIT_MAX: Duration = Duration::from_millis(250);
 const ENTRY_MAX: Duration = Duration::from_millis(50);
@@ -54,12 +55,22 @@ pub enum Case {
     LocalTime,
     /// A batch of 1,000 pushes to a topic with 1,000 subscribers.
     Burst,
+    /// Recalling a push that 1,000 persistent sessions have left unacknowledged.
+    Recorded,
+    /// 1,000 receipts that are enough for their users, each of whom has nine more devices.
+    Enough,
+    /// Registering the first devices of 5,000 users, for each of whom a push waits.
+    Waiting,
+    /// Raising the level of the last release to 9, with 2,000 broad pushes pending. It needs `CARILLON_RELEASED`.
+    Raise,
+    /// Listing the two pushes of an app, and deleting it, while another app stores 50,000.
+    QuietApp,
 }
 
 impl Case {
     /// How many times the CPU the larger size may take.
     fn ratio_max(self) -> f64 {
-        if self == Self::Idle { 2.0 } else { 15.0 }
+        if matches!(self, Self::Idle | Self::QuietApp) { 2.0 } else { 15.0 }
     }
 
     fn settings(self) -> &'static str {
@@ -94,7 +105,7 @@ impl Case {
                 site.register(10_000 * times, 7 * times).await?;
                 site.push(1_000 * times, ONE_PART).await?;
                 site.restart().await?;
-                site.measure(site.delete_app()).await
+                site.measure(site.delete_app(APP)).await
             }
             Self::Batch => {
                 site.register(1_000_000, 7).await?;
@@ -113,6 +124,11 @@ impl Case {
             Self::Withdraw => long_commands::withdraw(site, 100_000 * times).await,
             Self::LocalTime => long_commands::push_at_local_time(site, 100_000 * times).await,
             Self::Burst => long_commands::burst(site, 1_000 * times).await,
+            Self::Recorded => long_commands::recall_recorded(site, 1_000 * times).await,
+            Self::Enough => long_commands::acknowledge_enough(site, 1_000 * times).await,
+            Self::Waiting => long_commands::release_waiting(site, 5_000 * times).await,
+            Self::Raise => long_commands::raise(site, 2_000 * times).await,
+            Self::QuietApp => long_commands::delete_quiet_app(site, 50_000 * times).await,
         }
     }
 }
@@ -133,11 +149,17 @@ async fn due_together(site: &mut Site, count: u32) -> Result<Cost> {
 pub async fn run(dir: &Path, only: &[Case], mut tell: impl FnMut(String)) -> Result<()> {
     let mut failed = Vec::new();
     for case in if only.is_empty() { Case::value_variants() } else { only } {
+        let binary = if *case == Case::Raise { released::all()?.pop() } else { Some(find_binary()?) };
+        let Some(binary) = binary else {
+            tell(format!("{case:?} is left out: CARILLON_RELEASED names no released program"));
+            continue;
+        };
         let mut costs = Vec::new();
         for times in [1, 10] {
             let edges = u64::from(*case == Case::LostEdge);
             let mut site =
-                Site::start(&dir.join(format!("{case:?}-{times}")), edges, case.settings()).await?;
+                Site::start(&dir.join(format!("{case:?}-{times}")), binary.clone(), edges, case.settings())
+                    .await?;
             let cost = Box::pin(case.cost(&mut site, times)).await?;
             site.stop().await?;
             tell(format!(

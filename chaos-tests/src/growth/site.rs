@@ -8,7 +8,8 @@ use std::{
 
 use anyhow::{Context as _, Result, bail, ensure};
 use cluster_grpc::admin::{Audience, PushRequest, audience::Of};
-use harness::cluster::{Cluster, Listeners, Node, find_binary};
+use cluster_proto::Level;
+use harness::cluster::{Cluster, Listeners, Node, Setup, find_binary};
 use tokio::{
     process::Command,
     sync::watch,
@@ -20,7 +21,7 @@ use crate::{
     terminal::connection::{Connection, Incoming, Login},
 };
 
-const APP: &str = "grows";
+pub(super) const APP: &str = "grows";
 /// More often than once a second, so that no wait of a quarter of a second falls between two.
 const PUSH_EVERY: Duration = Duration::from_millis(200);
 const LIMIT: Duration = Duration::from_secs(600);
@@ -42,18 +43,24 @@ pub(super) struct Site {
 }
 
 impl Site {
-    pub(super) async fn start(dir: &Path, edges: u64, settings: &'static str) -> Result<Self> {
+    pub(super) async fn start(
+        dir: &Path,
+        binary: PathBuf,
+        edges: u64,
+        settings: &'static str,
+    ) -> Result<Self> {
+        let listeners = Listeners { anonymous: true, websocket: false };
         let cluster =
-            Cluster::start_tuned(dir, 1, edges, Listeners { anonymous: true, websocket: false }, settings)
-                .await?;
+            Cluster::start_from(dir, &Setup { binary, control: 1, edges, listeners, settings }).await?;
         let site = Self { cluster, dir: dir.to_owned() };
         site.command(&format!("app create {APP}")).await?;
         Ok(site)
     }
 
-    /// What was prepared is on disk then, at either size, and nothing of it in memory.
+    /// Starts this program. What was prepared is on disk then, at either size, and nothing of it in memory.
     pub(super) async fn restart(&mut self) -> Result<()> {
         self.cluster.node(1).stop().await?;
+        self.cluster.set_binary(&find_binary()?);
         self.cluster.heal()?;
         self.cluster.wait_ready().await
     }
@@ -71,6 +78,18 @@ impl Site {
         let output = command.env("CARILLON_TOKEN", &self.cluster.admin_token).output().await?;
         ensure!(output.status.success(), "carillon {line}: {}", String::from_utf8_lossy(&output.stderr));
         Ok(String::from_utf8(output.stdout)?)
+    }
+
+    pub(super) async fn json(&self, line: &str) -> Result<serde_json::Value> {
+        Ok(serde_json::from_str(&self.command(&format!("{line} --json")).await?)?)
+    }
+
+    pub(super) async fn wait_raised(&self) -> Result<()> {
+        let api = Api::patient(&self.cluster, LIMIT)?;
+        while api.cluster_status().await?.level < Level::NEWEST.number() {
+            sleep(PUSH_EVERY).await;
+        }
+        Ok(())
     }
 
     /// `t0` and so on, in so many equal parts.
@@ -91,6 +110,18 @@ impl Site {
 
     /// Connects `t0` and so on to the last node, without persistent sessions, and subscribes each to these filters.
     pub(super) async fn subscribers(&self, count: u32, filters: &[String]) -> Result<Vec<Connection>> {
+        let mut connections = self.connect(count, false).await?;
+        for connection in &mut connections {
+            for some in filters.chunks(500) {
+                connection.subscribe(some)?;
+                while !matches!(connection.next().await?, Incoming::Subscribed) {}
+            }
+        }
+        Ok(connections)
+    }
+
+    /// Connects `t0` and so on to the last node.
+    pub(super) async fn connect(&self, count: u32, persistent: bool) -> Result<Vec<Connection>> {
         fs::write(self.dir.join("ids"), (0..count).map(|n| format!("t{n}\n")).collect::<String>())?;
         self.command("terminal credential --from-file ids --out credentials").await?;
         let credentials = fs::read_to_string(self.dir.join("credentials"))?;
@@ -104,14 +135,11 @@ impl Site {
                 id: id.to_owned(),
                 token: Some(token.to_owned()),
                 address: node.at(node.ports.mqtt),
-                persistent: false,
+                persistent,
                 will: None,
             };
-            let mut connection = Connection::v5(&login);
-            for some in filters.chunks(500) {
-                connection.subscribe(some)?;
-                while !matches!(connection.next().await?, Incoming::Subscribed) {}
-            }
+            let mut connection = Connection::v5(&login).with_keep_alive(LIMIT);
+            while !matches!(connection.next().await?, Incoming::Connected { .. }) {}
             connections.push(connection);
         }
         Ok(connections)
@@ -132,8 +160,7 @@ impl Site {
     /// Until a push has an audience, and the given number of it is pending.
     pub(super) async fn wait_pending(&self, push: &str, count: u64) -> Result<()> {
         loop {
-            let status: serde_json::Value =
-                serde_json::from_str(&self.command(&format!("status {push} --json")).await?)?;
+            let status = self.json(&format!("status {push}")).await?;
             if status["audience"] != 0 && status["pending"] == count {
                 return Ok(());
             }
@@ -141,10 +168,12 @@ impl Site {
         }
     }
 
-    /// So many with these fields, in which `{n}` goes round from 0 to 999; answers the last.
+    /// So many with these fields, in which `{i}` counts from 0 and `{n}` goes round from 0 to 999; returns the last.
     pub(super) async fn push(&self, count: u32, fields: &str) -> Result<String> {
-        let line =
-            |n: u32| format!("{{\"topic\": \"a\", {}}}\n", fields.replace("{n}", &(n % 1_000).to_string()));
+        let line = |i: u32| {
+            let fields = fields.replace("{n}", &(i % 1_000).to_string()).replace("{i}", &i.to_string());
+            format!("{{\"topic\": \"a\", {fields}}}\n")
+        };
         fs::write(self.dir.join("batch"), (0..count).map(line).collect::<String>())?;
         let answers = self.command("push --batch batch").await?;
         Ok(answers
@@ -164,9 +193,9 @@ impl Site {
     }
 
     /// Until its name is free.
-    pub(super) async fn delete_app(&self) -> Result<()> {
-        self.command(&format!("app delete {APP} --confirm {APP}")).await?;
-        while self.command(&format!("app create {APP}")).await.is_err() {
+    pub(super) async fn delete_app(&self, app: &str) -> Result<()> {
+        self.command(&format!("app delete {app} --confirm {app}")).await?;
+        while self.command(&format!("app create {app}")).await.is_err() {
             sleep(PUSH_EVERY).await;
         }
         Ok(())
@@ -227,7 +256,7 @@ impl Site {
     }
 }
 
-async fn receive(connection: &mut Connection) -> Result<()> {
+pub(super) async fn receive(connection: &mut Connection) -> Result<()> {
     loop {
         if let Incoming::Message { receipt, .. } = connection.next().await? {
             return connection.acknowledge(&receipt);

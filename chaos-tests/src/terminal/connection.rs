@@ -103,6 +103,14 @@ impl Connection {
         Self::V5(client, Box::new(events))
     }
 
+    /// Lets an MQTT 5 connection stay open for so long without being polled.
+    pub(crate) fn with_keep_alive(mut self, keep_alive: Duration) -> Self {
+        if let Self::V5(_, events) = &mut self {
+            events.options.set_keep_alive(keep_alive);
+        }
+        self
+    }
+
     /// Sets the user property of an MQTT 5 CONNECT.
     pub(crate) fn with_user_property(mut self, name: &str, value: &str) -> Self {
         if let Self::V5(_, events) = &mut self {
