@@ -208,6 +208,8 @@ pub(super) async fn delete_quiet_app(site: &mut Site, other_pushes: u32) -> Resu
     site.command(PUSH).await?;
     site.push(other_pushes, r#""to": "terminal:t{n}""#).await?;
     site.command(PUSH).await?;
+    site.restart().await?;
+    site.wait_idle().await?;
     site.measure(async {
         site.command("pushes --app quiet").await?;
         site.delete_app("quiet").await

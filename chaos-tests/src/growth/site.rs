@@ -84,6 +84,17 @@ impl Site {
         Ok(serde_json::from_str(&self.command(&format!("{line} --json")).await?)?)
     }
 
+    /// Until the node has finished the compactions and scans that follow a start.
+    pub(super) async fn wait_idle(&self) -> Result<()> {
+        loop {
+            let before = self.node().cpu()?;
+            sleep(5 * PUSH_EVERY).await;
+            if self.node().cpu()? - before < PUSH_EVERY / 2 {
+                return Ok(());
+            }
+        }
+    }
+
     pub(super) async fn wait_raised(&self) -> Result<()> {
         let api = Api::patient(&self.cluster, LIMIT)?;
         while api.cluster_status().await?.level < Level::NEWEST.number() {
