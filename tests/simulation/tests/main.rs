@@ -63,6 +63,7 @@ const KEPT: &[(u64, &str)] = &[
     (343458, "a leader that had long lost its quorum accepted a clean start, and the session survived"),
     (1001156, "a new leader reassigned a share's push that a former member had acknowledged"),
     (108, "a terminal's acknowledgements waited behind messages that its own full backlog refused"),
+    (1022609996004, "a push that waited for a device got its audience from a snapshot without that device"),
 ];
 
 /// The seeds at which a check demanded more than Carillon promises.

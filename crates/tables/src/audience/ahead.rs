@@ -84,7 +84,8 @@ fn is_costly(view: &View, app: AppId, audience: &Audience) -> Result<bool, Store
     if view.agreed.level < Level::V0_4 {
         return Ok(false);
     }
-    if audience.names() * ROWS_PER_NAME > step_rows
+    // A push that waits for one user must not get its audience from a snapshot that lacks the device.
+    if audience.names() * ROWS_PER_NAME > step_rows.max(ROWS_PER_NAME)
         || audience.mentions(&|it| matches!(it, Audience::Campaign(..)))
     {
         return Ok(true);
