@@ -48,7 +48,7 @@ pub(super) fn expire_pushes(
     // `release_costly` goes first, or apply would have to resolve the audience.
     let awaits_release =
         |push| cx.tables.expiry_releases(push, cx.now.wall_ms) && cx.tables.has_costly_waves(push);
-    if due.iter().copied().any(awaits_release) {
+    if !cx.is_delivery_paused && due.iter().copied().any(awaits_release) {
         due = cx.tables.due(cx.now.wall_ms, RELEASES_SEARCHED_MAX + limit as usize);
         due.retain(|push| !awaits_release(*push));
         due.truncate(limit as usize);

@@ -100,8 +100,8 @@ impl PeriodicTask {
 
     fn bounds(self) -> Bounds {
         match self {
-            Self::ExpirePushes
-            | Self::ExpireSessions
+            Self::ExpirePushes => Bounds { least: 256, doubled: 512, most: 16_384 },
+            Self::ExpireSessions
             | Self::PublishWills
             | Self::ExpireRetained
             | Self::FreeNumbers
