@@ -150,6 +150,8 @@ struct Leading {
     /// Each with its edge.
     links: BTreeMap<LinkId, (NodeId, LinkSender)>,
     proposals: Proposals,
+    /// Where [`tables::Tables::weigh_filters`] continues, until it has read all filters.
+    unweighed_filters: Option<Vec<u8>>,
 }
 
 impl Actor {
@@ -216,9 +218,6 @@ impl Actor {
         tick.set_missed_tick_behavior(MissedTickBehavior::Skip);
         self.follow_leadership();
         self.follow_keys();
-        let tables = self.group.tables();
-        // Health: reported as `Kind::Task`.
-        tokio::task::spawn_blocking(move || tables.weigh_filters());
         let check = health::Check::new(health::Kind::Task, "leader");
         loop {
             let _step = check.step();
@@ -301,6 +300,9 @@ impl Actor {
         self.follow_keys();
         if self.group.take_credentials_unknown() {
             self.handle(Event::CredentialsUnknown);
+        }
+        if let Some(Leading { unweighed_filters: cursor, .. }) = &mut self.leading {
+            *cursor = cursor.as_ref().and_then(|cursor| self.group.tables().weigh_filters(cursor));
         }
         self.rescan();
         self.handle(Event::Tick);
@@ -400,8 +402,9 @@ impl Actor {
             tracing::info!(term, "this node is the leader; waiting for edges to resume");
             let leader = Leader::new(self.me, term, self.group.tables(), self.settings.clone(), self.now());
             self.relays.set_routes(leader.routes());
+            let (links, proposals) = (BTreeMap::new(), Proposals::new());
             self.leading =
-                Some(Leading { term, leader, links: BTreeMap::new(), proposals: Proposals::new() });
+                Some(Leading { term, leader, links, proposals, unweighed_filters: Some(Vec::new()) });
         }
     }
 

@@ -35,10 +35,13 @@ impl Tables {
         weight(body) + self.weight_of_topics(body)
     }
 
-    /// Reads all filters, so that [`Self::weight_of_topics`] knows the broad ones before their first push. This may take
-    /// seconds, and delays no commit.
-    pub fn weigh_filters(&self) {
-        self.answered(self.scan_all(|snapshot| self.filter_costs().load(snapshot)));
+    /// Reads some filters, so that [`Self::weight_of_topics`] knows the broad ones before their first push. Begins with an
+    /// empty `cursor`, and returns the next one until all are read.
+    pub fn weigh_filters(&self, cursor: &[u8]) -> Option<Vec<u8>> {
+        self.ask(|view| {
+            let rest = self.filter_costs().load(view, cursor, view.agreed.step_rows as usize)?;
+            Ok(rest.map(|key| key.into_vec()))
+        })
     }
 
     /// Estimates the rows that a command's pushes write for the subscribers of their topics. That work cannot be deferred,

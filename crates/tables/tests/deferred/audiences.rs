@@ -61,7 +61,7 @@ fn idle_tables_ask_for_an_entry_long_before_their_snapshot_is_too_old_to_confirm
 
 #[test]
 fn a_push_weighs_as_much_as_the_subscribers_of_its_topic_cost() {
-    let mut store = store(256, 100);
+    let mut store = store(2, 100);
     (0..100).for_each(|n| _ = store.subscribe(&connection(n, 1, 1), "all/#"));
     (0..20).for_each(|n| _ = store.subscribe(&connection(n, 1, 1), "all/some"));
     (0..2).for_each(|n| _ = store.subscribe(&connection(n, 1, 1), "few"));
@@ -73,7 +73,8 @@ fn a_push_weighs_as_much_as_the_subscribers_of_its_topic_cost() {
     };
     assert_eq!(weights(&store), [64, 84, 0]);
     let store = store.reopened();
-    store.tables.weigh_filters();
+    let steps = std::iter::successors(Some(Vec::new()), |cursor| store.tables.weigh_filters(cursor));
+    assert!(steps.count() > 1);
     assert_eq!(weights(&store), [64, 84, 0]);
 }
 
@@ -127,4 +128,12 @@ fn a_late_audience_is_not_resolved_again_for_the_texts_of_a_push_that_goes_out_a
     let push = send(&mut store, push, options);
     assert!(meter.rows() < 1_000, "{} rows", meter.rows());
     assert_eq!(pull(&store, 4_000), Some(vec![push]));
+}
+
+#[test]
+fn the_audience_of_a_push_that_waits_for_a_device_is_never_resolved_ahead() {
+    let mut store = store(1, 1);
+    let push = push_to(APP, Audience::Aliases(vec!["absent".to_owned()]));
+    let push = send(&mut store, push, vec![AcceptOption::WaitForDevice]);
+    assert!(!store.tables.has_costly_waves(push));
 }

@@ -1,6 +1,6 @@
 //! Estimates how many rows a push to a topic writes, so that the proposer can limit such pushes in one log entry.
 //!
-//! The filters with many subscribers are read once after a start, and apply notes them when it changes or reads them.
+//! Apply notes the filters with many subscribers when it changes or reads them, and a new leader reads all of them in steps.
 //! The estimates decide only how commands are divided among entries.
 
 use std::collections::BTreeMap;
@@ -9,7 +9,13 @@ use cluster_proto::{AppId, TerminalSet};
 use fabric_core::subscriptions::FilterTree;
 use parking_lot::RwLock;
 
-use crate::storage::{blocks::blocks_of, db::Read, error::StoreError, keys, value::decode_filter};
+use crate::storage::{
+    blocks::blocks_of,
+    db::Read,
+    error::StoreError,
+    keys::{self, Key},
+    value::decode_filter,
+};
 
 /// A filter with at most this many subscribers is not noted.
 const FEW: u64 = 8;
@@ -22,21 +28,35 @@ const FILTERS_PER_APP_MAX: usize = 100_000;
 pub(crate) struct FilterCosts(RwLock<BTreeMap<AppId, FilterTree<u64>>>);
 
 impl FilterCosts {
-    /// Replaces all estimates.
-    pub(crate) fn load(&self, tables: &impl Read) -> Result<(), StoreError> {
-        let loaded = Self::default();
-        tables.scan_prefix(&keys::filters(), &mut |key, bytes| {
+    /// Notes the filters from the key `from` on, for about `rows` rows. Returns the key at which to continue.
+    pub(crate) fn load(
+        &self,
+        tables: &impl Read,
+        from: &[u8],
+        mut rows: usize,
+    ) -> Result<Option<Key>, StoreError> {
+        let (mut costs, mut rest) = (BTreeMap::<(AppId, String), u64>::new(), None);
+        let all = keys::filters();
+        tables.scan(from.max(&all), keys::prefix_end(&all), &mut |key, bytes| {
+            let (app, filter) = keys::app_of(key)
+                .zip(keys::filter_in(key))
+                .ok_or_else(|| StoreError::damaged("filter key", key))?;
+            // The blocks of a broad filter are added up in one step.
+            if rows == 0 && !costs.contains_key(&(app, filter.to_owned())) {
+                rest = Some(Key::from(key));
+                return Ok(false);
+            }
+            rows = rows.saturating_sub(1 + bytes.len() / 1_024);
             let in_block = decode_filter(key, bytes)?.any.len();
             if in_block > FEW {
-                let (app, filter) = keys::app_of(key)
-                    .zip(keys::filter_in(key))
-                    .ok_or_else(|| StoreError::damaged("filter key", key))?;
-                loaded.change(app, filter, |rows| *rows += in_block.min(ROWS_PER_BLOCK_MAX));
+                *costs.entry((app, filter.to_owned())).or_default() += in_block.min(ROWS_PER_BLOCK_MAX);
             }
             Ok(true)
         })?;
-        *self.0.write() = loaded.0.into_inner();
-        Ok(())
+        for ((app, filter), cost) in costs {
+            self.change(app, &filter, |rows| *rows = cost);
+        }
+        Ok(rest)
     }
 
     pub(crate) fn of_topic(&self, app: AppId, topic: &str) -> u64 {
