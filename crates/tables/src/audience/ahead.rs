@@ -30,6 +30,8 @@ use crate::{
 const RESOLVED_SIZE_MAX: usize = 4 * 1024 * 1024;
 /// The cost of looking up a terminal id or an alias.
 const ROWS_PER_NAME: usize = 8;
+/// Many pushes share an entry, so one that reads each terminal may take only this part of the budget.
+const PUSHES_PER_STEP: u64 = 16;
 
 impl Tables {
     /// Returns whether resolving an audience may take more than one entry's budget.
@@ -97,7 +99,7 @@ fn is_costly(view: &View, app: AppId, audience: &Audience) -> Result<bool, Store
     };
     let sessions = if audience.mentions_topic() { view.head.sessions } else { 0 };
     Ok(audience.mentions(&reads_each_terminal)
-        && quotas::count(view, app)?.terminals + sessions > step_rows as u64)
+        && quotas::count(view, app)?.terminals + sessions > step_rows as u64 / PUSHES_PER_STEP)
 }
 
 fn is_narrowed_by_names(audience: &Audience) -> bool {

@@ -18,7 +18,7 @@ fn resolved(store: &Store, push: &AcceptPush) -> Vec<AcceptOption> {
 
 #[test]
 fn an_audience_is_costly_if_it_reads_each_terminal_of_a_large_app_or_many_names() {
-    let (small, large) = (store(256, 100), store(256, 300));
+    let (small, large) = (store(256, 16), store(256, 17));
     let narrowed = Audience::And(vec![Audience::Aliases(vec!["old-1".to_owned()]), users()]);
     let audiences = [users(), narrowed, Audience::All, Audience::Terminals(terminals(0..100))];
     assert_eq!(audiences.clone().map(|it| large.tables.is_costly(APP, &it)), [true, false, false, true]);
