@@ -631,8 +631,13 @@ impl Read for Txn<'_> {
         let changes = self.work.changes.in_order(Family::of(from));
         let mut changed = changes.range(Key::from(from), end.clone()).peekable();
         let mut stored = self.db.iterator(from, end)?;
+        // Deleted rows do not count, or the count would depend on whether their slice is committed.
+        meter::count(0);
+        let mut visit = |key: &[u8], bytes: &[u8]| {
+            meter::count(bytes.len());
+            visit(key, bytes)
+        };
         loop {
-            meter::count(stored.value().map_or(0, <[u8]>::len));
             // A change takes precedence over the stored row with the same key.
             let change = changed.next_if(|(key, _)| stored.key().is_none_or(|other| key[..] <= *other));
             let (go_on, is_stored) = match (change, stored.item()) {
