@@ -252,7 +252,7 @@ impl BackEnd {
         self.calls[id].take_if(|call| call.began_at + GIVE_UP_AFTER <= cx.now());
         let Some(call) = &mut self.calls[id] else { return };
         cx.time.after(RETRY_AFTER, Event::Call(id));
-        let Some((_, tables)) = control.leader(cx.now()) else { return };
+        let Some(tables) = control.leader(cx.now()).map(|(_, tables)| tables.clone()) else { return };
         let (reply, response) = oneshot::channel();
         call.response = Some(response);
         match &call.request {
@@ -264,7 +264,15 @@ impl BackEnd {
                     let Ok(Some(online)) = online.try_recv() else { return };
                     accept.online = Some(online);
                 }
-                let body = CommandBody::accept_push(accept, options.clone());
+                let mut options = options.clone();
+                // As in the API, because apply would read every push of the label.
+                if accept.audience.mentions(&|part| matches!(part, Audience::Campaign(..)))
+                    && tables.is_costly(APP, &accept.audience)
+                    && let Ok(Some(resolved)) = tables.resolve_ahead(&accept, cx.time.wall_ms())
+                {
+                    options.push(AcceptOption::Resolved(Box::new(resolved)));
+                }
+                let body = CommandBody::accept_push(accept, options);
                 match variants::is_batched(*key) {
                     true => control.propose_in_batch(cx, body, id),
                     false => control.propose(cx, body, id),
@@ -291,7 +299,7 @@ impl BackEnd {
                 );
                 self.calls[id] = None;
             }
-            Request::Command(body) => match terminal_changing_user(tables, body) {
+            Request::Command(body) => match terminal_changing_user(&tables, body) {
                 Some(no) => control.change_user(cx, links, no, (**body).clone(), id),
                 None => control.propose(cx, (**body).clone(), id),
             },

@@ -192,10 +192,18 @@ impl World {
     fn check_promptness(&mut self) {
         let (now, is_ready) = (self.cx.now(), self.are_nodes_ready());
         for (index, terminal) in self.terminals.iter().enumerate() {
-            let can_receive =
-                is_ready && terminal.idle_connection().is_some_and(|conn| !self.sockets.is_shut_down(conn));
+            let can_receive = is_ready
+                && !self.is_cut_off(index)
+                && terminal.idle_connection().is_some_and(|conn| !self.sockets.is_shut_down(conn));
             self.cx.oracle.check_promptness(now, index, can_receive);
         }
+    }
+
+    /// Returns whether a terminal's backlog is withheld. With a budget of a few rows, its steps can take seconds.
+    fn is_cut_off(&self, terminal: usize) -> bool {
+        let Some((_, tables)) = self.control.leader(self.cx.now()) else { return false };
+        let no = || tables.terminal_no(cluster_proto::AppId::DEFAULT, &message::id(terminal));
+        tables.deferred_len() > 0 && no().is_some_and(|no| tables.is_cut_off(no))
     }
 
     /// Returns whether every edge has resumed with a leader that can commit, and nothing stalls.

@@ -76,6 +76,10 @@ const FALSE_ALARMS: &[(u64, &str)] = &[
     (205320, "a will was published because its edge was declared dead before the DISCONNECT was committed"),
     (318072, "a share's member read its QoS 1 copy after the next member had received the message"),
     (301146, "a queued QoS 2 message came with QoS 1 after UNSUBSCRIBE"),
+    (6002214, "a push followed a waiting one whose release was deferred"),
+    (7000098, "the back-end left the audience of a label to apply"),
+    (8000049, "a push waited for the steps that settled its terminal's last session"),
+    (9000303, "the rows that its slice had deleted counted against an entry's budget"),
     (301222, "a queued QoS 2 message came with QoS 1 after a rule had ended its subscription"),
 ];
 

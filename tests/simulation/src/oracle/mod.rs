@@ -102,7 +102,7 @@ impl Oracle {
             joins: joins::Joins::default(),
             has_phones: profile.has_phones,
             phones: Phones::default(),
-            people: People::new(profile.terminals.len()),
+            people: People::new(profile.terminals.len(), profile.limits.step_rows < tables::STEP_ROWS),
             notices: Notices::default(),
         }
     }

@@ -40,11 +40,17 @@ const NEVER_MS: u64 = 600_000;
 pub(super) struct People {
     histories: Vec<History>,
     pushes: BTreeMap<Key, Accepted>,
+    /// A push that waited for a device may then be released some entries after the sign-in.
+    has_small_steps: bool,
 }
 
 impl People {
-    pub(super) fn new(terminals: usize) -> Self {
-        Self { histories: (0..terminals).map(History::new).collect(), pushes: BTreeMap::new() }
+    pub(super) fn new(terminals: usize, has_small_steps: bool) -> Self {
+        Self {
+            histories: (0..terminals).map(History::new).collect(),
+            pushes: BTreeMap::new(),
+            has_small_steps,
+        }
     }
 
     /// Returns a push that is still owed, if there is one.
@@ -94,7 +100,7 @@ impl Oracle {
                 _ => self.follow_person(now, tables, body),
             }
         }
-        let People { histories, pushes } = &mut self.people;
+        let People { histories, pushes, .. } = &mut self.people;
         for push in pushes.values_mut() {
             push.follow(tables, histories, &self.ledger.acknowledged, &mut self.coverage)?;
         }
@@ -140,8 +146,11 @@ impl Oracle {
             is_to_all: user.is_none(),
             may_expire: push.ttl_ms < NEVER_MS,
             options: options.to_vec(),
-            waits_for: user
-                .filter(|_| recipients.is_empty() && options.contains(&AcceptOption::WaitForDevice)),
+            waits_for: user.filter(|user| match recipients.is_empty() {
+                true => options.contains(&AcceptOption::WaitForDevice),
+                // It must not overtake a push whose release was deferred.
+                false => self.people.pushes.values().any(|it| it.waits_for.as_ref() == Some(user)),
+            }),
             recipients,
             counts: None,
         };
@@ -198,7 +207,8 @@ impl Oracle {
             if push.pass_on(tables, terminal, history.current()) {
                 self.coverage.reach(Branch::KeptForNextUser);
             }
-            if push.waits_for.take_if(|awaited| Some(awaited.as_str()) == user).is_some() {
+            if user.is_some() && push.waits_for.as_deref() == user {
+                push.waits_for.take_if(|_| !self.people.has_small_steps);
                 self.coverage.reach(Branch::WaitedForDevice);
                 push.recipients.insert(terminal, Recipient::new(no, history.current()));
             }

@@ -152,6 +152,15 @@ impl Accepted {
         coverage: &mut Coverage,
     ) -> Checked {
         let id = self.id;
+        if let Some(user) = &self.waits_for {
+            let Some(audience) = tables.audience(id).filter(|audience| !audience.is_empty()) else {
+                self.recipients
+                    .retain(|terminal, _| histories[*terminal].current().user.as_ref() == Some(user));
+                return Ok(());
+            };
+            self.recipients.retain(|_, recipient| audience.contains(recipient.no));
+            self.waits_for = None;
+        }
         for recipient in
             self.recipients.values_mut().filter(|it| it.state == State::Pending && !it.is_released)
         {
