@@ -307,7 +307,7 @@ fn register_twelve_thousand(app: &App<'_>) {
     fs::write(&file, (0..20_000).map(line).collect::<String>()).expect("a file");
     let said = app.refused(&from_file);
     assert!(
-        said.contains("stopped at terminal 10001 of 20000") && said.contains("RESOURCE_EXHAUSTED"),
+        said.contains("stopped at terminal 12001 of 20000") && said.contains("RESOURCE_EXHAUSTED"),
         "{said}"
     );
     fs::write(&file, "t1\nt 2\n").expect("a file");
