@@ -49,7 +49,7 @@ impl Tables {
         })
     }
 
-    /// Returns whether the expiry of a push would [take the last step](finish_zones) of a release that is due at `now_ms`.
+    /// Returns whether the expiry of a push would take the last step of a release at a local time that is due at `now_ms`.
     pub fn expiry_releases(&self, push: PushId, now_ms: u64) -> bool {
         self.ask(|view| {
             let sets = if view.agreed.has_fallbacks { PushSets::open(view, push)? } else { None };
