@@ -14,7 +14,7 @@ use crate::api::Api;
 const APP: &str = "inherited";
 /// At one per second, their release outlasts an upgrade.
 const TERMINALS: u64 = 300;
-/// More than one log entry indexes.
+/// More than one log entry indexes, and at most two batches.
 const BACKLOG: usize = 1_500;
 
 #[derive(Debug)]
@@ -42,7 +42,9 @@ impl Inherited {
             release: (n == 0).then(|| paced.clone()),
             ..PushRequest::default()
         };
-        push_all(api, (0..BACKLOG).map(push).collect()).await.map(Self)
+        let mut pushes = push_all(api, (0..BACKLOG / 2).map(push).collect()).await?;
+        pushes.extend(push_all(api, (BACKLOG / 2..BACKLOG).map(push).collect()).await?);
+        Ok(Self(pushes))
     }
 
     /// Right after the rise: deletes the terminals, whose pushes only the new index finds.
