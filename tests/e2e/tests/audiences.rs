@@ -449,13 +449,18 @@ fn text(audience: &Audience) -> String {
 
 /// Registers as many as there are, in one call.
 async fn register(back_end: &BackEnd, messages: Vec<RegisterRequest>) -> RegisterStreamResponse {
-    let answer = back_end.call(messages, |channel, request| async move {
-        let request = request.map(tokio_stream::iter);
-        TerminalsClient::new(channel).register_stream(request).await
-    });
-    let answer = answer.await.unwrap();
-    assert_eq!(answer.stopped, None);
-    answer
+    let mut attempts_left = 3;
+    loop {
+        let answer = back_end.call(messages.clone(), |channel, request| async move {
+            let request = request.map(tokio_stream::iter);
+            TerminalsClient::new(channel).register_stream(request).await
+        });
+        let answer = answer.await.unwrap();
+        let Some(stop) = &answer.stopped else { return answer };
+        attempts_left -= 1;
+        // Only a change of leader may stop the call.
+        assert!(attempts_left > 0 && ["UNAVAILABLE", "UNKNOWN"].contains(&&*stop.code), "{stop:?}");
+    }
 }
 
 /// As many as `TERMINALS` says.
