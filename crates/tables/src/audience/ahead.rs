@@ -29,7 +29,7 @@ use crate::{
 /// A larger result would not fit into a log entry beside the largest message, so apply resolves that audience itself.
 const RESOLVED_SIZE_MAX: usize = 4 * 1024 * 1024;
 /// The cost of looking up a terminal id or an alias.
-const ROWS_PER_NAME: usize = 8;
+const ROWS_PER_NAME: u64 = 8;
 /// Many pushes share an entry, so one that reads each terminal may take only this part of the budget.
 const PUSHES_PER_STEP: u64 = 16;
 
@@ -38,8 +38,13 @@ impl Tables {
     pub fn is_costly(&self, app: AppId, audience: &Audience) -> bool {
         match audience {
             Audience::Terminals(_) | Audience::Aliases(_) if audience.names() == 1 => false,
-            _ => self.ask(|view| is_costly(view, app, audience)),
+            _ => self.ask(|view| Ok(rows_in_apply(view, app, audience)?.is_none())),
         }
+    }
+
+    /// Returns whether an audience, or a saved one in it, selects the terminals of a campaign.
+    pub fn mentions_campaign(&self, app: AppId, audience: &Audience) -> bool {
+        self.ask(|view| Ok(saved::expanded(view, app, audience)?.is_ok_and(|it| mentions_campaign(&it))))
     }
 
     /// Returns whether an entry must be committed before an audience is resolved ahead. A snapshot has the time of its last
@@ -61,11 +66,16 @@ impl Tables {
 
     /// Returns whether the next wave of a push needs a costly audience.
     pub fn has_costly_waves(&self, push: PushId) -> bool {
+        self.late_audience_rows(push).is_none()
+    }
+
+    /// Estimates the rows that apply reads for the audience of a push's next wave. Returns `None` if it is costly.
+    pub fn late_audience_rows(&self, push: PushId) -> Option<u64> {
         self.ask(|view| {
-            let Some(push) = PushSets::open(view, push)? else { return Ok(false) };
+            let Some(push) = PushSets::open(view, push)? else { return Ok(Some(0)) };
             let late =
                 read::<AudienceFilterRow>(view, &keys::audience_filter(push.id))?.and_then(|row| row.late);
-            late.map_or(Ok(false), |late| is_costly(view, push.row.app, &late))
+            late.map_or(Ok(Some(0)), |late| rows_in_apply(view, push.row.app, &late))
         })
     }
 
@@ -80,26 +90,33 @@ impl Tables {
     }
 }
 
-fn is_costly(view: &View, app: AppId, audience: &Audience) -> Result<bool, StoreError> {
-    let step_rows = view.agreed.step_rows as usize;
-    let Ok(audience) = saved::expanded(view, app, audience)? else { return Ok(false) };
+/// Estimates the rows that resolving an audience reads. Returns `None` if they are too many for apply.
+fn rows_in_apply(view: &View, app: AppId, audience: &Audience) -> Result<Option<u64>, StoreError> {
+    let step_rows = u64::from(view.agreed.step_rows);
+    let Ok(audience) = saved::expanded(view, app, audience)? else { return Ok(Some(0)) };
     if view.agreed.level < Level::V0_4 {
-        return Ok(false);
+        return Ok(Some(0));
     }
+    let for_names = audience.names() as u64 * ROWS_PER_NAME;
     // A push that waits for one user must not get its audience from a snapshot that lacks the device.
-    if audience.names() * ROWS_PER_NAME > step_rows.max(ROWS_PER_NAME)
-        || audience.mentions(&|it| matches!(it, Audience::Campaign(..)))
-    {
-        return Ok(true);
+    if for_names > step_rows.max(ROWS_PER_NAME) || mentions_campaign(&audience) {
+        return Ok(None);
     }
     let reads_each_terminal = |part: &Audience| match part {
         Audience::Compared(_) | Audience::HasTag(_) => true,
         Audience::Users(_) | Audience::Sample(_) | Audience::Seen(_) => !is_narrowed_by_names(&audience),
         _ => false,
     };
+    if !audience.mentions(&reads_each_terminal) {
+        return Ok(Some(for_names));
+    }
     let sessions = if audience.mentions_topic() { view.head.sessions } else { 0 };
-    Ok(audience.mentions(&reads_each_terminal)
-        && quotas::count(view, app)?.terminals + sessions > step_rows as u64 / PUSHES_PER_STEP)
+    let terminals = quotas::count(view, app)?.terminals + sessions;
+    Ok((terminals <= step_rows / PUSHES_PER_STEP).then_some(for_names + terminals))
+}
+
+fn mentions_campaign(audience: &Audience) -> bool {
+    audience.mentions(&|it| matches!(it, Audience::Campaign(..)))
 }
 
 fn is_narrowed_by_names(audience: &Audience) -> bool {

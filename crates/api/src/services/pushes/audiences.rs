@@ -64,7 +64,7 @@ impl Audiences {
     async fn resolve(&mut self, services: &Services, checked: Box<Checked>) -> Result<Box<Checked>, Status> {
         let AcceptPush { audience, message, idempotency, .. } = &checked.accept;
         // Earlier pushes of this call may have a campaign's label. They are applied once a further command is.
-        if audience.mentions(&|part| matches!(part, Audience::Campaign(..) | Audience::Saved(_)))
+        if services.tables.mentions_campaign(message.app, audience)
             || services.tables.is_too_idle_to_resolve(services.group().now_ms())
         {
             services.propose(CommandBody::Nothing).await?;
