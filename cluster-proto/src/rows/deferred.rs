@@ -12,7 +12,7 @@ pub struct DeferredRow {
     pub items: u64,
     /// The queue that had the last turn.
     pub last_turn: Option<QueueId>,
-    /// Whether [`Work::IndexBlocks`] is unfinished.
+    /// Whether [`Work::IndexByApp`] is unfinished.
     pub is_indexing: bool,
 }
 
@@ -62,8 +62,8 @@ pub struct WorkRow {
 /// Work whose cost depends on the stored data.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Work {
-    /// Indexes the owed rows of blocks by app, for the broad pushes from before level 9.
-    IndexBlocks,
+    /// Indexes the waiting releases and the owed rows of blocks by app, for the pushes from before level 9.
+    IndexByApp,
     /// Divides the sessions that a dead edge held among the queues of their apps.
     EndEdge(DeadEdge),
     /// Removes the subscriptions and exchanges of a session that has ended.

@@ -92,7 +92,7 @@ pub(crate) fn item(tables: &impl Read, queue: QueueId, ordinal: u64) -> Result<W
     read(tables, &key)?.ok_or_else(|| StoreError::damaged(WorkRow::NAME, &key))
 }
 
-/// Returns the queue whose turn is next. While the blocks are being indexed, only that work can go on.
+/// Returns the queue whose turn is next. While pushes are being indexed by app, only that work can go on.
 pub(crate) fn next_queue(tables: &impl Read, all: DeferredRow) -> Result<Option<QueueRow>, StoreError> {
     if all.items == 0 {
         return Ok(None);

@@ -199,7 +199,7 @@ fn waiting_pushes_go_in_order_to_the_next_device_however_it_gets_the_alias() {
         enter(&mut store, "bob");
         let pushes = [(); 3].map(|()| wait(&mut store, to_user("ada")));
         assert!(store.tables.waits_for_device(pushes[0]));
-        assert!(store.tables.releases_due(store.at_ms, 10).is_empty(), "the leader does not poll them");
+        assert!(store.tables.releases_due(None, store.at_ms, 10).is_empty(), "the leader does not poll them");
         let expires_at_ms = store.at_ms + 1_000;
         store.at_ms += 500;
         store.apply(arrival);

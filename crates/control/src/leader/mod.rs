@@ -60,6 +60,7 @@ mod quotas;
 mod recall;
 mod reconnects;
 mod relay;
+mod releases;
 mod resume;
 mod resumed_order;
 mod roster;
@@ -159,6 +160,7 @@ pub struct Leader {
     backlog: Backlog,
     settling: Settling,
     taking_back: take_back::TakingBack,
+    releases: releases::Releases,
 }
 
 impl Leader {
@@ -191,6 +193,7 @@ impl Leader {
             has_step_failed: false,
             backlog: Backlog::default(),
             taking_back: take_back::TakingBack::default(),
+            releases: releases::Releases::default(),
             settling: Settling::new(cx.term.inherited),
             cx,
         }

@@ -18,9 +18,22 @@ use super::{
 impl Leader {
     pub(super) fn begin_periodic_tasks(&mut self) {
         for task in PeriodicTask::ALL {
-            if self.periodic_tasks.begin(self.cx.now, task) {
-                self.step(task);
-            }
+            self.begin_task(task);
+        }
+    }
+
+    fn begin_task(&mut self, task: PeriodicTask) {
+        if self.periodic_tasks.begin(self.cx.now, task) {
+            self.step(task);
+        }
+    }
+
+    /// Two tasks share each app's queue of releases, so either may have waited for the other's step.
+    fn begin_other_release_task(&mut self, answered: PeriodicTask) {
+        match answered {
+            PeriodicTask::ReleasePushes => self.begin_task(PeriodicTask::ReleaseCostly),
+            PeriodicTask::ReleaseCostly => self.begin_task(PeriodicTask::ReleasePushes),
+            _ => {}
         }
     }
 
@@ -37,6 +50,7 @@ impl Leader {
             Some(Oldest::Undated(_)) => self.step(task),
             Some(Oldest::DueAt(_)) | None => self.backlog.caught_up(task),
         }
+        self.begin_other_release_task(task);
     }
 
     /// Everything that one page of a search proposed was answered, and there is another page.
@@ -45,6 +59,7 @@ impl Leader {
         self.periodic_tasks.rest(self.cx.now, task);
         if result.is_ok() {
             self.step(task);
+            self.begin_other_release_task(task);
         }
     }
 
@@ -61,30 +76,31 @@ impl Leader {
     }
 
     fn step(&mut self, task: PeriodicTask) {
-        if task == PeriodicTask::ReleaseCostly {
-            return self.release_costly();
-        }
-        if let Some((body, waiting)) = self.proposal(task, self.periodic_tasks.limit(task)) {
+        if let Some((push, body, waiting)) = self.costly_proposal(task) {
+            self.periodic_tasks.under_way(self.cx.now, self.cx.tables.applied(), task);
+            self.cx.out.propose_resolved(push, body, waiting);
+        } else if let Some((body, waiting)) = self.proposal(task, self.periodic_tasks.limit(task)) {
             self.periodic_tasks.under_way(self.cx.now, self.cx.tables.applied(), task);
             self.cx.out.propose(Command::own(body), waiting);
         }
     }
 
-    /// Has one due release proposed whose audience must be resolved first. Other releases do not wait for that.
-    fn release_costly(&mut self) {
-        let task = PeriodicTask::ReleaseCostly;
+    /// Returns a step for one push whose audience must be resolved before the step is proposed.
+    fn costly_proposal(&mut self, task: PeriodicTask) -> Option<(PushId, CommandBody, Waiting)> {
         let flight = InFlightPushes::new(&self.roster, &mut self.handed, &mut self.shares);
-        if let Some((push, body)) = due::release_costly(&self.cx, &flight) {
-            self.periodic_tasks.under_way(self.cx.now, self.cx.tables.applied(), task);
-            self.cx.out.propose_resolved(push, body, Waiting::Page(task));
+        match task {
+            PeriodicTask::ExpirePushes => due::expire_costly(&self.cx, &flight),
+            PeriodicTask::ReleaseCostly => {
+                self.releases.costly(&self.cx, &flight).map(|(push, body)| (push, body, Waiting::Page(task)))
+            }
+            _ => None,
         }
     }
 
     /// Starts on the work that a command has just deferred, without waiting for the next tick.
     pub(super) fn begin_deferred(&mut self) {
-        let task = PeriodicTask::ContinueDeferred;
-        if self.cx.tables.deferred_len() > 0 && self.periodic_tasks.begin(self.cx.now, task) {
-            self.step(task);
+        if self.cx.tables.deferred_len() > 0 {
+            self.begin_task(PeriodicTask::ContinueDeferred);
         }
     }
 
@@ -115,7 +131,7 @@ impl Leader {
             PeriodicTask::ExpirePushes => due::expire_pushes(cx, flight, limit),
             PeriodicTask::ExpireSessions => due::expire_sessions(cx, limit).map(awaited),
             PeriodicTask::ExpireRetained => due::expire_retained(cx, limit).map(awaited),
-            PeriodicTask::ReleasePushes => due::release_pushes(cx, flight, limit).map(awaited),
+            PeriodicTask::ReleasePushes => self.releases.step(cx, flight, limit).map(awaited),
             PeriodicTask::PublishWills => due::publish_wills(cx, limit).map(awaited),
             PeriodicTask::PurgePushes => due::purge_pushes(cx, limit).map(awaited),
             PeriodicTask::PurgePublishes => due::purge_publishes(cx, limit).map(awaited),

@@ -17,7 +17,7 @@ use super::{
     audience_filter, deadlines, enough,
     frozen::store,
     localized::Localized,
-    release,
+    release, release_queue,
     resolved::Resolved,
     sets::{Home, PushSets},
     spans, supersede,
@@ -258,6 +258,7 @@ fn begin(
     if let Some(release) = sets.row.release {
         super::scheduled::add(txn, sets.id, &sets.row);
         txn.insert(keys::release_due(release.due_ms, sets.id), &());
+        release_queue::index(txn, sets.row.app, release.due_ms, sets.id);
         filter.awaits_audience |= filter.late.is_some() && release.due_ms > txn.now_ms();
         if filter != AudienceFilterRow::default() {
             txn.insert(keys::audience_filter(sets.id), &filter);

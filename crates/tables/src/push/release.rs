@@ -16,7 +16,7 @@ use roaring::RoaringBitmap;
 
 use super::{
     audience_filter::{AudienceFilter, Resolve},
-    broad, deadlines, local_time, localized,
+    broad, deadlines, local_time, localized, release_queue,
     sets::PushSets,
     spread, waiting,
     wave_writer::WaveWriter,
@@ -40,12 +40,13 @@ const ROWS_READ_PER_WAITING: usize = 16;
 const WHOLE: u64 = 10_000;
 
 impl Tables {
-    /// The pushes whose release goes on at `now_ms`; with each, whether that depends on how many could have got it.
-    pub fn releases_due(&self, now_ms: u64, limit: usize) -> Vec<(PushId, bool)> {
+    /// Returns the pushes whose release is due at `now_ms`, each with whether that depends on how many terminals it has
+    /// reached. `app` must be one of [`Self::apps_with_releases_due`], or `None` for all apps.
+    pub fn releases_due(&self, app: Option<AppId>, now_ms: u64, limit: usize) -> Vec<(PushId, bool)> {
         self.ask(|view| {
             let asks =
                 |push| Ok((push, PushSets::open(view, push)?.is_some_and(|sets| asks_who_could(&sets))));
-            due(view, now_ms, limit)?.into_iter().map(asks).collect()
+            release_queue::due(view, app, now_ms, limit)?.into_iter().map(asks).collect()
         })
     }
 
@@ -231,22 +232,9 @@ fn schedule(txn: &mut Txn<'_>, sets: &mut PushSets, due_ms: u64) -> Result<(), S
     Ok(())
 }
 
-/// The pushes whose release goes on at a time.
-pub(super) fn due(tables: &impl Read, now_ms: u64, limit: usize) -> Result<Vec<PushId>, StoreError> {
-    let mut due = Vec::new();
-    if limit > 0 {
-        let end = keys::release_due(now_ms.saturating_add(1), PushId(0));
-        tables.scan(&keys::releases_due(), end, &mut |key, _| {
-            due.push(keys::push_in(key)?);
-            Ok(due.len() < limit)
-        })?;
-    }
-    Ok(due)
-}
-
 /// Goes on with the releases that are due at the time of the entry.
 pub(crate) fn advance_due(txn: &mut Txn<'_>, limit: u32, resolve: Resolve) -> Result<Applied, StoreError> {
-    for push in due(txn, txn.now_ms(), limit as usize)? {
+    for push in release_queue::due(txn, None, txn.now_ms(), limit as usize)? {
         advance_if_due(txn, push, None, resolve)?;
     }
     Ok(Applied::Done)
@@ -279,9 +267,10 @@ pub(crate) fn advance_waiting(txn: &mut Txn<'_>, push: PushId, resolve: Resolve)
         txn.budget.charge(ROWS_READ_PER_WAITING);
         return txn.charged(|txn| advance_if_due(txn, push, None, resolve));
     }
-    let release = PushSets::open(txn, push)?.and_then(|sets| sets.row.release);
-    if let Some(release) = release.filter(|release| release.phase == ReleasePhase::Waiting) {
-        txn.put(keys::release_due(release.due_ms, push), &());
+    if let Some(sets) = PushSets::open(txn, push)?
+        && let Some(release) = sets.row.release.filter(|release| release.phase == ReleasePhase::Waiting)
+    {
+        release_queue::add(txn, sets.row.app, release.due_ms, push);
     }
     Ok(())
 }
@@ -557,7 +546,7 @@ pub(super) fn wait_until(txn: &mut Txn<'_>, sets: &mut PushSets, due_ms: u64) {
     sets.set_phase(txn, ReleasePhase::Waiting);
     if let Some(release) = &mut sets.row.release {
         release.due_ms = due_ms;
-        txn.put(keys::release_due(due_ms, sets.id), &());
+        release_queue::add(txn, sets.row.app, due_ms, sets.id);
     }
 }
 

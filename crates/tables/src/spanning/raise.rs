@@ -4,7 +4,7 @@ use cluster_proto::{Level, settings::ClusterSettings};
 
 use crate::{
     Applied, cluster,
-    push::{block_index, scheduled, spans},
+    push::{index_by_app, scheduled, spans},
     storage::{budget::Budget, error::StoreError, txn::Txn},
     terminal::{opt_out, users},
 };
@@ -24,7 +24,7 @@ pub(crate) fn raise(
     if before < Level::V0_4 && level >= Level::V0_4 {
         txn.budget = Budget::of(txn.agreed.step_rows);
         spans::begin(txn);
-        block_index::begin(txn)?;
+        index_by_app::begin(txn)?;
     }
     Ok(answer)
 }

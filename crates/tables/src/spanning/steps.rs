@@ -9,7 +9,7 @@ use cluster_proto::{
 use crate::{
     Applied,
     deferred::{self, Rest},
-    push::{block_index, cut_off, enough, sets::PushSets, stale_rows},
+    push::{cut_off, enough, index_by_app, sets::PushSets, stale_rows},
     session::{ending, lost_edge},
     storage::{
         error::StoreError,
@@ -79,7 +79,7 @@ fn work(
     freed: &mut TerminalSet,
 ) -> Result<Rest, StoreError> {
     match (items.first().map(|item| &item.work), queue) {
-        (Some(Work::IndexBlocks), _) => block_index::step(txn, cursor),
+        (Some(Work::IndexByApp), _) => index_by_app::step(txn, cursor),
         (Some(&Work::EndEdge(dead)), _) => lost_edge::divide(txn, dead, cursor),
         (Some(Work::EndLostSessions(dead, terminals)), _) => {
             lost_edge::end_sessions(txn, *dead, terminals, cursor)

@@ -116,7 +116,7 @@ impl Generator {
         let resolved = self.tables.resolve_ahead(&push, at_ms).ok().flatten();
         let Some(resolved) = resolved.filter(|_| self.index.is_multiple_of(20)) else { return Vec::new() };
         let options = vec![AcceptOption::LateAudience, AcceptOption::Resolved(Box::new(resolved))];
-        let due = self.tables.releases_due(u64::MAX, 64).into_iter().map(|(push, _)| push);
+        let due = self.tables.releases_due(None, u64::MAX, 64).into_iter().map(|(push, _)| push);
         let releases = due.map(|push| {
             self.tables.with_late_audience(push, at_ms, CommandBody::ReleaseReached(vec![(push, 1)]))
         });
@@ -213,7 +213,7 @@ impl Generator {
                 CommandBody::AcceptPush(push)
             }
             _ => {
-                let due = self.tables.releases_due(u64::MAX, 4).into_iter();
+                let due = self.tables.releases_due(None, u64::MAX, 4).into_iter();
                 CommandBody::ReleaseReached(
                     due.map(|(push, _)| (push, self.rng.random_range(0..3))).collect(),
                 )

@@ -105,3 +105,31 @@ fn the_few_sessions_of_an_app_on_a_lost_edge_do_not_wait_for_the_many_of_another
     store.finish_deferred();
     assert!((1..=1_000).all(|no| is_detached(&store, no)));
 }
+
+#[test]
+fn the_rise_to_level_9_indexes_waiting_releases_by_app_in_steps() {
+    let mut store = Store::with_steps_of(30);
+    raise(&mut store, Level::V0_3);
+    let other = create_other_app(&mut store);
+    [APP, other].into_iter().for_each(|app| populate(&mut store, app, 1));
+    let schedule = |store: &mut Store, app| {
+        let push = scheduled(store, push_to(app, Audience::All));
+        send(store, push, Vec::new())
+    };
+    let mut own: Vec<_> = (0..100).map(|_| schedule(&mut store, APP)).collect();
+    let others = schedule(&mut store, other);
+    store.apply(CommandBody::HoldPush { app: APP, push: own.remove(50) });
+    raise(&mut store, Level::V0_4);
+    store.at_ms += 1_000;
+    assert_eq!(store.tables.apps_with_releases_due(store.at_ms), None);
+    // Some of these are indexed by now, and some are not.
+    store.apply(CommandBody::ReleasePushes { limit: 20 });
+    assert!(store.finish_deferred() > 1);
+
+    let due =
+        |app| store.tables.releases_due(Some(app), store.at_ms, 1_000).into_iter().map(|(push, _)| push);
+    assert_eq!(store.tables.apps_with_releases_due(store.at_ms), Some(vec![APP, other]));
+    assert!(due(APP).eq(own.drain(20..)) && due(other).eq([others]));
+    store.apply(CommandBody::ReleasePushes { limit: 100 });
+    assert_eq!(store.tables.rows_by_tag().unwrap().get(&0x77), None);
+}

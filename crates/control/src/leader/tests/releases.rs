@@ -2,7 +2,7 @@
 
 use cluster_proto::{
     LeaderMs,
-    command::{OnLow, Pace, PushOptions, ReleasePlan, Stage},
+    command::{AcceptOption, NewTerminal, OnLow, Pace, PushOptions, ReleasePlan, Stage},
 };
 use tables::ReleasePhase;
 
@@ -240,4 +240,67 @@ fn a_stage_that_has_reached_nobody_lasts_and_who_left_with_the_push_counts_again
     w.unbind(&client, 0);
     w.pass(1_100);
     assert_eq!(phase(&w, push), ReleasePhase::HeldLow(0));
+}
+
+/// Returns a world at the newest level, and a second app. Both apps have the terminal `tv-1` of the user `ann`.
+fn two_apps() -> (World, AppId) {
+    let mut w = World::new();
+    w.apply(CommandBody::Raise { level: Level::NEWEST, settings: ClusterSettings::default() });
+    let created = w.apply(CommandBody::CreateApp { name: "shop".to_owned(), quotas: Default::default() });
+    let Applied::App(other) = created else { panic!("{created:?}") };
+    for app in [APP, other] {
+        let new = NewTerminal { id: terminal("tv-1"), tags: None, alias: Some("ann".to_owned()) };
+        w.apply(CommandBody::RegisterTerminals { app, terminals: vec![new] });
+    }
+    (w, other)
+}
+
+/// Schedules a push for a second from now. Its late audience has this many aliases, of which only `ann` exists.
+fn schedule(w: &mut World, app: AppId, aliases: usize) -> PushId {
+    let aliases = (1..aliases).map(|n| format!("absent-{n}")).chain(["ann".to_owned()]).collect();
+    let mut accept = accept(Audience::Aliases(aliases), Qos::AtLeastOnce);
+    accept.message.app = app;
+    accept.options.release = Some(ReleasePlan { not_before_ms: w.now.wall_ms + 1_000, pace: Pace::AtOnce });
+    push(w, CommandBody::accept_push(accept, vec![AcceptOption::LateAudience]))
+}
+
+/// Returns the ids of the waves that pushes were released in, which are in the order of the releases.
+fn waves(w: &World, pushes: &[PushId]) -> Vec<PushId> {
+    assert!(pushes.iter().all(|push| phase(w, *push) == ReleasePhase::Done));
+    pushes.iter().flat_map(|push| w.tables.dispatched_as(*push)).collect()
+}
+
+#[test]
+fn a_release_does_not_wait_for_the_burst_of_another_app() {
+    // The second burst has costly audiences.
+    for (count, aliases) in [(300, 1), (20, 600)] {
+        let (mut w, other) = two_apps();
+        let burst: Vec<_> = (0..count).map(|_| schedule(&mut w, APP, aliases)).collect();
+        let single = [1, aliases].map(|aliases| schedule(&mut w, other, aliases));
+        w.pass(1_000);
+        let (burst, single) = (waves(&w, &burst), waves(&w, &single));
+        assert!(burst.is_sorted() && single[1] < burst[10], "{single:?} among {burst:?}");
+    }
+}
+
+#[test]
+fn the_releases_of_an_app_keep_their_order_whatever_their_audiences_cost() {
+    let (mut w, _) = two_apps();
+    let pushes = [600, 1, 600, 600, 1, 1, 600].map(|aliases| schedule(&mut w, APP, aliases));
+    w.pass(1_000);
+    let waves = waves(&w, &pushes);
+    assert!(waves.len() == pushes.len() && waves.is_sorted(), "{waves:?}");
+}
+
+#[test]
+fn a_step_of_releases_ends_once_its_late_audiences_have_spent_the_budget() {
+    let (mut w, _) = two_apps();
+    (0..10).for_each(|_| _ = schedule(&mut w, APP, 300));
+    w.commits = false;
+    w.pass(1_000);
+    let step = w.held.iter().find_map(|(_, command)| match &command.body {
+        CommandBody::ReleaseReached(pushes) => Some(pushes.len()),
+        _ => None,
+    });
+    assert_eq!(step, Some(2));
 }

@@ -9,7 +9,7 @@ use roaring::RoaringBitmap;
 use super::PushSets;
 use crate::{
     push::{
-        broad, scheduled,
+        broad, release_queue, scheduled,
         waves::{self, Waves},
     },
     storage::{db::Read, error::StoreError, keys, txn::Txn},
@@ -95,7 +95,7 @@ impl PushSets {
     pub(in crate::push) fn set_phase(&mut self, txn: &mut Txn<'_>, phase: ReleasePhase) {
         let Some(release) = &mut self.row.release else { return };
         if release.phase == ReleasePhase::Waiting {
-            txn.delete(keys::release_due(release.due_ms, self.id));
+            release_queue::remove(txn, self.row.app, release.due_ms, self.id);
         } else if release.phase == ReleasePhase::Held && txn.level() >= Level::V0_3 {
             txn.delete(keys::release_held(self.id));
         }

@@ -190,6 +190,7 @@ mod tag {
     pub(super) const PUBLISH_RETENTION: u8 = 0x74;
     pub(super) const PUBLISHED: u8 = 0x75;
     pub(super) const SPAN: u8 = 0x76;
+    pub(super) const APP_RELEASE_DUE: u8 = 0x77;
 
     pub(super) const RECEIPTS: u8 = 0x80;
     pub(super) const RECEIPT_COUNT: u8 = 0x81;
@@ -371,6 +372,7 @@ pub(crate) fn queue_of(key: &[u8]) -> Option<&[u8]> {
         | tag::EVENT
         | tag::RECENT_DEPARTURES
         | tag::SPAN
+        | tag::APP_RELEASE_DUE
         | tag::BLOCK_OWED => key.get(..5),
         tag::BLOCK_OWED_BY_APP => key.get(..8),
         // One queue per terminal and lot.
@@ -395,6 +397,7 @@ pub(crate) fn is_read_again(key: &[u8]) -> bool {
                     | tag::PUSH_LABELS
                     | tag::LABELLED
                     | tag::SCHEDULED
+                    | tag::APP_RELEASE_DUE
                     | tag::LAST_CONNECTION
                     | tag::WAKE_ADDRESS
                     | tag::WAKE_TARGET

@@ -1,0 +1,63 @@
+//! Indexes the waiting releases and the owed rows of blocks by app, for the pushes that were accepted below level 9.
+
+use cluster_proto::rows::{QueueId, Work};
+
+use super::{release_queue, sets::PushSets};
+use crate::{
+    deferred::{self, Rest},
+    storage::{
+        error::StoreError,
+        keys::{self, Key},
+        txn::Txn,
+    },
+};
+
+/// Indexing reads a row and its push, and writes one row.
+const ROWS_EACH: usize = 3;
+
+/// Must be called when the cluster reaches level 9.
+pub(crate) fn begin(txn: &mut Txn<'_>) -> Result<(), StoreError> {
+    if step(txn, &Key::new())?.is_some() {
+        deferred::append(txn, QueueId::Cluster, Work::IndexByApp)?;
+        deferred::update(txn, |all| all.is_indexing = true);
+    }
+    Ok(())
+}
+
+pub(crate) fn step(txn: &mut Txn<'_>, cursor: &Key) -> Result<Rest, StoreError> {
+    // In the order of their keys, so that one cursor serves both.
+    let rest = match releases(txn, cursor)? {
+        None => blocks(txn, cursor)?,
+        rest => rest,
+    };
+    if rest.is_none() && txn.agreed.deferred.is_indexing {
+        deferred::update(txn, |all| all.is_indexing = false);
+    }
+    Ok(rest)
+}
+
+fn releases(txn: &mut Txn<'_>, cursor: &Key) -> Result<Rest, StoreError> {
+    let (page, rest) = deferred::page(txn, &keys::releases_due(), cursor, txn.budget.items(ROWS_EACH))?;
+    txn.budget.charge(page.len() * ROWS_EACH);
+    for key in page {
+        let id = keys::push_in(&key)?;
+        if let Some(due_ms) = keys::time_of(&key).filter(|_| key != keys::release_held(id))
+            && let Some(push) = PushSets::open(txn, id)?
+        {
+            release_queue::index(txn, push.row.app, due_ms, id);
+        }
+    }
+    Ok(rest)
+}
+
+fn blocks(txn: &mut Txn<'_>, cursor: &Key) -> Result<Rest, StoreError> {
+    let (page, rest) = deferred::page(txn, &keys::all_block_owed(), cursor, txn.budget.items(ROWS_EACH))?;
+    txn.budget.charge(page.len() * ROWS_EACH);
+    for key in page {
+        let block = keys::owing_block_of(&key).ok_or_else(|| StoreError::damaged("owed key", &key))?;
+        if let Some(push) = PushSets::open_whole(txn, keys::push_in(&key)?)? {
+            txn.put(push.index().by_app(block), &());
+        }
+    }
+    Ok(rest)
+}
