@@ -9,7 +9,7 @@ use cluster_proto::{
 };
 use fabric_core::quiet::local_minute;
 use raft_store::CommandBody;
-use tables::{PURGED_PER_STEP_MAX, Queue, ROWS_PER_STEP_MAX, rows_of_push};
+use tables::{PURGED_PER_STEP_MAX, Queue, ROWS_PER_STEP_MAX, STEP_ROWS, rows_of_push};
 
 use super::{context::Context, edges::Edges, in_flight::InFlightPushes, output::Waiting};
 
@@ -29,6 +29,8 @@ const EDGES_WAIT_MAX_MS: u64 = 60_000;
 /// The rows of a push with a larger audience are large sets, each of which costs as much as several small rows.
 const LARGE_SETS_FROM: u64 = 1_024;
 const ROWS_PER_LARGE_SET: u64 = 4;
+/// With this weight, the late audiences of a step together read about as many rows as one entry's budget.
+const WEIGHT_OF_RESOLVING: u64 = ROWS_PER_STEP_MAX / STEP_ROWS as u64;
 
 /// Ends before a push for [`expire_costly`].
 pub(super) fn expire_pushes(
@@ -38,9 +40,9 @@ pub(super) fn expire_pushes(
 ) -> Option<(CommandBody, Waiting)> {
     let mut rows = 0;
     let has_room = |push: &PushId| {
-        let has_room = rows < ROWS_PER_STEP_MAX;
-        rows += rows_of(cx, *push);
-        has_room && !has_costly_expiry(cx, *push)
+        let resolving = rows_of_last_release(cx, *push).filter(|_| rows < ROWS_PER_STEP_MAX);
+        rows += rows_of(cx, *push) + resolving.unwrap_or(0);
+        resolving.is_some()
     };
     let due = cx.tables.due(cx.now.wall_ms, limit as usize);
     expire(cx, flight, due.into_iter().take_while(has_room).collect())
@@ -51,12 +53,14 @@ pub(super) fn expire_costly(
     cx: &Context,
     flight: &InFlightPushes<'_>,
 ) -> Option<(PushId, CommandBody, Waiting)> {
-    let push = cx.tables.due(cx.now.wall_ms, 1).pop().filter(|push| has_costly_expiry(cx, *push))?;
+    let push =
+        cx.tables.due(cx.now.wall_ms, 1).pop().filter(|push| rows_of_last_release(cx, *push).is_none())?;
     expire(cx, flight, vec![push]).map(|(body, waiting)| (push, body, waiting))
 }
 
-fn has_costly_expiry(cx: &Context, push: PushId) -> bool {
-    cx.tables.expiry_releases(push, cx.now.wall_ms) && cx.tables.has_costly_waves(push)
+/// Like [`rows_of_resolving`], for the release that the expiry of a push at a local time may have to finish.
+fn rows_of_last_release(cx: &Context, push: PushId) -> Option<u64> {
+    if cx.tables.expiry_releases(push, cx.now.wall_ms) { rows_of_resolving(cx, push) } else { Some(0) }
 }
 
 fn expire(cx: &Context, flight: &InFlightPushes<'_>, due: Vec<PushId>) -> Option<(CommandBody, Waiting)> {
@@ -71,6 +75,11 @@ fn expire(cx: &Context, flight: &InFlightPushes<'_>, due: Vec<PushId>) -> Option
 pub(super) fn rows_of(cx: &Context, push: PushId) -> u64 {
     let audience = cx.tables.counts(push).map_or(0, |counts| counts.audience);
     rows_of_push(audience) * if audience > LARGE_SETS_FROM { ROWS_PER_LARGE_SET } else { 1 }
+}
+
+/// Estimates how much of a step the late audience of a push's next wave takes. Returns `None` if it is costly.
+pub(super) fn rows_of_resolving(cx: &Context, push: PushId) -> Option<u64> {
+    cx.tables.late_audience_rows(push).map(|rows| rows * WEIGHT_OF_RESOLVING)
 }
 
 /// A deadline waits for the receipts from before it, or a terminal that acknowledged in time would be handed over.

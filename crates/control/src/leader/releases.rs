@@ -1,8 +1,10 @@
 //! Chooses the due releases for each step. The apps take turns, and the releases of one app keep their order.
 
+use std::collections::VecDeque;
+
 use cluster_proto::{AppId, DropReason, Level, PushId, State, TerminalSet, quiet::CATCH_UP_MINUTES};
 use raft_store::CommandBody;
-use tables::{ROWS_PER_STEP_MAX, STEP_ROWS};
+use tables::ROWS_PER_STEP_MAX;
 
 use super::{context::Context, due, in_flight::InFlightPushes};
 use crate::quiet;
@@ -11,15 +13,21 @@ use crate::quiet;
 /// audience, there may always be some.
 const CATCHING_UP_MAX_PERCENT: u64 = 5;
 
-/// With this weight, the late audiences of a step together read about as many rows as one entry's budget.
-const WEIGHT_OF_RESOLVING: u64 = ROWS_PER_STEP_MAX / STEP_ROWS as u64;
+/// While it is unknown what is in flight, so many stages that wait for that are skipped in each app's queue.
+const STAGES_SKIPPED_MAX: usize = 64;
 
-/// The apps that had the last turns. Costly audiences have turns of their own, so that other apps do not wait while one
-/// is resolved.
+/// Costly audiences have turns of their own, so that other apps do not wait while one is resolved.
 #[derive(Debug, Default)]
 pub(super) struct Releases {
+    ordinary: Turns,
+    costly: Turns,
+}
+
+#[derive(Debug, Default)]
+struct Turns {
+    /// The app that was served last.
     last: Option<AppId>,
-    last_costly: Option<AppId>,
+    round: usize,
 }
 
 impl Releases {
@@ -30,20 +38,23 @@ impl Releases {
         flight: &InFlightPushes<'_>,
         limit: u32,
     ) -> Option<CommandBody> {
-        let (apps, limit) = (apps_after(cx, self.last), limit as usize);
-        let per_app = limit.div_ceil(apps.len().max(1));
-        let (mut pushes, mut rows) = (Vec::new(), 0);
-        'step: for app in apps {
-            for (push, asks) in cx.tables.releases_due(app, cx.now.wall_ms, per_app) {
-                if pushes.len() == limit || rows >= ROWS_PER_STEP_MAX {
-                    break 'step;
-                }
-                let Some(resolving) = cx.tables.late_audience_rows(push) else { break };
-                if let Some(release) = with_reached(cx, flight, push, asks) {
-                    rows += due::rows_of(cx, push) + resolving * WEIGHT_OF_RESOLVING;
-                    pushes.push(release);
-                    self.last = app;
-                }
+        let mut turns: VecDeque<_> = self.ordinary.next_apps(cx).into_iter().map(|app| (app, 0)).collect();
+        let (limit, mut pushes, mut rows) = (limit as usize, Vec::new(), 0);
+        while pushes.len() < limit
+            && rows < ROWS_PER_STEP_MAX
+            && let Some((app, taken)) = turns.pop_front()
+        {
+            let (share, before) = ((limit - pushes.len()).div_ceil(turns.len() + 1), pushes.len());
+            for (push, asks) in ready(cx, flight, app, taken + share).into_iter().skip(taken) {
+                let resolving = due::rows_of_resolving(cx, push).filter(|_| rows < ROWS_PER_STEP_MAX);
+                let Some(resolving) = resolving else { break };
+                rows += due::rows_of(cx, push) + resolving;
+                pushes.push(with_reached(cx, flight, push, asks));
+                self.ordinary.last = app;
+            }
+            // Another turn uses the room that other apps leave.
+            if pushes.len() == before + share {
+                turns.push_back((app, taken + share));
             }
         }
         (!pushes.is_empty()).then(|| match cx.tables.level() < Level::V0_2 {
@@ -58,36 +69,42 @@ impl Releases {
         cx: &Context,
         flight: &InFlightPushes<'_>,
     ) -> Option<(PushId, CommandBody)> {
-        apps_after(cx, self.last_costly).into_iter().find_map(|app| {
-            let first = cx.tables.releases_due(app, cx.now.wall_ms, 1).pop();
+        self.costly.next_apps(cx).into_iter().find_map(|app| {
+            let first = ready(cx, flight, app, 1).pop();
             let (push, asks) = first.filter(|(push, _)| cx.tables.has_costly_waves(*push))?;
-            let release = with_reached(cx, flight, push, asks)?;
-            self.last_costly = app;
-            Some((push, CommandBody::ReleaseReached(vec![release])))
+            self.costly.last = app;
+            Some((push, CommandBody::ReleaseReached(vec![with_reached(cx, flight, push, asks)])))
         })
     }
 }
 
-/// Returns the apps with due releases, in the order of their turns. Without the index of level 9, `None` stands for all.
-fn apps_after(cx: &Context, last: Option<AppId>) -> Vec<Option<AppId>> {
-    // A stage would find that nobody has acknowledged.
-    if cx.is_delivery_paused {
-        return Vec::new();
+impl Turns {
+    /// Returns apps with due releases, in the order of their turns. Without the index of level 9, `None` stands for all.
+    fn next_apps(&mut self, cx: &Context) -> Vec<Option<AppId>> {
+        // A stage would find that nobody has acknowledged.
+        if cx.is_delivery_paused {
+            return Vec::new();
+        }
+        self.round = self.round.wrapping_add(1);
+        let Some(mut apps) = cx.tables.apps_with_releases_due(cx.now.wall_ms, self.round) else {
+            return vec![None];
+        };
+        let served = apps.partition_point(|app| Some(*app) <= self.last);
+        apps.rotate_left(served);
+        apps.into_iter().map(Some).collect()
     }
-    let Some(mut apps) = cx.tables.apps_with_releases_due(cx.now.wall_ms) else { return vec![None] };
-    let served = apps.partition_point(|app| Some(*app) <= last);
-    apps.rotate_left(served);
-    apps.into_iter().map(Some).collect()
 }
 
-/// Adds how many terminals a push has reached, if its release `asks` for that. Returns `None` while that is unknown.
-fn with_reached(
-    cx: &Context,
-    flight: &InFlightPushes<'_>,
-    push: PushId,
-    asks: bool,
-) -> Option<(PushId, u64)> {
-    if asks { flight.is_known().then(|| (push, reached(cx, flight, push))) } else { Some((push, 0)) }
+/// Returns an app's first due releases that can be proposed, each with whether it asks how many terminals it has reached.
+fn ready(cx: &Context, flight: &InFlightPushes<'_>, app: Option<AppId>, limit: usize) -> Vec<(PushId, bool)> {
+    let is_known = flight.is_known();
+    let due =
+        cx.tables.releases_due(app, cx.now.wall_ms, limit + if is_known { 0 } else { STAGES_SKIPPED_MAX });
+    due.into_iter().filter(|(_, asks)| is_known || !asks).take(limit).collect()
+}
+
+fn with_reached(cx: &Context, flight: &InFlightPushes<'_>, push: PushId, asks: bool) -> (PushId, u64) {
+    (push, if asks { reached(cx, flight, push) } else { 0 })
 }
 
 /// Counts the terminals that could have acknowledged a staged push: they responded, are connected, or were sent it.

@@ -121,15 +121,29 @@ fn the_rise_to_level_9_indexes_waiting_releases_by_app_in_steps() {
     store.apply(CommandBody::HoldPush { app: APP, push: own.remove(50) });
     raise(&mut store, Level::V0_4);
     store.at_ms += 1_000;
-    assert_eq!(store.tables.apps_with_releases_due(store.at_ms), None);
+    assert_eq!(store.tables.apps_with_releases_due(store.at_ms, 0), None);
     // Some of these are indexed by now, and some are not.
     store.apply(CommandBody::ReleasePushes { limit: 20 });
     assert!(store.finish_deferred() > 1);
 
     let due =
         |app| store.tables.releases_due(Some(app), store.at_ms, 1_000).into_iter().map(|(push, _)| push);
-    assert_eq!(store.tables.apps_with_releases_due(store.at_ms), Some(vec![APP, other]));
+    assert_eq!(store.tables.apps_with_releases_due(store.at_ms, 0), Some(vec![APP, other]));
     assert!(due(APP).eq(own.drain(20..)) && due(other).eq([others]));
     store.apply(CommandBody::ReleasePushes { limit: 100 });
     assert_eq!(store.tables.rows_by_tag().unwrap().get(&0x77), None);
+}
+
+#[test]
+fn a_release_behind_a_burst_is_found_in_rounds_among_many_apps() {
+    let mut store = store(tables::STEP_ROWS, 1);
+    (0..600).for_each(|n| _ = store.apply(tables::world::store::create(&format!("idle-{n}"))));
+    let last = create_other_app(&mut store);
+    populate(&mut store, last, 1);
+    for app in [APP; 100].into_iter().chain([last]) {
+        let push = scheduled(&store, push_to(app, Audience::All));
+        send(&mut store, push, Vec::new());
+    }
+    let found = [0, 1].map(|round| store.tables.apps_with_releases_due(store.at_ms + 1_000, round));
+    assert_eq!(found, [Some(vec![APP]), Some(vec![APP, last])]);
 }

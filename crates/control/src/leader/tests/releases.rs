@@ -2,7 +2,11 @@
 
 use cluster_proto::{
     LeaderMs,
-    command::{AcceptOption, NewTerminal, OnLow, Pace, PushOptions, ReleasePlan, Stage},
+    command::{
+        AcceptOption, IfPast, LocalTime, NewTerminal, OnLow, Pace, PushOptions, ReleasePlan, Stage, Webhook,
+        ZoneGroup, ZoneHash,
+    },
+    fallback::{FallbackChange, FallbackOptions, Unless},
 };
 use tables::ReleasePhase;
 
@@ -255,10 +259,15 @@ fn two_apps() -> (World, AppId) {
     (w, other)
 }
 
-/// Schedules a push for a second from now. Its late audience has this many aliases, of which only `ann` exists.
+/// Returns a push to this many aliases, of which only `ann` exists.
+fn to_aliases(count: usize) -> AcceptPush {
+    let aliases = (1..count).map(|n| format!("absent-{n}")).chain(["ann".to_owned()]).collect();
+    accept(Audience::Aliases(aliases), Qos::AtLeastOnce)
+}
+
+/// Schedules a push with a late audience for a second from now.
 fn schedule(w: &mut World, app: AppId, aliases: usize) -> PushId {
-    let aliases = (1..aliases).map(|n| format!("absent-{n}")).chain(["ann".to_owned()]).collect();
-    let mut accept = accept(Audience::Aliases(aliases), Qos::AtLeastOnce);
+    let mut accept = to_aliases(aliases);
     accept.message.app = app;
     accept.options.release = Some(ReleasePlan { not_before_ms: w.now.wall_ms + 1_000, pace: Pace::AtOnce });
     push(w, CommandBody::accept_push(accept, vec![AcceptOption::LateAudience]))
@@ -292,15 +301,69 @@ fn the_releases_of_an_app_keep_their_order_whatever_their_audiences_cost() {
     assert!(waves.len() == pushes.len() && waves.is_sorted(), "{waves:?}");
 }
 
+/// Returns how many pushes the first step of releases or expiries names that is proposed in this time.
+fn first_step(w: &mut World, ms: u64) -> Option<usize> {
+    w.commits = false;
+    w.pass(ms);
+    w.held.iter().find_map(|(_, command)| match &command.body {
+        CommandBody::ReleaseReached(pushes) => Some(pushes.len()),
+        CommandBody::ExpirePushes { pushes } => Some(pushes.len()),
+        _ => None,
+    })
+}
+
 #[test]
 fn a_step_of_releases_ends_once_its_late_audiences_have_spent_the_budget() {
     let (mut w, _) = two_apps();
     (0..10).for_each(|_| _ = schedule(&mut w, APP, 300));
-    w.commits = false;
+    assert_eq!(first_step(&mut w, 1_000), Some(2));
+}
+
+#[test]
+fn an_app_gets_the_room_that_others_leave_in_a_step() {
+    let (mut w, other) = two_apps();
+    (0..30).for_each(|_| _ = schedule(&mut w, APP, 1));
+    schedule(&mut w, other, 1);
+    assert_eq!(first_step(&mut w, 1_000), Some(16));
+}
+
+#[test]
+fn a_stage_that_waits_for_the_edges_does_not_hold_up_later_releases() {
+    let (mut w, _) = two_apps();
+    let link = w.link_edge(1);
+    w.online(link, "tv-1");
+    let stages =
+        [(9_999, 1), (10_000, 0)].map(|(upto, delivered_min)| Stage { upto, wait_ms: 500, delivered_min });
+    let mut staged = to_aliases(600);
+    let pace = Pace::StagesOfReached { stages: stages.into(), on_low: OnLow::Hold };
+    staged.options.release = Some(ReleasePlan { not_before_ms: 0, pace });
+    let staged = push(&mut w, CommandBody::accept_push(staged, vec![AcceptOption::LateAudience]));
+    w.pass(200);
+    let later = [1, 600].map(|aliases| schedule(&mut w, APP, aliases));
+    w.change_leader();
     w.pass(1_000);
-    let step = w.held.iter().find_map(|(_, command)| match &command.body {
-        CommandBody::ReleaseReached(pushes) => Some(pushes.len()),
-        _ => None,
+    assert_eq!((phase(&w, staged), waves(&w, &later).len()), (ReleasePhase::Waiting, 2));
+}
+
+#[test]
+fn an_expiry_that_finishes_a_release_counts_its_late_audience_or_has_it_resolved_first() {
+    let (mut w, _) = two_apps();
+    let webhook = Webhook { url: String::new(), secret: vec![1].into(), expand: false, kinds: Vec::new() };
+    w.apply(CommandBody::Fallback(FallbackChange::SetWebhook(APP, webhook)));
+    let pushes = [600, 300, 300, 300].map(|aliases| {
+        let group =
+            ZoneGroup { at_ms: w.now.wall_ms + 1_000, is_skipped: false, zones: vec![ZoneHash::of("UTC")] };
+        let options = vec![
+            AcceptOption::LateAudience,
+            AcceptOption::AtLocal(LocalTime {
+                text: String::new(),
+                if_past: IfPast::Send,
+                groups: vec![group],
+            }),
+            AcceptOption::Fallback(FallbackOptions { after_ms: 1_000, unless: Unless::Delivered }),
+        ];
+        push(&mut w, CommandBody::accept_push(to_aliases(aliases), options))
     });
-    assert_eq!(step, Some(2));
+    assert_eq!(first_step(&mut w, 30 * 24 * 3_600_000), Some(2));
+    assert_eq!(w.tables.counts(pushes[0]).map(|counts| counts.of(State::Expired)), Some(1));
 }
