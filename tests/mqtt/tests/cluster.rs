@@ -207,6 +207,11 @@ fn a_session_moves_to_another_node_with_its_unfinished_deliveries() {
         client.send(&Publish::new(&unique("nobody"), "x").qos(2, 77).bytes(version));
         client.ack(PUBREC, 77);
         client.bye();
+        // A message that the leader has handed to the old edge would come with DUP.
+        harness::eventually("the leader knows of the disconnect", || {
+            let online = ["push", "--dry-run", "--to", "topic and online", "--topic", &topic, "--json"];
+            number(&nodes.command(&online), "audience") == 0
+        });
         publisher.publish(&topic, "meanwhile", 1);
 
         let mut client = resume(nodes.mqtt(EDGE), version, &id);
