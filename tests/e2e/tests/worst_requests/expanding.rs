@@ -155,7 +155,11 @@ fn saved_audiences_are_not_expanded_beyond_the_most_names() {
 fn the_most_ids_of_the_greatest_length_are_handled_within_the_cap() {
     let node = node_without_room_for_terminals();
     let ids: Vec<_> = (0..TERMINALS).map(|n| format!("{n:0256}")).collect();
-    let audience = admin::Audience { of: Some(Of::Terminals(admin::TerminalList { ids: ids.clone() })) };
+    // A list of unknown ids alone is refused for that, before its size matters.
+    let response = node.json(&node.admin, "POST /v1/terminals", br#"{"terminals": [{"id": "known"}]}"#);
+    assert!(response.starts_with("HTTP/1.1 200"), "{response}");
+    let listed = ids[1..].iter().cloned().chain(["known".to_owned()]).collect();
+    let audience = admin::Audience { of: Some(Of::Terminals(admin::TerminalList { ids: listed })) };
     let push = admin::PushRequest { skip_unknown: true, idempotency_key: "k".into(), ..push(audience) };
     assert_answered(&node, "Pushes.Push", &push.encode_to_vec(), 2, "REQUEST_TOO_LARGE");
     let delete = admin::DeleteTerminalsRequest { ids: ids.clone(), ..Default::default() };
