@@ -19,6 +19,7 @@ pub(super) mod deadlines;
 pub(crate) mod direct;
 mod dismissals;
 mod dispatch;
+mod due_apps;
 pub(super) mod edition;
 pub(super) mod enough;
 mod frozen;
