@@ -202,3 +202,21 @@ fn a_later_collapse_leaves_the_other_devices_their_reason() {
         assert_eq!(store.tables.taken_back(older)[0].terminals, set([2, 3]));
     }
 }
+
+#[test]
+fn a_report_counts_only_once_the_push_is_released() {
+    for size in SIZES {
+        let mut store = store(size);
+        store.apply(CommandBody::Raise { level: Level::V0_4, settings: ClusterSettings::default() });
+        let mut push = to_all();
+        push.options.release = Some(ReleasePlan { not_before_ms: store.at_ms + 1_000, pace: Pace::AtOnce });
+        let push = send_with(&mut store, push, vec![AcceptOption::Enough(Enough::Opened)]);
+        open(&mut store, push, 1);
+        assert_eq!(store.tables.reported(push, AppReceipt::Opened), Some(set([])));
+        store.at_ms += 1_000;
+        store.apply(CommandBody::ReleasePushes { limit: 1 });
+        assert_eq!(store.count(push, State::Pending), u64::from(size));
+        open(&mut store, push, 1);
+        assert_eq!(dismissed(&store, push), set([2, 3]));
+    }
+}

@@ -1,7 +1,7 @@
 //! Records application receipts, with which the application on a terminal reports that a push was displayed or opened.
 
 use cluster_proto::{
-    AppId, PushId,
+    AppId, Level, PushId,
     link::{AppReceipts, PushName},
     rows::IdempotencyRow,
 };
@@ -13,7 +13,7 @@ use crate::{
     storage::{error::StoreError, keys, txn::Txn},
 };
 
-/// What names no push of the app, or one that is not for this terminal, changes nothing.
+/// Ignores a name that is no push of the app, and a push that is not for this terminal or not released to it.
 pub(crate) fn record(txn: &mut Txn<'_>, receipts: &AppReceipts) -> Result<Applied, StoreError> {
     let terminal = RoaringBitmap::from_iter([receipts.no.0]);
     let mut known = 0;
@@ -21,6 +21,9 @@ pub(crate) fn record(txn: &mut Txn<'_>, receipts: &AppReceipts) -> Result<Applie
         let Some(push) = named(txn, receipts.app, name)? else { continue };
         let push = PushSets::open(txn, push)?.filter(|push| push.row.app == receipts.app);
         let Some(mut push) = push else { continue };
+        if txn.level() >= Level::V0_4 && !push.is_released_to(txn, receipts.no)? {
+            continue;
+        }
         let reported = push.report(txn, &terminal, receipts.what)?;
         known += reported.known;
         if !reported.gained.is_empty() {
