@@ -4,6 +4,7 @@ use cluster_proto::{
     AppId, Audience, DropReason, Level, PushId, PushKind, State, TerminalNo,
     command::{
         AcceptOption, AcceptPush, AttributeChange, CommandBody, NewTerminal, OpenSession, Pace, ReleasePlan,
+        TerminalChange,
     },
     fallback::{FallbackChange, FallbackOptions, Unless},
     login::LoginChange,
@@ -12,6 +13,7 @@ use cluster_proto::{
     receipts::Feed,
     settings::ClusterSettings,
     sign_in::{HandedPushes, SignInChange, WAITING_PER_USER_MAX},
+    wake::Registrant,
 };
 use tables::{
     Applied, Effect, Refusal, Standing,
@@ -430,5 +432,24 @@ fn once_users_sign_in_neither_a_new_date_nor_a_readmission_lets_a_former_user_in
             let logins = subjects.clone().map(|subject| Login { subject, ..login(None, date.is_some()) });
             assert_eq!(logins.map(|it| store.tables.login_admitted_since(&it, date).is_some()), expected);
         }
+    }
+}
+
+#[test]
+fn the_inbox_refuses_a_credential_from_before_a_logout_however_often_the_user_changed_in_that_second() {
+    let log_out = CommandBody::Terminal(TerminalChange::ClearAlias { app: APP, no: BOX, only: None });
+    for ending in [log_out, register(0, "next")] {
+        let mut store = store();
+        let [.., issued_at] = ["ann", "bob", "eve"].map(|user| enter(&mut store, user));
+        assert_eq!(store.set_address(BOX.0, "box", Registrant::Credential(issued_at)), Applied::Done);
+        store.apply(ending);
+        assert_eq!(
+            [issued_at, issued_at + 1].map(|date| store.set_address(
+                BOX.0,
+                "box",
+                Registrant::Credential(date)
+            )),
+            [Applied::Refused(Refusal::TerminalAccessEnded), Applied::Done]
+        );
     }
 }

@@ -17,7 +17,7 @@ use crate::{
         sets::PushSets,
     },
     storage::{error::StoreError, keys, txn::Txn},
-    terminal::{numbers, owners, registry, sign_ins},
+    terminal::{numbers, owners, registry, revocations, sign_ins},
 };
 
 /// Returns `Applied::SignedIn` if the login has signed another user out.
@@ -73,6 +73,6 @@ fn relabel(txn: &mut Txn<'_>, no: TerminalNo, login: &Login) -> Result<Applied, 
     sign_ins::forget_quiet_hours(txn, login.app, no)?;
     let taken = sign_out::end_deliveries(txn, login.app, &[no], true)?;
     sign_out::end_access(txn, no)?;
-    let issued_at = sign_out::credential_date(txn, login.app, &labelled.id, &sign_ins::row(txn, no)?)?;
+    let issued_at = revocations::credential_date(txn, login.app, &labelled.id, &sign_ins::row(txn, no)?)?;
     Ok(Applied::SignedIn { no, issued_at, previous: row.attributes.alias, taken })
 }

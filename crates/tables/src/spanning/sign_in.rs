@@ -15,7 +15,7 @@ use cluster_proto::{
 };
 
 use super::{
-    sign_out::{credential_date, end_access, end_deliveries},
+    sign_out::{end_access, end_deliveries},
     terminals,
 };
 use crate::{
@@ -24,7 +24,7 @@ use crate::{
     audience,
     push::release,
     storage::{db::Read as _, error::StoreError, keys, txn::Txn},
-    terminal::{numbers, owners, profile, registry, sign_ins},
+    terminal::{numbers, owners, profile, registry, revocations::credential_date, sign_ins},
 };
 
 /// A caller whose clock is ahead makes the calls of others outdated for at most this long. Apply depends on this.

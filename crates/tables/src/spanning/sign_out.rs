@@ -7,11 +7,11 @@ use cluster_proto::{
 };
 
 use crate::{
-    Effect, app,
+    Effect,
     push::{cut_off, log_out},
     session::ending,
     storage::{error::StoreError, keys, txn::Txn},
-    terminal::{departures, sign_ins, wake_address},
+    terminal::{departures, revocations::credential_date, sign_ins, wake_address},
 };
 
 /// Takes the pending pushes of an app's terminals, all or those to an alias, and ends their sessions without the wills.
@@ -72,17 +72,4 @@ fn close_connection(effects: &mut Vec<Effect>, terminal: (AppId, TerminalId)) {
         Some(Effect::SignedOut(terminals)) => terminals.push(terminal),
         _ => effects.insert(at, Effect::SignedOut(vec![terminal])),
     }
-}
-
-/// Returns the date of a credential that is issued now, in seconds. It follows every revocation, even one in this second,
-/// and no earlier credential has a later date.
-pub(super) fn credential_date(
-    txn: &Txn<'_>,
-    app: AppId,
-    id: &TerminalId,
-    row: &SignInRow,
-) -> Result<u64, StoreError> {
-    let of_app = app::find(txn, app)?.map_or(0, |app| app.revoked_until);
-    let revoked_until = txn.read::<u64>(&keys::revoked(app, id))?.unwrap_or(0).max(of_app);
-    Ok((txn.true_ms() / 1_000).max(revoked_until.saturating_add(1)).max(row.issued_at.unwrap_or(0)))
 }

@@ -5,11 +5,12 @@
 use cluster_proto::{AppId, TerminalId, TerminalNo, sign_in::SignInRow};
 
 use crate::{
-    Tables,
+    Tables, app,
     storage::{
         db::{Read as _, read},
         error::StoreError,
         keys,
+        txn::Txn,
         view::View,
     },
 };
@@ -71,4 +72,17 @@ impl Tables {
 fn revoked_until(view: &View, app: AppId, id: &TerminalId) -> Result<u64, StoreError> {
     let of_app = view.apps.get(&app).map_or(0, |row| row.revoked_until);
     Ok(read::<u64>(view, &keys::revoked(app, id))?.unwrap_or(0).max(of_app))
+}
+
+/// Returns the date of a credential that is issued now, in seconds. It follows every revocation, even one in this second,
+/// and no earlier credential has a later date.
+pub(crate) fn credential_date(
+    txn: &Txn<'_>,
+    app: AppId,
+    id: &TerminalId,
+    row: &SignInRow,
+) -> Result<u64, StoreError> {
+    let of_app = app::find(txn, app)?.map_or(0, |app| app.revoked_until);
+    let revoked_until = txn.read::<u64>(&keys::revoked(app, id))?.unwrap_or(0).max(of_app);
+    Ok((txn.true_ms() / 1_000).max(revoked_until.saturating_add(1)).max(row.issued_at.unwrap_or(0)))
 }

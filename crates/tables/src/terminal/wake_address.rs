@@ -6,6 +6,7 @@ use cluster_proto::{
     wake::{AddressRow, InboxAccess, InboxRow, WakeAppRow, WakeAuthority},
 };
 
+use super::{revocations, sign_ins};
 use crate::{
     Tables, app,
     storage::{
@@ -44,7 +45,7 @@ impl Tables {
         })
     }
 
-    /// Returns when a terminal's last user left, in seconds since the Unix epoch.
+    /// Returns the latest date of a credential from before a terminal's last user left, in seconds since the Unix epoch.
     pub fn logged_out_at(&self, no: TerminalNo) -> Option<u64> {
         self.ask(|view| read(view, &keys::logged_out_at(no)))
     }
@@ -148,8 +149,15 @@ pub(crate) fn forget(txn: &mut Txn<'_>, app: AppId, no: TerminalNo) -> Result<()
 
 /// Like [`forget`], and keeps the previous user's credentials from registering again.
 pub(crate) fn log_out(txn: &mut Txn<'_>, app: AppId, no: TerminalNo) -> Result<(), StoreError> {
-    if txn.level() >= Level::V0_3 && txn.get(&keys::terminal(no))?.is_some() {
-        txn.put(keys::logged_out_at(no), &(txn.true_ms() / 1_000));
+    if txn.level() >= Level::V0_3
+        && let Some(terminal) = txn.read::<TerminalRow>(&keys::terminal(no))?
+    {
+        // After a revocation or a change of user, credentials are dated ahead of the clock.
+        let issued_until = match txn.level() >= Level::V0_4 {
+            true => revocations::credential_date(txn, app, &terminal.id, &sign_ins::row(txn, no)?)?,
+            false => txn.true_ms() / 1_000,
+        };
+        txn.put(keys::logged_out_at(no), &issued_until);
     }
     forget(txn, app, no)
 }

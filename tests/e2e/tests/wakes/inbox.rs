@@ -300,6 +300,21 @@ fn a_logout_a_revocation_and_a_deletion_each_void_the_secret() {
 }
 
 #[test]
+fn a_logout_right_after_two_sign_ins_voids_their_credentials_and_not_the_next_one() {
+    let site = Site::start();
+    let sign_in = |user| {
+        answer::text(&site.nodes.command(&["terminal", "sign-in", "box", "--user", user, "--json"]), "token")
+    };
+    let earlier = ["ann", "bob"].map(sign_in);
+    site.nodes.command(&["terminal", "logout", "box"]);
+    for credential in &earlier {
+        assert_eq!(site.call("PUT /inbox/address", credential, &address("box")).status, 401);
+    }
+    let (_, secret) = site.enrol("box");
+    assert!(site.owed(&secret).is_empty());
+}
+
+#[test]
 fn only_a_listed_origin_reads_or_changes_anything() {
     const ALLOW: &str = "access-control-allow-origin";
     let site = Site::start();

@@ -23,13 +23,15 @@ use tonic::Status;
 use super::MESSAGE_LEN;
 use crate::{
     auth::Caller,
-    reason,
+    reason::{self, Reason},
     services::{Services, validate},
     status,
 };
 
 /// Credentials in one message; signing that many takes about 40 ms.
 const CREDENTIALS_CHUNK: usize = 1_000;
+/// A call waits at most this long for a date after a logout.
+const LOGOUT_WAIT_MAX_MS: u64 = 5_000;
 
 impl Services {
     /// Credentials for terminals of the app `name`.
@@ -44,7 +46,7 @@ impl Services {
         let app = self.app(&name).await?;
         let numbered = self.numbered(app, ids).await?;
         self.add_owners(app, numbered.iter().map(|(id, _)| (id.clone(), Owner::Proven)).collect()).await?;
-        self.outwait_logouts(app, &numbered).await;
+        self.outwait_logouts(app, &numbered).await?;
         self.still_leads().await?;
         let issuer = self.credential_issuer(app, &name, grant).await?;
         tracing::info!(app = name, count = numbered.len(), caller = caller.name, "issuing credentials");
@@ -68,18 +70,32 @@ impl Services {
         Ok(Issuer { name: name.to_owned(), app, grant, key, edges, listeners })
     }
 
-    /// Credentials are dated in seconds, and the inbox takes those from the second of a logout for the previous user's.
-    pub(super) async fn outwait_logouts(&self, app: AppId, terminals: &[(TerminalId, TerminalNo)]) {
-        let now_ms = self.authorizer.now_ms();
-        // After a sign-out, the revocation already makes the date later.
-        let is_too_early = |(id, no): &(TerminalId, TerminalNo)| {
-            self.tables
-                .logged_out_at(*no)
-                .is_some_and(|at| at >= now_ms / 1_000 && at > self.tables.revoked_until(app, id))
-        };
-        if self.tables.waking_apps().contains(&app) && terminals.iter().any(is_too_early) {
-            tokio::time::sleep(Duration::from_millis(1_000 - now_ms % 1_000)).await;
+    /// Waits until a new credential is dated after those of the previous users, which the inbox refuses.
+    pub(super) async fn outwait_logouts(
+        &self,
+        app: AppId,
+        terminals: &[(TerminalId, TerminalNo)],
+    ) -> Result<(), Status> {
+        if !self.tables.waking_apps().contains(&app) {
+            return Ok(());
         }
+        // After a sign-out, the revocation already makes the date later.
+        let refused_until = |(id, no): &(TerminalId, TerminalNo)| {
+            self.tables.logged_out_at(*no).filter(|until| *until > self.tables.revoked_until(app, id))
+        };
+        let from_ms = terminals.iter().filter_map(refused_until).max().map_or(0, |until| (until + 1) * 1_000);
+        match from_ms.saturating_sub(self.authorizer.now_ms()) {
+            0 => {}
+            wait_ms @ ..=LOGOUT_WAIT_MAX_MS => tokio::time::sleep(Duration::from_millis(wait_ms)).await,
+            wait_ms => {
+                let why = format!(
+                    "a terminal's user changed many times just before its logout, so a new credential could not be \
+                     told from the old ones: try again in {wait_ms} ms"
+                );
+                return Err(Reason::RateExceeded.status_with([(reason::WAIT_MS, wait_ms.to_string())], why));
+            }
+        }
+        Ok(())
     }
 
     /// The numbers of these terminals; registers those that have none.

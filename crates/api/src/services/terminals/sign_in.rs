@@ -52,9 +52,12 @@ impl Services {
         let named = NewTerminal { id: id.clone(), tags: Some(tags.clone()), alias: Some(user.clone()) };
         let warnings = spelling::of_terminal(&named).into_iter().collect();
 
-        self.outwait_logout(app, &id).await;
         let changed: TerminalSet = self.with_other_alias(app, &id, &user).into_iter().collect();
         let is_same_user = changed.is_empty();
+        // A change of user dates the credential after every logout.
+        if is_same_user {
+            self.outwait_logout(app, &id).await?;
+        }
         let body = command(SignInChange::In(Box::new(SignIn {
             app,
             terminal: id.clone(),
@@ -127,7 +130,7 @@ impl Services {
         let id = validate::id("id", asked.id)?;
         let user = read_user(asked.user)?;
         let grant = Grant::read(caller, slice::from_ref(&id), asked.ttl_s, asked.publish, asked.subscribe)?;
-        self.outwait_logout(app, &id).await;
+        self.outwait_logout(app, &id).await?;
         let applied = self.propose(command(SignInChange::Renew { app, terminal: id.clone(), user })).await?;
         let Applied::SignedIn { no, issued_at, .. } = applied else {
             return Err(status::unexpected(&applied));
@@ -156,10 +159,9 @@ impl Services {
         (terminal.alias.unwrap_or_default() != alias).then_some(terminal.no)
     }
 
-    async fn outwait_logout(&self, app: AppId, id: &TerminalId) {
-        if let Some(no) = self.tables.terminal_no(app, id) {
-            self.outwait_logouts(app, &[(id.clone(), no)]).await;
-        }
+    async fn outwait_logout(&self, app: AppId, id: &TerminalId) -> Result<(), Status> {
+        let Some(no) = self.tables.terminal_no(app, id) else { return Ok(()) };
+        self.outwait_logouts(app, &[(id.clone(), no)]).await
     }
 }
 
