@@ -21,7 +21,7 @@ export interface Push {
   /** The id of this terminal's wave, if it differs. */
   wave?: string;
   topic: string;
-  /** The time of acceptance, in milliseconds since the Unix epoch. Absent below cluster level 8, like `expires`. */
+  /** The time of the release, in milliseconds since the Unix epoch. Absent below cluster level 8, like `expires`. */
   time?: number;
   expires?: number;
   urgent: boolean;

@@ -129,7 +129,7 @@ pub struct InboxPush {
     pub id: PushId,
     /// The id under which the push is dispatched to this terminal.
     pub wave: PushId,
-    /// When the push was accepted, in milliseconds since the Unix epoch.
+    /// When the push was released, in milliseconds since the Unix epoch.
     pub time_ms: u64,
     /// When the push expires, in milliseconds since the Unix epoch.
     pub expires_at_ms: u64,

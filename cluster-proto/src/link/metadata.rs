@@ -48,7 +48,7 @@ pub enum LookupReply {
 pub struct PushMetadata {
     /// The id of the whole push.
     pub id: PushId,
-    /// When the push was accepted.
+    /// When the push was released.
     pub time_ms: u64,
     /// When the push expires.
     pub expires_at_ms: u64,

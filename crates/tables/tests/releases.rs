@@ -164,3 +164,22 @@ fn a_release_that_began_before_the_upgrade_spreads_its_rest_evenly_and_leaves_no
     assert_eq!(released_before(&mut store, push, began_ms + HOUR_MS / 2), 30);
     assert_eq!(released_before(&mut store, push, u64::MAX), 50);
 }
+
+#[test]
+fn each_wave_is_dated_by_its_release() {
+    let mut store = Store::new();
+    store.apply(CommandBody::Raise { level: Level::V0_4, settings: Default::default() });
+    store.register(2);
+    let push = store.waking_push(Some(Pace::PerSecond(1)));
+    let times = [5_000, 2_000].map(|later_ms| {
+        store.at_ms += later_ms;
+        store.apply(CommandBody::ReleasePushes { limit: 1 });
+        store.at_ms
+    });
+    let waves = store.tables.dispatched_as(push);
+    assert!(waves.iter().filter_map(|wave| store.tables.released_at_ms(*wave)).eq(times));
+    assert!(waves.iter().filter_map(|wave| Some(store.tables.push_metadata(*wave)?.time_ms)).eq(times));
+    store.recall(push);
+    store.purge();
+    assert_eq!(store.tables.rows_by_tag().unwrap().get(&0xed), None);
+}

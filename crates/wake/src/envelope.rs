@@ -19,7 +19,7 @@ pub struct Envelope {
     pub id: PushId,
     /// The id that the terminal sees over MQTT.
     pub wave: PushId,
-    /// When the push was accepted.
+    /// When the push was released.
     pub time_ms: u64,
     /// When the push expires.
     pub expires_at_ms: u64,

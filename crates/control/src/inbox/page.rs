@@ -77,7 +77,7 @@ impl Reader<'_> {
             return false;
         }
         let (wave, urgent) = (row.head.id(), row.head.is_urgent());
-        if let Some(push) = self.tables.push(wave) {
+        if let Some((push, time_ms)) = self.tables.push(wave).zip(self.tables.released_at_ms(wave)) {
             let size = push.message.size();
             self.read_size += size;
             // Only an edge can check the ACL rules for a terminal that a subscription selected.
@@ -93,7 +93,7 @@ impl Reader<'_> {
                 self.pushes.push(InboxPush {
                     id: row.of,
                     wave,
-                    time_ms: self.tables.true_ms(push.accepted_at_ms),
+                    time_ms,
                     expires_at_ms: self.tables.true_ms(push.expires_at_ms),
                     urgent,
                     collapse_key: push.options.collapse_key,

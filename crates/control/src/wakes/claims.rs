@@ -116,7 +116,7 @@ impl WakeSender {
         let envelope = Envelope {
             id,
             wave,
-            time_ms: self.tables.true_ms(push.accepted_at_ms),
+            time_ms: self.tables.released_at_ms(wave)?,
             expires_at_ms: self.tables.true_ms(push.expires_at_ms),
             urgent: push.options.urgent,
             collapse_key: push.options.collapse_key,

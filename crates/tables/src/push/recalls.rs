@@ -8,7 +8,7 @@ use cluster_proto::{
     rows::Withdrawn,
 };
 
-use super::{dismissals, sets::PushSets};
+use super::{dismissals, release, sets::PushSets};
 use crate::{
     Tables,
     storage::{
@@ -46,11 +46,11 @@ impl Tables {
     }
 
     /// Returns the metadata of a push, without reading its message.
-    pub fn push_metadata(&self, push: PushId) -> Option<PushMetadata> {
-        self.ask_push(push, |view, push| {
+    pub fn push_metadata(&self, id: PushId) -> Option<PushMetadata> {
+        self.ask_push(id, |view, push| {
             Ok(PushMetadata {
                 id: push.id,
-                time_ms: view.agreed.time.true_ms(push.row.accepted_at_ms),
+                time_ms: release::released_at_ms(view, id, push)?,
                 expires_at_ms: view.agreed.time.true_ms(push.expires_at_ms()),
                 urgent: push.row.options.urgent,
                 collapse_key: push.row.options.collapse_key.clone(),

@@ -24,7 +24,13 @@ use super::{
 };
 use crate::{
     Applied, Refusal, Tables,
-    storage::{db::Read, error::StoreError, keys, txn::Txn},
+    storage::{
+        db::{Read, read},
+        error::StoreError,
+        keys,
+        txn::Txn,
+        view::View,
+    },
 };
 
 /// A pace is kept from second to second, not within one.
@@ -48,6 +54,11 @@ impl Tables {
                 |push| Ok((push, PushSets::open(view, push)?.is_some_and(|sets| asks_who_could(&sets))));
             release_queue::due(view, app, now_ms, limit)?.into_iter().map(asks).collect()
         })
+    }
+
+    /// Returns when a push was released under this id, its own or a wave's, as a true time.
+    pub fn released_at_ms(&self, id: PushId) -> Option<u64> {
+        self.ask_push(id, |view, push| released_at_ms(view, id, push))
     }
 
     /// Returns whether the expiry of a push would take the last step of a release at a local time that is due at `now_ms`.
@@ -79,6 +90,12 @@ impl Tables {
     pub fn schedules_follow(&self) -> bool {
         self.time().next.is_some()
     }
+}
+
+/// See [`Tables::released_at_ms`]. `push` was opened by `id`.
+pub(super) fn released_at_ms(view: &View, id: PushId, push: &PushSets) -> Result<u64, StoreError> {
+    let of_wave = if id == push.id { None } else { read(view, &keys::wave_time(id))? };
+    Ok(view.agreed.time.true_ms(of_wave.unwrap_or(push.row.accepted_at_ms)))
 }
 
 pub(crate) fn advance_reached(
@@ -334,6 +351,9 @@ pub(crate) fn remove_waves(txn: &mut Txn<'_>, sets: &PushSets) -> Result<u64, St
     let mut waves = localized::forget(txn, sets)?;
     for (wave, slice) in sets.waves(txn)?.iter() {
         txn.delete(keys::wave(*wave));
+        if txn.level() >= Level::V0_4 {
+            txn.delete(keys::wave_time(*wave));
+        }
         if txn.agreed.has_wakes {
             txn.delete(keys::wake_job(sets.row.app, *wave));
         }

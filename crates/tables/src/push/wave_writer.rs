@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use cluster_proto::{
-    PushId, Qos, TerminalSet,
+    Level, PushId, Qos, TerminalSet,
     rows::{AudienceRow, LocalizedRow, Slice, WaveRow},
 };
 use roaring::RoaringBitmap;
@@ -136,6 +136,9 @@ impl WaveWriter<'_> {
         let row = WaveRow { push: sets.id, slice };
         txn.insert(keys::wave(wave), &row);
         txn.insert(keys::wave_of(sets.id, slice.last(), wave), &row);
+        if txn.level() >= Level::V0_4 && txn.now_ms() != sets.row.accepted_at_ms {
+            txn.insert(keys::wave_time(wave), &txn.now_ms());
+        }
         sets.owe_wave(txn, wave, row, &pending)?;
         wake_sets::queue(txn, sets.row.app, sets.id, wave, sets.row.options.urgent)?;
         // A push replaces older ones only for the terminals that it is released to.

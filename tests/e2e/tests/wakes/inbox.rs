@@ -225,6 +225,18 @@ fn a_paced_push_is_fetched_and_reported_by_its_own_id() {
 }
 
 #[test]
+fn a_scheduled_push_is_dated_by_its_release() {
+    let site = Site::start();
+    let (_, secret) = site.enrol("phone");
+    let at = jiff::Timestamp::now() + jiff::SignedDuration::from_secs(2);
+    let push = site.push(TO_PHONE, &["--at", &at.to_string()]);
+    let status = site.nodes.command(&["status", &push.to_string(), "--json"]);
+    let time = || site.call("GET /inbox", &secret, "").json["pushes"][0]["time"].as_u64();
+    eventually("the push is released", || time().is_some());
+    assert!(time() > Some(answer::number(&status, "accepted_at_ms")));
+}
+
+#[test]
 fn the_mqtt_connection_stays_open_and_skips_a_queued_push_that_the_inbox_has_delivered() {
     let site = Site::start();
     for qos in ["1", "2"] {

@@ -289,6 +289,7 @@ mod tag {
     pub(super) const RECENT_DEPARTURES: u8 = 0xea;
     pub(super) const OWED_COUNT: u8 = 0xeb;
     pub(super) const HANDED_OUT_SET: u8 = 0xec;
+    pub(super) const WAVE_TIME: u8 = 0xed;
 }
 
 struct Builder(Key);

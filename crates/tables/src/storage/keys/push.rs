@@ -145,6 +145,11 @@ pub(crate) fn wave(wave: PushId) -> Key {
     Builder::new(tag::WAVE).u64(wave.0).done()
 }
 
+/// wave → when it was released. Absent below level 9, and if that is when its push was accepted.
+pub(crate) fn wave_time(wave: PushId) -> Key {
+    Builder::new(tag::WAVE_TIME).u64(wave.0).done()
+}
+
 /// (push, highest terminal number that the wave can contain, wave) → the same value as [`wave`]. A push's waves sort in
 /// release order.
 pub(crate) fn wave_of(push: PushId, last: TerminalNo, wave: PushId) -> Key {
