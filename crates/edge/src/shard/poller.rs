@@ -69,7 +69,8 @@ impl Poller {
     }
 
     pub(super) fn add_connection(&self, tcp: &mut TcpStream, slot: u32) -> io::Result<()> {
-        self.poll.registry().register(tcp, Token(slot as usize), Interest::READABLE | Interest::WRITABLE)
+        let interests = Interest::READABLE | Interest::WRITABLE | Interest::PRIORITY;
+        self.poll.registry().register(tcp, Token(slot as usize), interests)
     }
 
     /// Returns the sockets that have become ready, which may be none. The caller must then poll all its channels.

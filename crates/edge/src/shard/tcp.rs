@@ -18,13 +18,13 @@ pub(super) struct Tcp {
     stream: TcpStream,
     pub(super) is_readable: bool,
     pub(super) is_writable: bool,
-    /// The end of the stream, or an error, was reported. It will not be reported again.
-    has_ended: bool,
+    /// A read may stop before the end of the stream, an error or urgent data, and no further event reports the rest.
+    may_stop_early: bool,
 }
 
 impl Tcp {
     pub(super) fn new(stream: TcpStream) -> Self {
-        Self { stream, is_readable: false, is_writable: true, has_ended: false }
+        Self { stream, is_readable: false, is_writable: true, may_stop_early: false }
     }
 
     /// Closing the connection ends the registration.
@@ -33,8 +33,8 @@ impl Tcp {
     }
 
     pub(super) fn handle_event(&mut self, event: &Event) {
-        self.has_ended |= event.is_read_closed() || event.is_error();
-        self.is_readable |= event.is_readable() || self.has_ended;
+        self.may_stop_early |= event.is_read_closed() || event.is_error() || event.is_priority();
+        self.is_readable |= event.is_readable() || self.may_stop_early;
         self.is_writable |= event.is_writable() || event.is_write_closed() || event.is_error();
     }
 
@@ -49,7 +49,7 @@ impl Read for Tcp {
         let result = self.stream.read(bytes);
         // A short read has emptied the socket, which saves the read that would return `WouldBlock`.
         let is_emptied =
-            !self.has_ended && result.as_ref().is_ok_and(|count| (1..bytes.len()).contains(count));
+            !self.may_stop_early && result.as_ref().is_ok_and(|count| (1..bytes.len()).contains(count));
         self.is_readable = !is_emptied && !would_block(&result);
         result
     }
@@ -127,9 +127,22 @@ mod tests {
         let (mut poller, mut client, mut tcp) = registered();
         client.write_all(b"a").unwrap();
         drop(client);
-        wait_until(&mut poller, &mut tcp, |tcp| tcp.has_ended);
+        wait_until(&mut poller, &mut tcp, |tcp| tcp.may_stop_early);
         assert_eq!((tcp.read(&mut [0; 2]).unwrap(), tcp.is_readable), (1, true));
         assert_eq!((tcp.read(&mut [0; 2]).unwrap(), tcp.is_readable), (0, true));
+    }
+
+    #[test]
+    fn the_bytes_behind_urgent_data_stay_readable() {
+        let (mut poller, mut client, mut tcp) = registered();
+        client.set_nodelay(true).unwrap();
+        client.write_all(b"a").unwrap();
+        socket2::SockRef::from(&client).send_out_of_band(b"!").unwrap();
+        client.write_all(b"b").unwrap();
+        wait_until(&mut poller, &mut tcp, |tcp| tcp.is_readable);
+        let mut bytes = [0; 8];
+        assert_eq!((tcp.read(&mut bytes).unwrap(), bytes[0], tcp.is_readable), (1, b'a', true));
+        assert_eq!((tcp.read(&mut bytes).unwrap(), bytes[0]), (1, b'b'));
     }
 
     #[test]
