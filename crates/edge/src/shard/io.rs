@@ -389,6 +389,11 @@ impl<T: Transport> Shard<T> {
                 self.arm(slot);
                 continue;
             }
+            // If this process was paused, packets may wait that the poller has not reported yet.
+            if connection.session.is_overdue(now_ms) {
+                let serial = connection.serial;
+                self.read_ready(slot, serial);
+            }
             self.with_session(slot, |session, at, out| session.handle_timeout(at, out));
             self.arm(slot);
         }

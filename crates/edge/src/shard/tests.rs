@@ -119,6 +119,21 @@ async fn a_disconnect_that_came_before_a_failed_write_discards_the_will() {
 }
 
 #[tokio::test]
+async fn after_a_pause_only_a_terminal_without_a_waiting_ping_is_closed() {
+    for has_pinged in [true, false] {
+        let mut shard = shard(Limits::default());
+        let (mut client, slot) = join(&mut shard).await;
+        if has_pinged {
+            client.write_all(b"\xc0\x00").expect("write");
+        }
+        let now = clock::now();
+        shard.tick(Now { ms: now.ms + 2 * 3_600_000, ..now });
+        let is_live = shard.connections.get(slot as usize).is_some_and(|it| it.session.is_live());
+        assert_eq!(is_live, has_pinged);
+    }
+}
+
+#[tokio::test]
 async fn however_often_a_connection_was_armed_a_look_at_it_arms_it_once() {
     let mut shard = shard(Limits::default());
     let (_client, slot) = join(&mut shard).await;

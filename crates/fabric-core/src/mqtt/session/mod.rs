@@ -377,6 +377,12 @@ impl<M: MessageHandle> Session<M> {
         self.end(cause, out);
     }
 
+    /// Returns whether [`Self::handle_timeout`] would close the connection, and a packet could still prevent that.
+    pub fn is_overdue(&self, now_ms: EdgeMs) -> bool {
+        self.deadline().is_some_and(|deadline_ms| deadline_ms <= now_ms)
+            && !self.cx.credential_expired(now_ms)
+    }
+
     /// Ends the connection for a reason of ours. A CONNECT that was not answered yet is refused.
     pub fn close(&mut self, cause: CloseCause, out: &mut Vec<Action<M>>) {
         self.end(cause, out);
