@@ -92,6 +92,14 @@ impl Apps for Services {
             when_full,
         } = request.into_inner();
         let name = validate::app_name(&name).to_owned();
+        caller.in_app(&name)?;
+        // Waiting lets backlogs exceed the cluster's limit, and a denied PUBLISH is a matter of the ACL rules.
+        if quotas.is_some_and(|quotas| quotas != admin::Quotas::default())
+            || when_full != 0
+            || denied_publish != 0
+        {
+            caller.everywhere()?;
+        }
         let app = self.app(&name).await?;
         let subscriptions = subscriptions(quotas)?;
         let unknown_ids = read_unknown_ids(unknown_ids)?;

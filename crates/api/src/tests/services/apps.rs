@@ -102,6 +102,16 @@ async fn quotas_are_given_changed_and_shown_and_only_who_may_act_everywhere_does
     assert!(app.stored_bytes >= "hello".len() as u64, "{app:?}");
     let own = with(&node.member, &[Scope::Admin], Some("shop"), update(first));
     assert_eq!(code(apps.update(own).await), Code::PermissionDenied, "nobody raises their own");
+    let quiet = |name: &str| {
+        let (name, quiet_hours) = (name.to_owned(), Some("22:00-07:00".to_owned()));
+        let request = admin::UpdateAppRequest { name, quiet_hours, ..update(admin::Quotas::default()) };
+        with(&node.member, &[Scope::Admin], Some("shop"), request)
+    };
+    assert_eq!(apps.update(quiet("shop")).await.expect("update").into_inner().quiet_hours, "22:00-07:00");
+    assert_eq!(code(apps.update(quiet("default")).await), Code::PermissionDenied);
+    let mut waits = quiet("shop");
+    waits.get_mut().set_when_full(admin::WhenFull::Wait);
+    assert_eq!(code(apps.update(waits).await), Code::PermissionDenied);
     let get = |name: &str| admin::GetAppRequest { name: name.to_owned() };
     let mine = with(&node.member, &[Scope::Read], Some("shop"), get("shop"));
     assert_eq!(apps.get(mine).await.expect("get").into_inner().name, "shop");
