@@ -39,7 +39,7 @@ export function Campaign({ label }: { label: string }) {
           Remind
         </a>
       )}
-      {(data.unsettled !== '0' || data.status.fallback) && (
+      {!data.status.recalled && (
         <Action
           label="Recall all"
           title={`Recall ${label}?`}
@@ -49,11 +49,13 @@ export function Campaign({ label }: { label: string }) {
             api.POST('/v1/campaign:cancel', { body: { app, label } }).then(() => `The campaign ${label} was recalled.`)
           }
         >
-          <p>
-            <strong>{plural(data.unsettled, 'unfinished push', 'unfinished pushes')}</strong> will be cancelled for all
-            terminals that are still waiting: currently {plural(data.status.pending, 'delivery', 'deliveries')}
-            {data.status.audienceUnknown && ', and those whose audience is not known yet'}.
-          </p>
+          {data.unsettled !== '0' && (
+            <p>
+              <strong>{plural(data.unsettled, 'unfinished push', 'unfinished pushes')}</strong> will be cancelled for
+              all terminals that are still waiting: currently {plural(data.status.pending, 'delivery', 'deliveries')}
+              {data.status.audienceUnknown && ', and those whose audience is not known yet'}.
+            </p>
+          )}
           <RecallEffect delivered={data.status.delivered} />
         </Action>
       )}

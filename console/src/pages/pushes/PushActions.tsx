@@ -70,7 +70,7 @@ export function PushActions({ status }: { status: Status }) {
           )}
         </Action>
       )}
-      {!status.recalled && (status.pending !== '0' || status.audienceUnknown || waits || isHeld || status.fallback) && (
+      {!status.recalled && (
         <Action
           label="Recall"
           title={`Recall push ${push}?`}
@@ -78,13 +78,12 @@ export function PushActions({ status }: { status: Status }) {
           danger
           run={async () => {
             const { cancelled } = await answer(api.POST('/v1/pushes/{push}:cancel', request));
-            if (status.audienceUnknown) return `Push ${push} was recalled.`;
+            if (status.audienceUnknown || cancelled === '0') return `Push ${push} was recalled.`;
             return `Push ${push} was recalled: ${plural(cancelled, 'terminal')} will not receive it.`;
           }}
         >
-          {status.audienceUnknown ? (
-            <p>The push has not gone out yet, and nobody will receive it.</p>
-          ) : (
+          {status.audienceUnknown && <p>The push has not gone out yet, and nobody will receive it.</p>}
+          {!status.audienceUnknown && status.pending !== '0' && (
             <p>
               The push will be cancelled for all terminals that have not received it yet: currently{' '}
               <strong>{plural(status.pending, 'terminal')}</strong>.

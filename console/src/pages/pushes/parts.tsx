@@ -23,8 +23,9 @@ export const Labels = ({ labels }: { labels: Status['labels'] }) => (
 
 export const RecallEffect = ({ delivered }: { delivered: string }) => (
   <p class="muted">
-    Completed deliveries ({count(delivered)}) are not affected, and messages already written to a connection may still
-    arrive. A recall cannot be undone.
+    Apps that use a Carillon library remove the notifications that were already delivered ({count(delivered)}) when they
+    next connect or fetch their inbox. Messages already written to a connection may still arrive. A recall cannot be
+    undone.
   </p>
 );
 

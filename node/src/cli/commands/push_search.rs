@@ -188,6 +188,7 @@ pub(super) fn summary(push: &admin::ListedPush) -> [String; 4] {
     use admin::ReleasePhase::{Held, HeldLow, WaitingForTime};
     let Some(status) = &push.status else { return Default::default() };
     let due = match status.release.as_ref().map(|release| (release.phase(), release.next_at_ms)) {
+        _ if status.recalled => "recalled".to_owned(),
         Some((WaitingForTime, at_ms)) if !status.waits_for_device => time(at_ms),
         Some((Held | HeldLow, _)) => "held".to_owned(),
         _ => String::new(),
@@ -206,7 +207,7 @@ pub(super) fn sums_json(sums: &PushStatus) -> Value {
     let mut status = json!(sums);
     if let Some(status) = status.as_object_mut() {
         // These fields make sense only for a single push.
-        status.retain(|name, _| !["push", "topic", "recalled"].contains(&name.as_str()));
+        status.retain(|name, _| !["push", "topic"].contains(&name.as_str()));
     }
     status
 }
@@ -223,13 +224,14 @@ pub(super) async fn campaign(
     } else {
         client.call(request, rpc!(archive.campaign)).await?
     };
+    let is_recalled = status.as_ref().is_some_and(|status| status.recalled);
     let sums = PushStatus::from(status.unwrap_or_default());
     let status = sums_json(&sums);
     let json =
         json!({ "label": label.to_string(), "pushes": pushes, "unsettled": unsettled, "status": status });
     out.result(&json, || {
         let es = if pushes == 1 { "" } else { "es" };
-        let done = if cancels { " is recalled" } else { "" };
+        let done = if cancels || is_recalled { " is recalled" } else { "" };
         format!("{label}{done}: {pushes} push{es}, {unsettled} of them not finished\n{}", sums.states_table())
     })
 }

@@ -144,7 +144,14 @@ impl PushStatus {
             true => "waits for the user's next device\n".to_owned(),
             false => release,
         };
-        head + &self.origin.lines() + &labels + &enough + &category + &release + &self.states_table()
+        let recalled = if self.recalled { "recalled\n" } else { "" };
+        head + &self.origin.lines()
+            + &labels
+            + &enough
+            + &category
+            + &release
+            + recalled
+            + &self.states_table()
     }
 
     /// Formats the size of the audience. A campaign's can be partly known.

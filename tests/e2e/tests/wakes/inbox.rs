@@ -280,6 +280,11 @@ fn a_terminal_learns_only_of_its_own_recalls_and_a_fetched_push_never_counts_as_
     assert_eq!([site.nodes.count(fetched, "sent"), site.nodes.count(unseen, "cancelled")], [1, 1]);
     let explanation = site.nodes.command(&["explain", &fetched.to_string(), "phone"]);
     assert!(explanation.contains("its inbox"), "{explanation}");
+    for (push, is_recalled) in [(kept.to_string(), false), (delivered.to_string(), true)] {
+        for command in [&["status", &push][..], &["explain", &push, "phone"]] {
+            assert_eq!(site.nodes.command(command).contains("recalled"), is_recalled, "{command:?}");
+        }
+    }
 }
 
 #[test]

@@ -35,7 +35,7 @@ impl Services {
     ) -> Result<Option<admin::CampaignStatus>, Status> {
         let log_index = self.tables.applied().index;
         let mut answer = admin::CampaignStatus::default();
-        let mut sums = admin::StatusResponse { log_index, ..Default::default() };
+        let mut sums = admin::StatusResponse { log_index, recalled: true, ..Default::default() };
         let mut after = PushId(0);
         loop {
             let label = label.clone();
@@ -54,6 +54,7 @@ impl Services {
                 pushes::count(&mut sums, &push.counts);
                 sums.expires_at_ms = sums.expires_at_ms.max(self.tables.true_ms(push.expires_at_ms));
                 sums.audience_unknown |= push.counts.audience == 0 && !push.is_settled;
+                sums.recalled = sums.recalled && self.tables.is_recalled(push.id);
                 answer.pushes += 1;
                 answer.unsettled += u64::from(!push.is_settled);
             }

@@ -88,8 +88,8 @@ impl Services {
             edition.as_ref().map(|edition| self.explain_edition(edition, &mut words)).unwrap_or_default();
         let wake = self.explain_wake(push, no, explanation, &mut words);
         words += &reported_words(&reported);
-        if is_dismissed && matches!(place, Place::Own(State::Delivered | State::Sent)) {
-            words += "; it is dismissed here, because another device of the same user was enough";
+        if matches!(place, Place::Own(State::Delivered | State::Sent)) {
+            words += removal_words(self.tables.is_recalled(push), is_dismissed);
         }
         if let (Explanation::Replaced, Some(by)) = (explanation, record.replaced_by) {
             words += &format!("; the newest is push {by}");
@@ -255,6 +255,15 @@ fn explain(place: &Place, holding: &Holding, owed_before: usize) -> (Explanation
         State::Dropped(reason) => dropped(*reason),
     };
     (explanation, words.to_owned())
+}
+
+/// Says why a terminal that has a push should no longer show it.
+fn removal_words(is_recalled: bool, is_dismissed: bool) -> &'static str {
+    match (is_recalled, is_dismissed) {
+        (true, _) => "; the push was recalled",
+        (false, true) => "; it is dismissed here, because another device of the same user was enough",
+        (false, false) => "",
+    }
 }
 
 fn reported_words(reported: &[AppReceipt]) -> String {

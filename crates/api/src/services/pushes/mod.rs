@@ -34,7 +34,7 @@ use cluster_proto::{
 };
 use futures_util::stream::{BoxStream, StreamExt as _, unfold};
 use raft_store::CommandBody;
-use tables::{Applied, Counts, PushRecord, Tables, Withdrawn};
+use tables::{Applied, Counts, PushRecord, Tables};
 use tonic::{Request, Response, Status, Streaming};
 
 use self::{traced::CallTrace, unknown::Named, watch::Watch};
@@ -336,7 +336,7 @@ pub(super) fn response(
         category: tables.category(whole.map_or(push, |(_, own)| own)).unwrap_or_default(),
         idempotency_key: record.idempotency_key.clone().unwrap_or_default(),
         waits_for_device: counts.audience == 0 && tables.waits_for_device(push),
-        recalled: record.withdrawn == Some(Withdrawn::Cancelled),
+        recalled: tables.is_recalled(push),
         release: record.release.as_ref().map(|release| release::status(tables, release)),
         ..Default::default()
     };
