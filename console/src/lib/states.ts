@@ -18,7 +18,7 @@ export type Counts = Partial<Record<Outcome, string>>;
 
 export const MEANING: Record<Outcome, string> = {
   delivered: 'Acknowledged by the terminal.',
-  sent: 'Written to the terminal’s connection, with no acknowledgement expected.',
+  sent: 'Written to the terminal’s connection or carried by a wake, and not acknowledged.',
   pending: 'Waiting for delivery, or in flight.',
   expired: 'The time to live ended before delivery.',
   cancelled: 'Recalled before delivery.',
@@ -35,6 +35,10 @@ export const amount = (counts: Counts, outcome: Outcome) => Number(counts[outcom
 
 export type Tone = 'good' | 'busy' | 'warn' | 'bad' | 'plain';
 
+/** Counts the terminals that have a push. One that wakes expects an acknowledgement, so `sent` means that none came. */
+export const reached = (status: Status): number =>
+  amount(status, 'delivered') + (status.wake ? 0 : amount(status, 'sent'));
+
 /** Where a push stands, in a word. */
 export function phaseOf(status: Status): { word: string; tone: Tone } {
   const { release } = status;
@@ -45,8 +49,7 @@ export function phaseOf(status: Status): { word: string; tone: Tone } {
   if (release?.phase === 'WAITING_FOR_TIME')
     return { word: release.released === '0' ? 'Scheduled' : 'Releasing', tone: 'busy' };
   if (status.pending !== '0' || status.audienceUnknown) return { word: 'In progress', tone: 'busy' };
-  const all =
-    status.audience !== '0' && amount(status, 'delivered') + amount(status, 'sent') === Number(status.audience);
+  const all = status.audience !== '0' && reached(status) === Number(status.audience);
   return all ? { word: 'Complete', tone: 'good' } : { word: 'Settled', tone: 'plain' };
 }
 

@@ -7,7 +7,7 @@ import { now } from '../../lib/now';
 import { usePoll } from '../../lib/poll';
 import { href } from '../../lib/router';
 import { useSession } from '../../lib/session';
-import { amount, isUnreleased, sizeOf } from '../../lib/states';
+import { isUnreleased, reached, sizeOf } from '../../lib/states';
 import { visible } from '../../lib/text';
 import { Export } from '../../ui/Export';
 import { Literal, Time } from '../../ui/marks';
@@ -106,9 +106,7 @@ export function PushList({ filter, withinMs, size = 25, brief, empty }: Props) {
                 head: 'Reached',
                 class: brief ? 'number' : 'number wide',
                 cell: ({ status }) =>
-                  status.audience === '0' || isUnreleased(status)
-                    ? '–'
-                    : percent(amount(status, 'delivered') + amount(status, 'sent'), status.audience),
+                  status.audience === '0' || isUnreleased(status) ? '–' : percent(reached(status), status.audience),
               },
               !brief && { head: 'Audience', class: 'number wide', cell: ({ status }) => sizeOf(status) },
               brief

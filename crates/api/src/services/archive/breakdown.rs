@@ -54,8 +54,9 @@ pub(super) fn of(
     let by_state = states(tables, push);
     let mut lacking = TerminalSet::new();
     let mut others = TerminalSet::new();
+    let wakes = tables.whole_push(push).is_some_and(|(_, whole)| tables.wake_status(whole).options.is_some());
     for (state, set) in &by_state {
-        *(if has_it(*state) { &mut others } else { &mut lacking }) |= set;
+        *(if has_it(*state, wakes) { &mut others } else { &mut lacking }) |= set;
     }
     let whole = Split { lacking: lacking.len(), others: others.len() };
     let count = |(key, value): Tag| {
@@ -87,8 +88,9 @@ pub(super) fn of(
     }
 }
 
-fn has_it(state: State) -> bool {
-    matches!(state, State::Delivered | State::Sent)
+/// A push that wakes expects an acknowledgement, so `sent` means that none came.
+fn has_it(state: State, wakes: bool) -> bool {
+    state == State::Delivered || (state == State::Sent && !wakes)
 }
 
 /// Terminals move on while the sets are read: each counts where it was seen last.
@@ -185,6 +187,11 @@ mod tests {
         assert!(!split(2, 1).stands_out(split(2, 3)), "too few");
         assert!(!split(900, 0).stands_out(split(1_000, 0)), "nobody to differ from");
         assert!(!split(0, 5).stands_out(split(0, 9)));
+    }
+
+    #[test]
+    fn a_terminal_that_never_answered_its_wake_lacks_the_push() {
+        assert_eq!([false, true].map(|wakes| has_it(State::Sent, wakes)), [true, false]);
     }
 
     #[test]
