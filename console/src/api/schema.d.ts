@@ -77,7 +77,10 @@ export interface paths {
         delete: operations["Apps_Delete"];
         options?: never;
         head?: never;
-        /** @description Changes an app's quotas and settings. An app that already exceeds a new quota keeps what it has. */
+        /**
+         * @description Changes an app's quotas and settings. An app that already exceeds a new quota keeps what it has. The quotas,
+         *     `when_full` and `denied_publish` need a token for all apps.
+         */
         patch: operations["Apps_Update"];
         trace?: never;
     };
@@ -1902,8 +1905,8 @@ export interface components {
             records?: components["schemas"]["AuditRecord"][];
         };
         /**
-         * @description The delivery states of a push by tag. A terminal lacks the push if it is in any state but delivered or sent. All
-         *     numbers are exact.
+         * @description The delivery states of a push by tag. A terminal has the push if it is delivered, or sent by a push that does not
+         *     wake. All numbers are exact.
          */
         BreakdownResponse: {
             /**
@@ -2044,7 +2047,10 @@ export interface components {
              * @description The number of pushes.
              */
             pushes?: string;
-            /** @description The summed counts. `push` and `accepted_at_ms` are those of the newest push; topic, labels and release are not set. */
+            /**
+             * @description The summed counts. `push` and `accepted_at_ms` are those of the newest push; topic, labels and release are not set.
+             *     `recalled` says that all of them were recalled.
+             */
             status?: components["schemas"]["StatusResponse"];
             /**
              * Format: uint64
@@ -4350,7 +4356,7 @@ export interface components {
              * @description The push's id.
              */
             push?: string;
-            /** @description The push was recalled while some terminal did not have it yet. */
+            /** @description The push was recalled, before or after its delivery. */
             recalled?: boolean;
             /** @description Set if the push has a schedule, a pace or stages. */
             release?: components["schemas"]["ReleaseStatus"];

@@ -753,7 +753,8 @@ class Api:
         return cast(types.SetWebhookResponse, self._call("Apps_SetWebhook", request))
 
     def apps_update(self, **request: Unpack[types.AppsUpdate]) -> types.App:
-        """Changes an app's quotas and settings. An app that already exceeds a new quota keeps what it has."""
+        """Changes an app's quotas and settings. An app that already exceeds a new quota keeps what it has. The quotas,
+        `when_full` and `denied_publish` need a token for all apps."""
         return cast(types.App, self._call("Apps_Update", request))
 
     def archive_breakdown(self, **request: Unpack[types.ArchiveBreakdown]) -> types.BreakdownResponse:

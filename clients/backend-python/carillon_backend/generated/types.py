@@ -1780,8 +1780,8 @@ class AppsUpdate(TypedDict):
 
 class BreakdownResponse(TypedDict):
     """
-    The delivery states of a push by tag. A terminal lacks the push if it is in any state but delivered or sent. All
-    numbers are exact.
+    The delivery states of a push by tag. A terminal has the push if it is delivered, or sent by a push that does not
+    wake. All numbers are exact.
     """
 
     audience: int
@@ -2160,7 +2160,7 @@ class StatusResponse(TypedDict):
     push: int
     """The push's id."""
     recalled: bool
-    """The push was recalled while some terminal did not have it yet."""
+    """The push was recalled, before or after its delivery."""
     release: NotRequired[ReleaseStatus]
     """Set if the push has a schedule, a pace or stages."""
     sender: str
@@ -2266,7 +2266,10 @@ class CampaignStatus(TypedDict):
     pushes: int
     """The number of pushes."""
     status: NotRequired[StatusResponse]
-    """The summed counts. `push` and `accepted_at_ms` are those of the newest push; topic, labels and release are not set."""
+    """
+    The summed counts. `push` and `accepted_at_ms` are those of the newest push; topic, labels and release are not set.
+    `recalled` says that all of them were recalled.
+    """
     unsettled: int
     """The pushes that are still pending for some terminal, or whose audience is not yet evaluated."""
 

@@ -510,8 +510,8 @@ export interface components {
       name: string;
     };
     /**
-     * @description The delivery states of a push by tag. A terminal lacks the push if it is in any state but delivered or sent. All
-     *     numbers are exact.
+     * @description The delivery states of a push by tag. A terminal has the push if it is delivered, or sent by a push that does not
+     *     wake. All numbers are exact.
      */
     BreakdownResponse: {
       /** @description The number of terminals in the audience. */
@@ -527,7 +527,10 @@ export interface components {
     CampaignStatus: {
       /** @description The number of pushes. */
       pushes: number;
-      /** @description The summed counts. `push` and `accepted_at_ms` are those of the newest push; topic, labels and release are not set. */
+      /**
+       * @description The summed counts. `push` and `accepted_at_ms` are those of the newest push; topic, labels and release are not set.
+       *     `recalled` says that all of them were recalled.
+       */
       status?: components['schemas']['StatusResponse'];
       /** @description The pushes that are still pending for some terminal, or whose audience is not yet evaluated. */
       unsettled: number;
@@ -2098,7 +2101,7 @@ export interface components {
       priority: 'NORMAL' | 'URGENT';
       /** @description The push's id. */
       push: number;
-      /** @description The push was recalled while some terminal did not have it yet. */
+      /** @description The push was recalled, before or after its delivery. */
       recalled: boolean;
       /** @description Set if the push has a schedule, a pace or stages. */
       release?: components['schemas']['ReleaseStatus'];
