@@ -507,6 +507,8 @@ pub enum CommandBody {
         /// Whether publishers are slowed and then refused. Otherwise the pushes are dropped for that subscriber.
         waits: bool,
     },
+    /// Divides a step of `ExpireSessions`, `PublishWills`, `ExpireRetained` or `HandOver` equally among these apps.
+    InTurns(Vec<AppId>, Box<CommandBody>),
 }
 
 impl CommandBody {
@@ -610,7 +612,7 @@ impl CommandBody {
             Self::SetTime { .. } | Self::ReleaseReached(_) => Level::V0_2,
             Self::SetStrictApps(_) => Level::V0_3,
             Self::ContinueDeferred => Level::V0_4,
-            Self::WithResolved(_, body) => body.since().max(Level::V0_4),
+            Self::WithResolved(_, body) | Self::InTurns(_, body) => body.since().max(Level::V0_4),
             Self::SetWhenFull { .. } => Level::V0_4,
             Self::SetUnknownIds(..) | Self::SkipWebhookItem { .. } | Self::Restoration(_) => Level::V0_3,
             Self::Relay { .. } | Self::Mark | Self::RetainedLeft(_) | Self::Fallback(_) => Level::V0_3,

@@ -33,6 +33,8 @@ pub enum QueueId {
     OwedRows(AppId),
     /// The sessions of an app whose edges are dead.
     LostSessions(AppId),
+    /// [`Work::IndexTimers`]. No other work waits for it.
+    Timers,
 }
 
 /// A queue of deferred work. The row exists while the queue has an item.
@@ -62,7 +64,7 @@ pub struct WorkRow {
 /// Work whose cost depends on the stored data.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Work {
-    /// Indexes the waiting releases and the owed rows of blocks by app, for the pushes from before level 9.
+    /// Indexes the owed rows of blocks by app, for the pushes from before level 9.
     IndexByApp,
     /// Divides the sessions that a dead edge held among the queues of their apps.
     EndEdge(DeadEdge),
@@ -92,6 +94,8 @@ pub enum Work {
     },
     /// Detaches or ends the sessions of these terminals, if the dead edge still holds them.
     EndLostSessions(DeadEdge, TerminalSet),
+    /// Indexes the expiries, releases, delayed wills and deadlines from before level 9 by app.
+    IndexTimers,
 }
 
 /// An edge that was declared dead.

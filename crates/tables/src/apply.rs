@@ -6,7 +6,7 @@
 //! recorded as refused, because the response may be lost and the edge may send the command again.
 
 use cluster_proto::{
-    Level,
+    AppId, Level,
     audit::Act,
     command::{
         AudienceChange, BridgeChange, Command, CommandBatch, CommandBody, EventChange, ImportChange,
@@ -148,6 +148,7 @@ fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result
         CommandBody::AbortRebalance => drains::end_rebalance(txn, None),
         CommandBody::Rebalanced { since_ms } => drains::end_rebalance(txn, Some(since_ms)),
         CommandBody::ContinueDeferred => steps::step(txn),
+        CommandBody::InTurns(apps, body) => in_turns(txn, &apps, *body),
 
         // Keys, tokens and logins.
         CommandBody::InstallKey(key) => signing::install_key(txn, &key),
@@ -201,7 +202,7 @@ fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result
             purge::pushes(txn, Sender::Terminal, settled_before_ms, limit)
         }
         CommandBody::Wake(change) => wake::change(txn, change),
-        CommandBody::Fallback(change) => fallback::change(txn, change),
+        CommandBody::Fallback(change) => fallback::change(txn, &[], change),
 
         // MQTT sessions and messages.
         CommandBody::OpenSession(open) => connect::open(txn, &open),
@@ -209,18 +210,18 @@ fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result
         CommandBody::DetachSession { holder, expiry_s, will, unacknowledged } => {
             connect::detach(txn, &holder, expiry_s, will, unacknowledged)
         }
-        CommandBody::ExpireSessions { limit } => ending::expire(txn, limit),
+        CommandBody::ExpireSessions { limit } => ending::expire(txn, &[], limit),
         CommandBody::Subscribe { holder, subscriptions } => subscribe::add(txn, &holder, &subscriptions),
         CommandBody::Unsubscribe { holder, filters } => subscribe::remove(txn, &holder, &filters),
         CommandBody::PubRel(exchange) => exchanges::pubrel(txn, origin, &exchange),
         CommandBody::RenewWill(renewal) => wills::renew(txn, origin, &renewal),
-        CommandBody::PublishWills { limit } => wills::publish_due(txn, limit),
+        CommandBody::PublishWills { limit } => wills::publish_due(txn, &[], limit),
         CommandBody::Relay { publisher, message, ttl_ms, is_over_rate } => {
             relay::relay(txn, publisher, message, ttl_ms, is_over_rate)
         }
         CommandBody::Retain { message, ttl_ms } => retained::retain(txn, &message, ttl_ms),
         CommandBody::RetainedLeft(left) => retained_left::record(txn, origin, &left),
-        CommandBody::ExpireRetained { limit } => retained::expire(txn, limit),
+        CommandBody::ExpireRetained { limit } => retained::expire(txn, &[], limit),
 
         // Receipts, events and their webhooks.
         CommandBody::RecordReceipts { items, steps } => witnessed::record(txn, origin, items, &steps),
@@ -243,6 +244,16 @@ fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result
         // Other brokers.
         CommandBody::Bridge(change) => bridge_change(txn, change),
         CommandBody::Import(change) => import_change(txn, change),
+    }
+}
+
+fn in_turns(txn: &mut Txn<'_>, apps: &[AppId], body: CommandBody) -> Result<Applied, StoreError> {
+    match body {
+        CommandBody::ExpireSessions { limit } => ending::expire(txn, apps, limit),
+        CommandBody::PublishWills { limit } => wills::publish_due(txn, apps, limit),
+        CommandBody::ExpireRetained { limit } => retained::expire(txn, apps, limit),
+        CommandBody::Fallback(change) => fallback::change(txn, apps, change),
+        _ => Ok(Applied::Refused(Refusal::Stale)),
     }
 }
 

@@ -45,6 +45,21 @@ pub enum Queue {
     Fallback,
 }
 
+impl Queue {
+    pub(crate) fn prefix(self) -> Key {
+        match self {
+            Self::Expiry => keys::expiries(),
+            Self::Settled(sender) => keys::retentions(sender),
+            Self::Release => keys::releases_due(),
+            Self::Session => keys::session_expiries(),
+            Self::Will => keys::wills_due(),
+            Self::Retained => keys::retained_expiries(),
+            Self::Fallback => keys::deadlines(),
+            Self::Token => Key::from(&keys::token_expiry(0, "")[..1]),
+        }
+    }
+}
+
 /// The extremes among the receipt streams or event streams of all apps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StreamExtremes {
@@ -57,20 +72,8 @@ pub struct StreamExtremes {
 impl Tables {
     /// The earliest time in a queue, if it is before `before_ms`.
     pub fn earliest(&self, queue: Queue, before_ms: u64) -> Option<u64> {
-        let all = match queue {
-            Queue::Expiry => keys::expiries(),
-            Queue::Settled(sender) => keys::retentions(sender),
-            Queue::Release => keys::releases_due(),
-            Queue::Session => keys::session_expiries(),
-            Queue::Will => keys::wills_due(),
-            Queue::Retained => keys::retained_expiries(),
-            Queue::Fallback => keys::deadlines(),
-            Queue::Token => Key::from(&keys::token_expiry(0, "")[..1]),
-        };
         // Without an end, the search would pass over the tombstones of everything that was removed before its time.
-        let mut end = all.clone();
-        end.extend(&before_ms.to_be_bytes());
-        self.ask(|view| first_number(view, &all, end))
+        self.ask(|view| first_number(view, &queue.prefix(), keys::before_time(queue.prefix(), before_ms)))
     }
 
     /// Returns the oldest purged push for which a temporary number still waits to be freed.

@@ -66,6 +66,7 @@ mod storage;
 mod stream_page;
 mod subscription;
 mod terminal;
+mod timers;
 mod wake;
 mod weight;
 #[cfg(feature = "testing")]
@@ -121,5 +122,6 @@ pub use self::{
     },
     subscription::pages::{Subscriber, SubscriberCursor, SubscriberPage},
     terminal::{registry::TerminalRecord, revocations::Standing, users::aliases::AliasPage},
+    timers::DueApps,
     weight::{ENTRY_WEIGHT_MAX, weight},
 };

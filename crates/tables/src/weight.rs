@@ -76,6 +76,7 @@ pub fn weight(body: &CommandBody) -> u64 {
     use CommandBody as Body;
     match body {
         Body::Audited { body, .. } | Body::AfterExchange(_, body) => SMALL + weight(body),
+        Body::InTurns(apps, body) => len(apps) * SMALL + weight(body),
         Body::WithHanded(handed, body) => handed.terminals.len() * SESSION + weight(body),
 
         Body::AcceptPush(push) | Body::AcceptPushNow(push) | Body::AcceptPushOn(push, _) => {

@@ -60,6 +60,7 @@ fn a_deleted_app_leaves_nothing_whatever_was_in_it() {
             apply(CommandBody::SetSubscriptionQuota { app: OTHER, most: 7 });
             apply(CommandBody::DeleteTerminals { app: OTHER, terminals: set(0..10) });
         }
+        assert!(tables.wrong_timers().is_empty(), "seed {seed}");
         assert_eq!(apply(CommandBody::DeleteApp { app: OTHER }), Applied::Done);
         assert_eq!(
             (tables.app_by_name("other"), tables.has_app(OTHER), tables.app_record(OTHER)),

@@ -34,6 +34,7 @@ impl Reference {
         for n in 0..ENTRIES {
             let entry = if n == 0 { generator.world() } else { generator.entry_of_every_kind() };
             machine.apply(vec![entry.clone()], None, &mut Vec::new()).unwrap();
+            assert_eq!(tables.wrong_timers(), Vec::<Vec<u8>>::new(), "after entry {n}");
             log.push(entry);
             chain.push(tables.applied().digest);
         }

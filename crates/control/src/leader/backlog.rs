@@ -61,8 +61,8 @@ pub(super) fn oldest(task: PeriodicTask, cx: &Context, settling: &Settling, seen
         }
         PeriodicTask::EndLostConnections => tables.lost_connections_due().then_some(Oldest::Undated(0)),
         PeriodicTask::ContinueDeferred => tables.deferred_due().map(Oldest::Undated),
-        // Its pushes are in the backlog of `ReleasePushes`.
-        PeriodicTask::ReleaseCostly => None,
+        // Their pushes are in the backlogs of `ReleasePushes` and `ExpirePushes`.
+        PeriodicTask::ReleaseCostly | PeriodicTask::ExpireCostly => None,
         // Its pushes count as collapsing, so they are in the backlog of `SettleLost`.
         PeriodicTask::TakeBack => None,
         // They only refresh the leader's memory.

@@ -11,7 +11,10 @@ use fabric_core::quiet::local_minute;
 use raft_store::CommandBody;
 use tables::{PURGED_PER_STEP_MAX, Queue, ROWS_PER_STEP_MAX, STEP_ROWS, rows_of_push};
 
-use super::{context::Context, edges::Edges, in_flight::InFlightPushes, output::Waiting};
+use super::{
+    context::Context, edges::Edges, in_flight::InFlightPushes, output::Waiting, periodic_tasks::PeriodicTask,
+    roster::Roster, turns::Turns,
+};
 
 /// How far a stream may exceed its age and size.
 pub(super) struct Slack {
@@ -32,30 +35,35 @@ const ROWS_PER_LARGE_SET: u64 = 4;
 /// With this weight, the late audiences of a step together read about as many rows as one entry's budget.
 const WEIGHT_OF_RESOLVING: u64 = ROWS_PER_STEP_MAX / STEP_ROWS as u64;
 
-/// Ends before a push for [`expire_costly`].
+/// Items before this time are due.
+pub(super) fn due_before_ms(cx: &Context) -> u64 {
+    cx.now.wall_ms.saturating_add(1)
+}
+
+/// An app's turn ends before a push for [`expire_costly`].
 pub(super) fn expire_pushes(
     cx: &Context,
     flight: &InFlightPushes<'_>,
+    turns: &mut Turns,
     limit: u32,
 ) -> Option<(CommandBody, Waiting)> {
-    let mut rows = 0;
-    let has_room = |push: &PushId| {
-        let resolving = rows_of_last_release(cx, *push).filter(|_| rows < ROWS_PER_STEP_MAX);
-        rows += rows_of(cx, *push) + resolving.unwrap_or(0);
-        resolving.is_some()
-    };
-    let due = cx.tables.due(cx.now.wall_ms, limit as usize);
-    expire(cx, flight, due.into_iter().take_while(has_room).collect())
+    let apps = turns.next_apps(cx, Queue::Expiry, due_before_ms(cx));
+    let first = |app, limit| cx.tables.expiries_due(app, cx.now.wall_ms, limit);
+    let rows = |push: &PushId| Some(rows_of_last_release(cx, *push)? + rows_of(cx, *push));
+    expire(cx, flight, PeriodicTask::ExpirePushes, turns.take(apps, limit as usize, first, rows))
 }
 
-/// Returns the first due push and the command that expires it, if its late audience must be resolved for that.
+/// Returns an app's first due push and the command that expires it, if its late audience must be resolved for that.
 pub(super) fn expire_costly(
     cx: &Context,
     flight: &InFlightPushes<'_>,
+    turns: &mut Turns,
 ) -> Option<(PushId, CommandBody, Waiting)> {
+    let apps = turns.next_apps(cx, Queue::Expiry, due_before_ms(cx));
+    let is_costly = |push: &PushId| rows_of_last_release(cx, *push).is_none();
     let push =
-        cx.tables.due(cx.now.wall_ms, 1).pop().filter(|push| rows_of_last_release(cx, *push).is_none())?;
-    expire(cx, flight, vec![push]).map(|(body, waiting)| (push, body, waiting))
+        turns.take_one(apps, |app| cx.tables.expiries_due(app, cx.now.wall_ms, 1).pop().filter(is_costly))?;
+    expire(cx, flight, PeriodicTask::ExpireCostly, vec![push]).map(|(body, waiting)| (push, body, waiting))
 }
 
 /// Like [`rows_of_resolving`], for the release that the expiry of a push at a local time may have to finish.
@@ -63,12 +71,17 @@ fn rows_of_last_release(cx: &Context, push: PushId) -> Option<u64> {
     if cx.tables.expiry_releases(push, cx.now.wall_ms) { rows_of_resolving(cx, push) } else { Some(0) }
 }
 
-fn expire(cx: &Context, flight: &InFlightPushes<'_>, due: Vec<PushId>) -> Option<(CommandBody, Waiting)> {
+fn expire(
+    cx: &Context,
+    flight: &InFlightPushes<'_>,
+    task: PeriodicTask,
+    due: Vec<PushId>,
+) -> Option<(CommandBody, Waiting)> {
     if due.is_empty() || !flight.is_known() {
         return None;
     }
     let pushes = due.iter().map(|push| (*push, flight.holders(&cx.tables, *push))).collect();
-    Some((CommandBody::ExpirePushes { pushes }, Waiting::Expired(due)))
+    Some((CommandBody::ExpirePushes { pushes }, Waiting::Expired(task, due)))
 }
 
 /// Estimates from its audience how much of a step's [`ROWS_PER_STEP_MAX`] a push takes.
@@ -83,7 +96,7 @@ pub(super) fn rows_of_resolving(cx: &Context, push: PushId) -> Option<u64> {
 }
 
 /// A deadline waits for the receipts from before it, or a terminal that acknowledged in time would be handed over.
-pub(super) fn hand_over(cx: &Context, edges: &Edges, limit: u32) -> Option<CommandBody> {
+pub(super) fn hand_over(cx: &Context, edges: &Edges, turns: &mut Turns, limit: u32) -> Option<CommandBody> {
     let wait_ms = match edges.longest_silence_ms(cx.now) {
         Some(silence_ms) => silence_ms + RECEIPTS_LAG_MS,
         // A long time without a leader uses up the wait before any edge can report.
@@ -96,21 +109,35 @@ pub(super) fn hand_over(cx: &Context, edges: &Edges, limit: u32) -> Option<Comma
         return None;
     }
     let true_ms = cx.tables.true_ms(cx.now.wall_ms);
-    let zones = cx.tables.zones_of_deadlines(due_before_ms, limit);
-    let local_minutes = zones.iter().map(|zone| (zone.clone(), local_minute(zone, true_ms))).collect();
-    Some(CommandBody::Fallback(FallbackChange::HandOver { due_before_ms, limit, local_minutes }))
+    turns.divide(cx, Queue::Fallback, due_before_ms, |apps| {
+        let zones = cx.tables.zones_of_deadlines(apps, due_before_ms, limit);
+        let local_minutes = zones.iter().map(|zone| (zone.clone(), local_minute(zone, true_ms))).collect();
+        CommandBody::Fallback(FallbackChange::HandOver { due_before_ms, limit, local_minutes })
+    })
 }
 
-pub(super) fn expire_sessions(cx: &Context, limit: u32) -> Option<CommandBody> {
-    cx.tables.sessions_due(cx.now.wall_ms).then_some(CommandBody::ExpireSessions { limit })
+pub(super) fn expire_sessions(cx: &Context, turns: &mut Turns, limit: u32) -> Option<CommandBody> {
+    turns.divide(cx, Queue::Session, due_before_ms(cx), |_| CommandBody::ExpireSessions { limit })
 }
 
-pub(super) fn expire_retained(cx: &Context, limit: u32) -> Option<CommandBody> {
-    cx.tables.retained_due(cx.now.wall_ms).then_some(CommandBody::ExpireRetained { limit })
+pub(super) fn expire_retained(cx: &Context, turns: &mut Turns, limit: u32) -> Option<CommandBody> {
+    turns.divide(cx, Queue::Retained, due_before_ms(cx), |_| CommandBody::ExpireRetained { limit })
 }
 
-pub(super) fn publish_wills(cx: &Context, limit: u32) -> Option<CommandBody> {
-    cx.tables.wills_due(cx.now.wall_ms).then_some(CommandBody::PublishWills { limit })
+pub(super) fn publish_wills(cx: &Context, turns: &mut Turns, limit: u32) -> Option<CommandBody> {
+    turns.divide(cx, Queue::Will, due_before_ms(cx), |_| CommandBody::PublishWills { limit })
+}
+
+/// A deleted app waits until all edges have reported their terminals, and its own are disconnected.
+pub(super) fn remove_app(
+    cx: &Context,
+    roster: &Roster,
+    turns: &mut Turns,
+    limit: u32,
+) -> Option<CommandBody> {
+    let mut apps = cx.tables.apps_being_removed();
+    apps.retain(|app| roster.edges.all_live() && roster.presence().connected(*app) == 0);
+    turns.next_of(&apps).map(|app| CommandBody::RemoveApp { app, limit })
 }
 
 pub(super) fn purge_pushes(cx: &Context, limit: u32) -> Option<CommandBody> {

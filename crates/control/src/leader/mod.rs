@@ -75,6 +75,7 @@ mod tests;
 mod timeouts;
 mod timings;
 mod turn_budget;
+mod turns;
 mod unbind;
 mod unregistered;
 mod upkeep;
@@ -160,7 +161,7 @@ pub struct Leader {
     backlog: Backlog,
     settling: Settling,
     taking_back: take_back::TakingBack,
-    releases: releases::Releases,
+    turns: BTreeMap<PeriodicTask, turns::Turns>,
 }
 
 impl Leader {
@@ -193,7 +194,7 @@ impl Leader {
             has_step_failed: false,
             backlog: Backlog::default(),
             taking_back: take_back::TakingBack::default(),
-            releases: releases::Releases::default(),
+            turns: BTreeMap::new(),
             settling: Settling::new(cx.term.inherited),
             cx,
         }
@@ -362,7 +363,7 @@ impl Leader {
                     self.dropped(drop, matches!(result, Ok(Applied::Done | Applied::Duplicate)));
                 }
             }
-            Waiting::Expired(pushes) => self.expired(&pushes, &result),
+            Waiting::Expired(task, pushes) => self.expired(task, &pushes, &result),
             Waiting::Cancelled(push, reply) => {
                 self.recalled(push, &result);
                 // A caller that left needs no answer.

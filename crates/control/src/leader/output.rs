@@ -32,7 +32,7 @@ pub(super) enum Waiting {
     Published(Publishing),
     PublishedBundle(PublishingBundle),
     Receipts(NodeId, LinkId, Receipts),
-    Expired(Vec<PushId>),
+    Expired(PeriodicTask, Vec<PushId>),
     Dropped(Vec<Receipt>),
     Cancelled(PushId, oneshot::Sender<Answer>),
     /// A recall for which nobody waits.

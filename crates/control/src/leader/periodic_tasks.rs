@@ -40,11 +40,12 @@ pub(super) enum PeriodicTask {
     TakeBack,
     ContinueDeferred,
     ReleaseCostly,
+    ExpireCostly,
 }
 
 impl PeriodicTask {
     /// In the order in which a tick begins them.
-    pub(super) const ALL: [Self; 24] = [
+    pub(super) const ALL: [Self; 25] = [
         Self::ExpirePushes,
         Self::ExpireSessions,
         Self::ReleasePushes,
@@ -69,6 +70,7 @@ impl PeriodicTask {
         Self::TakeBack,
         Self::ContinueDeferred,
         Self::ReleaseCostly,
+        Self::ExpireCostly,
     ];
 
     /// Its name in metrics and in `carillon doctor`, if it can have a backlog in the tables.
@@ -94,7 +96,11 @@ impl PeriodicTask {
             Self::IndexUsers => "index_users",
             Self::HandOver => "hand_over",
             Self::ContinueDeferred => "deferred_work",
-            Self::ForgetHanded | Self::CountTotals | Self::TakeBack | Self::ReleaseCostly => return None,
+            Self::ForgetHanded
+            | Self::CountTotals
+            | Self::TakeBack
+            | Self::ReleaseCostly
+            | Self::ExpireCostly => return None,
         })
     }
 
@@ -126,9 +132,11 @@ impl PeriodicTask {
             // A step also ends after 8 MiB.
             Self::PurgeReceipts | Self::PurgeEvents => Bounds { least: 4_096, doubled: 16_384, most: 65_536 },
             // They take no limit.
-            Self::RecordSeen | Self::CountTotals | Self::ContinueDeferred | Self::ReleaseCostly => {
-                Bounds::from(1)
-            }
+            Self::RecordSeen
+            | Self::CountTotals
+            | Self::ContinueDeferred
+            | Self::ReleaseCostly
+            | Self::ExpireCostly => Bounds::from(1),
         }
     }
 
@@ -149,6 +157,7 @@ impl PeriodicTask {
             | Self::TakeBack
             | Self::ContinueDeferred
             | Self::ReleaseCostly
+            | Self::ExpireCostly
             | Self::Collapse => 0,
             Self::ForgetHanded
             | Self::CountTotals

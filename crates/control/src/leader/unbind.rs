@@ -13,7 +13,7 @@ use super::{
     shares::Shares,
 };
 
-/// Terminals of a deleted app told to go at once.
+/// So many terminals of deleted apps are disconnected in one tick.
 const UNBOUND_PER_STEP: usize = 1_000;
 
 /// What the end of a connection changes.
@@ -82,23 +82,19 @@ impl Unbinder<'_> {
         }
     }
 
-    /// Goes on removing a deleted app: first its terminals go, then, by the command answered, what the tables have of it.
-    pub(super) fn remove_app(&mut self, limit: u32) -> Option<CommandBody> {
-        let app = self.cx.tables.apps_being_removed().first().copied()?;
-        if !self.roster.edges.all_live() {
-            return None;
+    /// Disconnects some terminals of each deleted app. Only then is the app removed from the tables.
+    pub(super) fn send_off_deleted(&mut self) {
+        let mut apps = self.cx.tables.apps_being_removed();
+        apps.retain(|app| self.roster.edges.all_live() && self.roster.presence().connected(*app) > 0);
+        for app in apps.iter().take(UNBOUND_PER_STEP) {
+            for (who, binding) in self.roster.presence().of_app(*app, UNBOUND_PER_STEP.div_ceil(apps.len())) {
+                let id = match &who {
+                    Who::Named(_, id) => Some(id.clone()),
+                    Who::Numbered(no) => self.cx.tables.terminal_by_no(*no).map(|record| record.id),
+                };
+                self.send_off(&who, id.as_ref(), binding);
+            }
         }
-        if self.roster.presence().connected(app) == 0 {
-            return Some(CommandBody::RemoveApp { app, limit });
-        }
-        for (who, binding) in self.roster.presence().of_app(app, UNBOUND_PER_STEP) {
-            let id = match &who {
-                Who::Named(_, id) => Some(id.clone()),
-                Who::Numbered(no) => self.cx.tables.terminal_by_no(*no).map(|record| record.id),
-            };
-            self.send_off(&who, id.as_ref(), binding);
-        }
-        None
     }
 
     /// Ends the connection of a terminal that is gone, and forgets it.

@@ -13,6 +13,7 @@ use super::{
     in_flight::InFlightPushes,
     output::Waiting,
     periodic_tasks::PeriodicTask,
+    releases,
 };
 
 impl Leader {
@@ -20,6 +21,7 @@ impl Leader {
         for task in PeriodicTask::ALL {
             self.begin_task(task);
         }
+        self.unbinder().send_off_deleted();
     }
 
     fn begin_task(&mut self, task: PeriodicTask) {
@@ -28,11 +30,13 @@ impl Leader {
         }
     }
 
-    /// Two tasks share each app's queue of releases, so either may have waited for the other's step.
-    fn begin_other_release_task(&mut self, answered: PeriodicTask) {
+    /// Two tasks share each app's queue of releases or expiries, so either may have waited for the other's step.
+    fn begin_other_task_of_queue(&mut self, answered: PeriodicTask) {
         match answered {
             PeriodicTask::ReleasePushes => self.begin_task(PeriodicTask::ReleaseCostly),
             PeriodicTask::ReleaseCostly => self.begin_task(PeriodicTask::ReleasePushes),
+            PeriodicTask::ExpirePushes => self.begin_task(PeriodicTask::ExpireCostly),
+            PeriodicTask::ExpireCostly => self.begin_task(PeriodicTask::ExpirePushes),
             _ => {}
         }
     }
@@ -50,7 +54,7 @@ impl Leader {
             Some(Oldest::Undated(_)) => self.step(task),
             Some(Oldest::DueAt(_)) | None => self.backlog.caught_up(task),
         }
-        self.begin_other_release_task(task);
+        self.begin_other_task_of_queue(task);
     }
 
     /// Everything that one page of a search proposed was answered, and there is another page.
@@ -59,11 +63,11 @@ impl Leader {
         self.periodic_tasks.rest(self.cx.now, task);
         if result.is_ok() {
             self.step(task);
-            self.begin_other_release_task(task);
+            self.begin_other_task_of_queue(task);
         }
     }
 
-    pub(super) fn expired(&mut self, pushes: &[PushId], result: &Answer) {
+    pub(super) fn expired(&mut self, task: PeriodicTask, pushes: &[PushId], result: &Answer) {
         if result.is_ok() {
             for push in pushes {
                 // A push at a local time may have expired in some zones only.
@@ -72,7 +76,10 @@ impl Leader {
                 }
             }
         }
-        self.step_answered(PeriodicTask::ExpirePushes, result);
+        match task {
+            PeriodicTask::ExpireCostly => self.page_answered(task, result),
+            _ => self.step_answered(task, result),
+        }
     }
 
     fn step(&mut self, task: PeriodicTask) {
@@ -88,11 +95,11 @@ impl Leader {
     /// Returns a step for one push whose audience must be resolved before the step is proposed.
     fn costly_proposal(&mut self, task: PeriodicTask) -> Option<(PushId, CommandBody, Waiting)> {
         let flight = InFlightPushes::new(&self.roster, &mut self.handed, &mut self.shares);
+        let turns = self.turns.entry(task).or_default();
         match task {
-            PeriodicTask::ExpirePushes => due::expire_costly(&self.cx, &flight),
-            PeriodicTask::ReleaseCostly => {
-                self.releases.costly(&self.cx, &flight).map(|(push, body)| (push, body, Waiting::Page(task)))
-            }
+            PeriodicTask::ExpireCostly => due::expire_costly(&self.cx, &flight, turns),
+            PeriodicTask::ReleaseCostly => releases::costly(&self.cx, &flight, turns)
+                .map(|(push, body)| (push, body, Waiting::Page(task))),
             _ => None,
         }
     }
@@ -124,15 +131,16 @@ impl Leader {
         let dispatched = self.dispatch.last();
         let page = limit as usize;
         let flight = &mut InFlightPushes::new(&self.roster, &mut self.handed, &mut self.shares);
+        let turns = self.turns.entry(task).or_default();
         let awaited = |body| (body, Waiting::PeriodicTask(task));
         // A search proposes many commands, or none. An empty command behind them paces its pages by the log.
         let paged = |has_more: bool| has_more.then_some((CommandBody::Nothing, Waiting::Page(task)));
         match task {
-            PeriodicTask::ExpirePushes => due::expire_pushes(cx, flight, limit),
-            PeriodicTask::ExpireSessions => due::expire_sessions(cx, limit).map(awaited),
-            PeriodicTask::ExpireRetained => due::expire_retained(cx, limit).map(awaited),
-            PeriodicTask::ReleasePushes => self.releases.step(cx, flight, limit).map(awaited),
-            PeriodicTask::PublishWills => due::publish_wills(cx, limit).map(awaited),
+            PeriodicTask::ExpirePushes => due::expire_pushes(cx, flight, turns, limit),
+            PeriodicTask::ExpireSessions => due::expire_sessions(cx, turns, limit).map(awaited),
+            PeriodicTask::ExpireRetained => due::expire_retained(cx, turns, limit).map(awaited),
+            PeriodicTask::ReleasePushes => releases::step(cx, flight, turns, limit).map(awaited),
+            PeriodicTask::PublishWills => due::publish_wills(cx, turns, limit).map(awaited),
             PeriodicTask::PurgePushes => due::purge_pushes(cx, limit).map(awaited),
             PeriodicTask::PurgePublishes => due::purge_publishes(cx, limit).map(awaited),
             PeriodicTask::IndexUsers => due::index_users(cx, limit).map(awaited),
@@ -140,15 +148,15 @@ impl Leader {
             PeriodicTask::PurgeReceipts => due::purge_receipts(cx, limit).map(awaited),
             PeriodicTask::PurgeEvents => due::purge_events(cx, limit).map(awaited),
             PeriodicTask::EndLostConnections => due::end_lost_connections(cx, limit).map(awaited),
-            PeriodicTask::HandOver => due::hand_over(cx, &self.roster.edges, limit).map(awaited),
-            PeriodicTask::RemoveApps => self.unbinder().remove_app(limit).map(awaited),
+            PeriodicTask::HandOver => due::hand_over(cx, &self.roster.edges, turns, limit).map(awaited),
+            PeriodicTask::RemoveApps => due::remove_app(cx, &self.roster, turns, limit).map(awaited),
             PeriodicTask::ContinueDeferred if cx.tables.deferred_len() == 0 => {
                 self.pulls.continue_cut_off(None);
                 self.binds.continue_cut_off(None);
                 None
             }
             PeriodicTask::ContinueDeferred => Some(awaited(CommandBody::ContinueDeferred)),
-            PeriodicTask::ReleaseCostly => None,
+            PeriodicTask::ReleaseCostly | PeriodicTask::ExpireCostly => None,
             PeriodicTask::RecordSeen => self.roster.seen.record(cx),
             PeriodicTask::RecallHalted => paged(self.recaller().recall_halted(page)),
             PeriodicTask::Collapse => {

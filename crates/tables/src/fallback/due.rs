@@ -1,8 +1,8 @@
-//! Processes fallback deadlines, earliest first. A deadline records its progress, so that a large audience takes many
+//! Processes the fallback deadlines of each app, earliest first. A deadline records its progress, so that a large audience takes many
 //! small log entries, and each terminal is decided once.
 
 use cluster_proto::{
-    PushId, TerminalNo, TerminalSet,
+    AppId, TerminalNo, TerminalSet,
     fallback::{DeadlineRow, FallbackRow},
     receipts::Feed,
     rows::{AudienceRow, ReleasePhase, Slice},
@@ -15,58 +15,82 @@ use super::{
     stream,
 };
 use crate::{
-    Applied,
+    Applied, Queue,
     push::{broad, deadlines, members, sets::PushSets, supersede::Search},
-    storage::{db::Read, error::StoreError, keys, txn::Txn, value::Stored as _},
+    storage::{
+        db::Read,
+        error::StoreError,
+        keys::{self, Key},
+        txn::Txn,
+    },
+    timers,
 };
 
 /// A deadline counts as at least this many terminals of a step. Apply depends on this.
 const DEADLINE_COST: u64 = 8;
 
-/// An item in the queue of deadlines.
-enum Due {
-    Deadline(u64, DeadlineRow),
-    Search(Search),
+/// Returns the keys that one step can reach: those of one app, or of all.
+pub(super) fn earliest(
+    tables: &impl Read,
+    app: Option<AppId>,
+    due_before_ms: u64,
+    limit: u64,
+) -> Result<Vec<Key>, StoreError> {
+    timers::due(tables, Queue::Fallback, app, due_before_ms, limit.div_ceil(DEADLINE_COST) as usize)
 }
 
-/// Returns the items that one step can reach.
-fn earliest(tables: &impl Read, due_before_ms: u64, limit: u64) -> Result<Vec<Due>, StoreError> {
-    let mut due = Vec::new();
-    tables.scan(&keys::deadlines(), keys::deadline(due_before_ms, PushId(0), 0), &mut |key, bytes| {
-        let due_ms = keys::time_of(key).ok_or_else(|| StoreError::damaged("deadline key", key))?;
-        due.push(match Search::of_key(key) {
-            Some(search) => Due::Search(search),
-            None => Due::Deadline(due_ms, DeadlineRow::decode(key, bytes)?),
-        });
-        Ok(due.len() as u64 * DEADLINE_COST < limit)
-    })?;
-    Ok(due)
-}
-
-/// Returns the pushes whose deadlines one step can reach.
-pub(super) fn pushes(tables: &impl Read, due_before_ms: u64, limit: u64) -> Result<Vec<PushId>, StoreError> {
-    let push = |item| if let Due::Deadline(_, deadline) = item { Some(deadline.push) } else { None };
-    Ok(earliest(tables, due_before_ms, limit)?.into_iter().filter_map(push).collect())
-}
-
+/// Gives each of `apps` an equal part of `limit`. Without `apps`, takes the earliest deadlines.
 pub(super) fn step(
     txn: &mut Txn<'_>,
+    apps: &[AppId],
     due_before_ms: u64,
     limit: u64,
     local_minutes: &LocalMinutes,
 ) -> Result<Applied, StoreError> {
-    let mut left = limit;
-    for item in earliest(txn, due_before_ms, limit)? {
-        if left == 0 {
-            break;
+    for app in apps.iter().copied().map(Some).chain(apps.is_empty().then_some(None)) {
+        let mut left = limit.div_ceil(apps.len().max(1) as u64);
+        for key in earliest(txn, app, due_before_ms, left)? {
+            if left == 0 {
+                break;
+            }
+            let cost = match Search::of_key(&key) {
+                Some(search) => search.resume(txn, left)?,
+                None => take(txn, app, key, left, local_minutes)?,
+            };
+            left = left.saturating_sub(cost.max(DEADLINE_COST));
         }
-        let cost = match item {
-            Due::Deadline(due_ms, deadline) => process(txn, due_ms, deadline, left, local_minutes)?,
-            Due::Search(search) => search.resume(txn, left)?,
-        };
-        left = left.saturating_sub(cost.max(DEADLINE_COST));
     }
     Ok(Applied::Done)
+}
+
+/// Removes up to `limit` deadlines and searches of an app whose pushes are gone, and returns how many they were.
+pub(crate) fn forget_app(txn: &mut Txn<'_>, app: AppId, limit: usize) -> Result<usize, StoreError> {
+    let all = timers::due(txn, Queue::Fallback, Some(app), u64::MAX, limit)?;
+    for key in &all {
+        if Search::of_key(key).is_none()
+            && let Some(deadline) = txn.read::<DeadlineRow>(key)?
+        {
+            forget_list(txn, &deadline);
+        }
+        txn.delete_timer(app, key.clone());
+    }
+    Ok(all.len())
+}
+
+/// Removes a deadline from the queue, and [processes](process) it.
+fn take(
+    txn: &mut Txn<'_>,
+    app: Option<AppId>,
+    key: Key,
+    limit: u64,
+    local_minutes: &LocalMinutes,
+) -> Result<u64, StoreError> {
+    let due_ms = keys::time_of(&key).ok_or_else(|| StoreError::damaged("deadline key", &key))?;
+    let deadline = txn.read::<DeadlineRow>(&key)?;
+    let app = if app.is_some() { app } else { timers::owner(txn, Queue::Fallback, &key)? };
+    // While the index is being built, the app of a purged push is unknown. Its next turn removes the row that stays.
+    txn.delete_timer(app.unwrap_or(timers::NO_APP), key);
+    deadline.map_or(Ok(0), |deadline| process(txn, due_ms, deadline, limit, local_minutes))
 }
 
 /// Decides on up to `limit` terminals, and returns how many they were.
@@ -78,7 +102,6 @@ fn process(
     local_minutes: &LocalMinutes,
 ) -> Result<u64, StoreError> {
     let key_at = |due_ms| keys::deadline(due_ms, deadline.push, deadline.ordinal);
-    txn.delete(key_at(due_ms));
     // The push is gone only if it was recalled, or its app was deleted.
     let Some((push, mut row)) =
         PushSets::open_whole(txn, deadline.push)?.zip(deadlines::row(txn, deadline.push)?)
@@ -96,7 +119,7 @@ fn process(
     };
     let earliest_ms = restarted_ms.max(released_ms).saturating_add(row.options.after_ms);
     if due_ms < earliest_ms {
-        txn.put(key_at(earliest_ms), &deadline);
+        txn.put_timer(push.row.app, key_at(earliest_ms), &deadline);
         return Ok(0);
     }
     let selection = Selection { push: &push, row, selected_at: deadline.selected_at };
@@ -112,7 +135,7 @@ fn process(
     stream::append(txn, push.row.app, &deadline, &mut row, by_state)?;
     match rest.next() {
         Some(next) => {
-            txn.put(key_at(due_ms), &DeadlineRow { next: TerminalNo(next), ..deadline });
+            txn.put_timer(push.row.app, key_at(due_ms), &DeadlineRow { next: TerminalNo(next), ..deadline });
             txn.put(keys::fallback(push.id), &row);
         }
         None => close(txn, &push, &deadline, row),

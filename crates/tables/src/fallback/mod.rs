@@ -5,7 +5,7 @@
 //! - `quiet`: postpones terminals that are in their quiet hours.
 //! - `stream`: keeps the results until the webhook has accepted them.
 
-mod due;
+pub(super) mod due;
 mod quiet;
 mod selection;
 pub(super) mod stream;
@@ -13,7 +13,7 @@ pub(super) mod stream;
 use std::collections::BTreeSet;
 
 use cluster_proto::{
-    PushId, TerminalNo, TerminalSet,
+    AppId, PushId, TerminalNo, TerminalSet,
     fallback::{FallbackChange, FallbackRow},
     receipts::Feed,
 };
@@ -24,7 +24,7 @@ use super::{
     receipts::webhooks,
     storage::{db::read, error::StoreError, keys, txn::Txn},
 };
-use crate::Applied;
+use crate::{Applied, Queue, timers};
 
 impl Tables {
     /// Returns the fallback of a push, which must be named by its own id.
@@ -32,14 +32,19 @@ impl Tables {
         self.ask(|view| if view.agreed.has_fallbacks { read(view, &keys::fallback(push)) } else { Ok(None) })
     }
 
-    /// Returns the time zones whose local time a [`FallbackChange::HandOver`] with these values needs.
-    pub fn zones_of_deadlines(&self, due_before_ms: u64, limit: u32) -> BTreeSet<String> {
+    /// Returns the time zones whose local time a [`FallbackChange::HandOver`] with these values needs, in which `apps` take
+    /// turns unless there are none.
+    pub fn zones_of_deadlines(&self, apps: &[AppId], due_before_ms: u64, limit: u32) -> BTreeSet<String> {
         if !self.has_quiet_hours() {
             return BTreeSet::new();
         }
-        let pushes = self.ask(|view| due::pushes(view, due_before_ms, limit.into()));
-        let apps: BTreeSet<_> =
-            pushes.into_iter().filter_map(|push| Some(self.whole_push(push)?.0)).collect();
+        let apps: BTreeSet<_> = match apps {
+            [] => self.ask(|view| {
+                let due = due::earliest(view, None, due_before_ms, limit.into())?;
+                due.iter().filter_map(|key| timers::owner(view, Queue::Fallback, key).transpose()).collect()
+            }),
+            _ => apps.iter().copied().collect(),
+        };
         let zones = |app| self.time_zones(app).into_iter().chain([self.profile_defaults(app).time_zone]);
         apps.into_iter().flat_map(zones).collect()
     }
@@ -55,12 +60,17 @@ impl Tables {
     }
 }
 
-pub(super) fn change(txn: &mut Txn<'_>, change: FallbackChange) -> Result<Applied, StoreError> {
+/// `apps` take turns in a hand-over.
+pub(super) fn change(
+    txn: &mut Txn<'_>,
+    apps: &[AppId],
+    change: FallbackChange,
+) -> Result<Applied, StoreError> {
     match change {
         FallbackChange::SetWebhook(app, webhook) => webhooks::set(txn, (app, Feed::Fallback), webhook, None),
         FallbackChange::RemoveWebhook(app) => webhooks::remove(txn, app, Feed::Fallback),
         FallbackChange::HandOver { due_before_ms, limit, local_minutes } => {
-            due::step(txn, due_before_ms, limit.into(), &local_minutes)
+            due::step(txn, apps, due_before_ms, limit.into(), &local_minutes)
         }
     }
 }

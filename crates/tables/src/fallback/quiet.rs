@@ -41,7 +41,8 @@ pub(super) fn postpone(
     for (minutes, terminals) in quiet::by_minutes_left(txn, push.row.app, &chosen, wait as u16, clock)? {
         let (terminals, ordinal) = (TerminalSet::from(terminals), row.deadlines);
         let due_ms = txn.now_ms() + u64::from(minutes) * MINUTE_MS;
-        txn.put(
+        txn.put_timer(
+            push.row.app,
             keys::deadline(due_ms, push.id, ordinal),
             &DeadlineRow { ordinal, is_listed: true, ..*deadline },
         );

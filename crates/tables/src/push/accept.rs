@@ -17,7 +17,7 @@ use super::{
     audience_filter, deadlines, enough,
     frozen::store,
     localized::Localized,
-    release, release_queue,
+    release,
     resolved::Resolved,
     sets::{Home, PushSets},
     spans, supersede,
@@ -253,12 +253,11 @@ fn begin(
     category: Option<&str>,
 ) -> Result<(TerminalSet, bool), StoreError> {
     if sets.home == Home::Row {
-        txn.insert(keys::expiry(sets.row.expires_at_ms, sets.id), &());
+        txn.insert_timer(sets.row.app, keys::expiry(sets.row.expires_at_ms, sets.id));
     }
     if let Some(release) = sets.row.release {
         super::scheduled::add(txn, sets.id, &sets.row);
-        txn.insert(keys::release_due(release.due_ms, sets.id), &());
-        release_queue::index(txn, sets.row.app, release.due_ms, sets.id);
+        txn.insert_timer(sets.row.app, keys::release_due(release.due_ms, sets.id));
         filter.awaits_audience |= filter.late.is_some() && release.due_ms > txn.now_ms();
         if filter != AudienceFilterRow::default() {
             txn.insert(keys::audience_filter(sets.id), &filter);

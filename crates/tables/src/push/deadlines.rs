@@ -91,7 +91,7 @@ fn queue(
         txn.put(keys::deadline_terminals(push.id, deadline.ordinal), &list);
     }
     let due_ms = txn.now_ms().saturating_add(row.options.after_ms);
-    txn.put(keys::deadline(due_ms, push.id, deadline.ordinal), &deadline);
+    txn.put_timer(push.row.app, keys::deadline(due_ms, push.id, deadline.ordinal), &deadline);
     if row.open_deadlines == 0 {
         index_keys(push).into_iter().for_each(|key| txn.put(key, &()));
     }

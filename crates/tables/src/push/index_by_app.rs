@@ -1,8 +1,8 @@
-//! Indexes the waiting releases and the owed rows of blocks by app, for the pushes that were accepted below level 9.
+//! Indexes the owed rows of blocks by app, for the pushes that were accepted below level 9.
 
 use cluster_proto::rows::{QueueId, Work};
 
-use super::{release_queue, sets::PushSets};
+use super::sets::PushSets;
 use crate::{
     deferred::{self, Rest},
     storage::{
@@ -25,27 +25,9 @@ pub(crate) fn begin(txn: &mut Txn<'_>) -> Result<(), StoreError> {
 }
 
 pub(crate) fn step(txn: &mut Txn<'_>, cursor: &Key) -> Result<Rest, StoreError> {
-    // In the order of their keys, so that one cursor serves both.
-    let rest = match releases(txn, cursor)? {
-        None => blocks(txn, cursor)?,
-        rest => rest,
-    };
+    let rest = blocks(txn, cursor)?;
     if rest.is_none() && txn.agreed.deferred.is_indexing {
         deferred::update(txn, |all| all.is_indexing = false);
-    }
-    Ok(rest)
-}
-
-fn releases(txn: &mut Txn<'_>, cursor: &Key) -> Result<Rest, StoreError> {
-    let (page, rest) = deferred::page(txn, &keys::releases_due(), cursor, txn.budget.items(ROWS_EACH))?;
-    txn.budget.charge(page.len() * ROWS_EACH);
-    for key in page {
-        let id = keys::push_in(&key)?;
-        if let Some(due_ms) = keys::time_of(&key).filter(|_| key != keys::release_held(id))
-            && let Some(push) = PushSets::open(txn, id)?
-        {
-            release_queue::index(txn, push.row.app, due_ms, id);
-        }
     }
     Ok(rest)
 }

@@ -77,7 +77,7 @@ pub(super) fn follow_zones(
         push.live_from(txn, before_ms, after_ms)?;
         if of_waves_ms == Some(before_ms) {
             // These waves shared the push's place in the queue.
-            txn.put(keys::expiry(before_ms, push.id), &());
+            txn.put_timer(push.row.app, keys::expiry(before_ms, push.id), &());
         }
     }
     Ok(())
@@ -112,7 +112,7 @@ pub(super) fn expire_waves(txn: &mut Txn<'_>, push: &mut PushSets) -> Result<boo
     for (at_ms, waves) in over {
         let queued = keys::expiry(at_ms, push.id);
         if txn.get(&queued)?.is_some() {
-            txn.delete(queued);
+            txn.delete_timer(push.row.app, queued);
             for wave in waves {
                 expired |= members::of_wave(txn, push.id, wave, |_| true)?;
             }

@@ -72,10 +72,10 @@ pub(super) fn forget(txn: &mut Txn<'_>, push: &PushSets) -> Result<u64, StoreErr
     let mut all = txn.keys(&keys::localized(push.id), usize::MAX)?;
     all.extend(txn.keys(&keys::all_wave_members(push.id), usize::MAX)?);
     all.extend((0..=u8::MAX).take(row.languages.len()).map(|index| keys::translation(push.id, index)));
-    for (_, slice) in push.waves(txn)?.iter() {
-        all.extend(early_expiry(push, *slice).map(|at_ms| keys::expiry(at_ms, push.id)));
-    }
-    let count = all.len() as u64;
+    let expiries: Vec<_> =
+        push.waves(txn)?.iter().filter_map(|(_, slice)| early_expiry(push, *slice)).collect();
+    let count = (all.len() + expiries.len()) as u64;
+    expiries.into_iter().for_each(|at_ms| txn.delete_timer(push.row.app, keys::expiry(at_ms, push.id)));
     all.into_iter().for_each(|key| txn.delete(key));
     Ok(count)
 }

@@ -4,7 +4,7 @@
 
 use cluster_proto::{PushId, rows::ReleasePhase};
 
-use super::{local_time, release, release_queue, sets::PushSets, zone_steps};
+use super::{local_time, release, sets::PushSets, zone_steps};
 use crate::{
     Tables,
     storage::{db::Read, error::StoreError, txn::Txn},
@@ -66,7 +66,7 @@ impl Tables {
 }
 
 fn waiting(tables: &impl Read) -> Result<Vec<PushId>, StoreError> {
-    release_queue::due(tables, None, u64::MAX, usize::MAX)
+    release::due(tables, None, u64::MAX, usize::MAX)
 }
 
 /// Holds every release that is due, and returns those pushes.

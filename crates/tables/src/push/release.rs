@@ -16,14 +16,14 @@ use roaring::RoaringBitmap;
 
 use super::{
     audience_filter::{AudienceFilter, Resolve},
-    broad, deadlines, local_time, localized, release_queue,
+    broad, deadlines, local_time, localized,
     sets::PushSets,
     spread, waiting,
     wave_writer::WaveWriter,
     zone_steps::{Schedule, Step},
 };
 use crate::{
-    Applied, Refusal, Tables,
+    Applied, Queue, Refusal, Tables,
     storage::{
         db::{Read, read},
         error::StoreError,
@@ -31,6 +31,7 @@ use crate::{
         txn::Txn,
         view::View,
     },
+    timers,
 };
 
 /// A pace is kept from second to second, not within one.
@@ -47,12 +48,12 @@ const WHOLE: u64 = 10_000;
 
 impl Tables {
     /// Returns the pushes whose release is due at `now_ms`, each with whether that depends on how many terminals it has
-    /// reached. `app` must be one of [`Self::apps_with_releases_due`], or `None` for all apps.
+    /// reached. `app` must be one of [`Self::apps_due`], or `None` for all apps.
     pub fn releases_due(&self, app: Option<AppId>, now_ms: u64, limit: usize) -> Vec<(PushId, bool)> {
         self.ask(|view| {
             let asks =
                 |push| Ok((push, PushSets::open(view, push)?.is_some_and(|sets| asks_who_could(&sets))));
-            release_queue::due(view, app, now_ms, limit)?.into_iter().map(asks).collect()
+            due(view, app, now_ms, limit)?.into_iter().map(asks).collect()
         })
     }
 
@@ -249,9 +250,20 @@ fn schedule(txn: &mut Txn<'_>, sets: &mut PushSets, due_ms: u64) -> Result<(), S
     Ok(())
 }
 
+/// Returns the first pushes whose release is due at `now_ms`: those of one app, or of all.
+pub(super) fn due(
+    tables: &impl Read,
+    app: Option<AppId>,
+    now_ms: u64,
+    limit: usize,
+) -> Result<Vec<PushId>, StoreError> {
+    let due = timers::due(tables, Queue::Release, app, now_ms.saturating_add(1), limit)?;
+    due.iter().map(|key| keys::push_in(key)).collect()
+}
+
 /// Goes on with the releases that are due at the time of the entry.
 pub(crate) fn advance_due(txn: &mut Txn<'_>, limit: u32, resolve: Resolve) -> Result<Applied, StoreError> {
-    for push in release_queue::due(txn, None, txn.now_ms(), limit as usize)? {
+    for push in due(txn, None, txn.now_ms(), limit as usize)? {
         advance_if_due(txn, push, None, resolve)?;
     }
     Ok(Applied::Done)
@@ -287,7 +299,7 @@ pub(crate) fn advance_waiting(txn: &mut Txn<'_>, push: PushId, resolve: Resolve)
     if let Some(sets) = PushSets::open(txn, push)?
         && let Some(release) = sets.row.release.filter(|release| release.phase == ReleasePhase::Waiting)
     {
-        release_queue::add(txn, sets.row.app, release.due_ms, push);
+        txn.put_timer(sets.row.app, keys::release_due(release.due_ms, push), &());
     }
     Ok(())
 }
@@ -566,7 +578,7 @@ pub(super) fn wait_until(txn: &mut Txn<'_>, sets: &mut PushSets, due_ms: u64) {
     sets.set_phase(txn, ReleasePhase::Waiting);
     if let Some(release) = &mut sets.row.release {
         release.due_ms = due_ms;
-        release_queue::add(txn, sets.row.app, due_ms, sets.id);
+        txn.put_timer(sets.row.app, keys::release_due(due_ms, sets.id), &());
     }
 }
 

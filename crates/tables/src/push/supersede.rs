@@ -4,7 +4,7 @@
 //! part of the index of open deadlines. The rest of the search joins the queue of deadlines at the time of the
 //! release, so it finishes before any later deadline is processed.
 
-use cluster_proto::{PushId, TerminalNo, limits::SMALL_AUDIENCE_MAX};
+use cluster_proto::{AppId, PushId, TerminalNo, limits::SMALL_AUDIENCE_MAX};
 use roaring::RoaringBitmap;
 
 use super::{
@@ -58,8 +58,12 @@ impl Search {
     pub(crate) fn resume(&self, txn: &mut Txn<'_>, limit: u64) -> Result<u64, StoreError> {
         let key = keys::supersede_search(self.released_ms, self.newer, &self.from);
         let terminals = txn.show(&key, |bytes| decode_set(&key, bytes))?.transpose()?.unwrap_or_default();
-        txn.delete(key);
+        txn.delete_timer(self.app()?, key);
         self.run(txn, &terminals, limit)
+    }
+
+    fn app(&self) -> Result<AppId, StoreError> {
+        keys::app_of(&self.from).ok_or_else(|| StoreError::damaged("collapse key", &self.from))
     }
 
     fn run(&self, txn: &mut Txn<'_>, terminals: &RoaringBitmap, limit: u64) -> Result<u64, StoreError> {
@@ -79,6 +83,7 @@ impl Search {
                 Ok(true)
             })?;
             if let Some(next) = next.take() {
+                txn.index_timer(self.app()?, &next);
                 *txn.set_mut(next)? |= terminals;
                 break;
             }

@@ -89,7 +89,7 @@ impl WaveWriter<'_> {
         for slice in self.write_by_text(txn, sets, pending, expires_at_ms)? {
             deadlines::start(txn, sets, slice)?;
             if let Some(at_ms) = localized::early_expiry(sets, slice) {
-                txn.put(keys::expiry(at_ms, sets.id), &());
+                txn.put_timer(sets.row.app, keys::expiry(at_ms, sets.id), &());
             }
         }
         Ok(())

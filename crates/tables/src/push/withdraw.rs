@@ -6,18 +6,23 @@ use cluster_proto::{AppId, PushId, TerminalSet, rows::Withdrawn};
 
 use super::{audience_filter::Resolve, local_time, recalls, release, sets::PushSets, stored};
 use crate::{
-    Applied, Effect, Refusal, Tables,
+    Applied, Effect, Queue, Refusal, Tables,
     storage::{db::Read as _, error::StoreError, keys, txn::Txn},
+    timers,
 };
 
 impl Tables {
     /// Pushes whose time to live is over at `now_ms`, and that are not withdrawn.
     pub fn due(&self, now_ms: u64, limit: usize) -> Vec<PushId> {
+        self.expiries_due(None, now_ms, limit)
+    }
+
+    /// Like [`Self::due`]. `app` must be one of [`Self::apps_due`], or `None` for all apps.
+    pub fn expiries_due(&self, app: Option<AppId>, now_ms: u64, limit: usize) -> Vec<PushId> {
         self.ask(|view| {
             let mut due = Vec::new();
             if limit > 0 {
-                let end = keys::expiry(now_ms.saturating_add(1), PushId(0));
-                view.scan(&keys::expiries(), end, &mut |key, _| {
+                timers::scan(view, Queue::Expiry, app, now_ms.saturating_add(1), |key| {
                     due.extend(
                         stored::expiring(view, key, now_ms)?
                             .iter()

@@ -1,7 +1,7 @@
 //! Stores retained messages (MQTT section 3.3.1.3): the last message that was published with RETAIN on each topic.
 //!
-//! Retained messages have no delivery status. Each has up to four rows: its metadata, which scans read; the message; an
-//! index entry by id; and, if it expires, an entry in the expiry queue. Reads skip expired messages, but these count
+//! Retained messages have no delivery status. Each has up to five rows: its metadata, which scans read; the message; an
+//! index entry by id; and, if it expires, an entry in the expiry queue and in its index. Reads skip expired messages, but these count
 //! towards quotas until `ExpireRetained` removes them.
 //!
 //! A QoS 0 message that is delivered outside the log always counts as earlier than a subscription, because a duplicate
@@ -21,11 +21,11 @@ use super::{
     storage::{
         db::{Read, read},
         error::StoreError,
-        keys::{self, Key},
+        keys,
         txn::Txn,
     },
 };
-use crate::{Applied, Refusal};
+use crate::{Applied, Queue, Refusal, timers};
 
 /// Who gets a message live that is kept now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,8 +50,7 @@ impl Tables {
 
     /// Whether the time to live of a retained message is over at `now_ms`.
     pub fn retained_due(&self, now_ms: u64) -> bool {
-        let end = keys::retained_expiries_before(now_ms.saturating_add(1));
-        self.ask(|view| view.any(&keys::retained_expiries(), end))
+        self.earliest(Queue::Retained, now_ms.saturating_add(1)).is_some()
     }
 }
 
@@ -110,7 +109,7 @@ pub(super) fn keep(
     }
     let expires_at_ms = ttl_ms.map(|ttl_ms| txn.now_ms().saturating_add(ttl_ms));
     if let Some(at_ms) = expires_at_ms {
-        txn.put(keys::retained_expiry(at_ms, app, topic), &());
+        txn.put_timer(app, keys::retained_expiry(at_ms, app, topic), &());
     }
     let kept_at = if live == Live::Audience { txn.head.commands } else { 0 };
     txn.head.last_retained += 1;
@@ -124,16 +123,8 @@ pub(super) fn keep(
 }
 
 /// Removes messages whose time to live is over, at most `limit`.
-pub(super) fn expire(txn: &mut Txn<'_>, limit: u32) -> Result<Applied, StoreError> {
-    let mut due = Vec::new();
-    if limit > 0 {
-        let end = keys::retained_expiries_before(txn.now_ms().saturating_add(1));
-        txn.scan(&keys::retained_expiries(), end, &mut |key, _| {
-            due.push(Key::from(key));
-            Ok(due.len() < limit as usize)
-        })?;
-    }
-    for key in due {
+pub(super) fn expire(txn: &mut Txn<'_>, apps: &[AppId], limit: u32) -> Result<Applied, StoreError> {
+    for key in timers::in_turns(txn, Queue::Retained, apps, limit as usize)? {
         let damaged = || StoreError::damaged("retained expiry key", &key);
         let (app, topic) = keys::retained_topic_of(&key).ok_or_else(damaged)?;
         let Some(row) = txn.read::<RetainedRow>(&keys::retained(app, topic))? else {
@@ -168,7 +159,7 @@ fn forget(txn: &mut Txn<'_>, app: AppId, topic: &str, row: &RetainedRow) {
     txn.delete(keys::retained_message(app, topic));
     txn.delete(keys::retained_id(row.id));
     if let Some(at_ms) = row.expires_at_ms {
-        txn.delete(keys::retained_expiry(at_ms, app, topic));
+        txn.delete_timer(app, keys::retained_expiry(at_ms, app, topic));
     }
 }
 

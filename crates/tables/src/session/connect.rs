@@ -52,7 +52,7 @@ pub(crate) fn open(txn: &mut Txn<'_>, open: &OpenSession) -> Result<Applied, Sto
                 return Ok(answers::no_session(txn, no));
             }
             let (no, mut row) = session::create(txn, &open.holder, open.expiry_s)?;
-            wills::set(txn, no, &mut row, open.will.as_ref());
+            wills::set(txn, no, &mut row, open.will.as_ref())?;
             txn.put(keys::session(no), &row);
             Ok(answers::changed(txn, no, &row))
         }
@@ -86,8 +86,8 @@ fn go_on(
     open: &OpenSession,
     is_own: bool,
 ) -> Result<Applied, StoreError> {
-    wills::set(txn, no, &mut row, open.will.as_ref());
-    session::resume(txn, no, &mut row, &open.holder, open.expiry_s);
+    wills::set(txn, no, &mut row, open.will.as_ref())?;
+    session::resume(txn, no, &mut row, &open.holder, open.expiry_s)?;
     if let Some(unacknowledged) = open.unacknowledged.as_deref().filter(|_| row.present) {
         exchanges::hand_on(txn, no, unacknowledged, is_own)?;
     }
@@ -115,7 +115,7 @@ pub(crate) fn detach(
         return Ok(Applied::Done);
     };
     if row.detached_at_ms.is_none() && will == WillFate::Discard {
-        wills::discard(txn, no, &mut row);
+        wills::discard(txn, no, &mut row)?;
         txn.put(keys::session(no), &row);
     }
     if expiry_s == 0 {
@@ -125,7 +125,7 @@ pub(crate) fn detach(
         if let Some(unacknowledged) = unacknowledged {
             exchanges::hand_on(txn, no, &unacknowledged, false)?;
         }
-        session::detach(txn, no, &mut row, expiry_s);
+        session::detach(txn, no, &mut row, expiry_s)?;
         wills::publish(txn, will)?;
     }
     Ok(Applied::Done)

@@ -13,7 +13,7 @@ use cluster_proto::{
 
 use super::{exchanges, imported, room, will_rules::DueWill, wills};
 use crate::{
-    Applied, Tables,
+    Applied, Queue, Tables,
     backlog::ROWS_PER_STEP_MAX,
     deferred::{self, Rest},
     push::{abandon, cut_off},
@@ -27,6 +27,7 @@ use crate::{
     },
     subscription,
     terminal::numbers,
+    timers,
 };
 
 // Apply depends on these constants.
@@ -48,22 +49,15 @@ const NO_CONNECTION: u64 = 0;
 impl Tables {
     /// Whether a detached session has to end at `now_ms`.
     pub fn sessions_due(&self, now_ms: u64) -> bool {
-        let end = keys::session_expiry(now_ms.saturating_add(1), TerminalNo(0));
-        self.ask(|view| view.any(&keys::session_expiries(), end))
+        self.earliest(Queue::Session, now_ms.saturating_add(1)).is_some()
     }
 }
 
-pub(crate) fn expire(txn: &mut Txn<'_>, limit: u32) -> Result<Applied, StoreError> {
+pub(crate) fn expire(txn: &mut Txn<'_>, apps: &[AppId], limit: u32) -> Result<Applied, StoreError> {
     txn.budget.grant(txn.agreed.step_rows);
     let limit = (limit as usize).min(txn.budget.items(ROWS_PER_SESSION));
-    let mut due = Vec::new();
-    if limit > 0 {
-        let end = keys::session_expiry(txn.now_ms().saturating_add(1), TerminalNo(0));
-        txn.scan(&keys::session_expiries(), end, &mut |key, _| {
-            due.extend(keys::no_of(key));
-            Ok(due.len() < limit)
-        })?;
-    }
+    let due = timers::in_turns(txn, Queue::Session, apps, limit)?;
+    let mut due: Vec<_> = due.iter().filter_map(|key| keys::no_of(key)).collect();
     if (Level::V0_2..Level::V0_4).contains(&txn.level()) {
         due.truncate(room::endable(txn, &due)?);
     }
@@ -178,7 +172,7 @@ fn end_one(
     session::retained_left::clear(txn, no)?;
     imported::take_resubscribe(txn, no, &row)?;
     ended.wills.extend(wills::take(txn, no, &mut row)?);
-    session::unindex(txn, no, &row);
+    session::unindex(txn, no, &row)?;
     if are_all {
         txn.delete(keys::session(no));
         txn.head.sessions -= 1;

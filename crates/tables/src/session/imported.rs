@@ -57,8 +57,7 @@ pub(crate) fn put(
             row.subscriptions += u32::from(subscription::insert(txn, app, no, wanted)?);
         }
     }
-    session::detach(txn, no, &mut row, imported.expiry_s);
-    Ok(())
+    session::detach(txn, no, &mut row, imported.expiry_s)
 }
 
 pub(crate) fn resubscribe(

@@ -102,7 +102,7 @@ pub(crate) fn end_sessions(
                 Some(mut row) => {
                     let expiry_s = row.expiry_s;
                     wills.extend(wills::lost(txn, no, &mut row, (at_ms, expiry_s), true)?);
-                    session::detach_at(txn, no, &mut row, expiry_s, at_ms);
+                    session::detach_at(txn, no, &mut row, expiry_s, at_ms)?;
                 }
                 None => txn.delete(key),
             }
@@ -128,7 +128,7 @@ fn at_once(txn: &mut Txn<'_>, edge: NodeId, upto: Incarnation) -> Result<(), Sto
                     let may_publish = wills.len() < ENDED_AT_ONCE_MAX;
                     wills.extend(wills::lost(txn, no, &mut row, (txn.now_ms(), expiry_s), may_publish)?);
                 }
-                session::detach(txn, no, &mut row, expiry_s);
+                session::detach(txn, no, &mut row, expiry_s)?;
             }
             None => txn.delete(key),
         }
@@ -136,7 +136,7 @@ fn at_once(txn: &mut Txn<'_>, edge: NodeId, upto: Incarnation) -> Result<(), Sto
     if txn.level() >= Level::V0_3 {
         for no in ending.split_off(room::endable(txn, &ending)?) {
             if let Some(mut row) = txn.read::<SessionRow>(&keys::session(no))? {
-                session::detach(txn, no, &mut row, 0);
+                session::detach(txn, no, &mut row, 0)?;
             }
         }
     }

@@ -28,7 +28,7 @@ use super::{
     storage::{db::read, error::StoreError, keys, txn::Txn, value::Stored as _},
     terminal::numbers,
 };
-use crate::{Refusal, deferred};
+use crate::{Refusal, deferred, timers};
 
 /// A session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -174,34 +174,49 @@ fn create(txn: &mut Txn<'_>, holder: &Holder, expiry_s: u32) -> Result<(Terminal
 }
 
 /// A connection takes over a session that was there before it.
-fn resume(txn: &mut Txn<'_>, no: TerminalNo, row: &mut SessionRow, holder: &Holder, expiry_s: u32) {
-    unindex(txn, no, row);
+fn resume(
+    txn: &mut Txn<'_>,
+    no: TerminalNo,
+    row: &mut SessionRow,
+    holder: &Holder,
+    expiry_s: u32,
+) -> Result<(), StoreError> {
+    unindex(txn, no, row)?;
     (row.edge, row.incarnation, row.bind_no) = (holder.edge, holder.incarnation, holder.bind_no);
     row.expiry_s = expiry_s;
     row.detached_at_ms = None;
     txn.put(keys::session(no), row);
     txn.put(keys::edge_session(holder.edge, no), &());
+    Ok(())
 }
 
 /// Its connection ended; it ends later.
-fn detach(txn: &mut Txn<'_>, no: TerminalNo, row: &mut SessionRow, expiry_s: u32) {
-    detach_at(txn, no, row, expiry_s, txn.now_ms());
+fn detach(txn: &mut Txn<'_>, no: TerminalNo, row: &mut SessionRow, expiry_s: u32) -> Result<(), StoreError> {
+    detach_at(txn, no, row, expiry_s, txn.now_ms())
 }
 
-fn detach_at(txn: &mut Txn<'_>, no: TerminalNo, row: &mut SessionRow, expiry_s: u32, at_ms: u64) {
-    unindex(txn, no, row);
+fn detach_at(
+    txn: &mut Txn<'_>,
+    no: TerminalNo,
+    row: &mut SessionRow,
+    expiry_s: u32,
+    at_ms: u64,
+) -> Result<(), StoreError> {
+    unindex(txn, no, row)?;
     row.expiry_s = expiry_s;
     row.detached_at_ms = Some(at_ms);
     if let Some(ends_at_ms) = row.ends_at_ms() {
-        txn.put(keys::session_expiry(ends_at_ms, no), &());
+        timers::put_of_terminal(txn, no, keys::session_expiry(ends_at_ms, no))?;
     }
     txn.put(keys::session(no), row);
+    Ok(())
 }
 
 /// Removes a session from the indexes that depend on who holds it.
-fn unindex(txn: &mut Txn<'_>, no: TerminalNo, row: &SessionRow) {
+fn unindex(txn: &mut Txn<'_>, no: TerminalNo, row: &SessionRow) -> Result<(), StoreError> {
     match row.ends_at_ms() {
-        Some(ends_at_ms) => txn.delete(keys::session_expiry(ends_at_ms, no)),
+        Some(ends_at_ms) => timers::delete_of_terminal(txn, no, keys::session_expiry(ends_at_ms, no))?,
         None => txn.delete(keys::edge_session(row.edge, no)),
     }
+    Ok(())
 }

@@ -24,14 +24,15 @@ use super::{
     will_rules::{self, DueWill},
 };
 use crate::{
-    Applied, Tables, app,
+    Applied, Queue, Tables, app,
     audience::{self, About},
     backlog::{ROWS_PER_STEP_MAX, rows_of_push},
     cluster::publish_ttl,
     push::accept,
     retained::{self, Live},
-    storage::{db::Read as _, error::StoreError, keys, txn::Txn},
+    storage::{error::StoreError, keys, txn::Txn},
     terminal::numbers,
+    timers,
 };
 
 /// The cost of a will apart from its audience. Apply depends on this.
@@ -40,14 +41,18 @@ const ROWS_PER_WILL: usize = 8;
 impl Tables {
     /// Whether a will has to be published at `now_ms`.
     pub fn wills_due(&self, now_ms: u64) -> bool {
-        let end = keys::will_due(now_ms.saturating_add(1), TerminalNo(0));
-        self.ask(|view| view.any(&keys::wills_due(), end))
+        self.earliest(Queue::Will, now_ms.saturating_add(1)).is_some()
     }
 }
 
 /// The will of a new connection, in place of whatever there is. The caller writes the session's row.
-pub(super) fn set(txn: &mut Txn<'_>, no: TerminalNo, session: &mut SessionRow, will: Option<&Will>) {
-    discard(txn, no, session);
+pub(super) fn set(
+    txn: &mut Txn<'_>,
+    no: TerminalNo,
+    session: &mut SessionRow,
+    will: Option<&Will>,
+) -> Result<(), StoreError> {
+    discard(txn, no, session)?;
     if let Some(will) = will {
         let mut will = will.clone();
         if txn.level() >= Level::V0_2 && session.expiry_s > 0 {
@@ -57,18 +62,20 @@ pub(super) fn set(txn: &mut Txn<'_>, no: TerminalNo, session: &mut SessionRow, w
         txn.put(keys::will(no), &will);
         session.will = WillState::Held;
     }
+    Ok(())
 }
 
 /// [MQTT-3.14.4-3]. The caller writes the session's row.
-pub(super) fn discard(txn: &mut Txn<'_>, no: TerminalNo, session: &mut SessionRow) {
+pub(super) fn discard(txn: &mut Txn<'_>, no: TerminalNo, session: &mut SessionRow) -> Result<(), StoreError> {
     if let WillState::Due(at_ms) = session.will {
-        txn.delete(keys::will_due(at_ms, no));
+        timers::delete_of_terminal(txn, no, keys::will_due(at_ms, no))?;
     }
     if session.will != WillState::None {
         txn.delete(keys::will(no));
         will_rules::remove(txn, no);
         session.will = WillState::None;
     }
+    Ok(())
 }
 
 /// Has no effect unless the connection still holds the session, with a will.
@@ -83,7 +90,7 @@ pub(crate) fn renew(
         WillRight::Allowed => will_rules::remove(txn, no),
         WillRight::ByRules(own_rules) => will_rules::set(txn, no, own_rules),
         WillRight::Refused => {
-            discard(txn, no, &mut session);
+            discard(txn, no, &mut session)?;
             txn.put(keys::session(no), &session);
         }
     }
@@ -100,7 +107,7 @@ pub(super) fn take(
         return Ok(None);
     }
     let will = txn.read(&keys::will(no))?.map(|will| will_rules::check(txn, no, will)).transpose()?.flatten();
-    discard(txn, no, session);
+    discard(txn, no, session)?;
     Ok(will)
 }
 
@@ -121,11 +128,11 @@ pub(super) fn lost(
     let delay_s = will.delay_s.min(expiry_s);
     if delay_s == 0 && may_publish {
         let will = will_rules::check(txn, no, will)?;
-        discard(txn, no, session);
+        discard(txn, no, session)?;
         return Ok(will);
     }
     let at_ms = lost_at_ms.saturating_add(u64::from(delay_s) * 1000);
-    txn.put(keys::will_due(at_ms, no), &());
+    timers::put_of_terminal(txn, no, keys::will_due(at_ms, no))?;
     session.will = WillState::Due(at_ms);
     Ok(None)
 }
@@ -146,23 +153,16 @@ pub(super) fn replaced(
     if is_due {
         return take(txn, no, session);
     }
-    discard(txn, no, session);
+    discard(txn, no, session)?;
     Ok(None)
 }
 
 /// Publishes wills whose delay is over, at most `limit`.
-pub(crate) fn publish_due(txn: &mut Txn<'_>, limit: u32) -> Result<Applied, StoreError> {
-    let mut due = Vec::new();
-    if limit > 0 {
-        let end = keys::will_due(txn.now_ms().saturating_add(1), TerminalNo(0));
-        txn.scan(&keys::wills_due(), end, &mut |key, _| {
-            due.extend(keys::no_of(key));
-            Ok(due.len() < limit as usize)
-        })?;
-    }
+pub(crate) fn publish_due(txn: &mut Txn<'_>, apps: &[AppId], limit: u32) -> Result<Applied, StoreError> {
+    let due = timers::in_turns(txn, Queue::Will, apps, limit as usize)?;
     let mut rows = 0;
     txn.budget.grant(txn.agreed.step_rows);
-    for no in due {
+    for no in due.iter().filter_map(|key| keys::no_of(key)) {
         let Some(mut session) = txn.read::<SessionRow>(&keys::session(no))? else {
             return Err(StoreError::damaged("session of a will", &keys::session(no)));
         };
@@ -210,7 +210,7 @@ pub(crate) fn discard_of_revoked(txn: &mut Txn<'_>, app: AppId, id: &TerminalId)
     if let Some(no) = numbers::find(txn, app, id)?
         && let Some(mut session) = txn.read::<SessionRow>(&keys::session(no))?
     {
-        discard(txn, no, &mut session);
+        discard(txn, no, &mut session)?;
         txn.put(keys::session(no), &session);
     }
     Ok(())

@@ -7,6 +7,7 @@ use crate::{
     push::{index_by_app, scheduled, spans},
     storage::{budget::Budget, error::StoreError, txn::Txn},
     terminal::{opt_out, users},
+    timers,
 };
 
 pub(crate) fn raise(
@@ -25,6 +26,7 @@ pub(crate) fn raise(
         txn.budget = Budget::of(txn.agreed.step_rows);
         spans::begin(txn);
         index_by_app::begin(txn)?;
+        timers::begin_index(txn)?;
     }
     Ok(answer)
 }

@@ -18,7 +18,7 @@ use super::{bridges, purge, terminals};
 use crate::{
     Applied, Effect,
     cluster::{audit, revocations},
-    events, login,
+    events, fallback, login,
     push::{audience_filter, recalls, sets::PushSets, stored},
     receipts::webhooks,
     retained,
@@ -197,6 +197,7 @@ fn remove_rest(txn: &mut Txn<'_>, app: AppId, limit: usize) -> Result<bool, Stor
         left -= some.len();
         some.into_iter().for_each(|key| txn.delete(key));
     }
+    left -= fallback::due::forget_app(txn, app, left)?;
     Ok(left > 0 && retained::remove_of_app(txn, app, left)? < left)
 }
 

@@ -17,6 +17,7 @@ use crate::{
         txn::Txn,
     },
     terminal::opt_out,
+    timers,
 };
 
 // Apply depends on these constants.
@@ -80,6 +81,7 @@ fn work(
 ) -> Result<Rest, StoreError> {
     match (items.first().map(|item| &item.work), queue) {
         (Some(Work::IndexByApp), _) => index_by_app::step(txn, cursor),
+        (Some(Work::IndexTimers), _) => timers::index_step(txn, cursor),
         (Some(&Work::EndEdge(dead)), _) => lost_edge::divide(txn, dead, cursor),
         (Some(Work::EndLostSessions(dead, terminals)), _) => {
             lost_edge::end_sessions(txn, *dead, terminals, cursor)

@@ -7,6 +7,7 @@
 //! entries, and never on how they were grouped into slices.
 
 mod bundles;
+mod timers;
 
 use std::{
     cell::RefCell,

@@ -22,7 +22,7 @@ pub fn set_webhook(app: AppId) -> CommandBody {
     CommandBody::Fallback(FallbackChange::SetWebhook(app, webhook))
 }
 
-pub(super) fn change(turn: u64, now_ms: u64) -> CommandBody {
+pub fn change(turn: u64, now_ms: u64) -> CommandBody {
     let round = turn / 16;
     match turn % 16 {
         0 => set_webhook(AppId::DEFAULT),
@@ -38,10 +38,14 @@ pub(super) fn change(turn: u64, now_ms: u64) -> CommandBody {
             CommandBody::accept_push(push, options)
         }
         15 => CommandBody::Fallback(FallbackChange::RemoveWebhook(AppId::DEFAULT)),
-        _ => CommandBody::Fallback(FallbackChange::HandOver {
-            due_before_ms: now_ms,
-            limit: 50,
-            local_minutes: [("UTC".to_owned(), (now_ms / 60_000 % 1_440) as u16)].into(),
-        }),
+        _ => hand_over(now_ms),
     }
+}
+
+pub(super) fn hand_over(now_ms: u64) -> CommandBody {
+    CommandBody::Fallback(FallbackChange::HandOver {
+        due_before_ms: now_ms,
+        limit: 50,
+        local_minutes: [("UTC".to_owned(), (now_ms / 60_000 % 1_440) as u16)].into(),
+    })
 }

@@ -27,6 +27,16 @@ const OTHERS: u32 = 20;
 const DAY_MS: i64 = 24 * 3_600_000;
 
 impl Generator {
+    fn in_turns(&self, now_ms: u64) -> CommandBody {
+        let step = match self.index / 2 % 4 {
+            0 => CommandBody::ExpireSessions { limit: 3 },
+            1 => CommandBody::PublishWills { limit: 3 },
+            2 => CommandBody::ExpireRetained { limit: 3 },
+            _ => super::fallback::hand_over(now_ms),
+        };
+        CommandBody::InTurns(self.tables.apps().into_iter().map(|(app, _)| app).collect(), Box::new(step))
+    }
+
     /// As [`Self::entry`], with commands of every kind.
     pub fn entry_of_every_kind(&mut self) -> Entry {
         let (position, mut batch) = self.entry();
@@ -66,6 +76,7 @@ impl Generator {
                     CommandBody::SetWhenFull { app: AppId::DEFAULT, waits: self.index.is_multiple_of(6) };
                 batch.commands.extend([CommandBody::ContinueDeferred, when_full].map(Command::own));
                 batch.commands.extend(self.resolved(batch.at_ms).into_iter().map(Command::own));
+                batch.commands.push(Command::own(self.in_turns(batch.at_ms)));
             }
             if self.tables.level() >= Level::V0_3 && self.index.is_multiple_of(16) {
                 let app = self.tables.app_by_name("other").unwrap_or(AppId::DEFAULT);

@@ -164,7 +164,7 @@ fn a_sign_out_just_after_the_rise_of_the_level_finds_the_pushes_from_before() {
     populate(&mut store, APP, 100);
     let pushes = broadcasts(&mut store, APP, 40);
     raise(&mut store, Level::V0_4);
-    assert_eq!(store.tables.deferred_len(), 1);
+    assert!(store.tables.deferred_by(QueueId::Cluster).is_some());
     store.apply(change_users(0..100, "new", &[]));
     assert_eq!(pull(&store, 1), None);
     let mut store = store.reopened();

@@ -6,7 +6,7 @@ use cluster_proto::{
 };
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 use tables::{
-    PushQuery,
+    PushQuery, Queue,
     world::store::{connection, open},
 };
 
@@ -121,17 +121,47 @@ fn the_rise_to_level_9_indexes_waiting_releases_by_app_in_steps() {
     store.apply(CommandBody::HoldPush { app: APP, push: own.remove(50) });
     raise(&mut store, Level::V0_4);
     store.at_ms += 1_000;
-    assert_eq!(store.tables.apps_with_releases_due(store.at_ms, 0), None);
+    assert_eq!(store.tables.apps_due(Queue::Release, store.at_ms + 1, &mut Default::default()), None);
     // Some of these are indexed by now, and some are not.
     store.apply(CommandBody::ReleasePushes { limit: 20 });
     assert!(store.finish_deferred() > 1);
 
     let due =
         |app| store.tables.releases_due(Some(app), store.at_ms, 1_000).into_iter().map(|(push, _)| push);
-    assert_eq!(store.tables.apps_with_releases_due(store.at_ms, 0), Some(vec![APP, other]));
+    assert_eq!(
+        store.tables.apps_due(Queue::Release, store.at_ms + 1, &mut Default::default()),
+        Some(vec![APP, other])
+    );
     assert!(due(APP).eq(own.drain(20..)) && due(other).eq([others]));
     store.apply(CommandBody::ReleasePushes { limit: 100 });
-    assert_eq!(store.tables.rows_by_tag().unwrap().get(&0x77), None);
+    assert!(store.tables.wrong_timers().is_empty());
+}
+
+#[test]
+fn the_rise_to_level_9_indexes_all_timers_while_they_come_and_go() {
+    for seed in tables::world::rounds(2, 0..20) {
+        let directory = tempfile::tempdir().unwrap();
+        let options = tables::TablesOptions { step_rows: 6, ..Default::default() };
+        let (tables, mut machine) = tables::open(directory.path(), options).unwrap();
+        let mut generator = tables::world::Generator::new(seed, tables.clone());
+        let mut steps_taken = 0;
+        for n in 0..300 {
+            let (at, mut batch) = if n == 0 { generator.world() } else { generator.entry() };
+            let level = if n < 150 { Level::V0_3 } else { Level::V0_4 };
+            let next = match tables.level() < level {
+                true => CommandBody::Raise { level, settings: ClusterSettings::default() },
+                false => tables::world::fallback::change(n, batch.as_ref().map_or(0, |batch| batch.at_ms)),
+            };
+            let step = (tables.level() >= Level::V0_4).then_some(CommandBody::ContinueDeferred);
+            batch
+                .iter_mut()
+                .for_each(|it| it.commands.extend(step.iter().chain([&next]).cloned().map(Command::own)));
+            machine.apply(vec![(at, batch)], None, &mut Vec::new()).unwrap();
+            assert!(tables.wrong_timers().is_empty(), "after entry {n}");
+            steps_taken += usize::from(tables.deferred_by(QueueId::Timers).is_some());
+        }
+        assert!((1..140).contains(&steps_taken), "{steps_taken}");
+    }
 }
 
 #[test]
@@ -144,6 +174,8 @@ fn a_release_behind_a_burst_is_found_in_rounds_among_many_apps() {
         let push = scheduled(&store, push_to(app, Audience::All));
         send(&mut store, push, Vec::new());
     }
-    let found = [0, 1].map(|round| store.tables.apps_with_releases_due(store.at_ms + 1_000, round));
-    assert_eq!(found, [Some(vec![APP]), Some(vec![APP, last])]);
+    let mut known = tables::DueApps::default();
+    let found =
+        [(); 3].map(|()| store.tables.apps_due(Queue::Release, store.at_ms + 1_001, &mut known).unwrap());
+    assert_eq!(found[1..], [[APP, last], [APP, last]], "an app that was found is not forgotten");
 }

@@ -414,7 +414,9 @@ impl Oracle {
             self.coverage.reach(Branch::LevelRaised);
         }
         let body_of = |command: &Command| match command.body.clone() {
-            CommandBody::WithHanded(_, body) | CommandBody::WithResolved(_, body) => *body,
+            CommandBody::WithHanded(_, body)
+            | CommandBody::WithResolved(_, body)
+            | CommandBody::InTurns(_, body) => *body,
             body => body.into_current(),
         };
         let bodies: Vec<_> = commands.iter().map(body_of).collect();

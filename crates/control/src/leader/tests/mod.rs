@@ -26,6 +26,7 @@ mod resume;
 mod retained;
 mod settle;
 mod shares;
+mod turns;
 mod unknown_outcome;
 mod user_changes;
 mod wakes;

@@ -247,7 +247,7 @@ fn a_stage_that_has_reached_nobody_lasts_and_who_left_with_the_push_counts_again
 }
 
 /// Returns a world at the newest level, and a second app. Both apps have the terminal `tv-1` of the user `ann`.
-fn two_apps() -> (World, AppId) {
+pub(super) fn two_apps() -> (World, AppId) {
     let mut w = World::new();
     w.apply(CommandBody::Raise { level: Level::NEWEST, settings: ClusterSettings::default() });
     let created = w.apply(CommandBody::CreateApp { name: "shop".to_owned(), quotas: Default::default() });
@@ -345,25 +345,39 @@ fn a_stage_that_waits_for_the_edges_does_not_hold_up_later_releases() {
     assert_eq!((phase(&w, staged), waves(&w, &later).len()), (ReleasePhase::Waiting, 2));
 }
 
+/// Returns a push whose expiry finishes its release, with a late audience.
+fn at_local_time(w: &mut World, aliases: usize) -> PushId {
+    let webhook = Webhook { url: String::new(), secret: vec![1].into(), expand: false, kinds: Vec::new() };
+    w.apply(CommandBody::Fallback(FallbackChange::SetWebhook(APP, webhook)));
+    let group =
+        ZoneGroup { at_ms: w.now.wall_ms + 1_000, is_skipped: false, zones: vec![ZoneHash::of("UTC")] };
+    let options = vec![
+        AcceptOption::LateAudience,
+        AcceptOption::AtLocal(LocalTime { text: String::new(), if_past: IfPast::Send, groups: vec![group] }),
+        AcceptOption::Fallback(FallbackOptions { after_ms: 1_000, unless: Unless::Delivered }),
+    ];
+    push(w, CommandBody::accept_push(to_aliases(aliases), options))
+}
+
+#[test]
+fn an_expiry_does_not_wait_for_the_costly_audiences_of_another_app() {
+    let (mut w, other) = two_apps();
+    let costly: Vec<_> = (0..5).map(|_| at_local_time(&mut w, 600)).collect();
+    let mut later = AcceptPush { ttl_ms: 29 * 24 * 3_600_000, ..to_aliases(1) };
+    later.message.app = other;
+    let later = push(&mut w, CommandBody::AcceptPush(later));
+    assert_eq!(first_step(&mut w, 30 * 24 * 3_600_000), Some(1));
+    let expired = |(_, command): &(Token, Command)| match &command.body {
+        CommandBody::ExpirePushes { pushes } => Some(pushes[0].0),
+        _ => None,
+    };
+    assert_eq!(w.held.iter().find_map(expired), Some(later), "beside {costly:?}");
+}
+
 #[test]
 fn an_expiry_that_finishes_a_release_counts_its_late_audience_or_has_it_resolved_first() {
     let (mut w, _) = two_apps();
-    let webhook = Webhook { url: String::new(), secret: vec![1].into(), expand: false, kinds: Vec::new() };
-    w.apply(CommandBody::Fallback(FallbackChange::SetWebhook(APP, webhook)));
-    let pushes = [600, 300, 300, 300].map(|aliases| {
-        let group =
-            ZoneGroup { at_ms: w.now.wall_ms + 1_000, is_skipped: false, zones: vec![ZoneHash::of("UTC")] };
-        let options = vec![
-            AcceptOption::LateAudience,
-            AcceptOption::AtLocal(LocalTime {
-                text: String::new(),
-                if_past: IfPast::Send,
-                groups: vec![group],
-            }),
-            AcceptOption::Fallback(FallbackOptions { after_ms: 1_000, unless: Unless::Delivered }),
-        ];
-        push(&mut w, CommandBody::accept_push(to_aliases(aliases), options))
-    });
+    let pushes = [600, 300, 300, 300].map(|aliases| at_local_time(&mut w, aliases));
     assert_eq!(first_step(&mut w, 30 * 24 * 3_600_000), Some(2));
     assert_eq!(w.tables.counts(pushes[0]).map(|counts| counts.of(State::Expired)), Some(1));
 }

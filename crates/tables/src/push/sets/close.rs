@@ -75,7 +75,7 @@ impl PushSets {
             if self.row.withdrawn.is_some() {
                 txn.delete(keys::withdrawn(self.id));
             } else if self.home == Home::Row {
-                txn.delete(keys::expiry(self.row.expires_at_ms, self.id));
+                txn.delete_timer(self.row.app, keys::expiry(self.row.expires_at_ms, self.id));
             }
             if self.home == Home::Row {
                 txn.insert(keys::retention(sender_of_row(txn, self.id)?, txn.now_ms(), self.id), &());

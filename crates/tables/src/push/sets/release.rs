@@ -9,7 +9,7 @@ use roaring::RoaringBitmap;
 use super::PushSets;
 use crate::{
     push::{
-        broad, release_queue, scheduled,
+        broad, scheduled,
         waves::{self, Waves},
     },
     storage::{db::Read, error::StoreError, keys, txn::Txn},
@@ -95,7 +95,7 @@ impl PushSets {
     pub(in crate::push) fn set_phase(&mut self, txn: &mut Txn<'_>, phase: ReleasePhase) {
         let Some(release) = &mut self.row.release else { return };
         if release.phase == ReleasePhase::Waiting {
-            release_queue::remove(txn, self.row.app, release.due_ms, self.id);
+            txn.delete_timer(self.row.app, keys::release_due(release.due_ms, self.id));
         } else if release.phase == ReleasePhase::Held && txn.level() >= Level::V0_3 {
             txn.delete(keys::release_held(self.id));
         }
@@ -111,10 +111,10 @@ impl PushSets {
         before_ms: u64,
         from_ms: u64,
     ) -> Result<(), StoreError> {
-        txn.delete(keys::expiry(self.row.expires_at_ms, self.id));
+        txn.delete_timer(self.row.app, keys::expiry(self.row.expires_at_ms, self.id));
         let ttl_ms = self.row.expires_at_ms.saturating_sub(before_ms);
         self.row.expires_at_ms = from_ms.saturating_add(ttl_ms);
-        txn.put(keys::expiry(self.row.expires_at_ms, self.id), &());
+        txn.put_timer(self.row.app, keys::expiry(self.row.expires_at_ms, self.id), &());
         if matches!(self.row.audience, AudienceRow::Small(_)) {
             // Its wave writes the rows of its terminals anew.
             return Ok(());

@@ -28,7 +28,7 @@ impl PushSets {
         let reason = *self.row.withdrawn.get_or_insert(reason);
         self.stop_release(txn);
         if self.home == Home::Row {
-            txn.delete(keys::expiry(self.row.expires_at_ms, self.id));
+            txn.delete_timer(self.row.app, keys::expiry(self.row.expires_at_ms, self.id));
         }
         txn.put(keys::withdrawn(self.id), &());
         let waves = self.waves(txn)?;

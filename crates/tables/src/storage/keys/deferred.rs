@@ -27,6 +27,7 @@ pub(crate) fn work(queue: QueueId, ordinal: u64) -> Key {
 fn with_queue(key: Builder, queue: QueueId) -> Builder {
     let (app, kind) = match queue {
         QueueId::Cluster => (0, 0),
+        QueueId::Timers => (0, 1),
         QueueId::Endings(app) => (app.0, 1),
         QueueId::SignOuts(app) => (app.0, 2),
         QueueId::OptOuts(app) => (app.0, 3),

@@ -40,6 +40,11 @@ pub(crate) fn supersede_search_of(key: &[u8]) -> Option<(u64, PushId, Key)> {
         .then(|| (u64::from_be_bytes(*time), PushId(u64::from_be_bytes(*push)), Key::from(from)))
 }
 
+/// Returns the push in a [`deadline`] key.
+pub(crate) fn deadline_push_of(key: &[u8]) -> Option<PushId> {
+    key.get(9..)?.first_chunk().map(|bytes| PushId(u64::from_be_bytes(*bytes)))
+}
+
 /// When delivery last began again after a restore or a loss, in log time.
 pub(crate) fn deadlines_restarted() -> Key {
     Builder::new(tag::DEADLINES_RESTARTED).done()

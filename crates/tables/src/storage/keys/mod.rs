@@ -28,6 +28,7 @@ mod session;
 mod sign_in;
 mod subscription;
 mod terminal;
+mod timer;
 mod user;
 mod wake;
 
@@ -36,7 +37,7 @@ use cluster_proto::{AppId, PushId, TerminalNo};
 pub(crate) use self::{
     access::*, app::*, audience::*, category::*, cluster::*, deferred::*, enough::*, event::*, fallback::*,
     join::*, localized::*, login::*, owed::*, profile::*, push::*, receipts::*, retained::*, session::*,
-    sign_in::*, subscription::*, terminal::*, user::*, wake::*,
+    sign_in::*, subscription::*, terminal::*, timer::*, user::*, wake::*,
 };
 use super::error::StoreError;
 pub(crate) use super::key::Key;
@@ -190,7 +191,7 @@ mod tag {
     pub(super) const PUBLISH_RETENTION: u8 = 0x74;
     pub(super) const PUBLISHED: u8 = 0x75;
     pub(super) const SPAN: u8 = 0x76;
-    pub(super) const APP_RELEASE_DUE: u8 = 0x77;
+    pub(super) const TIMER_OF_APP: u8 = 0x77;
 
     pub(super) const RECEIPTS: u8 = 0x80;
     pub(super) const RECEIPT_COUNT: u8 = 0x81;
@@ -373,11 +374,10 @@ pub(crate) fn queue_of(key: &[u8]) -> Option<&[u8]> {
         | tag::EVENT
         | tag::RECENT_DEPARTURES
         | tag::SPAN
-        | tag::APP_RELEASE_DUE
         | tag::BLOCK_OWED => key.get(..5),
         tag::BLOCK_OWED_BY_APP => key.get(..8),
-        // One queue per terminal and lot.
-        tag::OWED => key.get(..6),
+        // One queue per terminal and lot, or per app and kind of timer.
+        tag::OWED | tag::TIMER_OF_APP => key.get(..6),
         _ => None,
     }
 }
@@ -398,7 +398,7 @@ pub(crate) fn is_read_again(key: &[u8]) -> bool {
                     | tag::PUSH_LABELS
                     | tag::LABELLED
                     | tag::SCHEDULED
-                    | tag::APP_RELEASE_DUE
+                    | tag::TIMER_OF_APP
                     | tag::LAST_CONNECTION
                     | tag::WAKE_ADDRESS
                     | tag::WAKE_TARGET

@@ -130,16 +130,6 @@ pub(crate) fn releases_due() -> Key {
     Builder::new(tag::RELEASE_DUE).done()
 }
 
-/// (app, time, push): the push has a [`release_due`] key, and is not held.
-pub(crate) fn app_release_due(app: AppId, at_ms: u64, push: PushId) -> Key {
-    Builder(app_releases_due(app)).u64(at_ms).u64(push.0).done()
-}
-
-/// The prefix of an app's waiting releases, earliest first.
-pub(crate) fn app_releases_due(app: AppId) -> Key {
-    Builder::new(tag::APP_RELEASE_DUE).u32(app.0).done()
-}
-
 /// wave → its push, and its slice of the audience.
 pub(crate) fn wave(wave: PushId) -> Key {
     Builder::new(tag::WAVE).u64(wave.0).done()

@@ -24,11 +24,6 @@ pub(crate) fn retained_expiries() -> Key {
     Builder::new(tag::RETAINED_EXPIRY).done()
 }
 
-/// The end of the range of retained messages that expire before `at_ms`.
-pub(crate) fn retained_expiries_before(at_ms: u64) -> Key {
-    Builder::new(tag::RETAINED_EXPIRY).u64(at_ms).done()
-}
-
 /// id → app and topic of a retained message.
 pub(crate) fn retained_id(id: PushId) -> Key {
     Builder::new(tag::RETAINED_ID).u64(id.0).done()

@@ -45,7 +45,7 @@ fn keys_sort_in_scan_order() {
         vec![retained(app_1, "a"), retained(app_1, "a/b"), retained(app_1, "b"), retained(AppId(2), "a")],
         vec![
             retained_expiry(999, AppId(9), "z"),
-            retained_expiries_before(1000),
+            before_time(retained_expiries(), 1000),
             retained_expiry(1000, app_1, "a"),
         ],
     ];
@@ -153,7 +153,10 @@ fn stored_keys_stay_as_they_are() {
         (collapsing(PushId(4)), "370000000000000004"),
         (set(PushId(5), 6, 7), "600000000000000005000607"),
         (release_due(258, PushId(3)), "3800000000000001020000000000000003"),
-        (app_release_due(AppId(1), 258, PushId(3)), "770000000100000000000001020000000000000003"),
+        (
+            timer_of_app(AppId(1), &release_due(258, PushId(3))),
+            "77000000013800000000000001020000000000000003",
+        ),
         (wave(PushId(3)), "390000000000000003"),
         (wave_time(PushId(3)), "ed0000000000000003"),
         (wave_of(PushId(5), TerminalNo(3), PushId(6)), "3a0000000000000005000000030000000000000006"),

@@ -17,7 +17,7 @@ use crate::storage::{
     bundled_messages::{self, BundledMessages, NewMessage},
     db::{Read as _, bundle_after},
     error::StoreError,
-    keys::{self, Key},
+    keys,
     young::{PendingIndex, Young, YoungChanges},
 };
 
@@ -321,23 +321,22 @@ impl Txn<'_> {
                 Some(_) => self.put(key, bundle.row()),
             }
             let before = before.unwrap_or_default();
-            self.requeue(
-                |at_ms| keys::expiry(at_ms, bundle.last()),
-                before.expires_at_ms,
-                queued.expires_at_ms,
-            );
-            self.requeue(
-                |at_ms| keys::retention(bundle.row().sender, at_ms, bundle.last()),
-                before.settled_at_ms,
-                queued.settled_at_ms,
-            );
-        }
-    }
-
-    fn requeue(&mut self, key: impl Fn(u64) -> Key, before_ms: Option<u64>, after_ms: Option<u64>) {
-        if before_ms != after_ms {
-            before_ms.into_iter().for_each(|at_ms| self.delete(key(at_ms)));
-            after_ms.into_iter().for_each(|at_ms| self.insert(key(at_ms), &()));
+            if before.expires_at_ms != queued.expires_at_ms {
+                let expiry = |at_ms| keys::expiry(at_ms, bundle.last());
+                before
+                    .expires_at_ms
+                    .into_iter()
+                    .for_each(|at_ms| self.delete_timer(bundle.app(), expiry(at_ms)));
+                queued
+                    .expires_at_ms
+                    .into_iter()
+                    .for_each(|at_ms| self.insert_timer(bundle.app(), expiry(at_ms)));
+            }
+            if before.settled_at_ms != queued.settled_at_ms {
+                let retention = |at_ms| keys::retention(bundle.row().sender, at_ms, bundle.last());
+                before.settled_at_ms.into_iter().for_each(|at_ms| self.delete(retention(at_ms)));
+                queued.settled_at_ms.into_iter().for_each(|at_ms| self.insert(retention(at_ms), &()));
+            }
         }
     }
 

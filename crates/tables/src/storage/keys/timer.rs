@@ -1,0 +1,22 @@
+//! Keys that index the queues of due work by app.
+
+use cluster_proto::AppId;
+
+use super::{Builder, Key, tag};
+
+/// (app, key): this key of a [queue in which apps take turns](crate::timers) belongs to the app.
+pub(crate) fn timer_of_app(app: AppId, key: &[u8]) -> Key {
+    let mut indexed = Builder::new(tag::TIMER_OF_APP).u32(app.0).done();
+    indexed.extend(key);
+    indexed
+}
+
+/// Returns the queue's key in a [`timer_of_app`] key.
+pub(crate) fn timer_in(key: &[u8]) -> &[u8] {
+    key.get(5..).unwrap_or_default()
+}
+
+/// The end of a queue's keys whose time is before `at_ms`.
+pub(crate) fn before_time(queue: Key, at_ms: u64) -> Key {
+    Builder(queue).u64(at_ms).done()
+}
