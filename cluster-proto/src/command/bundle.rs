@@ -22,6 +22,21 @@ pub struct AcceptBundle {
     pub category: Option<String>,
 }
 
+/// The place of some messages in an edge's bundle that is too costly for one log entry. All parts have the bundle's
+/// sequence number, and the last one uses it up.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BundlePart {
+    /// The index after the last message of the previous part.
+    pub from: u8,
+    /// Whether the bundle ends with this part.
+    pub is_last: bool,
+}
+
+impl BundlePart {
+    /// A bundle that is not divided.
+    pub const WHOLE: Self = Self { from: 0, is_last: true };
+}
+
 /// The head of a message in [`AcceptBundle`]. The fields mean the same as those of [`AcceptPush`].
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct BundledPush {

@@ -22,7 +22,7 @@ use serde::{Deserialize, Serialize};
 use self::legacy::{FleetChange, Terms};
 pub use self::{
     app::{OldSecret, QuotaChange, Quotas, Webhook},
-    bundle::{AcceptBundle, BundledPush},
+    bundle::{AcceptBundle, BundlePart, BundledPush},
     domains::{AudienceChange, BridgeChange, ImportChange, ImportedSession, TerminalChange},
     localized::{IfPast, LocalTime, TEXTS_MAX, Translation, ZoneGroup, ZoneHash},
     push::{
@@ -509,6 +509,9 @@ pub enum CommandBody {
     },
     /// Divides a step of `ExpireSessions`, `PublishWills`, `ExpireRetained` or `HandOver` equally among these apps.
     InTurns(Vec<AppId>, Box<CommandBody>),
+    /// Like `AcceptBundle`, for a part of an edge's bundle. If an earlier proposal has decided some of
+    /// its messages, the results of either command contain `Applied::Duplicate`.
+    AcceptPart(BundlePart, AcceptBundle),
 }
 
 impl CommandBody {
@@ -533,7 +536,7 @@ impl CommandBody {
     /// Returns how many new pushes the command has.
     pub fn pushes(&self) -> usize {
         match self {
-            Self::AcceptBundle(bundle) => bundle.pushes.len(),
+            Self::AcceptBundle(bundle) | Self::AcceptPart(_, bundle) => bundle.pushes.len(),
             Self::AfterExchange(_, body) | Self::Audited { body, .. } => body.pushes(),
             Self::AcceptPush(_)
             | Self::AcceptPushWith(..)
@@ -611,7 +614,7 @@ impl CommandBody {
             Self::AcceptPushNow(_) | Self::AcceptPushOn(..) | Self::AcceptLabelled(..) => Level::V0_2,
             Self::SetTime { .. } | Self::ReleaseReached(_) => Level::V0_2,
             Self::SetStrictApps(_) => Level::V0_3,
-            Self::ContinueDeferred => Level::V0_4,
+            Self::ContinueDeferred | Self::AcceptPart(..) => Level::V0_4,
             Self::WithResolved(_, body) | Self::InTurns(_, body) => body.since().max(Level::V0_4),
             Self::SetWhenFull { .. } => Level::V0_4,
             Self::SetUnknownIds(..) | Self::SkipWebhookItem { .. } | Self::Restoration(_) => Level::V0_3,

@@ -90,3 +90,12 @@ pub struct RefusedInBundles {
     /// The sequence numbers, ascending, each with a bit for every refused message.
     pub bundles: Vec<(u64, u64)>,
 }
+
+/// The progress of an edge's next bundle, while only some of its [parts](crate::command::BundlePart) are applied.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BundleProgress {
+    /// So many messages are accepted or refused.
+    pub decided: u8,
+    /// A bit for each of those that is refused.
+    pub refused: u64,
+}

@@ -54,7 +54,7 @@ fn size(body: &CommandBody) -> usize {
         CommandBody::AcceptPush(accept) => accept.message.size(),
         CommandBody::Events(EventChange::Publish(_, accept)) => 256 + accept.message.size(),
         CommandBody::Events(EventChange::Record(_, Witnessed::Published(message))) => 256 + message.size(),
-        CommandBody::AcceptBundle(bundle) => 64 + bundle.pushes.size(),
+        CommandBody::AcceptBundle(bundle) | CommandBody::AcceptPart(_, bundle) => 64 + bundle.pushes.size(),
         CommandBody::Retain { message, .. } | CommandBody::Relay { message, .. } => message.size(),
         CommandBody::OpenSession(open) => 256 + open.will.as_ref().map_or(0, |will| will.message.size()),
         CommandBody::OpenSessionWithRules(open, own_rules) => {

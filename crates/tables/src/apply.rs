@@ -9,8 +9,8 @@ use cluster_proto::{
     AppId, Level,
     audit::Act,
     command::{
-        AudienceChange, BridgeChange, Command, CommandBatch, CommandBody, EventChange, ImportChange,
-        ResolvedLate, TerminalChange,
+        AudienceChange, BridgeChange, BundlePart, Command, CommandBatch, CommandBody, EventChange,
+        ImportChange, ResolvedLate, TerminalChange,
     },
     link::{Inbound, Origin},
     receipts::Feed,
@@ -29,7 +29,7 @@ use super::{
     retained, saved,
     session::{connect, ending, exchanges, imported, retained_left, subscribe, wills},
     spanning::{
-        accept_bundle, accept_push, admit, bridge_losses, bridges, edge_lives, import, log_out, lost_entries,
+        accept_push, admit, bridge_losses, bridges, bundle_parts, edge_lives, import, log_out, lost_entries,
         profiles, purge, raise, relay, remove_app, sign_in, steps, terminals, time,
     },
     storage::{budget::Budget, error::StoreError, meter::Meter, position::EntryPosition, txn::Txn},
@@ -105,8 +105,9 @@ fn command(txn: &mut Txn<'_>, command: Command) -> Result<Applied, StoreError> {
     txn.head.commands += 1;
     let Command { origin, body } = command;
     let origin = origin.as_ref();
+    let part = if let CommandBody::AcceptPart(part, _) = body { part } else { BundlePart::WHOLE };
     if let Some(origin) = origin
-        && let Some(answer) = edges::admit(txn, origin)?
+        && let Some(answer) = edges::admit(txn, origin, part)?
     {
         return Ok(answer);
     }
@@ -183,7 +184,8 @@ fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result
         // Pushes.
         CommandBody::AcceptPush(push) => accept_push::accept(txn, origin, push),
         CommandBody::AcceptPushWith(push, options) => accept_push::accept_with(txn, push, options),
-        CommandBody::AcceptBundle(bundle) => accept_bundle::accept(txn, origin, &bundle),
+        CommandBody::AcceptBundle(bundle) => bundle_parts::accept(txn, origin, BundlePart::WHOLE, &bundle),
+        CommandBody::AcceptPart(part, bundle) => bundle_parts::accept(txn, origin, part, &bundle),
         CommandBody::AfterExchange(previous, body) => after_exchange(txn, origin, &previous, *body),
         CommandBody::ReleasePushes { limit } => release::advance_due(txn, limit, audience::late),
         CommandBody::ReleaseReached(reached) => release::advance_reached(txn, &reached, audience::late),

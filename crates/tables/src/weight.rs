@@ -4,7 +4,7 @@
 //! to the entry's budget and deferred. Debug builds check that for every entry.
 
 use cluster_proto::{
-    Audience, TerminalSet,
+    AppId, Audience, TerminalSet,
     access::AccessChange,
     command::{
         AcceptOption, AcceptPush, AttributeChange, AudienceChange, BridgeChange, CommandBody, EventChange,
@@ -44,11 +44,21 @@ impl Tables {
         })
     }
 
+    /// Returns the weight up to which pushes may share a bundle: [`ENTRY_WEIGHT_MAX`], unless a test has chosen less.
+    pub fn bundle_weight_max(&self) -> u64 {
+        self.view().agreed.step_rows.into()
+    }
+
+    /// Estimates the rows that a push writes for the subscribers of its topic.
+    pub fn weight_of_topic(&self, app: AppId, topic: &str) -> u64 {
+        self.filter_costs().of_topic(app, topic)
+    }
+
     /// Estimates the rows that a command's pushes write for the subscribers of their topics. That work cannot be deferred,
     /// because a push is accepted with its audience.
     pub fn weight_of_topics(&self, body: &CommandBody) -> u64 {
         let of_topic = |audience: &Audience, app, topic: &str| match audience {
-            Audience::Topic => self.filter_costs().of_topic(app, topic),
+            Audience::Topic => self.weight_of_topic(app, topic),
             _ => 0,
         };
         match body {
@@ -61,7 +71,7 @@ impl Tables {
             CommandBody::Events(EventChange::Publish(_, push)) => {
                 of_topic(&push.audience, push.message.app, &push.message.topic)
             }
-            CommandBody::AcceptBundle(bundle) => bundle
+            CommandBody::AcceptBundle(bundle) | CommandBody::AcceptPart(_, bundle) => bundle
                 .pushes
                 .iter()
                 .map(|(push, message)| of_topic(&push.audience, message.app(), message.topic()))
@@ -84,7 +94,9 @@ pub fn weight(body: &CommandBody) -> u64 {
         }
         Body::AcceptLabelled(push, ..) | Body::Events(EventChange::Publish(_, push)) => of_push(push, &[]),
         Body::AcceptPushWith(push, options) => of_push(push, options),
-        Body::AcceptBundle(bundle) => bundle.pushes.heads().map(|push| names(&push.audience).max(1)).sum(),
+        Body::AcceptBundle(bundle) | Body::AcceptPart(_, bundle) => {
+            bundle.pushes.heads().map(|push| names(&push.audience).max(1)).sum()
+        }
         Body::RecordReceipts { items, steps } => {
             items.iter().map(|item| of_set(&item.terminals)).sum::<u64>() + len(steps) * SMALL
         }

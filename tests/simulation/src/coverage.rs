@@ -42,6 +42,7 @@ branches! {
     MessageInPage: "a page of owed pushes brought a message",
     FellBehind: "a live terminal had to pull after a resume",
     PublishRefused: "a PUBLISH was refused",
+    BundleInParts: "a bundle was applied in parts",
     BundlePartlyRefused: "the leader refused a part of a bundle",
     FullBundle: "a batch of pushes filled a bundle",
     BundleDelivered: "several pushes reached an edge in one frame",

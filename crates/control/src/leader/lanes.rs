@@ -3,6 +3,7 @@
 
 pub(super) mod bundles;
 mod delays;
+mod parts;
 
 use std::collections::BTreeMap;
 
@@ -55,6 +56,7 @@ pub(super) struct Lanes {
     /// New pushes are refused before the log blocks.
     is_refusing: bool,
     pub(super) chosen: Chosen,
+    pub(super) parts: parts::Parts,
 }
 
 impl Lanes {
@@ -170,7 +172,7 @@ impl Lanes {
     }
 
     pub(super) fn publish(
-        &self,
+        &mut self,
         cx: &mut Context,
         roster: &Roster,
         (quotas, precedence): (&mut AppQuotas, &mut Precedence),

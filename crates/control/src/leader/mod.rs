@@ -352,8 +352,10 @@ impl Leader {
                 if let Some(node) = edges.node_of(bundle.link) {
                     self.binds.publish_answered(cx.now, node, bundle.seq);
                 }
+                let result = self.lanes.parts.join(&bundle, result);
                 lanes::bundles::published(cx, edges, &self.relay, &mut self.dispatch, &bundle, &result);
             }
+            Waiting::PublishedPart(link, seq) => self.lanes.parts.answered(cx, (link, seq), result),
             Waiting::Receipts(node, link, mut receipts) => {
                 let flight = &mut InFlightPushes::new(&self.roster, &mut self.handed, &mut self.shares);
                 if lanes::receipts_committed(cx, flight, (node, link), &mut receipts, &result) {

@@ -31,6 +31,8 @@ pub(super) enum Waiting {
     Changed(Change),
     Published(Publishing),
     PublishedBundle(PublishingBundle),
+    /// A part of the bundle with this sequence number, other than its last.
+    PublishedPart(LinkId, u64),
     Receipts(NodeId, LinkId, Receipts),
     Expired(PeriodicTask, Vec<PushId>),
     Dropped(Vec<Receipt>),

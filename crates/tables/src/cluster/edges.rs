@@ -4,9 +4,10 @@
 //! order (I13).
 
 use cluster_proto::{
-    Incarnation, NodeId,
+    Incarnation, Level, NodeId,
+    command::BundlePart,
     link::{Lane, Origin},
-    rows::{EdgeRow, LANES},
+    rows::{BundleProgress, EdgeRow, LANES},
 };
 
 use super::refusals;
@@ -73,8 +74,12 @@ impl Tables {
 }
 
 /// Admits each numbered command of an edge once (I13). For a command that must not be applied, returns the result for
-/// the edge.
-pub(crate) fn admit(txn: &mut Txn<'_>, origin: &Origin) -> Result<Option<Applied>, StoreError> {
+/// the edge. The parts of a bundle share a number.
+pub(crate) fn admit(
+    txn: &mut Txn<'_>,
+    origin: &Origin,
+    part: BundlePart,
+) -> Result<Option<Applied>, StoreError> {
     let key = keys::edge(origin.edge);
     // This incarnation was never recorded as started. The edge must resume, which records it.
     let Some(mut row) = txn.read::<EdgeRow>(&key)? else { return Ok(Some(Applied::Gap(0))) };
@@ -89,12 +94,20 @@ pub(crate) fn admit(txn: &mut Txn<'_>, origin: &Origin) -> Result<Option<Applied
     if origin.seq <= *last {
         return Ok(Some(Applied::Duplicate));
     }
-    if origin.seq > *last + 1 {
+    if origin.seq > *last + 1 || (part.from > 0 && part.from > bundle_progress(txn, origin.edge)?.decided) {
         return Ok(Some(Applied::Gap(*last)));
     }
-    *last = origin.seq;
-    txn.put(key, &row);
+    if part.is_last {
+        *last = origin.seq;
+        txn.put(key, &row);
+    }
     Ok(None)
+}
+
+/// Returns how far an edge's next bundle is applied.
+pub(crate) fn bundle_progress(txn: &Txn<'_>, edge: NodeId) -> Result<BundleProgress, StoreError> {
+    let row = if txn.level() >= Level::V0_4 { txn.read(&keys::bundle_progress(edge))? } else { None };
+    Ok(row.unwrap_or_default())
 }
 
 /// Returns whether this incarnation of an edge is dead. A session that it opened now would never end.

@@ -54,7 +54,7 @@ pub(super) fn in_bundle(tables: &impl Read, origin: &Origin) -> Result<u64, Stor
 /// Forgets the refusals of an edge whose incarnation has ended.
 pub(crate) fn forget(txn: &mut Txn<'_>, edge: NodeId) -> Result<(), StoreError> {
     let of_lanes = LANES.map(|lane| keys::edge_refused(edge, place(lane)));
-    for key in of_lanes.into_iter().chain([keys::refused_in_bundles(edge)]) {
+    for key in of_lanes.into_iter().chain([keys::refused_in_bundles(edge), keys::bundle_progress(edge)]) {
         if txn.get(&key)?.is_some() {
             txn.delete(key);
         }

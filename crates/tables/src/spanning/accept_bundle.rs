@@ -18,7 +18,6 @@ use crate::{
     Applied, Effect, Refusal,
     app::{self, quotas, when_full},
     audience::{self, About},
-    cluster::refusals,
     push::{
         accept::{self, Call, Content, NewPush},
         direct,
@@ -28,11 +27,13 @@ use crate::{
     terminal::opt_out,
 };
 
-pub(crate) fn accept(
+/// Returns a result for each push. The first `repeated` ones were decided before.
+pub(super) fn accept(
     txn: &mut Txn<'_>,
     origin: Option<&Origin>,
-    AcceptBundle { pushes, refused, sender, category }: &AcceptBundle,
-) -> Result<Applied, StoreError> {
+    AcceptBundle { pushes, sender, category, .. }: &AcceptBundle,
+    repeated: usize,
+) -> Result<Vec<Applied>, StoreError> {
     // In a loop of their own, the lookups wait for memory side by side.
     let cached = pushes.iter().map(|(push, message)| {
         let id = audience::only_id(&push.audience)?;
@@ -48,18 +49,14 @@ pub(crate) fn accept(
         direct: Vec::with_capacity(pushes.len()),
     };
     let mut results = Vec::with_capacity(pushes.len());
-    for (index, (push, message)) in pushes.iter().enumerate() {
+    results.resize(repeated, Applied::Duplicate);
+    for (index, (push, message)) in pushes.iter().enumerate().skip(repeated) {
         // Periodic tasks size their steps by this counter.
         txn.head.commands += u64::from(index > 0);
         results.push(accepting.accept(txn, index, push, message)?);
     }
     accepting.flush(txn)?;
-    if let Some(origin) = origin {
-        let bits = (0..u64::BITS).map(|place| 1 << place).filter(|bit| refused & bit == 0);
-        let now_refused = bits.zip(&results).filter(|(_, result)| matches!(result, Applied::Refused(_)));
-        refusals::remember_in_bundle(txn, origin, now_refused.fold(*refused, |all, (bit, _)| all | bit))?;
-    }
-    Ok(Applied::Bundle(results))
+    Ok(results)
 }
 
 /// What the pushes of one bundle share.

@@ -1,10 +1,11 @@
 //! Commands that change several domains of the tables, such as accepting a push or removing an app.
 
-pub(super) mod accept_bundle;
+mod accept_bundle;
 pub(super) mod accept_push;
 pub(super) mod admit;
 pub(super) mod bridge_losses;
 pub(super) mod bridges;
+pub(super) mod bundle_parts;
 pub(super) mod edge_lives;
 pub(super) mod import;
 pub(super) mod log_out;

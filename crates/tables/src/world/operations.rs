@@ -7,8 +7,8 @@ use cluster_proto::{
     audit::{Act, Actor, Shelf},
     bundle::OpenBundle,
     command::{
-        AcceptBundle, AcceptOption, BundledPush, Command, CommandBody, Holder, NewTerminal, OnLow,
-        OpenSession, Pace, QuotaChange, Quotas, ReleasePlan, Stage, Webhook,
+        AcceptBundle, AcceptOption, BundlePart, BundledPush, Command, CommandBody, Holder, NewTerminal,
+        OnLow, OpenSession, Pace, QuotaChange, Quotas, ReleasePlan, Stage, Webhook,
     },
     credential::SigningKey,
     link::{AppReceipts, Lane, PushName, Subscription, SubscriptionOptions},
@@ -151,15 +151,12 @@ impl Generator {
         }
         let life = self.incarnations.get(&1).copied().unwrap_or_default();
         let origin = Some(self.number(1, life, Lane::Publish));
-        Command {
-            origin,
-            body: CommandBody::AcceptBundle(AcceptBundle {
-                pushes: open.close(),
-                refused: 1,
-                category: None,
-                sender: origin.is_none().then(|| "shop".to_owned()),
-            }),
-        }
+        let bundle = AcceptBundle { pushes: open.close(), refused: 1, category: None, sender: None };
+        let body = match self.tables.level() >= Level::V0_4 && self.index.is_multiple_of(32) {
+            true => CommandBody::AcceptPart(BundlePart::WHOLE, bundle),
+            false => CommandBody::AcceptBundle(bundle),
+        };
+        Command { origin, body }
     }
 
     fn operation(&mut self) -> Command {

@@ -413,10 +413,14 @@ impl Oracle {
         if std::mem::replace(&mut self.level, tables.level()) < self.level && now > 0 {
             self.coverage.reach(Branch::LevelRaised);
         }
+        if commands.iter().any(|command| matches!(command.body, CommandBody::AcceptPart(..))) {
+            self.coverage.reach(Branch::BundleInParts);
+        }
         let body_of = |command: &Command| match command.body.clone() {
             CommandBody::WithHanded(_, body)
             | CommandBody::WithResolved(_, body)
             | CommandBody::InTurns(_, body) => *body,
+            CommandBody::AcceptPart(_, bundle) => CommandBody::AcceptBundle(bundle),
             body => body.into_current(),
         };
         let bodies: Vec<_> = commands.iter().map(body_of).collect();

@@ -7,13 +7,13 @@ use std::{
 };
 
 use cluster_proto::{
-    Level,
+    Audience, Level,
     bundle::OpenBundle,
     command::{AcceptBundle, AcceptOption, AcceptPush, BundledPush},
     provenance::{AudienceText, SentBy},
 };
 use raft_store::{Command, CommandBody, ProposeError, Proposed};
-use tables::Applied;
+use tables::{Applied, ENTRY_WEIGHT_MAX};
 
 use super::provenance;
 use crate::{auth::Caller, services::Services};
@@ -27,6 +27,8 @@ pub(super) struct Proposals<'a> {
     open: Option<OpenBundle<BundledPush>>,
     /// The category of all pushes in `open`.
     category: Option<String>,
+    /// The weight of the topics of the pushes in `open`.
+    weight: u64,
     /// Each command with its number of pushes.
     proposed: VecDeque<(Proposed, usize)>,
     /// The results of the last command that were not returned yet.
@@ -49,6 +51,7 @@ impl<'a> Proposals<'a> {
             expected,
             open: None,
             category: None,
+            weight: 0,
             proposed: VecDeque::new(),
             results: vec::IntoIter::default(),
             common: repeat_n(Err(ProposeError::LEADER_LOST), 0),
@@ -67,10 +70,15 @@ impl<'a> Proposals<'a> {
             self.close_bundle();
             return self.propose(self.unbundled(push, options, written));
         }
-        if self.category.as_ref() != category {
+        let weight = match push.audience {
+            Audience::Topic => self.services.tables.weight_of_topic(push.message.app, &push.message.topic),
+            _ => 0,
+        };
+        if self.category.as_ref() != category || self.weight + weight > ENTRY_WEIGHT_MAX {
             self.close_bundle();
             self.category = category.cloned();
         }
+        self.weight += weight;
         let open = self.open.get_or_insert_with(|| OpenBundle::with_room(self.expected, &push.message));
         self.expected = self.expected.saturating_sub(1);
         push.add_to(open);
@@ -109,6 +117,7 @@ impl<'a> Proposals<'a> {
     }
 
     fn close_bundle(&mut self) {
+        self.weight = 0;
         if let Some(open) = self.open.take() {
             let sender = Some(self.caller.name.clone());
             self.propose(CommandBody::AcceptBundle(AcceptBundle {

@@ -1,4 +1,4 @@
-//! Proposes an edge's bundle of messages as one command, and responds with a result for each message.
+//! Proposes an edge's bundle of messages as one command or in [parts](super::parts), and responds with a result for each message.
 
 use cluster_proto::{
     Audience, PushId,
@@ -6,7 +6,7 @@ use cluster_proto::{
     command::{AcceptBundle, BundledPush},
     link::{BundleResults, BundledPublish, Deliver, Lane, Origin, PublishOutcome, Published, RefuseReason},
 };
-use raft_store::{Command, CommandBody};
+use raft_store::Command;
 use tables::Applied;
 
 use super::{
@@ -27,7 +27,7 @@ use crate::leader::{
 impl Lanes {
     /// The messages that the leader refuses stay out of the log.
     pub(super) fn publish_bundle(
-        &self,
+        &mut self,
         cx: &mut Context,
         roster: &Roster,
         (quotas, precedence): (&mut AppQuotas, &mut Precedence),
@@ -67,12 +67,13 @@ impl Lanes {
             };
             pushes.push((index, push));
         }
-        let body = CommandBody::AcceptBundle(AcceptBundle {
+        let whole = AcceptBundle {
             pushes: bundle.select(pushes),
             refused: refused_bits,
             category: None,
             sender: None,
-        });
+        };
+        let body = self.parts.propose_all_but_last(cx, link, origin, whole);
         let publishing = PublishingBundle { link, seq: origin.seq, messages: bundle.select(checked) };
         cx.out.propose(Command { origin: Some(origin), body }, Waiting::PublishedBundle(publishing));
     }

@@ -193,3 +193,82 @@ fn only_the_publishers_to_a_full_backlog_are_delayed_and_an_older_edge_gets_only
     let sent = w.take(old);
     assert_eq!((sent.len(), results(&sent)[0]), (1, REFUSED));
 }
+
+/// Returns a world in which 22 messages to the topic `news` are too many for one entry, and the publishing edge.
+fn broad_topic() -> (World, LinkId) {
+    let (mut w, [from, to, _]) = world(Level::NEWEST);
+    w.apply(CommandBody::Raise { level: Level::NEWEST, settings: ClusterSettings::default() });
+    for n in 0..64 {
+        let mut client = w.connect(to, w.lasting(&format!("reader-{n}")));
+        ["news", "news/#", "+"]
+            .into_iter()
+            .for_each(|filter| _ = w.subscribe(&mut client, filter, Qos::AtLeastOnce));
+    }
+    w.commits = false;
+    w.take(from);
+    (w, from)
+}
+
+/// Apply refuses the second message.
+fn burst() -> Vec<Message> {
+    (0..64).map(|n| Message { app: if n == 1 { AppId(99) } else { APP }, ..on("news") }).collect()
+}
+
+#[test]
+fn a_bundle_to_a_broad_topic_takes_several_entries_and_one_response() {
+    let (mut w, from) = broad_topic();
+    publish(&mut w, from, 1, &burst());
+    assert!(
+        w.held
+            .iter()
+            .all(|(_, command)| w.tables.weight_of_topics(&command.body) <= tables::ENTRY_WEIGHT_MAX)
+    );
+    for _ in 0..3 {
+        assert!(w.take(from).is_empty());
+        w.commit_held();
+    }
+    assert_eq!(results(&w.take(from)), [ACCEPTED, Err(RefuseReason::NotAuthorized), ACCEPTED, ACCEPTED]);
+    assert_eq!(w.tables.applied().last_push, PushId(63));
+    assert_eq!(w.tables.rows_by_tag().expect("rows").get(&0xee), None);
+}
+
+#[test]
+fn a_new_leader_finishes_a_bundle_of_which_some_parts_are_committed() {
+    for committed in 0..=3 {
+        let (mut w, from) = broad_topic();
+        publish(&mut w, from, 1, &burst());
+        (0..committed).for_each(|_| w.commit_held());
+        w.held.clear();
+        w.commits = true;
+        w.change_leader();
+        let link = w.relink(1, Vec::new(), Vec::new());
+        publish(&mut w, link, 1, &burst());
+        assert_eq!(results(&w.take(link)).map(|result| result.is_ok()), [true, false, true, true]);
+        assert_eq!(w.tables.applied().last_push, PushId(63), "after {committed} parts");
+    }
+}
+
+#[test]
+fn a_new_leader_cannot_refuse_the_messages_of_a_committed_part() {
+    let (mut w, from) = broad_topic();
+    publish(&mut w, from, 1, &burst());
+    w.commit_held();
+    w.held.clear();
+    w.commits = true;
+    w.change_leader();
+    w.leader.set_refusing(true);
+    let link = w.relink(1, Vec::new(), Vec::new());
+    publish(&mut w, link, 1, &burst());
+    assert_eq!(results(&w.take(link)), [ACCEPTED, REFUSED, ACCEPTED, ACCEPTED]);
+    let origin = Origin { edge: NodeId(1), incarnation: Incarnation(1), lane: Lane::Publish, seq: 1 };
+    assert_eq!(u64::from(w.tables.refused_in_bundle(&origin).count_zeros()), w.tables.applied().last_push.0);
+}
+
+#[test]
+fn no_part_of_a_bundle_is_applied_after_one_was_lost() {
+    let (mut w, from) = broad_topic();
+    publish(&mut w, from, 1, &burst());
+    let parts: Vec<_> = std::mem::take(&mut w.held).into_iter().map(|(_, command)| command).collect();
+    w.commit_unseen(parts[0].clone());
+    assert_eq!(w.commit_unseen(parts[2].clone()).0, Applied::Gap(0));
+}

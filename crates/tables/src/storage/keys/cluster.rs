@@ -79,6 +79,11 @@ pub(crate) fn refused_in_bundles(edge: NodeId) -> Key {
     Builder::new(tag::REFUSED_IN_BUNDLES).u64(edge.0).done()
 }
 
+/// edge → how far its next bundle is applied.
+pub(crate) fn bundle_progress(edge: NodeId) -> Key {
+    Builder::new(tag::BUNDLE_PROGRESS).u64(edge.0).done()
+}
+
 /// (edge, lane) → the sequence numbers of refused commands.
 pub(crate) fn edge_refused(edge: NodeId, lane: u8) -> Key {
     Builder::new(tag::EDGE_REFUSED).u64(edge.0).u8(lane).done()

@@ -291,6 +291,7 @@ mod tag {
     pub(super) const OWED_COUNT: u8 = 0xeb;
     pub(super) const HANDED_OUT_SET: u8 = 0xec;
     pub(super) const WAVE_TIME: u8 = 0xed;
+    pub(super) const BUNDLE_PROGRESS: u8 = 0xee;
 }
 
 struct Builder(Key);

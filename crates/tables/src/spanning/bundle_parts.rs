@@ -1,0 +1,52 @@
+//! Decides each message of an edge's bundle once, whether the bundle comes whole or in parts.
+//!
+//! The edge resends the whole bundle after a failover, and the next leader may divide it differently, or refuse other
+//! messages of it.
+
+use cluster_proto::{
+    command::{AcceptBundle, BundlePart},
+    link::Origin,
+    rows::BundleProgress,
+};
+
+use super::accept_bundle;
+use crate::{
+    Applied,
+    cluster::{edges, refusals},
+    storage::{error::StoreError, keys, txn::Txn},
+};
+
+pub(crate) fn accept(
+    txn: &mut Txn<'_>,
+    origin: Option<&Origin>,
+    part: BundlePart,
+    bundle: &AcceptBundle,
+) -> Result<Applied, StoreError> {
+    let Some(origin) = origin else {
+        return accept_bundle::accept(txn, None, bundle, 0).map(Applied::Bundle);
+    };
+    let before = edges::bundle_progress(txn, origin.edge)?;
+    let indexes = (part.from..u64::BITS as u8)
+        .filter(|index| bundle.refused >> index & 1 == 0)
+        .take(bundle.pushes.len());
+    let repeated = indexes.clone().filter(|index| *index < before.decided).count();
+    let results = accept_bundle::accept(txn, Some(origin), bundle, repeated)?;
+
+    let end =
+        if part.is_last { u64::BITS as u8 } else { indexes.clone().last().map_or(0, |index| index + 1) };
+    let by_leader = (before.decided..end).filter(|index| bundle.refused >> index & 1 == 1);
+    let by_apply = indexes.zip(&results).filter(|(_, result)| matches!(result, Applied::Refused(_)));
+    let refused =
+        by_leader.chain(by_apply.map(|(index, _)| index)).fold(before.refused, |all, index| all | 1 << index);
+    if part.is_last {
+        refusals::remember_in_bundle(txn, origin, refused)?;
+        if before.decided > 0 {
+            txn.delete(keys::bundle_progress(origin.edge));
+        }
+    } else if end > before.decided {
+        txn.put(keys::bundle_progress(origin.edge), &BundleProgress { decided: end, refused });
+    }
+    // Even if this leader has refused all the messages that were decided before, it must learn that they were.
+    let is_repeated = part.from < before.decided;
+    Ok(Applied::Bundle(results.into_iter().chain(is_repeated.then_some(Applied::Duplicate)).collect()))
+}
