@@ -56,6 +56,10 @@ pub const SCHEDULE_AHEAD_MAX: Duration = Duration::from_secs(366 * 24 * 3_600);
 pub const SUBSCRIPTIONS_PER_SESSION_DEFAULT: usize = 20_000;
 /// The maximum number of a session's subscriptions sent in one frame: one megabyte with the longest filters.
 pub const SUBSCRIPTIONS_PER_PART_MAX: usize = 1_000;
+
+/// From level 9, a resumed session returns at most so many subscriptions, and the leader reads the others in pages of this
+/// size. Apply depends on this.
+pub const SUBSCRIPTIONS_PER_PAGE: usize = 256;
 /// The maximum number of pushes owed to one terminal. Further pushes are dropped as `over-quota`.
 pub const OWED_PER_TERMINAL_MAX: usize = 10_000;
 /// The maximum number of unacknowledged pushes per terminal, which bounds the duplicates after an edge is lost. A

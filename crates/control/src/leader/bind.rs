@@ -6,6 +6,7 @@
 //!       ─► receipts of both edges applied (so that nothing acknowledged is owed again)
 //!       ─► a DISCONNECT that discards a will applied
 //!       ─► OpenSession committed, where the session changes
+//!       ─► for a large session, its subscriptions listed and OpenSession committed again
 //!       ─► Bound (new epoch)
 //! ```
 //!
@@ -14,7 +15,7 @@
 use cluster_proto::{
     AppId, Incarnation, Level, NodeId, SessionId, State, TerminalId, TerminalNo, TerminalSet,
     command::{Holder, OpenSession},
-    limits::{FRAME_LEN_MAX, SUBSCRIPTIONS_PER_PART_MAX},
+    limits::{FRAME_LEN_MAX, SUBSCRIPTIONS_PER_PAGE, SUBSCRIPTIONS_PER_PART_MAX},
     link::{
         Bind, Bound, Leftovers, Outbound, OutboundStage, RefuseReason, SessionReplyBody, Subscription,
         UnbindReason, WillFate,
@@ -32,6 +33,7 @@ use super::{
     dispatch::Dispatch,
     event::{Answer, LinkId},
     lanes::Lanes,
+    listing::Listing,
     output::{Output, Waiting},
     owners,
     postponed::Postponed,
@@ -163,6 +165,14 @@ impl Binder<'_> {
     pub(super) fn advance(&mut self, key: &Key) {
         if self.queue.get(key).is_some_and(|job| job.stage == Stage::Interrupted) {
             self.start_over(key);
+        } else if let Some(mut listing) = self.queue.take_listing(key, false) {
+            listing.read_page(&self.cx.tables);
+            let is_complete = listing.is_complete();
+            self.queue.continue_listing(key, listing);
+            if is_complete {
+                // The deliveries to repeat may have changed meanwhile.
+                self.open_again(key);
+            }
         } else if self.queue.advance(key) {
             self.open(key, self.cx.tables.terminal_no(key.0, &key.1));
         }
@@ -196,11 +206,23 @@ impl Binder<'_> {
                 session,
                 present,
                 expiry_s,
-                subscriptions,
+                mut subscriptions,
                 mut outbound,
                 inbound,
                 ..
             }) => {
+                if let Some((no, session)) =
+                    no.zip(session).filter(|_| subscriptions.len() == SUBSCRIPTIONS_PER_PAGE)
+                {
+                    let listed =
+                        self.queue.take_listing(key, true).and_then(|it| it.into_subscriptions(session));
+                    let Some(listed) = listed else {
+                        return self
+                            .queue
+                            .continue_listing(key, Box::new(Listing::new(no, session, subscriptions)));
+                    };
+                    subscriptions = listed;
+                }
                 let numbered = no.or_else(|| self.cx.tables.terminal_no(key.0, &key.1));
                 if let Some(no) = numbered {
                     resumed_order::restore(self.cx, self.withheld, no, &mut outbound);

@@ -14,6 +14,7 @@ use fabric_core::link::{Binding, Who};
 
 use super::{
     event::{LinkId, Now},
+    listing::Listing,
     output::Output,
 };
 
@@ -59,6 +60,8 @@ pub(super) struct Job {
     pub(super) taken_over: Option<Epoch>,
     /// Its wait has timed out while receipts of the last connection may still come from its own edge.
     pub(super) overlaps: bool,
+    /// The subscriptions of a large session that have been read so far.
+    listing: Option<Box<Listing>>,
     /// Its terminal was cut off and is no longer, so OpenSession must be proposed again.
     is_freed: bool,
     deadline_ms: u64,
@@ -164,6 +167,7 @@ impl BindQueue {
             unacknowledged: None,
             taken_over: None,
             overlaps: false,
+            listing: None,
             is_freed: false,
             deadline_ms,
         };
@@ -229,6 +233,19 @@ impl BindQueue {
         if let Some(job) = self.jobs.get_mut(key) {
             job.stage = Stage::Opening(bound);
         }
+    }
+
+    /// Gives an opening Bind another turn, in which it continues a [`Listing`].
+    pub(super) fn continue_listing(&mut self, key: &Key, listing: Box<Listing>) {
+        if let Some(job) = self.jobs.get_mut(key) {
+            self.going_on.extend((!listing.is_complete()).then(|| key.clone()));
+            job.listing = Some(listing);
+        }
+    }
+
+    /// Takes the listing of a Bind if it is complete, or if it is not.
+    pub(super) fn take_listing(&mut self, key: &Key, is_complete: bool) -> Option<Box<Listing>> {
+        self.jobs.get_mut(key)?.listing.take_if(|listing| listing.is_complete() == is_complete)
     }
 
     /// Lets an opening Bind wait for [`Self::continue_cut_off`].

@@ -42,6 +42,7 @@ mod frames;
 mod in_flight;
 mod lanes;
 mod last_connections;
+mod listing;
 mod log_out;
 mod logins;
 mod lookups;

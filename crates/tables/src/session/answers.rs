@@ -1,6 +1,6 @@
 //! Builds the `Applied::Session` results of commands that open or change a session.
 
-use cluster_proto::{TerminalNo, rows::SessionRow};
+use cluster_proto::{Level, TerminalNo, limits::SUBSCRIPTIONS_PER_PAGE, rows::SessionRow};
 
 use super::exchanges;
 use crate::{
@@ -9,14 +9,15 @@ use crate::{
     subscription,
 };
 
-/// The result of a CONNECT that resumes a session, with all of the session's state.
+/// The result of a CONNECT that resumes a session, with the session's state.
 pub(super) fn opened(txn: &Txn<'_>, no: TerminalNo, row: &SessionRow) -> Result<Applied, StoreError> {
+    let listed_max = if txn.level() >= Level::V0_4 { SUBSCRIPTIONS_PER_PAGE } else { usize::MAX };
     Ok(Applied::Session {
         no: Some(no),
         session: Some(row.session),
         present: row.present,
         expiry_s: row.expiry_s,
-        subscriptions: subscription::list(txn, no)?,
+        subscriptions: subscription::list(txn, no, None, listed_max)?,
         outbound: exchanges::outbound(txn, no)?,
         inbound: exchanges::inbound(txn, no)?,
         index: txn.head.commands,

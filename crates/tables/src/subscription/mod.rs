@@ -19,7 +19,12 @@ use super::{
 impl Tables {
     /// Its subscriptions, by filter.
     pub fn subscriptions(&self, no: TerminalNo) -> Vec<Subscription> {
-        self.ask(|view| list(view, no))
+        self.ask(|view| list(view, no, None, usize::MAX))
+    }
+
+    /// Returns up to `limit` of a session's subscriptions whose filters follow `after`.
+    pub fn subscriptions_after(&self, no: TerminalNo, after: &str, limit: usize) -> Vec<Subscription> {
+        self.ask(|view| list(view, no, Some(after), limit))
     }
 }
 
@@ -83,14 +88,20 @@ pub(super) fn remove(
 }
 
 /// All subscriptions of a session, by filter.
-pub(super) fn list(tables: &impl Read, no: TerminalNo) -> Result<Vec<Subscription>, StoreError> {
-    let mut subscriptions = Vec::new();
-    tables.scan_prefix(&keys::subscriptions(no), &mut |key, bytes| {
+pub(super) fn list(
+    tables: &impl Read,
+    no: TerminalNo,
+    after: Option<&str>,
+    limit: usize,
+) -> Result<Vec<Subscription>, StoreError> {
+    let (mut subscriptions, all) = (Vec::new(), keys::subscriptions(no));
+    let from = after.map_or_else(|| all.clone(), |filter| keys::after(keys::subscription(no, filter)));
+    tables.scan(&from, keys::prefix_end(&all), &mut |key, bytes| {
         let filter =
             keys::text_of(key).ok_or_else(|| StoreError::damaged("subscription key", key))?.to_owned();
         let SubscriptionRow { qos, options } = SubscriptionRow::decode(key, bytes)?;
         subscriptions.push(Subscription { filter, qos, options });
-        Ok(true)
+        Ok(subscriptions.len() < limit)
     })?;
     Ok(subscriptions)
 }

@@ -635,3 +635,26 @@ fn a_resume_is_not_proposed_again_until_its_terminals_pushes_are_settled() {
     w.pass(200);
     assert!(w.bound(link).is_some_and(|bound| bound.session_present));
 }
+
+#[test]
+fn a_large_session_is_resumed_with_all_its_subscriptions_which_no_entry_reads_at_once() {
+    for count in [255, 256, 257, 512, 900] {
+        let mut w = World::new();
+        w.apply(CommandBody::Raise { level: Level::NEWEST, settings: ClusterSettings::default() });
+        let link = w.link_edge(1);
+        let mut client = w.connect(link, w.lasting("tv"));
+        let filters: Vec<_> = (0..count).map(|n| format!("news/{n:04}")).collect();
+        filters.iter().for_each(|filter| _ = w.subscribe(&mut client, filter, Qos::AtLeastOnce));
+        w.unbind(&client, LASTS);
+        w.take(link);
+        w.commits = false;
+        w.request(link, SessionRequestBody::Bind(Bind { bind_no: 9_999, ..w.lasting("tv") }));
+        while let Some((token, command)) = w.held.pop() {
+            let applied = w.commit(command);
+            assert!(matches!(&applied, Applied::Session { subscriptions, .. } if subscriptions.len() <= 256));
+            w.event(Event::Applied(token, Ok(applied)));
+        }
+        let bound = w.bound(link).expect("the terminal is bound");
+        assert!(bound.session_present && bound.subscriptions.iter().map(|it| &it.filter).eq(&filters));
+    }
+}
