@@ -90,9 +90,10 @@ pub(super) fn rows_of(cx: &Context, push: PushId) -> u64 {
     rows_of_push(audience) * if audience > LARGE_SETS_FROM { ROWS_PER_LARGE_SET } else { 1 }
 }
 
-/// Estimates how much of a step the late audience of a push's next wave takes. Returns `None` if it is costly.
+/// Estimates how much of a step it takes to find the terminals of a push's next wave. Returns `None` if its late audience
+/// is costly.
 pub(super) fn rows_of_resolving(cx: &Context, push: PushId) -> Option<u64> {
-    cx.tables.late_audience_rows(push).map(|rows| rows * WEIGHT_OF_RESOLVING)
+    cx.tables.late_audience_rows(push).map(|rows| (rows + cx.tables.zone_rows(push)) * WEIGHT_OF_RESOLVING)
 }
 
 /// A deadline waits for the receipts from before it, or a terminal that acknowledged in time would be handed over.

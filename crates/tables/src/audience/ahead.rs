@@ -28,6 +28,8 @@ use crate::{
 
 /// A larger result would not fit into a log entry beside the largest message, so apply resolves that audience itself.
 const RESOLVED_SIZE_MAX: usize = 4 * 1024 * 1024;
+/// The same for a late audience, whose command has no message, together with the terminals that have its push in flight.
+const LATE_SIZE_MAX: usize = 7 * 1024 * 1024 - 64 * 1024;
 /// The cost of looking up a terminal id or an alias.
 const ROWS_PER_NAME: u64 = 8;
 /// Many pushes share an entry, so one that reads each terminal may take only this part of the budget.
@@ -58,7 +60,7 @@ impl Tables {
         let about = About::message(&push.message, self.true_ms(now_ms));
         let about = About { kind: push.audience.kind(), online: push.online.as_ref(), ..about };
         let resolved = self.scan_all(|snapshot| match resolve(snapshot, &push.audience, &about)? {
-            Ok(resolved) => for_log(snapshot, resolved).map(|resolved| Some(Ok(resolved))),
+            Ok(resolved) => for_log(snapshot, about.kind, resolved).map(|resolved| Some(Ok(resolved))),
             Err(refusal) => Ok(Some(Err(refusal))),
         });
         Ok(self.answered(resolved).transpose()?.filter(|resolved| resolved.size() <= RESOLVED_SIZE_MAX))
@@ -83,7 +85,11 @@ impl Tables {
     pub fn with_late_audience(&self, push: PushId, now_ms: u64, body: CommandBody) -> CommandBody {
         let true_ms = self.true_ms(now_ms);
         let resolved = self.answered(self.scan_all(|snapshot| late(snapshot, push, true_ms)));
-        match resolved.filter(|resolved| resolved.size() <= RESOLVED_SIZE_MAX) {
+        let in_flight = match &body {
+            CommandBody::ExpirePushes { pushes } => pushes.iter().map(|(_, set)| set.serialized_size()).sum(),
+            _ => 0,
+        };
+        match resolved.filter(|resolved| resolved.size() + in_flight <= LATE_SIZE_MAX) {
             Some(resolved) => CommandBody::WithResolved(Box::new(resolved), Box::new(body)),
             None => body,
         }
@@ -139,7 +145,7 @@ fn late(snapshot: &mut Snapshot<'_>, id: PushId, true_ms: u64) -> Result<Option<
     let has_local_time = localized::row(snapshot, &sets)?.is_some_and(|row| row.local_time.is_some());
     let mut resolve = |matching| {
         let resolved = resolve_late(snapshot, &audience, &about, matching)?;
-        for_log(snapshot, resolved)
+        for_log(snapshot, about.kind, resolved)
     };
     let now = resolve(Matching::Now)?;
     let eventually =
@@ -147,9 +153,15 @@ fn late(snapshot: &mut Snapshot<'_>, id: PushId, true_ms: u64) -> Result<Option<
     Ok(Some(ResolvedLate { push, now, eventually }))
 }
 
-fn for_log(snapshot: &Snapshot<'_>, resolved: Resolved) -> Result<ResolvedAudience, StoreError> {
+fn for_log(
+    snapshot: &Snapshot<'_>,
+    kind: PushKind,
+    resolved: Resolved,
+) -> Result<ResolvedAudience, StoreError> {
     let Head { index, at_ms, .. } = read(snapshot, &keys::head())?.unwrap_or_default();
     let Resolved { any, marked, personal, shown: _ } = resolved;
+    // Apply reads the marks of a topic's subscribers anyway.
+    let marked = if kind == PushKind::Topic { TerminalSet::new() } else { marked };
     Ok(ResolvedAudience { index, at_ms, others: any - &personal, personal, marked })
 }
 

@@ -31,6 +31,7 @@ use crate::{
         txn::Txn,
         view::View,
     },
+    terminal::profile,
     timers,
 };
 
@@ -60,6 +61,17 @@ impl Tables {
     /// Returns when a push was released under this id, its own or a wave's, as a true time.
     pub fn released_at_ms(&self, id: PushId) -> Option<u64> {
         self.ask_push(id, |view, push| released_at_ms(view, id, push))
+    }
+
+    /// Estimates the rows that a step of a push reads to find its terminals' time zones.
+    pub fn zone_rows(&self, push: PushId) -> u64 {
+        self.ask(|view| {
+            let Some(sets) = PushSets::open(view, push)? else { return Ok(0) };
+            if local_time::of(view, &sets)?.is_none() {
+                return Ok(0);
+            }
+            Ok((profile::zones(view, sets.row.app)?.len() * (1 + broad::blocks(view, sets.id)?.len())) as u64)
+        })
     }
 
     /// Returns whether the expiry of a push would take the last step of a release at a local time that is due at `now_ms`.
