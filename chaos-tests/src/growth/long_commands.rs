@@ -1,10 +1,12 @@
 //! The growth cases of the commands whose cost depends on the stored data. Each lasts until the last step is done.
 
+use std::net::TcpListener;
+
 use anyhow::{Result, ensure};
 use jiff::{SignedDuration, Timestamp};
 
-use super::site::{Cost, Site, receive};
-use crate::terminal::connection::Incoming;
+use super::site::{Cost, Site, receive, subscribe};
+use crate::terminal::connection::{Connection, Incoming, Login};
 
 const TO_ALL: &str = r#""to": "all""#;
 /// Has `subscribers` print a line that contains the filter of each subscription.
@@ -45,6 +47,7 @@ pub(super) async fn drop_stalled(site: &mut Site, subscribers: u32) -> Result<Co
     for group in 0..groups {
         last.push(site.push(1_000, &format!(r#""to": "topic and tag:part={group}""#)).await?);
     }
+    site.wait_idle().await?;
     site.measure(async {
         drop(connections);
         for push in &last {
@@ -59,9 +62,43 @@ pub(super) async fn end_large_session(site: &mut Site, subscriptions: u32) -> Re
     site.command("app update grows --subscriptions 100000").await?;
     let filters: Vec<_> = (0..subscriptions).map(|n| format!("filter/{n}")).collect();
     let connection = site.subscribers(1, &filters).await?;
+    site.wait_idle().await?;
     site.measure(async {
         drop(connection);
         site.wait_without(LIST_SUBSCRIPTIONS, "filter/").await
+    })
+    .await
+}
+
+pub(super) async fn resume_large_session(site: &mut Site, subscriptions: u32) -> Result<Cost> {
+    site.command("app update grows --subscriptions 100000").await?;
+    let filters: Vec<_> = (0..subscriptions).map(|n| format!("filter/{n}")).collect();
+    subscribe(&mut site.connect(1, true).await?, &filters).await?;
+    site.restart().await?;
+    site.measure(async { site.connect(1, true).await.map(drop) }).await
+}
+
+pub(super) async fn expire_sessions(site: &mut Site, sessions: u32) -> Result<Cost> {
+    let with_will = |login: Login| Connection::v5(&login).with_expiring_will(&format!("gone/{}", login.id));
+    let mut connections = site.connect_with(sessions, with_will).await?;
+    subscribe(&mut connections, &["filter/all".to_owned()]).await?;
+    site.wait_idle().await?;
+    site.measure(async {
+        drop(connections);
+        site.wait_without(LIST_SUBSCRIPTIONS, "filter/").await
+    })
+    .await
+}
+
+/// The webhook never responds.
+pub(super) async fn hand_over(site: &mut Site, terminals: u32) -> Result<Cost> {
+    let webhook = TcpListener::bind("127.0.0.1:0")?;
+    site.command(&format!("webhook set --fallback http://{}/", webhook.local_addr()?)).await?;
+    site.register(terminals, 7).await?;
+    site.restart().await?;
+    site.measure(async {
+        let push = site.push(1, &format!(r#"{TO_ALL}, "fallback_after": "1s""#)).await?;
+        site.wait_status(&push, |status| status["fallback"]["handed_over"] == terminals).await
     })
     .await
 }
@@ -123,14 +160,14 @@ pub(super) async fn withdraw(site: &mut Site, terminals: u32) -> Result<Cost> {
     .await
 }
 
-/// The push expires, so that it passes all its steps.
+/// The time has passed in the zones east of UTC, has just come in UTC, and does not come in the others.
 pub(super) async fn push_at_local_time(site: &mut Site, terminals: u32) -> Result<Cost> {
-    site.register(terminals, 7).await?;
+    site.register_in_zones(terminals).await?;
     site.restart().await?;
     site.measure(async {
         let at = (Timestamp::now() + SignedDuration::from_secs(2)).strftime("%FT%T");
         let push = site.push(1, &format!(r#"{TO_ALL}, "at_local": "{at}", "ttl": "3s""#)).await?;
-        site.wait_pending(&push, 0).await
+        site.wait_pending(&push, u64::from(terminals) / 25 * 12).await
     })
     .await
 }
@@ -209,7 +246,6 @@ pub(super) async fn delete_quiet_app(site: &mut Site, other_pushes: u32) -> Resu
     site.push(other_pushes, r#""to": "terminal:t{n}""#).await?;
     site.command(PUSH).await?;
     site.restart().await?;
-    site.wait_idle().await?;
     site.measure(async {
         site.command("pushes --app quiet").await?;
         site.delete_app("quiet").await

@@ -41,6 +41,12 @@ pub enum Case {
     Stalled,
     /// Ending a session with 10,000 subscriptions.
     Subscriptions,
+    /// Resuming a session with 10,000 subscriptions.
+    Resume,
+    /// 1,000 lost connections, whose delayed wills are published and retained, and then expire like their sessions.
+    Wills,
+    /// Handing 100,000 terminals over to a fallback webhook.
+    Fallback,
     /// Losing an edge with 1,000 sessions.
     LostEdge,
     /// A push to the users of a seventh of 100,000 terminals, at once and with a late audience.
@@ -51,7 +57,7 @@ pub enum Case {
     OptIn,
     /// Pushes to all of 100,000 terminals: one is recalled, one is replaced, and 20 expire together.
     Withdraw,
-    /// A push at a local time to all of 100,000 terminals.
+    /// A push at a local time to all of 100,000 terminals in 25 time zones.
     LocalTime,
     /// A batch of 1,000 pushes to a topic with 1,000 subscribers.
     Burst,
@@ -117,6 +123,9 @@ impl Case {
             Self::DeleteTerminals => long_commands::delete_terminals(site, 5_000 * times).await,
             Self::Stalled => long_commands::drop_stalled(site, 100 * times).await,
             Self::Subscriptions => long_commands::end_large_session(site, 10_000 * times).await,
+            Self::Resume => long_commands::resume_large_session(site, 10_000 * times).await,
+            Self::Wills => long_commands::expire_sessions(site, 1_000 * times).await,
+            Self::Fallback => long_commands::hand_over(site, 100_000 * times).await,
             Self::LostEdge => long_commands::lose_edge(site, 1_000 * times).await,
             Self::Users => long_commands::push_to_users(site, 100_000 * times).await,
             Self::Names => long_commands::push_to_names(site, 10_000 * times).await,

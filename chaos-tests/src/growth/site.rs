@@ -62,7 +62,8 @@ impl Site {
         self.cluster.node(1).stop().await?;
         self.cluster.set_binary(&find_binary()?);
         self.cluster.heal()?;
-        self.cluster.wait_ready().await
+        self.cluster.wait_ready().await?;
+        self.wait_idle().await
     }
 
     pub(super) async fn stop(self) -> Result<()> {
@@ -84,12 +85,12 @@ impl Site {
         Ok(serde_json::from_str(&self.command(&format!("{line} --json")).await?)?)
     }
 
-    /// Until the node has finished the compactions and scans that follow a start.
+    /// Until the node has finished the flushes, compactions and scans that the preparation has caused.
     pub(super) async fn wait_idle(&self) -> Result<()> {
         loop {
-            let before = self.node().cpu()?;
+            let before = self.cpu().await?;
             sleep(5 * PUSH_EVERY).await;
-            if self.node().cpu()? - before < PUSH_EVERY / 2 {
+            if self.cpu().await? - before < PUSH_EVERY / 2 {
                 return Ok(());
             }
         }
@@ -112,6 +113,16 @@ impl Site {
         self.command("terminal register --from-file list").await.map(drop)
     }
 
+    /// Like [`Self::register`], with one of 25 time zones for each.
+    pub(super) async fn register_in_zones(&self, count: u32) -> Result<()> {
+        let line = |n: u32| format!("t{n},Etc/GMT{:+}\n", i64::from(n % 25) - 12);
+        fs::write(
+            self.dir.join("list.csv"),
+            format!("id,time_zone\n{}", (0..count).map(line).collect::<String>()),
+        )?;
+        self.command("terminal register --from-file list.csv --profile-columns").await.map(drop)
+    }
+
     /// Like [`Self::register`] in seven parts, with the alias that `user` returns for each.
     pub(super) async fn register_users(&self, count: u32, user: impl Fn(u32) -> String) -> Result<()> {
         let lines: String = (0..count).map(|n| format!("t{n},{},{}\n", user(n), n % 7)).collect();
@@ -122,17 +133,21 @@ impl Site {
     /// Connects `t0` and so on to the last node, without persistent sessions, and subscribes each to these filters.
     pub(super) async fn subscribers(&self, count: u32, filters: &[String]) -> Result<Vec<Connection>> {
         let mut connections = self.connect(count, false).await?;
-        for connection in &mut connections {
-            for some in filters.chunks(500) {
-                connection.subscribe(some)?;
-                while !matches!(connection.next().await?, Incoming::Subscribed) {}
-            }
-        }
+        subscribe(&mut connections, filters).await?;
         Ok(connections)
     }
 
     /// Connects `t0` and so on to the last node.
     pub(super) async fn connect(&self, count: u32, persistent: bool) -> Result<Vec<Connection>> {
+        self.connect_with(count, |login| Connection::v5(&Login { persistent, ..login })).await
+    }
+
+    /// Like [`Self::connect`], with the connection that `connection_of` returns for each login.
+    pub(super) async fn connect_with(
+        &self,
+        count: u32,
+        connection_of: impl Fn(Login) -> Connection,
+    ) -> Result<Vec<Connection>> {
         fs::write(self.dir.join("ids"), (0..count).map(|n| format!("t{n}\n")).collect::<String>())?;
         self.command("terminal credential --from-file ids --out credentials").await?;
         let credentials = fs::read_to_string(self.dir.join("credentials"))?;
@@ -146,10 +161,10 @@ impl Site {
                 id: id.to_owned(),
                 token: Some(token.to_owned()),
                 address: node.at(node.ports.mqtt),
-                persistent,
+                persistent: false,
                 will: None,
             };
-            let mut connection = Connection::v5(&login).with_keep_alive(LIMIT);
+            let mut connection = connection_of(login).with_keep_alive(LIMIT);
             while !matches!(connection.next().await?, Incoming::Connected { .. }) {}
             connections.push(connection);
         }
@@ -170,13 +185,18 @@ impl Site {
 
     /// Until a push has an audience, and the given number of it is pending.
     pub(super) async fn wait_pending(&self, push: &str, count: u64) -> Result<()> {
-        loop {
-            let status = self.json(&format!("status {push}")).await?;
-            if status["audience"] != 0 && status["pending"] == count {
-                return Ok(());
-            }
+        self.wait_status(push, |status| status["audience"] != 0 && status["pending"] == count).await
+    }
+
+    pub(super) async fn wait_status(
+        &self,
+        push: &str,
+        is_reached: impl Fn(&serde_json::Value) -> bool,
+    ) -> Result<()> {
+        while !is_reached(&self.json(&format!("status {push}")).await?) {
             sleep(PUSH_EVERY).await;
         }
+        Ok(())
     }
 
     /// So many with these fields, in which `{i}` counts from 0 and `{n}` goes round from 0 to 999; returns the last.
@@ -236,12 +256,12 @@ impl Site {
         };
         wait().await?;
         let done = watch::Sender::new(false);
-        let cpu = self.node().cpu()?;
+        let cpu = self.cpu().await?;
         let began = Instant::now();
         let work = async {
             timeout(LIMIT, work).await.context("the command timed out")??;
             done.send_replace(true);
-            anyhow::Ok((self.node().cpu()? - cpu, began.elapsed()))
+            anyhow::Ok((self.cpu().await? - cpu, began.elapsed()))
         };
         let waits = async {
             let mut longest = Duration::ZERO;
@@ -257,6 +277,11 @@ impl Site {
         Ok(Cost { cpu, took, longest_entry, waited })
     }
 
+    /// The kernel's ticks of 10 ms would be too coarse for the smaller size.
+    async fn cpu(&self) -> Result<Duration> {
+        Ok(Duration::from_secs_f64(self.node().metric("process_cpu_seconds_total").await?))
+    }
+
     fn connection(&self, id: &str, token: Option<String>) -> Connection {
         let address = self.node().at(self.node().ports.mqtt);
         Connection::v5(&Login { id: id.to_owned(), token, address, persistent: false, will: None })
@@ -265,6 +290,16 @@ impl Site {
     fn node(&self) -> &Node {
         &self.cluster.nodes[0]
     }
+}
+
+pub(super) async fn subscribe(connections: &mut [Connection], filters: &[String]) -> Result<()> {
+    for connection in connections {
+        for some in filters.chunks(500) {
+            connection.subscribe(some)?;
+            while !matches!(connection.next().await?, Incoming::Subscribed) {}
+        }
+    }
+    Ok(())
 }
 
 pub(super) async fn receive(connection: &mut Connection) -> Result<()> {

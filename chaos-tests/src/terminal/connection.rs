@@ -111,6 +111,25 @@ impl Connection {
         self
     }
 
+    /// Gives an MQTT 5 connection a delayed will that is retained for a second, and a session that outlasts both.
+    pub(crate) fn with_expiring_will(mut self, topic: &str) -> Self {
+        use v5::mqttbytes::v5::{LastWill, LastWillProperties};
+        if let Self::V5(_, events) = &mut self {
+            let properties = LastWillProperties {
+                delay_interval: Some(1),
+                message_expiry_interval: Some(1),
+                payload_format_indicator: None,
+                content_type: None,
+                response_topic: None,
+                correlation_data: None,
+                user_properties: Vec::new(),
+            };
+            let will = LastWill::new(topic, "gone", v5::mqttbytes::QoS::AtLeastOnce, true, Some(properties));
+            events.options.set_last_will(will).set_session_expiry_interval(Some(4));
+        }
+        self
+    }
+
     /// Sets the user property of an MQTT 5 CONNECT.
     pub(crate) fn with_user_property(mut self, name: &str, value: &str) -> Self {
         if let Self::V5(_, events) = &mut self {
