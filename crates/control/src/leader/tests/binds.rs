@@ -636,19 +636,37 @@ fn a_resume_is_not_proposed_again_until_its_terminals_pushes_are_settled() {
     assert!(w.bound(link).is_some_and(|bound| bound.session_present));
 }
 
+/// Returns a world in which the OpenSession of a resumed session is held, and the session's link and filters.
+fn resume_with_subscriptions(count: usize) -> (World, LinkId, Vec<String>) {
+    let mut w = World::new();
+    w.apply(CommandBody::Raise { level: Level::NEWEST, settings: ClusterSettings::default() });
+    let link = w.link_edge(1);
+    let mut client = w.connect(link, w.lasting("tv"));
+    let filters: Vec<_> = (0..count).map(|n| format!("news/{n:04}")).collect();
+    filters.iter().for_each(|filter| _ = w.subscribe(&mut client, filter, Qos::AtLeastOnce));
+    w.unbind(&client, LASTS);
+    w.take(link);
+    w.commits = false;
+    w.request(link, SessionRequestBody::Bind(Bind { bind_no: 9_999, ..w.lasting("tv") }));
+    (w, link, filters)
+}
+
+#[test]
+fn a_large_session_is_detached_again_if_its_connect_fails_after_the_listing() {
+    let (mut w, link, _) = resume_with_subscriptions(300);
+    w.commit_held();
+    let (token, _) = w.held.remove(0);
+    w.commits = true;
+    w.event(Event::Applied(token, Err(ProposeError::Full)));
+    assert_eq!(w.reply(link), SessionReplyBody::Refused(RefuseReason::Unavailable));
+    let session = w.tables.terminal_no(APP, &terminal("tv")).and_then(|no| w.tables.session(no));
+    assert!(session.is_some_and(|session| session.detached_at_ms.is_some()));
+}
+
 #[test]
 fn a_large_session_is_resumed_with_all_its_subscriptions_which_no_entry_reads_at_once() {
     for count in [255, 256, 257, 512, 900] {
-        let mut w = World::new();
-        w.apply(CommandBody::Raise { level: Level::NEWEST, settings: ClusterSettings::default() });
-        let link = w.link_edge(1);
-        let mut client = w.connect(link, w.lasting("tv"));
-        let filters: Vec<_> = (0..count).map(|n| format!("news/{n:04}")).collect();
-        filters.iter().for_each(|filter| _ = w.subscribe(&mut client, filter, Qos::AtLeastOnce));
-        w.unbind(&client, LASTS);
-        w.take(link);
-        w.commits = false;
-        w.request(link, SessionRequestBody::Bind(Bind { bind_no: 9_999, ..w.lasting("tv") }));
+        let (mut w, link, filters) = resume_with_subscriptions(count);
         while let Some((token, command)) = w.held.pop() {
             let applied = w.commit(command);
             assert!(matches!(&applied, Applied::Session { subscriptions, .. } if subscriptions.len() <= 256));
