@@ -106,7 +106,7 @@ use self::{
     duplicate_edge::Process,
     in_flight::InFlightPushes,
     lanes::{Changed, Lanes},
-    output::{Change, Waiting},
+    output::{Change, PublishingBundle, Waiting},
     periodic_tasks::{PeriodicTask, PeriodicTasks},
     postponed::Postponed,
     pull::{Pull, Pulls},
@@ -348,15 +348,12 @@ impl Leader {
                 }
                 lanes::published(cx, &self.roster.edges, &self.relay, &mut self.dispatch, publishing, result);
             }
-            Waiting::PublishedBundle(bundle) => {
-                let edges = &self.roster.edges;
-                if let Some(node) = edges.node_of(bundle.link) {
-                    self.binds.publish_answered(cx.now, node, bundle.seq);
+            Waiting::PublishedBundle(bundle) => self.bundle_answered(&bundle, &result),
+            Waiting::PublishedPart(key, nth) => {
+                if let Some((bundle, result)) = self.lanes.parts.answered(cx, (key, nth), result) {
+                    self.bundle_answered(&bundle, &result);
                 }
-                let result = self.lanes.parts.join(&bundle, result);
-                lanes::bundles::published(cx, edges, &self.relay, &mut self.dispatch, &bundle, &result);
             }
-            Waiting::PublishedPart(link, seq) => self.lanes.parts.answered(cx, (link, seq), result),
             Waiting::Receipts(node, link, mut receipts) => {
                 let flight = &mut InFlightPushes::new(&self.roster, &mut self.handed, &mut self.shares);
                 if lanes::receipts_committed(cx, flight, (node, link), &mut receipts, &result) {
@@ -428,6 +425,14 @@ impl Leader {
         self.end_quiet_hours();
         self.begin_periodic_tasks();
         self.cluster.sum_stats(&self.roster.edges);
+    }
+
+    fn bundle_answered(&mut self, bundle: &PublishingBundle, result: &Answer) {
+        let edges = &self.roster.edges;
+        if let Some(node) = edges.node_of(bundle.link) {
+            self.binds.publish_answered(self.cx.now, node, bundle.seq);
+        }
+        lanes::bundles::published(&mut self.cx, edges, &self.relay, &mut self.dispatch, bundle, result);
     }
 
     // ------------------------------------------------------------ a connection has ended

@@ -31,8 +31,8 @@ pub(super) enum Waiting {
     Changed(Change),
     Published(Publishing),
     PublishedBundle(PublishingBundle),
-    /// A part of the bundle with this sequence number, other than its last.
-    PublishedPart(LinkId, u64),
+    /// A part of the bundle with this sequence number, and which one.
+    PublishedPart((LinkId, u64), usize),
     Receipts(NodeId, LinkId, Receipts),
     Expired(PeriodicTask, Vec<PushId>),
     Dropped(Vec<Receipt>),

@@ -6,7 +6,6 @@ use cluster_proto::{
     command::{AcceptBundle, BundledPush},
     link::{BundleResults, BundledPublish, Deliver, Lane, Origin, PublishOutcome, Published, RefuseReason},
 };
-use raft_store::Command;
 use tables::Applied;
 
 use super::{
@@ -17,7 +16,7 @@ use crate::leader::{
     dispatch::Dispatch,
     edges::Edges,
     event::{Action, Answer, LinkId},
-    output::{Checked, PublishingBundle, Waiting},
+    output::{Checked, PublishingBundle},
     precedence::{Precedence, Slot},
     quotas::AppQuotas,
     relay::Relay,
@@ -73,9 +72,8 @@ impl Lanes {
             category: None,
             sender: None,
         };
-        let body = self.parts.propose_all_but_last(cx, link, origin, whole);
         let publishing = PublishingBundle { link, seq: origin.seq, messages: bundle.select(checked) };
-        cx.out.propose(Command { origin: Some(origin), body }, Waiting::PublishedBundle(publishing));
+        self.parts.propose(cx, origin, whole, publishing);
     }
 }
 
@@ -92,6 +90,10 @@ pub(in crate::leader) fn published(
     let Ok(Applied::Bundle(applied)) = result else {
         return not_applied(cx, edges, dispatch, publishing, result);
     };
+    // An earlier proposal has decided a part of the bundle.
+    if applied.contains(&Applied::Duplicate) {
+        return not_applied(cx, edges, dispatch, publishing, &Ok(Applied::Duplicate));
+    }
     let proposed = messages.heads().enumerate().filter(|(_, message)| message.refused.is_none());
     delays::announce(cx, edges, (link, seq), proposed.map(|(index, _)| index).zip(applied));
     let (own, mut applied) = (edges.node_of(link), applied.iter());

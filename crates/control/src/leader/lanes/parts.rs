@@ -17,66 +17,71 @@ use crate::leader::{
     output::{PublishingBundle, Waiting},
 };
 
-/// The results so far of the divided bundles that are being committed, by link and sequence number.
+/// The divided bundles that are being committed, by link and sequence number.
 #[derive(Debug, Default)]
-pub(in crate::leader) struct Parts(BTreeMap<(LinkId, u64), Vec<Applied>>);
+pub(in crate::leader) struct Parts(BTreeMap<(LinkId, u64), Divided>);
+
+#[derive(Debug)]
+struct Divided {
+    bundle: PublishingBundle,
+    /// One for each part. They may arrive in any order.
+    results: Vec<Option<Answer>>,
+}
 
 impl Parts {
-    /// Returns the command with the rest of the bundle, which usually is all of it.
-    pub(super) fn propose_all_but_last(
+    /// Proposes a bundle, usually as one command.
+    pub(super) fn propose(
         &mut self,
         cx: &mut Context,
-        link: LinkId,
         origin: Origin,
         whole: AcceptBundle,
-    ) -> CommandBody {
-        let starts = starts_of_later_parts(cx, &whole);
-        if starts.is_empty() {
-            return CommandBody::AcceptBundle(whole);
+        bundle: PublishingBundle,
+    ) {
+        let mut ends = starts_of_later_parts(cx, &whole);
+        if ends.is_empty() {
+            let command = Command { origin: Some(origin), body: CommandBody::AcceptBundle(whole) };
+            return cx.out.propose(command, Waiting::PublishedBundle(bundle));
         }
-        self.0.insert((link, origin.seq), Vec::new());
         let heads: Vec<_> = whole.pushes.heads().collect();
         let indexes: Vec<_> = (0..u64::BITS as u8).filter(|index| whole.refused >> index & 1 == 0).collect();
-        let part = |start: usize, end: usize| {
+        ends.push(heads.len());
+        let (key, mut start) = ((bundle.link, bundle.seq), 0_usize);
+        for (nth, &end) in ends.iter().enumerate() {
             let from = start.checked_sub(1).map_or(0, |previous| indexes[previous] + 1);
             let pushes = whole.pushes.select((start..end).map(|at| (at, heads[at].clone())));
-            let bundle = AcceptBundle { pushes, refused: whole.refused, category: None, sender: None };
-            CommandBody::AcceptPart(BundlePart { from, is_last: end == heads.len() }, bundle)
-        };
-        let mut start = 0;
-        for end in starts {
-            let command = Command { origin: Some(origin), body: part(start, end) };
-            cx.out.propose(command, Waiting::PublishedPart(link, origin.seq));
+            let part = AcceptBundle { pushes, refused: whole.refused, category: None, sender: None };
+            let body = CommandBody::AcceptPart(BundlePart { from, is_last: end == heads.len() }, part);
+            cx.out.propose(Command { origin: Some(origin), body }, Waiting::PublishedPart(key, nth));
             start = end;
         }
-        part(start, heads.len())
+        self.0.insert(key, Divided { bundle, results: ends.iter().map(|_| None).collect() });
     }
 
-    /// Keeps the results of a part other than the last.
+    /// Returns the bundle with its result, once all its parts have one.
     pub(in crate::leader) fn answered(
         &mut self,
         cx: &mut Context,
-        (link, seq): (LinkId, u64),
+        (key, nth): ((LinkId, u64), usize),
         result: Answer,
-    ) {
-        match result {
-            Ok(Applied::Bundle(results)) => {
-                _ = self.0.entry((link, seq)).and_modify(|all| all.extend(results))
-            }
-            Ok(Applied::Duplicate) => {}
-            _ => give_up_link(cx, link, &result),
+    ) -> Option<(PublishingBundle, Answer)> {
+        if !matches!(result, Ok(Applied::Bundle(_) | Applied::Duplicate)) {
+            // At once, or the gap that later commands meet would end the edge's incarnation.
+            give_up_link(cx, key.0, &result);
         }
-    }
-
-    /// Returns the result of a whole bundle from that of its last command. If any message was decided by an earlier
-    /// proposal, the bundle counts as a duplicate, for which the tables know the refused messages.
-    pub(in crate::leader) fn join(&mut self, bundle: &PublishingBundle, last: Answer) -> Answer {
-        let earlier = self.0.remove(&(bundle.link, bundle.seq));
-        let Ok(Applied::Bundle(mut results)) = last else { return last };
-        results.splice(..0, earlier.into_iter().flatten());
-        let proposed = bundle.messages.heads().filter(|message| message.refused.is_none()).count();
-        let is_new = results.len() == proposed && !results.contains(&Applied::Duplicate);
-        Ok(if is_new { Applied::Bundle(results) } else { Applied::Duplicate })
+        let results = &mut self.0.get_mut(&key)?.results;
+        *results.get_mut(nth)? = Some(result);
+        if results.iter().any(Option::is_none) {
+            return None;
+        }
+        let Divided { bundle, results } = self.0.remove(&key)?;
+        let mut all = Vec::new();
+        for result in results.into_iter().flatten() {
+            match result {
+                Ok(Applied::Bundle(part)) => all.extend(part),
+                other => return Some((bundle, other)),
+            }
+        }
+        Some((bundle, Ok(Applied::Bundle(all))))
     }
 }
 

@@ -233,6 +233,17 @@ fn a_bundle_to_a_broad_topic_takes_several_entries_and_one_response() {
 }
 
 #[test]
+fn the_results_of_a_bundles_parts_may_arrive_in_any_order() {
+    let (mut w, from) = broad_topic();
+    publish(&mut w, from, 1, &burst());
+    let parts = std::mem::take(&mut w.held);
+    let answers: Vec<_> =
+        parts.into_iter().map(|(token, part)| Event::Applied(token, Ok(w.commit(part)))).collect();
+    answers.into_iter().rev().for_each(|answer| w.event(answer));
+    assert_eq!(results(&w.take(from)), [ACCEPTED, Err(RefuseReason::NotAuthorized), ACCEPTED, ACCEPTED]);
+}
+
+#[test]
 fn a_new_leader_finishes_a_bundle_of_which_some_parts_are_committed() {
     for committed in 0..=3 {
         let (mut w, from) = broad_topic();
