@@ -16,7 +16,6 @@ const APPS_PER_STEP_MAX: usize = 64;
 pub(super) struct Turns {
     /// The next turn is that of the app after this one.
     last: Option<AppId>,
-    steps: usize,
     due: DueApps,
 }
 
@@ -88,9 +87,8 @@ impl Turns {
         let mut due = self.next_apps(cx, queue, before_ms);
         due.truncate(APPS_PER_STEP_MAX);
         self.last = *due.last()?;
-        // A step may end after one costly item, so the first place goes round.
-        self.steps = self.steps.wrapping_add(1);
-        let first = self.steps % due.len();
+        // A step may end after one costly item, so any app may be the first. A counter could stay in step with the turns.
+        let first = cx.tables.applied().digest as usize % due.len();
         due.rotate_left(first);
         let apps: Vec<_> = due.into_iter().flatten().collect();
         let body = step(&apps);
