@@ -176,6 +176,8 @@ bench-status: build ## measure status queries for broad pushes, with 10 million 
 bench-growth: ## check that costs do not grow with the stored data: each long command at N and 10 N, docs/reference/benchmarks.md; ONLY=idle,change-users
 	@$(SETUP)
 	@$(RELEASE) carillon carillon-chaos
+	@# Otherwise the first case's commits wait while the new programs are written to disk.
+	@sync
 	@target/release/carillon-chaos growth $(if $(ONLY),--only $(ONLY))
 
 bench-wakes: ## encrypted wakes per second against a mock service, and the CPU time of one node and of three: docs/reference/benchmarks.md; ADDRESSES=1000000 NODES=3

@@ -47,7 +47,7 @@ pub(super) async fn drop_stalled(site: &mut Site, subscribers: u32) -> Result<Co
     for group in 0..groups {
         last.push(site.push(1_000, &format!(r#""to": "topic and tag:part={group}""#)).await?);
     }
-    site.wait_idle().await?;
+    site.file_recent_pushes(subscribers * 1_000).await?;
     site.measure(async {
         drop(connections);
         for push in &last {

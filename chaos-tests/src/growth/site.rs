@@ -96,6 +96,16 @@ impl Site {
         }
     }
 
+    /// Has the node write the rows of recent pushes to so many terminals. It keeps those of the last seconds in memory until
+    /// later entries file them, which would make only the smaller size cheap.
+    pub(super) async fn file_recent_pushes(&self, targets: u32) -> Result<()> {
+        sleep(Duration::from_secs(2)).await;
+        for _ in 0..=targets / 8_000 {
+            self.command("terminal register beside --app default").await?;
+        }
+        self.wait_idle().await
+    }
+
     pub(super) async fn wait_raised(&self) -> Result<()> {
         let api = Api::patient(&self.cluster, LIMIT)?;
         while api.cluster_status().await?.level < Level::NEWEST.number() {
