@@ -244,11 +244,12 @@ impl Binder<'_> {
                 | ProposeError::TooLarge
                 | ProposeError::DiskFull
                 | ProposeError::OldClusterRuns,
-            ) => {
+            ) if !self.queue.has_listing(key) => {
                 self.refuse(key, RefuseReason::Unavailable);
             }
-            // It may have the session: the edge resumes, and asks again.
-            Err(_) => {
+            // The connection may have the session, by this proposal or by the one before a listing. The edge resumes, and asks
+            // again.
+            Ok(_) | Err(_) => {
                 if let Some(job) = self.queue.get(key) {
                     self.cx.out.close(job.asked.link);
                 }
@@ -267,12 +268,7 @@ impl Binder<'_> {
     }
 
     fn refuse(&mut self, key: &Key, reason: RefuseReason) {
-        let was_opened = self.queue.take_listing(key, true).is_some();
         let Some(Job { asked, next, .. }) = self.queue.finish(key) else { return };
-        if let Some(edge) = self.roster.edges.get(asked.edge).filter(|_| was_opened) {
-            let detach = detach(&asked, edge.incarnation, asked.bind.session_expiry_s);
-            self.cx.out.propose_until_applied(detach, Waiting::Nothing);
-        }
         self.cx.out.refuse(asked.link, asked.request, reason);
         self.begin(key, next);
     }
@@ -417,19 +413,15 @@ fn leftovers(tables: &Tables, no: TerminalNo, outbound: &[Outbound]) -> Leftover
 /// A connection that is refused after its session was opened: as if it had ended at once.
 fn turn_away(out: &mut Output, asked: &Asked, life: Incarnation, opened: &Opened, reason: RefuseReason) {
     if opened.session.is_some() {
-        out.propose(detach(asked, life, opened.expiry_s), Waiting::Nothing);
+        let body = CommandBody::DetachSession {
+            holder: holder(asked, life),
+            expiry_s: opened.expiry_s,
+            will: WillFate::Discard,
+            unacknowledged: None,
+        };
+        out.propose(Command::own(body), Waiting::Nothing);
     }
     out.refuse(asked.link, asked.request, reason);
-}
-
-fn detach(asked: &Asked, life: Incarnation, expiry_s: u32) -> Command {
-    let holder = holder(asked, life);
-    Command::own(CommandBody::DetachSession {
-        holder,
-        expiry_s,
-        will: WillFate::Discard,
-        unacknowledged: None,
-    })
 }
 
 /// `in_parts`: the edge takes subscriptions ahead of the answer. `leftovers`: see [`SessionReplyBody::Rebound`].

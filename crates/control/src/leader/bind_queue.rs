@@ -243,6 +243,10 @@ impl BindQueue {
         }
     }
 
+    pub(super) fn has_listing(&self, key: &Key) -> bool {
+        self.jobs.get(key).is_some_and(|job| job.listing.is_some())
+    }
+
     /// Takes the listing of a Bind if it is complete, or if it is not.
     pub(super) fn take_listing(&mut self, key: &Key, is_complete: bool) -> Option<Box<Listing>> {
         self.jobs.get_mut(key)?.listing.take_if(|listing| listing.is_complete() == is_complete)
@@ -353,7 +357,7 @@ impl BindQueue {
 
     pub(super) fn publish_answered(&mut self, now: Now, node: NodeId, seq: u64) {
         if let Some(Progress { publishes, .. }) = self.receipts.get_mut(&node) {
-            (publishes.answered, publishes.answered_at_ms) = (seq, Some(now.mono_ms));
+            (publishes.answered, publishes.answered_at_ms) = (publishes.answered.max(seq), Some(now.mono_ms));
         }
     }
 

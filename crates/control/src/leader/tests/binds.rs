@@ -652,15 +652,12 @@ fn resume_with_subscriptions(count: usize) -> (World, LinkId, Vec<String>) {
 }
 
 #[test]
-fn a_large_session_is_detached_again_if_its_connect_fails_after_the_listing() {
+fn the_edge_must_repeat_a_connect_that_fails_after_its_session_was_attached_and_listed() {
     let (mut w, link, _) = resume_with_subscriptions(300);
     w.commit_held();
     let (token, _) = w.held.remove(0);
-    w.commits = true;
     w.event(Event::Applied(token, Err(ProposeError::Full)));
-    assert_eq!(w.reply(link), SessionReplyBody::Refused(RefuseReason::Unavailable));
-    let session = w.tables.terminal_no(APP, &terminal("tv")).and_then(|no| w.tables.session(no));
-    assert!(session.is_some_and(|session| session.detached_at_ms.is_some()));
+    assert!(matches!(w.take(link)[..], [Sent::Closed, ..]) && w.held.is_empty());
 }
 
 #[test]
