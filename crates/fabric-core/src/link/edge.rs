@@ -15,8 +15,8 @@ use cluster_proto::{
     EdgeMs, Epoch, Incarnation, LeaderMs, Level, NodeId, Outcome, PushId, TerminalNo, TerminalSet,
     link::{
         BindingReport, Committed, Credit, EdgeControl, ExchangeStep, FilterDelta, HeldForShare, Hello,
-        Lane as LaneName, LeaderControl, NodeAddresses, Publish, Published, SessionReply, SessionRequestBody,
-        Stats, Unacknowledged, Welcome,
+        Lane as LaneName, LeaderControl, NodeAddresses, Publish, Published, SessionReply, SessionReplyBody,
+        SessionRequestBody, Stats, Unacknowledged, Welcome,
     },
 };
 
@@ -338,6 +338,11 @@ impl EdgeLink {
             // No session goes on with some of its subscriptions: its Bind is asked again on the next link.
             Err(TooManyParts) => return self.restart(now_ms),
         };
+        if matches!(body, SessionReplyBody::Refused(_))
+            && let Some(end) = self.requests.end_of_repeated(reply.request)
+        {
+            self.request(SessionRequestBody::Unbind(end));
+        }
         if self.requests.answer(reply.request) {
             let answer = SessionAnswer::Reply(body);
             self.outputs.push_back(EdgeOutput::SessionAnswered { request: reply.request, answer });

@@ -7,8 +7,8 @@ mod lossy;
 use cluster_proto::{
     AppId, Assignment, Epoch, Message, MessageProperties, PushKind, Qos, TerminalId,
     link::{
-        Bind, PublishBody, PublishOutcome, Receipts, RefuseReason, SessionReplyBody, SessionRequest,
-        SharedInFlight, Step, Subscribe, Subscription, Unbind,
+        Bind, PublishBody, PublishOutcome, Receipts, RefuseReason, SessionRequest, SharedInFlight, Step,
+        Subscribe, Subscription, Unbind, WillFate,
     },
 };
 
@@ -80,7 +80,7 @@ fn unbind(session_expiry_s: u32) -> SessionRequestBody {
         bind_no: 1,
         session_expiry_s,
         unacknowledged: None,
-        will: cluster_proto::link::WillFate::Publish,
+        will: WillFate::Publish,
     })
 }
 
@@ -443,6 +443,23 @@ fn a_bind_given_up_before_it_was_sent_is_forgotten() {
     assert!(link.is_idle() && !drain(&mut link).iter().any(|o| matches!(o, EdgeOutput::Session(_))));
 }
 
+#[test]
+fn a_refused_bind_is_followed_by_its_end_only_if_an_earlier_link_may_have_opened_its_session() {
+    for is_repeated in [false, true] {
+        let mut link = live_link();
+        let request = link.request(bind()).expect("room");
+        if is_repeated {
+            link.handle_disconnected(EdgeMs(10));
+            go_live(&mut link, EdgeMs(3_000), Vec::new());
+        }
+        drain(&mut link);
+        let body = SessionReplyBody::Refused(RefuseReason::Unavailable);
+        link.handle_session_reply(EdgeMs(3_000), SessionReply { request, body });
+        let is_end = |output: &EdgeOutput| matches!(output, EdgeOutput::Session(SessionRequest { body: SessionRequestBody::Unbind(end), .. }) if end.will == WillFate::Discard);
+        assert_eq!(drain(&mut link).iter().any(is_end), is_repeated);
+    }
+}
+
 /// The session may be with its connection: whoever has it on the next link is told that it ended.
 #[test]
 fn of_a_bind_that_was_sent_and_given_up_the_end_is_told_on_the_next_link() {
@@ -468,7 +485,7 @@ fn of_a_bind_that_was_sent_and_given_up_the_end_is_told_on_the_next_link() {
                 panic!("{sent:?}");
             };
             assert_eq!((*same, end.bind_no, end.epoch), (request, 1, Epoch::default()));
-            assert_eq!(end.will, cluster_proto::link::WillFate::Discard);
+            assert_eq!(end.will, WillFate::Discard);
             link.handle_disconnected(now_ms + 10);
         }
         drain(&mut link);
