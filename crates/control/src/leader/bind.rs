@@ -67,26 +67,35 @@ impl Binder<'_> {
         let asked = Asked { link, edge, request, bind, own_rules };
         let Some(asked) = self.postponed.admit(self.cx, self.roster, &key, asked) else { return };
         self.drop_unlinked(&key);
-        let first = self.queue.line_up(&mut self.cx.out, &key, asked);
-        self.begin(&key, first);
+        if let Some(first) = self.queue.line_up(&mut self.cx.out, &key, asked) {
+            self.begin(&key, first);
+        }
     }
 
     /// Ends a waiting Bind whose link has closed. Its repetition must not queue behind it: the last connection's Unbind
     /// would pass, and no takeover would wait for that connection's receipts. If the Unbind has come, the wait is kept.
     fn drop_unlinked(&mut self, key: &Key) {
-        let is_linked = |asked: &Asked| self.roster.edges.on(asked.link).is_some();
-        if self.queue.get(key).is_some_and(|job| !is_linked(&job.asked))
+        if self.queue.get(key).is_some_and(|job| self.roster.edges.on(job.asked.link).is_none())
             && !self.queue.is_opening(key)
             && self.roster.bound_as(&self.cx.tables, key.0, &key.1).is_some()
+            && let Some(older) = self.queue.finish(key).and_then(|job| job.next)
         {
-            let next = self.queue.finish(key).and_then(|job| job.next).filter(is_linked);
-            self.begin(key, next);
+            self.cx.out.refuse(older.link, older.request, RefuseReason::Stale);
         }
     }
 
-    /// `asked`: the Bind whose turn it is, if any.
-    fn begin(&mut self, key: &Key, asked: Option<Asked>) {
-        let Some(asked) = asked else { return };
+    /// Handles Binds that were queued as if they arrived now, because they may have to be [postponed](Postponed).
+    fn readmit(&mut self, key: &Key, queued: impl IntoIterator<Item = Asked>) {
+        let has_newer = self.postponed.has(key);
+        for asked in queued {
+            match has_newer {
+                true => self.cx.out.refuse(asked.link, asked.request, RefuseReason::Stale),
+                false => self.bind(asked.link, asked.request, asked.bind, asked.own_rules),
+            }
+        }
+    }
+
+    fn begin(&mut self, key: &Key, asked: Asked) {
         let no = self.cx.tables.terminal_no(key.0, &key.1);
         let old = self.roster.binding_of(key.0, &key.1, no).map(|(_, old)| old);
         if let Some(reason) = self.shuts_out(&asked, old.is_some()) {
@@ -151,14 +160,8 @@ impl Binder<'_> {
         if self.queue.get(key).is_none_or(|job| matches!(job.stage, Stage::Opening(_))) {
             return;
         }
-        let has_newer = self.postponed.has(key);
-        for asked in self.queue.finish(key).into_iter().flat_map(|job| [Some(job.asked), job.next]).flatten()
-        {
-            match has_newer {
-                true => self.cx.out.refuse(asked.link, asked.request, RefuseReason::Stale),
-                false => self.bind(asked.link, asked.request, asked.bind, asked.own_rules),
-            }
-        }
+        let queued = self.queue.finish(key).into_iter().flat_map(|job| [Some(job.asked), job.next]);
+        self.readmit(key, queued.flatten());
     }
 
     /// The Bind goes on, if it has nothing more to wait for.
@@ -184,7 +187,7 @@ impl Binder<'_> {
         let Some((_, edge)) = self.roster.edges.on(job.asked.link) else {
             // Its edge asks again on its next link, or says there that the connection ended.
             let next = self.queue.finish(key).and_then(|job| job.next);
-            return self.begin(key, next);
+            return self.readmit(key, next);
         };
         // The last connection's SUBSCRIBE may be creating a session, and a leader without a quorum may have a successor that
         // has created one.
@@ -197,6 +200,18 @@ impl Binder<'_> {
         let bound = self.roster.binding_of(key.0, &key.1, no).map(|(who, binding)| (who, binding.epoch));
         self.queue.opening(key, bound);
         self.cx.out.propose(Command::own(open), Waiting::Bind(key.0, key.1.clone()));
+    }
+
+    /// Returns the link of a failed Bind whose connection may have the session, by this proposal or by the one before a
+    /// listing. The caller closes that link before [`Self::committed`], so that its edge resumes and repeats the Bind.
+    pub(super) fn link_in_doubt(&self, key: &Key, result: &Answer) -> Option<LinkId> {
+        use ProposeError::{DiskFull, Full, OldClusterRuns, TooLarge};
+        let is_in_doubt = match result {
+            Ok(Applied::Session { .. } | Applied::Unfinished | Applied::Refused(_)) => false,
+            Ok(_) | Err(Full | TooLarge | DiskFull | OldClusterRuns) => self.queue.has_listing(key),
+            Err(_) => true,
+        };
+        self.queue.get(key).filter(|_| is_in_doubt).map(|job| job.asked.link)
     }
 
     pub(super) fn committed(&mut self, key: &Key, result: Answer) {
@@ -238,23 +253,7 @@ impl Binder<'_> {
             Ok(Applied::Unfinished) => self.open_again(key),
             Ok(Applied::Refused(Refusal::Stale)) => self.refuse(key, RefuseReason::Stale),
             Ok(Applied::Refused(_)) => self.refuse(key, RefuseReason::NotAuthorized),
-            Ok(_)
-            | Err(
-                ProposeError::Full
-                | ProposeError::TooLarge
-                | ProposeError::DiskFull
-                | ProposeError::OldClusterRuns,
-            ) if !self.queue.has_listing(key) => {
-                self.refuse(key, RefuseReason::Unavailable);
-            }
-            // The connection may have the session, by this proposal or by the one before a listing. The edge resumes, and asks
-            // again.
-            Ok(_) | Err(_) => {
-                if let Some(job) = self.queue.get(key) {
-                    self.cx.out.close(job.asked.link);
-                }
-                self.refuse(key, RefuseReason::Unavailable);
-            }
+            Ok(_) | Err(_) => self.refuse(key, RefuseReason::Unavailable),
         }
     }
 
@@ -270,13 +269,15 @@ impl Binder<'_> {
     fn refuse(&mut self, key: &Key, reason: RefuseReason) {
         let Some(Job { asked, next, .. }) = self.queue.finish(key) else { return };
         self.cx.out.refuse(asked.link, asked.request, reason);
-        self.begin(key, next);
+        self.readmit(key, next);
     }
 
     /// `numbered` is the terminal's number, which may be a temporary one.
     fn finish(&mut self, key: &Key, numbered: Option<TerminalNo>, opened: Opened) {
         let Some(job) = self.queue.finish(key) else { return };
-        let Some((_, edge)) = self.roster.edges.on(job.asked.link) else { return self.begin(key, job.next) };
+        let Some((_, edge)) = self.roster.edges.on(job.asked.link) else {
+            return self.readmit(key, job.next);
+        };
         let in_parts = edge.speaks(Level::V0_2);
         let old = self.bound_while_opening(&job).or_else(|| self.roster.binding_of(key.0, &key.1, numbered));
         let follows = old.is_some()
@@ -299,7 +300,7 @@ impl Binder<'_> {
                 answer(&mut self.cx.out, &job.asked, bound, in_parts, leftovers);
             }
         }
-        self.begin(key, job.next);
+        self.readmit(key, job.next);
     }
 
     /// What the terminal had before its session was opened, if that is still there.

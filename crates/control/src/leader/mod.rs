@@ -336,7 +336,11 @@ impl Leader {
             }
             Waiting::EdgeEnded(node, life) if result.is_ok() => self.edge_ended(node, life),
             Waiting::Bind(app, terminal) => {
-                self.binder().committed(&(app, terminal), result);
+                let key = (app, terminal);
+                if let Some(link) = self.binder().link_in_doubt(&key, &result) {
+                    self.close(link);
+                }
+                self.binder().committed(&key, result);
                 self.begin_deferred();
             }
             Waiting::Registered(admission) => admission::committed(cx, &admission, &result),

@@ -636,7 +636,8 @@ fn a_resume_is_not_proposed_again_until_its_terminals_pushes_are_settled() {
     assert!(w.bound(link).is_some_and(|bound| bound.session_present));
 }
 
-/// Returns a world in which the OpenSession of a resumed session is held, and the session's link and filters.
+/// Returns a world in which the OpenSession of a resumed session with a will is held, and the session's link and
+/// filters.
 fn resume_with_subscriptions(count: usize) -> (World, LinkId, Vec<String>) {
     let mut w = World::new();
     w.apply(CommandBody::Raise { level: Level::NEWEST, settings: ClusterSettings::default() });
@@ -647,7 +648,8 @@ fn resume_with_subscriptions(count: usize) -> (World, LinkId, Vec<String>) {
     w.unbind(&client, LASTS);
     w.take(link);
     w.commits = false;
-    w.request(link, SessionRequestBody::Bind(Bind { bind_no: 9_999, ..w.lasting("tv") }));
+    let will = Some(Will { message: published("wills", Qos::AtLeastOnce), delay_s: 0, ttl_ms: None });
+    w.request(link, SessionRequestBody::Bind(Bind { bind_no: 9_999, will, ..w.lasting("tv") }));
     (w, link, filters)
 }
 
@@ -658,6 +660,32 @@ fn the_edge_must_repeat_a_connect_that_fails_after_its_session_was_attached_and_
     let (token, _) = w.held.remove(0);
     w.event(Event::Applied(token, Err(ProposeError::Full)));
     assert!(matches!(w.take(link)[..], [Sent::Closed, ..]) && w.held.is_empty());
+}
+
+#[test]
+fn a_queued_connect_does_not_publish_the_will_of_one_that_its_edge_has_yet_to_repeat() {
+    for subscriptions in [1, 300] {
+        let (mut w, link, _) = resume_with_subscriptions(subscriptions);
+        w.commits = true;
+        let other = w.link_edge(2);
+        w.commits = false;
+        w.request(other, SessionRequestBody::Bind(w.lasting("tv")));
+        if subscriptions == 1 {
+            w.event(Event::LinkClosed(link));
+            w.commit_held();
+        } else {
+            w.commit_held();
+            let (token, _) = w.held.remove(0);
+            w.event(Event::Applied(token, Err(ProposeError::Full)));
+        }
+        let opens = |(_, command): &(_, Command)| matches!(command.body, CommandBody::OpenSession(_));
+        assert!(!w.held.iter().any(opens), "with {subscriptions} subscriptions");
+
+        w.commits = true;
+        w.relink(1, Vec::new(), Vec::new());
+        w.pass(3_200);
+        assert!(w.bound(other).is_some());
+    }
 }
 
 #[test]
