@@ -76,6 +76,12 @@ impl Tables {
         self.ask(|view| first_number(view, &queue.prefix(), keys::before_time(queue.prefix(), before_ms)))
     }
 
+    /// Returns whether anything in a queue is due at `now_ms`.
+    #[cfg(feature = "testing")]
+    pub fn is_due(&self, queue: Queue, now_ms: u64) -> bool {
+        self.earliest(queue, now_ms.saturating_add(1)).is_some()
+    }
+
     /// Returns the oldest purged push for which a temporary number still waits to be freed.
     pub fn numbers_due(&self) -> Option<PushId> {
         let first = self.ask(|view| {

@@ -7,7 +7,7 @@ use cluster_proto::{
     link::{Receipt, Subscription, SubscriptionOptions, WillFate},
 };
 use tables::{
-    Applied, Effect, Refusal,
+    Applied, Effect, Queue, Refusal,
     world::{
         id,
         store::{Store, connection, open, set, terminals},
@@ -195,7 +195,7 @@ fn a_purge_leaves_nothing_of_a_push() {
     ];
     store.receipt(pushes[0], Outcome::Delivered, set(1..100));
     store.at_ms += 5_000;
-    assert_eq!(store.tables.due(store.at_ms, 9), pushes[..2]);
+    assert_eq!(store.tables.expiries_due(None, store.at_ms, 9), pushes[..2]);
     let all = pushes.iter().map(|push| (*push, TerminalSet::new())).collect();
     store.apply(CommandBody::ExpirePushes { pushes: all });
     store.purge();
@@ -286,7 +286,7 @@ fn session_expiry_stops_at_its_bound_of_rows_and_ends_each_session_as_a_whole() 
     }
     store.at_ms += 1_000;
     for left in [3, 1, 0] {
-        assert!(store.tables.sessions_due(store.at_ms));
+        assert!(store.tables.is_due(Queue::Session, store.at_ms));
         store.apply(CommandBody::ExpireSessions { limit: 100 });
         assert_eq!(store.tables.sessions_len(), left);
         assert_eq!(store.tables.subscriptions(TerminalNo::UNREGISTERED_FIRST), []);

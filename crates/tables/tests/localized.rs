@@ -158,11 +158,11 @@ fn the_time_to_live_ends_zone_by_zone_and_a_purge_leaves_nothing() {
         pass(&mut store, HOUR_MS);
         pass(&mut store, HOUR_MS);
         assert_eq!(payloads(&store), ["", "", "", "", "hello"]);
-        assert_eq!(store.tables.due(store.at_ms, 9), [push]);
+        assert_eq!(store.tables.expiries_due(None, store.at_ms, 9), [push]);
         store.apply(CommandBody::ExpirePushes { pushes: vec![(push, TerminalSet::new())] });
         let taken = store.tables.taken_back(push).into_iter().map(|part| (part.state, part.terminals));
         assert_eq!(taken.collect::<Vec<_>>(), [2, 1].map(|no| (State::Expired, set([no]))));
-        assert!(store.tables.due(store.at_ms, 9).is_empty());
+        assert!(store.tables.expiries_due(None, store.at_ms, 9).is_empty());
 
         // The few that remain get owed rows of their own.
         store.receipt(push, Outcome::Delivered, set(6..=size));

@@ -63,8 +63,8 @@ fn what_lives_for_an_hour_lives_for_an_hour_whatever_the_clocks_say_meanwhile() 
     let push = push(&mut store, HOUR, None);
     for ahead_ms in [YEAR, -40 * YEAR, 0] {
         set_time(&mut store, ahead_ms);
-        assert!(store.tables.due(400 * DAY + HOUR - 1, 9).is_empty());
-        assert_eq!(store.tables.due(400 * DAY + HOUR, 9), [push]);
+        assert!(store.tables.expiries_due(None, 400 * DAY + HOUR - 1, 9).is_empty());
+        assert_eq!(store.tables.expiries_due(None, 400 * DAY + HOUR, 9), [push]);
     }
     set_time(&mut store, YEAR);
     assert_eq!(store.tables.true_ms(400 * DAY), 35 * DAY);
@@ -91,7 +91,7 @@ fn schedules_follow_the_true_time_and_live_as_long_from_then_on() {
             |store: &Store, now_ms| store.tables.owed(TerminalNo(1), PushId(0), FOR_EVER, now_ms, 9).len();
         assert_eq!(owed(&store, 403 * DAY + HOUR - 1), 1, "{terminals}");
         assert_eq!(owed(&store, 403 * DAY + HOUR), 0, "{terminals}");
-        assert_eq!(store.tables.due(403 * DAY + HOUR, 9), [pushes[0], pushes[1]]);
+        assert_eq!(store.tables.expiries_due(None, 403 * DAY + HOUR, 9), [pushes[0], pushes[1]]);
     }
 }
 
@@ -127,7 +127,7 @@ fn the_expiry_of_a_held_push_follows_the_true_time_until_its_start() {
         store.apply(CommandBody::HoldPush { app, push });
         set_time(&mut store, 5 * DAY as i64);
         store.at_ms = 415 * DAY + HOUR;
-        assert!(store.tables.due(store.at_ms, 9).is_empty());
+        assert!(store.tables.expiries_due(None, store.at_ms, 9).is_empty());
         set_time(&mut store, 5 * DAY as i64 + 1);
         assert!(released(&mut store).is_empty());
         assert_eq!(store.tables.still_held(&[push]), [push]);

@@ -12,12 +12,8 @@ use crate::{
 };
 
 impl Tables {
-    /// Pushes whose time to live is over at `now_ms`, and that are not withdrawn.
-    pub fn due(&self, now_ms: u64, limit: usize) -> Vec<PushId> {
-        self.expiries_due(None, now_ms, limit)
-    }
-
-    /// Like [`Self::due`]. `app` must be one of [`Self::apps_due`], or `None` for all apps.
+    /// Returns pushes that are not withdrawn and whose time to live is over at `now_ms`. `app` must be one of
+    /// [`Self::apps_due`], or `None` for all apps.
     pub fn expiries_due(&self, app: Option<AppId>, now_ms: u64, limit: usize) -> Vec<PushId> {
         self.ask(|view| {
             let mut due = Vec::new();

@@ -1,8 +1,8 @@
 //! Stores retained messages (MQTT section 3.3.1.3): the last message that was published with RETAIN on each topic.
 //!
 //! Retained messages have no delivery status. Each has up to five rows: its metadata, which scans read; the message; an
-//! index entry by id; and, if it expires, an entry in the expiry queue and in its index. Reads skip expired messages, but these count
-//! towards quotas until `ExpireRetained` removes them.
+//! index entry by id; and, if it expires, an entry in the expiry queue and in its index. Reads skip expired messages,
+//! but these count towards quotas until `ExpireRetained` removes them.
 //!
 //! A QoS 0 message that is delivered outside the log always counts as earlier than a subscription, because a duplicate
 //! is better than a loss.
@@ -46,11 +46,6 @@ impl Tables {
     /// How many messages an app retains.
     pub fn retained_len(&self, app: AppId) -> u64 {
         self.ask(|view| Ok(quotas::retained_count(view, app)?.messages))
-    }
-
-    /// Whether the time to live of a retained message is over at `now_ms`.
-    pub fn retained_due(&self, now_ms: u64) -> bool {
-        self.earliest(Queue::Retained, now_ms.saturating_add(1)).is_some()
     }
 }
 

@@ -13,7 +13,7 @@ use cluster_proto::{
 
 use super::{exchanges, imported, room, will_rules::DueWill, wills};
 use crate::{
-    Applied, Queue, Tables,
+    Applied, Queue,
     backlog::ROWS_PER_STEP_MAX,
     deferred::{self, Rest},
     push::{abandon, cut_off},
@@ -45,13 +45,6 @@ const PARTS_AT_ONCE_MAX: usize = 1_024;
 
 /// The [`SessionRow::bind_no`] of a remnant. Edges number their connections from 1.
 const NO_CONNECTION: u64 = 0;
-
-impl Tables {
-    /// Whether a detached session has to end at `now_ms`.
-    pub fn sessions_due(&self, now_ms: u64) -> bool {
-        self.earliest(Queue::Session, now_ms.saturating_add(1)).is_some()
-    }
-}
 
 pub(crate) fn expire(txn: &mut Txn<'_>, apps: &[AppId], limit: u32) -> Result<Applied, StoreError> {
     txn.budget.grant(txn.agreed.step_rows);

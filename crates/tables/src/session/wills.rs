@@ -24,7 +24,7 @@ use super::{
     will_rules::{self, DueWill},
 };
 use crate::{
-    Applied, Queue, Tables, app,
+    Applied, Queue, app,
     audience::{self, About},
     backlog::{ROWS_PER_STEP_MAX, rows_of_push},
     cluster::publish_ttl,
@@ -37,13 +37,6 @@ use crate::{
 
 /// The cost of a will apart from its audience. Apply depends on this.
 const ROWS_PER_WILL: usize = 8;
-
-impl Tables {
-    /// Whether a will has to be published at `now_ms`.
-    pub fn wills_due(&self, now_ms: u64) -> bool {
-        self.earliest(Queue::Will, now_ms.saturating_add(1)).is_some()
-    }
-}
 
 /// The will of a new connection, in place of whatever there is. The caller writes the session's row.
 pub(super) fn set(

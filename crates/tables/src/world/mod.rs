@@ -121,7 +121,12 @@ impl Generator {
             69..75 => self.detach(),
             75..77 => CommandBody::ExpireSessions { limit: self.rng.random_range(0..4) },
             77..82 => CommandBody::ExpirePushes {
-                pushes: self.tables.due(self.at_ms, 9).into_iter().map(|p| (p, self.in_flight(p))).collect(),
+                pushes: self
+                    .tables
+                    .expiries_due(None, self.at_ms, 9)
+                    .into_iter()
+                    .map(|p| (p, self.in_flight(p)))
+                    .collect(),
             },
             82..85 => {
                 let push = self.push();

@@ -114,7 +114,7 @@ fn compare(tables: [&Tables; 2], is_thorough: bool) {
             (no, [true, false].map(|all| it.pending_for(no, all)), it.owed_before(no, last, false, 99))
         });
     }
-    same(tables, |it| sorted(it.due(now_ms + 500, usize::MAX)));
+    same(tables, |it| sorted(it.expiries_due(None, now_ms + 500, usize::MAX)));
     same(tables, |it| {
         [Queue::Expiry, Queue::Settled(Sender::BackEnd), Queue::Settled(Sender::Terminal)]
             .map(|queue| it.earliest(queue, u64::MAX))

@@ -6,7 +6,7 @@ use cluster_proto::{
     link::{Subscription, SubscriptionOptions, Unacknowledged, WillFate},
 };
 use tables::{
-    Applied,
+    Applied, Queue,
     world::store::{connection, open, set, subscribe, will},
 };
 
@@ -153,7 +153,7 @@ fn the_will_delays_of_a_lost_edge_count_from_the_time_of_the_loss() {
     store.end_edge(1, 1);
     store.at_ms += 11_000;
     store.finish_deferred();
-    while store.tables.wills_due(store.at_ms) {
+    while store.tables.is_due(Queue::Will, store.at_ms) {
         store.apply(CommandBody::PublishWills { limit: 100 });
     }
     assert_eq!(store.tables.applied().last_push.0, 500);

@@ -7,7 +7,7 @@ use cluster_proto::{
 };
 use fabric_core::subscriptions::filter;
 use tables::{
-    AppRecord, ReleasePhase, Tables,
+    AppRecord, Queue, ReleasePhase, Tables,
     world::{DAY_MS, FILTERS, REGISTERED, TOPICS, audience::meant, message},
 };
 
@@ -29,10 +29,13 @@ impl Model {
         assert_eq!(tables.sessions_len(), self.sessions.len() as u64);
         let due = self.sessions.values().filter_map(|session| session.will.as_ref()?.1);
         let first = due.min().unwrap_or(u64::MAX - 1);
-        assert!(!tables.wills_due(first - 1) && tables.wills_due(first) == (first < u64::MAX - 1));
+        assert!(
+            !tables.is_due(Queue::Will, first - 1)
+                && tables.is_due(Queue::Will, first) == (first < u64::MAX - 1)
+        );
         assert_eq!(tables.command_index(), self.commands);
         let alive = |p: &&Push| p.settled_at_ms.is_none() && p.withdrawn.is_none();
-        let due = tables.due(self.at_ms, usize::MAX);
+        let due = tables.expiries_due(None, self.at_ms, usize::MAX);
         let expected: BTreeSet<_> = self
             .pushes
             .kept
@@ -311,6 +314,6 @@ impl Model {
             assert_eq!(found, expected, "{filter}");
         }
         let due = self.retained.values().any(|(.., at_ms)| at_ms.is_some_and(|at_ms| at_ms <= self.at_ms));
-        assert_eq!(tables.retained_due(self.at_ms), due);
+        assert_eq!(tables.is_due(Queue::Retained, self.at_ms), due);
     }
 }

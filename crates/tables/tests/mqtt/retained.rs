@@ -12,7 +12,7 @@ use cluster_proto::{
 use fabric_core::subscriptions::filter;
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
 use tables::{
-    Applied, Refusal, RetainedPage,
+    Applied, Queue, Refusal, RetainedPage,
     world::{
         message,
         store::{Store, accept, connection, create, kept, subscribe, terminals},
@@ -250,23 +250,26 @@ fn a_retained_message_lives_as_long_as_it_says() {
     retain_for("d", Some(3_000));
     let start = store.at_ms;
     assert_eq!(page(&store, "b").messages[0].expires_at_ms, Some(LeaderMs(start + 2_000)));
-    assert!(!store.tables.retained_due(start + 999) && store.tables.retained_due(start + 1_000));
+    assert!(
+        !store.tables.is_due(Queue::Retained, start + 999)
+            && store.tables.is_due(Queue::Retained, start + 1_000)
+    );
 
     store.at_ms += 1_000;
     assert_eq!(topics(&store, "#"), ["b", "c", "d"], "not sent any more");
     assert_eq!(store.tables.retained_len(APP), 4, "and still there");
     store.apply(CommandBody::ExpireRetained { limit: 0 });
-    assert!(store.tables.retained_due(store.at_ms));
+    assert!(store.tables.is_due(Queue::Retained, store.at_ms));
     store.apply(CommandBody::ExpireRetained { limit: 9 });
     assert_eq!(store.tables.retained_len(APP), 3);
-    assert!(!store.tables.retained_due(store.at_ms));
+    assert!(!store.tables.is_due(Queue::Retained, store.at_ms));
 
     store.at_ms += 5_000;
     store.apply(CommandBody::ExpireRetained { limit: 1 });
     assert_eq!(store.tables.retained_len(APP), 2);
     store.apply(CommandBody::ExpireRetained { limit: 9 });
     assert_eq!(topics(&store, "#"), ["c"]);
-    assert!(!store.tables.retained_due(u64::MAX - 1));
+    assert!(!store.tables.is_due(Queue::Retained, u64::MAX - 1));
 }
 
 #[test]

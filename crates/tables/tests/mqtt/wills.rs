@@ -7,7 +7,7 @@ use cluster_proto::{
     settings::ClusterSettings,
 };
 use tables::{
-    Effect,
+    Effect, Queue,
     world::{
         id, message,
         store::{Opened, Store, connection, kept, open, will},
@@ -29,11 +29,11 @@ fn connect(store: &mut Store, holder: &Holder, expiry_s: u32, will: Will) -> Ope
 
 fn publish_due(store: &mut Store, after_ms: u64) -> Vec<String> {
     store.at_ms += after_ms;
-    assert!(!store.tables.wills_due(store.at_ms - 1), "not before its time");
-    let is_due = store.tables.wills_due(store.at_ms);
+    assert!(!store.tables.is_due(Queue::Will, store.at_ms - 1), "not before its time");
+    let is_due = store.tables.is_due(Queue::Will, store.at_ms);
     store.apply(CommandBody::PublishWills { limit: 9 });
     assert_eq!(is_due, !published(store).is_empty());
-    assert!(!store.tables.wills_due(store.at_ms));
+    assert!(!store.tables.is_due(Queue::Will, store.at_ms));
     published(store)
 }
 
@@ -95,7 +95,7 @@ fn a_delay_ends_with_the_session() {
     store.at_ms += 10_000;
     store.apply(CommandBody::ExpireSessions { limit: 9 });
     assert_eq!(published(&store), ["down"]);
-    assert!(!store.tables.wills_due(u64::MAX - 1));
+    assert!(!store.tables.is_due(Queue::Will, u64::MAX - 1));
     // Or at once.
     connect(&mut store, &connection(1, 1, 3), 60, will("down", 30));
     store.lose(&connection(1, 1, 3), 0);
@@ -111,7 +111,7 @@ fn a_session_that_is_resumed_before_the_delay_is_over_discards_the_will() {
     store.at_ms += 4_999;
     assert!(store.connect(open(&connection(1, 2, 1), 60)).present);
     assert!(published(&store).is_empty());
-    assert!(!store.tables.wills_due(u64::MAX - 1));
+    assert!(!store.tables.is_due(Queue::Will, u64::MAX - 1));
     store.lose(&connection(1, 2, 1), 0);
     assert!(published(&store).is_empty(), "the new connection has no will");
 }
@@ -220,7 +220,9 @@ fn the_end_of_an_edge_with_very_many_sessions_is_done_a_part_at_a_time() {
     store.end_edge(1, 1);
     assert_eq!(published(&store).len(), 2_000);
     assert_eq!(store.tables.sessions_len(), u64::from(2 * MANY) - 1_000);
-    assert!(store.tables.sessions_due(store.at_ms) && store.tables.wills_due(store.at_ms));
+    assert!(
+        store.tables.is_due(Queue::Session, store.at_ms) && store.tables.is_due(Queue::Will, store.at_ms)
+    );
     // Who comes back meanwhile finds no session, or its session, and its will is published.
     assert!(!store.connect(open(&connection(MANY - 1, 2, 1), 60)).present);
     assert_eq!(published(&store), ["down"]);
@@ -231,7 +233,9 @@ fn the_end_of_an_edge_with_very_many_sessions_is_done_a_part_at_a_time() {
     assert_eq!(published(&store).len(), 199);
     store.apply(CommandBody::PublishWills { limit: 1_000 });
     assert_eq!(published(&store).len(), 199);
-    assert!(!store.tables.sessions_due(store.at_ms) && !store.tables.wills_due(store.at_ms));
+    assert!(
+        !store.tables.is_due(Queue::Session, store.at_ms) && !store.tables.is_due(Queue::Will, store.at_ms)
+    );
     assert_eq!(store.tables.sessions_len(), u64::from(MANY) + 1);
 }
 
@@ -311,5 +315,5 @@ fn registering_a_client_ends_its_session_and_publishes_its_will() {
     let terminals = vec![NewTerminal { id: id(1), tags: None, alias: None }];
     store.apply(CommandBody::RegisterTerminals { app: cluster_proto::AppId::DEFAULT, terminals });
     assert_eq!(published(&store), ["down"]);
-    assert!(!store.tables.wills_due(u64::MAX - 1));
+    assert!(!store.tables.is_due(Queue::Will, u64::MAX - 1));
 }
