@@ -19,6 +19,9 @@ pub const PROPERTIES_LEN_MAX: usize = 16 * 1024;
 pub const MQTT_PACKET_LEN_MAX: usize = PAYLOAD_LEN_MAX + 64 * 1024;
 /// The maximum size of a frame on the link and on Raft's streams. Snapshot files are not sent in frames.
 pub const FRAME_LEN_MAX: usize = 8 * 1024 * 1024;
+/// The maximum bytes of one call's commands. They share one entry, which must fit into a frame together with its
+/// envelope.
+pub const PROPOSAL_LEN_MAX: usize = FRAME_LEN_MAX - 1024 * 1024;
 /// The maximum number of terminals and aliases listed in one audience, and of terminals in one frame of a bulk call.
 pub const TERMINALS_PER_CALL_MAX: usize = 100_000;
 /// The maximum length of an alias, in bytes.

@@ -19,7 +19,10 @@ use std::{
     time::Duration,
 };
 
-use cluster_proto::{Level, NodeId, limits::PROPOSAL_BATCH_LEN_MAX};
+use cluster_proto::{
+    Level, NodeId,
+    limits::{PROPOSAL_BATCH_LEN_MAX, PROPOSAL_LEN_MAX},
+};
 use futures_util::future::BoxFuture;
 use tables::{Applied, ENTRY_WEIGHT_MAX};
 use tokio::{
@@ -37,9 +40,6 @@ use crate::{
 const QUEUE_LEN_MAX: usize = 16 * 1024;
 /// The maximum bytes of queued commands. Further calls are refused with [`ProposeError::Full`].
 const QUEUE_BYTES_MAX: usize = 64 * 1024 * 1024;
-/// The maximum bytes of one call's commands. They share one entry, which must fit into a frame together with its
-/// envelope.
-pub const PROPOSAL_LEN_MAX: usize = cluster_proto::limits::FRAME_LEN_MAX - 1024 * 1024;
 /// The maximum number of log entries in flight at once. Beyond that, commands are batched into the next entry.
 const IN_FLIGHT_MAX: usize = 2;
 /// An entry with this many commands or pushes is a *bulk* entry.

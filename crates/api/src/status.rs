@@ -6,10 +6,10 @@ use cluster_proto::{
     bridge::BRIDGES_MAX,
     event::CHOICES_LEN_MAX,
     join::{JoinRefusal, TOKENS_MAX},
-    limits::SAVED_AUDIENCES_MAX,
+    limits::{PROPOSAL_LEN_MAX, SAVED_AUDIENCES_MAX},
 };
 use net::tokens::{AuthError, IssueError};
-use raft_store::{MembershipError, NoResult, ProposeError, proposer::PROPOSAL_LEN_MAX};
+use raft_store::{MembershipError, NoResult, ProposeError};
 use tables::{Applied, Refusal};
 use tonic::{Code, Status};
 

@@ -6,6 +6,7 @@
 use cluster_proto::{
     AppId, Audience, Level, Message, PushId, PushKind, TerminalSet,
     command::{AcceptPush, CommandBody, ResolvedAudience, ResolvedLate},
+    limits::PROPOSAL_LEN_MAX,
     rows::{AudienceFilterRow, Head},
 };
 use roaring::MultiOps as _;
@@ -29,7 +30,7 @@ use crate::{
 /// A larger result would not fit into a log entry beside the largest message, so apply resolves that audience itself.
 const RESOLVED_SIZE_MAX: usize = 4 * 1024 * 1024;
 /// The same for a late audience, whose command has no message, together with the terminals that have its push in flight.
-const LATE_SIZE_MAX: usize = 7 * 1024 * 1024 - 64 * 1024;
+const LATE_SIZE_MAX: usize = PROPOSAL_LEN_MAX - 64 * 1024;
 /// The cost of looking up a terminal id or an alias.
 const ROWS_PER_NAME: u64 = 8;
 /// Many pushes share an entry, so one that reads each terminal may take only this part of the budget.
