@@ -30,7 +30,7 @@ pub(crate) fn accept(
         .filter(|index| bundle.refused >> index & 1 == 0)
         .take(bundle.pushes.len());
     let repeated = indexes.clone().filter(|index| *index < before.decided).count();
-    let results = accept_bundle::accept(txn, Some(origin), bundle, repeated)?;
+    let mut results = accept_bundle::accept(txn, Some(origin), bundle, repeated)?;
 
     let end =
         if part.is_last { u64::BITS as u8 } else { indexes.clone().last().map_or(0, |index| index + 1) };
@@ -47,6 +47,8 @@ pub(crate) fn accept(
         txn.put(keys::bundle_progress(origin.edge), &BundleProgress { decided: end, refused });
     }
     // Even if this leader has refused all the messages that were decided before, it must learn that they were.
-    let is_repeated = part.from < before.decided;
-    Ok(Applied::Bundle(results.into_iter().chain(is_repeated.then_some(Applied::Duplicate)).collect()))
+    if part.from < before.decided {
+        results.push(Applied::Duplicate);
+    }
+    Ok(Applied::Bundle(results))
 }

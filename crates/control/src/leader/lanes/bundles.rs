@@ -1,4 +1,5 @@
-//! Proposes an edge's bundle of messages as one command or in [parts](super::parts), and responds with a result for each message.
+//! Proposes an edge's bundle of messages as one command or in [parts](super::parts),
+//! and responds with a result for each message.
 
 use cluster_proto::{
     Audience, PushId,
