@@ -29,7 +29,7 @@ pub(super) struct Postponed {
 }
 
 impl Postponed {
-    /// Returns the Bind if it need not wait. It replaces an older one that waits.
+    /// Returns the Bind if it need not wait. It replaces one that waits, unless it is a repetition and thus older.
     pub(super) fn admit(
         &mut self,
         cx: &mut Context,
@@ -37,8 +37,11 @@ impl Postponed {
         key: &Key,
         asked: Asked,
     ) -> Option<Asked> {
-        self.refuse_older(&mut cx.out, key);
-        if !must_wait(cx, roster, key, &asked) {
+        let must_wait = must_wait(cx, roster, key, &asked);
+        if self.has(key) && (must_wait || !has_session(cx, roster, key, &asked)) {
+            self.refuse_older(&mut cx.out, key);
+        }
+        if !must_wait {
             return Some(asked);
         }
         self.binds.insert(key.clone(), asked);
@@ -82,6 +85,15 @@ fn must_wait(cx: &Context, roster: &Roster, key: &Key, asked: &Asked) -> bool {
         edge.is_restoring_with(no) && roster.edge_of(no).is_none_or(|bound_at| bound_at == node)
     };
     roster.edges.iter().any(is_reported) || may_have_disconnected(cx, roster, key, no, asked)
+}
+
+/// Whether the session was already opened for this Bind's connection.
+fn has_session(cx: &Context, roster: &Roster, key: &Key, asked: &Asked) -> bool {
+    let session = cx.tables.terminal_no(key.0, &key.1).and_then(|no| cx.tables.session(no));
+    session.zip(roster.edges.get(asked.edge)).is_some_and(|(session, edge)| {
+        (session.edge, session.incarnation, session.bind_no)
+            == (asked.edge, edge.incarnation, asked.bind.bind_no)
+    })
 }
 
 /// Whether another edge holds the terminal's will, and may not have reported the end of that connection yet.

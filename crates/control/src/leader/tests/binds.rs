@@ -648,9 +648,13 @@ fn resume_with_subscriptions(count: usize) -> (World, LinkId, Vec<String>) {
     w.unbind(&client, LASTS);
     w.take(link);
     w.commits = false;
-    let will = Some(Will { message: published("wills", Qos::AtLeastOnce), delay_s: 0, ttl_ms: None });
-    w.request(link, SessionRequestBody::Bind(Bind { bind_no: 9_999, will, ..w.lasting("tv") }));
+    w.request(link, SessionRequestBody::Bind(resuming_with_will(&w)));
     (w, link, filters)
+}
+
+fn resuming_with_will(w: &World) -> Bind {
+    let will = Some(Will { message: published("wills", Qos::AtLeastOnce), delay_s: 0, ttl_ms: None });
+    Bind { bind_no: 9_999, will, ..w.lasting("tv") }
 }
 
 #[test]
@@ -682,9 +686,11 @@ fn a_queued_connect_does_not_publish_the_will_of_one_that_its_edge_has_yet_to_re
         assert!(!w.held.iter().any(opens), "with {subscriptions} subscriptions");
 
         w.commits = true;
-        w.relink(1, Vec::new(), Vec::new());
-        w.pass(3_200);
-        assert!(w.bound(other).is_some());
+        let link = w.relink(1, Vec::new(), Vec::new());
+        w.request(link, SessionRequestBody::Bind(resuming_with_will(&w)));
+        assert!(w.bound(link).is_some() && w.bound(other).is_none());
+        w.pass(200);
+        assert_eq!(unbinds(&w.take(link)), 1, "the newer connection takes over");
     }
 }
 
