@@ -110,6 +110,7 @@ impl Services {
         };
         let missing: Vec<_> = ids.iter().filter(|id| known(id).is_none()).cloned().collect();
         self.refuse_bridges(app, missing.iter())?;
+        self.check_quota(app, missing.iter().cloned().map(Ok)).await?;
         let without_attributes = |id| Ok((NewTerminal { id, tags: None, alias: None }.into(), 0));
         let (nos, _) = self
             .register_all(app, missing.len(), missing.clone().into_iter().map(without_attributes))

@@ -1,19 +1,19 @@
 //! Registers terminals from a request or a stream. The commands have a bounded size, so that pushes behind them in the
 //! log do not wait long.
 
-use std::pin::Pin;
+use std::{collections::BTreeSet, pin::Pin};
 
 use bytes::Bytes;
 use cluster_grpc::admin::{self, RegisterStreamResponse, Stop};
 use cluster_proto::{
-    AppId, TerminalNo, TerminalSet, command::TerminalChange, profile::Registration, rows::QueueId,
+    AppId, TerminalId, TerminalNo, TerminalSet, command::TerminalChange, profile::Registration, rows::QueueId,
 };
 use futures_util::{
     FutureExt as _, StreamExt as _,
     stream::{FuturesOrdered, Stream},
 };
 use raft_store::CommandBody;
-use tables::Applied;
+use tables::{Applied, Refusal};
 use tonic::Status;
 use tonic_types::ErrorInfo;
 
@@ -39,6 +39,9 @@ const IN_FLIGHT_MAX: usize = 3;
 /// Most terminals in one message of a stream.
 const MESSAGE_MAX: usize = 100_000;
 
+/// A call with up to this many terminals registers none if they exceed the quota, although it takes several commands.
+const REFUSED_WHOLE_MAX: usize = 5_000;
+
 /// The most terminals that get another alias in one command. That costs several times as much as a registration.
 const ALIAS_CHANGES_MAX: u64 = 64;
 
@@ -58,6 +61,8 @@ impl Services {
         validate::some("terminals", all.len())?;
         let check = move || services.check_all(app, &all).map(|()| all);
         let all = handover.intake.parse(encoded_len, check).await?;
+        let ids = all.iter().enumerate().map(|(at, encoded)| Ok(Requested::read(at, encoded)?.id));
+        self.check_quota(app, ids).await?;
         let mut warning = None;
         let terminals = all.iter().enumerate().map(|(at, encoded)| {
             let terminal = Requested::read(at, encoded)?.into_owned();
@@ -71,6 +76,26 @@ impl Services {
 
     fn check_all(&self, app: AppId, all: &[Bytes]) -> Result<(), Status> {
         all.iter().enumerate().try_for_each(|(at, encoded)| self.checked_terminal(app, at, encoded).map(drop))
+    }
+
+    /// Refuses a call whose new terminals exceed the app's quota together. Apply checks each command again.
+    pub(super) async fn check_quota(
+        &self,
+        app: AppId,
+        ids: impl ExactSizeIterator<Item = Result<TerminalId, Status>>,
+    ) -> Result<(), Status> {
+        let exceeded_by = |new: usize| {
+            let record = self.tables.app_record(app)?;
+            let max = record.quotas.terminals;
+            (max != 0 && new > 0 && record.terminals + new as u64 > max).then_some(max)
+        };
+        if ids.len() > REFUSED_WHOLE_MAX || exceeded_by(ids.len()).is_none() {
+            return Ok(());
+        }
+        self.linearize().await?;
+        let mut new = ids.collect::<Result<BTreeSet<_>, _>>()?;
+        new.retain(|id| self.tables.terminal_no(app, id).is_none_or(|no| !no.is_registered()));
+        exceeded_by(new.len()).map_or(Ok(()), |max| Err(status::refusal(&Refusal::TerminalQuota(max))))
     }
 
     fn checked_terminal<'a>(

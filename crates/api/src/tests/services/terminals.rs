@@ -258,6 +258,25 @@ async fn a_stream_of_terminals_stops_when_its_token_ends() {
 }
 
 #[tokio::test]
+async fn a_request_of_several_commands_that_exceeds_the_quota_registers_none() {
+    let _turn = THOUSANDS.lock().await;
+    let node = Node::leading(Member::founded().await);
+    let mut client = TerminalsClient::new(node.channel().await);
+    node.member.limit(QuotaChange { terminals: Some(1_100), ..Default::default() }).await;
+    let request = |counts: &[u32]| {
+        let terminals = counts.iter().flat_map(|count| stream(*count)).flat_map(|it| it.terminals).collect();
+        admin(&node.member, admin::RegisterRequest { app: String::new(), terminals })
+    };
+    assert_eq!(code(client.register(request(&[1_101])).await), Code::ResourceExhausted);
+    assert!(node.member.group().tables().terminal_by_no(TerminalNo(1)).is_none());
+    // Repeated and registered terminals do not count.
+    for registered in [1_100, 0] {
+        let response = client.register(request(&[1_100, 5])).await.expect("register");
+        assert_eq!(response.into_inner().registered, registered);
+    }
+}
+
+#[tokio::test]
 async fn a_stream_that_is_refused_in_the_middle_says_where_and_how_much_is_done() {
     let _turn = THOUSANDS.lock().await;
     let node = Node::leading(Member::founded().await);
