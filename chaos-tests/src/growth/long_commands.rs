@@ -58,6 +58,33 @@ pub(super) async fn drop_stalled(site: &mut Site, subscribers: u32) -> Result<Co
     .await
 }
 
+pub(super) async fn end_shares(site: &mut Site, backlog: u32) -> Result<Cost> {
+    const SHARES: u32 = 10;
+    let filters: Vec<_> = (0..SHARES).map(|n| format!("$share/{n}/a")).collect();
+    let member = site.subscribers(1, &filters).await?;
+    let last = site.push(backlog, r#""to": "topic""#).await?;
+    site.wait_pending(&last, SHARES.into()).await?;
+    site.file_recent_pushes(SHARES * backlog).await?;
+    site.measure(async {
+        drop(member);
+        site.wait_pending(&last, 0).await
+    })
+    .await
+}
+
+pub(super) async fn remind_and_recall(site: &mut Site, pushes: u32) -> Result<Cost> {
+    site.register(pushes, 7).await?;
+    let last = site.push(pushes, r#""to": "terminal:t{i}", "labels": {"campaign": "sale"}"#).await?;
+    site.restart().await?;
+    site.measure(async {
+        let reminder = site.push(1, r#""to": "pending:campaign=sale""#).await?;
+        site.wait_pending(&reminder, pushes.into()).await?;
+        site.command("cancel --label campaign=sale").await?;
+        site.wait_pending(&last, 0).await
+    })
+    .await
+}
+
 pub(super) async fn end_large_session(site: &mut Site, subscriptions: u32) -> Result<Cost> {
     site.command("app update grows --subscriptions 100000").await?;
     let filters: Vec<_> = (0..subscriptions).map(|n| format!("filter/{n}")).collect();

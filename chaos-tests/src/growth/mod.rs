@@ -39,6 +39,10 @@ pub enum Case {
     DeleteTerminals,
     /// 100 subscribers, each owed 1,000 pushes, that lose their connections together.
     Stalled,
+    /// Ten shares with backlogs of 1,000 pushes lose their last member.
+    Share,
+    /// Reminding the pending terminals of a campaign with 10,000 personal pushes, and recalling the campaign.
+    Campaign,
     /// Ending a session with 10,000 subscriptions.
     Subscriptions,
     /// Resuming a session with 10,000 subscriptions.
@@ -122,6 +126,8 @@ impl Case {
             Self::ChangeUsers => long_commands::change_users(site, 5_000 * times).await,
             Self::DeleteTerminals => long_commands::delete_terminals(site, 5_000 * times).await,
             Self::Stalled => long_commands::drop_stalled(site, 100 * times).await,
+            Self::Share => long_commands::end_shares(site, 1_000 * times).await,
+            Self::Campaign => long_commands::remind_and_recall(site, 10_000 * times).await,
             Self::Subscriptions => long_commands::end_large_session(site, 10_000 * times).await,
             Self::Resume => long_commands::resume_large_session(site, 10_000 * times).await,
             Self::Wills => long_commands::expire_sessions(site, 1_000 * times).await,
