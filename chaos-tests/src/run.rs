@@ -36,7 +36,7 @@ use crate::{
     api::Api,
     checks,
     evidence::{Digest, Evidence, FinalStatus, Key, Look, Probe, State, Terminal, now_ms},
-    features::{self, Features, Tenants},
+    features::{self, Features, Moment, Tenants},
     load::{Load, push_to, push_to_online},
     terminal::{Handle, PASSWORD, Profile, retained},
     world::World,
@@ -103,6 +103,8 @@ pub struct Run {
     told: (usize, usize),
     /// The pushes that were being settled in steps when the current fault began.
     pub(crate) crowd_backlog: Vec<u64>,
+    /// When the current fault killed the leader or took its backup.
+    pub(crate) moment: Option<Moment>,
 }
 
 impl Run {
@@ -133,6 +135,7 @@ impl Run {
             tenants: None,
             told: (0, 0),
             crowd_backlog: Vec::new(),
+            moment: None,
         })
     }
 

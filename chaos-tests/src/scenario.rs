@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use cluster_proto::Level;
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use tokio::time::sleep;
@@ -26,6 +26,8 @@ use harness::{
 };
 
 const UNRELEASED_SETTINGS: &str = "[push]\npublish_retention = \"10s\"\n";
+/// How often a fault that must interrupt work in steps may come too late for that.
+const INTERRUPTION_ATTEMPTS: u32 = 5;
 
 /// When a run ends.
 #[derive(Clone, Copy, Debug)]
@@ -105,16 +107,24 @@ pub async fn run(options: &Options, mut tell: impl FnMut(String)) -> Result<Repo
         };
         let is_early = matches!(options.length, Length::Time(time) if started.elapsed() < time / 2);
         let Some(step) = next(&mut schedule, &mut put_off, is_early).filter(|_| !over) else { break };
-        run.set_restless();
-        let healed = Box::pin(endure(&mut run, sleepers.as_mut(), people.as_mut(), crowd.as_mut(), step))
-            .await
-            .with_context(|| format!("{step}"));
-        tell(format!("{step}: {}", healed.map_err(|error| run.explain(error))?));
+        for attempt in 1.. {
+            run.set_restless();
+            let healed = Box::pin(endure(&mut run, sleepers.as_mut(), people.as_mut(), crowd.as_mut(), step))
+                .await
+                .with_context(|| format!("{step}"));
+            tell(format!("{step}: {}", healed.map_err(|error| run.explain(error))?));
+            let must_interrupt = crowd.as_mut().filter(|_| Crowd::must_be_interrupted_by(step.fault));
+            let Some((crowd, moment)) = must_interrupt.zip(run.moment.take()) else { break };
+            if crowd.was_unfinished_at(moment).await.context("the crowd")? {
+                tell("that fault interrupted work in steps".to_owned());
+                break;
+            }
+            ensure!(attempt < INTERRUPTION_ATTEMPTS, "{step} never interrupted work in steps");
+        }
     }
     if let Some(sleepers) = sleepers {
         tell(Box::pin(sleepers.finish(&run.cluster, &run.api, &mock)).await.context("wakes")?);
     }
-    crowd.iter().for_each(|crowd| tell(crowd.summary()));
     let report = run.finish().await?;
     tell("all pushes settled".to_owned());
     Ok(report)
@@ -178,7 +188,7 @@ async fn endure(
         sleepers.before(&run.cluster, &run.api, step.fault).await.context("wakes")?;
     }
     if let Some(crowd) = &mut crowd {
-        crowd.before(&run.api).await.context("the crowd")?;
+        crowd.before(&run.api, step.fault).await.context("the crowd")?;
         run.crowd_backlog = crowd.backlog().to_vec();
     }
     let seen = disturb(run, step.fault, step.lasts).await?;

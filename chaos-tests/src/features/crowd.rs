@@ -1,7 +1,10 @@
 //! A fifth app, whose terminals all get new users just before each fault. Their backlogs are so long that the fault tends
-//! to interrupt the steps that settle them.
+//! to interrupt the steps that settle them. Some faults are repeated until they have done so.
 
-use std::sync::Arc;
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use anyhow::{Context as _, Result, ensure};
 use cluster_grpc::admin::{
@@ -9,26 +12,36 @@ use cluster_grpc::admin::{
     StatusResponse, audience::Of, pushes_client::PushesClient, terminals_client::TerminalsClient,
 };
 use harness::cluster::{Cluster, READY_LIMIT, wait_until};
-use tokio::task::JoinSet;
+use tokio::{task::JoinSet, time::sleep};
 
-use crate::api::Api;
+use crate::{api::Api, faults::Fault};
 
 const APP: &str = "crowd";
 /// The largest audience in which each terminal has a row of its own.
 const TERMINALS: u64 = 64;
-const BACKLOG: usize = if cfg!(debug_assertions) { 80 } else { 1_000 };
+const BATCH_LEN: usize = if cfg!(debug_assertions) { 80 } else { 1_000 };
+/// The steps for so many batches outlast a failover, or the start of a backup.
+const BATCHES_TO_OUTLAST: usize = 8;
+const WATCH_EVERY: Duration = Duration::from_millis(10);
+
+/// When a fault happened.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Moment {
+    Time(Instant),
+    LogIndex(u64),
+}
 
 #[derive(Debug, Default)]
 pub(crate) struct Crowd {
     round: u32,
-    /// The rounds whose backlogs were not settled yet when the fault began.
-    interrupted: u32,
     /// This round's pushes to the previous users.
     backlog: Vec<u64>,
     /// A push to the new users.
     welcome: u64,
     /// The call that changes the users responds only after the steps.
     call: JoinSet<Result<()>>,
+    /// Runs [`watch`] during a fault that must interrupt the steps.
+    watch: JoinSet<Result<Option<(Instant, u64)>>>,
 }
 
 impl Crowd {
@@ -37,28 +50,39 @@ impl Crowd {
         register(api, 0).await.map(|()| Self::default())
     }
 
+    /// Returns whether a fault must be seen to interrupt the steps. A debug build is too slow for the backlog that this takes.
+    pub(crate) fn must_be_interrupted_by(fault: Fault) -> bool {
+        !cfg!(debug_assertions) && matches!(fault, Fault::KillLeader | Fault::Rehearse)
+    }
+
     /// Returns as soon as the users have changed.
-    pub(crate) async fn before(&mut self, api: &Arc<Api>) -> Result<()> {
+    pub(crate) async fn before(&mut self, api: &Arc<Api>, fault: Fault) -> Result<()> {
         self.round += 1;
         let round = self.round;
         let labelled = |n| PushRequest {
             labels: [("round".to_owned(), round.to_string())].into(),
             ..push("all", round, n)
         };
-        self.backlog = push_all(api, (0..BACKLOG).map(labelled).collect()).await?;
+        let len = BATCH_LEN * if Self::must_be_interrupted_by(fault) { BATCHES_TO_OUTLAST } else { 1 };
+        self.backlog.clear();
+        for from in (0..len).step_by(BATCH_LEN) {
+            self.backlog.extend(push_all(api, (from..from + BATCH_LEN).map(labelled).collect()).await?);
+        }
         let caller = api.clone();
         self.call.spawn(async move { register(&caller, round).await });
         while alias_of_first(api).await? != alias(0, round) {
             self.call.try_join_next().transpose()?.transpose()?;
         }
-        let reminder = push(&format!("pending:round={round}"), round, BACKLOG);
-        let [reminder, welcome] = push_all(api, vec![reminder, push("all", round, BACKLOG + 1)]).await?[..]
+        let reminder = push(&format!("pending:round={round}"), round, len);
+        let [reminder, welcome] = push_all(api, vec![reminder, push("all", round, len + 1)]).await?[..]
         else {
             anyhow::bail!("two pushes did not get two ids");
         };
         self.welcome = welcome;
         ensure!(status(api, reminder).await?.audience == 0, "a reminder has selected the next users");
-        self.interrupted += u32::from(status(api, self.backlog[0]).await?.pending > 0);
+        if Self::must_be_interrupted_by(fault) {
+            self.watch.spawn(watch(api.clone(), self.backlog[len - 1]));
+        }
         Ok(())
     }
 
@@ -78,7 +102,7 @@ impl Crowd {
 
     /// Waits until a sample of the previous users' pushes is settled, each for all terminals.
     pub(crate) async fn check_settled(api: &Api, backlog: &[u64]) -> Result<()> {
-        for &push in backlog.iter().step_by(BACKLOG / 8).chain(backlog.last()) {
+        for &push in backlog.iter().step_by(BATCH_LEN / 8).chain(backlog.last()) {
             let settled = async || Ok(Some(status(api, push).await?).filter(|status| status.pending == 0));
             let status = wait_until("the previous users' pushes settle", READY_LIMIT, settled).await?;
             let logged_out = status.dropped_by_reason.get("logged-out").copied().unwrap_or(0);
@@ -87,11 +111,31 @@ impl Crowd {
         Ok(())
     }
 
-    pub(crate) fn summary(&self) -> String {
-        format!(
-            "{} of {} faults began while backlogs were being settled in steps",
-            self.interrupted, self.round
-        )
+    /// Returns whether a status has shown that the steps were unfinished at `moment`. Waits for their end.
+    pub(crate) async fn was_unfinished_at(&mut self, moment: Moment) -> Result<bool> {
+        let Some(last_seen) = self.watch.join_next().await.transpose()?.transpose()?.flatten() else {
+            return Ok(false);
+        };
+        Ok(match moment {
+            Moment::Time(time) => last_seen.0 >= time,
+            Moment::LogIndex(index) => last_seen.1 >= index,
+        })
+    }
+}
+
+/// Reads the status of a push until it is settled. Returns when the last call began that showed it pending, and the log
+/// index of that status.
+async fn watch(api: Arc<Api>, push: u64) -> Result<Option<(Instant, u64)>> {
+    let (deadline, mut last_seen) = (Instant::now() + READY_LIMIT, None);
+    loop {
+        let began = Instant::now();
+        ensure!(began < deadline, "the previous users' pushes did not settle");
+        let status = status(&api, push).await?;
+        if status.pending == 0 {
+            return Ok(last_seen);
+        }
+        last_seen = Some((began, status.log_index));
+        sleep(WATCH_EVERY).await;
     }
 }
 

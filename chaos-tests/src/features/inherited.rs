@@ -4,7 +4,8 @@
 use anyhow::{Context as _, Result, ensure};
 use cluster_grpc::admin::{
     Audience, DeleteTerminalsRequest, NewTerminal, PushRequest, RegisterRequest, Release, StatusRequest,
-    audience::Of, pushes_client::PushesClient, release::Pace, terminals_client::TerminalsClient,
+    StatusResponse, audience::Of, pushes_client::PushesClient, release::Pace,
+    terminals_client::TerminalsClient,
 };
 use harness::cluster::{Cluster, READY_LIMIT, wait_until};
 
@@ -49,6 +50,9 @@ impl Inherited {
 
     /// Right after the rise: deletes the terminals, whose pushes only the new index finds.
     pub(crate) async fn finish(self, api: &Api) -> Result<()> {
+        let paced = status(api, self.0[0]).await?;
+        let released = paced.release.as_ref().map_or(0, |release| release.released);
+        ensure!((1..TERMINALS).contains(&released), "the rise did not interrupt the release: {paced:?}");
         let request =
             DeleteTerminalsRequest { app: APP.to_owned(), ids: Vec::new(), audience: Some(everyone()) };
         let deleted = api.repeat("delete the inherited terminals", |channel| {
@@ -57,13 +61,7 @@ impl Inherited {
         });
         deleted.await?;
         for &push in self.0.iter().step_by(BACKLOG / 30).chain(self.0.last()) {
-            let settled = async || {
-                let status = api.repeat("status of an inherited push", |channel| {
-                    let request = api.request(StatusRequest { push, app: APP.to_owned() });
-                    async move { PushesClient::new(channel).status(request).await }
-                });
-                Ok(Some(status.await?.into_inner()).filter(|status| status.pending == 0))
-            };
+            let settled = async || Ok(Some(status(api, push).await?).filter(|status| status.pending == 0));
             let status = wait_until("an inherited push settles", READY_LIMIT, settled)
                 .await
                 .with_context(|| format!("push {push}"))?;
@@ -72,6 +70,14 @@ impl Inherited {
         }
         Ok(())
     }
+}
+
+async fn status(api: &Api, push: u64) -> Result<StatusResponse> {
+    let status = api.repeat("status of an inherited push", |channel| {
+        let request = api.request(StatusRequest { push, app: APP.to_owned() });
+        async move { PushesClient::new(channel).status(request).await }
+    });
+    Ok(status.await?.into_inner())
 }
 
 fn everyone() -> Audience {

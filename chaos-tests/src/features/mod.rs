@@ -32,7 +32,7 @@ use tokio::task::JoinSet;
 use self::{bridge::Bridge, events::Reader, subscriber::Subscriber, user::User, webhooks::Receiver};
 pub(crate) use self::{
     bridge::wait_passed,
-    crowd::Crowd,
+    crowd::{Crowd, Moment},
     inherited::Inherited,
     logins::check_guards,
     people::{APP as PEOPLE_APP, People},

@@ -9,7 +9,7 @@ use tokio::time::sleep;
 use super::members::members;
 use crate::{
     api::Api,
-    features::Crowd,
+    features::{Crowd, Moment},
     run::{Run, setup},
 };
 use harness::cluster::{Cluster, Node, READY_LIMIT, Setup};
@@ -22,6 +22,7 @@ pub(super) struct Backup {
     file: String,
     key: String,
     pub(super) last_push: u64,
+    log_index: u64,
 }
 
 impl Backup {
@@ -33,7 +34,8 @@ impl Backup {
         let [file, key] = [file, key].map(|path: PathBuf| path.display().to_string());
         let recipient = cluster.local_command(&["backup", "key", "--out", &key]).await?;
         let summary = cluster.command(&["backup", "--out", &file, "--recipient", recipient.trim()]).await?;
-        Ok(Self { file, key, last_push: last_push(&summary)? })
+        let log_index = summary["log_index"].as_u64().context("the summary has no log index")?;
+        Ok(Self { file, key, last_push: last_push(&summary)?, log_index })
     }
 
     /// Fills the empty data directory of a node, with its config and this option.
@@ -57,6 +59,7 @@ impl Backup {
 pub(super) async fn rehearse(run: &mut Run, lasts: Duration) -> Result<String> {
     let (_, push) = run.world().evidence().kept_ids().next_back().context("no push was accepted")?;
     let backup = Backup::take(&run.cluster).await?;
+    run.moment = Some(Moment::LogIndex(backup.log_index));
     let dir = run.cluster.dir().join("rehearsal");
     let binary = run.cluster.binary().to_owned();
     let mut copy = Cluster::prepare(&dir, &Setup { control: 1, edges: 0, ..setup(&binary) }).await?;
