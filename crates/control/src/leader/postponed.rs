@@ -29,7 +29,8 @@ pub(super) struct Postponed {
 }
 
 impl Postponed {
-    /// Returns the Bind if it need not wait. It replaces one that waits, unless it is a repetition and thus older.
+    /// Returns the Bind if it need not wait. It replaces one that waits, unless it is an older one that is repeated and
+    /// need not wait.
     pub(super) fn admit(
         &mut self,
         cx: &mut Context,

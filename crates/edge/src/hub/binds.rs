@@ -2,7 +2,7 @@
 //! when the leader says so, and gives the binding back. [`super::ends`] explains the order of an end.
 
 use std::{
-    collections::{HashMap, hash_map::Entry},
+    collections::{BTreeMap, HashMap, hash_map::Entry},
     net::SocketAddr,
 };
 
@@ -43,10 +43,16 @@ pub(super) struct Binds {
     counts: HashMap<(AppId, TerminalId), u32>,
     /// The last `Bind::bind_no`. A later Bind takes a session over, so the numbers are assigned across all shards.
     last_no: u64,
+    /// The Binds up to this number may have been sent on an earlier link, with which their Bound was lost.
+    repeated_upto: u64,
     /// The sequence number that covers the receipts of all connections that have ended.
     ended_receipts: u64,
     /// The connections that are closing on the leader's order, which expects Unbound.
     unbinding: foldhash::HashMap<ConnId, Epoch>,
+    /// The epoch of the last Bound. They arrive in the order of their epochs.
+    last_epoch: Epoch,
+    /// The takeovers that have overtaken the Bound of their binding, and wait for it.
+    early_takeovers: BTreeMap<Epoch, (AppId, TerminalId)>,
 }
 
 /// A Bind that waits for the leader.
@@ -93,8 +99,25 @@ impl Binds {
         self.counts.contains_key(&(app, terminal.clone()))
     }
 
-    /// Forgets the Binds of connections that have ended. A new link reports their end instead of repeating them.
-    pub(super) fn forget_abandoned(&mut self) {
+    /// Returns whether a takeover must wait for the Bound of its binding. It publishes the will, so the connection must
+    /// first be accepted. A second order means that the leader has stopped waiting.
+    fn delays_takeover(&mut self, (app, terminal): (AppId, &TerminalId), epoch: Epoch) -> bool {
+        let awaits_bound = |bind: &PendingBind| {
+            bind.bind_no > self.repeated_upto && bind.app == app && bind.terminal == *terminal
+        };
+        let is_early = epoch > self.last_epoch
+            && self.early_takeovers.remove(&epoch).is_none()
+            && self.pending.values().any(awaits_bound);
+        if is_early {
+            self.early_takeovers.insert(epoch, (app, terminal.clone()));
+        }
+        is_early
+    }
+
+    /// Begins a new link. It reports the end of the connections that have ended instead of repeating their Binds.
+    pub(super) fn link_changed(&mut self) {
+        self.repeated_upto = self.last_no;
+        self.early_takeovers.clear();
         let abandoned = self.pending.iter().filter(|(_, bind)| bind.is_over).map(|(request, _)| *request);
         for request in abandoned.collect::<Vec<_>>() {
             self.take(request);
@@ -208,7 +231,17 @@ impl Binder<'_> {
         !full
     }
 
-    pub(super) fn answered(&mut self, mut bind: PendingBind, answer: SessionAnswer) {
+    pub(super) fn answered(&mut self, bind: PendingBind, answer: SessionAnswer) {
+        self.finish(bind, answer);
+        while let Some(early) = self.binds.early_takeovers.first_entry()
+            && *early.key() <= self.binds.last_epoch
+        {
+            let (epoch, (app, terminal)) = early.remove_entry();
+            self.unbind((app, &terminal), epoch, UnbindReason::TakenOver);
+        }
+    }
+
+    fn finish(&mut self, mut bind: PendingBind, answer: SessionAnswer) {
         let conn = bind.conn;
         self.binds.requests.remove(&conn);
         let (bound, leftovers) = match answer {
@@ -221,6 +254,7 @@ impl Binder<'_> {
             SessionAnswer::Reply(SessionReplyBody::Refused(reason)) => return self.refuse(conn, reason),
             _ => return self.refuse(conn, RefuseReason::Unavailable),
         };
+        self.binds.last_epoch = self.binds.last_epoch.max(bound.epoch);
         if bind.is_over {
             self.give_back(bind, &bound);
         } else if Some(bound.epoch) <= bind.ended_upto {
@@ -317,6 +351,9 @@ impl Binder<'_> {
         }
         // The Bound of this binding may still be on its way.
         if self.binds.is_pending(app, terminal) {
+            if reason == UnbindReason::TakenOver && self.binds.delays_takeover((app, terminal), epoch) {
+                return;
+            }
             let pending = self.binds.pending.values_mut();
             for bind in pending.filter(|bind| bind.app == app && bind.terminal == *terminal) {
                 bind.ended_upto = bind.ended_upto.max(Some(epoch));

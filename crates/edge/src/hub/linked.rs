@@ -127,7 +127,7 @@ impl Linked {
 
     /// Asks the shards for their parts of Resume.
     pub(super) fn welcomed(&mut self, cx: &mut Context) {
-        self.binds.forget_abandoned();
+        self.binds.link_changed();
         // A cluster that has accepted a loss of data gives the lost ids to other pushes.
         self.payloads.cache.clear();
         self.resume = Some(Resume::new(cx.ports.len()));

@@ -48,7 +48,7 @@ async fn a_binding_whose_end_came_first_is_not_kept() {
     fixture.leader.with(|log| log.ends_at_once = true);
     let connect = Connect { id: "tv", v5: true, ..Connect::default() };
     let (mut client, code) = Client::connect(fixture.mqtt, &connect).await;
-    assert_ne!(code, 0, "the leader has given the terminal to somebody else");
+    assert_ne!(code, 0, "the leader has kicked the terminal");
     assert_eq!(client.next().await, None);
     // It was to be the session's: the leader is told that this connection has ended.
     fixture.leader.until("the end", |log| !log.unbinds.is_empty()).await;

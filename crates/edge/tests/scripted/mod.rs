@@ -11,6 +11,8 @@ use net::link::FromLeader;
 
 use self::script::{Script, Terminal, pubacks};
 
+const CONNECT_V5: &[u8] = b"\x10\x11\0\x04MQTT\x05\x02\0\0\0\0\x040001";
+
 /// The payload is the id.
 fn message(id: u8) -> Message {
     Message {
@@ -39,6 +41,23 @@ fn received(terminal: &Terminal) -> Vec<u8> {
 fn reported(script: &Script, outcome: Outcome) -> Vec<u64> {
     let all = script.receipts.iter().flat_map(|batch| &batch.items);
     all.filter(|receipt| receipt.outcome == outcome).map(|receipt| receipt.push.0).collect()
+}
+
+#[test]
+fn a_connection_whose_takeover_overtakes_its_binding_is_accepted_and_then_taken_over() {
+    let mut script = Script::new();
+    script.early_takeovers = 1;
+    let packets = script.open(CONNECT_V5).read();
+    let (connack, disconnect) = packets.split_at(2 + usize::from(packets[1]));
+    assert_eq!((connack[0], connack[3]), (0x20, 0), "the leader publishes its will");
+    assert_eq!((disconnect[0], disconnect[2]), (0xe0, 0x8e));
+}
+
+#[test]
+fn a_connection_is_refused_if_the_leader_has_stopped_waiting_for_its_takeover() {
+    let mut script = Script::new();
+    script.early_takeovers = 2;
+    assert_eq!(script.open(CONNECT_V5).read()[3], 0x88);
 }
 
 #[test]

@@ -7,7 +7,7 @@ use cluster_proto::{
     AppId, EdgeMs, Epoch, LeaderMs, Level, Message, NodeId, PushHead, PushId, TerminalNo,
     link::{
         Bind, Bound, Committed, Deliver, EdgeControl, LeaderControl, Lookup, Owed, OwedMany, OwedPush,
-        Receipts, SessionReply, SessionReplyBody, SessionRequest, SessionRequestBody, Welcome,
+        Receipts, SessionReply, SessionReplyBody, SessionRequest, SessionRequestBody, UnbindReason, Welcome,
     },
 };
 use edge::{
@@ -23,6 +23,8 @@ pub(crate) struct Script {
     now: Now,
     /// What the leader has received. It grants every Bind.
     pub(crate) binds: Vec<Bind>,
+    /// How often it orders the takeover of each binding before it sends the Bound.
+    pub(crate) early_takeovers: usize,
     pub(crate) receipts: Vec<Receipts>,
     pub(crate) fetches: Vec<PushId>,
     pub(crate) lookups: Vec<Lookup>,
@@ -58,6 +60,7 @@ impl Script {
             edge: SteppedEdge::new(options, NOW),
             now: NOW,
             binds: Vec::new(),
+            early_takeovers: 0,
             receipts: Vec::new(),
             fetches: Vec::new(),
             lookups: Vec::new(),
@@ -140,7 +143,16 @@ impl Script {
 
     fn reply(&mut self, SessionRequest { request, body }: SessionRequest) {
         let body = match body {
-            SessionRequestBody::Bind(bind) => SessionReplyBody::Bound(bound(self.binds.push_mut(bind))),
+            SessionRequestBody::Bind(bind) => {
+                let bound = bound(&bind);
+                for _ in 0..self.early_takeovers {
+                    let (app, terminal, reason) = (bind.app, bind.terminal.clone(), UnbindReason::TakenOver);
+                    let order = LeaderControl::Unbind { terminal, app, epoch: bound.epoch, reason };
+                    self.edge.receive(FromLeader::Control(order));
+                }
+                self.binds.push(bind);
+                SessionReplyBody::Bound(bound)
+            }
             SessionRequestBody::Unbind(_) => SessionReplyBody::Unbound,
             SessionRequestBody::Pulls(pulls) => {
                 let pushes =

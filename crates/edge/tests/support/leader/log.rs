@@ -30,7 +30,7 @@ pub(crate) struct Log {
     pub(crate) logged_out: Option<(PushId, TerminalNo)>,
     pub(crate) shared_in_flight: Vec<SharedInFlight>,
     pub(crate) binds: Vec<Bind>,
-    /// Every binding is ended before its Bound is sent: the terminal went elsewhere.
+    /// Every binding is ended before its Bound is sent: the terminal was kicked.
     pub(crate) ends_at_once: bool,
     pub(crate) unbinds: Vec<Unbind>,
     /// Unbinds are not answered but kept here.

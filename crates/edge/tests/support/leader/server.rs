@@ -34,6 +34,7 @@ impl Server {
         if log.incarnation != incarnation {
             log.incarnation = incarnation;
             log.lanes.clear();
+            log.bound.clear();
         }
         let lane = |name| log.lanes.get(name).copied().unwrap_or(0);
         Welcome {
@@ -200,7 +201,7 @@ impl Server {
                 return link.session.send(&reply).await.ok();
             }
             link.overtaken = Some((epoch, reply));
-            let reason = UnbindReason::TakenOver;
+            let reason = UnbindReason::Kicked;
             return link.control.send(&LeaderControl::Unbind { terminal, app, epoch, reason }).await.ok();
         };
         let (app, terminal, reason) = (bind.app, bind.terminal.clone(), UnbindReason::TakenOver);
