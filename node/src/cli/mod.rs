@@ -46,6 +46,13 @@ pub(crate) enum Failure {
 }
 
 impl Failure {
+    /// Adds what the command had done before it failed.
+    pub(crate) fn after(mut self, done: &str) -> Self {
+        let (Self::Refused(why) | Self::Usage(why) | Self::Unknown(why) | Self::Fenced(why)) = &mut self;
+        *why = format!("{done}; then: {why}");
+        self
+    }
+
     fn code(&self) -> u8 {
         match self {
             Self::Refused(_) => 1,

@@ -310,6 +310,10 @@ fn register_twelve_thousand(app: &App<'_>) {
         said.contains("stopped at terminal 12001 of 20000") && said.contains("RESOURCE_EXHAUSTED"),
         "{said}"
     );
+    fs::write(&file, (10_000..12_005).map(|n| format!("t{n:05}\n")).collect::<String>()).expect("a file");
+    let [list, out] = [file.clone(), file.with_extension("out")].map(|path| path.display().to_string());
+    let said = app.refused(&["terminal", "credential", "--from-file", &list, "--out", &out]);
+    assert!(said.contains("the first 2000 of 2005 terminals are registered"), "{said}");
     fs::write(&file, "t1\nt 2\n").expect("a file");
     assert!(app.refused(&from_file).contains("line 2"));
     fs::remove_file(&file).expect("a file");

@@ -64,8 +64,15 @@ pub(super) async fn credentials(
     out: &mut Out,
 ) -> Result<(), Failure> {
     let mut written = PrivateFile::create(file)?;
-    for chunk in all.chunks(CREDENTIALS_PER_CALL) {
-        for credential in issue(chunk.to_vec(), options, client).await? {
+    for (done, chunk) in (0..).step_by(CREDENTIALS_PER_CALL).zip(all.chunks(CREDENTIALS_PER_CALL)) {
+        let issued = issue(chunk.to_vec(), options, client).await.map_err(|failure| match done {
+            0 => failure,
+            _ => failure.after(&format!(
+                "the first {done} of {} terminals are registered, and no file was written",
+                all.len()
+            )),
+        });
+        for credential in issued? {
             writeln!(written, "{} {} {}", credential.terminal, credential.username, credential.token)?;
         }
     }
