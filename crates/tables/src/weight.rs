@@ -11,6 +11,7 @@ use cluster_proto::{
         ImportChange, NewTerminal, TerminalChange,
     },
     fallback::FallbackChange,
+    limits::SMALL_AUDIENCE_MAX,
     login::LoginChange,
     wake::{AttemptResult, WakeChange},
 };
@@ -26,6 +27,8 @@ const SMALL: u64 = 4;
 const SESSION: u64 = 32;
 /// Registering or changing a terminal, apart from its tags.
 const TERMINAL: u64 = 4;
+/// The devices that a user is expected to have.
+const TERMINALS_PER_ALIAS: u64 = 4;
 /// A step of background work fills an entry.
 const STEP: u64 = ENTRY_WEIGHT_MAX;
 
@@ -177,7 +180,20 @@ fn of_push(push: &AcceptPush, options: &[AcceptOption]) -> u64 {
         _ => None,
     });
     let audience = resolved.unwrap_or_else(|| names(&push.audience) * 2);
-    SMALL + audience + of_bytes(push.message.size()) + len(options)
+    SMALL + audience + of_small_audience(push, options) + of_bytes(push.message.size()) + len(options)
+}
+
+/// Estimates the rows that a push writes if its audience turns out so small that each terminal gets its own.
+fn of_small_audience(push: &AcceptPush, options: &[AcceptOption]) -> u64 {
+    let terminals = match &push.audience {
+        Audience::Terminals(ids) | Audience::Known(ids) => len(ids),
+        Audience::Aliases(aliases) => len(aliases) * TERMINALS_PER_ALIAS,
+        _ => u64::MAX,
+    };
+    let has_fallback = options.iter().any(|option| matches!(option, AcceptOption::Fallback(_)));
+    // The weight of a topic has its owed rows.
+    let kinds_of_rows = [push.audience != Audience::Topic, push.options.collapse_key.is_some(), has_fallback];
+    terminals.min(SMALL_AUDIENCE_MAX as u64) * kinds_of_rows.into_iter().map(u64::from).sum::<u64>()
 }
 
 fn of_terminal_change(change: &TerminalChange) -> u64 {

@@ -79,6 +79,18 @@ fn a_push_weighs_as_much_as_the_subscribers_of_its_topic_cost() {
 }
 
 #[test]
+fn a_full_entry_of_pushes_with_a_row_for_each_terminal_stays_within_its_limit() {
+    let mut store = store(2, 64);
+    let mut push = accept(message(PushKind::Identity, "a", None), Audience::All);
+    push.options.collapse_key = Some("score".to_owned());
+    let body = CommandBody::AcceptPush(push);
+    let count = (tables::ENTRY_WEIGHT_MAX / tables::weight(&body)) as usize;
+    // Debug builds assert the limit.
+    let results = store.entry(vec![cluster_proto::command::Command::own(body); count]);
+    assert!(count > 1 && results.iter().all(|it| matches!(it, Applied::Accepted { audience: 64, .. })));
+}
+
+#[test]
 fn a_session_that_ends_after_the_snapshot_is_owed_nothing() {
     let mut store = store(256, 3);
     (0..3).for_each(|n| _ = store.subscribe(&connection(n, 1, 1), "a"));
