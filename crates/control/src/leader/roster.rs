@@ -3,7 +3,7 @@
 //! Bindings are indexed twice: by terminal, and in a set per edge, with which a large audience is intersected. Only this
 //! module changes the two indexes, so they stay consistent.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use cluster_proto::{
     AppId, Epoch, Level, NodeId, TerminalId, TerminalNo, TerminalSet,
@@ -46,6 +46,8 @@ pub(super) struct Roster {
     pub(super) edges: Edges,
     pub(super) seen: Seen,
     pub(super) reconnects: Reconnects,
+    /// The deleted apps whose terminals are being disconnected.
+    pub(super) revoked_apps: BTreeSet<AppId>,
     presence: Presence,
     by_edge: BTreeMap<NodeId, Terminals>,
 }
@@ -57,6 +59,7 @@ impl Roster {
             edges: Edges::new(cx),
             seen,
             reconnects: Reconnects::default(),
+            revoked_apps: BTreeSet::new(),
             presence: Presence::default(),
             by_edge: BTreeMap::new(),
         }

@@ -85,8 +85,13 @@ impl Unbinder<'_> {
     /// Disconnects some terminals of each deleted app. Only then is the app removed from the tables.
     pub(super) fn send_off_deleted(&mut self) {
         let mut apps = self.cx.tables.apps_being_removed();
+        self.roster.revoked_apps.retain(|app| apps.contains(app));
         apps.retain(|app| self.roster.edges.all_live() && self.roster.presence().connected(*app) > 0);
         for app in apps.iter().take(UNBOUND_PER_STEP) {
+            // The hint with the revocation may come after this tick, and the first order decides the reason code.
+            if self.roster.revoked_apps.insert(*app) {
+                self.roster.revoke(self.cx, *app, None, u64::MAX);
+            }
             for (who, binding) in self.roster.presence().of_app(*app, UNBOUND_PER_STEP.div_ceil(apps.len())) {
                 let id = match &who {
                     Who::Named(_, id) => Some(id.clone()),

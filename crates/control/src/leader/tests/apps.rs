@@ -199,9 +199,17 @@ fn a_deleted_app_is_removed_step_by_step_when_its_terminals_are_gone() {
     }
     w.online(a, "of-another-app");
     w.take(a);
-    w.apply(CommandBody::DeleteApp { app });
+    w.commit_unseen(Command::own(CommandBody::DeleteApp { app }));
     w.pass(1_000);
-    assert_eq!(deleted(&w.take(a)), 2);
+    let sent = w.take(a);
+    let is_order =
+        |frame: &LeaderControl| matches!(frame, LeaderControl::Revoke { .. } | LeaderControl::Unbind { .. });
+    let first = controls(&sent).into_iter().find(is_order);
+    assert!(
+        matches!(first, Some(LeaderControl::Revoke { .. })),
+        "the revocation comes first, even before its hint"
+    );
+    assert_eq!(deleted(&sent), 2);
     for _ in 0..20 {
         w.pass(1_000);
     }
