@@ -192,6 +192,7 @@ impl Binder<'_> {
         // The last connection's SUBSCRIBE may be creating a session, and a leader without a quorum may have a successor that
         // has created one.
         let may_have_session = self.roster.edges.is_cut_off()
+            || is_newer_than_log(&self.cx.tables, &job.asked.bind)
             || self.lanes.is_changing(key)
             || no.and_then(|no| self.cx.tables.session(no)).is_some();
         let Some(open) = session_change(&self.cx.tables, job, edge.incarnation, may_have_session) else {
@@ -381,6 +382,12 @@ impl Binder<'_> {
         });
         outbound
     }
+}
+
+/// Whether the credential may be that of a user who signed in under a later leader. A commit proves that there is none,
+/// and so that the tables hold no pushes of the previous user.
+fn is_newer_than_log(tables: &Tables, bind: &Bind) -> bool {
+    bind.credential_issued_at > tables.true_ms(tables.applied().at_ms) / 1_000
 }
 
 /// What must be committed for this CONNECT: nothing, for a clean session without a will over none.
