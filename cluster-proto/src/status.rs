@@ -210,6 +210,9 @@ pub enum Outcome {
     /// [`Self::NotWritten`] for a share's push that came with this assignment. The leader logs it as that, or ignores it
     /// if the push has been assigned again. Needs [`crate::Level::V0_3`].
     Returned(Assignment),
+    /// The push was written to a connection that has ended without acknowledging it. It stays pending, but can only end
+    /// as delivered or sent. Needs [`crate::Level::V0_4`].
+    Unacknowledged,
 }
 
 impl Outcome {
@@ -231,7 +234,7 @@ impl Outcome {
             Self::Delivered => Some(State::Delivered),
             Self::Sent => Some(State::Sent),
             Self::Dropped(reason) => Some(State::Dropped(reason)),
-            Self::NotWritten | Self::Returned(_) => None,
+            Self::NotWritten | Self::Returned(_) | Self::Unacknowledged => None,
         }
     }
 }

@@ -2,7 +2,7 @@
 //! audience, unless the push expired. Its status agrees: no terminal is pending, and an identity push without an expiry
 //! is delivered to all.
 //!
-//! Tolerance: `dropped` is allowed only for a topic push to a terminal whose session may have ended. `expired` and `sent`
+//! Tolerance: `dropped` and `sent` are allowed for a topic push to a terminal whose session may have ended. `expired` and `sent`
 //! are allowed for a push with a short time to live. `collapsed` and `sent` are allowed if a newer push with the same
 //! collapse key is for the terminal. Any final state is allowed for a terminal that the push has excused.
 
@@ -74,7 +74,11 @@ fn wrong(evidence: &Evidence, newest: &Newest, key: Key, push: &Push) -> Vec<Vio
                 State::Cancelled => false,
                 State::Collapsed => newest.replaced(push, *terminal),
                 State::Expired => push.expires_at_ms.is_some(),
-                State::Sent => push.expires_at_ms.is_some() || newest.replaced(push, *terminal),
+                State::Sent => {
+                    push.expires_at_ms.is_some()
+                        || newest.replaced(push, *terminal)
+                        || !push.promised.contains(terminal)
+                }
                 State::Dropped => !push.promised.contains(terminal),
             };
             if !allowed {

@@ -33,7 +33,7 @@ pub use self::{
 };
 pub use crate::attributes::{AttributeChange, NewTerminal, ValueChange};
 use crate::{
-    AppId, Incarnation, Level, Message, NodeId, PushId, TerminalId, TerminalNo, TerminalSet,
+    AppId, Incarnation, Level, Message, NodeId, Outcome, PushId, TerminalId, TerminalNo, TerminalSet,
     access::AccessChange,
     audit::Act,
     campaign::PushLabels,
@@ -512,6 +512,14 @@ pub enum CommandBody {
     /// Like `AcceptBundle`, for a part of an edge's bundle. If an earlier proposal has decided some of
     /// its messages, the results of either command contain `Applied::Duplicate`.
     AcceptPart(BundlePart, AcceptBundle),
+    /// Records connections whose edge cannot report what it has written to them. Their pushes can only end as delivered
+    /// or sent.
+    ConnectionsLost {
+        /// Their terminals.
+        terminals: TerminalSet,
+        /// The last push or wave that any of them was handed.
+        upto: PushId,
+    },
 }
 
 impl CommandBody {
@@ -563,7 +571,6 @@ impl CommandBody {
             | Self::Subscribe { .. }
             | Self::Unsubscribe { .. }
             | Self::ExpireSessions { .. }
-            | Self::RecordReceipts { .. }
             | Self::ExpirePushes { .. }
             | Self::CancelPush { .. }
             | Self::PurgePushes { .. }
@@ -591,6 +598,10 @@ impl CommandBody {
                 Feed::Events => Level::V0_2,
                 Feed::Fallback => Level::V0_3,
             },
+            Self::RecordReceipts { items, .. } => {
+                let is_new = items.iter().any(|item| item.outcome == Outcome::Unacknowledged);
+                if is_new { Level::V0_4 } else { Level::V0_1 }
+            }
             Self::AcceptPush(push) => push.since(),
             Self::AfterExchange(_, body) | Self::WithHanded(_, body) => body.since().max(Level::V0_3),
             Self::AcceptBundle(bundle) => {
@@ -614,7 +625,7 @@ impl CommandBody {
             Self::AcceptPushNow(_) | Self::AcceptPushOn(..) | Self::AcceptLabelled(..) => Level::V0_2,
             Self::SetTime { .. } | Self::ReleaseReached(_) => Level::V0_2,
             Self::SetStrictApps(_) => Level::V0_3,
-            Self::ContinueDeferred | Self::AcceptPart(..) => Level::V0_4,
+            Self::ContinueDeferred | Self::AcceptPart(..) | Self::ConnectionsLost { .. } => Level::V0_4,
             Self::WithResolved(_, body) | Self::InTurns(_, body) => body.since().max(Level::V0_4),
             Self::SetWhenFull { .. } => Level::V0_4,
             Self::SetUnknownIds(..) | Self::SkipWebhookItem { .. } | Self::Restoration(_) => Level::V0_3,

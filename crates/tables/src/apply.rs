@@ -24,7 +24,7 @@ use super::{
     cluster::{self, access, audit, drains, edges, refusals, restoration, signing},
     events::{choices, connections, stream},
     fallback, login,
-    push::{collapse, release, withdraw},
+    push::{collapse, release, sets::written, withdraw},
     receipts::{deltas, reported, webhooks, witnessed},
     retained, saved,
     session::{connect, ending, exchanges, imported, retained_left, subscribe, wills},
@@ -227,6 +227,7 @@ fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result
 
         // Receipts, events and their webhooks.
         CommandBody::RecordReceipts { items, steps } => witnessed::record(txn, origin, items, &steps),
+        CommandBody::ConnectionsLost { terminals, upto } => written::record_lost(txn, &terminals, upto),
         CommandBody::RecordAppReceipts(receipts) => reported::record(txn, &receipts),
         CommandBody::PurgeReceipts { before_ms, bytes_max, limit } => {
             deltas::purge(txn, before_ms, bytes_max, limit)

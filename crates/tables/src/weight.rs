@@ -103,6 +103,7 @@ pub fn weight(body: &CommandBody) -> u64 {
         Body::RecordReceipts { items, steps } => {
             items.iter().map(|item| of_set(&item.terminals)).sum::<u64>() + len(steps) * SMALL
         }
+        Body::ConnectionsLost { terminals, .. } => SMALL + of_set(terminals),
         Body::RecordAppReceipts(receipts) => len(&receipts.pushes) * SMALL,
         Body::ExpirePushes { pushes } | Body::Collapse { pushes, .. } => {
             pushes.iter().map(|(_, in_flight)| SMALL + in_flight.len()).sum()

@@ -34,3 +34,4 @@ mod sign_in;
 mod time;
 mod users;
 mod wakes;
+mod written;

@@ -88,6 +88,34 @@ fn a_recalled_or_expired_push_that_a_connected_terminal_never_acknowledges_ends_
 }
 
 #[test]
+fn a_push_that_a_closed_connection_has_left_unacknowledged_ends_as_sent_under_any_leader() {
+    let nodes = nodes();
+    let mut alone = nodes.alone();
+    let [tv, away] = ["tv", "away"].map(|kind| nodes.registered(kind));
+    let to = format!("terminal:{tv},{away}");
+    let mut client = open(&nodes, &tv, EDGE);
+    let keyed = ["--topic", "offers", "--collapse-key", "price"];
+    let [early, late, replaced] = [&keyed[..2], &keyed[..2], &keyed].map(|options| {
+        let push = nodes.push(&to, options);
+        client.message();
+        push
+    });
+    client.hang_up();
+    eventually("the leader knows of the end", || {
+        nodes.command(&["terminal", "get", &tv, "--json"]).contains("\"online\":false")
+    });
+    nodes.command(&["cancel", "--wait", &early.to_string()]);
+    nodes.push(&to, &keyed);
+    eventually("it is replaced", || nodes.count(replaced, "pending") == 0);
+    (1..=3).for_each(|id| alone.kill(id));
+    alone.heal();
+    nodes.command(&["cancel", "--wait", &late.to_string()]);
+    for (push, unsent) in [(early, "cancelled"), (late, "cancelled"), (replaced, "collapsed")] {
+        assert_eq!((nodes.listed(push, "sent"), nodes.listed(push, unsent)), (set([&tv]), set([&away])));
+    }
+}
+
+#[test]
 fn what_a_recall_leaves_undecided_on_a_node_that_dies_is_final_soon() {
     let nodes = nodes();
     let mut alone = nodes.alone();

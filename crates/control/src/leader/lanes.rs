@@ -8,7 +8,7 @@ mod parts;
 use std::collections::BTreeMap;
 
 use cluster_proto::{
-    AppId, Audience, Epoch, Level, Message, NodeId, PushId, SessionId, TerminalId, TerminalNo,
+    AppId, Audience, Epoch, Level, Message, NodeId, Outcome, PushId, SessionId, TerminalId, TerminalNo,
     command::{AcceptPush, EventChange, Holder, PushOptions},
     event::Witnessed,
     link::{
@@ -417,6 +417,11 @@ pub(super) fn receipts(
     drops::screen(cx, roster, withheld, origin.edge, &mut receipts.items);
     cx.timings.heard(cx.now.wall_ms, &receipts.items);
     let mut items = receipts.items.clone();
+    // The push stays pending, and the terminal's next connection may be handed it before this commit.
+    receipts.items.retain(|item| item.outcome != Outcome::Unacknowledged);
+    if cx.tables.level() < Level::V0_4 {
+        items.retain(|item| item.outcome != Outcome::Unacknowledged);
+    }
     shares.screen(&mut items);
     let steps = receipts.steps.clone();
     let body = CommandBody::RecordReceipts { items, steps };

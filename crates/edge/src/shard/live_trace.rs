@@ -113,7 +113,7 @@ impl<T: Transport> Shard<T> {
                         Outcome::NotWritten | Outcome::Returned(_) => {
                             ("not-written", "returned to the leader")
                         }
-                        Outcome::Sent => continue,
+                        Outcome::Sent | Outcome::Unacknowledged => continue,
                     };
                     live_traces.tell(About { push: Some(*push), ..about }, kind, || detail.to_owned());
                 }

@@ -368,10 +368,9 @@ async fn a_recalled_push_is_answered_by_what_became_of_it() {
     let not_written =
         move |log: &crate::support::leader::Log| log.receipts.contains(&(push, Outcome::NotWritten, other));
     fixture.leader.until("not written", not_written).await;
-    assert!(
-        fixture.leader.with(|log| log.receipts.iter().all(|(of, _, no)| (*of, *no) != (push, left))),
-        "it may have the push"
-    );
+    let mut of_left = fixture.leader.with(|log| log.receipts.clone());
+    of_left.retain(|(of, _, no)| (*of, *no) == (push, left));
+    assert_eq!(of_left, [(push, Outcome::Unacknowledged, left)], "it may have the push");
     client.ack(received.packet_id).await;
     let delivered =
         move |log: &crate::support::leader::Log| log.receipts.contains(&(push, Outcome::Delivered, tv));

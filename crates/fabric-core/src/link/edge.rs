@@ -96,6 +96,8 @@ pub struct EdgeLink {
     /// Whether the leader of this link understands the numbers of a share's assignments. An earlier leader may have
     /// sent some even if this one does not.
     has_assignments: bool,
+    /// Whether that leader understands [`Outcome::Unacknowledged`].
+    has_unacknowledged: bool,
     lease: Lease,
     /// When Hello was sent: Welcome tells the leader's time.
     greeted_ms: EdgeMs,
@@ -133,6 +135,7 @@ impl EdgeLink {
             was_welcomed: false,
             dialled: String::new(),
             has_assignments: false,
+            has_unacknowledged: false,
             lease: Lease::default(),
             greeted_ms: now_ms,
             leader_clock: LeaderClock::default(),
@@ -256,6 +259,7 @@ impl EdgeLink {
             return;
         }
         self.has_assignments = level >= Level::V0_3;
+        self.has_unacknowledged = level >= Level::V0_4;
         self.state = EdgeState::Greeting;
         self.deadline_ms = now_ms + GREETING_TIMEOUT_MS;
         self.greeted_ms = now_ms;
@@ -370,6 +374,9 @@ impl EdgeLink {
         for (push, set) in self.outbox.uncommitted() {
             *in_flight.entry(push).or_default() |= &set;
         }
+        if !self.has_unacknowledged {
+            self.outbox.forget_unacknowledged();
+        }
         let frames = report_frames::resume(bindings, filters, in_flight, &shared);
         self.outputs.extend(frames.into_iter().map(EdgeOutput::Control));
     }
@@ -415,7 +422,11 @@ impl EdgeLink {
 
     /// An outcome of a terminal. Call [`EdgeLink::flush`] after a batch of these.
     pub fn receipt(&mut self, push: PushId, outcome: Outcome, no: TerminalNo) {
-        self.outbox.add(push, outcome, no);
+        // Until it resumes, the edge does not know its next leader.
+        let is_linked = matches!(self.state, EdgeState::Resuming | EdgeState::Live);
+        if outcome != Outcome::Unacknowledged || self.has_unacknowledged || !is_linked {
+            self.outbox.add(push, outcome, no);
+        }
     }
 
     /// The same of a share.

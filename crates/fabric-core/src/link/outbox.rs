@@ -160,6 +160,14 @@ impl Outbox {
         }
     }
 
+    /// Removes the receipts that a leader below level 9 does not understand.
+    pub fn forget_unacknowledged(&mut self) {
+        self.close_batch();
+        for batch in self.closed.iter_mut() {
+            batch.items.retain(|receipt| receipt.outcome != Outcome::Unacknowledged);
+        }
+    }
+
     /// The sequence that covers everything added so far.
     pub fn covering_seq(&self) -> u64 {
         self.closed.last_seq() + u64::from(self.has_open())

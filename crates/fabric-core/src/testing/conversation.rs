@@ -421,6 +421,9 @@ impl World {
                 assert!(self.withdrawn.contains(&push));
                 self.not_written.insert(push);
             }
+            Outcome::Unacknowledged => {
+                assert!(!self.settled.contains(&push), "{push} is unacknowledged after it was settled");
+            }
             outcome => {
                 assert!(self.settled.insert(push), "{push} was settled before {outcome:?}");
                 match self.acknowledged.get(&push) {

@@ -128,7 +128,13 @@ fn what_is_in_flight_when_the_connection_ends_stays_owed() {
     let mut terminal = Terminal::live(V5);
     terminal.push(1);
     let out = terminal.answer(|session, _, out| session.handle_connection_lost(out));
-    assert!(matches!(&out[..], [Action::Close(_)]), "no receipt: nobody knows");
+    assert!(matches!(
+        &out[..],
+        [
+            Action::Receipt { push: PushId(1), outcome: Outcome::Unacknowledged, share: None },
+            Action::Close(_)
+        ]
+    ));
     let unacknowledged = Unacknowledged { packet_id: 1, push: PushId(1), target: NO };
     assert_eq!(
         closed(&out).unacknowledged,

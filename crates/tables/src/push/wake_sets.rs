@@ -37,10 +37,12 @@ pub(crate) enum WakeSet {
     First,
     /// Another device of the terminal's user was enough.
     Dismissed,
+    /// A connection has ended without acknowledging the push: see [`super::sets::written`].
+    Written,
 }
 
 impl WakeSet {
-    fn prefix(self, push: PushId) -> Key {
+    pub(super) fn prefix(self, push: PushId) -> Key {
         let kind = match self {
             Self::Claimed => 0,
             Self::Exposed => 1,
@@ -50,6 +52,7 @@ impl WakeSet {
             Self::AcceptedBy(service) => 0x20 + service as u8,
             Self::First => 3,
             Self::Dismissed => 4,
+            Self::Written => 5,
             Self::HandedOver => ReceiptKind::HandedOver.code(),
         };
         keys::wake_set(push, kind)

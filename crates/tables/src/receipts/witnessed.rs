@@ -2,7 +2,7 @@
 //! receipts too.
 
 use cluster_proto::{
-    PushId, State, TerminalSet,
+    Outcome, PushId, State, TerminalSet,
     link::{ExchangeStep, Origin, Receipt},
 };
 
@@ -11,7 +11,7 @@ use crate::{
     push::{
         handed_out, owed_count,
         prefetch::PrefetchedRows,
-        sets::{PushSets, may_be_untrue},
+        sets::{PushSets, may_be_untrue, written},
     },
     session::exchanges,
     storage::{error::StoreError, txn::Txn},
@@ -20,9 +20,12 @@ use crate::{
 pub(crate) fn record(
     txn: &mut Txn<'_>,
     origin: Option<&Origin>,
-    items: Vec<Receipt>,
+    mut items: Vec<Receipt>,
     steps: &[ExchangeStep],
 ) -> Result<Applied, StoreError> {
+    for receipt in items.extract_if(.., |receipt| receipt.outcome == Outcome::Unacknowledged) {
+        written::record(txn, &receipt)?;
+    }
     txn.noted.reserve(items.len());
     // The receipts of one push must keep their order.
     let mut left_upto = PushId(0);
@@ -64,7 +67,7 @@ fn settle_young(txn: &mut Txn<'_>, receipt: &Receipt) -> Result<bool, StoreError
     let (Some(state), Some(no)) = (receipt.outcome.state(), receipt.terminals.only()) else {
         return Ok(false);
     };
-    if may_be_untrue(txn, state) {
+    if may_be_untrue(txn, receipt.push, state) {
         return Ok(false);
     }
     let Some(app) = txn.settle_young(receipt.push, no, state) else { return Ok(false) };

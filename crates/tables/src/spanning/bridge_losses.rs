@@ -2,14 +2,14 @@
 //! them.
 
 use cluster_proto::{
-    DropReason, Level, PushId, State, TerminalId,
+    DropReason, Level, PushId, State, TerminalId, TerminalNo,
     bridge::{BridgeRecord, BridgeReport, Bridges, Loss},
     rows::Withdrawn,
 };
 
 use crate::{
     Applied, Tables,
-    push::sets::PushSets,
+    push::sets::{PushSets, written},
     storage::{db::read, error::StoreError, keys, txn::Txn},
     terminal::numbers,
 };
@@ -47,7 +47,7 @@ pub(crate) fn count_dropped(txn: &mut Txn<'_>) -> Result<(), StoreError> {
         let mut losses = Vec::new();
         for ((app, push, kind), terminals) in txn.noted.gains() {
             if let Some(state) = may_be_lost(kind).filter(|_| app == bridge.app && terminals.contains(no)) {
-                losses.extend(loss(txn, push, state)?);
+                losses.extend(loss(txn, push, no, state)?);
             }
         }
         if !losses.is_empty() {
@@ -60,14 +60,19 @@ pub(crate) fn count_dropped(txn: &mut Txn<'_>) -> Result<(), StoreError> {
     Ok(())
 }
 
-fn loss(txn: &Txn<'_>, push: PushId, state: State) -> Result<Option<Loss>, StoreError> {
+fn loss(txn: &Txn<'_>, push: PushId, no: TerminalNo, state: State) -> Result<Option<Loss>, StoreError> {
     Ok(match state {
         State::Expired => Some(Loss::Expired),
-        // A bridge is handed messages before it dials the other broker. Those count as sent when they expire.
-        State::Sent => {
-            let push = PushSets::open_whole(txn, push)?;
-            push.is_some_and(|push| push.row.withdrawn == Some(Withdrawn::Expired)).then_some(Loss::Expired)
-        }
+        // A bridge is handed messages before it dials the other broker. Those count as sent when they expire or are dropped.
+        State::Sent => match PushSets::open_whole(txn, push)? {
+            Some(push) if push.row.withdrawn == Some(Withdrawn::Expired) => Some(Loss::Expired),
+            Some(push) if push.row.withdrawn.is_none() && push.row.replaced_by.is_none() => {
+                let is_unacknowledged =
+                    txn.level() >= Level::V0_4 && !written::among(txn, &push, &[no.0].into())?.is_empty();
+                is_unacknowledged.then_some(Loss::Offline)
+            }
+            _ => None,
+        },
         State::Dropped(DropReason::OverQuota) => Some(Loss::OverQuota),
         State::Dropped(DropReason::Offline | DropReason::SessionGone) => Some(Loss::Offline),
         State::Dropped(DropReason::Refused | DropReason::TooLarge) => Some(Loss::Refused),

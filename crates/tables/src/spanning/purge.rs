@@ -13,7 +13,7 @@ use crate::{
     fallback::stream as hand_overs,
     push::{
         audience_filter, enough, labels, late_reports, recalls, release,
-        sets::{self, PushSets},
+        sets::{self, PushSets, written},
         stored, waiting, wake_sets,
     },
     receipts::deltas,
@@ -167,7 +167,9 @@ impl Step {
         }
         count_removed(txn, bundle.app(), last, due.iter().map(|(_, slot)| slot.size).sum())?;
         let ids = |slots: &[(PushId, &Slot)]| slots.iter().map(|(id, _)| *id).collect::<Vec<_>>();
-        txn.remove_from_bundle(bundle, &ids(&due));
+        let due_ids = ids(&due);
+        index_rows += written::forget(txn, &due_ids)?;
+        txn.remove_from_bundle(bundle, &due_ids);
         self.pushes += due.len();
         let has_rows =
             |slot: &Slot| slot.idempotency.is_some() || slot.has_personal || bundle.are_messages_apart();
@@ -193,7 +195,7 @@ impl Step {
 fn remove_alone(txn: &mut Txn<'_>, push: &PushSets) -> Result<u64, StoreError> {
     let PushSets { id, ref row, .. } = *push;
     let mut rows = release::remove_waves(txn, push)?;
-    rows += wake_sets::forget(txn, row.app, id)? as u64;
+    rows += (written::forget(txn, &[id])? + wake_sets::forget(txn, row.app, id)?) as u64;
     rows += hand_overs::forget(txn, push)?;
     rows += enough::forget(txn, id)?;
     waiting::forget(txn, push)?;

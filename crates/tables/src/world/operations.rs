@@ -77,6 +77,7 @@ impl Generator {
                 batch.commands.extend([CommandBody::ContinueDeferred, when_full].map(Command::own));
                 batch.commands.extend(self.resolved(batch.at_ms).into_iter().map(Command::own));
                 batch.commands.push(Command::own(self.in_turns(batch.at_ms)));
+                batch.commands.push(Command::own(self.ended_connections()));
             }
             if self.tables.level() >= Level::V0_3 && self.index.is_multiple_of(16) {
                 let app = self.tables.app_by_name("other").unwrap_or(AppId::DEFAULT);
@@ -177,6 +178,18 @@ impl Generator {
             _ => self.other_app(),
         };
         self.numbered(body)
+    }
+
+    /// Says that the last push may have been written to a terminal, in either way.
+    fn ended_connections(&self) -> CommandBody {
+        let (push, terminals) =
+            (self.tables.applied().last_push, super::store::set([1 + self.index as u32 % 7]));
+        if self.index.is_multiple_of(16) {
+            return CommandBody::ConnectionsLost { terminals, upto: push };
+        }
+        let receipt =
+            cluster_proto::link::Receipt { push, outcome: cluster_proto::Outcome::Unacknowledged, terminals };
+        CommandBody::RecordReceipts { items: vec![receipt], steps: Vec::new() }
     }
 
     /// Commands about drains, whose kinds take turns.

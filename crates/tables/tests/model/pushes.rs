@@ -317,6 +317,7 @@ impl Model {
             Outcome::Delivered => Some(State::Delivered),
             Outcome::Sent => Some(State::Sent),
             Outcome::Dropped(reason) => Some(State::Dropped(reason)),
+            Outcome::Unacknowledged => unreachable!("the model stays below level 9"),
             Outcome::NotWritten | Outcome::Returned(_) => {
                 let replaced = push.collapsing();
                 let here = item.terminals.iter().map(|no| no.0);

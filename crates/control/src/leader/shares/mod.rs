@@ -341,7 +341,9 @@ impl Shares {
             let named = match item.outcome {
                 Outcome::NotWritten => &item.terminals & self.turns.numbers(),
                 Outcome::Returned(_) => item.terminals.clone(),
-                Outcome::Delivered | Outcome::Sent | Outcome::Dropped(_) => return true,
+                Outcome::Delivered | Outcome::Sent | Outcome::Dropped(_) | Outcome::Unacknowledged => {
+                    return true;
+                }
             };
             for share in named.iter().filter(|share| self.turns.is_outdated(*share, item.push, item.outcome))
             {

@@ -260,7 +260,7 @@ impl Server {
             for item in items.into_iter().filter(|_| is_new) {
                 for no in item.terminals.iter() {
                     log.receipts.push((item.push, item.outcome, no));
-                    if item.outcome != Outcome::NotWritten {
+                    if !matches!(item.outcome, Outcome::NotWritten | Outcome::Unacknowledged) {
                         log.owed.entry(no).or_default().remove(&item.push);
                     }
                 }

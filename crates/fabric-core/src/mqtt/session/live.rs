@@ -240,6 +240,8 @@ impl<M: MessageHandle> Live<M> {
             };
             if is_settled {
                 out.push(Action::Receipt { push: entry.push, outcome, share: entry.share });
+            } else if entry.phase == Phase::Sent && entry.share.is_none() && !entry.push.is_retained() {
+                out.push(Action::Receipt { push: entry.push, outcome: Outcome::Unacknowledged, share: None });
             }
         }
         if recorded {

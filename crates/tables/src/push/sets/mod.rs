@@ -13,6 +13,7 @@ pub(crate) mod sign_outs;
 mod states;
 pub(super) mod verdict;
 mod withdraw;
+pub(crate) mod written;
 
 use cluster_proto::{
     PushId,

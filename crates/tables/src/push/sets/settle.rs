@@ -6,7 +6,7 @@ use cluster_proto::{
 };
 use roaring::RoaringBitmap;
 
-use super::{PushSets, sign_outs};
+use super::{PushSets, sign_outs, written};
 use crate::{
     push::{
         broad,
@@ -44,8 +44,8 @@ impl PushSets {
         terminals: &RoaringBitmap,
         state: State,
     ) -> Result<(), StoreError> {
-        if txn.agreed.has_wakes && says_unsent(state) && !terminals.is_empty() {
-            self.settle_exposed(txn, terminals)?;
+        if says_unsent(state) && !terminals.is_empty() {
+            self.settle_exposed(txn, terminals, state)?;
         }
         match self.row.audience {
             _ if terminals.is_empty() => Ok(()),
@@ -62,11 +62,9 @@ impl PushSets {
         terminals: &TerminalSet,
         state: State,
     ) -> Result<(), StoreError> {
-        if may_be_untrue(txn, state) {
+        if may_be_untrue(txn, self.id, state) {
             sign_outs::settle(txn, self, &terminals.bitmap())?;
-            if txn.agreed.has_wakes {
-                self.settle_exposed(txn, &terminals.bitmap())?;
-            }
+            self.settle_exposed(txn, &terminals.bitmap(), state)?;
         }
         match self.row.audience {
             AudienceRow::Small(_) => self.settle_small(txn, |no| terminals.contains(no), state),
@@ -74,9 +72,18 @@ impl PushSets {
         }
     }
 
-    /// Settles as sent those of `terminals` that a wake or their inbox may have given the message.
-    fn settle_exposed(&mut self, txn: &mut Txn<'_>, terminals: &RoaringBitmap) -> Result<(), StoreError> {
-        let exposed = wake_sets::may_have_message(txn, self.id, terminals)?;
+    /// Settles as sent those of `terminals` that may have the message, instead of giving them `state`: from a wake, from
+    /// their inbox, or from a connection that has ended.
+    fn settle_exposed(
+        &mut self,
+        txn: &mut Txn<'_>,
+        terminals: &RoaringBitmap,
+        state: State,
+    ) -> Result<(), StoreError> {
+        let mut exposed = wake_sets::may_have_message(txn, self.id, terminals)?;
+        if written::may_contradict(txn, self.id, state) {
+            exposed |= written::among(txn, self, terminals)?;
+        }
         self.settle(txn, &exposed, State::Sent)
     }
 
@@ -154,10 +161,13 @@ impl PushSets {
     }
 }
 
-/// Returns whether a state says that the terminal never gets the push, while a wake, an inbox or a deferred
-/// sign-out may know better.
-pub(crate) fn may_be_untrue(txn: &Txn<'_>, state: State) -> bool {
-    (txn.agreed.has_wakes || txn.agreed.deferred.items > 0) && says_unsent(state)
+/// Returns whether a state says that the terminal never gets the push, while a wake, an inbox, an earlier
+/// connection or a deferred sign-out may contradict it.
+pub(crate) fn may_be_untrue(txn: &Txn<'_>, push: PushId, state: State) -> bool {
+    says_unsent(state)
+        && (txn.agreed.has_wakes
+            || txn.agreed.deferred.items > 0
+            || written::may_contradict(txn, push, state))
 }
 
 fn says_unsent(state: State) -> bool {

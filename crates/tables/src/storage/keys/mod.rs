@@ -292,6 +292,7 @@ mod tag {
     pub(super) const HANDED_OUT_SET: u8 = 0xec;
     pub(super) const WAVE_TIME: u8 = 0xed;
     pub(super) const BUNDLE_PROGRESS: u8 = 0xee;
+    pub(super) const LOST_CONNECTIONS: u8 = 0xef;
 }
 
 struct Builder(Key);

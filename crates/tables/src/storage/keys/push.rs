@@ -207,6 +207,21 @@ pub(crate) fn handed_out_set(push: PushId, target: TerminalNo) -> Key {
     Builder::new(tag::HANDED_OUT_SET).u64(push.0).u32(target.0 / 512).done()
 }
 
+/// The highest push in any [`lost_connections`] key.
+pub(crate) fn lost_upto() -> Key {
+    Builder::new(tag::LOST_CONNECTIONS).done()
+}
+
+/// The prefix of a block's [`lost_connections`] keys.
+pub(crate) fn lost_in_block(block: u16) -> Key {
+    Builder(lost_upto()).u16(block).done()
+}
+
+/// (block, push) → the terminals whose lost connections may have been written any push up to this one.
+pub(crate) fn lost_connections(block: u16, upto: PushId) -> Key {
+    Builder(lost_in_block(block)).u64(upto.0).done()
+}
+
 /// (push, target, number, packet id): this delivery was handed out, and the session will resume it.
 pub(crate) fn handed_out(push: PushId, target: TerminalNo, no: TerminalNo, packet_id: u16) -> Key {
     Builder::new(tag::HANDED_OUT).u64(push.0).u32(target.0).u32(no.0).u16(packet_id).done()

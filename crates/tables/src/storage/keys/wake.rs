@@ -54,6 +54,11 @@ pub(crate) fn wake_set(push: PushId, kind: u8) -> Key {
     Builder(wake_sets(push)).u8(kind).done()
 }
 
+/// Returns the push in a [`wake_set`] key.
+pub(crate) fn push_of_wake_set(key: &[u8]) -> Option<PushId> {
+    super::time_of(key).map(PushId)
+}
+
 /// The prefix of an app's [`wake_job`] keys.
 pub(crate) fn wake_jobs(app: AppId) -> Key {
     Builder::new(tag::WAKE_JOB).u32(app.0).done()

@@ -1,0 +1,113 @@
+//! Remembers the terminals to which a connection that has ended may have written a push. Such a push stays pending, but
+//! [settles](PushSets::settle) as sent instead of any state that says that the terminal did not get it.
+//!
+//! An edge reports the exact pushes before it reports the end of the connection. For an edge that cannot, the leader
+//! records the terminals and the last push that it had handed to them.
+
+use std::{cmp::Reverse, collections::BTreeMap};
+
+use cluster_proto::{DropReason, Level, PushId, State, TerminalSet, link::Receipt};
+use roaring::{MultiOps as _, RoaringBitmap};
+
+use super::PushSets;
+use crate::{
+    Applied,
+    push::wake_sets::WakeSet,
+    storage::{blocks::by_block, db::Read as _, error::StoreError, keys, txn::Txn, value::decode_set},
+};
+
+/// The most rows of lost connections that a block keeps. Beyond that, the terminals of the oldest row join the next, and
+/// so count for more pushes. Apply depends on this.
+const ROWS_PER_BLOCK_MAX: usize = 8;
+
+/// Applies a receipt with [`cluster_proto::Outcome::Unacknowledged`].
+pub(crate) fn record(txn: &mut Txn<'_>, receipt: &Receipt) -> Result<(), StoreError> {
+    let Some(push) = PushSets::open(txn, receipt.push)? else { return Ok(()) };
+    let pending = push.pending_of(txn, &receipt.terminals.bitmap())?;
+    WakeSet::Written.add(txn, push.id, &pending)
+}
+
+/// Applies `ConnectionsLost`.
+pub(crate) fn record_lost(
+    txn: &mut Txn<'_>,
+    terminals: &TerminalSet,
+    upto: PushId,
+) -> Result<Applied, StoreError> {
+    let oldest = txn.push_id(txn.head.oldest_push);
+    for (block, part) in by_block(&terminals.bitmap()) {
+        *txn.set_mut(keys::lost_connections(block, upto))? |= part;
+        let rows = txn.keys(&keys::lost_in_block(block), ROWS_PER_BLOCK_MAX + 1)?;
+        if rows.len() > ROWS_PER_BLOCK_MAX {
+            // An empty set is deleted.
+            let terminals = std::mem::take(txn.set_mut(rows[0].clone())?);
+            if keys::push_in(&rows[0])? >= oldest {
+                *txn.set_mut(rows[1].clone())? |= terminals;
+            }
+        }
+    }
+    if upto > txn.agreed.lost_upto {
+        txn.agreed.lost_upto = upto;
+        txn.put(keys::lost_upto(), &upto.0);
+    }
+    Ok(Applied::Done)
+}
+
+/// Returns whether [`among`] can find anybody for whom a push is about to get `state`.
+pub(super) fn may_contradict(txn: &Txn<'_>, push: PushId, state: State) -> bool {
+    // Only a QoS 0 push is dropped as offline, and no acknowledgement of it is expected.
+    (txn.level() >= Level::V0_4 && state != State::Dropped(DropReason::Offline))
+        || push <= txn.agreed.lost_upto
+}
+
+/// Returns those of `terminals` to which the push may have been written.
+pub(crate) fn among(
+    txn: &Txn<'_>,
+    push: &PushSets,
+    terminals: &RoaringBitmap,
+) -> Result<RoaringBitmap, StoreError> {
+    let mut written = WakeSet::Written.among(txn, push.id, terminals)?;
+    if push.id > txn.agreed.lost_upto {
+        return Ok(written);
+    }
+    let mut lost = BTreeMap::<PushId, RoaringBitmap>::new();
+    for (block, part) in by_block(terminals) {
+        let end = keys::prefix_end(&keys::lost_in_block(block));
+        txn.scan(&keys::lost_connections(block, push.id), end, &mut |key, bytes| {
+            *lost.entry(keys::push_in(key)?).or_default() |= decode_set(key, bytes)? & &part;
+            Ok(true)
+        })?;
+    }
+    lost.retain(|_, terminals| !terminals.is_empty());
+    if lost.is_empty() || push.row.release.is_none() {
+        return Ok(lost.into_values().fold(written, |all, terminals| all | terminals));
+    }
+    // A wave counts for the connections that were lost after its release.
+    let mut waves: Vec<_> = push.waves(txn)?.iter().copied().collect();
+    waves.sort_unstable_by_key(|(wave, _)| Reverse(*wave));
+    let mut later = RoaringBitmap::new();
+    for (wave, slice) in waves {
+        later |= lost.split_off(&wave).into_values().union();
+        if !later.is_empty() {
+            written |= push.in_slice(txn, slice, &later)?;
+        }
+    }
+    Ok(written)
+}
+
+/// Removes the sets of purged pushes, which must ascend. Returns how many there were.
+pub(crate) fn forget(txn: &mut Txn<'_>, pushes: &[PushId]) -> Result<usize, StoreError> {
+    let ends = pushes.first().zip(pushes.last()).filter(|_| txn.level() >= Level::V0_4);
+    let Some((first, last)) = ends else { return Ok(0) };
+    let mut found = Vec::new();
+    let (from, end) = (WakeSet::Written.prefix(*first), keys::prefix_end(&WakeSet::Written.prefix(*last)));
+    txn.scan(&from, end, &mut |key, _| {
+        let push = keys::push_of_wake_set(key).filter(|push| pushes.binary_search(push).is_ok());
+        if push.is_some_and(|push| key.starts_with(&WakeSet::Written.prefix(push))) {
+            found.push(keys::Key::from(key));
+        }
+        Ok(true)
+    })?;
+    let count = found.len();
+    found.into_iter().for_each(|key| txn.delete(key));
+    Ok(count)
+}

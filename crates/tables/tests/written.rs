@@ -1,0 +1,93 @@
+//! Tests that a push which a connection may have received never ends in a state that denies it.
+
+use cluster_proto::{
+    AppId, Audience, DropReason, Level, Outcome, PushId, PushKind, State,
+    command::{AcceptPush, CommandBody, Pace, PushOptions, ReleasePlan},
+    link::Receipt,
+};
+use tables::{
+    Applied,
+    world::{
+        message,
+        store::{Store, accept, set},
+    },
+};
+
+const APP: AppId = AppId::DEFAULT;
+/// A small audience and a broad one.
+const SIZES: [u32; 2] = [10, 200];
+
+fn store(terminals: u32) -> Store {
+    let mut store = Store::new();
+    store.apply(CommandBody::Raise { level: Level::NEWEST, settings: Default::default() });
+    store.register(terminals);
+    store
+}
+
+fn recall(push: PushId) -> CommandBody {
+    CommandBody::CancelPush { app: APP, push, in_flight: set([]) }
+}
+
+#[test]
+fn only_the_terminals_of_ended_connections_end_as_sent_whatever_settles_the_push() {
+    let endings: [fn(PushId) -> CommandBody; 4] = [
+        recall,
+        |push| CommandBody::ExpirePushes { pushes: vec![(push, set([]))] },
+        |_| CommandBody::DeleteTerminals { app: APP, terminals: set(1..9) },
+        |push| {
+            let drop =
+                |no| Receipt { push, outcome: Outcome::Dropped(DropReason::TooLarge), terminals: set([no]) };
+            CommandBody::RecordReceipts { items: (1..9).map(drop).collect(), steps: Vec::new() }
+        },
+    ];
+    for (size, ending) in SIZES.into_iter().flat_map(|size| endings.map(|ending| (size, ending))) {
+        let mut store = store(size);
+        let push = store.push(PushKind::Identity, Audience::All);
+        store.receipt(push, Outcome::Unacknowledged, set([1, 2]));
+        store.apply(CommandBody::ConnectionsLost { terminals: set([3]), upto: push });
+        assert_eq!(store.count(push, State::Pending), u64::from(size));
+        store.receipt(push, Outcome::Delivered, set([2]));
+        let mut store = store.reopened();
+        store.apply(ending(push));
+        store.finish_deferred();
+        assert_eq!(store.tables.targets(push, State::Sent), Some(set([1, 3])));
+    }
+}
+
+#[test]
+fn many_lost_edges_do_not_push_out_the_record_of_the_first() {
+    let mut store = store(30);
+    let pushes: Vec<_> = (1..=20)
+        .map(|no| {
+            let upto = store.push(PushKind::Identity, Audience::All);
+            store.apply(CommandBody::ConnectionsLost { terminals: set([no]), upto });
+            upto
+        })
+        .collect();
+    for (push, first) in [(pushes[0], 1), (pushes[15], 16)] {
+        store.apply(recall(push));
+        assert_eq!(store.tables.targets(push, State::Sent), Some(set(first..=20)));
+    }
+}
+
+#[test]
+fn a_lost_connection_says_nothing_about_later_pushes_and_waves() {
+    for size in SIZES {
+        let mut store = store(size);
+        let release = Some(ReleasePlan { not_before_ms: 0, pace: Pace::PerSecond(3) });
+        let options = PushOptions { release, ..PushOptions::default() };
+        let paced = AcceptPush { options, ..accept(message(PushKind::Identity, "a", None), Audience::All) };
+        let Applied::Accepted { push: paced, .. } = store.apply(CommandBody::AcceptPush(paced)) else {
+            panic!("the push is refused")
+        };
+        store.apply(CommandBody::ReleasePushes { limit: 1 });
+        let upto = store.tables.applied().last_push;
+        store.apply(CommandBody::ConnectionsLost { terminals: set([1, 5, 9]), upto });
+        store.at_ms += 1_000;
+        store.apply(CommandBody::ReleasePushes { limit: 1 });
+        let later = store.push(PushKind::Identity, Audience::All);
+        [paced, later].into_iter().for_each(|push| _ = store.apply(recall(push)));
+        assert_eq!(store.tables.targets(paced, State::Sent), Some(set([1])));
+        assert_eq!(store.count(later, State::Sent), 0);
+    }
+}
