@@ -31,6 +31,7 @@ use super::{
     context::Context,
     denial,
     dispatch::Dispatch,
+    edges::Edge,
     event::{Answer, LinkId},
     lanes::Lanes,
     listing::Listing,
@@ -43,6 +44,7 @@ use super::{
     resumed_order,
     roster::Roster,
     shares::Shares,
+    unreported,
     withheld::Withheld,
 };
 
@@ -189,17 +191,28 @@ impl Binder<'_> {
             let next = self.queue.finish(key).and_then(|job| job.next);
             return self.readmit(key, next);
         };
+        let incarnation = edge.incarnation;
+        let old = self.roster.binding_of(key.0, &key.1, no);
+        if let Some((Who::Numbered(no), old)) = &old {
+            let is_live = self.roster.edges.get(old.edge).is_some_and(Edge::is_live);
+            if !is_live && self.roster.note_loss_logged(old.edge) {
+                unreported::of_edge(self.cx, self.roster, self.handed, old.edge);
+            } else if is_live && job.has_timed_out {
+                unreported::of_ended(self.cx, self.handed, &TerminalSet::one(*no));
+            }
+        } else if let Some(no) = no {
+            unreported::of_replaced_session(self.cx, self.roster, no, job.asked.bind.clean_start);
+        }
         // The last connection's SUBSCRIBE may be creating a session, and a leader without a quorum may have a successor that
         // has created one.
         let may_have_session = self.roster.edges.is_cut_off()
             || is_newer_than_log(&self.cx.tables, &job.asked.bind)
             || self.lanes.is_changing(key)
             || no.and_then(|no| self.cx.tables.session(no)).is_some();
-        let Some(open) = session_change(&self.cx.tables, job, edge.incarnation, may_have_session) else {
+        let Some(open) = session_change(&self.cx.tables, job, incarnation, may_have_session) else {
             return self.finish(key, no, Opened::default());
         };
-        let bound = self.roster.binding_of(key.0, &key.1, no).map(|(who, binding)| (who, binding.epoch));
-        self.queue.opening(key, bound);
+        self.queue.opening(key, old.map(|(who, binding)| (who, binding.epoch)));
         self.cx.out.propose(Command::own(open), Waiting::Bind(key.0, key.1.clone()));
     }
 

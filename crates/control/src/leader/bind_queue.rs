@@ -60,6 +60,8 @@ pub(super) struct Job {
     pub(super) taken_over: Option<Epoch>,
     /// Its wait has timed out while receipts of the last connection may still come from its own edge.
     pub(super) overlaps: bool,
+    /// Whether it has stopped waiting for any edge.
+    pub(super) has_timed_out: bool,
     /// The subscriptions of a large session that have been read so far.
     listing: Option<Box<Listing>>,
     /// Its terminal was cut off and is no longer, so OpenSession must be proposed again.
@@ -167,6 +169,7 @@ impl BindQueue {
             unacknowledged: None,
             taken_over: None,
             overlaps: false,
+            has_timed_out: false,
             listing: None,
             is_freed: false,
             deadline_ms,
@@ -332,6 +335,7 @@ impl BindQueue {
                 _ => continue,
             };
             job.stage = Stage::AwaitingReceipts(Vec::new());
+            job.has_timed_out = true;
             self.going_on.push_back(key.clone());
         }
     }

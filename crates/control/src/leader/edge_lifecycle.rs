@@ -2,7 +2,7 @@
 
 use cluster_proto::{Incarnation, NodeId};
 
-use super::{Leader, LinkId, duplicate_edge::Process};
+use super::{Leader, LinkId, duplicate_edge::Process, unreported};
 
 impl Leader {
     pub(super) fn hello(&mut self, process: Process) {
@@ -14,6 +14,9 @@ impl Leader {
     fn greet(&mut self, process: Process) {
         let node = process.hello.edge;
         let link = process.link;
+        if self.roster.edges.get(node).is_some_and(|edge| edge.incarnation != process.hello.incarnation) {
+            unreported::of_edge(&mut self.cx, &self.roster, &self.handed, node);
+        }
         let is_new_incarnation = self.roster.edges.greet(&mut self.cx, process);
         self.relay.edge_unlinked(node);
         self.binds.edge_greeted(node);

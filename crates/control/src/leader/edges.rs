@@ -515,16 +515,17 @@ impl Edges {
         self.cut_off = cut_off;
     }
 
-    /// Proposes the end of those that have been without a link for too long.
-    pub(super) fn end_lost(&mut self, cx: &mut Context) {
+    /// Returns the incarnations that have been without a link for too long. The caller proposes their end.
+    pub(super) fn find_lost(&mut self, cx: &mut Context) -> Vec<(NodeId, Incarnation)> {
         if self.cut_off {
             self.reachable_since_ms = cx.now.mono_ms;
             // They cannot link, and have as long as with a new leader when a majority is back.
             for edge in self.edges.values_mut().filter(|edge| edge.link.is_none() && !edge.draining) {
                 edge.lost_at_ms = edge.lost_at_ms.max(cx.now.mono_ms + self.timeouts.resume_grace_ms());
             }
-            return;
+            return Vec::new();
         }
+        let mut lost = Vec::new();
         for (node, edge) in &mut self.edges {
             if edge.link.is_none() && edge.lost_at_ms <= cx.now.mono_ms {
                 edge.lost_at_ms = cx.now.mono_ms + self.timeouts.edge_lost_ms(); // again, should the proposal fail
@@ -533,10 +534,10 @@ impl Edges {
                     "the edge did not reconnect in time and is declared dead; only its persistent sessions are kept"
                 );
                 record_loss(cx, *node, edge);
-                let body = CommandBody::EdgeEnded { edge: *node, incarnation: edge.incarnation };
-                cx.out.propose(Command::own(body), Waiting::EdgeEnded(*node, edge.incarnation));
+                lost.push((*node, edge.incarnation));
             }
         }
+        lost
     }
 
     /// Handles the committed end of an incarnation. Returns whether it was the edge's current one.

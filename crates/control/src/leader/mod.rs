@@ -79,6 +79,7 @@ mod turn_budget;
 mod turns;
 mod unbind;
 mod unregistered;
+mod unreported;
 mod upkeep;
 mod user_changes;
 mod withheld;
@@ -90,6 +91,7 @@ use cluster_proto::{
     link::{Receipt, SessionReply, SessionReplyBody},
 };
 use fabric_core::link::{Binding, Handed, Who};
+use raft_store::{Command, CommandBody};
 use tables::{Applied, Meter, Tables};
 
 pub use self::event::{Action, Answer, Caller, Event, LinkId, Now, Question, TICK_MS, Token};
@@ -406,7 +408,11 @@ impl Leader {
         let Self { cx, roster, .. } = self;
         cx.out.retry_failed();
         self.withheld.user_changes.tick(cx);
-        roster.edges.end_lost(cx);
+        for (node, incarnation) in roster.edges.find_lost(cx) {
+            unreported::of_edge(cx, roster, &self.handed, node);
+            let body = CommandBody::EdgeEnded { edge: node, incarnation };
+            cx.out.propose(Command::own(body), Waiting::EdgeEnded(node, incarnation));
+        }
         if cx.out.session_writes() >= SESSION_WRITES_MAX {
             self.binds.sessions_wait(now);
         }

@@ -27,6 +27,7 @@ use super::{
     event::{LinkId, Now},
     missed_logouts::MissedLogouts,
     roster::Roster,
+    unreported,
 };
 use crate::quiet::is_quiet;
 
@@ -234,6 +235,9 @@ impl Leader {
             // An uncommitted receipt may be of the terminal's previous connection.
             roster.note_overlaps(cx.now, node, &(&with_pushes & &terminals.bound));
         }
+        let here = roster.by_edge().get(&node).map(|terminals| &terminals.bound);
+        let ended = with_pushes - here.unwrap_or(&TerminalSet::new()) - &cx.tables.share_numbers();
+        unreported::of_ended(cx, handed, &ended);
         shares.members_gone(roster, &gone);
         shares.members_reachable(roster, node);
         let conflicts = shares.restore(cx, roster, handed, node, &of_shares, &resume.shared);

@@ -39,6 +39,8 @@ pub(super) struct Terminals {
     /// Those that were bound before all receipts of their last connection were in, by the time until which those are
     /// expected, in ascending order.
     overlapping: VecDeque<(u64, TerminalSet)>,
+    /// Whether their connections have been logged as lost since the edge last resumed.
+    is_loss_logged: bool,
 }
 
 #[derive(Debug)]
@@ -246,6 +248,13 @@ impl Roster {
         }
     }
 
+    /// Notes that the connections of an edge that is not live are logged as lost. Returns whether that is new.
+    pub(super) fn note_loss_logged(&mut self, node: NodeId) -> bool {
+        self.by_edge
+            .get_mut(&node)
+            .is_some_and(|terminals| !std::mem::replace(&mut terminals.is_loss_logged, true))
+    }
+
     /// Frees the overlaps that have ended, and some of the bindings that ended with their edge.
     pub(super) fn sweep(&mut self, now: Now) {
         self.presence.sweep();
@@ -284,6 +293,7 @@ impl Roster {
         terminals.bound -= &gone;
         terminals.live -= &gone;
         terminals.overlapping.clear();
+        terminals.is_loss_logged = false;
         gone
     }
 

@@ -28,6 +28,7 @@ mod settle;
 mod shares;
 mod turns;
 mod unknown_outcome;
+mod unreported;
 mod user_changes;
 mod wakes;
 mod world;

@@ -1,0 +1,69 @@
+//! Tests that the leader logs what it cannot learn from an edge about the connections that have ended.
+
+use super::*;
+
+/// Returns a world in which a push is in flight to `tv-1` on edge 1, and pending for the absent `tv-2`.
+fn in_flight() -> (World, LinkId, PushId, Vec<TerminalNo>) {
+    let mut w = World::new();
+    w.apply(CommandBody::Raise { level: Level::NEWEST, settings: ClusterSettings::default() });
+    let nos = w.register(&["tv-1", "tv-2"]);
+    let link = w.link_edge(1);
+    w.online(link, "tv-1");
+    let push = w.push_to(&["tv-1", "tv-2"]);
+    (w, link, push, nos)
+}
+
+/// Recalls the push as a leader would that knows of no delivery.
+fn assert_sent_only_to_the_first(w: &mut World, push: PushId, nos: &[TerminalNo]) {
+    w.apply(CommandBody::CancelPush { app: APP, push, in_flight: TerminalSet::new() });
+    assert!(w.state_has(push, State::Sent, nos[0]) && w.state_has(push, State::Cancelled, nos[1]));
+}
+
+#[test]
+fn a_push_that_an_edge_reports_as_unacknowledged_stays_pending_and_ends_as_sent() {
+    let (mut w, link, push, nos) = in_flight();
+    w.answer(link, push, nos[0], Outcome::Unacknowledged);
+    assert!(w.state_has(push, State::Pending, nos[0]));
+    assert_sent_only_to_the_first(&mut w, push, &nos);
+}
+
+#[test]
+fn the_pushes_in_flight_at_an_edge_that_is_declared_dead_end_as_sent() {
+    let (mut w, link, push, nos) = in_flight();
+    w.event(Event::LinkClosed(link));
+    w.pass(EDGE_LOST_MS + 1);
+    assert_sent_only_to_the_first(&mut w, push, &nos);
+}
+
+#[test]
+fn a_push_ends_as_sent_if_its_terminal_has_left_an_unreachable_edge() {
+    let (mut w, link, push, nos) = in_flight();
+    let other = w.link_edge(2);
+    w.event(Event::LinkClosed(link));
+    w.online(other, "tv-1");
+    assert_sent_only_to_the_first(&mut w, push, &nos);
+}
+
+#[test]
+fn a_push_ends_as_sent_if_a_takeover_has_stopped_waiting_for_its_edge() {
+    let (mut w, _, push, nos) = in_flight();
+    let other = w.link_edge(2);
+    w.request(other, SessionRequestBody::Bind(w.bind("tv-1")));
+    for _ in 0..=2_000 / TICK_MS {
+        w.leader.frames_wait(w.now);
+        w.pass(TICK_MS);
+    }
+    assert!(w.bound(other).is_some());
+    assert_sent_only_to_the_first(&mut w, push, &nos);
+}
+
+#[test]
+fn a_credential_that_is_newer_than_the_log_is_admitted_only_through_the_log() {
+    let (mut w, link, ..) = in_flight();
+    w.commits = false;
+    let credential_issued_at = w.now.wall_ms / 1_000 + 1;
+    w.request(link, SessionRequestBody::Bind(Bind { credential_issued_at, ..w.bind("tv-2") }));
+    assert!(w.bound(link).is_none(), "a deposed leader would hand it the previous user's push");
+    w.commit_held();
+    assert!(w.bound(link).is_some());
+}
