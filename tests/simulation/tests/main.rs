@@ -7,6 +7,7 @@ use tables::world::is_full_size;
 const KEPT: &[(u64, &str)] = &[
     (4500483, "pushes with a collapse key and a fallback weighed less than the rows of their terminals"),
     (4501194, "a deposed leader handed the previous user's push to the next user"),
+    (4600028, "a CONNECT dropped a written push with a session whose edge had not resumed yet"),
     (6, "a resumed QoS 2 delivery overtook an earlier QoS 1 push"),
     (388, "a client whose messages waited for its own backlog could acknowledge only once a second"),
     (1723, "an urgent push upset the order of the resumed deliveries"),

@@ -13,6 +13,7 @@ mod phones;
 mod promptness;
 mod receptions;
 mod streams;
+mod unsent;
 mod violation;
 mod wills;
 
@@ -82,6 +83,7 @@ pub(crate) struct Oracle {
     phones: Phones,
     people: People,
     notices: Notices,
+    unsent: unsent::Unsent,
 }
 
 impl Oracle {
@@ -104,6 +106,7 @@ impl Oracle {
             phones: Phones::default(),
             people: People::new(profile.terminals.len(), profile.limits.step_rows < tables::STEP_ROWS),
             notices: Notices::default(),
+            unsent: unsent::Unsent::default(),
         }
     }
 
@@ -200,6 +203,7 @@ impl Oracle {
         will: Option<Will>,
     ) {
         self.clients.connecting(terminal, edge, issued_at, is_persistent);
+        self.unsent.connecting(self.level, conn, terminal, edge);
         if let Some(will) = will {
             let topic = format!("wills/{}", message::name(terminal));
             let sent = Sent::new(Origin::Will(Terminal(terminal as u32)), &topic, will.qos);
@@ -255,6 +259,9 @@ impl Oracle {
         if publish.topic == PEOPLE_TOPIC {
             return self.check(|it| it.received_personal(conn, key, publish, handed.1));
         }
+        if publish.qos > 0 && !publish.retain {
+            self.unsent.received(conn, key);
+        }
         self.check(|it| {
             it.receptions.add(&it.clients, (conn, handed), (key, &it.ledger.messages[&key]), publish)?;
             it.check_metadata(it.clients.connections[conn].terminal, key, publish)
@@ -299,6 +306,7 @@ impl Oracle {
     pub(crate) fn edge_sent(&mut self, edge: usize, frame: &ToLeader) {
         if self.frames.edge_sent(edge, frame, &mut self.coverage) {
             self.wills.edge_ended(message::edge_id(edge));
+            self.unsent.edge_ended(edge);
         }
         if let ToLeader::Session(request) = frame
             && let SessionRequestBody::Unbind(unbind) = &request.body
@@ -314,6 +322,7 @@ impl Oracle {
 
     pub(crate) fn edge_ended(&mut self, edge: usize) {
         self.frames.edge_ended(edge);
+        self.unsent.edge_ended(edge);
         self.wills.edge_ended(message::edge_id(edge));
     }
 
@@ -384,6 +393,7 @@ impl Oracle {
     }
 
     pub(crate) fn check_bindings(&mut self, term: u64, leader: &Leader) {
+        self.unsent.term = self.unsent.term.max(term);
         self.check(|it| {
             for (index, client) in it.clients.terminals.iter().enumerate() {
                 let Some(no) = client.no else {
@@ -603,6 +613,7 @@ impl Oracle {
         self.check(|it| {
             it.ledger.follow(now, tables, true, &mut it.coverage)?;
             it.streams.check(&it.ledger, tables)?;
+            it.unsent.check(&it.ledger)?;
             evidence::check(&it.clients, &it.ledger, &it.receptions, &it.phones, probe)
         });
     }
