@@ -69,7 +69,7 @@ pub struct SignOut {
 pub struct HandedPushes {
     /// The terminals that this describes.
     pub terminals: TerminalSet,
-    /// The list begins after this id. An earlier leader may have handed out any push up to it, without a record.
+    /// The list begins after this id. Below level 9, an earlier leader may have handed out any push up to it without a record.
     pub after: PushId,
     /// The list is complete up to this id. Any later push may have been handed out.
     pub upto: PushId,

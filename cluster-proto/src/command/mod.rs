@@ -520,6 +520,16 @@ pub enum CommandBody {
         /// The last push or wave that any of them was handed.
         upto: PushId,
     },
+    /// Changes the set of connected terminals. A terminal joins it before its connection is handed a push, and leaves it
+    /// once all that was written to that connection is logged.
+    RecordConnected {
+        /// The terminals that join.
+        connected: TerminalSet,
+        /// The terminals that leave.
+        disconnected: TerminalSet,
+        /// Whether an edge may still report a connection that another edge's has replaced.
+        may_be_replaced: bool,
+    },
 }
 
 impl CommandBody {
@@ -625,7 +635,8 @@ impl CommandBody {
             Self::AcceptPushNow(_) | Self::AcceptPushOn(..) | Self::AcceptLabelled(..) => Level::V0_2,
             Self::SetTime { .. } | Self::ReleaseReached(_) => Level::V0_2,
             Self::SetStrictApps(_) => Level::V0_3,
-            Self::ContinueDeferred | Self::AcceptPart(..) | Self::ConnectionsLost { .. } => Level::V0_4,
+            Self::ContinueDeferred | Self::AcceptPart(..) => Level::V0_4,
+            Self::ConnectionsLost { .. } | Self::RecordConnected { .. } => Level::V0_4,
             Self::WithResolved(_, body) | Self::InTurns(_, body) => body.since().max(Level::V0_4),
             Self::SetWhenFull { .. } => Level::V0_4,
             Self::SetUnknownIds(..) | Self::SkipWebhookItem { .. } | Self::Restoration(_) => Level::V0_3,

@@ -99,3 +99,7 @@ pub struct BundleProgress {
     /// A bit for each of those that is refused.
     pub refused: u64,
 }
+
+/// A bit for each of 2,048 consecutive terminal numbers, set while the terminal counts as connected.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ConnectedRow(pub [u64; 32]);

@@ -114,6 +114,8 @@ pub struct DeadEdge {
 pub struct CutOff {
     /// The terminals or shares, all of one app.
     pub terminals: TerminalSet,
+    /// Those of them whose connection, or a member's, was still open. It may have been written any released push.
+    pub open: TerminalSet,
     /// The last push id that was assigned before the cut-off. Later pushes stay.
     pub upto: PushId,
     /// Decides which pushes are taken, and their final state.
@@ -131,7 +133,7 @@ pub enum Cause {
     SignedOut {
         /// Whether all pushes are taken, or only those that name the terminal by an alias.
         everything: bool,
-        /// The pushes in flight. Without it, every released push counts as sent.
+        /// The pushes in flight. Without it, every released push counts as sent for an open connection.
         handed: Option<Box<HandedPushes>>,
     },
 }

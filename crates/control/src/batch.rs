@@ -61,6 +61,9 @@ fn size(body: &CommandBody) -> usize {
             256 + open.will.as_ref().map_or(0, |will| will.message.size()) + own_rules.size()
         }
         CommandBody::ConnectionsLost { terminals, .. } => 64 + terminals.serialized_size(),
+        CommandBody::RecordConnected { connected, disconnected, .. } => {
+            64 + connected.serialized_size() + disconnected.serialized_size()
+        }
         CommandBody::RecordReceipts { items, steps } => {
             let sets: usize = items.iter().map(|item| item.terminals.serialized_size()).sum();
             sets + steps.len() * 32

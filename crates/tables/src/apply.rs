@@ -33,7 +33,7 @@ use super::{
         profiles, purge, raise, relay, remove_app, sign_in, steps, terminals, time,
     },
     storage::{budget::Budget, error::StoreError, meter::Meter, position::EntryPosition, txn::Txn},
-    terminal::{last_connection, opt_out, profile, registry, seen, users},
+    terminal::{connected, last_connection, opt_out, profile, registry, seen, users},
     wake,
 };
 use crate::{Applied, Refusal, weight::weight};
@@ -228,6 +228,9 @@ fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result
         // Receipts, events and their webhooks.
         CommandBody::RecordReceipts { items, steps } => witnessed::record(txn, origin, items, &steps),
         CommandBody::ConnectionsLost { terminals, upto } => written::record_lost(txn, &terminals, upto),
+        CommandBody::RecordConnected { connected, disconnected, may_be_replaced } => {
+            connected::record(txn, &connected, &disconnected, may_be_replaced)
+        }
         CommandBody::RecordAppReceipts(receipts) => reported::record(txn, &receipts),
         CommandBody::PurgeReceipts { before_ms, bytes_max, limit } => {
             deltas::purge(txn, before_ms, bytes_max, limit)

@@ -77,7 +77,7 @@ pub(super) fn view(db: Db, options: &TablesOptions) -> Result<View, OpenError> {
             has_fallbacks: false,
             has_enough: false,
             has_quiet_hours: false,
-            lost_upto: PushId::default(),
+            written_upto: PushId::default(),
             must_restart_deadlines: false,
             deferred: DeferredRow::default(),
             step_rows: options.step_rows,
@@ -107,7 +107,7 @@ pub(super) fn view(db: Db, options: &TablesOptions) -> Result<View, OpenError> {
     view.agreed.has_quiet_hours = read::<()>(&view, &keys::has_quiet_hours())?.is_some();
     view.agreed.has_enough = read::<()>(&view, &keys::has_enough())?.is_some();
     view.agreed.has_fallbacks = read::<()>(&view, &keys::has_fallbacks())?.is_some();
-    view.agreed.lost_upto = PushId(read(&view, &keys::lost_upto())?.unwrap_or(0));
+    view.agreed.written_upto = PushId(read(&view, &keys::written_upto())?.unwrap_or(0));
     view.agreed.must_restart_deadlines =
         read::<u64>(&view, &keys::deadlines_restarted())? == Some(RESTART_REQUESTED);
     view.agreed.deferred = read(&view, &keys::deferred())?.unwrap_or_default();

@@ -16,7 +16,7 @@ use cluster_proto::{
     wake::{AttemptResult, WakeChange},
 };
 
-use crate::{Tables, backlog::ROWS_PER_STEP_MAX, storage::budget::STEP_ROWS};
+use crate::{Tables, backlog::ROWS_PER_STEP_MAX, storage::budget::STEP_ROWS, terminal::connected};
 
 /// The proposer adds no further call to an entry that would weigh more than this.
 pub const ENTRY_WEIGHT_MAX: u64 = STEP_ROWS as u64;
@@ -90,6 +90,9 @@ pub fn weight(body: &CommandBody) -> u64 {
     match body {
         Body::Audited { body, .. } | Body::AfterExchange(_, body) => SMALL + weight(body),
         Body::InTurns(apps, body) => len(apps) * SMALL + weight(body),
+        Body::WithHanded(handed, body) if matches!(**body, Body::Unsubscribe { .. }) => {
+            len(&handed.pushes) * SMALL + weight(body)
+        }
         Body::WithHanded(handed, body) => handed.terminals.len() * SESSION + weight(body),
 
         Body::AcceptPush(push) | Body::AcceptPushNow(push) | Body::AcceptPushOn(push, _) => {
@@ -104,6 +107,9 @@ pub fn weight(body: &CommandBody) -> u64 {
             items.iter().map(|item| of_set(&item.terminals)).sum::<u64>() + len(steps) * SMALL
         }
         Body::ConnectionsLost { terminals, .. } => SMALL + of_set(terminals),
+        Body::RecordConnected { connected, disconnected, .. } => {
+            SMALL + 2 * (connected::rows_of(connected) + connected::rows_of(disconnected))
+        }
         Body::RecordAppReceipts(receipts) => len(&receipts.pushes) * SMALL,
         Body::ExpirePushes { pushes } | Body::Collapse { pushes, .. } => {
             pushes.iter().map(|(_, in_flight)| SMALL + in_flight.len()).sum()

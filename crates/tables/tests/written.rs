@@ -91,3 +91,25 @@ fn a_lost_connection_says_nothing_about_later_pushes_and_waves() {
         assert_eq!(store.count(later, State::Sent), 0);
     }
 }
+
+#[test]
+fn deleting_terminals_counts_their_pushes_as_sent_only_for_the_connected_ones() {
+    for size in SIZES {
+        let mut store = store(size);
+        store.record_connected(set([1, 2, 9]));
+        let (connected, disconnected) = (set([]), set([2]));
+        store.apply(CommandBody::RecordConnected { connected, disconnected, may_be_replaced: false });
+        let push = store.push(PushKind::Identity, Audience::All);
+        store.apply(CommandBody::DeleteTerminals { app: APP, terminals: set(1..9) });
+        store.finish_deferred();
+        assert_eq!(store.tables.targets(push, State::Sent), Some(set([1])));
+    }
+}
+
+#[test]
+fn the_connected_terminals_are_read_back_across_rows() {
+    let mut store = store(1);
+    let all = set([0, 63, 64, 2_047, 2_048, 70_000, 1 << 31, u32::MAX]);
+    store.record_connected(all.clone());
+    assert_eq!(store.reopened().tables.connected(), all);
+}

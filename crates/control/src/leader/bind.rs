@@ -31,7 +31,6 @@ use super::{
     context::Context,
     denial,
     dispatch::Dispatch,
-    edges::Edge,
     event::{Answer, LinkId},
     lanes::Lanes,
     listing::Listing,
@@ -44,7 +43,7 @@ use super::{
     resumed_order,
     roster::Roster,
     shares::Shares,
-    unreported,
+    unreported::Unreported,
     withheld::Withheld,
 };
 
@@ -193,15 +192,16 @@ impl Binder<'_> {
         };
         let incarnation = edge.incarnation;
         let old = self.roster.binding_of(key.0, &key.1, no);
-        if let Some((Who::Numbered(no), old)) = &old {
-            let is_live = self.roster.edges.get(old.edge).is_some_and(Edge::is_live);
-            if !is_live && self.roster.note_loss_logged(old.edge) {
-                unreported::of_edge(self.cx, self.roster, self.handed, old.edge);
-            } else if is_live && job.has_timed_out {
-                unreported::of_ended(self.cx, self.handed, &TerminalSet::one(*no));
+        if let Some(no) = no.filter(|_| !self.queue.is_opening(key)) {
+            let loss = job.loss.unwrap_or_else(|| {
+                let Self { cx, roster, handed, shares, .. } = self;
+                let old = old.as_ref().map(|(_, old)| *old);
+                Unreported { cx, roster, handed, shares }.of_replaced(no, old, job.has_timed_out);
+                roster.edges.losses.last()
+            });
+            if loss > self.roster.edges.losses.applied_upto() {
+                return self.queue.wait_for_loss(key, loss);
             }
-        } else if let Some(no) = no {
-            unreported::of_replaced_session(self.cx, self.roster, no, job.asked.bind.clean_start);
         }
         // The last connection's SUBSCRIBE may be creating a session, and a leader without a quorum may have a successor that
         // has created one.
@@ -317,6 +317,11 @@ impl Binder<'_> {
         self.readmit(key, job.next);
     }
 
+    fn unreported(&mut self) -> Unreported<'_> {
+        let Self { cx, roster, handed, shares, .. } = self;
+        Unreported { cx, roster, handed, shares }
+    }
+
     /// What the terminal had before its session was opened, if that is still there.
     fn bound_while_opening(&self, job: &Job) -> Option<(Who, Binding)> {
         let Stage::Opening(Some((who, epoch))) = &job.stage else { return None };
@@ -332,10 +337,15 @@ impl Binder<'_> {
         opened: Opened,
     ) -> Bound {
         let Bind { app, ref terminal, .. } = job.asked.bind;
-        if let Some((_, old)) = old.as_ref().filter(|(_, old)| Some(old.epoch) != job.taken_over) {
+        if let Some((who, old)) = old.as_ref().filter(|(_, old)| Some(old.epoch) != job.taken_over) {
+            if let Who::Numbered(no) = who {
+                self.unreported().of_replaced(*no, Some(*old), true);
+            }
             // Its edge has not answered; it may have linked again since, and told of it.
             self.take_over(app, terminal, *old);
+            self.roster.note_replaced(old.edge, app, terminal);
         }
+        self.roster.end_replaced(job.asked.edge, app, terminal);
         if let Some((_, old)) = &old {
             self.roster.note_departure(terminal, *old);
         }

@@ -15,6 +15,7 @@ use fabric_core::link::{Binding, Who};
 use super::{
     event::{LinkId, Now},
     listing::Listing,
+    losses::LossNo,
     output::Output,
 };
 
@@ -62,6 +63,8 @@ pub(super) struct Job {
     pub(super) overlaps: bool,
     /// Whether it has stopped waiting for any edge.
     pub(super) has_timed_out: bool,
+    /// The last of the [losses](super::losses) that it follows, once it waits for them.
+    pub(super) loss: Option<LossNo>,
     /// The subscriptions of a large session that have been read so far.
     listing: Option<Box<Listing>>,
     /// Its terminal was cut off and is no longer, so OpenSession must be proposed again.
@@ -116,6 +119,8 @@ pub(super) struct BindQueue {
     going_on: VecDeque<Key>,
     /// Those whose sessions cannot be resumed until deferred work has settled their terminals' pushes.
     cut_off: BTreeMap<TerminalNo, Key>,
+    /// Those that wait until this loss and all before it are applied.
+    after_losses: BTreeMap<LossNo, Vec<Key>>,
     /// Of the edges that were greeted and have not ended.
     receipts: BTreeMap<NodeId, Progress>,
     /// The number of proposals under way that discard a will, by terminal. Its Bind waits for them: if one failed and
@@ -170,6 +175,7 @@ impl BindQueue {
             taken_over: None,
             overlaps: false,
             has_timed_out: false,
+            loss: None,
             listing: None,
             is_freed: false,
             deadline_ms,
@@ -253,6 +259,21 @@ impl BindQueue {
     /// Takes the listing of a Bind if it is complete, or if it is not.
     pub(super) fn take_listing(&mut self, key: &Key, is_complete: bool) -> Option<Box<Listing>> {
         self.jobs.get_mut(key)?.listing.take_if(|listing| listing.is_complete() == is_complete)
+    }
+
+    /// Lets a Bind wait for [`Self::losses_applied`].
+    pub(super) fn wait_for_loss(&mut self, key: &Key, loss: LossNo) {
+        let Some(job) = self.jobs.get_mut(key) else { return };
+        if job.stage == Stage::Admitted {
+            job.stage = Stage::AwaitingReceipts(Vec::new());
+        }
+        job.loss = Some(loss);
+        self.after_losses.entry(loss).or_default().push(key.clone());
+    }
+
+    pub(super) fn losses_applied(&mut self, upto: LossNo) {
+        let later = self.after_losses.split_off(&(upto + 1));
+        self.going_on.extend(std::mem::replace(&mut self.after_losses, later).into_values().flatten());
     }
 
     /// Lets an opening Bind wait for [`Self::continue_cut_off`].

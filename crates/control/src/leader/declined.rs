@@ -8,7 +8,7 @@ use cluster_proto::{AppId, DropReason, Outcome, PushId, TerminalNo, TerminalSet,
 use fabric_core::link::Handed;
 use tables::{OwedRow, Tables};
 
-use super::{context::Context, drops, withheld::Withheld};
+use super::{context::Context, drops, in_flight::written_without_record, withheld::Withheld};
 
 /// The terminals by dispatched id. Bounded by the pages of one turn.
 #[derive(Debug, Default)]
@@ -45,9 +45,9 @@ impl Declined {
         }
         let mut receipts = Vec::new();
         while let Some((push, terminals)) = self.0.pop_first() {
-            // A drop promises that no leader has handed the push out.
-            let sent: TerminalSet =
-                terminals.iter().filter(|no| push <= cx.term.inherited || handed.holds(push, *no)).collect();
+            // A drop promises that no connection has written the push.
+            let held: TerminalSet = terminals.iter().filter(|no| handed.holds(push, *no)).collect();
+            let sent = written_without_record(cx, handed, push, &terminals) | &held;
             let unsent = terminals - &sent;
             for (outcome, terminals) in
                 [(Outcome::Sent, sent), (Outcome::Dropped(DropReason::OptedOut), unsent)]

@@ -87,10 +87,16 @@ impl Dispatch {
     /// Notes that a terminal is bound when the tables have the pushes up to `last_push`.
     pub(super) fn bound(&mut self, no: TerminalNo, last_push: PushId) {
         self.quiet.forget(no);
+        self.distrust_hints(&TerminalSet::one(no), last_push);
+    }
+
+    /// Notes that the hints up to `last_push` may name these terminals although the tables have settled their pushes as
+    /// unsent, because the terminals were not connected then.
+    pub(super) fn distrust_hints(&mut self, terminals: &TerminalSet, last_push: PushId) {
         if last_push > self.last {
             let [_, (upto, nos)] = &mut self.bound_early;
             *upto = last_push;
-            nos.insert(no);
+            *nos |= terminals;
         }
     }
 
@@ -293,6 +299,8 @@ impl Dispatcher<'_> {
         self.flight.shares.dispatch(self.cx, self.flight.roster, self.flight.handed, push, kept_by);
         if push.message.qos == Qos::AtMostOnce {
             self.flight.settle_offline(self.cx, self.withheld, push.head.id(), &push.pending);
+            // A periodic task then finds those whose connections end without a receipt.
+            self.flight.handed.add(push.head.id(), &self.flight.roster.bound_among(&push.pending));
         }
         if push.collapses {
             collapse::begin(self.cx, &self.flight, self.withheld, push.of);

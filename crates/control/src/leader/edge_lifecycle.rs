@@ -1,8 +1,9 @@
 //! Tells the leader's parts that an edge has come or gone.
 
 use cluster_proto::{Incarnation, NodeId};
+use raft_store::CommandBody;
 
-use super::{Leader, LinkId, duplicate_edge::Process, unreported};
+use super::{Leader, LinkId, duplicate_edge::Process, output::Waiting};
 
 impl Leader {
     pub(super) fn hello(&mut self, process: Process) {
@@ -14,8 +15,11 @@ impl Leader {
     fn greet(&mut self, process: Process) {
         let node = process.hello.edge;
         let link = process.link;
-        if self.roster.edges.get(node).is_some_and(|edge| edge.incarnation != process.hello.incarnation) {
-            unreported::of_edge(&mut self.cx, &self.roster, &self.handed, node);
+        match self.roster.edges.get(node) {
+            Some(edge) if edge.incarnation != process.hello.incarnation => self.record_loss(node),
+            // What it was handed now would be lost without a record. Its next attempt learns that it is dead.
+            Some(edge) if edge.is_ending => return self.cx.out.close(link),
+            _ => {}
         }
         let is_new_incarnation = self.roster.edges.greet(&mut self.cx, process);
         self.relay.edge_unlinked(node);
@@ -51,8 +55,21 @@ impl Leader {
         }
     }
 
+    /// Declares the edges dead that have been without a link for too long.
+    pub(super) fn end_lost_edges(&mut self) {
+        for (node, incarnation) in self.roster.edges.find_lost(&mut self.cx) {
+            self.record_loss(node);
+            let body = CommandBody::EdgeEnded { edge: node, incarnation };
+            self.roster.edges.losses.propose_after(&mut self.cx.out, body, Waiting::EdgeEnded(node, incarnation));
+        }
+    }
+
+    fn record_loss(&mut self, node: NodeId) {
+        self.unreported().of_lost_edge(node);
+    }
+
     pub(super) fn edge_ended(&mut self, node: NodeId, life: Incarnation) {
-        if self.roster.edges.ended(&mut self.cx.out, node, life) {
+        if self.roster.edges.ended(node, life) {
             self.forget_terminals_of(node);
             self.relay.edge_ended(node);
             self.binds.edge_ended(node);

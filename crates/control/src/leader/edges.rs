@@ -34,6 +34,7 @@ use super::{
     duplicate_edge::{DuplicateEdge, Process},
     event::{Answer, Caller, LinkId, Now},
     logins,
+    losses::Losses,
     output::{Output, Waiting},
     timeouts::Timeouts,
 };
@@ -77,6 +78,8 @@ pub(super) struct Edge {
     phase: Phase,
     /// It has told this leader whom it holds, or began anew since.
     pub(super) told: bool,
+    /// The leader has declared this incarnation dead, and that is being committed.
+    pub(super) is_ending: bool,
     duplicate: DuplicateEdge,
 }
 
@@ -122,6 +125,7 @@ impl Edge {
             just_resumed_until_ms: now.mono_ms + timeouts.lease_ms,
             phase: Phase::Unlinked,
             told: false,
+            is_ending: false,
             duplicate: DuplicateEdge::default(),
         }
     }
@@ -197,6 +201,7 @@ pub(super) struct Edges {
     /// Includes the links of duplicate processes.
     links: BTreeMap<LinkId, NodeId>,
     ticked_ms: u64,
+    pub(super) losses: Losses,
     /// The latest [`Edge::reports_until_ms`].
     pub(super) reports_until_ms: u64,
     /// No majority answers: edges are not greeted.
@@ -221,6 +226,7 @@ impl Edges {
             edges,
             links: BTreeMap::new(),
             ticked_ms: cx.now.mono_ms,
+            losses: Losses::default(),
             reports_until_ms,
             cut_off: false,
             reachable_since_ms: cx.now.mono_ms,
@@ -327,11 +333,10 @@ impl Edges {
         (edge.caller, edge.version) = (caller, version);
         edge.heard_ms = cx.now.mono_ms;
         (edge.draining, edge.intake) = (false, Intake::OPEN);
-        edge.told |= is_new_incarnation;
         if is_new_incarnation {
-            edge.phase = Phase::Starting;
+            (edge.phase, edge.told, edge.is_ending) = (Phase::Starting, true, false);
             let body = CommandBody::EdgeStarted { edge: node, incarnation: hello.incarnation };
-            cx.out.propose(Command::own(body), Waiting::EdgeStarted(link));
+            self.losses.propose_after(&mut cx.out, body, Waiting::EdgeStarted(link));
         }
         is_new_incarnation
     }
@@ -527,8 +532,8 @@ impl Edges {
         }
         let mut lost = Vec::new();
         for (node, edge) in &mut self.edges {
-            if edge.link.is_none() && edge.lost_at_ms <= cx.now.mono_ms {
-                edge.lost_at_ms = cx.now.mono_ms + self.timeouts.edge_lost_ms(); // again, should the proposal fail
+            if edge.link.is_none() && edge.lost_at_ms <= cx.now.mono_ms && !edge.is_ending {
+                edge.is_ending = true;
                 tracing::info!(
                     edge = %node,
                     "the edge did not reconnect in time and is declared dead; only its persistent sessions are kept"
@@ -541,14 +546,8 @@ impl Edges {
     }
 
     /// Handles the committed end of an incarnation. Returns whether it was the edge's current one.
-    pub(super) fn ended(&mut self, out: &mut Output, node: NodeId, life: Incarnation) -> bool {
-        let is_current = self.get(node).is_some_and(|edge| edge.incarnation == life);
-        if is_current && let Some(mut edge) = self.edges.remove(&node) {
-            // The edge came back while this was being committed: it must start a new incarnation.
-            let links = edge.link.into_iter().chain(edge.duplicate.take().map(|duplicate| duplicate.link));
-            links.for_each(|link| out.close(link));
-        }
-        is_current
+    pub(super) fn ended(&mut self, node: NodeId, life: Incarnation) -> bool {
+        self.get(node).is_some_and(|edge| edge.incarnation == life) && self.edges.remove(&node).is_some()
     }
 }
 

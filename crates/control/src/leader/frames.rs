@@ -71,7 +71,7 @@ impl Leader {
                 lanes.subscribe(cx, (roster, binds), link, request, change)
             }
             SessionRequestBody::Unsubscribe(change) => {
-                lanes.unsubscribe(cx, (roster, binds), link, request, change)
+                lanes.unsubscribe(cx, (roster, binds), &mut self.shares, link, request, change)
             }
             // Asked again on the link that follows the pause.
             SessionRequestBody::Pull { .. }

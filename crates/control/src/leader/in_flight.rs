@@ -2,8 +2,7 @@
 //!
 //! Cancelling or expiring a push at once gives it its final state for all terminals that do not have it in flight. For
 //! the others, the leader sends Withdraw to their edges, which report whether they had already written the push to the
-//! socket. If the terminal has left its edge by then, the push counts as sent: it was handed out, and no acknowledgement
-//! will come.
+//! socket. If the terminal has left its edge by then, the tables know whether the push may have been written.
 
 use cluster_proto::{
     AppId, Outcome, PushId, TerminalId, TerminalNo, TerminalSet,
@@ -28,9 +27,9 @@ impl<'a> InFlightPushes<'a> {
         Self { roster, handed, shares }
     }
 
-    /// Whether every edge has told what it holds.
+    /// Returns whether every edge has reported what it holds, and all that was written to other connections is logged.
     pub(super) fn is_known(&self) -> bool {
-        self.roster.edges.all_live()
+        self.roster.edges.all_live() && self.roster.edges.losses.are_applied()
     }
 
     /// The numbered terminals bound to any edge, unless some edge has not told this leader whom it holds.
@@ -89,20 +88,16 @@ impl<'a> InFlightPushes<'a> {
         let by_edge = self.roster.split(pending);
         let unbound = by_edge.values().fold(pending.clone(), |rest, part| rest - part);
         let shares = &unbound & self.shares.numbers();
-        let mut nowhere = unbound - &shares;
-        // An earlier leader may have handed the push to anybody.
-        let mut unwritten = match push > cx.term.inherited {
-            true => nowhere.clone() - &self.handed.of(push),
-            false => TerminalSet::new(),
-        };
-        nowhere -= &unwritten;
+        let mut unwritten = unbound - &shares;
+        let mut sent = written_without_record(cx, self.handed, push, &unwritten);
+        unwritten -= &sent;
         for share in shares.iter() {
             if self.shares.withdraw(cx, self.roster, push, share) {
                 // Its holder answers.
-            } else if self.shares.is_unwritten(share, push) {
+            } else if self.shares.is_unwritten(share, push) || cx.tables.records_writes_of(push) {
                 unwritten.insert(share);
             } else {
-                nowhere.insert(share);
+                sent.insert(share);
             }
         }
         for (node, targets) in by_edge {
@@ -110,7 +105,7 @@ impl<'a> InFlightPushes<'a> {
                 cx.out.deliver(link, Deliver::Withdraw { push, targets });
             }
         }
-        let settled = [(Outcome::Sent, nowhere), (Outcome::NotWritten, unwritten)];
+        let settled = [(Outcome::Sent, sent), (Outcome::NotWritten, unwritten)];
         let items: Vec<_> = settled
             .into_iter()
             .filter(|(_, terminals)| !terminals.is_empty())
@@ -154,5 +149,22 @@ impl<'a> InFlightPushes<'a> {
             return nos.iter().filter(is_online).collect();
         }
         (nos & &(tables.share_numbers() | self.shares.numbers())).iter().filter(is_online).collect()
+    }
+}
+
+/// Returns those of `terminals` whose earlier connections may have written a push, although the tables do not say so. Only
+/// a push from before level 9 has any.
+pub(super) fn written_without_record(
+    cx: &Context,
+    handed: &Handed,
+    push: PushId,
+    terminals: &TerminalSet,
+) -> TerminalSet {
+    if cx.tables.records_writes_of(push) {
+        TerminalSet::new()
+    } else if push <= cx.term.inherited {
+        terminals.clone()
+    } else {
+        &handed.of(push) & terminals
     }
 }

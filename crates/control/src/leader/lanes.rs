@@ -8,7 +8,8 @@ mod parts;
 use std::collections::BTreeMap;
 
 use cluster_proto::{
-    AppId, Audience, Epoch, Level, Message, NodeId, Outcome, PushId, SessionId, TerminalId, TerminalNo,
+    AppId, Audience, Epoch, Level, Message, NodeId, Outcome, PushId, SessionId, TerminalId, TerminalNo, TerminalSet,
+    sign_in::HandedPushes,
     command::{AcceptPush, EventChange, Holder, PushOptions},
     event::Witnessed,
     link::{
@@ -83,7 +84,7 @@ impl Lanes {
         self.propose_change(
             cx,
             (roster, binds),
-            Change { link, request, seq, app, terminal },
+            Change { link, request, seq, app, terminal, paused: None },
             origin,
             epoch,
             body,
@@ -94,6 +95,7 @@ impl Lanes {
         &mut self,
         cx: &mut Context,
         (roster, binds): (&Roster, &BindQueue),
+        shares: &mut Shares,
         link: LinkId,
         request: u64,
         unsubscribe: Unsubscribe,
@@ -101,11 +103,18 @@ impl Lanes {
         let Unsubscribe { seq, app, terminal, epoch, bind_no, filters } = unsubscribe;
         let Some(origin) = origin(&roster.edges, link, Lane::Session, seq) else { return };
         let holder = holder(&origin, app, &terminal, bind_no);
-        let body = CommandBody::Unsubscribe { holder, filters };
+        let leaves_share = cx.tables.level() >= Level::V0_4 && filters.iter().any(|it| it.starts_with("$share/"));
+        let paused = leaves_share.then(|| cx.tables.terminal_no(app, &terminal)).flatten();
+        let mut body = CommandBody::Unsubscribe { holder, filters };
+        if let Some(member) = paused {
+            let pushes = shares.pause(member);
+            let handed = HandedPushes { pushes, ..HandedPushes::unknown(TerminalSet::one(member)) };
+            body = CommandBody::WithHanded(Box::new(handed), Box::new(body));
+        }
         self.propose_change(
             cx,
             (roster, binds),
-            Change { link, request, seq, app, terminal },
+            Change { link, request, seq, app, terminal, paused },
             origin,
             epoch,
             body,
@@ -141,7 +150,7 @@ impl Lanes {
         change: &Change,
         result: Answer,
     ) -> Option<Changed> {
-        let Change { link, request, seq, app, ref terminal } = *change;
+        let Change { link, request, seq, app, ref terminal, .. } = *change;
         self.change_answered(app, terminal);
         let changed = match result {
             Ok(Applied::Session { no: Some(no), session: Some(session), index, last_push, .. }) => {

@@ -26,6 +26,7 @@ mod bind_queue;
 mod bridges;
 mod cluster;
 mod collapse;
+mod connected;
 mod context;
 mod declined;
 mod denial;
@@ -46,6 +47,7 @@ mod listing;
 mod log_out;
 mod logins;
 mod lookups;
+mod losses;
 mod missed_logouts;
 mod output;
 mod owners;
@@ -91,7 +93,6 @@ use cluster_proto::{
     link::{Receipt, SessionReply, SessionReplyBody},
 };
 use fabric_core::link::{Binding, Handed, Who};
-use raft_store::{Command, CommandBody};
 use tables::{Applied, Meter, Tables};
 
 pub use self::event::{Action, Answer, Caller, Event, LinkId, Now, Question, TICK_MS, Token};
@@ -121,6 +122,7 @@ use self::{
     shares::Shares,
     turn_budget::TurnBudget,
     unbind::Unbinder,
+    unreported::Unreported,
     withheld::Withheld,
 };
 
@@ -312,6 +314,7 @@ impl Leader {
 
     /// Ends a turn, and returns what is to be done, in order.
     pub fn take_actions(&mut self) -> Vec<Action> {
+        self.roster.record_connected(&mut self.cx);
         let actions = self.cx.out.take();
         self.budget.end_turn(actions.len());
         actions
@@ -336,7 +339,17 @@ impl Leader {
                     self.welcome(node, link);
                 }
             }
-            Waiting::EdgeEnded(node, life) if result.is_ok() => self.edge_ended(node, life),
+            Waiting::EdgeEnded(node, life) => self.edge_ended(node, life),
+            Waiting::Loss(loss) => {
+                let losses = &mut self.roster.edges.losses;
+                losses.applied(&mut cx.out, loss);
+                self.binds.losses_applied(losses.applied_upto());
+            }
+            Waiting::Connected(recording) => {
+                let added = self.roster.connected.answered(*recording, result.is_ok());
+                self.dispatch.distrust_hints(&added, cx.tables.applied().last_push);
+                self.pulls.continue_unrecorded(&added);
+            }
             Waiting::Bind(app, terminal) => {
                 let key = (app, terminal);
                 if let Some(link) = self.binder().link_in_doubt(&key, &result) {
@@ -394,7 +407,7 @@ impl Leader {
             Waiting::PeriodicTask(PeriodicTask::ContinueDeferred) => self.deferred_answered(&result),
             Waiting::PeriodicTask(task) => self.step_answered(task, &result),
             Waiting::Page(task) => self.page_answered(task, &result),
-            Waiting::EdgeEnded(..) | Waiting::Retried(_) | Waiting::Nothing => {}
+            Waiting::Retried(_) | Waiting::Nothing => {}
         }
     }
 
@@ -405,19 +418,17 @@ impl Leader {
             self.close(link);
         }
         self.follow_pause();
+        self.cx.out.retry_failed();
+        self.end_lost_edges();
         let Self { cx, roster, .. } = self;
-        cx.out.retry_failed();
+        roster.connected.tick();
         self.withheld.user_changes.tick(cx);
-        for (node, incarnation) in roster.edges.find_lost(cx) {
-            unreported::of_edge(cx, roster, &self.handed, node);
-            let body = CommandBody::EdgeEnded { edge: node, incarnation };
-            cx.out.propose(Command::own(body), Waiting::EdgeEnded(node, incarnation));
-        }
         if cx.out.session_writes() >= SESSION_WRITES_MAX {
             self.binds.sessions_wait(now);
         }
         self.binds.expire_waits(now);
         self.postponed.tick();
+        self.pulls.tick(roster);
         self.proven.record(cx);
         self.unrecorded.tick(cx);
         self.shares.tick(cx, roster);
@@ -462,6 +473,7 @@ impl Leader {
     fn subscriptions_changed(&mut self, change: &Change, result: Answer) {
         let Self { cx, roster, .. } = self;
         let changed = self.lanes.changed(cx, &roster.edges, change, result);
+        change.paused.into_iter().for_each(|member| self.shares.end_pause(roster, member));
         let Some(Changed { no, session, index, last_push, is_new }) = changed else { return };
         if roster.give_number(change.app, &change.terminal, no) {
             self.binds.numbered(&(change.app, change.terminal.clone()), no);
@@ -579,6 +591,11 @@ impl Leader {
         let Self { cx, binds, postponed, roster, handed, shares, lanes, quotas, dispatch, withheld, .. } =
             self;
         Binder { cx, queue: binds, postponed, roster, handed, shares, lanes, quotas, dispatch, withheld }
+    }
+
+    fn unreported(&mut self) -> Unreported<'_> {
+        let Self { cx, roster, handed, shares, .. } = self;
+        Unreported { cx, roster, handed, shares }
     }
 
     fn unbinder(&mut self) -> Unbinder<'_> {

@@ -10,6 +10,8 @@ use raft_store::{Command, CommandBody};
 use tokio::sync::oneshot;
 
 use super::{
+    connected::Recording,
+    losses::LossNo,
     event::{Action, Answer, LinkId, Token},
     periodic_tasks::PeriodicTask,
     precedence::Slot,
@@ -50,6 +52,8 @@ pub(super) enum Waiting {
     Profiles(LinkId),
     /// Records of last connections.
     Connections,
+    Connected(Box<Recording>),
+    Loss(LossNo),
     /// Housekeeping of one kind: no second while one is under way.
     PeriodicTask(PeriodicTask),
     /// The end of what one page of a periodic task's search has proposed.
@@ -94,6 +98,8 @@ pub(super) struct Change {
     pub(super) seq: u64,
     pub(super) app: AppId,
     pub(super) terminal: TerminalId,
+    /// The terminal, if it is given nothing for its shares meanwhile.
+    pub(super) paused: Option<TerminalNo>,
 }
 
 /// A frame of the publish lane under way.

@@ -66,6 +66,8 @@ pub(super) struct Pulls {
     turns: VecDeque<TerminalNo>,
     /// They wait until the pushes that were cut off from their terminals are settled.
     cut_off: BTreeMap<TerminalNo, Pull>,
+    /// They wait until their terminals are recorded as [connected](super::connected).
+    unrecorded: BTreeMap<TerminalNo, Pull>,
 }
 
 impl Pulls {
@@ -80,13 +82,33 @@ impl Pulls {
         offer: Offer<'_>,
         pull: Pull,
     ) -> Option<(TerminalNo, bool)> {
-        let PageRequest { no, after, max, .. } = pull.is_current(roster).then_some(pull.request)?;
+        let PageRequest { no, after, max, .. } = self.is_ready(cx, roster, pull).then_some(pull.request)?;
         let mut rows = cx.tables.owed_page(no, after, offer.upto, cx.now.wall_ms, max.into(), pull.turn);
         let mut page = self.page(cx, roster, quiet, offer, pull, rows.as_mut())?;
         page.pushes.iter_mut().for_each(|owed| owed.dup = handed.add_one(owed.push, no));
         let live = page.live;
         cx.out.deliver(pull.link, Deliver::Owed(page));
         Some((no, live))
+    }
+
+    /// Returns whether a pull can be served. One whose terminal is not recorded yet is kept.
+    fn is_ready(&mut self, cx: &Context, roster: &Roster, pull: Pull) -> bool {
+        let is_current = pull.is_current(roster);
+        let is_admitted = roster.connected.admits(&cx.tables, pull.request.no);
+        if is_current && !is_admitted {
+            self.unrecorded.insert(pull.request.no, pull);
+        }
+        is_current && is_admitted
+    }
+
+    /// Queues the pulls of terminals that are now recorded as connected.
+    pub(super) fn continue_unrecorded(&mut self, recorded: &TerminalSet) {
+        self.queued.extend(recorded.iter().filter_map(|no| self.unrecorded.remove(&no)));
+    }
+
+    /// Drops the waiting pulls of connections that have ended before they were recorded.
+    pub(super) fn tick(&mut self, roster: &Roster) {
+        self.unrecorded.retain(|_, pull| pull.is_current(roster));
     }
 
     pub(super) fn enqueue(&mut self, link: LinkId, requests: &[PageRequest]) {
@@ -106,8 +128,8 @@ impl Pulls {
         quiet: &mut QuietGate,
         offer: Offer<'_>,
     ) -> Vec<(TerminalNo, bool)> {
-        let share = self.queued.drain(..self.queued.len().min(PAGES_MAX));
-        let mut pulls: Vec<_> = share.filter(|pull| pull.is_current(roster)).collect();
+        let mut pulls: Vec<_> = self.queued.drain(..self.queued.len().min(PAGES_MAX)).collect();
+        pulls.retain(|pull| self.is_ready(cx, roster, *pull));
         pulls.sort_by_key(|pull| (pull.link, pull.request.no));
         let mut served = Vec::with_capacity(pulls.len());
         let mut reads_left = MESSAGES_MAX;
@@ -216,6 +238,7 @@ impl Pulls {
         self.waiting.retain(|(_, no), _| !terminals.contains(*no));
         self.long.retain(|no, _| !terminals.contains(*no));
         self.cut_off.retain(|no, _| !terminals.contains(*no));
+        self.unrecorded.retain(|no, _| !terminals.contains(*no));
         self.turns.retain(|no| !terminals.contains(*no));
     }
 

@@ -27,7 +27,7 @@ use super::{
     event::{LinkId, Now},
     missed_logouts::MissedLogouts,
     roster::Roster,
-    unreported,
+    unreported::Unreported,
 };
 use crate::quiet::is_quiet;
 
@@ -164,6 +164,9 @@ impl Leader {
                 Ok(Who::Named(..)) => {}
                 Err(reason) => {
                     let BindingReport { app, terminal, epoch, .. } = report;
+                    if reason == UnbindReason::TakenOver {
+                        self.roster.note_replaced(edge.node, app, &terminal);
+                    }
                     self.cx.out.control(edge.link, LeaderControl::Unbind { terminal, app, epoch, reason });
                 }
             }
@@ -199,8 +202,10 @@ impl Leader {
             self.roster.restore(&who, terminal, binding).map_err(|_| UnbindReason::TakenOver)?
         {
             // That edge resumed first.
+            self.roster.note_replaced(older.edge, app, terminal);
             self.roster.ask_to_unbind(&mut self.cx.out, app, terminal, older, UnbindReason::TakenOver);
             if let Who::Numbered(no) = who {
+                self.unreported().of_ended(&TerminalSet::one(no));
                 self.shares.member_gone(no);
             }
         }
@@ -237,7 +242,14 @@ impl Leader {
         }
         let here = roster.by_edge().get(&node).map(|terminals| &terminals.bound);
         let ended = with_pushes - here.unwrap_or(&TerminalSet::new()) - &cx.tables.share_numbers();
-        unreported::of_ended(cx, handed, &ended);
+        // The rest was reported for a receipt, or for a member whose connection was not restored.
+        let mut unheld = of_shares.clone();
+        for (held, _) in resume.shared.iter().filter(|(held, _)| roster.is_bound_at(held.member, node)) {
+            unheld.entry(held.push).and_modify(|shares| _ = shares.remove(held.share));
+        }
+        let mut unreported = Unreported { cx, roster, handed, shares };
+        unreported.of_ended(&ended);
+        unreported.record_exactly(unheld.into_iter().collect());
         shares.members_gone(roster, &gone);
         shares.members_reachable(roster, node);
         let conflicts = shares.restore(cx, roster, handed, node, &of_shares, &resume.shared);

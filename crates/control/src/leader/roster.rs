@@ -14,6 +14,7 @@ use fabric_core::link::{Binding, Presence, Who};
 use tables::Tables;
 
 use super::{
+    connected::Connected,
     context::Context,
     edges::{Edge, Edges},
     event::{LinkId, Now},
@@ -46,12 +47,15 @@ pub(super) struct Terminals {
 #[derive(Debug)]
 pub(super) struct Roster {
     pub(super) edges: Edges,
+    pub(super) connected: Connected,
     pub(super) seen: Seen,
     pub(super) reconnects: Reconnects,
     /// The deleted apps whose terminals are being disconnected.
     pub(super) revoked_apps: BTreeSet<AppId>,
     presence: Presence,
     by_edge: BTreeMap<NodeId, Terminals>,
+    /// The connections that were replaced on another edge, and whose own edge has not reported their end.
+    replaced: BTreeMap<NodeId, BTreeSet<(AppId, TerminalId)>>,
 }
 
 impl Roster {
@@ -59,11 +63,13 @@ impl Roster {
         let seen = Seen::new(cx.tables.day(cx.now.wall_ms));
         Self {
             edges: Edges::new(cx),
+            connected: Connected::new(&cx.tables),
             seen,
             reconnects: Reconnects::default(),
             revoked_apps: BTreeSet::new(),
             presence: Presence::default(),
             by_edge: BTreeMap::new(),
+            replaced: BTreeMap::new(),
         }
     }
 
@@ -228,6 +234,46 @@ impl Roster {
                 self.remove(old.edge, no);
             }
             self.add(binding.edge, no);
+            if self.may_be_replaced() {
+                self.connected.add_again(no);
+            }
+        }
+    }
+
+    /// Notes that a terminal has connected elsewhere, while `node` may still hold its last connection.
+    pub(super) fn note_replaced(&mut self, node: NodeId, app: AppId, terminal: &TerminalId) {
+        self.replaced.entry(node).or_default().insert((app, terminal.clone()));
+    }
+
+    /// Notes that `node` has reported the end of a terminal's connection, or has a new one.
+    pub(super) fn end_replaced(&mut self, node: NodeId, app: AppId, terminal: &TerminalId) {
+        if let Some(all) = self.replaced.get_mut(&node)
+            && all.remove(&(app, terminal.clone()))
+            && all.is_empty()
+        {
+            self.replaced.remove(&node);
+        }
+    }
+
+    fn may_be_replaced(&self) -> bool {
+        !self.replaced.is_empty() || !self.edges.all_told()
+    }
+
+    /// Returns the terminals that were connected under an earlier leader, and may be at an edge that has not resumed.
+    pub(super) fn take_unreported(&mut self) -> TerminalSet {
+        let edges = self.by_edge.values();
+        self.connected.take_unreported(|all| edges.fold(TerminalSet::new(), |bound, it| bound | &(&it.bound & all)))
+    }
+
+    /// Proposes the changes of the connected terminals. Must be called at the end of each turn.
+    pub(super) fn record_connected(&mut self, cx: &mut Context) {
+        if self.connected.has_unreported() && self.edges.all_told() {
+            // Their connections have ended, and the edges have reported what was written.
+            self.take_unreported();
+        }
+        if self.connected.is_due(&cx.tables) {
+            let may_remove = self.edges.all_told() && self.edges.losses.are_applied();
+            self.connected.propose(cx, may_remove, self.may_be_replaced());
         }
     }
 
@@ -294,6 +340,7 @@ impl Roster {
         terminals.live -= &gone;
         terminals.overlapping.clear();
         terminals.is_loss_logged = false;
+        self.connected.remove(&gone);
         gone
     }
 
@@ -318,6 +365,7 @@ impl Roster {
                 self.remove(older.edge, no);
             }
             self.add(binding.edge, no);
+            self.connected.reported(no);
         }
         Ok(elsewhere)
     }
@@ -361,7 +409,10 @@ impl Roster {
     pub(super) fn unbind_all_at(&mut self, node: NodeId) -> TerminalSet {
         self.presence.begin_generation(node);
         self.presence.end_earlier(node);
-        self.by_edge.remove(&node).unwrap_or_default().bound
+        self.replaced.remove(&node);
+        let gone = self.by_edge.remove(&node).unwrap_or_default().bound;
+        self.connected.remove(&gone);
+        gone
     }
 
     pub(super) fn follow_day(&mut self, cx: &mut Context) {
@@ -372,10 +423,12 @@ impl Roster {
         let terminals = self.by_edge.entry(node).or_default();
         terminals.bound.insert(no);
         terminals.unconfirmed.remove(no);
+        self.connected.add(no);
         self.seen.note(no);
     }
 
     fn remove(&mut self, node: NodeId, no: TerminalNo) {
+        self.connected.remove(&TerminalSet::one(no));
         if let Some(terminals) = self.by_edge.get_mut(&node) {
             terminals.bound.remove(no);
             terminals.live.remove(no);

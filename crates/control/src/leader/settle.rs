@@ -7,8 +7,6 @@
 use std::collections::BTreeMap;
 
 use cluster_proto::{Outcome, PushId, State, TerminalSet, link::Receipt};
-use fabric_core::link::Handed;
-use tables::{Counts, Tables};
 
 use super::{
     collapse, context::Context, drops, in_flight::InFlightPushes, periodic_tasks::Round, withheld::Withheld,
@@ -62,23 +60,35 @@ impl Settling {
         self.withdrawn.has_more() || self.replaced.has_more()
     }
 
-    /// What apply settled by itself (a session that ended) had no receipt.
-    pub(super) fn forget_handed(
+    /// Forgets the pushes that apply has settled without a receipt, as when a session ends. Drops the QoS 0 pushes of
+    /// connections that have ended before they got them.
+    pub(super) fn review_handed(
         &mut self,
-        tables: &Tables,
-        handed: &mut Handed,
+        cx: &mut Context,
+        flight: &mut InFlightPushes<'_>,
+        withheld: &mut Withheld,
         dispatched: PushId,
         limit: usize,
     ) -> bool {
-        let before = handed.len();
-        for push in self.handed.next_page(limit, |after, max| handed.after(after, max)) {
-            let is_pending = |counts: Counts| counts.of(State::Pending) > 0;
-            // Not dispatched yet, it may not be in the tables of this moment.
-            if push <= dispatched && !tables.counts(push).is_some_and(is_pending) {
-                handed.forget(push);
+        let before = flight.handed.len();
+        let page = self.handed.next_page(limit, |after, max| flight.handed.after(after, max));
+        // A push that is not dispatched yet may not be in the tables of this moment.
+        for push in page.into_iter().filter(|push| *push <= dispatched) {
+            if cx.tables.counts(push).is_none_or(|counts| counts.of(State::Pending) == 0) {
+                flight.handed.forget(push);
+                continue;
+            }
+            let handed = flight.handed.of(push);
+            let has_left = flight.roster.bound_among(&handed).len() < handed.len();
+            if has_left
+                && flight.is_known()
+                && !cx.tables.pending_qos0(PushId(push.0 - 1), push, 1).0.is_empty()
+                && let Some(pending) = cx.tables.targets(push, State::Pending)
+            {
+                flight.settle_offline(cx, withheld, push, &(&pending & &handed));
             }
         }
-        handed.len() < before && self.handed.has_more()
+        flight.handed.len() < before && self.handed.has_more()
     }
 
     /// Retries the drops that failed. Drops the QoS 0 pushes of earlier leaders for the terminals that are offline, once
@@ -86,7 +96,7 @@ impl Settling {
     pub(super) fn settle_offline(
         &mut self,
         cx: &mut Context,
-        flight: &InFlightPushes<'_>,
+        flight: &mut InFlightPushes<'_>,
         withheld: &mut Withheld,
         limit: usize,
     ) -> bool {
@@ -99,6 +109,7 @@ impl Settling {
             for push in pushes {
                 let Some(pending) = cx.tables.targets(push, State::Pending) else { continue };
                 flight.settle_offline(cx, withheld, push, &pending);
+                flight.handed.add(push, &flight.roster.bound_among(&pending));
             }
         }
         self.offline_position().is_some() && flight.is_known()

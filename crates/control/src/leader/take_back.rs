@@ -10,7 +10,7 @@ use cluster_proto::{
 use raft_store::CommandBody;
 use tables::TakenBack;
 
-use super::{context::Context, in_flight::InFlightPushes, output::Waiting, periodic_tasks::PeriodicTask};
+use super::{context::Context, in_flight::{InFlightPushes, written_without_record}, output::Waiting, periodic_tasks::PeriodicTask};
 
 /// A step ends once its receipts have this many bytes of terminals.
 const STEP_SIZE_MAX: usize = 512 * 1024;
@@ -70,21 +70,17 @@ impl Step {
     /// Asks the edges about the connected terminals that may have the push, and adds receipts for the others.
     fn settle(&mut self, cx: &mut Context, flight: &InFlightPushes<'_>, part: &TakenBack) {
         let push = part.wave;
-        let is_inherited = push <= cx.term.inherited;
         let unsent_outcome = match part.state {
-            // A drop promises that nobody handed the push out, and an earlier leader may have done so without a record.
-            State::Dropped(_) if is_inherited => Outcome::Sent,
             State::Dropped(reason) => Outcome::Dropped(reason),
             _ => Outcome::NotWritten,
         };
-        let mut sent = &part.terminals & &(flight.handed.of(push) | &part.handed_out);
+        let mut sent = written_without_record(cx, flight.handed, push, &part.terminals) | &part.handed_out;
         let mut unsent = part.terminals.clone() - &sent;
-        for (edge, terminals) in flight.roster.by_edge() {
-            let to_ask = if is_inherited { &part.terminals } else { &sent };
-            let targets = to_ask & &terminals.bound;
+        let to_ask = (&part.terminals & &flight.handed.of(push)) | &sent;
+        for (edge, targets) in flight.roster.split(&to_ask) {
             sent -= &targets;
             unsent -= &targets;
-            if let Some(link) = flight.roster.edges.link(*edge).filter(|_| !targets.is_empty()) {
+            if let Some(link) = flight.roster.edges.link(edge) {
                 cx.out.deliver(link, Deliver::Withdraw { push, targets });
             }
         }

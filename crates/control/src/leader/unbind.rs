@@ -30,6 +30,7 @@ impl Unbinder<'_> {
     pub(super) fn unbind(&mut self, link: LinkId, request: u64, unbind: Unbind, is_under_way: bool) {
         let Unbind { app, terminal, epoch, bind_no, session_expiry_s, will, unacknowledged } = unbind;
         let Some((edge, &Edge { incarnation, .. })) = self.roster.edges.on(link) else { return };
+        self.roster.end_replaced(edge, app, &terminal);
         let tables = &self.cx.tables;
         let no = tables.terminal_no(app, &terminal);
         if let Some((who, binding)) = self.roster.binding_of(app, &terminal, no)

@@ -168,7 +168,7 @@ impl Leader {
                 paged(self.settling.settle_offline(cx, flight, &mut self.withheld, page))
             }
             PeriodicTask::ForgetHanded => {
-                paged(self.settling.forget_handed(&cx.tables, flight.handed, dispatched, page))
+                paged(self.settling.review_handed(cx, flight, &mut self.withheld, dispatched, page))
             }
             PeriodicTask::CountTotals => {
                 self.cluster.count_totals(&cx.tables);

@@ -1,7 +1,8 @@
 //! Lists the pushes in flight to terminals whose users are about to change, for the command that changes them.
 //!
 //! Apply counts the listed pushes as sent, and the others as dropped. So the list must stay complete until then: these
-//! terminals cannot pull the pushes that it covers. Newer pushes count as sent, so that dispatch never has to wait.
+//! terminals cannot pull the pushes that it covers. Newer pushes count as sent for a connected terminal, so that dispatch
+//! never has to wait.
 
 use std::collections::BTreeMap;
 
@@ -41,12 +42,12 @@ impl UserChanges {
         terminals: TerminalSet,
         proposing: oneshot::Sender<()>,
     ) -> HandedPushes {
-        if !roster.edges.all_told() || self.terminals.len() >= TERMINALS_MAX {
+        if !roster.edges.all_told() || !roster.edges.losses.are_applied() || self.terminals.len() >= TERMINALS_MAX {
             return HandedPushes::unknown(terminals);
         }
         // Nobody is live during a pause, so these too would have to be pulled.
         let mut upto = if cx.is_delivery_paused { cx.tables.applied().last_push } else { dispatched };
-        let after = cx.term.inherited;
+        let after = cx.term.inherited.min(cx.tables.last_without_record());
         let (mut pushes, mut size) = (Vec::new(), 0);
         for (searched, (id, holders)) in handed.iter().enumerate() {
             if searched == SEARCHED_MAX || size >= LIST_SIZE_MAX {

@@ -101,5 +101,6 @@ async fn a_push_that_a_member_got_before_it_left_is_not_reported_as_not_written(
     fixture.leader.withdraw_shared(held(500, no));
     fixture.leader.share(held(501, no), message("news", "x"));
     fixture.answered(501, Outcome::NotWritten).await;
-    assert!(fixture.leader.with(|log| log.receipts.iter().all(|(push, ..)| *push != PushId(500))));
+    fixture.answered(500, Outcome::Unacknowledged).await;
+    assert_eq!(fixture.leader.with(|log| log.receipts.iter().filter(|(push, ..)| *push == PushId(500)).count()), 1);
 }

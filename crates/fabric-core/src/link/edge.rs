@@ -422,20 +422,23 @@ impl EdgeLink {
 
     /// An outcome of a terminal. Call [`EdgeLink::flush`] after a batch of these.
     pub fn receipt(&mut self, push: PushId, outcome: Outcome, no: TerminalNo) {
-        // Until it resumes, the edge does not know its next leader.
-        let is_linked = matches!(self.state, EdgeState::Resuming | EdgeState::Live);
-        if outcome != Outcome::Unacknowledged || self.has_unacknowledged || !is_linked {
+        if self.is_understood(outcome) {
             self.outbox.add(push, outcome, no);
         }
     }
 
     /// The same of a share.
     pub fn share_receipt(&mut self, push: PushId, outcome: Outcome, share: TerminalNo) {
-        self.outbox.add_of_share(
-            push,
-            if self.has_assignments { outcome } else { outcome.without_assignment() },
-            share,
-        );
+        let outcome = if self.has_assignments { outcome } else { outcome.without_assignment() };
+        if self.is_understood(outcome) {
+            self.outbox.add_of_share(push, outcome, share);
+        }
+    }
+
+    fn is_understood(&self, outcome: Outcome) -> bool {
+        // Until it resumes, the edge does not know its next leader.
+        let is_linked = matches!(self.state, EdgeState::Resuming | EdgeState::Live);
+        outcome != Outcome::Unacknowledged || self.has_unacknowledged || !is_linked
     }
 
     /// A step of a QoS 2 exchange, behind the outcomes and steps before it. It is committed when

@@ -267,6 +267,11 @@ impl ShareTurns {
         }
     }
 
+    /// Returns what a member holds, as (push, share).
+    pub fn held(&self, member: TerminalNo) -> impl Iterator<Item = (PushId, TerminalNo)> + '_ {
+        self.members.get(&member).into_iter().flat_map(|m| m.held.iter().copied())
+    }
+
     /// What a member holds with QoS 2 granted and not begun, as (push, share). With a session that keeps nothing, what
     /// is written of it has begun all the same.
     pub fn held_with_qos_2(&self, member: TerminalNo) -> Vec<(PushId, TerminalNo)> {

@@ -25,6 +25,10 @@ fn withdraw(terminal: &mut Terminal, id: u64) -> Vec<Out> {
 }
 
 /// A share has members on other edges: it is never kept by this one alone. [MQTT-3.3.1-9] does not hold for it.
+/// The first receipt makes the push count as sent, from level 9 on.
+const WRITTEN_AND_GONE: [(u64, Outcome, Option<TerminalNo>); 2] =
+    [(1, Outcome::Unacknowledged, Some(SHARE)), (1, Outcome::Dropped(DropReason::SessionGone), Some(SHARE))];
+
 #[test]
 fn a_shared_subscription_is_always_replicated_and_gets_nothing_retained() {
     let mut terminal = Terminal::live_with(connect(V5), bound_clean());
@@ -123,7 +127,7 @@ fn what_a_member_has_is_recorded_for_its_group() {
     terminal.recorded(step(&out));
     terminal.queue(shared(2, QOS1));
     let out = terminal.lose();
-    assert!(receipts(&out).is_empty());
+    assert!(receipts(&out).iter().all(|(_, outcome, _)| *outcome == Outcome::Unacknowledged));
     let unacknowledged = Unacknowledged { packet_id: 2, push: PushId(2), target: SHARE };
     assert_eq!(closed(&out).unacknowledged, Some(vec![unacknowledged]));
 
@@ -207,7 +211,7 @@ fn a_written_qos_2_push_is_settled_as_sent_when_its_session_ends_with_the_connec
     let mut terminal = Terminal::passing(V5);
     assert_eq!(packet_ids(&terminal.queue(shared(1, QOS2))), [1]);
     assert_eq!(packet_ids(&terminal.queue(shared(2, QOS1))), [2]);
-    assert_eq!(receipts(&terminal.lose()), [(1, Outcome::Sent, Some(SHARE))]);
+    assert_eq!(receipts(&terminal.lose()), [(1, Outcome::Sent, Some(SHARE)), (2, Outcome::Unacknowledged, Some(SHARE))]);
 }
 
 #[test]
@@ -218,17 +222,17 @@ fn a_resumed_qos_2_push_is_not_returned_when_its_session_ends_before_it_is_writt
     let outbound =
         vec![Outbound { packet_id: 1, push: PushId(1), target: SHARE, stage, expires_at_ms: None }];
     terminal.resume(Bound { outbound, session_expiry_s: 0, ..bound() }, vec![shared(1, QOS2)]);
-    assert_eq!(receipts(&terminal.lose()), [(1, Outcome::Dropped(DropReason::SessionGone), Some(SHARE))]);
+    assert_eq!(receipts(&terminal.lose()), WRITTEN_AND_GONE);
 }
 
 #[test]
-fn a_written_qos_2_push_is_dropped_when_a_disconnect_ends_a_persistent_session() {
+fn a_written_qos_2_push_is_settled_when_a_disconnect_ends_a_persistent_session() {
     let mut terminal = member(5);
     let out = terminal.queue(shared(1, QOS2));
     assert_eq!(packet_ids(&terminal.recorded(step(&out))), [1]);
     let disconnect = Disconnect { session_expiry_s: Some(0), ..Disconnect::default() };
     let out = terminal.send(Packet::Disconnect(Box::new(disconnect)));
-    assert_eq!(receipts(&out), [(1, Outcome::Dropped(DropReason::SessionGone), Some(SHARE))]);
+    assert_eq!(receipts(&out), WRITTEN_AND_GONE);
 }
 
 fn reclaim(terminal: &mut Terminal, id: u64) -> Vec<Out> {
@@ -247,7 +251,7 @@ fn reclaiming_returns_an_unwritten_push_and_leaves_a_written_one_owed() {
         assert_eq!(receipts(&reclaim(&mut terminal, id)), [(id, Outcome::NotWritten, Some(SHARE))]);
     }
     let out = terminal.lose();
-    assert_eq!(receipts(&out), []);
+    assert_eq!(receipts(&out), [(1, Outcome::Unacknowledged, Some(SHARE))]);
     let unacknowledged = Unacknowledged { packet_id, push: PushId(1), target: SHARE };
     assert_eq!(closed(&out).unacknowledged, Some(vec![unacknowledged]));
 }

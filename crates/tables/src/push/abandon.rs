@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use cluster_proto::{DropReason, PushId, PushKind, State, TerminalNo, rows::OwedValue};
+use cluster_proto::{DropReason, Level, PushId, PushKind, State, TerminalNo, rows::OwedValue};
 use roaring::RoaringBitmap;
 
 use super::{
@@ -29,13 +29,14 @@ pub(crate) fn topics(txn: &mut Txn<'_>, terminals: &RoaringBitmap, state: State)
     settle(txn, terminals, |value| value.topic, state)
 }
 
-/// Drops a share's push whose QoS 2 exchange has ended with a member's session, unless another member has an exchange for
+/// Settles a share's push whose QoS 2 exchange has ended with a member's session, unless another member has an exchange for
 /// it too. That happens if the first member's Begin was committed after the leader had given the push to the second.
 pub(crate) fn begun_for_share(txn: &mut Txn<'_>, push: PushId, share: TerminalNo) -> Result<(), StoreError> {
     if handed_out::holder(txn, push, share)?.is_none()
         && let Some(mut push) = PushSets::open(txn, push)?
     {
-        push.settle(txn, &RoaringBitmap::from([share.0]), State::Dropped(DropReason::SessionGone))?;
+        let state = if txn.level() >= Level::V0_4 { State::Sent } else { State::Dropped(DropReason::SessionGone) };
+        push.settle(txn, &RoaringBitmap::from([share.0]), state)?;
         push.close(txn)?;
     }
     Ok(())
@@ -52,10 +53,8 @@ pub(crate) fn handed_out(
     let Some(mut push) = PushSets::open(txn, push)? else { return Ok(()) };
     let terminal = RoaringBitmap::from([no.0]);
     sign_outs::settle(txn, &mut push, &terminal)?;
-    if is_deleted {
-        push.settle(txn, &terminal, State::Dropped(DropReason::TerminalDeleted))?;
-    } else if push.row.kind == PushKind::Topic {
-        push.settle(txn, &terminal, State::Dropped(DropReason::SessionGone))?;
+    if is_deleted || push.row.kind == PushKind::Topic {
+        push.settle(txn, &terminal, State::Sent)?;
     }
     push.close(txn)
 }

@@ -9,7 +9,7 @@ use roaring::RoaringBitmap;
 
 use super::{
     handed_out,
-    sets::{Home, PushSets},
+    sets::{Home, PushSets, written},
     taken_sets,
 };
 use crate::{
@@ -100,8 +100,9 @@ impl PushSets {
         }
         for state in taken_sets::STATES {
             let taken = taken_sets::of(txn, self.id, state)? & terminals;
-            // A drop promises that no earlier connection wrote the push either, which only the leader can tell.
-            self.settle(txn, &taken, if matches!(state, State::Dropped(_)) { State::Sent } else { state })?;
+            // A drop promises that no earlier connection wrote the push either.
+            let is_unknown = matches!(state, State::Dropped(_)) && !written::is_complete(txn, self.id)?;
+            self.settle(txn, &taken, if is_unknown { State::Sent } else { state })?;
         }
         Ok(())
     }

@@ -24,7 +24,7 @@ pub(crate) fn record(
     steps: &[ExchangeStep],
 ) -> Result<Applied, StoreError> {
     for receipt in items.extract_if(.., |receipt| receipt.outcome == Outcome::Unacknowledged) {
-        written::record(txn, &receipt)?;
+        written::record(txn, receipt.push, &receipt.terminals)?;
     }
     txn.noted.reserve(items.len());
     // The receipts of one push must keep their order.

@@ -26,7 +26,7 @@ use crate::{
         txn::Txn,
     },
     subscription,
-    terminal::numbers,
+    terminal::{connected, numbers},
     timers,
 };
 
@@ -60,7 +60,7 @@ pub(crate) fn expire(txn: &mut Txn<'_>, apps: &[AppId], limit: u32) -> Result<Ap
     let mut rows = 0;
     for part in due.chunks(EXPIRED_TOGETHER[usize::from(txn.level() >= Level::V0_4)]) {
         txn.budget.charge(part.len() * ROWS_PER_SESSION);
-        let wills = end_without_wills(txn, part)?;
+        let wills = end_without_wills(txn, part, Ended::default())?;
         rows += wills::publish(txn, wills)?;
         if rows >= ROWS_PER_STEP_MAX || txn.budget.is_spent() {
             break;
@@ -71,13 +71,13 @@ pub(crate) fn expire(txn: &mut Txn<'_>, apps: &[AppId], limit: u32) -> Result<Ap
 
 /// Ends sessions and publishes their wills, for which the end of the session is the end of any delay.
 pub(super) fn end(txn: &mut Txn<'_>, nos: &[TerminalNo]) -> Result<(), StoreError> {
-    let wills = end_without_wills(txn, nos)?;
+    let wills = end_without_wills(txn, nos, Ended::default())?;
     wills::publish(txn, wills).map(drop)
 }
 
-/// Ends sessions without publishing their wills.
+/// Ends sessions whose connections may still be open, without publishing their wills.
 pub(crate) fn end_in_silence(txn: &mut Txn<'_>, nos: &[TerminalNo]) -> Result<(), StoreError> {
-    end_without_wills(txn, nos).map(drop)
+    end_without_wills(txn, nos, Ended::forced()).map(drop)
 }
 
 /// Returns whether a session has too many subscriptions and exchanges for [`end_at_once`].
@@ -87,23 +87,23 @@ pub(super) fn needs_steps(txn: &Txn<'_>, no: TerminalNo) -> Result<bool, StoreEr
 
 /// Ends a session without leaving a remnant, for a command that cannot be repeated. Its backlog may still be deferred.
 pub(crate) fn end_at_once(txn: &mut Txn<'_>, no: TerminalNo, publishes_will: bool) -> Result<(), StoreError> {
-    let mut ended = Ended::default();
+    let mut ended = Ended::forced();
     let budget = std::mem::replace(&mut txn.budget, Budget::UNLIMITED);
     end_one(txn, no, false, &mut ended)?;
     txn.budget = budget;
-    retire(txn, &ended.to_retire)?;
+    retire(txn, &ended.to_retire, &ended.open)?;
     wills::publish(txn, ended.wills.into_iter().filter(|_| publishes_will)).map(drop)
 }
 
 /// Ends the sessions of terminals that are being deleted, in order, until one leaves a remnant. Returns how many of the
 /// terminals precede that one. The caller cuts off their pushes.
 pub(crate) fn end_of_deleted(txn: &mut Txn<'_>, nos: &[TerminalNo]) -> Result<usize, StoreError> {
-    let mut ended = Ended::default();
+    let mut ended = Ended::forced();
     let mut len = 0;
     while len < nos.len() && end_one(txn, nos[len], true, &mut ended)? {
         len += 1;
     }
-    retire(txn, &ended.to_retire).map(|()| len)
+    retire(txn, &ended.to_retire, &ended.open).map(|()| len)
 }
 
 /// Continues the removal of a remnant, and returns whether it is gone.
@@ -127,14 +127,23 @@ struct Ended {
     /// The sessions that are gone, and the shares whose last members they were.
     to_retire: Vec<(AppId, TerminalNo)>,
     wills: Vec<DueWill>,
+    /// Whether the sessions end before their connections have.
+    is_forced: bool,
+    /// The terminals with such a connection, and the shares whose last members they were.
+    open: TerminalSet,
 }
 
-fn end_without_wills(txn: &mut Txn<'_>, nos: &[TerminalNo]) -> Result<Vec<DueWill>, StoreError> {
-    let mut ended = Ended::default();
+impl Ended {
+    fn forced() -> Self {
+        Self { is_forced: true, ..Self::default() }
+    }
+}
+
+fn end_without_wills(txn: &mut Txn<'_>, nos: &[TerminalNo], mut ended: Ended) -> Result<Vec<DueWill>, StoreError> {
     for no in nos {
         end_one(txn, *no, false, &mut ended)?;
     }
-    retire(txn, &ended.to_retire)?;
+    retire(txn, &ended.to_retire, &ended.open)?;
     Ok(ended.wills)
 }
 
@@ -157,9 +166,17 @@ fn end_one(
         None if cursor.is_some() => txn.delete(keys::remnant_cursor(no)),
         None => {}
     }
+    let retired_before = ended.to_retire.len();
     for key in &subscriptions {
         let filter = keys::text_of(key).ok_or_else(|| StoreError::damaged("subscription key", key))?;
         ended.to_retire.extend(subscription::remove(txn, app, no, filter)?.emptied.map(|share| (app, share)));
+    }
+    if ended.is_forced
+        && row.detached_at_ms.is_none()
+        && txn.level() >= Level::V0_4
+        && !connected::among(txn, &TerminalSet::one(no))?.is_empty()
+    {
+        ended.open |= &ended.to_retire[retired_before..].iter().map(|(_, share)| *share).chain([no]).collect();
     }
     exchanges::remove(txn, no, exchanges, is_deleted && are_all)?;
     session::retained_left::clear(txn, no)?;
@@ -199,8 +216,9 @@ impl Parts {
     }
 }
 
-/// Cuts off the topic pushes of sessions or shares that have no subscription left, and frees their numbers.
-pub(super) fn retire(txn: &mut Txn<'_>, ended: &[(AppId, TerminalNo)]) -> Result<(), StoreError> {
+/// Cuts off the topic pushes of sessions or shares that have no subscription left, and frees their numbers. `open`: see
+/// [`Ended::open`].
+pub(super) fn retire(txn: &mut Txn<'_>, ended: &[(AppId, TerminalNo)], open: &TerminalSet) -> Result<(), StoreError> {
     let all: TerminalSet = ended.iter().map(|(_, no)| *no).collect();
     if txn.level() >= Level::V0_4 {
         let mut by_app = BTreeMap::<AppId, TerminalSet>::new();
@@ -208,7 +226,8 @@ pub(super) fn retire(txn: &mut Txn<'_>, ended: &[(AppId, TerminalNo)]) -> Result
             by_app.entry(*app).or_default().insert(*no);
         }
         for (app, terminals) in by_app {
-            cut_off::record(txn, app, terminals, Cause::SessionEnded)?;
+            let open = open & &terminals;
+            cut_off::record(txn, app, terminals, open, Cause::SessionEnded)?;
         }
     } else {
         abandon::topics(txn, &all.bitmap(), State::Dropped(DropReason::SessionGone))?;

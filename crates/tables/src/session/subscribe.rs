@@ -3,11 +3,13 @@
 
 use std::collections::BTreeSet;
 
-use cluster_proto::{command::Holder, limits::subscriptions_per_session_max, link::Subscription};
+use cluster_proto::{TerminalSet, command::Holder, limits::subscriptions_per_session_max, link::Subscription};
 
 use super::{ExistingSession, answers, ending};
 use crate::{
-    Applied, Refusal, session,
+    Applied, Refusal,
+    push::sets::written,
+    session,
     storage::{db::Read as _, error::StoreError, keys, txn::Txn},
     subscription,
 };
@@ -62,6 +64,10 @@ pub(crate) fn remove(txn: &mut Txn<'_>, holder: &Holder, filters: &[String]) -> 
     let ExistingSession { no: Some(no), row: Some(mut row), is_own: true } = found else {
         return Ok(answers::no_session(txn, found.no));
     };
+    // A member may still acknowledge what it holds for a share that it leaves ([MQTT-3.10.4-3]).
+    for (push, shares) in txn.handed.take().map(|handed| handed.pushes).unwrap_or_default() {
+        written::record(txn, push, &shares)?;
+    }
     let mut emptied = Vec::new();
     for filter in filters {
         let removed = subscription::remove(txn, holder.app, no, filter)?;
@@ -69,7 +75,7 @@ pub(crate) fn remove(txn: &mut Txn<'_>, holder: &Holder, filters: &[String]) -> 
         emptied.extend(removed.emptied.map(|share| (holder.app, share)));
     }
     txn.put(keys::session(no), &row);
-    ending::retire(txn, &emptied)?;
+    ending::retire(txn, &emptied, &TerminalSet::new())?;
     Ok(answers::changed(txn, no, &row))
 }
 

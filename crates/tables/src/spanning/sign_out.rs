@@ -11,7 +11,7 @@ use crate::{
     push::{cut_off, log_out},
     session::ending,
     storage::{error::StoreError, keys, txn::Txn},
-    terminal::{departures, revocations::credential_date, sign_ins, wake_address},
+    terminal::{connected, departures, revocations::credential_date, sign_ins, wake_address},
 };
 
 /// Takes the pending pushes of an app's terminals, all or those to an alias, and ends their sessions without the wills.
@@ -45,7 +45,8 @@ pub(super) fn cut_off_pushes(
 ) -> Result<u64, StoreError> {
     let terminals: TerminalSet = nos.iter().copied().collect();
     departures::record(txn, app, &terminals, everything)?;
-    cut_off::record(txn, app, terminals, Cause::SignedOut { everything, handed: txn.handed.clone() })
+    let open = connected::among(txn, &terminals)?;
+    cut_off::record(txn, app, terminals, open, Cause::SignedOut { everything, handed: txn.handed.clone() })
 }
 
 /// Revokes the credentials and the inbox secret, removes the wake address, and has the connection closed.

@@ -12,7 +12,7 @@ use crate::{
     push::{abandon, cut_off, sets::sign_outs},
     session::{ending, room, wills},
     storage::{error::StoreError, keys, txn::Txn},
-    terminal::{numbers, registry, sign_ins, wake_address},
+    terminal::{connected, numbers, registry, sign_ins, wake_address},
 };
 
 pub(crate) fn register(
@@ -88,7 +88,9 @@ pub(super) fn clear(txn: &mut Txn<'_>, app: AppId, nos: &[TerminalNo]) -> Result
         return clear_at_once(txn, now).map(|()| now.len());
     }
     let len = ending::end_of_deleted(txn, nos)?;
-    cut_off::record(txn, app, nos[..len].iter().copied().collect(), Cause::Deleted)?;
+    let deleted: TerminalSet = nos[..len].iter().copied().collect();
+    let open = connected::among(txn, &deleted)?;
+    cut_off::record(txn, app, deleted, open, Cause::Deleted)?;
     nos[..len].iter().try_for_each(|no| sign_outs::start_count(txn, *no, None))?;
     Ok(len)
 }

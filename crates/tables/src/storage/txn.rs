@@ -701,8 +701,8 @@ pub(crate) struct Agreed {
     pub(crate) has_enough: bool,
     /// The same for quiet hours.
     pub(crate) has_quiet_hours: bool,
-    /// The last push that may have been written to a lost connection. Later ones skip that lookup.
-    pub(crate) lost_upto: PushId,
+    /// The last push that may have been written to a connection that has ended. Later ones skip that lookup.
+    pub(crate) written_upto: PushId,
     /// Whether fallback deadlines restart at the next entry that has a time.
     pub(crate) must_restart_deadlines: bool,
     /// A copy of the row that all queues of deferred work share.

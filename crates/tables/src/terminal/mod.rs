@@ -3,6 +3,7 @@
 
 pub(super) mod attributes;
 pub(crate) mod categories;
+pub(crate) mod connected;
 pub(super) mod departures;
 pub(crate) mod last_connection;
 pub(super) mod numbers;

@@ -184,6 +184,10 @@ impl Generator {
     fn ended_connections(&self) -> CommandBody {
         let (push, terminals) =
             (self.tables.applied().last_push, super::store::set([1 + self.index as u32 % 7]));
+        if self.index.is_multiple_of(3) {
+            let (disconnected, may_be_replaced) = (super::store::set([3]), self.index.is_multiple_of(5));
+            return CommandBody::RecordConnected { connected: terminals, disconnected, may_be_replaced };
+        }
         if self.index.is_multiple_of(16) {
             return CommandBody::ConnectionsLost { terminals, upto: push };
         }

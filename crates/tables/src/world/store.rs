@@ -149,6 +149,10 @@ impl Store {
         assert_eq!(answer, Applied::Done);
     }
 
+    pub fn record_connected(&mut self, connected: TerminalSet) {
+        self.apply(CommandBody::RecordConnected { connected, disconnected: set([]), may_be_replaced: false });
+    }
+
     pub fn end_edge(&mut self, edge: u64, incarnation: u64) {
         let (edge, incarnation) = (NodeId(edge), Incarnation(incarnation));
         self.apply(CommandBody::EdgeEnded { edge, incarnation });

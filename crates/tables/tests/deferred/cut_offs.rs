@@ -24,6 +24,7 @@ use super::*;
 fn a_mass_change_of_users_takes_the_backlogs_in_steps_and_spares_later_pushes() {
     let mut store = store(256, 1_000);
     let before = broadcasts(&mut store, APP, 100);
+    store.record_connected(set(1..=1_000));
     store.apply(change_users(0..1_000, "new", &before[..1]));
     let after = broadcasts(&mut store, APP, 1);
     assert_eq!(pull(&store, 1), None, "the next user would get the previous one's pushes");
@@ -61,6 +62,7 @@ fn a_restore_finishes_the_steps_that_its_backup_interrupted() {
 fn a_push_in_flight_at_a_sign_out_counts_as_sent_although_it_is_recalled_before_its_step() {
     let mut store = store(1, 100);
     let pushes = broadcasts(&mut store, APP, 4);
+    store.record_connected(set(1..=10));
     store.apply(change_users(0..10, "new", &pushes[2..3]));
     for push in &pushes[2..] {
         store.apply(CommandBody::CancelPush { app: APP, push: *push, in_flight: TerminalSet::new() });

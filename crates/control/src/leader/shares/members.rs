@@ -49,7 +49,24 @@ impl InPlace {
 impl Shares {
     /// Deliveries reach a terminal now, or no longer.
     pub(in crate::leader) fn set_live(&mut self, no: TerminalNo, live: bool) {
-        self.turns.set_live(no, live);
+        self.turns.set_live(no, live && !self.paused.contains_key(&no));
+    }
+
+    /// Gives a member nothing until [`Self::end_pause`]. Returns what it holds: each push with its share.
+    pub(in crate::leader) fn pause(&mut self, member: TerminalNo) -> Vec<(PushId, TerminalSet)> {
+        *self.paused.entry(member).or_default() += 1;
+        self.turns.set_live(member, false);
+        self.held_by_any(&TerminalSet::one(member)).collect()
+    }
+
+    pub(in crate::leader) fn end_pause(&mut self, roster: &Roster, member: TerminalNo) {
+        if let Some(requests @ 2..) = self.paused.get_mut(&member) {
+            *requests -= 1;
+        } else {
+            self.paused.remove(&member);
+            let is_live = roster.presence().numbered(member).is_some_and(|binding| binding.live);
+            self.set_live(member, is_live && roster.link_of(member).is_some());
+        }
     }
 
     /// The subscriptions of a bound terminal may have changed.
@@ -75,7 +92,7 @@ impl Shares {
             }
         }
         if !memberships.is_empty() {
-            self.turns.set_live(no, binding.live);
+            self.set_live(no, binding.live);
         }
     }
 
@@ -267,7 +284,7 @@ impl Shares {
     pub(in crate::leader) fn members_reachable(&mut self, roster: &Roster, node: NodeId) {
         let Some(terminals) = roster.by_edge().get(&node) else { return };
         let members: Vec<_> = self.turns.members().filter(|no| terminals.live.contains(*no)).collect();
-        members.into_iter().for_each(|no| self.turns.set_live(no, true));
+        members.into_iter().for_each(|no| self.set_live(no, true));
     }
 
     pub(in crate::leader) fn tick(&mut self, cx: &mut Context, roster: &Roster) {

@@ -53,6 +53,8 @@ pub(super) struct Shares {
     leaving: BTreeMap<TerminalNo, members::Leaving>,
     /// The pushes that their share holds in place of a member.
     held_in_place: BTreeMap<(PushId, TerminalNo), members::InPlace>,
+    /// The members that are given nothing, each with the number of its UNSUBSCRIBE requests under way.
+    paused: BTreeMap<TerminalNo, u32>,
     queues: ShareQueues,
     unsent: Unsent,
     /// See [`Self::take_drops`].
@@ -79,6 +81,16 @@ impl Shares {
 
     pub(super) fn holder(&self, share: TerminalNo, push: PushId) -> Option<TerminalNo> {
         self.turns.holder(share, push)
+    }
+
+    /// Returns what these members hold: each push with its share.
+    pub(super) fn held_by_any(&self, members: &TerminalSet) -> impl Iterator<Item = (PushId, TerminalSet)> {
+        let members: Vec<_> = match members.only() {
+            Some(member) => vec![member],
+            None => self.turns.members().filter(|no| members.contains(*no)).collect(),
+        };
+        let held = members.into_iter().flat_map(|member| self.turns.held(member));
+        held.map(|(push, share)| (push, TerminalSet::one(share)))
     }
 
     /// Whether `push` waits for another member, and no member has written it.

@@ -251,9 +251,9 @@ fn an_inherited_qos_0_push_is_settled_once_unless_that_fails() {
     let terminals = TerminalSet::one(b.register(1)[0]);
     let push = b.push(Audience::All, Qos::AtMostOnce);
     let mut settling = Settling::new(push);
-    let flight = InFlightPushes::new(&b.roster, &mut b.handed, &mut shares);
+    let mut flight = InFlightPushes::new(&b.roster, &mut b.handed, &mut shares);
     let mut proposals = |settling: &mut Settling| {
-        settling.settle_offline(&mut b.cx, &flight, &mut b.withheld, 256);
+        settling.settle_offline(&mut b.cx, &mut flight, &mut b.withheld, 256);
         b.cx.out.take().len()
     };
     assert_eq!([proposals(&mut settling), proposals(&mut settling)], [1, 0]);
@@ -298,7 +298,7 @@ fn a_terminal_is_changing_until_its_last_change_is_answered() {
     });
     for seq in 1..=2 {
         assert!(lanes.is_changing(&(APP, tv(0))));
-        let change = Change { link: LINK, request: seq, seq, app: APP, terminal: tv(0) };
+        let change = Change { link: LINK, request: seq, seq, app: APP, terminal: tv(0), paused: None };
         lanes.changed(&mut b.cx, &b.roster.edges, &change, Ok(Applied::Done));
     }
     assert!(!lanes.is_changing(&(APP, tv(0))));
@@ -334,9 +334,9 @@ fn the_end_of_an_edges_earlier_life_does_not_end_its_present_one() {
     let mut b = Bench::new();
     let mut edges = Edges::new(&b.cx);
     assert!(edges.greet(&mut b.cx, process(LINK, 2)), "a new life");
-    assert!(!edges.ended(&mut b.cx.out, EDGE, Incarnation(1)) && edges.on(LINK).is_some());
-    assert!(edges.ended(&mut b.cx.out, EDGE, Incarnation(2)) && edges.on(LINK).is_none());
-    assert!(matches!(b.cx.out.take()[..], [Action::Propose(..), Action::Close(LINK)]));
+    assert!(!edges.ended(EDGE, Incarnation(1)) && edges.on(LINK).is_some());
+    assert!(edges.ended(EDGE, Incarnation(2)) && edges.on(LINK).is_none());
+    assert!(matches!(b.cx.out.take()[..], [Action::Propose(..)]));
 }
 
 #[test]

@@ -700,7 +700,7 @@ fn a_large_session_is_resumed_with_all_its_subscriptions_which_no_entry_reads_at
         let (mut w, link, filters) = resume_with_subscriptions(count);
         while let Some((token, command)) = w.held.pop() {
             let applied = w.commit(command);
-            assert!(matches!(&applied, Applied::Session { subscriptions, .. } if subscriptions.len() <= 256));
+            assert!(!matches!(&applied, Applied::Session { subscriptions, .. } if subscriptions.len() > 256));
             w.event(Event::Applied(token, Ok(applied)));
         }
         let bound = w.bound(link).expect("the terminal is bound");

@@ -67,3 +67,40 @@ fn a_credential_that_is_newer_than_the_log_is_admitted_only_through_the_log() {
     w.commit_held();
     assert!(w.bound(link).is_some());
 }
+
+#[test]
+fn a_terminal_gets_no_page_until_it_is_recorded_as_connected() {
+    let (mut w, link, push, nos) = in_flight();
+    w.commits = false;
+    w.request(link, SessionRequestBody::Bind(w.bind("tv-2")));
+    let epoch = w.bound(link).expect("CONNACK does not wait").epoch;
+    w.ask_for_page(link, nos[1], epoch, PushId(0));
+    assert!(w.take(link).is_empty());
+    w.commit_held();
+    assert!(matches!(&w.take(link)[..], [Sent::Deliver(Deliver::OwedMany(_))]));
+    assert!(w.leader.handed.holds(push, nos[1]));
+}
+
+#[test]
+fn a_push_ends_as_sent_if_its_edge_is_lost_together_with_the_leader() {
+    let (mut w, _, push, nos) = in_flight();
+    w.change_leader();
+    // The edge comes back as a new incarnation.
+    w.hello_of(LinkId(7), 1, 2, 1_000);
+    assert_sent_only_to_the_first(&mut w, push, &nos);
+    assert!(w.tables.connected().is_empty());
+}
+
+#[test]
+fn an_edge_is_not_declared_dead_before_its_losses_are_logged() {
+    let (mut w, link, ..) = in_flight();
+    w.event(Event::LinkClosed(link));
+    w.commits = false;
+    w.pass(EDGE_LOST_MS + 1);
+    let is_end = |(_, it): &(Token, Command)| matches!(it.body, CommandBody::EdgeEnded { .. });
+    assert!(!w.held.iter().any(is_end));
+    let loss = w.held.iter().position(|(_, it)| matches!(it.body, CommandBody::ConnectionsLost { .. }));
+    w.held.swap(0, loss.expect("the loss is proposed"));
+    w.commit_held();
+    assert!(w.held.iter().any(is_end));
+}

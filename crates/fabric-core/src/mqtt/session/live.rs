@@ -7,6 +7,7 @@ use cluster_proto::{
 
 use super::{
     Context,
+    exchange::push_receipt,
     extras::Extras,
     pending::{Pending, PutOff, REQUESTS_MAX},
     sequence::Sequence,
@@ -238,10 +239,12 @@ impl<M: MessageHandle> Live<M> {
                 None if was_persistent => Outcome::Dropped(DropReason::SessionGone),
                 _ => Outcome::Sent,
             };
+            let may_be_written = is_settled || entry.phase == Phase::Sent;
+            if may_be_written && !(is_settled && outcome == Outcome::Sent) {
+                push_receipt(entry.push, entry.share, Outcome::Unacknowledged, out);
+            }
             if is_settled {
-                out.push(Action::Receipt { push: entry.push, outcome, share: entry.share });
-            } else if entry.phase == Phase::Sent && entry.share.is_none() && !entry.push.is_retained() {
-                out.push(Action::Receipt { push: entry.push, outcome: Outcome::Unacknowledged, share: None });
+                push_receipt(entry.push, entry.share, outcome, out);
             }
         }
         if recorded {

@@ -27,18 +27,20 @@ use crate::{
     },
 };
 
-/// Cuts off the pushes that terminals of an app are owed now. Returns how many of them this has settled at once.
+/// Cuts off the pushes that terminals of an app are owed now. Returns how many of them this has settled at once. `open`: see
+/// [`CutOff::open`].
 pub(crate) fn record(
     txn: &mut Txn<'_>,
     app: AppId,
     terminals: TerminalSet,
+    open: TerminalSet,
     cause: Cause,
 ) -> Result<u64, StoreError> {
     if terminals.is_empty() {
         return Ok(0);
     }
     let is_sign_out = matches!(cause, Cause::SignedOut { .. });
-    let cut_off = CutOff { terminals, upto: txn.push_id(txn.head.last_push), cause };
+    let cut_off = CutOff { terminals, open, upto: txn.push_id(txn.head.last_push), cause };
     let mut sweep = Sweep::new(app, vec![Cut::new(txn.head.commands, &cut_off)], true);
     let is_finished = !txn.agreed.deferred.is_indexing && sweep.run(txn, &Key::new())?.is_none();
     let taken = sweep.taken().sum();

@@ -45,7 +45,7 @@ impl PushSets {
         state: State,
     ) -> Result<(), StoreError> {
         if says_unsent(state) && !terminals.is_empty() {
-            self.settle_exposed(txn, terminals, state)?;
+            self.settle_exposed(txn, terminals)?;
         }
         match self.row.audience {
             _ if terminals.is_empty() => Ok(()),
@@ -64,7 +64,7 @@ impl PushSets {
     ) -> Result<(), StoreError> {
         if may_be_untrue(txn, self.id, state) {
             sign_outs::settle(txn, self, &terminals.bitmap())?;
-            self.settle_exposed(txn, &terminals.bitmap(), state)?;
+            self.settle_exposed(txn, &terminals.bitmap())?;
         }
         match self.row.audience {
             AudienceRow::Small(_) => self.settle_small(txn, |no| terminals.contains(no), state),
@@ -72,18 +72,15 @@ impl PushSets {
         }
     }
 
-    /// Settles as sent those of `terminals` that may have the message, instead of giving them `state`: from a wake, from
-    /// their inbox, or from a connection that has ended.
+    /// Settles as sent those of `terminals` that may have the message: from a wake, from their inbox, or from a
+    /// connection that has ended.
     fn settle_exposed(
         &mut self,
         txn: &mut Txn<'_>,
         terminals: &RoaringBitmap,
-        state: State,
     ) -> Result<(), StoreError> {
-        let mut exposed = wake_sets::may_have_message(txn, self.id, terminals)?;
-        if written::may_contradict(txn, self.id, state) {
-            exposed |= written::among(txn, self, terminals)?;
-        }
+        let exposed =
+            wake_sets::may_have_message(txn, self.id, terminals)? | written::among(txn, self, terminals)?;
         self.settle(txn, &exposed, State::Sent)
     }
 
@@ -167,7 +164,7 @@ pub(crate) fn may_be_untrue(txn: &Txn<'_>, push: PushId, state: State) -> bool {
     says_unsent(state)
         && (txn.agreed.has_wakes
             || txn.agreed.deferred.items > 0
-            || written::may_contradict(txn, push, state))
+            || written::may_have_any(txn, push))
 }
 
 fn says_unsent(state: State) -> bool {

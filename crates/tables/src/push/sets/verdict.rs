@@ -7,7 +7,7 @@ use cluster_proto::{
 };
 use roaring::RoaringBitmap;
 
-use super::PushSets;
+use super::{PushSets, written};
 use crate::{
     push::handed_out,
     storage::{
@@ -24,11 +24,13 @@ pub(in crate::push) struct Cut<'a> {
     command: u64,
     pub(in crate::push) cut_off: &'a CutOff,
     pub(in crate::push) terminals: RoaringBitmap,
+    open: RoaringBitmap,
 }
 
 impl<'a> Cut<'a> {
     pub(in crate::push) fn new(command: u64, cut_off: &'a CutOff) -> Self {
-        Self { command, cut_off, terminals: cut_off.terminals.bitmap().into_owned() }
+        let [terminals, open] = [&cut_off.terminals, &cut_off.open].map(|set| set.bitmap().into_owned());
+        Self { command, cut_off, terminals, open }
     }
 
     pub(in crate::push) fn of_items(items: &'a [WorkRow]) -> Vec<Self> {
@@ -78,30 +80,38 @@ impl Verdict {
                 continue;
             }
             let mut taken = &cut.terminals & &pending;
-            match &cut.cut_off.cause {
+            let (reason, handed) = match &cut.cut_off.cause {
                 Cause::SessionEnded if push.row.kind != PushKind::Topic => continue,
-                Cause::SessionEnded => verdict.add(State::Dropped(DropReason::SessionGone), &taken),
-                Cause::Deleted => verdict.add(State::Dropped(DropReason::TerminalDeleted), &taken),
+                Cause::SessionEnded => (DropReason::SessionGone, None),
+                Cause::Deleted => (DropReason::TerminalDeleted, None),
                 Cause::SignedOut { everything, handed } => {
-                    let facts = match &mut facts {
-                        Some(facts) => facts,
-                        None => facts.insert(Facts::read(tables, push, &pending, &mut verdict.rows_read)?),
-                    };
                     if !everything {
                         taken &= match &mut personal {
                             Some(personal) => &*personal,
                             None => &*personal.insert(read_personal(tables, push, &mut verdict.rows_read)?),
                         };
                     }
-                    let (released, sent) = facts.released(&taken, cut.cut_off.upto, handed.as_deref());
-                    // An unreleased push to `all` is meant for the next user just as much.
-                    if released != taken && push.is_to_all(tables)? {
-                        taken = released;
-                    }
-                    verdict.add(State::Sent, &sent);
-                    verdict.add(State::Dropped(DropReason::LoggedOut), &(&taken - sent));
+                    (DropReason::LoggedOut, handed.as_deref())
+                }
+            };
+            let is_sign_out = reason == DropReason::LoggedOut;
+            let mut sent = RoaringBitmap::new();
+            if is_sign_out || !taken.is_disjoint(&cut.open) {
+                let facts = match &mut facts {
+                    Some(facts) => facts,
+                    None => facts.insert(Facts::read(tables, push, &pending, &mut verdict.rows_read)?),
+                };
+                let is_unrecorded = is_sign_out && !written::is_complete(tables, push.id)?;
+                let open = if is_unrecorded { &cut.terminals } else { &cut.open };
+                let released;
+                (released, sent) = facts.released(&taken, open, cut.cut_off.upto, handed);
+                // An unreleased push to `all` is meant for the next user just as much.
+                if is_sign_out && released != taken && push.is_to_all(tables)? {
+                    taken = released;
                 }
             }
+            verdict.add(State::Sent, &sent);
+            verdict.add(State::Dropped(reason), &(&taken - sent));
             pending -= &taken;
             verdict.by_cut.push((at, taken.len()));
         }
@@ -170,6 +180,7 @@ impl Facts {
     fn released(
         &self,
         terminals: &RoaringBitmap,
+        open: &RoaringBitmap,
         upto: PushId,
         handed: Option<&HandedPushes>,
     ) -> (RoaringBitmap, RoaringBitmap) {
@@ -177,8 +188,8 @@ impl Facts {
         for (id, wave) in self.waves.iter().filter(|(id, _)| *id <= upto) {
             let part = terminals & wave;
             match handed {
-                Some(handed) => sent |= handed.may_have_among(&part, *id),
-                None => sent |= &part,
+                Some(handed) => sent |= handed.may_have_among(&(&part & open), *id),
+                None => sent |= &part & open,
             }
             released |= part;
         }

@@ -6,24 +6,45 @@
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
-use cluster_proto::{DropReason, Level, PushId, State, TerminalSet, link::Receipt};
+use cluster_proto::{PushId, TerminalSet};
 use roaring::{MultiOps as _, RoaringBitmap};
 
 use super::PushSets;
 use crate::{
-    Applied,
-    push::wake_sets::WakeSet,
-    storage::{blocks::by_block, db::Read as _, error::StoreError, keys, txn::Txn, value::decode_set},
+    Applied, Tables,
+    push::{spans, wake_sets::WakeSet},
+    storage::{blocks::by_block, db::Read, error::StoreError, keys, txn::Txn, value::decode_set},
 };
 
 /// The most rows of lost connections that a block keeps. Beyond that, the terminals of the oldest row join the next, and
 /// so count for more pushes. Apply depends on this.
-const ROWS_PER_BLOCK_MAX: usize = 8;
+const ROWS_PER_BLOCK_MAX: usize = 32;
 
-/// Applies a receipt with [`cluster_proto::Outcome::Unacknowledged`].
-pub(crate) fn record(txn: &mut Txn<'_>, receipt: &Receipt) -> Result<(), StoreError> {
-    let Some(push) = PushSets::open(txn, receipt.push)? else { return Ok(()) };
-    let pending = push.pending_of(txn, &receipt.terminals.bitmap())?;
+impl Tables {
+    /// Returns whether the tables record every ended connection that may have written this push or wave. They do from
+    /// level 9 on.
+    pub fn records_writes_of(&self, push: PushId) -> bool {
+        self.ask(|view| is_complete(view, push))
+    }
+
+    /// Returns the last push id for which [`Self::records_writes_of`] does not hold.
+    pub fn last_without_record(&self) -> PushId {
+        self.ask(|view| Ok(PushId(spans::first_indexed(view)?.0.saturating_sub(1))))
+    }
+}
+
+/// See [`Tables::records_writes_of`].
+pub(crate) fn is_complete(tables: &impl Read, push: PushId) -> Result<bool, StoreError> {
+    Ok(spans::first_indexed(tables)? <= push)
+}
+
+/// Records that a push may have been written to `terminals`.
+pub(crate) fn record(txn: &mut Txn<'_>, push: PushId, terminals: &TerminalSet) -> Result<(), StoreError> {
+    let Some(push) = PushSets::open(txn, push)? else { return Ok(()) };
+    let pending = push.pending_of(txn, &terminals.bitmap())?;
+    if !pending.is_empty() {
+        extend_to(txn, push.id);
+    }
     WakeSet::Written.add(txn, push.id, &pending)
 }
 
@@ -45,18 +66,20 @@ pub(crate) fn record_lost(
             }
         }
     }
-    if upto > txn.agreed.lost_upto {
-        txn.agreed.lost_upto = upto;
-        txn.put(keys::lost_upto(), &upto.0);
-    }
+    extend_to(txn, upto);
     Ok(Applied::Done)
 }
 
-/// Returns whether [`among`] can find anybody for whom a push is about to get `state`.
-pub(super) fn may_contradict(txn: &Txn<'_>, push: PushId, state: State) -> bool {
-    // Only a QoS 0 push is dropped as offline, and no acknowledgement of it is expected.
-    (txn.level() >= Level::V0_4 && state != State::Dropped(DropReason::Offline))
-        || push <= txn.agreed.lost_upto
+fn extend_to(txn: &mut Txn<'_>, push: PushId) {
+    if push > txn.agreed.written_upto {
+        txn.agreed.written_upto = push;
+        txn.put(keys::written_upto(), &push.0);
+    }
+}
+
+/// Returns whether [`among`] can find anybody for a push. `push` must not be the id of a wave.
+pub(super) fn may_have_any(txn: &Txn<'_>, push: PushId) -> bool {
+    push <= txn.agreed.written_upto
 }
 
 /// Returns those of `terminals` to which the push may have been written.
@@ -65,10 +88,10 @@ pub(crate) fn among(
     push: &PushSets,
     terminals: &RoaringBitmap,
 ) -> Result<RoaringBitmap, StoreError> {
-    let mut written = WakeSet::Written.among(txn, push.id, terminals)?;
-    if push.id > txn.agreed.lost_upto {
-        return Ok(written);
+    if !may_have_any(txn, push.id) {
+        return Ok(RoaringBitmap::new());
     }
+    let mut written = WakeSet::Written.among(txn, push.id, terminals)?;
     let mut lost = BTreeMap::<PushId, RoaringBitmap>::new();
     for (block, part) in by_block(terminals) {
         let end = keys::prefix_end(&keys::lost_in_block(block));
@@ -96,7 +119,7 @@ pub(crate) fn among(
 
 /// Removes the sets of purged pushes, which must ascend. Returns how many there were.
 pub(crate) fn forget(txn: &mut Txn<'_>, pushes: &[PushId]) -> Result<usize, StoreError> {
-    let ends = pushes.first().zip(pushes.last()).filter(|_| txn.level() >= Level::V0_4);
+    let ends = pushes.first().zip(pushes.last()).filter(|(first, _)| may_have_any(txn, **first));
     let Some((first, last)) = ends else { return Ok(0) };
     let mut found = Vec::new();
     let (from, end) = (WakeSet::Written.prefix(*first), keys::prefix_end(&WakeSet::Written.prefix(*last)));

@@ -207,14 +207,14 @@ pub(crate) fn handed_out_set(push: PushId, target: TerminalNo) -> Key {
     Builder::new(tag::HANDED_OUT_SET).u64(push.0).u32(target.0 / 512).done()
 }
 
-/// The highest push in any [`lost_connections`] key.
-pub(crate) fn lost_upto() -> Key {
+/// The highest push that may have been written to a connection that has ended.
+pub(crate) fn written_upto() -> Key {
     Builder::new(tag::LOST_CONNECTIONS).done()
 }
 
 /// The prefix of a block's [`lost_connections`] keys.
 pub(crate) fn lost_in_block(block: u16) -> Key {
-    Builder(lost_upto()).u16(block).done()
+    Builder(written_upto()).u16(block).done()
 }
 
 /// (block, push) → the terminals whose lost connections may have been written any push up to this one.

@@ -100,3 +100,18 @@ pub(crate) fn temporary_waiting(upto: PushId, no: TerminalNo) -> Key {
 pub(crate) fn temporary_waiting_all() -> Key {
     Builder::new(tag::TEMPORARY_WAITING).done()
 }
+
+/// Exists while an edge may report a connection that another has replaced.
+pub(crate) fn may_be_replaced() -> Key {
+    Builder::new(tag::CONNECTED).u8(0).done()
+}
+
+/// The prefix of all [`connected`] keys.
+pub(crate) fn all_connected() -> Key {
+    Builder::new(tag::CONNECTED).u8(1).done()
+}
+
+/// first number → which of the terminals from that one on are connected.
+pub(crate) fn connected(first: TerminalNo) -> Key {
+    Builder(all_connected()).u32(first.0).done()
+}

@@ -159,6 +159,8 @@ fn stored_keys_stay_as_they_are() {
         ),
         (wave(PushId(3)), "390000000000000003"),
         (wave_time(PushId(3)), "ed0000000000000003"),
+        (may_be_replaced(), "e700"),
+        (connected(TerminalNo(2_048)), "e70100000800"),
         (lost_connections(2, PushId(3)), "ef00020000000000000003"),
         (wave_of(PushId(5), TerminalNo(3), PushId(6)), "3a0000000000000005000000030000000000000006"),
         (halted(PushId(3)), "3b0000000000000003"),

@@ -1,0 +1,149 @@
+//! Keeps the tables' set of connected terminals up to date, from level 9 on.
+//!
+//! A terminal gets its first page, and so its first push, only once it is in that set. One command is under way at a time,
+//! and takes all changes since the last, so a storm of connects costs few log entries.
+
+use cluster_proto::{Level, TerminalNo, TerminalSet};
+use raft_store::{Command, CommandBody};
+use tables::Tables;
+
+use super::{context::Context, output::Waiting};
+
+/// The most terminals that one command adds, and the most that it removes.
+const CHANGES_MAX: usize = 1_024;
+
+#[derive(Debug)]
+pub(super) struct Connected {
+    /// The terminals that are certainly in the tables' set, and that no command under way removes.
+    recorded: TerminalSet,
+    to_add: TerminalSet,
+    to_remove: TerminalSet,
+    /// The terminals that earlier leaders have recorded, and that may be at an edge which has not resumed.
+    unreported: TerminalSet,
+    /// Whether a terminal that one edge reports may have moved to another under an earlier leader.
+    may_have_moved: bool,
+    /// What the last command has said, if its outcome is known.
+    may_be_replaced: Option<bool>,
+    /// Set while a command is under way, and after a failure until the next tick.
+    waits: bool,
+    has_failed: bool,
+}
+
+/// A command under way.
+#[derive(Debug)]
+pub(super) struct Recording {
+    added: TerminalSet,
+    removed: TerminalSet,
+    may_be_replaced: bool,
+}
+
+impl Connected {
+    pub(super) fn new(tables: &Tables) -> Self {
+        let (recorded, may_have_moved) = (tables.connected(), tables.may_be_replaced());
+        Self {
+            unreported: recorded.clone(),
+            recorded,
+            to_add: TerminalSet::new(),
+            to_remove: TerminalSet::new(),
+            may_have_moved,
+            may_be_replaced: Some(may_have_moved),
+            waits: false,
+            has_failed: false,
+        }
+    }
+
+    /// Returns whether a terminal may be handed pushes.
+    pub(super) fn admits(&self, tables: &Tables, no: TerminalNo) -> bool {
+        (self.recorded.contains(no) && !self.to_add.contains(no)) || tables.level() < Level::V0_4
+    }
+
+    pub(super) fn add(&mut self, no: TerminalNo) {
+        self.to_remove.remove(no);
+        if !self.recorded.contains(no) {
+            self.to_add.insert(no);
+        }
+    }
+
+    /// Makes a terminal wait for the next command, even if it is in the set.
+    pub(super) fn add_again(&mut self, no: TerminalNo) {
+        self.to_add.insert(no);
+    }
+
+    pub(super) fn remove(&mut self, terminals: &TerminalSet) {
+        self.to_add -= terminals;
+        self.to_remove |= terminals;
+    }
+
+    /// Notes that an edge has reported the terminal in its resume.
+    pub(super) fn reported(&mut self, no: TerminalNo) {
+        if !self.may_have_moved {
+            self.unreported.remove(no);
+        }
+    }
+
+    /// Returns whether the terminal may be at an edge that has not resumed, which the caller must then log.
+    pub(super) fn take_one_unreported(&mut self, no: TerminalNo, is_bound: bool) -> bool {
+        let is_unreported = self.unreported.remove(no);
+        if is_unreported && !is_bound {
+            self.to_remove.insert(no);
+        }
+        is_unreported
+    }
+
+    /// The same for all terminals. `bound` returns those of a set that have a connection.
+    pub(super) fn take_unreported(&mut self, bound: impl FnOnce(&TerminalSet) -> TerminalSet) -> TerminalSet {
+        let unreported = std::mem::take(&mut self.unreported);
+        self.to_remove |= &(unreported.clone() - &bound(&unreported));
+        unreported
+    }
+
+    pub(super) fn has_unreported(&self) -> bool {
+        !self.unreported.is_empty()
+    }
+
+    /// Returns whether [`Self::propose`] may have anything to do.
+    pub(super) fn is_due(&self, tables: &Tables) -> bool {
+        let has_changes = !self.to_add.is_empty() || !self.to_remove.is_empty();
+        (has_changes || self.may_be_replaced != Some(false)) && !self.waits && tables.level() >= Level::V0_4
+    }
+
+    /// `may_remove`: all that was written to the connections that have ended is logged.
+    pub(super) fn propose(&mut self, cx: &mut Context, may_remove: bool, may_be_replaced: bool) {
+        let added = take_some(&mut self.to_add);
+        let removed = if may_remove { take_some(&mut self.to_remove) } else { TerminalSet::new() };
+        let is_news = !may_be_replaced && self.may_be_replaced != Some(false);
+        if added.is_empty() && removed.is_empty() && !is_news {
+            return;
+        }
+        self.recorded -= &added;
+        self.recorded -= &removed;
+        self.waits = true;
+        let body =
+            CommandBody::RecordConnected { connected: added.clone(), disconnected: removed.clone(), may_be_replaced };
+        cx.out.propose(Command::own(body), Waiting::Connected(Box::new(Recording { added, removed, may_be_replaced })));
+    }
+
+    /// Returns the terminals that have joined the set.
+    pub(super) fn answered(&mut self, recording: Recording, is_applied: bool) -> TerminalSet {
+        let Recording { added, removed, may_be_replaced } = recording;
+        self.may_be_replaced = is_applied.then_some(may_be_replaced);
+        (self.waits, self.has_failed) = (!is_applied, !is_applied);
+        if is_applied {
+            self.recorded |= &added;
+            return added;
+        }
+        self.to_add |= &(added - &self.to_remove);
+        self.to_remove |= &(removed - &self.to_add);
+        TerminalSet::new()
+    }
+
+    pub(super) fn tick(&mut self) {
+        self.waits &= !std::mem::take(&mut self.has_failed);
+    }
+}
+
+fn take_some(terminals: &mut TerminalSet) -> TerminalSet {
+    let some = terminals.iter().take(CHANGES_MAX).collect();
+    *terminals -= &some;
+    some
+}

@@ -1,0 +1,58 @@
+//! Tracks the commands that log [unreported](super::unreported) deliveries, and holds back what must follow them.
+//!
+//! The order of proposals is not enough, because an earlier one may fail while a later one succeeds.
+
+use std::collections::{BTreeSet, VecDeque};
+
+use raft_store::{Command, CommandBody};
+
+use super::output::{Output, Waiting};
+
+/// Numbers these commands from 1.
+pub(super) type LossNo = u64;
+
+#[derive(Debug, Default)]
+pub(super) struct Losses {
+    last: LossNo,
+    under_way: BTreeSet<LossNo>,
+    /// Each with the last command that it follows. At most a few for each edge.
+    following: VecDeque<(LossNo, Command, Waiting)>,
+}
+
+impl Losses {
+    pub(super) fn propose(&mut self, out: &mut Output, body: CommandBody) {
+        self.last += 1;
+        self.under_way.insert(self.last);
+        out.propose_until_applied(Command::own(body), Waiting::Loss(self.last));
+    }
+
+    /// Proposes a command until it is applied, once all losses so far are.
+    pub(super) fn propose_after(&mut self, out: &mut Output, body: CommandBody, waiting: Waiting) {
+        self.following.push_back((self.last, Command::own(body), waiting));
+        self.release(out);
+    }
+
+    pub(super) fn applied(&mut self, out: &mut Output, loss: LossNo) {
+        self.under_way.remove(&loss);
+        self.release(out);
+    }
+
+    fn release(&mut self, out: &mut Output) {
+        let upto = self.applied_upto();
+        while let Some((_, command, waiting)) = self.following.pop_front_if(|(after, ..)| *after <= upto) {
+            out.propose_until_applied(command, waiting);
+        }
+    }
+
+    pub(super) fn last(&self) -> LossNo {
+        self.last
+    }
+
+    pub(super) fn applied_upto(&self) -> LossNo {
+        self.under_way.first().map_or(self.last, |first| first - 1)
+    }
+
+    pub(super) fn are_applied(&self) -> bool {
+        self.under_way.is_empty()
+    }
+}
