@@ -63,6 +63,8 @@ pub enum Effect {
     AttributesChanged(Vec<TerminalNo>),
     /// The users of these terminals were signed out, and their connections must be closed.
     SignedOut(Vec<(AppId, TerminalId)>),
+    /// These terminals have opted out of some or all pushes, which their connections may have queued.
+    OptedOut(AppId, TerminalSet),
     /// The level or the settings of the cluster changed.
     AgreementChanged,
     /// Terminals were deleted, and their connections must be closed.

@@ -100,7 +100,7 @@ pub(crate) fn plan_with_notices(
         return (plan, Vec::new());
     }
     let mut notices = vec![Question::SeenAtInbox(no)];
-    if is_fetch && tables.has_quiet_hours() {
+    if is_fetch {
         let waves = declined_waves(tables, no, now.wall_ms);
         if !waves.is_empty() {
             notices.push(Question::DeclinedAtInbox(no, waves));
@@ -113,7 +113,7 @@ pub(crate) fn plan_with_notices(
 /// none during its quiet hours, in which it may still opt in again.
 pub(crate) fn declined_waves(tables: &Tables, no: TerminalNo, now_ms: u64) -> Vec<PushId> {
     let Some(app) = tables.terminal_by_no(no).map(|terminal| terminal.app) else { return Vec::new() };
-    if !tables.app_has_quiet_hours(app) || quiet::is_quiet(tables, app, no, now_ms) {
+    if !tables.may_decline(app, no) || quiet::is_quiet(tables, app, no, now_ms) {
         return Vec::new();
     }
     let rows =

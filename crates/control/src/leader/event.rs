@@ -106,6 +106,8 @@ pub enum Event {
     AttributesChanged(Vec<TerminalNo>),
     /// The users of these terminals were signed out.
     SignedOut(Vec<(AppId, TerminalId)>),
+    /// These terminals have opted out of some or all pushes.
+    OptedOut(AppId, TerminalSet),
     /// The level or the settings of the cluster changed.
     AgreementChanged,
     /// Terminals of an app were deleted.
@@ -131,6 +133,7 @@ impl From<Effect> for Event {
             Effect::Cancelled(push) => Self::Cancelled(push),
             Effect::Revoked { app, terminal, issued_until } => Self::Revoked { app, terminal, issued_until },
             Effect::SignedOut(terminals) => Self::SignedOut(terminals),
+            Effect::OptedOut(app, terminals) => Self::OptedOut(app, terminals),
             Effect::KeysChanged => Self::KeysChanged,
             Effect::AppsChanged => Self::AppsChanged,
             Effect::LoginsChanged => Self::LoginsChanged,

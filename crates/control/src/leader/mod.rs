@@ -256,6 +256,9 @@ impl Leader {
                 self.unbinder().signed_out(&terminals);
                 self.begin_deferred();
             }
+            Event::OptedOut(app, terminals) => {
+                self.pulls.declined.withdraw(cx, (&self.roster, &self.handed), app, &terminals);
+            }
             Event::CredentialsUnknown => edges.close_all(&mut cx.out),
             Event::Applied(token, result) => self.applied(token, result),
             Event::Confirmed(at_ms) => self.cluster.confirmed(at_ms),
@@ -377,6 +380,8 @@ impl Leader {
                 let flight = &mut InFlightPushes::new(&self.roster, &mut self.handed, &mut self.shares);
                 if lanes::receipts_committed(cx, flight, (node, link), &mut receipts, &result) {
                     self.binds.receipts_applied(node, receipts.seq);
+                    self.pulls.declined.receipts_committed(&receipts.items);
+                    self.pulls.declined.settle(cx, &self.handed, &mut self.withheld);
                 }
                 for drop in receipts.items.into_iter().filter(|item| item.outcome == drops::OFFLINE) {
                     self.dropped(drop, matches!(result, Ok(Applied::Done | Applied::Duplicate)));
@@ -429,6 +434,7 @@ impl Leader {
         self.binds.expire_waits(now);
         self.postponed.tick();
         self.pulls.tick(roster);
+        self.pulls.declined.tick(&self.handed);
         self.proven.record(cx);
         self.unrecorded.tick(cx);
         self.shares.tick(cx, roster);

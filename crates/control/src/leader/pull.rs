@@ -182,9 +182,11 @@ impl Pulls {
             return None;
         };
         let (is_last, last_read) = (rows.len() < max.into(), rows.last().map(|row| row.head.id()));
-        if !rows.is_empty() && cx.tables.has_quiet_hours() {
+        if !rows.is_empty() {
             let app = roster.presence().numbered(no)?.app;
-            quiet.filter_page(cx, app, no, rows);
+            if cx.tables.has_quiet_hours() {
+                quiet.filter_page(cx, app, no, rows);
+            }
             self.declined.filter_page(&cx.tables, app, no, rows);
         }
         if let Some(ordinary) = last_read.filter(|_| rows.is_empty() && !is_last) {

@@ -76,6 +76,11 @@ pub(super) fn is_used(tables: &impl Read, app: AppId) -> Result<bool, StoreError
     Ok(tables.show(&keys::categories(app), |_| ())?.is_some())
 }
 
+/// Returns whether a terminal has opted out of any category.
+pub(super) fn has_any(tables: &impl Read, app: AppId, no: TerminalNo) -> Result<bool, StoreError> {
+    Ok(tables.show(&keys::categories_of_terminal(app, no), |_| ())?.is_some())
+}
+
 /// Returns those of the terminals that have opted out of a category.
 pub(super) fn among(
     tables: &impl Read,

@@ -18,7 +18,7 @@ use roaring::RoaringBitmap;
 
 use super::{attributes, categories, numbers, spellings};
 use crate::{
-    Applied, Refusal, Tables, app,
+    Applied, Effect, Refusal, Tables, app,
     deferred::{self, Rest},
     storage::{
         blocks::by_block,
@@ -64,18 +64,31 @@ impl Tables {
         self.ask_snapshot(|tables| Ok(on_either_list(tables, app, category, terminals)?.into()))
     }
 
-    /// Returns whether an opt-out stops a whole push that is already released to a terminal. It does so only where quiet
-    /// hours may have held the push; in apps that never had any, released pushes stay deliverable, as in 0.2.0.
-    pub fn is_declined(&self, app: AppId, push: PushId, no: TerminalNo) -> bool {
+    /// Returns `false` if [`Self::is_declined`] holds for no push to this terminal.
+    pub fn may_decline(&self, app: AppId, no: TerminalNo) -> bool {
         no.is_registered()
-            && self.app_has_quiet_hours(app)
-            && self.ask(|view| Ok(!of_push(view, app, push, &TerminalSet::one(no))?.is_empty()))
+            && self.ask(|view| {
+                // The categories of a widely shared alias's terminals are listed in steps.
+                let has_category = view.agreed.has_categories
+                    && (view.agreed.deferred.items > 0 || categories::has_any(view, app, no)?);
+                Ok(has_category || !among(view, app, &TerminalSet::one(no))?.is_empty())
+            })
+    }
+
+    /// Returns whether an opt-out stops a whole push that is already released to a terminal.
+    pub fn is_declined(&self, app: AppId, push: PushId, no: TerminalNo) -> bool {
+        !self.declining(app, push, &TerminalSet::one(no)).is_empty()
+    }
+
+    /// Returns those of `terminals` for which [`Self::is_declined`] holds.
+    pub fn declining(&self, app: AppId, push: PushId, terminals: &TerminalSet) -> TerminalSet {
+        let out = self.ask(|view| of_push(view, app, push, terminals));
+        // A push from before level 8 does not record whether it ignores opt-outs.
+        let provenance = || self.push_source(push).and_then(|source| source.provenance);
+        let obeys = !out.is_empty()
             && self.is_identity_push(push)
-            && self.obeys_quiet_hours(push)
-            && self
-                .push_source(push)
-                .and_then(|source| source.provenance)
-                .is_some_and(|it| !it.request.ignores_opt_out)
+            && provenance().is_some_and(|it| !it.request.ignores_opt_out);
+        if obeys { out.into() } else { TerminalSet::new() }
     }
 }
 
@@ -153,6 +166,7 @@ pub(crate) fn set(
         concerned |= named(txn, app, name)?;
     }
     if is_out {
+        notify_leader(txn, app, &concerned);
         add_to_index(txn, app, &std::mem::take(&mut concerned))?;
     }
     // Each may be on the list by its other name too.
@@ -187,12 +201,19 @@ pub(crate) fn set_for_category(
         }
     }
     if is_out && txn.level() >= Level::V0_4 {
+        notify_leader(txn, app, &concerned);
         for (block, part) in by_block(&concerned) {
             *txn.set_mut(keys::out_of_category(app, category, block))? |= part;
         }
     }
     begin_indexing(txn, app, Some(category), concerned)?;
     Ok(Applied::Changed { changed, full: 0, next: None })
+}
+
+fn notify_leader(txn: &mut Txn<'_>, app: AppId, opted_out: &RoaringBitmap) {
+    if !opted_out.is_empty() && txn.level() >= Level::V0_4 {
+        txn.effects.push(Effect::OptedOut(app, opted_out.clone().into()));
+    }
 }
 
 fn begin_indexing(
