@@ -2,9 +2,9 @@
 //! the terminal's previous connection, on whichever edge it is.
 //!
 //! ```text
-//!  Bind ─► take over the old binding (Unbind ─► Unbound, bounded)
+//!  Bind ─► the old connection's end logged, if that decides a will or a QoS 2 message
+//!       ─► take over the old binding (Unbind ─► Unbound, bounded)
 //!       ─► receipts of both edges applied (so that nothing acknowledged is owed again)
-//!       ─► a DISCONNECT that discards a will applied
 //!       ─► OpenSession committed, where the session changes
 //!       ─► for a large session, its subscriptions listed and OpenSession committed again
 //!       ─► Bound (new epoch)
@@ -64,8 +64,15 @@ pub(super) struct Binder<'a> {
 impl Binder<'_> {
     pub(super) fn bind(&mut self, link: LinkId, request: u64, bind: Bind, own_rules: Option<Box<OwnRules>>) {
         let Some((edge, _)) = self.roster.edges.on(link) else { return };
-        let key = (bind.app, bind.terminal.clone());
-        let asked = Asked { link, edge, request, bind, own_rules };
+        self.admit(Asked { link, edge, request, bind, own_rules, ordered: None });
+    }
+
+    /// Handles a new Bind, or one that was postponed or queued.
+    pub(super) fn admit(&mut self, asked: Asked) {
+        if self.roster.edges.on(asked.link).is_none() {
+            return;
+        }
+        let key = (asked.bind.app, asked.bind.terminal.clone());
         let Some(asked) = self.postponed.admit(self.cx, self.roster, &key, asked) else { return };
         self.drop_unlinked(&key);
         if let Some(first) = self.queue.line_up(&mut self.cx.out, &key, asked) {
@@ -91,16 +98,24 @@ impl Binder<'_> {
         for asked in queued {
             match has_newer {
                 true => self.cx.out.refuse(asked.link, asked.request, RefuseReason::Stale),
-                false => self.bind(asked.link, asked.request, asked.bind, asked.own_rules),
+                false => self.admit(asked),
             }
         }
     }
 
-    fn begin(&mut self, key: &Key, asked: Asked) {
+    fn begin(&mut self, key: &Key, mut asked: Asked) {
         let no = self.cx.tables.terminal_no(key.0, &key.1);
         let old = self.roster.binding_of(key.0, &key.1, no).map(|(_, old)| old);
         if let Some(reason) = self.shuts_out(&asked, old.is_some()) {
             return self.cx.out.refuse(asked.link, asked.request, reason);
+        }
+        if self.awaits_end(&asked, no) {
+            let order = old.and_then(|old| Some((old.epoch, self.roster.edges.link(old.edge)?)));
+            if let Some(old) = old.filter(|_| order.is_some() && order != asked.ordered) {
+                asked.ordered = order;
+                self.take_over(key.0, &key.1, old);
+            }
+            return self.postponed.insert(&mut self.cx.out, key, asked);
         }
         let awaited = match old {
             Some(old) => self.take_over(key.0, &key.1, old).then_some(old),
@@ -112,9 +127,18 @@ impl Binder<'_> {
         }
     }
 
+    /// Returns whether a Bind must be [postponed](Postponed) until the end of the terminal's last connection is logged.
+    fn awaits_end(&self, asked: &Asked, no: Option<TerminalNo>) -> bool {
+        let (Some(no), Some(own)) = (no, self.roster.edges.get(asked.edge)) else { return false };
+        let will_held_at = self.cx.tables.will_held_at(no, &holder(asked, own.incarnation));
+        let edge = will_held_at.and_then(|node| self.roster.edges.get(node));
+        edge.is_some_and(|edge| edge.will_report_ends(self.cx.now))
+            || (self.roster.is_bound(no) && !self.shares.held_exclusively(self.cx, no).is_empty())
+    }
+
     /// Why the connection may not be. Asked again when it is bound: much may have happened meanwhile.
     /// `has_place`: it takes the place of a connection of the same terminal.
-    fn shuts_out(&self, Asked { link, bind, .. }: &Asked, has_place: bool) -> Option<RefuseReason> {
+    fn shuts_out(&self, Asked { link, bind, ordered, .. }: &Asked, has_place: bool) -> Option<RefuseReason> {
         let standing = self.cx.tables.standing(bind.app, &bind.terminal, bind.credential_issued_at);
         if standing != Standing::Admitted || owners::refuses_anonymous(&self.cx.tables, bind) {
             let Bind { app, ref terminal, no, credential_issued_at: issued_at, .. } = *bind;
@@ -124,7 +148,7 @@ impl Binder<'_> {
         if self.cx.is_delivery_paused && !bind.clean_start && self.has_deliveries_to_repeat(bind) {
             return Some(RefuseReason::Unavailable);
         }
-        (!has_place && self.quotas.is_full(self.roster.presence(), bind.app)).then_some(RefuseReason::Quota)
+        (!has_place && ordered.is_none() && self.quotas.is_full(self.roster.presence(), bind.app)).then_some(RefuseReason::Quota)
     }
 
     /// MQTT has a session repeat these right after CONNACK.
@@ -155,12 +179,8 @@ impl Binder<'_> {
         }
     }
 
-    /// A DISCONNECT failed to commit, or may have been lost with its link. The Binds that waited for it are
-    /// [postponed](Postponed) until its edge repeats it.
-    pub(super) fn start_over(&mut self, key: &Key) {
-        if self.queue.get(key).is_none_or(|job| matches!(job.stage, Stage::Opening(_))) {
-            return;
-        }
+    /// Handles a Bind and the one behind it anew, because they may have to be [postponed](Postponed).
+    fn start_over(&mut self, key: &Key) {
         let queued = self.queue.finish(key).into_iter().flat_map(|job| [Some(job.asked), job.next]);
         self.readmit(key, queued.flatten());
     }
@@ -191,6 +211,9 @@ impl Binder<'_> {
             return self.readmit(key, next);
         };
         let incarnation = edge.incarnation;
+        if self.awaits_end(&job.asked, no) {
+            return self.start_over(key);
+        }
         let old = self.roster.binding_of(key.0, &key.1, no);
         if let Some(no) = no.filter(|_| !self.queue.is_opening(key)) {
             let loss = job.loss.unwrap_or_else(|| {
@@ -216,19 +239,8 @@ impl Binder<'_> {
         self.cx.out.propose(Command::own(open), Waiting::Bind(key.0, key.1.clone()));
     }
 
-    /// Returns the link of a failed Bind whose connection may have the session, by this proposal or by the one before a
-    /// listing. The caller closes that link before [`Self::committed`], so that its edge resumes and repeats the Bind.
-    pub(super) fn link_in_doubt(&self, key: &Key, result: &Answer) -> Option<LinkId> {
-        use ProposeError::{DiskFull, Full, OldClusterRuns, TooLarge};
-        let is_in_doubt = match result {
-            Ok(Applied::Session { .. } | Applied::Unfinished | Applied::Refused(_)) => false,
-            Ok(_) | Err(Full | TooLarge | DiskFull | OldClusterRuns) => self.queue.has_listing(key),
-            Err(_) => true,
-        };
-        self.queue.get(key).filter(|_| is_in_doubt).map(|job| job.asked.link)
-    }
-
     pub(super) fn committed(&mut self, key: &Key, result: Answer) {
+        use ProposeError::{DiskFull, Full, OldClusterRuns, TooLarge};
         match result {
             Ok(Applied::Session {
                 no,
@@ -264,10 +276,18 @@ impl Binder<'_> {
                 let opened = Opened { session, present, expiry_s, subscriptions, outbound, inbound };
                 self.finish(key, numbered, opened);
             }
-            Ok(Applied::Unfinished) => self.open_again(key),
+            Ok(Applied::Unfinished | Applied::Done) => self.open_again(key),
             Ok(Applied::Refused(Refusal::Stale)) => self.refuse(key, RefuseReason::Stale),
             Ok(Applied::Refused(_)) => self.refuse(key, RefuseReason::NotAuthorized),
-            Ok(_) | Err(_) => self.refuse(key, RefuseReason::Unavailable),
+            Ok(_) | Err(Full | TooLarge | DiskFull | OldClusterRuns) => {
+                self.refuse(key, RefuseReason::Unavailable);
+            }
+            // The session may still be opened. The Bind stays under way until that is decided, so that the end of its
+            // connection is logged and no other Bind begins.
+            Err(_) => {
+                let waiting = Waiting::Bind(key.0, key.1.clone());
+                self.cx.out.propose_until_applied(Command::own(CommandBody::Nothing), waiting);
+            }
         }
     }
 

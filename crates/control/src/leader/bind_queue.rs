@@ -22,7 +22,7 @@ use super::{
 /// A takeover waits this long for the old edge's answer and receipts.
 const TAKEOVER_WAIT_MS: u64 = 2_000;
 /// The wait goes on while the old edge's publishes are being committed or session writes are queued, because the old
-/// connection's last messages, will and DISCONNECT may be behind them; but no longer than this.
+/// connection's last messages may be behind them; but no longer than this.
 const TAKEOVER_DRAIN_MAX_MS: u64 = 60_000;
 /// Binds that go on in one turn. The loss of an edge may end the waits of thousands at once, and no heartbeat is answered
 /// during a turn.
@@ -40,6 +40,8 @@ pub(super) struct Asked {
     pub(super) bind: Bind,
     /// If its will is subject to the rules.
     pub(super) own_rules: Option<Box<OwnRules>>,
+    /// The binding whose end it has ordered before it was postponed, and on which link.
+    pub(super) ordered: Option<(Epoch, LinkId)>,
 }
 
 impl Asked {
@@ -123,9 +125,6 @@ pub(super) struct BindQueue {
     after_losses: BTreeMap<LossNo, Vec<Key>>,
     /// Of the edges that were greeted and have not ended.
     receipts: BTreeMap<NodeId, Progress>,
-    /// The number of proposals under way that discard a will, by terminal. Its Bind waits for them: if one failed and
-    /// the Bind did not, the will would be published.
-    discarding: BTreeMap<Key, u32>,
     /// Until then, session writes count as queued.
     sessions_wait_until_ms: u64,
     epoch_counter: u64,
@@ -158,11 +157,7 @@ impl BindQueue {
                 self.taking_over.insert(old.epoch, key.clone());
                 Stage::TakingOver { from: old.edge, epoch: old.epoch }
             }
-            None if self.receipts.get(&edge).is_some_and(|receipts| receipts.applied >= seq)
-                && !self.discarding.contains_key(key) =>
-            {
-                Stage::Admitted
-            }
+            None if self.receipts.get(&edge).is_some_and(|receipts| receipts.applied >= seq) => Stage::Admitted,
             None => Stage::AwaitingReceipts(vec![(edge, seq)]),
         };
         let is_admitted = stage == Stage::Admitted;
@@ -222,19 +217,7 @@ impl BindQueue {
                 return false;
             }
         }
-        !self.discarding.contains_key(key)
-    }
-
-    pub(super) fn begin_discard(&mut self, key: Key) {
-        *self.discarding.entry(key).or_default() += 1;
-    }
-
-    pub(super) fn end_discard(&mut self, key: &Key) {
-        if let Some(proposals @ 2..) = self.discarding.get_mut(key) {
-            *proposals -= 1;
-        } else if self.discarding.remove(key).is_some() && self.jobs.contains_key(key) {
-            self.going_on.push_back(key.clone());
-        }
+        true
     }
 
     /// See [`Stage::Opening`].
@@ -250,10 +233,6 @@ impl BindQueue {
             self.going_on.extend((!listing.is_complete()).then(|| key.clone()));
             job.listing = Some(listing);
         }
-    }
-
-    pub(super) fn has_listing(&self, key: &Key) -> bool {
-        self.jobs.get(key).is_some_and(|job| job.listing.is_some())
     }
 
     /// Takes the listing of a Bind if it is complete, or if it is not.

@@ -66,6 +66,9 @@ impl Leader {
 
     fn record_loss(&mut self, node: NodeId) {
         self.unreported().of_lost_edge(node);
+        if let Some(terminals) = self.roster.by_edge().get(&node) {
+            self.shares.members_lost(&self.cx, &terminals.bound);
+        }
     }
 
     pub(super) fn edge_ended(&mut self, node: NodeId, life: Incarnation) {

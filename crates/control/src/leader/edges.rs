@@ -45,10 +45,6 @@ pub(super) const HEARTBEAT_MS: u64 = 500;
 pub(super) const EDGE_SILENT_MS: u64 = 4 * HEARTBEAT_MS;
 /// A tick this late says that this process stood still: meanwhile it could not hear anybody.
 const STOOD_STILL_MS: u64 = 1_000;
-/// An edge that runs has a link again within this time: three unanswered heartbeats, and an attempt to reach the old leader.
-const REDIAL_MS: u64 = 3_000;
-/// A restored edge reports within this time which connections have ended while it had no link.
-const REPORTS_MS: u64 = 1_000;
 /// The longest host name, with a port.
 const ADDRESS_CHARS_MAX: usize = 260;
 
@@ -69,8 +65,6 @@ pub(super) struct Edge {
     pub(super) intake: Intake,
     /// The monotonic time at which the edge is declared dead, if it has no link.
     pub(super) lost_at_ms: u64,
-    /// Until then, in monotonic time, it may still report connections that ended while it had no link.
-    pub(super) reports_until_ms: u64,
     /// When its last control frame came, in monotonic time.
     heard_ms: u64,
     /// One lease after the edge last resumed, in monotonic time.
@@ -120,7 +114,6 @@ impl Edge {
             draining: false,
             intake: Intake::OPEN,
             lost_at_ms: now.mono_ms,
-            reports_until_ms: 0,
             heard_ms: now.mono_ms,
             just_resumed_until_ms: now.mono_ms + timeouts.lease_ms,
             phase: Phase::Unlinked,
@@ -154,6 +147,12 @@ impl Edge {
     /// Whether its lanes may still bring what it has read while it had no link.
     pub(super) fn has_just_resumed(&self, now: Now) -> bool {
         now.mono_ms < self.just_resumed_until_ms
+    }
+
+    /// Returns whether the edge will report the end of each connection that holds a session, unless it is declared dead. One
+    /// below level 9 may have omitted that for a refused CONNECT.
+    pub(super) fn will_report_ends(&self, now: Now) -> bool {
+        self.speaks(Level::V0_4) || !self.is_live() || self.has_just_resumed(now)
     }
 
     /// Its process is not about to end.
@@ -202,8 +201,6 @@ pub(super) struct Edges {
     links: BTreeMap<LinkId, NodeId>,
     ticked_ms: u64,
     pub(super) losses: Losses,
-    /// The latest [`Edge::reports_until_ms`].
-    pub(super) reports_until_ms: u64,
     /// No majority answers: edges are not greeted.
     cut_off: bool,
     /// Since when this leader has had a majority, so that edges could link, in monotonic time.
@@ -217,9 +214,8 @@ impl Edges {
     pub(super) fn new(cx: &Context) -> Self {
         let timeouts = cx.term.settings.timeouts;
         let lost_at_ms = cx.now.mono_ms + timeouts.resume_grace_ms();
-        let reports_until_ms = cx.now.mono_ms + REDIAL_MS;
         let expected = |(node, incarnation)| {
-            (node, Edge { lost_at_ms, reports_until_ms, ..Edge::new(incarnation, cx.now, timeouts) })
+            (node, Edge { lost_at_ms, ..Edge::new(incarnation, cx.now, timeouts) })
         };
         let edges = cx.tables.edges().into_iter().map(expected).collect();
         Self {
@@ -227,7 +223,6 @@ impl Edges {
             links: BTreeMap::new(),
             ticked_ms: cx.now.mono_ms,
             losses: Losses::default(),
-            reports_until_ms,
             cut_off: false,
             reachable_since_ms: cx.now.mono_ms,
             timeouts,
@@ -443,15 +438,11 @@ impl Edges {
     }
 
     /// The leader has restored everything that the edge has reported.
-    pub(super) fn restored(&mut self, now: Now, node: NodeId, since_ms: u64) {
+    pub(super) fn restored(&mut self, now: Now, node: NodeId) {
         let Some(edge) = self.edges.get_mut(&node) else { return };
         edge.phase = Phase::Live;
         edge.told = true;
         edge.just_resumed_until_ms = now.mono_ms + self.timeouts.lease_ms;
-        // The edge could not report while it waited for the leader.
-        let waited_ms = (now.mono_ms - since_ms).min(REPORTS_MS);
-        edge.reports_until_ms = edge.reports_until_ms.max(now.mono_ms + waited_ms);
-        self.reports_until_ms = self.reports_until_ms.max(edge.reports_until_ms);
     }
 
     // ------------------------------------------------------------ going
@@ -480,10 +471,6 @@ impl Edges {
         edge.link = None;
         edge.phase = Phase::Unlinked;
         // A draining edge has nothing left to commit and is about to exit, so nothing waits for its resume.
-        if !edge.draining {
-            edge.reports_until_ms = now.mono_ms + REDIAL_MS;
-            self.reports_until_ms = edge.reports_until_ms;
-        }
         edge.lost_at_ms =
             if edge.draining { now.mono_ms } else { edge.heard_ms + self.timeouts.edge_lost_ms() };
         Some((node, edge.duplicate.take()))

@@ -39,7 +39,7 @@ impl Leader {
             EdgeControl::ResumeDone => {
                 let Some(resume) = edges.resume_done(node) else { return cx.out.close(link) };
                 self.roster.begin_confirming(node);
-                self.restoring.insert(link, Restoring::new(cx.now, node, link, resume));
+                self.restoring.insert(link, Restoring::new(node, link, resume));
             }
             EdgeControl::Heartbeat { nonce, stats } => self.cluster.heartbeat(cx, node, link, nonce, stats),
             EdgeControl::Unbound { epoch, receipts_seq, unacknowledged } => {

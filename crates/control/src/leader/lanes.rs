@@ -25,7 +25,7 @@ use super::{
     context::Context,
     dispatch::Dispatch,
     drops,
-    edges::Edges,
+    edges::{Edge, Edges},
     event::{Action, Answer, LinkId, Now},
     events::Chosen,
     in_flight::InFlightPushes,
@@ -326,8 +326,8 @@ fn is_stored(message: &Message) -> bool {
     message.retain && !message.payload.is_empty()
 }
 
-/// Whether a message is from a connection that was taken over while its edge had no link. It would follow that connection's
-/// will and the messages of the next. It was never acknowledged.
+/// Whether a message is from a connection that was replaced before its edge had confirmed its end. It would follow the
+/// messages of the next connection. It was never acknowledged.
 fn is_superseded(
     cx: &Context,
     roster: &Roster,
@@ -341,23 +341,25 @@ fn is_superseded(
     else {
         return false;
     };
-    may_be_superseded(cx, roster, from) && is_bound_elsewhere(cx, roster, from, message.app, terminal)
+    may_be_superseded(cx, roster, from) && is_replaced(cx, roster, from, message.app, terminal)
 }
 
 fn may_be_superseded(cx: &Context, roster: &Roster, from: NodeId) -> bool {
     // An older edge does not wait for the messages of a connection before it reports the end.
-    roster.edges.get(from).is_some_and(|edge| edge.has_just_resumed(cx.now) && edge.speaks(Level::V0_3))
+    let has_any = |edge: &Edge| edge.has_just_resumed(cx.now) || roster.has_replaced(from);
+    roster.edges.get(from).is_some_and(|edge| has_any(edge) && edge.speaks(Level::V0_3))
         && cx.tables.level() >= Level::V0_3
 }
 
-fn is_bound_elsewhere(
+fn is_replaced(
     cx: &Context,
     roster: &Roster,
     from: NodeId,
     app: AppId,
     terminal: &TerminalId,
 ) -> bool {
-    roster.bound_as(&cx.tables, app, terminal).is_some_and(|(_, bound)| bound.edge != from)
+    roster.is_replaced(from, app, terminal)
+        || roster.bound_as(&cx.tables, app, terminal).is_some_and(|(_, bound)| bound.edge != from)
 }
 
 pub(super) fn published(

@@ -281,7 +281,7 @@ impl Leader {
             self.binder().advance(&key);
         }
         for asked in self.postponed.next_turn() {
-            self.binder().bind(asked.link, asked.request, asked.bind, asked.own_rules);
+            self.binder().admit(asked);
         }
         if self.pulls.wants_turn() {
             self.advance_pulls();
@@ -354,15 +354,11 @@ impl Leader {
                 self.pulls.continue_unrecorded(&added);
             }
             Waiting::Bind(app, terminal) => {
-                let key = (app, terminal);
-                if let Some(link) = self.binder().link_in_doubt(&key, &result) {
-                    self.close(link);
-                }
-                self.binder().committed(&key, result);
+                self.binder().committed(&(app, terminal), result);
                 self.begin_deferred();
             }
             Waiting::Registered(admission) => admission::committed(cx, &admission, &result),
-            Waiting::Detached { link, request, discards } => self.detached(link, request, discards, &result),
+            Waiting::Detached { link, request, app, terminal } => self.detached(link, request, (app, terminal), &result),
             Waiting::Changed(change) => self.subscriptions_changed(&change, result),
             Waiting::Published(publishing) => {
                 if let Some(node) = self.roster.edges.node_of(publishing.link) {
@@ -464,14 +460,13 @@ impl Leader {
 
     // ------------------------------------------------------------ a connection has ended
 
-    fn detached(&mut self, link: LinkId, request: u64, discards: Option<Key>, result: &Answer) {
-        discards.iter().for_each(|key| self.binds.end_discard(key));
+    fn detached(&mut self, link: LinkId, request: u64, key: Key, result: &Answer) {
         if result.is_ok() {
+            self.postponed.retry(key);
             return self.cx.out.reply(link, request, SessionReplyBody::Unbound);
         }
         // The connection still holds its session: the edge resumes, and repeats its requests in order.
         self.close(link);
-        discards.iter().for_each(|key| self.binder().start_over(key));
     }
 
     // ------------------------------------------------------------ a terminal may get more

@@ -27,8 +27,8 @@ pub(super) enum Waiting {
     Detached {
         link: LinkId,
         request: u64,
-        /// The terminal, if the command may discard its will.
-        discards: Option<(AppId, TerminalId)>,
+        app: AppId,
+        terminal: TerminalId,
     },
     Changed(Change),
     Published(Publishing),

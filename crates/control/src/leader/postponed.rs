@@ -1,14 +1,15 @@
-//! Delays a Bind (a CONNECT request from an edge) until the leader knows how the terminal's last connection ended.
+//! Keeps the Binds (CONNECT requests from edges) that wait for the end of the terminal's last connection.
 //!
-//! An edge without a link cannot report a DISCONNECT. If the terminal were bound elsewhere meanwhile, the will that it
-//! had discarded would be published. The Bind therefore waits until that edge has had time to reconnect.
+//! A Bind waits until that end is logged if the connection has a will, or holds QoS 2 messages of a share that its session
+//! does not record. Only its edge knows whether a DISCONNECT has discarded the will, and which messages were written. If the
+//! edge is unreachable, the wait ends when it resumes or is declared dead.
 //!
 //! A Bind also waits while the terminal's last edge is being [restored](super::resume), because that edge sends its
 //! receipts and responds to a takeover only afterwards.
 
 use std::collections::{BTreeMap, VecDeque};
 
-use cluster_proto::{TerminalNo, link::RefuseReason};
+use cluster_proto::link::RefuseReason;
 
 use super::{
     bind_queue::{Asked, Key},
@@ -38,7 +39,7 @@ impl Postponed {
         key: &Key,
         asked: Asked,
     ) -> Option<Asked> {
-        let must_wait = must_wait(cx, roster, key, &asked);
+        let must_wait = is_being_restored(cx, roster, key);
         if self.has(key) && (must_wait || !has_session(cx, roster, key, &asked)) {
             self.refuse_older(&mut cx.out, key);
         }
@@ -47,6 +48,19 @@ impl Postponed {
         }
         self.binds.insert(key.clone(), asked);
         None
+    }
+
+    /// Keeps a Bind until the next tick, or until [`Self::retry`].
+    pub(super) fn insert(&mut self, out: &mut Output, key: &Key, asked: Asked) {
+        self.refuse_older(out, key);
+        self.binds.insert(key.clone(), asked);
+    }
+
+    /// Called when the end of one of the terminal's connections is logged.
+    pub(super) fn retry(&mut self, key: Key) {
+        if self.has(&key) {
+            self.due.push_front(key);
+        }
     }
 
     pub(super) fn has(&self, key: &Key) -> bool {
@@ -76,8 +90,8 @@ impl Postponed {
     }
 }
 
-fn must_wait(cx: &Context, roster: &Roster, key: &Key, asked: &Asked) -> bool {
-    if cx.now.mono_ms >= roster.edges.reports_until_ms && !roster.edges.is_any_restoring() {
+fn is_being_restored(cx: &Context, roster: &Roster, key: &Key) -> bool {
+    if !roster.edges.is_any_restoring() {
         return false;
     }
     let Some(no) = cx.tables.terminal_no(key.0, &key.1) else { return false };
@@ -85,7 +99,7 @@ fn must_wait(cx: &Context, roster: &Roster, key: &Key, asked: &Asked) -> bool {
     let is_reported = |(node, edge): (_, &Edge)| {
         edge.is_restoring_with(no) && roster.edge_of(no).is_none_or(|bound_at| bound_at == node)
     };
-    roster.edges.iter().any(is_reported) || may_have_disconnected(cx, roster, key, no, asked)
+    roster.edges.iter().any(is_reported)
 }
 
 /// Whether the session was already opened for this Bind's connection.
@@ -95,15 +109,4 @@ fn has_session(cx: &Context, roster: &Roster, key: &Key, asked: &Asked) -> bool 
         (session.edge, session.incarnation, session.bind_no)
             == (asked.edge, edge.incarnation, asked.bind.bind_no)
     })
-}
-
-/// Whether another edge holds the terminal's will, and may not have reported the end of that connection yet.
-fn may_have_disconnected(cx: &Context, roster: &Roster, key: &Key, no: TerminalNo, asked: &Asked) -> bool {
-    let Some(session) = cx.tables.session(no) else { return false };
-    let Some(edge) = roster.edges.get(session.edge) else { return false };
-    session.has_will
-        && session.edge != asked.edge
-        && edge.incarnation == session.incarnation
-        && (cx.now.mono_ms < edge.reports_until_ms || edge.is_restoring())
-        && (!edge.is_live() || roster.binding_of(key.0, &key.1, Some(no)).is_none())
 }

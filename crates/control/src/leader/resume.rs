@@ -9,7 +9,7 @@
 //! - A Bind for one of its terminals is [postponed](super::postponed).
 //!
 //! For 5 s after an edge has resumed, its `Push` and `Relay` are refused as `Stale` if their terminal is bound to another
-//! edge.
+//! edge: this leader may not know the connection that sent them.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -41,7 +41,6 @@ const ITEMS_WITH_QUIET_HOURS: usize = 8;
 pub(super) struct Restoring {
     node: NodeId,
     link: LinkId,
-    since_ms: u64,
     /// What is left of the edge's frames.
     resume: Resume,
     /// The reported pushes in flight that have not been checked for logouts.
@@ -56,11 +55,10 @@ pub(super) struct Restoring {
 }
 
 impl Restoring {
-    pub(super) fn new(now: Now, node: NodeId, link: LinkId, resume: Resume) -> Self {
+    pub(super) fn new(node: NodeId, link: LinkId, resume: Resume) -> Self {
         Self {
             node,
             link,
-            since_ms: now.mono_ms,
             resume,
             in_flight: BTreeMap::new(),
             of_shares: BTreeMap::new(),
@@ -228,11 +226,11 @@ impl Leader {
     }
 
     fn finish_restoring(&mut self, edge: Restoring) {
-        let Restoring { node, link, since_ms, resume, of_shares, with_pushes, mut behind, missed, .. } = edge;
+        let Restoring { node, link, resume, of_shares, with_pushes, mut behind, missed, .. } = edge;
         let Self { cx, roster, handed, shares, dispatch, .. } = self;
         // Whom the edge does not report any more is gone; their Unbind comes again with its other requests.
         let gone = roster.end_unconfirmed(node);
-        roster.edges.restored(cx.now, node, since_ms);
+        roster.edges.restored(cx.now, node);
         let unsent = dispatch.take_unsent(node);
         if let Some(terminals) = roster.by_edge().get(&node) {
             // These stay live here, like terminals whose queues are full: the edge skips them until they have pulled.

@@ -255,6 +255,14 @@ impl Roster {
         }
     }
 
+    pub(super) fn has_replaced(&self, node: NodeId) -> bool {
+        self.replaced.contains_key(&node)
+    }
+
+    pub(super) fn is_replaced(&self, node: NodeId, app: AppId, terminal: &TerminalId) -> bool {
+        self.replaced.get(&node).is_some_and(|all| all.contains(&(app, terminal.clone())))
+    }
+
     fn may_be_replaced(&self) -> bool {
         !self.replaced.is_empty() || !self.edges.all_told()
     }

@@ -1,12 +1,13 @@
 //! Handles the end of a terminal's connection: when its edge reports it, or when the terminal or its app is deleted.
 
 use cluster_proto::{
-    AppId, TerminalId, TerminalNo,
+    AppId, Epoch, TerminalId, TerminalNo,
     command::Holder,
-    link::{SessionReplyBody, Unbind, UnbindReason, WillFate},
+    link::{SessionReplyBody, Unbind, UnbindReason},
 };
 use fabric_core::link::{Binding, Who};
 use raft_store::{Command, CommandBody};
+use tables::SessionRecord;
 
 use super::{
     bind_queue::BindQueue, context::Context, edges::Edge, event::LinkId, output::Waiting, roster::Roster,
@@ -19,13 +20,13 @@ const UNBOUND_PER_STEP: usize = 1_000;
 /// What the end of a connection changes.
 pub(super) struct Unbinder<'a> {
     pub(super) cx: &'a mut Context,
-    pub(super) binds: &'a mut BindQueue,
+    pub(super) binds: &'a BindQueue,
     pub(super) roster: &'a mut Roster,
     pub(super) shares: &'a mut Shares,
 }
 
 impl Unbinder<'_> {
-    /// A connection ended. Its session is detached whoever is bound by now: apply looks at who holds it.
+    /// A connection ended. Its session is detached if the connection still holds it.
     /// `is_under_way`: a session of the terminal may be on its way into the tables.
     pub(super) fn unbind(&mut self, link: LinkId, request: u64, unbind: Unbind, is_under_way: bool) {
         let Unbind { app, terminal, epoch, bind_no, session_expiry_s, will, unacknowledged } = unbind;
@@ -42,12 +43,10 @@ impl Unbinder<'_> {
             }
         }
         let session = no.and_then(|no| tables.session(no));
-        if !is_under_way && session.is_none() {
+        let is_holder = |it: SessionRecord| (it.edge, it.incarnation, it.bind_no) == (edge, incarnation, bind_no);
+        if !is_under_way && !session.is_some_and(is_holder) {
             return self.cx.out.reply(link, request, SessionReplyBody::Unbound);
         }
-        let may_have_will = is_under_way || session.is_some_and(|session| session.has_will);
-        let discards = (may_have_will && will == WillFate::Discard).then(|| (app, terminal.clone()));
-        discards.iter().for_each(|key| self.binds.begin_discard(key.clone()));
         // Only CONNECT makes a session persistent. If a later connection has ended that session, a late SUBSCRIBE creates
         // another, which must not outlive this connection.
         let is_opening = self
@@ -56,9 +55,9 @@ impl Unbinder<'_> {
             .is_some_and(|job| (job.asked.edge, job.asked.bind.bind_no) == (edge, bind_no));
         let is_persistent = is_opening || session.is_some_and(|session| session.expiry_s > 0);
         let expiry_s = if is_persistent { session_expiry_s } else { 0 };
-        let holder = Holder { app, terminal, edge, incarnation, bind_no };
+        let holder = Holder { app, terminal: terminal.clone(), edge, incarnation, bind_no };
         let body = CommandBody::DetachSession { holder, expiry_s, will, unacknowledged };
-        self.cx.out.propose(Command::own(body), Waiting::Detached { link, request, discards });
+        self.cx.out.propose(Command::own(body), Waiting::Detached { link, request, app, terminal });
     }
 
     /// Closes the connections of users who were signed out, before anything for the next user is dispatched. Other edges
@@ -119,6 +118,7 @@ impl Unbinder<'_> {
         }
         if let Some(no) = self.roster.unbind(who, binding) {
             // Its edge has not returned the unwritten pushes yet.
+            self.shares.member_closing(self.cx, no);
             self.shares.member_disconnected(self.cx.now, no, binding.edge, false);
         }
     }

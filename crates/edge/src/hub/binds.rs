@@ -99,8 +99,8 @@ impl Binds {
         self.counts.contains_key(&(app, terminal.clone()))
     }
 
-    /// Returns whether a takeover must wait for the Bound of its binding. It publishes the will, so the connection must
-    /// first be accepted. A second order means that the leader has stopped waiting.
+    /// Returns whether a takeover must wait for the Bound of its binding, so that the connection is accepted first.
+    /// A second order means that the leader has stopped waiting.
     fn delays_takeover(&mut self, (app, terminal): (AppId, &TerminalId), epoch: Epoch) -> bool {
         let awaits_bound = |bind: &PendingBind| {
             bind.bind_no > self.repeated_upto && bind.app == app && bind.terminal == *terminal

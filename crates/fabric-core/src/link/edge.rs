@@ -343,7 +343,7 @@ impl EdgeLink {
             Err(TooManyParts) => return self.restart(now_ms),
         };
         if matches!(body, SessionReplyBody::Refused(_))
-            && let Some(end) = self.requests.end_of_repeated(reply.request)
+            && let Some(end) = self.requests.end_of_refused(reply.request)
         {
             self.request(SessionRequestBody::Unbind(end));
         }

@@ -39,8 +39,6 @@ pub struct Requests {
     sent_upto: u64,
     /// The same, on this link.
     on_link_upto: u64,
-    /// The same, on earlier links.
-    repeated_upto: u64,
     /// Requests that are kept and not sent, in order, with the sequence of the receipts that are to be committed first.
     held: VecDeque<(u64, u64)>,
     next_request: u64,
@@ -58,7 +56,6 @@ impl Requests {
             subscriptions: Vec::new(),
             sent_upto: 0,
             on_link_upto: 0,
-            repeated_upto: 0,
             held: VecDeque::new(),
             next_request: 1,
             next_seq: 1,
@@ -116,9 +113,10 @@ impl Requests {
         Ok(Some(body))
     }
 
-    /// Returns the end of a Bind that was also sent on an earlier link, where it may have opened its session.
-    pub fn end_of_repeated(&self, request: u64) -> Option<Unbind> {
-        self.kept.get(&request).filter(|_| request <= self.repeated_upto)?.bind().map(end_of)
+    /// Returns the end of a refused Bind that asks for a session, because an earlier attempt may have opened it.
+    pub fn end_of_refused(&self, request: u64) -> Option<Unbind> {
+        let bind = self.kept.get(&request)?.bind()?;
+        (bind.session_expiry_s > 0 || bind.will.is_some()).then(|| end_of(bind))
     }
 
     /// Answered, or given up: whether it was waiting.
@@ -166,7 +164,7 @@ impl Requests {
 
     /// A new link: only what is kept is answered on it.
     pub fn rewind(&mut self) {
-        (self.on_link_upto, self.repeated_upto) = (0, self.sent_upto);
+        self.on_link_upto = 0;
         self.heard.clear();
         self.subscriptions = Vec::new();
         for request in std::mem::take(&mut self.given_up) {

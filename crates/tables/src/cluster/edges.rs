@@ -14,7 +14,7 @@ use super::refusals;
 use crate::{
     Applied, Tables,
     storage::{
-        db::{Read as _, read},
+        db::{Read, read},
         error::StoreError,
         keys,
         txn::Txn,
@@ -111,7 +111,7 @@ pub(crate) fn bundle_progress(txn: &Txn<'_>, edge: NodeId) -> Result<BundleProgr
 }
 
 /// Returns whether this incarnation of an edge is dead. A session that it opened now would never end.
-pub(crate) fn is_over(txn: &Txn<'_>, edge: NodeId, incarnation: Incarnation) -> Result<bool, StoreError> {
-    let row = txn.read::<EdgeRow>(&keys::edge(edge))?;
+pub(crate) fn is_over(tables: &impl Read, edge: NodeId, incarnation: Incarnation) -> Result<bool, StoreError> {
+    let row = read::<EdgeRow>(tables, &keys::edge(edge))?;
     Ok(row.is_some_and(|row| row.incarnation > incarnation || (row.incarnation == incarnation && row.ended)))
 }

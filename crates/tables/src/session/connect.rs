@@ -1,6 +1,7 @@
 //! Opens or resumes a session when a terminal connects, and detaches or ends it when the connection closes.
 //!
-//! A CONNECT may be proposed twice around a leader change, so opening a session must be idempotent.
+//! A CONNECT may be proposed twice around a leader change, so opening a session must be idempotent. From level 9, it does
+//! not replace a connection with a will before that connection's end is logged.
 
 use cluster_proto::{
     Level, TerminalNo,
@@ -25,6 +26,11 @@ pub(crate) fn open(txn: &mut Txn<'_>, open: &OpenSession) -> Result<Applied, Sto
         Err(refusal) => return Ok(Applied::Refused(refusal)),
     };
     match found {
+        ExistingSession { row: Some(row), .. }
+            if txn.level() >= Level::V0_4 && session::holds_earlier_will(txn, &row, &open.holder)? =>
+        {
+            Ok(Applied::Unfinished)
+        }
         ExistingSession { no: Some(no), row: Some(row), is_own }
             if (if is_own { row.present } else { !open.clean_start && row.expiry_s > 0 })
                 && must_wait(txn, no, &row)? =>

@@ -25,7 +25,7 @@ use cluster_proto::{
 use super::{
     Tables, app,
     cluster::edges,
-    storage::{db::read, error::StoreError, keys, txn::Txn, value::Stored as _},
+    storage::{db::{Read, read}, error::StoreError, keys, txn::Txn, value::Stored as _},
     terminal::numbers,
 };
 use crate::{Refusal, deferred, timers};
@@ -67,6 +67,15 @@ impl Tables {
     /// The session of a terminal.
     pub fn session(&self, no: TerminalNo) -> Option<SessionRecord> {
         self.ask(|view| Ok(read::<SessionRow>(view, &keys::session(no))?.map(SessionRecord::from)))
+    }
+
+    /// Returns the edge of an earlier connection that holds the terminal's will and has no logged end yet. Only that end
+    /// says whether the will is published.
+    pub fn will_held_at(&self, no: TerminalNo, next: &Holder) -> Option<NodeId> {
+        self.ask(|view| {
+            let Some(row) = read::<SessionRow>(view, &keys::session(no))? else { return Ok(None) };
+            Ok(holds_earlier_will(view, &row, next)?.then_some(row.edge))
+        })
     }
 
     /// Returns those of these terminals, which must be ascending, whose session was last connected at another edge or in
@@ -138,6 +147,12 @@ pub(super) fn find(txn: &Txn<'_>, holder: &Holder) -> Result<Result<ExistingSess
     }
     let is_own = same_life.is_some_and(|row| row.bind_no == holder.bind_no);
     Ok(Ok(ExistingSession { no, row, is_own }))
+}
+
+/// See [`Tables::will_held_at`].
+fn holds_earlier_will(tables: &impl Read, row: &SessionRow, next: &Holder) -> Result<bool, StoreError> {
+    let is_earlier = (row.edge, row.incarnation) != (next.edge, next.incarnation) || row.bind_no < next.bind_no;
+    Ok(row.will == WillState::Held && is_earlier && !edges::is_over(tables, row.edge, row.incarnation)?)
 }
 
 /// The session of a number, if a connection of an edge holds it, or held it last.

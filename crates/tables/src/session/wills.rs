@@ -10,6 +10,8 @@
 //!   ├──────────────────────────────────────────────────────────────────────┘
 //!   └─► discarded: DISCONNECT, or another connection resumes the session before the delay is over
 //! ```
+//!
+//! From level 9, a will leaves `Held` only with the end of its connection or of its edge, or with its terminal's rights.
 
 use cluster_proto::{
     AppId, Level, TerminalId, TerminalNo, Will,

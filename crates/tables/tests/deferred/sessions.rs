@@ -65,6 +65,7 @@ fn a_clean_start_is_repeated_until_the_subscriptions_of_the_old_session_are_gone
     store.subscribe(&connection(1, 1, 1), "gone");
     store.connect(OpenSession { will: Some(will("gone", 0)), ..open(&connection(0, 1, 1), 60) });
     subscribe_to_many(&mut store, 0, 2_000);
+    store.lose(&connection(0, 1, 1), 60);
     assert_eq!(store.apply(clean_start(0, 2)), Applied::Unfinished);
     assert_eq!(store.apply(CommandBody::OpenSession(open(&connection(0, 1, 3), 60))), Applied::Unfinished);
     while store.apply(clean_start(0, 4)) == Applied::Unfinished {}

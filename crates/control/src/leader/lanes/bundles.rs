@@ -10,7 +10,7 @@ use cluster_proto::{
 use tables::Applied;
 
 use super::{
-    Lanes, delays, give_up_link, is_bound_elsewhere, may_be_superseded, origin, refuse_reason, ttl_of,
+    Lanes, delays, give_up_link, is_replaced, may_be_superseded, origin, refuse_reason, ttl_of,
 };
 use crate::leader::{
     context::Context,
@@ -44,7 +44,7 @@ impl Lanes {
             previous.take_if(|(from, _, _)| *from != (app, terminal));
             let (_, publisher, is_superseded) = *previous.get_or_insert_with(|| {
                 let is_superseded =
-                    may_be_superseded && is_bound_elsewhere(cx, roster, origin.edge, app, terminal);
+                    may_be_superseded && is_replaced(cx, roster, origin.edge, app, terminal);
                 ((app, terminal), Slot::of_publisher(app, terminal), is_superseded)
             });
             let refused = if is_superseded {

@@ -35,13 +35,15 @@ pub(super) enum InPlace {
     Reconnected(Leaving),
     /// An edge has reported a receipt in its Resume, and this leader never knew the member.
     ReportedReceipt { until_ms: u64 },
+    /// The leader has closed the member's connection, which may have been written the push with QoS 2.
+    Closing { until_ms: u64 },
 }
 
 impl InPlace {
     fn until_ms(self) -> u64 {
         match self {
             Self::Reconnected(leaving) => leaving.at_ms,
-            Self::ReportedReceipt { until_ms } => until_ms,
+            Self::ReportedReceipt { until_ms } | Self::Closing { until_ms } => until_ms,
         }
     }
 }
@@ -258,7 +260,7 @@ impl Shares {
     /// Whether [`Self::await_receipt`] holds this push.
     pub(in crate::leader) fn awaits_receipt(&self, share: TerminalNo, push: PushId) -> bool {
         self.turns.holder(share, push) == Some(share)
-            && matches!(self.held_in_place.get(&(push, share)), Some(InPlace::ReportedReceipt { .. }))
+            && matches!(self.held_in_place.get(&(push, share)), Some(InPlace::ReportedReceipt { .. } | InPlace::Closing { .. }))
     }
 
     /// No receipt of its connection is waited for: what it holds goes back.
@@ -303,8 +305,10 @@ impl Shares {
             self.held_in_place.extract_if(.., |_, it| it.until_ms() <= cx.now.mono_ms).collect();
         for ((push, share), reason) in over {
             if self.turns.holder(share, push) == Some(share) {
-                if let InPlace::Reconnected(leaving) = reason {
-                    self.settle_written(cx, roster, leaving, vec![(push, share)]);
+                match reason {
+                    InPlace::Reconnected(leaving) => self.settle_written(cx, roster, leaving, vec![(push, share)]),
+                    InPlace::Closing { .. } => self.settle_as_sent(cx, vec![(push, share)]),
+                    InPlace::ReportedReceipt { .. } => {}
                 }
                 self.turns.give_back(share, push);
             }
@@ -329,12 +333,40 @@ impl Shares {
         cx: &Context,
         roster: &Roster,
         leaving: Leaving,
-        mut held: Vec<(PushId, TerminalNo)>,
+        held: Vec<(PushId, TerminalNo)>,
     ) {
-        if !leaving.has_written_rest || !roster.edges.get(leaving.edge).is_some_and(Edge::is_live) {
-            return;
+        if leaving.has_written_rest && roster.edges.get(leaving.edge).is_some_and(Edge::is_live) {
+            self.settle_as_sent(cx, with_qos_2(cx, held));
         }
-        held.retain(|(push, _)| cx.tables.push(*push).is_some_and(|it| it.message.qos == Qos::ExactlyOnce));
+    }
+
+    /// Returns the QoS 2 pushes, each with its share, of which only a member's edge knows whether they were written,
+    /// because the member's session records no exchanges.
+    pub(in crate::leader) fn held_exclusively(&self, cx: &Context, member: TerminalNo) -> Vec<(PushId, TerminalNo)> {
+        let held = self.turns.held_with_qos_2(member);
+        let is_unrecorded = !held.is_empty() && cx.tables.session(member).is_none_or(|it| it.expiry_s == 0);
+        if is_unrecorded { with_qos_2(cx, held) } else { Vec::new() }
+    }
+
+    /// Called when no edge will report what was written to these terminals. What they hold exclusively goes to no other
+    /// member ([MQTT-4.8.2-5]).
+    pub(in crate::leader) fn members_lost(&mut self, cx: &Context, terminals: &TerminalSet) {
+        let members = self.turns.members().filter(|no| terminals.contains(*no));
+        let held = members.flat_map(|member| self.held_exclusively(cx, member)).collect();
+        self.settle_as_sent(cx, held);
+    }
+
+    /// Called when the leader closes a member's connection and forgets its binding. What the member holds exclusively waits
+    /// for its edge's receipt.
+    pub(in crate::leader) fn member_closing(&mut self, cx: &Context, member: TerminalNo) {
+        let until_ms = cx.now.mono_ms + REPORTED_RECEIPT_MS;
+        for (push, share) in self.held_exclusively(cx, member) {
+            self.turns.hold_in_place(share, push);
+            self.held_in_place.insert((push, share), InPlace::Closing { until_ms });
+        }
+    }
+
+    fn settle_as_sent(&mut self, cx: &Context, held: Vec<(PushId, TerminalNo)>) {
         for (push, share) in &held {
             self.turns.settled(*share, *push);
         }
@@ -417,4 +449,9 @@ fn receipts(cx: &Context, held: Vec<(PushId, TerminalNo)>, outcome: Outcome) -> 
         .filter(|(push, share)| cx.tables.is_pending(*push, *share))
         .map(|(push, share)| Receipt { push, outcome, terminals: TerminalSet::one(share) })
         .collect()
+}
+
+fn with_qos_2(cx: &Context, mut held: Vec<(PushId, TerminalNo)>) -> Vec<(PushId, TerminalNo)> {
+    held.retain(|(push, _)| cx.tables.push(*push).is_some_and(|it| it.message.qos == Qos::ExactlyOnce));
+    held
 }

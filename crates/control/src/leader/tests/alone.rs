@@ -30,7 +30,7 @@ impl Bench {
         let mut roster = Roster::new(&cx);
         roster.edges.greet(&mut cx, process(LINK, 1));
         roster.edges.welcome(&mut cx, EDGE, LINK);
-        roster.edges.restored(START, EDGE, START.mono_ms);
+        roster.edges.restored(START, EDGE);
         let mut bench = Self { cx, roster, handed: Handed::default(), withheld: Withheld::default(), log };
         bench.apply(CommandBody::CreateApp { name: "default".to_owned(), quotas: Quotas::default() });
         bench.commit_proposals();
@@ -99,7 +99,7 @@ fn asked(request: u64) -> Asked {
         after_receipts: 0,
         will: None,
     };
-    Asked { link: LINK, edge: EDGE, request, bind, own_rules: None }
+    Asked { link: LINK, edge: EDGE, request, bind, own_rules: None, ordered: None }
 }
 
 fn subscribe(filter: &str, seq: u64) -> Subscribe {

@@ -205,7 +205,7 @@ fn a_bind_whose_link_closed_while_it_waited_opens_no_session() {
 }
 
 #[test]
-fn a_bind_whose_outcome_is_unknown_is_asked_for_again() {
+fn a_bind_whose_outcome_is_unknown_stays_under_way_until_that_is_decided() {
     let mut w = World::new();
     let a = w.link_edge(1);
     w.commits = false;
@@ -213,7 +213,10 @@ fn a_bind_whose_outcome_is_unknown_is_asked_for_again() {
     w.take(a);
     let (token, _) = w.held.pop().expect("a proposal");
     w.event(Event::Applied(token, Err(ProposeError::LEADER_LOST)));
-    assert!(w.take(a).iter().any(|sent| matches!(sent, Sent::Closed)));
+    assert!(w.take(a).is_empty());
+    w.commits = true;
+    w.commit_held();
+    assert!(w.bound(a).is_some_and(|bound| bound.session.is_some()));
 }
 
 #[test]
@@ -655,15 +658,6 @@ fn resume_with_subscriptions(count: usize) -> (World, LinkId, Vec<String>) {
 fn resuming_with_will(w: &World) -> Bind {
     let will = Some(Will { message: published("wills", Qos::AtLeastOnce), delay_s: 0, ttl_ms: None });
     Bind { bind_no: 9_999, will, ..w.lasting("tv") }
-}
-
-#[test]
-fn the_edge_must_repeat_a_connect_that_fails_after_its_session_was_attached_and_listed() {
-    let (mut w, link, _) = resume_with_subscriptions(300);
-    w.commit_held();
-    let (token, _) = w.held.remove(0);
-    w.event(Event::Applied(token, Err(ProposeError::Full)));
-    assert!(matches!(w.take(link)[..], [Sent::Closed, ..]) && w.held.is_empty());
 }
 
 #[test]

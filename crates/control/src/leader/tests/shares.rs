@@ -498,13 +498,14 @@ fn a_late_return_does_not_let_a_recall_overlook_the_member_that_holds_the_push()
 }
 
 #[test]
-fn a_qos_2_push_of_a_deleted_member_goes_to_another_if_its_return_is_late() {
+fn a_qos_2_push_of_a_deleted_member_goes_to_another_only_when_its_edge_returns_it() {
     let (mut w, share, first, second) = two(false, Qos::ExactlyOnce);
     let push = w.push_news(Qos::ExactlyOnce);
     w.event(Event::Deleted(AppId::DEFAULT, vec![(first.no(), terminal("m-1"))]));
     w.pass(400);
-    assert!(w.state_has(push, State::Pending, share));
-    assert_eq!(given(&mut w, &second), [(push, true)]);
+    assert!(w.state_has(push, State::Pending, share) && given(&mut w, &second).is_empty());
+    w.give_back(first.link, push, share);
+    assert_eq!(given(&mut w, &second), [(push, false)]);
 }
 
 #[test]

@@ -444,19 +444,16 @@ fn a_bind_given_up_before_it_was_sent_is_forgotten() {
 }
 
 #[test]
-fn a_refused_bind_is_followed_by_its_end_only_if_an_earlier_link_may_have_opened_its_session() {
-    for is_repeated in [false, true] {
+fn a_refused_bind_is_followed_by_its_end_only_if_it_asks_for_a_session() {
+    for session_expiry_s in [0, 60] {
         let mut link = live_link();
-        let request = link.request(bind()).expect("room");
-        if is_repeated {
-            link.handle_disconnected(EdgeMs(10));
-            go_live(&mut link, EdgeMs(3_000), Vec::new());
-        }
+        let bind = Bind { session_expiry_s, ..bind().bind().expect("a Bind").clone() };
+        let request = link.request(SessionRequestBody::Bind(bind)).expect("room");
         drain(&mut link);
         let body = SessionReplyBody::Refused(RefuseReason::Unavailable);
         link.handle_session_reply(EdgeMs(3_000), SessionReply { request, body });
         let is_end = |output: &EdgeOutput| matches!(output, EdgeOutput::Session(SessionRequest { body: SessionRequestBody::Unbind(end), .. }) if end.will == WillFate::Discard);
-        assert_eq!(drain(&mut link).iter().any(is_end), is_repeated);
+        assert_eq!(drain(&mut link).iter().any(is_end), session_expiry_s > 0);
     }
 }
 
