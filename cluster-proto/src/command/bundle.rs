@@ -30,11 +30,13 @@ pub struct BundlePart {
     pub from: u8,
     /// Whether the bundle ends with this part.
     pub is_last: bool,
+    /// A bit for each message of [`AcceptBundle::refused`] whose connection was replaced. The others exceed a quota.
+    pub stale: u64,
 }
 
 impl BundlePart {
     /// A bundle that is not divided.
-    pub const WHOLE: Self = Self { from: 0, is_last: true };
+    pub const WHOLE: Self = Self { from: 0, is_last: true, stale: 0 };
 }
 
 /// The head of a message in [`AcceptBundle`]. The fields mean the same as those of [`AcceptPush`].

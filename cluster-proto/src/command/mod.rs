@@ -39,7 +39,7 @@ use crate::{
     campaign::PushLabels,
     credential::SigningKey,
     event::{Choice, Witnessed},
-    link::{AppReceipts, ExchangeStep, Inbound, Origin, Receipt, Subscription, Unacknowledged, WillFate},
+    link::{AppReceipts, ExchangeStep, Inbound, Origin, Receipt, RefuseReason, Subscription, Unacknowledged, WillFate},
     login::{LoginChange, OwnRules},
     receipts::{Feed, StreamCursor},
     restoration::RestorationChange,
@@ -530,6 +530,9 @@ pub enum CommandBody {
         /// Whether an edge may still report a connection that another edge's has replaced.
         may_be_replaced: bool,
     },
+    /// Uses up an edge's sequence number for a command that the leader refuses, and remembers the reason. Below
+    /// [`Level::V0_4`], `Nothing` does that without a reason.
+    Refuse(RefuseReason),
 }
 
 impl CommandBody {
@@ -635,7 +638,7 @@ impl CommandBody {
             Self::AcceptPushNow(_) | Self::AcceptPushOn(..) | Self::AcceptLabelled(..) => Level::V0_2,
             Self::SetTime { .. } | Self::ReleaseReached(_) => Level::V0_2,
             Self::SetStrictApps(_) => Level::V0_3,
-            Self::ContinueDeferred | Self::AcceptPart(..) => Level::V0_4,
+            Self::ContinueDeferred | Self::AcceptPart(..) | Self::Refuse(_) => Level::V0_4,
             Self::ConnectionsLost { .. } | Self::RecordConnected { .. } => Level::V0_4,
             Self::WithResolved(_, body) | Self::InTurns(_, body) => body.since().max(Level::V0_4),
             Self::SetWhenFull { .. } => Level::V0_4,

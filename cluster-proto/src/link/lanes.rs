@@ -251,6 +251,11 @@ impl BundleResults {
         } |= 1 << index;
     }
 
+    /// Returns a bit for each refused message.
+    pub fn refused(&self) -> u64 {
+        self.over_quota | self.stale | self.not_authorized
+    }
+
     /// Returns the result of one message.
     #[inline]
     pub fn get(&self, index: usize) -> PublishResult {

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Incarnation, PushId, link::Lane};
+use crate::{Incarnation, PushId, link::{BundleResults, Lane}};
 
 /// The applied position, and the counters from which ids are assigned. It is written with every batch.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -96,9 +96,14 @@ pub struct RefusedInBundles {
 pub struct BundleProgress {
     /// So many messages are accepted or refused.
     pub decided: u8,
-    /// A bit for each of those that is refused.
-    pub refused: u64,
+    /// Which of those are refused, and why.
+    pub refused: BundleResults,
 }
+
+/// The refusals among 1,024 consecutive numbers of a lane, in ascending order. A command that is no bundle counts as a
+/// bundle's first message. Needs [`crate::Level::V0_4`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RefusalsRow(pub Vec<(u64, BundleResults)>);
 
 /// A bit for each of 2,048 consecutive terminal numbers, set while the terminal counts as connected.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

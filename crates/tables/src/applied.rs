@@ -349,3 +349,17 @@ pub enum Refusal {
     )]
     TerminalAccessEnded,
 }
+
+impl Refusal {
+    /// Returns the reason that an edge is given.
+    pub fn reason(&self) -> cluster_proto::link::RefuseReason {
+        use cluster_proto::link::RefuseReason;
+        match self {
+            Self::TooManySubscriptions | Self::RetainedQuota | Self::StoredQuota(_) | Self::BacklogFull(_) => {
+                RefuseReason::Quota
+            }
+            Self::Stale => RefuseReason::Stale,
+            _ => RefuseReason::NotAuthorized,
+        }
+    }
+}

@@ -12,7 +12,7 @@ use cluster_proto::{
         AudienceChange, BridgeChange, BundlePart, Command, CommandBatch, CommandBody, EventChange,
         ImportChange, ResolvedLate, TerminalChange,
     },
-    link::{Inbound, Origin},
+    link::{Inbound, Origin, RefuseReason},
     receipts::Feed,
     rows::Sender,
     sign_in::HandedPushes,
@@ -111,13 +111,16 @@ fn command(txn: &mut Txn<'_>, command: Command) -> Result<Applied, StoreError> {
     {
         return Ok(answer);
     }
-    let is_used_up = body == CommandBody::Nothing;
+    let by_leader = match body {
+        CommandBody::Nothing => Some(RefuseReason::Quota),
+        CommandBody::Refuse(reason) => Some(reason),
+        _ => None,
+    };
     let answer = self::body(txn, origin, body)?;
     sign_in::finish_command(txn)?;
-    if let Some(origin) = origin
-        && (is_used_up || matches!(answer, Applied::Refused(_)))
-    {
-        refusals::remember(txn, origin)?;
+    let reason = if let Applied::Refused(refusal) = &answer { Some(refusal.reason()) } else { by_leader };
+    if let Some((origin, reason)) = origin.zip(reason) {
+        refusals::remember(txn, origin, reason)?;
     }
     Ok(answer)
 }
@@ -126,7 +129,7 @@ fn command(txn: &mut Txn<'_>, command: Command) -> Result<Applied, StoreError> {
 fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result<Applied, StoreError> {
     match body {
         CommandBody::Audited { act, body } => audited(txn, origin, *act, *body),
-        CommandBody::Nothing | CommandBody::Mark => Ok(Applied::Done),
+        CommandBody::Nothing | CommandBody::Refuse(_) | CommandBody::Mark => Ok(Applied::Done),
         CommandBody::AcceptPushNow(_)
         | CommandBody::AcceptPushOn(..)
         | CommandBody::AcceptLabelled(..)

@@ -160,7 +160,7 @@ pub fn weight(body: &CommandBody) -> u64 {
             (u64::from(*limit) * SMALL).min(ROWS_PER_STEP_MAX)
         }
 
-        Body::Nothing | Body::Mark | Body::PubRel(_) => 1,
+        Body::Nothing | Body::Refuse(_) | Body::Mark | Body::PubRel(_) => 1,
         Body::CreateApp { .. } | Body::DeleteApp { .. } | Body::SetQuotas { .. } => SMALL,
         Body::SetSubscriptionQuota { .. } | Body::SetUnknownIds(..) | Body::SetStrictApps(_) => SMALL,
         Body::SetDeniedPublish { .. } | Body::SetPublishTtl(_) | Body::ChangeSettings(_) => SMALL,

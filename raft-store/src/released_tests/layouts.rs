@@ -17,7 +17,7 @@ use cluster_proto::{
     compare::Relation,
     credential::Scope,
     event::{What, Witnessed},
-    link::{Lane, ListenerKind, NodeAddresses, OutboundStage, PushName, Step, WillFate},
+    link::{Lane, ListenerKind, NodeAddresses, OutboundStage, PushName, RefuseReason, Step, WillFate},
     login::{JwtKeys, LoginApp, LoginChange, LoginMethod, TopicAction},
     owner::{Claimant, IdSharing, Owner, Registration, Subject},
     raft_rpc::LogTrust,
@@ -85,6 +85,7 @@ fn commands() -> String {
         .with::<Qos>()
         .with::<PushKind>()
         .with::<DropReason>()
+        .with::<RefuseReason>()
         .with_value(&cluster_proto::Assignment::first_of(1))
         .with::<Outcome>()
         .with::<Lane>()

@@ -18,7 +18,7 @@ use cluster_proto::{
     },
 };
 use raft_store::{Command, CommandBody};
-use tables::{Applied, Refusal, Tables};
+use tables::{Applied, Tables};
 
 use super::{
     bind_queue::BindQueue,
@@ -134,9 +134,8 @@ impl Lanes {
         let is_bound = bound.is_some_and(|(_, b)| b.epoch == epoch && b.edge == origin.edge);
         let key = (change.app, change.terminal.clone());
         if !is_bound || binds.is_opening(&key) {
-            // A late request of a replaced connection must not end the session of the next one. Its number is used up, so
-            // that the lane has no gap.
-            body = CommandBody::Nothing;
+            // A late request of a replaced connection must not end the session of the next one.
+            body = refusal(cx, RefuseReason::Stale);
         }
         *self.changing.entry(key).or_default() += 1;
         cx.out.propose(Command { origin: Some(origin), body }, Waiting::Changed(change));
@@ -156,11 +155,9 @@ impl Lanes {
             Ok(Applied::Session { no: Some(no), session: Some(session), index, last_push, .. }) => {
                 Ok(Changed { no, session, index, last_push, is_new: true })
             }
-            Ok(Applied::Duplicate) if was_refused(cx, edges, link, Lane::Session, seq) => {
-                Err(RefuseReason::Quota)
-            }
+            Ok(Applied::Duplicate) if let Some(reason) = refused_before(cx, edges, link, Lane::Session, seq) => Err(reason),
             Ok(Applied::Duplicate) => changed_before(&cx.tables, app, terminal).ok_or(RefuseReason::Stale),
-            Ok(Applied::Refused(refusal)) => Err(refuse_reason(&refusal)),
+            Ok(Applied::Refused(refusal)) => Err(refusal.reason()),
             Ok(Applied::Done) => Err(RefuseReason::Stale),
             Ok(_) | Err(_) => {
                 give_up_link(cx, link, &result);
@@ -197,8 +194,7 @@ impl Lanes {
         };
         let publishing = begin_publishing(precedence, (link, seq), &terminal, &body, refused);
         let body = match body {
-            // Its number is used up, so that the lane has no gap.
-            _ if refused.is_some() => CommandBody::Nothing,
+            _ if let Some(reason) = refused => refusal(cx, reason),
             PublishBody::Push { message, ttl_ms, exchange } => {
                 self.accept(cx, terminal, message, (ttl_ms, default_ttl_ms), exchange)
             }
@@ -398,9 +394,7 @@ pub(super) fn published(
     }
     let result = match (result, refused) {
         // Proposed before: whether it was refused then, the tables remember.
-        (Ok(Applied::Duplicate), reason) if was_refused(cx, edges, link, Lane::Publish, seq) => {
-            Err(reason.unwrap_or(RefuseReason::Quota))
-        }
+        (Ok(Applied::Duplicate), _) if let Some(reason) = refused_before(cx, edges, link, Lane::Publish, seq) => Err(reason),
         (Ok(Applied::Done), Some(reason)) => Err(reason),
         (Ok(Applied::Accepted { audience: 0, repeated: false, .. }), _) if showing().next().is_none() => {
             Ok(PublishOutcome::NoSubscribers)
@@ -410,7 +404,7 @@ pub(super) fn published(
         (Ok(Applied::Accepted { .. } | Applied::Done | Applied::Duplicate), _) => {
             Ok(PublishOutcome::Accepted)
         }
-        (Ok(Applied::Refused(refusal)), _) => Err(refuse_reason(&refusal)),
+        (Ok(Applied::Refused(refusal)), _) => Err(refusal.reason()),
         (failed, _) => return give_up_link(cx, link, &failed),
     };
     cx.out.push(Action::Published(link, Published { seq, result }));
@@ -493,9 +487,14 @@ fn changed_before(tables: &Tables, app: AppId, terminal: &TerminalId) -> Option<
     })
 }
 
-/// Whether a command that was proposed before was refused then.
-fn was_refused(cx: &Context, edges: &Edges, link: LinkId, lane: Lane, seq: u64) -> bool {
-    origin(edges, link, lane, seq).is_some_and(|origin| cx.tables.was_refused(&origin))
+/// Returns the command that uses up the number of a refused one, so that its lane has no gap.
+fn refusal(cx: &Context, reason: RefuseReason) -> CommandBody {
+    if cx.tables.level() >= Level::V0_4 { CommandBody::Refuse(reason) } else { CommandBody::Nothing }
+}
+
+/// Returns why an earlier proposal of a command was refused, if it was.
+fn refused_before(cx: &Context, edges: &Edges, link: LinkId, lane: Lane, seq: u64) -> Option<RefuseReason> {
+    cx.tables.refusals(&origin(edges, link, lane, seq)?).get(0).err()
 }
 
 fn origin(edges: &Edges, link: LinkId, lane: Lane, seq: u64) -> Option<Origin> {
@@ -505,15 +504,4 @@ fn origin(edges: &Edges, link: LinkId, lane: Lane, seq: u64) -> Option<Origin> {
 
 fn holder(origin: &Origin, app: AppId, terminal: &TerminalId, bind_no: u64) -> Holder {
     Holder { app, terminal: terminal.clone(), edge: origin.edge, incarnation: origin.incarnation, bind_no }
-}
-
-fn refuse_reason(refusal: &Refusal) -> RefuseReason {
-    match refusal {
-        Refusal::TooManySubscriptions
-        | Refusal::RetainedQuota
-        | Refusal::StoredQuota(_)
-        | Refusal::BacklogFull(_) => RefuseReason::Quota,
-        Refusal::Stale => RefuseReason::Stale,
-        _ => RefuseReason::NotAuthorized,
-    }
 }

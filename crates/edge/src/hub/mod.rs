@@ -81,8 +81,6 @@ use crate::{
 
 /// The number of items taken from each queue in one turn. Their outputs leave together.
 const BATCH_MAX: usize = 256;
-/// Binds and subscription changes kept while they wait: one per terminal, and some.
-const REQUESTS_MAX: usize = 256 * 1024;
 /// Gauges are set, and bridges and connections are reported, this often.
 const REPORT_EVERY_MS: u64 = 1_000;
 /// An edge that is refused repeatedly logs that this often.
@@ -125,7 +123,7 @@ impl Hub {
             seeds,
             seed: incarnation.0 ^ edge.0.rotate_left(32),
             publishes_max: PUBLISHES_MAX,
-            requests_max: REQUESTS_MAX,
+            requests_max: fabric_core::link::lane::SESSION_REQUESTS_MAX,
         };
         let (ports, notices) = (Ports::new(shards), Notices::default());
         let (delays, actions) = (Delays::default(), Vec::new());

@@ -6,6 +6,9 @@ use std::collections::VecDeque;
 /// How many refused numbers of a lane the tables remember. An edge sends no publish further ahead of its oldest unanswered
 /// one, because on a new link it would take a forgotten refusal for a success. Apply depends on this.
 pub const REFUSALS_REMEMBERED: usize = 1_024;
+/// The most Binds and subscription changes that an edge keeps unanswered. From level 9, the tables remember the refusals
+/// among so many numbers of the `Session` lane. Apply depends on this.
+pub const SESSION_REQUESTS_MAX: usize = 256 * 1024;
 
 /// Commands numbered from 1 without gaps, kept until answered, sent in order, and all sent again on a new link.
 ///

@@ -6,7 +6,7 @@
 use cluster_proto::{
     Incarnation, Level, NodeId,
     command::BundlePart,
-    link::{Lane, Origin},
+    link::{BundleResults, Lane, Origin},
     rows::{BundleProgress, EdgeRow, LANES},
 };
 
@@ -47,14 +47,9 @@ impl Tables {
         Some(self.ask(|view| read::<EdgeRow>(view, &keys::edge(edge)))?.incarnation)
     }
 
-    /// Whether a numbered command was refused. The last thousand of each lane are remembered.
-    pub fn was_refused(&self, origin: &Origin) -> bool {
-        self.refused(origin.edge, origin.lane).binary_search(&origin.seq).is_ok()
-    }
-
-    /// Returns a bit for each message of an edge's bundle that was refused. Remembered like [`Self::was_refused`].
-    pub fn refused_in_bundle(&self, origin: &Origin) -> u64 {
-        self.ask(|view| refusals::in_bundle(view, origin))
+    /// Returns which messages of a numbered command were refused, and why. A command that is no bundle has one message.
+    pub fn refusals(&self, origin: &Origin) -> BundleResults {
+        self.ask(|view| refusals::find(view, origin))
     }
 
     /// Returns for each lane the last sequence number before the first remembered refusal. The results of later
@@ -62,14 +57,10 @@ impl Tables {
     pub fn edge_answered(&self, edge: NodeId) -> Vec<(Lane, u64)> {
         let seqs = self.edge_seqs(edge).map(|(_, seqs)| seqs).unwrap_or_default();
         let upto = |(lane, seq): (Lane, u64)| {
-            let first = self.refused(edge, lane).first().copied();
+            let first = self.ask(|view| refusals::first(view, edge, lane));
             (lane, first.map_or(seq, |first| first - 1))
         };
         seqs.into_iter().map(upto).collect()
-    }
-
-    fn refused(&self, edge: NodeId, lane: Lane) -> Vec<u64> {
-        self.ask(|view| refusals::of_lane(view, edge, lane))
     }
 }
 

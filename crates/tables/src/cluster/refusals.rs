@@ -1,14 +1,15 @@
-//! Remembers which numbered commands of edges were refused.
+//! Remembers which numbered commands of edges were refused, and why.
 //!
 //! A refused command uses up its sequence number, like a successful one, and the response may be lost with the link.
-//! Without this record, an edge that sends the command again would take the duplicate for a success.
+//! Without this record, an edge that sends the command again would take the duplicate for a success. A refusal is kept until
+//! the edge must have had its response. Below level 9, the last 1,024 of a lane are kept, without reasons.
 
 use cluster_proto::{
-    NodeId,
-    link::{Lane, Origin},
-    rows::{LANES, RefusedInBundles, RefusedRow},
+    Level, NodeId,
+    link::{BundleResults, Lane, Origin, RefuseReason},
+    rows::{LANES, RefusalsRow, RefusedInBundles, RefusedRow},
 };
-use fabric_core::link::lane::REFUSALS_REMEMBERED;
+use fabric_core::link::lane::{REFUSALS_REMEMBERED, SESSION_REQUESTS_MAX};
 
 use crate::storage::{
     db::{Read, read},
@@ -17,38 +18,83 @@ use crate::storage::{
     txn::Txn,
 };
 
-/// The command of `origin` was refused.
-pub(crate) fn remember(txn: &mut Txn<'_>, origin: &Origin) -> Result<(), StoreError> {
-    let key = keys::edge_refused(origin.edge, place(origin.lane));
-    let mut row = txn.read::<RefusedRow>(&key)?.unwrap_or_default();
-    if row.seqs.len() >= REFUSALS_REMEMBERED {
-        row.seqs.remove(0);
-    }
-    // Apply admits a lane's numbers in order.
-    row.seqs.push(origin.seq);
-    txn.put(key, &row);
-    Ok(())
+/// Remembers the refusal of a command that is no bundle.
+pub(crate) fn remember(txn: &mut Txn<'_>, origin: &Origin, reason: RefuseReason) -> Result<(), StoreError> {
+    let mut results = BundleResults::default();
+    results.set(0, Err(reason));
+    if txn.level() < Level::V0_4 { remember_number(txn, origin) } else { append(txn, origin, results) }
 }
 
-/// Remembers which messages of a bundle were refused, if any were. `refused` has a bit for each.
-pub(crate) fn remember_in_bundle(txn: &mut Txn<'_>, origin: &Origin, refused: u64) -> Result<(), StoreError> {
-    if refused == 0 {
+/// Remembers which messages of a bundle were refused, if any were.
+pub(crate) fn remember_in_bundle(
+    txn: &mut Txn<'_>,
+    origin: &Origin,
+    results: BundleResults,
+) -> Result<(), StoreError> {
+    if results.refused() == 0 {
         return Ok(());
+    }
+    if txn.level() >= Level::V0_4 {
+        return append(txn, origin, results);
     }
     let key = keys::refused_in_bundles(origin.edge);
     let mut row = txn.read::<RefusedInBundles>(&key)?.unwrap_or_default();
     if row.bundles.len() >= REFUSALS_REMEMBERED {
         row.bundles.remove(0);
     }
-    row.bundles.push((origin.seq, refused));
+    row.bundles.push((origin.seq, results.refused()));
     txn.put(key, &row);
-    remember(txn, origin)
+    remember_number(txn, origin)
 }
 
-/// Returns the bits that [`remember_in_bundle`] was given.
-pub(super) fn in_bundle(tables: &impl Read, origin: &Origin) -> Result<u64, StoreError> {
-    let row = read::<RefusedInBundles>(tables, &keys::refused_in_bundles(origin.edge))?.unwrap_or_default();
-    Ok(row.bundles.iter().find(|(seq, _)| *seq == origin.seq).map_or(0, |(_, refused)| *refused))
+fn append(txn: &mut Txn<'_>, origin: &Origin, results: BundleResults) -> Result<(), StoreError> {
+    let key_of = |seq| keys::refusals(origin.edge, place(origin.lane), seq);
+    let mut row = txn.read::<RefusalsRow>(&key_of(origin.seq))?.unwrap_or_default();
+    if row.0.is_empty() {
+        let unanswered_max = if origin.lane == Lane::Session { SESSION_REQUESTS_MAX } else { REFUSALS_REMEMBERED };
+        let needed = key_of(origin.seq.saturating_sub(unanswered_max as u64));
+        // Removing more than is added keeps the rows few.
+        let oldest = txn.keys(&keys::refusals_of(origin.edge, place(origin.lane)), 2)?;
+        oldest.into_iter().filter(|key| *key < needed).for_each(|key| txn.delete(key));
+    }
+    // Apply admits a lane's numbers in order.
+    row.0.push((origin.seq, results));
+    txn.put(key_of(origin.seq), &row);
+    Ok(())
+}
+
+fn remember_number(txn: &mut Txn<'_>, origin: &Origin) -> Result<(), StoreError> {
+    let key = keys::edge_refused(origin.edge, place(origin.lane));
+    let mut row = txn.read::<RefusedRow>(&key)?.unwrap_or_default();
+    if row.seqs.len() >= REFUSALS_REMEMBERED {
+        row.seqs.remove(0);
+    }
+    row.seqs.push(origin.seq);
+    txn.put(key, &row);
+    Ok(())
+}
+
+/// Returns the refusals of a command's messages. One without a stored reason counts as over a quota.
+pub(super) fn find(tables: &impl Read, origin: &Origin) -> Result<BundleResults, StoreError> {
+    let row = read::<RefusalsRow>(tables, &keys::refusals(origin.edge, place(origin.lane), origin.seq))?;
+    let stored = row.unwrap_or_default().0.into_iter().find(|(seq, _)| *seq == origin.seq);
+    let mut results = stored.map(|(_, results)| results).unwrap_or_default();
+    if numbers(tables, origin.edge, origin.lane)?.binary_search(&origin.seq).is_ok() {
+        let row = read::<RefusedInBundles>(tables, &keys::refused_in_bundles(origin.edge))?.unwrap_or_default();
+        let bundle = row.bundles.iter().find(|(seq, _)| *seq == origin.seq && origin.lane == Lane::Publish);
+        let bits = bundle.map_or(1, |(_, bits)| *bits);
+        (0..64).filter(|index| bits >> index & 1 == 1).for_each(|at| results.set(at, Err(RefuseReason::Quota)));
+    }
+    Ok(results)
+}
+
+/// Returns the lowest number of a lane whose refusal is remembered.
+pub(super) fn first(tables: &impl Read, edge: NodeId, lane: Lane) -> Result<Option<u64>, StoreError> {
+    if let Some(first) = numbers(tables, edge, lane)?.first() {
+        return Ok(Some(*first));
+    }
+    let Some(key) = tables.keys(&keys::refusals_of(edge, place(lane)), 1)?.pop() else { return Ok(None) };
+    Ok(read::<RefusalsRow>(tables, &key)?.and_then(|row| Some(row.0.first()?.0)))
 }
 
 /// Forgets the refusals of an edge whose incarnation has ended.
@@ -59,11 +105,14 @@ pub(crate) fn forget(txn: &mut Txn<'_>, edge: NodeId) -> Result<(), StoreError> 
             txn.delete(key);
         }
     }
+    for lane in LANES {
+        txn.keys(&keys::refusals_of(edge, place(lane)), usize::MAX)?.into_iter().for_each(|key| txn.delete(key));
+    }
     Ok(())
 }
 
-/// The refused numbers of a lane that are remembered, ascending.
-pub(super) fn of_lane(tables: &impl Read, edge: NodeId, lane: Lane) -> Result<Vec<u64>, StoreError> {
+/// Returns the numbers that were refused below level 9, ascending.
+fn numbers(tables: &impl Read, edge: NodeId, lane: Lane) -> Result<Vec<u64>, StoreError> {
     Ok(read::<RefusedRow>(tables, &keys::edge_refused(edge, place(lane)))?.unwrap_or_default().seqs)
 }
 

@@ -5,7 +5,7 @@
 
 use cluster_proto::{
     command::{AcceptBundle, BundlePart},
-    link::Origin,
+    link::{Origin, RefuseReason},
     rows::BundleProgress,
 };
 
@@ -35,9 +35,16 @@ pub(crate) fn accept(
     let end =
         if part.is_last { u64::BITS as u8 } else { indexes.clone().last().map_or(0, |index| index + 1) };
     let by_leader = (before.decided..end).filter(|index| bundle.refused >> index & 1 == 1);
-    let by_apply = indexes.zip(&results).filter(|(_, result)| matches!(result, Applied::Refused(_)));
-    let refused =
-        by_leader.chain(by_apply.map(|(index, _)| index)).fold(before.refused, |all, index| all | 1 << index);
+    let mut refused = before.refused;
+    for index in by_leader {
+        let reason = if part.stale >> index & 1 == 1 { RefuseReason::Stale } else { RefuseReason::Quota };
+        refused.set(index.into(), Err(reason));
+    }
+    for (index, result) in indexes.zip(&results) {
+        if let Applied::Refused(refusal) = result {
+            refused.set(index.into(), Err(refusal.reason()));
+        }
+    }
     if part.is_last {
         refusals::remember_in_bundle(txn, origin, refused)?;
         if before.decided > 0 {

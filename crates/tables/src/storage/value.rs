@@ -84,6 +84,7 @@ stored! {
     cluster_proto::join::Enrolment => "joined node",
     RefusedRow => "refused commands",
     cluster_proto::rows::ConnectedRow => "connected terminals",
+    cluster_proto::rows::RefusalsRow => "refusals",
     cluster_proto::rows::BundleProgress => "progress of a bundle",
     cluster_proto::rows::RefusedInBundles => "refused messages",
     u64 => "number",

@@ -11,7 +11,7 @@ use cluster_proto::{
         OnLow, OpenSession, Pace, QuotaChange, Quotas, ReleasePlan, Stage, Webhook,
     },
     credential::SigningKey,
-    link::{AppReceipts, Lane, PushName, Subscription, SubscriptionOptions},
+    link::{AppReceipts, Lane, PushName, RefuseReason, Subscription, SubscriptionOptions},
     monitoring::MonitoringChange,
     receipts::Feed,
     restoration::RestorationChange,
@@ -180,7 +180,7 @@ impl Generator {
         self.numbered(body)
     }
 
-    /// Says that the last push may have been written to a terminal, in either way.
+    /// Returns one of the commands by which the leader records connections, their losses, and refusals.
     fn ended_connections(&self) -> CommandBody {
         let (push, terminals) =
             (self.tables.applied().last_push, super::store::set([1 + self.index as u32 % 7]));
@@ -190,6 +190,9 @@ impl Generator {
         }
         if self.index.is_multiple_of(16) {
             return CommandBody::ConnectionsLost { terminals, upto: push };
+        }
+        if self.index % 8 == 2 {
+            return CommandBody::Refuse(RefuseReason::Quota);
         }
         let receipt =
             cluster_proto::link::Receipt { push, outcome: cluster_proto::Outcome::Unacknowledged, terminals };

@@ -10,7 +10,7 @@ use cluster_proto::{
 use tables::Applied;
 
 use super::{
-    Lanes, delays, give_up_link, is_replaced, may_be_superseded, origin, refuse_reason, ttl_of,
+    Lanes, delays, give_up_link, is_replaced, may_be_superseded, origin, ttl_of,
 };
 use crate::leader::{
     context::Context,
@@ -126,7 +126,7 @@ pub(in crate::leader) fn published(
 fn accepted(applied: Option<&Applied>) -> Result<(PushId, u64), RefuseReason> {
     match applied {
         Some(&Applied::Accepted { push, audience, .. }) => Ok((push, audience)),
-        Some(Applied::Refused(refusal)) => Err(refuse_reason(refusal)),
+        Some(Applied::Refused(refusal)) => Err(refusal.reason()),
         _ => Err(RefuseReason::Quota),
     }
 }
@@ -145,12 +145,7 @@ fn not_applied(
     let (Ok(Applied::Duplicate), Some(origin)) = (result, origin(edges, link, Lane::Publish, seq)) else {
         return give_up_link(cx, link, result);
     };
-    let refused_bits = cx.tables.refused_in_bundle(&origin);
-    let mut results = BundleResults::default();
-    for (index, message) in messages.heads().enumerate().filter(|(index, _)| refused_bits >> index & 1 == 1) {
-        results.set(index, Err(message.refused.unwrap_or(RefuseReason::Quota)));
-    }
-    cx.out.push(Action::Published(link, response(seq, results)));
+    cx.out.push(Action::Published(link, response(seq, cx.tables.refusals(&origin))));
 }
 
 fn response(seq: u64, results: BundleResults) -> Published {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use cluster_proto::{
     Level,
     command::{AcceptBundle, BundlePart},
-    link::Origin,
+    link::{Origin, RefuseReason},
 };
 use raft_store::{Command, CommandBody};
 use tables::Applied;
@@ -38,9 +38,13 @@ impl Parts {
         bundle: PublishingBundle,
     ) {
         let mut ends = starts_of_later_parts(cx, &whole);
+        let stale = if whole.refused == 0 { 0 } else { stale_bits(&bundle) };
         if ends.is_empty() {
-            let command = Command { origin: Some(origin), body: CommandBody::AcceptBundle(whole) };
-            return cx.out.propose(command, Waiting::PublishedBundle(bundle));
+            let body = match stale != 0 && cx.tables.level() >= Level::V0_4 {
+                true => CommandBody::AcceptPart(BundlePart { stale, ..BundlePart::WHOLE }, whole),
+                false => CommandBody::AcceptBundle(whole),
+            };
+            return cx.out.propose(Command { origin: Some(origin), body }, Waiting::PublishedBundle(bundle));
         }
         let heads: Vec<_> = whole.pushes.heads().collect();
         let indexes: Vec<_> = (0..u64::BITS as u8).filter(|index| whole.refused >> index & 1 == 0).collect();
@@ -50,7 +54,7 @@ impl Parts {
             let from = start.checked_sub(1).map_or(0, |previous| indexes[previous] + 1);
             let pushes = whole.pushes.select((start..end).map(|at| (at, heads[at].clone())));
             let part = AcceptBundle { pushes, refused: whole.refused, category: None, sender: None };
-            let body = CommandBody::AcceptPart(BundlePart { from, is_last: end == heads.len() }, part);
+            let body = CommandBody::AcceptPart(BundlePart { from, is_last: end == heads.len(), stale }, part);
             cx.out.propose(Command { origin: Some(origin), body }, Waiting::PublishedPart(key, nth));
             start = end;
         }
@@ -83,6 +87,11 @@ impl Parts {
         }
         Some((bundle, Ok(Applied::Bundle(all))))
     }
+}
+
+fn stale_bits(bundle: &PublishingBundle) -> u64 {
+    let stale = bundle.messages.heads().enumerate().filter(|(_, it)| it.refused == Some(RefuseReason::Stale));
+    stale.fold(0, |bits, (index, _)| bits | 1 << index)
 }
 
 /// Returns the positions in `whole.pushes` at which the second and later parts begin.

@@ -79,6 +79,16 @@ pub(crate) fn refused_in_bundles(edge: NodeId) -> Key {
     Builder::new(tag::REFUSED_IN_BUNDLES).u64(edge.0).done()
 }
 
+/// The prefix of a lane's [`refusals`] keys.
+pub(crate) fn refusals_of(edge: NodeId, lane: u8) -> Key {
+    Builder::new(tag::REFUSALS).u64(edge.0).u8(lane).done()
+}
+
+/// (edge, lane, span of sequence numbers) → the refusals among them.
+pub(crate) fn refusals(edge: NodeId, lane: u8, seq: u64) -> Key {
+    Builder(refusals_of(edge, lane)).u64(seq / 1_024).done()
+}
+
 /// edge → how far its next bundle is applied.
 pub(crate) fn bundle_progress(edge: NodeId) -> Key {
     Builder::new(tag::BUNDLE_PROGRESS).u64(edge.0).done()

@@ -285,6 +285,7 @@ mod tag {
     pub(super) const SIGN_IN: u8 = 0xd0;
     pub(super) const WAITING_FOR_DEVICE: u8 = 0xd1;
 
+    pub(super) const REFUSALS: u8 = 0xe6;
     pub(super) const CONNECTED: u8 = 0xe7;
     pub(super) const DEFERRED: u8 = 0xe8;
     pub(super) const CUT_OFF: u8 = 0xe9;

@@ -159,6 +159,7 @@ fn stored_keys_stay_as_they_are() {
         ),
         (wave(PushId(3)), "390000000000000003"),
         (wave_time(PushId(3)), "ed0000000000000003"),
+        (refusals(cluster_proto::NodeId(2), 1, 3_072), "e60000000000000002010000000000000003"),
         (may_be_replaced(), "e700"),
         (connected(TerminalNo(2_048)), "e70100000800"),
         (lost_connections(2, PushId(3)), "ef00020000000000000003"),
