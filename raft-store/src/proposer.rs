@@ -139,6 +139,8 @@ pub(crate) struct Proposer {
     pauses: mpsc::Sender<Pause>,
     /// See [`crate::Options::compress_batches`].
     pub(crate) compresses: bool,
+    /// Whether calls through this handle may fill the queue to twice its limits.
+    pub(crate) uses_reserve: bool,
 }
 
 /// Nothing is proposed until this is dropped.
@@ -197,10 +199,10 @@ struct Queued {
 }
 
 impl Queued {
-    fn new(bytes: usize, total: &Arc<AtomicUsize>) -> Result<Self, ProposeError> {
+    fn new(bytes: usize, total: &Arc<AtomicUsize>, max: usize) -> Result<Self, ProposeError> {
         let before = total.fetch_add(bytes, Ordering::Relaxed);
         let queued = Self { bytes, total: total.clone() };
-        if before + bytes > QUEUE_BYTES_MAX { Err(ProposeError::Full) } else { Ok(queued) }
+        if before + bytes > max { Err(ProposeError::Full) } else { Ok(queued) }
     }
 }
 
@@ -213,7 +215,7 @@ impl Drop for Queued {
 impl Proposer {
     /// Returns the handle and the task. The task ends when all handles are dropped.
     pub(crate) fn new(log: impl Log) -> (Self, impl Future<Output = ()> + Send) {
-        let (queue, requests) = mpsc::channel(QUEUE_LEN_MAX);
+        let (queue, requests) = mpsc::channel(2 * QUEUE_LEN_MAX);
         let (pause, pauses) = mpsc::channel(1);
         let task = Task {
             log,
@@ -227,7 +229,7 @@ impl Proposer {
             spill: None,
             last_ms: 0,
         };
-        (Self { queue, queued_bytes: Arc::default(), pauses: pause, compresses: true }, task.run())
+        (Self { queue, queued_bytes: Arc::default(), pauses: pause, compresses: true, uses_reserve: false }, task.run())
     }
 
     /// Stops proposing, and returns when the entries in flight have completed. Their outcome would be unknown after a
@@ -269,7 +271,11 @@ impl Proposer {
             return Err(ProposeError::TooLarge);
         }
         let (reply, answer) = oneshot::channel();
-        let request = Request { commands, bytes: Queued::new(bytes, &self.queued_bytes)?, reply };
+        if !self.uses_reserve && self.queue.capacity() <= QUEUE_LEN_MAX {
+            return Err(ProposeError::Full);
+        }
+        let bytes_max = if self.uses_reserve { 2 * QUEUE_BYTES_MAX } else { QUEUE_BYTES_MAX };
+        let request = Request { commands, bytes: Queued::new(bytes, &self.queued_bytes, bytes_max)?, reply };
         self.queue.try_send(request).map_err(|error| match error {
             mpsc::error::TrySendError::Full(_) => ProposeError::Full,
             mpsc::error::TrySendError::Closed(_) => ProposeError::Stopped,

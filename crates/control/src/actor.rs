@@ -13,7 +13,7 @@ mod tests;
 mod turn_meter;
 mod turn_queue;
 
-use std::{
+use std::{sync::{Arc, atomic::{AtomicUsize, Ordering}}, 
     collections::BTreeMap,
     future::{Future, ready},
     pin::Pin,
@@ -60,6 +60,9 @@ const CONTROL_MAX: usize = 4_096;
 const SESSIONS_MAX: usize = 4_096;
 /// Everything else that edges ask and tell. When full, link readers wait: edges feel it as back-pressure on their lanes.
 const WORK_MAX: usize = 16 * 1024;
+/// While this many of the leader's calls to the log are under way, or calls of this many bytes, it takes no commands from
+/// edges. Both are well within the proposer's reserve, so its queue refuses none.
+const PROPOSED_MAX: (usize, usize) = (8 * 1024, 24 * 1024 * 1024);
 /// Questions of the API waiting for the leader; when full, callers wait.
 const QUESTIONS_MAX: usize = 1_024;
 /// A turn that takes longer is logged, and a majority that has not answered for longer is logged and asked: edges give up
@@ -150,6 +153,8 @@ struct Leading {
     /// Each with its edge.
     links: BTreeMap<LinkId, (NodeId, LinkSender)>,
     proposals: Proposals,
+    /// About how many bytes the calls in `proposals` have.
+    proposed_bytes: Arc<AtomicUsize>,
     /// Where [`tables::Tables::weigh_filters`] continues, until it has read all filters.
     unweighed_filters: Option<Vec<u8>>,
 }
@@ -222,7 +227,9 @@ impl Actor {
         loop {
             let _step = check.step();
             let has_steps = self.end_turn();
-            let takes_sessions = self.leading.as_ref().is_none_or(|it| it.leader.takes_session_requests());
+            let has_room = self.leading.as_ref().is_none_or(Leading::has_room);
+            let takes_sessions =
+                has_room && self.leading.as_ref().is_none_or(|it| it.leader.takes_session_requests());
             let queued = self.effects.len() + self.work.len() + self.reads.len() + self.links.len();
             if has_steps || queued > 0 || !self.sessions.is_empty() {
                 // The local links run on this thread, and take what was dispatched while the processor's cache has it.
@@ -254,7 +261,7 @@ impl Actor {
                     self.meter.begin(Turn::Links);
                     self.heartbeat(heartbeat);
                 }
-                events = self.work.next_turn() => {
+                events = self.work.next_turn(), if has_room => {
                     let Some(events) = events else { return };
                     self.meter.begin(Turn::Lanes);
                     self.handle_all(events.into_iter());
@@ -403,8 +410,8 @@ impl Actor {
             let leader = Leader::new(self.me, term, self.group.tables(), self.settings.clone(), self.now());
             self.relays.set_routes(leader.routes());
             let (links, proposals) = (BTreeMap::new(), Proposals::new());
-            self.leading =
-                Some(Leading { term, leader, links, proposals, unweighed_filters: Some(Vec::new()) });
+            let (proposed_bytes, unweighed_filters) = (Arc::default(), Some(Vec::new()));
+            self.leading = Some(Leading { term, leader, links, proposals, proposed_bytes, unweighed_filters });
         }
     }
 
@@ -569,15 +576,22 @@ impl Actor {
 }
 
 impl Leading {
+    fn has_room(&self) -> bool {
+        self.proposals.len() < PROPOSED_MAX.0 && self.proposed_bytes.load(Ordering::Relaxed) < PROPOSED_MAX.1
+    }
+
     /// Enters the commands into the proposer's queue now, so that the order of calls is the order in the log.
     fn propose(&mut self, group: &ControlGroup, batch: Batch) {
         if batch.commands.is_empty() {
             return;
         }
-        let proposed = group.propose_all(&batch.commands);
-        let tokens = batch.tokens;
+        let proposed = group.propose_reserved(&batch.commands);
+        let (Batch { tokens, bytes, .. }, proposed_bytes) = (batch, Arc::clone(&self.proposed_bytes));
+        proposed_bytes.fetch_add(bytes, Ordering::Relaxed);
         self.proposals.push(Box::pin(async move {
-            match proposed.await {
+            let result = proposed.await;
+            proposed_bytes.fetch_sub(bytes, Ordering::Relaxed);
+            match result {
                 Ok(results) => tokens.into_iter().zip(results.into_iter().map(Ok)).collect(),
                 Err(error) => tokens.into_iter().map(|token| (token, Err(error.clone()))).collect(),
             }

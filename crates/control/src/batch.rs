@@ -14,7 +14,7 @@ use crate::leader::Token;
 pub(crate) struct Batch {
     pub(crate) tokens: Vec<Token>,
     pub(crate) commands: Vec<Command>,
-    bytes: usize,
+    pub(crate) bytes: usize,
     weight: u64,
 }
 

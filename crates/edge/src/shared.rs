@@ -47,6 +47,8 @@ pub(crate) struct EdgeShared {
     bound: AtomicUsize,
     /// Whether so many publishes wait for their commits that further ones should be collected into larger bundles.
     pub(crate) has_many_publishes: AtomicBool,
+    /// Whether so many wait that publishers must be slowed down, before any is refused.
+    pub(crate) is_lane_full: AtomicBool,
 }
 
 /// Counters of one shard, on a cache line that no other shard writes to.
@@ -124,6 +126,7 @@ impl EdgeShared {
             connections: AtomicUsize::new(0),
             bound: AtomicUsize::new(0),
             has_many_publishes: AtomicBool::new(false),
+            is_lane_full: AtomicBool::new(false),
         }
     }
 

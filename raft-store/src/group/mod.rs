@@ -160,7 +160,13 @@ impl ControlGroup {
     /// While this node accepts no pushes, a call that contains only pushes is refused. A call that also contains other
     /// commands is proposed, because those must not be held up.
     pub fn propose_all(&self, commands: &[Command]) -> Proposed {
-        self.try_propose(commands).unwrap_or_else(|error| Proposed::answered(Err(error)))
+        self.try_propose(commands, false).unwrap_or_else(|error| Proposed::answered(Err(error)))
+    }
+
+    /// Like [`Self::propose_all`], but may use a part of the queue that no other call can fill. The caller must wait while
+    /// many of its calls are under way.
+    pub fn propose_reserved(&self, commands: &[Command]) -> Proposed {
+        self.try_propose(commands, true).unwrap_or_else(|error| Proposed::answered(Err(error)))
     }
 
     /// Lets this node raise the level without delay: a cluster that is being bootstrapped has no older version to
@@ -177,7 +183,7 @@ impl ControlGroup {
         if self.displaces_old_voter() { Err(ProposeError::OldClusterRuns) } else { Ok(()) }
     }
 
-    fn try_propose(&self, commands: &[Command]) -> Result<Proposed, ProposeError> {
+    fn try_propose(&self, commands: &[Command], uses_reserve: bool) -> Result<Proposed, ProposeError> {
         if let Err(refusal) = self.accepts_pushes()
             && commands.iter().all(|command| command.body.pushes() > 0)
         {
@@ -186,7 +192,8 @@ impl ControlGroup {
         // Reading the level waits for a running commit, so the usual commands avoid it.
         let commands =
             Command::for_level(commands, || self.inner.tables.level()).map_err(ProposeError::Level)?;
-        let proposer = self.inner.proposer.lock().clone().ok_or(ProposeError::Stopped)?;
+        let mut proposer = self.inner.proposer.lock().clone().ok_or(ProposeError::Stopped)?;
+        proposer.uses_reserve = uses_reserve;
         let of_topics =
             commands.iter().map(|command| self.inner.tables.weight_of_topics(&command.body)).sum();
         Ok(proposer.propose_weighing(&commands, of_topics))

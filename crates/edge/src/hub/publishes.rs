@@ -155,10 +155,13 @@ impl Publishes {
     }
 
     pub(super) fn tell_shards(&self, cx: &Context) {
-        let (flag, has_many) = (&cx.shared.has_many_publishes, self.pending.len() >= COLLECTED_FROM);
-        // A store would take the cache line from all shards.
-        if flag.load(Ordering::Relaxed) != has_many {
-            flag.store(has_many, Ordering::Relaxed);
+        let has_many = self.pending.len() >= COLLECTED_FROM;
+        let is_full = self.messages() >= PUBLISHES_MAX / 4 * 3 || self.bytes >= PUBLISHES_LEN_MAX / 2;
+        for (flag, is_set) in [(&cx.shared.has_many_publishes, has_many), (&cx.shared.is_lane_full, is_full)] {
+            // A store would take the cache line from all shards.
+            if flag.load(Ordering::Relaxed) != is_set {
+                flag.store(is_set, Ordering::Relaxed);
+            }
         }
     }
 

@@ -141,6 +141,7 @@ impl<T: Transport> Shard<T> {
     fn decode_one(&mut self, slot: u32, serial: u64, buffer: &mut BytesMut) -> bool {
         let len_max = self.shared.session_config.packet_len_max as usize;
         let keeps_order = self.linked.shared.has_level_8();
+        let is_lane_full = self.shared.is_lane_full.load(std::sync::atomic::Ordering::Relaxed);
         let is_traced = self.is_traced;
         let Some(connection) = self.connection(slot, serial) else { return false };
         if buffer.is_empty() || !connection.may_decode() {
@@ -154,6 +155,7 @@ impl<T: Transport> Shard<T> {
         match codec::decode(buffer, connection.session.decode_version(), len_max) {
             Ok(Some(packet)) => {
                 connection.session.support_order(keeps_order);
+                connection.session.set_lane_full(is_lane_full);
                 self.stats.packets_received += 1;
                 if self.is_traced {
                     self.trace_packet(slot, &packet);

@@ -35,6 +35,14 @@ impl<M: MessageHandle> Session<M> {
         }
     }
 
+    /// Sets whether the edge is short of room for messages. A connection then has only one under way at a time.
+    #[inline]
+    pub fn set_lane_full(&mut self, is_full: bool) {
+        if let Some((_, live)) = self.live_mut() {
+            live.sequence.is_lane_full = is_full;
+        }
+    }
+
     /// The will or messages of an earlier connection may be under way: this connection's messages follow them.
     pub fn follow_earlier_connection(&mut self) {
         if let Some((_, live)) = self.live_mut() {

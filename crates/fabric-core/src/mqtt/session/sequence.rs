@@ -18,6 +18,8 @@ pub(super) struct Sequence {
     /// A link was lost while messages were in the log, so their answers may come ahead of their deliveries.
     is_interrupted: bool,
     followers: u8,
+    /// The edge has nearly as many messages waiting for their commits as it may.
+    pub(super) is_lane_full: bool,
 }
 
 impl Sequence {
@@ -44,7 +46,8 @@ impl Sequence {
         self.is_interrupted = true;
     }
 
+    /// Returns whether a message must wait until the connection's earlier ones are answered.
     pub(super) fn puts_off(self, publish: &Publish) -> bool {
-        self.followers >= FOLLOWERS_MAX && publish.qos == Qos::AtMostOnce && !publish.retain
+        self.is_lane_full || (self.followers >= FOLLOWERS_MAX && publish.qos == Qos::AtMostOnce && !publish.retain)
     }
 }
