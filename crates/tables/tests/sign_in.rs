@@ -334,7 +334,7 @@ fn a_change_of_user_without_the_leaders_list_counts_a_released_push_as_sent_only
     let push = send(&mut store, to_user("ada"), Vec::new());
     enter(&mut store, "bob");
     assert_eq!(store.tables.state_of(push, BOX), Some(State::Dropped(DropReason::LoggedOut)));
-    store.record_connected(TerminalSet::one(BOX));
+    store.record_connected(cluster_proto::TerminalSet::one(BOX));
     let push = send(&mut store, to_user("bob"), Vec::new());
     enter(&mut store, "ada");
     assert_eq!(store.tables.state_of(push, BOX), Some(State::Sent));

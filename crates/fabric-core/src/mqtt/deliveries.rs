@@ -124,8 +124,13 @@ impl<M> Waiting<M> {
     /// Whether it may no longer be written. A QoS 2 exchange that an earlier connection began was handed out in time, and
     /// goes on as it was ([MQTT-4.3.3-7]); what QoS 1 sends again is a hand-out like the first (I3).
     pub(super) fn is_expired(&self, now_ms: EdgeMs) -> bool {
-        let goes_on = self.origin == Origin::Resumed && self.qos == Qos::ExactlyOnce;
-        !goes_on && self.queued.head.expires_at_ms() <= now_ms
+        let expires_at_ms = self.queued.head.expires_at_ms();
+        expires_at_ms <= now_ms
+            && match (self.qos, self.origin, self.packet_id) {
+                (Qos::ExactlyOnce, Origin::Resumed, _) => false,
+                (Qos::ExactlyOnce, _, Some(_)) => now_ms.ms_since(expires_at_ms) >= BEGUN_WITHIN_MS,
+                _ => true,
+            }
     }
 }
 
@@ -164,6 +169,9 @@ pub(super) struct Deliveries<M> {
     pub(super) unbegun: bool,
 }
 
+/// A QoS 2 delivery that was begun in time may be written this long after its expiry. Otherwise a terminal whose backlog is
+/// as old as its time to live would get nothing, because each push would expire while its beginning is committed.
+const BEGUN_WITHIN_MS: u64 = 500;
 /// Below this much queue the next page is asked for, so that it arrives before the queue is empty.
 const PULL_BELOW: usize = QUEUED_PER_TERMINAL_MAX / 2;
 /// Most pushes queued, urgent ones included.
@@ -226,7 +234,7 @@ impl<M> Deliveries<M> {
             && !head.is_urgent()
             && self.queue.is_empty()
             && self.following.is_none()
-            && self.window.abandoning.is_none()
+            && self.window.abandoning.is_empty()
             && self.window.room() > 0
             && !self.has_passed(head)
             && !self.has_begun(head.id());

@@ -12,7 +12,7 @@ use std::collections::VecDeque;
 
 use cluster_proto::{PushId, Qos, TerminalNo};
 
-use super::action::RequestNo;
+use super::{action::RequestNo, lazy_deque::LazyDeque};
 
 /// How far a delivery is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,9 +69,9 @@ pub(super) struct Window {
     last_packet_id: u16,
     /// So many ids after the last are known to be free.
     free_ids: u16,
-    /// The request that records the end of an exchange whose PUBLISH was never written. Until its commit the next connection
-    /// would resume that exchange, so no later delivery is written (I12). Exchanges that end meanwhile do not prolong the wait.
-    pub(super) abandoning: Option<RequestNo>,
+    /// The requests that record the end of exchanges whose PUBLISH was never written, each with its push. Until their commit
+    /// the next connection would resume those exchanges, so no later push is written (I12).
+    pub(super) abandoning: LazyDeque<(RequestNo, PushId)>,
 }
 
 impl Window {
@@ -83,13 +83,21 @@ impl Window {
             shared_window: window,
             last_packet_id: 0,
             free_ids: 0,
-            abandoning: None,
+            abandoning: LazyDeque::default(),
         }
     }
 
     /// How many packet ids may still be given.
     pub(super) fn room(&self) -> usize {
         usize::from(self.window).saturating_sub(self.entries.len())
+    }
+
+    /// Returns whether a push must wait for the end of an earlier one's exchange to be recorded.
+    #[inline]
+    pub(super) fn awaits_abandoned(&self, push: PushId) -> bool {
+        !self.abandoning.is_empty()
+            && !push.is_retained()
+            && self.abandoning.iter().any(|(_, earlier)| *earlier < push || earlier.is_retained())
     }
 
     pub(super) fn widen_for_shares(&mut self, window: u16) {

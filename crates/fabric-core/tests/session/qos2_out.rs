@@ -181,7 +181,7 @@ fn what_expires_or_is_too_large_is_not_begun_or_given_up() {
     );
     let short = expiring(EdgeMs(10), identity(2, QOS2));
     let request = step(&terminal.queue(short));
-    terminal.now = EdgeMs(10);
+    terminal.now = EdgeMs(510);
     let out = terminal.recorded(request);
     let request = Some(step(&out));
     assert_eq!(out, [Action::Step { request, packet_id: 1, step: Step::Complete }], "no receipt (I3)");
@@ -213,14 +213,24 @@ fn no_later_push_is_written_until_the_end_of_an_unwritten_exchange_is_committed(
 }
 
 #[test]
-fn pushes_that_expire_one_after_another_do_not_hold_back_the_rest_for_ever() {
+fn a_push_that_expires_while_its_beginning_is_committed_is_still_written() {
     let mut terminal = Terminal::live(V5);
-    let begun = [1, 2, 3].map(|id| step(&terminal.queue(expiring(EdgeMs(10 * id), identity(id, QOS2)))));
-    terminal.now = EdgeMs(10);
-    let skipped = step(&terminal.recorded(begun[0]));
-    terminal.now = EdgeMs(20);
-    assert_eq!([terminal.recorded(begun[1]), terminal.recorded(begun[2])], [[], []]);
-    assert_eq!(packet_ids(&terminal.recorded(skipped)), [3]);
+    let begun = step(&terminal.queue(expiring(EdgeMs(10), identity(1, QOS2))));
+    terminal.now = EdgeMs(509);
+    assert_eq!(packet_ids(&terminal.recorded(begun)), [1]);
+}
+
+#[test]
+fn a_push_waits_until_the_end_of_every_earlier_skipped_exchange_is_committed() {
+    let mut terminal = Terminal::live(V5);
+    let expiries = [(1, 10), (2, 20), (3, 9_000)];
+    let begun = expiries.map(|(id, ms)| step(&terminal.queue(expiring(EdgeMs(ms), identity(id, QOS2)))));
+    terminal.now = EdgeMs(510);
+    let first = step(&terminal.recorded(begun[0]));
+    terminal.now = EdgeMs(520);
+    let second = step(&terminal.recorded(begun[1]));
+    assert_eq!([terminal.recorded(begun[2]), terminal.recorded(first)], [[], []]);
+    assert_eq!(packet_ids(&terminal.recorded(second)), [3]);
 }
 
 #[test]

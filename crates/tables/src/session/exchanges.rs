@@ -164,20 +164,23 @@ fn may_be_held(txn: &Txn<'_>, push: PushId, target: TerminalNo) -> Result<bool, 
     Ok(sets.obeys_quiet_hours(txn)? && sets.is_pending(txn, target)?)
 }
 
-/// Exchanges of pushes that were taken from the terminal end without them, as if PUBREC had come.
+/// Exchanges of pushes that were taken from the terminal end without them, as if PUBREC had come. From level 9, so do those
+/// of pushes that have settled before, which a logout does not list.
 pub(crate) fn end_taken(
     txn: &mut Txn<'_>,
     no: TerminalNo,
     taken: &[(PushId, bool)],
 ) -> Result<(), StoreError> {
     for (packet_id, OutboundRow { push, target, stage, .. }) in rows(txn, no)? {
-        if stage == OutboundStage::Begun
-            && target == no
-            && !push.is_retained()
-            && let Some(sets) = PushSets::open(txn, push)?
-            && taken.iter().any(|(push, _)| *push == sets.id)
-            && (txn.level() >= Level::V0_3 || !is_recalled(txn, &sets, target)?)
-        {
+        if stage != OutboundStage::Begun || target != no || push.is_retained() {
+            continue;
+        }
+        let Some(sets) = PushSets::open(txn, push)? else { continue };
+        let ends = match taken.iter().any(|(push, _)| *push == sets.id) {
+            true => txn.level() >= Level::V0_3 || !is_recalled(txn, &sets, target)?,
+            false => txn.level() >= Level::V0_4 && !sets.is_pending(txn, no)?,
+        };
+        if ends {
             put(txn, no, packet_id, push, target, OutboundStage::Received)?;
         }
     }

@@ -42,7 +42,9 @@ impl Services {
             let mut pending = self.read_long(move |tables| tables.pending_for(no, asked.everything)).await?;
             let mut taken = Ok(0);
             pending.retain(|push| *push <= last);
-            for pushes in pending.chunks(TAKEN_AT_ONCE) {
+            // The command also ends the QoS 2 exchanges of pushes that are not pending any more.
+            let has_exchanges = pending.is_empty() && !self.tables.outbound(no).is_empty();
+            for pushes in pending.chunks(TAKEN_AT_ONCE).chain(has_exchanges.then_some(&[][..])) {
                 match self.control.log_out(no, pushes.to_vec()).await {
                     Ok(Applied::Changed { changed, .. }) => taken = taken.map(|taken| taken + changed),
                     Ok(other) => return Err(status::unexpected(&other)),

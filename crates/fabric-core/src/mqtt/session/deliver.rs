@@ -280,10 +280,7 @@ impl<M: MessageHandle> Live<M> {
                 let packet_id = entry.packet_id;
                 let resumed = entry.resumed;
                 self.deliveries.unqueue(push, share);
-                // A stream of withdrawals must not prolong the wait for a skipped delivery's commit without end.
-                let awaited = self.deliveries.window.abandoning;
                 self.end_exchange(packet_id, out);
-                self.deliveries.window.abandoning = awaited.or(self.deliveries.window.abandoning);
                 if resumed {
                     // An earlier connection wrote it, and it is not sent again.
                     push_receipt(push, share, Outcome::Sent, out);

@@ -29,10 +29,9 @@ impl<M: MessageHandle> Session<M> {
     /// The answer to [`Action::Step`] or [`Action::AwaitReceipts`] with this request: it is fsynced on a majority.
     pub fn handle_recorded(&mut self, at: Moment, request: RequestNo, out: &mut Vec<Action<M>>) {
         let Some((cx, live)) = self.live_mut() else { return };
-        if live.deliveries.window.abandoning == Some(request) {
-            // Waiting again for what has expired meanwhile would starve a terminal whose backlog is as old as its TTL.
-            live.drop_front(cx, at, out);
-            live.deliveries.window.abandoning = None;
+        let abandoning = &mut live.deliveries.window.abandoning;
+        if let Some(at) = abandoning.iter().position(|(awaited, _)| *awaited == request) {
+            abandoning.remove(at);
         } else if live.skipped.take_if(|skipped| skipped.request == request).is_none() {
             let Some(entry) = live.deliveries.window.recorded(request) else { return };
             if entry.phase == Phase::PubRelSent {
@@ -144,7 +143,9 @@ impl<M: MessageHandle> Live<M> {
         let Some(entry) = self.deliveries.window.remove(packet_id) else { return };
         if recorded && entry.qos == Qos::ExactlyOnce {
             let request = matches!(entry.phase, Phase::Begin(_) | Phase::Ready).then(|| self.requests.next());
-            self.deliveries.window.abandoning = request.or(self.deliveries.window.abandoning);
+            if let Some(request) = request {
+                self.deliveries.window.abandoning.to_mut().push_back((request, entry.push));
+            }
             out.push(Action::Step { request, packet_id, step: Step::Complete });
         }
     }

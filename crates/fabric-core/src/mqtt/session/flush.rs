@@ -33,7 +33,8 @@ impl<M: MessageHandle> Live<M> {
     pub(super) fn has_waiting(&self) -> bool {
         let Some(next) = self.deliveries.queue.front().filter(|next| next.is_here()) else { return false };
         match (next.qos, next.packet_id) {
-            _ if awaits_suback(next, &self.pending) || self.deliveries.window.abandoning.is_some() => false,
+            _ if awaits_suback(next, &self.pending) => false,
+            _ if self.deliveries.window.awaits_abandoned(next.queued.head.id()) => false,
             _ if self.awaits_drop(next) || next.metadata != Metadata::Ready => false,
             (Qos::AtMostOnce, _) => true,
             (_, Some(packet_id)) => self.deliveries.window.may_write(packet_id),
@@ -94,10 +95,7 @@ impl<M: MessageHandle> Live<M> {
     }
 
     fn write_queued(&mut self, cx: &Context, at: Moment, out: &mut Vec<Action<M>>) {
-        // While the end of one skipped delivery is being committed, skipping another would prolong the wait.
-        if self.deliveries.window.abandoning.is_none() {
-            self.drop_front(cx, at, out);
-        }
+        self.drop_front(cx, at, out);
         if self.extras == Extras::Metadata {
             self.request_metadata(out);
         }
