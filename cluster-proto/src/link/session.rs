@@ -304,6 +304,24 @@ pub enum SessionReplyBody {
     Rebound(Bound, Leftovers),
     /// The reply to [`SessionRequestBody::Inbox`].
     Inbox(Box<InboxReply>),
+    /// A connection without a number was registered. This answers no request, and travels here so that it follows the
+    /// connection's `Bound`. Needs [`crate::Level::V0_4`].
+    Registered(Box<Registered>),
+}
+
+/// The number of a terminal that was registered while it was connected.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Registered {
+    /// The terminal's app.
+    pub app: AppId,
+    /// The terminal's id.
+    pub terminal: TerminalId,
+    /// The binding of the connection.
+    pub epoch: Epoch,
+    /// The terminal's number.
+    pub no: TerminalNo,
+    /// Whether the id now has an owner, so that the edge must close an anonymous connection instead.
+    pub refuses_anonymous: bool,
 }
 
 /// The state of a resumed session that [`Bound`] has no fields for.

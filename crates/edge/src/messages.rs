@@ -50,6 +50,8 @@ pub(crate) enum ToShard {
     Bound(ConnId, Result<Box<BoundPart>, RefuseReason>),
     /// The answer to [`ToHub::Subscribe`] or [`ToHub::Unsubscribe`].
     Changed(ConnId, RequestNo, Result<Changed, RefuseReason>),
+    /// The connection's terminal was registered with this number.
+    Registered(ConnId, TerminalNo),
     /// The answer to [`ToHub::RenewWill`].
     WillRenewed(ConnId),
     /// The answer to [`ToHub::Publish`], [`ToHub::AppReceipts`] and [`ToHub::PubRel`].

@@ -65,6 +65,8 @@ pub enum Effect {
     SignedOut(Vec<(AppId, TerminalId)>),
     /// These terminals have opted out of some or all pushes, which their connections may have queued.
     OptedOut(AppId, TerminalSet),
+    /// New terminals were registered, which may be connected already.
+    Registered(AppId, Vec<NewlyRegistered>),
     /// The level or the settings of the cluster changed.
     AgreementChanged,
     /// Terminals were deleted, and their connections must be closed.
@@ -76,6 +78,17 @@ pub enum Effect {
         /// Their credentials issued up to this time, in seconds since the epoch, are revoked.
         issued_until: u64,
     },
+}
+
+/// A terminal that has just got its permanent number.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NewlyRegistered {
+    /// The terminal's id.
+    pub id: TerminalId,
+    /// The new number.
+    pub no: TerminalNo,
+    /// Its temporary number, if a session has ended with that.
+    pub former: Option<TerminalNo>,
 }
 
 /// A QoS 0 message that went through the log.

@@ -244,6 +244,7 @@ impl Thread {
                     | Effect::Deleted { .. }
                     | Effect::KeysChanged
                     | Effect::SignedOut(_)
+                    | Effect::Registered(..)
                     | Effect::AttributesChanged(_)
             );
             if !effect::try_send(&self.effects, hint) {

@@ -82,6 +82,7 @@ impl Weighed for Effect {
         match self {
             Self::Accepted(push) => (push.pending.len() / SET_MEMBERS_PER_EVENT) as usize,
             Self::AttributesChanged(terminals) => terminals.len() / ITEMS_PER_EVENT,
+            Self::Registered(_, terminals) => terminals.len() / ITEMS_PER_EVENT,
             Self::SignedOut(terminals) => terminals.len() / ITEMS_PER_EVENT,
             Self::Deleted { terminals, .. } => terminals.len() / ITEMS_PER_EVENT,
             _ => 0,

@@ -242,6 +242,12 @@ impl Binder<'_> {
     pub(super) fn committed(&mut self, key: &Key, result: Answer) {
         use ProposeError::{DiskFull, Full, OldClusterRuns, TooLarge};
         match result {
+            // The client was registered meanwhile, which has ended that session.
+            Ok(Applied::Session { no: Some(no), session: Some(_), .. })
+                if !no.is_registered() && self.cx.tables.terminal_no(key.0, &key.1) != Some(no) =>
+            {
+                self.open_again(key);
+            }
             Ok(Applied::Session {
                 no,
                 session,

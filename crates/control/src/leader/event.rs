@@ -108,6 +108,8 @@ pub enum Event {
     SignedOut(Vec<(AppId, TerminalId)>),
     /// These terminals have opted out of some or all pushes.
     OptedOut(AppId, TerminalSet),
+    /// New terminals were registered.
+    Registered(AppId, Vec<tables::effect::NewlyRegistered>),
     /// The level or the settings of the cluster changed.
     AgreementChanged,
     /// Terminals of an app were deleted.
@@ -134,6 +136,7 @@ impl From<Effect> for Event {
             Effect::Revoked { app, terminal, issued_until } => Self::Revoked { app, terminal, issued_until },
             Effect::SignedOut(terminals) => Self::SignedOut(terminals),
             Effect::OptedOut(app, terminals) => Self::OptedOut(app, terminals),
+            Effect::Registered(app, terminals) => Self::Registered(app, terminals),
             Effect::KeysChanged => Self::KeysChanged,
             Effect::AppsChanged => Self::AppsChanged,
             Effect::LoginsChanged => Self::LoginsChanged,

@@ -259,6 +259,7 @@ impl Leader {
             Event::OptedOut(app, terminals) => {
                 self.pulls.declined.withdraw(cx, (&self.roster, &self.handed), app, &terminals);
             }
+            Event::Registered(app, terminals) => self.unbinder().registered(app, terminals),
             Event::CredentialsUnknown => edges.close_all(&mut cx.out),
             Event::Applied(token, result) => self.applied(token, result),
             Event::Confirmed(at_ms) => self.cluster.confirmed(at_ms),

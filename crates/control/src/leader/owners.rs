@@ -46,8 +46,12 @@ impl Proven {
 
 /// Whether an anonymous client names a terminal that has an owner. A cluster without login steps trusts every client id.
 pub(super) fn refuses_anonymous(tables: &Tables, bind: &Bind) -> bool {
-    bind.credential_issued_at == 0
-        && tables.login_counts().changes > 0
-        && tables.owner(bind.app, &bind.terminal).is_some_and(|row| row.owner != Owner::Shared)
+    bind.credential_issued_at == 0 && has_owner(tables, bind.app, &bind.terminal)
+}
+
+/// Returns whether anonymous clients must not use this id.
+pub(super) fn has_owner(tables: &Tables, app: AppId, terminal: &TerminalId) -> bool {
+    tables.login_counts().changes > 0
+        && tables.owner(app, terminal).is_some_and(|row| row.owner != Owner::Shared)
         && !tables.logins().steps.is_empty()
 }

@@ -27,6 +27,7 @@ use super::{
     event::{LinkId, Now},
     missed_logouts::MissedLogouts,
     roster::Roster,
+    unbind::announce_number,
     unreported::Unreported,
 };
 use crate::quiet::is_quiet;
@@ -148,6 +149,10 @@ impl Leader {
             let bound = who.and_then(|who| self.restore_binding(edge.node, &report, who));
             match bound {
                 Ok(Who::Numbered(no)) => {
+                    if report.no.is_none() && no.is_registered() && tables.level() >= Level::V0_4 {
+                        let terminal = (report.app, report.terminal.clone());
+                        announce_number(&mut self.cx, edge.link, terminal, report.epoch, no);
+                    }
                     self.shares.member_restored(&mut self.cx, &self.roster, &mut self.handed, no);
                     self.dispatch.quiet.forget(no);
                     let may_lack = report.no != Some(no) || owed.contains(no);
@@ -285,18 +290,22 @@ fn admit(
         Standing::NoApp => return Err(UnbindReason::Deleted),
     }
     let Some(no) = report.no else {
-        // The edge is about to learn a temporary number, but not that of a client that was registered while connected.
-        // Such a client is restored by name, unless another connection has the number and the epochs must decide.
+        // The edge is about to learn the number. Below level 9, a client that was registered while connected is restored by
+        // name instead, unless another connection has the number and the epochs must decide.
         let no = tables
             .terminal_no(report.app, &report.terminal)
-            .filter(|no| !no.is_registered() || roster.is_bound(*no));
+            .filter(|no| !no.is_registered() || roster.is_bound(*no) || tables.level() >= Level::V0_4);
         return Ok(no.map_or_else(|| Who::Named(report.app, report.terminal.clone()), Who::Numbered));
     };
     // If an edge has reported the other connection by name, the epochs decide.
     let is_named = || roster.binding_of(report.app, &report.terminal, None).is_some();
     match tables.holders(&[no]).pop().flatten() {
         _ if taken_over.contains(no) && !is_named() => Err(UnbindReason::TakenOver),
-        Some((app, terminal)) if app == report.app && terminal == report.terminal => Ok(Who::Numbered(no)),
+        Some((app, terminal)) if app == report.app && terminal == report.terminal => {
+            // A registration has ended its session.
+            let is_former = tables.level() >= Level::V0_4 && tables.terminal_no(app, &terminal) != Some(no);
+            if is_former { Err(UnbindReason::Kicked) } else { Ok(Who::Numbered(no)) }
+        }
         None if no.is_registered() => Err(UnbindReason::Deleted),
         // Its temporary number now belongs to another client. It gets the right one when it reconnects.
         _ => Err(UnbindReason::TakenOver),

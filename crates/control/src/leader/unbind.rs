@@ -1,16 +1,17 @@
-//! Handles the end of a terminal's connection: when its edge reports it, or when the terminal or its app is deleted.
+//! Handles the end of a terminal's connection: when its edge reports it, or when the terminal or its app is deleted. Also
+//! changes the binding of a client that is registered while connected.
 
 use cluster_proto::{
     AppId, Epoch, TerminalId, TerminalNo,
     command::Holder,
-    link::{SessionReplyBody, Unbind, UnbindReason},
+    link::{Registered, SessionReplyBody, Unbind, UnbindReason},
 };
 use fabric_core::link::{Binding, Who};
 use raft_store::{Command, CommandBody};
-use tables::SessionRecord;
+use tables::{SessionRecord, effect::NewlyRegistered};
 
 use super::{
-    bind_queue::BindQueue, context::Context, edges::Edge, event::LinkId, output::Waiting, roster::Roster,
+    bind_queue::BindQueue, context::Context, edges::Edge, event::LinkId, output::Waiting, owners, roster::Roster,
     shares::Shares,
 };
 
@@ -76,8 +77,23 @@ impl Unbinder<'_> {
             // It has no number any more that its binding would be found by later.
             for who in [Who::Numbered(no), Who::Named(app, id.clone())] {
                 if let Some(binding) = self.roster.presence().get(&who).copied() {
-                    self.send_off(&who, Some(&id), binding);
+                    self.send_off(&who, Some(&id), binding, UnbindReason::Deleted);
                 }
+            }
+        }
+    }
+
+    /// Gives connected clients their new numbers. One whose session has ended with its temporary number is disconnected,
+    /// because it would otherwise wait for messages that no subscription brings any more.
+    pub(super) fn registered(&mut self, app: AppId, terminals: Vec<NewlyRegistered>) {
+        for NewlyRegistered { id, no, former } in terminals {
+            let Some((who, binding)) = self.roster.binding_of(app, &id, former) else { continue };
+            if former.is_some() {
+                self.send_off(&who, Some(&id), binding, UnbindReason::Kicked);
+            } else if let Some(link) = self.roster.edges.link(binding.edge) {
+                // Otherwise the resume does this.
+                self.roster.give_number(app, &id, no);
+                announce_number(self.cx, link, (app, id), binding.epoch, no);
             }
         }
     }
@@ -97,20 +113,20 @@ impl Unbinder<'_> {
                     Who::Named(_, id) => Some(id.clone()),
                     Who::Numbered(no) => self.cx.tables.terminal_by_no(*no).map(|record| record.id),
                 };
-                self.send_off(&who, id.as_ref(), binding);
+                self.send_off(&who, id.as_ref(), binding, UnbindReason::Deleted);
             }
         }
     }
 
     /// Ends the connection of a terminal that is gone, and forgets it.
-    fn send_off(&mut self, who: &Who, terminal: Option<&TerminalId>, binding: Binding) {
+    fn send_off(&mut self, who: &Who, terminal: Option<&TerminalId>, binding: Binding, reason: UnbindReason) {
         if let Some(terminal) = terminal {
             self.roster.ask_to_unbind(
                 &mut self.cx.out,
                 binding.app,
                 terminal,
                 binding,
-                UnbindReason::Deleted,
+                reason,
             );
         } else if let Some(link) = self.roster.edges.link(binding.edge) {
             // Its number is nobody's any more. Its edge tells again whom it holds, and is told to let this one go.
@@ -122,4 +138,17 @@ impl Unbinder<'_> {
             self.shares.member_disconnected(self.cx.now, no, binding.edge, false);
         }
     }
+}
+
+/// Tells an edge the number of a connection that was bound without one.
+pub(super) fn announce_number(
+    cx: &mut Context,
+    link: LinkId,
+    (app, terminal): (AppId, TerminalId),
+    epoch: Epoch,
+    no: TerminalNo,
+) {
+    let refuses_anonymous = owners::has_owner(&cx.tables, app, &terminal);
+    let registered = Registered { app, terminal, epoch, no, refuses_anonymous };
+    cx.out.reply(link, 0, SessionReplyBody::Registered(Box::new(registered)));
 }

@@ -98,20 +98,20 @@ impl Bindings {
         old
     }
 
-    /// A terminal was given a temporary number, or its session changed.
+    /// A terminal was given a number, or its session changed.
     pub(crate) fn change(
         &mut self,
         app: AppId,
         terminal: &TerminalId,
         conn: ConnId,
         no: TerminalNo,
-        session: SessionId,
+        session: Option<SessionId>,
     ) {
         let Some(binding) = self.by_terminal.get_mut(&(app, terminal.clone())) else { return };
         if binding.conn != conn {
             return;
         }
-        binding.session = Some(session);
+        binding.session = session.or(binding.session);
         if binding.no.replace(no) != Some(no) {
             self.insert_no(no, conn.shard);
         }
@@ -242,7 +242,7 @@ mod tests {
         let terminal = TerminalId::new("guest").unwrap();
         let unnumbered = Bound { no: None, ..bound(0, 1) };
         bindings.bind(AppId::DEFAULT, terminal.clone(), (conn(0, 1), 1), 0, &unnumbered);
-        bindings.change(AppId::DEFAULT, &terminal, conn(0, 1), TerminalNo(9), SessionId(3));
+        bindings.change(AppId::DEFAULT, &terminal, conn(0, 1), TerminalNo(9), Some(SessionId(3)));
         assert_eq!(bindings.shard_of(TerminalNo(9)), Some(0));
         assert_eq!(bindings.get(AppId::DEFAULT, &terminal).and_then(|b| b.session), Some(SessionId(3)));
     }

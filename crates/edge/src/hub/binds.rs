@@ -10,7 +10,7 @@ use cluster_proto::{
     AppId, EdgeMs, Epoch, Level, PushHead, PushId, Qos, TerminalId,
     event::Arrival,
     link::{
-        Bind, Bound, Leftovers, Outbound, OutboundStage, RefuseReason, SessionReplyBody, SessionRequestBody,
+        Bind, Bound, Leftovers, Outbound, OutboundStage, RefuseReason, Registered, SessionReplyBody, SessionRequestBody,
         Unbind, UnbindReason, WillFate,
     },
 };
@@ -319,6 +319,19 @@ impl Binder<'_> {
             unacknowledged: None,
         };
         self.ends.unbind(&mut self.link.machine, unbind);
+    }
+
+    /// Gives a connection the number of its terminal, which was registered meanwhile.
+    pub(super) fn registered(&mut self, &Registered { app, ref terminal, epoch, no, refuses_anonymous }: &Registered) {
+        let Some(binding) = self.bindings.get(app, terminal).filter(|binding| binding.epoch == epoch) else {
+            return;
+        };
+        let conn = binding.conn;
+        if refuses_anonymous && binding.credential_issued_at == 0 {
+            return self.close(conn, UnbindReason::Revoked);
+        }
+        self.bindings.change(app, terminal, conn, no, None);
+        self.cx.respond(conn, ToShard::Registered(conn, no));
     }
 
     /// Closes the connection of a binding, and returns it if it is still on this edge.

@@ -69,7 +69,7 @@ impl Changer<'_> {
         let Some(change) = self.changes.remove(&request) else { return };
         let result = match *answer {
             SessionAnswer::Reply(SessionReplyBody::Changed { no, session, index }) => {
-                self.bindings.change(change.app, &change.terminal, change.conn, no, session);
+                self.bindings.change(change.app, &change.terminal, change.conn, no, Some(session));
                 Ok(Changed { no, session, index, after })
             }
             SessionAnswer::Reply(SessionReplyBody::Refused(reason)) => Err(reason),

@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 
 use cluster_proto::{
     EdgeMs, Incarnation, PushId,
-    link::{Deliver, LeaderControl, Order, PageRequest, PublishOutcome, Published, RefuseReason},
+    link::{Deliver, LeaderControl, Order, PageRequest, PublishOutcome, Published, RefuseReason, SessionReplyBody},
 };
 use fabric_core::{link::SessionAnswer, mqtt::RequestNo};
 use metrics::counter;
@@ -443,6 +443,9 @@ impl Linked {
     }
 
     pub(super) fn session_answered(&mut self, cx: &mut Context, request: u64, answer: SessionAnswer) {
+        if let SessionAnswer::Reply(SessionReplyBody::Registered(registered)) = &answer {
+            return self.binder(cx).registered(registered);
+        }
         if let Some(bind) = self.binds.take(request) {
             return self.binder(cx).answered(bind, answer);
         }

@@ -62,6 +62,7 @@ impl<T: Transport> Shard<T> {
             ToShard::Relayed(conn, request, order) => self.relayed(conn, request, order),
             ToShard::Bound(conn, result) => self.bound(conn, result),
             ToShard::Changed(conn, request, result) => self.changed(conn, request, result),
+            ToShard::Registered(conn, no) => self.registered(conn, no),
             ToShard::Published(conn, request, result) => self.published_all(&[((conn, request), result)]),
             ToShard::PublishedAll(all) => self.published_all(&all),
             ToShard::WillRenewed(conn) => self.will_renewed(conn),
@@ -144,15 +145,29 @@ impl<T: Transport> Shard<T> {
     }
 
     fn changed(&mut self, conn: ConnId, request: RequestNo, result: Result<Changed, RefuseReason>) {
-        let Some(connection) = self.connection(conn.slot, conn.serial) else { return };
-        if let Ok(Changed { no, .. }) = result
-            && connection.closing_until_ms.is_none()
-        {
-            connection.no = Some(no);
-            self.linked.bind(no, conn.slot);
+        if self.connection(conn.slot, conn.serial).is_none() {
+            return;
+        }
+        if let Ok(Changed { no, .. }) = result {
+            self.set_number(conn, no);
         }
         self.with_session(conn.slot, |session, at, out| session.handle_changed(at, request, result, out));
         self.read_on(conn.slot);
+    }
+
+    fn registered(&mut self, conn: ConnId, no: TerminalNo) {
+        if self.set_number(conn, no) {
+            self.with_session(conn.slot, |session, at, out| session.handle_registered(at, no, out));
+        }
+    }
+
+    /// Returns whether the connection is still open.
+    fn set_number(&mut self, conn: ConnId, no: TerminalNo) -> bool {
+        let connection = self.connection(conn.slot, conn.serial).filter(|it| it.closing_until_ms.is_none());
+        let Some(connection) = connection else { return false };
+        connection.no = Some(no);
+        self.linked.bind(no, conn.slot);
+        true
     }
 
     fn will_renewed(&mut self, conn: ConnId) {

@@ -347,7 +347,7 @@ impl EdgeLink {
         {
             self.request(SessionRequestBody::Unbind(end));
         }
-        if self.requests.answer(reply.request) {
+        if self.requests.answer(reply.request) || matches!(body, SessionReplyBody::Registered(_)) {
             let answer = SessionAnswer::Reply(body);
             self.outputs.push_back(EdgeOutput::SessionAnswered { request: reply.request, answer });
         }

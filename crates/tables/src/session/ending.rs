@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use cluster_proto::{
-    AppId, DropReason, Level, SessionId, State, TerminalId, TerminalNo, TerminalSet,
+    AppId, DropReason, Level, SessionId, State, TerminalNo, TerminalSet,
     rows::{Cause, QueueId, SessionRow, TerminalRow, Work},
 };
 
@@ -233,13 +233,4 @@ pub(super) fn retire(txn: &mut Txn<'_>, ended: &[(AppId, TerminalNo)], open: &Te
         abandon::topics(txn, &all.bitmap(), State::Dropped(DropReason::SessionGone))?;
     }
     all.iter().try_for_each(|no| numbers::free(txn, no))
-}
-
-/// Ends the session of an id that is being registered, if it has a temporary number. A session cannot change its
-/// number.
-pub(crate) fn end_of_temporary(txn: &mut Txn<'_>, app: AppId, id: &TerminalId) -> Result<(), StoreError> {
-    match numbers::find(txn, app, id)? {
-        Some(no) if !no.is_registered() => end(txn, &[no]),
-        _ => Ok(()),
-    }
 }

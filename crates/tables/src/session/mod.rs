@@ -12,6 +12,7 @@ pub(super) mod lost_edge;
 pub(super) mod retained_left;
 pub(super) mod room;
 pub(super) mod subscribe;
+pub(super) mod temporary;
 mod will_rules;
 pub(super) mod wills;
 

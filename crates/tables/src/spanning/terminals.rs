@@ -10,7 +10,8 @@ use roaring::RoaringBitmap;
 use crate::{
     Applied, Effect, Refusal, app,
     push::{abandon, cut_off, sets::sign_outs},
-    session::{ending, room, wills},
+    effect::NewlyRegistered,
+    session::{ending, room, temporary, wills},
     storage::{error::StoreError, keys, txn::Txn},
     terminal::{connected, numbers, registry, sign_ins, wake_address},
 };
@@ -26,18 +27,24 @@ pub(crate) fn register(
     }
     let mut nos = Vec::with_capacity(terminals.len());
     let mut new = BTreeMap::<u16, RoaringBitmap>::new();
+    let mut registered = Vec::new();
     for terminal in terminals {
         let known = numbers::find(txn, app, &terminal.id)?.filter(|no| no.is_registered());
         let no = match known {
             Some(no) => registry::update(txn, no, terminal)?,
             None => {
-                ending::end_of_temporary(txn, app, &terminal.id)?;
+                let ended = temporary::end(txn, app, &terminal.id)?;
                 let no = registry::add(txn, app, terminal)?;
+                registered.push(NewlyRegistered { id: terminal.id.clone(), no, former: ended.former });
+                ended.keep_will(txn)?;
                 new.entry(no.block()).or_default().insert(no.0);
                 no
             }
         };
         nos.push(no);
+    }
+    if !registered.is_empty() && txn.level() >= Level::V0_4 {
+        txn.effects.push(Effect::Registered(app, registered));
     }
     Ok(Applied::Registered { nos, new: registry::admit(txn, app, new)? })
 }

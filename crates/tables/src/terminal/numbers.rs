@@ -5,8 +5,7 @@
 //! that was accepted before then is purged, because then no set can contain it.
 //!
 //! # Limits
-//! A message that waits for an absent session delays the reuse of all numbers that were given up after it. A client
-//! that is registered while it is connected keeps its temporary number until it reconnects.
+//! A message that waits for an absent session delays the reuse of all numbers that were given up after it.
 
 use cluster_proto::{
     AppId, PushId, TerminalId, TerminalNo,

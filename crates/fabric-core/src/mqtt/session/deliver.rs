@@ -65,6 +65,14 @@ impl<M: MessageHandle> Session<M> {
         live.flush(cx, at, out);
     }
 
+    /// The terminal was registered, and from now on gets the pushes for this number.
+    pub fn handle_registered(&mut self, at: Moment, no: TerminalNo, out: &mut Vec<Action<M>>) {
+        let Some((cx, live)) = self.live_mut().filter(|(_, live)| live.no.is_none()) else { return };
+        live.no = Some(no);
+        live.deliveries.fall_behind();
+        live.flush(cx, at, out);
+    }
+
     /// There is room in the connection again, or a lease.
     pub fn handle_writable(&mut self, at: Moment, out: &mut Vec<Action<M>>) {
         let Some((cx, live)) = self.live_mut() else { return };
