@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use cluster_proto::{
-    AppId, Audience, Level, Message, MessageProperties, PushId, TerminalNo,
+    AppId, Audience, Level, Message, MessageProperties, PushId, TerminalNo, TerminalSet,
     command::{
         AcceptOption, AcceptPush, AudienceChange, EventChange, IdempotencyKey, NewTerminal, OnLow, Pace,
         PushOptions, QuotaChange, ReleasePlan, Stage, TerminalChange, Webhook,
@@ -81,6 +81,10 @@ enum Request {
         everything: bool,
         last: PushId,
     },
+    Delete {
+        terminal: usize,
+        no: TerminalNo,
+    },
     Kick(usize),
     Command(Box<CommandBody>),
 }
@@ -156,6 +160,13 @@ impl BackEnd {
             BackEndOp::LogOut { terminal, everything } => {
                 cx.oracle.number_of(terminal).map(|no| Request::ClearAlias { terminal, no, everything })
             }
+            BackEndOp::Register { terminal } | BackEndOp::Delete { terminal }
+                if cx.profile.terminals[terminal].is_durable =>
+            {
+                None
+            }
+            BackEndOp::Register { terminal } => command(register([terminal].into_iter())),
+            BackEndOp::Delete { terminal } => cx.oracle.number_of(terminal).map(|no| Request::Delete { terminal, no }),
             BackEndOp::Kick { terminal } => Some(Request::Kick(terminal)),
             BackEndOp::Revoke { terminal } => cx.oracle.number_of(terminal).and_then(|_| {
                 let issued_until = (cx.time.wall_ms() / 1_000).max(cx.oracle.revoked_until(terminal) + 1);
@@ -228,6 +239,15 @@ impl BackEnd {
         self.call(cx, Request::Command(Box::new(body)));
     }
 
+    /// Registers the deleted terminals whose registration has failed among the faults.
+    pub(crate) fn register_deleted(&mut self, cx: &mut Context) {
+        let is_deleted = |index: &usize| cx.oracle.revoked_until(*index) > 0 && cx.oracle.number_of(*index).is_none();
+        let deleted: Vec<_> = (0..cx.profile.terminals.len()).filter(is_deleted).collect();
+        if !deleted.is_empty() && self.is_idle() {
+            self.propose(cx, register(deleted.into_iter()));
+        }
+    }
+
     /// Holds and resumes each push whose stage reaches nobody, as the manual advises.
     pub(crate) fn skip_stuck_stages(&mut self, cx: &mut Context, control: &Control) {
         let Some((_, tables)) = control.leader(cx.now()) else { return };
@@ -291,6 +311,9 @@ impl BackEnd {
                     tables.pending_for(*no, *everything).into_iter().filter(|push| push <= last).collect();
                 control.ask(cx, links, Question::LogOut(*no, pushes, reply));
             }
+            Request::Delete { no, .. } => {
+                control.propose(cx, CommandBody::DeleteTerminals { app: APP, terminals: TerminalSet::one(*no) }, id);
+            }
             Request::Kick(terminal) => {
                 control.ask(
                     cx,
@@ -326,6 +349,7 @@ impl BackEnd {
             // Like the API's caller, the back-end cannot tell whether an earlier attempt was accepted.
             (Request::Push(..), Ok(Applied::Refused(Refusal::BacklogFull(_))))
                 if cx.profile.waits_when_full => {}
+            (Request::Push(..), Ok(Applied::Refused(Refusal::UnknownTerminals(_)))) if cx.profile.changes_registry => {}
             (Request::Push(key, ..), Ok(other)) => {
                 cx.oracle.fail("API", format!("{key:?} was refused: {other:?}"))
             }
@@ -340,7 +364,7 @@ impl BackEnd {
                 self.call(cx, Request::Command(Box::new(CommandBody::ResumePush { app, push })));
             }
             // The next user signs in.
-            (Request::LogOut { terminal, .. }, _) => {
+            (Request::LogOut { terminal, .. } | Request::Delete { terminal, .. }, _) => {
                 self.call(cx, Request::Command(Box::new(register([terminal].into_iter()))))
             }
             _ => {}

@@ -26,6 +26,8 @@ branches! {
     RequestBetweenSteps: "a session request came between two steps of a resume",
     AbandonedBind: "a Bind was given up on a lost link",
     RepeatedCommand: "an edge repeated a command that was applied",
+    TerminalDeleted: "a terminal was deleted",
+    RegisteredWhileConnected: "a client was registered while it was connected",
     LaneGap: "a command followed a gap in its lane",
     RepeatedPush: "a back-end repeated a push that was accepted",
     UnknownOutcome: "a proposal was committed without a response",

@@ -51,6 +51,8 @@ pub(super) struct Client {
     /// Set once it is registered.
     pub(super) no: Option<TerminalNo>,
     pub(super) has_alias: bool,
+    /// How many messages had been sent when it was last registered.
+    pub(super) registered_at: usize,
     has_session: bool,
     /// Every filter that it has ever sent.
     requested: BTreeMap<&'static str, Requested>,
@@ -73,9 +75,10 @@ struct Requested {
 pub(super) struct Connection {
     pub(super) terminal: usize,
     pub(super) edge: usize,
+    pub(super) opened_at: Micros,
     pub(super) issued_at: Option<u64>,
     /// Its CONNECT asked for a session that outlives it.
-    is_persistent: bool,
+    pub(super) is_persistent: bool,
     /// Its credential was revoked before it was opened.
     pub(super) must_be_refused: bool,
     pub(super) is_accepted: bool,
@@ -93,6 +96,7 @@ impl Clients {
             kind: *kind,
             no: None,
             has_alias: false,
+            registered_at: 0,
             has_session: false,
             requested: BTreeMap::new(),
             held: BTreeSet::new(),
@@ -153,6 +157,7 @@ impl Clients {
 
     pub(super) fn connecting(
         &mut self,
+        opened_at: Micros,
         terminal: usize,
         edge: usize,
         issued_at: Option<u64>,
@@ -162,6 +167,7 @@ impl Clients {
         self.connections.push(Connection {
             terminal,
             edge,
+            opened_at,
             issued_at,
             is_persistent,
             must_be_refused,
@@ -208,7 +214,9 @@ impl Clients {
 
     fn is_revoked(&self, conn: Conn) -> bool {
         let Connection { terminal, issued_at, .. } = self.connections[conn];
-        issued_at.is_some_and(|at| at <= self.terminals[terminal].revoked_until)
+        // The revocation of a deleted terminal also covers anonymous clients with its id.
+        let revoked_until = self.terminals[terminal].revoked_until;
+        revoked_until > 0 && issued_at.unwrap_or(0) <= revoked_until
     }
 
     /// Returns whether a connection's credential was revoked before a message was accepted.

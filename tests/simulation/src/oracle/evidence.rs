@@ -58,7 +58,12 @@ pub(super) fn check(
         (evidence.pushes[&probe].confirmed_at_ms, evidence.pushes[&probe].promised.clone());
     evidence.probes.push(Probe { key: probe, accepted_at_ms, connected });
     let found = receptions.retained.iter().filter(|(terminal, _)| *terminal == clients.terminals.len() - 1);
-    evidence.looks.push(Look { kept: evidence.retained(), found: found.map(|(_, key)| *key).collect() });
+    let mut kept = evidence.retained();
+    kept.retain(|terminal, key| {
+        let accepted_by = ledger.messages[key].logged.as_ref().map(|it| it.entry);
+        ledger.retained_removed.get(&(terminal.0 as usize)).copied() < accepted_by
+    });
+    evidence.looks.push(Look { kept, found: found.map(|(_, key)| *key).collect() });
     checks::ALL.into_iter().try_for_each(|(name, check)| {
         let found = check(&evidence);
         ensure(found.is_empty(), name, || found[0].clone())
@@ -116,7 +121,7 @@ fn push(clients: &Clients, sent: &Sent, logged: Option<&Logged>) -> Push {
         collapse_key: options
             .and_then(|(_, manner)| if let Manner::Collapse(key) = manner { Some(key) } else { None }),
         released_from_ms: sent.not_before_ms,
-        ..Push::new(origin, terminals(&logged.promised))
+        ..Push::new(origin, terminals(&(&logged.promised - &(&logged.newcomers - &listed))))
     }
 }
 

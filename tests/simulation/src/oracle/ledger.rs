@@ -38,6 +38,10 @@ pub(super) struct Ledger {
     pub(super) purged: BTreeSet<PushId>,
     /// Who has acknowledged what.
     pub(super) acknowledged: BTreeSet<(Key, usize)>,
+    /// The numbers that deleted terminals had.
+    pub(super) deleted: BTreeMap<TerminalNo, usize>,
+    /// The terminals whose retained message was removed by a refused one, and the entry that last did so.
+    pub(super) retained_removed: BTreeMap<usize, u64>,
     /// The number of pushes that a terminal may be owed.
     quota: u64,
     waits_when_full: bool,
@@ -81,6 +85,8 @@ pub(super) struct Logged {
     /// The terminals that must be in its audience, and those of them that need not receive it.
     pub(super) promised: BTreeSet<usize>,
     pub(super) excused: BTreeSet<usize>,
+    /// The terminals that were registered during the call, and so perhaps after the audience was resolved.
+    pub(super) newcomers: BTreeSet<usize>,
     /// When it was dropped because the member that had begun it lost its session.
     pub(super) abandoned_at: Option<Micros>,
     /// The terminals whose logout has named it, and when.
@@ -172,6 +178,8 @@ impl Ledger {
             keys: BTreeMap::new(),
             acknowledged: BTreeSet::new(),
             purged: BTreeSet::new(),
+            deleted: BTreeMap::new(),
+            retained_removed: BTreeMap::new(),
             quota,
             waits_when_full: profile.waits_when_full,
         }
@@ -218,7 +226,9 @@ impl Ledger {
         let may_skip = sent.qos == Qos::AtMostOnce
             || sent.push.is_some_and(|push| matches!(push.manner, Manner::NowOrNever | Manner::Staged));
         let excused = if may_skip { promised.clone() } else { BTreeSet::new() };
+        let is_new = |index: &usize| sent.push.is_some() && sent.nth < clients.terminals[*index].registered_at;
         sent.logged = Some(Logged {
+            newcomers: promised.iter().copied().filter(is_new).collect(),
             id,
             entry,
             at,
@@ -287,7 +297,7 @@ impl Ledger {
                 Some(terminal) => self.acknowledged.contains(&(key, terminal)),
                 None => self.acknowledged.range((key, 0)..=(key, usize::MAX)).next().is_some(),
             };
-            let exists = logged.follow(now, tables, may_grow, is_acknowledged, coverage)?;
+            let exists = logged.follow(now, (tables, &self.deleted), may_grow, is_acknowledged, coverage)?;
             let is_unfounded = |(no, it): &(&TerminalNo, &Member)| match it.state {
                 State::Expired => sent.expires_from.is_none_or(|from| it.since < from),
                 State::Dropped(DropReason::OverQuota) => {
@@ -340,7 +350,7 @@ impl Logged {
     fn follow(
         &mut self,
         now: Micros,
-        tables: &Tables,
+        (tables, deleted): (&Tables, &BTreeMap<TerminalNo, usize>),
         may_grow: bool,
         is_acknowledged: impl Fn(Option<usize>) -> bool,
         coverage: &mut Coverage,
@@ -359,11 +369,10 @@ impl Logged {
         for no in audience.iter() {
             let state = tables.state_of(id, no).unwrap_or(State::Pending);
             *listed.entry(state).or_default() += 1;
-            let terminal = || {
-                tables.terminal_ids(&[no])[0]
-                    .as_ref()
-                    .filter(|_| !tables.is_share(no))
-                    .and_then(message::index_of)
+            let terminal = || match &tables.terminal_ids(&[no])[0] {
+                _ if tables.is_share(no) => None,
+                Some(id) => message::index_of(id),
+                None => deleted.get(&no).copied(),
             };
             let member = self.members.entry(no).or_insert_with(|| Member {
                 terminal: terminal(),

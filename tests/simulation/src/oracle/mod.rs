@@ -12,6 +12,7 @@ mod people;
 mod phones;
 mod promptness;
 mod receptions;
+mod registry;
 mod streams;
 mod unsent;
 mod violation;
@@ -195,20 +196,20 @@ impl Oracle {
 
     pub(crate) fn connecting(
         &mut self,
-        conn: Conn,
+        (now, conn): (Micros, Conn),
         terminal: usize,
         edge: usize,
         issued_at: Option<u64>,
         is_persistent: bool,
         will: Option<Will>,
     ) {
-        self.clients.connecting(terminal, edge, issued_at, is_persistent);
+        self.clients.connecting(now, terminal, edge, issued_at, is_persistent);
         self.unsent.connecting(self.level, conn, terminal, edge);
         if let Some(will) = will {
             let topic = format!("wills/{}", message::name(terminal));
             let sent = Sent::new(Origin::Will(Terminal(terminal as u32)), &topic, will.qos);
             self.ledger.add(message::will_key(conn), sent);
-            self.wills.add(conn, will, is_persistent);
+            self.wills.add(conn, will, is_persistent, self.level);
         }
     }
 
@@ -259,11 +260,14 @@ impl Oracle {
         if publish.topic == PEOPLE_TOPIC {
             return self.check(|it| it.received_personal(conn, key, publish, handed.1));
         }
-        if publish.qos > 0 && !publish.retain {
+        // A best-effort subscription may bring a topic's message beside the status.
+        let is_durable = self.clients.terminals[self.clients.connections[conn].terminal].kind.is_durable;
+        let has_status = publish.qos > 0 || is_durable || publish.topic == message::INBOX;
+        if has_status && !publish.retain {
             self.unsent.received(conn, key);
         }
         self.check(|it| {
-            it.receptions.add(&it.clients, (conn, handed), (key, &it.ledger.messages[&key]), publish)?;
+            it.receptions.add((&it.clients, &it.unsent), (conn, handed), (key, &it.ledger.messages[&key]), publish)?;
             it.check_metadata(it.clients.connections[conn].terminal, key, publish)
         });
     }
@@ -392,8 +396,13 @@ impl Oracle {
         }
     }
 
-    pub(crate) fn check_bindings(&mut self, term: u64, leader: &Leader) {
-        self.unsent.term = self.unsent.term.max(term);
+    pub(crate) fn check_bindings(&mut self, now: Micros, term: u64, leader: &Leader, tables: &Tables) {
+        let is_bound = |index: &usize| {
+            let no = self.number_of(*index).or_else(|| tables.terminal_no(AppId::DEFAULT, &message::id(*index)));
+            no.is_some_and(|no| leader.binding(&Who::Numbered(no)).is_some())
+        };
+        let bound: Vec<_> = (0..self.clients.terminals.len()).filter(is_bound).collect();
+        self.unsent.follow_leader(now, term, bound.into_iter());
         self.check(|it| {
             for (index, client) in it.clients.terminals.iter().enumerate() {
                 let Some(no) = client.no else {
@@ -423,6 +432,9 @@ impl Oracle {
         if std::mem::replace(&mut self.level, tables.level()) < self.level && now > 0 {
             self.coverage.reach(Branch::LevelRaised);
         }
+        if self.level >= Level::V0_4 {
+            self.unsent.level_9_since.get_or_insert(self.entries);
+        }
         if commands.iter().any(|command| matches!(command.body, CommandBody::AcceptPart(..))) {
             self.coverage.reach(Branch::BundleInParts);
         }
@@ -436,6 +448,7 @@ impl Oracle {
         let bodies: Vec<_> = commands.iter().map(body_of).collect();
         self.check(|it| {
             for ((command, body), result) in commands.iter().zip(&bodies).zip(results) {
+                it.follow_registry(now, tables, body);
                 it.follow_command(now, body, result)?;
                 command
                     .origin
@@ -554,6 +567,7 @@ impl Oracle {
                 self.coverage.reach(Branch::EdgeDeclaredDead);
                 if self.frames.is_current(*edge, *incarnation) {
                     self.wills.edge_ended(*edge);
+                    self.unsent.edge_ended((edge.0 - message::edge_id(0).0) as usize);
                 }
             }
             _ => {}
@@ -613,7 +627,8 @@ impl Oracle {
         self.check(|it| {
             it.ledger.follow(now, tables, true, &mut it.coverage)?;
             it.streams.check(&it.ledger, tables)?;
-            it.unsent.check(&it.ledger)?;
+            it.unsent.check(&it.ledger, it.has_phones)?;
+            it.check_sent_to_people()?;
             evidence::check(&it.clients, &it.ledger, &it.receptions, &it.phones, probe)
         });
     }

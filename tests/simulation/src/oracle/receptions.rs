@@ -10,6 +10,7 @@ use harness::packet::Publish;
 use super::{
     clients::Clients,
     ledger::{Logged, Member, Sent},
+    unsent::Unsent,
     violation::{Checked, Violation, ensure},
 };
 use crate::{
@@ -28,8 +29,8 @@ pub(super) struct Receptions {
     on_connection: BTreeMap<(Conn, Key), (u32, bool)>,
     /// By message and terminal: whether it came with QoS 2.
     by_terminal: BTreeMap<(Key, usize), bool>,
-    /// When each was handed out: see [`Self::check_share`].
-    shared_exactly_once: BTreeMap<Key, Micros>,
+    /// When each was handed out, and on which connection unless its session records that: see [`Self::check_share`].
+    shared_exactly_once: BTreeMap<Key, (Micros, Option<Conn>)>,
     /// By terminal and urgency: the latest push that came for the first time.
     last_push: BTreeMap<(usize, bool), PushId>,
     /// By receiving connection, publishing connection, topic and QoS: the latest message.
@@ -51,7 +52,7 @@ struct Reception<'a> {
 impl Receptions {
     pub(super) fn add(
         &mut self,
-        clients: &Clients,
+        (clients, unsent): (&Clients, &Unsent),
         (conn, (earliest, latest)): (Conn, Handed),
         (key, sent): (Key, &Sent),
         publish: &Publish,
@@ -70,7 +71,7 @@ impl Receptions {
         }
         let is_first = self.is_first(&it)?;
         if let Some(logged) = &sent.logged {
-            self.check_share(&it, (earliest, latest))?;
+            self.check_share(&it, unsent, (earliest, latest))?;
             it.check_status(logged, earliest)?;
             it.check_logouts(logged, earliest)?;
             // A QoS 2 exchange continues after its message has expired ([MQTT-4.3.3-7]).
@@ -104,18 +105,20 @@ impl Receptions {
         Ok(before.is_none())
     }
 
-    /// Once a member with a persistent session has received a share's message with QoS 2, nobody receives it again.
-    fn check_share(&mut self, it: &Reception<'_>, (earliest, latest): Handed) -> Checked {
+    /// Once a member has received a share's message with QoS 2, nobody receives it again.
+    fn check_share(&mut self, it: &Reception<'_>, unsent: &Unsent, (earliest, latest): Handed) -> Checked {
         if it.sent.topic != JOBS {
             return Ok(());
         }
         // A slow member may read a copy with a lower QoS long after its edge wrote it.
-        let is_earlier = |at: &Micros| it.publish.qos < 2 && earliest < *at;
-        it.ensure(self.shared_exactly_once.get(&it.key).is_none_or(is_earlier), "once", || {
+        let is_allowed = |(at, conn): &(Micros, Option<Conn>)| {
+            (it.publish.qos < 2 && earliest < *at) || conn.is_some_and(|conn| !unsent.is_accounted_for(conn))
+        };
+        it.ensure(self.shared_exactly_once.get(&it.key).is_none_or(is_allowed), "once", || {
             "after a member had received that with QoS 2".to_owned()
         })?;
-        if it.publish.qos == 2 && it.is_durable() {
-            self.shared_exactly_once.insert(it.key, latest);
+        if it.publish.qos == 2 && (it.is_durable() || !it.clients.connections[it.conn].is_persistent) {
+            self.shared_exactly_once.insert(it.key, (latest, (!it.is_durable()).then_some(it.conn)));
         }
         Ok(())
     }

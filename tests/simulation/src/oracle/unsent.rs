@@ -1,8 +1,8 @@
-//! Checks that a status which says that a terminal did not get a push is true.
+//! Checks that a status which says that a terminal did not get a push is true, and that `sent` has a cause.
 
 use std::collections::BTreeMap;
 
-use cluster_proto::{Level, State};
+use cluster_proto::{Level, PushId, State};
 
 use super::{
     ledger::Ledger,
@@ -11,14 +11,24 @@ use super::{
 use crate::{
     event::Conn,
     message::{self, JOBS, Key},
+    scheduler::{Micros, SECOND},
 };
+
+/// The log learns of the end of a connection within this time, unless the leader fails or has no quorum.
+const END_LOGGED_WITHIN: Micros = 10 * SECOND;
+/// A new leader has heard from an edge within this time, or has declared it dead.
+const EDGES_KNOWN_WITHIN: Micros = 25 * SECOND;
 
 #[derive(Debug, Default)]
 pub(super) struct Unsent {
     /// The highest term that any leader has had.
-    pub(super) term: u64,
+    term: u64,
     /// The connections that were opened at level 9.
     connections: BTreeMap<Conn, Connection>,
+    /// By terminal: the times in which the cluster may have taken it for connected, in order.
+    bound: BTreeMap<usize, Vec<(Micros, Micros)>>,
+    /// The first entry at level 9.
+    pub(super) level_9_since: Option<u64>,
 }
 
 #[derive(Debug)]
@@ -28,7 +38,7 @@ struct Connection {
     /// When it was opened.
     term: u64,
     has_edge_ended: bool,
-    /// The messages that it has received with QoS 1 or 2.
+    /// The messages that it has received with a status.
     received: Vec<Key>,
 }
 
@@ -53,25 +63,58 @@ impl Unsent {
             .for_each(|connection| connection.has_edge_ended |= connection.edge == edge);
     }
 
-    pub(super) fn check(&self, ledger: &Ledger) -> Checked {
-        // A new leader does not know the connections of an edge that never resumes.
-        let known = self.connections.iter().filter(|(_, it)| !it.has_edge_ended || it.term == self.term);
-        for (conn, Connection { terminal, received, .. }) in known {
+    /// Notes that a leader of `term` is running, and has a binding for the `bound` terminals.
+    pub(super) fn follow_leader(&mut self, now: Micros, term: u64, bound: impl Iterator<Item = usize>) {
+        if term > self.term {
+            self.term = term;
+            for (_, until) in self.bound.values_mut().filter_map(|times| times.last_mut()) {
+                if now <= *until + END_LOGGED_WITHIN {
+                    *until = now + EDGES_KNOWN_WITHIN;
+                }
+            }
+        }
+        for terminal in bound {
+            let times = self.bound.entry(terminal).or_default();
+            match times.last_mut().filter(|(_, until)| now <= *until + SECOND) {
+                Some((_, until)) => *until = now.max(*until),
+                None => times.push((now, now)),
+            }
+        }
+    }
+
+    /// Returns whether the cluster must know what was written to a connection. Nothing records that for a QoS 2 message
+    /// of a share without a persistent session, if the edge and the leader are both lost.
+    pub(super) fn is_accounted_for(&self, conn: Conn) -> bool {
+        self.connections.get(&conn).is_some_and(|it| !it.has_edge_ended || it.term == self.term)
+    }
+
+    /// Checks a push that an entry accepted at a time, and that counts as sent since `since`.
+    pub(super) fn check_sent(&self, push: PushId, (entry, at): (u64, Micros), terminal: usize, since: Micros) -> Checked {
+        let mut times = self.bound.get(&terminal).into_iter().flatten();
+        let was_bound = times.any(|(from, until)| *from <= since && at <= *until + 3 * SECOND);
+        ensure(was_bound || self.level_9_since.is_none_or(|first| entry <= first), "status", || {
+            format!("push {push} counts as sent, but {} was not connected", message::name(terminal))
+        })
+    }
+
+    /// `has_wakes`: a push may also have left in a wake or through an inbox.
+    pub(super) fn check(&self, ledger: &Ledger, has_wakes: bool) -> Checked {
+        for (conn, Connection { terminal, received, .. }) in &self.connections {
             for key in received {
                 let sent = &ledger.messages[key];
-                let logged = sent.logged.as_ref().filter(|_| sent.topic != JOBS && !sent.is_ambiguous());
-                let Some(member) = logged.and_then(|logged| logged.member(*terminal)) else { continue };
-                ensure(
-                    matches!(member.state, State::Pending | State::Sent | State::Delivered),
-                    "status",
-                    || {
-                        let name = message::name(*terminal);
-                        format!(
-                            "{key:?} is {:?}, but {name} has received it on connection {conn}",
-                            member.state
-                        )
-                    },
-                )?;
+                let Some(logged) = sent.logged.as_ref().filter(|_| !sent.is_ambiguous()) else { continue };
+                let member = if sent.topic == JOBS { logged.members.values().next() } else { logged.member(*terminal) };
+                let Some(state) = member.map(|member| member.state) else { continue };
+                ensure(matches!(state, State::Pending | State::Sent | State::Delivered), "status", || {
+                    let name = message::name(*terminal);
+                    format!("{key:?} is {state:?}, but {name} has received it on connection {conn}")
+                })?;
+            }
+        }
+        for logged in ledger.messages.values().filter_map(|sent| sent.logged.as_ref()).filter(|_| !has_wakes) {
+            for member in logged.members.values().filter(|member| member.state == State::Sent) {
+                let Some((push, terminal)) = logged.id.zip(member.terminal) else { continue };
+                self.check_sent(push, logged.accepted(), terminal, member.since)?;
             }
         }
         Ok(())

@@ -1,14 +1,13 @@
-//! Checks that a will is published when its connection is lost, and that no takeover publishes it after a DISCONNECT.
+//! Checks that a will is published once when its connection is lost, and never after a DISCONNECT that a surviving edge has
+//! read.
 //!
-//! The architecture page lists when a will is published despite a DISCONNECT: if a takeover times out, or the edge that
-//! holds the will has no link or has ended. While that edge runs, a prompt takeover is checked if it is on the same edge,
-//! or just after the leader has received the DISCONNECT. Whether the edge has read the DISCONNECT in time cannot be seen
-//! from outside, and the time of a delayed will is not checked.
+//! Below level 9, only a prompt takeover is checked for that: one on the same edge, or just after the leader has received
+//! the DISCONNECT. The time of a delayed will is not checked.
 
 use std::collections::BTreeMap;
 
 use cluster_proto::{
-    NodeId,
+    Level, NodeId,
     command::OpenSession,
     link::{Bind, Unbind, WillFate},
 };
@@ -43,20 +42,24 @@ struct Fate {
     is_discarded: bool,
     /// When the leader last received that.
     discard_received_at: Option<Micros>,
-    is_published_by_takeover: bool,
+    /// It was published while its edge could still have reported a DISCONNECT.
+    is_published_early: bool,
     is_stored: bool,
+    /// Its connection was opened at level 9.
+    is_exact: bool,
 }
 
 impl Wills {
-    pub(super) fn add(&mut self, conn: Conn, will: Will, is_persistent: bool) {
+    pub(super) fn add(&mut self, conn: Conn, will: Will, is_persistent: bool, level: Level) {
         let fate = Fate {
             conn,
             // The end of the session ends the delay.
             is_delayed: will.delay_s > 0 && is_persistent,
             is_discarded: false,
             discard_received_at: None,
-            is_published_by_takeover: false,
+            is_published_early: false,
             is_stored: false,
+            is_exact: level >= Level::V0_4,
         };
         self.wills.insert(message::will_key(conn), fate);
     }
@@ -90,9 +93,9 @@ impl Wills {
     /// Notes that an entry has stored a will. Returns its key if an earlier entry had too, for a repeated Bind.
     pub(super) fn stored(&mut self, open: &OpenSession) -> Option<Key> {
         let key = message::key_of(&open.will.as_ref()?.message.payload)?;
-        let fate = self.wills.get_mut(&key)?;
+        let fate = self.wills.get_mut(&key).filter(|fate| !fate.is_exact)?;
         // A will that was published before is that of the first attempt, which another connection has taken over.
-        fate.is_published_by_takeover = false;
+        fate.is_published_early = false;
         std::mem::replace(&mut fate.is_stored, true).then_some(key)
     }
 
@@ -119,7 +122,7 @@ impl Wills {
             since.is_some_and(|at| now < at + PROMPT)
         };
         let first = opened.iter().find(|open| open.holder.terminal == message::id(connection.terminal));
-        fate.is_published_by_takeover = has_bind && first.is_some_and(is_prompt);
+        fate.is_published_early = has_bind && (fate.is_exact || first.is_some_and(is_prompt));
         fate.check(clients)
     }
 
@@ -137,9 +140,9 @@ impl Wills {
 impl Fate {
     fn check(&self, clients: &Clients) -> Checked {
         let connection = &clients.connections[self.conn];
-        // The next connection does not wait for the edge of a revoked one.
+        // At level 6, the next connection does not wait for the edge of a revoked one.
         let has_disconnected = connection.disconnected == Some(true) && !connection.was_revoked_at_level_6;
-        let is_wrong = has_disconnected && self.is_discarded && self.is_published_by_takeover;
+        let is_wrong = (has_disconnected || self.is_exact) && self.is_discarded && self.is_published_early;
         ensure(!is_wrong, "wills", || {
             format!("the will of connection {} was published despite its DISCONNECT", self.conn)
         })

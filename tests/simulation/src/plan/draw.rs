@@ -77,6 +77,12 @@ const KINDS: &[(u32, Kind)] = &[
     (1, |d| Operation::Control(d.one_of(&[ControlFault::Checkpoint, ControlFault::RestartFollower]))),
 ];
 
+/// The additional kinds of a run in which terminals come and go.
+const REGISTRY_KINDS: &[(u32, Kind)] = &[
+    (2, |d| Operation::BackEnd(BackEndOp::Register { terminal: d.terminal() })),
+    (3, |d| Operation::BackEnd(BackEndOp::Delete { terminal: d.terminal() })),
+];
+
 /// The additional kinds of a run with phones.
 const PHONE_KINDS: &[(u32, Kind)] = &[
     (5, |d| Operation::Phone(d.terminal(), PhoneOp::Register)),
@@ -94,6 +100,9 @@ const PHONE_PUSH: (u32, Kind) = (20, |d| Operation::BackEnd(BackEndOp::Push(d.ph
 
 pub(super) fn steps(random: &mut StdRng, profile: &Profile) -> Vec<Step> {
     let mut kinds = some_of(random, KINDS);
+    if profile.changes_registry {
+        kinds.extend(REGISTRY_KINDS);
+    }
     if profile.has_phones {
         kinds.extend(some_of(random, PHONE_KINDS));
         kinds.push(PHONE_PUSH);

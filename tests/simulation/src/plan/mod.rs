@@ -23,6 +23,9 @@ const MORE_PEOPLE_FROM: u64 = 3_000_000;
 /// From this seed on, one in three has so small a budget for each log entry that most long work is deferred.
 const SMALL_STEPS_FROM: u64 = 4_000_000;
 
+/// From this seed on, one in five deletes terminals and registers connected ones.
+const REGISTRY_FROM: u64 = 10_000_000;
+
 /// What a run does. The same plan gives the same run.
 #[derive(Clone, Debug)]
 pub struct Plan {
@@ -55,6 +58,9 @@ impl Plan {
             profile.add_people();
         } else if matches!(seed % 40, 12 | 28) {
             profile.wait_when_full();
+        }
+        if seed >= REGISTRY_FROM && matches!(seed % 20, 0 | 1 | 6 | 10) {
+            (profile.changes_registry, profile.level) = (true, cluster_proto::Level::NEWEST);
         }
         if seed >= SMALL_STEPS_FROM && seed.is_multiple_of(3) {
             profile.limits.step_rows = profile::one_of(random, &[1, 1, 8, 32]);

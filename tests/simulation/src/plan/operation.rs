@@ -139,6 +139,14 @@ pub(crate) enum BackEndOp {
     Revoke {
         terminal: usize,
     },
+    /// Registers an anonymous terminal that is not durable.
+    Register {
+        terminal: usize,
+    },
+    /// Deletes a terminal that is not durable, and registers it again.
+    Delete {
+        terminal: usize,
+    },
     Kick {
         terminal: usize,
     },

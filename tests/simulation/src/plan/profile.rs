@@ -26,6 +26,8 @@ pub(crate) struct Profile {
     pub(crate) has_phones: bool,
     /// See [`Self::add_people`].
     pub(crate) has_people: bool,
+    /// Terminals are deleted, and registered while they are connected.
+    pub(crate) changes_registry: bool,
     /// A second app has broad pushes pending when the level rises.
     pub(crate) has_idle_app: bool,
     /// See [`Self::wait_when_full`].
@@ -139,6 +141,7 @@ impl Profile {
             is_share_only: false,
             has_phones: false,
             has_people: false,
+            changes_registry: false,
             has_idle_app: false,
             waits_when_full: false,
             wake_failure_percent: 0,

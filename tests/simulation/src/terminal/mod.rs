@@ -268,7 +268,7 @@ impl Terminal {
         cx.note(|| format!("{name} opens connection {conn} to edge {edge}: clean {is_clean}, expiry {expiry_s} s, {will:?}"));
         let issued_at = self.credential.as_ref().map(|(_, at)| *at);
         let is_persistent = if version == Version::V5 { expiry_s > 0 } else { !is_clean };
-        cx.oracle.connecting(conn, self.index, edge, issued_at, is_persistent, will);
+        cx.oracle.connecting((cx.time.now(), conn), self.index, edge, issued_at, is_persistent, will);
         sockets.send(cx, conn, 0, Segment::Bytes(connect.bytes()));
         let now = cx.now();
         self.connection = Some(Connection {

@@ -228,7 +228,7 @@ impl Term {
     }
 
     fn carry_out(&mut self, cx: &mut Context, links: &mut Links) {
-        cx.oracle.check_bindings(self.number, &self.leader);
+        cx.oracle.check_bindings(cx.time.now(), self.number, &self.leader, &self.tables);
         let (mut commands, mut callers) = (Vec::new(), Vec::new());
         for action in self.leader.take_actions() {
             let (link, frame) = match action {
@@ -469,7 +469,7 @@ impl Term {
                 Effect::Direct(all) if is_full => {
                     all.pushes.heads().for_each(|it| cx.oracle.hint_lost(it.push))
                 }
-                Effect::Revoked { .. } | Effect::AttributesChanged(_) | Effect::SignedOut(_) | Effect::Registered(..) if is_full => {
+                Effect::Revoked { .. } | Effect::AttributesChanged(_) | Effect::SignedOut(_) | Effect::Registered(..) | Effect::Deleted { .. } if is_full => {
                     self.are_credentials_unknown = true
                 }
                 Effect::Cancelled(_) | Effect::LoginsChanged | Effect::AgreementChanged if is_full => {}

@@ -68,6 +68,13 @@ impl Oracle {
         self.people.pushes.values().rfind(has_it).map(|push| push.id)
     }
 
+    pub(super) fn check_sent_to_people(&self) -> Checked {
+        self.people.pushes.values().try_for_each(|push| {
+            let mut sent = push.recipients.iter().filter(|(_, it)| it.state == State::Sent);
+            sent.try_for_each(|(terminal, _)| self.unsent.check_sent(push.id, push.at, *terminal, Micros::MAX))
+        })
+    }
+
     pub(super) fn received_personal(
         &mut self,
         conn: Conn,
@@ -75,13 +82,13 @@ impl Oracle {
         publish: &Publish,
         at: Micros,
     ) -> Checked {
-        let Connection { terminal, issued_at, .. } = self.clients.connections[conn];
+        let Connection { terminal, issued_at, opened_at, .. } = self.clients.connections[conn];
         let push = self.people.pushes.get_mut(&key).expect("only committed pushes are dispatched");
         ensure(!self.clients.was_revoked_before(conn, push.at), "sign-out", || {
             format!("connection {conn} received push {} after its user had left", push.id)
         })?;
         let text = publish.text().rsplit(PADDING).next().unwrap_or_default().to_owned();
-        let reception = Reception { terminal, text, issued_at: issued_at.unwrap_or(0), at };
+        let reception = Reception { terminal, text, issued_at: issued_at.unwrap_or(0), at, opened_at, is_repeated: publish.dup };
         push.received(&self.people.histories[terminal], reception, &mut self.coverage)
     }
 

@@ -68,6 +68,10 @@ pub(super) struct Reception {
     pub(super) issued_at: u64,
     /// The latest time at which the edge can have written it.
     pub(super) at: Micros,
+    /// When the terminal opened the connection.
+    pub(super) opened_at: Micros,
+    /// Whether the session repeats a delivery that an earlier connection began.
+    pub(super) is_repeated: bool,
 }
 
 impl Accepted {
@@ -110,7 +114,7 @@ impl Accepted {
         reception: Reception,
         coverage: &mut Coverage,
     ) -> Checked {
-        let Reception { terminal, text, issued_at, at } = reception;
+        let Reception { terminal, text, issued_at, at, opened_at, is_repeated } = reception;
         let (id, (_, since)) = (self.id, self.at);
         let check = |holds: bool, name: &'static str, how: &str| {
             ensure(holds, name, || format!("{} received push {id} {how}", message::name(terminal)))
@@ -121,7 +125,7 @@ impl Accepted {
         let next_users = recipient.person.revoked_until + 1..issued_at;
         let is_next_user = history.ever(since, at, |it| next_users.contains(&it.revoked_until));
         check(!is_next_user, "sign-out", "with the next user's credential")?;
-        check(!recipient.is_excluded, "status", "although it is dropped")?;
+        check(!recipient.is_excluded, "status", "although it is dropped or expired")?;
 
         check(recipient.text.as_ref().is_none_or(|first| *first == text), "texts", "with two texts")?;
         let has_texts = self.options.iter().any(|option| matches!(option, AcceptOption::Texts(_)));
@@ -129,6 +133,8 @@ impl Accepted {
         check(history.ever(since, at, |it| self.is_due(it, at)), "local time", "too early")?;
         let is_wanted = !self.has_category() || history.ever(since, at, |it| !it.is_opted_out);
         check(is_wanted, "opt-out", "despite its opt-out")?;
+        let is_wanted = !self.has_category() || history.ever(opened_at.max(since), at, |it| !it.is_opted_out);
+        check(is_wanted || is_repeated, "opt-out", "although it had opted out before it connected")?;
 
         if !self.key.is_urgent() && history.was_quiet(since, since) {
             check(!history.was_quiet(since, at), "quiet hours", "in its quiet hours")?;
@@ -208,7 +214,7 @@ impl Accepted {
             let may_change = before == State::Pending || (before, state) == (State::Sent, State::Delivered);
             ensure(may_change, "I4", || format!("push {id} changed from {before:?} to {state:?} for {no}"))?;
             recipient.state = state;
-            recipient.is_excluded = matches!(state, State::Dropped(_));
+            recipient.is_excluded = matches!(state, State::Dropped(_) | State::Expired);
             if state == State::Dropped(DropReason::OptedOut) {
                 coverage.reach(Branch::OptedOut);
             } else if state == State::Dropped(DropReason::OtherDevice) {
