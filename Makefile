@@ -112,12 +112,12 @@ differential: ## random scripts against Carillon and mosquitto, which must agree
 	  && $(WITH_PROGRAM) $(CARGO) test --workspace --test mqtt differential:: -- --test-threads 1
 
 # The dev profile shares its dependencies with `make test`, and has assertions on.
-simulate: ## the deterministic simulation: search for MINUTES=5 [FROM=seed], or replay SEED=N [SHRINK=1 KEEP=n,n EVENTS=60]; RELEASE_BUILD=1
-	$(if $(SEED),,$(if $(SHRINK)$(KEEP)$(EVENTS),$(error SHRINK, KEEP and EVENTS need SEED)))
+simulate: ## the deterministic simulation: search for MINUTES=5 [FROM=seed], or replay SEED=N [SHRINK=1 KEEP=n,n EVENTS=60 SAVE=file]; RELEASE_BUILD=1
+	$(if $(SEED),,$(if $(SHRINK)$(KEEP)$(EVENTS)$(SAVE),$(error SHRINK, KEEP, EVENTS and SAVE need SEED)))
 	@$(SETUP)
 	@$(BUILD) $(if $(RELEASE_BUILD),release,simulation) carillon-simulate
 	@target/$(if $(RELEASE_BUILD),release,simulation)/carillon-simulate \
-	  $(if $(SEED),replay $(SEED) $(if $(filter-out 0,$(SHRINK)),--shrink) $(if $(KEEP),--keep $(KEEP)) $(if $(EVENTS),--events $(EVENTS)),search --minutes $(MINUTES) $(if $(FROM),--from $(FROM)))
+	  $(if $(SEED),replay $(SEED) $(if $(filter-out 0,$(SHRINK)),--shrink) $(if $(KEEP),--keep $(KEEP)) $(if $(SAVE),--save $(SAVE)) $(if $(EVENTS),--events $(EVENTS)),search --minutes $(MINUTES) $(if $(FROM),--from $(FROM)))
 
 simulate-bugs: ## check that the simulation finds each deliberate bug within a minute
 	@$(SETUP)

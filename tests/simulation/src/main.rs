@@ -1,8 +1,10 @@
 //! `carillon-simulate`: replays one seed of the simulation, or searches for a seed that fails.
 
 use std::{
+    fs,
     io::{self, Write as _},
     num::NonZero,
+    path::{Path, PathBuf},
     process::ExitCode,
     thread,
     time::{Duration, Instant, SystemTime},
@@ -25,8 +27,12 @@ const LONG_SEARCH: Duration = Duration::from_secs(300);
 enum Command {
     /// Runs one seed, and prints its last events.
     Replay {
-        /// The seed, from which the whole run is drawn.
-        seed: u64,
+        /// The seed from which the whole run is drawn, or the file of a kept finding.
+        #[arg(value_name = "SEED", value_parser = plan)]
+        whole: Box<Plan>,
+        /// Writes the operations that were run to this file.
+        #[arg(long, value_name = "FILE")]
+        save: Option<PathBuf>,
         /// Runs only the operations with these numbers.
         #[arg(long, value_delimiter = ',', value_name = "N,N")]
         keep: Option<Vec<usize>>,
@@ -54,6 +60,14 @@ enum Command {
     },
 }
 
+fn plan(text: &str) -> Result<Box<Plan>, String> {
+    if let Ok(seed) = text.parse() {
+        return Ok(Box::new(Plan::draw(seed)));
+    }
+    let json = fs::read_to_string(text).map_err(|error| format!("expected a number or a file: {error}"))?;
+    Plan::from_json(json).map(Box::new).map_err(|error| format!("the file is not a plan: {error}"))
+}
+
 fn minutes(text: &str) -> Result<Duration, String> {
     let minutes =
         text.parse::<f64>().ok().and_then(|minutes| Duration::try_from_secs_f64(60.0 * minutes).ok());
@@ -65,16 +79,15 @@ fn minutes(text: &str) -> Result<Duration, String> {
 fn main() -> ExitCode {
     remove_leftovers();
     let has_passed = match Command::parse() {
-        Command::Replay { seed, keep, shrink, events } => {
-            let whole = Plan::draw(seed);
-            let count = whole.numbers().len();
+        Command::Replay { whole, save, keep, shrink, events } => {
+            let (seed, count) = (whole.seed(), whole.numbers().len());
             if let Some(number) = keep.iter().flatten().find(|number| !whole.numbers().contains(number)) {
                 let text = format!(
                     "seed {seed} has no operation #{number}, only {count} from #0 on; shrink it again for a new list"
                 );
                 Command::command().error(ErrorKind::InvalidValue, text).exit();
             }
-            replay(&keep.map_or_else(|| whole.clone(), |numbers| whole.keep(&numbers)), shrink, events)
+            replay(&keep.map_or_else(|| (*whole).clone(), |numbers| whole.keep(&numbers)), shrink, events, save.as_deref())
         }
         Command::Search { minutes, from, no_shrink, all } => {
             let by_time = || SystemTime::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_millis() as u64);
@@ -84,16 +97,20 @@ fn main() -> ExitCode {
     if has_passed { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-fn replay(plan: &Plan, must_shrink: bool, events: usize) -> bool {
+fn replay(plan: &Plan, must_shrink: bool, events: usize, save: Option<&Path>) -> bool {
     let report = run(plan, true);
     if let Some(violation) = report.violation.as_ref().filter(|_| must_shrink) {
         say!("seed {} fails, {violation}\nshrinking {} operations", plan.seed(), plan.numbers().len());
         let short = shrink(plan, violation.check);
         say!("\n{short}");
-        let has_passed = replay(&short, false, events);
+        let has_passed = replay(&short, false, events, save);
         let numbers: Vec<_> = short.numbers().iter().map(usize::to_string).collect();
         say!("replay it with: make simulate SEED={} KEEP={} EVENTS=500", plan.seed(), numbers.join(","));
         return has_passed;
+    }
+    if let Some((path, Err(error))) = save.map(|path| (path, fs::write(path, plan.to_json()))) {
+        say!("FAILED, cannot write {}: {error}", path.display());
+        return false;
     }
     if must_shrink {
         say!("seed {} does not fail, so there is nothing to shrink\n", plan.seed());
@@ -125,7 +142,7 @@ fn search_for(duration: Duration, first: u64, lists_all: bool, must_shrink: bool
     let (seconds, hours) = (began.elapsed().as_secs_f64(), simulated.as_secs_f64() / 3_600.0);
     say!("{coverage}\n{runs} seeds, {events} steps and {hours:.1} simulated hours in {seconds:.0} s");
     if let Some((seed, _)) = failures.first().filter(|_| must_shrink) {
-        return replay(&Plan::draw(*seed), true, 60);
+        return replay(&Plan::draw(*seed), true, 60, None);
     }
     let missed = coverage.missed();
     let is_incomplete = duration >= LONG_SEARCH && !missed.is_empty();

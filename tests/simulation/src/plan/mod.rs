@@ -8,6 +8,7 @@ pub(crate) mod profile;
 use std::fmt;
 
 use rand::{SeedableRng as _, rngs::StdRng};
+use serde::{Deserialize, Serialize};
 
 use self::{
     operation::{BackEndOp, Operation},
@@ -27,8 +28,10 @@ const SMALL_STEPS_FROM: u64 = 4_000_000;
 const REGISTRY_FROM: u64 = 10_000_000;
 
 /// What a run does. The same plan gives the same run.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(bound(deserialize = "'de: 'static"))]
 pub struct Plan {
+    /// Also decides the delays of the run.
     pub(crate) seed: u64,
     pub(crate) profile: Profile,
     pub(crate) steps: Vec<Step>,
@@ -36,7 +39,8 @@ pub struct Plan {
     pub(crate) calm_at: Micros,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(bound(deserialize = "'de: 'static"))]
 pub(crate) struct Step {
     /// The position in the whole plan of the seed.
     pub(crate) number: usize,
@@ -84,6 +88,16 @@ impl Plan {
         }
         let calm_at = steps.last().map_or(0, |step| step.at) + 2 * SECOND;
         Self { seed, profile, steps, calm_at }
+    }
+
+    /// Reads a plan that [`Self::to_json`] has written. The text is never freed, because the plan's topics refer to it.
+    pub fn from_json(text: String) -> serde_json::Result<Self> {
+        serde_json::from_str(text.leak())
+    }
+
+    /// Returns the plan as JSON, with a line for each operation.
+    pub fn to_json(&self) -> String {
+        serde_json::to_string(self).expect("a plan has no maps").replace("{\"number\":", "\n{\"number\":") + "\n"
     }
 
     /// Returns the seed.

@@ -8,8 +8,10 @@ use cluster_proto::{
     profile::QuietHours,
     wake::{Form, Service},
 };
+use serde::{Deserialize, Serialize};
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[serde(bound(deserialize = "'de: 'static"))]
 pub(crate) enum Operation {
     Terminal(usize, TerminalOp),
     Phone(usize, PhoneOp),
@@ -19,7 +21,7 @@ pub(crate) enum Operation {
     Control(ControlFault),
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) enum TerminalOp {
     /// Opens a new connection, and ends the current one in this way.
     Connect {
@@ -55,7 +57,7 @@ pub(crate) enum TerminalOp {
     },
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) enum PhoneOp {
     /// Registers a new address.
     Register,
@@ -68,7 +70,7 @@ pub(crate) enum PhoneOp {
 }
 
 /// Zones and languages are indexes into `ZONES` and `LANGUAGES`.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) enum PeopleOp {
     SignIn {
         terminal: usize,
@@ -94,7 +96,7 @@ pub(crate) enum PeopleOp {
     Push(PersonalPush),
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct PersonalPush {
     /// `None` for everybody. A push to a user waits for a device, unless it has a local time.
     pub(crate) user: Option<usize>,
@@ -109,7 +111,7 @@ pub(crate) struct PersonalPush {
 }
 
 /// How a terminal ends a connection.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Farewell {
     Disconnect,
     /// The DISCONNECT is slower than what the terminal does next.
@@ -119,13 +121,14 @@ pub(crate) enum Farewell {
     Vanish,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Will {
     pub(crate) qos: Qos,
     pub(crate) delay_s: u32,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[serde(bound(deserialize = "'de: 'static"))]
 pub(crate) enum BackEndOp {
     Push(Push),
     /// Recalls one of the latest pushes; 0 is the last.
@@ -164,7 +167,8 @@ pub(crate) enum BackEndOp {
     },
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[serde(bound(deserialize = "'de: 'static"))]
 pub(crate) struct Push {
     pub(crate) to: Target,
     pub(crate) qos: Qos,
@@ -177,13 +181,13 @@ pub(crate) struct Push {
     pub(crate) fallback: Option<FallbackOptions>,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Waking {
     pub(crate) form: Form,
     pub(crate) grace_ms: u64,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) enum Target {
     Terminal(usize),
     Alias(usize),
@@ -194,7 +198,7 @@ pub(crate) enum Target {
     Topic(&'static str),
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Manner {
     Plain,
     Collapse(u32),
@@ -210,7 +214,7 @@ pub(crate) enum Manner {
     Staged,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) enum EdgeFault {
     /// Loses the link after so many more frames, counted across links. If `is_silent`, neither end notices.
     CutLink {
@@ -235,7 +239,7 @@ pub(crate) enum EdgeFault {
     },
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) enum ControlFault {
     /// The leader fails after so many more entries, and another is elected.
     ChangeLeader {
@@ -265,7 +269,7 @@ pub(crate) enum ControlFault {
 }
 
 /// How a leader fails.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Failure {
     /// Its process ends, and its links are reset.
     Crash,

@@ -5,10 +5,11 @@ use std::fmt;
 use cluster_proto::Level;
 use harness::Version;
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
+use serde::{Deserialize, Serialize};
 
 use crate::scheduler::{MS, Micros};
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Profile {
     pub(crate) edges: usize,
     pub(crate) shards: u16,
@@ -38,7 +39,7 @@ pub(crate) struct Profile {
     pub(crate) resume_step: Option<Micros>,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Timing {
     /// The usual delay of a frame or packet is below this.
     pub(crate) network: Micros,
@@ -53,7 +54,7 @@ pub(crate) struct Timing {
     pub(crate) drift: u64,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Limits {
     pub(crate) in_flight: u16,
     /// The window for the QoS 1 pushes of shares, if that is larger.
@@ -71,8 +72,9 @@ pub(crate) struct Limits {
     pub(crate) pushes_per_s: u64,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct TerminalKind {
+    #[serde(with = "StoredVersion")]
     pub(crate) version: Version,
     /// Otherwise it is anonymous.
     pub(crate) is_registered: bool,
@@ -86,6 +88,14 @@ pub(crate) struct TerminalKind {
     pub(crate) is_sleeper: bool,
     /// It asks for metadata and recall notices.
     pub(crate) has_metadata: bool,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(remote = "Version")]
+enum StoredVersion {
+    V31,
+    V311,
+    V5,
 }
 
 /// Returns one of the options.
