@@ -9,6 +9,7 @@ mod apps;
 mod audiences;
 mod bundles;
 mod categories;
+mod collapse;
 mod deferred;
 mod enough;
 mod eras;

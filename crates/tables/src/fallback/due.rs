@@ -130,7 +130,8 @@ fn process(
 
     let mut rest = next_terminals(txn, &push, &deadline, limit as usize + 1)?.into_iter();
     let terminals: RoaringBitmap = rest.by_ref().take(limit as usize).collect();
-    let mut by_state = selection.choose(txn, &terminals, deadline.is_for_over_quota)?;
+    let candidates = &terminals - quiet::superseded(txn, &push, &terminals, local_minutes)?;
+    let mut by_state = selection.choose(txn, &candidates, deadline.is_for_over_quota)?;
     quiet::postpone(txn, &push, &deadline, &mut row, &mut by_state, local_minutes)?;
     stream::append(txn, push.row.app, &deadline, &mut row, by_state)?;
     match rest.next() {

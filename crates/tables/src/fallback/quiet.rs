@@ -5,14 +5,15 @@
 use std::collections::BTreeMap;
 
 use cluster_proto::{
-    TerminalSet,
+    Level, TerminalSet,
     fallback::{DeadlineRow, FallbackRow},
     quiet::{CATCH_UP_MINUTES, MINUTE_MS},
 };
+use roaring::{MultiOps as _, RoaringBitmap};
 
 use super::stream;
 use crate::{
-    push::sets::PushSets,
+    push::{sets::PushSets, wake_sets::WakeSet},
     storage::{error::StoreError, keys, txn::Txn},
     terminal::quiet,
 };
@@ -22,6 +23,23 @@ const WAIT_MAX_MINUTES: u64 = 60;
 
 /// The minute of the day by time zone, as the leader saw it.
 pub(super) type LocalMinutes = BTreeMap<String, u16>;
+
+/// Returns those of `terminals` for which an ordinary push has superseded this urgent one, and is not held now.
+pub(super) fn superseded(
+    txn: &Txn<'_>,
+    push: &PushSets,
+    terminals: &RoaringBitmap,
+    local_minutes: &LocalMinutes,
+) -> Result<RoaringBitmap, StoreError> {
+    if txn.level() < Level::V0_4 || !txn.agreed.has_quiet_hours || !push.row.options.urgent {
+        return Ok(RoaringBitmap::new());
+    }
+    let superseded = WakeSet::SupersededUnlessQuiet.among(txn, push.id, terminals)?;
+    let clock = |zone: &str| local_minutes.get(zone).copied();
+    let held: RoaringBitmap =
+        quiet::by_minutes_left(txn, push.row.app, &superseded, 0, clock)?.into_values().union();
+    Ok(superseded - held)
+}
 
 /// Moves the terminals that must wait from `by_state` to new deadlines. The caller writes `row`.
 pub(super) fn postpone(

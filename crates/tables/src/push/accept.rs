@@ -216,7 +216,7 @@ fn update_fallbacks(
         return deadlines::start_for_over_quota(txn, sets);
     }
     if !is_online_only {
-        supersede::start(txn, sets, &pending.bitmap())?;
+        supersede::start(txn, sets, sets.id, &pending.bitmap())?;
     }
     deadlines::start(txn, sets, Slice::All)
 }

@@ -1,6 +1,9 @@
 //! Applies collapse keys: a new push replaces the app's older, unsent pushes with the same key, for the terminals that
 //! have received the new push or may still receive it.
 //!
+//! From level 9, *older* means released earlier to the terminal, which the ids of waves tell. Below that level, it
+//! means accepted earlier, released or not.
+//!
 //! An index maps (app, key, terminal) to the pending small pushes. A broad push has one index row, under the terminal
 //! number `ffffffff`. A new push that finds an older one in the index is marked. The leader, which knows what is in
 //! flight, goes through the index one part at a time, and proposes which terminals to collapse. The mark records the
@@ -15,7 +18,7 @@
 use std::collections::BTreeSet;
 
 use cluster_proto::{
-    DropReason, PushId, State, TerminalNo, TerminalSet,
+    DropReason, Level, PushId, State, TerminalNo, TerminalSet,
     rows::{AudienceRow, CollapseRow},
 };
 use roaring::RoaringBitmap;
@@ -31,7 +34,9 @@ use crate::{
         error::StoreError,
         keys,
         txn::Txn,
+        view::View,
     },
+    terminal::quiet,
 };
 
 /// Older pushes that a marked one replaces: one part of them.
@@ -80,12 +85,18 @@ pub(crate) fn replace(
         return Ok(Applied::Done); // it was done before, or more of it was released meanwhile
     }
     if let Some(new) = PushSets::open(txn, by)? {
-        let gets = gets(txn, &new)?;
-        for (push, in_flight) in pushes.iter().filter(|(push, _)| *push < by) {
+        let newer = Newer::of(txn, &new, txn.level())?;
+        for (push, in_flight) in pushes.iter().filter(|(push, _)| newer.may_replace(*push)) {
             let Some(mut old) = PushSets::open(txn, *push)? else { continue };
             let same_key = old.row.options.collapse_key == new.row.options.collapse_key;
             if same_key && old.row.app == new.row.app && old.row.settled_at_ms.is_none() {
-                old.collapse(txn, by, &gets, &in_flight.bitmap())?;
+                let mut terminals = newer.replaces(txn, &old)?;
+                // Quiet hours may hold the newer push whenever the terminal connects. Only apply spares these
+                // terminals, so that `in_flight` covers them even if their hours have been removed since the proposal.
+                if may_be_held_instead(txn, &old, new.row.options.urgent) {
+                    terminals -= quiet::with_hours(txn, old.row.app, &terminals)?;
+                }
+                old.collapse(txn, by, &terminals, &in_flight.bitmap())?;
                 old.close(txn)?;
             }
         }
@@ -97,6 +108,11 @@ pub(crate) fn replace(
     Ok(Applied::Done)
 }
 
+/// Returns whether quiet hours could hold a newer push, but not the one that it replaces.
+pub(super) fn may_be_held_instead(txn: &Txn<'_>, older: &PushSets, is_newer_urgent: bool) -> bool {
+    txn.level() >= Level::V0_4 && txn.agreed.has_quiet_hours && older.row.options.urgent && !is_newer_urgent
+}
+
 /// Marked pushes, in order.
 fn marked(tables: &impl Read, limit: usize) -> Result<Vec<PushId>, StoreError> {
     let found = tables.keys(&keys::collapses(), limit)?;
@@ -104,7 +120,7 @@ fn marked(tables: &impl Read, limit: usize) -> Result<Vec<PushId>, StoreError> {
 }
 
 /// What a marked push replaces: a part of at most `limit` rows of the index. `None`: it is not marked.
-fn to_collapse(tables: &impl Read, by: PushId, limit: usize) -> Result<Option<ToCollapse>, StoreError> {
+fn to_collapse(tables: &View, by: PushId, limit: usize) -> Result<Option<ToCollapse>, StoreError> {
     let Some(CollapseRow { after, released }) = read(tables, &keys::collapse(by))? else { return Ok(None) };
     let Some(new) = PushSets::open(tables, by)? else {
         return Ok(Some(ToCollapse { released, ..ToCollapse::default() }));
@@ -112,7 +128,8 @@ fn to_collapse(tables: &impl Read, by: PushId, limit: usize) -> Result<Option<To
     let Some(Keyed { app, key }) = new.keyed() else {
         return Ok(Some(ToCollapse { released, ..ToCollapse::default() }));
     };
-    let gets = gets(tables, &new)?;
+    let newer = Newer::of(tables, &new, tables.agreed.level)?;
+    let gets = &newer.gets;
     let mut found = BTreeSet::new();
     let (mut looked_at, mut last) = (0, None);
     // Replacing a broad push changes its sets in every block, and the rows of up to one terminal in 64.
@@ -133,10 +150,12 @@ fn to_collapse(tables: &impl Read, by: PushId, limit: usize) -> Result<Option<To
         tables.scan(&begin, keys::prefix_end(&prefix), &mut |row, _| {
             let (no, push) =
                 keys::collapse_key_of(row).ok_or_else(|| StoreError::damaged("collapse key", row))?;
-            if push < by && (no == BROAD || gets.contains(no.0)) {
+            // A long series of scheduled pushes must not take one command each.
+            let is_broad = no == BROAD && !(newer.follows_release && is_unreleased(tables, push)?);
+            if newer.may_replace(push) && (is_broad || gets.contains(no.0)) {
                 found.insert(push);
             }
-            looked_at += if no == BROAD { rows_per_broad } else { 1 };
+            looked_at += if is_broad { rows_per_broad } else { 1 };
             last = Some((no, push));
             Ok(looked_at < limit)
         })?;
@@ -149,12 +168,67 @@ fn to_collapse(tables: &impl Read, by: PushId, limit: usize) -> Result<Option<To
         // All of them, also those whose rows come in a later part: a push is collapsed as a whole.
         let old = PushSets::open(tables, push)?.filter(|old| old.row.withdrawn.is_none());
         let Some(old) = old else { continue };
-        let nos = old.pending_of(tables, &gets)?;
+        let nos = newer.replaces(tables, &old)?;
         if !nos.is_empty() {
             replaced.push((push, TerminalSet::from(nos)));
         }
     }
     Ok(Some(ToCollapse { replaced, released, next: last.filter(|_| looked_at >= limit) }))
+}
+
+fn is_unreleased(tables: &impl Read, push: PushId) -> Result<bool, StoreError> {
+    let release = PushSets::open(tables, push)?.and_then(|push| push.row.release);
+    Ok(release.is_some_and(|release| release.released == 0))
+}
+
+/// A push that replaces others.
+struct Newer<'a> {
+    push: &'a PushSets,
+    /// See [`gets`].
+    gets: RoaringBitmap,
+    /// Whether pushes are ordered by their release, instead of their acceptance.
+    follows_release: bool,
+    /// Its first and last place in that order.
+    first: PushId,
+    last: PushId,
+}
+
+impl<'a> Newer<'a> {
+    fn of(tables: &impl Read, push: &'a PushSets, level: Level) -> Result<Self, StoreError> {
+        let follows_release = level >= Level::V0_4;
+        let (first, last) = if follows_release { push.released_ids(tables)? } else { (push.id, push.id) };
+        Ok(Self { push, gets: gets(tables, push)?, follows_release, first, last })
+    }
+
+    /// No push is released before it is accepted, so its id alone can rule it out.
+    fn may_replace(&self, other: PushId) -> bool {
+        other < self.last && other != self.push.id
+    }
+
+    /// Returns the pending terminals of `other` for which it is the older push.
+    fn replaces(&self, tables: &impl Read, other: &PushSets) -> Result<RoaringBitmap, StoreError> {
+        let pending = other.pending_of(tables, &self.gets)?;
+        if !self.follows_release || pending.is_empty() {
+            return Ok(pending);
+        }
+        let (_, other_last) = other.released_ids(tables)?;
+        if other_last < self.first {
+            return other.released(tables, &pending);
+        }
+        // The two releases overlap, so their order differs from terminal to terminal.
+        let (mut own, mut others) = (self.push.by_wave(tables, &pending)?, other.by_wave(tables, &pending)?);
+        own.sort_unstable_by_key(|(wave, _)| *wave);
+        others.sort_unstable_by_key(|(wave, _)| *wave);
+        let mut others = others.into_iter().peekable();
+        let (mut earlier, mut replaced) = (RoaringBitmap::new(), RoaringBitmap::new());
+        for (wave, part) in own {
+            while let Some((_, released)) = others.next_if(|(id, _)| *id < wave) {
+                earlier |= released;
+            }
+            replaced |= part & &earlier;
+        }
+        Ok(replaced)
+    }
 }
 
 /// Those who have the push or may still get it: whoever it was recalled from, or would not be kept for, keeps the older.

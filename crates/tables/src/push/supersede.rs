@@ -3,12 +3,18 @@
 //! Delivery states cannot show that, because only a pending terminal becomes collapsed. A release searches a bounded
 //! part of the index of open deadlines. The rest of the search joins the queue of deadlines at the time of the
 //! release, so it finishes before any later deadline is processed.
+//!
+//! As for [`collapse`], *older* means released earlier from level 9, and accepted earlier below it.
 
-use cluster_proto::{AppId, PushId, TerminalNo, limits::SMALL_AUDIENCE_MAX};
+use std::collections::BTreeMap;
+
+use cluster_proto::{
+    AppId, Level, PushId, State, TerminalNo, limits::SMALL_AUDIENCE_MAX, rows::ReleasePhase,
+};
 use roaring::RoaringBitmap;
 
 use super::{
-    broad,
+    broad, collapse,
     collapse_keys::{BROAD, Keyed},
     sets::PushSets,
     wake_sets::WakeSet,
@@ -26,16 +32,19 @@ const RELEASE_LIMIT: u64 = 16 * 1024;
 /// The entry of a broad push counts as this many. Apply depends on this.
 const BROAD_COST: u64 = 512;
 
-/// Must be called when a push that waits for offline terminals is released to `terminals`.
+/// Must be called when a push that waits for offline terminals is released to `terminals`, under the id `wave`.
 pub(super) fn start(
     txn: &mut Txn<'_>,
     newer: &PushSets,
+    wave: PushId,
     terminals: &RoaringBitmap,
 ) -> Result<(), StoreError> {
     let Some(Keyed { app, key }) = newer.keyed().filter(|_| txn.agreed.has_fallbacks) else { return Ok(()) };
     if !terminals.is_empty() {
         let from = keys::fallback_key(app, key, TerminalNo(0), PushId(0));
-        Search { released_ms: txn.now_ms(), newer: newer.id, from }.run(txn, terminals, RELEASE_LIMIT)?;
+        let place = if txn.level() >= Level::V0_4 { wave } else { newer.id };
+        let search = Search { released_ms: txn.now_ms(), newer: place, from };
+        search.run(txn, Some(newer), terminals, RELEASE_LIMIT)?;
     }
     Ok(())
 }
@@ -43,6 +52,7 @@ pub(super) fn start(
 /// A search for the pushes that one release supersedes.
 pub(crate) struct Search {
     released_ms: u64,
+    /// The place of the release in the order of pushes: from level 9 the id of its wave, and else that of its push.
     newer: PushId,
     /// The index key at which it continues.
     from: Key,
@@ -59,15 +69,26 @@ impl Search {
         let key = keys::supersede_search(self.released_ms, self.newer, &self.from);
         let terminals = txn.show(&key, |bytes| decode_set(&key, bytes))?.transpose()?.unwrap_or_default();
         txn.delete_timer(self.app()?, key);
-        self.run(txn, &terminals, limit)
+        let push = PushSets::open(txn, self.newer)?;
+        self.run(txn, push.as_ref(), &terminals, limit)
     }
 
     fn app(&self) -> Result<AppId, StoreError> {
         keys::app_of(&self.from).ok_or_else(|| StoreError::damaged("collapse key", &self.from))
     }
 
-    fn run(&self, txn: &mut Txn<'_>, terminals: &RoaringBitmap, limit: u64) -> Result<u64, StoreError> {
-        let (mut found, mut cost, mut next) = (Vec::new(), 0, None);
+    /// `push` is the newer push, unless it is purged.
+    fn run(
+        &self,
+        txn: &mut Txn<'_>,
+        push: Option<&PushSets>,
+        terminals: &RoaringBitmap,
+        limit: u64,
+    ) -> Result<u64, StoreError> {
+        let own = push.map(|push| push.id);
+        let is_urgent = push.is_none_or(|push| push.row.options.urgent);
+        let mut found = BTreeMap::<PushId, RoaringBitmap>::new();
+        let (mut cost, mut next) = (0, None);
         for (from, end) in self.ranges(terminals) {
             txn.scan(&from, end, &mut |entry, _| {
                 if cost >= limit {
@@ -77,8 +98,8 @@ impl Search {
                 let (no, older) =
                     keys::collapse_key_of(entry).ok_or_else(|| StoreError::damaged("collapse key", entry))?;
                 cost += if no == BROAD { BROAD_COST } else { 1 };
-                if older < self.newer && (no == BROAD || terminals.contains(no.0)) {
-                    found.push((no, older));
+                if older < self.newer && Some(older) != own && (no == BROAD || terminals.contains(no.0)) {
+                    found.entry(older).or_default().insert(no.0);
                 }
                 Ok(true)
             })?;
@@ -88,13 +109,48 @@ impl Search {
                 break;
             }
         }
-        for (no, older) in found {
+        for (older, entries) in found {
+            let is_broad = entries.contains(BROAD.0);
+            let mut replaced = if is_broad { terminals.clone() } else { entries };
+            if txn.level() >= Level::V0_4
+                && let Some(sets) = PushSets::open_whole(txn, older)?
+            {
+                replaced -= self.released_later(txn, &sets, &replaced)?;
+                if collapse::may_be_held_instead(txn, &sets, is_urgent) {
+                    WakeSet::SupersededUnlessQuiet.add(txn, older, &replaced)?;
+                    continue;
+                }
+            }
             // Entries with nobody left are removed, so that a long series does not make each search longer.
-            if mark(txn, older, no, terminals)? {
-                txn.delete(keys::fallback_key_beside(&self.from, no, older));
+            for no in mark(txn, older, is_broad, replaced)? {
+                txn.delete(keys::fallback_key_beside(&self.from, TerminalNo(no), older));
             }
         }
         Ok(cost)
+    }
+
+    /// Returns those of `terminals` to which another push was released after this release, or is still to be.
+    fn released_later(
+        &self,
+        txn: &Txn<'_>,
+        other: &PushSets,
+        terminals: &RoaringBitmap,
+    ) -> Result<RoaringBitmap, StoreError> {
+        let mut later = RoaringBitmap::new();
+        let Some(release) = other.row.release else { return Ok(later) };
+        if release.phase != ReleasePhase::Done {
+            // A terminal whose local time was missed has expired without a wave, and its deadline is running.
+            later = terminals - other.released(txn, terminals)? - other.whole(txn, State::Expired)?;
+        }
+        // Only a search that was queued can have been overtaken.
+        if txn.push_id(txn.head.last_push) > self.newer {
+            for (wave, part) in other.by_wave(txn, terminals)? {
+                if wave > self.newer {
+                    later |= part;
+                }
+            }
+        }
+        Ok(later)
     }
 
     /// Returns the ranges of the index that remain to be searched, in order.
@@ -114,20 +170,21 @@ impl Search {
     }
 }
 
-/// Supersedes the push of one index entry. Returns whether that took the entry's last terminal.
+/// Supersedes a push for `terminals`. Returns the numbers of its index entries that have nobody left.
 fn mark(
     txn: &mut Txn<'_>,
     older: PushId,
-    no: TerminalNo,
-    terminals: &RoaringBitmap,
-) -> Result<bool, StoreError> {
-    if no != BROAD {
-        WakeSet::Superseded.add(txn, older, &RoaringBitmap::from([no.0]))?;
-        return Ok(true);
+    is_broad: bool,
+    terminals: RoaringBitmap,
+) -> Result<RoaringBitmap, StoreError> {
+    if !is_broad {
+        WakeSet::Superseded.add(txn, older, &terminals)?;
+        return Ok(terminals);
     }
-    let gained = terminals - WakeSet::Superseded.among(txn, older, terminals)?;
+    let gained = &terminals - WakeSet::Superseded.among(txn, older, &terminals)?;
     WakeSet::Superseded.add(txn, older, &gained)?;
-    Ok(!gained.is_empty() && is_wholly_superseded(txn, older)?)
+    let is_finished = !gained.is_empty() && is_wholly_superseded(txn, older)?;
+    Ok(is_finished.then_some(BROAD.0).into_iter().collect())
 }
 
 fn is_wholly_superseded(tables: &impl Read, push: PushId) -> Result<bool, StoreError> {

@@ -31,6 +31,8 @@ pub(crate) enum WakeSet {
     AcceptedBy(Service),
     /// A newer push with the same collapse key was released to the terminal before its fallback deadline.
     Superseded,
+    /// Like [`Self::Superseded`], but this push is urgent and the newer one is not, so quiet hours may hold that one.
+    SupersededUnlessQuiet,
     /// The terminal was handed over to the fallback webhook.
     HandedOver,
     /// The terminal was the first device of its user to be [enough](super::enough).
@@ -48,6 +50,7 @@ impl WakeSet {
             Self::Exposed => 1,
             Self::Marked(mark) => mark.code(),
             Self::Superseded => 2,
+            Self::SupersededUnlessQuiet => 0x1e,
             Self::Fetched => 0x1f,
             Self::AcceptedBy(service) => 0x20 + service as u8,
             Self::First => 3,

@@ -152,7 +152,7 @@ impl WaveWriter<'_> {
         };
         let Some(message) = sets.message_in(txn, slice.text())? else { return Ok(()) };
         if message.qos != Qos::AtMostOnce && !self.is_online_only {
-            supersede::start(txn, sets, &pending)?;
+            supersede::start(txn, sets, wave, &pending)?;
         }
         txn.effects.push(Effect::Accepted(Arc::new(AcceptedPush {
             head: sets.row.options.head(wave, slice.expires_at_ms(sets.row.expires_at_ms)),

@@ -61,13 +61,7 @@ pub(crate) fn by_minutes_left(
     local_minute: impl Fn(&str) -> Option<u16>,
 ) -> Result<BTreeMap<u16, RoaringBitmap>, StoreError> {
     let defaults = profile::defaults(tables, app)?;
-    let mut registered = terminals.clone();
-    let temporary = terminals.iter().rev().take_while(|no| !TerminalNo(*no).is_registered());
-    registered.remove_biggest(temporary.count() as u64);
-
-    let own_hours = profile::by_quiet_hours(tables, app, &registered)?;
-    let mut by_hours = with_default(own_hours, registered, defaults.quiet_hours.unwrap_or(QuietHours::OFF));
-    by_hours.retain(|hours, _| !hours.is_off());
+    let by_hours = by_hours(tables, app, terminals, defaults.quiet_hours)?;
     let with_hours: RoaringBitmap = by_hours.values().union();
 
     // There are far fewer local times than zones.
@@ -87,6 +81,33 @@ pub(crate) fn by_minutes_left(
     }
     found.retain(|_, group| !group.is_empty());
     Ok(found)
+}
+
+/// Returns those of `terminals` that have quiet hours at any time of the day.
+pub(crate) fn with_hours(
+    tables: &impl Read,
+    app: AppId,
+    terminals: &RoaringBitmap,
+) -> Result<RoaringBitmap, StoreError> {
+    let default = profile::defaults(tables, app)?.quiet_hours;
+    Ok(by_hours(tables, app, terminals, default)?.into_values().union())
+}
+
+/// Groups terminals by the quiet hours that apply to them. Those without any are in no group.
+fn by_hours(
+    tables: &impl Read,
+    app: AppId,
+    terminals: &RoaringBitmap,
+    default: Option<QuietHours>,
+) -> Result<BTreeMap<QuietHours, RoaringBitmap>, StoreError> {
+    let mut registered = terminals.clone();
+    let temporary = terminals.iter().rev().take_while(|no| !TerminalNo(*no).is_registered());
+    registered.remove_biggest(temporary.count() as u64);
+
+    let own_hours = profile::by_quiet_hours(tables, app, &registered)?;
+    let mut groups = with_default(own_hours, registered, default.unwrap_or(QuietHours::OFF));
+    groups.retain(|hours, _| !hours.is_off());
+    Ok(groups)
 }
 
 /// Adds those of `all` that are in no group to the group of the default value.

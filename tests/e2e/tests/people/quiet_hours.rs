@@ -54,6 +54,24 @@ fn held_pushes_arrive_once_and_in_order_when_the_terminal_is_no_longer_quiet() {
 }
 
 #[test]
+fn a_held_push_does_not_replace_an_urgent_one() {
+    let nodes = nodes();
+    let _steady = nodes.steady();
+    let [from, to] = night();
+    let ([phone, tv], key) = (["phone", "tv"].map(|kind| nodes.registered(kind)), unique("order"));
+    nodes.command(&["terminal", "register", &phone, "--quiet-hours", &format!("{from}-{to}")]);
+    let push = |more: &[&str]| {
+        let options = ["--topic", "news", "--collapse-key", &key, "--ttl", "9h"];
+        nodes.push(&format!("terminal:{phone},{tv}"), &[&options[..], more].concat())
+    };
+    let urgent = push(&["--payload", "at the door", "--urgent"]);
+    push(&["--payload", "rate us"]);
+    eventually("the terminal without quiet hours loses the push", || nodes.count(urgent, "collapsed") == 1);
+    let mut client = Client::open_with(nodes.mqtt(EDGE), &Connect::new(V5, &phone)).0;
+    assert_eq!(client.take().text(), "at the door");
+}
+
+#[test]
 fn topic_pushes_are_held_for_a_quiet_subscriber_or_dropped_if_it_is_best_effort() {
     let nodes = nodes();
     let _steady = nodes.steady();

@@ -1,6 +1,6 @@
 //! Tests how pushes with a collapse key replace older ones.
 
-use cluster_proto::command::PushOptions;
+use cluster_proto::command::{Pace, PushOptions, ReleasePlan};
 
 use super::*;
 
@@ -175,4 +175,23 @@ fn a_recall_of_a_replaced_push_leaves_who_was_replaced_collapsed() {
     assert!(w.state_has(old, State::Cancelled, nos[1]));
     w.receipt(a, 1, old, nos[0], Outcome::NotWritten);
     assert!(w.state_has(old, State::Collapsed, nos[0]));
+}
+
+#[test]
+fn a_scheduled_push_outlasts_a_later_one_and_replaces_it_at_its_time() {
+    let mut w = World::new();
+    w.apply(CommandBody::Raise { level: Level::V0_4, settings: ClusterSettings::default() });
+    let nos = w.register(&["tv-1", "tv-2"]);
+    let a = w.link_edge(1);
+    w.online(a, "tv-1");
+    let CommandBody::AcceptPush(mut push) = keyed(&["tv-1", "tv-2"]) else { unreachable!() };
+    push.options.release = Some(ReleasePlan { not_before_ms: w.now.wall_ms + 1_000, pace: Pace::AtOnce });
+    w.apply(CommandBody::AcceptPush(push));
+    let scheduled = w.tables.applied().last_push;
+    let immediate = push_keyed(&mut w, &["tv-1", "tv-2"]);
+    w.take(a);
+    w.pass(1_000);
+    assert!(nos.iter().all(|no| w.state_has(scheduled, State::Pending, *no)));
+    assert!(w.state_has(immediate, State::Collapsed, nos[1]), "not in flight");
+    assert_eq!(withdrawals(&w.take(a)), [(immediate, TerminalSet::one(nos[0]))]);
 }

@@ -48,6 +48,13 @@ impl PushSets {
         }
     }
 
+    /// Returns the first and the last id under which the push is released. Without waves, both are its own.
+    pub(in crate::push) fn released_ids(&self, tables: &impl Read) -> Result<(PushId, PushId), StoreError> {
+        let waves = self.waves(tables)?;
+        let ids = || waves.iter().map(|(wave, _)| *wave);
+        Ok(ids().min().zip(ids().max()).unwrap_or((self.id, self.id)))
+    }
+
     /// Returns those of a set that are in the part.
     pub(crate) fn in_part(
         &self,

@@ -24,8 +24,8 @@ pub(crate) fn deadline(due_ms: u64, push: PushId, ordinal: u32) -> Key {
     Builder(deadlines()).u64(due_ms).u64(push.0).u32(ordinal).done()
 }
 
-/// (time, push, next [`fallback_key`]) → the terminals of a release that has more fallbacks to supersede. It is queued
-/// among the [`deadline`] keys, which are shorter.
+/// (time, push or wave, next [`fallback_key`]) → the terminals of a release that has more fallbacks to supersede. It is
+/// queued among the [`deadline`] keys, which are shorter.
 pub(crate) fn supersede_search(released_ms: u64, push: PushId, from: &[u8]) -> Key {
     let mut key = Builder(deadlines()).u64(released_ms).u64(push.0).done();
     key.extend(from);
