@@ -53,6 +53,14 @@ export class Backend {
     await this.api.post(`/pushes/${push}:cancel`);
   }
 
+  async hold(push: string): Promise<void> {
+    await this.api.post(`/pushes/${push}:hold`);
+  }
+
+  async resume(push: string): Promise<void> {
+    await this.api.post(`/pushes/${push}:resume`);
+  }
+
   async act(verb: 'kick' | 'revoke' | 'logOut' | 'testWake'): Promise<void> {
     await this.api.post(`/terminals/${this.terminal}:${verb}`);
   }

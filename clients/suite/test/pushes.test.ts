@@ -35,6 +35,24 @@ describe.concurrent.each(channels)('pushes over %s', (channel) => {
     expect(device.handled).toEqual([id]);
   });
 
+  test('1.2 3.1 a scheduled push replaces one that was accepted after it, and can be recalled', async ({
+    device,
+    backend,
+  }) => {
+    await device.start(channel);
+    const release = { at: new Date(Date.now() + 2000).toISOString() };
+    const scheduled = await backend.push({ collapseKey: 'order', release, topic: 'scheduled' });
+    await backend.hold(scheduled);
+    await device.receive({ collapseKey: 'order' });
+    await backend.resume(scheduled);
+    await device.until(() => assert.lengthOf(device.pushes, 2));
+    const { id, topic } = device.pushes[1]!;
+    expect(topic).toBe('scheduled');
+    await backend.recall(scheduled);
+    await device.until(() => assert.isNotEmpty(device.recalls));
+    expect(device.recalls).toMatchObject([{ id }]);
+  });
+
   test('1.2 a push whose handler fails is handled again', async ({ device }) => {
     await device.start(channel);
     device.onPush = vi.fn().mockRejectedValueOnce(new Error('the disk is full'));

@@ -16,7 +16,10 @@ export interface Notification {
 }
 
 export interface Push {
-  /** The id that the backend got. A string, because it may not fit a number. */
+  /**
+   * The id that the backend got, or the wave's id if the push has a collapse key and was not released at once. The API
+   * accepts both. A string, because it may not fit a number.
+   */
   id: string;
   /** The id of this terminal's wave, if it differs. */
   wave?: string;

@@ -96,7 +96,7 @@ function standingOf(push: Signal, { handled, recalled }: State): Standing {
   // A node that sends no metadata names only the wave.
   const wave = (of: Signal): string => of.wave ?? of.id;
   const isSame = (other: Handled): boolean => other.id === push.id || wave(other) === wave(push);
-  // The cluster collapses in the order of acceptance, and an older push can have the later wave.
+  // The ids that the cluster sends for one collapse key ascend in the order in which the pushes replace each other.
   const isNewer = (other: Handled): boolean => other.tag === push.tag && BigInt(other.id) > BigInt(push.id);
   if (handled.some(isSame)) return 'duplicate';
   return recalled.includes(push.id) || handled.some(isNewer) ? 'obsolete' : 'new';

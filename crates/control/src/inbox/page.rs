@@ -91,7 +91,7 @@ impl Reader<'_> {
                 }
                 self.page_size += size;
                 self.pushes.push(InboxPush {
-                    id: row.of,
+                    id: self.tables.shown_as(wave).unwrap_or(row.of),
                     wave,
                     time_ms,
                     expires_at_ms: self.tables.true_ms(push.expires_at_ms),

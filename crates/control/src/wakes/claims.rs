@@ -114,7 +114,7 @@ impl WakeSender {
         let (_, id) = self.tables.whole_push(wave)?;
         let push = self.tables.push(wave)?;
         let envelope = Envelope {
-            id,
+            id: self.tables.shown_as(wave)?,
             wave,
             time_ms: self.tables.released_at_ms(wave)?,
             expires_at_ms: self.tables.true_ms(push.expires_at_ms),

@@ -42,14 +42,20 @@ impl Tables {
             Ok((is_dismissed || is_recalled(view, push)? && push.state_of(view, no)?.is_some())
                 .then_some(push.id))
         })??;
-        Some(Recall { id, wave: self.dispatched_to(id, no)? })
+        let wave = self.dispatched_to(id, no)?;
+        Some(Recall { id: self.shown_as(wave)?, wave })
+    }
+
+    /// Returns the id by which terminals know the push that is dispatched under `wave`.
+    pub fn shown_as(&self, wave: PushId) -> Option<PushId> {
+        self.ask_push(wave, |view, push| shown_as(view, push, wave))
     }
 
     /// Returns the metadata of a push, without reading its message.
     pub fn push_metadata(&self, id: PushId) -> Option<PushMetadata> {
         self.ask_push(id, |view, push| {
             Ok(PushMetadata {
-                id: push.id,
+                id: shown_as(view, push, id)?,
                 time_ms: release::released_at_ms(view, id, push)?,
                 expires_at_ms: view.agreed.time.true_ms(push.expires_at_ms()),
                 urgent: push.row.options.urgent,
@@ -70,8 +76,10 @@ impl Tables {
             let (mut upto, mut recalls, mut audience_len) = (after, Vec::new(), 0);
             for (position, id) in page {
                 upto = position;
+                let push = PushSets::open_whole(tables, id)?;
                 for (wave, part) in recipients(tables, position, id)? {
                     audience_len += part.len();
+                    let id = push.as_ref().map_or(Ok(id), |push| shown_as(tables, push, wave))?;
                     recalls.push((Recall { id, wave }, part));
                 }
                 if audience_len >= PAGE_AUDIENCE_MAX {
@@ -81,6 +89,14 @@ impl Tables {
             Ok(Some((upto, recalls)))
         })
     }
+}
+
+/// Terminals know a push by its own id. But of the pushes with one collapse key they show the one with the highest id,
+/// so such a push takes the id of its wave if it was released after its acceptance. Only the waves of level 9 record
+/// that, so an upgrade changes no id.
+fn shown_as(tables: &impl Read, push: &PushSets, wave: PushId) -> Result<PushId, StoreError> {
+    let is_late = wave != push.id && push.keyed().is_some() && tables.get(&keys::wave_time(wave))?.is_some();
+    Ok(if is_late { wave } else { push.id })
 }
 
 /// Returns the positions and pushes of the next recalls and dismissals.

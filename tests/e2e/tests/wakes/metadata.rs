@@ -107,6 +107,59 @@ fn metadata_and_notices_of_waves_name_the_whole_push() {
     assert_eq!(clients.each_mut().map(notice), [id.as_str(); 2]);
 }
 
+/// Returns the options of a push with a collapse key that is due in so many seconds.
+fn due_in(seconds: i64, key: &str) -> [String; 4] {
+    let at = jiff::Timestamp::now() + jiff::SignedDuration::from_secs(seconds);
+    ["--at".to_owned(), at.to_string(), "--collapse-key".to_owned(), key.to_owned()]
+}
+
+#[test]
+fn editing_one_scheduled_push_keeps_the_later_ones_with_its_collapse_key() {
+    let nodes = nodes();
+    let _steady = nodes.steady();
+    let (mut client, away, key) = (terminal(&nodes, EDGE), nodes.registered("away"), unique("briefing"));
+    let to = format!("{},{away}", client.id);
+    let schedule = |seconds| push(&nodes, &to, &due_in(seconds, &key).each_ref().map(String::as_str));
+    let [monday, tuesday] = [3_600, 7_200].map(schedule);
+    let sunday = push(&nodes, &to, &["--collapse-key", &key]);
+    assert_eq!(metadata(&client.take())["id"], sunday.to_string());
+
+    // These are the steps of the console's Edit.
+    nodes.command(&["hold", &monday.to_string()]);
+    schedule(3);
+    nodes.command(&["cancel", &monday.to_string()]);
+    client.take();
+    eventually("the edited push replaces the released one", || nodes.count(sunday, "collapsed") == 1);
+    assert_eq!([nodes.count(monday, "cancelled"), nodes.count(tuesday, "pending")], [2, 2]);
+}
+
+#[test]
+fn a_scheduled_push_follows_an_immediate_one_under_a_higher_id_that_reports_and_notices_use() {
+    let nodes = nodes();
+    let _steady = nodes.steady();
+    let (mut client, away, key) = (terminal(&nodes, EDGE), nodes.registered("away"), unique("order"));
+    let to = format!("{},{away}", client.id);
+    let courier = push(&nodes, &to, &due_in(5, &key).each_ref().map(String::as_str));
+    nodes.command(&["hold", &courier.to_string()]);
+    let confirmed = push(&nodes, &to, &["--collapse-key", &key]);
+    nodes.command(&["resume", &courier.to_string()]);
+    let [first, second] = [(); 2].map(|()| metadata(&client.take()));
+    let id = second["id"].as_str().unwrap();
+    assert_eq!(
+        (first["id"].as_str().unwrap(), &first["tag"]),
+        (confirmed.to_string().as_str(), &second["tag"])
+    );
+    assert!(id.parse::<u64>().unwrap() > confirmed, "{second}");
+    eventually("the earlier release is replaced", || nodes.count(confirmed, "collapsed") == 1);
+
+    assert_eq!(client.publish("$carillon/opened", id, 1), 0);
+    assert_eq!(nodes.count(courier, "opened"), 1);
+    nodes.command(&["cancel", &courier.to_string()]);
+    assert_eq!(notice(&mut client), id);
+    client.send(&build::Publish::new(SHOWN, id).bytes(V5));
+    assert_eq!(notice(&mut client), id);
+}
+
 #[test]
 fn the_recall_of_a_settled_campaign_reaches_only_the_clients_that_asked() {
     let nodes = nodes();

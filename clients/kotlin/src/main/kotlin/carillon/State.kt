@@ -27,7 +27,7 @@ internal data class State(
 ) {
     fun hasHandled(id: String): Boolean = handled.any { it.id == id }
 
-    /** Ids grow in the order in which pushes are accepted. */
+    /** The ids of one collapse key ascend in the order in which the pushes replace each other. */
     fun isOvertaken(id: String, tag: String): Boolean =
         id != TEST_ID && handled.any { it.tag == tag && it.id.toLong() > id.toLong() }
 
