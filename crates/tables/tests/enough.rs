@@ -220,3 +220,35 @@ fn a_report_counts_only_once_the_push_is_released() {
         assert_eq!(dismissed(&store, push), set([2, 3]));
     }
 }
+
+#[test]
+fn a_dismissal_also_removes_the_earlier_push_that_the_dismissed_one_would_have_replaced() {
+    for size in SIZES {
+        let mut store = store(size);
+        store.apply(CommandBody::Raise { level: Level::V0_4, settings: ClusterSettings::default() });
+        let keyed = |key: &str| {
+            let mut push = to_all();
+            push.options.collapse_key = Some(key.to_owned());
+            push
+        };
+        let [earlier, other] = ["order", "score"].map(|key| send_with(&mut store, keyed(key), Vec::new()));
+        let mut scheduled = keyed("order");
+        scheduled.options.release =
+            Some(ReleasePlan { not_before_ms: store.at_ms + 1_000, pace: Pace::AtOnce });
+        let later = send_with(&mut store, scheduled, Vec::new());
+        let newer = send_with(&mut store, keyed("order"), vec![AcceptOption::Enough(Enough::Opened)]);
+        store.at_ms += 1_000;
+        store.apply(CommandBody::ReleasePushes { limit: 1 });
+        for push in [earlier, other, later] {
+            store.receipt(push, Outcome::Delivered, set(1..=size));
+        }
+        open(&mut store, newer, 1);
+        let told = |push| set((1..=10).filter(|no| store.tables.recall_for(push, TerminalNo(*no)).is_some()));
+        assert_eq!([earlier, other, later].map(told), [set([2, 3]), set([]), set([])]);
+
+        store.receipt(newer, Outcome::Delivered, set(1..=size));
+        store.purge();
+        store.finish_deferred();
+        assert!(store.tables.rows_by_tag().unwrap().into_iter().all(|(tag, _)| tag != 0xf8));
+    }
+}

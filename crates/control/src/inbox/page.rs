@@ -40,7 +40,9 @@ pub(super) fn read(
     is_quiet: bool,
 ) -> (InboxPage, u64) {
     shown.retain(|push| {
-        tables.is_dismissed(*push, no) || tables.is_recalled(*push) && tables.state_of(*push, no).is_some()
+        tables.is_dismissed(*push, no)
+            || tables.is_outdated(*push, no)
+            || tables.is_recalled(*push) && tables.state_of(*push, no).is_some()
     });
     let mut reader = Reader { tables, pushes: Vec::new(), after, page_size: 0, read_size: 0, searches: 0 };
     let next = reader.fill(no, now_ms, is_quiet).then_some(reader.after);

@@ -15,7 +15,7 @@ use cluster_proto::{
 use roaring::{MultiOps as _, RoaringBitmap};
 
 use super::{
-    dismissals,
+    dismissals, outdated,
     recipients::{self, Recipients},
     sets::PushSets,
     wake_sets::WakeSet,
@@ -68,13 +68,14 @@ pub(super) fn attach(txn: &mut Txn<'_>, push: PushId, enough: Enough) {
 }
 
 /// Removes the rows of a purged push, and returns how many sets it had.
-pub(crate) fn forget(txn: &mut Txn<'_>, push: PushId) -> Result<u64, StoreError> {
-    if !txn.agreed.has_enough || txn.get(&keys::enough(push))?.is_none() {
+pub(crate) fn forget(txn: &mut Txn<'_>, push: &PushSets) -> Result<u64, StoreError> {
+    if !txn.agreed.has_enough || txn.get(&keys::enough(push.id))?.is_none() {
         return Ok(0);
     }
-    txn.delete(keys::enough(push));
-    let sets = txn.keys(&keys::wake_sets(push), usize::MAX)?;
-    let count = sets.len() as u64;
+    txn.delete(keys::enough(push.id));
+    let indexed = outdated::forget(txn, push);
+    let sets = txn.keys(&keys::wake_sets(push.id), usize::MAX)?;
+    let count = indexed + sets.len() as u64;
     sets.into_iter().for_each(|key| txn.delete(key));
     Ok(count)
 }
@@ -150,6 +151,7 @@ fn dismiss_others(
     WakeSet::Dismissed.add(txn, push.id, &others)?;
     dismissals::queue(txn, &push, &(late | &others))?;
     if !others.is_empty() {
+        outdated::index(txn, &push, &others);
         push.take_back(txn, &others, State::Dropped(DropReason::OtherDevice))?;
         push.close(txn)?;
     }

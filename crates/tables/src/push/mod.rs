@@ -35,6 +35,7 @@ pub(super) mod log_out;
 #[cfg(test)]
 mod long_read_tests;
 pub(super) mod members;
+mod outdated;
 pub(super) mod overdue;
 pub(super) mod owed;
 pub(super) mod owed_count;

@@ -35,9 +35,10 @@ impl Tables {
         self.ask_push(push, is_recalled).unwrap_or(false)
     }
 
-    /// Returns the recall or dismissal of a push, if the push had been released to this terminal.
+    /// Returns the recall or dismissal of a push, if the push had been released to this terminal. The dismissal of a
+    /// newer push with its collapse key counts too.
     pub fn recall_for(&self, push: PushId, no: TerminalNo) -> Option<Recall> {
-        let is_dismissed = self.is_dismissed(push, no);
+        let is_dismissed = self.is_dismissed(push, no) || self.is_outdated(push, no);
         let id = self.ask_push(push, |view, push| {
             Ok((is_dismissed || is_recalled(view, push)? && push.state_of(view, no)?.is_some())
                 .then_some(push.id))

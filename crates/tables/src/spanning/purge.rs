@@ -197,7 +197,7 @@ fn remove_alone(txn: &mut Txn<'_>, push: &PushSets) -> Result<u64, StoreError> {
     let mut rows = release::remove_waves(txn, push)?;
     rows += (written::forget(txn, &[id])? + wake_sets::forget(txn, row.app, id)?) as u64;
     rows += hand_overs::forget(txn, push)?;
-    rows += enough::forget(txn, id)?;
+    rows += enough::forget(txn, push)?;
     waiting::forget(txn, push)?;
     if AppReceipt::ALL.into_iter().any(|what| push.count_reported(what) > 0) {
         late_reports::forget(txn, id)?;

@@ -56,6 +56,31 @@ fn opening_on_one_device_dismisses_or_withdraws_the_push_on_the_others() {
 }
 
 #[test]
+fn a_device_that_missed_the_dismissed_push_removes_the_earlier_one_with_its_collapse_key() {
+    let nodes = nodes();
+    let _steady = nodes.steady();
+    let (user, key) = (unique("user"), unique("order"));
+    let ids = [(); 2].map(|()| device(&nodes, &user));
+    let [mut phone, mut tablet] = [0, 1].map(|n| connect(&nodes, &ids[n]));
+    let push = |topic: &str| {
+        nodes
+            .push(&format!("alias:{user}"), &["--topic", topic, "--collapse-key", &key, "--enough", "opened"])
+    };
+    let earlier = push("on-its-way");
+    assert_eq!([phone.take().topic, tablet.take().topic], ["on-its-way", "on-its-way"]);
+    eventually("both devices have it", || nodes.count(earlier, "delivered") == 2);
+    tablet.bye();
+
+    let newer = push("cancelled");
+    assert_eq!(phone.take().topic, "cancelled");
+    assert_eq!(phone.publish("$carillon/opened", &newer.to_string(), 1), 0);
+    eventually("the tablet is settled", || nodes.count(newer, "pending") == 0);
+    let mut tablet = connect(&nodes, &ids[1]);
+    tablet.send(&build::Publish::new("$carillon/shown", &earlier.to_string()).bytes(V5));
+    assert_dismissed(&mut tablet, &earlier.to_string());
+}
+
+#[test]
 fn the_option_is_refused_where_it_could_have_no_effect() {
     let nodes = nodes();
     let _steady = nodes.steady();

@@ -1,8 +1,8 @@
 //! Keys for pushes that end early for some of their terminals.
 
-use cluster_proto::{PushId, State};
+use cluster_proto::{AppId, PushId, State, TerminalNo};
 
-use super::{Builder, Key, tag};
+use super::{Builder, Key, push_of, tag};
 
 /// Exists once any push has had the option `enough`.
 pub(crate) fn has_enough() -> Key {
@@ -37,4 +37,20 @@ pub(crate) fn dismissals() -> Key {
 /// (position among the recalls, push) → the terminals to notify.
 pub(crate) fn dismissal(position: u64, push: PushId) -> Key {
     Builder(dismissals()).u64(position).u64(push.0).done()
+}
+
+/// The prefix of one terminal's [`dismissed`] keys with one collapse key.
+pub(crate) fn dismissed_for(app: AppId, key: &str, no: TerminalNo) -> Key {
+    Builder::new(tag::DISMISSED).u32(app.0).text(key).u32(no.0).done()
+}
+
+/// (app, collapse key, terminal, push): the push was dismissed for the terminal. Laid out like the collapse index, but
+/// the bits of the id are inverted, so that the newest push comes first.
+pub(crate) fn dismissed(app: AppId, key: &str, no: TerminalNo, push: PushId) -> Key {
+    Builder(dismissed_for(app, key, no)).u64(!push.0).done()
+}
+
+/// Returns the push in a [`dismissed`] key.
+pub(crate) fn dismissed_push_of(key: &[u8]) -> Option<PushId> {
+    push_of(key).map(|inverted| PushId(!inverted.0))
 }

@@ -278,6 +278,7 @@ mod tag {
     pub(super) const ENOUGH: u8 = 0xd4;
     pub(super) const TAKEN_BACK: u8 = 0xd7;
     pub(super) const DISMISSAL: u8 = 0xd8;
+    pub(super) const DISMISSED: u8 = 0xf8;
     pub(super) const QUIET_HOURS: u8 = 0xcf;
 
     pub(super) const JOIN: u8 = 0xd9;

@@ -164,6 +164,7 @@ fn stored_keys_stay_as_they_are() {
         (connected(TerminalNo(2_048)), "e70100000800"),
         (lost_connections(2, PushId(3)), "ef00020000000000000003"),
         (wave_of(PushId(5), TerminalNo(3), PushId(6)), "3a0000000000000005000000030000000000000006"),
+        (dismissed(AppId(1), "k", TerminalNo(3), PushId(4)), "f800000001000000016b00000003fffffffffffffffb"),
         (halted(PushId(3)), "3b0000000000000003"),
         (recalled(PushId(3)), "be0000000000000003"),
         (recall(2, PushId(3)), "bf00000000000000020000000000000003"),

@@ -1,0 +1,75 @@
+//! Finds the pushes that a terminal still shows only because the newer push with their collapse key was
+//! [dismissed](super::enough) before it arrived.
+//!
+//! An older push that has settled is in no index, so the dismissal cannot name it. The newer push is indexed instead,
+//! until it is purged, and is looked up when the terminal asks about what it shows.
+
+use cluster_proto::{Level, PushId, State, TerminalNo, rows::AudienceRow};
+use roaring::RoaringBitmap;
+
+use super::{
+    collapse_keys::{BROAD, Keyed},
+    sets::PushSets,
+    wake_sets::WakeSet,
+};
+use crate::{
+    Tables,
+    storage::{db::Read, error::StoreError, keys, txn::Txn},
+};
+
+/// A lookup examines this many of the newest small pushes, and as many broad ones.
+const EXAMINED_MAX: usize = 16;
+
+impl Tables {
+    /// Returns whether a terminal has this push, and a later one with its collapse key was dismissed for the terminal.
+    pub fn is_outdated(&self, push: PushId, no: TerminalNo) -> bool {
+        let has_enough = self.view().agreed.has_enough;
+        has_enough && self.ask_push(push, |view, push| is_outdated(view, push, no)).unwrap_or(false)
+    }
+}
+
+/// Must be called when a push is dismissed for `terminals`.
+pub(super) fn index(txn: &mut Txn<'_>, push: &PushSets, terminals: &RoaringBitmap) {
+    let Some(Keyed { app, key }) = push.keyed().filter(|_| txn.level() >= Level::V0_4) else { return };
+    if push.is_broad() {
+        txn.put(keys::dismissed(app, key, BROAD, push.id), &());
+    } else {
+        terminals.iter().for_each(|no| txn.put(keys::dismissed(app, key, TerminalNo(no), push.id), &()));
+    }
+}
+
+/// Removes the rows of a purged push. Returns how many there may have been.
+pub(super) fn forget(txn: &mut Txn<'_>, push: &PushSets) -> u64 {
+    let Some(Keyed { app, key }) = push.keyed().filter(|_| txn.level() >= Level::V0_4) else { return 0 };
+    let entries: Vec<TerminalNo> = match &push.row.audience {
+        AudienceRow::Small(targets) => targets.iter().map(|target| TerminalNo(target.no)).collect(),
+        AudienceRow::Broad(_) => vec![BROAD],
+    };
+    entries.iter().for_each(|no| txn.delete(keys::dismissed(app, key, *no, push.id)));
+    entries.len() as u64
+}
+
+fn is_outdated(tables: &impl Read, shown: &PushSets, no: TerminalNo) -> Result<bool, StoreError> {
+    let Some(Keyed { app, key }) = shown.keyed() else { return Ok(false) };
+    let mut entries = tables.keys(&keys::dismissed_for(app, key, no), EXAMINED_MAX)?;
+    entries.extend(tables.keys(&keys::dismissed_for(app, key, BROAD), EXAMINED_MAX)?);
+    if entries.is_empty() || !matches!(shown.state_of(tables, no)?, Some(State::Delivered | State::Sent)) {
+        return Ok(false);
+    }
+    let shown_place = place(tables, shown, no)?;
+    for id in entries.iter().filter_map(|entry| keys::dismissed_push_of(entry)) {
+        if WakeSet::Dismissed.block(tables, id, no.block())?.contains(no.0)
+            && let Some(dismissed) = PushSets::open_whole(tables, id)?
+            && place(tables, &dismissed, no)? > shown_place
+        {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Returns the id under which a push was released to a terminal, or its own if it was dismissed before that.
+fn place(tables: &impl Read, push: &PushSets, no: TerminalNo) -> Result<PushId, StoreError> {
+    let waves = push.by_wave(tables, &RoaringBitmap::from([no.0]))?;
+    Ok(waves.first().map_or(push.id, |(wave, _)| *wave))
+}
