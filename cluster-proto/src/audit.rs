@@ -15,6 +15,9 @@ pub const APP_CREATE: &str = "app.create";
 /// The action that records the deletion of an app.
 pub const APP_DELETE: &str = "app.delete";
 
+/// The nouns of the actions that change settings. Apply depends on this.
+const SETTINGS: [&str; 8] = ["app", "audience", "bridge", "events", "login", "user", "wake", "webhook"];
+
 /// The identity and address of a caller.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Actor {
@@ -43,6 +46,14 @@ pub struct Act {
     pub what: String,
     /// The section of the audit log that stores the record.
     pub shelf: Shelf,
+}
+
+impl Act {
+    /// Returns the kind of settings that the action changes, such as `webhook`, if it changes any.
+    pub fn settings(&self) -> Option<&'static str> {
+        let (noun, _) = self.action.split_once('.')?;
+        SETTINGS.into_iter().find(|kind| *kind == noun)
+    }
 }
 
 /// A section of the audit log. Each has its own size limit, so that the routine calls of back-ends never evict the

@@ -512,6 +512,15 @@ pub enum CommandBody {
     /// Like `AcceptBundle`, for a part of an edge's bundle. If an earlier proposal has decided some of
     /// its messages, the results of either command contain `Applied::Duplicate`.
     AcceptPart(BundlePart, AcceptBundle),
+    /// Applies a command unless settings of one kind have changed since its proposer's caller read them.
+    IfUnchanged {
+        /// The kind of settings, as in [`Act::settings`].
+        settings: String,
+        /// The number of commands that had been applied before the settings were read.
+        revision: u64,
+        /// The command.
+        body: Box<Self>,
+    },
     /// Records connections whose edge cannot report what it has written to them. Their pushes can only end as delivered
     /// or sent.
     ConnectionsLost {
@@ -641,6 +650,7 @@ impl CommandBody {
             Self::ContinueDeferred | Self::AcceptPart(..) | Self::Refuse(_) => Level::V0_4,
             Self::ConnectionsLost { .. } | Self::RecordConnected { .. } => Level::V0_4,
             Self::WithResolved(_, body) | Self::InTurns(_, body) => body.since().max(Level::V0_4),
+            Self::IfUnchanged { body, .. } => body.since().max(Level::V0_4),
             Self::SetWhenFull { .. } => Level::V0_4,
             Self::SetUnknownIds(..) | Self::SkipWebhookItem { .. } | Self::Restoration(_) => Level::V0_3,
             Self::Relay { .. } | Self::Mark | Self::RetainedLeft(_) | Self::Fallback(_) => Level::V0_3,

@@ -9,6 +9,7 @@
 //! - [`methods`] reads each method's policy from the proto file: which node serves it, and which rights it needs.
 //! - `auth` authenticates callers and checks those rights. `origin` finds a call's address for the audit log,
 //!   `token_usage` records when tokens were last used, and `account` names the app that a call is charged to.
+//! - `revision` lets a change of settings depend on an earlier read.
 //! - `intake` counts the items of requests before they are decoded, and bounds their memory.
 //! - `json` names no method, because its routes and the OpenAPI document come from the proto file.
 //! - [`console`] serves the files of the console, which calls the same HTTP/JSON API as any other client.
@@ -24,6 +25,7 @@ mod json;
 pub mod methods;
 mod origin;
 pub mod reason;
+mod revision;
 mod server;
 mod services;
 pub mod status;

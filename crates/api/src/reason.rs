@@ -188,6 +188,8 @@ reasons! {
         NotSignedIn = "NOT_SIGNED_IN" => "Have the user sign in again.",
         /// The terminal has a sign-in or sign-out with a later `requested_at_ms`.
         SignInOutdated = "SIGN_IN_OUTDATED" => "Do nothing if the call was delayed; otherwise check your clocks.",
+        /// Settings of this kind have changed since the revision in `carillon-if-unchanged-since`.
+        SettingsChanged = "SETTINGS_CHANGED" => "Read the settings again, and retry with the new revision.",
         /// A control node runs a version that lacks this feature.
         UpgradeUnfinished = "UPGRADE_UNFINISHED" => "Finish the upgrade: see docs/operate/upgrade.md.",
         /// The leader cannot read the stored keys of a push service.

@@ -220,6 +220,7 @@ pub(crate) fn refusal(refusal: &Refusal) -> Status {
                 .status_with([("field", "audience".to_owned())], refusal.to_string());
         }
         Refusal::AliasChanged => Reason::AliasChanged,
+        Refusal::SettingsChanged => Reason::SettingsChanged,
         Refusal::NotSignedIn => Reason::NotSignedIn,
         Refusal::SignInOutdated => Reason::SignInOutdated,
         Refusal::TooManyWaiting(max) => return over_quota("waiting_pushes", *max, refusal),

@@ -285,6 +285,12 @@ pub enum Refusal {
     /// The maximum number of the app's categories have opt-outs.
     #[error("too many categories of the app have opt-outs: use one of them, or empty the list of one")]
     TooManyCategories,
+    /// Settings of the kind that the command changes have changed since its caller read them.
+    #[error(
+        "nothing was done: settings of this kind have changed since the revision that the call names; read them again, \
+         and retry"
+    )]
+    SettingsChanged,
     /// No bridge has this name.
     #[error("there is no bridge {0:?}: `carillon bridge list` shows the existing bridges")]
     UnknownBridge(String),

@@ -21,7 +21,7 @@ use cluster_proto::{
 use super::{
     app::{self, quotas},
     audience,
-    cluster::{self, access, audit, drains, edges, refusals, restoration, signing},
+    cluster::{self, access, audit, drains, edges, refusals, restoration, revisions, signing},
     events::{choices, connections, stream},
     fallback, login,
     push::{collapse, release, sets::written, withdraw},
@@ -129,6 +129,12 @@ fn command(txn: &mut Txn<'_>, command: Command) -> Result<Applied, StoreError> {
 fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result<Applied, StoreError> {
     match body {
         CommandBody::Audited { act, body } => audited(txn, origin, *act, *body),
+        CommandBody::IfUnchanged { settings, revision, body } => {
+            if revisions::has_changed(txn, &settings, revision)? {
+                return Ok(Applied::Refused(Refusal::SettingsChanged));
+            }
+            self::body(txn, origin, *body)
+        }
         CommandBody::Nothing | CommandBody::Refuse(_) | CommandBody::Mark => Ok(Applied::Done),
         CommandBody::AcceptPushNow(_)
         | CommandBody::AcceptPushOn(..)

@@ -89,6 +89,7 @@ pub fn weight(body: &CommandBody) -> u64 {
     use CommandBody as Body;
     match body {
         Body::Audited { body, .. } | Body::AfterExchange(_, body) => SMALL + weight(body),
+        Body::IfUnchanged { body, .. } => SMALL + weight(body),
         Body::InTurns(apps, body) => len(apps) * SMALL + weight(body),
         Body::WithHanded(handed, body) if matches!(**body, Body::Unsubscribe { .. }) => {
             len(&handed.pushes) * SMALL + weight(body)

@@ -31,6 +31,7 @@ mod provenance;
 mod receipts;
 mod releases;
 mod replay;
+mod revisions;
 mod sign_in;
 mod time;
 mod users;

@@ -28,6 +28,8 @@ const LIMIT: Duration = Duration::from_secs(20);
 struct Http {
     send: SendRequest<Full<Bytes>>,
     token: String,
+    /// The revision on which calls depend.
+    unchanged_since: Option<String>,
 }
 
 /// An answer: its status, its type, and each of its lines.
@@ -52,11 +54,15 @@ impl Http {
         let stream = TlsConnector::from(Arc::new(config)).connect(name, stream).await.unwrap();
         let (send, connection) = handshake(TokioIo::new(stream)).await.unwrap();
         tokio::spawn(connection);
-        Self { send, token: cluster.admin_token.clone() }
+        Self { send, token: cluster.admin_token.clone(), unchanged_since: None }
     }
 
     async fn begin(&mut self, method: Method, path: &str, body: &str) -> Response<Incoming> {
-        let request = Request::builder()
+        let mut request = Request::builder();
+        if let Some(revision) = &self.unchanged_since {
+            request = request.header("carillon-if-unchanged-since", revision.as_str());
+        }
+        let request = request
             .method(method)
             .uri(path)
             .header("host", "carillon")
@@ -122,6 +128,7 @@ async fn back_ends_without_grpc_push_and_follow_over_json_at_any_node() {
         follow_a_push(&mut http, node, &ids).await;
         mistakes_are_named(&mut http).await;
         change_a_terminal_and_what_it_gets(&mut http, node).await;
+        only_the_first_edit_of_a_revision_is_saved(&mut http).await;
         let document = http.get("/openapi.json").await.ok();
         assert_eq!(document["openapi"], "3.1.0");
         assert!(document["paths"]["/v1/pushes/{push}:cancel"]["post"].is_object());
@@ -247,4 +254,19 @@ async fn a_stream_goes_on_while_its_push_does(cluster: &Cluster) {
     http.post(&format!("/v1/pushes/{push}:cancel"), json!({})).await.ok();
     assert_eq!(next().await.expect("when it changes")["cancelled"], "2");
     assert_eq!(next().await, None, "nothing more can happen");
+}
+
+async fn only_the_first_edit_of_a_revision_is_saved(http: &mut Http) {
+    const APP: &str = "/v1/apps/default";
+    let read = http.begin(Method::GET, APP, "").await;
+    http.unchanged_since = Some(read.headers()["carillon-revision"].to_str().unwrap().to_owned());
+    read.into_body().collect().await.unwrap();
+    // This update takes two commands, of which the second must not conflict with the first.
+    http.ask(Method::PATCH, APP, r#"{"whenFull": "WHEN_FULL_DROP"}"#).await.ok();
+    let refused = http.ask(Method::PATCH, APP, r#"{"whenFull": "WHEN_FULL_WAIT"}"#).await;
+    assert_eq!(refused.lines[0]["error"]["reason"], "SETTINGS_CHANGED");
+    http.unchanged_since = Some("yesterday".to_owned());
+    assert_eq!(http.ask(Method::PATCH, APP, "{}").await.error(400).0, "INVALID_ARGUMENT");
+    http.unchanged_since = None;
+    assert_eq!(http.get(APP).await.ok()["whenFull"], "WHEN_FULL_DROP");
 }

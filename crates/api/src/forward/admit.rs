@@ -20,7 +20,7 @@ use crate::{
     account::Account,
     intake::{Handover, Intake, REQUEST_LEN_MAX, Reserved},
     methods::{self, Method, Need},
-    status,
+    revision, status,
 };
 
 /// The limit of the services that every node answers by itself: tonic's default.
@@ -118,13 +118,14 @@ impl Call {
         S: Service<Request<Body>, Response = Response<Body>, Error = Infallible> + Send + 'static,
         S::Future: Send,
     {
+        let condition = revision::condition(&self.parts.headers)?;
         let reserved = self.intake.reserve(self.cost).await?;
         let handover = Handover::new(self.intake.clone());
         let bytes =
             handover.put(Some(&self.method.descriptor.input()), self.bytes.clone(), Reserved::default());
         let mut request = self.request(Body::new(Watched::new(bytes, Sent::default())));
         request.extensions_mut().insert(handover);
-        let response = answer_here(inner, request).await?;
+        let response = revision::scope(condition, answer_here(inner, request)).await?;
         if !self.method.descriptor.is_server_streaming() {
             return Ok(response);
         }

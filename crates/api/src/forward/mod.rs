@@ -53,7 +53,7 @@ use crate::{
     methods::{self, Kind, Method},
     origin::{self, Arrival, HOPS_HEADER},
     reason::Reason,
-    status,
+    revision, status,
 };
 
 /// How long a call looks for a leader: longer than an election takes.
@@ -378,7 +378,15 @@ impl Forward {
         {
             return judge(refused.into_http());
         }
-        judge(call.answer(inner).await.unwrap_or_else(Status::into_http))
+        let revision = match &self.version_guard {
+            VersionGuard::Read(tables) if call.method.kind == Kind::Read => revision::current(tables),
+            _ => None,
+        };
+        let mut response = call.answer(inner).await.unwrap_or_else(Status::into_http);
+        if let Some(revision) = revision {
+            response.headers_mut().insert(revision::HEADER, revision);
+        }
+        judge(response)
     }
 
     async fn there(&self, call: &Call, remote: &Remote) -> Result<Try, Status> {

@@ -51,6 +51,7 @@ use crate::{
     forward::{self, Forward, LOCAL_HEADER},
     intake, methods,
     reason::{self, Reason},
+    revision,
     services::pushes::default_qos,
 };
 
@@ -200,7 +201,13 @@ impl Json {
             Ok(response) => response,
             Err(never) => match never {},
         };
-        answer::translate(route, response).await
+        let read_at = response.headers().get(revision::HEADER).cloned();
+        // That something does not exist is a result of the read too.
+        let mut response = answer::translate(route, response).await.unwrap_or_else(Refusal::into_http);
+        if let Some(read_at) = read_at {
+            response.headers_mut().insert(revision::HEADER, read_at);
+        }
+        Ok(response)
     }
 
     /// Callers are known before anything they send is looked at, unless this node has no keys yet: then the leader
@@ -264,7 +271,7 @@ fn call(route: &Route, headers: &HeaderMap, message: Bytes) -> Request<Body> {
     let to = call.headers_mut();
     to.insert(CONTENT_TYPE, HeaderValue::from_static(GRPC));
     to.insert(TE, HeaderValue::from_static("trailers"));
-    for name in [AUTHORIZATION.as_str(), LOCAL_HEADER] {
+    for name in [AUTHORIZATION.as_str(), LOCAL_HEADER, revision::CONDITION_HEADER] {
         if let Some(value) = headers.get(name) {
             to.insert(http::HeaderName::from_static(name), value.clone());
         }

@@ -71,6 +71,8 @@ impl Apps for Services {
         let caller = self.authorizer.allow(&request)?;
         let name = validate::app_name(&request.into_inner().name).to_owned();
         caller.in_app(&name)?;
+        // An update that begins later is newer than the revision of this read.
+        drop(self.app_change.lock().await);
         self.linearize().await?;
         let app = self.app(&name).await?;
         self.describe_app(app, name).await.map(Response::new)
@@ -108,6 +110,7 @@ impl Apps for Services {
         let logs_out = self.read_alias_change(alias_change)?;
         let defaults = profile::defaults(default_time_zone.as_deref(), quiet_hours.as_deref())?;
         let body = CommandBody::SetQuotas { app, change: change(quotas) };
+        let _changing = self.app_change.lock().await;
         self.commit_as(caller.act("app.update", &name, changes_in_words(quotas, unknown_ids, drops)), body)
             .await?;
         self.limit_subscriptions(app, subscriptions).await.map_err(status::done_but)?;

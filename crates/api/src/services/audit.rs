@@ -19,7 +19,7 @@ use tables::Applied;
 use tonic::Status;
 
 use super::Services;
-use crate::auth::Caller;
+use crate::{auth::Caller, revision};
 
 /// Of [`Act::what`], in bytes: a call may name 100,000 terminals.
 const WHAT_LEN_MAX: usize = 512;
@@ -43,11 +43,13 @@ impl Caller {
 impl Services {
     /// As [`Self::propose`], with a record in the same entry.
     pub(super) async fn propose_as(&self, act: Act, body: CommandBody) -> Result<Applied, Status> {
+        let body = revision::guard(&act, body);
         self.propose(body.audited(self.kept(act))).await
     }
 
     /// As [`Self::commit`], with a record in the same entry.
     pub(super) async fn commit_as(&self, act: Act, body: CommandBody) -> Result<(), Status> {
+        let body = revision::guard(&act, body);
         self.commit(body.audited(self.kept(act))).await
     }
 

@@ -67,6 +67,8 @@ pub(crate) struct Services {
     review: Arc<review::Review>,
     /// One backup at a time.
     backups: Arc<Semaphore>,
+    /// Held while an app is updated. That takes several commands, and a read must not see only the first of them.
+    app_change: Arc<tokio::sync::Mutex<()>>,
     /// Held while signing keys are changed.
     keys_change: Arc<tokio::sync::Mutex<()>>,
     /// Held while an account at a push service is set.
@@ -111,6 +113,7 @@ impl Services {
             wakes,
             review: Arc::default(),
             backups: Arc::new(Semaphore::new(1)),
+            app_change: Arc::default(),
             keys_change: Arc::default(),
             signer: None,
             admission: Arc::default(),

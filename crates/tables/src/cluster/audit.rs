@@ -9,9 +9,11 @@ use cluster_proto::{
     audit::{Act, AuditRow, DELETED_APPS_MAX, DeletedApps, RECORDS_MAX, Shelf},
 };
 
+use super::revisions;
 use crate::storage::{db::Read as _, error::StoreError, keys, txn::Txn};
 
 pub(crate) fn record(txn: &mut Txn<'_>, act: Act) -> Result<(), StoreError> {
+    revisions::note(txn, &act);
     let (app, shelf) = place(txn, &act)?;
     let count: u64 = txn.read(&keys::audit_count(app, shelf))?.unwrap_or(0);
     let row = AuditRow { no: txn.head.commands, at_ms: txn.true_ms(), act };

@@ -13,6 +13,7 @@ pub(super) mod monitoring;
 pub(super) mod publish_ttl;
 pub(super) mod refusals;
 pub(super) mod restoration;
+pub(super) mod revisions;
 pub(super) mod revocations;
 pub(super) mod signing;
 

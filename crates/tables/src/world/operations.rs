@@ -77,6 +77,7 @@ impl Generator {
                 batch.commands.extend([CommandBody::ContinueDeferred, when_full].map(Command::own));
                 batch.commands.extend(self.resolved(batch.at_ms).into_iter().map(Command::own));
                 batch.commands.push(Command::own(self.in_turns(batch.at_ms)));
+                batch.commands.push(Command::own(edit(self.index / 2)));
                 batch.commands.push(Command::own(self.ended_connections()));
             }
             if self.tables.level() >= Level::V0_3 && self.index.is_multiple_of(16) {
@@ -401,6 +402,17 @@ impl Generator {
         let topic = TOPICS.choose(&mut self.rng).unwrap();
         let message = Message { app, ..message(audience.kind(), topic, None) };
         CommandBody::AcceptPush(accept(message, audience))
+    }
+}
+
+/// A change of settings that depends on a revision; every other one is outdated.
+fn edit(turn: u64) -> CommandBody {
+    let (action, app, what) = ("app.update".to_owned(), String::new(), turn.to_string());
+    let act = Act { actor: Actor::default(), action, app, what, shelf: Shelf::Administration };
+    CommandBody::IfUnchanged {
+        settings: "app".to_owned(),
+        revision: if turn.is_multiple_of(2) { u64::MAX } else { 0 },
+        body: Box::new(CommandBody::Nothing.audited(Some(act))),
     }
 }
 

@@ -123,3 +123,8 @@ pub(crate) fn lost_edges() -> Key {
 pub(crate) fn last_backup() -> Key {
     Builder::new(tag::MONITORING).u8(1).done()
 }
+
+/// kind of settings → the count of commands at its last change.
+pub(crate) fn settings_revision(settings: &str) -> Key {
+    Builder::new(tag::SETTINGS_REVISION).tail(settings)
+}

@@ -178,6 +178,7 @@ fn stored_keys_stay_as_they_are() {
         (retained_expiry(5, AppId(1), "a"), "7100000000000000050000000161"),
         (retained_id(PushId::retained(5)), "73ff00000000000005"),
         (receipts(AppId(1), 258, 3), "8000000001000000000000010200000003"),
+        (settings_revision("app"), "f9617070"),
         (receipt_count(AppId(1)), "8100000001"),
         (webhook(AppId(1), Feed::Receipts), "8200000001"),
         (webhook_place(AppId(1), Feed::Receipts), "8300000001"),

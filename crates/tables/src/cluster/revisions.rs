@@ -1,0 +1,20 @@
+//! Records when each kind of settings last changed, so that a change can depend on what its caller has read.
+//!
+//! A *revision* is a count of applied commands. All apps share the rows, so there are only a few and none is removed.
+
+use cluster_proto::{Level, audit::Act};
+
+use crate::storage::{error::StoreError, keys, txn::Txn};
+
+/// Must be called for every audited command that is not refused.
+pub(crate) fn note(txn: &mut Txn<'_>, act: &Act) {
+    if let Some(settings) = act.settings().filter(|_| txn.level() >= Level::V0_4) {
+        let revision = txn.head.commands;
+        txn.put(keys::settings_revision(settings), &revision);
+    }
+}
+
+/// Returns whether settings of this kind have changed after `revision`.
+pub(crate) fn has_changed(txn: &Txn<'_>, settings: &str, revision: u64) -> Result<bool, StoreError> {
+    Ok(txn.read::<u64>(&keys::settings_revision(settings))?.is_some_and(|changed| changed > revision))
+}
