@@ -48,9 +48,16 @@ export const test = base.extend<Fixtures, { fleet: Fleet }>({
       const text = failed ? `${failed[1]} ${message.location().url.replace(origin, '')}` : message.text();
       if (!refusals.some((refusal) => refusal.test(text))) problems.push(text);
     });
+    // A form repeats its check and its call if other settings of its kind have changed since the page's last read.
+    const repeated = new Set<string>();
+    page.on('response', async (response) => {
+      if (response.status() !== 400) return;
+      const body = await response.text().catch(() => '');
+      if (body.includes('SETTINGS_CHANGED')) repeated.add(`400 ${response.url().replace(origin, '')}`);
+    });
     if (process.env.CONSOLE_FROM_DIST) await serveDist(page, origin);
     await use(page);
-    expect(problems).toEqual([]);
+    expect(problems.filter((problem) => !repeated.has(problem))).toEqual([]);
   },
 });
 

@@ -7,6 +7,11 @@ import type { Answer } from './types';
 
 const TIME_LIMIT_MS = 30_000;
 
+let revision: string | null = null;
+
+/** The headers with which a change is refused if such settings have changed since the last read that has finished. */
+export const ifUnchanged = (): Record<string, string> => (revision ? { 'carillon-if-unchanged-since': revision } : {});
+
 async function send(request: Request): Promise<Response> {
   const { token } = login.get();
   if (token) request.headers.set('authorization', `Bearer ${token}`);
@@ -17,6 +22,7 @@ async function send(request: Request): Promise<Response> {
     throw new ApiError('The node is not responding.', 'NO_ANSWER');
   });
   noteDate(response.headers.get('date'), askedAtMs);
+  revision = response.headers.get('carillon-revision') ?? revision;
   if (response.ok) return response;
 
   const error = refusalOf(response.status, await response.json().catch(() => null));

@@ -1,5 +1,7 @@
 import type { ComponentChildren } from 'preact';
 import { useId, useLayoutEffect, useRef, useState } from 'preact/hooks';
+import { ifUnchanged } from '../api/client';
+import { untilUndisturbed } from '../api/edit';
 import { submitted, type Values } from '../lib/form';
 import { useTask } from '../lib/hooks';
 import { refreshAll } from '../lib/poll';
@@ -17,8 +19,11 @@ export interface Question {
   children: ComponentChildren;
   /** The settings that the form replaces. Nothing is saved unless `read` returns what was shown when the form opened. */
   replaces?: { shown: unknown; read: () => Promise<unknown> };
-  /** Answers a sentence for a toast, or something to be shown in place of the question. */
-  run: (values: Values) => Promise<ComponentChildren>;
+  /**
+   * Answers a sentence for a toast, or something to be shown in place of the question.
+   * A call that is sent with `headers` takes effect only if what `replaces` and `run` have read is still true.
+   */
+  run: (values: Values, headers: Record<string, string>) => Promise<ComponentChildren>;
 }
 
 export function Dialog({
@@ -48,14 +53,19 @@ export function Dialog({
     if (task.error) dialog.current?.scrollTo(0, dialog.current.scrollHeight);
   }, [task.error]);
 
-  async function act(values: Values) {
+  async function checkAndRun(values: Values) {
+    const headers = ifUnchanged();
     if (replaces && !isSame(await replaces.read(), original)) {
       refreshAll();
       throw new Error(
         'These settings were changed while you edited them. Copy your input, cancel, and edit them again.',
       );
     }
-    const outcome = await run(values);
+    return run(values, headers);
+  }
+
+  async function act(values: Values) {
+    const outcome = await untilUndisturbed(() => checkAndRun(values));
     refreshAll();
     if (typeof outcome !== 'string') return setResult(outcome);
     toast(outcome);

@@ -101,9 +101,10 @@ function Steps() {
 
 function SaveStep({ old, names }: { old?: LoginStep; names: string[] }) {
   const { app } = useSession();
-  async function run(values: Values) {
+  async function run(values: Values, headers: HeadersInit) {
     const login = stepFrom(values, old);
     await api.POST('/v1/logins', {
+      headers,
       body: { login, before: values.text('before'), ...(old && { replace: true, keepSecrets: true }) },
     });
     return `The login step ${login.name} was saved.`;

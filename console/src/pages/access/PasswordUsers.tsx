@@ -76,7 +76,7 @@ export function PasswordUsers() {
 
 function SaveUser({ old }: { old?: PasswordUser }) {
   const { app } = useSession();
-  async function run({ text, exact }: Values) {
+  async function run({ text, exact }: Values, headers: HeadersInit) {
     const [name, password, isSuperuser] = [old?.name ?? text('name'), exact('password'), !!text('superuser')];
     if (!old && (await readUser(app, name)))
       throw new Error('A user of this name exists already. Edit that user instead.');
@@ -87,7 +87,9 @@ function SaveUser({ old }: { old?: PasswordUser }) {
       rules: linesOf(text('rules')),
       ...(password && { hash: await hashPassword(password), isSuperuser }),
     };
-    const { hasStep } = await answer(api.POST('/v1/users', { body: { app, users: [user], rulesOnly: !password } }));
+    const { hasStep } = await answer(
+      api.POST('/v1/users', { headers, body: { app, users: [user], rulesOnly: !password } }),
+    );
     return hasStep ? `${name} was saved.` : `${name} was saved, but cannot log in until ${app} has a password step.`;
   }
   return (

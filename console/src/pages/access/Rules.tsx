@@ -66,8 +66,8 @@ export function Rules() {
 
 function EditRules({ rules }: { rules: string[] }) {
   const { app } = useSession();
-  async function run(values: Values) {
-    await api.PUT('/v1/rules', { body: { app, rules: linesOf(values.text('rules')) } });
+  async function run(values: Values, headers: HeadersInit) {
+    await api.PUT('/v1/rules', { headers, body: { app, rules: linesOf(values.text('rules')) } });
     return 'The rules were saved.';
   }
   return (

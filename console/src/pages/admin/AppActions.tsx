@@ -55,9 +55,9 @@ export function CreateApp() {
 export function EditQuotas({ app: { name, quotas } }: { app: App }) {
   const params = { path: { name } };
   const read = async () => (await answer(api.GET('/v1/apps/{name}', { params }))).quotas;
-  const run = (values: Values) =>
+  const run = (values: Values, headers: HeadersInit) =>
     api
-      .PATCH('/v1/apps/{name}', { params, body: { quotas: quotasOf(values) } })
+      .PATCH('/v1/apps/{name}', { params, headers, body: { quotas: quotasOf(values) } })
       .then(() => `The quotas of ${name} were saved.`);
   return (
     <Action
@@ -97,9 +97,9 @@ function WhenFullField({ initial }: { initial: string }) {
 export function EditWhenFull({ app: { name, whenFull } }: { app: App }) {
   const params = { path: { name } };
   const read = async () => (await answer(api.GET('/v1/apps/{name}', { params }))).whenFull;
-  const run = (values: Values) =>
+  const run = (values: Values, headers: HeadersInit) =>
     api
-      .PATCH('/v1/apps/{name}', { params, body: { whenFull: values.text('whenFull') as App['whenFull'] } })
+      .PATCH('/v1/apps/{name}', { params, headers, body: { whenFull: values.text('whenFull') as App['whenFull'] } })
       .then(() => `The setting of ${name} was saved.`);
   return (
     <Action

@@ -104,7 +104,7 @@ function Hook({ kind }: { kind: Kind }) {
 
 function SetHook({ kind, name, hook }: { kind: Kind; name: string; hook: Webhook | null }) {
   const { app } = useSession();
-  async function run(values: Values) {
+  async function run(values: Values, headers: HeadersInit) {
     const body = {
       app,
       url: values.text('url'),
@@ -112,7 +112,7 @@ function SetHook({ kind, name, hook }: { kind: Kind; name: string; hook: Webhook
       expand: !!values.text('expand'),
       newSecret: !!values.text('newSecret'),
     };
-    const { secret } = await answer(api.PUT(kind.path, { body }));
+    const { secret } = await answer(api.PUT(kind.path, { headers, body }));
     return secret ? <Secret label="Signing secret" value={secret} /> : 'The webhook was saved.';
   }
   return (

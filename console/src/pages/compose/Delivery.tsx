@@ -29,7 +29,7 @@ export function Delivery({ draft, edit }: Edit) {
         <Select label="QoS" options={QOS} {...field('qos')} />
         <Field
           label="Collapse key"
-          hint="Replaces older, unsent pushes that have the same key."
+          hint="Replaces unsent pushes with the same key that were due earlier."
           {...field('collapseKey')}
         />
       </div>

@@ -92,9 +92,9 @@ export function AddBridge() {
 export function EditBridge({ bridge }: { bridge: Bridge }) {
   const { name } = bridge;
   const read = async () => (await readBridges()).bridges.find((status) => status.bridge.name === name)?.bridge;
-  const run = (values: Values) =>
+  const run = (values: Values, headers: HeadersInit) =>
     api
-      .PATCH('/v1/bridges/{name}', { params: { path: { name } }, body: connectionFrom(values) })
+      .PATCH('/v1/bridges/{name}', { params: { path: { name } }, headers, body: connectionFrom(values) })
       .then(() => `The bridge ${name} was saved.`);
   return (
     <Action

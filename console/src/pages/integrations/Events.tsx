@@ -60,8 +60,9 @@ export function Events() {
 
 function Choose({ choice }: { choice: Awaited<ReturnType<typeof readChoice>> }) {
   const { app, connections, topics } = choice;
-  async function run({ text }: Values) {
+  async function run({ text }: Values, headers: HeadersInit) {
     await api.PUT('/v1/events/choice', {
+      headers,
       body: { app, connections: !!text('connections'), topics: linesOf(text('topics')) },
     });
     return 'The choice of events was saved.';

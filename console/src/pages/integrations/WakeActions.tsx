@@ -14,7 +14,7 @@ export const readWakes = (app: string, signal?: AbortSignal) =>
 
 export function SetAccount({ service, details }: { service: Service; details?: Record<string, string> }) {
   const { app } = useSession();
-  async function run({ text }: Values) {
+  async function run({ text }: Values, headers: HeadersInit) {
     const body = {
       webpush: { app, webpush: { subject: text('subject'), privateKey: text('key') } },
       fcm: { app, fcm: { serviceAccount: text('key') } },
@@ -23,7 +23,7 @@ export function SetAccount({ service, details }: { service: Service; details?: R
         apns: { privateKey: text('key'), keyId: text('keyId'), teamId: text('teamId'), topic: text('topic') },
       },
     }[service];
-    await api.POST('/v1/wake/services', { body });
+    await api.POST('/v1/wake/services', { headers, body });
     return 'The account was saved.';
   }
   const read = async () => (await readWakes(app)).services.find((account) => account.service === service)?.details;
@@ -112,9 +112,9 @@ export function RemoveAccount({ service }: { service: Service }) {
 
 export function SetOrigins({ origins }: { origins: string[] }) {
   const { app } = useSession();
-  const run = ({ text }: Values) =>
+  const run = ({ text }: Values, headers: HeadersInit) =>
     api
-      .PUT('/v1/wake/origins', { body: { app, origins: linesOf(text('origins')) } })
+      .PUT('/v1/wake/origins', { headers, body: { app, origins: linesOf(text('origins')) } })
       .then(() => 'The origins were saved.');
   return (
     <Action

@@ -29,12 +29,12 @@ async function readExpression(app: string, name: string) {
 export function SaveAudience({ audience }: { audience?: SavedAudience }) {
   const { app } = useSession();
 
-  async function run(values: Values): Promise<string> {
+  async function run(values: Values, headers: HeadersInit): Promise<string> {
     const name = audience?.name ?? values.text('name');
     if (!audience && (await readExpression(app, name)))
       throw new Error('An audience of this name exists already. Edit that audience instead.');
     const body = { app, audience: { expression: withBareTags(values.text('expression')) } };
-    await api.PUT('/v1/audiences/{name}', { params: { path: { name } }, body });
+    await api.PUT('/v1/audiences/{name}', { params: { path: { name } }, headers, body });
     return `The audience ${name} was saved.`;
   }
 
