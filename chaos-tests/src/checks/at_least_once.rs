@@ -3,8 +3,9 @@
 //! is delivered to all.
 //!
 //! Tolerance: `dropped` and `sent` are allowed for a topic push to a terminal whose session may have ended. `expired` and `sent`
-//! are allowed for a push with a short time to live. `collapsed` and `sent` are allowed if a newer push with the same
-//! collapse key is for the terminal. Any final state is allowed for a terminal that the push has excused.
+//! are allowed for a push with a short time to live. `collapsed` and `sent` are allowed if a push with the same
+//! collapse key may have been released to the terminal later. Any final state is allowed for a terminal that the push
+//! has excused.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,13 +13,13 @@ use super::Violation;
 use crate::evidence::{Evidence, Key, Push, State, Terminal};
 
 pub(super) fn violations(evidence: &Evidence) -> Vec<Violation> {
-    let newest = Newest::of(evidence);
+    let series = Series::of(evidence);
     let ended = evidence.finals.keys().filter_map(|key| Some((*key, evidence.pushes.get(key)?)));
     let mut found: Vec<Violation> = missing(evidence)
         .map(|(key, push, terminal)| format!("{key:?} {:?} was never received by {terminal}", push.ids))
         .collect();
     found.extend(
-        ended.filter(|(_, push)| push.accepted).flat_map(|(key, push)| wrong(evidence, &newest, key, push)),
+        ended.filter(|(_, push)| push.accepted).flat_map(|(key, push)| wrong(evidence, &series, key, push)),
     );
     found
 }
@@ -29,40 +30,48 @@ pub(super) fn is_complete(evidence: &Evidence) -> bool {
 }
 
 fn missing(evidence: &Evidence) -> impl Iterator<Item = (Key, &Push, Terminal)> {
-    let newest = Newest::of(evidence);
+    let series = Series::of(evidence);
     let seen: BTreeSet<(Key, Terminal)> = evidence.receptions.iter().map(|r| (r.key, r.terminal)).collect();
     let lasting = evidence.pushes.iter().filter(|(_, push)| push.accepted && push.expires_at_ms.is_none());
     let promised = lasting.flat_map(|(key, push)| {
         push.promised.difference(&push.excused).map(move |terminal| (*key, push, *terminal))
     });
     promised.filter(move |(key, push, terminal)| {
-        !seen.contains(&(*key, *terminal)) && !newest.replaced(push, *terminal)
+        !seen.contains(&(*key, *terminal)) && !series.replaced(push, *terminal)
     })
 }
 
-/// The newest push of each collapse key for each terminal.
-struct Newest(BTreeMap<(u32, Terminal), u64>);
+/// The pushes of each collapse key for each terminal.
+struct Series<'a>(BTreeMap<(u32, Terminal), Vec<&'a Push>>);
 
-impl Newest {
-    fn of(evidence: &Evidence) -> Self {
-        let mut newest = BTreeMap::new();
-        for push in evidence.pushes.values() {
-            let (Some(collapse_key), Some(id)) = (push.collapse_key, push.ids.last()) else { continue };
+impl<'a> Series<'a> {
+    fn of(evidence: &'a Evidence) -> Self {
+        let mut series = BTreeMap::<_, Vec<_>>::new();
+        for push in evidence.pushes.values().filter(|push| !push.ids.is_empty()) {
+            let Some(collapse_key) = push.collapse_key else { continue };
             for terminal in &push.promised {
-                let last = newest.entry((collapse_key, *terminal)).or_default();
-                *last = (*id).max(*last);
+                series.entry((collapse_key, *terminal)).or_default().push(push);
             }
         }
-        Self(newest)
+        Self(series)
     }
 
     fn replaced(&self, push: &Push, terminal: Terminal) -> bool {
-        let newest = push.collapse_key.and_then(|collapse_key| self.0.get(&(collapse_key, terminal)));
-        newest > push.ids.first()
+        let series = push.collapse_key.and_then(|collapse_key| self.0.get(&(collapse_key, terminal)));
+        series.is_some_and(|series| series.iter().rev().any(|other| may_be_released_after(other, push)))
     }
 }
 
-fn wrong(evidence: &Evidence, newest: &Newest, key: Key, push: &Push) -> Vec<Violation> {
+/// The ids of waves are not in the evidence, so a push with a plan may be released at any time from its start on.
+fn may_be_released_after(push: &Push, other: &Push) -> bool {
+    if push.released_from_ms.is_some() {
+        return push.ids != other.ids;
+    }
+    let is_in_time = |from_ms: u64| !push.accepted || push.confirmed_at_ms >= from_ms;
+    push.ids.last() > other.ids.first() && other.released_from_ms.is_none_or(is_in_time)
+}
+
+fn wrong(evidence: &Evidence, series: &Series<'_>, key: Key, push: &Push) -> Vec<Violation> {
     let Some(status) = evidence.finals.get(&key) else { return Vec::new() };
     let mut found = Vec::new();
     for (state, terminals) in &status.terminals {
@@ -72,11 +81,11 @@ fn wrong(evidence: &Evidence, newest: &Newest, key: Key, push: &Push) -> Vec<Vio
                 State::Pending => false,
                 _ if push.excused.contains(terminal) => true,
                 State::Cancelled => false,
-                State::Collapsed => newest.replaced(push, *terminal),
+                State::Collapsed => series.replaced(push, *terminal),
                 State::Expired => push.expires_at_ms.is_some(),
                 State::Sent => {
                     push.expires_at_ms.is_some()
-                        || newest.replaced(push, *terminal)
+                        || series.replaced(push, *terminal)
                         || !push.promised.contains(terminal)
                 }
                 State::Dropped => !push.promised.contains(terminal),
@@ -129,6 +138,8 @@ mod tests {
         assert_eq!(violations(&evidence).len(), 0);
         evidence.pushes.get_mut(&SECOND).unwrap().ids = [1].into();
         assert_eq!(violations(&evidence).len(), 2, "the other one is older");
+        evidence.pushes.get_mut(&SECOND).unwrap().released_from_ms = Some(0);
+        assert_eq!(violations(&evidence).len(), 0, "its wave may be newer");
     }
 
     #[test]

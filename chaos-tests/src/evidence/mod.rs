@@ -123,7 +123,7 @@ pub struct Push {
     pub excused: BTreeSet<Terminal>,
     /// Nobody may receive it for the first time after this moment, ms since the epoch.
     pub expires_at_ms: Option<u64>,
-    /// A newer push with the same one replaces it for whoever was not handed it.
+    /// A push with the same one that is released later replaces it for whoever was not handed it.
     pub collapse_key: Option<u32>,
     /// Of a push with a schedule, a pace or stages: nobody may receive it before this moment, ms since the epoch.
     pub released_from_ms: Option<u64>,

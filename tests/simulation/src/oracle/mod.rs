@@ -3,6 +3,7 @@
 //! It reads the product's tables and frames, but shares none of its logic.
 
 mod clients;
+mod collapses;
 mod evidence;
 mod frames;
 mod joins;
@@ -85,6 +86,7 @@ pub(crate) struct Oracle {
     people: People,
     notices: Notices,
     unsent: unsent::Unsent,
+    collapses: collapses::Collapses,
 }
 
 impl Oracle {
@@ -108,6 +110,7 @@ impl Oracle {
             people: People::new(profile.terminals.len(), profile.limits.step_rows < tables::STEP_ROWS),
             notices: Notices::default(),
             unsent: unsent::Unsent::default(),
+            collapses: collapses::Collapses::default(),
         }
     }
 
@@ -459,6 +462,7 @@ impl Oracle {
             it.follow_wills(now, &bodies, hints)?;
             let marks = it.streams.follow(tables);
             it.ledger.follow(now, tables, false, &mut it.coverage)?;
+            it.collapses.follow(&it.ledger, tables)?;
             it.follow_people(now, tables, &bodies, results)?;
             if it.has_phones {
                 it.follow_phones(tables, &bodies, results, &marks)?;
@@ -617,6 +621,7 @@ impl Oracle {
     pub(crate) fn unsettled(&self) -> Option<String> {
         self.ledger
             .pending()
+            .or_else(|| self.collapses.pending())
             .or_else(|| self.people.pending())
             .or_else(|| self.wills.overdue(&self.clients, &self.ledger))
             .or_else(|| self.notices.untold(&self.ledger.purged))

@@ -143,17 +143,18 @@ impl Oracle {
         for it in self.phones.records.values_mut().filter(|it| it.delivery.release.is_none()) {
             it.delivery.release =
                 tables.dispatched_to(it.id, it.no).map(|wave| (wave, tables.applied().at_ms));
-            if matches!(it.manner, Manner::Collapse(_)) {
-                collapsing.push((it.id, it.no, it.manner, it.is_in_inbox));
+            if let (Manner::Collapse(_), Some((wave, _))) = (it.manner, it.delivery.release) {
+                collapsing.push((it.id, wave, it.no, it.manner, it.is_in_inbox));
             }
         }
-        for (newer, no, manner, is_kept) in collapsing {
+        for (newer, wave, no, manner, is_kept) in collapsing {
             let is_pending = tables.state_of(newer, no) == Some(State::Pending);
             for older in self
                 .phones
                 .records
                 .values_mut()
-                .filter(|it| it.id < newer && (it.no, it.manner) == (no, manner))
+                .filter(|it| (it.no, it.manner) == (no, manner))
+                .filter(|it| it.delivery.release.is_some_and(|(earlier, _)| earlier < wave))
             {
                 older.delivery.may_be_withdrawn = true;
                 older.delivery.is_replaced |= is_kept && is_pending;
