@@ -132,7 +132,7 @@ pub(super) struct PushOptions {
     #[arg(long)]
     #[serde(default)]
     urgent: bool,
-    /// Replace older pushes with the same key that have not been sent yet
+    /// Replace unsent pushes with the same key that were released earlier
     #[arg(long, value_name = "KEY")]
     #[serde(default, alias = "collapse_key", alias = "collapseKey", deserialize_with = "read_string")]
     collapse_key: Option<String>,
