@@ -40,14 +40,14 @@ describe.concurrent.each(channels)('pushes over %s', (channel) => {
     backend,
   }) => {
     await device.start(channel);
-    const release = { at: new Date(Date.now() + 2000).toISOString() };
+    const release = { at: new Date(Date.now() + 3000).toISOString() };
     const scheduled = await backend.push({ collapseKey: 'order', release, topic: 'scheduled' });
     await backend.hold(scheduled);
     await device.receive({ collapseKey: 'order' });
     await backend.resume(scheduled);
     await device.until(() => assert.lengthOf(device.pushes, 2));
-    const { id, topic } = device.pushes[1]!;
-    expect(topic).toBe('scheduled');
+    const { id } = device.pushes[1]!;
+    expect(device.pushes[1]).toMatchObject({ topic: 'scheduled' });
     await backend.recall(scheduled);
     await device.until(() => assert.isNotEmpty(device.recalls));
     expect(device.recalls).toMatchObject([{ id }]);
