@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use cluster_proto::{
     EdgeMs, Outcome, PushId, TerminalNo, TerminalSet,
-    link::{ExchangeStep, Receipt, Receipts},
+    link::{ExchangeStep, Receipt, Receipts, Step},
 };
 use smallvec::SmallVec;
 
@@ -93,14 +93,18 @@ impl Outbox {
         }
     }
 
-    /// Keeps a step until it is committed: when everything up to the sequence answered is.
+    /// Keeps a step until it is committed: when everything up to the sequence answered is. The steps that begin the
+    /// copies of one push stay in one batch, because a resumed session could not tell a missing one from a finished one.
     pub fn add_step(&mut self, step: ExchangeStep) -> u64 {
+        let is_copy = |last: &ExchangeStep| {
+            matches!(step.step, Step::Begin { .. }) && (last.no, last.step) == (step.no, step.step)
+        };
+        if self.open_len >= BATCH_LEN_MAX && !self.open_steps.last().is_some_and(is_copy) {
+            self.close_batch();
+        }
         let seq = self.closed.last_seq() + 1;
         self.open_steps.push(step);
         self.open_len += STEP_LEN;
-        if self.open_len >= BATCH_LEN_MAX {
-            self.close_batch();
-        }
         // The exchange does not go on before.
         self.hurry();
         seq
@@ -237,8 +241,6 @@ impl Outbox {
 
 #[cfg(test)]
 mod tests {
-    use cluster_proto::link::Step;
-
     use super::*;
 
     const PUSH: PushId = PushId(1);
@@ -380,6 +382,20 @@ mod tests {
             outbox.committed(EdgeMs(0), batch.seq);
         }
         assert_eq!(at, covering.len());
+    }
+
+    #[test]
+    fn the_copies_of_a_push_begin_in_one_batch() {
+        let mut outbox = Outbox::default();
+        let mut last_seq = 0;
+        for push in 0..(BATCH_LEN_MAX / STEP_LEN) as u64 {
+            let begin = Step::Begin { push: PushId(push), target: TerminalNo(1) };
+            let seqs = [1, 2, 3, 4]
+                .map(|packet_id| outbox.add_step(ExchangeStep { step: begin, ..step(packet_id) }));
+            assert_eq!(seqs, [seqs[0]; 4]);
+            last_seq = seqs[0];
+        }
+        assert_eq!(last_seq, 4, "full batches are closed between pushes");
     }
 
     #[test]
