@@ -92,6 +92,7 @@ settings! {
     mqtt.inflight_max: "The maximum number of unacknowledged pushes in flight to one terminal. Unless this is lowered, a prompt member of a shared subscription may have 256 with QoS 1.";
     mqtt.strict_receive_maximum: "Disconnect an MQTT 5 terminal that exceeds the Receive Maximum, with reason code 0x93. If false, its connection is read more slowly.";
     mqtt.ordered_qos0: "Keep QoS 0 messages in order: one that is retained, or could overtake a message with QoS 1 or 2, waits for a commit. If false, it is delivered immediately, possibly out of order.";
+    mqtt.copy_per_subscription: "Send an MQTT 5 terminal one copy of a message for each matching Subscription Identifier, as Node-RED needs. If false, one copy carries all identifiers. Use the same value on all edges.";
     mqtt.fixed_share_window: "Give a member of a shared subscription at most 32 messages whose receipts are not committed. That is slower, but fewer are delivered again after its edge is lost.";
     mqtt.disconnect_on_full_output: "Disconnect a terminal whose output buffer is full. If false, the terminal stays connected as long as it keeps reading.";
     mqtt.topic_alias_max: "The maximum number of topic aliases per connection, in each direction. 0 disables topic aliases.";

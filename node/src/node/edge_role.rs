@@ -113,6 +113,7 @@ fn limits(config: &Config) -> Limits {
             SHARED_INFLIGHT_MAX
         },
         receive_maximum: mqtt.receive_max,
+        copy_per_subscription: mqtt.copy_per_subscription,
         topic_alias_maximum: mqtt.topic_alias_max,
         subscriptions_max: mqtt.subscriptions_per_session,
         response_information: mqtt.response_information.clone(),

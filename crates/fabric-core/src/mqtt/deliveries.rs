@@ -117,7 +117,7 @@ impl<M> Waiting<M> {
         self.packet_id.is_some() || self.origin == Origin::Resumed
     }
 
-    fn is(&self, push: PushId, share: Option<TerminalNo>) -> bool {
+    pub(super) fn is(&self, push: PushId, share: Option<TerminalNo>) -> bool {
         self.queued.head.id() == push && self.share() == share
     }
 
@@ -503,6 +503,13 @@ impl<M> Deliveries<M> {
     pub(super) fn enqueue(&mut self, waiting: Waiting<M>) {
         self.note(&waiting);
         self.queue.to_mut().push_back(waiting);
+    }
+
+    /// Returns a message to the front of the queue, because some of its copies are not written yet.
+    pub(super) fn put_back(&mut self, waiting: Waiting<M>) {
+        self.count(&waiting, 1);
+        self.has_unordered_shown |= matches!(waiting.origin, Origin::Shown { .. });
+        self.queue.to_mut().push_front(waiting);
     }
 
     fn note(&mut self, waiting: &Waiting<M>) {

@@ -304,7 +304,7 @@ impl Subscriptions {
     }
 
     /// [MQTT-3.8.3-3]: No Local leaves out what this terminal published itself.
-    fn plain_matching<'a>(
+    pub(super) fn plain_matching<'a>(
         &'a self,
         message: &'a Message,
         own: bool,

@@ -43,6 +43,34 @@ pub(super) struct InFlight {
     pub(super) resumed: bool,
     /// When the leader first asked for it back, in seconds of the edge's clock. The leader wants to know, whatever happens.
     pub(super) withdrawn_at_s: Option<u32>,
+    /// Set if the push is split into [`super::copies`]. A QoS 0 copy has an entry too, until it is written.
+    pub(super) copy: Option<PushCopy>,
+}
+
+/// The PUBLISH of a push for one Subscription Identifier.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct PushCopy {
+    pub(super) identifier: Option<u32>,
+    pub(super) retain: bool,
+    /// The terminal's answer, while an earlier copy has none.
+    pub(super) accepted: Option<bool>,
+    /// The same in all copies of the push.
+    pub(super) progress: Progress,
+}
+
+/// How far the copies of a push are as a whole.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Progress {
+    /// No copy was written.
+    Unwritten,
+    /// An earlier connection began the exchanges, and their identifiers are not determined yet.
+    Resumed,
+    /// The terminal may have received a copy.
+    Written,
+    /// The terminal has refused a copy.
+    Refused,
+    /// Acknowledgements no longer change the status.
+    Settled,
 }
 
 impl InFlight {
@@ -57,8 +85,8 @@ impl InFlight {
     }
 }
 
-/// Packet ids are unique within it. No more than `window` are given; what a session goes on with may be more, and is
-/// written as far as the window goes.
+/// Packet ids are unique within it. No more than `window` are given; what a session goes on with, and the copies of a
+/// push, may be more, and are written as far as the window goes.
 #[derive(Clone, Debug)]
 pub(super) struct Window {
     /// In the order the ids were given. Terminals acknowledge in that order ([MQTT-4.6.0-2]), so a search ends at once.
@@ -114,8 +142,17 @@ impl Window {
     pub(super) fn claim(&mut self, push: PushId, share: Option<TerminalNo>, qos: Qos, phase: Phase) -> u16 {
         debug_assert!(self.has_room_for(share, qos));
         let packet_id = self.next_packet_id();
-        let (resumed, withdrawn_at_s) = (false, None);
-        self.entries.push_back(InFlight { packet_id, push, share, qos, phase, resumed, withdrawn_at_s });
+        let (resumed, withdrawn_at_s, copy) = (false, None, None);
+        self.entries.push_back(InFlight {
+            packet_id,
+            push,
+            share,
+            qos,
+            phase,
+            resumed,
+            withdrawn_at_s,
+            copy,
+        });
         packet_id
     }
 
@@ -123,6 +160,16 @@ impl Window {
     pub(super) fn resume(&mut self, entry: InFlight) {
         (self.last_packet_id, self.free_ids) = (entry.packet_id, 0);
         self.entries.push_back(entry);
+    }
+
+    /// Adds the copies of a push at the end, or in the place of the entries whose packet ids they take over.
+    pub(super) fn put_copies(&mut self, copies: &[InFlight]) {
+        let is_replaced = |entry: &InFlight| copies.iter().any(|copy| copy.packet_id == entry.packet_id);
+        let at = self.entries.iter().position(is_replaced).unwrap_or(self.entries.len());
+        self.entries.retain(|entry| !is_replaced(entry));
+        for (offset, copy) in copies.iter().enumerate() {
+            self.entries.insert(at + offset, *copy);
+        }
     }
 
     /// Allocates room for up to `count` more deliveries.
@@ -134,7 +181,7 @@ impl Window {
         }
     }
 
-    fn next_packet_id(&mut self) -> u16 {
+    pub(super) fn next_packet_id(&mut self) -> u16 {
         loop {
             let id = self.last_packet_id.checked_add(1).unwrap_or(1);
             self.last_packet_id = id;
@@ -160,7 +207,7 @@ impl Window {
     /// Whether the PUBLISH of a packet id that was given may be written now.
     pub(super) fn may_write(&self, packet_id: u16) -> bool {
         let ready = self.get(packet_id).is_some_and(|entry| entry.phase == Phase::Ready);
-        // Only what was taken over can be more than the window holds.
+        // Only what was taken over, and copies, can be more than the window holds.
         let crowded = self.entries.len() > usize::from(self.window);
         let written = || self.entries.iter().filter(|entry| entry.is_written()).count();
         ready && (!crowded || written() < usize::from(self.window))
@@ -201,6 +248,10 @@ impl Window {
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &InFlight> {
         self.entries.iter()
+    }
+
+    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = &mut InFlight> {
+        self.entries.iter_mut()
     }
 }
 
@@ -263,6 +314,7 @@ mod tests {
                 phase: Phase::Ready,
                 resumed: true,
                 withdrawn_at_s: None,
+                copy: None,
             });
         }
         assert!(window.may_write(3));

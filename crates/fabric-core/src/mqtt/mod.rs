@@ -6,6 +6,7 @@
 
 mod action;
 mod aliases;
+mod copies;
 mod deliveries;
 mod held;
 mod in_flight;

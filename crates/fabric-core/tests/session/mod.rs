@@ -5,6 +5,7 @@ mod alias;
 mod app_receipts;
 mod auth;
 mod connect;
+mod copies;
 mod deliver;
 mod disconnect;
 mod early;

@@ -165,6 +165,9 @@ impl<M: MessageHandle> Session<M> {
         live.receive_maximum = (opening.receive_maximum < u16::MAX).then_some(window);
         live.extras = extras;
         live.resume(bound, outbound, out);
+        if self.cx.sends_copies() {
+            live.gather_copies();
+        }
         live.give_up_forbidden(&self.cx, out);
         live.flush(&self.cx, at, out);
         self.stage = Stage::Live(live);

@@ -177,6 +177,12 @@ impl<M: MessageHandle> Session<M> {
         {
             return Shown::Dropped;
         }
+        if !view.identifiers.is_empty()
+            && cx.sends_copies()
+            && live.overlaps(message.message(), own, matching)
+        {
+            return Shown::Later;
+        }
         let outgoing =
             Outgoing { push: None, message, qos: Qos::AtMostOnce, dup: false, expires_at_ms, view };
         match live.delivery(cx, at, outgoing, 0) {
@@ -252,7 +258,9 @@ impl<M: MessageHandle> Live<M> {
                 }
                 None => {
                     self.deliveries.unqueue(push, share);
-                    if let Some(packet_id) = packet_id {
+                    if self.is_copy(packet_id) {
+                        self.end_copies(push, out);
+                    } else if let Some(packet_id) = packet_id {
                         self.end_exchange(packet_id, out);
                     }
                 }
@@ -268,6 +276,9 @@ impl<M: MessageHandle> Live<M> {
         assignment: Option<Assignment>,
         out: &mut Vec<Action<M>>,
     ) {
+        if share.is_none() && self.withdraw_copies(now_ms, push, out) {
+            return;
+        }
         let not_written =
             |out: &mut Vec<Action<M>>| push_receipt(push, share, Outcome::returned(assignment), out);
         let Some(entry) = self.deliveries.window.find(push, share) else {

@@ -50,6 +50,10 @@ impl<M: MessageHandle> Live<M> {
             Some(entry) if entry.qos != Qos::AtLeastOnce => {
                 return Err(CloseCause::Peer(Reason::PROTOCOL_ERROR));
             }
+            Some(entry) if entry.copy.is_some() => {
+                self.answer_copy(entry.push, ack, out);
+                return Ok(());
+            }
             Some(_) => {}
         }
         if let Some(entry) = self.deliveries.window.remove(ack.packet_id) {
@@ -76,6 +80,11 @@ impl<M: MessageHandle> Live<M> {
         };
         match entry.phase {
             _ if entry.qos != Qos::ExactlyOnce => Err(CloseCause::Peer(Reason::PROTOCOL_ERROR)),
+            Phase::Sent if entry.copy.is_some() => {
+                self.answer_copy(entry.push, ack, out);
+                self.flush(cx, at, out);
+                Ok(())
+            }
             Phase::Sent if ack.reason.is_error() => {
                 // The receipt goes first: a share's push that is pending without an exchange goes to another member.
                 push_receipt(entry.push, entry.share, Outcome::Dropped(DropReason::Refused), out);

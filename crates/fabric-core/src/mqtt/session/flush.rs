@@ -7,7 +7,7 @@ use cluster_proto::{DropReason, EdgeMs, Message, Outcome, PushId, PushKind, Qos,
 use super::{Context, Live, exchange::push_receipt, extras::Extras, order::awaits_suback};
 use crate::mqtt::{
     action::{Action, Delivery, MessageHandle, Moment, Queued, Shared},
-    aliases,
+    aliases, copies,
     deliveries::{Feed, Metadata, Origin, Waiting},
     held::View,
     in_flight::Phase,
@@ -144,6 +144,18 @@ impl<M: MessageHandle> Live<M> {
                 _ if takes_no_place => continue,
                 _ => {}
             }
+            if waiting.qos == Qos::ExactlyOnce && cx.sends_copies() {
+                let wanted = copies::wanted(&self.subscriptions, Some(no), waiting);
+                // Copies may overfill the window, but must not take the places of the pushes in front of them.
+                if wanted.len() > room && room < deliveries.window.room() {
+                    return;
+                }
+                if !wanted.is_empty() {
+                    copies::begin(&mut deliveries.window, waiting, &wanted, (no, requests.next()), out);
+                    room = room.saturating_sub(wanted.len());
+                    continue;
+                }
+            }
             if waiting.qos == Qos::ExactlyOnce {
                 let push = waiting.queued.head.id();
                 let share = waiting.share();
@@ -170,7 +182,9 @@ impl<M: MessageHandle> Live<M> {
                 return;
             }
             let Some(waiting) = self.deliveries.pop() else { return };
-            if let Some(packet_id) = waiting.packet_id {
+            if self.is_copy(waiting.packet_id) {
+                self.end_copies(waiting.queued.head.id(), out);
+            } else if let Some(packet_id) = waiting.packet_id {
                 self.give_up(packet_id, out);
             } else if matches!(waiting.origin, Origin::Shown { .. }) {
                 out.push(Action::Dropped(1));
@@ -186,6 +200,11 @@ impl<M: MessageHandle> Live<M> {
 
     /// Writes one delivery; says how many bytes it took.
     fn write(&mut self, cx: &Context, at: Moment, waiting: Waiting<M>, out: &mut Vec<Action<M>>) -> usize {
+        if cx.sends_copies()
+            && let Some(len) = self.write_copy(cx, at, &waiting, out)
+        {
+            return len;
+        }
         let Waiting { queued, qos, packet_id, origin, .. } = waiting;
         let Queued { head, message: Some(message), dup, shared, marked } = queued else { return 0 };
         let push = head.id();

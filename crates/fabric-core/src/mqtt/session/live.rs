@@ -224,6 +224,7 @@ impl<M: MessageHandle> Live<M> {
 
     /// The last receipts, and the index without this connection.
     pub(super) fn settle(mut self, cause: CloseCause, out: &mut Vec<Action<M>>) -> Close {
+        self.leave_copies();
         let recorded = self.is_recorded();
         for entry in self.deliveries.window.iter() {
             // [MQTT-4.8.2-5]: the session ends, and no other member may get the push.

@@ -6,6 +6,7 @@ mod auth;
 mod bridge;
 mod connack;
 mod connect;
+mod copies;
 mod deliver;
 mod early;
 mod exchange;
@@ -65,6 +66,8 @@ pub struct SessionConfig {
     pub strict_receive_maximum: bool,
     /// A QoS 0 message takes the log where its order needs that; otherwise it is always delivered at once.
     pub ordered_qos0: bool,
+    /// An MQTT 5 terminal gets a PUBLISH for each matching Subscription Identifier; otherwise one PUBLISH carries them all.
+    pub copy_per_subscription: bool,
     /// Pushes handed to one terminal and not acknowledged; its own Receive Maximum lowers it.
     pub inflight_max: u16,
     /// Takes the place of `inflight_max` for the QoS 1 pushes of shares, if it is larger.
@@ -88,6 +91,7 @@ impl Default for SessionConfig {
             receive_maximum: 128,
             strict_receive_maximum: false,
             ordered_qos0: true,
+            copy_per_subscription: false,
             inflight_max: INFLIGHT_PER_TERMINAL_MAX as u16,
             shared_inflight_max: 0,
             topic_alias_maximum: 32,

@@ -43,6 +43,7 @@ impl<M: MessageHandle> Live<M> {
             phase,
             resumed,
             withdrawn_at_s,
+            copy: None,
         });
         if ends {
             return match share {

@@ -1,0 +1,159 @@
+//! Splits a message into one copy for each Subscription Identifier ([MQTT-3.3.4-5]), and gives the copies packet ids.
+//!
+//! All copies enter the window together, even beyond its size. They are written as far as the Receive Maximum allows.
+//!
+//! The tables record a packet id with its push, but not with its identifier. A resumed session recognises the copies by
+//! their order instead. The exchanges of all QoS 2 copies begin in one commit, and a copy gets its PUBREL only when all
+//! earlier copies are acknowledged. So the open QoS 2 exchanges belong to the last copies, and one of them stays open
+//! until the push has its receipt. QoS 1 has no such record after a lost edge, so all QoS 1 copies are repeated.
+
+use std::cmp::Reverse;
+
+use cluster_proto::{PushKind, Qos, TerminalNo, link::Step};
+
+use super::{
+    action::{Action, MessageHandle, RequestNo},
+    deliveries::{Origin, Waiting},
+    held::{Matching, Subscriptions, is_own},
+    in_flight::{InFlight, Phase, Progress, PushCopy, Window},
+};
+
+/// The most copies of a message, which bounds the window. With more identifiers, one PUBLISH carries them all.
+const COPIES_MAX: usize = 64;
+
+/// What the subscriptions with one identifier, or those without any, ask for.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Wanted {
+    pub(super) identifier: Option<u32>,
+    pub(super) qos: Qos,
+    pub(super) retain: bool,
+}
+
+/// Returns the copies of a queued message in the order of writing, or none if the message is not split.
+pub(super) fn wanted<M: MessageHandle>(
+    subscriptions: &Subscriptions,
+    no: Option<TerminalNo>,
+    waiting: &Waiting<M>,
+) -> Vec<Wanted> {
+    let Some(message) = waiting.queued.message.as_ref().map(M::message) else { return Vec::new() };
+    let own = match waiting.origin {
+        Origin::Push | Origin::Resumed if message.kind == PushKind::Topic && waiting.share().is_none() => {
+            false
+        }
+        Origin::Shown { own, matching: matching @ (Matching::Any | Matching::BestEffort), .. }
+            if subscriptions.view_of_shown(message, no, own, matching).is_some() =>
+        {
+            own
+        }
+        _ => return Vec::new(),
+    };
+    let is_kept = waiting.origin == Origin::Resumed && waiting.queued.head.id().is_retained();
+    let mut all: Vec<Wanted> = subscriptions
+        .plain_matching(message, own || is_own(message, no))
+        .map(|held| Wanted {
+            identifier: held.options.identifier,
+            // [MQTT-3.8.4-8].
+            qos: held.qos.min(waiting.qos),
+            retain: is_kept || (held.options.retain_as_published && message.retain),
+        })
+        .collect();
+    if all.len() < 2 || all.iter().all(|it| it.identifier.is_none()) {
+        return Vec::new();
+    }
+    merge_equal_identifiers(&mut all);
+    if all.len() > COPIES_MAX {
+        return Vec::new();
+    }
+    // Clients count identifiers upwards, so a new subscription does not change which copies are the last.
+    all.sort_unstable_by_key(|it| (it.qos, Reverse(it.identifier)));
+    // The subscription that gave the push its QoS may be gone, and the push still needs an acknowledgement.
+    if let Some(last) = all.last_mut() {
+        last.qos = waiting.qos;
+    }
+    all
+}
+
+fn merge_equal_identifiers(all: &mut Vec<Wanted>) {
+    all.sort_unstable_by_key(|it| it.identifier);
+    all.dedup_by(|next, kept| {
+        let is_equal = next.identifier == kept.identifier;
+        if is_equal {
+            kept.qos = kept.qos.max(next.qos);
+            kept.retain |= next.retain;
+        }
+        is_equal
+    });
+}
+
+/// Puts the copies of a QoS 2 push into the window, and has their exchanges recorded. No copy is written before that commit.
+pub(super) fn begin<M>(
+    window: &mut Window,
+    waiting: &mut Waiting<M>,
+    wanted: &[Wanted],
+    (target, request): (TerminalNo, RequestNo),
+    out: &mut Vec<Action<M>>,
+) {
+    let mut copies = claim(window, waiting, wanted, &mut Vec::new());
+    let mut request_left = Some(request);
+    for copy in copies.iter().filter(|copy| copy.qos == Qos::ExactlyOnce) {
+        let step = Step::Begin { push: copy.push, target };
+        out.push(Action::Step { request: request_left.take(), packet_id: copy.packet_id, step });
+    }
+    if let Some(first) = copies.first_mut() {
+        first.phase = Phase::Begin(request);
+        waiting.packet_id = Some(first.packet_id);
+    }
+    window.put_copies(&copies);
+}
+
+/// Returns the window's entries for the copies that are still to be written. The last copies take over the exchanges that
+/// the push has `begun`; those for which no copy is left remain there.
+pub(super) fn claim<M>(
+    window: &mut Window,
+    waiting: &Waiting<M>,
+    wanted: &[Wanted],
+    begun: &mut Vec<InFlight>,
+) -> Vec<InFlight> {
+    let push = waiting.queued.head.id();
+    let resumed = waiting.origin == Origin::Resumed;
+    let progress = if resumed { Progress::Written } else { Progress::Unwritten };
+    // The packet ids were given in ascending order, and may have wrapped around.
+    let near = waiting.packet_id.unwrap_or_default();
+    begun.sort_unstable_by_key(|entry| (entry.qos, entry.packet_id.wrapping_sub(near).cast_signed()));
+    let mut chosen = Vec::with_capacity(wanted.len());
+    for copy in wanted.iter().rev() {
+        let exchange = begun.pop_if(|entry| entry.qos == Qos::ExactlyOnce);
+        let (qos, exchange) = match copy.qos {
+            _ if exchange.is_some() => (Qos::ExactlyOnce, exchange),
+            // The terminal has this copy. A retained message was not split, so its order tells nothing.
+            Qos::ExactlyOnce if resumed && !push.is_retained() => continue,
+            // The terminal may have this copy.
+            Qos::AtMostOnce if waiting.queued.dup && waiting.qos != Qos::AtMostOnce => continue,
+            // A further QoS 2 exchange would not be in the commit of the others.
+            Qos::AtLeastOnce | Qos::ExactlyOnce if waiting.packet_id.is_some() => {
+                (Qos::AtLeastOnce, begun.pop())
+            }
+            qos => (qos, None),
+        };
+        chosen.push((copy, qos, exchange));
+    }
+    let mut entries = Vec::with_capacity(chosen.len());
+    for (copy, qos, exchange) in chosen.into_iter().rev() {
+        entries.push(InFlight {
+            packet_id: exchange.map_or_else(|| window.next_packet_id(), |entry| entry.packet_id),
+            push,
+            share: None,
+            qos,
+            phase: Phase::Ready,
+            resumed,
+            withdrawn_at_s: None,
+            copy: Some(PushCopy {
+                identifier: copy.identifier,
+                retain: copy.retain,
+                accepted: None,
+                progress,
+            }),
+        });
+    }
+    entries
+}

@@ -1,0 +1,266 @@
+//! Writes the copies of a message (see [`crate::mqtt::copies`]), and gives their push one status.
+//!
+//! The message keeps one place in the queue, with the packet id of its next copy, until its last copy is written. The push
+//! is delivered when the terminal has accepted every copy. It is sent if a copy was written and another is refused or
+//! abandoned.
+
+use cluster_proto::{DropReason, EdgeMs, Message, Outcome, PushId, Qos, limits::WITHDRAWN_ACK_WAIT_S};
+
+use super::{
+    Context, Live,
+    exchange::push_receipt,
+    flush::{Outgoing, TooLarge, is_ruled_out},
+};
+use crate::mqtt::{
+    action::{Action, MessageHandle, Moment},
+    copies::{self, Wanted},
+    deliveries::{Origin, Waiting},
+    held::{Matching, View, is_own},
+    in_flight::{InFlight, Phase, Progress, PushCopy},
+    packet::Ack,
+};
+
+impl Context {
+    #[inline]
+    pub(super) fn sends_copies(&self) -> bool {
+        self.config.copy_per_subscription && self.version.is_v5()
+    }
+}
+
+impl<M: MessageHandle> Live<M> {
+    /// Returns whether a message without status is for several subscriptions. Its copies are written from the queue.
+    #[inline(never)]
+    pub(super) fn overlaps(&self, message: &Message, own: bool, matching: Matching) -> bool {
+        matching != Matching::Shared
+            && self.subscriptions.plain_matching(message, own || is_own(message, self.no)).nth(1).is_some()
+    }
+
+    /// Splits the message that has just left the queue, or writes its next copy. Returns the bytes written, or `None` if the
+    /// message has no copies.
+    #[inline(never)]
+    pub(super) fn write_copy(
+        &mut self,
+        cx: &Context,
+        at: Moment,
+        waiting: &Waiting<M>,
+        out: &mut Vec<Action<M>>,
+    ) -> Option<usize> {
+        let push = waiting.queued.head.id();
+        let len = match self.next_copy(waiting.packet_id) {
+            Some(next) if next.1.progress != Progress::Resumed => self.write_next(cx, at, waiting, next, out),
+            _ => self.split(waiting, out).then_some(0)?,
+        };
+        if let Some(next) = self.open_copies(push).iter().find(|entry| is_unwritten(entry)) {
+            self.deliveries.put_back(Waiting { packet_id: Some(next.packet_id), ..waiting.clone() });
+        }
+        Some(len)
+    }
+
+    /// Puts the copies of a message into the window. Returns whether it has any.
+    fn split(&mut self, waiting: &Waiting<M>, out: &mut Vec<Action<M>>) -> bool {
+        let Some(message) = &waiting.queued.message else { return false };
+        let mut wanted = copies::wanted(&self.subscriptions, self.no, waiting);
+        let has_copies = self.is_copy(waiting.packet_id);
+        if wanted.is_empty() {
+            if !has_copies {
+                return false;
+            }
+            // The subscriptions have changed since an earlier connection split the push.
+            let View { identifiers, retain } =
+                self.subscriptions.view_of_push(message.message(), self.no, None);
+            let retain = retain || waiting.queued.head.id().is_retained();
+            wanted.push(Wanted { identifier: identifiers.first().copied(), qos: waiting.qos, retain });
+        }
+        let mut begun = match has_copies {
+            true => self.open_copies(waiting.queued.head.id()),
+            false => Vec::from_iter(waiting.packet_id.and_then(|id| self.deliveries.window.get(id).copied())),
+        };
+        let entries = copies::claim(&mut self.deliveries.window, waiting, &wanted, &mut begun);
+        self.deliveries.window.put_copies(&entries);
+        for surplus in begun {
+            self.end_exchange(surplus.packet_id, out);
+        }
+        true
+    }
+
+    fn write_next(
+        &mut self,
+        cx: &Context,
+        at: Moment,
+        waiting: &Waiting<M>,
+        (entry, copy): (InFlight, PushCopy),
+        out: &mut Vec<Action<M>>,
+    ) -> usize {
+        let Some(handle) = &waiting.queued.message else { return 0 };
+        let (message, push) = (handle.message(), entry.push);
+        let outgoing = Outgoing {
+            push: Some(push).filter(|push| !push.is_retained()),
+            message: handle.clone(),
+            qos: entry.qos,
+            dup: waiting.queued.dup,
+            expires_at_ms: waiting.queued.head.expires_at_ms().if_ever(),
+            view: View { identifiers: copy.identifier.into_iter().collect(), retain: copy.retain },
+        };
+        let given = if entry.qos == Qos::AtMostOnce { 0 } else { entry.packet_id };
+        let is_refused =
+            is_ruled_out(cx, message, waiting.queued.marked) || self.extras.reserves(&message.topic);
+        let delivery = match is_refused {
+            true => Err(DropReason::Refused),
+            false => self.delivery(cx, at, outgoing, given).map_err(|TooLarge| DropReason::TooLarge),
+        };
+        let (delivery, len) = match delivery {
+            Ok(written) => written,
+            Err(reason) => {
+                let may_have_arrived = self.end_copies(push, out);
+                if matches!(waiting.origin, Origin::Shown { .. }) {
+                    out.push(Action::Dropped(1));
+                } else if !may_have_arrived {
+                    self.skip(cx, (push, message.kind), reason, at.ms, out);
+                }
+                return 0;
+            }
+        };
+        out.push(Action::Deliver(delivery));
+        if given == 0 {
+            self.deliveries.window.remove(entry.packet_id);
+        } else if let Some(written) = self.deliveries.window.get_mut(given) {
+            written.phase = Phase::Sent;
+        }
+        if copy.progress == Progress::Unwritten && waiting.qos == Qos::AtMostOnce {
+            push_receipt(push, None, Outcome::Sent, out);
+            self.set_progress(push, Progress::Settled);
+        } else if copy.progress == Progress::Unwritten {
+            self.set_progress(push, Progress::Written);
+        }
+        len
+    }
+
+    /// Handles the PUBACK or PUBREC for a copy of `push`. The exchanges go on in the order of the copies.
+    #[inline(never)]
+    pub(super) fn answer_copy(&mut self, push: PushId, ack: Ack, out: &mut Vec<Action<M>>) {
+        let entry = self.deliveries.window.get_mut(ack.packet_id);
+        let Some(copy) = entry.and_then(|entry| entry.copy.as_mut()) else { return };
+        copy.accepted = copy.accepted.or(Some(!ack.reason.is_error()));
+        let progress = match copy.progress {
+            Progress::Written if copy.accepted == Some(false) => Progress::Refused,
+            progress => progress,
+        };
+        self.set_progress(push, progress);
+        let open = self.open_copies(push);
+        let answers: Vec<bool> = open.iter().map_while(|entry| entry.copy?.accepted).collect();
+        // The receipt precedes the last step, so a push that is pending has an open exchange.
+        if answers.len() == open.len() && progress != Progress::Settled {
+            let outcome = if progress == Progress::Refused { Outcome::Sent } else { Outcome::Delivered };
+            push_receipt(push, None, outcome, out);
+        }
+        for (entry, is_accepted) in open.iter().zip(answers) {
+            if is_accepted && entry.qos == Qos::ExactlyOnce {
+                self.receive(entry.packet_id, out);
+            } else {
+                self.give_up(entry.packet_id, out);
+            }
+        }
+    }
+
+    /// Like [`Self::withdraw`]. Returns `false`, and does nothing, if the push has no open copies.
+    pub(super) fn withdraw_copies(&mut self, now_ms: EdgeMs, push: PushId, out: &mut Vec<Action<M>>) -> bool {
+        let open = self.open_copies(push);
+        let Some(last) = open.last() else { return false };
+        if is_unwritten(last) {
+            self.deliveries.unqueue(push, None);
+            if !self.end_copies(push, out) {
+                push_receipt(push, None, Outcome::NotWritten, out);
+            }
+        } else if let Some(entry) = self.deliveries.window.get_mut(last.packet_id) {
+            let now_s = (now_ms.0 / 1_000) as u32;
+            if now_s.wrapping_sub(*entry.withdrawn_at_s.get_or_insert(now_s)) >= WITHDRAWN_ACK_WAIT_S {
+                push_receipt(push, None, Outcome::Sent, out);
+            }
+        }
+        true
+    }
+
+    /// Abandons the unwritten copies of a push that has left the queue. Returns whether the terminal may have received a
+    /// copy; the push then counts as sent.
+    pub(super) fn end_copies(&mut self, push: PushId, out: &mut Vec<Action<M>>) -> bool {
+        let open = self.open_copies(push);
+        let progress =
+            open.first().and_then(|entry| entry.copy).map_or(Progress::Unwritten, |it| it.progress);
+        if !matches!(progress, Progress::Unwritten | Progress::Settled) {
+            push_receipt(push, None, Outcome::Sent, out);
+        }
+        self.set_progress(push, Progress::Settled);
+        for entry in open.iter().filter(|entry| is_unwritten(entry)) {
+            self.end_exchange(entry.packet_id, out);
+        }
+        progress != Progress::Unwritten
+    }
+
+    /// Leaves one place in the queue for each push of which a resumed session has several exchanges.
+    pub(super) fn gather_copies(&mut self) {
+        let own = self.deliveries.window.iter().filter(|entry| entry.share.is_none());
+        let pushes: Vec<PushId> = own.map(|entry| entry.push).collect();
+        for entry in self.deliveries.window.iter_mut().filter(|entry| entry.share.is_none()) {
+            if pushes.iter().filter(|push| **push == entry.push).count() > 1 {
+                let progress = Progress::Resumed;
+                entry.copy = Some(PushCopy { identifier: None, retain: false, accepted: None, progress });
+            }
+        }
+        for waiting in self.deliveries.queue.take() {
+            let is_first = |other: &Waiting<M>| other.is(waiting.queued.head.id(), None);
+            let first = self.deliveries.queue.iter().position(is_first).filter(|_| waiting.share().is_none());
+            let queue = self.deliveries.queue.to_mut();
+            match first {
+                Some(first) => queue[first].qos = queue[first].qos.max(waiting.qos),
+                None => queue.push_back(waiting),
+            }
+        }
+    }
+
+    /// Prepares the window for the end of the connection: once one copy is written, the others count as written too.
+    pub(super) fn leave_copies(&mut self) {
+        let is_open_copy = |entry: &&InFlight| entry.copy.is_some() && entry.is_open();
+        let open: Vec<InFlight> = self.deliveries.window.iter().filter(is_open_copy).copied().collect();
+        for entry in open {
+            match entry.copy.map(|copy| copy.progress) {
+                Some(Progress::Written | Progress::Refused) => {
+                    if let Some(entry) = self.deliveries.window.get_mut(entry.packet_id) {
+                        entry.phase = Phase::Sent;
+                    }
+                }
+                Some(Progress::Settled) => {
+                    self.deliveries.window.remove(entry.packet_id);
+                    if self.deliveries.queue.front().is_some_and(|it| it.packet_id == Some(entry.packet_id)) {
+                        self.deliveries.pop();
+                    }
+                }
+                Some(Progress::Unwritten | Progress::Resumed) | None => {}
+            }
+        }
+    }
+
+    /// Returns whether the packet id of a place in the queue is that of a copy.
+    pub(super) fn is_copy(&self, packet_id: Option<u16>) -> bool {
+        self.next_copy(packet_id).is_some()
+    }
+
+    fn next_copy(&self, packet_id: Option<u16>) -> Option<(InFlight, PushCopy)> {
+        let entry = *self.deliveries.window.get(packet_id?)?;
+        Some((entry, entry.copy?))
+    }
+
+    /// Returns the copies of a push that are unwritten or wait for an acknowledgement, in the order of writing.
+    fn open_copies(&self, push: PushId) -> Vec<InFlight> {
+        let is_open_copy = |entry: &&InFlight| entry.push == push && entry.copy.is_some() && entry.is_open();
+        self.deliveries.window.iter().filter(is_open_copy).copied().collect()
+    }
+
+    fn set_progress(&mut self, push: PushId, progress: Progress) {
+        let entries = self.deliveries.window.iter_mut().filter(|entry| entry.push == push);
+        entries.filter_map(|entry| entry.copy.as_mut()).for_each(|copy| copy.progress = progress);
+    }
+}
+
+fn is_unwritten(entry: &InFlight) -> bool {
+    matches!(entry.phase, Phase::Begin(_) | Phase::Ready)
+}
