@@ -183,6 +183,13 @@ fn a_later_import_adds_subscriptions_and_leaves_alone_who_has_moved() {
 }
 
 #[test]
+fn an_import_recommends_a_copy_per_subscription() {
+    let site = Site::new();
+    let told = site.text(&format!("import {} --dry-run", site.file("acl", "pattern readwrite #\n")));
+    assert!(told.contains("mqtt.copy_per_subscription = true"), "{told}");
+}
+
+#[test]
 fn the_session_of_the_bridge_is_not_imported() {
     let site = Site::new();
     let old = Mosquitto::start(&site);

@@ -23,6 +23,10 @@ use crate::cli::{
     output::{Out, progress::Progress, table},
 };
 
+/// The files cannot show whether this is needed: they lack clean sessions, and EMQX's lack subscription identifiers.
+const COPIES_ADVICE: &str = "Set mqtt.copy_per_subscription = true on every edge. Otherwise overlapping subscriptions \
+                             share one copy of a message, which Node-RED discards over MQTT 5.";
+
 #[derive(Debug, Args)]
 pub(super) struct ImportArgs {
     /// mosquitto's password file, ACL file and mosquitto.db; EMQX's acl.conf, exports and saved API responses
@@ -147,6 +151,10 @@ pub(super) async fn run(args: ImportArgs, client: &mut Client, out: &mut Out) ->
     if !args.dry_run && !args.no_bridge_wait {
         progress.step("waiting for bridges");
         report.left_out.extend(wait.finish(client).await?);
+    }
+    // The imports of slices follow one without --where.
+    if args.meant.is_none() {
+        report.left_out.push(COPIES_ADVICE.to_owned());
     }
     drop(progress);
     out.result(&report, || report.text())
