@@ -102,7 +102,7 @@ $(PARTS:%=test-%): test-%:
 	@$(SETUP) --interop
 	@programs=$$(scripts/released-programs.sh) && CARILLON_RELEASED=$$programs $(CACHED) scripts/test.sh --full $*
 
-interop: ## only the tests with paho-mqtt, gmqtt, MQTT.js and clients generated from OpenAPI
+interop: ## only the tests with paho-mqtt, gmqtt, MQTT.js, Node-RED and clients generated from OpenAPI
 	@$(MAKE) --no-print-directory test CRATE=mqtt-tests ONLY=interop::
 
 differential: ## random scripts against Carillon and mosquitto, which must agree: SCRIPTS=2000 SEED=random

@@ -4,7 +4,7 @@
 #
 #   scripts/setup.sh [--quiet] [--demo] [--interop] [--bench] [--guard] [--wire] [--package] [--deploy] [--console] [--web] [--kotlin] [--clients] [--backends] [--deny] [--lint] [--docs]
 #
-# --quiet: no word when there is nothing to do. --interop: also MQTT and push clients of other vendors, ntfy and OpenAPI generators, for tests.
+# --quiet: no word when there is nothing to do. --interop: also MQTT and push clients of other vendors, Node-RED, ntfy and OpenAPI generators, for tests.
 # --demo: only what `make demo` needs, with conda-forge's RocksDB if micromamba can install it.
 # --guard: also valgrind, which counts instructions. --bench: that, and the brokers that Carillon is compared with.
 # --wire: also nginx with nchan, and prosody, whose bytes on the wire it is compared with.
@@ -214,6 +214,13 @@ install_node_clients() {
   printf '%s' "${node_clients[*]}" > "$dir/.installed"
 }
 
+install_node_red() {
+  local dir=$1
+  mkdir -p "$dir"
+  cp tests/mqtt/interop/node-red/{package.json,package-lock.json} "$dir"
+  ensure_npm_packages "$dir"
+}
+
 # Debian 12 has no package of the ntfy server.
 install_ntfy() {
   local dir=$1
@@ -232,6 +239,7 @@ ensure_interop() {
   flock 9
   install_python "$cache/interop/venv" "${python_clients[@]}"
   install_node_clients "$cache/interop/node"
+  install_node_red "$cache/interop/node-red"
   install_python "$cache/interop/wake" "${wake_clients[@]}"
   install_ntfy "$cache/interop/ntfy"
   exec 9>&-

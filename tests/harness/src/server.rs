@@ -65,6 +65,11 @@ impl Drop for Server {
 impl Server {
     /// Starts a server for one test that needs an empty one. Dropping it stops it.
     pub fn start() -> Self {
+        Self::start_with(&[])
+    }
+
+    /// Like [`Self::start`], with settings as environment variables.
+    pub fn start_with(variables: &[(&str, &str)]) -> Self {
         let binary = find_binary().expect("the product");
         let dir = scratch(&crate::unique("dev"));
         let ports = Ports::allocate().expect("ports");
@@ -83,6 +88,7 @@ impl Server {
             .args(["--mqtt", &mqtt.to_string(), "--ws", &ws.to_string()])
             .args(["--api", &api.to_string(), "--http", &http.to_string()])
             .args(["--link", &here(ports.link).to_string()])
+            .envs(variables.iter().copied())
             .stdin(Stdio::piped())
             .spawn()
             .expect("sh");

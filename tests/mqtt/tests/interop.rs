@@ -4,7 +4,7 @@ use harness::{
     cluster::Listeners,
     nodes::Nodes,
     programs::{installed, passes, script},
-    server::server,
+    server::{Server, server},
 };
 
 const PLAIN: [&str; 4] = ["qos_both_ways", "retained", "will", "session"];
@@ -66,6 +66,20 @@ fn mqtt_js_works() {
             passes(env, &all, checks);
         }
     }
+}
+
+#[test]
+fn node_red_gets_each_message_once_at_each_overlapping_subscription() {
+    let server = Server::start_with(&[("CARILLON_MQTT__COPY_PER_SUBSCRIPTION", "true")]);
+    let packages = installed().join("node-red");
+    assert!(packages.join("node_modules").is_dir(), "no Node-RED: run scripts/setup.sh --interop");
+    let arguments = [
+        "node".to_owned(),
+        script("node_red_checks.mjs").display().to_string(),
+        packages.display().to_string(),
+        server.mqtt.to_string(),
+    ];
+    passes(std::path::Path::new("/usr/bin/env"), &arguments, &["retained", "qos_0", "qos_1", "qos_2"]);
 }
 
 /// A script, and where and with what token it calls the API.

@@ -10,6 +10,7 @@
 
 mod auth;
 mod connect;
+mod copies;
 mod devices;
 mod disconnect;
 mod flow_control;
