@@ -1,17 +1,18 @@
 //! Encodes and decodes frames. A frame is a big-endian `u32` length followed by postcard, and is limited to
-//! [`FRAME_LEN_MAX`] bytes.
+//! [`LARGE_FRAME_LEN_MAX`] bytes. Older nodes accept only [`crate::limits::FRAME_LEN_MAX`], which senders exceed only for a
+//! large message.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use postcard::ser_flavors::Flavor;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use crate::limits::FRAME_LEN_MAX;
+use crate::limits::LARGE_FRAME_LEN_MAX;
 
 /// An error in encoding or decoding a frame.
 #[derive(Debug, thiserror::Error)]
 pub enum CodecError {
-    /// The frame is longer than [`FRAME_LEN_MAX`].
-    #[error("frame has {0} bytes, the maximum is {FRAME_LEN_MAX}")]
+    /// The frame is longer than [`LARGE_FRAME_LEN_MAX`].
+    #[error("frame has {0} bytes, the maximum is {LARGE_FRAME_LEN_MAX}")]
     TooLong(usize),
     /// The bytes are not a valid frame of the expected type.
     #[error("malformed frame: {0}")]
@@ -64,7 +65,7 @@ pub fn encode<T: Serialize>(frame: &T, buffer: &mut BytesMut) -> Result<(), Code
         return Err(ValueError::from(error).into());
     }
     let len = buffer.len() - start - 4;
-    if len > FRAME_LEN_MAX {
+    if len > LARGE_FRAME_LEN_MAX {
         buffer.truncate(start);
         return Err(CodecError::TooLong(len));
     }
@@ -82,7 +83,7 @@ pub fn decode<T: DeserializeOwned>(buffer: &mut BytesMut) -> Result<Option<T>, C
 pub fn split_frame(buffer: &mut BytesMut) -> Result<Option<Bytes>, CodecError> {
     let Some(prefix) = buffer.first_chunk::<4>() else { return Ok(None) };
     let len = u32::from_be_bytes(*prefix) as usize;
-    if len > FRAME_LEN_MAX {
+    if len > LARGE_FRAME_LEN_MAX {
         return Err(CodecError::TooLong(len));
     }
     if buffer.len() < 4 + len {
@@ -154,5 +155,13 @@ mod tests {
     fn a_length_over_the_limit_is_refused_before_it_is_awaited() {
         let mut buffer = BytesMut::from(&u32::MAX.to_be_bytes()[..]);
         assert!(matches!(decode::<u64>(&mut buffer), Err(CodecError::TooLong(_))));
+    }
+
+    #[test]
+    fn a_frame_carries_the_largest_payload() {
+        let payload = Bytes::from(vec![7; crate::limits::MQTT_PACKET_LEN_MAX]);
+        let mut wire = BytesMut::new();
+        encode(&payload, &mut wire).expect("encode");
+        assert!(decode::<Bytes>(&mut wire).expect("decode") == Some(payload));
     }
 }

@@ -1,5 +1,5 @@
 //! The general limits and defaults that several crates rely on. The configuration can lower some of the limits, but
-//! cannot raise them. Limits that belong to one feature are defined in that feature's module.
+//! cannot exceed them. Limits that belong to one feature are defined in that feature's module.
 
 use std::time::Duration;
 
@@ -11,17 +11,25 @@ pub const TERMINAL_ID_LEN_MAX: usize = 256;
 pub const TOPIC_LEN_MAX: usize = 1_024;
 /// The maximum number of levels in a topic or filter, which bounds the cost of one match.
 pub const TOPIC_LEVELS_MAX: usize = 64;
-/// The maximum payload size of a push or PUBLISH, in bytes.
+/// The maximum payload size of a back-end's push, in bytes. A terminal's PUBLISH is limited by its packet's size.
 pub const PAYLOAD_LEN_MAX: usize = 1024 * 1024;
 /// The maximum total size of a message's user properties, content type, response topic and correlation data, in bytes.
 pub const PROPERTIES_LEN_MAX: usize = 16 * 1024;
-/// The maximum size of an MQTT packet that an edge accepts: enough for a full payload, topic and properties.
-pub const MQTT_PACKET_LEN_MAX: usize = PAYLOAD_LEN_MAX + 64 * 1024;
-/// The maximum size of a frame on the link and on Raft's streams. Snapshot files are not sent in frames.
+/// The default size limit of an MQTT packet: enough for a full push with its topic and properties. Only a PUBLISH may be
+/// larger, and a larger payload makes a [large message](crate::Message::is_large).
+pub const MQTT_PACKET_LEN_DEFAULT: usize = PAYLOAD_LEN_MAX + 64 * 1024;
+/// The size up to which an edge can be configured to accept a PUBLISH, from [`Level::V0_4`] on.
+pub const MQTT_PACKET_LEN_MAX: usize = 16 * 1024 * 1024;
+/// The maximum size of a frame on the link and on Raft's streams that nodes of every level accept. Snapshot files are not
+/// sent in frames.
 pub const FRAME_LEN_MAX: usize = 8 * 1024 * 1024;
+/// The maximum size of a frame with a large message. Needs [`Level::V0_4`].
+pub const LARGE_FRAME_LEN_MAX: usize = FRAME_LEN_MAX + MQTT_PACKET_LEN_MAX;
 /// The maximum bytes of one call's commands. They share one entry, which must fit into a frame together with its
 /// envelope.
 pub const PROPOSAL_LEN_MAX: usize = FRAME_LEN_MAX - 1024 * 1024;
+/// The same for a call with a large message.
+pub const LARGE_PROPOSAL_LEN_MAX: usize = PROPOSAL_LEN_MAX + MQTT_PACKET_LEN_MAX;
 /// The maximum number of terminals and aliases listed in one audience, and of terminals in one frame of a bulk call.
 pub const TERMINALS_PER_CALL_MAX: usize = 100_000;
 /// The maximum length of an alias, in bytes.
@@ -104,6 +112,17 @@ pub const SESSION_MESSAGE_TTL: Duration = Duration::from_secs(366 * 24 * 3600);
 /// The maximum size of a page of retained messages in bytes, unless a single message is larger. A subscriber that does
 /// not read holds one page in memory, which is no more than its socket's output may hold.
 pub const RETAINED_PAGE_LEN_MAX: usize = 64 * 1024;
+
+// A large message may complete a batch that is nearly full, and the entry needs room for its envelope.
+const _: () = assert!(PROPOSAL_BATCH_LEN_MAX + MQTT_PACKET_LEN_MAX < LARGE_PROPOSAL_LEN_MAX);
+const _: () = assert!(LARGE_FRAME_LEN_MAX - LARGE_PROPOSAL_LEN_MAX >= FRAME_LEN_MAX - PROPOSAL_LEN_MAX);
+// Every level carries any message that is not large.
+const _: () = assert!(PROPOSAL_BATCH_LEN_MAX + MQTT_PACKET_LEN_DEFAULT < PROPOSAL_LEN_MAX);
+
+/// Returns the size of the largest PUBLISH that a cluster of this level can log and relay.
+pub const fn mqtt_packet_len_max(level: Level) -> usize {
+    if level.number() < Level::V0_4.number() { MQTT_PACKET_LEN_DEFAULT } else { MQTT_PACKET_LEN_MAX }
+}
 
 /// Returns the maximum number of subscriptions per session that a cluster of this level stores.
 pub const fn subscriptions_per_session_max(level: Level) -> usize {

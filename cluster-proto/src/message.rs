@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::{AppId, TerminalNo};
+use crate::{AppId, TerminalNo, limits::MQTT_PACKET_LEN_DEFAULT};
 
 /// MQTT quality of service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
@@ -50,7 +50,8 @@ pub struct Message {
     pub topic: String,
     /// The requested QoS. A subscription may lower it.
     pub qos: Qos,
-    /// The payload, at most [`crate::limits::PAYLOAD_LEN_MAX`] bytes.
+    /// The payload: at most [`crate::limits::PAYLOAD_LEN_MAX`] bytes from a back-end, and at most
+    /// [`crate::limits::MQTT_PACKET_LEN_MAX`] from a terminal or an import.
     pub payload: Bytes,
     /// The MQTT 5 properties, which are forwarded unchanged.
     pub properties: MessageProperties,
@@ -95,6 +96,13 @@ pub struct MessageProperties {
 impl Message {
     /// The [`Self::size`] of a message without texts and bytes.
     pub(crate) const SIZE_MIN: usize = 64;
+
+    /// Returns whether the payload exceeds the default size of a packet. Such a message needs [`crate::Level::V0_4`], and
+    /// never comes from a back-end's push.
+    #[inline]
+    pub fn is_large(&self) -> bool {
+        self.payload.len() > MQTT_PACKET_LEN_DEFAULT
+    }
 
     /// Returns the approximate size in bytes, by which caches and batches are limited.
     pub fn size(&self) -> usize {

@@ -21,7 +21,7 @@ use std::{
 
 use cluster_proto::{
     Level, NodeId,
-    limits::{PROPOSAL_BATCH_LEN_MAX, PROPOSAL_LEN_MAX},
+    limits::{LARGE_PROPOSAL_LEN_MAX, PROPOSAL_BATCH_LEN_MAX, PROPOSAL_LEN_MAX},
 };
 use futures_util::future::BoxFuture;
 use tables::{Applied, ENTRY_WEIGHT_MAX};
@@ -40,6 +40,8 @@ use crate::{
 const QUEUE_LEN_MAX: usize = 16 * 1024;
 /// The maximum bytes of queued commands. Further calls are refused with [`ProposeError::Full`].
 const QUEUE_BYTES_MAX: usize = 64 * 1024 * 1024;
+// The largest call finds room in a queue that is half full.
+const _: () = assert!(LARGE_PROPOSAL_LEN_MAX <= QUEUE_BYTES_MAX / 2);
 /// The maximum number of log entries in flight at once. Beyond that, commands are batched into the next entry.
 const IN_FLIGHT_MAX: usize = 2;
 /// An entry with this many commands or pushes is a *bulk* entry.
@@ -67,7 +69,7 @@ pub enum ProposeError {
     /// The proposer's queue is full.
     #[error("too many commands are waiting to be written to the log; retry later")]
     Full,
-    /// The call's commands exceed [`PROPOSAL_LEN_MAX`].
+    /// The call's commands exceed [`PROPOSAL_LEN_MAX`], or with a large message [`LARGE_PROPOSAL_LEN_MAX`].
     #[error("the command is larger than {PROPOSAL_LEN_MAX} bytes")]
     TooLarge,
     /// New pushes are refused while the disk is nearly full.
@@ -264,10 +266,12 @@ impl Proposer {
             ProposeError::Stopped
         })?;
         encoded.weight += more;
+        let is_large = commands.iter().any(|command| command.body.has_large_message());
+        let max = if is_large { LARGE_PROPOSAL_LEN_MAX } else { PROPOSAL_LEN_MAX };
         let commands = if self.compresses { encoded.compressed(commands) } else { encoded };
         let bytes = commands.len();
-        if bytes > PROPOSAL_LEN_MAX {
-            tracing::warn!(bytes, max = PROPOSAL_LEN_MAX, "refused a proposal that exceeds the maximum size");
+        if bytes > max {
+            tracing::warn!(bytes, max, "refused a proposal that exceeds the maximum size");
             return Err(ProposeError::TooLarge);
         }
         let (reply, answer) = oneshot::channel();

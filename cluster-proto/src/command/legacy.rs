@@ -108,7 +108,7 @@ impl CommandBody {
             }
             Self::Bridge(BridgeChange::Add(bridge, Protocol::V5)) => FleetChange::AddBridge(bridge),
             Self::Bridge(BridgeChange::Remove(name)) => FleetChange::RemoveBridge(name),
-            Self::Import(ImportChange::Add { app, terminals, retained }) => {
+            Self::Import(ImportChange::Add { app, terminals, retained }) if !self.has_large_message() => {
                 FleetChange::Import { app, terminals, retained }
             }
             other => return other,

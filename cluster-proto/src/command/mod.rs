@@ -10,6 +10,7 @@ mod app;
 mod bundle;
 mod domains;
 pub(crate) mod fallback;
+mod large;
 pub mod legacy;
 mod localized;
 mod push;
@@ -582,6 +583,9 @@ impl CommandBody {
     /// The match has no wildcard, so a new command does not compile without its level.
     #[inline]
     pub fn since(&self) -> Level {
+        if self.has_large_message() {
+            return Level::V0_4;
+        }
         match self {
             Self::CreateApp { .. }
             | Self::InstallKey(_)

@@ -23,7 +23,7 @@ use crate::quic::close;
 const BUFFER_LEN_MAX: usize = 128 * 1024;
 /// Most bytes taken from QUIC at once: what is buffered beyond the frame being read.
 const READ_LEN_MAX: usize = 64 * 1024;
-/// A read buffer that grew beyond this for one large frame is given back once it is empty.
+/// A buffer that grew beyond this for one large frame is given back with that frame.
 const IDLE_CAPACITY_MAX: usize = 256 * 1024;
 
 /// Why a framed stream is over before its end.
@@ -110,7 +110,9 @@ impl<T: Serialize> FrameSender<T> {
             if self.buffer.is_empty() {
                 return Ok(());
             }
-            self.writing = self.buffer.split().freeze();
+            let is_large = self.buffer.len() > IDLE_CAPACITY_MAX;
+            let encoded = if is_large { std::mem::take(&mut self.buffer) } else { self.buffer.split() };
+            self.writing = encoded.freeze();
         }
     }
 
@@ -171,7 +173,13 @@ impl<T: DeserializeOwned> FrameReceiver<T> {
             }
             return Ok(None);
         }
-        Ok(codec::decode(&mut self.buffer)?)
+        let is_large = self.buffer.len() > IDLE_CAPACITY_MAX;
+        let frame = codec::decode(&mut self.buffer)?;
+        if is_large && frame.is_some() {
+            // The rest shares the frame's allocation, which an idle stream would keep.
+            self.buffer = BytesMut::from(&self.buffer[..]);
+        }
+        Ok(frame)
     }
 
     /// Goes on with frames of another type: after a header.

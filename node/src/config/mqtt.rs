@@ -78,7 +78,7 @@ impl Default for Mqtt {
             handshakes_max: 4_096,
             connect_timeout: Duration::from_secs(10),
             keep_alive_max: Duration::ZERO,
-            packet_size_max: ByteSize(limits::MQTT_PACKET_LEN_MAX as u64),
+            packet_size_max: ByteSize(limits::MQTT_PACKET_LEN_DEFAULT as u64),
             publish_rate: 0,
             publish_bytes_rate: ByteSize(0),
             receive_max: 128,

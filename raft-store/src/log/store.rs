@@ -472,7 +472,6 @@ fn missing(start: u64, end: u64) -> io::Error {
 
 #[cfg(test)]
 mod tests {
-    use bytes::BytesMut;
     use cluster_proto::{codec, limits::FRAME_LEN_MAX};
     use openraft::storage::RaftLogStorageExt;
 
@@ -490,14 +489,15 @@ mod tests {
         Entry { log_id: log_id(1, index), payload: EntryPayload::Normal(proposal) }
     }
 
-    /// Checks that all entries can be read, in requests that each fit into a frame.
+    /// Checks that all entries can be read, in requests that each fit into a frame of any level.
     async fn check_requests(store: &mut LogStore, count: u64) {
         let mut next = 1;
         while next <= count {
             let entries = store.limited_get_log_entries(next, count + 1).await.expect("entries");
             next += entries.len() as u64;
-            let frame = codec::encode(&entries, &mut BytesMut::new());
-            assert!(frame.is_ok(), "a request of {} entries up to {}: {frame:?}", entries.len(), next - 1);
+            let len = codec::encoded_len(&entries);
+            let fits = (1..=FRAME_LEN_MAX).contains(&len);
+            assert!(fits, "a request of {} entries up to {} has {len} bytes", entries.len(), next - 1);
         }
     }
 

@@ -177,7 +177,7 @@ async fn a_refusal_of_the_handler_reaches_the_caller_as_it_is() {
 #[tokio::test]
 async fn a_call_too_long_for_a_frame_fails_alone() {
     let pair = Pair::new();
-    let body = vec![0; cluster_proto::limits::FRAME_LEN_MAX + 1];
+    let body = vec![0; cluster_proto::limits::LARGE_FRAME_LEN_MAX + 1];
     let error = pair.call(RaftCall::AppendEntries, body).await.expect_err("refused");
     assert!(error.to_string().contains("the maximum is"), "{error}");
     assert!(pair.call(RaftCall::AppendEntries, "short").await.is_ok());

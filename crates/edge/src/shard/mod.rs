@@ -80,7 +80,7 @@ use std::{
 };
 
 use bytes::BytesMut;
-use cluster_proto::{EdgeMs, limits::MQTT_PACKET_LEN_MAX, link::Stats};
+use cluster_proto::{EdgeMs, limits::MQTT_PACKET_LEN_DEFAULT, link::Stats};
 use fabric_core::mqtt::{Action, Grant, Moment, Session};
 use rand::{Rng as _, rngs::StdRng};
 
@@ -119,7 +119,7 @@ const OUT_ROOM: usize = 64 * 1024;
 const TRANSIENT_ROOM: usize = 4 * OUT_ROOM;
 /// Output at which nothing more is read from a connection: it does not read what it is told. Above what deliveries
 /// fill (one packet may go beyond their room).
-const OUT_PAUSE: usize = MQTT_PACKET_LEN_MAX + 2 * TRANSIENT_ROOM;
+const OUT_PAUSE: usize = MQTT_PACKET_LEN_DEFAULT + 2 * TRANSIENT_ROOM;
 /// A terminal that was told good-bye has this long to hear it.
 const CLOSING_MS: u64 = 2_000;
 /// Resolution of time-outs.

@@ -257,7 +257,7 @@ fn not_found() -> Status {
 #[cfg(test)]
 mod tests {
     use bytes::BytesMut;
-    use cluster_proto::{access::ALL_APP_REVOCATIONS_MAX, codec, link::LeaderControl};
+    use cluster_proto::{access::ALL_APP_REVOCATIONS_MAX, codec, limits::FRAME_LEN_MAX, link::LeaderControl};
 
     use super::*;
     use crate::services::validate::{APP_NAME_LEN_MAX, TOKEN_NAME_LEN_MAX};
@@ -267,9 +267,11 @@ mod tests {
         let (name, app) = ("n".repeat(TOKEN_NAME_LEN_MAX), Some("a".repeat(APP_NAME_LEN_MAX)));
         let longest = Revocation::Name { name, app, issued_until: u64::MAX };
         let encode = |count| {
-            codec::encode(&LeaderControl::RevokedTokens(vec![longest.clone(); count]), &mut BytesMut::new())
+            let mut frame = BytesMut::new();
+            codec::encode(&LeaderControl::RevokedTokens(vec![longest.clone(); count]), &mut frame).unwrap();
+            frame.len()
         };
-        encode(REVOCATIONS_MAX + ALL_APP_REVOCATIONS_MAX).expect("one frame");
-        assert!(encode(2 * (REVOCATIONS_MAX + ALL_APP_REVOCATIONS_MAX)).is_err());
+        assert!(encode(REVOCATIONS_MAX + ALL_APP_REVOCATIONS_MAX) <= FRAME_LEN_MAX);
+        assert!(encode(2 * (REVOCATIONS_MAX + ALL_APP_REVOCATIONS_MAX)) > FRAME_LEN_MAX);
     }
 }

@@ -32,7 +32,8 @@ use std::sync::Arc;
 use cluster_proto::{
     Assignment, EdgeMs, PushId, SessionId, TerminalNo,
     limits::{
-        INFLIGHT_PER_TERMINAL_MAX, MQTT_PACKET_LEN_MAX, SESSION_EXPIRY_MAX, SUBSCRIPTIONS_PER_SESSION_DEFAULT,
+        INFLIGHT_PER_TERMINAL_MAX, MQTT_PACKET_LEN_DEFAULT, SESSION_EXPIRY_MAX,
+        SUBSCRIPTIONS_PER_SESSION_DEFAULT,
     },
     link::{PublishOutcome, RefuseReason, WillFate},
 };
@@ -87,7 +88,7 @@ impl Default for SessionConfig {
             bind_timeout_ms: 10_000,
             keep_alive_s_max: 0,
             session_expiry_s_max: SESSION_EXPIRY_MAX.as_secs() as u32,
-            packet_len_max: MQTT_PACKET_LEN_MAX as u32,
+            packet_len_max: MQTT_PACKET_LEN_DEFAULT as u32,
             receive_maximum: 128,
             strict_receive_maximum: false,
             ordered_qos0: true,
