@@ -89,6 +89,7 @@ pub(super) fn view(db: Db, options: &TablesOptions) -> Result<View, OpenError> {
         shares: ShareIndex::default(),
         young: Young::default(),
         last_read: Mutex::default(),
+        large_retained: Mutex::default(),
         apps: BTreeMap::new(),
         app_names: BTreeMap::new(),
         quiet_apps: BTreeSet::new(),

@@ -6,6 +6,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use cluster_proto::{
     LeaderMs, Message, PushId, PushKind, Qos, State, TerminalNo, TerminalSet,
+    limits::MQTT_PACKET_LEN_DEFAULT,
     rows::{CollapseRow, PushRow},
 };
 
@@ -54,7 +55,10 @@ impl Tables {
             let (ids, looked_upto) = dispatched(view, after, upto, limit)?;
             let mut found = Vec::new();
             for id in ids {
-                let message = PushSets::open(view, id)?.map(|push| push.message(view)).transpose()?.flatten();
+                // Only a terminal's QoS 1 or 2 message can be larger, and a step must not read many of those.
+                let may_have_qos_0 = |push: &PushSets| push.row.size <= MQTT_PACKET_LEN_DEFAULT as u64;
+                let push = PushSets::open(view, id)?.filter(may_have_qos_0);
+                let message = push.map(|push| push.message(view)).transpose()?.flatten();
                 found.extend(message.filter(|message| message.qos == Qos::AtMostOnce).map(|_| id));
             }
             Ok((found, looked_upto))

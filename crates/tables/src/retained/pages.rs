@@ -1,7 +1,7 @@
 //! Reads the retained messages that match a filter, in pages of bounded size and cost.
 
 use cluster_proto::{
-    AppId, LeaderMs, PushId,
+    AppId, LeaderMs, Message, PushId,
     limits::RETAINED_PAGE_LEN_MAX,
     link::{RetainedAsk, RetainedMessage},
     rows::RetainedRow,
@@ -11,10 +11,11 @@ use fabric_core::subscriptions::filter::{self, Filter};
 use crate::{
     Tables,
     storage::{
-        db::{Read, read},
+        db::{Read as _, read},
         error::StoreError,
         keys::{self, Key},
         value::Stored as _,
+        view::View,
     },
 };
 
@@ -67,7 +68,7 @@ impl Tables {
 /// Messages whose topic matches a filter, by topic, after `after`: those kept at or before `upto` that live at
 /// `now_ms`.
 fn page(
-    tables: &impl Read,
+    view: &View,
     app: AppId,
     filter: &str,
     upto: u64,
@@ -83,7 +84,7 @@ fn page(
         if from >= end {
             continue;
         }
-        tables.scan(&from, end, &mut |key, bytes| {
+        view.scan(&from, end, &mut |key, bytes| {
             let topic = keys::text_of(key).ok_or_else(|| StoreError::damaged("retained key", key))?;
             let row = RetainedRow::decode(key, bytes)?;
             let is_live = row.expires_at_ms.is_none_or(|at_ms| at_ms > now_ms);
@@ -91,8 +92,7 @@ fn page(
             if !pager.has_room(wanted.then_some(row.size)) {
                 return Ok(false);
             }
-            let message = keys::retained_message(app, topic);
-            let message = if wanted { read(tables, &message)? } else { None };
+            let message = if wanted { read_message(view, app, topic, row.id)? } else { None };
             let found = |message| RetainedMessage {
                 id: row.id,
                 message,
@@ -106,6 +106,19 @@ fn page(
         }
     }
     Ok(pager.page)
+}
+
+/// Reads the retained message of a topic. Pages share the payload of a large one, so that a wave of subscribers costs one
+/// read and one copy. Each value of a topic has an id of its own.
+fn read_message(view: &View, app: AppId, topic: &str, id: PushId) -> Result<Option<Message>, StoreError> {
+    if let Some((_, message)) = view.large_retained.lock().as_ref().filter(|(last, _)| *last == id) {
+        return Ok(Some(message.clone()));
+    }
+    let message: Option<Message> = read(view, &keys::retained_message(app, topic))?;
+    if let Some(large) = message.as_ref().filter(|message| message.is_large()) {
+        *view.large_retained.lock() = Some((id, large.clone()));
+    }
+    Ok(message)
 }
 
 /// The parts of the index where a filter's topics lie, in order.

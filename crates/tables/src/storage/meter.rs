@@ -3,6 +3,8 @@
 
 use std::cell::Cell;
 
+use cluster_proto::limits::PAYLOAD_LEN_MAX;
+
 /// A large value counts as one more row for each so many bytes.
 const BYTES_PER_ROW: usize = 1024;
 
@@ -30,10 +32,11 @@ fn total() -> u64 {
     if cfg!(debug_assertions) { ROWS.get() } else { 0 }
 }
 
-/// Counts one row whose value has `len` bytes.
+/// Counts one row whose value has `len` bytes. A large message counts like the largest push, because no step can read less
+/// than a whole message.
 #[inline]
 pub(super) fn count(len: usize) {
     if cfg!(debug_assertions) {
-        ROWS.set(ROWS.get() + 1 + (len / BYTES_PER_ROW) as u64);
+        ROWS.set(ROWS.get() + 1 + (len.min(PAYLOAD_LEN_MAX) / BYTES_PER_ROW) as u64);
     }
 }

@@ -9,7 +9,7 @@ use std::{
 };
 
 use cluster_proto::{
-    AppId, PushId,
+    AppId, Message, PushId,
     rows::{AppRow, Head},
 };
 use parking_lot::Mutex;
@@ -44,6 +44,8 @@ pub(crate) struct View {
     pub(crate) young: Young,
     /// The filed bundle that was read last since the commit, because queries often ask for consecutive pushes.
     pub(crate) last_read: Mutex<Option<Arc<Bundle>>>,
+    /// The large retained message that a page had last, because its subscribers tend to ask together.
+    pub(crate) large_retained: Mutex<Option<(PushId, Message)>>,
     /// All apps, kept in memory because every CONNECT looks one up.
     pub(crate) apps: BTreeMap<AppId, AppRow>,
     /// The same apps by name, because every API call names one.

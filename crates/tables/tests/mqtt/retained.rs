@@ -6,7 +6,7 @@ use bytes::Bytes;
 use cluster_proto::{
     AppId, Audience, LeaderMs, Message, PushId, PushKind, Qos,
     command::{AcceptPush, Command, CommandBody},
-    limits::{PAYLOAD_LEN_MAX, RETAINED_PAGE_LEN_MAX},
+    limits::{MQTT_PACKET_LEN_DEFAULT, PAYLOAD_LEN_MAX, RETAINED_PAGE_LEN_MAX},
     settings::ClusterSettings,
 };
 use fabric_core::subscriptions::filter;
@@ -201,6 +201,17 @@ fn any_filter_over_any_topics_in_any_pages_finds_what_matching_one_by_one_finds(
             );
         }
     }
+}
+
+#[test]
+fn pages_share_the_payload_of_a_large_message_until_it_is_replaced() {
+    let mut store = Store::new();
+    let payload = |store: &Store| page(store, "#").messages.remove(0).message.payload;
+    store.apply(retain("a", &"x".repeat(MQTT_PACKET_LEN_DEFAULT + 1)));
+    let (first, second) = (payload(&store), payload(&store));
+    assert_eq!(first.as_ptr(), second.as_ptr());
+    store.apply(retain("a", &"y".repeat(MQTT_PACKET_LEN_DEFAULT + 1)));
+    assert_eq!(payload(&store)[0], b'y');
 }
 
 #[test]
