@@ -2,13 +2,17 @@
 //! queues for the edge. `quic` and `local` only open and close the link.
 
 pub(crate) mod local;
+mod oversized;
 mod published;
 pub(crate) mod quic;
 mod session;
 
 use std::{
     convert::identity,
-    sync::atomic::{AtomicU64, Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
     time::Duration,
 };
 
@@ -19,7 +23,7 @@ use cluster_proto::{
 };
 use net::{
     Identity,
-    link::{Duties, Duty, Sink, Source, carry},
+    link::{Duties, Duty, Sink, Source, carry, carry_some},
 };
 use raft_store::ControlGroup;
 use serde::{Serialize, de::DeserializeOwned};
@@ -30,6 +34,7 @@ use tokio::{
     task::JoinSet,
 };
 
+use self::oversized::Screen;
 use crate::{
     ControlHandle,
     actor::Opened,
@@ -79,6 +84,7 @@ impl Link {
         let _outlet = actor.relays.list(self.id, sender.outlet());
         let replies = sender.session.downgrade();
         actor.opened.send(Opened(self.id, sender, hello.clone())).await?;
+        let screen = Arc::new(Screen::new(hello.edge, self.caller.level));
         let mut tasks = JoinSet::new();
         // Health (8 tasks): serves one inbound connection.
         tasks.spawn(session::read(
@@ -88,17 +94,20 @@ impl Link {
             self.handle.clone(),
             self.reads.clone(),
         ));
-        tasks.spawn(tell(queues.session, session.to_edge));
+        tasks.spawn(tell(queues.session, session.to_edge, screened(&screen, Screen::reply)));
         tasks.spawn(self.converse(receipts, Event::Receipts, queues.committed));
         let (link, relayed) = ((hello.edge, self.id, self.caller.level), watch::Sender::new(0));
         tasks.spawn(published::read(self.id, publish.from_edge, actor.work.clone(), relayed.subscribe()));
         let relay = published::relay(link, transient.from_edge, self.handle.clone(), relayed);
         tasks.spawn_on(relay, self.handle.relay_thread());
-        tasks.spawn(tell(queues.published, publish.to_edge));
-        tasks.spawn(tell(queues.transient, transient.to_edge));
-        let read = move |fetch| read_payload(&tables, fetch);
-        tasks
-            .spawn_on(async move { carry(payload.from_edge, &mut payload.to_edge, read).await }, &self.reads);
+        tasks.spawn(tell(queues.published, publish.to_edge, Some));
+        tasks.spawn(tell(queues.transient, transient.to_edge, screened(&screen, Screen::transient)));
+        let screen_payload = screened(&screen, Screen::payload);
+        let read = move |fetch| screen_payload(read_payload(&tables, fetch));
+        tasks.spawn_on(
+            async move { carry_some(payload.from_edge, &mut payload.to_edge, read).await },
+            &self.reads,
+        );
         let hear_control = async {
             while let Some(frame) = control.from_edge.recv().await? {
                 actor.control(self.id, frame).await?;
@@ -116,7 +125,7 @@ impl Link {
             ended = tell_control => ended,
             ended = until_unwelcome(self.handle.group(), &self.peer, &hello) => ended,
             ended = hear_control => ended,
-            ended = tell(queues.deliver, deliver) => ended,
+            ended = tell(queues.deliver, deliver, screened(&screen, Screen::deliver)) => ended,
             Some(ended) = tasks.join_next() => ended?,
         }
     }
@@ -135,12 +144,25 @@ impl Link {
             }
             bail!("the edge closed the link")
         };
-        async { tokio::try_join!(hear, tell(answers, to_edge)).map(|((), ())| ()) }
+        async { tokio::try_join!(hear, tell(answers, to_edge, Some)).map(|((), ())| ()) }
     }
 }
 
-async fn tell<T: Serialize + DeserializeOwned>(queue: mpsc::Receiver<T>, mut to_edge: Sink<T>) -> Result<()> {
-    carry(Source::Queue(queue), &mut to_edge, identity).await?;
+/// Binds a method of the link's screen, for the task of one stream.
+fn screened<T>(
+    screen: &Arc<Screen>,
+    method: fn(&Screen, T) -> Option<T>,
+) -> impl Fn(T) -> Option<T> + use<T> {
+    let screen = Arc::clone(screen);
+    move |frame| method(&screen, frame)
+}
+
+async fn tell<T: Serialize + DeserializeOwned>(
+    queue: mpsc::Receiver<T>,
+    mut to_edge: Sink<T>,
+    screen: impl Fn(T) -> Option<T>,
+) -> Result<()> {
+    carry_some(Source::Queue(queue), &mut to_edge, screen).await?;
     // The link is being closed. The edge takes the end of any stream for the end of the link, so this one stays open
     // until the control stream has said its last word.
     std::future::pending().await

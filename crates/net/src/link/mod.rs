@@ -15,6 +15,6 @@ mod streams;
 pub use self::{
     dial::Dialler,
     duties::{Duties, Duty},
-    pipe::{FromLeader, Sink, Source, carry},
+    pipe::{FromLeader, Sink, Source, carry, carry_some},
     streams::{LinkStreams, local},
 };

@@ -83,19 +83,32 @@ impl<T: Serialize> Sink<T> {
 }
 
 /// Passes frames on through `map` until `source` ends.
-///
-/// Whatever waits goes out in one flush, so many small frames make one packet. For each packet QUIC searches through all
-/// writes that are not acknowledged, and an edge that died is still told thousands of things.
 pub async fn carry<A: DeserializeOwned, B: Serialize>(
-    mut source: Source<A>,
+    source: Source<A>,
     sink: &mut Sink<B>,
     map: impl Fn(A) -> B,
 ) -> Result<()> {
+    carry_some(source, sink, move |frame| Some(map(frame))).await
+}
+
+/// Like [`carry`], but omits the frames for which `map` returns `None`.
+///
+/// Whatever waits goes out in one flush, so many small frames make one packet. For each packet QUIC searches through all
+/// writes that are not acknowledged, and an edge that died is still told thousands of things.
+pub async fn carry_some<A: DeserializeOwned, B: Serialize>(
+    mut source: Source<A>,
+    sink: &mut Sink<B>,
+    map: impl Fn(A) -> Option<B>,
+) -> Result<()> {
     while let Some(first) = source.recv().await? {
-        sink.feed(map(first)).await?;
+        if let Some(frame) = map(first) {
+            sink.feed(frame).await?;
+        }
         for _ in 1..FRAMES_PER_FLUSH {
             let Some(next) = source.try_recv()? else { break };
-            sink.feed(map(next)).await?;
+            if let Some(frame) = map(next) {
+                sink.feed(frame).await?;
+            }
         }
         sink.flush().await?;
     }
