@@ -107,13 +107,21 @@ pub struct Mute {
     pub is_addition: bool,
 }
 
+/// A frame with a single message counts as one more frame for each so many bytes of it.
+const LEN_PER_WEIGHT: usize = 32 * 1024;
+
 impl Deliver {
-    /// Returns what the frame counts in a queue: a bundle counts like a frame for each push.
+    /// Returns what the frame counts in a queue: a bundle counts like a frame for each push, and a long message like
+    /// several frames. A page of retained messages counts once, because an edge asks for few at a time.
     pub fn weight(&self) -> usize {
         match self {
             Self::Bundle(all) => all.pushes.len(),
             Self::AssignedBundle(all) => all.len(),
             Self::OwedMany(many) => many.weight(),
+            Self::Push(delivery) | Self::Timed(delivery, _) => {
+                1 + delivery.message.as_ref().map_or(0, |message| message.payload.len()) / LEN_PER_WEIGHT
+            }
+            Self::Transient(_, transient) => 1 + transient.body.len() / LEN_PER_WEIGHT,
             _ => 1,
         }
     }

@@ -82,7 +82,7 @@ impl DeliverQueue {
     }
 }
 
-/// Frames for the deliver stream, whose bound counts each push of a bundle.
+/// Frames for the deliver stream, whose bound counts their [weights](Deliver::weight).
 #[derive(Debug)]
 pub(crate) struct Deliveries {
     sender: mpsc::Sender<Deliver>,
@@ -196,5 +196,15 @@ mod tests {
         assert!((0..100).all(|_| sender.deliver.try_send(Deliver::OwedMany(many.clone()))));
         let frames = std::iter::from_fn(|| queues.deliver.try_recv().ok());
         assert_eq!(frames.filter(|frame| frame.weight() > 0).count(), 4);
+    }
+
+    #[test]
+    fn the_largest_qos_0_messages_on_a_slow_link_take_at_most_256_mib() {
+        let (sender, _queues) = queues(Caller { level: Level::NEWEST, address: None });
+        let outlet = sender.outlet();
+        let body = vec![0; cluster_proto::limits::MQTT_PACKET_LEN_MAX].into();
+        let (origin, app, topic) = (cluster_proto::NodeId(1), AppId::DEFAULT, "t".to_owned());
+        let transient = Transient { origin, app, topic, ttl_ms: None, members: None, body };
+        assert_eq!((0..100).filter(|_| outlet.try_send(transient.clone(), Order::default())).count(), 16);
     }
 }
