@@ -7,7 +7,7 @@ use cluster_proto::{
     AppId, EdgeMs, Epoch, Message, MessageProperties, PushId, PushKind, Qos, SessionId, TerminalNo,
     link::{Bound, PublishOutcome},
 };
-use edge::codec::{Outgoing, Own, PublishTemplate, decode, encode, write_delivery};
+use edge::codec::{Outgoing, Own, PublishTemplate, decode, encode, write_delivery, write_delivery_head};
 use fabric_core::mqtt::{
     Action, Alias, AuthRefusal, Changed, Delivery, Grant, Malformed, Moment, Packet, Permissions,
     ProtocolVersion, Reason, Session, SessionConfig,
@@ -502,6 +502,10 @@ proptest! {
         let own = OwnProperties { subscription_ids: &subscription_ids, alias, push, masks_metadata };
         let len = publish_len(&message, version, qos, expiry_s.is_some(), own);
         prop_assert_eq!(buffer.len(), 2 * len);
+        let mut in_parts = BytesMut::new();
+        write_delivery_head(&delivery, version, &mut in_parts);
+        in_parts.extend_from_slice(&message.payload);
+        prop_assert_eq!(&in_parts[..], &buffer[..len]);
 
         let mut properties = if v5 { message.properties } else { MessageProperties::default() };
         let mask = push.filter(|_| masks_metadata).map(|_| ("carillon-metadata".to_owned(), "{}".to_owned()));

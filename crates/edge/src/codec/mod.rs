@@ -17,7 +17,7 @@ mod template;
 pub use decode::decode;
 pub(crate) use decode::{SHORT_PUBACK_LEN, short_pubacks};
 pub use encode::encode;
-pub use template::{Outgoing, Own, PublishTemplate, write_delivery};
+pub use template::{Outgoing, Own, PublishTemplate, write_delivery, write_delivery_head};
 
 /// Largest CONNECT, whatever the limit for other packets: it comes from somebody not known yet. Client id, credential and
 /// properties fit several times over.

@@ -9,7 +9,7 @@ use std::{
     },
 };
 
-use bytes::{BufMut, BytesMut};
+use bytes::{BufMut, Bytes, BytesMut};
 use cluster_proto::{Message, Qos};
 use fabric_core::mqtt::{
     Alias, Delivery, MessageHandle, ProtocolVersion,
@@ -98,18 +98,7 @@ pub fn write_delivery(
     let message = &inner.message;
     let qos = delivery.qos;
     let has_expiry = delivery.expiry_s.is_some();
-    let own = Own {
-        packet_id: delivery.packet_id,
-        dup: delivery.dup,
-        retain: delivery.retain,
-        expiry_s: delivery.expiry_s,
-        properties: OwnProperties {
-            subscription_ids: &delivery.subscription_ids,
-            alias: delivery.alias,
-            push: delivery.push,
-            masks_metadata: delivery.masks_metadata,
-        },
-    };
+    let own = own_of(delivery);
     // Most messages are for one terminal: the first gets its packet without a template.
     if own.properties.is_empty() && !inner.is_written.load(Ordering::Relaxed) {
         inner.is_written.store(true, Ordering::Relaxed);
@@ -121,6 +110,41 @@ pub fn write_delivery(
     templates[template_index(version, qos, has_expiry)]
         .get_or_init(|| PublishTemplate::new(message, version, qos, has_expiry))
         .write(buffer, &message.payload, own);
+}
+
+/// Like [`write_delivery`], but stops before the payload, which the caller must send next.
+#[cold]
+pub fn write_delivery_head(
+    delivery: &Delivery<impl Borrow<Outgoing>>,
+    version: ProtocolVersion,
+    buffer: &mut BytesMut,
+) {
+    let Outgoing(inner) = delivery.message.borrow();
+    // The packet of an empty payload differs only in its remaining length.
+    let empty = Message { payload: Bytes::new(), ..inner.message.clone() };
+    let template = PublishTemplate::new(&empty, version, delivery.qos, delivery.expiry_s.is_some());
+    let mut packet = BytesMut::new();
+    template.write(&mut packet, &[], own_of(delivery));
+    let head_len = remaining_len(packet.len());
+    buffer.put_u8(packet[0]);
+    put_varint(buffer, head_len + inner.message.payload.len());
+    buffer.put_slice(&packet[packet.len() - head_len..]);
+}
+
+#[inline]
+fn own_of<M>(delivery: &Delivery<M>) -> Own<'_> {
+    Own {
+        packet_id: delivery.packet_id,
+        dup: delivery.dup,
+        retain: delivery.retain,
+        expiry_s: delivery.expiry_s,
+        properties: OwnProperties {
+            subscription_ids: &delivery.subscription_ids,
+            alias: delivery.alias,
+            push: delivery.push,
+            masks_metadata: delivery.masks_metadata,
+        },
+    }
 }
 
 fn template_index(version: ProtocolVersion, qos: Qos, has_expiry: bool) -> usize {

@@ -451,7 +451,9 @@ impl Linked {
         }
         let after = self.replied_after;
         self.ends.answered(&mut self.link.machine, request);
-        let Some(answer) = self.retained.answered(cx, &self.link.machine, request, answer, after) else {
+        let Some(answer) =
+            self.retained.answered(cx, &self.link.machine, &mut self.payloads, request, answer, after)
+        else {
             return;
         };
         let Some(answer) = self.logins.answered(request, answer) else { return };

@@ -43,6 +43,14 @@ impl Payloads {
         shared
     }
 
+    /// Returns a retained message for one subscriber. All subscribers of a large one get the same copy.
+    pub(super) fn retained(&mut self, id: PushId, message: Message) -> Outgoing {
+        if !message.is_large() {
+            return Outgoing::new(message);
+        }
+        self.cache.get(id).unwrap_or_else(|| self.keep(id, message, None))
+    }
+
     /// Returns a cached message, or else fetches it for this shard.
     pub(super) fn get(
         &mut self,

@@ -11,7 +11,7 @@ use fabric_core::{
     mqtt::{Kept, RequestNo},
 };
 
-use super::{bindings::Bindings, context::Context};
+use super::{bindings::Bindings, context::Context, payloads::Payloads};
 use crate::{
     codec::Outgoing,
     messages::{ConnId, RetainedPage, ToShard},
@@ -71,6 +71,7 @@ impl RetainedAsks {
         &mut self,
         cx: &mut Context,
         link: &EdgeLink,
+        payloads: &mut Payloads,
         number: u64,
         answer: SessionAnswer,
         after: PushId,
@@ -78,7 +79,7 @@ impl RetainedAsks {
         let Some((conn, request)) = self.under_way.remove(&number) else { return Some(answer) };
         let page = match answer {
             SessionAnswer::Reply(SessionReplyBody::Retained { messages, next }) => {
-                let messages = messages.into_iter().map(|message| kept(link, message)).collect();
+                let messages = messages.into_iter().map(|message| kept(link, payloads, message)).collect();
                 Ok(RetainedPage { messages, next, after })
             }
             SessionAnswer::Reply(SessionReplyBody::Refused(reason)) => Err(reason),
@@ -89,8 +90,8 @@ impl RetainedAsks {
     }
 }
 
-fn kept(link: &EdgeLink, retained: RetainedMessage) -> Kept<Outgoing> {
+fn kept(link: &EdgeLink, payloads: &mut Payloads, retained: RetainedMessage) -> Kept<Outgoing> {
     let RetainedMessage { id, message, expires_at_ms } = retained;
     let expires_at_ms = expires_at_ms.map(|expires| link.leader_clock().edge_ms(expires));
-    Kept { id, message: Outgoing::new(message), expires_at_ms }
+    Kept { id, message: payloads.retained(id, message), expires_at_ms }
 }

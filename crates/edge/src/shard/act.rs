@@ -11,7 +11,9 @@ use cluster_proto::{
     },
     login::WillRight,
 };
-use fabric_core::mqtt::{Action, Close, CloseCause, Delivery, Grant, Moment, Packet, RequestNo, Session};
+use fabric_core::mqtt::{
+    Action, Close, CloseCause, Delivery, Grant, MessageHandle as _, Moment, Packet, RequestNo, Session,
+};
 
 use super::{Actions, CLOSING_MS, GATHERED_TRANSIENT_MAX, Shard, Transport, subscriptions::Stage, to_hub};
 use crate::{
@@ -138,9 +140,16 @@ impl<T: Transport> Shard<T> {
 
     pub(super) fn put_delivery(&mut self, slot: u32, delivery: &Delivery<impl Borrow<Outgoing>>) {
         let Some(connection) = self.connections.get_mut(slot as usize) else { return };
-        codec::write_delivery(delivery, connection.session.version(), connection.out.tail(&mut self.pool));
+        let outgoing: &Outgoing = delivery.message.borrow();
+        let (version, out) = (connection.session.version(), &mut connection.out);
+        if outgoing.message().is_large() {
+            codec::write_delivery_head(delivery, version, out.tail(&mut self.pool));
+            out.share(&mut self.pool, outgoing.message().payload.clone());
+        } else {
+            codec::write_delivery(delivery, version, out.tail(&mut self.pool));
+        }
         self.counters.delivered[delivery.qos as usize].add(1);
-        if let Some(stamp) = delivery.message.borrow().stamp() {
+        if let Some(stamp) = outgoing.stamp() {
             self.written.add(stamp);
         }
         self.stats.packets_sent += 1;

@@ -77,8 +77,9 @@ impl<T: Transport> Connection<T> {
             && self.session.may_read()
     }
 
+    /// A large payload does not count, so the terminal's pings and acknowledgements are read while it is written.
     pub(super) fn is_output_full(&self) -> bool {
-        self.out.len() >= OUT_PAUSE
+        self.out.tail_len() >= OUT_PAUSE
     }
 
     /// Whether a live connection is not read from.

@@ -118,7 +118,7 @@ const OUT_ROOM: usize = 64 * 1024;
 /// The same for messages without status: no session queues them, so a burst must find room here.
 const TRANSIENT_ROOM: usize = 4 * OUT_ROOM;
 /// Output at which nothing more is read from a connection: it does not read what it is told. Above what deliveries
-/// fill (one packet may go beyond their room).
+/// fill (one packet may go beyond their room), apart from the shared payload of a large message.
 const OUT_PAUSE: usize = MQTT_PACKET_LEN_DEFAULT + 2 * TRANSIENT_ROOM;
 /// A terminal that was told good-bye has this long to hear it.
 const CLOSING_MS: u64 = 2_000;

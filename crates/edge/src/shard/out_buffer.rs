@@ -1,8 +1,10 @@
 //! Buffers the bytes that wait to be written to one terminal. Empty buffers return to the shard's pool.
+//!
+//! The payload of a large message is not copied, so all its subscribers together hold it once.
 
-use std::io;
+use std::{collections::VecDeque, io};
 
-use bytes::{Buf, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
 
 /// The capacity of all buffers that a shard keeps for reuse; beyond, they are freed.
 const POOL_BYTES_MAX: usize = 8 * 1024 * 1024;
@@ -13,7 +15,15 @@ const POOLED_COST_MIN: usize = 4 * 1024;
 
 /// What could not be written yet. Holds no memory while empty: an idle terminal costs nothing here.
 #[derive(Debug, Default)]
-pub(crate) struct OutBuffer(Option<Box<BytesMut>>);
+pub(crate) struct OutBuffer(Option<Box<Output>>);
+
+#[derive(Debug, Default)]
+struct Output {
+    /// Shared payloads and the bytes before each, which precede `tail`. None is empty.
+    ahead: VecDeque<Bytes>,
+    ahead_len: usize,
+    tail: BytesMut,
+}
 
 /// What a write achieved.
 #[derive(Debug, PartialEq, Eq)]
@@ -28,22 +38,26 @@ pub(crate) enum Written {
 #[derive(Debug, Default)]
 pub(crate) struct BufferPool {
     #[expect(clippy::vec_box, reason = "connections hold the boxes, which are reused too")]
-    buffers: Vec<Box<BytesMut>>,
+    buffers: Vec<Box<Output>>,
     bytes: usize,
 }
 
 impl BufferPool {
-    fn take(&mut self) -> Box<BytesMut> {
-        self.buffers.pop().inspect(|buffer| self.bytes -= cost(buffer)).unwrap_or_default()
+    fn take(&mut self) -> Box<Output> {
+        self.buffers.pop().inspect(|output| self.bytes -= cost(&output.tail)).unwrap_or_default()
     }
 
-    fn put(&mut self, mut buffer: Box<BytesMut>) {
+    fn put(&mut self, mut output: Box<Output>) {
+        if output.ahead_len > 0 {
+            return;
+        }
+        let buffer = &mut output.tail;
         buffer.clear();
         // Regains the front that was written, if any, so that the capacity is that of the allocation.
         let _ = buffer.try_reclaim(buffer.capacity() + 1);
-        if buffer.capacity() <= POOLED_CAPACITY_MAX && self.bytes + cost(&buffer) <= POOL_BYTES_MAX {
-            self.bytes += cost(&buffer);
-            self.buffers.push(buffer);
+        if buffer.capacity() <= POOLED_CAPACITY_MAX && self.bytes + cost(buffer) <= POOL_BYTES_MAX {
+            self.bytes += cost(buffer);
+            self.buffers.push(output);
         }
     }
 }
@@ -52,16 +66,57 @@ fn cost(buffer: &BytesMut) -> usize {
     buffer.capacity().max(POOLED_COST_MIN)
 }
 
+impl Output {
+    #[inline]
+    fn len(&self) -> usize {
+        self.ahead_len + self.tail.len()
+    }
+
+    /// Returns the next bytes to write; none if nothing waits.
+    #[inline]
+    fn front(&self) -> &[u8] {
+        match self.ahead.front() {
+            Some(first) => first,
+            None => &self.tail,
+        }
+    }
+
+    /// Removes some or all of [`Self::front`].
+    #[inline]
+    fn advance(&mut self, count: usize) {
+        let Some(first) = self.ahead.front_mut() else { return self.tail.advance(count) };
+        first.advance(count);
+        self.ahead_len -= count;
+        if first.is_empty() {
+            self.ahead.pop_front();
+        }
+    }
+}
+
 impl OutBuffer {
     /// Bytes that wait.
     pub(crate) fn len(&self) -> usize {
-        self.0.as_ref().map_or(0, |buffer| buffer.len())
+        self.0.as_ref().map_or(0, |output| output.len())
+    }
+
+    /// Bytes that wait behind the last shared payload; all, if there is none.
+    pub(crate) fn tail_len(&self) -> usize {
+        self.0.as_ref().map_or(0, |output| output.tail.len())
     }
 
     /// The buffer to append to.
     #[inline]
     pub(crate) fn tail(&mut self, pool: &mut BufferPool) -> &mut BytesMut {
-        self.0.get_or_insert_with(|| pool.take())
+        &mut self.0.get_or_insert_with(|| pool.take()).tail
+    }
+
+    /// Appends a payload without copying it.
+    #[cold]
+    pub(crate) fn share(&mut self, pool: &mut BufferPool, payload: Bytes) {
+        let output = self.0.get_or_insert_with(|| pool.take());
+        let before = std::mem::take(&mut output.tail).freeze();
+        output.ahead_len += before.len() + payload.len();
+        output.ahead.extend([before, payload].into_iter().filter(|bytes| !bytes.is_empty()));
     }
 
     /// Writes until everything is written or the socket blocks; with the count of bytes written.
@@ -70,14 +125,14 @@ impl OutBuffer {
         pool: &mut BufferPool,
         mut write: impl FnMut(&[u8]) -> io::Result<usize>,
     ) -> io::Result<(Written, usize)> {
-        let Some(buffer) = &mut self.0 else { return Ok((Written::All, 0)) };
-        let before = buffer.len();
-        while !buffer.is_empty() {
-            match write(buffer) {
+        let Some(output) = &mut self.0 else { return Ok((Written::All, 0)) };
+        let before = output.len();
+        while !output.front().is_empty() {
+            match write(output.front()) {
                 Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
-                Ok(n) => buffer.advance(n),
+                Ok(n) => output.advance(n),
                 Err(e) if e.kind() == io::ErrorKind::WouldBlock => {
-                    return Ok((Written::Blocked, before - buffer.len()));
+                    return Ok((Written::Blocked, before - output.len()));
                 }
                 Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
                 Err(e) => return Err(e),
@@ -89,8 +144,8 @@ impl OutBuffer {
 
     /// Drops what waits.
     pub(crate) fn free(&mut self, pool: &mut BufferPool) {
-        if let Some(buffer) = self.0.take() {
-            pool.put(buffer);
+        if let Some(output) = self.0.take() {
+            pool.put(output);
         }
     }
 }
@@ -143,5 +198,33 @@ mod tests {
         let (mut out, mut pool) = (OutBuffer::default(), BufferPool::default());
         out.tail(&mut pool).extend_from_slice(&[1]);
         assert!(out.write(&mut pool, |_| Ok(0)).is_err());
+    }
+
+    #[test]
+    fn a_shared_payload_leaves_in_its_place_without_a_copy() {
+        let (mut out, mut pool) = (OutBuffer::default(), BufferPool::default());
+        let payload = Bytes::from(b"payload".to_vec());
+        out.tail(&mut pool).extend_from_slice(b"head ");
+        out.share(&mut pool, payload.clone());
+        out.tail(&mut pool).extend_from_slice(b" next");
+        assert_eq!((out.len(), out.tail_len(), payload.is_unique()), (17, 5, false));
+        let mut sent = Vec::new();
+        let written = out.write(&mut pool, |bytes| {
+            let count = bytes.len().min(3);
+            sent.extend_from_slice(&bytes[..count]);
+            Ok(count)
+        });
+        assert_eq!(written.unwrap(), (Written::All, 17));
+        assert_eq!(sent, b"head payload next");
+        assert!(payload.is_unique());
+    }
+
+    #[test]
+    fn an_unwritten_payload_does_not_reach_the_next_connection() {
+        let (mut out, mut pool) = (OutBuffer::default(), BufferPool::default());
+        out.share(&mut pool, Bytes::from_static(b"payload"));
+        out.free(&mut pool);
+        out.tail(&mut pool).extend_from_slice(b"next");
+        assert_eq!(out.len(), 4);
     }
 }
