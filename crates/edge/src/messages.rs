@@ -292,6 +292,8 @@ pub(crate) enum ToHub {
     Pull { no: TerminalNo, epoch: Epoch, after: After, max: u16 },
     /// The terminal of the next [`Self::Bind`] asks for recalls.
     WatchRecalls,
+    /// A session of this shard wants a large message that it did not keep. The response is [`ToShard::Payload`].
+    FetchPayload { shard: u16, push: PushId },
     /// Sessions of this shard wait for the metadata of a push.
     FetchMetadata { shard: u16, push: PushId },
     /// A terminal asks which of its pushes are recalled.

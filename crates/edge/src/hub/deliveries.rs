@@ -41,6 +41,8 @@ impl Deliverer<'_> {
         });
         let muted = self.mutes.take(head.id());
         let places = message.as_ref().and_then(|message| Places::of(message.message()));
+        // A large message follows its push as if it were fetched, so that a session keeps it only in its turn.
+        let is_large = message.as_ref().is_some_and(|message| message.message().is_large());
         for (shard, targets) in (0u16..).zip(self.bindings.split(&targets)) {
             let may_match = || self.cx.shared.interest(shard).may_match(places.as_ref());
             if targets.is_empty() && !(best_effort && may_match()) {
@@ -56,9 +58,12 @@ impl Deliverer<'_> {
                 marked,
                 best_effort,
                 muted: muted.clone(),
-                message: message.clone(),
+                message: message.as_ref().filter(|_| !is_large).cloned(),
             };
             self.send(shard, ShardDelivery::Push(part));
+            if is_large {
+                self.cx.ports.push(shard, ToShard::Payload(head.id(), message.clone()));
+            }
         }
     }
 

@@ -274,6 +274,11 @@ impl Linked {
                 self.pulls.add(&mut self.link, PageRequest { no, epoch, after, max })
             }
             ToHub::WatchRecalls => self.lookups.watch_recalls(),
+            ToHub::FetchPayload { shard, push } => {
+                if let Some(cached) = self.payloads.get(cx, &self.link, push, shard) {
+                    cx.ports.push(shard, ToShard::Payload(push, Some(cached)));
+                }
+            }
             ToHub::FetchMetadata { shard, push } => self.lookups.fetch_metadata(shard, push),
             ToHub::ReportProfile(report) => self.lookups.profiles.add(cx, &self.link, *report),
             ToHub::CheckShown(list) => self.lookups.check_shown(cx, *list),

@@ -79,6 +79,7 @@ impl<T: Transport> Shard<T> {
             Action::Deliver(delivery) => self.put_delivery(slot, &delivery),
             Action::Accept(incoming) => self.accept(slot, *incoming),
             Action::AppReceipts { request, receipts } => self.app_receipts(slot, request, receipts),
+            Action::FetchPayload(push) => self.fetch_payload(slot, push),
             Action::FetchMetadata(push) => self.fetch_metadata(slot, push),
             Action::ReportProfile { request, change } => self.report_profile(slot, request, *change),
             Action::CheckShown { request, pushes } => self.check_shown(slot, request, pushes),

@@ -178,6 +178,11 @@ impl<T: Transport> Shard<T> {
         self.linked.await_payload(push, slot, serial);
     }
 
+    pub(super) fn fetch_payload(&mut self, slot: u32, push: PushId) {
+        self.await_payload(push, slot);
+        self.tell_hub(ToHub::FetchPayload { shard: self.index, push });
+    }
+
     pub(super) fn payload(&mut self, push: PushId, message: Option<Outgoing>) {
         let Some(waiting) = self.linked.take_waiting(push) else { return };
         for (slot, serial) in waiting.connections {

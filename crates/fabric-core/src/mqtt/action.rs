@@ -73,6 +73,8 @@ pub enum Action<M> {
         /// `None`: a report that means nothing, to be counted.
         receipts: Option<Box<AppReceipts>>,
     },
+    /// Fetch the large message of a queued push again, then call `handle_payload`.
+    FetchPayload(PushId),
     /// Fetch the metadata of a queued push, then call `handle_metadata`.
     FetchMetadata(PushId),
     /// Find out which of these pushes are recalled, then call `handle_recalls`, and `handle_published` if there is a

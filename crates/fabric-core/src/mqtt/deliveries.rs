@@ -24,6 +24,9 @@
 //!
 //! While a QoS 0 message waits for a SUBACK, for retained messages or for room, later QoS 0 messages queue behind it
 //! and behind pushes.
+//!
+//! A push keeps a fetched [large message](cluster_proto::Message::is_large) only at the front of the queue. Further back it
+//! is *postponed*, and fetched again in its turn, so that a backlog of such messages does not fill the edge's memory.
 
 use std::collections::VecDeque;
 
@@ -86,7 +89,7 @@ pub(super) enum Origin {
         /// The terminal has published it.
         own: bool,
         matching: Matching,
-        /// Its size, in units of [`BLOCK_LEN`].
+        /// Its size, as [`blocks_of`] counts it.
         blocks: u16,
     },
 }
@@ -151,6 +154,8 @@ pub(super) struct Deliveries<M> {
     /// as the receipt is not committed. Bounded by the window of the connection before. After [`Self::rewind`], the
     /// pushes that were in the queue or the window then.
     resumed: LazyDeque<PushId>,
+    /// Of the queue: pushes whose large messages are to be fetched again.
+    postponed: LazyDeque<PushId>,
     /// Of the queue: pushes that [`QUEUED_PER_TERMINAL_MAX`] bounds.
     pushes: u16,
     /// Of the queue: pushes for shares, which [`SHARED_WINDOW_MAX`] bounds.
@@ -182,8 +187,15 @@ const PULL_URGENT_BELOW: usize = PUSHES_MAX - URGENT_BEYOND_MAX / 2;
 const SHOWN_LEN_MAX: u32 = 1024 * 1024;
 /// Further bytes for those that are retained: each may be the last value of its topic.
 const RETAINED_BEYOND_MAX: u32 = 1024 * 1024;
-/// In such units the size of any message fits 16 bits, which keeps a place in the queue small.
-pub(super) const BLOCK_LEN: usize = 32;
+/// In such units a size fits 16 bits, which keeps a place in the queue small.
+const BLOCK_LEN: usize = 32;
+const _: () = assert!(SHOWN_LEN_MAX as usize / BLOCK_LEN <= u16::MAX as usize);
+
+/// Returns what a message without status of this size counts. A large one fills the room of ordinary messages, and leaves
+/// that of retained ones.
+pub(super) fn blocks_of(size: usize) -> u16 {
+    size.min(SHOWN_LEN_MAX as usize).div_ceil(BLOCK_LEN) as u16
+}
 
 impl<M> Deliveries<M> {
     pub(super) fn new(window: u16) -> Self {
@@ -194,6 +206,7 @@ impl<M> Deliveries<M> {
             queue: LazyDeque::default(),
             window: Window::new(window),
             resumed: LazyDeque::default(),
+            postponed: LazyDeque::default(),
             pushes: 0,
             shared: 0,
             retained: 0,
@@ -563,6 +576,29 @@ impl<M> Deliveries<M> {
     /// The next that waits for the message of `push`.
     pub(super) fn waiting_for(&mut self, push: PushId) -> Option<&mut Waiting<M>> {
         self.queue.iter_mut().find(|waiting| waiting.queued.head.id() == push && !waiting.is_here())
+    }
+
+    /// The large message of `push` has arrived. Returns whether it is too early, and must not be kept.
+    #[cold]
+    pub(super) fn postpone(&mut self, push: PushId) -> bool {
+        if self.queue.front().is_none_or(|next| next.queued.head.id() == push) {
+            return false;
+        }
+        let others = self.postponed.take().into_iter().filter(|other| *other != push);
+        for postponed in others.chain([push]) {
+            if self.waiting_for(postponed).is_some() {
+                self.postponed.to_mut().push_back(postponed);
+            }
+        }
+        true
+    }
+
+    /// Returns a postponed push once it has reached the front of the queue.
+    #[inline]
+    pub(super) fn next_fetch(&mut self) -> Option<PushId> {
+        let push = self.queue.front().filter(|next| !next.is_here())?.queued.head.id();
+        let at = self.postponed.iter().position(|postponed| *postponed == push)?;
+        self.postponed.remove(at)
     }
 
     pub(super) fn pop(&mut self) -> Option<Waiting<M>> {

@@ -3,6 +3,8 @@
 
 use std::sync::Arc;
 
+use cluster_proto::limits::MQTT_PACKET_LEN_DEFAULT;
+
 use super::support::*;
 
 #[test]
@@ -275,4 +277,28 @@ fn a_message_whose_publisher_named_no_expiry_goes_without_one() {
         });
         assert_eq!(expiry.collect::<Vec<_>>(), [tells_expiry.then_some(5)]);
     }
+}
+
+#[test]
+fn a_backlog_of_large_messages_is_held_one_at_a_time() {
+    let payload = vec![0; MQTT_PACKET_LEN_DEFAULT + 1].into();
+    let large = Arc::new(Message { payload, ..(*message(QOS1)).clone() });
+    let mut terminal = Terminal::live(V5);
+    terminal.room = 0;
+    for id in 1..=4 {
+        terminal.queue(Queued::new(PushHead::new(PushId(id), EdgeMs::NEVER), None));
+    }
+    for id in 1..=4 {
+        assert!(terminal.payload(id, Some(large.clone())).is_empty());
+    }
+    assert_eq!(Arc::strong_count(&large), 2, "only the first push keeps its message");
+    assert_eq!(terminal.withdraw(3), [receipt(3, Outcome::NotWritten)]);
+
+    terminal.room = ROOM;
+    let out = terminal.writable();
+    assert!(matches!(out[..], [Action::Deliver(_), Action::FetchPayload(PushId(2))]));
+    assert!(terminal.writable().is_empty(), "a message is asked for once");
+    let out = terminal.payload(2, Some(large.clone()));
+    assert!(matches!(out[..], [Action::Deliver(_), Action::FetchPayload(PushId(4))]));
+    assert_eq!(packet_ids(&terminal.payload(4, Some(large))), [3]);
 }

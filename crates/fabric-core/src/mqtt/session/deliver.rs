@@ -14,7 +14,7 @@ use super::{
 };
 use crate::mqtt::{
     action::{Action, MessageHandle, Moment, Queued},
-    deliveries::{BLOCK_LEN, Metadata, Origin, Waiting},
+    deliveries::{Metadata, Origin, Waiting, blocks_of},
     held::Matching,
     in_flight::Phase,
 };
@@ -58,10 +58,14 @@ impl<M: MessageHandle> Session<M> {
         live.flush(cx, at, out);
     }
 
-    /// The message of a push that was queued without it; `None`: it is gone, and nothing is owed any more.
+    /// The message of a push that was queued without it; `None`: it is gone, and nothing is owed any more. A large message
+    /// that is not the next to be written is asked for again by [`Action::FetchPayload`].
     pub fn handle_payload(&mut self, at: Moment, push: PushId, message: Option<M>, out: &mut Vec<Action<M>>) {
         let Some((cx, live)) = self.live_mut() else { return };
-        live.take_payload(push, message.as_ref(), out);
+        let is_large = message.as_ref().is_some_and(|message| message.message().is_large());
+        if !(is_large && live.deliveries.postpone(push)) {
+            live.take_payload(push, message.as_ref(), out);
+        }
         live.flush(cx, at, out);
     }
 
@@ -227,7 +231,7 @@ impl<M: MessageHandle> Session<M> {
         // Like a retained message, it has no receipt.
         let position = if is_early { order.position.counter() } else { 0 };
         let head = PushHead::new(PushId::retained(position), expires_at_ms.unwrap_or(EdgeMs::NEVER));
-        let blocks = u16::try_from(message.message().size().div_ceil(BLOCK_LEN)).unwrap_or(u16::MAX);
+        let blocks = blocks_of(message.message().size());
         let origin = Origin::Shown { own, matching, blocks };
         let queued = Queued::new(head, Some(message.clone()));
         let waiting =

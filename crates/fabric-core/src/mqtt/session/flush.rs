@@ -108,6 +108,9 @@ impl<M: MessageHandle> Live<M> {
         }
         // What was given up made room.
         self.begin_ahead(cx, at, out);
+        if let Some(push) = self.deliveries.next_fetch() {
+            out.push(Action::FetchPayload(push));
+        }
     }
 
     /// Gets the QoS 2 deliveries recorded that the window takes in their turn, ahead of writing them, so that commits
