@@ -14,7 +14,7 @@
 //! - `interest`: which topics a shard may have subscribers for.
 //! - `peers`: the other edges to which terminals can be redirected.
 //! - `auth`: authenticates by a credential of the cluster; `logins`: authenticates by login steps.
-//! - `connection_limiter`: rate limits new connections.
+//! - `connection_limiter`: rate limits new connections; `large_budget`: bounds the memory of large incoming messages.
 //! - `inbox`: the HTTP routes for woken terminals.
 //! - `bridges`: connections to other brokers.
 //! - `metrics`: all metrics of an edge; `log_limiter`: rate limits log lines about enforced limits.
@@ -33,6 +33,7 @@ mod connection_limiter;
 mod hub;
 mod inbox;
 mod interest;
+mod large_budget;
 mod listener;
 mod log_limiter;
 mod logins;

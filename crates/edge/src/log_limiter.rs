@@ -20,11 +20,15 @@ pub(crate) enum Limit {
     PublishBytesRate,
     /// The connection is closed: it does not read what it must be told.
     Output,
+    /// Nothing is read from the connection until its large packet finds room in memory.
+    LargePackets,
+    /// The connection is closed: its large packet arrives too slowly.
+    SlowPacket,
 }
 
 /// Log lines of one thread. One place per limit, and one for denied publishes.
 #[derive(Debug, Default)]
-pub(crate) struct Notices([LogLimiter; 4], LogLimiter);
+pub(crate) struct Notices([LogLimiter; 6], LogLimiter);
 
 /// One limit's log lines.
 #[derive(Debug, Default)]
@@ -40,6 +44,8 @@ impl Limit {
             Self::PublishRate => "publish-rate",
             Self::PublishBytesRate => "publish-bytes-rate",
             Self::Output => "output",
+            Self::LargePackets => "large-packets",
+            Self::SlowPacket => "slow-packet",
         }
     }
 
@@ -48,6 +54,8 @@ impl Limit {
             Self::ConnectionsPerApp => "its CONNECT is refused",
             Self::PublishRate | Self::PublishBytesRate => "the edge pauses reading from its connection",
             Self::Output => "it does not read its messages, so the edge closes the connection",
+            Self::LargePackets => "its large packet waits until the edge has memory for it",
+            Self::SlowPacket => "its large packet arrives too slowly, so the edge closes the connection",
         }
     }
 }

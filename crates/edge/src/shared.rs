@@ -15,8 +15,8 @@ use fabric_core::mqtt::SessionConfig;
 use net::{live_trace::LiveTraces, tokens::Keyring};
 
 use crate::{
-    Limits, connection_limiter::ConnectionLimiter, interest::Interest, listener::Kind, logins::Logins,
-    peers::Peers, shared_link::SharedLink,
+    Limits, connection_limiter::ConnectionLimiter, interest::Interest, large_budget::LargeBudget,
+    listener::Kind, logins::Logins, peers::Peers, shared_link::SharedLink,
 };
 
 #[derive(Debug)]
@@ -27,6 +27,7 @@ pub(crate) struct EdgeShared {
     pub(crate) session_config: Arc<SessionConfig>,
     pub(crate) limits: Limits,
     pub(crate) limiter: Arc<ConnectionLimiter>,
+    pub(crate) large_budget: LargeBudget,
     pub(crate) live_traces: LiveTraces,
     pub(crate) logins: Arc<Logins>,
     /// The terminal ids of all bridges, which no client may use.
@@ -113,6 +114,7 @@ impl EdgeShared {
             session_config: Arc::new(session_config),
             limiter: ConnectionLimiter::new(limits.limiter),
             limits,
+            large_budget: LargeBudget::default(),
             live_traces: LiveTraces::default(),
             logins: Arc::default(),
             bridge_ids: ArcSwap::default(),

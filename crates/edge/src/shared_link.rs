@@ -5,12 +5,16 @@ use std::{
     collections::{HashMap, HashSet},
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
+        atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering},
     },
 };
 
 use arc_swap::ArcSwap;
-use cluster_proto::{AppId, EdgeMs, Level, Message, event::Choices, limits::subscriptions_per_session_max};
+use cluster_proto::{
+    AppId, EdgeMs, Level, Message,
+    event::Choices,
+    limits::{mqtt_packet_len_max, subscriptions_per_session_max},
+};
 use fabric_core::subscriptions::filter;
 
 #[derive(Debug)]
@@ -18,6 +22,8 @@ pub(crate) struct SharedLink {
     lease_until_ms: AtomicU64,
     forwards_transient: AtomicBool,
     has_level_8: AtomicBool,
+    /// The largest packet that the level allows.
+    packet_len_max: AtomicU32,
     /// The most subscriptions of a session that the level allows.
     subscriptions_kept: AtomicUsize,
     /// The subscriptions that a session may have, for the apps that set a quota.
@@ -36,6 +42,7 @@ impl Default for SharedLink {
             lease_until_ms: AtomicU64::new(0),
             forwards_transient: AtomicBool::new(false),
             has_level_8: AtomicBool::new(false),
+            packet_len_max: AtomicU32::new(mqtt_packet_len_max(Level::V0_1) as u32),
             subscriptions_kept: AtomicUsize::new(subscriptions_per_session_max(Level::V0_1)),
             subscription_quotas: ArcSwap::default(),
             dropping_apps: ArcSwap::default(),
@@ -68,8 +75,15 @@ impl SharedLink {
         self.has_level_8.load(Ordering::Relaxed)
     }
 
+    /// Returns the largest packet that the cluster's level allows.
+    #[inline]
+    pub(crate) fn packet_len_max(&self) -> u32 {
+        self.packet_len_max.load(Ordering::Relaxed)
+    }
+
     pub(crate) fn set_level(&self, level: Level) {
         self.has_level_8.store(level >= Level::V0_3, Ordering::Relaxed);
+        self.packet_len_max.store(mqtt_packet_len_max(level) as u32, Ordering::Relaxed);
         self.subscriptions_kept.store(subscriptions_per_session_max(level), Ordering::Relaxed);
     }
 

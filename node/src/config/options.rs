@@ -85,7 +85,7 @@ settings! {
     mqtt.handshakes_max: "The maximum number of connections per listener that are in the PROXY, TLS or WebSocket handshake. Further ones are closed immediately.";
     mqtt.connect_timeout: "The time that a new connection has to complete its handshakes and send CONNECT.";
     mqtt.keep_alive_max: "The maximum Keep Alive. MQTT 5 terminals are informed of it. 0s means no limit.";
-    mqtt.packet_size_max: "The maximum size of an MQTT packet that a terminal may send.";
+    mqtt.packet_size_max: "The maximum size of an MQTT packet that a terminal may send, up to 16MB. More than the default applies only to PUBLISH, and needs cluster level 9.";
     mqtt.publish_rate: "The rate limit on PUBLISH packets per second and connection. A connection that exceeds it is read more slowly. 0 means no limit.";
     mqtt.publish_bytes_rate: "The rate limit on the bytes of PUBLISH packets per second and connection. 0B means no limit.";
     mqtt.receive_max: "The Receive Maximum: how many unacknowledged PUBLISH packets with QoS 1 and 2 a terminal may have in flight.";

@@ -4,10 +4,7 @@
 use std::collections::{HashSet, VecDeque};
 
 use bytes::{Bytes, BytesMut};
-use cluster_proto::{
-    bridge::Protocol,
-    limits::{PAYLOAD_LEN_MAX, PROPERTIES_LEN_MAX},
-};
+use cluster_proto::{bridge::Protocol, limits::PROPERTIES_LEN_MAX};
 use fabric_core::subscriptions::filter::validate_topic;
 use rumqttc::v5::mqttbytes::{
     QoS,
@@ -241,8 +238,8 @@ impl Relay {
 /// What would end the connection each time that it is sent, and so hold up all behind it.
 fn flaw(message: &Publish, from: Side, to: &Outlet) -> Option<&'static str> {
     let properties_len = message.size() - message.payload.len() - message.topic.len();
-    let is_over_ours = message.payload.len() > PAYLOAD_LEN_MAX || properties_len > PROPERTIES_LEN_MAX;
-    if message.size() > to.packet_len_max || (from == Side::Remote && is_over_ours) {
+    // This cluster's CONNACK gives its limit for packets, but not that for properties.
+    if message.size() > to.packet_len_max || (from == Side::Remote && properties_len > PROPERTIES_LEN_MAX) {
         return Some("of this size");
     }
     let Ok(topic) = str::from_utf8(&message.topic) else { return Some("whose topic is not UTF-8") };

@@ -3,7 +3,10 @@
 use std::{io, net::Ipv4Addr, sync::Arc};
 
 use bytes::{Buf as _, BytesMut};
-use cluster_proto::bridge::{Bridge, Protocol, Remote, SESSION_EXPIRY_S};
+use cluster_proto::{
+    bridge::{Bridge, Protocol, Remote, SESSION_EXPIRY_S},
+    limits::MQTT_PACKET_LEN_MAX,
+};
 use fabric_core::mqtt::{Grant, Permissions};
 use rumqttc::v5::mqttbytes::{
     Error,
@@ -19,7 +22,8 @@ use super::{Home, v311};
 
 pub(super) const KEEP_ALIVE_S: u16 = 30;
 /// A broker drops what is larger, by MQTT's rules. Above what this cluster takes, so that a little too much is counted.
-const PACKET_LEN_MAX: u32 = 16 * 1024 * 1024;
+/// A message of MQTT 3.1.1 that is cut to this length must remain too large.
+const PACKET_LEN_MAX: u32 = MQTT_PACKET_LEN_MAX as u32 + 1024 * 1024;
 const READ_LEN: usize = 64 * 1024;
 
 pub(super) struct Reader {

@@ -8,7 +8,7 @@
 //! The guard parses a PUBLISH without properties itself, which saves a tenth of the time of an edge that mostly reads.
 
 use bytes::Bytes;
-use cluster_proto::Qos;
+use cluster_proto::{Qos, limits::MQTT_PACKET_LEN_DEFAULT};
 use fabric_core::mqtt::{
     Malformed, ProtocolVersion, Reason,
     packet::{Ack, Auth, Disconnect},
@@ -99,7 +99,8 @@ pub(super) fn header(
     let Some((remaining, varint_len, minimal)) = varint(&bytes[1..])? else { return Ok(None) };
     let len = 1 + varint_len;
     let packet_len = len + remaining;
-    if packet_len > len_max {
+    // The filters of a larger SUBSCRIBE or UNSUBSCRIBE might not fit into a log entry.
+    if packet_len > len_max || (packet_len > MQTT_PACKET_LEN_DEFAULT && kind != kind::PUBLISH) {
         return Err(Malformed {
             reason: Reason::PACKET_TOO_LARGE,
             what: "the packet exceeds the maximum packet size",

@@ -67,7 +67,8 @@ impl Transients {
         let origin = cx.shared.node;
         let app = message.app;
         let topic = message.topic.clone();
-        let transient = Transient { origin, app, topic, ttl_ms, members: None, body: body.into() };
+        let body = cx.shared.large_budget.hold(body.into());
+        let transient = Transient { origin, app, topic, ttl_ms, members: None, body };
         link.send(cx, ToLeader::Transient(transient));
         self.sent += 1;
         self.room -= 1;

@@ -22,7 +22,7 @@ pub(crate) struct Connection<T> {
     /// Bytes received and not decoded: part of a packet, or what must wait for an answer. Never empty.
     pub(super) unread: Option<Box<BytesMut>>,
     pub(super) out: OutBuffer,
-    /// From the first PUBLISH on, where there are limits.
+    /// From the first PUBLISH on, where there are limits, or from the first large packet on.
     pub(super) meter: Option<Box<Meter>>,
     /// In the count of terminals connected.
     pub(super) counted: bool,
@@ -96,7 +96,7 @@ impl<T: Transport> Connection<T> {
             && self.session.in_flight().next().is_some()
     }
 
-    /// It published too fast, and is not read from until then.
+    /// It published too fast, or its large packet waits for memory, and it is not read from until then.
     pub(super) fn paused_until_ms(&self) -> Option<EdgeMs> {
         self.meter.as_ref().and_then(|meter| meter.paused_until_ms())
     }
@@ -104,7 +104,18 @@ impl<T: Transport> Connection<T> {
     /// When the wheel has to look at it. While it is not read from, its silence is not the terminal's: the session's own
     /// deadlines wait for the end of the pause.
     pub(super) fn deadline(&self) -> Option<EdgeMs> {
-        self.closing_until_ms.or_else(|| self.paused_until_ms()).or_else(|| self.session.deadline())
+        self.closing_until_ms.or_else(|| self.paused_until_ms()).or_else(|| {
+            let of_session = self.session.deadline();
+            let Some(due_ms) = self.large_packet_due_ms() else { return of_session };
+            Some(of_session.map_or(due_ms, |other_ms| other_ms.min(due_ms)))
+        })
+    }
+
+    /// Returns when more of a large packet must have arrived, if one is being read.
+    #[inline]
+    pub(super) fn large_packet_due_ms(&self) -> Option<EdgeMs> {
+        let arriving = self.meter.as_ref()?.arriving.as_ref().filter(|_| self.may_decode())?;
+        Some(arriving.due_ms(self.unread.as_ref().map_or(0, |unread| unread.len())))
     }
 
     pub(super) fn wants_write(&self) -> bool {

@@ -102,7 +102,9 @@ impl<T: Transport> Shard<T> {
     // ------------------------------------------------------------ answers
 
     fn bound(&mut self, conn: ConnId, result: Result<Box<BoundPart>, RefuseReason>) {
+        let packet_len_max = self.packet_len_max();
         let Some(connection) = self.connection(conn.slot, conn.serial) else { return };
+        connection.session.limit_packets(packet_len_max);
         let mut result = result.map(|part| *part);
         let retained = result.as_mut().map(|part| std::mem::take(&mut part.retained)).unwrap_or_default();
         if let Ok(BoundPart { bound, bind_no, outbound, .. }) = &result

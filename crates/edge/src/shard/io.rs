@@ -139,7 +139,7 @@ impl<T: Transport> Shard<T> {
     }
 
     fn decode_one(&mut self, slot: u32, serial: u64, buffer: &mut BytesMut) -> bool {
-        let len_max = self.shared.session_config.packet_len_max as usize;
+        let len_max = self.packet_len_max() as usize;
         let keeps_order = self.linked.shared.has_level_8();
         let is_lane_full = self.shared.is_lane_full.load(std::sync::atomic::Ordering::Relaxed);
         let is_traced = self.is_traced;
@@ -165,6 +165,7 @@ impl<T: Transport> Shard<T> {
                     is_answered = publish.qos != Qos::AtMostOnce;
                     self.stats.publishes_received += 1;
                     self.meter(slot, before - buffer.len());
+                    self.end_arrival(slot, before - buffer.len());
                 } else if let Packet::Subscribe(_) = &packet {
                     self.limit_subscriptions(slot);
                 }
@@ -177,7 +178,10 @@ impl<T: Transport> Shard<T> {
                 }
                 true
             }
-            Ok(None) => false,
+            Ok(None) => {
+                self.await_rest(slot, buffer);
+                false
+            }
             Err(malformed) => {
                 let peer = connection.socket.peer();
                 tracing::debug!(%peer, reason = %malformed.reason, "malformed packet: {malformed}");
@@ -392,10 +396,11 @@ impl<T: Transport> Shard<T> {
                 continue;
             }
             // If this process was paused, packets may wait that the poller has not reported yet.
-            if connection.session.is_overdue(now_ms) {
-                let serial = connection.serial;
+            let serial = connection.serial;
+            if connection.session.is_overdue(now_ms) || self.has_late_packet(slot) {
                 self.read_ready(slot, serial);
             }
+            self.close_if_packet_is_late(slot);
             self.with_session(slot, |session, at, out| session.handle_timeout(at, out));
             self.arm(slot);
         }

@@ -4,7 +4,7 @@
 use cluster_proto::EdgeMs;
 use fabric_core::token_bucket::{Rate, TokenBucket};
 
-use super::{Shard, Transport};
+use super::{Shard, Transport, large::Arriving};
 use crate::{Limits, log_limiter::Limit};
 
 /// Seconds of its rate that a terminal may publish at once. Two, because pauses are as coarse as the wheel: a burst of
@@ -24,6 +24,8 @@ pub(super) struct Meter {
     publishes: Option<TokenBucket>,
     bytes: Option<TokenBucket>,
     paused_until_ms: Option<EdgeMs>,
+    /// The large packet that is being read. Kept here, so that it costs an idle connection nothing.
+    pub(super) arriving: Option<Arriving>,
 }
 
 impl Rates {
@@ -38,13 +40,22 @@ impl Rates {
 }
 
 impl Meter {
-    fn new(rates: &Rates, now_ms: EdgeMs) -> Self {
+    pub(super) fn new(rates: &Rates, now_ms: EdgeMs) -> Self {
         let full = |rate: Option<Rate>| rate.map(|rate| TokenBucket::full(rate, now_ms.0));
-        Self { publishes: full(rates.publishes), bytes: full(rates.bytes), paused_until_ms: None }
+        Self {
+            publishes: full(rates.publishes),
+            bytes: full(rates.bytes),
+            paused_until_ms: None,
+            arriving: None,
+        }
     }
 
     pub(super) fn paused_until_ms(&self) -> Option<EdgeMs> {
         self.paused_until_ms
+    }
+
+    pub(super) fn pause_until(&mut self, until_ms: EdgeMs) {
+        self.paused_until_ms = Some(until_ms);
     }
 
     /// Whether a pause is over now.

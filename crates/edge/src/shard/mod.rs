@@ -19,6 +19,7 @@
 //! - [`inbox`]: handles messages from the hub and from other shards.
 //! - [`leaving`]: chooses the terminals to redirect or disconnect.
 //! - [`meter`]: rate limits publishing.
+//! - [`large`]: admits large packets to memory, and reports packets that are too large.
 //! - [`noted`]: reports connections and refusals to the hub.
 //! - [`live_trace`]: emits the events of live traces.
 //! - [`run`]: the thread and its event loop, which waits in the [`poller`].
@@ -40,6 +41,7 @@ mod http_stream;
 mod inbox;
 mod index;
 mod io;
+mod large;
 mod last_packets;
 mod leaving;
 mod linked;

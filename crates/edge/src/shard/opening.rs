@@ -29,8 +29,9 @@ use crate::{
 
 /// Bytes of a WebSocket's request read at once.
 const REQUEST_READ_LEN: usize = 2 * 1024;
-/// Frames up to this length are taken, however small packets have to be: a frame may hold many.
-const FRAME_LEN_MIN: u64 = 64 * 1024;
+/// Frames up to this length are taken, which holds the largest packet of MQTT. A frame costs no memory, and a packet that is
+/// too large is refused by its own header, with a reason.
+const FRAME_LEN_MAX: u64 = (1 << 28) + 4;
 
 /// The way of a listener's connections into a shard.
 #[derive(Clone)]
@@ -160,7 +161,7 @@ impl Entrance {
             if let Some(unread) = for_inbox {
                 return Ok(Purpose::Inbox(InboxConnection { tcp, tls, unread, place }));
             }
-            frame_len_max = Some(u64::from(self.shared.session_config.packet_len_max).max(FRAME_LEN_MIN));
+            frame_len_max = Some(FRAME_LEN_MAX);
         }
         let tcp = tcp.into_std().map_err(|e| failed(Turned::Accept, &e))?;
         Ok(Purpose::Mqtt(Socket::new(mio::net::TcpStream::from_std(tcp), tls, place, frame_len_max)))

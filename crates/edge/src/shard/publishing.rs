@@ -26,7 +26,7 @@ pub(super) struct Published {
 
 impl<T: Transport> Shard<T> {
     pub(super) fn accept(&mut self, slot: u32, incoming: Incoming) {
-        let Incoming { request, message, ttl_ms, exchange, previous } = incoming;
+        let Incoming { request, mut message, ttl_ms, exchange, previous } = incoming;
         self.counters.published[message.qos as usize].add(1);
         self.fence(slot);
         self.await_commit(slot);
@@ -36,6 +36,7 @@ impl<T: Transport> Shard<T> {
             let head = BundledPublish { terminal: grant.terminal.clone(), ttl_ms };
             return to_hub::add_publish(&mut self.to_hub, (conn, request), head, &message);
         }
+        message.payload = self.shared.large_budget.hold(message.payload);
         let size = message.size();
         let body = Box::new(match exchange.zip(previous).filter(|_| self.linked.shared.has_level_8()) {
             Some((exchange, previous)) => PublishBody::PushAfter { message, ttl_ms, exchange, previous },
@@ -45,10 +46,11 @@ impl<T: Transport> Shard<T> {
     }
 
     pub(super) fn relay_in_order(&mut self, slot: u32, incoming: Incoming) {
-        let Incoming { request, message, ttl_ms, .. } = incoming;
+        let Incoming { request, mut message, ttl_ms, .. } = incoming;
         self.counters.published[Qos::AtMostOnce as usize].add(1);
         self.fence(slot);
         self.await_commit(slot);
+        message.payload = self.shared.large_budget.hold(message.payload);
         let message = Outgoing::new(message);
         self.record_event(slot, &message);
         let expires_at_ms = ttl_ms.map(|ttl_ms| self.now_ms.saturating_add(ttl_ms));

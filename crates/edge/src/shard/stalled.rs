@@ -106,9 +106,14 @@ fn take_out_of_turn(bytes: &mut BytesMut) -> BytesMut {
 
 /// The length of the first packet, if it is complete.
 pub(super) fn packet_len(bytes: &[u8]) -> Option<usize> {
+    announced_len(bytes).filter(|len| *len <= bytes.len())
+}
+
+/// The length of the first packet, if its fixed header is complete.
+pub(super) fn announced_len(bytes: &[u8]) -> Option<usize> {
     let digits = bytes.iter().skip(1).take(4).position(|byte| byte & 0x80 == 0)? + 1;
     let remaining = bytes[1..=digits].iter().rev().fold(0, |sum, byte| sum << 7 | usize::from(byte & 0x7f));
-    Some(1 + digits + remaining).filter(|len| *len <= bytes.len())
+    Some(1 + digits + remaining)
 }
 
 #[cfg(test)]

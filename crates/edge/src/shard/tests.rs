@@ -7,9 +7,12 @@ use std::{
 };
 
 use cluster_proto::{
-    AppId, EdgeMs, Epoch, Message, MessageProperties, NodeId, PushHead, PushId, PushKind, Qos, TerminalNo,
+    AppId, EdgeMs, Epoch, Level, Message, MessageProperties, NodeId, PushHead, PushId, PushKind, Qos,
+    TerminalNo,
+    limits::MQTT_PACKET_LEN_MAX,
     link::{Bound, WillFate},
 };
+use fabric_core::mqtt::{CloseCause, Reason, SessionConfig};
 use rand::SeedableRng as _;
 use tokio::time::sleep;
 
@@ -151,7 +154,7 @@ async fn only_a_small_bundle_waits_for_more_and_only_while_many_await_their_comm
     let mut shard = shard(Limits::default());
     let (mut client, slot) = join(&mut shard).await;
     shard.to_hub.clear();
-    shard.linked.shared.set_level(cluster_proto::Level::NEWEST);
+    shard.linked.shared.set_level(Level::NEWEST);
     let mut publish = async |shard: &mut Shard<Socket>, packet_ids: std::ops::Range<u8>| {
         let packets: Vec<u8> = packet_ids.flat_map(|id| [0x32, 5, 0, 1, b'a', 0, id]).collect();
         client.write_all(&packets).expect("write");
@@ -278,7 +281,7 @@ async fn a_terminal_whose_output_is_full_is_closed_only_when_it_stops_reading() 
         settle().await;
         shard.now_ms = shard.now_ms.saturating_add(10_000);
         shard.look_after_stalled(slot);
-        closed(&mut shard).is_some_and(|part| part.cause == fabric_core::mqtt::CloseCause::TooSlow)
+        closed(&mut shard).is_some_and(|part| part.cause == CloseCause::TooSlow)
     };
     assert!(!is_closed_after_reading(0).await);
     for _ in 0..6 {
@@ -298,7 +301,7 @@ async fn with_disconnect_on_full_output_a_terminal_is_closed_at_the_first_look()
     shard.connections[slot as usize].out.tail(&mut shard.pool).resize(16 * OUT_PAUSE, 0);
     shard.look_after_stalled(slot);
     settle().await;
-    assert!(closed(&mut shard).is_some_and(|part| part.cause == fabric_core::mqtt::CloseCause::TooSlow));
+    assert!(closed(&mut shard).is_some_and(|part| part.cause == CloseCause::TooSlow));
 }
 
 #[tokio::test]
@@ -344,4 +347,69 @@ async fn nobody_is_bound_before_a_leader_has_told_how_terminals_log_in() {
     settle().await;
     serve(&mut shard, slot);
     assert!(!shard.to_hub.iter().any(|told| matches!(told, ToHub::Bind(_))), "{:?}", shard.to_hub);
+}
+
+/// The fixed header of a QoS 0 PUBLISH of exactly [`MQTT_PACKET_LEN_MAX`] bytes.
+const LARGEST_PUBLISH: [u8; 5] = [0x30, 0xfb, 0xff, 0xff, 0x07];
+
+/// Returns a shard with the highest setting for packets, in a cluster of this level.
+fn shard_for_large_packets(level: Level) -> Shard<Socket> {
+    let session = SessionConfig { packet_len_max: MQTT_PACKET_LEN_MAX as u32, ..SessionConfig::default() };
+    let shard = shard(Limits { session, ..Limits::default() });
+    shard.linked.shared.set_level(level);
+    shard
+}
+
+/// Handles bytes as if they were the next that the connection had received.
+fn receive(shard: &mut Shard<Socket>, slot: u32, bytes: &[u8]) {
+    shard.connections[slot as usize].unread = Some(Box::new(BytesMut::from(bytes)));
+    shard.read_on(slot);
+}
+
+fn tick_after(shard: &mut Shard<Socket>, ms: u64) {
+    let ms = shard.now_ms + ms;
+    shard.tick(Now { ms, ..clock::now() });
+}
+
+#[tokio::test]
+async fn only_a_publish_may_be_large_and_only_from_level_9() {
+    let too_large = Some(CloseCause::Peer(Reason::PACKET_TOO_LARGE));
+    for (level, header, expected) in [
+        (Level::V0_4, LARGEST_PUBLISH, None),
+        (Level::V0_4, [0x30, 0xfc, 0xff, 0xff, 0x07], too_large),
+        (Level::V0_4, [0x82, 0xfb, 0xff, 0xff, 0x07], too_large),
+        (Level::V0_3, LARGEST_PUBLISH, too_large),
+    ] {
+        let mut shard = shard_for_large_packets(level);
+        let (_client, slot) = join(&mut shard).await;
+        receive(&mut shard, slot, &header);
+        assert_eq!(closed(&mut shard).map(|part| part.cause), expected, "{level}, {header:02x?}");
+    }
+}
+
+#[tokio::test]
+async fn a_large_packet_is_not_read_until_the_budget_has_room() {
+    let mut shard = shard_for_large_packets(Level::NEWEST);
+    let (_client, slot) = join(&mut shard).await;
+    let others = shard.shared.large_budget.reserve(4 * MQTT_PACKET_LEN_MAX);
+    receive(&mut shard, slot, &LARGEST_PUBLISH);
+    tick_after(&mut shard, 60_000);
+    assert!(!shard.connections[slot as usize].wants_read() && closed(&mut shard).is_none());
+    drop(others);
+    tick_after(&mut shard, 2 * TICK_MS);
+    assert!(shard.connections[slot as usize].wants_read());
+}
+
+#[tokio::test]
+async fn a_large_packet_that_stops_arriving_ends_its_connection_and_frees_its_room() {
+    let mut shard = shard_for_large_packets(Level::NEWEST);
+    let (_client, slot) = join(&mut shard).await;
+    let _other = shard.shared.large_budget.reserve(MQTT_PACKET_LEN_MAX);
+    receive(&mut shard, slot, &LARGEST_PUBLISH);
+    tick_after(&mut shard, 20_000);
+    assert!(closed(&mut shard).is_none() && shard.shared.large_budget.reserve(1).is_none());
+    tick_after(&mut shard, 20_000);
+    assert_eq!(closed(&mut shard).map(|part| part.cause), Some(CloseCause::Peer(Reason::QUOTA_EXCEEDED)));
+    tick_after(&mut shard, CLOSING_MS + 2 * TICK_MS);
+    assert!(shard.shared.large_budget.reserve(1).is_some());
 }

@@ -235,3 +235,14 @@ fn connack_is_never_larger_than_the_terminal_takes() {
     let out = opened(4);
     assert_eq!((sent(&out).len(), closed(&out).will), (0, WillFate::Discard));
 }
+
+#[test]
+fn connack_announces_the_lower_of_the_setting_and_the_clusters_limit() {
+    let setting = SessionConfig::default().packet_len_max;
+    for (of_cluster, announced) in [(setting - 1, setting - 1), (setting + 1, setting)] {
+        let mut terminal = Terminal::opened(connect(V5), grant());
+        terminal.session.limit_packets(of_cluster);
+        let out = terminal.bind(bound());
+        assert_eq!(connack(&out).properties.packet_len_max, Some(announced));
+    }
+}

@@ -59,9 +59,9 @@ impl Check {
     }
 
     fn packets(&mut self, mqtt: &Mqtt) {
-        let most = limits::MQTT_PACKET_LEN_DEFAULT as u64;
+        let most = limits::MQTT_PACKET_LEN_MAX as u64;
         self.that((1_024..=most).contains(&mqtt.packet_size_max.0), || {
-            format!("`mqtt.packet_size_max` must be 1KB to {}KB", most / 1_024)
+            format!("`mqtt.packet_size_max` must be 1KB to {}MB", most >> 20)
         });
         self.that(mqtt.topic_alias_max <= TOPIC_ALIAS_MAX, || {
             format!("`mqtt.topic_alias_max` must be 0 to {TOPIC_ALIAS_MAX}")

@@ -81,7 +81,7 @@ impl Context {
             // Absent: 2.
             maximum_qos: None,
             retain_available: available,
-            packet_len_max: Some(config.packet_len_max),
+            packet_len_max: Some(opening.announced_len_max),
             // [MQTT-3.2.2-16].
             assigned_client_id: assigned.map(|grant| grant.terminal.to_string()),
             topic_alias_maximum: (config.topic_alias_maximum > 0).then_some(config.topic_alias_maximum),

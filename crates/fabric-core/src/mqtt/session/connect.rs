@@ -28,6 +28,8 @@ pub(super) struct Opening {
     pub(super) keep_alive_s_asked: u16,
     receive_maximum: u16,
     pub(super) packet_len_max: u32,
+    /// The Maximum Packet Size of CONNACK, which limits the terminal's packets.
+    pub(super) announced_len_max: u32,
     alias_maximum: u16,
     pub(super) extras: Extras,
     pub(super) response_information: bool,
@@ -76,6 +78,7 @@ impl<M: MessageHandle> Session<M> {
             keep_alive_s_asked: connect.keep_alive_s,
             receive_maximum: properties.receive_maximum.unwrap_or(u16::MAX),
             packet_len_max: properties.packet_len_max.unwrap_or(u32::MAX),
+            announced_len_max: self.cx.config.packet_len_max,
             alias_maximum: properties.topic_alias_maximum.unwrap_or(0).min(aliases::GIVEN_MAX),
             extras: Extras::asked(&properties.user_properties),
             response_information: properties.request_response_information.unwrap_or(false),
@@ -122,6 +125,13 @@ impl<M: MessageHandle> Session<M> {
             let session_expiry_s = opening.session_expiry_s;
             self.stage = Stage::Binding(opening);
             out.push(Action::Bind { clean_start, session_expiry_s, will });
+        }
+    }
+
+    /// Lowers the Maximum Packet Size of CONNACK to what the cluster takes. Call it before [`Self::handle_bound`].
+    pub fn limit_packets(&mut self, len_max: u32) {
+        if let Stage::Binding(opening) = &mut self.stage {
+            opening.announced_len_max = opening.announced_len_max.min(len_max);
         }
     }
 

@@ -59,7 +59,7 @@ pub struct SessionConfig {
     pub keep_alive_s_max: u16,
     /// Longest session expiry; what 3.1.1 sessions without Clean Session get.
     pub session_expiry_s_max: u32,
-    /// Largest packet taken.
+    /// Largest packet taken, unless [`Session::limit_packets`] lowers it. The decoder enforces it.
     pub packet_len_max: u32,
     /// QoS 1 and 2 PUBLISH packets of one terminal whose exchange is not over.
     pub receive_maximum: u16,

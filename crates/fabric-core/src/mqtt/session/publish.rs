@@ -2,7 +2,7 @@
 
 use cluster_proto::{
     AppReceipt, Message, MessageProperties, PushKind, Qos,
-    limits::{PAYLOAD_LEN_MAX, PROPERTIES_LEN_MAX},
+    limits::PROPERTIES_LEN_MAX,
     link::{AppReceipts, PublishOutcome, RefuseReason},
 };
 
@@ -270,9 +270,6 @@ fn check(publish: &Publish) -> Result<(), Reason> {
     check_topic(&publish.topic)?;
     if !response_topic_is_a_topic(&publish.properties) {
         return Err(Reason::PROTOCOL_ERROR);
-    }
-    if publish.payload.len() > PAYLOAD_LEN_MAX {
-        return Err(Reason::PACKET_TOO_LARGE);
     }
     Ok(())
 }

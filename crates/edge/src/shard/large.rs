@@ -1,0 +1,85 @@
+//! Enforces the limits on the size of packets.
+//!
+//! A packet beyond the default size is read only once the edge's [budget](crate::large_budget) has room for all of it, so
+//! partly read packets never wait for each other. Until then its connection is paused, and asks again at each tick. A
+//! packet that has its room must keep arriving, because others may be waiting.
+
+use cluster_proto::{EdgeMs, limits::MQTT_PACKET_LEN_DEFAULT};
+use fabric_core::mqtt::{CloseCause, Reason};
+
+use super::{Shard, TICK_MS, Transport, meter::Meter, stalled::announced_len};
+use crate::{large_budget::Charge, log_limiter::Limit};
+
+/// How far a large packet may fall behind [`BYTES_PER_MS_MIN`].
+const GRACE_MS: u64 = 30_000;
+/// The connection of a large packet that arrives more slowly is closed.
+const BYTES_PER_MS_MIN: usize = 10;
+
+/// A large packet that has its room in the budget, and is not complete.
+#[derive(Debug)]
+pub(super) struct Arriving {
+    since_ms: EdgeMs,
+    _charge: Charge,
+}
+
+impl Arriving {
+    /// Returns when more than `received` bytes must have arrived.
+    pub(super) fn due_ms(&self, received: usize) -> EdgeMs {
+        self.since_ms.saturating_add(GRACE_MS + (received / BYTES_PER_MS_MIN) as u64)
+    }
+}
+
+impl<T: Transport> Shard<T> {
+    /// Returns the size of the largest packet that both the setting and the cluster's level allow.
+    #[inline]
+    pub(super) fn packet_len_max(&self) -> u32 {
+        self.shared.session_config.packet_len_max.min(self.linked.shared.packet_len_max())
+    }
+
+    /// `bytes` begin with a packet that is within the limit, but not complete.
+    pub(super) fn await_rest(&mut self, slot: u32, bytes: &[u8]) {
+        let Some(len) = announced_len(bytes).filter(|len| *len > MQTT_PACKET_LEN_DEFAULT) else { return };
+        let (rates, now_ms) = (self.rates, self.now_ms);
+        let Some(connection) = self.connections.get_mut(slot as usize) else { return };
+        let meter = connection.meter.get_or_insert_with(|| Box::new(Meter::new(&rates, now_ms)));
+        if meter.arriving.is_some() {
+            return;
+        }
+        match self.shared.large_budget.reserve(len) {
+            Some(charge) => meter.arriving = Some(Arriving { since_ms: now_ms, _charge: charge }),
+            None => {
+                meter.pause_until(now_ms + TICK_MS);
+                let terminal = connection.session.grant().map(|grant| &grant.terminal);
+                self.notices.limited(now_ms, Limit::LargePackets, terminal);
+            }
+        }
+        self.arm(slot);
+    }
+
+    /// A PUBLISH of `len` bytes is complete. Its payload is charged anew if it has to wait for the leader.
+    #[inline]
+    pub(super) fn end_arrival(&mut self, slot: u32, len: usize) {
+        if len > MQTT_PACKET_LEN_DEFAULT
+            && let Some(connection) = self.connections.get_mut(slot as usize)
+            && let Some(meter) = &mut connection.meter
+        {
+            meter.arriving = None;
+        }
+    }
+
+    pub(super) fn has_late_packet(&self, slot: u32) -> bool {
+        let due_ms = self.connections.get(slot as usize).and_then(|it| it.large_packet_due_ms());
+        due_ms.is_some_and(|due_ms| due_ms <= self.now_ms)
+    }
+
+    pub(super) fn close_if_packet_is_late(&mut self, slot: u32) {
+        if !self.has_late_packet(slot) {
+            return;
+        }
+        let terminal = self.connections[slot as usize].session.grant().map(|grant| &grant.terminal);
+        self.notices.limited(self.now_ms, Limit::SlowPacket, terminal);
+        self.with_session(slot, |session, _, out| {
+            session.close(CloseCause::Peer(Reason::QUOTA_EXCEEDED), out)
+        });
+    }
+}
