@@ -1,5 +1,7 @@
 //! Reports enforced limits: every occurrence is counted in a metric, and log lines are rate limited.
 
+use std::net::SocketAddr;
+
 use cluster_proto::{EdgeMs, TerminalId};
 use fabric_core::mqtt::Grant;
 use metrics::counter;
@@ -24,11 +26,35 @@ pub(crate) enum Limit {
     LargePackets,
     /// The connection is closed: its large packet arrives too slowly.
     SlowPacket,
+    /// The connection is closed: a packet is too large.
+    PacketSize,
+}
+
+/// A packet that is refused for its size, in bytes.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Oversized {
+    pub(crate) size: usize,
+    /// The value of `mqtt.packet_size_max`.
+    pub(crate) setting: usize,
+    /// What the cluster's level allows.
+    pub(crate) of_level: usize,
+}
+
+impl Oversized {
+    fn advice(self) -> &'static str {
+        if self.size > self.setting {
+            "the packet exceeds `mqtt.packet_size_max`, which can be raised to 16MB for PUBLISH"
+        } else if self.size > self.of_level {
+            "`mqtt.packet_size_max` applies beyond its default only from cluster level 9; finish the upgrade"
+        } else {
+            "properties, and packets other than PUBLISH, have fixed limits below `mqtt.packet_size_max`"
+        }
+    }
 }
 
 /// Log lines of one thread. One place per limit, and one for denied publishes.
 #[derive(Debug, Default)]
-pub(crate) struct Notices([LogLimiter; 6], LogLimiter);
+pub(crate) struct Notices([LogLimiter; 7], LogLimiter);
 
 /// One limit's log lines.
 #[derive(Debug, Default)]
@@ -46,6 +72,7 @@ impl Limit {
             Self::Output => "output",
             Self::LargePackets => "large-packets",
             Self::SlowPacket => "slow-packet",
+            Self::PacketSize => "packet-size",
         }
     }
 
@@ -56,6 +83,7 @@ impl Limit {
             Self::Output => "it does not read its messages, so the edge closes the connection",
             Self::LargePackets => "its large packet waits until the edge has memory for it",
             Self::SlowPacket => "its large packet arrives too slowly, so the edge closes the connection",
+            Self::PacketSize => "its packet is too large, so the edge closes the connection",
         }
     }
 }
@@ -74,6 +102,31 @@ impl Notices {
             silent,
             "a terminal may not publish to this topic, so the message is dropped: check the terminal's ACL rules \
              or its credential"
+        );
+    }
+
+    /// A packet was refused for its size. There is no `grant` if the packet is CONNECT.
+    pub(crate) fn too_large(
+        &mut self,
+        now_ms: EdgeMs,
+        grant: Option<&Grant>,
+        peer: SocketAddr,
+        packet: Oversized,
+    ) {
+        let limit = Limit::PacketSize;
+        counter!(names::LIMITED, "limit" => limit.name()).increment(1);
+        let Some(silent) = self.0[limit as usize].take(now_ms) else { return };
+        tracing::warn!(
+            limit = limit.name(),
+            app = grant.map(|grant| tracing::field::display(grant.app)),
+            terminal = grant.map(|grant| grant.terminal.as_str()),
+            %peer,
+            size = packet.size,
+            setting = packet.setting,
+            silent,
+            "a terminal exceeded a limit: {}: {}",
+            limit.done(),
+            packet.advice()
         );
     }
 
@@ -115,5 +168,13 @@ mod tests {
         assert_eq!(notice.take(EdgeMs(6)), None);
         assert_eq!(notice.take(EdgeMs(10_004)), None);
         assert_eq!(notice.take(EdgeMs(10_005)), Some(2));
+    }
+
+    #[test]
+    fn a_refusal_for_size_names_the_limit_that_the_packet_exceeds() {
+        let advice = |size, setting, of_level| Oversized { size, setting, of_level }.advice();
+        assert!(advice(3, 2, 9).contains("can be raised"));
+        assert!(advice(3, 9, 2).contains("level 9"));
+        assert!(advice(3, 9, 9).contains("fixed limits"));
     }
 }

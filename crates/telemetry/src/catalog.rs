@@ -471,8 +471,8 @@ const CONNECTIONS: &[Metric] = &[
     ),
     counter(
         "carillon_edge_limited_total",
-        "`limit`: `connections-per-app`, `publish-rate`, `publish-bytes-rate`, `output`, `large-packets`, \
-         `slow-packet`, `login-guesses`, `terminal-owner`",
+        "`limit`: `connections-per-app`, `publish-rate`, `publish-bytes-rate`, `output`, `packet-size`, \
+         `large-packets`, `slow-packet`, `login-guesses`, `terminal-owner`",
         "Times that a rate limit or another limit was enforced.",
     ),
     counter(

@@ -5,7 +5,7 @@ use std::io;
 
 use bytes::{Buf as _, BytesMut};
 use cluster_proto::{EdgeMs, Qos};
-use fabric_core::mqtt::{Packet, credit};
+use fabric_core::mqtt::{Packet, Reason, credit};
 
 use super::{OUT_PAUSE, READ_LEN, Shard, Transport, connection::Ready, out_buffer::Written};
 use crate::{clock::Now, codec};
@@ -185,6 +185,9 @@ impl<T: Transport> Shard<T> {
             Err(malformed) => {
                 let peer = connection.socket.peer();
                 tracing::debug!(%peer, reason = %malformed.reason, "malformed packet: {malformed}");
+                if malformed.reason == Reason::PACKET_TOO_LARGE {
+                    self.report_too_large(slot, buffer);
+                }
                 if self.is_traced {
                     self.trace_malformed(slot, &malformed);
                 }

@@ -8,7 +8,10 @@ use cluster_proto::{EdgeMs, limits::MQTT_PACKET_LEN_DEFAULT};
 use fabric_core::mqtt::{CloseCause, Reason};
 
 use super::{Shard, TICK_MS, Transport, meter::Meter, stalled::announced_len};
-use crate::{large_budget::Charge, log_limiter::Limit};
+use crate::{
+    large_budget::Charge,
+    log_limiter::{Limit, Oversized},
+};
 
 /// How far a large packet may fall behind [`BYTES_PER_MS_MIN`].
 const GRACE_MS: u64 = 30_000;
@@ -34,6 +37,18 @@ impl<T: Transport> Shard<T> {
     #[inline]
     pub(super) fn packet_len_max(&self) -> u32 {
         self.shared.session_config.packet_len_max.min(self.linked.shared.packet_len_max())
+    }
+
+    /// `bytes` begin with a packet that the decoder has refused for its size.
+    #[cold]
+    pub(super) fn report_too_large(&mut self, slot: u32, bytes: &[u8]) {
+        let Some(connection) = self.connections.get(slot as usize) else { return };
+        let packet = Oversized {
+            size: announced_len(bytes).unwrap_or(bytes.len()),
+            setting: self.shared.session_config.packet_len_max as usize,
+            of_level: self.linked.shared.packet_len_max() as usize,
+        };
+        self.notices.too_large(self.now_ms, connection.session.grant(), connection.socket.peer(), packet);
     }
 
     /// `bytes` begin with a packet that is within the limit, but not complete.

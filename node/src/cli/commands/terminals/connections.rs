@@ -2,6 +2,7 @@
 //! `carillon terminal unregistered`.
 
 use cluster_grpc::admin;
+use fabric_core::mqtt::Reason;
 use serde::Serialize;
 use serde_json::json;
 
@@ -67,15 +68,23 @@ pub(super) fn rows(connection: Option<&LastConnection>, refusal: Option<&LastRef
     if let Some(last @ LastConnection { address, listener, protocol, edge, .. }) = connection {
         let how = format!("from {address} to edge {edge}, MQTT {protocol} over {listener}");
         rows.push(vec!["connected".to_owned(), format!("{} {how}", when(last.connected_at_ms))]);
-        let left = |reason| vec!["left".to_owned(), format!("{}: {reason}", when(last.ended_at_ms))];
+        let code = code_in_words(last.end_code);
+        let left = |reason| vec!["left".to_owned(), format!("{}: {reason}{code}", when(last.ended_at_ms))];
         rows.extend(last.end_reason.as_ref().map(left));
     }
-    if let Some(LastRefusal { address, listener, protocol, edge, at_ms, reason, proven, .. }) = refusal {
+    if let Some(LastRefusal { address, listener, protocol, edge, at_ms, reason, code, proven }) = refusal {
         let how = format!("from {address} to edge {edge}, MQTT {protocol} over {listener}");
         let doubt = if *proven { "" } else { " (possibly another client that used this id)" };
-        rows.push(vec!["refused".to_owned(), format!("{} {how}: {reason}{doubt}", time(*at_ms))]);
+        let code = code_in_words(*code);
+        rows.push(vec!["refused".to_owned(), format!("{} {how}: {reason}{code}{doubt}", time(*at_ms))]);
     }
     rows
+}
+
+/// Returns the name and number of an MQTT 5 reason code, to follow a reason; nothing for 0.
+fn code_in_words(code: u32) -> String {
+    let code = u8::try_from(code).ok().filter(|code| *code != 0);
+    code.map(|code| format!(" ({}, 0x{code:02X})", Reason(code).name())).unwrap_or_default()
 }
 
 /// `limit` 0 lists all.
@@ -108,4 +117,20 @@ pub(super) async fn unregistered(
         };
         table(&["CLIENT", "EDGE", "SESSION"], &clients.iter().map(row).collect::<Vec<_>>())
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_end_of_a_connection_is_shown_with_the_name_of_its_reason_code() {
+        let left = |end_reason: &str, end_code| {
+            let last =
+                admin::LastConnection { end_reason: end_reason.to_owned(), end_code, ..Default::default() };
+            rows(Some(&LastConnection::from(last)), None).remove(1).remove(1)
+        };
+        assert_eq!(left("refused", 0x95), "at an unknown time: refused (packet too large, 0x95)");
+        assert_eq!(left("disconnect", 0), "at an unknown time: disconnect");
+    }
 }
