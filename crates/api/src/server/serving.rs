@@ -123,7 +123,7 @@ pub(crate) fn add_services(routes: Routes, services: Services) -> Routes {
         .add_service(FallbacksServer::new(services.clone()))
         .add_service(WakesServer::new(services.clone()))
         .add_service(ArchiveServer::new(services.clone()))
-        .add_service(AppsServer::new(services.clone()))
+        .add_service(AppsServer::new(services.clone()).max_decoding_message_size(REQUEST_LEN_MAX))
         .add_service(JoinsServer::new(services.clone()).max_decoding_message_size(OPEN_LEN_MAX))
         .add_service(ClusterServer::new(services))
 }

@@ -4,7 +4,7 @@ use cluster_grpc::admin;
 use cluster_proto::{
     AppId, Level, Message, PushKind, TerminalId,
     command::{ImportChange, ImportedSession},
-    limits::{SESSION_EXPIRY_MAX, subscriptions_per_session_max},
+    limits::{MQTT_PACKET_LEN_MAX, SESSION_EXPIRY_MAX, subscriptions_per_session_max},
     link::{Subscription, SubscriptionOptions},
     owner::Owner,
 };
@@ -23,6 +23,8 @@ use crate::{auth::Caller, reason::Reason, status};
 
 /// Of one call, which is one entry of the log.
 const LEN_MAX: usize = 2 * 1024 * 1024;
+/// The same for a call with a single retained message, whose payload may be as large as a terminal's.
+const SINGLE_LEN_MAX: usize = MQTT_PACKET_LEN_MAX + 64 * 1024;
 /// The largest Subscription Identifier of MQTT.
 const IDENTIFIER_MAX: u32 = (1 << 28) - 1;
 
@@ -164,7 +166,8 @@ fn check_size(asked: &admin::ImportRequest) -> Result<(), Status> {
             "terminals and retained messages together; split the call",
         ));
     }
-    if prost::Message::encoded_len(asked) > LEN_MAX { Err(status::too_large(LEN_MAX)) } else { Ok(()) }
+    let max = if count == 1 && asked.terminals.is_empty() { SINGLE_LEN_MAX } else { LEN_MAX };
+    if prost::Message::encoded_len(asked) > max { Err(status::too_large(max)) } else { Ok(()) }
 }
 
 fn subscription(path: &str, asked: admin::ImportedSubscription) -> Result<Subscription, Status> {
@@ -197,7 +200,7 @@ fn message(path: &str, app: AppId, asked: admin::ImportedMessage) -> Result<(Mes
     if is_sys_topic(&asked.topic) || is_own_topic(&asked.topic) {
         return Err(wrong(Reason::TopicInvalid, &path_of_topic, "the topic is reserved for Carillon"));
     }
-    request::check_payload(&asked.payload)?;
+    request::check_payload(&asked.payload, MQTT_PACKET_LEN_MAX)?;
     let message = Message {
         app,
         kind: PushKind::Topic,

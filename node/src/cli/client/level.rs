@@ -78,6 +78,11 @@ pub(in crate::cli) async fn has_level_8(client: &mut Client) -> Result<bool, Fai
     has(Level::V0_3, client).await
 }
 
+/// Returns whether the cluster has reached the level of 0.4.0.
+pub(in crate::cli) async fn has_level_9(client: &mut Client) -> Result<bool, Failure> {
+    has(Level::V0_4, client).await
+}
+
 /// Works for level 8 and higher, because older nodes do not report their level.
 async fn has(level: Level, client: &mut Client) -> Result<bool, Failure> {
     let ask = |channel, request| async move {

@@ -95,7 +95,7 @@ pub(crate) fn push(
             "$SYS is reserved for Carillon; name a topic that is not below it",
         ));
     }
-    check_payload(&request.payload)?;
+    check_payload(&request.payload, PAYLOAD_LEN_MAX)?;
     let qos = qos(request.qos)?.max(limits.qos_default);
     let release = request.release.take().map(|asked| release::plan(asked, qos, now_ms)).transpose()?;
     let message = Message {
@@ -193,15 +193,15 @@ pub(crate) fn check_topic(field: &str, topic: &str) -> Result<(), Status> {
     })
 }
 
-pub(crate) fn check_payload(payload: &[u8]) -> Result<(), Status> {
-    if payload.len() <= PAYLOAD_LEN_MAX {
+pub(crate) fn check_payload(payload: &[u8], len_max: usize) -> Result<(), Status> {
+    if payload.len() <= len_max {
         return Ok(());
     }
     let why = format!(
-        "payload has {} bytes, the maximum is {PAYLOAD_LEN_MAX}: store larger content elsewhere, and push the address",
+        "payload has {} bytes, the maximum is {len_max}: store larger content elsewhere, and push the address",
         payload.len()
     );
-    let facts = [("field", "payload".to_owned()), ("max", PAYLOAD_LEN_MAX.to_string())];
+    let facts = [("field", "payload".to_owned()), ("max", len_max.to_string())];
     Err(Reason::PayloadTooLarge.status_with(facts, why))
 }
 

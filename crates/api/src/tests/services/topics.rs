@@ -106,3 +106,21 @@ async fn retained_messages_come_in_pages_and_their_payloads_need_the_scope_push(
     assert_eq!((topic.as_str(), preview.as_str(), &payload[..]), ("a/2", "on", &b"on"[..]));
     assert_eq!((last.next.as_str(), last.total), ("", 3));
 }
+
+#[tokio::test]
+async fn a_retained_message_as_large_as_a_packet_is_imported_and_read() {
+    let len = cluster_proto::limits::MQTT_PACKET_LEN_MAX;
+    let node = Node::leading(Member::founded().await);
+    eventually(async || node.member.group().tables().level() >= cluster_proto::Level::V0_4).await;
+    let message = admin::ImportedMessage {
+        topic: "devices".to_owned(),
+        payload: vec![0xff; len],
+        ..Default::default()
+    };
+    let import = admin::ImportRequest { retained: vec![message], ..Default::default() };
+    AppsClient::new(node.channel().await).import(admin(&node.member, import)).await.expect("import");
+    let mut client = TopicsClient::new(node.channel().await).max_decoding_message_size(2 * len);
+    let request = admin::ListRetainedRequest { payloads: true, ..Default::default() };
+    let page = client.list_retained(admin(&node.member, request)).await.expect("page").into_inner();
+    assert_eq!(page.messages[0].payload.len(), len);
+}

@@ -145,6 +145,9 @@ pub(super) async fn run(args: ImportArgs, client: &mut Client, out: &mut Out) ->
     if plan.terminals.iter().any(|terminal| !terminal.user.is_empty()) && !level::has_level_8(client).await? {
         plan.leave_out_owners();
     }
+    if plan.has_large_retained() && !level::has_level_9(client).await? {
+        plan.leave_out_large_retained();
+    }
     let wait = bridges::Wait::prepare(!args.no_bridge_wait, &plan.terminals, client).await?;
     plan.left_out.extend(wait.unbridged(&plan.terminals));
     let mut report = send::send(plan, args.dry_run, &progress, client).await?;

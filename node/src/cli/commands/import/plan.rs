@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use cluster_grpc::admin;
 use cluster_proto::{
     TerminalId,
-    limits::{PAYLOAD_LEN_MAX, PROPERTIES_LEN_MAX},
+    limits::{MQTT_PACKET_LEN_MAX, PAYLOAD_LEN_MAX, PROPERTIES_LEN_MAX},
     login::USER_NAME_LEN_MAX,
 };
 use fabric_core::{
@@ -81,7 +81,8 @@ impl Plan {
         }
         if is_wanted(Part::Retained) {
             let last: BTreeMap<_, _> = retained.iter().map(|message| (&message.topic, message)).collect();
-            let fit: Vec<_> = last.into_values().filter(|message| plan.is_fit(message)).collect();
+            let fit: Vec<_> =
+                last.into_values().filter(|message| plan.is_fit(message, MQTT_PACKET_LEN_MAX)).collect();
             plan.retained = fit.into_iter().map(|message| as_request(message, now_s)).collect();
         }
         if is_wanted(Part::Terminals) || is_wanted(Part::Sessions) {
@@ -98,6 +99,19 @@ impl Plan {
         self.terminals.iter_mut().for_each(|terminal| terminal.user.clear());
         let sentence = "Owners are left out until the cluster's upgrade is finished: any user can log in as these terminals.";
         self.left_out.push(sentence.to_owned());
+    }
+
+    /// Returns whether a retained message is larger than a cluster below level 9 imports.
+    pub(super) fn has_large_retained(&self) -> bool {
+        self.retained.iter().any(|message| message.payload.len() > PAYLOAD_LEN_MAX)
+    }
+
+    /// For a cluster that is not upgraded yet.
+    pub(super) fn leave_out_large_retained(&mut self) {
+        let count = self.retained.extract_if(.., |message| message.payload.len() > PAYLOAD_LEN_MAX).count();
+        self.left_out.push(format!(
+            "Retained messages over 1 MiB are left out until the cluster's upgrade is finished: {count}."
+        ));
     }
 
     fn add_session(&mut self, session: Session, is_whole: bool) {
@@ -118,7 +132,8 @@ impl Plan {
         {
             self.leave_out("Subscriptions to $SYS, or with a filter beyond the limits,", &unfit.filter);
         }
-        queued.retain(|message| self.is_fit(message));
+        // A queued message becomes a push.
+        queued.retain(|message| self.is_fit(message, PAYLOAD_LEN_MAX));
         if !self.sessions.unchecked_queues {
             let is_subscribed = |topic: &str| subscriptions.iter().any(|it| matches(topic, &it.filter));
             for message in queued.extract_if(.., |message| !is_subscribed(&message.topic)) {
@@ -136,12 +151,12 @@ impl Plan {
         });
     }
 
-    fn is_fit(&mut self, message: &Message) -> bool {
+    fn is_fit(&mut self, message: &Message, payload_len_max: usize) -> bool {
         let is_topic =
             |topic: &String| validate_topic(topic).is_ok() && !is_sys_topic(topic) && !is_own_topic(topic);
         let unfit = if message.expires_at_s.is_some_and(|at_s| at_s <= self.now_s) {
             "Messages that have expired"
-        } else if message.payload.len() > PAYLOAD_LEN_MAX
+        } else if message.payload.len() > payload_len_max
             || properties(message).encoded_len() > PROPERTIES_LEN_MAX
         {
             "Messages that are too large"
@@ -217,5 +232,17 @@ mod tests {
             "{:?}",
             plan.left_out
         );
+    }
+
+    #[test]
+    fn a_retained_message_may_be_as_large_as_a_packet_once_the_cluster_is_upgraded() {
+        let message =
+            |len: usize| Message { topic: len.to_string(), payload: vec![0; len], ..Message::default() };
+        let retained = [PAYLOAD_LEN_MAX, MQTT_PACKET_LEN_MAX, MQTT_PACKET_LEN_MAX + 1].map(message).into();
+        let found = ImportData { retained, ..ImportData::default() };
+        let mut plan = Plan::new(found, Vec::new(), |_| true, SessionArgs::default(), 10).expect("a plan");
+        assert_eq!((plan.retained.len(), plan.left_out.len(), plan.has_large_retained()), (2, 1, true));
+        plan.leave_out_large_retained();
+        assert_eq!((plan.retained.len(), plan.left_out.len(), plan.has_large_retained()), (1, 2, false));
     }
 }
