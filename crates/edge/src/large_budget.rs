@@ -7,11 +7,15 @@ use std::sync::{
 };
 
 use bytes::Bytes;
-use cluster_proto::limits::MQTT_PACKET_LEN_DEFAULT;
+use cluster_proto::{EdgeMs, limits::MQTT_PACKET_LEN_DEFAULT};
 
 /// While this many bytes are charged, no further large packet is read. One packet may go beyond, so every size gets its
 /// turn. Together they stay below the 64 MiB that may wait for the leader's log.
 const BYTES_MAX: usize = 32 * 1024 * 1024;
+/// The connection of a large packet that arrives more slowly is closed.
+const BYTES_PER_MS_MIN: usize = 10;
+/// How far a large packet may fall behind [`BYTES_PER_MS_MIN`].
+const GRACE_MS: u64 = 30_000;
 
 /// The budget that the shards and the hub of one edge share.
 #[derive(Debug, Default)]
@@ -22,6 +26,13 @@ pub(crate) struct LargeBudget(Arc<AtomicUsize>);
 pub(crate) struct Charge {
     len: usize,
     total: Arc<AtomicUsize>,
+}
+
+/// A large packet that has its room in the budget, and is not complete.
+#[derive(Debug)]
+pub(crate) struct Arriving {
+    since_ms: EdgeMs,
+    _charge: Charge,
 }
 
 /// Bytes that are freed together with their charge.
@@ -56,6 +67,17 @@ impl LargeBudget {
 impl Drop for Charge {
     fn drop(&mut self) {
         self.total.fetch_sub(self.len, Ordering::Relaxed);
+    }
+}
+
+impl Arriving {
+    pub(crate) fn new(charge: Charge, now_ms: EdgeMs) -> Self {
+        Self { since_ms: now_ms, _charge: charge }
+    }
+
+    /// Returns when more than `received` bytes must have arrived.
+    pub(crate) fn due_ms(&self, received: usize) -> EdgeMs {
+        self.since_ms.saturating_add(GRACE_MS + (received / BYTES_PER_MS_MIN) as u64)
     }
 }
 

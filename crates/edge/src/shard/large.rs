@@ -4,33 +4,14 @@
 //! partly read packets never wait for each other. Until then its connection is paused, and asks again at each tick. A
 //! packet that has its room must keep arriving, because others may be waiting.
 
-use cluster_proto::{EdgeMs, limits::MQTT_PACKET_LEN_DEFAULT};
+use cluster_proto::limits::MQTT_PACKET_LEN_DEFAULT;
 use fabric_core::mqtt::{CloseCause, Reason};
 
 use super::{Shard, TICK_MS, Transport, meter::Meter, stalled::announced_len};
 use crate::{
-    large_budget::Charge,
+    large_budget::Arriving,
     log_limiter::{Limit, Oversized},
 };
-
-/// How far a large packet may fall behind [`BYTES_PER_MS_MIN`].
-const GRACE_MS: u64 = 30_000;
-/// The connection of a large packet that arrives more slowly is closed.
-const BYTES_PER_MS_MIN: usize = 10;
-
-/// A large packet that has its room in the budget, and is not complete.
-#[derive(Debug)]
-pub(super) struct Arriving {
-    since_ms: EdgeMs,
-    _charge: Charge,
-}
-
-impl Arriving {
-    /// Returns when more than `received` bytes must have arrived.
-    pub(super) fn due_ms(&self, received: usize) -> EdgeMs {
-        self.since_ms.saturating_add(GRACE_MS + (received / BYTES_PER_MS_MIN) as u64)
-    }
-}
 
 impl<T: Transport> Shard<T> {
     /// Returns the size of the largest packet that both the setting and the cluster's level allow.
@@ -61,7 +42,7 @@ impl<T: Transport> Shard<T> {
             return;
         }
         match self.shared.large_budget.reserve(len) {
-            Some(charge) => meter.arriving = Some(Arriving { since_ms: now_ms, _charge: charge }),
+            Some(charge) => meter.arriving = Some(Arriving::new(charge, now_ms)),
             None => {
                 meter.pause_until(now_ms + TICK_MS);
                 let terminal = connection.session.grant().map(|grant| &grant.terminal);

@@ -4,8 +4,8 @@
 use cluster_proto::EdgeMs;
 use fabric_core::token_bucket::{Rate, TokenBucket};
 
-use super::{Shard, Transport, large::Arriving};
-use crate::{Limits, log_limiter::Limit};
+use super::{Shard, Transport};
+use crate::{Limits, large_budget::Arriving, log_limiter::Limit};
 
 /// Seconds of its rate that a terminal may publish at once. Two, because pauses are as coarse as the wheel: a burst of
 /// one would be used up in the middle of a second, and the rest of it lost.
