@@ -12,7 +12,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::cluster::{Cluster, Listeners, find_binary};
+use crate::cluster::{Cluster, Listeners, Setup, find_binary};
 use tokio::runtime::Runtime;
 
 use crate::{
@@ -65,6 +65,21 @@ impl Nodes {
         let runtime = Runtime::new().expect("a runtime");
         let dir = scratch(&unique("cluster"));
         let cluster = runtime.block_on(Cluster::start_with(&dir, 3, 1, listeners)).expect("a cluster");
+        Self::of(runtime, cluster, dir)
+    }
+
+    /// The same, with more lines in the `[mqtt]` section of every node.
+    pub fn start_with_mqtt(listeners: Listeners, lines: &str) -> Self {
+        let runtime = Runtime::new().expect("a runtime");
+        let dir = scratch(&unique("cluster"));
+        let binary = find_binary().expect("the product");
+        let setup = Setup { binary, control: 3, edges: 1, listeners, settings: "" };
+        let mut cluster = runtime.block_on(Cluster::prepare(&dir, &setup)).expect("the cluster's files");
+        for file in cluster.nodes.iter().map(|node| node.dir().join("carillon.toml")) {
+            let config = fs::read_to_string(&file).expect("a config");
+            fs::write(&file, config.replace("[mqtt]", &format!("[mqtt]\n{lines}"))).expect("write");
+        }
+        runtime.block_on(cluster.begin(&setup.binary)).expect("a cluster");
         Self::of(runtime, cluster, dir)
     }
 

@@ -18,10 +18,12 @@ use harness::{
     answer::number,
     build::{self, Connect, Publish, Will},
     client::Client,
+    cluster::Listeners,
     nodes::{EDGE, Nodes, nodes},
     packet::{PUBACK, PUBCOMP, PUBREC, PUBREL, Packet},
     property::{self, Properties, id},
     unique,
+    websocket::WebSocket,
 };
 
 /// A killed edge's terminals are lost to the leader once its link is.
@@ -558,4 +560,59 @@ fn pingreq_is_answered_while_a_publish_waits_for_a_leader() {
     client.send(&[subscribe, publish.bytes(V5)].concat());
     client.ping();
     client.ping();
+}
+
+/// The highest value of `mqtt.packet_size_max`.
+const PACKET_LEN_MAX: usize = 16 << 20;
+
+/// Returns a PUBLISH that has exactly [`PACKET_LEN_MAX`] bytes in MQTT 3.1.1.
+fn largest(topic: &str, qos: u8) -> Publish {
+    let mut payload = (qos..=250).collect::<Vec<u8>>().repeat(PACKET_LEN_MAX / 200);
+    payload.truncate(PACKET_LEN_MAX - 7 - topic.len() - if qos > 0 { 2 } else { 0 });
+    Publish { payload, ..Publish::new(topic, "").qos(qos, 1) }
+}
+
+fn receives(client: &mut Client, sent: &Publish, is_retained: bool) {
+    let message = eventually(client, EDGE_LOST_LIMIT);
+    assert_eq!(
+        (message.topic.as_bytes(), message.qos, message.retain),
+        (&sent.topic[..], sent.qos, is_retained)
+    );
+    assert!(message.payload == sent.payload, "the payload of {} differs", message.topic);
+}
+
+#[test]
+fn a_retained_message_of_16_mib_reaches_every_node_with_each_qos_and_survives_a_restart() {
+    let listeners = Listeners { anonymous: true, websocket: true };
+    let nodes = Nodes::start_with_mqtt(listeners, "packet_size_max = \"16MB\"");
+    for node in 1..=EDGE {
+        harness::eventually("CONNACK announces the setting", || {
+            let (_, answer) = Client::ask(nodes.mqtt(node), &Connect::new(V5, &unique("probe")));
+            answer.properties.number(id::MAXIMUM_PACKET_SIZE) == Some(PACKET_LEN_MAX as u32)
+        });
+    }
+    let mut over_websocket = Client::over(Box::new(WebSocket::open(nodes.ws(2))), V5);
+    assert_eq!(over_websocket.login(&Connect::new(V5, &unique("browser"))).reason, 0);
+    let mut subscribers = [lasting(nodes.mqtt(1), V311), over_websocket, open(nodes.mqtt(3), V5)];
+    for (subscriber, filter) in subscribers.iter_mut().zip(["large/#", "large/#", "$share/workers/large/#"]) {
+        assert_eq!(subscriber.subscribe(filter, 2), 2);
+    }
+
+    // The last message is not retained, so it bypasses the log.
+    let retained = [0, 1, 2].map(|qos| largest(&format!("large/{qos}"), qos).retain());
+    let relayed = largest("large/relayed", 0);
+    for (sent, node) in retained.iter().chain([&relayed]).zip([1, 2, 3, EDGE]) {
+        let mut publisher = open(nodes.mqtt(node), V311);
+        assert_eq!(publisher.publish_this(sent), 0);
+        subscribers.iter_mut().for_each(|subscriber| receives(subscriber, sent, false));
+    }
+
+    let mut alone = nodes.alone();
+    (1..EDGE).for_each(|node| alone.kill(node));
+    drop(alone);
+    for (sent, node) in retained.iter().zip([EDGE, 1, 2]) {
+        let (mut late, _) = insist(nodes.mqtt(node), &Connect::new(V5, &unique("late")));
+        assert_eq!(late.subscribe(&String::from_utf8_lossy(&sent.topic), 2), 2);
+        receives(&mut late, sent, true);
+    }
 }

@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use cluster_proto::link::LeaderControl;
+use cluster_proto::{Level, limits::MQTT_PACKET_LEN_MAX, link::LeaderControl};
 use edge::Kind;
 use net::certs;
 use tokio::task::block_in_place;
@@ -229,5 +229,34 @@ async fn a_close_notify_that_arrives_with_data_ends_the_connection_while_tcp_sta
         tls.conn.send_close_notify();
         tls.flush().expect("both records");
         expect_end(&mut tls);
+    });
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_largest_packet_crosses_every_transport_once_the_cluster_has_level_9() {
+    let len_max = MQTT_PACKET_LEN_MAX as u32;
+    let fixture = Fixture::with(Setting { packet_len_max: Some(len_max), ..Setting::default() }).await;
+    block_in_place(|| {
+        let is_announced = |probe: u32| {
+            let mut wire = open(Kind::Tcp, fixture.address(Kind::Tcp), &fixture.ca());
+            wire.write_all(&connect_v5(&format!("probe-{probe}"))).expect("write");
+            let (_, connack) = next_packet(&mut wire);
+            connack.windows(5).any(|property| property[0] == 0x27 && property[1..] == len_max.to_be_bytes())
+        };
+        let mut terminals = KINDS.map(|kind| open(kind, fixture.address(kind), &fixture.ca()));
+        for (i, terminal) in terminals.iter_mut().enumerate() {
+            join(terminal, &format!("t{i}"));
+            terminal.write_all(&subscribe(&i.to_string())).expect("write");
+            expect(terminal, SUBACK);
+        }
+        assert!(!is_announced(0), "the leader has not told its level");
+        fixture.leader.control(LeaderControl::Level(Level::V0_4));
+        assert!((1..1_000).any(is_announced));
+        for (i, terminal) in terminals.iter_mut().enumerate() {
+            let packet = publish(&i.to_string(), &vec![7; MQTT_PACKET_LEN_MAX - 8]);
+            terminal.write_all(&packet).expect("write");
+            terminal.flush().expect("flush");
+            expect(terminal, &packet);
+        }
     });
 }

@@ -267,3 +267,23 @@ fn a_login_step_tells_expired_revoked_and_deleted_apart_but_not_to_another_user(
     site.text("terminal delete phone");
     assert_eq!(broker.answer(&device("phone", "ann", "pw")), denied(DELETED));
 }
+
+#[test]
+fn a_refusal_for_size_is_named_in_the_log_and_in_terminal_get() {
+    let site = Site::new();
+    let mut client = site.open(EDGE, &site.terminal("zigbee"));
+    let mut header = vec![0x31];
+    build::variable(1_400_000, &mut header);
+    client.send(&header);
+    client.is_thrown_out(&[0x95]);
+    eventually("the edge's log names the terminal, the size and the setting", || {
+        let log = site.nodes.steady().nodes[EDGE as usize - 1].log().unwrap();
+        log.lines()
+            .any(|line| ["zigbee", "1400004", "mqtt.packet_size_max"].iter().all(|it| line.contains(it)))
+    });
+    eventually("`terminal get` names the reason code", || {
+        site.text("terminal get zigbee").contains("refused (packet too large, 0x95)")
+    });
+    let last = &site.json("terminal get zigbee")["last_connection"];
+    assert_eq!((&last["end_reason"], &last["end_code"]), (&json!("refused"), &json!(0x95)));
+}
