@@ -26,6 +26,7 @@ branches! {
     RequestBetweenSteps: "a session request came between two steps of a resume",
     AbandonedBind: "a Bind was given up on a lost link",
     RepeatedCommand: "an edge repeated a command that was applied",
+    UserLeftAfterWake: "a user left a terminal to which a wake or the inbox had given a pending push",
     TerminalDeleted: "a terminal was deleted",
     RegisteredWhileConnected: "a client was registered while it was connected",
     LaneGap: "a command followed a gap in its lane",

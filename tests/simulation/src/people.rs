@@ -11,6 +11,7 @@ use cluster_proto::{
     link::{AppReceipts, PushName},
     profile::ProfileChange,
     sign_in::{SignIn, SignInChange, SignOut},
+    wake::{Form, WakeOptions},
 };
 use raft_store::CommandBody;
 
@@ -65,7 +66,12 @@ pub(crate) fn command(cx: &Context, number: usize, operation: PeopleOp) -> Optio
         }),
         PeopleOp::Push(push) => {
             let key = message::key(number, 0, push.is_urgent);
-            CommandBody::accept_push(accept(key, &push), options(key, &push, cx.time.wall_ms()))
+            let mut options = options(key, &push, cx.time.wall_ms());
+            if cx.profile.has_phones {
+                let form = [Form::Sealed, Form::Signal][number % 2];
+                options.push(AcceptOption::Wake(WakeOptions { form, grace_ms: 500, placeholder: String::new() }));
+            }
+            CommandBody::accept_push(accept(key, &push), options)
         }
     })
 }

@@ -91,6 +91,18 @@ fn assert_passes(first: u64, count: u64) {
     assert!(failures.is_empty(), "replay with `make simulate SEED=N SHRINK=1`: {failures:#?}");
 }
 
+fn assert_reached(seeds: impl Iterator<Item = u64>, branches: &[Branch]) {
+    let mut coverage = Coverage::default();
+    for seed in seeds {
+        let report = run(&Plan::draw(seed), false);
+        assert_eq!(report.violation, None, "seed {seed}");
+        coverage += &report.coverage;
+    }
+    for branch in branches {
+        assert!(!coverage.missed().contains(branch), "no seed reached {branch:?}");
+    }
+}
+
 #[test]
 fn the_first_seeds_keep_every_invariant() {
     assert_passes(0, if is_full_size() { 20 } else { 5 });
@@ -98,13 +110,7 @@ fn the_first_seeds_keep_every_invariant() {
 
 #[test]
 fn seeds_with_phones_lose_no_wake_and_hand_over_exactly_who_lacks_a_push() {
-    let mut coverage = Coverage::default();
-    for seed in (27..).step_by(20).take(10) {
-        let report = run(&Plan::draw(seed), false);
-        assert_eq!(report.violation, None, "seed {seed}");
-        coverage += &report.coverage;
-    }
-    for branch in [
+    assert_reached((27..).step_by(20).take(10), &[
         Branch::Woken,
         Branch::WakeRetried,
         Branch::WakeByFollower,
@@ -113,68 +119,40 @@ fn seeds_with_phones_lose_no_wake_and_hand_over_exactly_who_lacks_a_push() {
         Branch::Fetched,
         Branch::HandedOver,
         Branch::RecallNotice,
-    ] {
-        assert!(!coverage.missed().contains(&branch), "no seed reached {branch:?}");
-    }
+    ]);
 }
 
 #[test]
 fn people_get_one_text_outside_their_quiet_hours_and_nothing_of_the_last_user() {
-    let mut coverage = Coverage::default();
-    for seed in (42..).step_by(40).take(10) {
-        let report = run(&Plan::draw(seed), false);
-        assert_eq!(report.violation, None, "seed {seed}");
-        coverage += &report.coverage;
-    }
     use Branch::{
         HeldUntilMorning, KeptForNextUser, OptedOut, OtherDevice, QuietByClock, Translated, WaitedForDevice,
     };
-    for branch in
-        [Translated, QuietByClock, HeldUntilMorning, WaitedForDevice, KeptForNextUser, OtherDevice, OptedOut]
-    {
-        assert!(!coverage.missed().contains(&branch), "no seed reached {branch:?}");
-    }
+    assert_reached((42..).step_by(40).take(10), &[Translated, QuietByClock, HeldUntilMorning, WaitedForDevice, KeptForNextUser, OtherDevice, OptedOut]);
+}
+
+#[test]
+fn wakes_and_inboxes_give_nothing_of_the_last_user_to_the_next() {
+    assert_reached((10_000_014..).step_by(20).take(4), &[Branch::UserLeftAfterWake]);
+}
+
+#[test]
+fn deletions_and_registrations_of_connected_clients_keep_every_invariant() {
+    assert_reached((10_000_000..).step_by(20).take(6), &[Branch::TerminalDeleted, Branch::RegisteredWhileConnected]);
 }
 
 #[test]
 fn work_in_small_steps_keeps_every_invariant_across_failovers_backups_and_the_rise_of_the_level() {
-    let mut coverage = Coverage::default();
-    for seed in (4_000_002..).step_by(3).take(if is_full_size() { 60 } else { 10 }) {
-        let report = run(&Plan::draw(seed), false);
-        assert_eq!(report.violation, None, "seed {seed}");
-        coverage += &report.coverage;
-    }
-    let branches =
-        [Branch::Deferred, Branch::DeferredInBackup, Branch::DeferredAcrossFailover, Branch::DeferredAtRise];
-    for branch in branches {
-        assert!(!coverage.missed().contains(&branch), "no seed reached {branch:?}");
-    }
+    assert_reached((4_000_002..).step_by(3).take(if is_full_size() { 60 } else { 10 }), &[Branch::Deferred, Branch::DeferredInBackup, Branch::DeferredAcrossFailover, Branch::DeferredAtRise]);
 }
 
 #[test]
 fn publishers_wait_for_full_backlogs_and_no_acknowledged_message_is_dropped() {
-    let mut coverage = Coverage::default();
-    for seed in (12..).step_by(40).take(if is_full_size() { 20 } else { 5 }) {
-        let report = run(&Plan::draw(seed), false);
-        assert_eq!(report.violation, None, "seed {seed}");
-        coverage += &report.coverage;
-    }
-    for branch in [Branch::PublisherSlowed, Branch::BacklogFull] {
-        assert!(!coverage.missed().contains(&branch), "no seed reached {branch:?}");
-    }
+    assert_reached((12..).step_by(40).take(if is_full_size() { 20 } else { 5 }), &[Branch::PublisherSlowed, Branch::BacklogFull]);
 }
 
 #[test]
 fn a_leader_that_serves_between_the_steps_of_a_resume_keeps_every_invariant() {
-    let mut coverage = Coverage::default();
-    for seed in (5..).step_by(3).take(8) {
-        let report = run(&Plan::draw(seed), false);
-        assert_eq!(report.violation, None, "seed {seed}");
-        coverage += &report.coverage;
-    }
-    for branch in [Branch::PushBetweenSteps, Branch::RequestBetweenSteps, Branch::FellBehind] {
-        assert!(!coverage.missed().contains(&branch), "no seed reached {branch:?}");
-    }
+    assert_reached((5..).step_by(3).take(8), &[Branch::PushBetweenSteps, Branch::RequestBetweenSteps, Branch::FellBehind]);
 }
 
 #[test]
@@ -198,6 +176,15 @@ fn no_fault_that_a_seed_has_found_is_back() {
     for &(seed, fault) in KEPT.iter().chain(FALSE_ALARMS) {
         let violation = run(&Plan::draw(seed), false).violation;
         assert!(violation.is_none(), "seed {seed}, where {fault}: {violation:?}");
+    }
+}
+
+#[test]
+fn no_fault_that_a_shrunk_plan_has_shown_is_back() {
+    let findings = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/findings")).unwrap();
+    for path in findings.map(|entry| entry.unwrap().path()) {
+        let plan = Plan::from_json(std::fs::read_to_string(&path).unwrap()).unwrap();
+        assert_eq!(run(&plan, false).violation, None, "{}", path.display());
     }
 }
 

@@ -448,7 +448,7 @@ impl Oracle {
             CommandBody::AcceptPart(_, bundle) => CommandBody::AcceptBundle(bundle),
             body => body.into_current(),
         };
-        let bodies: Vec<_> = commands.iter().map(body_of).collect();
+        let mut bodies: Vec<_> = commands.iter().map(body_of).collect();
         self.check(|it| {
             for ((command, body), result) in commands.iter().zip(&bodies).zip(results) {
                 it.follow_registry(now, tables, body);
@@ -463,7 +463,7 @@ impl Oracle {
             let marks = it.streams.follow(tables);
             it.ledger.follow(now, tables, false, &mut it.coverage)?;
             it.collapses.follow(&it.ledger, tables)?;
-            it.follow_people(now, tables, &bodies, results)?;
+            it.follow_people(now, tables, &mut bodies, results)?;
             if it.has_phones {
                 it.follow_phones(tables, &bodies, results, &marks)?;
             }
@@ -542,10 +542,12 @@ impl Oracle {
                 let mut pushes = bundle.unbundled().zip(results);
                 return pushes.try_for_each(|(body, result)| self.follow_command(now, &body, result));
             }
-            (CommandBody::Relay { message, publisher, .. }, Applied::Relayed { .. }) => {
+            (CommandBody::Relay { message, publisher, .. }, Applied::Relayed { is_refused, .. }) => {
+                let removed = message::index_of(publisher).filter(|_| *is_refused && level >= Level::V0_4);
                 // The publisher does not know that its acknowledgements may wait behind such messages.
                 message::index_of(publisher).into_iter().for_each(|terminal| self.promptness.reset(terminal));
-                return accept(message, None);
+                accept(message, None)?;
+                self.ledger.retained_removed.extend(removed.map(|terminal| (terminal, entry)));
             }
             (CommandBody::CancelPush { push, .. }, _) => {
                 self.ledger.excuse(0..self.clients.terminals.len(), |id, _| id == *push);

@@ -24,7 +24,7 @@ const MORE_PEOPLE_FROM: u64 = 3_000_000;
 /// From this seed on, one in three has so small a budget for each log entry that most long work is deferred.
 const SMALL_STEPS_FROM: u64 = 4_000_000;
 
-/// From this seed on, one in five deletes terminals and registers connected ones.
+/// From this seed on, one in five deletes terminals and registers connected ones, and one in 20 wakes people.
 const REGISTRY_FROM: u64 = 10_000_000;
 
 /// What a run does. The same plan gives the same run.
@@ -60,6 +60,9 @@ impl Plan {
             profile.add_phones(random);
         } else if seed % 40 == 2 || (seed >= MORE_PEOPLE_FROM && seed % 10 == 4) {
             profile.add_people();
+            if seed >= REGISTRY_FROM && seed % 20 == 14 {
+                profile.add_wakes(random);
+            }
         } else if matches!(seed % 40, 12 | 28) {
             profile.wait_when_full();
         }

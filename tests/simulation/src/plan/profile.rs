@@ -169,10 +169,15 @@ impl Profile {
         }
     }
 
-    /// Turns on wakes, inboxes, fallbacks and metadata, and adds two terminals that depend on wakes.
-    pub(super) fn add_phones(&mut self, random: &mut StdRng) {
+    /// Turns on wakes, inboxes and fallbacks.
+    pub(super) fn add_wakes(&mut self, random: &mut StdRng) {
         (self.has_phones, self.level) = (true, Level::NEWEST);
         self.wake_failure_percent = one_of(random, &[0, 20, 50, 90]);
+    }
+
+    /// Turns on wakes and metadata, and adds two terminals that depend on wakes.
+    pub(super) fn add_phones(&mut self, random: &mut StdRng) {
+        self.add_wakes(random);
         for _ in 0..2 {
             let sleeper = TerminalKind { is_sleeper: true, ..TerminalKind::draw(random, true) };
             self.terminals.insert(self.active(), sleeper);

@@ -2,6 +2,7 @@
 
 mod persons;
 mod pushes;
+mod wakes;
 
 use std::collections::BTreeMap;
 
@@ -70,7 +71,7 @@ impl Oracle {
 
     pub(super) fn check_sent_to_people(&self) -> Checked {
         self.people.pushes.values().try_for_each(|push| {
-            let mut sent = push.recipients.iter().filter(|(_, it)| it.state == State::Sent);
+            let mut sent = push.recipients.iter().filter(|(_, it)| it.state == State::Sent && !it.is_claimed);
             sent.try_for_each(|(terminal, _)| self.unsent.check_sent(push.id, push.at, *terminal, Micros::MAX))
         })
     }
@@ -92,19 +93,29 @@ impl Oracle {
         push.received(&self.people.histories[terminal], reception, &mut self.coverage)
     }
 
+    /// Replaces each change of user among `bodies` with the revocation that it is for connections and addresses.
     pub(super) fn follow_people(
         &mut self,
         now: Micros,
         tables: &Tables,
-        bodies: &[CommandBody],
+        bodies: &mut [CommandBody],
         results: &[Applied],
     ) -> Checked {
-        for (body, result) in bodies.iter().zip(results) {
-            match body {
+        for (body, result) in bodies.iter_mut().zip(results) {
+            match &*body {
                 CommandBody::AcceptPushWith(push, options) => {
                     self.accept_personal(now, tables, push, options, result)?
                 }
-                _ => self.follow_person(now, tables, body),
+                CommandBody::Wake(change) => self.follow_personal_wake(tables, change, result)?,
+                CommandBody::Terminal(TerminalChange::SignIn(change)) => {
+                    let revocation = match change {
+                        SignInChange::In(it) => self.change_user(now, tables, &it.terminal, Some(&it.user)),
+                        SignInChange::Out(it) => self.change_user(now, tables, &it.terminal, None),
+                        _ => None,
+                    };
+                    *body = revocation.unwrap_or(CommandBody::Nothing);
+                }
+                _ => self.follow_person(now, body),
             }
         }
         let People { histories, pushes, .. } = &mut self.people;
@@ -166,14 +177,8 @@ impl Oracle {
         })
     }
 
-    fn follow_person(&mut self, now: Micros, tables: &Tables, body: &CommandBody) {
+    fn follow_person(&mut self, now: Micros, body: &CommandBody) {
         match body {
-            CommandBody::Terminal(TerminalChange::SignIn(SignInChange::In(it))) => {
-                self.change_user(now, tables, &it.terminal, Some(&it.user));
-            }
-            CommandBody::Terminal(TerminalChange::SignIn(SignInChange::Out(it))) => {
-                self.change_user(now, tables, &it.terminal, None);
-            }
             CommandBody::Terminal(TerminalChange::UpdateProfiles { terminals, profile, .. }) => {
                 let Some(terminal) = terminals.only().and_then(|no| self.terminal_of(no)) else { return };
                 self.people.histories[terminal].change(now, |it| it.profile = it.profile.changed(profile));
@@ -195,14 +200,13 @@ impl Oracle {
         }
     }
 
-    fn change_user(&mut self, now: Micros, tables: &Tables, id: &TerminalId, user: Option<&str>) {
-        let Some((terminal, no)) = message::index_of(id).and_then(|it| Some((it, self.number_of(it)?)))
-        else {
-            return;
-        };
+    /// Returns the equivalent revocation, if the user has changed.
+    fn change_user(&mut self, now: Micros, tables: &Tables, id: &TerminalId, user: Option<&str>) -> Option<CommandBody> {
+        let terminal = message::index_of(id)?;
+        let no = self.number_of(terminal)?;
         let history = &mut self.people.histories[terminal];
         if user.is_some() && history.current().user.as_deref() == user {
-            return;
+            return None;
         }
         let issued_until = tables.revoked_until(AppId::DEFAULT, id);
         history.change(now, |it| {
@@ -211,6 +215,9 @@ impl Oracle {
             it.changes_of_user += 1;
         });
         for push in self.people.pushes.values_mut() {
+            if push.recipients.get(&terminal).is_some_and(|it| it.is_exposed && it.state == State::Pending) {
+                self.coverage.reach(Branch::UserLeftAfterWake);
+            }
             if push.pass_on(tables, terminal, history.current()) {
                 self.coverage.reach(Branch::KeptForNextUser);
             }
@@ -220,10 +227,10 @@ impl Oracle {
                 push.recipients.insert(terminal, Recipient::new(no, history.current()));
             }
         }
-        // For connections, a change of user is a revocation.
         let revoke = CommandBody::Revoke { app: AppId::DEFAULT, terminal: Some(id.clone()), issued_until };
         let since =
             Since { entry: self.entries, at: now + if self.are_hints_lost { NOTICED_WITHIN } else { 0 } };
         self.clients.applied(since, self.level, &revoke, &Applied::Done);
+        Some(revoke)
     }
 }

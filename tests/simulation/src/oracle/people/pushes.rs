@@ -35,15 +35,19 @@ pub(super) struct Accepted {
 pub(super) struct Recipient {
     no: TerminalNo,
     /// Who used the terminal when it joined the audience, or to whom the push has passed since.
-    person: Person,
+    pub(super) person: Person,
     /// As of the last entry.
     is_released: bool,
     pub(super) state: State,
     /// Set once it has received the push.
     pub(super) text: Option<String>,
     pub(super) has_opened: bool,
+    /// The log has allowed a wake or the inbox to give the push out.
+    pub(super) is_claimed: bool,
+    /// A push service has taken the message, or the inbox has returned it.
+    pub(super) is_exposed: bool,
     /// Its state says that it never receives the push.
-    is_excluded: bool,
+    pub(super) is_excluded: bool,
 }
 
 impl Recipient {
@@ -55,6 +59,8 @@ impl Recipient {
             state: State::Pending,
             text: None,
             has_opened: false,
+            is_claimed: false,
+            is_exposed: false,
             is_excluded: false,
         }
     }
@@ -75,7 +81,7 @@ pub(super) struct Reception {
 }
 
 impl Accepted {
-    fn has_category(&self) -> bool {
+    pub(super) fn has_category(&self) -> bool {
         self.options.iter().any(|option| matches!(option, AcceptOption::Category(_)))
     }
 
@@ -198,7 +204,7 @@ impl Accepted {
                 State::Dropped(DropReason::OptedOut) => has_opted_out,
                 _ => false,
             };
-            let is_refuted = recipient.is_excluded && recipient.text.is_some();
+            let is_refuted = recipient.is_excluded && (recipient.text.is_some() || recipient.is_exposed);
             ensure(has_cause && !is_refuted, "status", || {
                 format!("push {id} is wrongly {state:?} for {}", message::name(*terminal))
             })?;

@@ -51,7 +51,7 @@ impl Oracle {
     }
 
     fn follow_mark(&mut self, now_ms: u64, (push, no, kind): (PushId, TerminalNo, ReceiptKind)) -> Checked {
-        let Some(terminal) = self.terminal_of(no) else { return Ok(()) };
+        let Some(terminal) = self.terminal_of(no).filter(|_| !self.people.has(push)) else { return Ok(()) };
         let term = self.phones.term;
         match kind {
             ReceiptKind::Marked(mark) => {
@@ -78,7 +78,7 @@ impl Oracle {
         let terminal = |no| self.clients.terminal_of(no).expect("a registered terminal");
         match (body, result) {
             (CommandBody::Wake(WakeChange::Claim { job, .. }), Applied::Claimed(claimed)) => {
-                for no in claimed.iter() {
+                for no in claimed.iter().filter(|_| !self.people.has(whole(job))) {
                     self.phones.get(whole(job), terminal(no))?.judge("I3", |it| {
                         it.wakes()?.claims += 1;
                         it.claim(now_ms)
@@ -86,7 +86,7 @@ impl Oracle {
                 }
             }
             (CommandBody::Wake(WakeChange::Fetch(access, _)), Applied::Fetched(waves)) => {
-                for wave in waves {
+                for wave in waves.iter().filter(|wave| !self.people.has(whole(wave))) {
                     self.coverage.reach(Branch::Fetched);
                     self.phones.get(whole(wave), terminal(access.no))?.judge("I3", |it| it.claim(now_ms))?;
                 }

@@ -132,13 +132,18 @@ impl Oracle {
         terminal: usize,
         rule: impl FnOnce(&mut Record) -> Judged,
     ) {
-        self.check(|it| it.phones.get(push, terminal)?.judge(check, rule));
+        if !self.people.has(push) {
+            self.check(|it| it.phones.get(push, terminal)?.judge(check, rule));
+        }
     }
 
     /// The leader gives a claimed wake to a node.
     pub(crate) fn wake_claimed(&mut self, term: u64, terminal: usize, push: PushId, address: &AddressRow) {
         let is_current = self.phones.addresses.note_used(terminal, &address.address.target, address.version);
         let is_deposed = term < self.phones.term;
+        if is_current {
+            self.check(|it| it.people.check_user(push, terminal));
+        }
         self.judge("wakes", push, terminal, |_| {
             require(is_current || is_deposed, "was sent to an address that the terminal does not have")
         });
@@ -195,6 +200,9 @@ impl Oracle {
 
     /// A service has taken a message for a terminal, or the inbox has returned it.
     pub(crate) fn exposed(&mut self, terminal: usize, push: PushId, message: &Message) {
+        if self.people.has(push) {
+            return self.check(|it| it.people.exposed(push, terminal));
+        }
         self.judge("status", push, terminal, |it| {
             require(message::key_of(&message.payload) == Some(it.key), "has the message of another push")?;
             require(it.is_claimed, "was given out without a claim")?;
@@ -226,6 +234,7 @@ impl Oracle {
             plan
         {
             self.check(|it| it.phones.check_page(now_ms, terminal, &request.call, page));
+            self.check(|it| page.pushes.iter().try_for_each(|push| it.people.check_user(push.id, terminal)));
         }
     }
 
@@ -233,6 +242,9 @@ impl Oracle {
     pub(crate) fn reporting(&mut self, terminal: usize, pushes: &[PushId]) {
         self.check(|it| {
             for push in pushes {
+                if it.reporting_personal(terminal, *push) {
+                    continue;
+                }
                 let record = it.phones.get(*push, terminal)?;
                 record.is_reported = true;
                 it.ledger.acknowledged.insert((record.key, terminal));
