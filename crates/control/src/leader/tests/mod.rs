@@ -19,6 +19,7 @@ mod local_time;
 mod log_out;
 mod lookups;
 mod lost_edges;
+mod opt_outs;
 mod pulls;
 mod quiet_hours;
 mod releases;

@@ -1,0 +1,39 @@
+//! Tests that an opt-out stops the released pushes that have not been sent, in an app without quiet hours.
+
+use cluster_proto::DropReason;
+
+use super::{quiet_hours::push_and_opt_out, *};
+
+const OPTED_OUT: State = State::Dropped(DropReason::OptedOut);
+
+fn with_phone() -> (World, LinkId, TerminalNo) {
+    let mut w = World::new();
+    w.apply(CommandBody::Raise { level: Level::V0_4, settings: ClusterSettings::default() });
+    let no = w.register(&["phone"])[0];
+    let link = w.link_edge(1);
+    (w, link, no)
+}
+
+#[test]
+fn an_opt_out_stops_a_pending_push_of_an_offline_terminal() {
+    let (mut w, link, no) = with_phone();
+    let [sale, order, forced] = push_and_opt_out(&mut w, no);
+    w.bind_request(link, "phone", 0);
+    let epoch = w.bound(link).expect("bound").epoch;
+    w.ask_for_page(link, no, epoch, PushId(0));
+    assert_eq!(owed(w.page(link)), Some(vec![order, forced]));
+    assert!(w.state_has(sale, OPTED_OUT, no));
+}
+
+#[test]
+fn an_opt_out_withdraws_a_queued_push_and_drops_it_unless_the_edge_has_written_it() {
+    for (outcome, state) in [(Outcome::NotWritten, OPTED_OUT), (Outcome::Delivered, State::Delivered)] {
+        let (mut w, link, no) = with_phone();
+        w.online(link, "phone");
+        let [sale, ..] = push_and_opt_out(&mut w, no);
+        assert_eq!(withdrawals(&w.take(link)), [(sale, TerminalSet::one(no))]);
+        assert!(w.state_has(sale, State::Pending, no), "only the edge knows whether it was written");
+        w.answer(link, sale, no, outcome);
+        assert!(w.state_has(sale, state, no), "after {outcome:?}");
+    }
+}
