@@ -22,6 +22,7 @@ mod lost_edges;
 mod opt_outs;
 mod pulls;
 mod quiet_hours;
+mod registration;
 mod releases;
 mod resume;
 mod retained;

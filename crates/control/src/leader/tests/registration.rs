@@ -1,0 +1,63 @@
+//! Tests what happens to a client that is registered while it is connected.
+
+use super::*;
+
+fn with_edge() -> (World, LinkId) {
+    let mut w = World::new();
+    w.apply(CommandBody::Raise { level: Level::V0_4, settings: ClusterSettings::default() });
+    let link = w.link_edge(1);
+    (w, link)
+}
+
+/// Returns the numbers that the leader has announced, each with the epoch of its binding.
+fn announced(sent: &[Sent]) -> Vec<(Epoch, TerminalNo)> {
+    let number = |sent: &Sent| match sent {
+        Sent::Session(SessionReply { body: SessionReplyBody::Registered(it), .. }) => Some((it.epoch, it.no)),
+        _ => None,
+    };
+    sent.iter().filter_map(number).collect()
+}
+
+fn online(w: &mut World) -> TerminalSet {
+    let (reply, mut answer) = oneshot::channel();
+    w.event(Event::Ask(Question::Online(reply)));
+    answer.try_recv().expect("an answer").expect("all edges have resumed")
+}
+
+#[test]
+fn a_client_without_a_session_is_numbered_in_place_and_counts_as_online() {
+    let (mut w, link) = with_edge();
+    let epoch = w.online(link, "tv-1").epoch;
+    let no = w.register(&["tv-1"])[0];
+    let sent = w.take(link);
+    assert_eq!(announced(&sent), [(epoch, no)]);
+    assert!(!controls(&sent).iter().any(|frame| matches!(frame, LeaderControl::Unbind { .. })));
+    assert_eq!(online(&mut w), TerminalSet::one(no));
+
+    let push = w.push_to(&["tv-1"]);
+    w.ask_for_page(link, no, epoch, PushId(0));
+    assert_eq!(owed(w.page(link)), Some(vec![push]));
+}
+
+#[test]
+fn a_client_whose_edge_has_no_link_is_numbered_when_the_edge_resumes() {
+    let (mut w, link) = with_edge();
+    let client = w.connect(link, w.bind("tv-1"));
+    w.event(Event::LinkClosed(link));
+    let no = w.register(&["tv-1"])[0];
+    let link = w.relink(1, vec![client.report(PushId(0), false)], Vec::new());
+    assert_eq!(announced(&w.take(link)), [(client.bound.epoch, no)]);
+    assert_eq!(online(&mut w), TerminalSet::one(no));
+}
+
+#[test]
+fn a_client_with_a_session_is_disconnected() {
+    let (mut w, link) = with_edge();
+    let client = w.connect(link, w.lasting("tv-1"));
+    w.register(&["tv-1"]);
+    let sent = w.take(link);
+    let (terminal, epoch, reason) = (client.id, client.bound.epoch, UnbindReason::Kicked);
+    assert!(controls(&sent).contains(&LeaderControl::Unbind { terminal, app: APP, epoch, reason }));
+    assert!(announced(&sent).is_empty());
+    assert!(online(&mut w).is_empty());
+}
