@@ -17,6 +17,7 @@ mod inbox;
 mod lanes;
 mod local_time;
 mod log_out;
+mod logged_end;
 mod lookups;
 mod lost_edges;
 mod opt_outs;
