@@ -242,6 +242,23 @@ fn a_refusal_whose_answer_was_lost_is_a_refusal_when_it_is_asked_again_also_of_a
 }
 
 #[test]
+fn from_level_9_a_repeated_command_is_refused_for_its_original_reason() {
+    for (level, reason) in [(Level::V0_3, RefuseReason::Quota), (Level::V0_4, RefuseReason::NotAuthorized)] {
+        let mut w = World::new();
+        w.apply(CommandBody::Raise { level, settings: ClusterSettings::default() });
+        let link = w.link_edge(1);
+        let to_unknown_app = || PublishBody::Retain {
+            message: Message { app: AppId(999), retain: true, ..published("news", Qos::AtMostOnce) },
+            ttl_ms: None,
+        };
+        assert_eq!(w.publish_as(link, 1, to_unknown_app()), Err(RefuseReason::NotAuthorized));
+        w.change_leader();
+        let link = w.relink(1, Vec::new(), Vec::new());
+        assert_eq!(w.publish_as(link, 1, to_unknown_app()), Err(reason));
+    }
+}
+
+#[test]
 fn a_late_subscribe_sent_again_is_still_refused() {
     let mut w = World::new();
     w.register(&["tv-1"]);
