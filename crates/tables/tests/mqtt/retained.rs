@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use cluster_proto::{
-    AppId, Audience, LeaderMs, Message, PushId, PushKind, Qos,
+    AppId, Audience, LeaderMs, Level, Message, PushId, PushKind, Qos,
     command::{AcceptPush, Command, CommandBody},
     limits::{MQTT_PACKET_LEN_DEFAULT, PAYLOAD_LEN_MAX, RETAINED_PAGE_LEN_MAX},
     settings::ClusterSettings,
@@ -14,7 +14,7 @@ use rand::{Rng as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
 use tables::{
     Applied, Queue, Refusal, RetainedPage,
     world::{
-        message,
+        id, message,
         store::{Store, accept, connection, create, kept, subscribe, terminals},
     },
 };
@@ -333,4 +333,23 @@ fn a_qos_2_publish_that_is_refused_is_not_remembered() {
     let refused = Applied::Refused(Refusal::RetainedQuota);
     assert_eq!(store.lane(&holder, lane, CommandBody::AcceptPush(push)), refused);
     assert!(matches!(store.publish_exactly_once(&holder, "a", 3), Applied::Accepted { repeated: false, .. }));
+}
+
+#[test]
+fn from_level_9_a_refused_qos_0_message_removes_the_previous_value() {
+    let too_large = "x".repeat(2_000);
+    for (level, left) in [(Level::V0_3, 1), (Level::V0_4, 0)] {
+        for (payload, is_over_rate) in [(too_large.as_str(), false), ("2", true)] {
+            let mut store = Store::new();
+            let settings = ClusterSettings { retained_bytes_max: 1_000, ..ClusterSettings::default() };
+            store.apply(CommandBody::Raise { level, settings });
+            assert_eq!(store.apply(retain("a", "1")), Applied::Done);
+            let message = Message { qos: Qos::AtMostOnce, ..retained("a", payload) };
+            let relay = CommandBody::Relay { publisher: id(1), message, ttl_ms: None, is_over_rate };
+            assert!(matches!(store.apply(relay), Applied::Relayed { is_refused: true, .. }));
+            let values: Vec<_> = all(&store, "a").into_iter().map(|(_, value)| value).collect();
+            assert_eq!(values, ["1"].repeat(left));
+            assert_eq!(store.tables.retained_len(APP), left as u64);
+        }
+    }
 }
