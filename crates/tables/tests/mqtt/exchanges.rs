@@ -230,6 +230,23 @@ fn an_exchange_that_a_logout_has_ended_stays_ended_when_its_push_expires_for_oth
 }
 
 #[test]
+fn from_level_9_a_logout_ends_the_exchange_of_a_push_that_had_expired_before() {
+    for (level, stage) in [(Level::V0_3, OutboundStage::Begun), (Level::V0_4, OutboundStage::Received)] {
+        let mut store = Store::new();
+        store.apply(CommandBody::Raise { level, settings: Default::default() });
+        let (holder, no) = subscriber(&mut store);
+        let push = store.publish("a");
+        store.steps(&holder, &[(1, begin(push, no))]);
+        store.lose(&holder, 60);
+        store.apply(CommandBody::ExpirePushes { pushes: vec![(push, set([]))] });
+        assert_eq!(stages(&store, no), [(1, OutboundStage::Begun)], "an expiry alone ends no exchange");
+        // A logout lists only pending pushes.
+        store.apply(CommandBody::Terminal(TerminalChange::LogOut { no, pushes: Vec::new() }));
+        assert_eq!(resume(&mut store, 1).outbound, [(1, push, stage)]);
+    }
+}
+
+#[test]
 fn an_exchange_that_is_recorded_after_its_push_has_expired_ends_without_publish() {
     let mut store = Store::new();
     let (holder, no) = subscriber(&mut store);
