@@ -137,6 +137,16 @@ impl Connected {
         TerminalSet::new()
     }
 
+    /// Asserts that the bound terminals are in the set or about to join it, and that none is about to leave.
+    pub(super) fn check_invariants(&self, bound: &TerminalSet) {
+        assert_eq!(self.to_remove.intersection_len(bound), 0, "a bound terminal is about to be removed");
+        // The terminals of a command under way are in none of these sets.
+        if !self.waits {
+            let missing = bound.clone() - &self.recorded - &self.to_add;
+            assert!(missing.is_empty(), "{missing:?} are bound, and will not be recorded");
+        }
+    }
+
     pub(super) fn tick(&mut self) {
         self.waits &= !std::mem::take(&mut self.has_failed);
     }

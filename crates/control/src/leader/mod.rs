@@ -41,6 +41,7 @@ mod event;
 mod events;
 mod frames;
 mod in_flight;
+mod invariants;
 mod lanes;
 mod last_connections;
 mod listing;
@@ -449,6 +450,9 @@ impl Leader {
         self.end_quiet_hours();
         self.begin_periodic_tasks();
         self.cluster.sum_stats(&self.roster.edges);
+        if cfg!(debug_assertions) {
+            self.check_invariants();
+        }
     }
 
     fn bundle_answered(&mut self, bundle: &PublishingBundle, result: &Answer) {

@@ -218,6 +218,24 @@ impl Roster {
         self.edges.tell_all(&mut cx.out, &LeaderControl::Revoke { app, terminal, issued_until });
     }
 
+    /// Asserts that both indexes have the same numbered bindings (I6).
+    pub(super) fn check_invariants(&self) {
+        let mut all = TerminalSet::new();
+        for (node, Terminals { bound, live, unconfirmed, .. }) in &self.by_edge {
+            for no in bound.iter() {
+                let binding = self.presence.numbered(no).map(|binding| (binding.edge, binding.live));
+                assert_eq!(binding, Some((*node, live.contains(no))), "the binding of {no:?}");
+                let is_earlier = self.presence.earlier(&Who::Numbered(no)).is_some();
+                assert_eq!(unconfirmed.contains(no), is_earlier, "whether {no:?} is unconfirmed");
+            }
+            assert_eq!(live.intersection_len(bound), live.len(), "live but not bound");
+            assert_eq!(unconfirmed.intersection_len(bound), unconfirmed.len(), "unconfirmed but not bound");
+            all |= bound;
+        }
+        assert_eq!(all.len(), self.presence.count_numbered(), "a binding is in no set of an edge");
+        self.connected.check_invariants(&all);
+    }
+
     // ------------------------------------------------------------ changes
 
     /// A new connection takes the place of whatever `who` had.

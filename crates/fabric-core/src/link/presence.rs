@@ -283,6 +283,30 @@ impl Presence {
         found.iter().for_each(|who| self.remove(who));
     }
 
+    /// Returns how many entries are stored, including those of ended bindings that are not freed yet.
+    pub fn stored_len(&self) -> usize {
+        let numbered: u64 = self.pages.values().flat_map(|page| page.used.values()).sum();
+        self.named.len() + numbered as usize
+    }
+
+    /// Counts the bindings of terminals with a number. This reads all clients without one.
+    pub fn count_numbered(&self) -> u64 {
+        let named = self.named.values().filter(|entry| self.valid(entry).is_some()).count();
+        self.by_app.values().sum::<u64>() - named as u64
+    }
+
+    /// Panics unless the counts by app, by edge and by page agree.
+    pub fn check_invariants(&self) {
+        let mut by_app = BTreeMap::<AppId, u64>::new();
+        for (&(generation, app), count) in self.by_edge.values().flat_map(|at| &at.counts) {
+            assert!(!self.void.contains_key(&generation), "ended bindings are counted");
+            *by_app.entry(app).or_default() += count;
+        }
+        assert_eq!(self.by_app, by_app, "the counts of bindings by app");
+        let counted: u64 = by_app.values().chain(self.void.values()).sum();
+        assert_eq!(self.stored_len() as u64, counted, "the count of stored bindings");
+    }
+
     /// Stores an entry that is counted already.
     fn store(&mut self, who: Who, entry: Entry) {
         let replaced = match who {
