@@ -160,6 +160,20 @@ impl Bindings {
         parts
     }
 
+    /// Asserts that the counts by app are right, and that both indexes of the numbers agree.
+    pub(super) fn check_invariants(&self) {
+        let mut by_app = foldhash::HashMap::<AppId, usize>::default();
+        for (app, _) in self.by_terminal.keys() {
+            *by_app.entry(*app).or_default() += 1;
+        }
+        assert_eq!(self.by_app, by_app, "the counts of bindings by app");
+        for (no, shard) in &self.by_no {
+            assert!(self.shard_sets[usize::from(*shard)].contains(*no), "shard {shard} lacks {no:?}");
+        }
+        let in_sets: u64 = self.shard_sets.iter().map(TerminalSet::len).sum();
+        assert_eq!(in_sets, self.by_no.len() as u64, "a shard has a number that is not its own");
+    }
+
     fn insert_no(&mut self, no: TerminalNo, shard: u16) {
         self.remove_no(no);
         self.by_no.insert(no, shard);

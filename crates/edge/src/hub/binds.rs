@@ -114,6 +114,15 @@ impl Binds {
         is_early
     }
 
+    /// Asserts that the counts of pending Binds are right.
+    pub(super) fn check_invariants(&self) {
+        let mut counts = HashMap::<(AppId, TerminalId), u32>::new();
+        for bind in self.pending.values() {
+            *counts.entry((bind.app, bind.terminal.clone())).or_default() += 1;
+        }
+        assert_eq!(self.counts, counts, "the counts of pending Binds");
+    }
+
     /// Begins a new link. It reports the end of the connections that have ended instead of repeating their Binds.
     pub(super) fn link_changed(&mut self) {
         self.repeated_upto = self.last_no;

@@ -32,6 +32,14 @@ impl Delays {
         self.held.len()
     }
 
+    /// Asserts that every delay has exactly one end.
+    pub(super) fn check_invariants(&self) {
+        assert_eq!(self.ends.len(), self.held.len(), "the count of delays");
+        for (conn, held) in &self.held {
+            assert_eq!(self.ends.get(&held.end), Some(conn), "the end of a delay");
+        }
+    }
+
     /// Holds a connection's responses until this time. A delay that has begun is not prolonged.
     pub(super) fn begin(&mut self, conn: ConnId, until_ms: EdgeMs) {
         self.held.entry(conn).or_insert_with(|| {

@@ -93,6 +93,22 @@ impl FilterCounts {
         FilterDelta { added, removed: Vec::new() }
     }
 
+    pub(super) fn len(&self) -> usize {
+        self.shards.len()
+    }
+
+    /// Asserts that every filter has a subscriber, and that the counts of `$SYS` filters are right.
+    pub(super) fn check_invariants(&self) {
+        let mut by_app = BTreeMap::<AppId, usize>::new();
+        for ((app, filter), shards) in &self.shards {
+            assert_ne!(*shards, PerUse::default(), "no shard uses the filter {filter}");
+            if sys::is_sys(filter) {
+                *by_app.entry(*app).or_default() += 1;
+            }
+        }
+        assert_eq!(self.sys, by_app, "the counts of $SYS filters");
+    }
+
     fn remove_sys(&mut self, app: AppId, filter: &str) {
         if let Some(filters) = self.sys.get_mut(&app).filter(|_| sys::is_sys(filter)) {
             *filters -= 1;

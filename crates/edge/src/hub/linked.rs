@@ -54,7 +54,7 @@ pub(super) struct Linked {
     // Reset by a new incarnation.
     pub(super) ending: Option<Ending>,
     pub(super) bindings: Bindings,
-    binds: Binds,
+    pub(super) binds: Binds,
     ends: Ends,
     events: Events,
     changes: Changes,

@@ -26,6 +26,7 @@ pub(crate) mod event;
 mod events;
 mod filters;
 mod inbox;
+mod invariants;
 mod last_connections;
 mod leaving;
 mod link;
@@ -288,6 +289,9 @@ impl Hub {
             self.set_gauges();
             self.cx.actions.push(Action::ReportBridges);
             self.linked.unreported.report(&mut self.cx, &self.linked.link);
+            if cfg!(debug_assertions) {
+                self.check_invariants();
+            }
         }
     }
 
