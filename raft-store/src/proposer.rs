@@ -231,7 +231,16 @@ impl Proposer {
             spill: None,
             last_ms: 0,
         };
-        (Self { queue, queued_bytes: Arc::default(), pauses: pause, compresses: true, uses_reserve: false }, task.run())
+        (
+            Self {
+                queue,
+                queued_bytes: Arc::default(),
+                pauses: pause,
+                compresses: true,
+                uses_reserve: false,
+            },
+            task.run(),
+        )
     }
 
     /// Stops proposing, and returns when the entries in flight have completed. Their outcome would be unknown after a

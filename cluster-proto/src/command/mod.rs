@@ -40,7 +40,10 @@ use crate::{
     campaign::PushLabels,
     credential::SigningKey,
     event::{Choice, Witnessed},
-    link::{AppReceipts, ExchangeStep, Inbound, Origin, Receipt, RefuseReason, Subscription, Unacknowledged, WillFate},
+    link::{
+        AppReceipts, ExchangeStep, Inbound, Origin, Receipt, RefuseReason, Subscription, Unacknowledged,
+        WillFate,
+    },
     login::{LoginChange, OwnRules},
     receipts::{Feed, StreamCursor},
     restoration::RestorationChange,

@@ -2,7 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Incarnation, PushId, link::{BundleResults, Lane}};
+use crate::{
+    Incarnation, PushId,
+    link::{BundleResults, Lane},
+};
 
 /// The applied position, and the counters from which ids are assigned. It is written with every batch.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

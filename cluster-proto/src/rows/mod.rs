@@ -20,7 +20,10 @@ mod user;
 pub use self::{
     app::{AppCount, AppRow, Removal},
     bundle::{BundleRow, Sender, Slot},
-    cluster::{BundleProgress, ConnectedRow, EdgeRow, Head, LANES, RefusalsRow, RefusedInBundles, RefusedRow, TimeRow},
+    cluster::{
+        BundleProgress, ConnectedRow, EdgeRow, Head, LANES, RefusalsRow, RefusedInBundles, RefusedRow,
+        TimeRow,
+    },
     deferred::{Cause, CutOff, CutOffCount, DeadEdge, DeferredRow, QueueId, QueueRow, Work, WorkRow},
     push::{
         AudienceFilterRow, AudienceRow, CollapseRow, GroupPace, IdempotencyRow, KIND_AUDIENCE, KIND_MARKED,

@@ -13,10 +13,14 @@ mod tests;
 mod turn_meter;
 mod turn_queue;
 
-use std::{sync::{Arc, atomic::{AtomicUsize, Ordering}}, 
+use std::{
     collections::BTreeMap,
     future::{Future, ready},
     pin::Pin,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
     time::{Duration, Instant},
 };
 
@@ -411,7 +415,8 @@ impl Actor {
             self.relays.set_routes(leader.routes());
             let (links, proposals) = (BTreeMap::new(), Proposals::new());
             let (proposed_bytes, unweighed_filters) = (Arc::default(), Some(Vec::new()));
-            self.leading = Some(Leading { term, leader, links, proposals, proposed_bytes, unweighed_filters });
+            self.leading =
+                Some(Leading { term, leader, links, proposals, proposed_bytes, unweighed_filters });
         }
     }
 

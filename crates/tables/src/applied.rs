@@ -361,9 +361,10 @@ impl Refusal {
     pub fn reason(&self) -> cluster_proto::link::RefuseReason {
         use cluster_proto::link::RefuseReason;
         match self {
-            Self::TooManySubscriptions | Self::RetainedQuota | Self::StoredQuota(_) | Self::BacklogFull(_) => {
-                RefuseReason::Quota
-            }
+            Self::TooManySubscriptions
+            | Self::RetainedQuota
+            | Self::StoredQuota(_)
+            | Self::BacklogFull(_) => RefuseReason::Quota,
             Self::Stale => RefuseReason::Stale,
             _ => RefuseReason::NotAuthorized,
         }

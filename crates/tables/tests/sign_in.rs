@@ -328,7 +328,8 @@ fn a_revoked_terminal_that_got_its_alias_without_a_sign_in_is_not_renewed() {
 }
 
 #[test]
-fn a_change_of_user_without_the_leaders_list_counts_a_released_push_as_sent_only_if_the_terminal_is_connected() {
+fn a_change_of_user_without_the_leaders_list_counts_a_released_push_as_sent_only_if_the_terminal_is_connected()
+ {
     let mut store = store();
     enter(&mut store, "ada");
     let push = send(&mut store, to_user("ada"), Vec::new());

@@ -166,7 +166,9 @@ impl BackEnd {
                 None
             }
             BackEndOp::Register { terminal } => command(register([terminal].into_iter())),
-            BackEndOp::Delete { terminal } => cx.oracle.number_of(terminal).map(|no| Request::Delete { terminal, no }),
+            BackEndOp::Delete { terminal } => {
+                cx.oracle.number_of(terminal).map(|no| Request::Delete { terminal, no })
+            }
             BackEndOp::Kick { terminal } => Some(Request::Kick(terminal)),
             BackEndOp::Revoke { terminal } => cx.oracle.number_of(terminal).and_then(|_| {
                 let issued_until = (cx.time.wall_ms() / 1_000).max(cx.oracle.revoked_until(terminal) + 1);
@@ -241,7 +243,8 @@ impl BackEnd {
 
     /// Registers the deleted terminals whose registration has failed among the faults.
     pub(crate) fn register_deleted(&mut self, cx: &mut Context) {
-        let is_deleted = |index: &usize| cx.oracle.revoked_until(*index) > 0 && cx.oracle.number_of(*index).is_none();
+        let is_deleted =
+            |index: &usize| cx.oracle.revoked_until(*index) > 0 && cx.oracle.number_of(*index).is_none();
         let deleted: Vec<_> = (0..cx.profile.terminals.len()).filter(is_deleted).collect();
         if !deleted.is_empty() && self.is_idle() {
             self.propose(cx, register(deleted.into_iter()));
@@ -312,7 +315,11 @@ impl BackEnd {
                 control.ask(cx, links, Question::LogOut(*no, pushes, reply));
             }
             Request::Delete { no, .. } => {
-                control.propose(cx, CommandBody::DeleteTerminals { app: APP, terminals: TerminalSet::one(*no) }, id);
+                control.propose(
+                    cx,
+                    CommandBody::DeleteTerminals { app: APP, terminals: TerminalSet::one(*no) },
+                    id,
+                );
             }
             Request::Kick(terminal) => {
                 control.ask(
@@ -349,7 +356,8 @@ impl BackEnd {
             // Like the API's caller, the back-end cannot tell whether an earlier attempt was accepted.
             (Request::Push(..), Ok(Applied::Refused(Refusal::BacklogFull(_))))
                 if cx.profile.waits_when_full => {}
-            (Request::Push(..), Ok(Applied::Refused(Refusal::UnknownTerminals(_)))) if cx.profile.changes_registry => {}
+            (Request::Push(..), Ok(Applied::Refused(Refusal::UnknownTerminals(_))))
+                if cx.profile.changes_registry => {}
             (Request::Push(key, ..), Ok(other)) => {
                 cx.oracle.fail("API", format!("{key:?} was refused: {other:?}"))
             }

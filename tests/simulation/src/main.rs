@@ -87,7 +87,12 @@ fn main() -> ExitCode {
                 );
                 Command::command().error(ErrorKind::InvalidValue, text).exit();
             }
-            replay(&keep.map_or_else(|| (*whole).clone(), |numbers| whole.keep(&numbers)), shrink, events, save.as_deref())
+            replay(
+                &keep.map_or_else(|| (*whole).clone(), |numbers| whole.keep(&numbers)),
+                shrink,
+                events,
+                save.as_deref(),
+            )
         }
         Command::Search { minutes, from, no_shrink, all } => {
             let by_time = || SystemTime::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_millis() as u64);

@@ -69,7 +69,11 @@ pub(crate) fn command(cx: &Context, number: usize, operation: PeopleOp) -> Optio
             let mut options = options(key, &push, cx.time.wall_ms());
             if cx.profile.has_phones {
                 let form = [Form::Sealed, Form::Signal][number % 2];
-                options.push(AcceptOption::Wake(WakeOptions { form, grace_ms: 500, placeholder: String::new() }));
+                options.push(AcceptOption::Wake(WakeOptions {
+                    form,
+                    grace_ms: 500,
+                    placeholder: String::new(),
+                }));
             }
             CommandBody::accept_push(accept(key, &push), options)
         }

@@ -110,16 +110,19 @@ fn the_first_seeds_keep_every_invariant() {
 
 #[test]
 fn seeds_with_phones_lose_no_wake_and_hand_over_exactly_who_lacks_a_push() {
-    assert_reached((27..).step_by(20).take(10), &[
-        Branch::Woken,
-        Branch::WakeRetried,
-        Branch::WakeByFollower,
-        Branch::WakeTakenBack,
-        Branch::WithdrawnAfterWake,
-        Branch::Fetched,
-        Branch::HandedOver,
-        Branch::RecallNotice,
-    ]);
+    assert_reached(
+        (27..).step_by(20).take(10),
+        &[
+            Branch::Woken,
+            Branch::WakeRetried,
+            Branch::WakeByFollower,
+            Branch::WakeTakenBack,
+            Branch::WithdrawnAfterWake,
+            Branch::Fetched,
+            Branch::HandedOver,
+            Branch::RecallNotice,
+        ],
+    );
 }
 
 #[test]
@@ -127,7 +130,18 @@ fn people_get_one_text_outside_their_quiet_hours_and_nothing_of_the_last_user() 
     use Branch::{
         HeldUntilMorning, KeptForNextUser, OptedOut, OtherDevice, QuietByClock, Translated, WaitedForDevice,
     };
-    assert_reached((42..).step_by(40).take(10), &[Translated, QuietByClock, HeldUntilMorning, WaitedForDevice, KeptForNextUser, OtherDevice, OptedOut]);
+    assert_reached(
+        (42..).step_by(40).take(10),
+        &[
+            Translated,
+            QuietByClock,
+            HeldUntilMorning,
+            WaitedForDevice,
+            KeptForNextUser,
+            OtherDevice,
+            OptedOut,
+        ],
+    );
 }
 
 #[test]
@@ -137,22 +151,34 @@ fn wakes_and_inboxes_give_nothing_of_the_last_user_to_the_next() {
 
 #[test]
 fn deletions_and_registrations_of_connected_clients_keep_every_invariant() {
-    assert_reached((10_000_000..).step_by(20).take(6), &[Branch::TerminalDeleted, Branch::RegisteredWhileConnected]);
+    assert_reached(
+        (10_000_000..).step_by(20).take(6),
+        &[Branch::TerminalDeleted, Branch::RegisteredWhileConnected],
+    );
 }
 
 #[test]
 fn work_in_small_steps_keeps_every_invariant_across_failovers_backups_and_the_rise_of_the_level() {
-    assert_reached((4_000_002..).step_by(3).take(if is_full_size() { 60 } else { 10 }), &[Branch::Deferred, Branch::DeferredInBackup, Branch::DeferredAcrossFailover, Branch::DeferredAtRise]);
+    assert_reached(
+        (4_000_002..).step_by(3).take(if is_full_size() { 60 } else { 10 }),
+        &[Branch::Deferred, Branch::DeferredInBackup, Branch::DeferredAcrossFailover, Branch::DeferredAtRise],
+    );
 }
 
 #[test]
 fn publishers_wait_for_full_backlogs_and_no_acknowledged_message_is_dropped() {
-    assert_reached((12..).step_by(40).take(if is_full_size() { 20 } else { 5 }), &[Branch::PublisherSlowed, Branch::BacklogFull]);
+    assert_reached(
+        (12..).step_by(40).take(if is_full_size() { 20 } else { 5 }),
+        &[Branch::PublisherSlowed, Branch::BacklogFull],
+    );
 }
 
 #[test]
 fn a_leader_that_serves_between_the_steps_of_a_resume_keeps_every_invariant() {
-    assert_reached((5..).step_by(3).take(8), &[Branch::PushBetweenSteps, Branch::RequestBetweenSteps, Branch::FellBehind]);
+    assert_reached(
+        (5..).step_by(3).take(8),
+        &[Branch::PushBetweenSteps, Branch::RequestBetweenSteps, Branch::FellBehind],
+    );
 }
 
 #[test]

@@ -148,7 +148,8 @@ impl Binder<'_> {
         if self.cx.is_delivery_paused && !bind.clean_start && self.has_deliveries_to_repeat(bind) {
             return Some(RefuseReason::Unavailable);
         }
-        (!has_place && ordered.is_none() && self.quotas.is_full(self.roster.presence(), bind.app)).then_some(RefuseReason::Quota)
+        (!has_place && ordered.is_none() && self.quotas.is_full(self.roster.presence(), bind.app))
+            .then_some(RefuseReason::Quota)
     }
 
     /// MQTT has a session repeat these right after CONNACK.

@@ -157,7 +157,9 @@ impl BindQueue {
                 self.taking_over.insert(old.epoch, key.clone());
                 Stage::TakingOver { from: old.edge, epoch: old.epoch }
             }
-            None if self.receipts.get(&edge).is_some_and(|receipts| receipts.applied >= seq) => Stage::Admitted,
+            None if self.receipts.get(&edge).is_some_and(|receipts| receipts.applied >= seq) => {
+                Stage::Admitted
+            }
             None => Stage::AwaitingReceipts(vec![(edge, seq)]),
         };
         let is_admitted = stage == Stage::Admitted;

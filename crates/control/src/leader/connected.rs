@@ -118,9 +118,15 @@ impl Connected {
         self.recorded -= &added;
         self.recorded -= &removed;
         self.waits = true;
-        let body =
-            CommandBody::RecordConnected { connected: added.clone(), disconnected: removed.clone(), may_be_replaced };
-        cx.out.propose(Command::own(body), Waiting::Connected(Box::new(Recording { added, removed, may_be_replaced })));
+        let body = CommandBody::RecordConnected {
+            connected: added.clone(),
+            disconnected: removed.clone(),
+            may_be_replaced,
+        };
+        cx.out.propose(
+            Command::own(body),
+            Waiting::Connected(Box::new(Recording { added, removed, may_be_replaced })),
+        );
     }
 
     /// Returns the terminals that have joined the set.

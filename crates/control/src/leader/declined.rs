@@ -5,7 +5,10 @@
 
 use std::collections::BTreeMap;
 
-use cluster_proto::{AppId, DropReason, Outcome, PushId, TerminalNo, TerminalSet, link::{Deliver, Receipt}};
+use cluster_proto::{
+    AppId, DropReason, Outcome, PushId, TerminalNo, TerminalSet,
+    link::{Deliver, Receipt},
+};
 use fabric_core::link::Handed;
 use tables::{OwedRow, Tables};
 

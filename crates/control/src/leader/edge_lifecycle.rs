@@ -60,7 +60,11 @@ impl Leader {
         for (node, incarnation) in self.roster.edges.find_lost(&mut self.cx) {
             self.record_loss(node);
             let body = CommandBody::EdgeEnded { edge: node, incarnation };
-            self.roster.edges.losses.propose_after(&mut self.cx.out, body, Waiting::EdgeEnded(node, incarnation));
+            self.roster.edges.losses.propose_after(
+                &mut self.cx.out,
+                body,
+                Waiting::EdgeEnded(node, incarnation),
+            );
         }
     }
 

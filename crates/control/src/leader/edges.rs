@@ -214,9 +214,8 @@ impl Edges {
     pub(super) fn new(cx: &Context) -> Self {
         let timeouts = cx.term.settings.timeouts;
         let lost_at_ms = cx.now.mono_ms + timeouts.resume_grace_ms();
-        let expected = |(node, incarnation)| {
-            (node, Edge { lost_at_ms, ..Edge::new(incarnation, cx.now, timeouts) })
-        };
+        let expected =
+            |(node, incarnation)| (node, Edge { lost_at_ms, ..Edge::new(incarnation, cx.now, timeouts) });
         let edges = cx.tables.edges().into_iter().map(expected).collect();
         Self {
             edges,

@@ -8,14 +8,15 @@ mod parts;
 use std::collections::BTreeMap;
 
 use cluster_proto::{
-    AppId, Audience, Epoch, Level, Message, NodeId, Outcome, PushId, SessionId, TerminalId, TerminalNo, TerminalSet,
-    sign_in::HandedPushes,
+    AppId, Audience, Epoch, Level, Message, NodeId, Outcome, PushId, SessionId, TerminalId, TerminalNo,
+    TerminalSet,
     command::{AcceptPush, EventChange, Holder, PushOptions},
     event::Witnessed,
     link::{
         Committed, Inbound, Lane, LeaderControl, Origin, Publish, PublishBody, PublishOutcome, Published,
         Receipts, RefuseReason, Subscribe, Unsubscribe,
     },
+    sign_in::HandedPushes,
 };
 use raft_store::{Command, CommandBody};
 use tables::{Applied, Tables};
@@ -103,7 +104,8 @@ impl Lanes {
         let Unsubscribe { seq, app, terminal, epoch, bind_no, filters } = unsubscribe;
         let Some(origin) = origin(&roster.edges, link, Lane::Session, seq) else { return };
         let holder = holder(&origin, app, &terminal, bind_no);
-        let leaves_share = cx.tables.level() >= Level::V0_4 && filters.iter().any(|it| it.starts_with("$share/"));
+        let leaves_share =
+            cx.tables.level() >= Level::V0_4 && filters.iter().any(|it| it.starts_with("$share/"));
         let paused = leaves_share.then(|| cx.tables.terminal_no(app, &terminal)).flatten();
         let mut body = CommandBody::Unsubscribe { holder, filters };
         if let Some(member) = paused {
@@ -155,7 +157,11 @@ impl Lanes {
             Ok(Applied::Session { no: Some(no), session: Some(session), index, last_push, .. }) => {
                 Ok(Changed { no, session, index, last_push, is_new: true })
             }
-            Ok(Applied::Duplicate) if let Some(reason) = refused_before(cx, edges, link, Lane::Session, seq) => Err(reason),
+            Ok(Applied::Duplicate)
+                if let Some(reason) = refused_before(cx, edges, link, Lane::Session, seq) =>
+            {
+                Err(reason)
+            }
             Ok(Applied::Duplicate) => changed_before(&cx.tables, app, terminal).ok_or(RefuseReason::Stale),
             Ok(Applied::Refused(refusal)) => Err(refusal.reason()),
             Ok(Applied::Done) => Err(RefuseReason::Stale),
@@ -347,13 +353,7 @@ fn may_be_superseded(cx: &Context, roster: &Roster, from: NodeId) -> bool {
         && cx.tables.level() >= Level::V0_3
 }
 
-fn is_replaced(
-    cx: &Context,
-    roster: &Roster,
-    from: NodeId,
-    app: AppId,
-    terminal: &TerminalId,
-) -> bool {
+fn is_replaced(cx: &Context, roster: &Roster, from: NodeId, app: AppId, terminal: &TerminalId) -> bool {
     roster.is_replaced(from, app, terminal)
         || roster.bound_as(&cx.tables, app, terminal).is_some_and(|(_, bound)| bound.edge != from)
 }
@@ -394,7 +394,11 @@ pub(super) fn published(
     }
     let result = match (result, refused) {
         // Proposed before: whether it was refused then, the tables remember.
-        (Ok(Applied::Duplicate), _) if let Some(reason) = refused_before(cx, edges, link, Lane::Publish, seq) => Err(reason),
+        (Ok(Applied::Duplicate), _)
+            if let Some(reason) = refused_before(cx, edges, link, Lane::Publish, seq) =>
+        {
+            Err(reason)
+        }
         (Ok(Applied::Done), Some(reason)) => Err(reason),
         (Ok(Applied::Accepted { audience: 0, repeated: false, .. }), _) if showing().next().is_none() => {
             Ok(PublishOutcome::NoSubscribers)

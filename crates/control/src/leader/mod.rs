@@ -360,7 +360,9 @@ impl Leader {
                 self.begin_deferred();
             }
             Waiting::Registered(admission) => admission::committed(cx, &admission, &result),
-            Waiting::Detached { link, request, app, terminal } => self.detached(link, request, (app, terminal), &result),
+            Waiting::Detached { link, request, app, terminal } => {
+                self.detached(link, request, (app, terminal), &result)
+            }
             Waiting::Changed(change) => self.subscriptions_changed(&change, result),
             Waiting::Published(publishing) => {
                 if let Some(node) = self.roster.edges.node_of(publishing.link) {

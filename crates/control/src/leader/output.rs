@@ -11,8 +11,8 @@ use tokio::sync::oneshot;
 
 use super::{
     connected::Recording,
-    losses::LossNo,
     event::{Action, Answer, LinkId, Token},
+    losses::LossNo,
     periodic_tasks::PeriodicTask,
     precedence::Slot,
 };

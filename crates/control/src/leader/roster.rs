@@ -288,7 +288,8 @@ impl Roster {
     /// Returns the terminals that were connected under an earlier leader, and may be at an edge that has not resumed.
     pub(super) fn take_unreported(&mut self) -> TerminalSet {
         let edges = self.by_edge.values();
-        self.connected.take_unreported(|all| edges.fold(TerminalSet::new(), |bound, it| bound | &(&it.bound & all)))
+        self.connected
+            .take_unreported(|all| edges.fold(TerminalSet::new(), |bound, it| bound | &(&it.bound & all)))
     }
 
     /// Proposes the changes of the connected terminals. Must be called at the end of each turn.

@@ -10,7 +10,12 @@ use cluster_proto::{
 use raft_store::CommandBody;
 use tables::TakenBack;
 
-use super::{context::Context, in_flight::{InFlightPushes, written_without_record}, output::Waiting, periodic_tasks::PeriodicTask};
+use super::{
+    context::Context,
+    in_flight::{InFlightPushes, written_without_record},
+    output::Waiting,
+    periodic_tasks::PeriodicTask,
+};
 
 /// A step ends once its receipts have this many bytes of terminals.
 const STEP_SIZE_MAX: usize = 512 * 1024;

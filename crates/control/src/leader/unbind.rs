@@ -11,8 +11,8 @@ use raft_store::{Command, CommandBody};
 use tables::{SessionRecord, effect::NewlyRegistered};
 
 use super::{
-    bind_queue::BindQueue, context::Context, edges::Edge, event::LinkId, output::Waiting, owners, roster::Roster,
-    shares::Shares,
+    bind_queue::BindQueue, context::Context, edges::Edge, event::LinkId, output::Waiting, owners,
+    roster::Roster, shares::Shares,
 };
 
 /// So many terminals of deleted apps are disconnected in one tick.
@@ -44,7 +44,8 @@ impl Unbinder<'_> {
             }
         }
         let session = no.and_then(|no| tables.session(no));
-        let is_holder = |it: SessionRecord| (it.edge, it.incarnation, it.bind_no) == (edge, incarnation, bind_no);
+        let is_holder =
+            |it: SessionRecord| (it.edge, it.incarnation, it.bind_no) == (edge, incarnation, bind_no);
         if !is_under_way && !session.is_some_and(is_holder) {
             return self.cx.out.reply(link, request, SessionReplyBody::Unbound);
         }
@@ -121,13 +122,7 @@ impl Unbinder<'_> {
     /// Ends the connection of a terminal that is gone, and forgets it.
     fn send_off(&mut self, who: &Who, terminal: Option<&TerminalId>, binding: Binding, reason: UnbindReason) {
         if let Some(terminal) = terminal {
-            self.roster.ask_to_unbind(
-                &mut self.cx.out,
-                binding.app,
-                terminal,
-                binding,
-                reason,
-            );
+            self.roster.ask_to_unbind(&mut self.cx.out, binding.app, terminal, binding, reason);
         } else if let Some(link) = self.roster.edges.link(binding.edge) {
             // Its number is nobody's any more. Its edge tells again whom it holds, and is told to let this one go.
             self.cx.out.close(link);

@@ -62,7 +62,8 @@ impl Unreported<'_> {
     /// Records that each of these pushes may have been written to its terminals or shares.
     pub(super) fn record_exactly(&mut self, pushes: Vec<(PushId, TerminalSet)>) {
         let receipt = |(push, terminals)| Receipt { push, outcome: Outcome::Unacknowledged, terminals };
-        let mut all = pushes.into_iter().filter(|(_, terminals)| !terminals.is_empty()).map(receipt).peekable();
+        let mut all =
+            pushes.into_iter().filter(|(_, terminals)| !terminals.is_empty()).map(receipt).peekable();
         while all.peek().is_some() && self.is_possible() {
             let items = all.by_ref().take(RECEIPTS_PER_COMMAND).collect();
             let body = CommandBody::RecordReceipts { items, steps: Vec::new() };

@@ -42,7 +42,10 @@ impl UserChanges {
         terminals: TerminalSet,
         proposing: oneshot::Sender<()>,
     ) -> HandedPushes {
-        if !roster.edges.all_told() || !roster.edges.losses.are_applied() || self.terminals.len() >= TERMINALS_MAX {
+        if !roster.edges.all_told()
+            || !roster.edges.losses.are_applied()
+            || self.terminals.len() >= TERMINALS_MAX
+        {
             return HandedPushes::unknown(terminals);
         }
         // Nobody is live during a pause, so these too would have to be pulled.

@@ -10,8 +10,8 @@ use cluster_proto::{
     AppId, EdgeMs, Epoch, Level, PushHead, PushId, Qos, TerminalId,
     event::Arrival,
     link::{
-        Bind, Bound, Leftovers, Outbound, OutboundStage, RefuseReason, Registered, SessionReplyBody, SessionRequestBody,
-        Unbind, UnbindReason, WillFate,
+        Bind, Bound, Leftovers, Outbound, OutboundStage, RefuseReason, Registered, SessionReplyBody,
+        SessionRequestBody, Unbind, UnbindReason, WillFate,
     },
 };
 use fabric_core::{
@@ -331,7 +331,10 @@ impl Binder<'_> {
     }
 
     /// Gives a connection the number of its terminal, which was registered meanwhile.
-    pub(super) fn registered(&mut self, &Registered { app, ref terminal, epoch, no, refuses_anonymous }: &Registered) {
+    pub(super) fn registered(
+        &mut self,
+        &Registered { app, ref terminal, epoch, no, refuses_anonymous }: &Registered,
+    ) {
         let Some(binding) = self.bindings.get(app, terminal).filter(|binding| binding.epoch == epoch) else {
             return;
         };

@@ -7,7 +7,9 @@ use std::collections::VecDeque;
 
 use cluster_proto::{
     EdgeMs, Incarnation, PushId,
-    link::{Deliver, LeaderControl, Order, PageRequest, PublishOutcome, Published, RefuseReason, SessionReplyBody},
+    link::{
+        Deliver, LeaderControl, Order, PageRequest, PublishOutcome, Published, RefuseReason, SessionReplyBody,
+    },
 };
 use fabric_core::{link::SessionAnswer, mqtt::RequestNo};
 use metrics::counter;

@@ -157,7 +157,8 @@ impl Publishes {
     pub(super) fn tell_shards(&self, cx: &Context) {
         let has_many = self.pending.len() >= COLLECTED_FROM;
         let is_full = self.messages() >= PUBLISHES_MAX / 4 * 3 || self.bytes >= PUBLISHES_LEN_MAX / 2;
-        for (flag, is_set) in [(&cx.shared.has_many_publishes, has_many), (&cx.shared.is_lane_full, is_full)] {
+        for (flag, is_set) in [(&cx.shared.has_many_publishes, has_many), (&cx.shared.is_lane_full, is_full)]
+        {
             // A store would take the cache line from all shards.
             if flag.load(Ordering::Relaxed) != is_set {
                 flag.store(is_set, Ordering::Relaxed);
@@ -365,6 +366,14 @@ impl Publisher<'_> {
                 Err(RefuseReason::Stale) => {
                     self.cx.count_dropped("taken-over");
                     self.transients.relayed(self.cx, conn, request, message.order);
+                }
+                // Only `Unavailable` arrives behind the deliveries of the earlier messages.
+                Err(reason)
+                    if reason != RefuseReason::Unavailable
+                        && self.link.group_level() >= Some(Level::V0_4) =>
+                {
+                    self.count_unlogged(message.message.message().retain);
+                    self.cx.respond(conn, ToShard::Published(conn, request, result));
                 }
                 Err(_) => self.transients.relay_unlogged(self.cx, self.link, conn, request, *message),
             },

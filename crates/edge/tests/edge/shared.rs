@@ -102,5 +102,8 @@ async fn a_push_that_a_member_got_before_it_left_is_not_reported_as_not_written(
     fixture.leader.share(held(501, no), message("news", "x"));
     fixture.answered(501, Outcome::NotWritten).await;
     fixture.answered(500, Outcome::Unacknowledged).await;
-    assert_eq!(fixture.leader.with(|log| log.receipts.iter().filter(|(push, ..)| *push == PushId(500)).count()), 1);
+    assert_eq!(
+        fixture.leader.with(|log| log.receipts.iter().filter(|(push, ..)| *push == PushId(500)).count()),
+        1
+    );
 }

@@ -211,7 +211,10 @@ fn a_written_qos_2_push_is_settled_as_sent_when_its_session_ends_with_the_connec
     let mut terminal = Terminal::passing(V5);
     assert_eq!(packet_ids(&terminal.queue(shared(1, QOS2))), [1]);
     assert_eq!(packet_ids(&terminal.queue(shared(2, QOS1))), [2]);
-    assert_eq!(receipts(&terminal.lose()), [(1, Outcome::Sent, Some(SHARE)), (2, Outcome::Unacknowledged, Some(SHARE))]);
+    assert_eq!(
+        receipts(&terminal.lose()),
+        [(1, Outcome::Sent, Some(SHARE)), (2, Outcome::Unacknowledged, Some(SHARE))]
+    );
 }
 
 #[test]

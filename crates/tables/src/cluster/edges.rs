@@ -102,7 +102,11 @@ pub(crate) fn bundle_progress(txn: &Txn<'_>, edge: NodeId) -> Result<BundleProgr
 }
 
 /// Returns whether this incarnation of an edge is dead. A session that it opened now would never end.
-pub(crate) fn is_over(tables: &impl Read, edge: NodeId, incarnation: Incarnation) -> Result<bool, StoreError> {
+pub(crate) fn is_over(
+    tables: &impl Read,
+    edge: NodeId,
+    incarnation: Incarnation,
+) -> Result<bool, StoreError> {
     let row = read::<EdgeRow>(tables, &keys::edge(edge))?;
     Ok(row.is_some_and(|row| row.incarnation > incarnation || (row.incarnation == incarnation && row.ended)))
 }

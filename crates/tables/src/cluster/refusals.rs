@@ -51,7 +51,8 @@ fn append(txn: &mut Txn<'_>, origin: &Origin, results: BundleResults) -> Result<
     let key_of = |seq| keys::refusals(origin.edge, place(origin.lane), seq);
     let mut row = txn.read::<RefusalsRow>(&key_of(origin.seq))?.unwrap_or_default();
     if row.0.is_empty() {
-        let unanswered_max = if origin.lane == Lane::Session { SESSION_REQUESTS_MAX } else { REFUSALS_REMEMBERED };
+        let unanswered_max =
+            if origin.lane == Lane::Session { SESSION_REQUESTS_MAX } else { REFUSALS_REMEMBERED };
         let needed = key_of(origin.seq.saturating_sub(unanswered_max as u64));
         // Removing more than is added keeps the rows few.
         let oldest = txn.keys(&keys::refusals_of(origin.edge, place(origin.lane)), 2)?;
@@ -80,10 +81,13 @@ pub(super) fn find(tables: &impl Read, origin: &Origin) -> Result<BundleResults,
     let stored = row.unwrap_or_default().0.into_iter().find(|(seq, _)| *seq == origin.seq);
     let mut results = stored.map(|(_, results)| results).unwrap_or_default();
     if numbers(tables, origin.edge, origin.lane)?.binary_search(&origin.seq).is_ok() {
-        let row = read::<RefusedInBundles>(tables, &keys::refused_in_bundles(origin.edge))?.unwrap_or_default();
+        let row =
+            read::<RefusedInBundles>(tables, &keys::refused_in_bundles(origin.edge))?.unwrap_or_default();
         let bundle = row.bundles.iter().find(|(seq, _)| *seq == origin.seq && origin.lane == Lane::Publish);
         let bits = bundle.map_or(1, |(_, bits)| *bits);
-        (0..64).filter(|index| bits >> index & 1 == 1).for_each(|at| results.set(at, Err(RefuseReason::Quota)));
+        (0..64)
+            .filter(|index| bits >> index & 1 == 1)
+            .for_each(|at| results.set(at, Err(RefuseReason::Quota)));
     }
     Ok(results)
 }
@@ -106,7 +110,9 @@ pub(crate) fn forget(txn: &mut Txn<'_>, edge: NodeId) -> Result<(), StoreError> 
         }
     }
     for lane in LANES {
-        txn.keys(&keys::refusals_of(edge, place(lane)), usize::MAX)?.into_iter().for_each(|key| txn.delete(key));
+        txn.keys(&keys::refusals_of(edge, place(lane)), usize::MAX)?
+            .into_iter()
+            .for_each(|key| txn.delete(key));
     }
     Ok(())
 }

@@ -139,7 +139,11 @@ impl Ended {
     }
 }
 
-fn end_without_wills(txn: &mut Txn<'_>, nos: &[TerminalNo], mut ended: Ended) -> Result<Vec<DueWill>, StoreError> {
+fn end_without_wills(
+    txn: &mut Txn<'_>,
+    nos: &[TerminalNo],
+    mut ended: Ended,
+) -> Result<Vec<DueWill>, StoreError> {
     for no in nos {
         end_one(txn, *no, false, &mut ended)?;
     }
@@ -176,7 +180,8 @@ fn end_one(
         && txn.level() >= Level::V0_4
         && !connected::among(txn, &TerminalSet::one(no))?.is_empty()
     {
-        ended.open |= &ended.to_retire[retired_before..].iter().map(|(_, share)| *share).chain([no]).collect();
+        ended.open |=
+            &ended.to_retire[retired_before..].iter().map(|(_, share)| *share).chain([no]).collect();
     }
     exchanges::remove(txn, no, exchanges, is_deleted && are_all)?;
     session::retained_left::clear(txn, no)?;
@@ -218,7 +223,11 @@ impl Parts {
 
 /// Cuts off the topic pushes of sessions or shares that have no subscription left, and frees their numbers. `open`: see
 /// [`Ended::open`].
-pub(super) fn retire(txn: &mut Txn<'_>, ended: &[(AppId, TerminalNo)], open: &TerminalSet) -> Result<(), StoreError> {
+pub(super) fn retire(
+    txn: &mut Txn<'_>,
+    ended: &[(AppId, TerminalNo)],
+    open: &TerminalSet,
+) -> Result<(), StoreError> {
     let all: TerminalSet = ended.iter().map(|(_, no)| *no).collect();
     if txn.level() >= Level::V0_4 {
         let mut by_app = BTreeMap::<AppId, TerminalSet>::new();

@@ -26,7 +26,13 @@ use cluster_proto::{
 use super::{
     Tables, app,
     cluster::edges,
-    storage::{db::{Read, read}, error::StoreError, keys, txn::Txn, value::Stored as _},
+    storage::{
+        db::{Read, read},
+        error::StoreError,
+        keys,
+        txn::Txn,
+        value::Stored as _,
+    },
     terminal::numbers,
 };
 use crate::{Refusal, deferred, timers};
@@ -152,7 +158,8 @@ pub(super) fn find(txn: &Txn<'_>, holder: &Holder) -> Result<Result<ExistingSess
 
 /// See [`Tables::will_held_at`].
 fn holds_earlier_will(tables: &impl Read, row: &SessionRow, next: &Holder) -> Result<bool, StoreError> {
-    let is_earlier = (row.edge, row.incarnation) != (next.edge, next.incarnation) || row.bind_no < next.bind_no;
+    let is_earlier =
+        (row.edge, row.incarnation) != (next.edge, next.incarnation) || row.bind_no < next.bind_no;
     Ok(row.will == WillState::Held && is_earlier && !edges::is_over(tables, row.edge, row.incarnation)?)
 }
 

@@ -3,7 +3,9 @@
 
 use std::collections::BTreeSet;
 
-use cluster_proto::{TerminalSet, command::Holder, limits::subscriptions_per_session_max, link::Subscription};
+use cluster_proto::{
+    TerminalSet, command::Holder, limits::subscriptions_per_session_max, link::Subscription,
+};
 
 use super::{ExistingSession, answers, ending};
 use crate::{

@@ -9,8 +9,8 @@ use roaring::RoaringBitmap;
 
 use crate::{
     Applied, Effect, Refusal, app,
-    push::{abandon, cut_off, sets::sign_outs},
     effect::NewlyRegistered,
+    push::{abandon, cut_off, sets::sign_outs},
     session::{ending, room, temporary, wills},
     storage::{error::StoreError, keys, txn::Txn},
     terminal::{connected, numbers, registry, sign_ins, wake_address},

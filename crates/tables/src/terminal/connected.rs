@@ -25,7 +25,8 @@ impl Tables {
         self.ask(|view| {
             let mut all = RoaringBitmap::new();
             view.scan_prefix(&keys::all_connected(), &mut |key, bytes| {
-                let first = key.last_chunk().ok_or_else(|| StoreError::damaged("connected terminals", key))?;
+                let first =
+                    key.last_chunk().ok_or_else(|| StoreError::damaged("connected terminals", key))?;
                 all |= members(u32::from_be_bytes(*first), &ConnectedRow::decode(key, bytes)?);
                 Ok(true)
             })?;

@@ -226,7 +226,8 @@ impl Ledger {
         let may_skip = sent.qos == Qos::AtMostOnce
             || sent.push.is_some_and(|push| matches!(push.manner, Manner::NowOrNever | Manner::Staged));
         let excused = if may_skip { promised.clone() } else { BTreeSet::new() };
-        let is_new = |index: &usize| sent.push.is_some() && sent.nth < clients.terminals[*index].registered_at;
+        let is_new =
+            |index: &usize| sent.push.is_some() && sent.nth < clients.terminals[*index].registered_at;
         sent.logged = Some(Logged {
             newcomers: promised.iter().copied().filter(is_new).collect(),
             id,

@@ -270,7 +270,12 @@ impl Oracle {
             self.unsent.received(conn, key);
         }
         self.check(|it| {
-            it.receptions.add((&it.clients, &it.unsent), (conn, handed), (key, &it.ledger.messages[&key]), publish)?;
+            it.receptions.add(
+                (&it.clients, &it.unsent),
+                (conn, handed),
+                (key, &it.ledger.messages[&key]),
+                publish,
+            )?;
             it.check_metadata(it.clients.connections[conn].terminal, key, publish)
         });
     }
@@ -401,7 +406,8 @@ impl Oracle {
 
     pub(crate) fn check_bindings(&mut self, now: Micros, term: u64, leader: &Leader, tables: &Tables) {
         let is_bound = |index: &usize| {
-            let no = self.number_of(*index).or_else(|| tables.terminal_no(AppId::DEFAULT, &message::id(*index)));
+            let no =
+                self.number_of(*index).or_else(|| tables.terminal_no(AppId::DEFAULT, &message::id(*index)));
             no.is_some_and(|no| leader.binding(&Who::Numbered(no)).is_some())
         };
         let bound: Vec<_> = (0..self.clients.terminals.len()).filter(is_bound).collect();

@@ -13,7 +13,8 @@ impl Oracle {
         match body {
             CommandBody::RegisterTerminals { terminals, .. } => {
                 for terminal in terminals.iter().filter_map(|it| message::index_of(&it.id)) {
-                    let is_open = |it: &super::Connection| it.terminal == terminal && it.disconnected.is_none();
+                    let is_open =
+                        |it: &super::Connection| it.terminal == terminal && it.disconnected.is_none();
                     if self.number_of(terminal).is_some() {
                         continue;
                     }

@@ -89,7 +89,13 @@ impl Unsent {
     }
 
     /// Checks a push that an entry accepted at a time, and that counts as sent since `since`.
-    pub(super) fn check_sent(&self, push: PushId, (entry, at): (u64, Micros), terminal: usize, since: Micros) -> Checked {
+    pub(super) fn check_sent(
+        &self,
+        push: PushId,
+        (entry, at): (u64, Micros),
+        terminal: usize,
+        since: Micros,
+    ) -> Checked {
         let mut times = self.bound.get(&terminal).into_iter().flatten();
         let was_bound = times.any(|(from, until)| *from <= since && at <= *until + 3 * SECOND);
         ensure(was_bound || self.level_9_since.is_none_or(|first| entry <= first), "status", || {
@@ -103,7 +109,11 @@ impl Unsent {
             for key in received {
                 let sent = &ledger.messages[key];
                 let Some(logged) = sent.logged.as_ref().filter(|_| !sent.is_ambiguous()) else { continue };
-                let member = if sent.topic == JOBS { logged.members.values().next() } else { logged.member(*terminal) };
+                let member = if sent.topic == JOBS {
+                    logged.members.values().next()
+                } else {
+                    logged.member(*terminal)
+                };
                 let Some(state) = member.map(|member| member.state) else { continue };
                 ensure(matches!(state, State::Pending | State::Sent | State::Delivered), "status", || {
                     let name = message::name(*terminal);
@@ -111,7 +121,8 @@ impl Unsent {
                 })?;
             }
         }
-        for logged in ledger.messages.values().filter_map(|sent| sent.logged.as_ref()).filter(|_| !has_wakes) {
+        for logged in ledger.messages.values().filter_map(|sent| sent.logged.as_ref()).filter(|_| !has_wakes)
+        {
             for member in logged.members.values().filter(|member| member.state == State::Sent) {
                 let Some((push, terminal)) = logged.id.zip(member.terminal) else { continue };
                 self.check_sent(push, logged.accepted(), terminal, member.since)?;

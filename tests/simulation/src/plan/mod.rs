@@ -100,7 +100,8 @@ impl Plan {
 
     /// Returns the plan as JSON, with a line for each operation.
     pub fn to_json(&self) -> String {
-        serde_json::to_string(self).expect("a plan has no maps").replace("{\"number\":", "\n{\"number\":") + "\n"
+        serde_json::to_string(self).expect("a plan has no maps").replace("{\"number\":", "\n{\"number\":")
+            + "\n"
     }
 
     /// Returns the seed.

@@ -9,9 +9,7 @@ use cluster_proto::{
 };
 use tables::Applied;
 
-use super::{
-    Lanes, delays, give_up_link, is_replaced, may_be_superseded, origin, ttl_of,
-};
+use super::{Lanes, delays, give_up_link, is_replaced, may_be_superseded, origin, ttl_of};
 use crate::leader::{
     context::Context,
     dispatch::Dispatch,
@@ -43,8 +41,7 @@ impl Lanes {
             // The messages of one read from a connection follow each other.
             previous.take_if(|(from, _, _)| *from != (app, terminal));
             let (_, publisher, is_superseded) = *previous.get_or_insert_with(|| {
-                let is_superseded =
-                    may_be_superseded && is_replaced(cx, roster, origin.edge, app, terminal);
+                let is_superseded = may_be_superseded && is_replaced(cx, roster, origin.edge, app, terminal);
                 ((app, terminal), Slot::of_publisher(app, terminal), is_superseded)
             });
             let refused = if is_superseded {

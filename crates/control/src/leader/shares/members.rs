@@ -260,7 +260,10 @@ impl Shares {
     /// Whether [`Self::await_receipt`] holds this push.
     pub(in crate::leader) fn awaits_receipt(&self, share: TerminalNo, push: PushId) -> bool {
         self.turns.holder(share, push) == Some(share)
-            && matches!(self.held_in_place.get(&(push, share)), Some(InPlace::ReportedReceipt { .. } | InPlace::Closing { .. }))
+            && matches!(
+                self.held_in_place.get(&(push, share)),
+                Some(InPlace::ReportedReceipt { .. } | InPlace::Closing { .. })
+            )
     }
 
     /// No receipt of its connection is waited for: what it holds goes back.
@@ -306,7 +309,9 @@ impl Shares {
         for ((push, share), reason) in over {
             if self.turns.holder(share, push) == Some(share) {
                 match reason {
-                    InPlace::Reconnected(leaving) => self.settle_written(cx, roster, leaving, vec![(push, share)]),
+                    InPlace::Reconnected(leaving) => {
+                        self.settle_written(cx, roster, leaving, vec![(push, share)])
+                    }
                     InPlace::Closing { .. } => self.settle_as_sent(cx, vec![(push, share)]),
                     InPlace::ReportedReceipt { .. } => {}
                 }
@@ -342,7 +347,11 @@ impl Shares {
 
     /// Returns the QoS 2 pushes, each with its share, of which only a member's edge knows whether they were written,
     /// because the member's session records no exchanges.
-    pub(in crate::leader) fn held_exclusively(&self, cx: &Context, member: TerminalNo) -> Vec<(PushId, TerminalNo)> {
+    pub(in crate::leader) fn held_exclusively(
+        &self,
+        cx: &Context,
+        member: TerminalNo,
+    ) -> Vec<(PushId, TerminalNo)> {
         let held = self.turns.held_with_qos_2(member);
         let is_unrecorded = !held.is_empty() && cx.tables.session(member).is_none_or(|it| it.expiry_s == 0);
         if is_unrecorded { with_qos_2(cx, held) } else { Vec::new() }

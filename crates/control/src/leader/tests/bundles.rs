@@ -271,7 +271,11 @@ fn a_new_leader_cannot_refuse_the_messages_of_a_committed_part() {
     let link = w.relink(1, Vec::new(), Vec::new());
     publish(&mut w, link, 1, &burst());
     let unknown_app = Err(RefuseReason::NotAuthorized);
-    assert_eq!(results(&w.take(link)), [ACCEPTED, unknown_app, ACCEPTED, ACCEPTED], "a refusal keeps its reason");
+    assert_eq!(
+        results(&w.take(link)),
+        [ACCEPTED, unknown_app, ACCEPTED, ACCEPTED],
+        "a refusal keeps its reason"
+    );
     let origin = Origin { edge: NodeId(1), incarnation: Incarnation(1), lane: Lane::Publish, seq: 1 };
     assert_eq!(u64::from(w.tables.refusals(&origin).refused().count_zeros()), w.tables.applied().last_push.0);
 }

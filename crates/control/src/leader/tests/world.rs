@@ -138,7 +138,9 @@ impl World {
                 Effect::Direct(pushes) => self.leader.handle(self.now, Event::Direct(pushes)),
                 Effect::Relayed(relayed) => self.leader.handle(self.now, Event::Relayed(relayed)),
                 Effect::Cancelled(push) => self.leader.handle(self.now, Event::Cancelled(push)),
-                effect @ (Effect::OptedOut(..) | Effect::Registered(..)) => self.leader.handle(self.now, effect.into()),
+                effect @ (Effect::OptedOut(..) | Effect::Registered(..)) => {
+                    self.leader.handle(self.now, effect.into())
+                }
                 Effect::AppsChanged => self.leader.handle(self.now, Event::AppsChanged),
                 Effect::AgreementChanged => self.leader.handle(self.now, Event::AgreementChanged),
                 Effect::Deleted { app, terminals, .. } => {

@@ -48,6 +48,7 @@ impl Sequence {
 
     /// Returns whether a message must wait until the connection's earlier ones are answered.
     pub(super) fn puts_off(self, publish: &Publish) -> bool {
-        self.is_lane_full || (self.followers >= FOLLOWERS_MAX && publish.qos == Qos::AtMostOnce && !publish.retain)
+        self.is_lane_full
+            || (self.followers >= FOLLOWERS_MAX && publish.qos == Qos::AtMostOnce && !publish.retain)
     }
 }

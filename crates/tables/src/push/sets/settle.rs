@@ -74,11 +74,7 @@ impl PushSets {
 
     /// Settles as sent those of `terminals` that may have the message: from a wake, from their inbox, or from a
     /// connection that has ended.
-    fn settle_exposed(
-        &mut self,
-        txn: &mut Txn<'_>,
-        terminals: &RoaringBitmap,
-    ) -> Result<(), StoreError> {
+    fn settle_exposed(&mut self, txn: &mut Txn<'_>, terminals: &RoaringBitmap) -> Result<(), StoreError> {
         let exposed =
             wake_sets::may_have_message(txn, self.id, terminals)? | written::among(txn, self, terminals)?;
         self.settle(txn, &exposed, State::Sent)
@@ -162,9 +158,7 @@ impl PushSets {
 /// connection or a deferred sign-out may contradict it.
 pub(crate) fn may_be_untrue(txn: &Txn<'_>, push: PushId, state: State) -> bool {
     says_unsent(state)
-        && (txn.agreed.has_wakes
-            || txn.agreed.deferred.items > 0
-            || written::may_have_any(txn, push))
+        && (txn.agreed.has_wakes || txn.agreed.deferred.items > 0 || written::may_have_any(txn, push))
 }
 
 fn says_unsent(state: State) -> bool {

@@ -469,7 +469,13 @@ impl Term {
                 Effect::Direct(all) if is_full => {
                     all.pushes.heads().for_each(|it| cx.oracle.hint_lost(it.push))
                 }
-                Effect::Revoked { .. } | Effect::AttributesChanged(_) | Effect::SignedOut(_) | Effect::Registered(..) | Effect::Deleted { .. } if is_full => {
+                Effect::Revoked { .. }
+                | Effect::AttributesChanged(_)
+                | Effect::SignedOut(_)
+                | Effect::Registered(..)
+                | Effect::Deleted { .. }
+                    if is_full =>
+                {
                     self.are_credentials_unknown = true
                 }
                 Effect::Cancelled(_) | Effect::LoginsChanged | Effect::AgreementChanged if is_full => {}

@@ -72,7 +72,9 @@ impl Oracle {
     pub(super) fn check_sent_to_people(&self) -> Checked {
         self.people.pushes.values().try_for_each(|push| {
             let mut sent = push.recipients.iter().filter(|(_, it)| it.state == State::Sent && !it.is_claimed);
-            sent.try_for_each(|(terminal, _)| self.unsent.check_sent(push.id, push.at, *terminal, Micros::MAX))
+            sent.try_for_each(|(terminal, _)| {
+                self.unsent.check_sent(push.id, push.at, *terminal, Micros::MAX)
+            })
         })
     }
 
@@ -89,7 +91,14 @@ impl Oracle {
             format!("connection {conn} received push {} after its user had left", push.id)
         })?;
         let text = publish.text().rsplit(PADDING).next().unwrap_or_default().to_owned();
-        let reception = Reception { terminal, text, issued_at: issued_at.unwrap_or(0), at, opened_at, is_repeated: publish.dup };
+        let reception = Reception {
+            terminal,
+            text,
+            issued_at: issued_at.unwrap_or(0),
+            at,
+            opened_at,
+            is_repeated: publish.dup,
+        };
         push.received(&self.people.histories[terminal], reception, &mut self.coverage)
     }
 
@@ -201,7 +210,13 @@ impl Oracle {
     }
 
     /// Returns the equivalent revocation, if the user has changed.
-    fn change_user(&mut self, now: Micros, tables: &Tables, id: &TerminalId, user: Option<&str>) -> Option<CommandBody> {
+    fn change_user(
+        &mut self,
+        now: Micros,
+        tables: &Tables,
+        id: &TerminalId,
+        user: Option<&str>,
+    ) -> Option<CommandBody> {
         let terminal = message::index_of(id)?;
         let no = self.number_of(terminal)?;
         let history = &mut self.people.histories[terminal];

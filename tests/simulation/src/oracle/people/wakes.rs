@@ -25,8 +25,10 @@ impl People {
     pub(in crate::oracle) fn check_user(&self, push: PushId, terminal: usize) -> Checked {
         let Some(accepted) = self.pushes.values().find(|it| it.id == push) else { return Ok(()) };
         let present = self.histories[terminal].current();
-        let is_for_user =
-            accepted.recipients.get(&terminal).is_some_and(|it| it.person.changes_of_user == present.changes_of_user);
+        let is_for_user = accepted
+            .recipients
+            .get(&terminal)
+            .is_some_and(|it| it.person.changes_of_user == present.changes_of_user);
         ensure(is_for_user, "sign-out", || {
             format!("push {push} is not for the present user of {}", message::name(terminal))
         })
@@ -50,7 +52,12 @@ impl Oracle {
         true
     }
 
-    pub(super) fn follow_personal_wake(&mut self, tables: &Tables, change: &WakeChange, result: &Applied) -> Checked {
+    pub(super) fn follow_personal_wake(
+        &mut self,
+        tables: &Tables,
+        change: &WakeChange,
+        result: &Applied,
+    ) -> Checked {
         match (change, result) {
             (WakeChange::Claim { job, .. }, Applied::Claimed(claimed)) => {
                 claimed.iter().try_for_each(|no| self.claim_personal(tables, *job, no))
@@ -75,7 +82,10 @@ impl Oracle {
         self.people.check_user(push, terminal)?;
         let has_opted_out = self.people.histories[terminal].current().is_opted_out;
         let Some(accepted) = self.people.get(push) else { return Ok(()) };
-        let is_new = accepted.recipients.get_mut(&terminal).is_some_and(|it| !std::mem::replace(&mut it.is_claimed, true));
+        let is_new = accepted
+            .recipients
+            .get_mut(&terminal)
+            .is_some_and(|it| !std::mem::replace(&mut it.is_claimed, true));
         ensure(!(is_new && has_opted_out && accepted.has_category()), "opt-out", || {
             format!("push {push} was claimed for {} after its opt-out", message::name(terminal))
         })
