@@ -123,5 +123,5 @@ pub use self::{
     subscription::pages::{Subscriber, SubscriberCursor, SubscriberPage},
     terminal::{registry::TerminalRecord, revocations::Standing, users::aliases::AliasPage},
     timers::DueApps,
-    weight::{ENTRY_WEIGHT_MAX, weight},
+    weight::{ENTRY_WEIGHT_MAX, weight, weight_of_set},
 };

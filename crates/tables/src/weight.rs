@@ -269,6 +269,11 @@ fn of_wake(change: &WakeChange) -> u64 {
     }
 }
 
+/// Returns what a receipt for these terminals adds to the [`weight`] of its command.
+pub fn weight_of_set(set: &TerminalSet) -> u64 {
+    of_set(set)
+}
+
 /// A few terminals of a push have a row each, and many share the sets of their blocks.
 fn of_set(set: &TerminalSet) -> u64 {
     set.len().min(64) + set.len() / 256

@@ -3,15 +3,20 @@
 //!
 //! Normally the edge's receipts are committed before the leader learns that a connection has ended.
 
-use cluster_proto::{Level, NodeId, Outcome, PushId, TerminalNo, TerminalSet, link::Receipt};
+use cluster_proto::{
+    Level, NodeId, Outcome, PushId, TerminalNo, TerminalSet, limits::PROPOSAL_BATCH_LEN_MAX, link::Receipt,
+};
 use fabric_core::link::{Binding, Handed};
 use raft_store::CommandBody;
+use tables::{ENTRY_WEIGHT_MAX, weight_of_set};
 
 use super::{context::Context, edges::Edge, roster::Roster, shares::Shares};
 
 const RECEIPTS_PER_COMMAND: usize = 256;
 /// The most blocks of 65,536 terminals in one command.
 const BLOCKS_PER_COMMAND: u32 = 32;
+/// The same for one receipt, which then takes at most 64 KiB and about half the weight of an entry.
+const BLOCKS_PER_RECEIPT: u32 = 8;
 
 /// What logging a loss reads and changes. Below level 9, nothing is logged.
 pub(super) struct Unreported<'a> {
@@ -61,11 +66,10 @@ impl Unreported<'_> {
 
     /// Records that each of these pushes may have been written to its terminals or shares.
     pub(super) fn record_exactly(&mut self, pushes: Vec<(PushId, TerminalSet)>) {
-        let receipt = |(push, terminals)| Receipt { push, outcome: Outcome::Unacknowledged, terminals };
-        let mut all =
-            pushes.into_iter().filter(|(_, terminals)| !terminals.is_empty()).map(receipt).peekable();
-        while all.peek().is_some() && self.is_possible() {
-            let items = all.by_ref().take(RECEIPTS_PER_COMMAND).collect();
+        if !self.is_possible() {
+            return;
+        }
+        for items in receipts_by_command(pushes) {
             let body = CommandBody::RecordReceipts { items, steps: Vec::new() };
             self.roster.edges.losses.propose(&mut self.cx.out, body);
         }
@@ -88,13 +92,11 @@ impl Unreported<'_> {
     }
 
     fn record_lost(&mut self, terminals: TerminalSet, upto: PushId) {
-        let mut left = terminals.into_bitmap();
-        while let Some(first) = left.min().filter(|_| self.is_possible()) {
-            let last = (first | 0xffff).saturating_add((BLOCKS_PER_COMMAND - 1) << 16);
-            let mut part = left.clone();
-            left.remove_range(..=last);
-            part -= &left;
-            let body = CommandBody::ConnectionsLost { terminals: part.into(), upto };
+        if !self.is_possible() {
+            return;
+        }
+        for terminals in split(terminals, BLOCKS_PER_COMMAND) {
+            let body = CommandBody::ConnectionsLost { terminals, upto };
             self.roster.edges.losses.propose(&mut self.cx.out, body);
         }
     }
@@ -107,5 +109,66 @@ impl Unreported<'_> {
 
     fn is_possible(&self) -> bool {
         self.cx.tables.level() >= Level::V0_4
+    }
+}
+
+/// Divides the receipts for these pushes among commands that each fit a log entry.
+fn receipts_by_command(pushes: Vec<(PushId, TerminalSet)>) -> Vec<Vec<Receipt>> {
+    let (mut commands, mut items) = (Vec::new(), Vec::new());
+    let (mut bytes, mut weight) = (0, 0);
+    for (push, terminals) in pushes {
+        for terminals in split(terminals, BLOCKS_PER_RECEIPT) {
+            let (own_bytes, own_weight) = (terminals.serialized_size(), weight_of_set(&terminals));
+            if items.len() == RECEIPTS_PER_COMMAND
+                || bytes + own_bytes > PROPOSAL_BATCH_LEN_MAX
+                || weight + own_weight > ENTRY_WEIGHT_MAX
+            {
+                commands.push(std::mem::take(&mut items));
+                (bytes, weight) = (0, 0);
+            }
+            bytes += own_bytes;
+            weight += own_weight;
+            items.push(Receipt { push, outcome: Outcome::Unacknowledged, terminals });
+        }
+    }
+    if !items.is_empty() {
+        commands.push(items);
+    }
+    commands
+}
+
+/// Splits a set into parts that each span at most so many blocks. No part is empty.
+fn split(terminals: TerminalSet, blocks: u32) -> impl Iterator<Item = TerminalSet> {
+    let mut left = terminals.into_bitmap();
+    std::iter::from_fn(move || {
+        let last = (left.min()? | 0xffff).saturating_add((blocks - 1) << 16);
+        let mut part = left.clone();
+        left.remove_range(..=last);
+        part -= &left;
+        Some(TerminalSet::from(part))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_receipts_for_large_sets_are_divided_among_commands_that_fit_an_entry() {
+        // Dense sets reach the limit of weight first, and sparse ones that of bytes.
+        for (step, end) in [(2, 2_400_000), (16, 4_000_000)] {
+            let all: TerminalSet = (0..end).step_by(step).map(TerminalNo).collect();
+            let mut recorded = [TerminalSet::new(), TerminalSet::new()];
+            for items in receipts_by_command(vec![(PushId(0), all.clone()), (PushId(1), all.clone())]) {
+                let bytes: usize = items.iter().map(|item| item.terminals.serialized_size()).sum();
+                assert!(bytes <= PROPOSAL_BATCH_LEN_MAX);
+                for item in &items {
+                    recorded[usize::from(item.push == PushId(1))] |= &item.terminals;
+                }
+                let body = CommandBody::RecordReceipts { items, steps: Vec::new() };
+                assert!(tables::weight(&body) <= ENTRY_WEIGHT_MAX);
+            }
+            assert_eq!(recorded, [all.clone(), all]);
+        }
     }
 }
