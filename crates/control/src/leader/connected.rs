@@ -3,14 +3,18 @@
 //! A terminal gets its first page, and so its first push, only once it is in that set. One command is under way at a time,
 //! and takes all changes since the last, so a storm of connects costs few log entries.
 
-use cluster_proto::{Level, TerminalNo, TerminalSet};
+use cluster_proto::{Level, TerminalNo, TerminalSet, rows::ConnectedRow};
 use raft_store::{Command, CommandBody};
 use tables::Tables;
 
 use super::{context::Context, output::Waiting};
 
-/// The most terminals that one command adds, and the most that it removes.
-const CHANGES_MAX: usize = 1_024;
+/// The most rows in which one command adds terminals, and the most in which it removes some. Apply rewrites each row.
+const ROWS_MAX: usize = 1_024;
+/// The same for terminals. Each costs apply one bit, and the leader a few lookups.
+const CHANGES_MAX: usize = 32 * 1_024;
+/// The terminals of one row.
+const ROW_LEN: u32 = 8 * size_of::<ConnectedRow>() as u32;
 
 #[derive(Debug)]
 pub(super) struct Connected {
@@ -159,7 +163,27 @@ impl Connected {
 }
 
 fn take_some(terminals: &mut TerminalSet) -> TerminalSet {
-    let some = terminals.iter().take(CHANGES_MAX).collect();
+    let (mut rows, mut last_row) = (0, None);
+    let fits = |no: &TerminalNo| {
+        let row = no.0 / ROW_LEN;
+        rows += usize::from(last_row.replace(row) != Some(row));
+        rows <= ROWS_MAX
+    };
+    let some = terminals.iter().take(CHANGES_MAX).take_while(fits).collect();
     *terminals -= &some;
     some
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_command_takes_many_neighbouring_terminals_but_few_rows() {
+        for (step, expected) in [(1, CHANGES_MAX as u64), (ROW_LEN, ROWS_MAX as u64)] {
+            let mut left: TerminalSet = (0..40_000).map(|n| TerminalNo(n * step)).collect();
+            assert_eq!(take_some(&mut left).len(), expected);
+            assert_eq!(left.len(), 40_000 - expected);
+        }
+    }
 }
