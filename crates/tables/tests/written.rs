@@ -2,11 +2,12 @@
 
 use cluster_proto::{
     AppId, Audience, DropReason, Level, Outcome, PushId, PushKind, State,
+    audit::{Act, Actor, Shelf},
     command::{AcceptPush, CommandBody, Pace, PushOptions, ReleasePlan},
     link::Receipt,
 };
 use tables::{
-    Applied,
+    Applied, LostPeriod, Plan, Recovery,
     world::{
         message,
         store::{Store, accept, set},
@@ -103,6 +104,29 @@ fn deleting_terminals_counts_their_pushes_as_sent_only_for_the_connected_ones() 
         store.apply(CommandBody::DeleteTerminals { app: APP, terminals: set(1..9) });
         store.finish_deferred();
         assert_eq!(store.tables.targets(push, State::Sent), Some(set([1])));
+    }
+}
+
+#[test]
+fn a_restore_counts_earlier_pushes_as_sent_for_the_terminals_that_were_connected() {
+    for size in SIZES {
+        let mut store = store(size);
+        store.record_connected(set([1, 2]));
+        let earlier = store.push(PushKind::Identity, Audience::All);
+
+        let lost = LostPeriod { from_ms: store.at_ms, wall_ms: store.at_ms + 1_000 };
+        let [action, app, what] = [""; 3].map(String::from);
+        let act = Act { actor: Actor::default(), action, app, what, shelf: Shelf::Administration };
+        let known = store.machine.applied_position();
+        let recovery =
+            Recovery::new(known, lost, Default::default(), act, Default::default(), Plan::default());
+        store.machine.recover(&recovery, Vec::new()).unwrap();
+        let mut store = store.reopened();
+
+        let later = store.push(PushKind::Identity, Audience::All);
+        [earlier, later].into_iter().for_each(|push| _ = store.apply(recall(push)));
+        assert_eq!(store.tables.targets(earlier, State::Sent), Some(set([1, 2])));
+        assert_eq!(store.count(later, State::Sent), 0);
     }
 }
 

@@ -21,10 +21,12 @@ use super::{
 use crate::{
     cluster::{audit, joins, refusals, restoration},
     events::connections,
-    push::overdue,
+    push::{overdue, sets::written},
     receipts::deltas,
     session::lost_edge,
     storage::{db::Read as _, error::StoreError, keys, position::EntryPosition, txn::Txn},
+    subscription::shares,
+    terminal::connected,
 };
 
 /// What the operator asked of a restore or recovery, and what the command found.
@@ -127,6 +129,23 @@ pub(crate) fn apply(txn: &mut Txn<'_>, new: &Recovery) -> Result<Vec<PushId>, St
     Ok(held)
 }
 
+/// Records that every push so far may have been written to the connected terminals, because their edges will never
+/// report. Must precede the end of their sessions, which settles pushes, and follow the deferred work of earlier ones.
+fn record_lost_connections(txn: &mut Txn<'_>) -> Result<(), StoreError> {
+    if txn.level() < Level::V0_4 {
+        return Ok(());
+    }
+    let mut lost = connected::all(txn)?;
+    if lost.is_empty() {
+        return Ok(());
+    }
+    for share in shares::with_any_of(txn, &lost)? {
+        lost.insert(share);
+    }
+    let upto = txn.push_id(txn.head.last_push);
+    written::record_lost(txn, &lost, upto).map(drop)
+}
+
 fn become_successor(txn: &mut Txn<'_>, new: &Recovery) -> Result<(), StoreError> {
     let before = txn.agreed.id.unwrap_or(ClusterId::UNNAMED);
     let first_free = new.wall_ms.max(before.0 + 1);
@@ -147,6 +166,7 @@ fn become_successor(txn: &mut Txn<'_>, new: &Recovery) -> Result<(), StoreError>
 fn end_edges(txn: &mut Txn<'_>) -> Result<(), StoreError> {
     // Deferred work may name an edge whose id the successor uses again.
     steps::run(txn)?;
+    record_lost_connections(txn)?;
     for key in txn.keys(&keys::edges(), usize::MAX)? {
         let edge = keys::edge_of(&key).ok_or_else(|| StoreError::damaged("edge key", &key))?;
         if let Some(row) = txn.read::<EdgeRow>(&key)?.filter(|row| !row.ended) {

@@ -5,7 +5,7 @@
 
 pub(super) mod filters;
 pub(super) mod pages;
-mod shares;
+pub(crate) mod shares;
 
 use cluster_proto::{AppId, Qos, TerminalNo, link::Subscription, rows::SubscriptionRow};
 use fabric_core::subscriptions::filter::{Filter, validate_filter};

@@ -87,6 +87,18 @@ impl Tables {
     }
 }
 
+/// Returns the shares that have any of `terminals` as a member. This reads the members of all shares.
+pub(crate) fn with_any_of(txn: &Txn<'_>, terminals: &TerminalSet) -> Result<Vec<TerminalNo>, StoreError> {
+    let mut shares = Vec::new();
+    for key in txn.keys(&keys::shares(), usize::MAX)? {
+        let share = keys::no_of(&key).ok_or_else(|| StoreError::damaged("share key", &key))?;
+        if members(txn, share)?.iter().any(|(member, _)| terminals.contains(*member)) {
+            shares.push(share);
+        }
+    }
+    Ok(shares)
+}
+
 /// Adds a member, or changes what it is granted.
 pub(super) fn join(
     txn: &mut Txn<'_>,

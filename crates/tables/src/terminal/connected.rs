@@ -22,16 +22,7 @@ const ROW_LEN: u32 = 8 * size_of::<ConnectedRow>() as u32;
 impl Tables {
     /// Returns all terminals that count as connected.
     pub fn connected(&self) -> TerminalSet {
-        self.ask(|view| {
-            let mut all = RoaringBitmap::new();
-            view.scan_prefix(&keys::all_connected(), &mut |key, bytes| {
-                let first =
-                    key.last_chunk().ok_or_else(|| StoreError::damaged("connected terminals", key))?;
-                all |= members(u32::from_be_bytes(*first), &ConnectedRow::decode(key, bytes)?);
-                Ok(true)
-            })?;
-            Ok(all.into())
-        })
+        self.ask(all)
     }
 
     /// Returns whether an edge may still report a connection that another edge's has replaced.
@@ -65,6 +56,17 @@ pub(crate) fn record(
         _ => {}
     }
     Ok(Applied::Done)
+}
+
+/// See [`Tables::connected`].
+pub(crate) fn all(tables: &impl Read) -> Result<TerminalSet, StoreError> {
+    let mut all = RoaringBitmap::new();
+    tables.scan_prefix(&keys::all_connected(), &mut |key, bytes| {
+        let first = key.last_chunk().ok_or_else(|| StoreError::damaged("connected terminals", key))?;
+        all |= members(u32::from_be_bytes(*first), &ConnectedRow::decode(key, bytes)?);
+        Ok(true)
+    })?;
+    Ok(all.into())
 }
 
 /// Returns those of `terminals` that count as connected.
