@@ -34,6 +34,10 @@ pub(crate) fn register(
             Some(no) => registry::update(txn, no, terminal)?,
             None => {
                 let ended = temporary::end(txn, app, &terminal.id)?;
+                if let Some(former) = ended.former.filter(|_| txn.level() >= Level::V0_4) {
+                    // The leader finds the connection that it must close by this number.
+                    numbers::delay_reuse(txn, app, &terminal.id, former)?;
+                }
                 let no = registry::add(txn, app, terminal)?;
                 registered.push(NewlyRegistered { id: terminal.id.clone(), no, former: ended.former });
                 ended.keep_will(txn)?;

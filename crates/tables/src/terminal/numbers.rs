@@ -104,6 +104,25 @@ pub(crate) fn free(txn: &mut Txn<'_>, no: TerminalNo) -> Result<(), StoreError> 
     if txn.head.oldest_push > txn.head.last_push {
         return give_back(txn, no);
     }
+    wait_for_purge(txn, no)
+}
+
+/// Makes a temporary number that [`free`] has just given back wait for the next purge instead. `id` was its holder.
+pub(crate) fn delay_reuse(
+    txn: &mut Txn<'_>,
+    app: AppId,
+    id: &TerminalId,
+    no: TerminalNo,
+) -> Result<(), StoreError> {
+    if txn.get(&keys::temporary_free(no))?.is_none() {
+        return Ok(());
+    }
+    txn.delete(keys::temporary_free(no));
+    put_row(txn, app, id, no, Attributes::default());
+    wait_for_purge(txn, no)
+}
+
+fn wait_for_purge(txn: &mut Txn<'_>, no: TerminalNo) -> Result<(), StoreError> {
     if let Some(mut row) = txn.read::<TerminalRow>(&keys::terminal(no))? {
         let upto = txn.push_id(txn.head.last_push);
         row.waits_for = Some(upto);

@@ -51,6 +51,20 @@ fn a_client_whose_edge_has_no_link_is_numbered_when_the_edge_resumes() {
 }
 
 #[test]
+fn a_late_hint_does_not_disconnect_the_next_client_with_a_temporary_number() {
+    let (mut w, link) = with_edge();
+    let first = w.connect(link, w.lasting("tv-1"));
+    let (_, hints) = w.commit_unseen(Command::own(registration(&["tv-1"])));
+    let second = w.connect(link, w.lasting("tv-2"));
+    assert_ne!(first.no(), second.no());
+    w.hint(hints);
+    w.run();
+    let (terminal, epoch, reason) = (first.id, first.bound.epoch, UnbindReason::Kicked);
+    assert!(controls(&w.take(link)).contains(&LeaderControl::Unbind { terminal, app: APP, epoch, reason }));
+    assert!(w.leader.roster.is_bound(second.no()));
+}
+
+#[test]
 fn a_client_with_a_session_is_disconnected() {
     let (mut w, link) = with_edge();
     let client = w.connect(link, w.lasting("tv-1"));

@@ -383,9 +383,7 @@ impl World {
     // ------------------------------------------------------------ terminals
 
     pub(super) fn register(&mut self, ids: &[&str]) -> Vec<TerminalNo> {
-        let terminals =
-            ids.iter().map(|id| NewTerminal { id: terminal(id), tags: None, alias: None }).collect();
-        match self.apply(CommandBody::RegisterTerminals { app: APP, terminals }) {
+        match self.apply(registration(ids)) {
             Applied::Registered { nos, .. } => nos,
             other => panic!("{other:?}"),
         }
@@ -582,6 +580,11 @@ impl Client {
 
 pub(super) fn terminal(id: &str) -> TerminalId {
     TerminalId::new(id).expect("id")
+}
+
+pub(super) fn registration(ids: &[&str]) -> CommandBody {
+    let terminals = ids.iter().map(|id| NewTerminal { id: terminal(id), tags: None, alias: None }).collect();
+    CommandBody::RegisterTerminals { app: APP, terminals }
 }
 
 pub(super) fn terminals(ids: &[&str]) -> Audience {
