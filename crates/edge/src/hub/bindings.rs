@@ -34,8 +34,9 @@ impl Binding {
 #[derive(Debug)]
 pub(crate) struct Bindings {
     by_terminal: HashMap<(AppId, TerminalId), Binding>,
-    /// On which shard.
-    by_no: foldhash::HashMap<TerminalNo, u16>,
+    /// The shard and slot of the connection that got the number last. A closing connection may still have a temporary
+    /// number that another client has been given.
+    by_no: foldhash::HashMap<TerminalNo, (u16, u32)>,
     /// How many of each app, for its limit.
     by_app: foldhash::HashMap<AppId, usize>,
     shard_sets: Vec<TerminalSet>,
@@ -69,7 +70,7 @@ impl Bindings {
 
     /// The shard of a terminal that is here.
     pub(crate) fn shard_of(&self, no: TerminalNo) -> Option<u16> {
-        self.by_no.get(&no).copied()
+        self.by_no.get(&no).map(|(shard, _)| *shard)
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&(AppId, TerminalId), &Binding)> {
@@ -89,11 +90,11 @@ impl Bindings {
         let binding = Binding { conn, bind_no, no, epoch, session, credential_issued_at };
         let old = self.by_terminal.insert((app, terminal), binding);
         match &old {
-            Some(old) => old.no.into_iter().for_each(|old_no| self.remove_no(old_no)),
+            Some(old) => old.no.into_iter().for_each(|old_no| self.remove_no(old_no, old.conn)),
             None => *self.by_app.entry(app).or_insert(0) += 1,
         }
         if let Some(no) = no {
-            self.insert_no(no, conn.shard);
+            self.insert_no(no, conn);
         }
         old
     }
@@ -112,8 +113,10 @@ impl Bindings {
             return;
         }
         binding.session = session.or(binding.session);
-        if binding.no.replace(no) != Some(no) {
-            self.insert_no(no, conn.shard);
+        let previous = binding.no.replace(no);
+        if previous != Some(no) {
+            previous.into_iter().for_each(|previous| self.remove_no(previous, conn));
+            self.insert_no(no, conn);
         }
     }
 
@@ -137,7 +140,7 @@ impl Bindings {
             }
         }
         if let Some(no) = binding.no {
-            self.remove_no(no);
+            self.remove_no(no, conn);
         }
         Some(binding)
     }
@@ -153,7 +156,7 @@ impl Bindings {
         }
         let mut parts = vec![TerminalSet::new(); self.shard_sets.len()];
         for no in targets.iter() {
-            if let Some(shard) = self.by_no.get(&no) {
+            if let Some((shard, _)) = self.by_no.get(&no) {
                 parts[usize::from(*shard)].insert(no);
             }
         }
@@ -167,22 +170,25 @@ impl Bindings {
             *by_app.entry(*app).or_default() += 1;
         }
         assert_eq!(self.by_app, by_app, "the counts of bindings by app");
-        for (no, shard) in &self.by_no {
+        for (no, (shard, _)) in &self.by_no {
             assert!(self.shard_sets[usize::from(*shard)].contains(*no), "shard {shard} lacks {no:?}");
         }
         let in_sets: u64 = self.shard_sets.iter().map(TerminalSet::len).sum();
         assert_eq!(in_sets, self.by_no.len() as u64, "a shard has a number that is not its own");
     }
 
-    fn insert_no(&mut self, no: TerminalNo, shard: u16) {
-        self.remove_no(no);
-        self.by_no.insert(no, shard);
-        self.shard_sets[usize::from(shard)].insert(no);
+    fn insert_no(&mut self, no: TerminalNo, conn: ConnId) {
+        if let Some((shard, _)) = self.by_no.insert(no, (conn.shard, conn.slot)) {
+            self.shard_sets[usize::from(shard)].remove(no);
+        }
+        self.shard_sets[usize::from(conn.shard)].insert(no);
     }
 
-    fn remove_no(&mut self, no: TerminalNo) {
-        if let Some(shard) = self.by_no.remove(&no) {
-            self.shard_sets[usize::from(shard)].remove(no);
+    /// Does nothing if another connection has been given the number since.
+    fn remove_no(&mut self, no: TerminalNo, conn: ConnId) {
+        if self.by_no.get(&no) == Some(&(conn.shard, conn.slot)) {
+            self.by_no.remove(&no);
+            self.shard_sets[usize::from(conn.shard)].remove(no);
         }
     }
 }
@@ -248,6 +254,20 @@ mod tests {
         assert!(bindings.unbind(AppId::DEFAULT, &terminal, conn(1, 2)).is_some());
         assert_eq!(bindings.shard_of(TerminalNo(7)), None);
         assert_eq!((bindings.len(), bindings.len_of(AppId::DEFAULT)), (0, 0));
+    }
+
+    #[test]
+    fn a_connection_gives_up_only_the_numbers_that_are_its_own() {
+        let mut bindings = Bindings::new(1);
+        let (first, second) = (TerminalId::new("t7").unwrap(), TerminalId::new("guest").unwrap());
+        bind(&mut bindings, 7, conn(0, 1));
+        bindings.bind(AppId::DEFAULT, second.clone(), (conn(0, 2), 2), 0, &bound(7, 2));
+        assert!(bindings.unbind(AppId::DEFAULT, &first, conn(0, 1)).is_some());
+        assert_eq!(bindings.shard_of(TerminalNo(7)), Some(0));
+
+        bindings.change(AppId::DEFAULT, &second, conn(0, 2), TerminalNo(9), None);
+        assert_eq!([7, 9].map(|no| bindings.shard_of(TerminalNo(no))), [None, Some(0)]);
+        bindings.check_invariants();
     }
 
     #[test]
