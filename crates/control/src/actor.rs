@@ -312,6 +312,9 @@ impl Actor {
         if self.group.take_credentials_unknown() {
             self.handle(Event::CredentialsUnknown);
         }
+        if self.group.take_registrations_unknown() {
+            self.handle(Event::RegistrationsUnknown);
+        }
         if let Some(Leading { unweighed_filters: cursor, .. }) = &mut self.leading {
             *cursor = cursor.as_ref().and_then(|cursor| self.group.tables().weigh_filters(cursor));
         }

@@ -343,6 +343,11 @@ impl ControlGroup {
         self.inner.progress.take_credentials_unknown()
     }
 
+    /// The same for an [`Effect::Registered`] whose terminals had no session. Any other counts as above.
+    pub fn take_registrations_unknown(&self) -> bool {
+        self.inner.progress.take_registrations_unknown()
+    }
+
     /// The last push whose hints apply has queued or dropped.
     pub fn last_hinted_push(&self) -> PushId {
         self.inner.progress.last_hinted_push()

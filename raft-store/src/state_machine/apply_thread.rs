@@ -60,6 +60,8 @@ pub(crate) struct ApplyProgress {
     busy_since: Arc<Mutex<Option<Instant>>>,
     /// Whether a hint was dropped that no rescan of the tables can find again.
     credentials_unknown: Arc<AtomicBool>,
+    /// Whether a hint was dropped about registrations that ended no session.
+    registrations_unknown: Arc<AtomicBool>,
     /// The last push whose hints are queued or dropped.
     hinted: Arc<AtomicU64>,
 }
@@ -73,6 +75,11 @@ impl ApplyProgress {
     /// Whether hints about credentials, keys or attributes were dropped since the last call.
     pub(crate) fn take_credentials_unknown(&self) -> bool {
         self.credentials_unknown.swap(false, Ordering::Relaxed)
+    }
+
+    /// The same for hints about registrations that ended no session.
+    pub(crate) fn take_registrations_unknown(&self) -> bool {
+        self.registrations_unknown.swap(false, Ordering::Relaxed)
     }
 
     pub(crate) fn last_hinted_push(&self) -> PushId {
@@ -227,7 +234,7 @@ impl Thread {
     /// Queues the hints for the leader without waiting, because apply must not block on the leader's work.
     ///
     /// A hint that does not fit is dropped, and found again by a rescan of the tables (I7). If no rescan would find it,
-    /// `credentials_unknown` informs the leader.
+    /// `credentials_unknown` or `registrations_unknown` informs the leader.
     fn pass_on_hints(&mut self, is_proposed_here: bool) {
         if self.effects.is_closed() {
             return self.hints.clear();
@@ -238,19 +245,22 @@ impl Thread {
                 .retain(|hint| !matches!(hint, Effect::Accepted(_) | Effect::Direct(_) | Effect::Relayed(_)));
         }
         for hint in self.hints.drain(..) {
-            let is_found = !matches!(
-                hint,
+            let unknown = match &hint {
+                Effect::Registered(_, all) if all.iter().all(|it| it.former.is_none()) => {
+                    Some(&self.progress.registrations_unknown)
+                }
                 Effect::Revoked { .. }
-                    | Effect::Deleted { .. }
-                    | Effect::KeysChanged
-                    | Effect::SignedOut(_)
-                    | Effect::Registered(..)
-                    | Effect::AttributesChanged(_)
-            );
+                | Effect::Deleted { .. }
+                | Effect::KeysChanged
+                | Effect::SignedOut(_)
+                | Effect::Registered(..)
+                | Effect::AttributesChanged(_) => Some(&self.progress.credentials_unknown),
+                _ => None,
+            };
             if !effect::try_send(&self.effects, hint) {
                 telemetry::effect_dropped();
-                if !is_found {
-                    self.progress.credentials_unknown.store(true, Ordering::Relaxed);
+                if let Some(unknown) = unknown {
+                    unknown.store(true, Ordering::Relaxed);
                 }
             }
         }

@@ -116,6 +116,8 @@ pub enum Event {
     Deleted(AppId, Vec<(TerminalNo, TerminalId)>),
     /// Hints of credentials or keys were lost: edges learn of them when they resume.
     CredentialsUnknown,
+    /// Hints of registrations that ended no session were lost.
+    RegistrationsUnknown,
     /// The answer to a proposal.
     Applied(Token, Answer),
     /// This node was certainly leader at this (monotonic) time.

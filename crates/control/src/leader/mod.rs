@@ -50,6 +50,7 @@ mod logins;
 mod lookups;
 mod losses;
 mod missed_logouts;
+mod missed_registrations;
 mod output;
 mod owners;
 mod pace;
@@ -261,6 +262,7 @@ impl Leader {
                 self.pulls.declined.withdraw(cx, (&self.roster, &self.handed), app, &terminals);
             }
             Event::Registered(app, terminals) => self.unbinder().registered(app, terminals),
+            Event::RegistrationsUnknown => self.roster.missed_registrations.note(),
             Event::CredentialsUnknown => edges.close_all(&mut cx.out),
             Event::Applied(token, result) => self.applied(token, result),
             Event::Confirmed(at_ms) => self.cluster.confirmed(at_ms),

@@ -18,6 +18,7 @@ use super::{
     context::Context,
     edges::{Edge, Edges},
     event::{LinkId, Now},
+    missed_registrations::MissedRegistrations,
     output::Output,
     reconnects::Reconnects,
     seen::Seen,
@@ -48,6 +49,7 @@ pub(super) struct Terminals {
 pub(super) struct Roster {
     pub(super) edges: Edges,
     pub(super) connected: Connected,
+    pub(super) missed_registrations: MissedRegistrations,
     pub(super) seen: Seen,
     pub(super) reconnects: Reconnects,
     /// The deleted apps whose terminals are being disconnected.
@@ -64,6 +66,7 @@ impl Roster {
         Self {
             edges: Edges::new(cx),
             connected: Connected::new(&cx.tables),
+            missed_registrations: MissedRegistrations::default(),
             seen,
             reconnects: Reconnects::default(),
             revoked_apps: BTreeSet::new(),
@@ -290,6 +293,11 @@ impl Roster {
         let edges = self.by_edge.values();
         self.connected
             .take_unreported(|all| edges.fold(TerminalSet::new(), |bound, it| bound | &(&it.bound & all)))
+    }
+
+    /// Returns the next clients without a number whose registration the leader may have missed.
+    pub(super) fn next_possibly_registered(&mut self) -> Vec<(AppId, TerminalId)> {
+        self.missed_registrations.next_clients(&self.presence)
     }
 
     /// Proposes the changes of the connected terminals. Must be called at the end of each turn.

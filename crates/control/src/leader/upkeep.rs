@@ -3,7 +3,7 @@
 
 use cluster_proto::PushId;
 use raft_store::{Command, CommandBody};
-use tables::Applied;
+use tables::{Applied, effect::NewlyRegistered};
 
 use super::{
     Leader,
@@ -22,6 +22,22 @@ impl Leader {
             self.begin_task(task);
         }
         self.unbinder().send_off_deleted();
+        self.find_missed_registrations();
+    }
+
+    /// Gives some connected clients the numbers whose hints were lost.
+    fn find_missed_registrations(&mut self) {
+        for client in self.roster.next_possibly_registered() {
+            let no = self.cx.tables.terminal_no(client.0, &client.1);
+            let Some(no) = no.filter(|no| no.is_registered()) else { continue };
+            if self.lanes.is_changing(&client) || self.binds.get(&client).is_some() {
+                // The registration may have ended a session that the leader does not know yet.
+                self.roster.missed_registrations.note();
+            } else {
+                let (app, id) = client;
+                self.unbinder().registered(app, vec![NewlyRegistered { id, no, former: None }]);
+            }
+        }
     }
 
     fn begin_task(&mut self, task: PeriodicTask) {

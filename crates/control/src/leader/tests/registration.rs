@@ -40,6 +40,19 @@ fn a_client_without_a_session_is_numbered_in_place_and_counts_as_online() {
 }
 
 #[test]
+fn a_client_is_numbered_on_its_link_although_the_hint_is_lost() {
+    let (mut w, link) = with_edge();
+    let epoch = w.online(link, "tv-1").epoch;
+    w.online(link, "tv-2");
+    w.commit_unseen(Command::own(registration(&["tv-1"])));
+    let no = w.tables.terminal_no(APP, &terminal("tv-1")).expect("a number");
+    w.event(Event::RegistrationsUnknown);
+    w.pass(TICK_MS);
+    assert_eq!(announced(&w.take(link)), [(epoch, no)]);
+    assert_eq!(online(&mut w), TerminalSet::one(no));
+}
+
+#[test]
 fn a_client_whose_edge_has_no_link_is_numbered_when_the_edge_resumes() {
     let (mut w, link) = with_edge();
     let client = w.connect(link, w.bind("tv-1"));

@@ -67,6 +67,7 @@ pub(super) struct Term {
     /// As in `ControlGroup::last_hinted_push` and `ControlGroup::take_credentials_unknown`.
     hinted: PushId,
     are_credentials_unknown: bool,
+    are_registrations_unknown: bool,
     relays: BTreeMap<LinkId, LinkRelay>,
     detours: Fifo,
     sender: Sender,
@@ -137,6 +138,7 @@ impl Term {
             answers: Fifo::default(),
             hints_queued: 0,
             are_credentials_unknown: false,
+            are_registrations_unknown: false,
         };
         cx.time.after(cx.time.below(TICK_MS * MS, "first tick"), term.event(TermEvent::Tick));
         if cx.profile.has_phones {
@@ -319,6 +321,9 @@ impl Term {
         if std::mem::take(&mut self.are_credentials_unknown) {
             self.handle(cx, links, machine::Event::CredentialsUnknown);
         }
+        if std::mem::take(&mut self.are_registrations_unknown) {
+            self.handle(cx, links, machine::Event::RegistrationsUnknown);
+        }
         if self.hints_queued == 0 {
             self.handle(cx, links, machine::Event::Rescan(self.hinted));
         }
@@ -468,6 +473,9 @@ impl Term {
                 }
                 Effect::Direct(all) if is_full => {
                     all.pushes.heads().for_each(|it| cx.oracle.hint_lost(it.push))
+                }
+                Effect::Registered(_, all) if is_full && all.iter().all(|it| it.former.is_none()) => {
+                    self.are_registrations_unknown = true
                 }
                 Effect::Revoked { .. }
                 | Effect::AttributesChanged(_)
