@@ -3,7 +3,7 @@
 //! They are found when the terminal pulls or fetches them, so an opt-out does not have to read anybody's pending pushes.
 //! Those that are in flight are withdrawn from the edge, and dropped unless it has written them.
 
-use std::collections::BTreeMap;
+use std::{cmp::Reverse, collections::BTreeMap};
 
 use cluster_proto::{
     AppId, DropReason, Outcome, PushId, TerminalNo, TerminalSet,
@@ -63,7 +63,9 @@ impl Declined {
         let in_flight = handed.iter().take(if bound.is_empty() { 0 } else { SEARCHED_MAX });
         let held = in_flight.map(|(id, holders)| (id, holders & &bound)).filter(|(_, it)| !it.is_empty());
         // From the end of each queue, because withdrawing its head lets the edge write the next push.
-        for (push, holders) in held.collect::<Vec<_>>().into_iter().rev() {
+        let mut held: Vec<_> = held.collect();
+        held.sort_by_cached_key(|(push, _)| (cx.tables.is_urgent(*push), Reverse(*push)));
+        for (push, holders) in held {
             let Some((_, whole)) = cx.tables.whole_push(push) else { continue };
             for (node, targets) in roster.split(&cx.tables.declining(app, whole, &holders)) {
                 if let Some(link) = roster.edges.link(node) {

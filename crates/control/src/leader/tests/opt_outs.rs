@@ -1,6 +1,11 @@
 //! Tests that an opt-out stops the released pushes that have not been sent, in an app without quiet hours.
 
-use cluster_proto::DropReason;
+use cluster_proto::{
+    DropReason,
+    audience::OptOut,
+    command::{AcceptOption, AudienceChange},
+    provenance::SentBy,
+};
 
 use super::{quiet_hours::push_and_opt_out, *};
 
@@ -12,6 +17,18 @@ fn with_phone() -> (World, LinkId, TerminalNo) {
     let no = w.register(&["phone"])[0];
     let link = w.link_edge(1);
     (w, link, no)
+}
+
+fn push_to_all(w: &mut World, is_urgent: bool) -> PushId {
+    let mut accept = accept(Audience::All, Qos::AtLeastOnce);
+    accept.options.urgent = is_urgent;
+    w.apply(CommandBody::accept_push(accept, vec![AcceptOption::SentBy(SentBy::new("shop"))]));
+    w.tables.applied().last_push
+}
+
+fn opt_out_of_all() -> CommandBody {
+    let names = vec![OptOut::Terminal(terminal("phone"))];
+    CommandBody::Audience(AudienceChange::SetOptOuts { app: APP, names, is_out: true })
 }
 
 #[test]
@@ -36,4 +53,13 @@ fn an_opt_out_withdraws_a_queued_push_and_drops_it_unless_the_edge_has_written_i
         w.answer(link, sale, no, outcome);
         assert!(w.state_has(sale, state, no), "after {outcome:?}");
     }
+}
+
+#[test]
+fn an_opt_out_withdraws_from_the_end_of_the_queue() {
+    let (mut w, link, no) = with_phone();
+    w.online(link, "phone");
+    let [first, second, urgent] = [false, false, true].map(|is_urgent| push_to_all(&mut w, is_urgent));
+    w.apply(opt_out_of_all());
+    assert_eq!(withdrawals(&w.take(link)), [second, first, urgent].map(|push| (push, TerminalSet::one(no))));
 }
