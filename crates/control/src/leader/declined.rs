@@ -3,7 +3,7 @@
 //! They are found when the terminal pulls or fetches them, so an opt-out does not have to read anybody's pending pushes.
 //! Those that are in flight are withdrawn from the edge, and dropped unless it has written them.
 
-use std::{cmp::Reverse, collections::BTreeMap};
+use std::collections::BTreeMap;
 
 use cluster_proto::{
     AppId, DropReason, Outcome, PushId, TerminalNo, TerminalSet,
@@ -14,8 +14,10 @@ use tables::{OwedRow, Tables};
 
 use super::{context::Context, drops, in_flight::written_without_record, roster::Roster, withheld::Withheld};
 
-/// The most pushes in flight that are searched after one opt-out. Later ones count as sent already.
-const SEARCHED_MAX: usize = 64 * 1024;
+/// The work of one step of a search. Passing a push in flight costs 1, and 1 more for each this many of its terminals.
+const STEP_WORK: u64 = 4_096;
+/// The work of looking a push up in the tables or withdrawing it, plus 1 for each terminal concerned.
+const PUSH_WORK: u64 = 16;
 
 /// Both maps have the terminals by dispatched id.
 #[derive(Debug, Default)]
@@ -24,6 +26,46 @@ pub(super) struct Declined {
     to_drop: BTreeMap<PushId, TerminalSet>,
     /// Bounded by the pushes in flight.
     withdrawn: BTreeMap<PushId, TerminalSet>,
+    search: Option<Search>,
+    /// The terminals of the next search.
+    to_search: TerminalSet,
+}
+
+/// Finds the pushes in flight that some terminals decline. What they are handed meanwhile has passed the opt-outs.
+#[derive(Debug)]
+struct Search {
+    terminals: TerminalSet,
+    /// The pushes up to this one have been searched.
+    after: PushId,
+    last: PushId,
+    /// By whether the push is ordinary, and its dispatched id: the order of an edge's queues. Bounded by the pushes in
+    /// flight.
+    found: BTreeMap<(bool, PushId), TerminalSet>,
+}
+
+impl Search {
+    /// Searches until the end, or until `work` is used up.
+    fn advance(&mut self, tables: &Tables, handed: &Handed, work: &mut u64) {
+        let last = self.last;
+        for (push, holders) in handed.iter_after(self.after).take_while(|(push, _)| *push <= last) {
+            if *work == 0 {
+                return;
+            }
+            self.after = push;
+            *work = work.saturating_sub(1 + holders.len() / STEP_WORK);
+            let held = holders & &self.terminals;
+            if held.is_empty() {
+                continue;
+            }
+            *work = work.saturating_sub(PUSH_WORK + held.len());
+            let Some((app, whole)) = tables.whole_push(push) else { continue };
+            let declining = tables.declining(app, whole, &held);
+            if !declining.is_empty() {
+                self.found.insert((!tables.is_urgent(push), push), declining);
+            }
+        }
+        self.after = last;
+    }
 }
 
 impl Declined {
@@ -51,29 +93,37 @@ impl Declined {
         self.to_drop.entry(push).or_default().insert(no);
     }
 
-    /// Withdraws the pushes in flight that terminals have just opted out of.
-    pub(super) fn withdraw(
-        &mut self,
-        cx: &mut Context,
-        (roster, handed): (&Roster, &Handed),
-        app: AppId,
-        terminals: &TerminalSet,
-    ) {
-        let bound = roster.bound_among(terminals);
-        let in_flight = handed.iter().take(if bound.is_empty() { 0 } else { SEARCHED_MAX });
-        let held = in_flight.map(|(id, holders)| (id, holders & &bound)).filter(|(_, it)| !it.is_empty());
-        // From the end of each queue, because withdrawing its head lets the edge write the next push.
-        let mut held: Vec<_> = held.collect();
-        held.sort_by_cached_key(|(push, _)| (cx.tables.is_urgent(*push), Reverse(*push)));
-        for (push, holders) in held {
-            let Some((_, whole)) = cx.tables.whole_push(push) else { continue };
-            for (node, targets) in roster.split(&cx.tables.declining(app, whole, &holders)) {
+    /// Has [`Self::step`] withdraw the pushes in flight that these terminals decline.
+    pub(super) fn search_for(&mut self, roster: &Roster, terminals: &TerminalSet) {
+        self.to_search |= &roster.bound_among(terminals);
+    }
+
+    pub(super) fn is_searching(&self) -> bool {
+        self.search.is_some() || !self.to_search.is_empty()
+    }
+
+    /// Does one step of a search, or of the withdrawals that follow it.
+    pub(super) fn step(&mut self, cx: &mut Context, roster: &Roster, handed: &Handed) {
+        let mut search = self.search.take().unwrap_or_else(|| Search {
+            terminals: std::mem::take(&mut self.to_search),
+            after: PushId::default(),
+            last: cx.tables.applied().last_push,
+            found: BTreeMap::new(),
+        });
+        let mut work = STEP_WORK;
+        search.advance(&cx.tables, handed, &mut work);
+        while work > 0 {
+            // From the end of each queue, because withdrawing its head lets the edge write the next push.
+            let Some(((_, push), terminals)) = search.found.pop_last() else { return };
+            work = work.saturating_sub(PUSH_WORK + terminals.len());
+            for (node, targets) in roster.split(&terminals) {
                 if let Some(link) = roster.edges.link(node) {
                     *self.withdrawn.entry(push).or_default() |= &targets;
                     cx.out.deliver(link, Deliver::Withdraw { push, targets });
                 }
             }
         }
+        self.search = Some(search);
     }
 
     /// Handles committed receipts. [`Self::settle`] must follow.

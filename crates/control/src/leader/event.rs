@@ -107,7 +107,7 @@ pub enum Event {
     /// The users of these terminals were signed out.
     SignedOut(Vec<(AppId, TerminalId)>),
     /// These terminals have opted out of some or all pushes.
-    OptedOut(AppId, TerminalSet),
+    OptedOut(TerminalSet),
     /// New terminals were registered.
     Registered(AppId, Vec<tables::effect::NewlyRegistered>),
     /// The level or the settings of the cluster changed.
@@ -137,7 +137,7 @@ impl From<Effect> for Event {
             Effect::Cancelled(push) => Self::Cancelled(push),
             Effect::Revoked { app, terminal, issued_until } => Self::Revoked { app, terminal, issued_until },
             Effect::SignedOut(terminals) => Self::SignedOut(terminals),
-            Effect::OptedOut(app, terminals) => Self::OptedOut(app, terminals),
+            Effect::OptedOut(_, terminals) => Self::OptedOut(terminals),
             Effect::Registered(app, terminals) => Self::Registered(app, terminals),
             Effect::KeysChanged => Self::KeysChanged,
             Effect::AppsChanged => Self::AppsChanged,

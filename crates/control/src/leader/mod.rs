@@ -258,9 +258,7 @@ impl Leader {
                 self.unbinder().signed_out(&terminals);
                 self.begin_deferred();
             }
-            Event::OptedOut(app, terminals) => {
-                self.pulls.declined.withdraw(cx, (&self.roster, &self.handed), app, &terminals);
-            }
+            Event::OptedOut(terminals) => self.pulls.declined.search_for(&self.roster, &terminals),
             Event::Registered(app, terminals) => self.unbinder().registered(app, terminals),
             Event::RegistrationsUnknown => self.roster.missed_registrations.note(),
             Event::CredentialsUnknown => edges.close_all(&mut cx.out),
@@ -276,8 +274,8 @@ impl Leader {
         self.budget.charge(meter);
     }
 
-    /// Some of the binds that may have nothing more to wait for go on, and some of the pulls; returns whether there
-    /// are others.
+    /// Some of the binds that may have nothing more to wait for go on, some of the pulls, and the search after an
+    /// opt-out; returns whether there is more to do.
     pub fn advance_binds(&mut self, now: Now) -> bool {
         self.cx.now = now;
         let meter = Meter::start();
@@ -290,8 +288,14 @@ impl Leader {
         if self.pulls.wants_turn() {
             self.advance_pulls();
         }
+        if self.pulls.declined.is_searching() {
+            self.pulls.declined.step(&mut self.cx, &self.roster, &self.handed);
+        }
         self.budget.charge(meter);
-        self.pulls.wants_turn() || self.binds.wants_turn() || self.postponed.wants_turn()
+        self.pulls.wants_turn()
+            || self.binds.wants_turn()
+            || self.postponed.wants_turn()
+            || self.pulls.declined.is_searching()
     }
 
     /// Returns whether the writes of the session streams should be handled now.

@@ -64,9 +64,14 @@ impl Handed {
         self.pushes.iter_from(PushId(0))
     }
 
+    /// Like [`Self::iter`], for the pushes after `push`.
+    pub fn iter_after(&self, push: PushId) -> impl Iterator<Item = (PushId, &TerminalSet)> {
+        self.pushes.iter_from(push).filter(move |(id, _)| *id > push)
+    }
+
     /// Up to `limit` pushes after `push`, in order.
     pub fn after(&self, push: PushId, limit: usize) -> Vec<PushId> {
-        self.pushes.iter_from(push).map(|(id, _)| id).filter(|id| *id > push).take(limit).collect()
+        self.iter_after(push).map(|(id, _)| id).take(limit).collect()
     }
 
     /// How many pushes are in flight to anyone.

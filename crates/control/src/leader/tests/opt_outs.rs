@@ -63,3 +63,15 @@ fn an_opt_out_withdraws_from_the_end_of_the_queue() {
     w.apply(opt_out_of_all());
     assert_eq!(withdrawals(&w.take(link)), [second, first, urgent].map(|push| (push, TerminalSet::one(no))));
 }
+
+#[test]
+fn an_opt_out_withdraws_a_long_queue_in_steps_and_in_order() {
+    let (mut w, link, no) = with_phone();
+    w.online(link, "phone");
+    let pushes: Vec<_> = (0..300).map(|_| push_to_all(&mut w, false)).collect();
+    w.commit(Command::own(opt_out_of_all()));
+    assert!(w.leader.advance_binds(w.now), "more steps follow");
+    w.run();
+    let expected: Vec<_> = pushes.into_iter().rev().map(|push| (push, TerminalSet::one(no))).collect();
+    assert_eq!(withdrawals(&w.take(link)), expected);
+}
