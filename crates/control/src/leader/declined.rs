@@ -1,12 +1,13 @@
 //! Drops the pushes that a terminal has opted out of since their release.
 //!
 //! They are found when the terminal pulls or fetches them, so an opt-out does not have to read anybody's pending pushes.
-//! Those that are in flight are withdrawn from the edge, and dropped unless it has written them.
+//! Those that are in flight are withdrawn from the edge, and dropped unless it has written them. An edge without a link
+//! writes nothing, and is told when it resumes.
 
 use std::collections::BTreeMap;
 
 use cluster_proto::{
-    AppId, DropReason, Outcome, PushId, TerminalNo, TerminalSet,
+    AppId, DropReason, Level, NodeId, Outcome, PushId, TerminalNo, TerminalSet,
     link::{Deliver, Receipt},
 };
 use fabric_core::link::Handed;
@@ -124,6 +125,23 @@ impl Declined {
             }
         }
         self.search = Some(search);
+    }
+
+    /// Returns the terminals that decline a push which their resuming edge has reported. The caller must withdraw it.
+    pub(super) fn check_reported(
+        &mut self,
+        tables: &Tables,
+        (roster, edge): (&Roster, NodeId),
+        push: PushId,
+        reported: &TerminalSet,
+    ) -> Option<TerminalSet> {
+        if tables.level() < Level::V0_4 {
+            return None;
+        }
+        let (app, whole) = tables.whole_push(push)?;
+        let targets = roster.split(&tables.declining(app, whole, reported)).remove(&edge)?;
+        *self.withdrawn.entry(push).or_default() |= &targets;
+        Some(targets)
     }
 
     /// Handles committed receipts. [`Self::settle`] must follow.

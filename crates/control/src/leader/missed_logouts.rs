@@ -1,7 +1,7 @@
 //! Finds the pushes that a resuming edge still holds despite a logout, and withdraws them again.
 //!
 //! A logout counts a push in flight as sent at once, so no periodic task repeats a Withdraw that was lost with a link.
-//! The same holds for a push that the terminal has reported to its inbox as delivered.
+//! The same holds for a push that the terminal has reported to its inbox as delivered, or has opted out of.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use cluster_proto::{
 use fabric_core::link::chunks_of_sets;
 use tables::Tables;
 
-use super::{edges::Edges, event::LinkId, output::Output, roster::Roster};
+use super::{declined::Declined, edges::Edges, event::LinkId, output::Output, roster::Roster};
 
 /// Reading the status of a push counts as one more item for each this many terminals of its audience.
 const AUDIENCE_PER_ITEM: u64 = 16 * 1024;
@@ -31,8 +31,8 @@ impl MissedLogouts {
     pub(super) fn step(
         &mut self,
         tables: &Tables,
-        roster: &Roster,
-        edge: NodeId,
+        (roster, edge): (&Roster, NodeId),
+        declined: &mut Declined,
         in_flight: &mut BTreeMap<PushId, TerminalSet>,
         mut items: usize,
     ) -> bool {
@@ -45,6 +45,9 @@ impl MissedLogouts {
                     self.found.entry(push).or_default().insert(no);
                 }
             } else if let Some((push, reported)) = in_flight.pop_last() {
+                if let Some(declining) = declined.check_reported(tables, (roster, edge), push, &reported) {
+                    self.found.insert(push, declining);
+                }
                 let reported_in = |state| &tables.targets(push, state).unwrap_or_default() & &reported;
                 let mut sent = reported_in(State::Sent);
                 if has_inboxes {

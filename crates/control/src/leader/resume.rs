@@ -1,5 +1,6 @@
 //! Rebuilds the leader's state when an edge resumes on a new link: restores the terminals, filters and pushes in flight
-//! that the edge reports, has the terminals pull that may lack a push, and repeats the withdrawals of logouts.
+//! that the edge reports, has the terminals pull that may lack a push, and repeats the withdrawals of logouts and
+//! opt-outs.
 //!
 //! This is done in steps, between which the leader serves the other edges. The edge with the fewest terminals left goes
 //! first. Until its last step an edge is not live, so nothing is delivered to it and it sends only heartbeats. Meanwhile:
@@ -44,7 +45,7 @@ pub(super) struct Restoring {
     link: LinkId,
     /// What is left of the edge's frames.
     resume: Resume,
-    /// The reported pushes in flight that have not been checked for logouts.
+    /// The reported pushes in flight that have not been checked for logouts and opt-outs.
     in_flight: BTreeMap<PushId, TerminalSet>,
     /// The part of the reported pushes that names shares.
     of_shares: BTreeMap<PushId, TerminalSet>,
@@ -106,7 +107,9 @@ impl Leader {
             self.restore_terminals(edge, reports);
             return false;
         }
-        if !edge.missed.step(&self.cx.tables, &self.roster, edge.node, &mut edge.in_flight, items) {
+        let declined = &mut self.pulls.declined;
+        if !edge.missed.step(&self.cx.tables, (&self.roster, edge.node), declined, &mut edge.in_flight, items)
+        {
             return false;
         }
         if let Some(delta) = edge.resume.filters.pop_front() {

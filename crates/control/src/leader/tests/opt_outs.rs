@@ -7,7 +7,7 @@ use cluster_proto::{
     provenance::SentBy,
 };
 
-use super::{quiet_hours::push_and_opt_out, *};
+use super::{log_out::resume, quiet_hours::push_and_opt_out, *};
 
 const OPTED_OUT: State = State::Dropped(DropReason::OptedOut);
 
@@ -40,6 +40,19 @@ fn an_opt_out_stops_a_pending_push_of_an_offline_terminal() {
     w.ask_for_page(link, no, epoch, PushId(0));
     assert_eq!(owed(w.page(link)), Some(vec![order, forced]));
     assert!(w.state_has(sale, OPTED_OUT, no));
+}
+
+#[test]
+fn an_edge_that_missed_an_opt_out_withdraws_its_pushes_before_it_may_write_again() {
+    let (mut w, link, no) = with_phone();
+    let phone = w.connect(link, w.bind("phone"));
+    let pushes = push_and_opt_out(&mut w, no);
+    let sent = controls(&resume(&mut w, Level::NEWEST, &[phone], &pushes));
+    let expected =
+        [LeaderControl::Withdrawn(vec![(pushes[0], TerminalSet::one(no))]), LeaderControl::Resumed];
+    assert!(sent.windows(2).any(|pair| pair == expected), "{sent:?}");
+    w.answer(LinkId(199), pushes[0], no, Outcome::NotWritten);
+    assert!(w.state_has(pushes[0], OPTED_OUT, no));
 }
 
 #[test]
