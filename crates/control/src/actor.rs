@@ -315,6 +315,9 @@ impl Actor {
         if self.group.take_registrations_unknown() {
             self.handle(Event::RegistrationsUnknown);
         }
+        if self.group.take_opt_outs_unknown() {
+            self.handle(Event::OptOutsUnknown);
+        }
         if let Some(Leading { unweighed_filters: cursor, .. }) = &mut self.leading {
             *cursor = cursor.as_ref().and_then(|cursor| self.group.tables().weigh_filters(cursor));
         }

@@ -348,6 +348,11 @@ impl ControlGroup {
         self.inner.progress.take_registrations_unknown()
     }
 
+    /// Whether an [`Effect::OptedOut`] was dropped since the last call because the queue was full.
+    pub fn take_opt_outs_unknown(&self) -> bool {
+        self.inner.progress.take_opt_outs_unknown()
+    }
+
     /// The last push whose hints apply has queued or dropped.
     pub fn last_hinted_push(&self) -> PushId {
         self.inner.progress.last_hinted_push()

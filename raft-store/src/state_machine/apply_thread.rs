@@ -62,6 +62,8 @@ pub(crate) struct ApplyProgress {
     credentials_unknown: Arc<AtomicBool>,
     /// Whether a hint was dropped about registrations that ended no session.
     registrations_unknown: Arc<AtomicBool>,
+    /// Whether the hint of an opt-out was dropped.
+    opt_outs_unknown: Arc<AtomicBool>,
     /// The last push whose hints are queued or dropped.
     hinted: Arc<AtomicU64>,
 }
@@ -80,6 +82,11 @@ impl ApplyProgress {
     /// The same for hints about registrations that ended no session.
     pub(crate) fn take_registrations_unknown(&self) -> bool {
         self.registrations_unknown.swap(false, Ordering::Relaxed)
+    }
+
+    /// Whether the hint of an opt-out was dropped since the last call.
+    pub(crate) fn take_opt_outs_unknown(&self) -> bool {
+        self.opt_outs_unknown.swap(false, Ordering::Relaxed)
     }
 
     pub(crate) fn last_hinted_push(&self) -> PushId {
@@ -234,7 +241,7 @@ impl Thread {
     /// Queues the hints for the leader without waiting, because apply must not block on the leader's work.
     ///
     /// A hint that does not fit is dropped, and found again by a rescan of the tables (I7). If no rescan would find it,
-    /// `credentials_unknown` or `registrations_unknown` informs the leader.
+    /// a flag of [`ApplyProgress`] informs the leader.
     fn pass_on_hints(&mut self, is_proposed_here: bool) {
         if self.effects.is_closed() {
             return self.hints.clear();
@@ -255,6 +262,7 @@ impl Thread {
                 | Effect::SignedOut(_)
                 | Effect::Registered(..)
                 | Effect::AttributesChanged(_) => Some(&self.progress.credentials_unknown),
+                Effect::OptedOut(..) => Some(&self.progress.opt_outs_unknown),
                 _ => None,
             };
             if !effect::try_send(&self.effects, hint) {

@@ -99,6 +99,13 @@ impl Declined {
         self.to_search |= &roster.bound_among(terminals);
     }
 
+    /// Like [`Self::search_for`], for all connected terminals.
+    pub(super) fn search_for_all(&mut self, roster: &Roster) {
+        for edge in roster.by_edge().values() {
+            self.to_search |= &edge.bound;
+        }
+    }
+
     pub(super) fn is_searching(&self) -> bool {
         self.search.is_some() || !self.to_search.is_empty()
     }

@@ -118,6 +118,8 @@ pub enum Event {
     CredentialsUnknown,
     /// Hints of registrations that ended no session were lost.
     RegistrationsUnknown,
+    /// Hints of opt-outs were lost: any connected terminal may have opted out.
+    OptOutsUnknown,
     /// The answer to a proposal.
     Applied(Token, Answer),
     /// This node was certainly leader at this (monotonic) time.

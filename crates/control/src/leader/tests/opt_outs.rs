@@ -69,6 +69,18 @@ fn an_opt_out_withdraws_a_queued_push_and_drops_it_unless_the_edge_has_written_i
 }
 
 #[test]
+fn an_opt_out_whose_hint_is_lost_withdraws_only_from_its_terminal() {
+    let (mut w, link, no) = with_phone();
+    w.register(&["tv"]);
+    w.online(link, "phone");
+    w.online(link, "tv");
+    let push = push_to_all(&mut w, false);
+    w.commit_unseen(Command::own(opt_out_of_all()));
+    w.event(Event::OptOutsUnknown);
+    assert_eq!(withdrawals(&w.take(link)), [(push, TerminalSet::one(no))]);
+}
+
+#[test]
 fn an_opt_out_withdraws_from_the_end_of_the_queue() {
     let (mut w, link, no) = with_phone();
     w.online(link, "phone");
