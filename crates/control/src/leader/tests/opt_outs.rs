@@ -32,6 +32,22 @@ fn opt_out_of_all() -> CommandBody {
 }
 
 #[test]
+fn an_opt_out_stops_an_inherited_push_of_level_8_which_counts_as_sent() {
+    let mut w = World::new();
+    w.apply(CommandBody::Raise { level: Level::V0_3, settings: ClusterSettings::default() });
+    let no = w.register(&["phone"])[0];
+    let push = push_to_all(&mut w, false);
+    w.change_leader();
+    w.apply(CommandBody::Raise { level: Level::V0_4, settings: ClusterSettings::default() });
+    w.apply(opt_out_of_all());
+    let link = w.link_edge(1);
+    w.bind_request(link, "phone", 0);
+    let epoch = w.bound(link).expect("bound").epoch;
+    assert!(w.pull(link, no, epoch, PushId(0)).pushes.is_empty());
+    assert!(w.state_has(push, State::Sent, no), "the previous leader may have had it written");
+}
+
+#[test]
 fn an_opt_out_stops_a_pending_push_of_an_offline_terminal() {
     let (mut w, link, no) = with_phone();
     let [sale, order, forced] = push_and_opt_out(&mut w, no);
