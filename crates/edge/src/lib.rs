@@ -109,7 +109,7 @@ pub struct Limits {
     pub fixed_share_window: bool,
     /// A connection whose output is full is closed even if its terminal reads.
     pub disconnect_on_full_output: bool,
-    /// A CONNECT waits this long for a leader.
+    /// A CONNECT waits this long for a leader, and up to four times as long for the response of one.
     pub bind_timeout: Duration,
     /// An edge that has heard no control node on another machine for this long sends its terminals elsewhere.
     pub isolation_grace: Duration,

@@ -398,6 +398,9 @@ impl<T: Transport> Shard<T> {
                 self.arm(slot);
                 continue;
             }
+            if self.linked.shared.has_lease(now_ms) {
+                connection.session.prolong_binding(now_ms);
+            }
             // If this process was paused, packets may wait that the poller has not reported yet.
             let serial = connection.serial;
             if connection.session.is_overdue(now_ms) || self.has_late_packet(slot) {

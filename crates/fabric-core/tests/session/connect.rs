@@ -189,6 +189,25 @@ fn an_unsupported_version_is_answered_and_other_bytes_before_connect_only_in_ver
 }
 
 #[test]
+fn a_connect_that_has_a_leader_outlasts_the_wait_for_a_silent_edge_but_not_for_ever() {
+    let waiting_until = |end_ms: u64| {
+        let mut terminal =
+            Terminal::new(SessionConfig { bind_timeout_ms: 5_000, ..SessionConfig::default() });
+        terminal.connect(connect(V5));
+        terminal.authenticate();
+        for now_ms in (0..end_ms).step_by(1_000) {
+            terminal.session.prolong_binding(EdgeMs(now_ms));
+            assert_eq!(terminal.tick(now_ms), []);
+        }
+        terminal
+    };
+    assert_eq!(connack(&waiting_until(16_000).bind(bound())).reason, Reason::SUCCESS);
+    let mut terminal = waiting_until(20_000);
+    terminal.session.prolong_binding(EdgeMs(20_000));
+    assert_eq!(connack(&terminal.tick(20_000)).reason, Reason::SERVER_UNAVAILABLE);
+}
+
+#[test]
 fn connect_and_binding_have_to_come_in_time() {
     let mut terminal = Terminal::new(SessionConfig::default());
     assert_eq!(terminal.session.deadline(), Some(EdgeMs(10_000)));

@@ -13,10 +13,15 @@ use crate::mqtt::{
     reason::{self, AuthRefusal, CloseCause, Denial, Reason},
 };
 
+/// How often the wait for a binding starts again. The leader may wait 10 s for the edge of the terminal's last connection,
+/// and must then commit that edge's end.
+const PROLONGATIONS_MAX: u8 = 3;
+
 /// What CONNECT asked for, until it is answered.
 #[derive(Debug)]
 pub(super) struct Opening {
     pub(super) deadline_ms: EdgeMs,
+    prolongations: u8,
     /// `None`: it was empty, and the edge gives one.
     pub(super) client_id: Option<TerminalId>,
     clean_start: bool,
@@ -71,6 +76,7 @@ impl<M: MessageHandle> Session<M> {
         let session_expiry_s_asked = session_expiry_asked(&connect, &self.cx);
         let opening = Opening {
             deadline_ms: at.ms.saturating_add(self.cx.config.bind_timeout_ms),
+            prolongations: 0,
             client_id: client_id.clone(),
             clean_start: connect.clean_start,
             session_expiry_s_asked,
@@ -125,6 +131,18 @@ impl<M: MessageHandle> Session<M> {
             let session_expiry_s = opening.session_expiry_s;
             self.stage = Stage::Binding(opening);
             out.push(Action::Bind { clean_start, session_expiry_s, will });
+        }
+    }
+
+    /// Gives an overdue [`Action::Bind`] more time. Call it before [`Self::handle_timeout`] if the edge has a leader, which
+    /// may be waiting for the end of the terminal's last connection.
+    pub fn prolong_binding(&mut self, now_ms: EdgeMs) {
+        if let Stage::Binding(opening) = &mut self.stage
+            && opening.deadline_ms <= now_ms
+            && opening.prolongations < PROLONGATIONS_MAX
+        {
+            opening.prolongations += 1;
+            opening.deadline_ms = now_ms.saturating_add(self.cx.config.bind_timeout_ms);
         }
     }
 

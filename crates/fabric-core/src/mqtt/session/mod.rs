@@ -53,7 +53,7 @@ use super::{
 pub struct SessionConfig {
     /// Time from the network connection to CONNECT.
     pub connect_timeout_ms: u64,
-    /// Time from CONNECT to the binding; then CONNECT is refused as server unavailable.
+    /// Time from CONNECT to the binding; then CONNECT is refused as server unavailable. See [`Session::prolong_binding`].
     pub bind_timeout_ms: u64,
     /// Longest keep alive; 0: any, and none. Only MQTT 5 can be told of a shorter one, so only there it is enforced.
     pub keep_alive_s_max: u16,
