@@ -59,8 +59,9 @@ pub enum Deliver {
     /// A QoS 0 message. From [`crate::Level::V0_3`] on, the leader sends these here instead of on the transient stream.
     Transient(Order, Transient),
     /// The response to [`super::PublishBody::Relay`], sent after all pushes up to its position. An error means that the
-    /// message was relayed but not retained. It is also the response, never an error, to an accepted push that has
-    /// best-effort subscribers on its publisher's edge. Needs [`crate::Level::V0_3`].
+    /// message was relayed but not retained, except that from [`crate::Level::V0_4`], `Unavailable` means that the
+    /// edge must relay it. It is also the response, never an error, to an accepted push that has best-effort subscribers
+    /// on its publisher's edge. Needs [`crate::Level::V0_3`].
     Relayed(Order, Published),
     /// A session reply that must be ordered among the pushes: a page of retained messages that was read, or a
     /// subscription change that took effect, after this push and before the next. Needs [`crate::Level::V0_3`].

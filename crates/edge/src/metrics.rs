@@ -42,7 +42,7 @@ pub(crate) const PUBLISHES: &str = "carillon_edge_publishes_total";
 pub(crate) const PUBLISHES_DENIED: &str = "carillon_edge_publishes_denied_total";
 /// Outcomes put in the outbox.
 pub(crate) const RECEIPTS: &str = "carillon_edge_receipts_total";
-/// QoS 0 messages dropped, by `reason`: `slow-reader`, `shard-full`, `hub-full`, `no-leader`, `taken-over`, `quiet-hours`.
+/// QoS 0 messages dropped, by `reason`: `slow-reader`, `shard-full`, `hub-full`, `no-leader`, `taken-over`, `quiet-hours`, `refused`.
 pub(crate) const TRANSIENT_DROPPED: &str = "carillon_edge_transient_dropped_total";
 /// Retained QoS 0 messages that could not be kept: too many wait, or the leader refuses (a quota).
 pub(crate) const RETAIN_REFUSED: &str = "carillon_edge_retain_refused_total";

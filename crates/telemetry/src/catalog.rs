@@ -493,7 +493,7 @@ const MESSAGES: &[Metric] = &[
     ),
     counter(
         "carillon_edge_transient_dropped_total",
-        "`reason`: `slow-reader`, `shard-full`, `hub-full`, `no-leader`, `taken-over`, `quiet-hours`",
+        "`reason`: `slow-reader`, `shard-full`, `hub-full`, `no-leader`, `taken-over`, `quiet-hours`, `refused`",
         "QoS 0 messages that this edge dropped.",
     ),
     counter("carillon_edge_retain_refused_total", "", "Retained QoS 0 messages that could not be stored."),

@@ -388,6 +388,18 @@ pub(super) fn published(
         (Some(publisher), _) if topic.is_some() => {
             dispatch.precedence.answered(publisher, cx.tables.applied().last_push);
         }
+        // The disk is full, so the edge relays the QoS 0 message itself when it is answered. The answer must therefore
+        // follow the deliveries of the earlier messages.
+        (Some(publisher), &Ok(Applied::Done))
+            if refused == Some(RefuseReason::Quota)
+                && cx.tables.level() >= Level::V0_4
+                && edges.on(link).is_some_and(|(_, edge)| edge.speaks(Level::V0_4)) =>
+        {
+            let last_push = cx.tables.applied().last_push;
+            dispatch.precedence.raise(publisher, last_push);
+            let answer = Published { seq, result: Err(RefuseReason::Unavailable) };
+            return dispatch.answer_after(last_push, link, publisher, answer);
+        }
         // Without a position, the edge puts the next QoS 0 messages behind all pushes that it has seen.
         (Some(publisher), _) => dispatch.precedence.raise(publisher, cx.tables.applied().last_push),
         (None, _) => {}

@@ -388,10 +388,14 @@ impl Linked {
             Deliver::Relayed(order, answer) => {
                 self.transients.note_dispatched(order.position);
                 self.publishes.set_relayed_order(answer.seq, order);
-                counter!(names::RETAIN_REFUSED).increment(u64::from(answer.result.is_err()));
-                self.link
-                    .machine
-                    .handle_published(Published { result: Ok(PublishOutcome::Accepted), ..answer });
+                let result = match answer.result {
+                    dropped @ Err(RefuseReason::Unavailable) => dropped,
+                    relayed => {
+                        counter!(names::RETAIN_REFUSED).increment(u64::from(relayed.is_err()));
+                        Ok(PublishOutcome::Accepted)
+                    }
+                };
+                self.link.machine.handle_published(Published { result, ..answer });
             }
             Deliver::Reply(after, reply) => {
                 self.replied_after = after;

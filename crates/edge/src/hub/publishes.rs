@@ -3,7 +3,7 @@
 use std::{collections::HashMap, sync::atomic::Ordering};
 
 use cluster_proto::{
-    EdgeMs, TerminalId,
+    EdgeMs, Level, TerminalId,
     event::Witnessed,
     link::{
         AppReceipts, Inbound, Order, Publish, PublishBody, PublishOutcome, PublishResult, RefuseReason,
@@ -25,8 +25,8 @@ use crate::{
 
 /// Publishes kept while they wait for their commit; beyond, PUBLISH is refused (quota exceeded).
 pub(super) const PUBLISHES_MAX: usize = 64 * 1024;
-/// Bytes of publishes that wait for their commit; beyond, PUBLISH is refused (quota exceeded), and a retained one with
-/// QoS 0 is not kept.
+/// Bytes of publishes that wait for their commit; beyond, PUBLISH is refused (quota exceeded), or dropped if it has
+/// QoS 0.
 const PUBLISHES_LEN_MAX: usize = 256 * 1024 * 1024;
 
 /// While this many bundles or single publishes wait for their commits, shards collect small bundles for a moment.
@@ -58,7 +58,7 @@ enum What {
     Asked(RequestNo),
     /// Sessions of that connection's shard wait for a bundle.
     Bundle(Askers),
-    /// A QoS 0 message for the log, which is relayed without it if it is refused.
+    /// A QoS 0 message for the log.
     Relay(RequestNo, Box<Untracked>),
     /// Below level 8, a retained message with QoS 0: nobody waits, but what comes behind it does.
     Retain,
@@ -242,11 +242,19 @@ impl Publisher<'_> {
         let message = shown.message.message().clone();
         let size = message.size();
         let ttl_ms = shown.expires_at_ms.map(|expires| expires.ms_since(self.cx.now_ms));
-        let pending = PendingPublish { conn, what: What::Relay(request, Box::new(shown.clone())), size };
+        let is_retained = message.retain;
         let body = PublishBody::Relay { message, ttl_ms, after: shown.order.after };
+        let pending = PendingPublish { conn, what: What::Relay(request, Box::new(shown)), size };
         if !self.push_publish(pending, terminal, body) {
-            self.transients.relay_unlogged(self.cx, self.link, conn, request, shown);
+            self.count_unlogged(is_retained);
+            self.cx.respond(conn, ToShard::Published(conn, request, Err(RefuseReason::Quota)));
         }
+    }
+
+    /// Counts a QoS 0 message that the log has not taken. It is dropped, because it could overtake earlier messages.
+    fn count_unlogged(&mut self, is_retained: bool) {
+        counter!(names::RETAIN_REFUSED).increment(u64::from(is_retained));
+        self.cx.count_dropped("refused");
     }
 
     pub(super) fn retain(
@@ -368,10 +376,7 @@ impl Publisher<'_> {
                     self.transients.relayed(self.cx, conn, request, message.order);
                 }
                 // Only `Unavailable` arrives behind the deliveries of the earlier messages.
-                Err(reason)
-                    if reason != RefuseReason::Unavailable
-                        && self.link.group_level() >= Some(Level::V0_4) =>
-                {
+                Err(reason) if reason != RefuseReason::Unavailable && self.link.group_level() >= Some(Level::V0_4) => {
                     self.count_unlogged(message.message.message().retain);
                     self.cx.respond(conn, ToShard::Published(conn, request, result));
                 }

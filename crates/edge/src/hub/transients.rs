@@ -85,7 +85,7 @@ impl Transients {
         }
     }
 
-    /// The log has not taken a QoS 0 message. Subscribers still get it, but it is not retained.
+    /// Relays a QoS 0 message that the log has not taken. It is not retained, and below level 9 it may overtake.
     pub(super) fn relay_unlogged(
         &mut self,
         cx: &mut Context,

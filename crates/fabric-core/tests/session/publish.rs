@@ -211,6 +211,18 @@ fn qos_0_stays_in_the_log_until_a_message_is_answered_on_the_link_that_carried_i
 }
 
 #[test]
+fn qos_0_stays_in_the_log_behind_a_message_that_the_edge_had_no_room_for() {
+    let mut terminal = ordering();
+    terminal.session.follow_earlier_connection();
+    let first = in_log(&terminal.publish(publish(QOS0, 0, "a")));
+    let refused = Err(RefuseReason::Quota);
+    assert_eq!(terminal.answer(|session, at, out| session.handle_published(at, first, refused, out)), []);
+    let second = in_log(&terminal.publish(publish(QOS0, 0, "a")));
+    terminal.published(second, PublishOutcome::Accepted);
+    assert!(matches!(terminal.publish(publish(QOS0, 0, "a"))[..], [Action::Relay { .. }]));
+}
+
+#[test]
 fn a_steady_stream_of_qos_0_leaves_the_log_again() {
     let mut terminal = ordering();
     terminal.session.follow_earlier_connection();

@@ -208,6 +208,23 @@ fn on_a_full_disk_pushes_are_refused_and_what_frees_something_is_taken() {
 }
 
 #[test]
+fn on_a_full_disk_a_qos_0_message_for_the_log_is_answered_among_the_deliveries() {
+    let mut w = World::new();
+    w.apply(CommandBody::Raise { level: Level::V0_4, settings: ClusterSettings::default() });
+    w.register(&["tv-1"]);
+    let a = w.link_edge(1);
+    let earlier = w.push_to(&["tv-1"]);
+    w.take(a);
+    w.leader.set_refusing(true);
+    let body =
+        PublishBody::Relay { message: published("news", Qos::AtMostOnce), ttl_ms: None, after: PushId(0) };
+    let seq = w.next_seq(a, Lane::Publish);
+    w.event(Event::Publish(a, Publish { seq, terminal: terminal("publisher"), body }));
+    let Some(Sent::Deliver(Deliver::Relayed(order, answer))) = w.take(a).pop() else { panic!("no answer") };
+    assert_eq!((order.after, answer.result), (earlier, Err(RefuseReason::Unavailable)));
+}
+
+#[test]
 fn a_refusal_whose_answer_was_lost_is_a_refusal_when_it_is_asked_again_also_of_another_leader() {
     let mut w = World::with(ClusterSettings { retained_max: 1, ..Default::default() });
     let a = w.link_edge(1);

@@ -234,7 +234,8 @@ impl<M: MessageHandle> Live<M> {
     fn acknowledge(&mut self, cx: &Context, out: &mut Vec<Action<M>>) -> Result<(), CloseCause> {
         while let Some(Answer { packet_id, qos, reason }) = self.inbound.pop_answered() {
             if qos == Qos::AtMostOnce {
-                if !self.inbound.has_messages() {
+                // A refusal may arrive ahead of the deliveries of earlier messages.
+                if !reason.is_error() && !self.inbound.has_messages() {
                     self.sequence.left_log();
                 }
                 continue;
