@@ -271,7 +271,7 @@ pub(super) fn outbound(tables: &impl Read, no: TerminalNo) -> Result<Vec<Outboun
             match stage {
                 OutboundStage::Received => received.push(delivery),
                 OutboundStage::Begun => begun.push(delivery),
-                // Replaced meanwhile: that came live.
+                // Only the last value of a topic is stored.
                 OutboundStage::Sent => sent.extend(kept.map(|_| delivery)),
             }
             continue;
