@@ -386,7 +386,7 @@ impl Shares {
         self.found_begun.push((held, cx.tables.session(held.member).map(|it| it.session)));
     }
 
-    /// Returns the pushes whose exchange has ended without PUBLISH, and drops those whose session has ended.
+    /// Returns the pushes whose exchange has ended without PUBLISH, and settles those whose session has ended.
     pub(super) fn check_found_begun(&mut self, cx: &Context, is_selected: impl Fn(TerminalNo) -> bool) {
         self.found_begun.retain(|&(SharedInFlight { push, share, member }, session)| {
             if !is_selected(member) {
@@ -402,11 +402,7 @@ impl Shares {
                 self.turns.not_written(share, push, member);
             } else {
                 self.turns.settled(share, push);
-                self.drops.extend(receipts(
-                    cx,
-                    vec![(push, share)],
-                    Outcome::Dropped(DropReason::SessionGone),
-                ));
+                self.drops.extend(receipts(cx, vec![(push, share)], outcome_of_begun(cx)));
             }
             false
         });
@@ -434,7 +430,7 @@ impl Shares {
     /// [MQTT-4.8.2-5]: what it had begun goes to nobody else.
     fn member_session_ended(&mut self, cx: &mut Context, member: TerminalNo) {
         let begun = self.turns.session_ended(member);
-        self.drops.extend(receipts(cx, begun, Outcome::Dropped(DropReason::SessionGone)));
+        self.drops.extend(receipts(cx, begun, outcome_of_begun(cx)));
     }
 
     /// Returns the drops that must be proposed before the shares are served again.
@@ -450,6 +446,11 @@ fn reclaim(roster: &Roster, held: SharedInFlight, assignment: Option<Assignment>
         true => Deliver::Reclaim(held, assignment),
         false => Deliver::WithdrawShared(held),
     }
+}
+
+/// Returns the outcome of a push whose exchange has ended with a member's session. The member may have the push.
+fn outcome_of_begun(cx: &Context) -> Outcome {
+    if cx.tables.level() >= Level::V0_4 { Outcome::Sent } else { Outcome::Dropped(DropReason::SessionGone) }
 }
 
 /// `held`: as (push, share).

@@ -430,6 +430,26 @@ fn what_a_member_had_begun_is_dropped_when_its_next_session_gets_the_same_tempor
 }
 
 #[test]
+fn from_level_9_the_leader_settles_a_begun_push_as_sent_when_its_holders_session_ends() {
+    let mut w = World::new();
+    w.apply(CommandBody::Raise { level: Level::V0_4, settings: ClusterSettings::default() });
+    let (a, b) = (w.link_edge(1), w.link_edge(2));
+    let binds = vec![(a, w.lasting("m-1")), (b, w.lasting("m-2"))];
+    let (share, clients) = members(&mut w, binds, Qos::ExactlyOnce);
+    let push = w.push_news(Qos::ExactlyOnce);
+    // The second exchange keeps apply from settling the push.
+    for member in &clients {
+        let step = Step::Begin { push, target: share };
+        w.step(member.link, ExchangeStep { no: member.no(), bind_no: member.bind_no, packet_id: 3, step });
+    }
+    let holder = w.leader.shares.holder(share, push);
+    let holder = clients.iter().find(|member| Some(member.no()) == holder).expect("a holder");
+    w.unbind(holder, 60);
+    w.online(holder.link, holder.id.as_str());
+    assert!(w.state_has(push, State::Sent, share));
+}
+
+#[test]
 fn a_member_that_reconnects_at_once_returns_only_the_qos_2_pushes_that_it_has_not_written() {
     let (mut w, share, first, second) = two(false, Qos::ExactlyOnce);
     let pushes: Vec<_> = (0..4).map(|_| w.push_news(Qos::ExactlyOnce)).collect();
