@@ -32,14 +32,13 @@ pub(crate) fn open(txn: &mut Txn<'_>, open: &OpenSession) -> Result<Applied, Sto
             Ok(Applied::Unfinished)
         }
         ExistingSession { no: Some(no), row: Some(row), is_own }
-            if (if is_own { row.present } else { !open.clean_start && row.expiry_s > 0 })
-                && must_wait(txn, no, &row)? =>
+            if (if is_own { row.present } else { resumes(txn, open, &row) }) && must_wait(txn, no, &row)? =>
         {
             Ok(Applied::Unfinished)
         }
         // The same CONNECT again: a proposal may be repeated around a leader change.
         ExistingSession { no: Some(no), row: Some(row), is_own: true } => go_on(txn, no, row, open, true),
-        ExistingSession { no: Some(no), row: Some(mut row), .. } if !open.clean_start && row.expiry_s > 0 => {
+        ExistingSession { no: Some(no), row: Some(mut row), .. } if resumes(txn, open, &row) => {
             row.present = !imported::take_resubscribe(txn, no, &row)?;
             let will = wills::replaced(txn, no, &mut row)?;
             let answer = go_on(txn, no, row, open, false)?;
@@ -63,6 +62,14 @@ pub(crate) fn open(txn: &mut Txn<'_>, open: &OpenSession) -> Result<Applied, Sto
             Ok(answers::changed(txn, no, &row))
         }
     }
+}
+
+/// Returns whether a CONNECT resumes the session of an earlier connection. The leader removes an expired session only at
+/// its next tick or later.
+fn resumes(txn: &Txn<'_>, open: &OpenSession, row: &SessionRow) -> bool {
+    let has_expired =
+        txn.level() >= Level::V0_4 && row.ends_at_ms().is_some_and(|at_ms| at_ms <= txn.now_ms());
+    !open.clean_start && row.expiry_s > 0 && !has_expired
 }
 
 /// Returns whether a session cannot be resumed in this entry. While the terminal is cut off, the session would repeat

@@ -1,6 +1,7 @@
-//! Tests the MQTT state in the tables: exchanges, retained messages, wills and shared subscriptions.
+//! Tests the MQTT state in the tables: exchanges, retained messages, sessions, wills and shared subscriptions.
 
 mod exchanges;
 mod retained;
+mod sessions;
 mod shares;
 mod wills;
