@@ -106,13 +106,30 @@ impl Settling {
         if self.offline_from < self.offline_upto && flight.is_known() {
             let (pushes, next) = cx.tables.pending_qos0(self.offline_from, self.offline_upto, limit);
             self.offline_from = next;
-            for push in pushes {
-                let Some(pending) = cx.tables.targets(push, State::Pending) else { continue };
-                flight.settle_offline(cx, withheld, push, &pending);
-                flight.handed.add(push, &flight.roster.bound_among(&pending));
-            }
+            drop_offline(cx, flight, withheld, pushes);
         }
         self.offline_position().is_some() && flight.is_known()
+    }
+
+    /// Does the work of [`Self::settle_offline`] out of turn for pushes whose expiry is proposed next, so that they do not
+    /// count as expired for offline terminals.
+    pub(super) fn settle_offline_before_expiry(
+        &self,
+        cx: &mut Context,
+        flight: &mut InFlightPushes<'_>,
+        withheld: &mut Withheld,
+        due: &[PushId],
+    ) {
+        if self.offline_from >= self.offline_upto {
+            return;
+        }
+        let pushes = due
+            .iter()
+            .flat_map(|push| cx.tables.dispatched_as(*push))
+            .filter(|id| self.offline_from < *id && *id <= self.offline_upto)
+            .flat_map(|id| cx.tables.pending_qos0(PushId(id.0 - 1), id, 1).0)
+            .collect();
+        drop_offline(cx, flight, withheld, pushes);
     }
 
     /// The push after which that work continues, unless it is finished.
@@ -124,5 +141,19 @@ impl Settling {
 
     pub(super) fn retry(&mut self, drop: Receipt) {
         *self.failed_drops.entry((drop.push, drop.outcome)).or_default() |= &drop.terminals;
+    }
+}
+
+/// Drops QoS 0 pushes of earlier leaders for the terminals that are offline, and counts them as handed to the others.
+fn drop_offline(
+    cx: &mut Context,
+    flight: &mut InFlightPushes<'_>,
+    withheld: &mut Withheld,
+    pushes: Vec<PushId>,
+) {
+    for push in pushes {
+        let Some(pending) = cx.tables.targets(push, State::Pending) else { continue };
+        flight.settle_offline(cx, withheld, push, &pending);
+        flight.handed.add(push, &flight.roster.bound_among(&pending));
     }
 }

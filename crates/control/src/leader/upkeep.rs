@@ -101,10 +101,20 @@ impl Leader {
     fn step(&mut self, task: PeriodicTask) {
         if let Some((push, body, waiting)) = self.costly_proposal(task) {
             self.periodic_tasks.under_way(self.cx.now, self.cx.tables.applied(), task);
+            self.prepare_expiry(&waiting);
             self.cx.out.propose_resolved(push, body, waiting);
         } else if let Some((body, waiting)) = self.proposal(task, self.periodic_tasks.limit(task)) {
             self.periodic_tasks.under_way(self.cx.now, self.cx.tables.applied(), task);
+            self.prepare_expiry(&waiting);
             self.cx.out.propose(Command::own(body), waiting);
+        }
+    }
+
+    /// Proposes what must precede a step in the log, if the step expires pushes.
+    fn prepare_expiry(&mut self, waiting: &Waiting) {
+        if let Waiting::Expired(_, due) = waiting {
+            let flight = &mut InFlightPushes::new(&self.roster, &mut self.handed, &mut self.shares);
+            self.settling.settle_offline_before_expiry(&mut self.cx, flight, &mut self.withheld, due);
         }
     }
 

@@ -208,3 +208,17 @@ fn a_new_leader_drops_an_inherited_qos_0_push_only_when_all_edges_have_resumed()
     assert!(w.state_has(push, State::Pending, nos[0]));
     assert!(w.state_has(push, State::Dropped(cluster_proto::DropReason::Offline), nos[1]));
 }
+
+#[test]
+fn a_qos_0_push_that_runs_out_during_a_failover_is_dropped_for_an_offline_terminal() {
+    let mut w = World::new();
+    let no = w.register(&["tv-1"])[0];
+    w.link_edge(1);
+    w.commit_unseen(Command::own(CommandBody::AcceptPush(accept(terminals(&["tv-1"]), Qos::AtMostOnce))));
+    let push = w.tables.applied().last_push;
+    w.now.wall_ms += 11_000;
+    w.change_leader();
+    w.relink(1, Vec::new(), Vec::new());
+    w.pass(1_000);
+    assert!(w.state_has(push, State::Dropped(cluster_proto::DropReason::Offline), no));
+}
