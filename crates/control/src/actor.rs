@@ -447,10 +447,20 @@ impl Actor {
         // if the Bind overtook it.
         if writes.iter().any(|(_, request)| request.body.bind().is_some()) {
             self.take_queued_effects().await;
+            self.renew_lease();
         }
         self.session_requests(
             writes.into_iter().map(|(link, request)| Event::Session(link, request)).collect(),
         );
+    }
+
+    fn renew_lease(&mut self) {
+        // Read first, so that a pause of this process cannot extend the lease.
+        let now_ms = self.mono_ms();
+        let Some(leading) = &mut self.leading else { return };
+        let led = self.group.last_led().filter(|(term, _)| *term == leading.term);
+        let left = led.map_or(Duration::ZERO, |(_, ago)| self.group.lease().saturating_sub(ago));
+        leading.leader.set_lease(now_ms + left.as_millis() as u64);
     }
 
     fn session_requests(&mut self, events: Vec<Event>) {
@@ -510,6 +520,8 @@ impl Actor {
     fn handle_at(&mut self, now: Now, event: Event) {
         if let Event::LinkClosed(link) = event {
             self.sessions.forget(link);
+        } else if matches!(event, Event::Tick) {
+            self.renew_lease();
         }
         if let Some(leading) = &mut self.leading {
             if matches!(event, Event::Tick) {

@@ -212,6 +212,12 @@ impl ControlGroup {
         leadership::last_led(&self.inner.raft.metrics().borrow_watched(), &self.inner.clock)
     }
 
+    /// Returns how long after [`Self::last_led`] the quorum refuses other candidates, unless the leader hands over or its
+    /// port refuses connections.
+    pub fn lease(&self) -> Duration {
+        self.inner.lease
+    }
+
     /// The current log time, in which the tables store all times. [`Tables::true_ms`] converts it to wall-clock time.
     pub fn now_ms(&self) -> u64 {
         self.inner.clock.now_ms()

@@ -227,9 +227,9 @@ impl Binder<'_> {
                 return self.queue.wait_for_loss(key, loss);
             }
         }
-        // The last connection's SUBSCRIBE may be creating a session, and a leader without a quorum may have a successor that
+        // The last connection's SUBSCRIBE may be creating a session, and a leader without a lease may have a successor that
         // has created one.
-        let may_have_session = self.roster.edges.is_cut_off()
+        let may_have_session = self.roster.edges.may_have_successor(self.cx.now)
             || is_newer_than_log(&self.cx.tables, &job.asked.bind)
             || self.lanes.is_changing(key)
             || no.and_then(|no| self.cx.tables.session(no)).is_some();

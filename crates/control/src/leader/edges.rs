@@ -203,6 +203,8 @@ pub(super) struct Edges {
     pub(super) losses: Losses,
     /// No majority answers: edges are not greeted.
     cut_off: bool,
+    /// See [`super::Leader::set_lease`].
+    lease_until_ms: u64,
     /// Since when this leader has had a majority, so that edges could link, in monotonic time.
     reachable_since_ms: u64,
     timeouts: Timeouts,
@@ -223,6 +225,7 @@ impl Edges {
             ticked_ms: cx.now.mono_ms,
             losses: Losses::default(),
             cut_off: false,
+            lease_until_ms: u64::MAX,
             reachable_since_ms: cx.now.mono_ms,
             timeouts,
         }
@@ -498,8 +501,13 @@ impl Edges {
         silent
     }
 
-    pub(super) fn is_cut_off(&self) -> bool {
-        self.cut_off
+    /// Returns whether another leader may have been elected.
+    pub(super) fn may_have_successor(&self, now: Now) -> bool {
+        self.cut_off || now.mono_ms >= self.lease_until_ms
+    }
+
+    pub(super) fn set_lease(&mut self, until_ms: u64) {
+        self.lease_until_ms = until_ms;
     }
 
     pub(super) fn set_cut_off(&mut self, cut_off: bool) {

@@ -319,6 +319,11 @@ impl Leader {
         self.roster.edges.set_cut_off(cut_off);
     }
 
+    /// Sets the monotonic time until which the quorum elects no other leader. After that time, every Bind needs a commit.
+    pub fn set_lease(&mut self, until_ms: u64) {
+        self.roster.edges.set_lease(until_ms);
+    }
+
     /// Sets how many items one step of a resume restores, so that a simulation with few terminals takes several steps.
     pub fn set_resume_step(&mut self, items: usize) {
         self.resume_step = items.max(1);

@@ -206,3 +206,21 @@ fn connection_counts_are_incomplete_after_a_failover_until_every_edge_is_steady(
     w.now.mono_ms += RESUME_GRACE_MS;
     assert!(is_complete(&mut w));
 }
+
+#[test]
+fn a_clean_session_needs_a_commit_once_the_leaders_lease_has_ended() {
+    let mut w = World::new();
+    let link = w.link_edge(1);
+    w.leader.set_lease(w.now.mono_ms + 400);
+    w.commits = false;
+    w.bind_request(link, "tv-1", 0);
+    assert!(w.bound(link).is_some());
+    // No tick comes first, as after a pause of the process.
+    w.now.mono_ms += 400;
+    w.bind_request(link, "tv-2", 0);
+    assert!(w.bound(link).is_none(), "a successor may have revoked the credential");
+    while !w.held.is_empty() {
+        w.commit_held();
+    }
+    assert!(w.bound(link).is_some());
+}
