@@ -37,6 +37,7 @@ for bug in "${bugs[@]}"; do
   case $bug in
     wakes-* | fallback-*) from=2000000 ;;
     people-*) from=3000000 ;;
+    exact-*) from=10000000 ;;
     *) from=0 ;;
   esac
   found=$(CARILLON_BUG=$bug "$scratch/carillon-simulate" search --minutes 1 --from "$from" --no-shrink 2>/dev/null |
