@@ -8,7 +8,7 @@ use cluster_proto::{
     wake::{Form, WakeChange, WakeOptions},
 };
 use tables::{
-    Applied, Refusal,
+    Applied, Effect, Refusal,
     world::{
         id, message,
         store::{Store, accept, set},
@@ -90,6 +90,20 @@ fn an_opt_out_follows_its_user_in_every_spelling() {
     assert_eq!(out(&store), set([2, 4]));
     list(&mut store, "sales", OptOut::Alias("Zoe\u{308}".to_owned()), false);
     assert_eq!(out(&store), set([2]), "it is also listed by its id");
+}
+
+#[test]
+fn terminals_that_get_an_opted_out_alias_are_named_in_one_hint() {
+    let mut store = store(3);
+    store.apply(CommandBody::Raise { level: Level::V0_4, settings: Default::default() });
+    list(&mut store, "sales", OptOut::Alias("ann".to_owned()), true);
+    let names = vec![OptOut::Alias("cy".to_owned())];
+    store.apply(CommandBody::Audience(AudienceChange::SetOptOuts { app: APP, names, is_out: true }));
+    let terminals = [(0, "ann"), (1, "bo"), (2, "cy")]
+        .map(|(n, alias)| NewTerminal { id: id(n), tags: None, alias: Some(alias.to_owned()) })
+        .into();
+    store.apply(CommandBody::RegisterTerminals { app: APP, terminals });
+    assert!(matches!(&store.effects[..], [Effect::OptedOut(APP, hinted)] if *hinted == set([1, 3])));
 }
 
 #[test]

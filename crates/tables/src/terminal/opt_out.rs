@@ -216,6 +216,19 @@ fn notify_leader(txn: &mut Txn<'_>, app: AppId, opted_out: &RoaringBitmap) {
     }
 }
 
+/// Like [`notify_leader`], for a terminal that has a new alias. The terminals of one command share a hint.
+pub(super) fn notify_leader_of(txn: &mut Txn<'_>, app: AppId, no: TerminalNo) {
+    if txn.level() < Level::V0_4 {
+        return;
+    }
+    match txn.effects.iter_mut().rfind(|effect| !matches!(effect, Effect::AttributesChanged(_))) {
+        Some(Effect::OptedOut(of, terminals)) if *of == app => {
+            terminals.insert(no);
+        }
+        _ => txn.effects.push(Effect::OptedOut(app, TerminalSet::one(no))),
+    }
+}
+
 fn begin_indexing(
     txn: &mut Txn<'_>,
     app: AppId,
@@ -246,7 +259,7 @@ pub(crate) fn index_step(
         let row = txn.read::<TerminalRow>(&keys::terminal(no))?;
         let names = row.as_ref().map(|row| (&row.id, row.attributes.alias.as_ref()));
         match category {
-            None => index(txn, app, no, names)?,
+            None => _ = index(txn, app, no, names)?,
             Some(category) => {
                 let categories = categories::index(txn, app, no, &entries(names))?;
                 // The terminal may have lost its alias between the opt-out and this step.
@@ -331,20 +344,25 @@ pub(crate) fn index_spellings(txn: &mut Txn<'_>) -> Result<(), StoreError> {
 /// The id and alias that a terminal has from now on; absent: it is deleted.
 pub(super) type Names<'a> = Option<(&'a TerminalId, Option<&'a String>)>;
 
-/// A terminal is new, has another alias, or is deleted.
+/// A terminal is new, has another alias, or is deleted. Returns whether any list matches it now.
 pub(super) fn follow(
     txn: &mut Txn<'_>,
     app: AppId,
     no: TerminalNo,
     names: Names<'_>,
-) -> Result<(), StoreError> {
+) -> Result<bool, StoreError> {
+    let mut is_out = false;
     if txn.agreed.has_categories && categories::is_used(txn, app)? {
-        categories::index(txn, app, no, &entries(names))?;
+        is_out = !categories::index(txn, app, no, &entries(names))?.is_empty();
     }
-    if is_used(txn, app)? { index(txn, app, no, names) } else { Ok(()) }
+    if is_used(txn, app)? {
+        is_out |= index(txn, app, no, names)?;
+    }
+    Ok(is_out)
 }
 
-fn index(txn: &mut Txn<'_>, app: AppId, no: TerminalNo, names: Names<'_>) -> Result<(), StoreError> {
+/// Updates the index of the general list, and returns whether that list matches the terminal.
+fn index(txn: &mut Txn<'_>, app: AppId, no: TerminalNo, names: Names<'_>) -> Result<bool, StoreError> {
     let mut is_out = false;
     if let Some((id, alias)) = names {
         let mut aliases = Vec::new();
@@ -362,5 +380,5 @@ fn index(txn: &mut Txn<'_>, app: AppId, no: TerminalNo, names: Names<'_>) -> Res
     } else {
         set.remove(no.0);
     }
-    Ok(())
+    Ok(is_out)
 }

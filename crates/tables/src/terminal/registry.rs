@@ -161,7 +161,9 @@ fn relabel(
     attributes::follow(txn, row.app, no, &row.attributes, &attributes)?;
     if attributes.alias != row.attributes.alias {
         sign_ins::alias_changed(txn, row.app, no, &row.attributes, &attributes)?;
-        opt_out::follow(txn, row.app, no, Some((&row.id, attributes.alias.as_ref())))?;
+        if opt_out::follow(txn, row.app, no, Some((&row.id, attributes.alias.as_ref())))? {
+            opt_out::notify_leader_of(txn, row.app, no);
+        }
         if row.attributes.alias.is_some() {
             log_out(txn, row.app, no)?;
             super::departures::record(txn, row.app, &TerminalSet::one(no), false)?;
