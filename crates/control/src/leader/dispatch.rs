@@ -10,9 +10,10 @@ mod mutes;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use cluster_proto::{
-    AppId, LeaderMs, Level, Message, NodeId, PushHead, PushId, PushKind, Qos, TerminalNo, TerminalSet,
+    AppId, DropReason, LeaderMs, Level, Message, NodeId, Outcome, PushHead, PushId, PushKind, Qos,
+    TerminalNo, TerminalSet,
     limits::{INLINE_PAYLOAD_LEN_MAX, SMALL_AUDIENCE_MAX},
-    link::{Deliver, Published, PushDelivery, SessionReply, Timing},
+    link::{Deliver, Published, PushDelivery, Receipt, SessionReply, Timing},
 };
 use tables::effect::{AcceptedPush, RelayedMessage};
 
@@ -20,6 +21,7 @@ use self::mutes::Mutes;
 use super::{
     collapse,
     context::Context,
+    drops,
     edges::Edges,
     event::LinkId,
     in_flight::InFlightPushes,
@@ -41,7 +43,7 @@ pub(super) struct Dispatch {
     /// Every hint up to this push has arrived or is lost. A rescan stops here: later pushes would overtake the QoS 0
     /// messages between them, which are in no table.
     hinted: PushId,
-    /// Hints up to this push may name terminals from which it was taken back since.
+    /// Hints up to this push may name terminals from which it was taken back since, or that have opted out.
     outdated: PushId,
     /// Terminals that were bound while the hints up to a push were on their way. Their old session may have ended since
     /// those hints were made. Only the second set grows, so that the first is forgotten even under steady load.
@@ -98,6 +100,11 @@ impl Dispatch {
             *upto = last_push;
             *nos |= terminals;
         }
+    }
+
+    /// Notes that the hints up to `last_push` may precede an opt-out whose own hint is lost.
+    pub(super) fn distrust_all_hints(&mut self, last_push: PushId) {
+        self.outdated = last_push;
     }
 
     /// Returns the terminals of an edge that have missed a push while the edge was being restored.
@@ -260,12 +267,36 @@ impl Dispatcher<'_> {
             let (pushes, looked_upto) = self.cx.tables.accepted_after(self.state.last, last, RESCAN_MAX);
             for push in &pushes {
                 self.state.precedence.rescanned(push.head.id());
-                self.dispatch(push);
+                self.dispatch_late(push);
             }
             if !self.state.waits {
                 // What is not in the tables had no audience, or is purged already.
                 self.state.last = self.state.last.max(looked_upto);
             }
+        }
+    }
+
+    /// Dispatches a push from the tables, but drops it for the connected terminals that have opted out since its release.
+    /// The search after their opt-out has only found what was in flight.
+    fn dispatch_late(&mut self, push: &AcceptedPush) {
+        if self.state.waits || push.message.kind != PushKind::Identity {
+            return self.dispatch(push);
+        }
+        let bound = self.flight.roster.bound_among(&push.pending);
+        let terminals = self.cx.tables.declining(push.message.app, push.of, &bound);
+        if terminals.is_empty() {
+            return self.dispatch(push);
+        }
+        let mut wanted = push.clone();
+        wanted.pending -= &terminals;
+        self.dispatch(&wanted);
+        if !self.state.waits {
+            let outcome = Outcome::Dropped(DropReason::OptedOut);
+            drops::propose(
+                self.cx,
+                self.withheld,
+                vec![Receipt { push: push.head.id(), outcome, terminals }],
+            );
         }
     }
 

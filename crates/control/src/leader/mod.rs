@@ -262,7 +262,10 @@ impl Leader {
             Event::Registered(app, terminals) => self.unbinder().registered(app, terminals),
             Event::RegistrationsUnknown => self.roster.missed_registrations.note(),
             Event::CredentialsUnknown => edges.close_all(&mut cx.out),
-            Event::OptOutsUnknown => self.pulls.declined.search_for_all(&self.roster),
+            Event::OptOutsUnknown => {
+                self.dispatch.distrust_all_hints(cx.tables.applied().last_push);
+                self.pulls.declined.search_for_all(&self.roster);
+            }
             Event::Applied(token, result) => self.applied(token, result),
             Event::Confirmed(at_ms) => self.cluster.confirmed(at_ms),
             Event::Ask(question) => self.answer(question),

@@ -97,6 +97,31 @@ fn an_opt_out_whose_hint_is_lost_withdraws_only_from_its_terminal() {
 }
 
 #[test]
+fn a_push_that_is_dispatched_after_an_opt_out_is_dropped() {
+    for is_push_hint_lost in [true, false] {
+        let (mut w, link, no) = with_phone();
+        let tv = w.register(&["tv"])[0];
+        w.online(link, "phone");
+        w.online(link, "tv");
+        let options = vec![AcceptOption::SentBy(SentBy::new("shop"))];
+        let body = CommandBody::accept_push(accept(Audience::All, Qos::AtLeastOnce), options);
+        let (_, hints) = w.commit_unseen(Command::own(body));
+        let push = w.tables.applied().last_push;
+        if is_push_hint_lost {
+            w.apply(opt_out_of_all());
+            w.event(Event::Rescan(push));
+        } else {
+            w.commit_unseen(Command::own(opt_out_of_all()));
+            w.event(Event::OptOutsUnknown);
+            w.hint(hints);
+            w.run();
+        }
+        assert_eq!(w.leader.handed.of(push), TerminalSet::one(tv));
+        assert!(w.state_has(push, OPTED_OUT, no));
+    }
+}
+
+#[test]
 fn an_opt_out_withdraws_from_the_end_of_the_queue() {
     let (mut w, link, no) = with_phone();
     w.online(link, "phone");
