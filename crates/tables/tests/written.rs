@@ -56,9 +56,9 @@ fn only_the_terminals_of_ended_connections_end_as_sent_whatever_settles_the_push
 }
 
 #[test]
-fn many_lost_edges_do_not_push_out_the_record_of_the_first() {
-    let mut store = store(30);
-    let pushes: Vec<_> = (1..=20)
+fn each_of_many_lost_edges_counts_for_exactly_its_own_pushes() {
+    let mut store = store(60);
+    let pushes: Vec<_> = (1..=50)
         .map(|no| {
             let upto = store.push(PushKind::Identity, Audience::All);
             store.apply(CommandBody::ConnectionsLost { terminals: set([no]), upto });
@@ -67,7 +67,20 @@ fn many_lost_edges_do_not_push_out_the_record_of_the_first() {
         .collect();
     for (push, first) in [(pushes[0], 1), (pushes[15], 16)] {
         store.apply(recall(push));
-        assert_eq!(store.tables.targets(push, State::Sent), Some(set(first..=20)));
+        assert_eq!(store.tables.targets(push, State::Sent), Some(set(first..=50)));
+    }
+}
+
+#[test]
+fn a_terminal_that_is_lost_repeatedly_counts_up_to_its_highest_push() {
+    let mut store = store(3);
+    let pushes = [(); 3].map(|()| store.push(PushKind::Identity, Audience::All));
+    for (terminals, upto) in [(set([1, 2]), pushes[0]), (set([2]), pushes[1]), (set([2, 3]), pushes[0])] {
+        store.apply(CommandBody::ConnectionsLost { terminals, upto });
+    }
+    for (push, sent) in pushes.into_iter().zip([set([1, 2, 3]), set([2]), set([])]) {
+        store.apply(recall(push));
+        assert_eq!(store.tables.targets(push, State::Sent).unwrap_or_default(), sent);
     }
 }
 

@@ -16,10 +16,6 @@ use crate::{
     storage::{blocks::by_block, db::Read, error::StoreError, keys, txn::Txn, value::decode_set},
 };
 
-/// The most rows of lost connections that a block keeps. Beyond that, the terminals of the oldest row join the next, and
-/// so count for more pushes. Apply depends on this.
-const ROWS_PER_BLOCK_MAX: usize = 32;
-
 impl Tables {
     /// Returns whether the tables record every ended connection that may have written this push or wave. They do from
     /// level 9 on.
@@ -48,22 +44,33 @@ pub(crate) fn record(txn: &mut Txn<'_>, push: PushId, terminals: &TerminalSet) -
     WakeSet::Written.add(txn, push.id, &pending)
 }
 
-/// Applies `ConnectionsLost`.
+/// Applies `ConnectionsLost`. A terminal stays only in the row of its highest push, which covers the others. So the rows
+/// of a block are disjoint, and together hold at most the block.
 pub(crate) fn record_lost(
     txn: &mut Txn<'_>,
     terminals: &TerminalSet,
     upto: PushId,
 ) -> Result<Applied, StoreError> {
     let oldest = txn.push_id(txn.head.oldest_push);
-    for (block, part) in by_block(&terminals.bitmap()) {
-        *txn.set_mut(keys::lost_connections(block, upto))? |= part;
-        let rows = txn.keys(&keys::lost_in_block(block), ROWS_PER_BLOCK_MAX + 1)?;
-        if rows.len() > ROWS_PER_BLOCK_MAX {
-            // An empty set is deleted.
-            let terminals = std::mem::take(txn.set_mut(rows[0].clone())?);
-            if keys::push_in(&rows[0])? >= oldest {
-                *txn.set_mut(rows[1].clone())? |= terminals;
+    for (block, mut part) in by_block(&terminals.bitmap()) {
+        let mut outdated = Vec::new();
+        txn.scan_prefix(&keys::lost_in_block(block), &mut |key, bytes| {
+            let (last, recorded) = (keys::push_in(key)?, decode_set(key, bytes)?);
+            if last >= upto {
+                part -= recorded;
+            } else if last < oldest {
+                outdated.push((last, recorded));
+            } else if !recorded.is_disjoint(&part) {
+                outdated.push((last, recorded & &part));
             }
+            Ok(true)
+        })?;
+        for (last, terminals) in outdated {
+            // An empty set is deleted.
+            *txn.set_mut(keys::lost_connections(block, last))? -= terminals;
+        }
+        if !part.is_empty() {
+            *txn.set_mut(keys::lost_connections(block, upto))? |= part;
         }
     }
     extend_to(txn, upto);
