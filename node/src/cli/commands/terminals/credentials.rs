@@ -1,16 +1,20 @@
 //! `carillon terminal credential`.
 
-use std::{io::Write as _, path::Path, time::Duration};
+use std::{
+    io::{Read, Write as _},
+    path::Path,
+    time::Duration,
+};
 
 use cluster_grpc::admin;
 use serde_json::json;
 
-use super::Permissions;
+use super::{Permissions, registration};
 use crate::{
     cli::{
         Failure,
         client::{self, Client, rpc},
-        input::terminal_list::List,
+        input::{format::Format, terminal_list::List},
         output::Out,
     },
     private_file::PrivateFile,
@@ -82,7 +86,19 @@ pub(super) async fn credentials(
     })
 }
 
-pub(super) fn ids(mut list: List<'_>) -> Result<Vec<String>, String> {
+/// Reads the ids in a file, or in `stdin` if the path is `-`.
+pub(super) fn read_ids(
+    path: &Path,
+    format: Option<Format>,
+    stdin: impl Read + Send + 'static,
+) -> Result<Vec<String>, String> {
+    match path.as_os_str() == "-" {
+        true => ids(List::new(stdin, format)?),
+        false => ids(registration::open(path, format)?),
+    }
+}
+
+fn ids(mut list: List<'_>) -> Result<Vec<String>, String> {
     let mut ids = Vec::new();
     while let Some(terminal) = list.next() {
         ids.push(without_spaces(terminal?.id).map_err(|why| format!("line {}: {why}", list.line()))?);
@@ -139,5 +155,10 @@ mod tests {
         assert_eq!(id_lines("tv-1\r\n\n  tv-2\n"), Ok(vec!["tv-1".to_owned(), "tv-2".to_owned()]));
         assert!(id_lines("id\ntv 2").expect_err("space").starts_with("line 2:"));
         assert!(id_lines("\n").is_err());
+    }
+
+    #[test]
+    fn a_dash_reads_the_ids_from_standard_input() {
+        assert_eq!(read_ids(Path::new("-"), None, &b"tv-1\n"[..]), Ok(vec!["tv-1".to_owned()]));
     }
 }

@@ -19,7 +19,7 @@ use serde_json::json;
 use self::{
     address::AddressArgs,
     connections::unregistered,
-    credentials::{CredentialOptions, credential, credentials, ids, without_spaces},
+    credentials::{CredentialOptions, credential, credentials, read_ids, without_spaces},
     inspect::{get, list, subscriptions},
     profile::ProfileArgs,
     registration::FileOptions,
@@ -185,7 +185,8 @@ pub(super) enum TerminalCommand {
         /// How long the credential is valid
         #[arg(long, value_name = "DURATION", default_value = "24h", value_parser = parse_duration)]
         ttl: Duration,
-        /// Issue credentials for the ids in this file: one per line, or in any format that `terminal register` accepts
+        /// Issue credentials for the ids in this file (- for standard input): one per line, or in any format that
+        /// `terminal register` accepts
         #[arg(long, value_name = "IDS", requires = "out")]
         from_file: Option<PathBuf>,
         /// The format of --from-file; without it, the format is detected and ambiguous lines are refused
@@ -310,7 +311,7 @@ pub(super) async fn run(command: TerminalCommand, client: &mut Client, out: &mut
             credentials(&ids, &file, &CredentialOptions { ttl, may }, client, out).await
         }
         TerminalCommand::Credential { ttl, may, from_file: Some(list), format, out: Some(file), .. } => {
-            let ids = registration::open(&list, format).and_then(ids);
+            let ids = read_ids(&list, format, std::io::stdin());
             let ids = ids.map_err(|why| Failure::Refused(format!("{}: {why}", list.display())))?;
             credentials(&ids, &file, &CredentialOptions { ttl, may }, client, out).await
         }
