@@ -1,7 +1,8 @@
 import type { Status } from '../../api/types';
-import { count } from '../../lib/format';
 import { startInWords } from '../../lib/plan';
+import { recallInWords } from '../../lib/recall';
 import { href } from '../../lib/router';
+import { useSession } from '../../lib/session';
 import { phaseOf } from '../../lib/states';
 import { visible } from '../../lib/text';
 import { Badge, Chip, Time } from '../../ui/marks';
@@ -21,13 +22,15 @@ export const Labels = ({ labels }: { labels: Status['labels'] }) => (
   </>
 );
 
-export const RecallEffect = ({ delivered }: { delivered: string }) => (
-  <p class="muted">
-    Apps that use a Carillon library remove the notifications that were already delivered ({count(delivered)}) when they
-    next connect or fetch their inbox. Messages already written to a connection may still arrive. A recall cannot be
-    undone.
-  </p>
-);
+export function RecallEffect({ delivered }: { delivered: string }) {
+  const { caller } = useSession();
+  return (
+    <p class="muted">
+      {recallInWords(delivered, caller.level)} Messages already written to a connection may still arrive. A recall
+      cannot be undone.
+    </p>
+  );
+}
 
 export const senderOf = ({ sender, fromTerminal }: Status): string =>
   fromTerminal ? 'a terminal or bridge' : visible(sender);
