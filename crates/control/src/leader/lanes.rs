@@ -429,7 +429,7 @@ pub(super) fn published(
 pub(super) fn receipts(
     cx: &mut Context,
     roster: &Roster,
-    shares: &Shares,
+    shares: &mut Shares,
     withheld: &mut Withheld,
     link: LinkId,
     mut receipts: Receipts,
@@ -444,7 +444,7 @@ pub(super) fn receipts(
         items.retain(|item| item.outcome != Outcome::Unacknowledged);
     }
     shares.screen(&mut items);
-    let steps = receipts.steps.clone();
+    let steps = shares.screen_steps(cx, roster, (origin.edge, link), &receipts);
     let body = CommandBody::RecordReceipts { items, steps };
     let waiting = Waiting::Receipts(origin.edge, link, receipts);
     cx.out.propose(Command { origin: Some(origin), body }, waiting);

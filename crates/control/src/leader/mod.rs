@@ -219,7 +219,7 @@ impl Leader {
             Event::Session(link, request) => self.session(link, request),
             Event::Publish(link, publish) => self.publish(link, publish),
             Event::Receipts(link, receipts) => {
-                lanes::receipts(cx, &self.roster, &self.shares, &mut self.withheld, link, receipts)
+                lanes::receipts(cx, &self.roster, &mut self.shares, &mut self.withheld, link, receipts)
             }
             Event::Transient(link, transient, order, detour) => {
                 self.relay.relay(cx, &self.roster, &mut self.shares, link, &transient, order);
@@ -391,7 +391,9 @@ impl Leader {
                     self.bundle_answered(&bundle, &result);
                 }
             }
+            Waiting::FailedSteps(batch, steps) => self.shares.steps_answered(cx, batch, &steps, true),
             Waiting::Receipts(node, link, mut receipts) => {
+                self.shares.steps_answered(cx, (link, receipts.seq), &receipts.steps, result.is_ok());
                 let flight = &mut InFlightPushes::new(&self.roster, &mut self.handed, &mut self.shares);
                 if lanes::receipts_committed(cx, flight, (node, link), &mut receipts, &result) {
                     self.binds.receipts_applied(node, receipts.seq);

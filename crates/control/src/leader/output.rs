@@ -3,7 +3,9 @@
 use cluster_proto::{
     AppId, Incarnation, NodeId, PushId, TerminalId, TerminalNo, TerminalSet,
     bundle::Bundle,
-    link::{Deliver, LeaderControl, Receipt, Receipts, RefuseReason, SessionReply, SessionReplyBody},
+    link::{
+        Deliver, ExchangeStep, LeaderControl, Receipt, Receipts, RefuseReason, SessionReply, SessionReplyBody,
+    },
 };
 use fabric_core::link::Unanswered;
 use raft_store::{Command, CommandBody};
@@ -36,6 +38,8 @@ pub(super) enum Waiting {
     /// A part of the bundle with this sequence number, and which one.
     PublishedPart((LinkId, u64), usize),
     Receipts(NodeId, LinkId, Receipts),
+    /// The steps of a batch, by link and sequence number, whose outcome is unknown until this proposal is applied.
+    FailedSteps((LinkId, u64), Vec<ExchangeStep>),
     Expired(PeriodicTask, Vec<PushId>),
     Dropped(Vec<Receipt>),
     Cancelled(PushId, oneshot::Sender<Answer>),

@@ -30,7 +30,7 @@ pub(crate) fn topics(txn: &mut Txn<'_>, terminals: &RoaringBitmap, state: State)
 }
 
 /// Settles a share's push whose QoS 2 exchange has ended with a member's session, unless another member has an exchange for
-/// it too. That happens if the first member's Begin was committed after the leader had given the push to the second.
+/// it too. That happens if, below level 9, a member's Begin was committed after the push had gone to another.
 pub(crate) fn begun_for_share(txn: &mut Txn<'_>, push: PushId, share: TerminalNo) -> Result<(), StoreError> {
     if handed_out::holder(txn, push, share)?.is_none()
         && let Some(mut push) = PushSets::open(txn, push)?

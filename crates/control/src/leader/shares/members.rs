@@ -395,7 +395,7 @@ impl Shares {
             if self.turns.holder(share, push) != Some(member) {
                 return false;
             }
-            if cx.tables.begun_by(push, share).is_some() {
+            if self.begins.contains_key(&(push, share)) || cx.tables.begun_by(push, share).is_some() {
                 return true;
             }
             if cx.tables.session(member).map(|it| it.session) == session {

@@ -9,6 +9,7 @@
 //!
 //! On a link of level 9, small messages travel in bundles, and the edge returns credit for each acknowledgement.
 
+mod begins;
 mod bundles;
 mod members;
 
@@ -60,7 +61,9 @@ pub(super) struct Shares {
     /// See [`Self::take_drops`].
     drops: Vec<Receipt>,
     last_assignment: Option<Assignment>,
-    /// The held pushes whose exchange was found in the tables. Such an exchange may end without a receipt.
+    /// By push and share. Bounded by the batches of receipts that are being committed.
+    begins: BTreeMap<(PushId, TerminalNo), begins::ProposedBegin>,
+    /// The held pushes whose exchange was found in the tables or in `begins`. Such an exchange may end without a receipt.
     found_begun: Vec<(SharedInFlight, Option<SessionId>)>,
 }
 
@@ -183,9 +186,9 @@ impl Shares {
     ) {
         let push = row.head.id();
         // The leader misses a committed Begin if the link or the response was lost, or if an earlier leader received it.
-        if may_be_begun
+        if (may_be_begun || self.begins.contains_key(&(push, share)))
             && self.turns.holder(share, push).is_none()
-            && let Some(member) = cx.tables.begun_by(push, share)
+            && let Some(member) = self.begun_by(cx, push, share)
         {
             handed.add_one(push, share);
             self.turns.claim(share, push, member, true);

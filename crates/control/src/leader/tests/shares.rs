@@ -1,5 +1,6 @@
 //! Tests delivery to shared subscriptions.
 
+mod begins;
 mod resume;
 mod windows;
 
@@ -432,7 +433,6 @@ fn what_a_member_had_begun_is_dropped_when_its_next_session_gets_the_same_tempor
 #[test]
 fn from_level_9_the_leader_settles_a_begun_push_as_sent_when_its_holders_session_ends() {
     let mut w = World::new();
-    w.apply(CommandBody::Raise { level: Level::V0_4, settings: ClusterSettings::default() });
     let (a, b) = (w.link_edge(1), w.link_edge(2));
     let binds = vec![(a, w.lasting("m-1")), (b, w.lasting("m-2"))];
     let (share, clients) = members(&mut w, binds, Qos::ExactlyOnce);
@@ -442,6 +442,7 @@ fn from_level_9_the_leader_settles_a_begun_push_as_sent_when_its_holders_session
         let step = Step::Begin { push, target: share };
         w.step(member.link, ExchangeStep { no: member.no(), bind_no: member.bind_no, packet_id: 3, step });
     }
+    w.apply(CommandBody::Raise { level: Level::V0_4, settings: ClusterSettings::default() });
     let holder = w.leader.shares.holder(share, push);
     let holder = clients.iter().find(|member| Some(member.no()) == holder).expect("a holder");
     w.unbind(holder, 60);

@@ -1,0 +1,96 @@
+//! Ensures, from level 9, that only one member's session can resume the QoS 2 PUBLISH of a share's push ([MQTT-4.8.2-5]).
+//!
+//! A `Begin` can reach the log after the end of its connection, and its edge may be lost before it sends `Complete`. So
+//! the leader decides when it proposes the step. If another member may have the push, the exchange is recorded as ending
+//! without PUBLISH. Otherwise the push is given to no other member until the tables show the step's outcome.
+
+use cluster_proto::{
+    Level, NodeId, PushId, TerminalNo,
+    link::{ExchangeStep, Receipts, Step},
+};
+use raft_store::{Command, CommandBody};
+
+use super::Shares;
+use crate::leader::{context::Context, event::LinkId, output::Waiting, roster::Roster};
+
+/// A `Begin` for a share that is on its way into the log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct ProposedBegin {
+    member: TerminalNo,
+    /// The link and sequence number of its batch.
+    batch: (LinkId, u64),
+}
+
+impl Shares {
+    /// Returns the steps to propose for a batch: the edge's own, and a `Receive` after each `Begin` that is too late.
+    pub(in crate::leader) fn screen_steps(
+        &mut self,
+        cx: &Context,
+        roster: &Roster,
+        (node, link): (NodeId, LinkId),
+        receipts: &Receipts,
+    ) -> Vec<ExchangeStep> {
+        let mut steps = Vec::with_capacity(receipts.steps.len());
+        for step in &receipts.steps {
+            steps.push(*step);
+            let Some((push, share)) = share_begun_in(step).filter(|_| cx.tables.level() >= Level::V0_4)
+            else {
+                continue;
+            };
+            let is_contested = match self.turns.holder(share, push).or_else(|| self.begun_by(cx, push, share))
+            {
+                Some(holder) => holder != step.no,
+                // An earlier leader may have given the push to a member whose edge has yet to resume.
+                None => !roster.edges.all_told() && !roster.is_bound_at(step.no, node),
+            };
+            if !is_contested {
+                self.begins
+                    .insert((push, share), ProposedBegin { member: step.no, batch: (link, receipts.seq) });
+            } else if cx.tables.is_pending(push, share) {
+                steps.push(ExchangeStep { step: Step::Receive, ..*step });
+            }
+        }
+        steps
+    }
+
+    /// Handles the result of proposing a batch. A failed proposal may still be committed, but not after a later entry.
+    pub(in crate::leader) fn steps_answered(
+        &mut self,
+        cx: &mut Context,
+        batch: (LinkId, u64),
+        steps: &[ExchangeStep],
+        is_applied: bool,
+    ) {
+        if self.begins.is_empty() {
+            return;
+        }
+        if !is_applied {
+            let waiting = Waiting::FailedSteps(batch, steps.to_vec());
+            return cx.out.propose_until_applied(Command::own(CommandBody::Nothing), waiting);
+        }
+        for step in steps {
+            if let Some(key) = share_begun_in(step)
+                && self.begins.get(&key) == Some(&ProposedBegin { member: step.no, batch })
+            {
+                self.begins.remove(&key);
+            }
+        }
+        // Apply ignores the steps of a connection that has lost its session.
+        self.check_found_begun(cx, |member| {
+            steps.iter().any(|step| step.no == member && share_begun_in(step).is_some())
+        });
+    }
+
+    /// Returns the member whose exchange for a share's push is proposed or committed.
+    pub(super) fn begun_by(&self, cx: &Context, push: PushId, share: TerminalNo) -> Option<TerminalNo> {
+        self.begins.get(&(push, share)).map(|begin| begin.member).or_else(|| cx.tables.begun_by(push, share))
+    }
+}
+
+/// Returns the push and the share, if the step begins a delivery for a share.
+fn share_begun_in(step: &ExchangeStep) -> Option<(PushId, TerminalNo)> {
+    match step.step {
+        Step::Begin { push, target } if target != step.no && !push.is_retained() => Some((push, target)),
+        Step::Begin { .. } | Step::Receive | Step::Complete => None,
+    }
+}
