@@ -73,6 +73,9 @@ pub enum EdgeControl {
     /// Frees places in the windows of shares' members before the receipts are committed. It gets no reply, and is not
     /// resent. Needs [`Level::V0_4`].
     Credits(Vec<Credit>),
+    /// Part of the resume: the edge's last sequence number in [`Lane::Publish`]. Later numbers carry no messages of
+    /// connections that had ended before the resume. Needs [`Level::V0_4`].
+    LastPublish(u64),
 }
 
 /// The pushes that a member of shares has just acknowledged, or that need no acknowledgement.

@@ -69,6 +69,8 @@ pub(super) struct Edge {
     heard_ms: u64,
     /// One lease after the edge last resumed, in monotonic time.
     just_resumed_until_ms: u64,
+    /// From [`EdgeControl::LastPublish`] on the present link. An edge below level 9 does not send it.
+    last_publish: Option<u64>,
     phase: Phase,
     /// It has told this leader whom it holds, or began anew since.
     pub(super) told: bool,
@@ -116,6 +118,7 @@ impl Edge {
             lost_at_ms: now.mono_ms,
             heard_ms: now.mono_ms,
             just_resumed_until_ms: now.mono_ms + timeouts.lease_ms,
+            last_publish: None,
             phase: Phase::Unlinked,
             told: false,
             is_ending: false,
@@ -147,6 +150,11 @@ impl Edge {
     /// Whether its lanes may still bring what it has read while it had no link.
     pub(super) fn has_just_resumed(&self, now: Now) -> bool {
         now.mono_ms < self.just_resumed_until_ms
+    }
+
+    /// Returns whether the edge may have read this frame of its publish lane before it resumed.
+    pub(super) fn is_publish_backlog(&self, now: Now, seq: u64) -> bool {
+        self.last_publish.map_or_else(|| self.has_just_resumed(now), |last| seq <= last)
     }
 
     /// Returns whether the edge will report the end of each connection that holds a session, unless it is declared dead. One
@@ -364,6 +372,7 @@ impl Edges {
         let edge = self.edges.get_mut(&node)?;
         edge.heard_ms = cx.now.mono_ms;
         edge.phase = Phase::Resuming(Resume::default());
+        edge.last_publish = None;
         let welcome = Welcome {
             leader: cx.term.leader,
             term: cx.term.number,
@@ -425,6 +434,7 @@ impl Edges {
             (EdgeControl::AssignedInFlight(held), Phase::Resuming(resume)) => {
                 resume.shared.extend(held.into_iter().map(|(held, assignment)| (held, Some(assignment))));
             }
+            (EdgeControl::LastPublish(seq), Phase::Resuming(_)) => edge.last_publish = Some(seq),
             (EdgeControl::InFlight(items), Phase::Resuming(resume)) => resume.in_flight.push_back(items),
             _ => {}
         }

@@ -21,6 +21,7 @@ impl Leader {
             EdgeControl::Version(_)
             | EdgeControl::Bindings(_)
             | EdgeControl::InFlight(_)
+            | EdgeControl::LastPublish(_)
             | EdgeControl::SharedInFlight(_)
             | EdgeControl::AssignedInFlight(_) => edges.note(node, frame),
             EdgeControl::Listeners(_) | EdgeControl::Draining | EdgeControl::Intake(_) => {

@@ -194,7 +194,7 @@ impl Lanes {
     ) {
         let Publish { seq, terminal, body } = publish;
         let Some(origin) = origin(&roster.edges, link, Lane::Publish, seq) else { return };
-        let refused = match is_superseded(cx, roster, origin.edge, &terminal, &body) {
+        let refused = match is_superseded(cx, roster, &origin, &terminal, &body) {
             true => Some(RefuseReason::Stale),
             false => self.refuses(cx.now, quotas, &body),
         };
@@ -333,7 +333,7 @@ fn is_stored(message: &Message) -> bool {
 fn is_superseded(
     cx: &Context,
     roster: &Roster,
-    from: NodeId,
+    origin: &Origin,
     terminal: &TerminalId,
     body: &PublishBody,
 ) -> bool {
@@ -343,12 +343,13 @@ fn is_superseded(
     else {
         return false;
     };
-    may_be_superseded(cx, roster, from) && is_replaced(cx, roster, from, message.app, terminal)
+    may_be_superseded(cx, roster, origin) && is_replaced(cx, roster, origin.edge, message.app, terminal)
 }
 
-fn may_be_superseded(cx: &Context, roster: &Roster, from: NodeId) -> bool {
+fn may_be_superseded(cx: &Context, roster: &Roster, origin: &Origin) -> bool {
+    let from = origin.edge;
     // An older edge does not wait for the messages of a connection before it reports the end.
-    let has_any = |edge: &Edge| edge.has_just_resumed(cx.now) || roster.has_replaced(from);
+    let has_any = |edge: &Edge| edge.is_publish_backlog(cx.now, origin.seq) || roster.has_replaced(from);
     roster.edges.get(from).is_some_and(|edge| has_any(edge) && edge.speaks(Level::V0_3))
         && cx.tables.level() >= Level::V0_3
 }

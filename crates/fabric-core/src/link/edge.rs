@@ -93,11 +93,8 @@ pub struct EdgeLink {
     was_welcomed: bool,
     /// The address of this link, or attempt.
     dialled: String,
-    /// Whether the leader of this link understands the numbers of a share's assignments. An earlier leader may have
-    /// sent some even if this one does not.
-    has_assignments: bool,
-    /// Whether that leader understands [`Outcome::Unacknowledged`].
-    has_unacknowledged: bool,
+    /// The level of this link. An earlier leader may have numbered a share's assignments even if this one does not.
+    level: Level,
     lease: Lease,
     /// When Hello was sent: Welcome tells the leader's time.
     greeted_ms: EdgeMs,
@@ -134,8 +131,7 @@ impl EdgeLink {
             term: (0, now_ms),
             was_welcomed: false,
             dialled: String::new(),
-            has_assignments: false,
-            has_unacknowledged: false,
+            level: Level::V0_1,
             lease: Lease::default(),
             greeted_ms: now_ms,
             leader_clock: LeaderClock::default(),
@@ -258,8 +254,7 @@ impl EdgeLink {
         if self.state != EdgeState::Dialing {
             return;
         }
-        self.has_assignments = level >= Level::V0_3;
-        self.has_unacknowledged = level >= Level::V0_4;
+        self.level = level;
         self.state = EdgeState::Greeting;
         self.deadline_ms = now_ms + GREETING_TIMEOUT_MS;
         self.greeted_ms = now_ms;
@@ -367,17 +362,18 @@ impl EdgeLink {
         if self.state != EdgeState::Resuming {
             return;
         }
-        if !self.has_assignments {
+        if self.level < Level::V0_3 {
             self.outbox.forget_assignments();
             shared.iter_mut().for_each(|(_, assignment)| *assignment = None);
         }
         for (push, set) in self.outbox.uncommitted() {
             *in_flight.entry(push).or_default() |= &set;
         }
-        if !self.has_unacknowledged {
+        if self.level < Level::V0_4 {
             self.outbox.forget_unacknowledged();
         }
-        let frames = report_frames::resume(bindings, filters, in_flight, &shared);
+        let last_publish = (self.level >= Level::V0_4).then_some(self.publishes.last_seq());
+        let frames = report_frames::resume(bindings, filters, in_flight, &shared, last_publish);
         self.outputs.extend(frames.into_iter().map(EdgeOutput::Control));
     }
 
@@ -407,9 +403,7 @@ impl EdgeLink {
 
     /// A PUBLISH for the log, built with its sequence; `None` when the lane is full: stop reading from publishers.
     pub fn publish(&mut self, build: impl FnOnce(u64) -> Publish) -> Option<u64> {
-        let seq = self.publishes.push(build)?;
-        self.send_publishes();
-        Some(seq)
+        self.publishes.push(build).inspect(|_| self.send_publishes())
     }
 
     /// The end of a QoS 2 exchange for the log. Never refused: whoever published has a bounded number of exchanges
@@ -429,7 +423,7 @@ impl EdgeLink {
 
     /// The same of a share.
     pub fn share_receipt(&mut self, push: PushId, outcome: Outcome, share: TerminalNo) {
-        let outcome = if self.has_assignments { outcome } else { outcome.without_assignment() };
+        let outcome = if self.level >= Level::V0_3 { outcome } else { outcome.without_assignment() };
         if self.is_understood(outcome) {
             self.outbox.add_of_share(push, outcome, share);
         }
@@ -438,7 +432,7 @@ impl EdgeLink {
     fn is_understood(&self, outcome: Outcome) -> bool {
         // Until it resumes, the edge does not know its next leader.
         let is_linked = matches!(self.state, EdgeState::Resuming | EdgeState::Live);
-        outcome != Outcome::Unacknowledged || self.has_unacknowledged || !is_linked
+        outcome != Outcome::Unacknowledged || self.level >= Level::V0_4 || !is_linked
     }
 
     /// A step of a QoS 2 exchange, behind the outcomes and steps before it. It is committed when

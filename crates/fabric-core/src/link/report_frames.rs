@@ -18,6 +18,7 @@ pub(super) fn resume(
     all_filters: FilterDelta,
     in_flight: BTreeMap<PushId, TerminalSet>,
     shared: &[HeldForShare],
+    last_publish: Option<u64>,
 ) -> Vec<EdgeControl> {
     let unnumbered = shared.iter().filter(|(_, assignment)| assignment.is_none()).map(|(held, _)| *held);
     let numbered = shared.iter().filter_map(|&(held, assignment)| Some((held, assignment?)));
@@ -27,6 +28,7 @@ pub(super) fn resume(
         .chain(chunks_of_sets(in_flight).into_iter().map(EdgeControl::InFlight))
         .chain(chunks(unnumbered).map(EdgeControl::SharedInFlight))
         .chain(chunks(numbered).map(EdgeControl::AssignedInFlight))
+        .chain(last_publish.map(EdgeControl::LastPublish))
         .chain([EdgeControl::ResumeDone])
         .collect()
 }

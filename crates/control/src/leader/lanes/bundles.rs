@@ -33,7 +33,7 @@ impl Lanes {
         (link, origin): (LinkId, Origin),
         bundle: &Bundle<BundledPublish>,
     ) {
-        let may_be_superseded = may_be_superseded(cx, roster, origin.edge);
+        let may_be_superseded = may_be_superseded(cx, roster, &origin);
         let (mut checked, mut pushes) = (Vec::with_capacity(bundle.len()), Vec::with_capacity(bundle.len()));
         let (mut refused_bits, mut previous) = (0, None);
         for (index, (BundledPublish { terminal, ttl_ms }, message)) in bundle.iter().enumerate() {

@@ -355,3 +355,26 @@ fn a_new_connection_follows_its_terminals_relayed_message_that_waits_behind_a_re
     w.bind_request(a, "other", 0);
     assert_eq!(w.rebounds, [request]);
 }
+
+#[test]
+fn the_backlog_of_a_replaced_connection_is_refused_however_late_it_follows_the_resume() {
+    let mut w = World::new();
+    w.apply(CommandBody::Raise { level: Level::V0_4, settings: ClusterSettings::default() });
+    w.link_edge(1);
+    w.change_leader();
+    let b = w.link_edge(2);
+    w.connect(b, w.bind("publisher"));
+    let a = LinkId(150);
+    w.hello(a, 1);
+    w.event(Event::Control(a, EdgeControl::LastPublish(1)));
+    w.event(Event::Control(a, EdgeControl::ResumeDone));
+    for nonce in 0..12 {
+        for link in [a, b] {
+            w.event(Event::Control(link, EdgeControl::Heartbeat { nonce, stats: Stats::default() }));
+        }
+        w.pass(500);
+    }
+    let message = published("news", Qos::AtLeastOnce);
+    let body = PublishBody::Push { message, ttl_ms: None, exchange: None };
+    assert_eq!(w.publish(a, body), Err(RefuseReason::Stale));
+}

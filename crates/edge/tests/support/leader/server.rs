@@ -123,6 +123,7 @@ impl Server {
             | EdgeControl::Version(_)
             | EdgeControl::InFlight(_)
             | EdgeControl::Credits(_)
+            | EdgeControl::LastPublish(_)
             | EdgeControl::Intake(_) => {}
         }
         Some(())

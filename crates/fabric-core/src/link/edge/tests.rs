@@ -242,6 +242,20 @@ fn resume_tells_bindings_filters_and_in_flight_before_it_is_done() {
 }
 
 #[test]
+fn resume_names_the_last_publish_only_from_level_9() {
+    for (level, is_named) in [(Level::V0_3, false), (Level::V0_4, true)] {
+        let mut link = live_link();
+        link.handle_disconnected(EdgeMs(10));
+        link.publish_anyway(|seq| publish(seq, 0));
+        link.handle_timeout(link.poll_timeout());
+        link.handle_connected(EdgeMs(20), level);
+        link.handle_control(EdgeMs(20), welcome(Vec::new()));
+        link.resume(Vec::new(), FilterDelta::default(), BTreeMap::new(), Vec::new());
+        assert_eq!(drain(&mut link).contains(&EdgeOutput::Control(EdgeControl::LastPublish(1))), is_named);
+    }
+}
+
+#[test]
 fn a_leader_below_level_8_is_sent_no_number_of_an_assignment() {
     let mut link = live_link();
     let (share, assignment) = (TerminalNo(9), Assignment::first_of(1));
