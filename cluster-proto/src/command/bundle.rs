@@ -6,6 +6,7 @@ use super::{AcceptOption, AcceptPush, CommandBody, EventChange, IdempotencyKey, 
 use crate::{
     Audience, Message, TerminalId,
     bundle::{Bundle, OpenBundle, may_bundle},
+    link::Predecessor,
     provenance::SentBy,
 };
 
@@ -24,7 +25,7 @@ pub struct AcceptBundle {
 
 /// The place of some messages in an edge's bundle that is too costly for one log entry. All parts have the bundle's
 /// sequence number, and the last one uses it up.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BundlePart {
     /// The index after the last message of the previous part.
     pub from: u8,
@@ -32,11 +33,13 @@ pub struct BundlePart {
     pub is_last: bool,
     /// A bit for each message of [`AcceptBundle::refused`] whose connection was replaced. The others exceed a quota.
     pub stale: u64,
+    /// The predecessors of the messages, by their index in the edge's bundle.
+    pub predecessors: Vec<Option<Predecessor>>,
 }
 
 impl BundlePart {
     /// A bundle that is not divided.
-    pub const WHOLE: Self = Self { from: 0, is_last: true, stale: 0 };
+    pub const WHOLE: Self = Self { from: 0, is_last: true, stale: 0, predecessors: Vec::new() };
 }
 
 /// The head of a message in [`AcceptBundle`]. The fields mean the same as those of [`AcceptPush`].

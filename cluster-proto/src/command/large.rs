@@ -17,7 +17,9 @@ impl CommandBody {
             Self::Import(ImportChange::Add { retained, .. }) => {
                 retained.iter().any(|(message, _)| message.is_large())
             }
-            Self::Audited { body, .. } | Self::AfterExchange(_, body) => body.has_large_message(),
+            Self::Audited { body, .. } | Self::AfterExchange(_, body) | Self::Behind(_, body) => {
+                body.has_large_message()
+            }
             _ => false,
         }
     }

@@ -546,6 +546,8 @@ pub enum CommandBody {
     /// Uses up an edge's sequence number for a command that the leader refuses, and remembers the reason. Below
     /// [`Level::V0_4`], `Nothing` does that without a reason.
     Refuse(RefuseReason),
+    /// Applies the command of an edge's message unless its predecessor was refused.
+    Behind(crate::link::Predecessor, Box<CommandBody>),
 }
 
 impl CommandBody {
@@ -571,7 +573,9 @@ impl CommandBody {
     pub fn pushes(&self) -> usize {
         match self {
             Self::AcceptBundle(bundle) | Self::AcceptPart(_, bundle) => bundle.pushes.len(),
-            Self::AfterExchange(_, body) | Self::Audited { body, .. } => body.pushes(),
+            Self::AfterExchange(_, body) | Self::Behind(_, body) | Self::Audited { body, .. } => {
+                body.pushes()
+            }
             Self::AcceptPush(_)
             | Self::AcceptPushWith(..)
             | Self::AcceptPushNow(_)
@@ -657,7 +661,7 @@ impl CommandBody {
             Self::ContinueDeferred | Self::AcceptPart(..) | Self::Refuse(_) => Level::V0_4,
             Self::ConnectionsLost { .. } | Self::RecordConnected { .. } => Level::V0_4,
             Self::WithResolved(_, body) | Self::InTurns(_, body) => body.since().max(Level::V0_4),
-            Self::IfUnchanged { body, .. } => body.since().max(Level::V0_4),
+            Self::IfUnchanged { body, .. } | Self::Behind(_, body) => body.since().max(Level::V0_4),
             Self::SetWhenFull { .. } => Level::V0_4,
             Self::SetUnknownIds(..) | Self::SkipWebhookItem { .. } | Self::Restoration(_) => Level::V0_3,
             Self::Relay { .. } | Self::Mark | Self::RetainedLeft(_) | Self::Fallback(_) => Level::V0_3,

@@ -140,6 +140,42 @@ pub enum PublishBody {
         /// The packet id of the connection's previous QoS 2 message, which has no PUBREC yet.
         previous: u16,
     },
+    /// Like [`Self::Push`] or [`Self::PushAfter`], for a message with a predecessor. This and the following variant need
+    /// [`crate::Level::V0_4`].
+    PushBehind {
+        /// The message.
+        message: Message,
+        /// The time to live in milliseconds; `None` for the default.
+        ttl_ms: Option<u64>,
+        /// As in [`Self::Push`].
+        exchange: Option<Inbound>,
+        /// As in [`Self::PushAfter`].
+        previous: Option<u16>,
+        /// The connection's previous message.
+        predecessor: Predecessor,
+    },
+    /// Like [`Self::Bundle`], with the predecessors of the messages by index. Messages beyond the list have none.
+    BundleBehind(Bundle<BundledPublish>, Vec<Option<Predecessor>>),
+}
+
+/// The place in the publish lane of an MQTT 3 connection's previous QoS 1 or 2 message, which has no response yet.
+///
+/// Apply refuses a message whose predecessor was refused. MQTT 3 cannot report a refusal, so the client is disconnected and
+/// resends both messages, and the refused one would otherwise become the later one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Predecessor {
+    /// How many sequence numbers earlier it is; 0 within one bundle.
+    pub distance: u32,
+    /// Its index in its bundle; 0 outside a bundle.
+    pub index: u8,
+}
+
+impl Predecessor {
+    /// The tables remember the refusals among so many numbers of the lane, twice as many as an edge keeps messages. A more
+    /// distant predecessor counts as refused. Apply depends on this.
+    pub const DISTANCE_MAX: u32 = 128 * 1024;
+    /// Stands for a predecessor that the edge knows to be refused.
+    pub const REFUSED: Self = Self { distance: u32::MAX, index: 0 };
 }
 
 /// The head of a message in [`PublishBody::Bundle`].
@@ -254,6 +290,11 @@ impl BundleResults {
     /// Returns a bit for each refused message.
     pub fn refused(&self) -> u64 {
         self.over_quota | self.stale | self.not_authorized
+    }
+
+    /// Returns whether there is a refused message at this index.
+    pub fn is_refused(&self, index: u8) -> bool {
+        self.refused().checked_shr(index.into()).is_some_and(|bits| bits & 1 == 1)
     }
 
     /// Returns the result of one message.

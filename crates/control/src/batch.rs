@@ -47,7 +47,9 @@ fn size(body: &CommandBody) -> usize {
         CommandBody::Access(cluster_proto::access::AccessChange::RevokeAll { revocations, .. }) => {
             512 + revocations.len() * 32
         }
-        CommandBody::AfterExchange(_, body) | CommandBody::IfUnchanged { body, .. } => size(body),
+        CommandBody::AfterExchange(_, body)
+        | CommandBody::Behind(_, body)
+        | CommandBody::IfUnchanged { body, .. } => size(body),
         CommandBody::WithHanded(handed, body) => {
             size(body) + handed.pushes.iter().map(|(_, set)| 8 + set.serialized_size()).sum::<usize>()
         }

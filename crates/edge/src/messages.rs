@@ -224,6 +224,8 @@ pub(crate) struct ShareReceipts {
 pub(crate) struct BundledPublishes {
     pub(crate) messages: OpenBundle<BundledPublish>,
     pub(crate) askers: Vec<Asker>,
+    /// A bit for each message that is [chained](fabric_core::mqtt::Incoming::is_chained).
+    pub(crate) chained: u64,
 }
 
 /// See [`cluster_proto::link::OwedPush`].
@@ -259,7 +261,14 @@ pub(crate) enum ToHub {
     /// Small messages for the log.
     Bundle(BundledPublishes),
     /// A PUBLISH for the log.
-    Publish { conn: ConnId, request: RequestNo, terminal: TerminalId, body: Box<PublishBody>, size: usize },
+    Publish {
+        conn: ConnId,
+        request: RequestNo,
+        terminal: TerminalId,
+        body: Box<PublishBody>,
+        size: usize,
+        is_chained: bool,
+    },
     /// What the application on a terminal reports; answered if there is a request.
     AppReceipts { conn: ConnId, request: Option<RequestNo>, terminal: TerminalId, receipts: Box<AppReceipts> },
     /// PUBREL of an exchange that was named in a Publish.

@@ -12,7 +12,7 @@ use cluster_proto::{
         AudienceChange, BridgeChange, BundlePart, Command, CommandBatch, CommandBody, EventChange,
         ImportChange, ResolvedLate, TerminalChange,
     },
-    link::{Inbound, Origin, RefuseReason},
+    link::{Inbound, Origin, Predecessor, RefuseReason},
     receipts::Feed,
     rows::Sender,
     sign_in::HandedPushes,
@@ -105,7 +105,8 @@ fn command(txn: &mut Txn<'_>, command: Command) -> Result<Applied, StoreError> {
     txn.head.commands += 1;
     let Command { origin, body } = command;
     let origin = origin.as_ref();
-    let part = if let CommandBody::AcceptPart(part, _) = body { part } else { BundlePart::WHOLE };
+    let whole = BundlePart::WHOLE;
+    let part = if let CommandBody::AcceptPart(part, _) = &body { part } else { &whole };
     if let Some(origin) = origin
         && let Some(answer) = edges::admit(txn, origin, part)?
     {
@@ -193,8 +194,9 @@ fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result
         // Pushes.
         CommandBody::AcceptPush(push) => accept_push::accept(txn, origin, push),
         CommandBody::AcceptPushWith(push, options) => accept_push::accept_with(txn, push, options),
-        CommandBody::AcceptBundle(bundle) => bundle_parts::accept(txn, origin, BundlePart::WHOLE, &bundle),
-        CommandBody::AcceptPart(part, bundle) => bundle_parts::accept(txn, origin, part, &bundle),
+        CommandBody::AcceptBundle(bundle) => bundle_parts::accept(txn, origin, &BundlePart::WHOLE, &bundle),
+        CommandBody::AcceptPart(part, bundle) => bundle_parts::accept(txn, origin, &part, &bundle),
+        CommandBody::Behind(predecessor, body) => behind(txn, origin, predecessor, *body),
         CommandBody::AfterExchange(previous, body) => after_exchange(txn, origin, &previous, *body),
         CommandBody::ReleasePushes { limit } => release::advance_due(txn, limit, audience::late),
         CommandBody::ReleaseReached(reached) => release::advance_reached(txn, &reached, audience::late),
@@ -384,6 +386,20 @@ fn with_resolved(
     let answer = self::body(txn, origin, body)?;
     txn.resolved = None;
     Ok(answer)
+}
+
+fn behind(
+    txn: &mut Txn<'_>,
+    origin: Option<&Origin>,
+    predecessor: Predecessor,
+    body: CommandBody,
+) -> Result<Applied, StoreError> {
+    match origin {
+        Some(from) if !refusals::Earlier::default().is_refused(txn, from, predecessor)? => {
+            self::body(txn, origin, body)
+        }
+        _ => Ok(Applied::Refused(Refusal::Stale)),
+    }
 }
 
 fn after_exchange(

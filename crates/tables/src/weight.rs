@@ -65,9 +65,9 @@ impl Tables {
             _ => 0,
         };
         match body {
-            CommandBody::Audited { body, .. } | CommandBody::AfterExchange(_, body) => {
-                self.weight_of_topics(body)
-            }
+            CommandBody::Audited { body, .. }
+            | CommandBody::AfterExchange(_, body)
+            | CommandBody::Behind(_, body) => self.weight_of_topics(body),
             CommandBody::AcceptPush(push) | CommandBody::AcceptPushWith(push, _) => {
                 of_topic(&push.audience, push.message.app, &push.message.topic)
             }
@@ -89,7 +89,7 @@ pub fn weight(body: &CommandBody) -> u64 {
     use CommandBody as Body;
     match body {
         Body::Audited { body, .. } | Body::AfterExchange(_, body) => SMALL + weight(body),
-        Body::IfUnchanged { body, .. } => SMALL + weight(body),
+        Body::IfUnchanged { body, .. } | Body::Behind(_, body) => SMALL + weight(body),
         Body::InTurns(apps, body) => len(apps) * SMALL + weight(body),
         Body::WithHanded(handed, body) if matches!(**body, Body::Unsubscribe { .. }) => {
             len(&handed.pushes) * SMALL + weight(body)

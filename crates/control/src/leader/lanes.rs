@@ -208,20 +208,25 @@ impl Lanes {
                 let body = self.accept(cx, terminal, message, (ttl_ms, default_ttl_ms), Some(exchange));
                 CommandBody::AfterExchange(Inbound { packet_id: previous, ..exchange }, Box::new(body))
             }
+            PublishBody::PushBehind { message, ttl_ms, exchange, previous, predecessor } => {
+                let mut body = self.accept(cx, terminal, message, (ttl_ms, default_ttl_ms), exchange);
+                if let Some((exchange, packet_id)) = exchange.zip(previous) {
+                    body = CommandBody::AfterExchange(Inbound { packet_id, ..exchange }, Box::new(body));
+                }
+                CommandBody::Behind(predecessor, Box::new(body))
+            }
             PublishBody::Retain { message, ttl_ms } => CommandBody::Retain { message, ttl_ms },
             PublishBody::Relay { message, ttl_ms, .. } => {
                 let is_over_rate = is_stored(&message) && quotas.admit(message.app, cx.now.mono_ms).is_err();
                 CommandBody::Relay { publisher: terminal, message, ttl_ms, is_over_rate }
             }
             PublishBody::Bundle(bundle) => {
-                return self.publish_bundle(
-                    cx,
-                    roster,
-                    (quotas, precedence),
-                    default_ttl_ms,
-                    (link, origin),
-                    &bundle,
-                );
+                let (limits, bundle) = ((quotas, precedence), (&bundle, Vec::new()));
+                return self.publish_bundle(cx, roster, limits, default_ttl_ms, (link, origin), bundle);
+            }
+            PublishBody::BundleBehind(bundle, predecessors) => {
+                let (limits, bundle) = ((quotas, precedence), (&bundle, predecessors));
+                return self.publish_bundle(cx, roster, limits, default_ttl_ms, (link, origin), bundle);
             }
             PublishBody::RenewWill(renewal) => CommandBody::RenewWill(renewal),
             PublishBody::Mark => CommandBody::Mark,
@@ -264,7 +269,9 @@ impl Lanes {
     /// something is always taken.
     fn refuses(&self, now: Now, quotas: &mut AppQuotas, body: &PublishBody) -> Option<RefuseReason> {
         let message = match body {
-            PublishBody::Push { message, .. } | PublishBody::PushAfter { message, .. } => message,
+            PublishBody::Push { message, .. }
+            | PublishBody::PushAfter { message, .. }
+            | PublishBody::PushBehind { message, .. } => message,
             PublishBody::Event(Witnessed::Published(message)) => {
                 let is_refused = self.is_refusing || quotas.admit_event(message.app, now.mono_ms).is_err();
                 return is_refused.then_some(RefuseReason::Quota);
@@ -275,7 +282,7 @@ impl Lanes {
                 return self.is_refusing.then_some(RefuseReason::Quota);
             }
             // Each of its messages is checked.
-            PublishBody::Bundle(_) => return None,
+            PublishBody::Bundle(_) | PublishBody::BundleBehind(..) => return None,
             // App receipts as those of edges are: they are small, and the push is there already.
             PublishBody::Retain { .. }
             | PublishBody::Relay { .. }
@@ -309,7 +316,9 @@ fn begin_publishing(
     refused: Option<RefuseReason>,
 ) -> Publishing {
     let (publisher, topic) = match body {
-        PublishBody::Push { message, .. } | PublishBody::PushAfter { message, .. } => {
+        PublishBody::Push { message, .. }
+        | PublishBody::PushAfter { message, .. }
+        | PublishBody::PushBehind { message, .. } => {
             let publisher = Slot::of_publisher(message.app, terminal);
             precedence.proposed(publisher);
             (Some(publisher), Some((message.app, message.topic.as_str().into())))
@@ -339,6 +348,7 @@ fn is_superseded(
 ) -> bool {
     let (PublishBody::Push { message, .. }
     | PublishBody::PushAfter { message, .. }
+    | PublishBody::PushBehind { message, .. }
     | PublishBody::Relay { message, .. }) = body
     else {
         return false;

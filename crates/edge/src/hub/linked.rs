@@ -236,8 +236,8 @@ impl Linked {
                     self.handle_ordered(cx, message);
                 }
             }
-            ToHub::Publish { conn, request, terminal, body, size } => {
-                self.publisher(cx).publish(conn, request, terminal, *body, size);
+            ToHub::Publish { conn, request, terminal, body, size, is_chained } => {
+                self.publisher(cx).publish(conn, request, terminal, *body, size, is_chained);
             }
             ToHub::Bundle(publishes) => self.publisher(cx).publish_bundle(publishes),
             ToHub::AppReceipts { conn, request, terminal, receipts } => {

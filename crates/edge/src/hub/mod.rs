@@ -15,6 +15,7 @@
 mod bindings;
 mod binds;
 mod cache;
+mod chains;
 mod changes;
 mod context;
 mod credits;

@@ -16,7 +16,12 @@ use fabric_core::{
 };
 use metrics::counter;
 
-use super::{context::Context, link::Link, transients::Transients};
+use super::{
+    chains::{self, Chains},
+    context::Context,
+    link::Link,
+    transients::Transients,
+};
 use crate::{
     codec::Outgoing,
     messages::{Asker, BundledPublishes, ConnId, ToHub, ToShard, Untracked},
@@ -41,6 +46,7 @@ pub(super) struct Publishes {
     /// How many more messages than sequence numbers wait, because a bundle has one number.
     bundled: usize,
     pub(super) retains: Retains,
+    chains: Chains,
 }
 
 /// A publish that waits for its commit.
@@ -97,8 +103,11 @@ impl Askers {
 }
 
 /// Sends responses to the shard of `conn`, except those whose connections are delayed.
-fn respond(cx: &mut Context, conn: ConnId, mut answers: Vec<(Asker, PublishResult)>) {
-    answers.retain(|(asker, result)| !cx.delays.hold(*asker, *result));
+fn respond(cx: &mut Context, chains: &mut Chains, conn: ConnId, mut answers: Vec<(Asker, PublishResult)>) {
+    answers.retain(|(asker, result)| {
+        chains.answered(asker.0, *result);
+        !cx.delays.hold(*asker, *result)
+    });
     cx.respond(conn, ToShard::PublishedAll(answers));
 }
 
@@ -173,7 +182,7 @@ impl Publishes {
     /// Responds to the messages of a bundle that are not `deferred`. The bundle stays in its lane.
     pub(super) fn answer_some(&mut self, cx: &mut Context, seq: u64, result: PublishResult, deferred: u64) {
         if let Some(PendingPublish { conn, what: What::Bundle(askers), .. }) = self.pending.get_mut(seq) {
-            respond(cx, *conn, askers.answer(result, deferred));
+            respond(cx, &mut self.chains, *conn, askers.answer(result, deferred));
         }
     }
 
@@ -217,25 +226,54 @@ impl Publisher<'_> {
         terminal: TerminalId,
         body: PublishBody,
         size: usize,
+        is_chained: bool,
     ) {
-        if !self.push_publish(PendingPublish { conn, what: What::Asked(request), size }, terminal, body) {
+        let is_chained = is_chained && self.has_chains();
+        let build = |state: &mut Publishes, seq| match is_chained {
+            true => chains::behind(body, state.chains.add(&mut state.pending, conn, seq, 0)),
+            false => body,
+        };
+        if !self.push_built(PendingPublish { conn, what: What::Asked(request), size }, terminal, build) {
+            if is_chained {
+                self.state.chains.refuse(conn);
+            }
             let refused = Err(RefuseReason::Quota);
             self.cx.respond(conn, ToShard::Published(conn, request, refused));
         }
     }
 
+    fn has_chains(&self) -> bool {
+        self.link.group_level() >= Some(Level::V0_4)
+    }
+
     /// The bundle that reaches a limit is still taken whole.
-    pub(super) fn publish_bundle(&mut self, BundledPublishes { messages, askers }: BundledPublishes) {
+    pub(super) fn publish_bundle(
+        &mut self,
+        BundledPublishes { messages, askers, chained }: BundledPublishes,
+    ) {
         let bundle = messages.close();
         let (Some(&(conn, _)), Some(first)) = (askers.first(), bundle.heads().next()) else { return };
         let terminal = first.terminal.clone();
         let mut askers = Askers { all: askers, answered: 0 };
-        if self.state.messages() >= PUBLISHES_MAX || self.state.bytes >= PUBLISHES_LEN_MAX {
-            return respond(self.cx, conn, askers.answer(Err(RefuseReason::Quota), 0));
+        let chained = if self.has_chains() { chained } else { 0 };
+        let is_full = self.state.messages() >= PUBLISHES_MAX || self.state.bytes >= PUBLISHES_LEN_MAX;
+        let Publishes { pending, chains, bytes, bundled, .. } = &mut *self.state;
+        if is_full {
+            chains::among(&askers.all, chained).for_each(|(_, conn)| chains.refuse(conn));
+            return respond(self.cx, chains, conn, askers.answer(Err(RefuseReason::Quota), 0));
         }
-        self.state.bundled += askers.all.len() - 1;
-        let pending = PendingPublish { conn, what: What::Bundle(askers), size: bundle.size() };
-        self.push_anyway(pending, terminal, PublishBody::Bundle(bundle));
+        let size = bundle.size();
+        let seq = self.link.machine.publish_anyway(|seq| {
+            let predecessors = chains.add_bundle(pending, &askers.all, chained, seq);
+            let body = match predecessors.is_empty() {
+                true => PublishBody::Bundle(bundle),
+                false => PublishBody::BundleBehind(bundle, predecessors),
+            };
+            Publish { seq, terminal, body }
+        });
+        *bundled += askers.all.len() - 1;
+        *bytes += size;
+        pending.push(seq, PendingPublish { conn, what: What::Bundle(askers), size });
     }
 
     pub(super) fn relay(&mut self, conn: ConnId, request: RequestNo, terminal: TerminalId, shown: Untracked) {
@@ -323,10 +361,21 @@ impl Publisher<'_> {
 
     /// Says whether there is room.
     fn push_publish(&mut self, pending: PendingPublish, terminal: TerminalId, body: PublishBody) -> bool {
+        self.push_built(pending, terminal, |_, _| body)
+    }
+
+    /// Like [`Self::push_publish`], for a body that depends on its sequence number.
+    fn push_built(
+        &mut self,
+        pending: PendingPublish,
+        terminal: TerminalId,
+        build: impl FnOnce(&mut Publishes, u64) -> PublishBody,
+    ) -> bool {
         if self.state.messages() >= PUBLISHES_MAX || self.state.bytes + pending.size > PUBLISHES_LEN_MAX {
             return false;
         }
-        let publish = |seq| Publish { seq, terminal, body };
+        let state = &mut *self.state;
+        let publish = |seq| Publish { seq, terminal, body: build(state, seq) };
         // When many terminals leave at once, their events take no room from those that stay.
         let seq = match self.has_events {
             true => Some(self.link.machine.publish_anyway(publish)),
@@ -360,12 +409,15 @@ impl Publisher<'_> {
         self.state.bytes -= size;
         // Committed before the leader changed: whether anybody subscribes is not known any more.
         let result = result.unwrap_or(Ok(PublishOutcome::Accepted));
+        if matches!(what, What::Asked(_)) {
+            self.state.chains.answered(conn, result);
+        }
         match what {
             What::Asked(request) if self.cx.delays.hold((conn, request), result) => {}
             What::Asked(request) => self.cx.respond(conn, ToShard::Published(conn, request, result)),
             What::Bundle(mut askers) => {
                 self.state.bundled -= askers.all.len() - 1;
-                respond(self.cx, conn, askers.answer(result, 0));
+                respond(self.cx, &mut self.state.chains, conn, askers.answer(result, 0));
             }
             What::RetainedLeft => {}
             What::RenewWill => self.cx.respond(conn, ToShard::WillRenewed(conn)),

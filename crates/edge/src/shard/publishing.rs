@@ -26,7 +26,7 @@ pub(super) struct Published {
 
 impl<T: Transport> Shard<T> {
     pub(super) fn accept(&mut self, slot: u32, incoming: Incoming) {
-        let Incoming { request, mut message, ttl_ms, exchange, previous } = incoming;
+        let Incoming { request, mut message, ttl_ms, exchange, previous, is_chained } = incoming;
         self.counters.published[message.qos as usize].add(1);
         self.fence(slot);
         self.await_commit(slot);
@@ -34,7 +34,7 @@ impl<T: Transport> Shard<T> {
         if exchange.is_none() && may_bundle(&message) && self.linked.shared.has_level_8() {
             let (Some(conn), Some(grant)) = (self.conn_id(slot), self.grant_of(slot)) else { return };
             let head = BundledPublish { terminal: grant.terminal.clone(), ttl_ms };
-            return to_hub::add_publish(&mut self.to_hub, (conn, request), head, &message);
+            return to_hub::add_publish(&mut self.to_hub, (conn, request), head, &message, is_chained);
         }
         message.payload = self.shared.large_budget.hold(message.payload);
         let size = message.size();
@@ -42,7 +42,14 @@ impl<T: Transport> Shard<T> {
             Some((exchange, previous)) => PublishBody::PushAfter { message, ttl_ms, exchange, previous },
             None => PublishBody::Push { message, ttl_ms, exchange },
         });
-        self.ask(slot, |conn, _, terminal| ToHub::Publish { conn, request, terminal, body, size });
+        self.ask(slot, |conn, _, terminal| ToHub::Publish {
+            conn,
+            request,
+            terminal,
+            body,
+            size,
+            is_chained,
+        });
     }
 
     pub(super) fn relay_in_order(&mut self, slot: u32, incoming: Incoming) {

@@ -40,9 +40,16 @@ pub(super) fn add_share_receipt(
     }
 }
 
-pub(super) fn add_publish(to_hub: &mut Vec<ToHub>, asker: Asker, head: BundledPublish, message: &Message) {
+pub(super) fn add_publish(
+    to_hub: &mut Vec<ToHub>,
+    asker: Asker,
+    head: BundledPublish,
+    message: &Message,
+    is_chained: bool,
+) {
     let add = |open: &mut BundledPublishes| {
         open.messages.push(head, message);
+        open.chained |= u64::from(is_chained) << open.askers.len();
         open.askers.push(asker);
     };
     match &mut to_hub[..] {

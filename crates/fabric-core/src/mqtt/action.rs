@@ -347,6 +347,8 @@ pub struct Incoming {
     pub exchange: Option<u16>,
     /// The packet id of an earlier QoS 2 message without which this one must not be accepted.
     pub previous: Option<u16>,
+    /// Whether a refusal closes the connection, so that its later messages must be refused too.
+    pub is_chained: bool,
 }
 
 /// A retained message for a new subscription.

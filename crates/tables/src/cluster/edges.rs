@@ -69,7 +69,7 @@ impl Tables {
 pub(crate) fn admit(
     txn: &mut Txn<'_>,
     origin: &Origin,
-    part: BundlePart,
+    part: &BundlePart,
 ) -> Result<Option<Applied>, StoreError> {
     let key = keys::edge(origin.edge);
     // This incarnation was never recorded as started. The edge must resume, which records it.

@@ -2,11 +2,14 @@
 //!
 //! A refused command uses up its sequence number, like a successful one, and the response may be lost with the link.
 //! Without this record, an edge that sends the command again would take the duplicate for a success. A refusal is kept until
-//! the edge must have had its response. Below level 9, the last 1,024 of a lane are kept, without reasons.
+//! the edge must have had its response, and no message can name it as its [`Predecessor`]. Below level 9, the last 1,024 of
+//! a lane are kept, without reasons.
+
+use std::collections::{BTreeMap, btree_map::Entry};
 
 use cluster_proto::{
     Level, NodeId,
-    link::{BundleResults, Lane, Origin, RefuseReason},
+    link::{BundleResults, Lane, Origin, Predecessor, RefuseReason},
     rows::{LANES, RefusalsRow, RefusedInBundles, RefusedRow},
 };
 use fabric_core::link::lane::{REFUSALS_REMEMBERED, SESSION_REQUESTS_MAX};
@@ -14,7 +17,7 @@ use fabric_core::link::lane::{REFUSALS_REMEMBERED, SESSION_REQUESTS_MAX};
 use crate::storage::{
     db::{Read, read},
     error::StoreError,
-    keys,
+    keys::{self, Key},
     txn::Txn,
 };
 
@@ -51,9 +54,12 @@ fn append(txn: &mut Txn<'_>, origin: &Origin, results: BundleResults) -> Result<
     let key_of = |seq| keys::refusals(origin.edge, place(origin.lane), seq);
     let mut row = txn.read::<RefusalsRow>(&key_of(origin.seq))?.unwrap_or_default();
     if row.0.is_empty() {
-        let unanswered_max =
-            if origin.lane == Lane::Session { SESSION_REQUESTS_MAX } else { REFUSALS_REMEMBERED };
-        let needed = key_of(origin.seq.saturating_sub(unanswered_max as u64));
+        let remembered = match origin.lane {
+            Lane::Session => SESSION_REQUESTS_MAX as u64,
+            Lane::Publish => u64::from(Predecessor::DISTANCE_MAX),
+            Lane::Receipts => REFUSALS_REMEMBERED as u64,
+        };
+        let needed = key_of(origin.seq.saturating_sub(remembered));
         // Removing more than is added keeps the rows few.
         let oldest = txn.keys(&keys::refusals_of(origin.edge, place(origin.lane)), 2)?;
         oldest.into_iter().filter(|key| *key < needed).for_each(|key| txn.delete(key));
@@ -90,6 +96,34 @@ pub(super) fn find(tables: &impl Read, origin: &Origin) -> Result<BundleResults,
             .for_each(|at| results.set(at, Err(RefuseReason::Quota)));
     }
     Ok(results)
+}
+
+/// Looks up the predecessors of one command's messages. They usually share a row, which is read once.
+#[derive(Default)]
+pub(crate) struct Earlier(BTreeMap<Key, RefusalsRow>);
+
+impl Earlier {
+    /// Returns whether a message of an earlier command was refused, or is too distant to know.
+    pub(crate) fn is_refused(
+        &mut self,
+        txn: &Txn<'_>,
+        origin: &Origin,
+        Predecessor { distance, index }: Predecessor,
+    ) -> Result<bool, StoreError> {
+        if distance > Predecessor::DISTANCE_MAX {
+            return Ok(true);
+        }
+        let seq = origin.seq.saturating_sub(distance.into());
+        let row = match self.0.entry(keys::refusals(origin.edge, place(origin.lane), seq)) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(new) => {
+                let row = txn.read::<RefusalsRow>(new.key())?.unwrap_or_default();
+                new.insert(row)
+            }
+        };
+        let found = row.0.binary_search_by_key(&seq, |(seq, _)| *seq);
+        Ok(found.is_ok_and(|at| row.0[at].1.is_refused(index)))
+    }
 }
 
 /// Returns the lowest number of a lane whose refusal is remembered.

@@ -27,12 +27,14 @@ use crate::{
     terminal::opt_out,
 };
 
-/// Returns a result for each push. The first `repeated` ones were decided before.
+/// Returns a result for each push. The first `repeated` ones were decided before. `follows_refused` gets the results so
+/// far, and returns whether the next push has a refused predecessor.
 pub(super) fn accept(
     txn: &mut Txn<'_>,
     origin: Option<&Origin>,
     AcceptBundle { pushes, sender, category, .. }: &AcceptBundle,
     repeated: usize,
+    mut follows_refused: impl FnMut(&Txn<'_>, &[Applied]) -> Result<bool, StoreError>,
 ) -> Result<Vec<Applied>, StoreError> {
     // In a loop of their own, the lookups wait for memory side by side.
     let cached = pushes.iter().map(|(push, message)| {
@@ -53,7 +55,11 @@ pub(super) fn accept(
     for (index, (push, message)) in pushes.iter().enumerate().skip(repeated) {
         // Periodic tasks size their steps by this counter.
         txn.head.commands += u64::from(index > 0);
-        results.push(accepting.accept(txn, index, push, message)?);
+        let result = match follows_refused(txn, &results)? {
+            true => Applied::Refused(Refusal::Stale),
+            false => accepting.accept(txn, index, push, message)?,
+        };
+        results.push(result);
     }
     accepting.flush(txn)?;
     Ok(results)

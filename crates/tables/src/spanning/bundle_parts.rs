@@ -5,7 +5,7 @@
 
 use cluster_proto::{
     command::{AcceptBundle, BundlePart},
-    link::{Origin, RefuseReason},
+    link::{Origin, Predecessor, RefuseReason},
     rows::BundleProgress,
 };
 
@@ -19,19 +19,17 @@ use crate::{
 pub(crate) fn accept(
     txn: &mut Txn<'_>,
     origin: Option<&Origin>,
-    part: BundlePart,
+    part: &BundlePart,
     bundle: &AcceptBundle,
 ) -> Result<Applied, StoreError> {
     let Some(origin) = origin else {
-        return accept_bundle::accept(txn, None, bundle, 0).map(Applied::Bundle);
+        return accept_bundle::accept(txn, None, bundle, 0, |_, _| Ok(false)).map(Applied::Bundle);
     };
     let before = edges::bundle_progress(txn, origin.edge)?;
     let indexes = (part.from..u64::BITS as u8)
         .filter(|index| bundle.refused >> index & 1 == 0)
         .take(bundle.pushes.len());
     let repeated = indexes.clone().filter(|index| *index < before.decided).count();
-    let mut results = accept_bundle::accept(txn, Some(origin), bundle, repeated)?;
-
     let end =
         if part.is_last { u64::BITS as u8 } else { indexes.clone().last().map_or(0, |index| index + 1) };
     let by_leader = (before.decided..end).filter(|index| bundle.refused >> index & 1 == 1);
@@ -40,6 +38,22 @@ pub(crate) fn accept(
         let reason = if part.stale >> index & 1 == 1 { RefuseReason::Stale } else { RefuseReason::Quota };
         refused.set(index.into(), Err(reason));
     }
+
+    // The index in the edge's bundle of each push, if any has a predecessor.
+    let places: Vec<u8> = if part.predecessors.is_empty() { Vec::new() } else { indexes.clone().collect() };
+    let mut earlier = refusals::Earlier::default();
+    let mut results = accept_bundle::accept(txn, Some(origin), bundle, repeated, |txn, results| {
+        let predecessor =
+            places.get(results.len()).and_then(|index| part.predecessors.get(usize::from(*index)));
+        match predecessor.copied().flatten() {
+            None => Ok(false),
+            Some(Predecessor { distance: 0, index }) => {
+                let result = places.binary_search(&index).ok().and_then(|at| results.get(at));
+                Ok(refused.is_refused(index) || matches!(result, Some(Applied::Refused(_))))
+            }
+            Some(predecessor) => earlier.is_refused(txn, origin, predecessor),
+        }
+    })?;
     for (index, result) in indexes.zip(&results) {
         if let Applied::Refused(refusal) = result {
             refused.set(index.into(), Err(refusal.reason()));

@@ -11,7 +11,7 @@ use cluster_proto::{
         OnLow, OpenSession, Pace, QuotaChange, Quotas, ReleasePlan, Stage, Webhook,
     },
     credential::SigningKey,
-    link::{AppReceipts, Lane, PushName, RefuseReason, Subscription, SubscriptionOptions},
+    link::{AppReceipts, Lane, Predecessor, PushName, RefuseReason, Subscription, SubscriptionOptions},
     monitoring::MonitoringChange,
     receipts::Feed,
     restoration::RestorationChange,
@@ -79,6 +79,12 @@ impl Generator {
                 batch.commands.push(Command::own(self.in_turns(batch.at_ms)));
                 batch.commands.push(Command::own(edit(self.index / 2)));
                 batch.commands.push(Command::own(self.ended_connections()));
+                if self.index.is_multiple_of(7) {
+                    let life = self.incarnations.get(&1).copied().unwrap_or_default();
+                    let behind = Predecessor { distance: 1, index: 0 };
+                    let body = CommandBody::Behind(behind, Box::new(CommandBody::Nothing));
+                    batch.commands.push(Command { origin: Some(self.number(1, life, Lane::Publish)), body });
+                }
             }
             if self.tables.level() >= Level::V0_3 && self.index.is_multiple_of(16) {
                 let app = self.tables.app_by_name("other").unwrap_or(AppId::DEFAULT);

@@ -444,12 +444,16 @@ impl Oracle {
         if self.level >= Level::V0_4 {
             self.unsent.level_9_since.get_or_insert(self.entries);
         }
-        if commands.iter().any(|command| matches!(command.body, CommandBody::AcceptPart(..))) {
+        if commands
+            .iter()
+            .any(|command| matches!(&command.body, CommandBody::AcceptPart(part, _) if !part.is_last))
+        {
             self.coverage.reach(Branch::BundleInParts);
         }
         let body_of = |command: &Command| match command.body.clone() {
             CommandBody::WithHanded(_, body)
             | CommandBody::WithResolved(_, body)
+            | CommandBody::Behind(_, body)
             | CommandBody::InTurns(_, body) => *body,
             CommandBody::AcceptPart(_, bundle) => CommandBody::AcceptBundle(bundle),
             body => body.into_current(),

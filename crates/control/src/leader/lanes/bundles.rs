@@ -5,7 +5,10 @@ use cluster_proto::{
     Audience, PushId,
     bundle::Bundle,
     command::{AcceptBundle, BundledPush},
-    link::{BundleResults, BundledPublish, Deliver, Lane, Origin, PublishOutcome, Published, RefuseReason},
+    link::{
+        BundleResults, BundledPublish, Deliver, Lane, Origin, Predecessor, PublishOutcome, Published,
+        RefuseReason,
+    },
 };
 use tables::Applied;
 
@@ -31,7 +34,7 @@ impl Lanes {
         (quotas, precedence): (&mut AppQuotas, &mut Precedence),
         default_ttl_ms: u64,
         (link, origin): (LinkId, Origin),
-        bundle: &Bundle<BundledPublish>,
+        (bundle, predecessors): (&Bundle<BundledPublish>, Vec<Option<Predecessor>>),
     ) {
         let may_be_superseded = may_be_superseded(cx, roster, &origin);
         let (mut checked, mut pushes) = (Vec::with_capacity(bundle.len()), Vec::with_capacity(bundle.len()));
@@ -71,7 +74,7 @@ impl Lanes {
             sender: None,
         };
         let publishing = PublishingBundle { link, seq: origin.seq, messages: bundle.select(checked) };
-        self.parts.propose(cx, origin, whole, publishing);
+        self.parts.propose(cx, origin, whole, predecessors, publishing);
     }
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use cluster_proto::{
     Level,
     command::{AcceptBundle, BundlePart},
-    link::{Origin, RefuseReason},
+    link::{Origin, Predecessor, RefuseReason},
 };
 use raft_store::{Command, CommandBody};
 use tables::Applied;
@@ -35,13 +35,16 @@ impl Parts {
         cx: &mut Context,
         origin: Origin,
         whole: AcceptBundle,
+        predecessors: Vec<Option<Predecessor>>,
         bundle: PublishingBundle,
     ) {
         let mut ends = starts_of_later_parts(cx, &whole);
         let stale = if whole.refused == 0 { 0 } else { stale_bits(&bundle) };
         if ends.is_empty() {
-            let body = match stale != 0 && cx.tables.level() >= Level::V0_4 {
-                true => CommandBody::AcceptPart(BundlePart { stale, ..BundlePart::WHOLE }, whole),
+            let body = match (stale != 0 || !predecessors.is_empty()) && cx.tables.level() >= Level::V0_4 {
+                true => {
+                    CommandBody::AcceptPart(BundlePart { from: 0, is_last: true, stale, predecessors }, whole)
+                }
                 false => CommandBody::AcceptBundle(whole),
             };
             return cx.out.propose(Command { origin: Some(origin), body }, Waiting::PublishedBundle(bundle));
@@ -54,7 +57,9 @@ impl Parts {
             let from = start.checked_sub(1).map_or(0, |previous| indexes[previous] + 1);
             let pushes = whole.pushes.select((start..end).map(|at| (at, heads[at].clone())));
             let part = AcceptBundle { pushes, refused: whole.refused, category: None, sender: None };
-            let body = CommandBody::AcceptPart(BundlePart { from, is_last: end == heads.len(), stale }, part);
+            let place =
+                BundlePart { from, is_last: end == heads.len(), stale, predecessors: predecessors.clone() };
+            let body = CommandBody::AcceptPart(place, part);
             cx.out.propose(Command { origin: Some(origin), body }, Waiting::PublishedPart(key, nth));
             start = end;
         }

@@ -1,6 +1,6 @@
 //! Tests how the leader proposes, answers and dispatches the bundles of an edge.
 
-use cluster_proto::{bundle::OpenBundle, command::QuotaChange, settings::SettingsChange};
+use cluster_proto::{bundle::OpenBundle, command::QuotaChange, link::Predecessor, settings::SettingsChange};
 
 use super::*;
 
@@ -287,4 +287,64 @@ fn no_part_of_a_bundle_is_applied_after_one_was_lost() {
     let parts: Vec<_> = std::mem::take(&mut w.held).into_iter().map(|(_, command)| command).collect();
     w.commit_unseen(parts[0].clone());
     assert_eq!(w.commit_unseen(parts[2].clone()).0, Applied::Gap(0));
+}
+
+const FOLLOWS_REFUSED: PublishResult = Err(RefuseReason::Stale);
+
+/// Each predecessor is a distance and an index.
+fn publish_behind(w: &mut World, link: LinkId, seq: u64, messages: &[Message], behind: &[Option<(u32, u8)>]) {
+    let (mut open, terminal) = (OpenBundle::default(), terminal("publisher"));
+    for message in messages {
+        open.push(BundledPublish { terminal: terminal.clone(), ttl_ms: None }, message);
+    }
+    let behind = behind.iter().map(|it| it.map(|(distance, index)| Predecessor { distance, index }));
+    let body = PublishBody::BundleBehind(open.close(), behind.collect());
+    w.event(Event::Publish(link, Publish { seq, terminal, body }));
+}
+
+#[test]
+fn a_message_is_refused_if_the_leader_apply_or_the_edge_has_refused_its_predecessor() {
+    let (mut w, [from, ..]) = world(Level::NEWEST);
+    w.apply(CommandBody::Raise { level: Level::NEWEST, settings: ClusterSettings::default() });
+    w.take(from);
+    publish_behind(
+        &mut w,
+        from,
+        1,
+        &[AppId(99), APP, APP, APP].map(|app| Message { app, ..on("a") }),
+        &[None, None, Some((0, 0)), Some((0, 1))],
+    );
+    assert_eq!(
+        results(&w.take(from)),
+        [Err(RefuseReason::NotAuthorized), ACCEPTED, FOLLOWS_REFUSED, ACCEPTED]
+    );
+
+    w.leader.set_refusing(true);
+    publish(&mut w, from, 2, &[on("a")]);
+    w.leader.set_refusing(false);
+    let behind = [(2, 2), (2, 3), (1, 0), (Predecessor::REFUSED.distance, 0)].map(Some);
+    publish_behind(&mut w, from, 3, &["a"; 4].map(on), &behind);
+    assert_eq!(results(&w.take(from)), [FOLLOWS_REFUSED, ACCEPTED, FOLLOWS_REFUSED, FOLLOWS_REFUSED]);
+
+    let alone = |distance, index| PublishBody::PushBehind {
+        message: on("a"),
+        ttl_ms: None,
+        exchange: None,
+        previous: None,
+        predecessor: Predecessor { distance, index },
+    };
+    assert_eq!(w.publish_as(from, 4, alone(1, 0)), FOLLOWS_REFUSED);
+    assert_eq!(w.publish_as(from, 5, alone(2, 1)), ACCEPTED);
+}
+
+#[test]
+fn a_refusal_in_one_part_of_a_bundle_holds_for_its_successors_in_later_parts() {
+    let (mut w, from) = broad_topic();
+    let behind: Vec<_> = (0..64_u8).map(|index| index.checked_sub(1).map(|index| (0, index))).collect();
+    publish_behind(&mut w, from, 1, &burst(), &behind);
+    for _ in 0..3 {
+        w.commit_held();
+    }
+    assert_eq!(results(&w.take(from))[2..], [FOLLOWS_REFUSED; 2]);
+    assert_eq!(w.tables.applied().last_push, PushId(1));
 }

@@ -292,6 +292,8 @@ fn take(log: &mut Log, terminal: TerminalId, body: PublishBody) {
         PublishBody::Relay { .. }
         | PublishBody::Bundle(_)
         | PublishBody::PushAfter { .. }
+        | PublishBody::PushBehind { .. }
+        | PublishBody::BundleBehind(..)
         | PublishBody::Mark
         | PublishBody::Fence(_)
         | PublishBody::RenewWill(_)

@@ -102,14 +102,15 @@ impl<M: MessageHandle> Live<M> {
                 let ttl_ms = publish.expiry_s.map(|seconds| u64::from(seconds) * 1_000);
                 let exchange = (qos == Qos::ExactlyOnce && self.is_recorded()).then_some(packet_id);
                 // In MQTT 5 a refusal ends the exchange, and a repetition is a new message ([MQTT-4.3.3-9]).
-                let previous =
-                    exchange.filter(|_| !cx.version.is_v5()).and_then(|_| self.inbound.last_qos_2());
+                let is_chained = !cx.version.is_v5();
+                let previous = exchange.filter(|_| is_chained).and_then(|_| self.inbound.last_qos_2());
                 self.inbound.push_message(packet_id, qos, request, &publish.topic);
                 if publish.dup && !cx.version.is_v5() {
                     self.inbound.probe();
                 }
                 let message = self.message(cx, publish);
-                out.push(Action::Accept(Box::new(Incoming { request, message, ttl_ms, exchange, previous })));
+                let incoming = Incoming { request, message, ttl_ms, exchange, previous, is_chained };
+                out.push(Action::Accept(Box::new(incoming)));
                 Ok(())
             }
             // 3.1.1 cannot refuse any.
@@ -133,6 +134,7 @@ impl<M: MessageHandle> Live<M> {
                 ttl_ms,
                 exchange: None,
                 previous: None,
+                is_chained: false,
             })));
         }
         let expires_at_ms = publish.expiry_s.map(|seconds| at.ms.saturating_add(u64::from(seconds) * 1_000));
