@@ -66,6 +66,8 @@ pub(super) struct Sent {
     pub(super) is_resent: bool,
     /// It was published with MQTT 3 at level 8, so it keeps its place even if it is refused and resent.
     pub(super) keeps_order: bool,
+    /// It has QoS 1 or 2, and is from an MQTT 3 connection that was opened at level 9.
+    pub(super) is_chained: bool,
     /// The earliest time at which it may expire, if it has a short time to live.
     pub(super) expires_from: Option<Micros>,
     /// How many more times it may be accepted: its publisher has repeated it in a session that may not remember it, or it
@@ -118,6 +120,7 @@ impl Sent {
             is_refused: false,
             is_resent: false,
             keeps_order: false,
+            is_chained: false,
             expires_from: None,
             repeats: 0,
             logged: None,
@@ -215,6 +218,7 @@ impl Ledger {
         (entry, at): (u64, Micros),
         clients: &Clients,
     ) -> Checked {
+        self.check_no_gap(key)?;
         let sent = self.messages.get_mut(&key).expect("the log has only messages that were sent");
         if let Some(first) = &mut sent.logged {
             first.copies += 1;
@@ -244,6 +248,20 @@ impl Ledger {
         self.keys.extend(id.map(|id| (id, key)));
         self.watched.extend(id.map(|_| key));
         sent.check_refusal(key)
+    }
+
+    /// An MQTT 3 client resends what was refused, so none of its connection's later messages may be accepted first.
+    fn check_no_gap(&self, key: Key) -> Checked {
+        let is_chained = |it: &&Sent| it.is_chained && it.topic != SECRET;
+        let Some(sent) = self.messages.get(&key).filter(is_chained).filter(|it| !it.is_resent) else {
+            return Ok(());
+        };
+        let missing = self.messages.iter().find(|(_, it)| {
+            is_chained(it) && it.publisher == sent.publisher && it.nth < sent.nth && it.logged.is_none()
+        });
+        ensure(missing.is_none(), "order", || {
+            format!("{key:?} was accepted without its connection's earlier {:?}", missing.map(|it| it.0))
+        })
     }
 
     pub(super) fn logged_mut(&mut self, push: PushId) -> Option<&mut Logged> {

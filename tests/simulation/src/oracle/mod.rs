@@ -175,7 +175,8 @@ impl Oracle {
         let has_level_8 = self.clients.level_8_since.is_some_and(|since| since.at <= now);
         let keeps_order =
             has_level_8 && self.clients.terminals[terminal.0 as usize].kind.version != Version::V5;
-        self.ledger.add(key, Sent { publisher: Some(conn), keeps_order, ..Sent::new(origin, topic, qos) });
+        let is_chained = keeps_order && qos != Qos::AtMostOnce && self.unsent.is_at_level_9(conn);
+        self.ledger.add(key, Sent { publisher: Some(conn), keeps_order, is_chained, ..Sent::new(origin, topic, qos) });
     }
 
     /// A terminal sends a QoS 2 message again, in a session that is certainly the same or not.

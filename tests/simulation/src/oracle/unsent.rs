@@ -53,6 +53,11 @@ impl Unsent {
         }
     }
 
+    /// Returns whether a connection was opened at level 9.
+    pub(super) fn is_at_level_9(&self, conn: Conn) -> bool {
+        self.connections.contains_key(&conn)
+    }
+
     pub(super) fn received(&mut self, conn: Conn, key: Key) {
         self.connections.entry(conn).and_modify(|connection| connection.received.push(key));
     }
