@@ -8,6 +8,7 @@
 //! is better than a loss.
 
 pub(super) mod pages;
+pub(super) mod replaced;
 
 use cluster_proto::{
     AppId, LeaderMs, Message, PushId,
@@ -38,7 +39,7 @@ pub(crate) enum Live {
 }
 
 impl Tables {
-    /// The retained message of an id, while it is the one of its topic.
+    /// The retained message of an id, while it is its topic's value or a session has to resend it.
     pub fn retained_by_id(&self, id: PushId) -> Option<RetainedMessage> {
         self.ask(|view| by_id(view, id))
     }
@@ -82,6 +83,7 @@ pub(super) fn keep(
     }
     if message.payload.is_empty() {
         if let Some(before) = before {
+            replaced::keep(txn, app, topic, &before)?;
             forget(txn, app, topic, &before);
             quotas::put_retained_count(txn, app, &count);
         }
@@ -100,6 +102,7 @@ pub(super) fn keep(
         return Ok(Err(refusal));
     }
     if let Some(before) = before {
+        replaced::keep(txn, app, topic, &before)?;
         forget(txn, app, topic, &before);
     }
     let expires_at_ms = ttl_ms.map(|ttl_ms| txn.now_ms().saturating_add(ttl_ms));
@@ -158,9 +161,11 @@ fn forget(txn: &mut Txn<'_>, app: AppId, topic: &str, row: &RetainedRow) {
     }
 }
 
-/// The message of an id, unless it was replaced, removed or has expired since.
+/// Returns the message of an id, if it is its topic's value or is kept as [`replaced`].
 pub(super) fn by_id(tables: &impl Read, id: PushId) -> Result<Option<RetainedMessage>, StoreError> {
-    let Some(RetainedTopic { app, topic }) = read(tables, &keys::retained_id(id))? else { return Ok(None) };
+    let Some(RetainedTopic { app, topic }) = read(tables, &keys::retained_id(id))? else {
+        return replaced::by_id(tables, id);
+    };
     let row = read::<RetainedRow>(tables, &keys::retained(app, &topic))?;
     let message = read(tables, &keys::retained_message(app, &topic))?;
     let found = row.zip(message);

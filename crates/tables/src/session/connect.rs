@@ -104,6 +104,9 @@ fn go_on(
     if let Some(unacknowledged) = open.unacknowledged.as_deref().filter(|_| row.present) {
         exchanges::hand_on(txn, no, unacknowledged, is_own)?;
     }
+    if !is_own && txn.level() >= Level::V0_4 {
+        exchanges::resume_retained(txn, no)?;
+    }
     let opened = answers::opened(txn, no, &row)?;
     if let Applied::Session { subscriptions, outbound, inbound, .. } = &opened
         && txn.level() >= Level::V0_3

@@ -30,7 +30,8 @@ use crate::{
         abandon, handed_out,
         sets::{PushSets, sign_outs},
     },
-    retained, session,
+    retained::{self, replaced::Pin},
+    session,
     storage::{
         db::{Read, read},
         error::StoreError,
@@ -104,6 +105,11 @@ pub(super) fn hand_on(
         }
         Ok(true)
     })?;
+    // No delivery has packet id 0. These pins keep replaced messages while their rows are rewritten.
+    let bridging: Vec<_> = sent.iter().map(|(_, row)| Pin { id: row.push, no, packet_id: 0 }).collect();
+    for pin in &bridging {
+        pin.add(txn)?;
+    }
     for (packet_id, row) in &sent {
         delete(txn, no, *packet_id, row)?;
     }
@@ -113,8 +119,21 @@ pub(super) fn hand_on(
             put(txn, no, packet_id, push, target, OutboundStage::Sent)?;
         }
     }
+    for pin in bridging {
+        pin.remove(txn)?;
+    }
     if txn.agreed.has_quiet_hours && !sent.is_empty() {
         keep_held(txn, no, sent)?;
+    }
+    Ok(())
+}
+
+/// Notes that a new connection resumes the session's QoS 1 deliveries of retained messages.
+pub(super) fn resume_retained(txn: &mut Txn<'_>, no: TerminalNo) -> Result<(), StoreError> {
+    for (packet_id, row) in rows(txn, no)? {
+        if row.stage == OutboundStage::Sent && row.push.is_retained() {
+            Pin { id: row.push, no, packet_id }.resume(txn)?;
+        }
     }
     Ok(())
 }
@@ -220,10 +239,11 @@ fn put(
     }
     let order = next_order(txn);
     txn.put(keys::outbound(no, packet_id), &OutboundRow { push, target, stage, order });
-    if stage != OutboundStage::Received && !push.is_retained() {
-        index(txn, no, packet_id, push, target)?;
+    match stage {
+        OutboundStage::Received => Ok(()),
+        _ if push.is_retained() => Pin { id: push, no, packet_id }.add(txn),
+        _ => index(txn, no, packet_id, push, target),
     }
-    Ok(())
 }
 
 fn index(
@@ -242,7 +262,7 @@ fn delete(txn: &mut Txn<'_>, no: TerminalNo, packet_id: u16, row: &OutboundRow) 
     if is_handed_out(row) {
         handed_out::remove(txn, row.push, row.target, no, packet_id)?;
     }
-    Ok(())
+    Pin { id: row.push, no, packet_id }.remove(txn)
 }
 
 /// Returns the outbound rows of a session by packet id, in the order in which they were written.
@@ -271,8 +291,12 @@ pub(super) fn outbound(tables: &impl Read, no: TerminalNo) -> Result<Vec<Outboun
             match stage {
                 OutboundStage::Received => received.push(delivery),
                 OutboundStage::Begun => begun.push(delivery),
-                // Only the last value of a topic is stored.
-                OutboundStage::Sent => sent.extend(kept.map(|_| delivery)),
+                OutboundStage::Sent => {
+                    let pin = Pin { id: push, no, packet_id };
+                    if kept.is_some() && pin.may_resend(tables)? {
+                        sent.push(delivery);
+                    }
+                }
             }
             continue;
         }

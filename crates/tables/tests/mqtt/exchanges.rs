@@ -409,6 +409,37 @@ fn a_retained_message_in_flight_goes_on_until_it_is_replaced() {
 }
 
 #[test]
+fn from_level_9_a_replaced_retained_message_is_kept_while_a_session_has_to_resend_it() {
+    for is_end_reported in [true, false] {
+        let mut store = Store::new();
+        let settings = cluster_proto::settings::ClusterSettings::default();
+        store.apply(CommandBody::Raise { level: Level::V0_4, settings });
+        let (holder, no) = subscriber(&mut store);
+        let keep = |payload: &str| {
+            let payload = payload.to_owned().into();
+            let message = Message { retain: true, payload, ..message(PushKind::Topic, "b", None) };
+            CommandBody::Retain { message, ttl_ms: None }
+        };
+        store.apply(keep("1"));
+        let first = store.tables.retained(AppId::DEFAULT, "b", u64::MAX, None, 0).messages.remove(0);
+        let id = first.id;
+        store.detach(&holder, 60, WillFate::Publish, vec![unacknowledged(1, id, no)]);
+        store.apply(keep("2"));
+        let resent = [(1, id, OutboundStage::Sent)];
+        assert_eq!(resume(&mut store, 1).outbound, resent);
+        store.detach(&connection(1, 2, 1), 60, WillFate::Publish, vec![unacknowledged(1, id, no)]);
+        assert_eq!(resume(&mut store, 2).outbound, resent);
+        assert_eq!(resume(&mut store, 2).outbound, resent, "the same CONNECT again");
+        assert_eq!(store.tables.retained_by_id(id), Some(first));
+        if is_end_reported {
+            store.detach(&connection(1, 2, 2), 60, WillFate::Publish, Vec::new());
+        }
+        assert!(resume(&mut store, 3).outbound.is_empty(), "it may have been acknowledged");
+        assert_eq!(store.tables.retained_by_id(id), None);
+    }
+}
+
+#[test]
 fn exchanges_end_with_the_session() {
     let mut store = Store::new();
     let before = {

@@ -175,6 +175,7 @@ mod tag {
     pub(super) const RETAINED_MESSAGE: u8 = 0x41;
     pub(super) const PROVENANCE: u8 = 0x43;
     pub(super) const TRANSLATION: u8 = 0x42;
+    pub(super) const REPLACED_MESSAGE: u8 = 0x44;
 
     // Before version 6 of the tables, owed rows had the tags 0x50 to 0x57.
     pub(super) const OWED: u8 = 0x58;
@@ -192,6 +193,10 @@ mod tag {
     pub(super) const PUBLISHED: u8 = 0x75;
     pub(super) const SPAN: u8 = 0x76;
     pub(super) const TIMER_OF_APP: u8 = 0x77;
+    pub(super) const RETAINED_PIN: u8 = 0x7c;
+    pub(super) const RETAINED_PINS: u8 = 0x7d;
+    pub(super) const REPLACED: u8 = 0x7e;
+    pub(super) const REPLACED_BYTES: u8 = 0x7f;
 
     pub(super) const RECEIPTS: u8 = 0x80;
     pub(super) const RECEIPT_COUNT: u8 = 0x81;

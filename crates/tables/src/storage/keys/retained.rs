@@ -1,6 +1,6 @@
 //! Keys for retained messages and their indexes.
 
-use cluster_proto::{AppId, PushId};
+use cluster_proto::{AppId, PushId, TerminalNo};
 
 use super::{Builder, Key, tag};
 
@@ -37,6 +37,31 @@ pub(crate) fn retained_of(app: AppId) -> Key {
 /// app → the number and size of its retained messages.
 pub(crate) fn retained_count(app: AppId) -> Key {
     Builder::new(tag::RETAINED_COUNT).u32(app.0).done()
+}
+
+/// (id, session, packet id) → how many connections have resumed this delivery of a retained message.
+pub(crate) fn retained_pin(id: PushId, no: TerminalNo, packet_id: u16) -> Key {
+    Builder::new(tag::RETAINED_PIN).u64(id.0).u32(no.0).u16(packet_id).done()
+}
+
+/// id → the number of its [`retained_pin`] rows.
+pub(crate) fn retained_pins(id: PushId) -> Key {
+    Builder::new(tag::RETAINED_PINS).u64(id.0).done()
+}
+
+/// id → the metadata of a retained message that was replaced while it was pinned.
+pub(crate) fn replaced(id: PushId) -> Key {
+    Builder::new(tag::REPLACED).u64(id.0).done()
+}
+
+/// id → the message of a [`replaced`] row.
+pub(crate) fn replaced_message(id: PushId) -> Key {
+    Builder::new(tag::REPLACED_MESSAGE).u64(id.0).done()
+}
+
+/// app → the size of its [`replaced`] messages.
+pub(crate) fn replaced_bytes(app: AppId) -> Key {
+    Builder::new(tag::REPLACED_BYTES).u32(app.0).done()
 }
 
 /// Returns the app and the topic in a [`retained_expiry`] key.
