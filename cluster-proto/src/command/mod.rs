@@ -9,6 +9,7 @@
 mod app;
 mod bundle;
 mod domains;
+mod events;
 pub(crate) mod fallback;
 mod large;
 pub mod legacy;
@@ -25,6 +26,7 @@ pub use self::{
     app::{OldSecret, QuotaChange, Quotas, Webhook},
     bundle::{AcceptBundle, BundlePart, BundledPush},
     domains::{AudienceChange, BridgeChange, ImportChange, ImportedSession, TerminalChange},
+    events::EventChange,
     localized::{IfPast, LocalTime, TEXTS_MAX, Translation, ZoneGroup, ZoneHash},
     push::{
         AcceptOption, AcceptPush, IdempotencyKey, OnLow, Pace, PushOptions, ReleasePlan, ResolvedAudience,
@@ -39,7 +41,6 @@ use crate::{
     audit::Act,
     campaign::PushLabels,
     credential::SigningKey,
-    event::{Choice, Witnessed},
     link::{
         AppReceipts, ExchangeStep, Inbound, Origin, Receipt, RefuseReason, Subscription, Unacknowledged,
         WillFate,
@@ -669,36 +670,6 @@ impl CommandBody {
             Self::OpenSessionWithRules(..) | Self::RenewWill(_) | Self::PurgePublishes { .. } => Level::V0_3,
         }
     }
-}
-
-/// The commands for [events](crate::event).
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub enum EventChange {
-    /// Replaces an app's selection of events.
-    Choose(AppId, Choice),
-    /// Records an event that the command's origin edge observed.
-    Record(TerminalId, Witnessed),
-    /// Accepts a terminal's PUBLISH like [`CommandBody::AcceptPush`], and records it as an event unless it is a
-    /// duplicate.
-    Publish(TerminalId, Box<AcceptPush>),
-    /// Records disconnect events for the connections of lost edges.
-    EndLost {
-        /// Limits the work done in one log entry.
-        limit: u32,
-    },
-    /// Like [`CommandBody::PurgeReceipts`], for event streams.
-    Purge {
-        /// Events older than this time, in milliseconds of log time, are removed.
-        before_ms: u64,
-        /// The maximum number of bytes of events that an app keeps.
-        bytes_max: u64,
-        /// Limits the work done in one log entry.
-        limit: u32,
-    },
-    /// Like [`CommandBody::SetWebhook`], for the event webhook.
-    SetWebhook(AppId, Webhook, Option<StreamCursor>),
-    /// Like [`CommandBody::RemoveWebhook`], for the event webhook.
-    RemoveWebhook(AppId),
 }
 
 /// Returns the level that these tags need. Version 0.1.0 supports only one value per key.

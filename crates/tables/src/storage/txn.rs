@@ -6,6 +6,7 @@
 //! At the end of each entry, its changes are hashed into the digest chain. The digest therefore depends only on the
 //! entries, and never on how they were grouped into slices.
 
+mod agreed;
 mod bundles;
 mod timers;
 
@@ -16,9 +17,8 @@ use std::{
 };
 
 use cluster_proto::{
-    AppId, AppReceipt, Level, Partition, PushId, State, TerminalNo, TerminalSet,
-    raft_rpc::ClusterId,
-    rows::{DeferredRow, FilterChunk, Head, KIND_AUDIENCE, KIND_MARKED, TimeRow, encode_set},
+    AppId, AppReceipt, Level, PushId, State, TerminalNo, TerminalSet,
+    rows::{FilterChunk, Head, KIND_AUDIENCE, KIND_MARKED, encode_set},
     settings::ClusterSettings,
 };
 use parking_lot::Mutex;
@@ -26,6 +26,7 @@ use roaring::RoaringBitmap;
 use rocksdb::WriteBatch;
 use xxhash_rust::xxh3::{Xxh3, xxh3_64_with_seed};
 
+pub(crate) use self::agreed::Agreed;
 use self::bundles::Bundles;
 use super::{
     blocks::{BlockSets, Reported, Settled},
@@ -674,39 +675,4 @@ impl Read for Txn<'_> {
         meter::count(0);
         self.find_push_or_bundle(id)
     }
-}
-
-/// Replicated cluster-wide state that is kept in memory, as of the last applied entry.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Agreed {
-    /// Set when the tables are opened. No command changes it.
-    pub(crate) partition: Partition,
-    pub(crate) level: Level,
-    pub(crate) settings: ClusterSettings,
-    pub(crate) time: TimeRow,
-    pub(crate) id: Option<ClusterId>,
-    /// The id of the original cluster. Set only in a successor (a restored or recovered cluster).
-    pub(crate) origin: Option<ClusterId>,
-    /// A copy of [`cluster_proto::event::Choices::changes`].
-    pub(crate) choices_changed: u64,
-    /// Whether any push ever had labels. Until one has, lookups of labels are skipped.
-    pub(crate) has_labels: bool,
-    /// The same for the categories of pushes and opt-outs.
-    pub(crate) has_categories: bool,
-    /// Whether any app has ever used wakes or inboxes. Until then, their rows are not looked up.
-    pub(crate) has_wakes: bool,
-    /// The same for fallbacks.
-    pub(crate) has_fallbacks: bool,
-    /// The same for the option `enough`.
-    pub(crate) has_enough: bool,
-    /// The same for quiet hours.
-    pub(crate) has_quiet_hours: bool,
-    /// The last push that may have been written to a connection that has ended. Later ones skip that lookup.
-    pub(crate) written_upto: PushId,
-    /// Whether fallback deadlines restart at the next entry that has a time.
-    pub(crate) must_restart_deadlines: bool,
-    /// A copy of the row that all queues of deferred work share.
-    pub(crate) deferred: DeferredRow,
-    /// See [`crate::TablesOptions::step_rows`]. No command changes it.
-    pub(crate) step_rows: u32,
 }

@@ -176,7 +176,10 @@ impl Oracle {
         let keeps_order =
             has_level_8 && self.clients.terminals[terminal.0 as usize].kind.version != Version::V5;
         let is_chained = keeps_order && qos != Qos::AtMostOnce && self.unsent.is_at_level_9(conn);
-        self.ledger.add(key, Sent { publisher: Some(conn), keeps_order, is_chained, ..Sent::new(origin, topic, qos) });
+        self.ledger.add(
+            key,
+            Sent { publisher: Some(conn), keeps_order, is_chained, ..Sent::new(origin, topic, qos) },
+        );
     }
 
     /// A terminal sends a QoS 2 message again, in a session that is certainly the same or not.

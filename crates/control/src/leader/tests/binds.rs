@@ -586,20 +586,6 @@ fn a_leader_without_a_quorum_accepts_a_clean_session_only_after_a_commit() {
     assert!(w.bound(link).is_some_and(|bound| bound.session.is_none()));
 }
 
-#[test]
-fn session_requests_wait_while_the_log_has_enough_session_writes() {
-    let mut w = World::new();
-    let a = w.link_edge(1);
-    w.commits = false;
-    for n in 0..SESSION_WRITES_MAX {
-        assert!(w.leader.takes_session_requests());
-        w.request(a, SessionRequestBody::Bind(w.lasting(&format!("tv-{n}"))));
-    }
-    assert!(!w.leader.takes_session_requests());
-    w.commit_held();
-    assert!(w.leader.takes_session_requests());
-}
-
 /// Replaces a session whose backlog needs steps, and holds the commits of those. Returns the session's last client.
 pub(super) fn cut_off(w: &mut World, id: &str) -> (LinkId, Client) {
     w.apply(CommandBody::Raise { level: Level::NEWEST, settings: Default::default() });

@@ -114,3 +114,17 @@ fn a_small_app_is_removed_while_a_large_one_is() {
     commit_held_until(&mut w, |w| w.tables.apps_being_removed().len() < 2);
     assert_eq!(w.tables.apps_being_removed(), [large]);
 }
+
+#[test]
+fn session_requests_wait_while_the_log_has_enough_session_writes() {
+    let mut w = World::new();
+    let a = w.link_edge(1);
+    w.commits = false;
+    for n in 0..SESSION_WRITES_MAX {
+        assert!(w.leader.takes_session_requests());
+        w.request(a, SessionRequestBody::Bind(w.lasting(&format!("tv-{n}"))));
+    }
+    assert!(!w.leader.takes_session_requests());
+    w.commit_held();
+    assert!(w.leader.takes_session_requests());
+}

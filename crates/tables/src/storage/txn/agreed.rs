@@ -1,0 +1,43 @@
+//! The replicated state that every transaction carries in memory.
+
+use cluster_proto::{
+    Level, Partition, PushId,
+    raft_rpc::ClusterId,
+    rows::{DeferredRow, TimeRow},
+    settings::ClusterSettings,
+};
+
+/// Replicated cluster-wide state that is kept in memory, as of the last applied entry.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Agreed {
+    /// Set when the tables are opened. No command changes it.
+    pub(crate) partition: Partition,
+    pub(crate) level: Level,
+    pub(crate) settings: ClusterSettings,
+    pub(crate) time: TimeRow,
+    pub(crate) id: Option<ClusterId>,
+    /// The id of the original cluster. Set only in a successor (a restored or recovered cluster).
+    pub(crate) origin: Option<ClusterId>,
+    /// A copy of [`cluster_proto::event::Choices::changes`].
+    pub(crate) choices_changed: u64,
+    /// Whether any push ever had labels. Until one has, lookups of labels are skipped.
+    pub(crate) has_labels: bool,
+    /// The same for the categories of pushes and opt-outs.
+    pub(crate) has_categories: bool,
+    /// Whether any app has ever used wakes or inboxes. Until then, their rows are not looked up.
+    pub(crate) has_wakes: bool,
+    /// The same for fallbacks.
+    pub(crate) has_fallbacks: bool,
+    /// The same for the option `enough`.
+    pub(crate) has_enough: bool,
+    /// The same for quiet hours.
+    pub(crate) has_quiet_hours: bool,
+    /// The last push that may have been written to a connection that has ended. Later ones skip that lookup.
+    pub(crate) written_upto: PushId,
+    /// Whether fallback deadlines restart at the next entry that has a time.
+    pub(crate) must_restart_deadlines: bool,
+    /// A copy of the row that all queues of deferred work share.
+    pub(crate) deferred: DeferredRow,
+    /// See [`crate::TablesOptions::step_rows`]. No command changes it.
+    pub(crate) step_rows: u32,
+}
