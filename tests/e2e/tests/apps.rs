@@ -273,9 +273,9 @@ fn terminals_come_by_the_thousand_and_are_changed_listed_and_deleted_by_expressi
     assert_eq!(number(&answer, "deleted"), 0, "nobody is no error");
     tv.ends(&[ADMINISTRATIVE_ACTION]);
     let said = app.status(small);
-    assert_eq!((number(&said, "dropped"), number(&said, "pending")), (2, 1));
+    assert_eq!((number(&said, "sent"), number(&said, "dropped"), number(&said, "pending")), (1, 1, 1));
     let said = app.status(broad);
-    assert_eq!((number(&said, "terminal-deleted"), number(&said, "pending")), (6_000, 0));
+    assert_eq!((number(&said, "terminal-deleted"), number(&said, "sent")), (5_999, 1));
     let answer = app.command(&["terminal", "list", "--limit", "0", "--json"]);
     assert_eq!(answer.matches("\"id\"").count(), 6_000);
 
