@@ -353,6 +353,7 @@ impl<T: Transport> Shard<T> {
         }
         if connection.session.has_waiting() {
             self.with_session(slot, |session, at, out| session.handle_writable(at, out));
+            self.show_queued_without_lease(slot);
         }
     }
 

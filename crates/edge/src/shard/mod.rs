@@ -328,9 +328,12 @@ impl<T: Transport> Shard<T> {
     /// What a session may do now. Deliveries need the lease; without it they are queued. The lease of a new link counts
     /// only from `LinkLive` on, because withdrawals and revocations precede that in the inbox.
     fn moment(&self, slot: u32) -> Moment {
-        let is_live = self.linked.no != LinkNo::default();
-        let room = if is_live && self.linked.shared.has_lease(self.now_ms) { self.room(slot) } else { 0 };
+        let room = if self.may_write_pushes() { self.room(slot) } else { 0 };
         Moment { ms: self.now_ms, room }
+    }
+
+    fn may_write_pushes(&self) -> bool {
+        self.linked.no != LinkNo::default() && self.linked.shared.has_lease(self.now_ms)
     }
 
     fn room(&self, slot: u32) -> usize {

@@ -138,6 +138,17 @@ impl<T: Transport> Shard<T> {
         self.with_session(slot, |session, at, out| {
             session.show_later(at, message, (own, matching), (*order, *expires_at_ms), out);
         });
+        self.show_queued_without_lease(slot);
+    }
+
+    /// Writes queued QoS 0 messages while [`Shard::moment`] gives the session no room for lack of a lease.
+    pub(super) fn show_queued_without_lease(&mut self, slot: u32) {
+        if !self.may_write_pushes() {
+            let room = self.room_below(TRANSIENT_ROOM, slot);
+            self.with_session(slot, |session, at, out| {
+                session.handle_writable_without_lease(Moment { room, ..at }, out);
+            });
+        }
     }
 
     pub(super) fn count_dropped(&mut self, slot: u32, dropped: u64) {

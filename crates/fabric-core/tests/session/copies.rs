@@ -174,6 +174,22 @@ fn no_message_without_status_overtakes_the_copies_of_an_earlier_one() {
     shown(terminal.session.show(terminal.at(), &one, false, Matching::Any, None));
 }
 
+#[test]
+fn without_a_lease_the_copies_of_a_qos_0_message_are_written_but_no_push() {
+    let mut terminal = live(connect(V5), passing(&[(1, QOS0), (2, QOS0)]));
+    terminal.room = 0;
+    let (both, one) = (message(QOS0), message_on("news/old", QOS0));
+    let out = terminal.answer(|session, at, out| {
+        session.show_later(at, &both, (false, Matching::Any), (Order::behind(PushId(0)), None), out)
+    });
+    assert!(copies(&out).is_empty());
+    assert!(copies(&terminal.queue(queued(1, message(QOS0)))).is_empty());
+    terminal.room = 1_000;
+    let out = terminal.answer(|session, at, out| session.handle_writable_without_lease(at, out));
+    assert_eq!((copies(&out), outcomes(&out)), (vec![(2, QOS0, 0), (1, QOS0, 0)], vec![]));
+    shown(terminal.session.show(terminal.at(), &one, false, Matching::Any, None));
+}
+
 /// [MQTT-3.1.2-24].
 #[test]
 fn a_push_is_dropped_for_its_size_only_if_no_copy_was_written() {

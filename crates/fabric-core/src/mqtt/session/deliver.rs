@@ -83,6 +83,13 @@ impl<M: MessageHandle> Session<M> {
         live.flush(cx, at, out);
     }
 
+    /// Like [`Self::handle_writable`] without a lease: writes queued QoS 0 messages, but no push.
+    pub fn handle_writable_without_lease(&mut self, at: Moment, out: &mut Vec<Action<M>>) {
+        let Some((cx, live)) = self.live_mut() else { return };
+        live.drop_front(cx, at, out);
+        live.write_transients(cx, at, out);
+    }
+
     /// The leader wants a push back, of the terminal's own or of a share. Answered by a receipt:
     /// NotWritten at once (also for one that never came here or was not written because it had expired), or what
     /// became of it, when that is known. The leader asks until it has an answer; a push that is still unacknowledged after

@@ -9,7 +9,7 @@ use crate::mqtt::{
     action::{Action, Delivery, MessageHandle, Moment, Queued, Shared},
     aliases, copies,
     deliveries::{Feed, Metadata, Origin, Waiting},
-    held::View,
+    held::{Matching, View},
     in_flight::Phase,
     size::{OwnProperties, publish_len},
 };
@@ -110,6 +110,20 @@ impl<M: MessageHandle> Live<M> {
         self.begin_ahead(cx, at, out);
         if let Some(push) = self.deliveries.next_fetch() {
             out.push(Action::FetchPayload(push));
+        }
+    }
+
+    /// Writes the QoS 0 messages at the front of the queue, up to the first push or retained message.
+    pub(super) fn write_transients(&mut self, cx: &Context, at: Moment, out: &mut Vec<Action<M>>) {
+        let is_transient = |next: &Waiting<M>| match next.origin {
+            Origin::Shown { matching, .. } => matching != Matching::BestEffort,
+            _ => false,
+        };
+        let mut room = if cx.awaits_permissions { 0 } else { at.room };
+        while room > 0 && self.deliveries.queue.front().is_some_and(is_transient) && self.has_waiting() {
+            let Some(waiting) = self.deliveries.pop() else { break };
+            room = room.saturating_sub(self.write(cx, at, waiting, out));
+            self.drop_front(cx, at, out);
         }
     }
 
