@@ -190,7 +190,7 @@ pub(crate) struct PushPart {
     pub(crate) targets: TerminalSet,
     pub(crate) marked: TerminalSet,
     pub(crate) best_effort: bool,
-    /// See [`cluster_proto::link::Mute`]. Such a push always comes with its message.
+    /// See [`cluster_proto::link::Mute`].
     pub(crate) muted: Option<Arc<TerminalSet>>,
     /// `None`: [`ToShard::Payload`] follows.
     pub(crate) message: Option<Outgoing>,

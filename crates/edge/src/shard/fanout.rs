@@ -65,7 +65,11 @@ impl<T: Transport> Shard<T> {
                     part.head.expires_at_ms(),
                     part.muted.as_deref(),
                 ),
-                None => self.linked.await_payload_for_best_effort(part.head.id(), part.head.expires_at_ms()),
+                None => self.linked.await_payload_for_best_effort(
+                    part.head.id(),
+                    part.head.expires_at_ms(),
+                    part.muted,
+                ),
             }
         }
     }
@@ -192,7 +196,7 @@ impl<T: Transport> Shard<T> {
             }
         }
         if let (Some(expires_at_ms), Some(message)) = (waiting.best_effort, message) {
-            self.show_best_effort(push, message, expires_at_ms, None);
+            self.show_best_effort(push, message, expires_at_ms, waiting.muted.as_deref());
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::{collections::HashMap, sync::Arc};
 
-use cluster_proto::{EdgeMs, PushId, TerminalNo};
+use cluster_proto::{EdgeMs, PushId, TerminalNo, TerminalSet};
 
 use crate::{
     messages::{ConnId, LinkNo},
@@ -28,6 +28,8 @@ pub(super) struct Waiting {
     pub(super) connections: Vec<(u32, u64)>,
     /// Set if best-effort subscribers get the push too, until this time.
     pub(super) best_effort: Option<EdgeMs>,
+    /// The best-effort subscribers that are in their quiet hours.
+    pub(super) muted: Option<Arc<TerminalSet>>,
 }
 
 impl Linked {
@@ -61,8 +63,15 @@ impl Linked {
         self.waiting.entry(push).or_default().connections.push((slot, serial));
     }
 
-    pub(super) fn await_payload_for_best_effort(&mut self, push: PushId, expires_at_ms: EdgeMs) {
-        self.waiting.entry(push).or_default().best_effort = Some(expires_at_ms);
+    pub(super) fn await_payload_for_best_effort(
+        &mut self,
+        push: PushId,
+        expires_at_ms: EdgeMs,
+        muted: Option<Arc<TerminalSet>>,
+    ) {
+        let waiting = self.waiting.entry(push).or_default();
+        waiting.best_effort = Some(expires_at_ms);
+        waiting.muted = muted;
     }
 
     pub(super) fn take_waiting(&mut self, push: PushId) -> Option<Waiting> {

@@ -8,7 +8,7 @@ use std::{
 
 use cluster_proto::{
     AppId, EdgeMs, Epoch, Level, Message, MessageProperties, NodeId, PushHead, PushId, PushKind, Qos,
-    TerminalNo,
+    TerminalNo, TerminalSet,
     limits::MQTT_PACKET_LEN_MAX,
     link::{Bound, WillFate},
 };
@@ -20,7 +20,7 @@ use super::{burst::Transient, out_buffer::Written, socket::Socket, *};
 use crate::{
     Limits, clock,
     connection_limiter::Place,
-    messages::{BoundPart, ClosedPart, LinkNo, OwedPart, ShardDelivery, ToShard},
+    messages::{BoundPart, ClosedPart, LinkNo, OwedPart, PushPart, ShardDelivery, ToShard},
 };
 
 /// A 3.1.1 CONNECT of `tv`, with a keep-alive of an hour and a will of QoS 0.
@@ -224,6 +224,36 @@ async fn what_a_terminal_publishes_comes_back_in_order_and_before_the_answer_to_
     let mut received = vec![0; 4 + 5 + publishes.len() + 2];
     client.read_exact(&mut received).expect("CONNACK, SUBACK, PUBLISH and PINGRESP");
     assert_eq!(received[9..], [&publishes[..], b"\xd0\x00"].concat());
+}
+
+#[tokio::test]
+async fn a_push_whose_payload_follows_is_not_shown_to_a_muted_subscriber() {
+    let mut shard = shard(Limits::default());
+    let (mut client, slot) = join(&mut shard).await;
+    client.write_all(b"\x82\x06\x00\x01\x00\x01t\x00").expect("SUBSCRIBE");
+    settle().await;
+    serve(&mut shard, slot);
+    let link = LinkNo(1);
+    shard.shared.link.set_lease(EdgeMs::NEVER);
+    shard.handle(ToShard::LinkLive(link));
+    let page = ShardDelivery::Owed { no: NO, epoch: EPOCH, pushes: Vec::new(), live: true };
+    shard.handle(ToShard::Deliver(link, page));
+    let message = Outgoing::new(Message { kind: PushKind::Topic, ..message("t", b"news") });
+    let muted = Arc::new(TerminalSet::from_iter([NO]));
+    for (push, muted, sent) in [(PushId(1), Some(muted), 0), (PushId(2), None, 1)] {
+        let part = PushPart {
+            head: PushHead::new(push, EdgeMs::NEVER),
+            targets: TerminalSet::default(),
+            marked: TerminalSet::default(),
+            best_effort: true,
+            muted,
+            message: None,
+        };
+        shard.handle(ToShard::Deliver(link, ShardDelivery::Push(part)));
+        shard.handle(ToShard::Payload(push, Some(message.clone())));
+        shard.finish();
+        assert_eq!(shard.stats.publishes_sent, sent);
+    }
 }
 
 #[tokio::test]
