@@ -3,7 +3,7 @@
 use cluster_proto::{
     AppId, Audience, DropReason, Level, Outcome, PushId, PushKind, State,
     audit::{Act, Actor, Shelf},
-    command::{AcceptPush, CommandBody, Pace, PushOptions, ReleasePlan},
+    command::{AcceptPush, Command, CommandBody, Pace, PushOptions, ReleasePlan},
     link::Receipt,
 };
 use tables::{
@@ -69,6 +69,21 @@ fn each_of_many_lost_edges_counts_for_exactly_its_own_pushes() {
         store.apply(recall(push));
         assert_eq!(store.tables.targets(push, State::Sent), Some(set(first..=50)));
     }
+}
+
+#[test]
+fn an_entry_of_single_losses_keeps_its_row_limit_however_many_losses_preceded_it() {
+    let mut store = store(800);
+    let lost = |no, upto| CommandBody::ConnectionsLost { terminals: set([no]), upto };
+    for no in 601..=800 {
+        let upto = store.push(PushKind::Identity, Audience::All);
+        store.apply(lost(no, upto));
+    }
+    let upto = store.push(PushKind::Identity, Audience::All);
+    store.entry((1..=700).map(|no| Command::own(lost(no, upto))).collect());
+    store.apply(recall(upto));
+    store.finish_deferred();
+    assert_eq!(store.tables.targets(upto, State::Sent), Some(set(1..=700)));
 }
 
 #[test]

@@ -44,30 +44,15 @@ pub(crate) fn record(txn: &mut Txn<'_>, push: PushId, terminals: &TerminalSet) -
     WakeSet::Written.add(txn, push.id, &pending)
 }
 
-/// Applies `ConnectionsLost`. A terminal stays only in the row of its highest push, which covers the others. So the rows
-/// of a block are disjoint, and together hold at most the block.
+/// Applies `ConnectionsLost`. Once the entry's budget is spent, it reads no other rows, and a terminal may be in several.
 pub(crate) fn record_lost(
     txn: &mut Txn<'_>,
     terminals: &TerminalSet,
     upto: PushId,
 ) -> Result<Applied, StoreError> {
-    let oldest = txn.push_id(txn.head.oldest_push);
     for (block, mut part) in by_block(&terminals.bitmap()) {
-        let mut outdated = Vec::new();
-        txn.scan_prefix(&keys::lost_in_block(block), &mut |key, bytes| {
-            let (last, recorded) = (keys::push_in(key)?, decode_set(key, bytes)?);
-            if last >= upto {
-                part -= recorded;
-            } else if last < oldest {
-                outdated.push((last, recorded));
-            } else if !recorded.is_disjoint(&part) {
-                outdated.push((last, recorded & &part));
-            }
-            Ok(true)
-        })?;
-        for (last, terminals) in outdated {
-            // An empty set is deleted.
-            *txn.set_mut(keys::lost_connections(block, last))? -= terminals;
+        if !txn.budget.is_spent() {
+            keep_highest(txn, block, &mut part, upto)?;
         }
         if !part.is_empty() {
             *txn.set_mut(keys::lost_connections(block, upto))? |= part;
@@ -75,6 +60,37 @@ pub(crate) fn record_lost(
     }
     extend_to(txn, upto);
     Ok(Applied::Done)
+}
+
+/// Leaves each terminal of `part` only with its highest push, which covers the others, and deletes the block's rows for
+/// purged pushes. This only saves space.
+fn keep_highest(
+    txn: &mut Txn<'_>,
+    block: u16,
+    part: &mut RoaringBitmap,
+    upto: PushId,
+) -> Result<(), StoreError> {
+    let oldest = txn.push_id(txn.head.oldest_push);
+    let (mut outdated, mut rows) = (Vec::new(), 0);
+    txn.scan_prefix(&keys::lost_in_block(block), &mut |key, bytes| {
+        let (last, recorded) = (keys::push_in(key)?, decode_set(key, bytes)?);
+        // A set takes two bytes for each terminal, and at most 8 KiB.
+        rows += recorded.len().min(4_096).div_ceil(256) as usize;
+        if last >= upto {
+            *part -= recorded;
+        } else if last < oldest {
+            outdated.push((last, recorded));
+        } else if !recorded.is_disjoint(part) {
+            outdated.push((last, recorded & &*part));
+        }
+        Ok(true)
+    })?;
+    txn.budget.charge(rows);
+    for (last, terminals) in outdated {
+        // An empty set is deleted.
+        *txn.set_mut(keys::lost_connections(block, last))? -= terminals;
+    }
+    Ok(())
 }
 
 fn extend_to(txn: &mut Txn<'_>, push: PushId) {
