@@ -11,7 +11,7 @@ use cluster_proto::{
     event::Arrival,
     link::{
         Bind, Bound, Leftovers, Outbound, OutboundStage, RefuseReason, Registered, SessionReplyBody,
-        SessionRequestBody, Unbind, UnbindReason, WillFate,
+        SessionRequestBody, Unacknowledged, Unbind, UnbindReason, WillFate,
     },
 };
 use fabric_core::{
@@ -318,6 +318,7 @@ impl Binder<'_> {
 
     /// Ends a binding that no connection uses. CONNACK was never sent, so there is no will to publish.
     fn give_back(&mut self, PendingBind { app, terminal, bind_no, .. }: PendingBind, bound: &Bound) {
+        let has_pins = self.link.group_level() >= Some(Level::V0_4);
         let unbind = Unbind {
             app,
             terminal,
@@ -325,7 +326,7 @@ impl Binder<'_> {
             bind_no,
             session_expiry_s: bound.session_expiry_s,
             will: WillFate::Discard,
-            unacknowledged: None,
+            unacknowledged: still_unacknowledged(&bound.outbound).filter(|_| has_pins),
         };
         self.ends.unbind(&mut self.link.machine, unbind);
     }
@@ -427,5 +428,42 @@ impl Binder<'_> {
         let parting =
             self.events.disconnected((self.link, self.ends), conn, (app, &terminal), cause, parting);
         self.part(parting);
+    }
+}
+
+/// Returns the QoS 1 deliveries that an unused binding has resumed, if one is of a retained message. Without that report,
+/// the message counts as possibly acknowledged, and is not resent once it is replaced.
+fn still_unacknowledged(outbound: &[Outbound]) -> Option<Vec<Unacknowledged>> {
+    let sent = outbound.iter().filter(|it| it.stage == OutboundStage::Sent);
+    let report = |it: &Outbound| Unacknowledged { packet_id: it.packet_id, push: it.push, target: it.target };
+    sent.clone().any(|it| it.push.is_retained()).then(|| sent.map(report).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unused_binding_reports_its_qos_1_deliveries_if_one_is_retained() {
+        let (target, retained) = (cluster_proto::TerminalNo(1), PushId::retained(1));
+        let outbound = [
+            (1, retained, OutboundStage::Sent),
+            (2, PushId(1), OutboundStage::Sent),
+            (3, retained, OutboundStage::Begun),
+        ]
+        .map(|(packet_id, push, stage)| Outbound {
+            packet_id,
+            push,
+            target,
+            stage,
+            expires_at_ms: None,
+        });
+        let sent = [(1, retained), (2, PushId(1))].map(|(packet_id, push)| Unacknowledged {
+            packet_id,
+            push,
+            target,
+        });
+        assert_eq!(still_unacknowledged(&outbound), Some(sent.to_vec()));
+        assert_eq!(still_unacknowledged(&outbound[1..]), None);
     }
 }
