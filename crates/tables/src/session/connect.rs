@@ -104,13 +104,13 @@ fn go_on(
     if let Some(unacknowledged) = open.unacknowledged.as_deref().filter(|_| row.present) {
         exchanges::hand_on(txn, no, unacknowledged, is_own)?;
     }
-    if !is_own && txn.level() >= Level::V0_4 {
-        exchanges::resume_retained(txn, no)?;
-    }
-    let opened = answers::opened(txn, no, &row)?;
-    if let Applied::Session { subscriptions, outbound, inbound, .. } = &opened
+    let mut opened = answers::opened(txn, no, &row)?;
+    if let Applied::Session { subscriptions, outbound, inbound, .. } = &mut opened
         && txn.level() >= Level::V0_3
     {
+        if !is_own && txn.level() >= Level::V0_4 {
+            exchanges::resume_retained(txn, no, outbound)?;
+        }
         txn.budget
             .charge((subscriptions.len() + outbound.len() + inbound.len()).saturating_sub(ROWS_IN_WEIGHT));
         exchanges::end_recalled(txn, no, outbound)?;

@@ -128,12 +128,23 @@ pub(super) fn hand_on(
     Ok(())
 }
 
-/// Notes that a new connection resumes the session's QoS 1 deliveries of retained messages.
-pub(super) fn resume_retained(txn: &mut Txn<'_>, no: TerminalNo) -> Result<(), StoreError> {
-    for (packet_id, row) in rows(txn, no)? {
-        if row.stage == OutboundStage::Sent && row.push.is_retained() {
-            Pin { id: row.push, no, packet_id }.resume(txn)?;
+/// Notes that a new connection resumes the QoS 1 deliveries of retained messages in `resumed`, and removes those that are
+/// not repeated any more.
+pub(super) fn resume_retained(
+    txn: &mut Txn<'_>,
+    no: TerminalNo,
+    resumed: &mut Vec<Outbound>,
+) -> Result<(), StoreError> {
+    let mut is_outdated = false;
+    for &Outbound { packet_id, push, stage, .. } in &*resumed {
+        if stage == OutboundStage::Sent && push.is_retained() {
+            let pin = Pin { id: push, no, packet_id };
+            pin.resume(txn)?;
+            is_outdated |= !pin.may_resend(txn)?;
         }
+    }
+    if is_outdated {
+        *resumed = outbound(txn, no)?;
     }
     Ok(())
 }
