@@ -2410,8 +2410,8 @@ class PushFields(TypedDict):
     """
     collapse_key: NotRequired[str]
     """
-    Replaces the app's older pushes with the same key, for every terminal that is in both audiences and has not been
-    sent the older push. Those settle as `collapsed`. At most 128 bytes; empty means no key.
+    When the push is released to a terminal, it replaces the app's pushes with the same key that were released to that
+    terminal before and have not been sent. Those settle as `collapsed`. At most 128 bytes; empty means no key.
     """
     fallback: NotRequired[FallbackOptions]
     """
@@ -2607,8 +2607,8 @@ class PushRequest(TypedDict):
     """
     collapse_key: NotRequired[str]
     """
-    Replaces the app's older pushes with the same key, for every terminal that is in both audiences and has not been
-    sent the older push. Those settle as `collapsed`. At most 128 bytes; empty means no key.
+    When the push is released to a terminal, it replaces the app's pushes with the same key that were released to that
+    terminal before and have not been sent. Those settle as `collapsed`. At most 128 bytes; empty means no key.
     """
     enough: NotRequired[Literal["ENOUGH_UNSPECIFIED", "ENOUGH_DELIVERED", "ENOUGH_OPENED"]]
     """
@@ -2731,8 +2731,8 @@ class PushesPush(TypedDict):
     """
     collapse_key: NotRequired[str]
     """
-    Replaces the app's older pushes with the same key, for every terminal that is in both audiences and has not been
-    sent the older push. Those settle as `collapsed`. At most 128 bytes; empty means no key.
+    When the push is released to a terminal, it replaces the app's pushes with the same key that were released to that
+    terminal before and have not been sent. Those settle as `collapsed`. At most 128 bytes; empty means no key.
     """
     enough: NotRequired[Literal["ENOUGH_UNSPECIFIED", "ENOUGH_DELIVERED", "ENOUGH_OPENED"]]
     """

@@ -1284,8 +1284,8 @@ export interface components {
        */
       category?: string;
       /**
-       * @description Replaces the app's older pushes with the same key, for every terminal that is in both audiences and has not been
-       *     sent the older push. Those settle as `collapsed`. At most 128 bytes; empty means no key.
+       * @description When the push is released to a terminal, it replaces the app's pushes with the same key that were released to that
+       *     terminal before and have not been sent. Those settle as `collapsed`. At most 128 bytes; empty means no key.
        */
       collapseKey?: string;
       /**
@@ -1375,8 +1375,8 @@ export interface components {
        */
       category?: string;
       /**
-       * @description Replaces the app's older pushes with the same key, for every terminal that is in both audiences and has not been
-       *     sent the older push. Those settle as `collapsed`. At most 128 bytes; empty means no key.
+       * @description When the push is released to a terminal, it replaces the app's pushes with the same key that were released to that
+       *     terminal before and have not been sent. Those settle as `collapsed`. At most 128 bytes; empty means no key.
        */
       collapseKey?: string;
       /**
@@ -1606,8 +1606,8 @@ export interface components {
        */
       category?: string;
       /**
-       * @description Replaces the app's older pushes with the same key, for every terminal that is in both audiences and has not been
-       *     sent the older push. Those settle as `collapsed`. At most 128 bytes; empty means no key.
+       * @description When the push is released to a terminal, it replaces the app's pushes with the same key that were released to that
+       *     terminal before and have not been sent. Those settle as `collapsed`. At most 128 bytes; empty means no key.
        */
       collapseKey?: string;
       /**
