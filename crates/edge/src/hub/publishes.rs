@@ -428,7 +428,10 @@ impl Publisher<'_> {
                     self.transients.relayed(self.cx, conn, request, message.order);
                 }
                 // Only `Unavailable` arrives behind the deliveries of the earlier messages.
-                Err(reason) if reason != RefuseReason::Unavailable && self.link.group_level() >= Some(Level::V0_4) => {
+                Err(reason)
+                    if reason != RefuseReason::Unavailable
+                        && self.link.group_level() >= Some(Level::V0_4) =>
+                {
                     self.count_unlogged(message.message.message().retain);
                     self.cx.respond(conn, ToShard::Published(conn, request, result));
                 }
