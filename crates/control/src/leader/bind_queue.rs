@@ -15,8 +15,7 @@ use fabric_core::link::{Binding, Who};
 use super::{
     event::{LinkId, Now},
     listing::Listing,
-    losses::LossNo,
-    output::Output,
+    output::{LossNo, Output},
 };
 
 /// A takeover waits this long for the old edge's answer and receipts.

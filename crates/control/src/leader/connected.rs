@@ -7,7 +7,10 @@ use cluster_proto::{Level, TerminalNo, TerminalSet, rows::ConnectedRow};
 use raft_store::{Command, CommandBody};
 use tables::Tables;
 
-use super::{context::Context, output::Waiting};
+use super::{
+    context::Context,
+    output::{Recording, Waiting},
+};
 
 /// The most rows in which one command adds terminals, and the most in which it removes some. Apply rewrites each row.
 const ROWS_MAX: usize = 1_024;
@@ -31,14 +34,6 @@ pub(super) struct Connected {
     /// Set while a command is under way, and after a failure until the next tick.
     waits: bool,
     has_failed: bool,
-}
-
-/// A command under way.
-#[derive(Debug)]
-pub(super) struct Recording {
-    added: TerminalSet,
-    removed: TerminalSet,
-    may_be_replaced: bool,
 }
 
 impl Connected {

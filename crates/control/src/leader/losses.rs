@@ -6,10 +6,7 @@ use std::collections::{BTreeSet, VecDeque};
 
 use raft_store::{Command, CommandBody};
 
-use super::output::{Output, Waiting};
-
-/// Numbers these commands from 1.
-pub(super) type LossNo = u64;
+use super::output::{LossNo, Output, Waiting};
 
 #[derive(Debug, Default)]
 pub(super) struct Losses {

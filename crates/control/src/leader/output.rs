@@ -12,9 +12,7 @@ use raft_store::{Command, CommandBody};
 use tokio::sync::oneshot;
 
 use super::{
-    connected::Recording,
     event::{Action, Answer, LinkId, Token},
-    losses::LossNo,
     periodic_tasks::PeriodicTask,
     precedence::Slot,
 };
@@ -71,6 +69,17 @@ impl Waiting {
     fn is_session_write(&self) -> bool {
         matches!(self, Self::Bind(..) | Self::Detached { .. } | Self::Changed(_))
     }
+}
+
+/// Numbers the commands of [`super::losses`] from 1.
+pub(super) type LossNo = u64;
+
+/// A change of the set of connected terminals.
+#[derive(Debug)]
+pub(super) struct Recording {
+    pub(super) added: TerminalSet,
+    pub(super) removed: TerminalSet,
+    pub(super) may_be_replaced: bool,
 }
 
 /// A login that waits until its terminal is registered, or its owner is recorded.

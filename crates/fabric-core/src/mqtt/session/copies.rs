@@ -8,8 +8,8 @@ use cluster_proto::{DropReason, EdgeMs, Message, Outcome, PushId, Qos, limits::W
 
 use super::{
     Context, Live,
-    exchange::push_receipt,
     flush::{Outgoing, TooLarge, is_ruled_out},
+    live::push_receipt,
 };
 use crate::mqtt::{
     action::{Action, MessageHandle, Moment},

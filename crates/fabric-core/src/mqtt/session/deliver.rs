@@ -9,8 +9,8 @@ use cluster_proto::{
 
 use super::{
     Live, Session, Shown,
-    exchange::push_receipt,
     flush::{Outgoing, TooLarge, is_ruled_out},
+    live::push_receipt,
 };
 use crate::mqtt::{
     action::{Action, MessageHandle, Moment, Queued},

@@ -1,8 +1,8 @@
 //! Handles the terminal's PUBACK, PUBREC and PUBCOMP for deliveries (MQTT 5, section 4.3).
 
-use cluster_proto::{DropReason, Outcome, PushId, Qos, TerminalNo, link::Step};
+use cluster_proto::{DropReason, Outcome, Qos, link::Step};
 
-use super::{Context, Live, Session, resume::pubrel};
+use super::{Context, Live, Session, live::push_receipt, resume::pubrel};
 use crate::mqtt::{
     action::{Action, MessageHandle, Moment, RequestNo},
     in_flight::{InFlight, Phase},
@@ -172,16 +172,4 @@ impl<M: MessageHandle> Live<M> {
 
 fn outcome(reason: Reason) -> Outcome {
     if reason.is_error() { Outcome::Dropped(DropReason::Refused) } else { Outcome::Delivered }
-}
-
-/// Retained messages have no receipts.
-pub(super) fn push_receipt<M>(
-    push: PushId,
-    share: Option<TerminalNo>,
-    outcome: Outcome,
-    out: &mut Vec<Action<M>>,
-) {
-    if !push.is_retained() {
-        out.push(Action::Receipt { push, outcome, share });
-    }
 }

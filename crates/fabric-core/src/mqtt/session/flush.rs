@@ -4,7 +4,7 @@ use std::borrow::Borrow;
 
 use cluster_proto::{DropReason, EdgeMs, Message, Outcome, PushId, PushKind, Qos, link::Step};
 
-use super::{Context, Live, exchange::push_receipt, extras::Extras, order::awaits_suback};
+use super::{Context, Live, extras::Extras, live::push_receipt, order::awaits_suback};
 use crate::mqtt::{
     action::{Action, Delivery, MessageHandle, Moment, Queued, Shared},
     aliases, copies,

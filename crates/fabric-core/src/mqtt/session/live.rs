@@ -7,7 +7,6 @@ use cluster_proto::{
 
 use super::{
     Context,
-    exchange::push_receipt,
     extras::Extras,
     pending::{Pending, PutOff, REQUESTS_MAX},
     sequence::Sequence,
@@ -300,5 +299,17 @@ impl<M: MessageHandle> Live<M> {
                 target: entry.share.unwrap_or(no),
             })
             .collect()
+    }
+}
+
+/// Retained messages have no receipts.
+pub(super) fn push_receipt<M>(
+    push: PushId,
+    share: Option<TerminalNo>,
+    outcome: Outcome,
+    out: &mut Vec<Action<M>>,
+) {
+    if !push.is_retained() {
+        out.push(Action::Receipt { push, outcome, share });
     }
 }

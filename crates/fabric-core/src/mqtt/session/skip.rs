@@ -7,9 +7,9 @@ use cluster_proto::{DropReason, EdgeMs, Outcome, PushId, PushKind};
 
 use super::{
     Context, Live,
-    exchange::push_receipt,
     flush::{is_ruled_out, len_min},
     live::Skipped,
+    live::push_receipt,
 };
 use crate::mqtt::{
     action::{Action, MessageHandle},
