@@ -241,13 +241,14 @@ impl BackEnd {
         self.call(cx, Request::Command(Box::new(body)));
     }
 
-    /// Registers the deleted terminals whose registration has failed among the faults.
-    pub(crate) fn register_deleted(&mut self, cx: &mut Context) {
-        let is_deleted =
-            |index: &usize| cx.oracle.revoked_until(*index) > 0 && cx.oracle.number_of(*index).is_none();
-        let deleted: Vec<_> = (0..cx.profile.terminals.len()).filter(is_deleted).collect();
-        if !deleted.is_empty() && self.is_idle() {
-            self.propose(cx, register(deleted.into_iter()));
+    /// Registers the clients that are deleted or anonymous when the faults have stopped, so that no resume corrects their
+    /// bindings.
+    pub(crate) fn register_remaining(&mut self, cx: &mut Context) {
+        let is_remaining =
+            |index: &usize| !cx.profile.terminals[*index].is_durable && cx.oracle.number_of(*index).is_none();
+        let remaining: Vec<_> = (0..cx.profile.terminals.len()).filter(is_remaining).collect();
+        if cx.profile.changes_registry && !remaining.is_empty() && self.is_idle() {
+            self.propose(cx, register(remaining.into_iter()));
         }
     }
 

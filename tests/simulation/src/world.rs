@@ -254,7 +254,7 @@ impl World {
 
     /// When the run has settled, sends a probe and reads the retained messages. When it has settled again, ends it.
     fn inspect(&mut self) {
-        self.back_end.register_deleted(&mut self.cx);
+        self.back_end.register_remaining(&mut self.cx);
         if self.settle_by <= self.cx.now() + SETTLES_WITHIN / 2 {
             self.back_end.skip_stuck_stages(&mut self.cx, &self.control);
         }

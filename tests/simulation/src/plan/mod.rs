@@ -4,6 +4,7 @@ mod draw;
 pub(crate) mod operation;
 pub(crate) mod people;
 pub(crate) mod profile;
+mod races;
 
 use std::fmt;
 
@@ -24,7 +25,8 @@ const MORE_PEOPLE_FROM: u64 = 3_000_000;
 /// From this seed on, one in three has so small a budget for each log entry that most long work is deferred.
 const SMALL_STEPS_FROM: u64 = 4_000_000;
 
-/// From this seed on, one in five deletes terminals and registers connected ones, and one in 20 wakes people.
+/// From this seed on, one in five deletes terminals and registers connected ones, one in ten ends with [`races`], and
+/// one in 20 wakes people.
 const REGISTRY_FROM: u64 = 10_000_000;
 
 /// What a run does. The same plan gives the same run.
@@ -69,6 +71,10 @@ impl Plan {
         if seed >= REGISTRY_FROM && matches!(seed % 20, 0 | 1 | 6 | 10) {
             (profile.changes_registry, profile.level) = (true, cluster_proto::Level::NEWEST);
         }
+        let has_races = seed >= REGISTRY_FROM && matches!(seed % 20, 5 | 9);
+        if has_races {
+            (profile.level, profile.limits.pushes_per_s) = (cluster_proto::Level::NEWEST, 20);
+        }
         if seed >= SMALL_STEPS_FROM && seed.is_multiple_of(3) {
             profile.limits.step_rows = profile::one_of(random, &[1, 1, 8, 32]);
             profile.has_idle_app = profile.level < cluster_proto::Level::NEWEST;
@@ -88,6 +94,9 @@ impl Plan {
         let middle = steps.len() / 2;
         if let Some(step) = steps.get_mut(middle).filter(|_| profile.has_idle_app) {
             step.operation = Operation::BackEnd(BackEndOp::RaiseLevel);
+        }
+        if has_races {
+            races::append(random, &profile, &mut steps);
         }
         let calm_at = steps.last().map_or(0, |step| step.at) + 2 * SECOND;
         Self { seed, profile, steps, calm_at }
