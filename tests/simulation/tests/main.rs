@@ -75,7 +75,7 @@ const FALSE_ALARMS: &[(u64, &str)] = &[
     (419, "a terminal's acknowledgement waited behind its own messages"),
     (625, "a stage whose terminals were all gone waited for the back-end to resume it"),
     (8094, "connections were bound in another order than they were opened"),
-    // A known weakness: to the leader, this looks like an edge that ended just before the DISCONNECT.
+    // To the leader, this looks like an edge that ended just before the DISCONNECT.
     (205320, "a will was published because its edge was declared dead before the DISCONNECT was committed"),
     (318072, "a share's member read its QoS 1 copy after the next member had received the message"),
     (301146, "a queued QoS 2 message came with QoS 1 after UNSUBSCRIBE"),
