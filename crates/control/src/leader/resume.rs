@@ -293,11 +293,14 @@ fn admit(
         Standing::NoApp => return Err(UnbindReason::Deleted),
     }
     let Some(no) = report.no else {
-        // The edge is about to learn the number. Below level 9, a client that was registered while connected is restored by
-        // name instead, unless another connection has the number and the epochs must decide.
-        let no = tables
-            .terminal_no(report.app, &report.terminal)
-            .filter(|no| !no.is_registered() || roster.is_bound(*no) || tables.level() >= Level::V0_4);
+        // The edge is about to learn the number. A temporary number counts only with a session, and a registered one only
+        // from level 9, unless another connection has the number and the epochs must decide.
+        let counts = |no: TerminalNo| match no.is_registered() {
+            true => tables.level() >= Level::V0_4,
+            false => tables.session(no).is_some(),
+        };
+        let no =
+            tables.terminal_no(report.app, &report.terminal).filter(|no| roster.is_bound(*no) || counts(*no));
         return Ok(no.map_or_else(|| Who::Named(report.app, report.terminal.clone()), Who::Numbered));
     };
     // If an edge has reported the other connection by name, the epochs decide.
