@@ -4,7 +4,7 @@
 //! to the entry's budget and deferred. Debug builds check that for every entry.
 
 use cluster_proto::{
-    AppId, Audience, TerminalSet,
+    AppId, Audience, Outcome, TerminalSet,
     access::AccessChange,
     command::{
         AcceptOption, AcceptPush, AttributeChange, AudienceChange, BridgeChange, CommandBody, EventChange,
@@ -105,7 +105,9 @@ pub fn weight(body: &CommandBody) -> u64 {
             bundle.pushes.heads().map(|push| names(&push.audience).max(1)).sum()
         }
         Body::RecordReceipts { items, steps } => {
-            items.iter().map(|item| of_set(&item.terminals)).sum::<u64>() + len(steps) * SMALL
+            // Such a receipt completes a withdrawal, which also reads why and whether the push was written elsewhere.
+            let withdrawals = items.iter().filter(|item| item.outcome == Outcome::NotWritten).count() as u64;
+            items.iter().map(|item| of_set(&item.terminals)).sum::<u64>() + (withdrawals + len(steps)) * SMALL
         }
         Body::ConnectionsLost { terminals, .. } => SMALL + of_set(terminals),
         Body::RecordConnected { connected, disconnected, .. } => {
