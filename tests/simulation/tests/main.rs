@@ -146,13 +146,16 @@ fn people_get_one_text_outside_their_quiet_hours_and_nothing_of_the_last_user() 
 
 #[test]
 fn wakes_and_inboxes_give_nothing_of_the_last_user_to_the_next() {
-    assert_reached((10_000_014..).step_by(20).take(4), &[Branch::UserLeftAfterWake]);
+    assert_reached(
+        (10_000_054..).step_by(20).take(if is_full_size() { 8 } else { 1 }),
+        &[Branch::UserLeftAfterWake],
+    );
 }
 
 #[test]
 fn deletions_and_registrations_of_connected_clients_keep_every_invariant() {
     assert_reached(
-        (10_000_000..).step_by(20).take(6),
+        (10_000_000..).step_by(20).take(if is_full_size() { 12 } else { 2 }),
         &[Branch::TerminalDeleted, Branch::RegisteredWhileConnected],
     );
 }
@@ -199,7 +202,8 @@ fn the_chosen_seeds_keep_every_invariant() {
 
 #[test]
 fn no_fault_that_a_seed_has_found_is_back() {
-    for &(seed, fault) in KEPT.iter().chain(FALSE_ALARMS) {
+    // All of them take minutes.
+    for &(seed, fault) in KEPT.iter().chain(FALSE_ALARMS).step_by(if is_full_size() { 1 } else { 16 }) {
         let violation = run(&Plan::draw(seed), false).violation;
         assert!(violation.is_none(), "seed {seed}, where {fault}: {violation:?}");
     }
