@@ -213,18 +213,20 @@ impl Reception<'_> {
         self.ensure(!is_off, "I3", || format!("after its status was {state:?}"))
     }
 
-    /// An edge that has resumed since a logout knows of it, even if the withdrawal was lost.
+    /// An edge that has resumed since a logout knows of it, even if the withdrawal was lost. So does a later connection.
     fn check_logouts(&self, logged: &Logged, handed_at: Micros) -> Checked {
-        let own = self.clients.connections[self.conn].edge;
+        let own = &self.clients.connections[self.conn];
         let is_known = |&(terminal, since): &(usize, Micros)| {
+            let has_resumed =
+                |&(edge, at): &(usize, Micros)| edge == own.edge && since < at && at < handed_at;
             terminal == self.terminal
-                && self.clients.resumes.iter().any(|&(edge, at)| edge == own && since < at && at < handed_at)
+                && (since < own.opened_at || self.clients.resumes.iter().any(has_resumed))
         };
         let may_be_resumed = self.is_below_level_8() && self.publish.qos == 2 && self.publish.dup;
         self.ensure(
             may_be_resumed || self.may_lack_status() || !logged.logouts.iter().any(is_known),
             "I3",
-            || "although its edge has resumed since the logout".to_owned(),
+            || "although it has connected, or its edge has resumed, since the logout".to_owned(),
         )
     }
 

@@ -5,7 +5,7 @@ use rand::{Rng as _, rngs::StdRng};
 
 use super::{
     Step,
-    operation::{EdgeFault, Farewell, Operation, TerminalOp, Will},
+    operation::{BackEndOp, EdgeFault, Farewell, Manner, Operation, Push, Target, TerminalOp, Will},
     profile::{Profile, one_of},
 };
 use crate::{
@@ -18,7 +18,7 @@ const APART: Micros = 12 * SECOND;
 
 /// Appends the sequences to a plan.
 pub(super) fn append(random: &mut StdRng, profile: &Profile, steps: &mut Vec<Step>) {
-    for sequence in [unreported_disconnect, unanswered_refusals] {
+    for sequence in [unreported_disconnect, unanswered_refusals, logout_during_exchange] {
         let start = steps.last().map_or(0, |step| step.at) + APART;
         for (after, operation) in sequence(random, profile) {
             steps.push(Step { number: steps.len(), at: start + after, operation });
@@ -54,5 +54,36 @@ fn unanswered_refusals(random: &mut StdRng, profile: &Profile) -> Vec<(Micros, O
         (0, Operation::Terminal(terminal, TerminalOp::Connect { edge: 0, old: Farewell::Close })),
         (SECOND, Operation::Terminal(terminal, burst)),
         (SECOND + random.random_range(1..2 * profile.timing.commit), Operation::Edge(0, cut)),
+    ]
+}
+
+/// A user logs out while the terminal's session has begun a QoS 2 delivery, and the next user resumes that session.
+fn logout_during_exchange(_: &mut StdRng, profile: &Profile) -> Vec<(Micros, Operation)> {
+    let mut kinds = profile.terminals.iter().take(profile.active());
+    let Some(terminal) = kinds.position(|kind| kind.is_durable && kind.is_registered) else {
+        return Vec::new();
+    };
+    let push = Push {
+        to: Target::Alias(terminal),
+        qos: Qos::ExactlyOnce,
+        count: 1,
+        padding: 0,
+        is_urgent: false,
+        ttl_ms: None,
+        manner: Manner::Plain,
+        wake: None,
+        fallback: None,
+    };
+    let connect = Operation::Terminal(terminal, TerminalOp::Connect { edge: 0, old: Farewell::Close });
+    vec![
+        (0, connect),
+        (SECOND, Operation::Terminal(terminal, TerminalOp::HoldAcknowledgements { for_ms: 1_500 })),
+        (SECOND + MS, Operation::BackEnd(BackEndOp::Push(push))),
+        (
+            2 * SECOND,
+            Operation::Terminal(terminal, TerminalOp::Leave { how: Farewell::Close, for_ms: 2_000 }),
+        ),
+        (3 * SECOND, Operation::BackEnd(BackEndOp::LogOut { terminal, everything: true })),
+        (4 * SECOND, connect),
     ]
 }
