@@ -64,7 +64,8 @@ pub struct SignOut {
     pub requested_at_ms: Option<u64>,
 }
 
-/// The pushes that the leader has handed out to terminals whose users are about to change.
+/// The pushes that the leader has handed out to terminals whose users are about to change, or whose sessions are
+/// about to end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HandedPushes {
     /// The terminals that this describes.
@@ -81,6 +82,17 @@ impl HandedPushes {
     /// Says that these terminals may have any push.
     pub fn unknown(terminals: TerminalSet) -> Self {
         Self { terminals, after: PushId(0), upto: PushId(0), pushes: Vec::new() }
+    }
+
+    /// Returns the part of the list that describes `terminals`, if there is any.
+    pub fn part_for(&self, terminals: &TerminalSet) -> Option<Self> {
+        let terminals = &self.terminals & terminals;
+        if terminals.is_empty() {
+            return None;
+        }
+        let parts = self.pushes.iter().map(|(id, holders)| (*id, holders & &terminals));
+        let pushes = parts.filter(|(_, holders)| !holders.is_empty()).collect();
+        Some(Self { terminals, after: self.after, upto: self.upto, pushes })
     }
 
     /// Returns whether one of the terminals may have the push that is dispatched as `id`.

@@ -495,7 +495,7 @@ pub enum CommandBody {
     Wake(crate::wake::WakeChange),
     /// Changes a fallback webhook, or hands terminals over to it.
     Fallback(fallback::FallbackChange),
-    /// Applies a command that may sign users out, with what decides whether their pushes count as sent or as dropped.
+    /// Applies a command that may sign users out or end sessions, with what decides whether pushes count as sent or dropped.
     WithHanded(Box<crate::sign_in::HandedPushes>, Box<CommandBody>),
     /// Records a lost edge or a completed backup.
     Monitoring(crate::monitoring::MonitoringChange),

@@ -114,8 +114,10 @@ pub struct DeadEdge {
 pub struct CutOff {
     /// The terminals or shares, all of one app.
     pub terminals: TerminalSet,
-    /// Those of them whose connection, or a member's, was still open. It may have been written any released push.
+    /// Those of them whose connection, or a member's, was still open.
     pub open: TerminalSet,
+    /// The pushes in flight. Every released push counts as sent for an open connection that this does not describe.
+    pub handed: Option<Box<HandedPushes>>,
     /// The last push id that was assigned before the cut-off. Later pushes stay.
     pub upto: PushId,
     /// Decides which pushes are taken, and their final state.
@@ -133,8 +135,6 @@ pub enum Cause {
     SignedOut {
         /// Whether all pushes are taken, or only those that name the terminal by an alias.
         everything: bool,
-        /// The pushes in flight. Without it, every released push counts as sent for an open connection.
-        handed: Option<Box<HandedPushes>>,
     },
 }
 

@@ -113,7 +113,7 @@ impl ControlHandle {
         self.take_back(|reply| Question::LogOut(no, pushes, reply)).await
     }
 
-    /// Queues a command that may change the users of these terminals, with the list of the pushes in flight to them.
+    /// Queues a command that may sign out, delete or register these terminals, with the list of the pushes in flight to them.
     pub async fn change_users(&self, terminals: TerminalSet, mut body: CommandBody) -> Proposed {
         // The leader keeps the list complete until a command that is queued before this channel closes has been applied.
         let (proposing, _open) = oneshot::channel();

@@ -94,6 +94,8 @@ pub fn weight(body: &CommandBody) -> u64 {
         Body::WithHanded(handed, body) if matches!(**body, Body::Unsubscribe { .. }) => {
             len(&handed.pushes) * SMALL + weight(body)
         }
+        // A deletion's own weight includes the sessions.
+        Body::WithHanded(_, body) if is_deletion(body) => SMALL + weight(body),
         Body::WithHanded(handed, body) => handed.terminals.len() * SESSION + weight(body),
 
         Body::AcceptPush(push) | Body::AcceptPushNow(push) | Body::AcceptPushOn(push, _) => {
@@ -181,6 +183,13 @@ pub fn weight(body: &CommandBody) -> u64 {
         | Body::Bridge(_)
         | Body::Events(_)
         | Body::Fallback(_) => SMALL,
+    }
+}
+
+fn is_deletion(body: &CommandBody) -> bool {
+    match body {
+        CommandBody::Audited { body, .. } => is_deletion(body),
+        other => matches!(other, CommandBody::DeleteTerminals { .. }),
     }
 }
 

@@ -2,7 +2,7 @@
 //! terminal's owner, and returns the terminal's attributes (tags and alias).
 
 use cluster_proto::{
-    AppId, TerminalId, TerminalSet,
+    AppId, Level, TerminalId, TerminalNo, TerminalSet,
     command::TerminalChange,
     link::{RefuseReason, SessionReplyBody, UnbindReason},
     login::{LoginAnswer, LoginAsk, LoginChange},
@@ -21,7 +21,7 @@ use super::{
     roster::Roster,
 };
 
-/// `begin_change` is called if the login changes its terminal's user.
+/// `begin_change` is called if the login changes its terminal's user, or registers a client that has a session.
 pub(super) fn ask(
     cx: &mut Context,
     roster: &Roster,
@@ -56,7 +56,12 @@ pub(super) fn ask(
             match admission(&cx.tables, app, &terminal.id, since) {
                 None => refuse(cx, app, &terminal.id, issued_at),
                 Some(admission) if register && attributes(&cx.tables, app, &terminal.id).is_none() => {
-                    let body = CommandBody::Terminal(TerminalChange::RegisterNew(app, terminal));
+                    let ending = ended_by_registration(&cx.tables, app, &terminal.id);
+                    let mut body = CommandBody::Terminal(TerminalChange::RegisterNew(app, terminal));
+                    if let Some(no) = ending {
+                        let handed = begin_change(cx, TerminalSet::one(no));
+                        body = CommandBody::WithHanded(Box::new(handed), Box::new(body));
+                    }
                     cx.out.propose(Command::own(body), Waiting::Registered(admission));
                 }
                 Some(admission) => admit(cx, &admission),
@@ -110,7 +115,11 @@ fn check_owner(
         return admit(cx, &admission);
     }
     let changes_user = before.map(|attributes| attributes.alias) != after.map(|attributes| attributes.alias);
-    let changed = cx.tables.terminal_no(app, id).filter(|_| changes_user);
+    let changed = if changes_user {
+        cx.tables.terminal_no(app, id)
+    } else {
+        ended_by_registration(&cx.tables, app, id).filter(|_| login.registration != Registration::Keep)
+    };
     if changes_user && let Some((_, binding)) = roster.bound_as(&cx.tables, app, id) {
         // The connection may have queued pushes for the old alias, and may be the one that renews its token.
         roster.shut_out(&mut cx.out, id, binding, UnbindReason::TakenOver);
@@ -149,6 +158,11 @@ fn admit(cx: &mut Context, Admission { link, request, app, terminal, issued_at }
 
 fn reply(cx: &mut Context, link: LinkId, request: u64, answer: LoginAnswer) {
     cx.out.reply(link, request, SessionReplyBody::Login(Box::new(answer)));
+}
+
+/// Returns the temporary number of the session that registering this client would end, from level 9 on.
+fn ended_by_registration(tables: &Tables, app: AppId, id: &TerminalId) -> Option<TerminalNo> {
+    tables.terminal_no(app, id).filter(|no| !no.is_registered() && tables.level() >= Level::V0_4)
 }
 
 /// Of a terminal that is registered.

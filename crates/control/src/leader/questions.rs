@@ -40,6 +40,8 @@ impl Leader {
             Question::ChangeUsers(terminals, proposing, reply) => {
                 let changes = &mut self.withheld.user_changes;
                 let dispatched = self.dispatch.last();
+                // A temporary number may have gone to a share since the caller read it.
+                let terminals = terminals - flight.shares.numbers();
                 let _ = reply.send(changes.begin(
                     cx,
                     flight.roster,

@@ -1,4 +1,5 @@
 //! Lists the pushes in flight to terminals whose users are about to change, for the command that changes them.
+//! From level 9, a deletion and the registration of a connected client get such a list too.
 //!
 //! Apply counts the listed pushes as sent, and the others as dropped. So the list must stay complete until then: these
 //! terminals cannot pull the pushes that it covers. Newer pushes count as sent for a connected terminal, so that dispatch

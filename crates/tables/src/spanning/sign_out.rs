@@ -46,7 +46,7 @@ pub(super) fn cut_off_pushes(
     let terminals: TerminalSet = nos.iter().copied().collect();
     departures::record(txn, app, &terminals, everything)?;
     let open = connected::among(txn, &terminals)?;
-    cut_off::record(txn, app, terminals, open, Cause::SignedOut { everything, handed: txn.handed.clone() })
+    cut_off::record(txn, app, terminals, open, Cause::SignedOut { everything })
 }
 
 /// Revokes the credentials and the inbox secret, removes the wake address, and has the connection closed.

@@ -5,7 +5,7 @@
 
 use cluster_grpc::admin;
 use cluster_proto::{
-    AppId, Audience, TerminalNo, TerminalSet,
+    AppId, Audience, Level, TerminalNo, TerminalSet,
     audit::Act,
     command::{AttributeChange, TerminalChange, ValueChange},
     profile::ProfileChange,
@@ -37,7 +37,8 @@ struct StepSize {
     terminals: usize,
     /// The cost of the tags that each terminal gets.
     added: usize,
-    signs_out: bool,
+    /// Whether the command takes pushes, and so needs the list of those in flight.
+    takes_pushes: bool,
 }
 
 impl Services {
@@ -82,7 +83,8 @@ impl Services {
         // A sign-out costs about as much as a deletion.
         let signs_out = change.alias.is_some() && self.tables.alias_change_logs_out(app);
         let terminals = if signs_out { DELETED_AT_ONCE } else { UPDATED_AT_ONCE };
-        let size = StepSize { terminals, added: cost(&change.set) + cost(&values.add), signs_out };
+        let size =
+            StepSize { terminals, added: cost(&change.set) + cost(&values.add), takes_pushes: signs_out };
         let (changed, left) =
             self.in_steps(act, &meant, size, QueueId::SignOuts(app), "changed", body).await?;
         Ok(admin::UpdateTerminalsResponse { changed, left, warnings })
@@ -109,7 +111,8 @@ impl Services {
         let act = caller.routine("terminal.delete", name, Text(&audience));
         let meant = self.resolve_audience(app, audience, String::new()).await?;
         let body = |terminals| CommandBody::DeleteTerminals { app, terminals };
-        let size = StepSize { terminals: DELETED_AT_ONCE, added: 0, signs_out: false };
+        let takes_pushes = self.tables.level() >= Level::V0_4;
+        let size = StepSize { terminals: DELETED_AT_ONCE, added: 0, takes_pushes };
         let (deleted, _) = self.in_steps(act, &meant, size, QueueId::Endings(app), "deleted", body).await?;
         Ok(admin::DeleteTerminalsResponse { deleted })
     }
@@ -133,7 +136,7 @@ impl Services {
                 meant.bitmap().range(from.0..).take(size.terminals).map(TerminalNo).collect();
             let step = self.read_long(move |tables| first_that_fit(tables, &next, size.added)).await?;
             let Some(last) = step.bitmap().max() else { return Ok((all_changed, all_full)) };
-            let leaving = if size.signs_out { step.clone() } else { TerminalSet::new() };
+            let leaving = if size.takes_pushes { step.clone() } else { TerminalSet::new() };
             let failed = match self.change_users(queue, leaving, body(step).audited(act.take())).await {
                 Ok(Applied::Changed { changed, full, next }) => {
                     all_changed += changed;

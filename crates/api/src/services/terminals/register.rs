@@ -6,7 +6,8 @@ use std::{collections::BTreeSet, pin::Pin};
 use bytes::Bytes;
 use cluster_grpc::admin::{self, RegisterStreamResponse, Stop};
 use cluster_proto::{
-    AppId, TerminalId, TerminalNo, TerminalSet, command::TerminalChange, profile::Registration, rows::QueueId,
+    AppId, Level, TerminalId, TerminalNo, TerminalSet, command::TerminalChange, profile::Registration,
+    rows::QueueId,
 };
 use futures_util::{
     FutureExt as _, StreamExt as _,
@@ -42,8 +43,9 @@ const MESSAGE_MAX: usize = 100_000;
 /// A call with up to this many terminals registers none if they exceed the quota, although it takes several commands.
 const REFUSED_WHOLE_MAX: usize = 5_000;
 
-/// The most terminals that get another alias in one command. That costs several times as much as a registration.
-const ALIAS_CHANGES_MAX: u64 = 64;
+/// The most terminals that get another alias or lose a connected session in one command. That costs several times as much
+/// as a registration.
+const COSTLY_CHANGES_MAX: u64 = 64;
 
 impl Services {
     /// Checks all terminals before it registers any. Each is read again when its turn comes.
@@ -149,14 +151,19 @@ impl Services {
     }
 
     /// Takes the registrations of one command from the front of a chunk. Also returns the terminals whose users they may
-    /// sign out.
+    /// sign out, or whose sessions they may end.
     fn next_command(&self, app: AppId, chunk: &mut Vec<Registration>) -> (Vec<Registration>, TerminalSet) {
         let (mut len, mut changed) = (0, TerminalSet::new());
+        let (mut ending, lists_endings) = (TerminalSet::new(), self.tables.level() >= Level::V0_4);
         for Registration { terminal, .. } in &*chunk {
-            if changed.len() == ALIAS_CHANGES_MAX {
+            if changed.len() == COSTLY_CHANGES_MAX {
                 break;
             }
             len += 1;
+            if lists_endings && let Some(no) = self.connected_unregistered(app, &terminal.id) {
+                changed.insert(no);
+                ending.insert(no);
+            }
             if let Some(no) =
                 terminal.alias.as_deref().and_then(|alias| self.with_other_alias(app, &terminal.id, alias))
             {
@@ -164,8 +171,14 @@ impl Services {
             }
         }
         let rest = chunk.split_off(len);
-        let leaving = if self.tables.alias_change_logs_out(app) { changed } else { TerminalSet::new() };
+        let leaving = if self.tables.alias_change_logs_out(app) { changed } else { ending };
         (std::mem::replace(chunk, rest), leaving)
+    }
+
+    /// Returns the temporary number of a client whose session has a connection.
+    fn connected_unregistered(&self, app: AppId, id: &TerminalId) -> Option<TerminalNo> {
+        let no = self.tables.terminal_no(app, id).filter(|no| !no.is_registered())?;
+        self.tables.session(no)?.detached_at_ms.is_none().then_some(no)
     }
 
     /// Registers what a stream brings. Only a wrong beginning is an error: once something is done, the answer says how

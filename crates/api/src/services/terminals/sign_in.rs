@@ -139,7 +139,7 @@ impl Services {
         issuer.credential(id, no, issued_at).map_err(|error| status::issue(&error))
     }
 
-    /// Proposes a command that may sign out the users of these terminals, and waits for what it defers to `queue`.
+    /// Proposes a command that may take the pushes of these terminals, and waits for what it defers to `queue`.
     pub(super) async fn change_users(
         &self,
         queue: QueueId,

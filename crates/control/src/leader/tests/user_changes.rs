@@ -1,9 +1,10 @@
-//! Tests that a change of user counts a push as sent only if the terminal may have it.
+//! Tests that a change of user, a deletion or a registration counts a push as sent only if the terminal may have it.
 
 use cluster_proto::{
     DropReason,
     command::{AttributeChange, TerminalChange},
-    sign_in::{SignInChange, SignOut},
+    profile::ProfileChange,
+    sign_in::{SignIn, SignInChange, SignOut},
 };
 
 use super::{
@@ -35,9 +36,13 @@ fn set_alias(alias: &str) -> CommandBody {
 
 /// Returns the command to propose, and the channel to close afterwards.
 fn begin(w: &mut World, body: CommandBody) -> (CommandBody, oneshot::Receiver<()>) {
+    begin_for(w, BOX, body)
+}
+
+fn begin_for(w: &mut World, no: TerminalNo, body: CommandBody) -> (CommandBody, oneshot::Receiver<()>) {
     let (proposing, open) = oneshot::channel();
     let (reply, mut handed) = oneshot::channel();
-    w.event(Event::Ask(Question::ChangeUsers(TerminalSet::one(BOX), proposing, reply)));
+    w.event(Event::Ask(Question::ChangeUsers(TerminalSet::one(no), proposing, reply)));
     (CommandBody::WithHanded(Box::new(handed.try_recv().expect("a list")), Box::new(body)), open)
 }
 
@@ -96,4 +101,63 @@ fn a_push_to_a_connection_that_ended_under_an_earlier_leader_is_sent() {
     w.apply(leave);
     let states = [written, unsent].map(|push| w.tables.state_of(push, BOX));
     assert_eq!(states, [State::Sent, LOGGED_OUT].map(Some));
+}
+
+fn at_level_9() -> (World, LinkId) {
+    let mut w = World::new();
+    w.apply(CommandBody::Raise { level: Level::V0_4, settings: ClusterSettings::default() });
+    let link = w.link_edge(1);
+    (w, link)
+}
+
+/// Applies `body` to a connected terminal that was handed one push and not another, and is handed a third after the list
+/// is made. Returns the states of the three.
+fn states_after(
+    w: &mut World,
+    no: TerminalNo,
+    body: CommandBody,
+    push: impl Fn(&mut World) -> PushId,
+) -> [Option<State>; 3] {
+    let epoch = w.leader.roster.presence().numbered(no).expect("bound").epoch;
+    w.leader.roster.set_live(no, epoch, true);
+    let handed = push(w);
+    w.leader.roster.set_live(no, epoch, false);
+    let waiting = push(w);
+    w.leader.roster.set_live(no, epoch, true);
+    let (body, _open) = begin_for(w, no, body);
+    let concurrent = push(w);
+    w.apply(body);
+    [handed, waiting, concurrent].map(|push| w.tables.state_of(push, no))
+}
+
+#[test]
+fn a_deletion_drops_what_the_edge_was_not_handed() {
+    let (mut w, link) = at_level_9();
+    w.register(&["box"]);
+    w.online(link, "box");
+    let delete = CommandBody::DeleteTerminals { app: APP, terminals: TerminalSet::one(BOX) };
+    let states = states_after(&mut w, BOX, delete, |w| w.push_to(&["box"]));
+    assert_eq!(states, [State::Sent, State::Dropped(DropReason::TerminalDeleted), State::Sent].map(Some));
+}
+
+#[test]
+fn a_session_that_a_registration_or_first_sign_in_ends_drops_what_the_edge_was_not_handed() {
+    let sign_in = command(SignInChange::In(Box::new(SignIn {
+        app: APP,
+        terminal: terminal("box"),
+        user: "ada".to_owned(),
+        tags: Vec::new(),
+        profile: ProfileChange::default(),
+        requested_at_ms: None,
+    })));
+    for (is_registered, body) in [(false, registration(&["box"])), (true, sign_in)] {
+        let (mut w, link) = at_level_9();
+        if is_registered {
+            w.register(&["box"]);
+        }
+        let mut client = w.connect(link, w.lasting("box"));
+        w.subscribe(&mut client, "news", Qos::AtLeastOnce);
+        let states = states_after(&mut w, client.no(), body, |w| w.push_news(Qos::AtLeastOnce));
+        assert_eq!(states, [State::Sent, State::Dropped(DropReason::SessionGone), State::Sent].map(Some));
+    }
 }

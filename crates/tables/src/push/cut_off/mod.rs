@@ -40,7 +40,8 @@ pub(crate) fn record(
         return Ok(0);
     }
     let is_sign_out = matches!(cause, Cause::SignedOut { .. });
-    let cut_off = CutOff { terminals, open, upto: txn.push_id(txn.head.last_push), cause };
+    let handed = txn.handed.as_ref().and_then(|handed| handed.part_for(&terminals)).map(Box::new);
+    let cut_off = CutOff { terminals, open, handed, upto: txn.push_id(txn.head.last_push), cause };
     let mut sweep = Sweep::new(app, vec![Cut::new(txn.head.commands, &cut_off)], true);
     let is_finished = !txn.agreed.deferred.is_indexing && sweep.run(txn, &Key::new())?.is_none();
     let taken = sweep.taken().sum();

@@ -80,18 +80,18 @@ impl Verdict {
                 continue;
             }
             let mut taken = &cut.terminals & &pending;
-            let (reason, handed) = match &cut.cut_off.cause {
+            let reason = match &cut.cut_off.cause {
                 Cause::SessionEnded if push.row.kind != PushKind::Topic => continue,
-                Cause::SessionEnded => (DropReason::SessionGone, None),
-                Cause::Deleted => (DropReason::TerminalDeleted, None),
-                Cause::SignedOut { everything, handed } => {
+                Cause::SessionEnded => DropReason::SessionGone,
+                Cause::Deleted => DropReason::TerminalDeleted,
+                Cause::SignedOut { everything } => {
                     if !everything {
                         taken &= match &mut personal {
                             Some(personal) => &*personal,
                             None => &*personal.insert(read_personal(tables, push, &mut verdict.rows_read)?),
                         };
                     }
-                    (DropReason::LoggedOut, handed.as_deref())
+                    DropReason::LoggedOut
                 }
             };
             let is_sign_out = reason == DropReason::LoggedOut;
@@ -103,6 +103,7 @@ impl Verdict {
                 };
                 let is_unrecorded = is_sign_out && !written::is_complete(tables, push.id)?;
                 let open = if is_unrecorded { &cut.terminals } else { &cut.open };
+                let handed = cut.cut_off.handed.as_deref();
                 let released;
                 (released, sent) = facts.released(&taken, open, cut.cut_off.upto, handed);
                 // An unreleased push to `all` is meant for the next user just as much.
