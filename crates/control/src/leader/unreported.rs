@@ -17,6 +17,8 @@ const RECEIPTS_PER_COMMAND: usize = 256;
 const BLOCKS_PER_COMMAND: u32 = 32;
 /// The same for one receipt, which then takes at most 64 KiB and about half the weight of an entry.
 const BLOCKS_PER_RECEIPT: u32 = 8;
+/// The most weight of the pushes that are recorded one by one for a lost edge. The rest shares one last push.
+const EXACT_WEIGHT_MAX: u64 = 16 * ENTRY_WEIGHT_MAX;
 
 /// What logging a loss reads and changes. Below level 9, nothing is logged.
 pub(super) struct Unreported<'a> {
@@ -82,13 +84,19 @@ impl Unreported<'_> {
         }
         let Some(edge) = self.roster.by_edge().get(&node) else { return };
         let (mut terminals, mut upto) = (TerminalSet::new(), PushId::default());
+        let (mut exact, mut weight) = (Vec::new(), 0);
         for (push, holders) in self.in_flight_to(&edge.bound) {
-            terminals |= &holders;
-            upto = push;
+            weight += weight_of_set(&holders);
+            if weight <= EXACT_WEIGHT_MAX {
+                exact.push((push, holders));
+            } else {
+                terminals |= &holders;
+                upto = push;
+            }
         }
-        let of_shares = self.shares.held_by_any(&edge.bound).collect();
+        exact.extend(self.shares.held_by_any(&edge.bound));
         self.record_lost(terminals, upto);
-        self.record_exactly(of_shares);
+        self.record_exactly(exact);
     }
 
     fn record_lost(&mut self, terminals: TerminalSet, upto: PushId) {

@@ -36,6 +36,19 @@ fn the_pushes_in_flight_at_an_edge_that_is_declared_dead_end_as_sent() {
 }
 
 #[test]
+fn a_lost_edge_counts_for_each_terminal_only_what_it_was_handed() {
+    let (mut w, link, push, nos) = in_flight();
+    let later = w.push_to(&["tv-2"]);
+    w.bind_request(link, "tv-2", 0);
+    let epoch = w.bound(link).expect("bound").epoch;
+    w.ask_for_page(link, nos[1], epoch, push);
+    assert!(w.leader.handed.holds(later, nos[1]));
+    w.event(Event::LinkClosed(link));
+    w.pass(EDGE_LOST_MS + 1);
+    assert_sent_only_to_the_first(&mut w, push, &nos);
+}
+
+#[test]
 fn a_push_ends_as_sent_if_its_terminal_has_left_an_unreachable_edge() {
     let (mut w, link, push, nos) = in_flight();
     let other = w.link_edge(2);
@@ -99,7 +112,7 @@ fn an_edge_is_not_declared_dead_before_its_losses_are_logged() {
     w.pass(EDGE_LOST_MS + 1);
     let is_end = |(_, it): &(Token, Command)| matches!(it.body, CommandBody::EdgeEnded { .. });
     assert!(!w.held.iter().any(is_end));
-    let loss = w.held.iter().position(|(_, it)| matches!(it.body, CommandBody::ConnectionsLost { .. }));
+    let loss = w.held.iter().position(|(_, it)| matches!(it.body, CommandBody::RecordReceipts { .. }));
     w.held.swap(0, loss.expect("the loss is proposed"));
     w.commit_held();
     assert!(w.held.iter().any(is_end));

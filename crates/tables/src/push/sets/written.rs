@@ -2,7 +2,7 @@
 //! [settles](PushSets::settle) as sent instead of any state that says that the terminal did not get it.
 //!
 //! An edge reports the exact pushes before it reports the end of the connection. For an edge that cannot, the leader
-//! records the terminals and the last push that it had handed to them.
+//! records what it had handed out, or else the terminals and the last push that they may have.
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
