@@ -316,11 +316,12 @@ impl BackEnd {
                 control.ask(cx, links, Question::LogOut(*no, pushes, reply));
             }
             Request::Delete { no, .. } => {
-                control.propose(
-                    cx,
-                    CommandBody::DeleteTerminals { app: APP, terminals: TerminalSet::one(*no) },
-                    id,
-                );
+                let body = CommandBody::DeleteTerminals { app: APP, terminals: TerminalSet::one(*no) };
+                if tables.level() >= Level::V0_4 {
+                    control.change_user(cx, links, *no, body, id);
+                } else {
+                    control.propose(cx, body, id);
+                }
             }
             Request::Kick(terminal) => {
                 control.ask(
@@ -422,6 +423,9 @@ fn terminal_changing_user(tables: &Tables, body: &CommandBody) -> Option<Termina
         }
         CommandBody::Terminal(TerminalChange::SignIn(SignInChange::Out(it))) => {
             tables.terminal_no(APP, &it.terminal)
+        }
+        CommandBody::RegisterTerminals { terminals, .. } if tables.level() >= Level::V0_4 => {
+            terminals.iter().filter_map(|it| tables.terminal_no(APP, &it.id)).find(|no| !no.is_registered())
         }
         _ => None,
     }

@@ -112,7 +112,7 @@ impl Control {
         }
     }
 
-    /// Proposes a sign-in or sign-out as the API does, with the leader's list of the pushes in flight.
+    /// Proposes a sign-in, sign-out, deletion or registration as the API does, with the leader's list of the pushes in flight.
     pub(crate) fn change_user(
         &mut self,
         cx: &mut Context,
