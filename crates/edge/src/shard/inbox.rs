@@ -194,6 +194,7 @@ impl<T: Transport> Shard<T> {
         self.with_session(conn.slot, |session, at, out| {
             session.handle_retained_after(at, request, after, page, out)
         });
+        self.show_queued_without_lease(conn.slot);
     }
 
     fn relayed(&mut self, conn: ConnId, request: RequestNo, order: Order) {
@@ -277,8 +278,13 @@ impl<T: Transport> Shard<T> {
 
     fn link_lost(&mut self) {
         self.linked.no = LinkNo::default();
-        for connection in self.connections.values_mut() {
-            connection.session.link_lost();
+        for slot in self.slots() {
+            let session = &mut self.connections[slot as usize].session;
+            session.link_lost();
+            // QoS 0 messages no longer wait for retained ones.
+            if session.has_waiting() {
+                self.show_queued_without_lease(slot);
+            }
         }
     }
 

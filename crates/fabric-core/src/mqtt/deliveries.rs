@@ -28,6 +28,8 @@
 //! A push keeps a fetched [large message](cluster_proto::Message::is_large) only at the front of the queue. Further back it
 //! is *postponed*, and fetched again in its turn, so that a backlog of such messages does not fill the edge's memory.
 
+mod retained;
+
 use std::collections::VecDeque;
 
 use cluster_proto::{

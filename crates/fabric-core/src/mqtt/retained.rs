@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use cluster_proto::{Qos, limits::SUBSCRIPTIONS_PER_PART_MAX, link::RetainedRest};
+use cluster_proto::{PushId, Qos, limits::SUBSCRIPTIONS_PER_PART_MAX, link::RetainedRest};
 
 use super::action::{Action, RequestNo};
 
@@ -41,6 +41,8 @@ pub(super) struct Asks {
     parked: bool,
     /// The page that is being written, and how far.
     page: Option<RetainedRest>,
+    /// The push after which that page was read, until the page is moved ahead of the live messages that wait for it.
+    pub(super) unplaced: Option<PushId>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -77,6 +79,21 @@ impl Asks {
         self.asks.is_empty() && self.request.is_none()
     }
 
+    pub(super) fn is_parked(&self) -> bool {
+        self.parked
+    }
+
+    /// Returns whether a page that is still to come for `filter` may contain `topic`. Pages are sorted by topic.
+    pub(super) fn may_bring(&self, filter: &str, topic: &str) -> bool {
+        let first = self.asks.front().filter(|ask| *ask.filter == *filter);
+        self.filters.contains(filter)
+            && first.and_then(|ask| ask.after.as_deref()).is_none_or(|after| after < topic)
+    }
+
+    pub(super) fn is_last_page_for(&self, filter: &str) -> bool {
+        self.page.as_ref().is_some_and(|page| page.filter == filter)
+    }
+
     /// The next page to ask for, if none is under way.
     pub(super) fn next<M>(&mut self, number: impl FnOnce() -> RequestNo) -> Option<Action<M>> {
         if self.request.is_some() || self.parked {
@@ -104,9 +121,11 @@ impl Asks {
         }
     }
 
-    /// A message of the last page has left the queue.
+    /// A message of the last page has left the queue. One that stayed behind its topic's live value leaves out of turn.
     pub(super) fn written(&mut self, topic: &str) {
-        if let Some(page) = &mut self.page {
+        if let Some(page) = &mut self.page
+            && page.after.as_deref() < Some(topic)
+        {
             topic.clone_into(page.after.get_or_insert_default());
         }
     }

@@ -15,13 +15,19 @@ fn topics(out: &[Out]) -> Vec<String> {
     deliveries(out).iter().map(|delivery| delivery.message.topic.clone()).collect()
 }
 
+/// Returns a SUBSCRIBE without retained messages, for which live ones would wait.
+fn live_only(packet_id: u16, filter: &str, qos: Qos) -> Packet {
+    let options = SubscriptionOptions { retain_handling: 2, ..SubscriptionOptions::default() };
+    Packet::Subscribe(Subscribe { packet_id, filters: vec![subscription(filter, qos, options)] })
+}
+
 fn committed(has_best_effort: bool, matching: Matching, meanwhile: fn(&mut Terminal)) -> Vec<Out> {
     let mut terminal = Terminal::live_with(connect(V311), bound_clean());
     terminal.session.support_order(true);
     if has_best_effort {
-        terminal.send(subscribe(1, &[("news/#", QOS0)]));
+        terminal.send(live_only(1, "news/#", QOS0));
     }
-    let asked = terminal.send(subscribe(2, &[("news/+", QOS1)]));
+    let asked = terminal.send(live_only(2, "news/+", QOS1));
     let Some(&Action::Subscribe { request, .. }) = asked.last() else { panic!("{asked:?}") };
     meanwhile(&mut terminal);
     for position in [5, 6] {
@@ -99,8 +105,8 @@ fn a_retained_value_finds_room_after_other_qos_0_messages_have_filled_the_queue(
 fn a_message_that_waits_for_a_pull_after_the_answer_is_not_overtaken_by_the_next() {
     let mut terminal = Terminal::live_with(connect(V311), bound_clean());
     terminal.session.support_order(true);
-    terminal.send(subscribe(1, &[("b", QOS0)]));
-    let request = request(&terminal.send(subscribe(2, &[("a", QOS1)])));
+    terminal.send(live_only(1, "b", QOS0));
+    let request = request(&terminal.send(live_only(2, "a", QOS1)));
     for (topic, matching) in [("a", Matching::Pending), ("b", Matching::Any)] {
         let (message, order) = (message_on(topic, QOS0), Order { position: PushId(50), after: PushId(0) });
         assert!(terminal.session.holds_back(terminal.at(), &message, order.after));

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use cluster_proto::link::Order;
+
 use super::support::*;
 
 type Page = Result<(Vec<Kept<Arc<Message>>>, Option<String>), RefuseReason>;
@@ -223,4 +225,89 @@ fn a_qos_2_message_that_waited_for_a_pull_is_begun_and_blocks_nothing() {
     let begin = step(&terminal.catch_up());
     assert!(deliveries(&terminal.recorded(begin))[0].retain);
     assert_eq!(deliveries(&terminal.push(8)).len(), 1);
+}
+
+/// Returns a terminal that has subscribed to `news/+`, and its request for the first page.
+fn fetching(mut terminal: Terminal, qos: Qos) -> (Terminal, RequestNo) {
+    terminal.session.support_order(true);
+    let request = asked(&terminal.subscribed(plain("news/+", qos)));
+    (terminal, request)
+}
+
+fn live(terminal: &mut Terminal, id: u64, topic: &str) -> Vec<Out> {
+    terminal.queue(queued(id, message_on(topic, QOS1)))
+}
+
+fn show(terminal: &mut Terminal, message: &Arc<Message>) -> Vec<Out> {
+    assert!(terminal.session.holds_back(terminal.at(), message, PushId(0)));
+    let order = Order { position: PushId(1), after: PushId(0) };
+    terminal.answer(|session, at, out| {
+        session.show_later(at, message, (false, Matching::Any), (order, None), out)
+    })
+}
+
+/// The topic and the RETAIN flag of each delivery.
+fn written(out: &[Out]) -> Vec<(&str, bool)> {
+    deliveries(out).into_iter().map(|delivery| (delivery.message.topic.as_str(), delivery.retain)).collect()
+}
+
+/// [MQTT-4.6.0-5].
+#[test]
+fn a_live_message_waits_only_until_the_pages_have_passed_its_topic() {
+    let (mut terminal, request) = fetching(Terminal::passing(V5), QOS1);
+    assert_eq!(written(&live(&mut terminal, 1, "other")), [("other", false)]);
+    assert_eq!(live(&mut terminal, 2, "news/a"), []);
+    assert_eq!(live(&mut terminal, 3, "news/c"), []);
+    assert_eq!(live(&mut terminal, 4, "other"), [], "pushes keep their order");
+    let out = page(&mut terminal, request, Ok((vec![kept("news/a", QOS1)], Some("news/b".to_owned()))));
+    assert_eq!(written(&out), [("news/a", true), ("news/a", false)]);
+    let out = page(&mut terminal, asked(&out), Ok((vec![kept("news/c", QOS1)], None)));
+    assert_eq!(written(&out), [("news/c", true), ("news/c", false), ("other", false)]);
+}
+
+#[test]
+fn a_live_qos_2_message_is_begun_after_the_retained_one() {
+    let (mut terminal, request) = fetching(Terminal::live(V5), QOS2);
+    assert_eq!(terminal.queue(queued(1, message_on("news/a", QOS2))), []);
+    let out = page(&mut terminal, request, Ok((vec![kept("news/a", QOS2)], None)));
+    let target = terminal.session.no().unwrap();
+    let begun: Vec<_> = steps(&out).into_iter().map(|(_, step, _)| step).collect();
+    assert_eq!(begun, [PushId::retained(ID), PushId(1)].map(|push| Step::Begin { push, target }));
+}
+
+#[test]
+fn a_retained_copy_neither_passes_a_live_value_of_its_topic_nor_blocks_the_next_page() {
+    for next in [None, Some("news/b".to_owned())] {
+        let (mut terminal, request) = fetching(Terminal::passing(V5), QOS1);
+        live(&mut terminal, 1, "news/c");
+        terminal.queue(queued(2, kept("news/a", QOS1).message));
+        let out = page(&mut terminal, request, Ok((vec![kept("news/a", QOS1)], next.clone())));
+        if next.is_none() {
+            assert_eq!(written(&out), [("news/c", false), ("news/a", false), ("news/a", true)]);
+        } else {
+            assert_eq!((written(&out).len(), asks(&out).len()), (0, 1));
+        }
+    }
+}
+
+#[test]
+fn qos_0_waits_for_the_retained_message_only_while_there_is_a_leader() {
+    let (mut terminal, _) = fetching(Terminal::passing(V5), QOS0);
+    assert_eq!(show(&mut terminal, &message_on("news/a", QOS0)), []);
+    terminal.session.link_lost();
+    let out = terminal.answer(|session, at, out| session.handle_writable_without_lease(at, out));
+    assert_eq!(written(&out), [("news/a", false)]);
+}
+
+#[test]
+fn live_messages_that_fill_the_queue_are_written_instead_of_lost() {
+    let (mut terminal, _) = fetching(Terminal::passing(V5), QOS0);
+    let message =
+        Arc::new(Message { payload: vec![0; 10_000].into(), ..(*message_on("news/a", QOS0)).clone() });
+    let out: Vec<_> = (0..200).flat_map(|_| show(&mut terminal, &message)).collect();
+    assert!(deliveries(&out).len() > 100 && !out.contains(&Action::Dropped(1)));
+
+    let (mut terminal, _) = fetching(Terminal::passing(V5), QOS1);
+    let out: Vec<_> = (1..=200).flat_map(|id| live(&mut terminal, id, "news/a")).collect();
+    assert!(!deliveries(&out).is_empty());
 }

@@ -143,6 +143,7 @@ impl<M: MessageHandle> Session<M> {
     pub fn link_lost(&mut self) {
         if let Some((_, live)) = self.live_mut() {
             live.deliveries.link_lost();
+            live.is_link_lost = true;
             if live.inbound.has_messages() {
                 live.sequence.interrupt();
             }
@@ -154,6 +155,7 @@ impl<M: MessageHandle> Session<M> {
     /// asked for when there was no link (a session bound by the last word of the old one): nobody will answer it.
     pub fn link_ready(&mut self, at: Moment, out: &mut Vec<Action<M>>) {
         let Some((cx, live)) = self.live_mut() else { return };
+        live.is_link_lost = false;
         if live.no.is_some() {
             live.deliveries.link_ready();
         }
@@ -208,6 +210,7 @@ impl<M: MessageHandle> Session<M> {
         self.live().is_some_and(|live| {
             (message.retain && at.room == 0)
                 || live.is_subscribing_to(&message.topic)
+                || live.expects_retained(message)
                 || live.deliveries.holds_back(after, live.no.is_some())
         })
     }

@@ -4,7 +4,9 @@ use std::borrow::Borrow;
 
 use cluster_proto::{DropReason, EdgeMs, Message, Outcome, PushId, PushKind, Qos, link::Step};
 
-use super::{Context, Live, extras::Extras, live::push_receipt, order::awaits_suback};
+use super::{
+    Context, Live, extras::Extras, live::push_receipt, order::awaits_suback, retained_first::is_held,
+};
 use crate::mqtt::{
     action::{Action, Delivery, MessageHandle, Moment, Queued, Shared},
     aliases, copies,
@@ -33,7 +35,7 @@ impl<M: MessageHandle> Live<M> {
     pub(super) fn has_waiting(&self) -> bool {
         let Some(next) = self.deliveries.queue.front().filter(|next| next.is_here()) else { return false };
         match (next.qos, next.packet_id) {
-            _ if awaits_suback(next, &self.pending) => false,
+            _ if awaits_suback(next, &self.pending) || self.awaits_retained(next) => false,
             _ if self.deliveries.window.awaits_abandoned(next.queued.head.id()) => false,
             _ if self.awaits_drop(next) || next.metadata != Metadata::Ready => false,
             (Qos::AtMostOnce, _) => true,
@@ -74,7 +76,10 @@ impl<M: MessageHandle> Live<M> {
         mut pushes: impl ExactSizeIterator<Item = Queued<M>>,
         out: &mut Vec<Action<M>>,
     ) {
-        let is_open = !cx.awaits_permissions && self.pending.is_empty() && self.extras != Extras::Metadata;
+        let is_open = !cx.awaits_permissions
+            && self.pending.is_empty()
+            && self.extras != Extras::Metadata
+            && !self.holds_for_retained();
         // A terminal that has fallen behind pulls the rest.
         while let Some(queued) = pushes.next().filter(|queued| self.deliveries.is_live_for(queued.head)) {
             debug_assert!(queued.shared.is_none());
@@ -96,6 +101,7 @@ impl<M: MessageHandle> Live<M> {
 
     fn write_queued(&mut self, cx: &Context, at: Moment, out: &mut Vec<Action<M>>) {
         self.drop_front(cx, at, out);
+        self.place_retained();
         if self.extras == Extras::Metadata {
             self.request_metadata(out);
         }
@@ -142,10 +148,16 @@ impl<M: MessageHandle> Live<M> {
     fn begin_exchanges(&mut self, cx: &Context, at: Moment, out: &mut Vec<Action<M>>) {
         let Some(no) = self.no else { return };
         let mut room = self.deliveries.window.room();
+        let asks = self.asks.as_deref().filter(|_| self.holds_for_retained());
+        let mut retained_behind = self.deliveries.retained_len();
         let deliveries = &mut self.deliveries;
         let requests = &mut self.requests;
         for waiting in deliveries.queue.iter_mut() {
             if room == 0 || awaits_suback(waiting, &self.pending) {
+                return;
+            }
+            retained_behind = retained_behind.saturating_sub(u16::from(waiting.is_retained_copy()));
+            if asks.is_some_and(|asks| is_held(asks, &self.subscriptions, waiting, retained_behind)) {
                 return;
             }
             let Some(message) = &waiting.queued.message else { return };

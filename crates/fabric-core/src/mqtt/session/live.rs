@@ -61,6 +61,8 @@ pub(super) struct Live<M> {
     pub(super) asks: Option<Box<Asks>>,
     /// The cluster has a record of some, which this connection has to replace.
     pub(super) has_resumed_retained: bool,
+    /// No retained messages can be fetched, so live ones do not wait for them.
+    pub(super) is_link_lost: bool,
     pub(super) aliases: Option<Box<Aliases>>,
     /// How many topic aliases we may give.
     pub(super) alias_maximum: u16,
@@ -132,6 +134,7 @@ impl<M: MessageHandle> Live<M> {
             sequence: Sequence::default(),
             asks: None,
             has_resumed_retained: false,
+            is_link_lost: false,
             aliases: None,
             alias_maximum: 0,
             extras: Extras::None,

@@ -21,6 +21,7 @@ mod publish;
 mod recall;
 mod resume;
 mod retain;
+mod retained_first;
 mod rewind;
 mod sequence;
 mod skip;

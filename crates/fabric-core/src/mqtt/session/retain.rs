@@ -41,10 +41,12 @@ impl<M: MessageHandle> Session<M> {
         out: &mut Vec<Action<M>>,
     ) {
         let Some((cx, live)) = self.live_mut() else { return };
+        let keeps_order = live.keeps_retained_first();
         let Some(asks) = &mut live.asks else { return };
         match result {
             Ok((messages, next)) => {
                 if let Some(ask) = asks.answered(request, next) {
+                    asks.unplaced = (keeps_order && !messages.is_empty()).then_some(after);
                     // A bridge that was started anew has lost what it brought.
                     live.queue_retained(
                         &Ask { no_local: ask.no_local && !cx.is_bridge, ..ask },

@@ -1,0 +1,85 @@
+//! Writes a new subscription's retained message before the live messages of its topic ([MQTT-4.6.0-5]).
+//!
+//! A live message waits in its place in the queue until the pages of every matching subscription have passed its topic,
+//! and each page is moved ahead of it. Live messages thus keep their order and their bounds. They stop waiting when there
+//! is no leader to ask, or when the queue fills up, because a late retained message is better than a lost live one.
+
+use cluster_proto::Message;
+
+use super::Live;
+use crate::mqtt::{action::MessageHandle, deliveries::Waiting, held::Subscriptions, retained::Asks};
+
+impl<M: MessageHandle> Live<M> {
+    /// Below level 8, pages have no position among the pushes. A resumed session learns the level with its first packet,
+    /// but only level 8 resumes retained messages.
+    pub(super) fn keeps_retained_first(&self) -> bool {
+        self.sequence.is_supported || self.has_resumed_retained
+    }
+
+    /// Returns whether live messages may have to wait for retained ones.
+    #[inline]
+    pub(super) fn holds_for_retained(&self) -> bool {
+        self.asks.as_ref().is_some_and(|asks| !asks.is_parked())
+            && self.keeps_retained_first()
+            && !self.is_link_lost
+            && self.deliveries.has_room_to_hold()
+    }
+
+    #[inline]
+    fn holding_asks(&self) -> Option<&Asks> {
+        self.asks.as_deref().filter(|_| self.holds_for_retained())
+    }
+
+    /// Returns whether the front of the queue waits for a retained message.
+    #[inline]
+    pub(super) fn awaits_retained(&self, front: &Waiting<M>) -> bool {
+        self.holding_asks()
+            .is_some_and(|asks| is_held(asks, &self.subscriptions, front, self.deliveries.retained_len()))
+    }
+
+    /// Returns whether a page that has not arrived may bring a retained message for the topic of `message`.
+    #[inline]
+    pub(super) fn expects_retained(&self, message: &Message) -> bool {
+        self.holding_asks().is_some_and(|asks| awaits_later_page(asks, &self.subscriptions, message))
+    }
+
+    /// Moves the last page ahead of the live messages that wait, once.
+    #[inline]
+    pub(super) fn place_retained(&mut self) {
+        let Some(asks) = self.asks.as_deref_mut() else { return };
+        let Some(after) = asks.unplaced else { return };
+        let is_placed = self.deliveries.advance_retained(
+            after,
+            |message| awaits_last_page(asks, &self.subscriptions, message),
+            |message| awaits_later_page(asks, &self.subscriptions, message),
+        );
+        if is_placed {
+            asks.unplaced = None;
+        }
+    }
+}
+
+/// Returns whether a queued message waits for a retained one. `behind` counts the retained messages that follow it. If those
+/// have their final place, it must not wait, because the next page is requested only when they are written.
+#[inline(never)]
+pub(super) fn is_held<M: MessageHandle>(
+    asks: &Asks,
+    subscriptions: &Subscriptions,
+    waiting: &Waiting<M>,
+    behind: u16,
+) -> bool {
+    let Some(message) = waiting.live_message() else { return false };
+    if behind == 0 {
+        return awaits_later_page(asks, subscriptions, message);
+    }
+    asks.unplaced.is_some()
+        && (awaits_last_page(asks, subscriptions, message) || awaits_later_page(asks, subscriptions, message))
+}
+
+fn awaits_last_page(asks: &Asks, subscriptions: &Subscriptions, message: &Message) -> bool {
+    subscriptions.plain_matching(message, false).any(|held| asks.is_last_page_for(&held.filter))
+}
+
+fn awaits_later_page(asks: &Asks, subscriptions: &Subscriptions, message: &Message) -> bool {
+    subscriptions.plain_matching(message, false).any(|held| asks.may_bring(&held.filter, &message.topic))
+}
