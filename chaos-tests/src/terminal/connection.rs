@@ -103,6 +103,15 @@ impl Connection {
         Self::V5(client, Box::new(events))
     }
 
+    /// Waits so long for CONNACK.
+    pub(crate) fn with_connect_limit(mut self, limit_s: u64) -> Self {
+        match &mut self {
+            Self::V4(_, events) => _ = events.network_options.set_connection_timeout(limit_s),
+            Self::V5(_, events) => _ = events.options.set_connection_timeout(limit_s),
+        }
+        self
+    }
+
     /// Lets an MQTT 5 connection stay open for so long without being polled.
     pub(crate) fn with_keep_alive(mut self, keep_alive: Duration) -> Self {
         if let Self::V5(_, events) = &mut self {

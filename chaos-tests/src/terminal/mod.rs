@@ -11,11 +11,7 @@ use std::{
 };
 
 use rand::{Rng, SeedableRng, rngs::StdRng};
-use tokio::{
-    sync::watch,
-    task::JoinHandle,
-    time::{sleep, timeout},
-};
+use tokio::{sync::watch, task::JoinHandle, time::sleep};
 
 use self::connection::{Connection, Incoming, Login, Message, Receipt, is_denied};
 pub use self::newcomer::retained;
@@ -41,7 +37,8 @@ pub const GROUP: &str = "group";
 /// How many groups there are.
 pub const GROUPS: u32 = 6;
 
-const CONNACK_LIMIT: Duration = Duration::from_secs(6);
+/// What `docs/devices/reconnecting.md` recommends: a takeover may take 10 s.
+const CONNACK_LIMIT_S: u64 = 15;
 const BETWEEN_PUBLISHES: Duration = Duration::from_millis(300);
 /// One in so many messages is not acknowledged: the terminal hangs up instead.
 const HANG_UP_ONE_IN: u32 = 40;
@@ -174,16 +171,16 @@ impl Actor {
             self.world.propose(Push::new(Origin::Will(self.profile.terminal), promised))
         });
         let credential = self.world.credential(self.profile.terminal);
-        let mut connection = self.dial(credential.clone(), will);
-        let session_present = match timeout(CONNACK_LIMIT, connection.next()).await {
-            Ok(Ok(Incoming::Connected { session_present })) => session_present,
-            Ok(Err(error)) => {
+        let mut connection = self.dial(credential.clone(), will).with_connect_limit(CONNACK_LIMIT_S);
+        let session_present = match connection.next().await {
+            Ok(Incoming::Connected { session_present }) => session_present,
+            Err(error) => {
                 if credential.as_deref() == Some(PASSWORD) && is_denied(&error) {
                     self.world.evidence().features.denied.push((self.profile.terminal, now_ms()));
                 }
                 return self.world.failed_to_connect(self.profile.terminal, error.to_string());
             }
-            _ => return self.world.failed_to_connect(self.profile.terminal, "no CONNACK in time".to_owned()),
+            Ok(_) => return self.world.failed_to_connect(self.profile.terminal, "no CONNACK".to_owned()),
         };
         let connected_at_ms = now_ms();
         if self.begin(&connection, session_present) {
