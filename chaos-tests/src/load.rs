@@ -229,8 +229,8 @@ async fn observe(api: &Api, world: &World, key: Key, id: u64) -> Result<Option<O
     let Some(delivered) = api.targets(id, State::Delivered).await? else { return Ok(None) };
     // Taken after the answer: whatever it lists had been written down by then.
     let receptions = world.evidence().receptions.len();
-    let answered_at_ms = now_ms();
     let counts = api.find(id).await?;
+    let answered_at_ms = now_ms();
     Ok(counts.map(|counts| Observation { key, counts, delivered, receptions, asked_at_ms, answered_at_ms }))
 }
 

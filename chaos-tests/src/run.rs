@@ -41,7 +41,7 @@ use crate::{
     terminal::{Handle, PASSWORD, Profile, retained},
     world::World,
 };
-use harness::cluster::{Cluster, Listeners, Node, Setup, wait_until};
+use harness::cluster::{Cluster, Listeners, Node, READY_LIMIT, Setup, wait_until};
 
 /// Terminals that want to be must be connected within this once every node is ready.
 const ONLINE_LIMIT: Duration = Duration::from_secs(30);
@@ -109,15 +109,29 @@ pub struct Run {
 
 impl Run {
     /// Connects so many terminals and begins to push. The nodes must let clients in without credentials, too.
-    pub async fn start(cluster: Cluster, api: Api, terminals: u32, seed: u64) -> Result<Self> {
+    /// With `is_level_9`, the run first waits for that level, and then checks everything that the level promises.
+    pub async fn start(
+        cluster: Cluster,
+        api: Api,
+        terminals: u32,
+        seed: u64,
+        is_level_9: bool,
+    ) -> Result<Self> {
+        if is_level_9 {
+            let has_level =
+                async || Ok((api.cluster_status().await?.level >= Level::V0_4.number()).then_some(()));
+            wait_until("the cluster has level 9", READY_LIMIT, has_level).await?;
+        }
         let api = Arc::new(api);
         let world = Arc::new(World::default());
+        world.evidence().is_level_9 = is_level_9;
         let terminals: Vec<Terminal> = (0..terminals).map(Terminal).collect();
         api.register(&terminals).await?;
         let tokens = api.credentials(&terminals).await?;
         let edges: Vec<_> = cluster.machines().map(|node| node.at(node.ports.mqtt)).collect();
         let start = |(terminal, token)| {
-            Handle::start(Profile::of(terminal), token, edges.clone(), world.clone(), seed)
+            let profile = if is_level_9 { Profile::at_level_9(terminal) } else { Profile::of(terminal) };
+            Handle::start(profile, token, edges.clone(), world.clone(), seed)
         };
         let handles: Vec<Handle> = terminals.iter().copied().zip(tokens).map(start).collect();
         wait_online(&handles, &world).await?;

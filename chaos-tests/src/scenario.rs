@@ -72,7 +72,7 @@ pub async fn run(options: &Options, mut tell: impl FnMut(String)) -> Result<Repo
     }
     let (cluster, mock) = start(options, &opening).await?;
     let api = Api::new(&cluster)?;
-    let mut run = Run::start(cluster, api, options.terminals, options.seed).await?;
+    let mut run = Run::start(cluster, api, options.terminals, options.seed, !opening.is_released).await?;
     let nodes = run.cluster.nodes.len();
     let now = jiff::Timestamp::now();
     let program = opening.binary.display();
@@ -89,7 +89,7 @@ pub async fn run(options: &Options, mut tell: impl FnMut(String)) -> Result<Repo
         None
     };
     let mut people = if is_level_8 {
-        Some(Box::pin(People::start(&run.cluster, &mock)).await.context("people")?)
+        Some(Box::pin(People::start(&run.cluster, &mock, level)).await.context("people")?)
     } else {
         None
     };

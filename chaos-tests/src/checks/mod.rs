@@ -8,10 +8,11 @@
 //! | --- | --- |
 //! | `at_least_once` | an accepted push reached its whole audience, or expired |
 //! | `acknowledged` | delivered means acknowledged, and stays delivered |
+//! | `missed` | at level 9, expired, cancelled, collapsed and dropped mean not received, and are final |
 //! | `audience` | nobody else receives the push, and nobody is left out |
 //! | `conservation` | the states always add up to the audience |
 //! | `once` | no push is created twice, or sent twice on one connection |
-//! | `order` | first deliveries are in push order |
+//! | `order` | first deliveries are in push order; at level 9, a will lies between its connection and the next |
 //! | `schedule`, `expiry` | nothing arrives early, or over a second after expiring |
 //! | `promptness` | with all nodes ready, a push arrives within 2 s |
 //! | `sessions` | a persistent session is present on any edge |
@@ -35,6 +36,7 @@ mod digests;
 mod expiry;
 mod labels;
 mod logins;
+mod missed;
 mod once;
 mod order;
 mod promptness;
@@ -61,9 +63,10 @@ const ROLLBACKS: Check = ("only a restore or recovery loses pushes", rollbacks::
 const ONCE: Check = ("a push exists at most once", once::violations);
 
 /// Those that read the evidence without what restores and recoveries lost.
-pub const ALL: [Check; 16] = [
+pub const ALL: [Check; 17] = [
     ("accepted pushes reach everyone", at_least_once::violations),
     ("delivered means acknowledged", acknowledged::violations),
+    ("missed means not received", missed::violations),
     ("pushes reach only their audience", audience::violations),
     ("the counts add up", conservation::violations),
     ONCE,

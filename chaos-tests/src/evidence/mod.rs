@@ -83,6 +83,9 @@ impl State {
         Self::Collapsed,
         Self::Dropped,
     ];
+
+    /// Those that prove that the terminal did not get the push.
+    pub const MISSED: [Self; 4] = [Self::Expired, Self::Cancelled, Self::Collapsed, Self::Dropped];
 }
 
 /// Who made a push.
@@ -197,7 +200,7 @@ pub struct Observation {
     pub receptions: usize,
     /// When the list was asked for, ms since the epoch.
     pub asked_at_ms: u64,
-    /// When it arrived.
+    /// When the list and the counts had arrived.
     pub answered_at_ms: u64,
 }
 
@@ -235,6 +238,8 @@ pub struct Digest {
 /// Everything a run leaves.
 #[derive(Clone, Debug, Default)]
 pub struct Evidence {
+    /// Whether the cluster had level 9 from the start of the run, so that `docs/start/guarantees.md` applies throughout.
+    pub is_level_9: bool,
     /// All pushes.
     pub pushes: BTreeMap<Key, Push>,
     /// All receptions, in order of time.

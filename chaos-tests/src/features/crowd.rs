@@ -106,7 +106,8 @@ impl Crowd {
             let settled = async || Ok(Some(status(api, push).await?).filter(|status| status.pending == 0));
             let status = wait_until("the previous users' pushes settle", READY_LIMIT, settled).await?;
             let logged_out = status.dropped_by_reason.get("logged-out").copied().unwrap_or(0);
-            ensure!(status.sent + logged_out == TERMINALS, "a previous user's push has {status:?}");
+            // They never connect, so none is `sent`.
+            ensure!(logged_out == TERMINALS, "a previous user's push has {status:?}");
         }
         Ok(())
     }

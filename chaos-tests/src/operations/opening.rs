@@ -23,7 +23,8 @@ pub(crate) struct Opening {
     /// Whether `carillon setup` and `carillon join` create it.
     pub(crate) joins: bool,
     has_operations: bool,
-    is_released: bool,
+    /// Whether `binary` is a released program.
+    pub(crate) is_released: bool,
     /// Whether a released program was wanted, and there is none.
     pub(crate) lacks_releases: bool,
 }

@@ -83,6 +83,15 @@ impl Profile {
         let has_will = n % 6 == 5;
         Self { terminal, persistent, v5: (n / 2).is_multiple_of(2), filters, publishes, has_will }
     }
+
+    /// The same for a run that begins at level 9: some terminals receive both the messages and the wills of others.
+    pub fn at_level_9(terminal: Terminal) -> Self {
+        let (n, mut profile) = (terminal.0, Self::of(terminal));
+        if n.is_multiple_of(12) {
+            profile.filters.push(WILLS.into());
+        }
+        profile
+    }
 }
 
 /// The group of a terminal.

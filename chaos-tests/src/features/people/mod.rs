@@ -13,6 +13,7 @@ mod offline;
 mod phone;
 
 use anyhow::{Context as _, Result, ensure};
+use cluster_proto::Level;
 use harness::cluster::{Cluster, READY_LIMIT, wait_until};
 use jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
@@ -41,6 +42,7 @@ pub(crate) struct People {
     bedside: Device,
     shared: Device,
     offline: Offline,
+    is_level_9: bool,
     /// Counts the faults.
     round: u32,
     /// This round's pushes.
@@ -50,7 +52,7 @@ pub(crate) struct People {
 
 impl People {
     /// The nodes must be configured for `mock`.
-    pub(crate) async fn start(cluster: &Cluster, mock: &Mock) -> Result<Self> {
+    pub(crate) async fn start(cluster: &Cluster, mock: &Mock, level: u32) -> Result<Self> {
         cluster.command(&["app", "create", APP]).await?;
         let mut people = Self {
             phone: Device::new("phone", "ada"),
@@ -60,6 +62,7 @@ impl People {
             bedside: Device::new("bedside", "eve"),
             shared: Device::new("box", "guest-0"),
             offline: Box::pin(Offline::start(cluster, mock)).await?,
+            is_level_9: level >= Level::V0_4.number(),
             round: 0,
             campaign: 0,
             enough: 0,
@@ -167,8 +170,9 @@ impl People {
             Ok((status["pending"] == 0).then_some(status))
         })
         .await?;
-        // A new leader cannot rule out that the previous one sent it. The device itself is checked above.
-        let is_settled = status["dropped_by_reason"]["other-device"] == 1 || status["sent"] == 1;
+        // The tablet never connects. Below level 9, a new leader cannot rule out that the previous one sent it.
+        let is_settled =
+            status["dropped_by_reason"]["other-device"] == 1 || (status["sent"] == 1 && !self.is_level_9);
         let is_exact = status["delivered"] == 1 && is_settled;
         ensure!(is_exact, "the phone should have been enough: {status}");
         Ok(())
