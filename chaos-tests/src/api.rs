@@ -12,9 +12,10 @@ use std::{
 
 use anyhow::{Context, Result, bail};
 use cluster_grpc::admin::{
-    ClusterStatusRequest, ClusterStatusResponse, IssueCredentialsRequest, ListTargetsRequest, NewTerminal,
-    PushBatchRequest, PushRequest, PushResponse, RegisterRequest, StatusRequest, StatusResponse, TargetState,
-    cluster_client::ClusterClient, pushes_client::PushesClient, terminals_client::TerminalsClient,
+    CancelRequest, ClusterStatusRequest, ClusterStatusResponse, IssueCredentialsRequest, ListTargetsRequest,
+    NewTerminal, PushBatchRequest, PushRequest, PushResponse, RegisterRequest, StatusRequest, StatusResponse,
+    TargetState, cluster_client::ClusterClient, pushes_client::PushesClient,
+    terminals_client::TerminalsClient,
 };
 use harness::{
     back_end::{bearer, endpoint},
@@ -172,6 +173,15 @@ impl Api {
             }
         })
         .await
+    }
+
+    /// Recalls a push, unless a rollback has lost it.
+    pub(crate) async fn recall(&self, push: u64) -> Result<()> {
+        let recalled = self.repeat("recall", |channel| {
+            let request = self.request(CancelRequest { push, app: String::new() });
+            async move { found(PushesClient::new(channel).cancel(request).await) }
+        });
+        recalled.await.map(drop)
     }
 
     /// The counts of a push.

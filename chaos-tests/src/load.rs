@@ -24,6 +24,8 @@ const BETWEEN_OBSERVATIONS: Duration = Duration::from_millis(250);
 const OBSERVED_NEWEST: usize = 60;
 /// One push in so many is followed by an old one, made again.
 const REPEAT_ONE_IN: u32 = 10;
+/// So soon that a recall meets pushes that are unsent, in flight and acknowledged.
+const RECALL_WITHIN_MS: u64 = 30;
 /// Few, so that pushes replace each other.
 const COLLAPSE_KEYS: u32 = 3;
 
@@ -40,13 +42,14 @@ struct Plan {
 impl Plan {
     fn next(rng: &mut StdRng, world: &World, terminals: &[Terminal]) -> Result<Self> {
         let topic = news_topic(rng.random_range(0..NEWS_TOPICS));
+        let is_level_9 = world.evidence().is_level_9;
         let plan = match rng.random_range(0..30) {
             0 => Self::new(Origin::Identity, terminals.iter().copied().collect(), Of::All(Everyone {})),
             1..=8 => Self::new(Origin::Topic, world.subscribers(&topic), Of::Topic(Subscribers {})),
             // Who that is, only the cluster knows: terminals come and go.
             9 => Self::new(Origin::Online, BTreeSet::new(), Of::Online(Online {})),
             10..=11 => Self::to_group(rng.random_range(0..GROUPS), terminals),
-            12..=14 => Self { ttl_ms: rng.random_range(1_000..4_000), ..Self::to_some(rng, terminals) },
+            12..=14 => Self::to_some(rng, terminals).expiring(rng.random_range(1_000..4_000)),
             15..=17 => Self::to_some(rng, terminals).replacing(rng.random_range(0..COLLAPSE_KEYS)),
             18 => {
                 let in_ms = rng.random_range(500..3_000);
@@ -54,6 +57,7 @@ impl Plan {
             }
             19 => Self::to_some(rng, terminals).released(0, Some(Pace::PerSecond(4)))?,
             20 => Self::to_group(rng.random_range(0..GROUPS), terminals).released(0, Some(halves()))?,
+            21..=22 if is_level_9 => Self::to_some(rng, terminals).recalled(),
             _ => Self::to_some(rng, terminals),
         };
         Ok(Self { topic, ..plan })
@@ -82,6 +86,17 @@ impl Plan {
 
     fn replacing(mut self, collapse_key: u32) -> Self {
         self.push.collapse_key = Some(collapse_key);
+        self
+    }
+
+    /// Terminals may get the push before its response, which then sets the real expiry.
+    fn expiring(mut self, ttl_ms: u64) -> Self {
+        self.push.expires_at_ms = Some(u64::MAX);
+        Self { ttl_ms, ..self }
+    }
+
+    fn recalled(mut self) -> Self {
+        self.push.excused.clone_from(&self.push.promised);
         self
     }
 
@@ -161,7 +176,14 @@ async fn keep_pushing(
     let mut made = Vec::new();
     while !*stopped.borrow() {
         let plan = Plan::next(&mut rng, &world, &terminals)?;
-        made.push(push(&api, &world, plan).await?);
+        let is_recalled = !plan.push.excused.is_empty();
+        let (key, request) = push(&api, &world, plan).await?;
+        made.push((key, request));
+        if is_recalled {
+            let id = world.evidence().pushes[&key].ids.first().copied().context("a push without an id")?;
+            sleep(Duration::from_millis(rng.random_range(0..RECALL_WITHIN_MS))).await;
+            api.recall(id).await?;
+        }
         if rng.random_ratio(1, REPEAT_ONE_IN) {
             let (key, request) = &made[rng.random_range(0..made.len())];
             let id = api.push(request.clone()).await?.push;

@@ -151,6 +151,11 @@ impl Push {
             label: None,
         }
     }
+
+    /// Whether a recall, its expiry or a later push may end it before it is acknowledged.
+    pub fn may_be_withdrawn(&self) -> bool {
+        !self.excused.is_empty() || self.expires_at_ms.is_some() || self.collapse_key.is_some()
+    }
 }
 
 /// One PUBLISH as a terminal received it, written down before the acknowledgement was sent.

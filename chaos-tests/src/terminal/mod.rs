@@ -42,6 +42,8 @@ const CONNACK_LIMIT_S: u64 = 15;
 const BETWEEN_PUBLISHES: Duration = Duration::from_millis(300);
 /// One in so many messages is not acknowledged: the terminal hangs up instead.
 const HANG_UP_ONE_IN: u32 = 40;
+/// A terminal that hangs up on a push that may be withdrawn stays away so long, unless the calm begins.
+const ABSENCE: Duration = Duration::from_secs(3);
 
 /// What kind of terminal it is: a pure function of its number.
 #[derive(Clone, Debug)]
@@ -126,7 +128,16 @@ impl Handle {
         world.hand_out([(terminal, token)]);
         let (wanted, wants) = watch::channel(true);
         let rng = StdRng::seed_from_u64(seed ^ u64::from(terminal.0).wrapping_mul(0x9e37_79b9_7f4a_7c15));
-        let actor = Actor { profile, edges, world, wants, rng, subscribed: false, publishing: None };
+        let actor = Actor {
+            profile,
+            edges,
+            world,
+            wants,
+            rng,
+            subscribed: false,
+            publishing: None,
+            absent_until: Instant::now(),
+        };
         Self { terminal, wanted, task: tokio::spawn(actor.live()) }
     }
 
@@ -157,6 +168,7 @@ struct Actor {
     subscribed: bool,
     /// The PUBLISH that waits for its PUBACK, and when the last one was sent.
     publishing: Option<(Option<Key>, Instant)>,
+    absent_until: Instant,
 }
 
 impl Actor {
@@ -169,6 +181,9 @@ impl Actor {
             self.world.went_offline(self.profile.terminal);
             let pause = self.rng.random_range(50..250);
             sleep(Duration::from_millis(pause)).await;
+            while Instant::now() < self.absent_until && !self.world.is_calm() {
+                sleep(Duration::from_millis(pause)).await;
+            }
         }
     }
 
@@ -270,10 +285,17 @@ impl Actor {
         receipt: &Receipt,
     ) -> bool {
         let hangs_up = !self.world.is_calm() && self.rng.random_ratio(1, HANG_UP_ONE_IN);
+        let key = Key::from_payload(payload).unwrap_or(Key(u64::MAX));
+        if hangs_up {
+            let evidence = self.world.evidence();
+            if evidence.is_level_9 && evidence.pushes.get(&key).is_some_and(Push::may_be_withdrawn) {
+                self.absent_until = Instant::now() + ABSENCE;
+            }
+        }
         self.world.received(Reception {
             terminal: self.profile.terminal,
             connection: connection_number,
-            key: Key::from_payload(payload).unwrap_or(Key(u64::MAX)),
+            key,
             at_ms: now_ms(),
             acknowledged: !hangs_up,
         });
