@@ -19,6 +19,8 @@
 //!   app, and subscribe to all of its topics. The app drops forbidden publishes.
 //! - An intruder keeps trying these ids as another user, and with a token that lacks the required claim.
 //! - A third app uses wakes, inboxes, fallbacks, metadata and recall notices.
+//!
+//! A run that begins at level 9 also has recalls, overlapping subscriptions with a copy each, and large messages.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

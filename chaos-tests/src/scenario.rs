@@ -26,6 +26,9 @@ use harness::{
 };
 
 const UNRELEASED_SETTINGS: &str = "[push]\npublish_retention = \"10s\"\n";
+/// For runs without released programs, because all edges must have these settings.
+const LEVEL_9_SETTINGS: &[(&str, &str)] =
+    &[("CARILLON_MQTT__COPY_PER_SUBSCRIPTION", "true"), ("CARILLON_MQTT__PACKET_SIZE_MAX", "16MB")];
 /// How often a fault that must interrupt work in steps may come too late for that.
 const INTERRUPTION_ATTEMPTS: u32 = 5;
 
@@ -153,6 +156,9 @@ async fn start(options: &Options, opening: &Opening) -> Result<(Cluster, Mock)> 
     let mock = Mock::with(Settings { ip, ignores_times: true, ..Settings::default() });
     for node in &mut cluster.nodes {
         node.unreleased_config = Some(mock.node_config() + UNRELEASED_SETTINGS);
+        if !opening.is_released {
+            node.environment = LEVEL_9_SETTINGS;
+        }
     }
     opening.begin(&mut cluster).await?;
     Ok((cluster, mock))

@@ -16,7 +16,7 @@ pub(crate) fn push(origin: Origin, key: Key, promised: &[Terminal]) -> Push {
 }
 
 pub(crate) fn received(terminal: Terminal, key: Key, at_ms: u64) -> Reception {
-    Reception { terminal, connection: u64::from(terminal.0), key, at_ms, acknowledged: true }
+    Reception { terminal, connection: u64::from(terminal.0), key, copy: None, at_ms, acknowledged: true }
 }
 
 pub(crate) fn status(states: &[(State, &[Terminal])]) -> FinalStatus {

@@ -8,6 +8,7 @@
 //! | --- | --- |
 //! | `at_least_once` | an accepted push reached its whole audience, or expired |
 //! | `acknowledged` | delivered means acknowledged, and stays delivered |
+//! | `copies` | with overlapping subscriptions, delivered means that each copy was acknowledged |
 //! | `missed` | at level 9, expired, cancelled, collapsed and dropped mean not received, and are final |
 //! | `audience` | nobody else receives the push, and nobody is left out |
 //! | `conservation` | the states always add up to the audience |
@@ -32,6 +33,7 @@ mod at_least_once;
 mod audience;
 mod conservation;
 mod consumers;
+mod copies;
 mod digests;
 mod expiry;
 mod labels;
@@ -63,9 +65,10 @@ const ROLLBACKS: Check = ("only a restore or recovery loses pushes", rollbacks::
 const ONCE: Check = ("a push exists at most once", once::violations);
 
 /// Those that read the evidence without what restores and recoveries lost.
-pub const ALL: [Check; 17] = [
+pub const ALL: [Check; 18] = [
     ("accepted pushes reach everyone", at_least_once::violations),
     ("delivered means acknowledged", acknowledged::violations),
+    ("overlapping subscriptions get a copy each", copies::violations),
     ("missed means not received", missed::violations),
     ("pushes reach only their audience", audience::violations),
     ("the counts add up", conservation::violations),

@@ -2,7 +2,8 @@
 //! pushes have different ids, and no terminal receives a push twice on one connection.
 //!
 //! Tolerance: delivery is at least once, so a later connection may receive the push again. One connection never does,
-//! because its edge knows what it has sent. A bridge may bring a message in twice.
+//! because its edge knows what it has sent. A bridge may bring a message in twice. Each Subscription Identifier
+//! has a copy of its own.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,8 +25,10 @@ pub(super) fn violations(evidence: &Evidence) -> Vec<Violation> {
     }
     let mut seen = BTreeSet::new();
     let is_bridged = |key| evidence.pushes.get(&key).is_some_and(|push| push.origin == Origin::Bridge);
-    let again =
-        evidence.receptions.iter().filter(|r| !seen.insert((r.connection, r.key)) && !is_bridged(r.key));
+    let again = evidence
+        .receptions
+        .iter()
+        .filter(|r| !seen.insert((r.connection, r.key, r.copy)) && !is_bridged(r.key));
     found.extend(again.map(|r| {
         let ids = evidence.pushes.get(&r.key).map(|push| &push.ids);
         format!("{} received {:?} {ids:?} twice on connection {}", r.terminal, r.key, r.connection)

@@ -15,6 +15,9 @@ pub use self::{
     rollback::Rollback,
 };
 
+/// The Subscription Identifiers of overlapping subscriptions.
+pub const COPIES: [usize; 2] = [1, 2];
+
 /// A terminal of the run, by number; its terminal id is its [`fmt::Display`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Terminal(pub u32);
@@ -37,9 +40,19 @@ impl fmt::Display for Terminal {
 pub struct Key(pub u64);
 
 impl Key {
+    /// About twice the default of `mqtt.packet_size_max`.
+    const LARGE_LEN: usize = 2 << 20;
+
     /// The payload of this push.
     pub fn payload(self) -> Vec<u8> {
         format!("push {}", self.0).into_bytes()
+    }
+
+    /// The same as a large message.
+    pub fn large_payload(self) -> Vec<u8> {
+        let mut payload = self.payload();
+        payload.extend_from_slice(&vec![b' '; Self::LARGE_LEN - payload.len()]);
+        payload
     }
 
     /// Every fifth push of a back-end overtakes the ordinary ones.
@@ -49,6 +62,7 @@ impl Key {
 
     /// The push of this payload.
     pub fn from_payload(payload: &[u8]) -> Option<Self> {
+        let payload = if payload.len() == Self::LARGE_LEN { payload.trim_ascii_end() } else { payload };
         std::str::from_utf8(payload).ok()?.strip_prefix("push ")?.parse().ok().map(Self)
     }
 }
@@ -95,7 +109,7 @@ pub enum Origin {
     Identity,
     /// A back-end, to whoever is connected: who that was, the cluster decides.
     Online,
-    /// A back-end, to a topic: owed to sessions.
+    /// A back-end, to a topic: owed to sessions. Also a large message, which has no known id and no other consumers.
     Topic,
     /// A terminal's QoS 1 PUBLISH: a topic push whose id nobody learns.
     Publish(Terminal),
@@ -167,6 +181,8 @@ pub struct Reception {
     pub connection: u64,
     /// Which push.
     pub key: Key,
+    /// Its Subscription Identifier, if it has exactly one.
+    pub copy: Option<usize>,
     /// When, ms since the epoch.
     pub at_ms: u64,
     /// Whether the terminal then acknowledged (some are told to hang up instead).
@@ -245,6 +261,8 @@ pub struct Digest {
 pub struct Evidence {
     /// Whether the cluster had level 9 from the start of the run, so that `docs/start/guarantees.md` applies throughout.
     pub is_level_9: bool,
+    /// Terminals that subscribe to their topic of news once for each of [`COPIES`].
+    pub overlapping: BTreeSet<Terminal>,
     /// All pushes.
     pub pushes: BTreeMap<Key, Push>,
     /// All receptions, in order of time.

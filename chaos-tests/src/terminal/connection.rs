@@ -14,6 +14,7 @@ const CONNECT_LIMIT_S: u64 = 3;
 const REQUESTS: usize = 1_024;
 /// Unless it is told, a client of MQTT 5 makes room for 65,535 messages of its own: 14 MB for each connection.
 const IN_FLIGHT: u16 = 100;
+const LARGE_PACKET_LEN: u32 = 16 << 20;
 const SUBSCRIBE_REFUSED: &str = "SUBSCRIBE refused";
 const SESSION_EXPIRY_S: u32 = 24 * 3_600;
 
@@ -51,6 +52,17 @@ pub(crate) enum Incoming {
 pub(crate) enum Receipt {
     V4(rumqttc::Publish),
     V5(v5::mqttbytes::v5::Publish),
+}
+
+impl Receipt {
+    /// The message's Subscription Identifier, if it has exactly one.
+    pub(crate) fn identifier(&self) -> Option<usize> {
+        let Self::V5(publish) = self else { return None };
+        match publish.properties.as_ref()?.subscription_identifiers[..] {
+            [identifier] => Some(identifier),
+            _ => None,
+        }
+    }
 }
 
 /// The connection. Dropping it closes the socket without a DISCONNECT.
@@ -108,6 +120,16 @@ impl Connection {
         match &mut self {
             Self::V4(_, events) => _ = events.network_options.set_connection_timeout(limit_s),
             Self::V5(_, events) => _ = events.options.set_connection_timeout(limit_s),
+        }
+        self
+    }
+
+    /// Raises the client's own limit on packets, which is 10 KiB.
+    pub(crate) fn with_large_packets(mut self) -> Self {
+        let len = LARGE_PACKET_LEN as usize;
+        match &mut self {
+            Self::V4(_, events) => _ = events.mqtt_options.set_max_packet_size(len, len),
+            Self::V5(_, events) => _ = events.options.set_max_packet_size(Some(LARGE_PACKET_LEN)),
         }
         self
     }
@@ -176,6 +198,15 @@ impl Connection {
             }
         }
         Ok(())
+    }
+
+    /// Subscribes with a Subscription Identifier.
+    pub(crate) fn subscribe_as(&self, identifier: usize, filters: &[String]) -> Result<()> {
+        use v5::mqttbytes::v5::{Filter, SubscribeProperties};
+        let Self::V5(client, _) = self else { return Err(anyhow!("identifiers need MQTT 5")) };
+        let filters = filters.iter().map(|f| Filter::new(f.clone(), v5::mqttbytes::QoS::AtLeastOnce));
+        let properties = SubscribeProperties { id: Some(identifier), user_properties: Vec::new() };
+        Ok(client.try_subscribe_many_with_properties(filters, properties)?)
     }
 
     pub(crate) fn publish(&self, message: Message) -> Result<()> {

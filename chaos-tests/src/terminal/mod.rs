@@ -10,13 +10,14 @@ use std::{
     time::{Duration, Instant},
 };
 
+use anyhow::Result;
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use tokio::{sync::watch, task::JoinHandle, time::sleep};
 
 use self::connection::{Connection, Incoming, Login, Message, Receipt, is_denied};
 pub use self::newcomer::retained;
 use crate::{
-    evidence::{Key, Origin, Push, Reception, Terminal, now_ms},
+    evidence::{COPIES, Key, Origin, Push, Reception, Terminal, now_ms},
     world::World,
 };
 
@@ -30,6 +31,10 @@ pub const CHAT: &str = "chat/room";
 pub const OUTSIDE: &str = "outside/news";
 /// The topic of wills.
 pub(crate) const WILLS: &str = "wills";
+/// The topic of large messages.
+const LARGE: &str = "large";
+/// The only terminal that publishes them.
+const LARGE_PUBLISHER: Terminal = Terminal(1);
 /// Each terminal that publishes keeps a retained message in a topic below it.
 pub(crate) const KEPT: &str = "kept";
 /// Terminals are registered with this tag; its values are the numbers below [`GROUPS`].
@@ -40,6 +45,8 @@ pub const GROUPS: u32 = 6;
 /// What `docs/devices/reconnecting.md` recommends: a takeover may take 10 s.
 const CONNACK_LIMIT_S: u64 = 15;
 const BETWEEN_PUBLISHES: Duration = Duration::from_millis(300);
+/// All commits wait behind a large message, so they are rare.
+const BETWEEN_LARGE_MESSAGES: Duration = Duration::from_secs(30);
 /// One in so many messages is not acknowledged: the terminal hangs up instead.
 const HANG_UP_ONE_IN: u32 = 40;
 /// A terminal that hangs up on a push that may be withdrawn stays away so long, unless the calm begins.
@@ -56,6 +63,8 @@ pub struct Profile {
     pub v5: bool,
     /// What it subscribes to.
     pub filters: Vec<String>,
+    /// A filter that overlaps one of those, and has another Subscription Identifier.
+    pub overlap: Option<String>,
     /// Whether it publishes.
     pub publishes: bool,
     /// Whether it has a will.
@@ -83,16 +92,35 @@ impl Profile {
         }
         let publishes = n % 8 == 1;
         let has_will = n % 6 == 5;
-        Self { terminal, persistent, v5: (n / 2).is_multiple_of(2), filters, publishes, has_will }
+        Self {
+            terminal,
+            persistent,
+            v5: (n / 2).is_multiple_of(2),
+            filters,
+            overlap: None,
+            publishes,
+            has_will,
+        }
     }
 
-    /// The same for a run that begins at level 9: some terminals receive both the messages and the wills of others.
+    /// The same for a run that begins at level 9: some terminals receive both the messages and the wills of others, some
+    /// have overlapping subscriptions, and some receive large messages.
     pub fn at_level_9(terminal: Terminal) -> Self {
         let (n, mut profile) = (terminal.0, Self::of(terminal));
         if n.is_multiple_of(12) {
             profile.filters.push(WILLS.into());
         }
+        if profile.persistent && n % 21 == LARGE_PUBLISHER.0 {
+            profile.filters.push(LARGE.into());
+        }
+        if profile.persistent && profile.v5 && n % 8 == 4 && profile.filters.contains(&news_topic(n)) {
+            profile.overlap = Some(format!("{}/#", news_topic(n)));
+        }
         profile
+    }
+
+    fn has_large_messages(&self) -> bool {
+        self.filters.iter().any(|filter| filter == LARGE)
     }
 }
 
@@ -126,6 +154,8 @@ impl Handle {
     ) -> Self {
         let terminal = profile.terminal;
         world.hand_out([(terminal, token)]);
+        world.evidence().overlapping.extend(profile.overlap.is_some().then_some(terminal));
+        let large_due = (terminal == LARGE_PUBLISHER && profile.has_large_messages()).then(Instant::now);
         let (wanted, wants) = watch::channel(true);
         let rng = StdRng::seed_from_u64(seed ^ u64::from(terminal.0).wrapping_mul(0x9e37_79b9_7f4a_7c15));
         let actor = Actor {
@@ -137,6 +167,8 @@ impl Handle {
             subscribed: false,
             publishing: None,
             absent_until: Instant::now(),
+            subacks_due: 0,
+            large_due,
         };
         Self { terminal, wanted, task: tokio::spawn(actor.live()) }
     }
@@ -169,6 +201,10 @@ struct Actor {
     /// The PUBLISH that waits for its PUBACK, and when the last one was sent.
     publishing: Option<(Option<Key>, Instant)>,
     absent_until: Instant,
+    /// SUBSCRIBE packets of this connection that have no response yet.
+    subacks_due: usize,
+    /// When it publishes its next large message, if it has any.
+    large_due: Option<Instant>,
 }
 
 impl Actor {
@@ -226,7 +262,8 @@ impl Actor {
             persistent: self.profile.persistent,
             will,
         };
-        if self.profile.v5 { Connection::v5(&login) } else { Connection::v4(&login) }
+        let connection = if self.profile.v5 { Connection::v5(&login) } else { Connection::v4(&login) };
+        if self.profile.has_large_messages() { connection.with_large_packets() } else { connection }
     }
 
     async fn stay(&mut self, connection: &mut Connection) {
@@ -253,12 +290,23 @@ impl Actor {
             self.world.lost_session(self.profile.terminal);
         }
         let has_them = session_present && self.subscribed;
-        has_them || self.profile.filters.is_empty() || connection.subscribe(&self.profile.filters).is_ok()
+        has_them || self.profile.filters.is_empty() || self.subscribe(connection).is_ok()
+    }
+
+    fn subscribe(&mut self, connection: &Connection) -> Result<()> {
+        self.subacks_due = 1 + usize::from(self.profile.overlap.is_some());
+        let Some(overlap) = &self.profile.overlap else { return connection.subscribe(&self.profile.filters) };
+        connection.subscribe_as(COPIES[0], &self.profile.filters)?;
+        connection.subscribe_as(COPIES[1], std::slice::from_ref(overlap))
     }
 
     /// False: hang up.
     fn take(&mut self, connection: &Connection, number: u64, incoming: Incoming) -> bool {
         match incoming {
+            Incoming::Subscribed if self.subacks_due > 1 => {
+                self.subacks_due -= 1;
+                true
+            }
             Incoming::Subscribed => {
                 self.subscribed = true;
                 if self.profile.persistent {
@@ -296,6 +344,7 @@ impl Actor {
             terminal: self.profile.terminal,
             connection: connection_number,
             key,
+            copy: receipt.identifier(),
             at_ms: now_ms(),
             acknowledged: !hangs_up,
         });
@@ -312,14 +361,19 @@ impl Actor {
             return true;
         }
         let terminal = self.profile.terminal;
-        let retain = self.rng.random_bool(0.5);
-        let (origin, topic) = if retain {
+        let is_large = self.large_due.is_some_and(|due| due <= Instant::now());
+        let retain = !is_large && self.rng.random_bool(0.5);
+        let (origin, topic) = if is_large {
+            self.large_due = Some(Instant::now() + BETWEEN_LARGE_MESSAGES);
+            (Origin::Topic, LARGE.to_owned())
+        } else if retain {
             (Origin::Retain(terminal), format!("{KEPT}/{terminal}"))
         } else {
             (Origin::Publish(terminal), CHAT.to_owned())
         };
         let key = self.world.propose(Push::new(origin, self.world.subscribers(&topic)));
         self.publishing = Some((Some(key), Instant::now()));
-        connection.publish(Message { topic, payload: key.payload(), retain }).is_ok()
+        let payload = if is_large { key.large_payload() } else { key.payload() };
+        connection.publish(Message { topic, payload, retain }).is_ok()
     }
 }

@@ -152,6 +152,7 @@ impl Cluster {
         let mut node = new_node(id, true, &setup.binary, &self.dir, self.network.as_ref())?;
         node.is_seed = false;
         node.unreleased_config = self.machines().find_map(|other| other.unreleased_config.clone());
+        node.environment = self.machines().map(|other| other.environment).next().unwrap_or_default();
         equip(&node, &Addresses::of(self.machines()), &self.authority(), setup).await?;
         if self.nodes.iter().any(|node| node.its_machine().is_ok()) {
             node.equip()?;

@@ -46,6 +46,8 @@ pub struct Node {
     pub ports: Ports,
     /// Sections that released programs would refuse. They are in the config while the node runs the program under test.
     pub unreleased_config: Option<String>,
+    /// Variables for its process, which can also add settings to a section that its config already has.
+    pub environment: &'static [(&'static str, &'static str)],
     binary: PathBuf,
     dir: PathBuf,
     process: Option<Child>,
@@ -80,6 +82,7 @@ impl Node {
             renews: false,
             ports,
             unreleased_config: None,
+            environment: &[],
             binary: binary.to_owned(),
             dir,
             process: None,
@@ -323,6 +326,7 @@ key = "{own}/node.key"
             .arg("--config")
             .arg(self.dir.join("carillon.toml"))
             .envs(self.machine.iter().flat_map(Machine::environment))
+            .envs(self.environment.iter().copied())
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)
             .stderr(log)

@@ -50,6 +50,7 @@ pub(super) fn check(
             terminal: Terminal(terminal as u32),
             connection: connection as u64,
             key,
+            copy: None,
             at_ms: wall_ms(earliest).max(released_ms),
             acknowledged: ledger.acknowledged.contains(&(key, terminal)),
         });
