@@ -268,8 +268,8 @@ impl Oracle {
             return self.check(|it| it.received_personal(conn, key, publish, handed.1));
         }
         // A best-effort subscription may bring a topic's message beside the status.
-        let is_durable = self.clients.terminals[self.clients.connections[conn].terminal].kind.is_durable;
-        let has_status = publish.qos > 0 || is_durable || publish.topic == message::INBOX;
+        let is_persistent = self.clients.connections[conn].is_persistent;
+        let has_status = publish.qos > 0 || is_persistent || publish.topic == message::INBOX;
         if has_status && !publish.retain {
             self.unsent.received(conn, key);
         }
