@@ -29,8 +29,8 @@ pub(super) struct Receptions {
     on_connection: BTreeMap<(Conn, Key), (u32, bool)>,
     /// By message and terminal: whether it came with QoS 2.
     by_terminal: BTreeMap<(Key, usize), bool>,
-    /// When each was handed out, and on which connection unless its session records that: see [`Self::check_share`].
-    shared_exactly_once: BTreeMap<Key, (Micros, Option<Conn>)>,
+    /// When each was handed out, and on which connection: see [`Self::check_share`].
+    shared_exactly_once: BTreeMap<Key, (Micros, Conn)>,
     /// By terminal and urgency: the latest push that came for the first time.
     last_push: BTreeMap<(usize, bool), PushId>,
     /// By receiving connection, publishing connection, topic and QoS: the latest message.
@@ -111,14 +111,21 @@ impl Receptions {
             return Ok(());
         }
         // A slow member may read a copy with a lower QoS long after its edge wrote it.
-        let is_allowed = |(at, conn): &(Micros, Option<Conn>)| {
-            (it.publish.qos < 2 && earliest < *at) || conn.is_some_and(|conn| !unsent.is_accounted_for(conn))
+        let is_allowed = |&(at, conn): &(Micros, Conn)| {
+            let first = &it.clients.connections[conn];
+            let may_repeat = match first.is_persistent {
+                _ if it.clients.terminals[first.terminal].kind.is_durable => false,
+                // Such a client forgets its exchanges, so it takes their resumption for a reception.
+                true => (first.terminal == it.terminal && it.publish.dup) || !unsent.is_at_level_9(conn),
+                false => !unsent.is_accounted_for(conn),
+            };
+            may_repeat || (it.publish.qos < 2 && earliest < at)
         };
         it.ensure(self.shared_exactly_once.get(&it.key).is_none_or(is_allowed), "once", || {
             "after a member had received that with QoS 2".to_owned()
         })?;
-        if it.publish.qos == 2 && (it.is_durable() || !it.clients.connections[it.conn].is_persistent) {
-            self.shared_exactly_once.insert(it.key, (latest, (!it.is_durable()).then_some(it.conn)));
+        if it.publish.qos == 2 {
+            self.shared_exactly_once.insert(it.key, (latest, it.conn));
         }
         Ok(())
     }
