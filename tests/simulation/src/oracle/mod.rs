@@ -14,6 +14,7 @@ mod phones;
 mod promptness;
 mod receptions;
 mod registry;
+mod repeats;
 mod streams;
 mod unsent;
 mod violation;
@@ -76,6 +77,7 @@ pub(crate) struct Oracle {
     clients: Clients,
     ledger: Ledger,
     receptions: Receptions,
+    repeats: repeats::Repeats,
     promptness: Promptness,
     streams: Streams,
     wills: Wills,
@@ -100,6 +102,7 @@ impl Oracle {
             clients: Clients::new(profile),
             ledger: Ledger::new(profile),
             receptions: Receptions::default(),
+            repeats: repeats::Repeats::default(),
             promptness: Promptness::new(profile.terminals.len()),
             streams: Streams::new(profile),
             wills: Wills::default(),
@@ -225,6 +228,7 @@ impl Oracle {
         if !is_session_present {
             let terminal = self.clients.connections[conn].terminal;
             self.clients.terminals[terminal].note_ended(None, self.ledger.messages.len());
+            self.repeats.session_began(terminal);
         }
     }
 
@@ -264,6 +268,10 @@ impl Oracle {
 
     pub(crate) fn received(&mut self, conn: Conn, key: Key, publish: &Publish, handed: Handed) {
         self.promptness.reset(self.clients.connections[conn].terminal);
+        let is_single = self.ledger.messages.get(&key).is_none_or(|sent| !sent.is_ambiguous());
+        if is_single && !publish.retain && self.unsent.is_at_level_9(conn) {
+            self.check(|it| it.repeats.add(&it.clients, conn, key, publish));
+        }
         if publish.topic == PEOPLE_TOPIC {
             return self.check(|it| it.received_personal(conn, key, publish, handed.1));
         }
