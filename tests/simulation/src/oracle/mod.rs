@@ -2,6 +2,7 @@
 //!
 //! It reads the product's tables and frames, but shares none of its logic.
 
+mod acknowledgements;
 mod clients;
 mod collapses;
 mod evidence;
@@ -74,6 +75,7 @@ pub(crate) struct Oracle {
     /// The cluster's level, as of the last entry.
     pub(crate) level: Level,
     entries: u64,
+    acknowledgements: acknowledgements::Acknowledgements,
     clients: Clients,
     ledger: Ledger,
     receptions: Receptions,
@@ -99,6 +101,7 @@ impl Oracle {
             are_hints_lost: false,
             level: profile.level,
             entries: 0,
+            acknowledgements: acknowledgements::Acknowledgements::default(),
             clients: Clients::new(profile),
             ledger: Ledger::new(profile),
             receptions: Receptions::default(),
@@ -658,6 +661,7 @@ impl Oracle {
             it.streams.check(&it.ledger, tables)?;
             it.unsent.check(&it.ledger, it.has_phones)?;
             it.check_sent_to_people()?;
+            it.check_acknowledgements(tables)?;
             evidence::check(&it.clients, &it.ledger, &it.receptions, &it.phones, probe)
         });
     }

@@ -58,6 +58,11 @@ impl Unsent {
         self.connections.contains_key(&conn)
     }
 
+    /// Returns whether a connection was opened at level 9, and its edge's incarnation still lives.
+    pub(super) fn has_edge_survived(&self, conn: Conn) -> bool {
+        self.connections.get(&conn).is_some_and(|it| !it.has_edge_ended)
+    }
+
     pub(super) fn received(&mut self, conn: Conn, key: Key) {
         self.connections.entry(conn).and_modify(|connection| connection.received.push(key));
     }

@@ -174,6 +174,7 @@ impl Terminal {
         self.backlog.drain(..).for_each(|(number, operation)| self.session.perform(wire, number, operation));
         if connection.pinged_at + PING_EVERY <= now {
             connection.pinged_at = now;
+            wire.cx.oracle.pinging(wire.conn);
             wire.send(build::PINGREQ.to_vec());
         }
     }
@@ -206,6 +207,7 @@ impl Terminal {
                 }
                 self.lose(around, Farewell::Close);
             }
+            Packet::Pingresp => wire.cx.oracle.ping_answered(conn),
             Packet::Disconnect(_) => self.lose(around, Farewell::Close),
             other => self.session.receive(wire, &other, handed),
         }

@@ -56,8 +56,8 @@ struct Acknowledgement {
     due_at: Micros,
     kind: u8,
     id: u16,
-    /// The message that this acknowledges.
-    key: Option<Key>,
+    /// The message that this acknowledges, and whether it came as a retained one.
+    message: Option<(Key, bool)>,
 }
 
 /// The current connection.
@@ -275,12 +275,17 @@ impl Session {
                 .oracle
                 .fail("I10", format!("connection {} has more than {window} messages in flight", wire.conn));
         }
-        self.owe(wire, if publish.qos == 1 { PUBACK } else { PUBREC }, publish.id, Some(key));
+        self.owe(
+            wire,
+            if publish.qos == 1 { PUBACK } else { PUBREC },
+            publish.id,
+            Some((key, publish.retain)),
+        );
     }
 
-    fn owe(&mut self, wire: &mut Wire<'_>, kind: u8, id: u16, key: Option<Key>) {
+    fn owe(&mut self, wire: &mut Wire<'_>, kind: u8, id: u16, message: Option<(Key, bool)>) {
         let due_at = wire.cx.now() + self.kind.ack_delay;
-        self.acknowledgements.push_back(Acknowledgement { due_at, kind, id, key });
+        self.acknowledgements.push_back(Acknowledgement { due_at, kind, id, message });
         if self.kind.ack_delay > 0 {
             wire.cx.time.at(due_at, Event::Terminal(self.terminal, TerminalEvent::Wake));
         }
@@ -289,14 +294,19 @@ impl Session {
     /// Sends the acknowledgements that are due.
     pub(super) fn acknowledge(&mut self, wire: &mut Wire<'_>) {
         let (now, from) = (wire.cx.now(), self.acknowledges_from);
-        while let Some(Acknowledgement { kind, id, key, .. }) =
+        while let Some(Acknowledgement { kind, id, message, .. }) =
             self.acknowledgements.pop_front_if(|it| it.due_at.max(from) <= now)
         {
             let name = ack_name(kind);
             wire.cx.note(|| {
                 format!("{} sends {name} {id} on connection {}", message::name(self.terminal), wire.conn)
             });
-            key.into_iter().for_each(|key| wire.cx.oracle.acknowledged(self.terminal, key));
+            if let Some((key, is_retained)) = message {
+                wire.cx.oracle.acknowledged(self.terminal, key);
+                if !is_retained {
+                    wire.cx.oracle.acknowledged_live(wire.conn, key);
+                }
+            }
             if kind != PUBREC {
                 self.in_flight.remove(&id);
             }

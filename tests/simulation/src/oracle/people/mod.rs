@@ -54,6 +54,11 @@ impl People {
         }
     }
 
+    pub(super) fn state_of(&self, key: Key, terminal: usize) -> Option<(PushId, State)> {
+        let push = self.pushes.get(&key)?;
+        Some((push.id, push.recipients.get(&terminal)?.state))
+    }
+
     /// Returns a push that is still owed, if there is one.
     pub(super) fn pending(&self) -> Option<String> {
         self.pushes.values().find_map(|push| {
