@@ -191,6 +191,7 @@ impl World {
 
     fn check_promptness(&mut self) {
         let (now, is_ready) = (self.cx.now(), self.are_nodes_ready());
+        self.cx.oracle.follow_readiness(now, is_ready);
         for (index, terminal) in self.terminals.iter().enumerate() {
             let can_receive = is_ready
                 && !self.is_cut_off(index)

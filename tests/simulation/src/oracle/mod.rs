@@ -276,7 +276,7 @@ impl Oracle {
             self.check(|it| it.repeats.add(&it.clients, conn, key, publish));
         }
         if publish.topic == PEOPLE_TOPIC {
-            return self.check(|it| it.received_personal(conn, key, publish, handed.1));
+            return self.check(|it| it.received_personal(conn, key, publish, handed));
         }
         // A best-effort subscription may bring a topic's message beside the status.
         let is_persistent = self.clients.connections[conn].is_persistent;

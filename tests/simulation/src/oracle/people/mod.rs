@@ -1,5 +1,6 @@
 //! Checks the runs with people. Their pushes are not in the ledger, whose rules assume one user and one text.
 
+mod opt_outs;
 mod persons;
 mod pushes;
 mod wakes;
@@ -28,7 +29,7 @@ use super::{
 };
 use crate::{
     coverage::Branch,
-    event::Conn,
+    event::{Conn, Handed},
     message::{self, Key, PADDING, SENDER},
     plan::people::{MINUTE, TOPIC},
     scheduler::Micros,
@@ -43,6 +44,7 @@ pub(super) struct People {
     pushes: BTreeMap<Key, Accepted>,
     /// A push that waited for a device may then be released some entries after the sign-in.
     has_small_steps: bool,
+    readiness: opt_outs::Readiness,
 }
 
 impl People {
@@ -51,6 +53,7 @@ impl People {
             histories: (0..terminals).map(History::new).collect(),
             pushes: BTreeMap::new(),
             has_small_steps,
+            readiness: opt_outs::Readiness::default(),
         }
     }
 
@@ -88,9 +91,10 @@ impl Oracle {
         conn: Conn,
         key: Key,
         publish: &Publish,
-        at: Micros,
+        (earliest, at): Handed,
     ) -> Checked {
-        let Connection { terminal, issued_at, opened_at, .. } = self.clients.connections[conn];
+        let Connection { terminal, issued_at, .. } = self.clients.connections[conn];
+        let known_until = self.opt_outs_known_until(conn, earliest);
         let push = self.people.pushes.get_mut(&key).expect("only committed pushes are dispatched");
         ensure(!self.clients.was_revoked_before(conn, push.at), "sign-out", || {
             format!("connection {conn} received push {} after its user had left", push.id)
@@ -101,7 +105,7 @@ impl Oracle {
             text,
             issued_at: issued_at.unwrap_or(0),
             at,
-            opened_at,
+            known_until,
             is_repeated: publish.dup,
         };
         push.received(&self.people.histories[terminal], reception, &mut self.coverage)

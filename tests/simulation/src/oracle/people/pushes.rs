@@ -74,8 +74,8 @@ pub(super) struct Reception {
     pub(super) issued_at: u64,
     /// The latest time at which the edge can have written it.
     pub(super) at: Micros,
-    /// When the terminal opened the connection.
-    pub(super) opened_at: Micros,
+    /// The edge knew of the opt-outs before this time.
+    pub(super) known_until: Micros,
     /// Whether the session repeats a delivery that an earlier connection began.
     pub(super) is_repeated: bool,
 }
@@ -120,7 +120,7 @@ impl Accepted {
         reception: Reception,
         coverage: &mut Coverage,
     ) -> Checked {
-        let Reception { terminal, text, issued_at, at, opened_at, is_repeated } = reception;
+        let Reception { terminal, text, issued_at, at, known_until, is_repeated } = reception;
         let (id, (_, since)) = (self.id, self.at);
         let check = |holds: bool, name: &'static str, how: &str| {
             ensure(holds, name, || format!("{} received push {id} {how}", message::name(terminal)))
@@ -139,8 +139,9 @@ impl Accepted {
         check(history.ever(since, at, |it| self.is_due(it, at)), "local time", "too early")?;
         let is_wanted = !self.has_category() || history.ever(since, at, |it| !it.is_opted_out);
         check(is_wanted, "opt-out", "despite its opt-out")?;
-        let is_wanted = !self.has_category() || history.ever(opened_at.max(since), at, |it| !it.is_opted_out);
-        check(is_wanted || is_repeated, "opt-out", "although it had opted out before it connected")?;
+        let is_wanted =
+            !self.has_category() || history.ever(known_until.max(since), at, |it| !it.is_opted_out);
+        check(is_wanted || is_repeated, "opt-out", "although its edge had to know of its opt-out")?;
 
         if !self.key.is_urgent() && history.was_quiet(since, since) {
             check(!history.was_quiet(since, at), "quiet hours", "in its quiet hours")?;
