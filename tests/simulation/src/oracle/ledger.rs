@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use chaos_tests::evidence::Origin;
-use cluster_proto::{DropReason, PushId, Qos, State, TerminalNo};
+use cluster_proto::{DropReason, Level, PushId, Qos, State, TerminalNo};
 use tables::{Counts, Tables};
 
 use super::{
@@ -104,6 +104,8 @@ pub(super) struct Member {
     pub(super) terminal: Option<usize>,
     pub(super) state: State,
     pub(super) since: Micros,
+    /// The id under which a push with a plan was released to it, from level 9.
+    pub(super) wave: Option<PushId>,
 }
 
 impl Sent {
@@ -317,6 +319,12 @@ impl Ledger {
                 None => self.acknowledged.range((key, 0)..=(key, usize::MAX)).next().is_some(),
             };
             let exists = logged.follow(now, (tables, &self.deleted), may_grow, is_acknowledged, coverage)?;
+            if sent.not_before_ms.is_some() && tables.level() >= Level::V0_4 {
+                let unreleased = |it: &Member| it.state == State::Pending && it.wave.is_none();
+                for (no, member) in logged.members.iter_mut().filter(|(_, it)| unreleased(it)) {
+                    member.wave = tables.dispatched_to(id, *no);
+                }
+            }
             let is_unfounded = |(no, it): &(&TerminalNo, &Member)| match it.state {
                 State::Expired => sent.expires_from.is_none_or(|from| it.since < from),
                 State::Dropped(DropReason::OverQuota) => {
@@ -397,6 +405,7 @@ impl Logged {
                 terminal: terminal(),
                 state: State::Pending,
                 since: now,
+                wave: None,
             });
             if member.state == state {
                 continue;

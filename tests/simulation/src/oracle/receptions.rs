@@ -132,8 +132,11 @@ impl Receptions {
 
     fn check_order(&mut self, it: &Reception<'_>, is_first: bool) -> Checked {
         let Reception { conn, terminal, key, sent, member, .. } = *it;
-        let is_ordered = is_first && member.is_some() && sent.not_before_ms.is_none();
-        if let Some(id) = sent.logged.as_ref().and_then(|logged| logged.id).filter(|_| is_ordered) {
+        let released_as = match sent.not_before_ms {
+            Some(_) => member.and_then(|member| member.wave),
+            None => member.and(sent.logged.as_ref()).and_then(|logged| logged.id),
+        };
+        if let Some(id) = released_as.filter(|_| is_first) {
             let last = self.last_push.entry((terminal, key.is_urgent())).or_default();
             it.ensure(*last < id, "I12", || format!("as push {id}, after push {last}"))?;
             *last = id;
