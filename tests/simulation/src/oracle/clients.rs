@@ -82,6 +82,8 @@ pub(super) struct Connection {
     /// Its credential was revoked before it was opened.
     pub(super) must_be_refused: bool,
     pub(super) is_accepted: bool,
+    /// How many messages had been sent when it was accepted.
+    pub(super) accepted_after: usize,
     /// Credentials of its terminal, its own or older ones, were revoked after it was opened. That discards its will.
     pub(super) is_of_revoked_terminal: bool,
     /// That happened at level 6, where a revocation leaves the will to the edge.
@@ -172,6 +174,7 @@ impl Clients {
             is_persistent,
             must_be_refused,
             is_accepted: false,
+            accepted_after: 0,
             is_of_revoked_terminal: false,
             was_revoked_at_level_6: false,
             disconnected: None,

@@ -227,6 +227,7 @@ impl Oracle {
     }
 
     pub(crate) fn connected(&mut self, conn: Conn, is_clean: bool, is_session_present: bool) {
+        self.clients.connections[conn].accepted_after = self.ledger.messages.len();
         self.check(|it| it.clients.connected(conn, is_clean, is_session_present));
         if !is_session_present {
             let terminal = self.clients.connections[conn].terminal;

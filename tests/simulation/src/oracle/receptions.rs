@@ -35,6 +35,8 @@ pub(super) struct Receptions {
     last_push: BTreeMap<(usize, bool), PushId>,
     /// By receiving connection, publishing connection, topic and QoS: the latest message.
     last_published: BTreeMap<(Conn, Conn, String, u8), Key>,
+    /// The same across topics and QoS levels: see [`Self::check_connection_order`].
+    last_of_connection: BTreeMap<(Conn, Conn), Key>,
 }
 
 /// A message as one connection has received it.
@@ -78,7 +80,25 @@ impl Receptions {
             let began = if publish.dup && publish.qos == 2 { logged.at } else { earliest.max(logged.at) };
             self.tracked.extend(member.map(|_| (conn, key, (began, latest))));
         }
+        if is_first {
+            self.check_connection_order(&it, unsent)?;
+        }
         self.check_order(&it, is_first)
+    }
+
+    /// At level 9, one connection's messages keep their order across topics and QoS levels, if the subscriber was
+    /// connected when they were sent. A resent message belongs to a later connection.
+    fn check_connection_order(&mut self, it: &Reception<'_>, unsent: &Unsent) -> Checked {
+        let Reception { clients, conn, key, sent, .. } = *it;
+        let is_ordered = sent.topic != JOBS
+            && !sent.is_resent
+            && unsent.is_at_level_9(conn)
+            && clients.connections[conn].accepted_after <= sent.nth;
+        let Some(publisher) = sent.publisher.filter(|from| is_ordered && unsent.is_at_level_9(*from)) else {
+            return Ok(());
+        };
+        let last = self.last_of_connection.insert((conn, publisher), key).unwrap_or(key);
+        it.ensure(last <= key, "order", || format!("after {last:?} of the same connection"))
     }
 
     /// Returns whether the connection has received the message before, if that is allowed.
