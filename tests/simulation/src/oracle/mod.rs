@@ -659,6 +659,7 @@ impl Oracle {
     pub(crate) fn finish(&mut self, now: Micros, tables: &Tables, probe: Key) {
         self.check(|it| {
             it.ledger.follow(now, tables, true, &mut it.coverage)?;
+            it.wills.check_order(&it.clients, &it.ledger)?;
             it.streams.check(&it.ledger, tables)?;
             it.unsent.check(&it.ledger, it.has_phones)?;
             it.check_sent_to_people()?;

@@ -126,6 +126,36 @@ impl Wills {
         fate.check(clients)
     }
 
+    /// Returns the connection of a will that was set at level 9, and whether the will is delayed.
+    fn exact(&self, key: Key) -> Option<(Conn, bool)> {
+        self.wills.get(&key).filter(|fate| fate.is_exact).map(|fate| (fate.conn, fate.is_delayed))
+    }
+
+    /// Checks that the log has each will behind its connection's messages, and before those of the client's later
+    /// connections. The order within one entry is not known.
+    pub(super) fn check_order(&self, clients: &Clients, ledger: &Ledger) -> Checked {
+        for (will, sent) in &ledger.messages {
+            let (Some((conn, is_delayed)), Some(published)) = (self.exact(*will), &sent.logged) else {
+                continue;
+            };
+            let own = &clients.connections[conn];
+            for (key, other) in ledger.messages.iter().filter(|(_, it)| !it.is_resent) {
+                let (Some(from), Some(logged)) = (other.publisher, &other.logged) else { continue };
+                // An attempt without a CONNACK may have been bound after a later connection.
+                let is_next =
+                    own.is_accepted && conn < from && clients.connections[from].terminal == own.terminal;
+                let is_late = from == conn && published.entry < logged.entry;
+                let is_early = is_next && !is_delayed && logged.entry < published.entry;
+                ensure(!is_late && !is_early, "wills", || {
+                    format!(
+                        "{key:?} of connection {from} is on the wrong side of the will of connection {conn}"
+                    )
+                })?;
+            }
+        }
+        Ok(())
+    }
+
     /// Returns a will that is due and not published, if there is one.
     pub(super) fn overdue(&self, clients: &Clients, ledger: &Ledger) -> Option<String> {
         let (key, fate) = self.wills.iter().find(|(key, fate)| {
