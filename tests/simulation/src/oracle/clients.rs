@@ -2,17 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cluster_proto::{Level, Qos, TerminalNo, command::TerminalChange, login::LoginChange};
+use cluster_proto::{AppId, Level, Qos, TerminalNo, command::TerminalChange, login::LoginChange};
 use fabric_core::subscriptions::filter;
 use raft_store::CommandBody;
-use tables::Applied;
+use tables::{Applied, Tables};
 
 use super::violation::{Checked, ensure};
 use crate::{
     event::Conn,
     message::{self, JOBS, SHARE},
     plan::profile::{Profile, TerminalKind},
-    scheduler::{Micros, SECOND},
+    scheduler::{Micros, SECOND, wall_ms},
 };
 
 const RAISED_WITHIN: Micros = 5 * SECOND;
@@ -54,6 +54,8 @@ pub(super) struct Client {
     /// How many messages had been sent when it was last registered.
     pub(super) registered_at: usize,
     has_session: bool,
+    /// When the session that the log last showed expires, at level 9.
+    session_ends_at_ms: Option<u64>,
     /// Every filter that it has ever sent.
     requested: BTreeMap<&'static str, Requested>,
     /// The filters that a durable terminal certainly holds with QoS 1 or 2.
@@ -76,6 +78,8 @@ pub(super) struct Connection {
     pub(super) terminal: usize,
     pub(super) edge: usize,
     pub(super) opened_at: Micros,
+    /// The last session of its terminal had expired by then.
+    is_after_expiry: bool,
     pub(super) issued_at: Option<u64>,
     /// Its CONNECT asked for a session that outlives it.
     pub(super) is_persistent: bool,
@@ -100,6 +104,7 @@ impl Clients {
             has_alias: false,
             registered_at: 0,
             has_session: false,
+            session_ends_at_ms: None,
             requested: BTreeMap::new(),
             held: BTreeSet::new(),
             revoked_until: 0,
@@ -119,6 +124,17 @@ impl Clients {
     /// Returns the index of a registered terminal.
     pub(super) fn terminal_of(&self, no: TerminalNo) -> Option<usize> {
         self.terminals.iter().position(|client| client.no == Some(no))
+    }
+
+    /// Reads when the sessions without a connection expire.
+    pub(super) fn follow_sessions(&mut self, tables: &Tables) {
+        for (index, client) in self.terminals.iter_mut().enumerate().filter(|(_, it)| !it.kind.is_durable) {
+            let no = client.no.or_else(|| tables.terminal_no(AppId::DEFAULT, &message::id(index)));
+            if let Some(session) = no.and_then(|no| tables.session(no)) {
+                client.session_ends_at_ms =
+                    session.detached_at_ms.map(|at_ms| at_ms + u64::from(session.expiry_s) * 1_000);
+            }
+        }
     }
 
     /// Follows a command.
@@ -170,6 +186,9 @@ impl Clients {
             terminal,
             edge,
             opened_at,
+            is_after_expiry: self.terminals[terminal]
+                .session_ends_at_ms
+                .is_some_and(|at_ms| at_ms < wall_ms(opened_at)),
             issued_at,
             is_persistent,
             must_be_refused,
@@ -183,11 +202,12 @@ impl Clients {
 
     pub(super) fn connected(&mut self, conn: Conn, is_clean: bool, is_present: bool) -> Checked {
         ensure(!is_present || self.may_find_session(conn), "sessions", || {
-            format!("connection {conn} found a session that had ended with its connection")
+            format!("connection {conn} found a session that had ended with its connection, or expired")
         })?;
         let connection = &mut self.connections[conn];
         let client = &mut self.terminals[connection.terminal];
         connection.is_accepted = true;
+        client.session_ends_at_ms = None;
         let had_session = std::mem::replace(&mut client.has_session, client.kind.is_durable);
         ensure(!connection.must_be_refused, "revocation", || {
             format!("connection {conn} was accepted with a revoked credential")
@@ -205,7 +225,8 @@ impl Clients {
     fn may_find_session(&self, conn: Conn) -> bool {
         let earlier =
             self.connections[..conn].iter().filter(|it| it.terminal == self.connections[conn].terminal);
-        let last_accepted = earlier.clone().rfind(|it| it.is_accepted);
+        let last_accepted =
+            earlier.clone().rfind(|it| it.is_accepted).filter(|_| !self.connections[conn].is_after_expiry);
         earlier.filter(|it| !it.is_accepted).chain(last_accepted).any(|it| it.is_persistent)
     }
 

@@ -459,6 +459,7 @@ impl Oracle {
         }
         if self.level >= Level::V0_4 {
             self.unsent.level_9_since.get_or_insert(self.entries);
+            self.clients.follow_sessions(tables);
         }
         if commands
             .iter()
