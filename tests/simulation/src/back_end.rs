@@ -204,7 +204,10 @@ impl BackEnd {
         };
         let recent = self.latest.filter(|(_, at)| cx.now() < at + REFERRED_TO_WITHIN).map(|(push, _)| push);
         let audience = variants::audience(key, audience, recent, cx.profile.level);
-        let (options, mut more) = options(key, push, cx.oracle.level, cx.time.wall_ms());
+        let (mut options, mut more) = options(key, push, cx.oracle.level, cx.time.wall_ms());
+        if cx.profile.mixes_collapses && options.collapse_key.is_some() {
+            options.release = plan_of_collapsing(key, cx.time.wall_ms());
+        }
         more.extend(variants::option(key, cx.profile.level));
         cx.oracle.pushed(
             cx.time.now(),
@@ -413,6 +416,17 @@ fn options(key: Key, push: &Push, level: Level, now_ms: u64) -> (PushOptions, Ve
     }
     more.extend(push.fallback.map(AcceptOption::Fallback));
     (options, more)
+}
+
+/// Returns a plan for some pushes with a collapse key, so that they are not released in the order of their calls.
+fn plan_of_collapsing(key: Key, now_ms: u64) -> Option<ReleasePlan> {
+    let (not_before_ms, pace) = match key.0 / 10 % 7 {
+        0 => (now_ms + 300, Pace::AtOnce),
+        1 | 2 => (now_ms + 3_000, Pace::AtOnce),
+        3 => (0, Pace::Over(2_000)),
+        _ => return None,
+    };
+    Some(ReleasePlan { not_before_ms, pace })
 }
 
 /// Returns the terminal whose user this command may change.

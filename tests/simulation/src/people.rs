@@ -75,7 +75,12 @@ pub(crate) fn command(cx: &Context, number: usize, operation: PeopleOp) -> Optio
                     placeholder: String::new(),
                 }));
             }
-            CommandBody::accept_push(accept(key, &push), options)
+            let mut accept = accept(key, &push);
+            // The oracle does not follow the replacement of a push that waits.
+            if cx.profile.mixes_collapses && !waits(&push) && !number.is_multiple_of(3) {
+                accept.options.collapse_key = Some(TOPIC.to_owned());
+            }
+            CommandBody::accept_push(accept, options)
         }
     })
 }

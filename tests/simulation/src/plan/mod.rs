@@ -8,7 +8,7 @@ mod races;
 
 use std::fmt;
 
-use rand::{SeedableRng as _, rngs::StdRng};
+use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 use serde::{Deserialize, Serialize};
 
 use self::{
@@ -28,6 +28,9 @@ const SMALL_STEPS_FROM: u64 = 4_000_000;
 /// From this seed on, one in five deletes terminals and registers connected ones, one in ten ends with [`races`], and
 /// one in 20 wakes people.
 const REGISTRY_FROM: u64 = 10_000_000;
+
+/// From this seed on, two in three of the runs that begin at the newest level combine collapse keys with plans.
+const MIXED_COLLAPSES_FROM: u64 = 11_000_000;
 
 /// What a run does. The same plan gives the same run.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -91,6 +94,9 @@ impl Plan {
                 step.operation = Operation::BackEnd(BackEndOp::Join);
             }
         }
+        profile.mixes_collapses = seed >= MIXED_COLLAPSES_FROM
+            && profile.level == cluster_proto::Level::NEWEST
+            && random.random_ratio(2, 3);
         let middle = steps.len() / 2;
         if let Some(step) = steps.get_mut(middle).filter(|_| profile.has_idle_app) {
             step.operation = Operation::BackEnd(BackEndOp::RaiseLevel);

@@ -29,6 +29,9 @@ pub(crate) struct Profile {
     pub(crate) has_people: bool,
     /// Terminals are deleted, and registered while they are connected.
     pub(crate) changes_registry: bool,
+    /// Pushes with a collapse key also have plans, and pushes for people also have collapse keys.
+    #[serde(default)]
+    pub(crate) mixes_collapses: bool,
     /// A second app has broad pushes pending when the level rises.
     pub(crate) has_idle_app: bool,
     /// See [`Self::wait_when_full`].
@@ -152,6 +155,7 @@ impl Profile {
             has_phones: false,
             has_people: false,
             changes_registry: false,
+            mixes_collapses: false,
             has_idle_app: false,
             waits_when_full: false,
             wake_failure_percent: 0,

@@ -40,6 +40,8 @@ const NEVER_MS: u64 = 600_000;
 
 #[derive(Debug)]
 pub(super) struct People {
+    /// By terminal: the last wave of a push with a collapse key.
+    last_waves: BTreeMap<usize, PushId>,
     histories: Vec<History>,
     pushes: BTreeMap<Key, Accepted>,
     /// A push that waited for a device may then be released some entries after the sign-in.
@@ -50,6 +52,7 @@ pub(super) struct People {
 impl People {
     pub(super) fn new(terminals: usize, has_small_steps: bool) -> Self {
         Self {
+            last_waves: BTreeMap::new(),
             histories: (0..terminals).map(History::new).collect(),
             pushes: BTreeMap::new(),
             has_small_steps,
@@ -136,9 +139,17 @@ impl Oracle {
                 _ => self.follow_person(now, body),
             }
         }
-        let People { histories, pushes, .. } = &mut self.people;
+        let People { histories, pushes, last_waves, .. } = &mut self.people;
+        for push in pushes.values_mut().filter(|it| it.has_collapse_key) {
+            push.follow_waves(tables, last_waves);
+        }
         for push in pushes.values_mut() {
-            push.follow(tables, histories, &self.ledger.acknowledged, &mut self.coverage)?;
+            push.follow(
+                tables,
+                (&histories[..], &*last_waves),
+                &self.ledger.acknowledged,
+                &mut self.coverage,
+            )?;
         }
         Ok(())
     }
@@ -181,6 +192,7 @@ impl Oracle {
             at: (self.entries, now),
             is_to_all: user.is_none(),
             may_expire: push.ttl_ms < NEVER_MS,
+            has_collapse_key: push.options.collapse_key.is_some(),
             options: options.to_vec(),
             waits_for: user.filter(|user| match recipients.is_empty() {
                 true => options.contains(&AcceptOption::WaitForDevice),

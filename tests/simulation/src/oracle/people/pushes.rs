@@ -24,6 +24,8 @@ pub(super) struct Accepted {
     pub(super) at: (u64, Micros),
     pub(super) is_to_all: bool,
     pub(super) may_expire: bool,
+    /// All pushes that have a collapse key have the same.
+    pub(super) has_collapse_key: bool,
     pub(super) options: Vec<AcceptOption>,
     /// The user for whose device it waits.
     pub(super) waits_for: Option<String>,
@@ -38,6 +40,8 @@ pub(super) struct Recipient {
     pub(super) person: Person,
     /// As of the last entry.
     is_released: bool,
+    /// The id under which it was released, if the push has a collapse key.
+    wave: Option<PushId>,
     pub(super) state: State,
     /// Set once it has received the push.
     pub(super) text: Option<String>,
@@ -56,6 +60,7 @@ impl Recipient {
             no,
             person: person.clone(),
             is_released: false,
+            wave: None,
             state: State::Pending,
             text: None,
             has_opened: false,
@@ -131,7 +136,7 @@ impl Accepted {
         let next_users = recipient.person.revoked_until + 1..issued_at;
         let is_next_user = history.ever(since, at, |it| next_users.contains(&it.revoked_until));
         check(!is_next_user, "sign-out", "with the next user's credential")?;
-        check(!recipient.is_excluded, "status", "although it is dropped or expired")?;
+        check(!recipient.is_excluded, "status", "although it is dropped, expired or collapsed")?;
 
         check(recipient.text.as_ref().is_none_or(|first| *first == text), "texts", "with two texts")?;
         let has_texts = self.options.iter().any(|option| matches!(option, AcceptOption::Texts(_)));
@@ -156,11 +161,25 @@ impl Accepted {
         Ok(())
     }
 
+    /// Notes the waves of a push with a collapse key, and each terminal's last in `last_waves`.
+    pub(super) fn follow_waves(&mut self, tables: &Tables, last_waves: &mut BTreeMap<usize, PushId>) {
+        for (terminal, recipient) in &mut self.recipients {
+            if recipient.state == State::Pending
+                && recipient.wave.is_none()
+                && let Some(wave) = tables.dispatched_to(self.id, recipient.no)
+            {
+                recipient.wave = Some(wave);
+                let last = last_waves.entry(*terminal).or_default();
+                *last = wave.max(*last);
+            }
+        }
+    }
+
     /// Reads the states after an entry, and checks that each has a cause.
     pub(super) fn follow(
         &mut self,
         tables: &Tables,
-        histories: &[History],
+        (histories, last_waves): (&[History], &BTreeMap<usize, PushId>),
         acknowledged: &BTreeSet<(Key, usize)>,
         coverage: &mut Coverage,
     ) -> Checked {
@@ -193,13 +212,19 @@ impl Accepted {
             let has_left = history.current().changes_of_user != recipient.person.changes_of_user;
             let has_opted_out =
                 self.has_category() && history.ever(self.at.1, Micros::MAX, |it| it.is_opted_out);
+            let is_replaced = recipient.wave.is_some_and(|wave| wave < last_waves[terminal]);
             let has_cause = match state {
                 State::Pending => true,
                 State::Delivered => acknowledged.contains(&(self.key, *terminal)),
                 State::Sent => {
-                    has_left || has_opted_out || self.may_expire || self.is_settled_by_another(recipient)
+                    has_left
+                        || has_opted_out
+                        || is_replaced
+                        || self.may_expire
+                        || self.is_settled_by_another(recipient)
                 }
                 State::Expired => self.may_expire,
+                State::Collapsed => is_replaced,
                 State::Dropped(DropReason::LoggedOut) => has_left,
                 State::Dropped(DropReason::OtherDevice) => self.is_settled_by_another(recipient),
                 State::Dropped(DropReason::OptedOut) => has_opted_out,
@@ -221,7 +246,7 @@ impl Accepted {
             let may_change = before == State::Pending || (before, state) == (State::Sent, State::Delivered);
             ensure(may_change, "I4", || format!("push {id} changed from {before:?} to {state:?} for {no}"))?;
             recipient.state = state;
-            recipient.is_excluded = matches!(state, State::Dropped(_) | State::Expired);
+            recipient.is_excluded = matches!(state, State::Dropped(_) | State::Expired | State::Collapsed);
             if state == State::Dropped(DropReason::OptedOut) {
                 coverage.reach(Branch::OptedOut);
             } else if state == State::Dropped(DropReason::OtherDevice) {
