@@ -236,6 +236,15 @@ impl Clients {
         })
     }
 
+    /// Returns whether a terminal's present connection may have lost its binding or session: to a late attempt, a
+    /// revocation or a registration.
+    pub(super) fn may_be_stale(&self, conn: Conn) -> bool {
+        let own = &self.connections[conn];
+        own.is_of_revoked_terminal
+            || self.terminals[own.terminal].registered_at > 0
+            || self.connections.iter().any(|it| it.terminal == own.terminal && !it.is_accepted)
+    }
+
     fn is_revoked(&self, conn: Conn) -> bool {
         let Connection { terminal, issued_at, .. } = self.connections[conn];
         // The revocation of a deleted terminal also covers anonymous clients with its id.

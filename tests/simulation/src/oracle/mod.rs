@@ -202,8 +202,11 @@ impl Oracle {
     }
 
     /// A terminal has received the refusal of a message.
-    pub(crate) fn publish_refused(&mut self, key: Key) {
+    pub(crate) fn publish_refused(&mut self, conn: Conn, key: Key, is_for_quota: bool) {
         self.coverage.reach(Branch::PublishRefused);
+        if !is_for_quota && self.unsent.has_edge_survived(conn) && !self.clients.may_be_stale(conn) {
+            self.fail("MQTT", format!("{key:?} was refused without its reason on connection {conn}"));
+        }
         self.check(|it| it.ledger.refuse(key));
     }
 

@@ -199,7 +199,7 @@ impl Session {
             }
             Packet::Ack(Ack { kind, id, reason, .. }) => match (kind, self.take_request(id)) {
                 (PUBACK | PUBREC, Some(Request::Publish(key, _))) if PUBLISH_REFUSED.contains(&reason) => {
-                    wire.cx.oracle.publish_refused(key)
+                    wire.cx.oracle.publish_refused(wire.conn, key, reason == QUOTA_EXCEEDED)
                 }
                 (PUBACK, Some(Request::Publish(key, it))) if it.qos == 1 && reason < FAILURE => {
                     wire.cx.oracle.confirmed(key, None)
