@@ -16,6 +16,8 @@ use crate::{
 };
 
 const RAISED_WITHIN: Micros = 5 * SECOND;
+/// The 400 ms of the guarantees, on the slowest clock.
+const LEASE_ENDS_WITHIN: Micros = 410_000;
 
 #[derive(Debug)]
 pub(super) struct Clients {
@@ -294,6 +296,11 @@ impl Client {
         let matching = self.requested.iter().filter(|(filter, _)| matches(topic, filter));
         let current = matching.filter(|(_, it)| it.ended_at.is_none_or(|sent| nth < sent));
         current.map(|(_, it)| (it.qos_min, it.qos_max)).reduce(|a, b| (a.0.min(b.0), a.1.max(b.1)))
+    }
+
+    /// Returns whether a leader that has missed the last revocation may still have its lease.
+    pub(super) fn is_revoked_within_lease(&self, now: Micros) -> bool {
+        self.revocations.last().is_some_and(|(_, since)| now <= since.at + LEASE_ENDS_WITHIN)
     }
 
     pub(super) fn certainly_subscribes_to(&self, topic: &str) -> bool {

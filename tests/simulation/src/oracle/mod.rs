@@ -371,8 +371,10 @@ impl Oracle {
         }
         let Some(bind) = request.body.bind() else { return };
         self.wills.bind_received(now, edge, bind);
-        // Until a leader notices that it was deposed, it admits credentials that its successor revokes.
-        if let Some(terminal) = message::index_of(&bind.terminal).filter(|_| is_deposed) {
+        // Until its lease ends, a deposed leader admits credentials that its successor revokes.
+        if let Some(terminal) = message::index_of(&bind.terminal).filter(|_| is_deposed)
+            && (self.level < Level::V0_4 || self.clients.terminals[terminal].is_revoked_within_lease(now))
+        {
             self.clients.connections.iter_mut().for_each(|it| it.must_be_refused &= it.terminal != terminal);
         }
     }

@@ -40,6 +40,8 @@ use crate::{
 
 /// The longest time that a PUBLISH stays deliverable.
 const TTL_MAX_MS: u64 = 86_400_000;
+/// The default of `raft.election_timeout_max`.
+const LEASE_MS: u64 = 400;
 
 #[derive(Debug)]
 pub(super) struct Term {
@@ -180,6 +182,9 @@ impl Term {
                 machine::Event::Session(..) => cx.reach(Branch::RequestBetweenSteps),
                 _ => {}
             }
+        }
+        if cx.oracle.level >= Level::V0_4 {
+            self.leader.set_lease(self.clock.ms(self.confirmed_at(cx.now())) + LEASE_MS);
         }
         self.leader.handle(now, event);
         if !self.is_restoring {
