@@ -116,9 +116,11 @@ impl ControlHandle {
     /// Queues a command that may sign out, delete or register these terminals, with the list of the pushes in flight to them.
     pub async fn change_users(&self, terminals: TerminalSet, mut body: CommandBody) -> Proposed {
         // The leader keeps the list complete until a command that is queued before this channel closes has been applied.
-        let (proposing, _open) = oneshot::channel();
+        let (proposing, mut open) = oneshot::channel();
         if !terminals.is_empty() {
             let handed = self.ask(|reply| Question::ChangeUsers(terminals.clone(), proposing, reply)).await;
+            // A leader that has closed the channel keeps no list any more, and a later one may have handed out pushes.
+            let handed = handed.filter(|_| open.try_recv() == Err(oneshot::error::TryRecvError::Empty));
             let handed = handed.unwrap_or_else(|| HandedPushes::unknown(terminals));
             body = CommandBody::WithHanded(Box::new(handed), Box::new(body));
         }
