@@ -433,6 +433,22 @@ impl<M> Deliveries<M> {
         }
     }
 
+    /// Like [`Self::put_shown`], but before the queued pushes that the message does not follow, as if it had been written
+    /// at once.
+    pub(super) fn put_shown_ahead(&mut self, order: Order, can_be_owed: bool, waiting: Waiting<M>) {
+        // Messages without status have the ids of retained ones.
+        let is_ahead =
+            |it: &Waiting<M>| it.queued.head.id().is_retained() || it.queued.head.id() <= order.after;
+        let at = self.queue.iter().rposition(is_ahead).map_or(0, |last| last + 1);
+        let len = self.queue.len();
+        self.put_shown(order, can_be_owed, waiting);
+        if at < len
+            && let Some(waiting) = self.queue.remove(len)
+        {
+            self.queue.to_mut().insert(at, waiting);
+        }
+    }
+
     /// Queues something behind all pushes up to `after`, and before later ones that are not queued yet.
     pub(super) fn put_after(&mut self, after: PushId, can_be_owed: bool, waiting: Waiting<M>) {
         self.note(&waiting);

@@ -190,6 +190,23 @@ fn without_a_lease_the_copies_of_a_qos_0_message_are_written_but_no_push() {
     shown(terminal.session.show(terminal.at(), &one, false, Matching::Any, None));
 }
 
+#[test]
+fn without_a_lease_a_qos_0_message_waits_only_for_the_pushes_that_it_follows() {
+    for (after, written) in [(1, 2), (2, 0)] {
+        let mut terminal = live(connect(V5), passing(&[(1, QOS1), (2, QOS1)]));
+        terminal.room = 0;
+        terminal.push(2);
+        let (both, order) = (message(QOS0), Order::behind(PushId(after)));
+        terminal.answer(|session, at, out| {
+            session.show_later(at, &both, (false, Matching::Any), (order, None), out)
+        });
+        terminal.room = 1_000;
+        let out = terminal.answer(|session, at, out| session.handle_writable_without_lease(at, out));
+        assert_eq!(copies(&out).iter().map(|copy| copy.1).collect::<Vec<_>>(), vec![QOS0; written]);
+        assert_eq!(copies(&terminal.writable()).len(), 4 - written);
+    }
+}
+
 /// [MQTT-3.1.2-24].
 #[test]
 fn a_push_is_dropped_for_its_size_only_if_no_copy_was_written() {

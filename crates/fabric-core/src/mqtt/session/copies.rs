@@ -230,8 +230,8 @@ impl<M: MessageHandle> Live<M> {
                 }
                 Some(Progress::Settled) => {
                     self.deliveries.window.remove(entry.packet_id);
-                    if self.deliveries.queue.front().is_some_and(|it| it.packet_id == Some(entry.packet_id)) {
-                        self.deliveries.pop();
+                    if self.deliveries.queue.iter().any(|it| it.packet_id == Some(entry.packet_id)) {
+                        self.deliveries.unqueue(entry.push, None);
                     }
                 }
                 Some(Progress::Unwritten | Progress::Resumed) | None => {}

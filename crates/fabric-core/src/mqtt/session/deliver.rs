@@ -246,7 +246,11 @@ impl<M: MessageHandle> Session<M> {
         let queued = Queued::new(head, Some(message.clone()));
         let waiting =
             Waiting { queued, qos: Qos::AtMostOnce, packet_id: None, origin, metadata: Metadata::Ready };
-        live.deliveries.put_shown(order, live.no.is_some(), waiting);
+        if cx.sends_copies() && matching != Matching::BestEffort && !is_early {
+            live.deliveries.put_shown_ahead(order, live.no.is_some(), waiting);
+        } else {
+            live.deliveries.put_shown(order, live.no.is_some(), waiting);
+        }
         live.flush(cx, at, out);
     }
 }
