@@ -42,8 +42,8 @@ use crate::{
     campaign::PushLabels,
     credential::SigningKey,
     link::{
-        AppReceipts, ExchangeStep, Inbound, Origin, Receipt, RefuseReason, Subscription, Unacknowledged,
-        WillFate,
+        AppReceipts, ExchangeStep, Inbound, Origin, Receipt, RefuseReason, Step, Subscription,
+        Unacknowledged, WillFate,
     },
     login::{LoginChange, OwnRules},
     receipts::{Feed, StreamCursor},
@@ -632,8 +632,9 @@ impl CommandBody {
                 Feed::Events => Level::V0_2,
                 Feed::Fallback => Level::V0_3,
             },
-            Self::RecordReceipts { items, .. } => {
-                let is_new = items.iter().any(|item| item.outcome == Outcome::Unacknowledged);
+            Self::RecordReceipts { items, steps } => {
+                let is_new = items.iter().any(|item| item.outcome == Outcome::Unacknowledged)
+                    || steps.iter().any(|it| matches!(it.step, Step::BeginCopy { .. }));
                 if is_new { Level::V0_4 } else { Level::V0_1 }
             }
             Self::AcceptPush(push) => push.since(),

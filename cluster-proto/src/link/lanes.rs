@@ -49,6 +49,26 @@ pub enum Step {
     Receive,
     /// PUBCOMP arrived, or PUBREC with an error. The packet id is free.
     Complete,
+    /// Like [`Self::Begin`], for the terminal's own copy for one Subscription Identifier. Needs [`crate::Level::V0_4`].
+    BeginCopy {
+        /// The push.
+        push: PushId,
+        /// The Subscription Identifier, or 0 for the subscriptions without one.
+        identifier: u32,
+        /// Whether this is the first of the push's QoS 2 copies.
+        is_first: bool,
+    },
+}
+
+impl ExchangeStep {
+    /// Returns the step as the levels below 9 record it.
+    #[must_use]
+    pub fn without_identifier(self) -> Self {
+        match self.step {
+            Step::BeginCopy { push, .. } => Self { step: Step::Begin { push, target: self.no }, ..self },
+            _ => self,
+        }
+    }
 }
 
 /// The terminals for which one push had the same outcome.

@@ -379,6 +379,20 @@ pub enum OutboundStage {
     Begun,
     /// QoS 2, and PUBREC arrived. PUBREL is resent.
     Received,
+    /// Like [`Self::Begun`], after [`super::Step::BeginCopy`]. Needs [`crate::Level::V0_4`].
+    BegunCopy {
+        /// The Subscription Identifier, or 0 for the subscriptions without one.
+        identifier: u32,
+        /// Whether this is the first of the push's QoS 2 copies.
+        is_first: bool,
+    },
+}
+
+impl OutboundStage {
+    /// Returns whether this is a QoS 2 delivery that waits for PUBREC.
+    pub fn is_begun(self) -> bool {
+        matches!(self, Self::Begun | Self::BegunCopy { .. })
+    }
 }
 
 /// A retained message.

@@ -337,7 +337,11 @@ impl Binder<'_> {
         match shut_out.or(too_long) {
             Some(reason) => turn_away(&mut self.cx.out, &job.asked, edge.incarnation, &opened, reason),
             None => {
-                let bound = self.replace_binding(&job, old, numbered, opened);
+                let knows_copies = edge.speaks(Level::V0_4);
+                let mut bound = self.replace_binding(&job, old, numbered, opened);
+                for delivery in bound.outbound.iter_mut().filter(|it| !knows_copies && it.stage.is_begun()) {
+                    delivery.stage = OutboundStage::Begun;
+                }
                 answer(&mut self.cx.out, &job.asked, bound, in_parts, leftovers);
             }
         }

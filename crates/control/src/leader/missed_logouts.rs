@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use cluster_proto::{
     Level, NodeId, PushId, State, TerminalNo, TerminalSet,
-    link::{Deliver, LeaderControl, OutboundStage},
+    link::{Deliver, LeaderControl},
 };
 use fabric_core::link::chunks_of_sets;
 use tables::Tables;
@@ -78,5 +78,5 @@ impl MissedLogouts {
 
 /// A begun QoS 2 delivery also counts as sent when it expires, but continues ([MQTT-4.3.3-7]).
 fn must_be_completed(tables: &Tables, push: PushId, no: TerminalNo) -> bool {
-    tables.outbound(no).iter().any(|it| (it.push, it.target, it.stage) == (push, no, OutboundStage::Begun))
+    tables.outbound(no).iter().any(|it| (it.push, it.target) == (push, no) && it.stage.is_begun())
 }

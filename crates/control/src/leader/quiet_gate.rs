@@ -149,9 +149,8 @@ pub(super) fn filter_resumed(cx: &Context, app: AppId, no: TerminalNo, outbound:
     if outbound.is_empty() || !quiet::is_quiet(&cx.tables, app, no, cx.now.wall_ms) {
         return;
     }
-    let obeys = |it: &Outbound, stage| {
-        it.stage == stage && it.target == no && !it.push.is_retained() && cx.tables.obeys_quiet_hours(it.push)
-    };
-    let last_begun = outbound.iter().filter(|it| obeys(it, OutboundStage::Begun)).map(|it| it.push).max();
-    outbound.retain(|it| Some(it.push) < last_begun || !obeys(it, OutboundStage::Sent));
+    let obeys =
+        |it: &Outbound| it.target == no && !it.push.is_retained() && cx.tables.obeys_quiet_hours(it.push);
+    let last_begun = outbound.iter().filter(|it| it.stage.is_begun() && obeys(it)).map(|it| it.push).max();
+    outbound.retain(|it| Some(it.push) < last_begun || it.stage != OutboundStage::Sent || !obeys(it));
 }

@@ -22,7 +22,7 @@ const READ_MAX: usize = 4_096;
 pub(super) fn restore(cx: &Context, withheld: &Withheld, no: TerminalNo, outbound: &mut Vec<Outbound>) {
     let is_own = |it: &Outbound| it.target == no && !it.push.is_retained();
     let is_open = |it: &Outbound| is_own(it) && it.stage != OutboundStage::Received;
-    let is_begun = |it: &Outbound| is_own(it) && it.stage == OutboundStage::Begun;
+    let is_begun = |it: &Outbound| is_own(it) && it.stage.is_begun();
     if !outbound.iter().any(is_begun) {
         return;
     }

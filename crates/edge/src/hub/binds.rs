@@ -305,7 +305,7 @@ impl Binder<'_> {
         let mut payload = || self.payloads.get(self.cx, self.link, push, shard);
         let (granted, message) = match stage {
             OutboundStage::Sent => (Qos::AtLeastOnce, payload()),
-            OutboundStage::Begun => (Qos::ExactlyOnce, payload()),
+            OutboundStage::Begun | OutboundStage::BegunCopy { .. } => (Qos::ExactlyOnce, payload()),
             // Only PUBREL is left to be sent.
             OutboundStage::Received => (Qos::ExactlyOnce, None),
         };

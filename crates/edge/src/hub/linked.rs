@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 
 use cluster_proto::{
-    EdgeMs, Incarnation, PushId,
+    EdgeMs, Incarnation, Level, PushId,
     link::{
         Deliver, LeaderControl, Order, PageRequest, PublishOutcome, Published, RefuseReason, SessionReplyBody,
     },
@@ -266,7 +266,9 @@ impl Linked {
             }
             ToHub::ShareReceipts(receipts) => self.credits.add(cx, &mut self.link, receipts),
             ToHub::Step { conn, request, step } => {
-                let seq = self.link.machine.step(step);
+                let has_identifiers = self.link.group_level() >= Some(Level::V0_4);
+                let seq =
+                    self.link.machine.step(if has_identifiers { step } else { step.without_identifier() });
                 self.recording.extend(request.map(|request| (seq, conn, request)));
             }
             ToHub::AwaitReceipts(conn, request) => {

@@ -97,6 +97,7 @@ impl Outbox {
     /// copies of one push stay in one batch, because a resumed session could not tell a missing one from a finished one.
     pub fn add_step(&mut self, step: ExchangeStep) -> u64 {
         let is_copy = |last: &ExchangeStep| {
+            let (last, step) = (last.without_identifier(), step.without_identifier());
             matches!(step.step, Step::Begin { .. }) && (last.no, last.step) == (step.no, step.step)
         };
         if self.open_len >= BATCH_LEN_MAX && !self.open_steps.last().is_some_and(is_copy) {

@@ -2,10 +2,12 @@
 //!
 //! All copies enter the window together, even beyond its size. They are written as far as the Receive Maximum allows.
 //!
-//! The tables record a packet id with its push, but not with its identifier. A resumed session recognises the copies by
-//! their order instead. The exchanges of all QoS 2 copies begin in one commit, and a copy gets its PUBREL only when all
-//! earlier copies are acknowledged. So the open QoS 2 exchanges belong to the last copies, and one of them stays open
-//! until the push has its receipt. QoS 1 has no such record after a lost edge, so all QoS 1 copies are repeated.
+//! The exchanges of all QoS 2 copies begin in one commit, and a copy gets its PUBREL only when all earlier copies are
+//! acknowledged. So one exchange stays open until the push has its receipt. Each is recorded with its identifier, and is
+//! resumed with that. QoS 1 has no such record after a lost edge, so all QoS 1 copies are repeated while the first QoS 2
+//! exchange is open.
+//!
+//! Below level 9 the identifiers are not recorded, and a resumed session gives the open exchanges to the last copies.
 
 use std::cmp::Reverse;
 
@@ -29,11 +31,13 @@ pub(super) struct Wanted {
     pub(super) retain: bool,
 }
 
-/// Returns the copies of a queued message in the order of writing, or none if the message is not split.
+/// Returns the copies of a queued message in the order of writing, or none if the message is not split. That takes
+/// at `least` so many matching subscriptions.
 pub(super) fn wanted<M: MessageHandle>(
     subscriptions: &Subscriptions,
     no: Option<TerminalNo>,
     waiting: &Waiting<M>,
+    least: usize,
 ) -> Vec<Wanted> {
     let Some(message) = waiting.queued.message.as_ref().map(M::message) else { return Vec::new() };
     let own = match waiting.origin {
@@ -57,7 +61,7 @@ pub(super) fn wanted<M: MessageHandle>(
             retain: is_kept || (held.options.retain_as_published && message.retain),
         })
         .collect();
-    if all.len() < 2 || all.iter().all(|it| it.identifier.is_none()) {
+    if all.len() < least || all.iter().all(|it| it.identifier.is_none()) {
         return Vec::new();
     }
     merge_equal_identifiers(&mut all);
@@ -71,6 +75,51 @@ pub(super) fn wanted<M: MessageHandle>(
         last.qos = waiting.qos;
     }
     all
+}
+
+/// Like [`wanted`] for a resumed push. Returns `None` unless the QoS 2 exchanges in `begun` have recorded identifiers.
+pub(super) fn recorded<M: MessageHandle>(
+    subscriptions: &Subscriptions,
+    no: Option<TerminalNo>,
+    waiting: &Waiting<M>,
+    begun: &mut [InFlight],
+) -> Option<Vec<Wanted>> {
+    sort_exchanges(begun, waiting.packet_id);
+    let (mut open, mut is_first_open) = (Vec::new(), false);
+    for entry in begun.iter().filter(|entry| entry.qos == Qos::ExactlyOnce) {
+        let Some(PushCopy { identifier, progress: Progress::Recorded { is_first }, .. }) = entry.copy else {
+            return None;
+        };
+        open.push(Wanted { identifier, qos: Qos::ExactlyOnce, retain: false });
+        is_first_open |= is_first;
+    }
+    let message = waiting.queued.message.as_ref().filter(|_| !open.is_empty())?.message();
+    let mut all: Vec<Wanted> = subscriptions
+        .plain_matching(message, is_own(message, no))
+        .map(|held| Wanted {
+            identifier: held.options.identifier,
+            qos: held.qos,
+            retain: held.options.retain_as_published && message.retain,
+        })
+        .collect();
+    merge_equal_identifiers(&mut all);
+    for copy in &mut open {
+        copy.retain = all.iter().any(|it| it.identifier == copy.identifier && it.retain);
+    }
+    // Once the first exchange has ended, the QoS 1 copies are acknowledged, and any other identifier may have had QoS 2.
+    all.retain(|it| {
+        is_first_open
+            && it.qos == Qos::AtLeastOnce
+            && open.iter().all(|copy| copy.identifier != it.identifier)
+    });
+    all.truncate(COPIES_MAX.saturating_sub(open.len()));
+    Some(all.into_iter().rev().chain(open).collect())
+}
+
+/// Sorts exchanges as their copies were written. Packet ids are given in ascending order, and may have wrapped around.
+fn sort_exchanges(begun: &mut [InFlight], near: Option<u16>) {
+    let near = near.unwrap_or_default();
+    begun.sort_unstable_by_key(|entry| (entry.qos, entry.packet_id.wrapping_sub(near).cast_signed()));
 }
 
 fn merge_equal_identifiers(all: &mut Vec<Wanted>) {
@@ -90,13 +139,14 @@ pub(super) fn begin<M>(
     window: &mut Window,
     waiting: &mut Waiting<M>,
     wanted: &[Wanted],
-    (target, request): (TerminalNo, RequestNo),
+    request: RequestNo,
     out: &mut Vec<Action<M>>,
 ) {
     let mut copies = claim(window, waiting, wanted, &mut Vec::new());
     let mut request_left = Some(request);
     for copy in copies.iter().filter(|copy| copy.qos == Qos::ExactlyOnce) {
-        let step = Step::Begin { push: copy.push, target };
+        let identifier = copy.copy.and_then(|it| it.identifier).unwrap_or(0);
+        let step = Step::BeginCopy { push: copy.push, identifier, is_first: request_left.is_some() };
         out.push(Action::Step { request: request_left.take(), packet_id: copy.packet_id, step });
     }
     if let Some(first) = copies.first_mut() {
@@ -117,9 +167,7 @@ pub(super) fn claim<M>(
     let push = waiting.queued.head.id();
     let resumed = waiting.origin == Origin::Resumed;
     let progress = if resumed { Progress::Written } else { Progress::Unwritten };
-    // The packet ids were given in ascending order, and may have wrapped around.
-    let near = waiting.packet_id.unwrap_or_default();
-    begun.sort_unstable_by_key(|entry| (entry.qos, entry.packet_id.wrapping_sub(near).cast_signed()));
+    sort_exchanges(begun, waiting.packet_id);
     let mut chosen = Vec::with_capacity(wanted.len());
     for copy in wanted.iter().rev() {
         let exchange = begun.pop_if(|entry| entry.qos == Qos::ExactlyOnce);

@@ -54,7 +54,7 @@ pub(super) struct PushCopy {
     pub(super) retain: bool,
     /// The terminal's answer, while an earlier copy has none.
     pub(super) accepted: Option<bool>,
-    /// The same in all copies of the push.
+    /// The same in all copies of the push, once it is split on this connection.
     pub(super) progress: Progress,
 }
 
@@ -65,6 +65,8 @@ pub(super) enum Progress {
     Unwritten,
     /// An earlier connection began the exchanges, and their identifiers are not determined yet.
     Resumed,
+    /// Like `Resumed`, but the identifier of this copy was recorded. `is_first`: it is the first QoS 2 copy.
+    Recorded { is_first: bool },
     /// The terminal may have received a copy.
     Written,
     /// The terminal has refused a copy.

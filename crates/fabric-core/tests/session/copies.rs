@@ -306,6 +306,27 @@ fn a_resumed_exchange_whose_subscription_is_gone_ends_without_a_publish() {
 }
 
 #[test]
+fn a_resumed_copy_keeps_its_identifier_however_the_subscriptions_have_changed() {
+    let copy =
+        |packet_id, identifier, is_first| row(packet_id, OutboundStage::BegunCopy { identifier, is_first });
+    // The terminal has the copy for 3.
+    for now in [&[(2, QOS2), (3, QOS2)][..], &[(1, QOS2), (3, QOS1)], &[(0, QOS2), (1, QOS0)], &[]] {
+        let outbound = vec![copy(2, 2, false), copy(3, 1, false)];
+        let (_, out) = resumed(connect(V5), Bound { outbound, ..persistent(now) });
+        assert_eq!(copies(&out), [(2, QOS2, 2), (1, QOS2, 3)], "{now:?}");
+    }
+    let outbound = vec![copy(2, 2, true)];
+    let (_, out) = resumed(connect(V5), Bound { outbound, ..persistent(&[(1, QOS2), (2, QOS1), (3, QOS1)]) });
+    assert_eq!(copies(&out), [(3, QOS1, 3), (2, QOS2, 2)]);
+}
+
+#[test]
+fn a_single_qos_2_copy_is_recorded_with_its_identifier() {
+    let out = live(connect(V5), persistent(&[(7, QOS2)])).queue(queued(1, message(QOS2)));
+    assert_eq!(steps(&out)[0].1, Step::BeginCopy { push: PushId(1), identifier: 7, is_first: true });
+}
+
+#[test]
 fn a_resumed_retained_message_reaches_each_subscription_with_one_identifier() {
     let outbound = vec![Outbound { push: PushId::retained(4), ..row(1, OutboundStage::Begun) }];
     let (_, out) = resumed(connect(V5), Bound { outbound, ..persistent(&[(1, QOS2), (2, QOS2)]) });
@@ -408,6 +429,10 @@ impl World {
             let before = self.rows.extract_if(.., |row| row.packet_id == packet_id).last();
             self.rows.extend(match step {
                 Step::Begin { push, .. } => Some(Outbound { push, ..row(packet_id, OutboundStage::Begun) }),
+                Step::BeginCopy { push, identifier, is_first } => Some(Outbound {
+                    push,
+                    ..row(packet_id, OutboundStage::BegunCopy { identifier, is_first })
+                }),
                 Step::Receive => before.map(|row| Outbound { stage: OutboundStage::Received, ..row }),
                 Step::Complete => None,
             });

@@ -57,21 +57,25 @@ pub(crate) fn step(txn: &mut Txn<'_>, origin: &Origin, step: &ExchangeStep) -> R
     if is_sent && session.detached_at_ms.is_some() {
         return Ok(());
     }
-    match (step.step, before) {
+    let begun = match step.step {
+        Step::BeginCopy { identifier, is_first, .. } => OutboundStage::BegunCopy { identifier, is_first },
+        _ => OutboundStage::Begun,
+    };
+    match (step.without_identifier().step, before) {
         (Step::Begin { push, target }, before) => {
             if let Some(row) = before.filter(|_| is_sent && txn.agreed.has_quiet_hours) {
                 renumber_held(txn, step.no, &row)?;
             }
             // A logout may have overtaken this step. Once the push expires, `is_recalled` cannot tell that any more.
             let is_taken = txn.level() >= Level::V0_3 && target == step.no && is_taken(txn, push, target)?;
-            let stage = if is_taken { OutboundStage::Received } else { OutboundStage::Begun };
+            let stage = if is_taken { OutboundStage::Received } else { begun };
             put(txn, step.no, step.packet_id, push, target, stage)?;
         }
-        (Step::Receive, Some(OutboundRow { push, target, stage: OutboundStage::Begun, .. })) => {
+        (Step::Receive, Some(OutboundRow { push, target, stage, .. })) if stage.is_begun() => {
             put(txn, step.no, step.packet_id, push, target, OutboundStage::Received)?;
         }
         (Step::Complete, Some(row)) if !is_sent => delete(txn, step.no, step.packet_id, &row)?,
-        (Step::Receive | Step::Complete, _) => {}
+        (Step::Receive | Step::Complete | Step::BeginCopy { .. }, _) => {}
     }
     Ok(())
 }
@@ -202,7 +206,7 @@ pub(crate) fn end_taken(
     taken: &[(PushId, bool)],
 ) -> Result<(), StoreError> {
     for (packet_id, OutboundRow { push, target, stage, .. }) in rows(txn, no)? {
-        if stage != OutboundStage::Begun || target != no || push.is_retained() {
+        if !stage.is_begun() || target != no || push.is_retained() {
             continue;
         }
         let Some(sets) = PushSets::open(txn, push)? else { continue };
@@ -301,7 +305,7 @@ pub(super) fn outbound(tables: &impl Read, no: TerminalNo) -> Result<Vec<Outboun
             let delivery = Outbound { packet_id, push, target, stage, expires_at_ms };
             match stage {
                 OutboundStage::Received => received.push(delivery),
-                OutboundStage::Begun => begun.push(delivery),
+                OutboundStage::Begun | OutboundStage::BegunCopy { .. } => begun.push(delivery),
                 OutboundStage::Sent => {
                     let pin = Pin { id: push, no, packet_id };
                     if kept.is_some() && pin.may_resend(tables)? {
@@ -316,7 +320,7 @@ pub(super) fn outbound(tables: &impl Read, no: TerminalNo) -> Result<Vec<Outboun
         let OutboundRow { push: id, target, stage, .. } = row;
         // Recalled: its exchange ends without it, as if PUBREC had come.
         let recalled = match &push {
-            Some(push) if stage == OutboundStage::Begun => {
+            Some(push) if stage.is_begun() => {
                 is_recalled(tables, push, target)? || is_settled_unsent(tables, push, target)?
             }
             _ => false,
@@ -325,7 +329,7 @@ pub(super) fn outbound(tables: &impl Read, no: TerminalNo) -> Result<Vec<Outboun
         let delivery = Outbound { packet_id, push: id, target, stage, expires_at_ms };
         match stage {
             OutboundStage::Received => received.push(delivery),
-            OutboundStage::Begun => begun.push(delivery),
+            OutboundStage::Begun | OutboundStage::BegunCopy { .. } => begun.push(delivery),
             OutboundStage::Sent => {
                 // Settled meanwhile (its receipt, an expiry): there is nothing to send again.
                 if let Some(push) = push

@@ -48,6 +48,19 @@ fn a_delivery_goes_on_from_the_step_that_was_committed_last() {
 }
 
 #[test]
+fn a_copy_is_resumed_with_its_identifier() {
+    let mut store = Store::new();
+    store.apply(CommandBody::Raise { level: Level::V0_4, settings: Default::default() });
+    let (holder, _) = subscriber(&mut store);
+    let push = store.publish("a");
+    let copy = |identifier, is_first| Step::BeginCopy { push, identifier, is_first };
+    store.steps(&holder, &[(1, copy(9, true)), (2, copy(8, false)), (1, Step::Receive)]);
+    store.lose(&holder, 60);
+    let open = OutboundStage::BegunCopy { identifier: 8, is_first: false };
+    assert_eq!(resume(&mut store, 1).outbound, [(1, push, OutboundStage::Received), (2, push, open)]);
+}
+
+#[test]
 fn after_the_loss_of_an_edge_a_delivery_goes_on_too() {
     let mut store = Store::new();
     let (holder, no) = subscriber(&mut store);

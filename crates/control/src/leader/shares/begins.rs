@@ -91,6 +91,6 @@ impl Shares {
 fn share_begun_in(step: &ExchangeStep) -> Option<(PushId, TerminalNo)> {
     match step.step {
         Step::Begin { push, target } if target != step.no && !push.is_retained() => Some((push, target)),
-        Step::Begin { .. } | Step::Receive | Step::Complete => None,
+        Step::Begin { .. } | Step::BeginCopy { .. } | Step::Receive | Step::Complete => None,
     }
 }

@@ -174,6 +174,10 @@ impl Log {
             Step::Begin { push, target } => {
                 exchanges.push(outbound(step.packet_id, push, target, OutboundStage::Begun));
             }
+            Step::BeginCopy { push, identifier, is_first } => {
+                let stage = OutboundStage::BegunCopy { identifier, is_first };
+                exchanges.push(outbound(step.packet_id, push, step.no, stage));
+            }
             Step::Receive => exchanges
                 .iter_mut()
                 .filter(|exchange| exchange.packet_id == step.packet_id)

@@ -193,7 +193,7 @@ impl<M: MessageHandle> Session<M> {
         live.receive_maximum = (opening.receive_maximum < u16::MAX).then_some(window);
         live.extras = extras;
         live.resume(bound, outbound, out);
-        if self.cx.sends_copies() {
+        if self.cx.sends_copies() || live.deliveries.window.iter().any(|entry| entry.copy.is_some()) {
             live.gather_copies();
         }
         live.give_up_forbidden(&self.cx, out);

@@ -47,7 +47,9 @@ impl<M: MessageHandle> Live<M> {
     ) -> Option<usize> {
         let push = waiting.queued.head.id();
         let len = match self.next_copy(waiting.packet_id) {
-            Some(next) if next.1.progress != Progress::Resumed => self.write_next(cx, at, waiting, next, out),
+            Some(next) if !matches!(next.1.progress, Progress::Resumed | Progress::Recorded { .. }) => {
+                self.write_next(cx, at, waiting, next, out)
+            }
             _ => self.split(waiting, out).then_some(0)?,
         };
         if let Some(next) = self.open_copies(push).iter().find(|entry| is_unwritten(entry)) {
@@ -59,8 +61,13 @@ impl<M: MessageHandle> Live<M> {
     /// Puts the copies of a message into the window. Returns whether it has any.
     fn split(&mut self, waiting: &Waiting<M>, out: &mut Vec<Action<M>>) -> bool {
         let Some(message) = &waiting.queued.message else { return false };
-        let mut wanted = copies::wanted(&self.subscriptions, self.no, waiting);
         let has_copies = self.is_copy(waiting.packet_id);
+        let mut begun = match has_copies {
+            true => self.open_copies(waiting.queued.head.id()),
+            false => Vec::from_iter(waiting.packet_id.and_then(|id| self.deliveries.window.get(id).copied())),
+        };
+        let mut wanted = copies::recorded(&self.subscriptions, self.no, waiting, &mut begun)
+            .unwrap_or_else(|| copies::wanted(&self.subscriptions, self.no, waiting, 2));
         if wanted.is_empty() {
             if !has_copies {
                 return false;
@@ -71,10 +78,6 @@ impl<M: MessageHandle> Live<M> {
             let retain = retain || waiting.queued.head.id().is_retained();
             wanted.push(Wanted { identifier: identifiers.first().copied(), qos: waiting.qos, retain });
         }
-        let mut begun = match has_copies {
-            true => self.open_copies(waiting.queued.head.id()),
-            false => Vec::from_iter(waiting.packet_id.and_then(|id| self.deliveries.window.get(id).copied())),
-        };
         let entries = copies::claim(&mut self.deliveries.window, waiting, &wanted, &mut begun);
         self.deliveries.window.put_copies(&entries);
         for surplus in begun {
@@ -201,7 +204,7 @@ impl<M: MessageHandle> Live<M> {
         let own = self.deliveries.window.iter().filter(|entry| entry.share.is_none());
         let pushes: Vec<PushId> = own.map(|entry| entry.push).collect();
         for entry in self.deliveries.window.iter_mut().filter(|entry| entry.share.is_none()) {
-            if pushes.iter().filter(|push| **push == entry.push).count() > 1 {
+            if entry.copy.is_none() && pushes.iter().filter(|push| **push == entry.push).count() > 1 {
                 let progress = Progress::Resumed;
                 entry.copy = Some(PushCopy { identifier: None, retain: false, accepted: None, progress });
             }
@@ -234,7 +237,7 @@ impl<M: MessageHandle> Live<M> {
                         self.deliveries.unqueue(entry.push, None);
                     }
                 }
-                Some(Progress::Unwritten | Progress::Resumed) | None => {}
+                Some(Progress::Unwritten | Progress::Resumed | Progress::Recorded { .. }) | None => {}
             }
         }
     }

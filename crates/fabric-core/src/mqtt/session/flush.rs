@@ -174,13 +174,14 @@ impl<M: MessageHandle> Live<M> {
                 _ => {}
             }
             if waiting.qos == Qos::ExactlyOnce && cx.sends_copies() {
-                let wanted = copies::wanted(&self.subscriptions, Some(no), waiting);
+                // Even a single copy is recorded with its identifier, so that no later subscription takes its exchange.
+                let wanted = copies::wanted(&self.subscriptions, Some(no), waiting, 1);
                 // Copies may overfill the window, but must not take the places of the pushes in front of them.
                 if wanted.len() > room && room < deliveries.window.room() {
                     return;
                 }
                 if !wanted.is_empty() {
-                    copies::begin(&mut deliveries.window, waiting, &wanted, (no, requests.next()), out);
+                    copies::begin(&mut deliveries.window, waiting, &wanted, requests.next(), out);
                     room = room.saturating_sub(wanted.len());
                     continue;
                 }
@@ -229,7 +230,8 @@ impl<M: MessageHandle> Live<M> {
 
     /// Writes one delivery; says how many bytes it took.
     fn write(&mut self, cx: &Context, at: Moment, waiting: Waiting<M>, out: &mut Vec<Action<M>>) -> usize {
-        if cx.sends_copies()
+        if (cx.sends_copies()
+            || self.is_copy(waiting.packet_id.filter(|_| waiting.origin == Origin::Resumed)))
             && let Some(len) = self.write_copy(cx, at, &waiting, out)
         {
             return len;

@@ -10,7 +10,7 @@ use crate::mqtt::{
     action::{Action, MessageHandle, Queued},
     deliveries::{Origin, Waiting},
     held::Held,
-    in_flight::{InFlight, Phase},
+    in_flight::{InFlight, Phase, Progress, PushCopy},
     packet::{Ack, Packet},
     reason::Reason,
 };
@@ -35,6 +35,15 @@ impl<M: MessageHandle> Live<M> {
         let phase = if ends { Phase::PubRelSent } else { Phase::Ready };
         let share = (Some(target) != self.no).then_some(target);
         let (resumed, withdrawn_at_s) = (true, None);
+        let copy = match stage {
+            OutboundStage::BegunCopy { identifier, is_first } => Some(PushCopy {
+                identifier: (identifier != 0).then_some(identifier),
+                retain: false,
+                accepted: None,
+                progress: Progress::Recorded { is_first },
+            }),
+            _ => None,
+        };
         self.deliveries.window.resume(InFlight {
             packet_id,
             push,
@@ -43,7 +52,7 @@ impl<M: MessageHandle> Live<M> {
             phase,
             resumed,
             withdrawn_at_s,
-            copy: None,
+            copy,
         });
         if ends {
             return match share {
