@@ -58,6 +58,7 @@ branches! {
     AssignedBundle: "several pushes for shares reached an edge in one frame",
     Qos2Resumed: "a QoS 2 delivery continued on another connection",
     Qos2Repeated: "a terminal repeated a QoS 2 PUBLISH",
+    FurtherCopy: "a connection received a message for a second Subscription Identifier",
     Fence: "a PUBLISH waited for earlier QoS 0 messages",
     Detour: "a QoS 0 message was relayed by the leader's task",
     Mark: "the end of a connection waited for its messages",

@@ -188,6 +188,7 @@ impl Edge {
             inflight_max: limits.in_flight,
             shared_inflight_max: limits.shared_in_flight,
             receive_maximum: limits.receive_maximum,
+            copy_per_subscription: cx.profile.has_copies,
             ..Default::default()
         };
         let options = Options {

@@ -39,6 +39,11 @@ pub(crate) fn key(operation: usize, nth: u64, is_urgent: bool) -> Key {
     Key((operation as u64 * BURST_MAX + nth) * 10 + if is_urgent { 2 } else { 0 })
 }
 
+/// Returns the Subscription Identifier of a filter in a run with copies.
+pub(crate) fn identifier(filter: &str) -> Option<u32> {
+    (1..).zip(NEWS_FILTERS).find(|(_, it)| *it == filter).map(|(identifier, _)| identifier)
+}
+
 /// Returns the key of a connection's will.
 pub(crate) fn will_key(connection: usize) -> Key {
     Key(connection as u64 * 10 + 1)

@@ -161,6 +161,14 @@ fn deletions_and_registrations_of_connected_clients_keep_every_invariant() {
 }
 
 #[test]
+fn overlapping_subscriptions_get_a_copy_each_and_a_qos_2_copy_once() {
+    assert_reached(
+        (11_000_001..).step_by(8).take(if is_full_size() { 16 } else { 3 }),
+        &[Branch::FurtherCopy],
+    );
+}
+
+#[test]
 fn work_in_small_steps_keeps_every_invariant_across_failovers_backups_and_the_rise_of_the_level() {
     assert_reached(
         (4_000_002..).step_by(3).take(if is_full_size() { 60 } else { 10 }),

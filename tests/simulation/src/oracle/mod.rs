@@ -5,6 +5,7 @@
 mod acknowledgements;
 mod clients;
 mod collapses;
+mod copies;
 mod evidence;
 mod frames;
 mod joins;
@@ -91,6 +92,7 @@ pub(crate) struct Oracle {
     notices: Notices,
     unsent: unsent::Unsent,
     collapses: collapses::Collapses,
+    copies: copies::Copies,
 }
 
 impl Oracle {
@@ -117,6 +119,7 @@ impl Oracle {
             notices: Notices::default(),
             unsent: unsent::Unsent::default(),
             collapses: collapses::Collapses::default(),
+            copies: copies::Copies::default(),
         }
     }
 
@@ -250,6 +253,7 @@ impl Oracle {
 
     pub(crate) fn subscribing(&mut self, terminal: usize, filter: &'static str, qos: Qos) {
         self.clients.terminals[terminal].note_requested(filter, qos);
+        self.copies.changing(terminal, filter);
         if qos == Qos::AtMostOnce {
             self.unsubscribing(terminal, filter);
         }
@@ -258,11 +262,15 @@ impl Oracle {
     /// A subscription with QoS 1 or 2 is granted, and no later request concerns its filter.
     pub(crate) fn subscribed(&mut self, terminal: usize, filter: &'static str) {
         let client = &mut self.clients.terminals[terminal];
-        client.held.extend(Some(filter).filter(|_| client.kind.is_durable));
+        if client.kind.is_durable {
+            client.held.insert(filter);
+            self.copies.subscribed(terminal, filter, self.ledger.messages.len());
+        }
     }
 
     pub(crate) fn unsubscribing(&mut self, terminal: usize, filter: &'static str) {
         self.clients.terminals[terminal].note_ending(filter);
+        self.copies.changing(terminal, filter);
         if self.clients.terminals[terminal].held.remove(filter) {
             self.ledger.excuse([terminal].into_iter(), |_, topic| clients::matches(topic, filter));
         }
@@ -287,6 +295,9 @@ impl Oracle {
         let has_status = publish.qos > 0 || is_persistent || publish.topic == message::INBOX;
         if has_status && !publish.retain {
             self.unsent.received(conn, key);
+        }
+        if self.is_further_copy(conn, key, publish) {
+            return;
         }
         self.check(|it| {
             it.receptions.add(
@@ -495,6 +506,7 @@ impl Oracle {
             let marks = it.streams.follow(tables);
             it.ledger.follow(now, tables, false, &mut it.coverage)?;
             it.collapses.follow(&it.ledger, tables)?;
+            it.copies.follow(&it.ledger)?;
             it.follow_people(now, tables, &mut bodies, results)?;
             if it.has_phones {
                 it.follow_phones(tables, &bodies, results, &marks)?;

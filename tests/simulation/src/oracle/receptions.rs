@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use chaos_tests::evidence::Origin;
 use cluster_proto::{DropReason, PushId, Qos, State};
-use harness::packet::Publish;
+use harness::{packet::Publish, property::Properties as _};
 
 use super::{
     clients::Clients,
@@ -115,7 +115,9 @@ impl Receptions {
     /// Returns whether the terminal receives the message for the first time. After QoS 2 there is no second time.
     fn is_first(&mut self, it: &Reception<'_>) -> Result<bool, Violation> {
         let before = self.by_terminal.insert((it.key, it.terminal), it.publish.qos == 2);
-        let is_twice = before == Some(true) && it.is_durable() && it.member.is_some();
+        // Copies for Subscription Identifiers are counted in `copies`.
+        let is_whole = it.publish.properties.subscription_ids().is_empty();
+        let is_twice = before == Some(true) && is_whole && it.is_durable() && it.member.is_some();
         // Below level 8, the exchange that a logout ends is not recorded as ended.
         let may_be_logged_out = it.is_below_level_8()
             && it.sent.logged.as_ref().is_some_and(|logged| logged.excused.contains(&it.terminal));

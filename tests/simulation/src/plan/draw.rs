@@ -111,14 +111,22 @@ pub(super) fn steps(random: &mut StdRng, profile: &Profile) -> Vec<Step> {
     let news = NEWS_FILTERS.map(|filter| (NEWS[0], filter));
     let others = [(NEWS[1], NEWS_FILTERS[1]), (JOBS, SHARE), (JOBS, SHARE), (SECRET, SECRET)];
     let topics = some_of(random, &[&news[..], &others].concat());
-    let (qos, topics) =
+    let (mut qos, mut topics) =
         if profile.is_share_only { (vec![Qos::ExactlyOnce], vec![(JOBS, SHARE)]) } else { (qos, topics) };
+    if profile.has_copies {
+        qos.extend([Qos::ExactlyOnce; 2]);
+        topics.extend(news);
+    }
     let mut drawer = Drawer { random, profile, terminal: 0, qos, topics };
     let mut operations = Vec::new();
     for terminal in 0..profile.active() {
         let connect = TerminalOp::Connect { edge: drawer.edge(), old: Farewell::Close };
         let first = [drawer.will(), connect, drawer.subscribe(), drawer.subscribe()];
         operations.extend(first.map(|op| (SECOND, Operation::Terminal(terminal, op))));
+        for filter in NEWS_FILTERS.into_iter().filter(|_| profile.has_copies) {
+            let subscribe = TerminalOp::Subscribe { filter, qos: drawer.qos() };
+            operations.push((SECOND, Operation::Terminal(terminal, subscribe)));
+        }
         operations
             .extend(profile.has_phones.then_some((SECOND, Operation::Phone(terminal, PhoneOp::Register))));
     }

@@ -32,6 +32,9 @@ const REGISTRY_FROM: u64 = 10_000_000;
 /// From this seed on, two in three of the runs that begin at the newest level combine collapse keys with plans.
 const MIXED_COLLAPSES_FROM: u64 = 11_000_000;
 
+/// From this seed on, one in eight has a copy for each Subscription Identifier.
+const COPIES_FROM: u64 = 11_000_000;
+
 /// What a run does. The same plan gives the same run.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(bound(deserialize = "'de: 'static"))]
@@ -73,6 +76,9 @@ impl Plan {
         }
         if seed >= REGISTRY_FROM && matches!(seed % 20, 0 | 1 | 6 | 10) {
             (profile.changes_registry, profile.level) = (true, cluster_proto::Level::NEWEST);
+        }
+        if seed >= COPIES_FROM && seed % 8 == 1 {
+            profile.add_copies();
         }
         let has_races = seed >= REGISTRY_FROM && matches!(seed % 20, 5 | 9);
         if has_races {

@@ -36,6 +36,9 @@ pub(crate) struct Profile {
     pub(crate) has_idle_app: bool,
     /// See [`Self::wait_when_full`].
     pub(crate) waits_when_full: bool,
+    /// See [`Self::add_copies`].
+    #[serde(default)]
+    pub(crate) has_copies: bool,
     /// How many wakes the services do not simply accept, until the faults stop.
     pub(crate) wake_failure_percent: u64,
     /// If set, the leader restores a resume item by item, with up to this much time between two steps.
@@ -158,6 +161,7 @@ impl Profile {
             mixes_collapses: false,
             has_idle_app: false,
             waits_when_full: false,
+            has_copies: false,
             wake_failure_percent: 0,
             resume_step: None,
         }
@@ -205,6 +209,13 @@ impl Profile {
         self.limits.shared_in_flight = 4 * self.limits.in_flight;
     }
 
+    /// Sets `mqtt.copy_per_subscription`. MQTT 5 clients give their overlapping subscriptions identifiers, and at least
+    /// one of them is durable.
+    pub(super) fn add_copies(&mut self) {
+        (self.has_copies, self.level) = (true, Level::NEWEST);
+        (self.terminals[0].version, self.terminals[0].is_durable) = (Version::V5, true);
+    }
+
     /// Returns the number of terminals that operations use, which is also the index of the reader.
     pub(crate) fn active(&self) -> usize {
         self.terminals.len() - 1
@@ -234,6 +245,9 @@ impl fmt::Display for Profile {
         )?;
         if self.waits_when_full {
             writeln!(f, "publishers wait for full backlogs")?;
+        }
+        if self.has_copies {
+            writeln!(f, "with a copy for each Subscription Identifier")?;
         }
         if let Some(delay) = self.resume_step {
             writeln!(f, "resumes take steps up to {delay} µs apart")?;

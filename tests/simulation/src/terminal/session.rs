@@ -6,6 +6,7 @@ use cluster_proto::{PushId, Qos};
 use harness::{
     Version, build,
     packet::{Ack, PUBACK, PUBCOMP, PUBREC, PUBREL, Packet, Publish, Suback},
+    property::{self, Properties as _},
 };
 
 use super::notifications::{Notifications, RECALLED};
@@ -56,8 +57,8 @@ struct Acknowledgement {
     due_at: Micros,
     kind: u8,
     id: u16,
-    /// The message that this acknowledges, and whether it came as a retained one.
-    message: Option<(Key, bool)>,
+    /// The message that this acknowledges, whether it came as a retained one, and its Subscription Identifier.
+    message: Option<(Key, bool, Option<u32>)>,
 }
 
 /// The current connection.
@@ -132,7 +133,9 @@ impl Session {
             TerminalOp::Subscribe { filter, qos } => {
                 wire.cx.oracle.subscribing(terminal, filter, qos);
                 let id = self.request(Request::Subscribe(filter));
-                wire.send(build::subscribe(version, id, &[(filter, qos as u8)], &[]));
+                let identifier = message::identifier(filter).filter(|_| wire.cx.profile.has_copies);
+                let properties = identifier.map(|it| property::number(property::id::SUBSCRIPTION_ID, it));
+                wire.send(build::subscribe(version, id, &[(filter, qos as u8)], properties.as_slice()));
             }
             TerminalOp::Unsubscribe { filter } => {
                 wire.cx.oracle.unsubscribing(terminal, filter);
@@ -275,15 +278,11 @@ impl Session {
                 .oracle
                 .fail("I10", format!("connection {} has more than {window} messages in flight", wire.conn));
         }
-        self.owe(
-            wire,
-            if publish.qos == 1 { PUBACK } else { PUBREC },
-            publish.id,
-            Some((key, publish.retain)),
-        );
+        let message = (key, publish.retain, publish.properties.subscription_ids().first().copied());
+        self.owe(wire, if publish.qos == 1 { PUBACK } else { PUBREC }, publish.id, Some(message));
     }
 
-    fn owe(&mut self, wire: &mut Wire<'_>, kind: u8, id: u16, message: Option<(Key, bool)>) {
+    fn owe(&mut self, wire: &mut Wire<'_>, kind: u8, id: u16, message: Option<(Key, bool, Option<u32>)>) {
         let due_at = wire.cx.now() + self.kind.ack_delay;
         self.acknowledgements.push_back(Acknowledgement { due_at, kind, id, message });
         if self.kind.ack_delay > 0 {
@@ -301,10 +300,13 @@ impl Session {
             wire.cx.note(|| {
                 format!("{} sends {name} {id} on connection {}", message::name(self.terminal), wire.conn)
             });
-            if let Some((key, is_retained)) = message {
+            if let Some((key, is_retained, identifier)) = message {
                 wire.cx.oracle.acknowledged(self.terminal, key);
                 if !is_retained {
                     wire.cx.oracle.acknowledged_live(wire.conn, key);
+                }
+                if let Some(identifier) = identifier {
+                    wire.cx.oracle.copy_acknowledged(self.terminal, key, identifier);
                 }
             }
             if kind != PUBREC {
