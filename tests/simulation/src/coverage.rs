@@ -73,6 +73,7 @@ branches! {
     BacklogFull: "a full backlog refused a push",
     SessionGone: "a push was dropped with its session",
     MemberSessionGone: "a share's push was dropped with the session that had begun it",
+    TooLarge: "a push exceeded a Maximum Packet Size",
     RefusedByRule: "a rule dropped a push",
     LateAcknowledgement: "an acknowledgement turned sent into delivered",
     Revoked: "a revoked credential was refused",

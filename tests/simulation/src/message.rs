@@ -30,6 +30,9 @@ pub(crate) const SENDER: &str = "shop";
 /// The user property that asks for metadata, and that carries it.
 pub(crate) const METADATA: &str = "carillon-metadata";
 
+/// The Maximum Packet Size of a terminal that has one. No padding is close to it.
+pub(crate) const PACKET_LEN_MAX: usize = 10_000;
+
 /// The most messages that one operation sends.
 pub(crate) const BURST_MAX: u64 = 100;
 

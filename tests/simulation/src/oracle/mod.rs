@@ -17,6 +17,7 @@ mod promptness;
 mod receptions;
 mod registry;
 mod repeats;
+mod sizes;
 mod streams;
 mod unsent;
 mod violation;
@@ -93,6 +94,8 @@ pub(crate) struct Oracle {
     unsent: unsent::Unsent,
     collapses: collapses::Collapses,
     copies: copies::Copies,
+    /// The terminals' messages that exceed a packet limit.
+    too_large: std::collections::BTreeSet<Key>,
 }
 
 impl Oracle {
@@ -120,6 +123,7 @@ impl Oracle {
             unsent: unsent::Unsent::default(),
             collapses: collapses::Collapses::default(),
             copies: copies::Copies::default(),
+            too_large: Default::default(),
         }
     }
 
@@ -682,6 +686,7 @@ impl Oracle {
             it.unsent.check(&it.ledger, it.has_phones)?;
             it.check_sent_to_people()?;
             it.check_acknowledgements(tables)?;
+            it.check_sizes()?;
             evidence::check(&it.clients, &it.ledger, &it.receptions, &it.phones, probe)
         });
     }

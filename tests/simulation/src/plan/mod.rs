@@ -79,6 +79,7 @@ impl Plan {
         }
         if seed >= COPIES_FROM && seed % 8 == 1 {
             profile.add_copies();
+            profile.terminals[0].has_packet_limit = seed % 16 == 9;
         }
         let has_races = seed >= REGISTRY_FROM && matches!(seed % 20, 5 | 9);
         if has_races {

@@ -94,6 +94,9 @@ pub(crate) struct TerminalKind {
     pub(crate) is_sleeper: bool,
     /// It asks for metadata and recall notices.
     pub(crate) has_metadata: bool,
+    /// Its Maximum Packet Size excludes the largest messages.
+    #[serde(default)]
+    pub(crate) has_packet_limit: bool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -122,6 +125,7 @@ impl Profile {
             ack_delay: 0,
             is_sleeper: false,
             has_metadata: false,
+            has_packet_limit: false,
         });
         Self {
             edges: one_of(random, &[1, 2, 2, 3]),
@@ -232,6 +236,7 @@ impl TerminalKind {
             ack_delay: one_of(random, &[0, 0, 5 * MS, 80 * MS]),
             is_sleeper: false,
             has_metadata: false,
+            has_packet_limit: false,
         }
     }
 }

@@ -252,6 +252,9 @@ impl Terminal {
             .keep_alive(KEEP_ALIVE_S)
             .with(property::four(id::SESSION_EXPIRY, expiry_s))
             .with(property::two(id::RECEIVE_MAXIMUM, self.kind.window));
+        if self.kind.has_packet_limit {
+            connect = connect.with(property::four(id::MAXIMUM_PACKET_SIZE, message::PACKET_LEN_MAX as u32));
+        }
         if self.kind.has_metadata {
             connect = connect.with(property::user(message::METADATA, "1"));
         }

@@ -155,6 +155,7 @@ impl Session {
         let retain = topic.is_none();
         let topic = topic.map_or_else(|| format!("state/{}", message::name(self.terminal)), str::to_owned);
         wire.cx.oracle.publishing(wire.cx.time.now(), key, wire.conn, &topic, qos, retain);
+        wire.cx.oracle.padded(key, padding);
         let payload = message::payload(key, padding);
         let publish = build::Publish { retain, payload, ..build::Publish::new(&topic, "") }
             .qos(qos as u8, self.next_id());
@@ -252,6 +253,9 @@ impl Session {
                 .oracle
                 .fail("I3", format!("a terminal received a message that nobody sent: {publish:?}"));
         };
+        if self.kind.has_packet_limit && publish.payload.len() > message::PACKET_LEN_MAX {
+            wire.cx.oracle.fail("MQTT", format!("{key:?} exceeds the Maximum Packet Size"));
+        }
         self.notifications.show(publish);
         match (publish.qos == 2).then(|| self.received.insert(publish.id, key)).flatten() {
             None => wire.cx.oracle.received(wire.conn, key, publish, handed),
