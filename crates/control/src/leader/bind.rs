@@ -134,6 +134,7 @@ impl Binder<'_> {
         let edge = will_held_at.and_then(|node| self.roster.edges.get(node));
         edge.is_some_and(|edge| edge.will_report_ends(self.cx.now))
             || (self.roster.is_bound(no) && !self.shares.held_exclusively(self.cx, no).is_empty())
+            || self.shares.may_begin_exchange(self.cx, self.roster, no)
     }
 
     /// Why the connection may not be. Asked again when it is bound: much may have happened meanwhile.

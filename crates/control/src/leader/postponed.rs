@@ -2,7 +2,8 @@
 //!
 //! A Bind waits until that end is logged if the connection has a will, or holds QoS 2 messages of a share that its session
 //! does not record. Only its edge knows whether a DISCONNECT has discarded the will, and which messages were written. If the
-//! edge is unreachable, the wait ends when it resumes or is declared dead.
+//! edge is unreachable, the wait ends when it resumes or is declared dead. While its edge is linked, any member of a share
+//! with QoS 2 is awaited too, because it may still begin an exchange.
 //!
 //! A Bind also waits while the terminal's last edge is being [restored](super::resume), because that edge sends its
 //! receipts and responds to a takeover only afterwards.

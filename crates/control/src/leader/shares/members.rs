@@ -357,6 +357,21 @@ impl Shares {
         if is_unrecorded { with_qos_2(cx, held) } else { Vec::new() }
     }
 
+    /// Returns whether a member's connection may still begin a QoS 2 exchange for a share. Its edge then writes the push
+    /// as soon as it gets `Committed`, which can overtake the order to close the connection.
+    pub(in crate::leader) fn may_begin_exchange(
+        &self,
+        cx: &Context,
+        roster: &Roster,
+        member: TerminalNo,
+    ) -> bool {
+        self.turns.is_member(member)
+            && cx.tables.level() >= Level::V0_4
+            && roster.link_speaking(member, Level::V0_4).is_some()
+            && (!self.turns.held_with_qos_2(member).is_empty()
+                || cx.tables.memberships(member).into_iter().any(|(_, granted)| granted == Qos::ExactlyOnce))
+    }
+
     /// Called when no edge will report what was written to these terminals. What they hold exclusively goes to no other
     /// member ([MQTT-4.8.2-5]).
     pub(in crate::leader) fn members_lost(&mut self, cx: &Context, terminals: &TerminalSet) {

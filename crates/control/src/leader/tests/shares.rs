@@ -1,6 +1,7 @@
 //! Tests delivery to shared subscriptions.
 
 mod begins;
+mod ends;
 mod resume;
 mod windows;
 

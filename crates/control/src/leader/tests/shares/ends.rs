@@ -1,0 +1,41 @@
+//! Tests what becomes of the pushes that a member holds when its connection ends, at level 9.
+
+use super::*;
+
+/// Returns a share with one member on each of two edges. The first has been given the push.
+fn assigned(is_persistent: bool, qos: Qos) -> (World, TerminalNo, PushId, Client, Client) {
+    let mut w = World::new();
+    w.apply(CommandBody::Raise { level: Level::V0_4, settings: ClusterSettings::default() });
+    let (a, b) = (w.link_edge(1), w.link_edge(2));
+    let binds = match is_persistent {
+        true => vec![(a, w.lasting("m-1")), (b, w.lasting("m-2"))],
+        false => vec![(a, w.bind("m-1")), (b, w.bind("m-2"))],
+    };
+    let (share, mut clients) = members(&mut w, binds, qos);
+    let message = published("news", qos);
+    w.apply(CommandBody::AcceptPush(AcceptPush { message, ttl_ms: 60_000, ..accept(Audience::Topic, qos) }));
+    let push = w.tables.applied().last_push;
+    assert_eq!(w.leader.shares.holder(share, push), Some(clients[0].no()));
+    (w, share, push, clients.remove(0), clients.remove(0))
+}
+
+/// Lets time pass while these links stay open.
+fn pass_seconds(w: &mut World, seconds: u64, links: &[LinkId]) {
+    for nonce in 0..seconds {
+        for link in links {
+            w.event(Event::Control(*link, EdgeControl::Heartbeat { nonce, stats: Stats::default() }));
+        }
+        w.pass(1_000);
+    }
+}
+
+#[test]
+fn a_persistent_member_with_qos_2_is_replaced_only_after_its_linked_edge_has_reported_the_end() {
+    let (mut w, share, push, first, second) = assigned(true, Qos::ExactlyOnce);
+    w.request(second.link, SessionRequestBody::Bind(w.lasting("m-1")));
+    pass_seconds(&mut w, 5, &[first.link, second.link]);
+    assert!(w.bound(second.link).is_none());
+    assert_eq!(w.leader.shares.holder(share, push), Some(first.no()));
+    w.unbind(&first, 60);
+    assert!(w.bound(second.link).is_some());
+}
