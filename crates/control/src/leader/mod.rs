@@ -624,8 +624,8 @@ impl Leader {
     }
 
     fn unbinder(&mut self) -> Unbinder<'_> {
-        let Self { cx, binds, roster, shares, .. } = self;
-        Unbinder { cx, binds, roster, shares }
+        let Self { cx, binds, roster, handed, shares, .. } = self;
+        Unbinder { cx, binds, roster, handed, shares }
     }
 
     fn dispatcher(&mut self) -> Dispatcher<'_> {

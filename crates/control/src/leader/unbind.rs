@@ -2,17 +2,17 @@
 //! changes the binding of a client that is registered while connected.
 
 use cluster_proto::{
-    AppId, Epoch, TerminalId, TerminalNo,
+    AppId, Epoch, TerminalId, TerminalNo, TerminalSet,
     command::Holder,
     link::{Registered, SessionReplyBody, Unbind, UnbindReason},
 };
-use fabric_core::link::{Binding, Who};
+use fabric_core::link::{Binding, Handed, Who};
 use raft_store::{Command, CommandBody};
 use tables::{SessionRecord, effect::NewlyRegistered};
 
 use super::{
     bind_queue::BindQueue, context::Context, edges::Edge, event::LinkId, output::Waiting, owners,
-    roster::Roster, shares::Shares,
+    roster::Roster, shares::Shares, unreported::Unreported,
 };
 
 /// So many terminals of deleted apps are disconnected in one tick.
@@ -23,6 +23,7 @@ pub(super) struct Unbinder<'a> {
     pub(super) cx: &'a mut Context,
     pub(super) binds: &'a BindQueue,
     pub(super) roster: &'a mut Roster,
+    pub(super) handed: &'a Handed,
     pub(super) shares: &'a mut Shares,
 }
 
@@ -128,7 +129,10 @@ impl Unbinder<'_> {
             self.cx.out.close(link);
         }
         if let Some(no) = self.roster.unbind(who, binding) {
-            // Its edge has not returned the unwritten pushes yet.
+            // Its edge may write what it holds for shares until the order arrives, and has not returned the rest yet.
+            let held = self.shares.held_by_any(&TerminalSet::one(no)).collect();
+            let Self { cx, roster, handed, shares, .. } = self;
+            Unreported { cx, roster, handed, shares }.record_exactly(held);
             self.shares.member_closing(self.cx, no);
             self.shares.member_disconnected(self.cx.now, no, binding.edge, false);
         }

@@ -30,6 +30,14 @@ fn pass_seconds(w: &mut World, seconds: u64, links: &[LinkId]) {
 }
 
 #[test]
+fn a_push_that_is_recalled_before_a_deleted_members_edge_has_reported_is_sent() {
+    let (mut w, share, push, first, _) = assigned(false, Qos::AtLeastOnce);
+    w.event(Event::Deleted(APP, vec![(first.no(), terminal("m-1"))]));
+    w.event(Event::Ask(Question::Cancel(APP, push, None, oneshot::channel().0)));
+    assert!(w.state_has(push, State::Sent, share));
+}
+
+#[test]
 fn a_persistent_member_with_qos_2_is_replaced_only_after_its_linked_edge_has_reported_the_end() {
     let (mut w, share, push, first, second) = assigned(true, Qos::ExactlyOnce);
     w.request(second.link, SessionRequestBody::Bind(w.lasting("m-1")));
