@@ -90,6 +90,10 @@ impl Unbinder<'_> {
     pub(super) fn registered(&mut self, app: AppId, terminals: Vec<NewlyRegistered>) {
         for NewlyRegistered { id, no, former } in terminals {
             let Some((who, binding)) = self.roster.binding_of(app, &id, former) else { continue };
+            if self.is_reused(&who, app, &id) {
+                // The binding may be the next holder's. The edges resume, and report each connection by name.
+                return self.roster.edges.close_all(&mut self.cx.out);
+            }
             if former.is_some() {
                 self.send_off(&who, Some(&id), binding, UnbindReason::Kicked);
             } else if let Some(link) = self.roster.edges.link(binding.edge) {
@@ -98,6 +102,13 @@ impl Unbinder<'_> {
                 announce_number(self.cx, link, (app, id), binding.epoch, no);
             }
         }
+    }
+
+    /// Returns whether a client's former number has gone to another client, or to a share.
+    fn is_reused(&self, who: &Who, app: AppId, id: &TerminalId) -> bool {
+        let Who::Numbered(no) = who else { return false };
+        let holder = self.cx.tables.holders(&[*no]).pop().flatten();
+        holder.is_some_and(|(other_app, other)| other_app != app || other != *id)
     }
 
     /// Disconnects some terminals of each deleted app. Only then is the app removed from the tables.

@@ -78,6 +78,25 @@ fn a_late_hint_does_not_disconnect_the_next_client_with_a_temporary_number() {
 }
 
 #[test]
+fn a_hint_that_is_later_than_the_reuse_of_its_number_unbinds_only_the_registered_client() {
+    let (mut w, link) = with_edge();
+    let other_link = w.link_edge(2);
+    let first = w.connect(link, w.lasting("tv-1"));
+    let (_, hints) = w.commit_unseen(Command::own(registration(&["tv-1"])));
+    w.apply(CommandBody::PurgePushes { settled_before_ms: 0, limit: 10 });
+    let second = w.connect(other_link, w.lasting("tv-2"));
+    assert_eq!(first.no(), second.no());
+    w.hint(hints);
+    w.run();
+    assert!(w.leader.roster.is_bound(second.no()));
+
+    let link = w.relink(1, vec![first.report(PushId(0), false)], Vec::new());
+    let (terminal, epoch, reason) = (first.id, first.bound.epoch, UnbindReason::TakenOver);
+    assert!(controls(&w.take(link)).contains(&LeaderControl::Unbind { terminal, app: APP, epoch, reason }));
+    assert!(w.leader.roster.is_bound_at(second.no(), NodeId(2)));
+}
+
+#[test]
 fn a_client_with_a_session_is_disconnected() {
     let (mut w, link) = with_edge();
     let client = w.connect(link, w.lasting("tv-1"));
