@@ -73,6 +73,10 @@ impl<T: Transport> Shard<T> {
             }
             ToShard::Close(conn, cause) => {
                 if self.connection(conn.slot, conn.serial).is_some() {
+                    // Not after a revocation or deletion, which must stop the messages before the DISCONNECT too.
+                    if cause == CloseCause::Unbound(UnbindReason::Kicked) {
+                        self.handle_waiting_disconnect(conn.slot);
+                    }
                     self.with_session(conn.slot, |session, _, out| session.close(cause, out));
                 }
             }

@@ -1,4 +1,4 @@
-//! Reads the last packets of a connection that is taken over or redirected, because they may end in a DISCONNECT that
+//! Reads the last packets of a connection that is taken over, kicked or redirected, because they may end in a DISCONNECT that
 //! discards its will.
 
 use cluster_proto::link::UnbindReason;
@@ -13,8 +13,8 @@ use super::{
 const LAST_READS_MAX: u8 = u8::MAX;
 
 impl<T: Transport> Shard<T> {
-    /// Handles the waiting packets of a connection that is about to be redirected, if a DISCONNECT is among them. A terminal
-    /// that has sent none repeats its unanswered messages elsewhere, so handling those would only duplicate them.
+    /// Handles the waiting packets of a connection that is about to be kicked or redirected, if a DISCONNECT is among them.
+    /// A terminal that has sent none repeats its unanswered messages, so handling those would only duplicate them.
     pub(super) fn handle_waiting_disconnect(&mut self, slot: u32) {
         let is_live = self.connections.get(slot as usize).is_some_and(|it| it.session.is_live());
         if !is_live || self.read_ahead(slot, |bytes| has_disconnect(bytes)) != Some(true) {

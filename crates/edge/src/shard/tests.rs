@@ -10,7 +10,7 @@ use cluster_proto::{
     AppId, EdgeMs, Epoch, Level, Message, MessageProperties, NodeId, PushHead, PushId, PushKind, Qos,
     TerminalNo, TerminalSet,
     limits::MQTT_PACKET_LEN_MAX,
-    link::{Bound, WillFate},
+    link::{Bound, UnbindReason, WillFate},
 };
 use fabric_core::mqtt::{CloseCause, Reason, SessionConfig};
 use rand::SeedableRng as _;
@@ -119,6 +119,20 @@ async fn a_disconnect_that_came_before_a_failed_write_discards_the_will() {
     assert_eq!(closed(&mut shard).map(|part| part.will), Some(WillFate::Discard));
     serve(&mut shard, slot);
     assert!(shard.connections.get(slot as usize).is_none(), "read to its end");
+}
+
+#[tokio::test]
+async fn an_unread_disconnect_discards_the_will_at_a_kick_but_not_at_a_deletion() {
+    for (reason, will) in
+        [(UnbindReason::Kicked, WillFate::Discard), (UnbindReason::Deleted, WillFate::Publish)]
+    {
+        let mut shard = shard(Limits::default());
+        let (_client, slot) = join(&mut shard).await;
+        shard.connections[slot as usize].unread = Some(Box::new(BytesMut::from(&b"\xe0\x00"[..])));
+        let conn = shard.conn_id(slot).expect("a connection");
+        shard.handle(ToShard::Close(conn, CloseCause::Unbound(reason)));
+        assert_eq!(closed(&mut shard).map(|part| part.will), Some(will));
+    }
 }
 
 #[tokio::test]
