@@ -2,7 +2,7 @@
 //! changes the binding of a client that is registered while connected.
 
 use cluster_proto::{
-    AppId, Epoch, TerminalId, TerminalNo, TerminalSet,
+    AppId, Epoch, Level, TerminalId, TerminalNo, TerminalSet,
     command::Holder,
     link::{Registered, SessionReplyBody, Unbind, UnbindReason},
 };
@@ -11,8 +11,8 @@ use raft_store::{Command, CommandBody};
 use tables::{SessionRecord, effect::NewlyRegistered};
 
 use super::{
-    bind_queue::BindQueue, context::Context, edges::Edge, event::LinkId, output::Waiting, owners,
-    roster::Roster, shares::Shares, unreported::Unreported,
+    bind_queue::BindQueue, context::Context, event::LinkId, output::Waiting, owners, roster::Roster,
+    shares::Shares, unreported::Unreported,
 };
 
 /// So many terminals of deleted apps are disconnected in one tick.
@@ -32,7 +32,9 @@ impl Unbinder<'_> {
     /// `is_under_way`: a session of the terminal may be on its way into the tables.
     pub(super) fn unbind(&mut self, link: LinkId, request: u64, unbind: Unbind, is_under_way: bool) {
         let Unbind { app, terminal, epoch, bind_no, session_expiry_s, will, unacknowledged } = unbind;
-        let Some((edge, &Edge { incarnation, .. })) = self.roster.edges.on(link) else { return };
+        let Some((edge, state)) = self.roster.edges.on(link) else { return };
+        let incarnation = state.incarnation;
+        let follows_receipts = state.speaks(Level::V0_4) && self.cx.tables.level() >= Level::V0_4;
         self.roster.end_replaced(edge, app, &terminal);
         let tables = &self.cx.tables;
         let no = tables.terminal_no(app, &terminal);
@@ -40,8 +42,10 @@ impl Unbinder<'_> {
             && binding.epoch == epoch
         {
             self.roster.note_departure(&terminal, binding);
-            if let Some(no) = self.roster.unbind(&who, binding) {
-                self.shares.member_disconnected(self.cx.now, no, edge, session_expiry_s == 0);
+            match self.roster.unbind(&who, binding) {
+                Some(no) if follows_receipts => self.shares.member_gone(no),
+                Some(no) => self.shares.member_disconnected(self.cx.now, no, edge, session_expiry_s == 0),
+                None => {}
             }
         }
         let session = no.and_then(|no| tables.session(no));

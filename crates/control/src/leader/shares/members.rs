@@ -1,7 +1,10 @@
 //! Follows the members of shares as they join, leave and reconnect, and decides what becomes of the pushes that they hold.
 //!
-//! After a member disconnects, the leader waits 400 ms for the receipts that follow `Unbind`: those of an edge of 0.2.0,
-//! and those of pushes that were still on their way. Its pushes then go to another member, first and in order.
+//! The pushes of a member that disconnects go to another member, first and in order. From level 9, that happens at its
+//! `Unbind`, which follows the receipts for all that it was written. No later connection takes a push that was still on its
+//! way, because that arrives before the page that makes the connection live.
+//!
+//! Below level 9, and if the leader ends the binding itself, it first waits 400 ms for the last receipts.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -47,3 +47,14 @@ fn a_persistent_member_with_qos_2_is_replaced_only_after_its_linked_edge_has_rep
     w.unbind(&first, 60);
     assert!(w.bound(second.link).is_some());
 }
+
+#[test]
+fn a_qos_2_push_that_was_on_its_way_to_a_member_goes_to_another_at_the_unbind() {
+    let (mut w, share, push, first, second) = assigned(false, Qos::ExactlyOnce);
+    w.unbind(&first, 0);
+    assert_eq!(given(&mut w, &second), [(push, true)]);
+    pass_seconds(&mut w, 1, &[first.link, second.link]);
+    w.give_back(first.link, push, share);
+    assert!(w.state_has(push, State::Pending, share));
+    assert_eq!(w.leader.shares.holder(share, push), Some(second.no()));
+}
