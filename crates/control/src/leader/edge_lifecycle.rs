@@ -70,6 +70,7 @@ impl Leader {
 
     fn record_loss(&mut self, node: NodeId) {
         self.unreported().of_lost_edge(node);
+        self.shares.receipts_lost(&self.cx, node);
         if let Some(terminals) = self.roster.by_edge().get(&node) {
             self.shares.members_lost(&self.cx, &terminals.bound);
         }

@@ -448,6 +448,7 @@ pub(super) fn receipts(
     let Some(origin) = origin(&roster.edges, link, Lane::Receipts, receipts.seq) else { return };
     drops::screen(cx, roster, withheld, origin.edge, &mut receipts.items);
     cx.timings.heard(cx.now.wall_ms, &receipts.items);
+    shares.note_unacknowledged(cx, origin.edge, &receipts.items);
     let mut items = receipts.items.clone();
     // The push stays pending, and the terminal's next connection may be handed it before this commit.
     receipts.items.retain(|item| item.outcome != Outcome::Unacknowledged);

@@ -19,7 +19,8 @@ use crate::leader::{context::Context, edges::Edge, event::Now, roster::Roster};
 
 /// An ended connection keeps what it holds for so long: its last receipts travel on another stream than its end.
 const LEAVING_MS: u64 = 400;
-/// The longest wait for a receipt that an edge has reported in its Resume, if no member is known for it.
+/// The longest wait for a receipt that an edge has reported in its Resume, if no member is known for it. From
+/// level 9, the wait begins only with a receipt that does not settle the push.
 const REPORTED_RECEIPT_MS: u64 = 10_000;
 
 /// The connection of a member ended: what it holds stays with it until its last receipts have had time to come.
@@ -38,6 +39,8 @@ pub(super) enum InPlace {
     Reconnected(Leaving),
     /// An edge has reported a receipt in its Resume, and this leader never knew the member.
     ReportedReceipt { until_ms: u64 },
+    /// The same from level 9. The wait ends with the receipt, or when this edge resumes again or is lost.
+    ReceiptFrom(NodeId),
     /// The leader has closed the member's connection, which may have been written the push with QoS 2.
     Closing { until_ms: u64 },
 }
@@ -47,6 +50,7 @@ impl InPlace {
         match self {
             Self::Reconnected(leaving) => leaving.at_ms,
             Self::ReportedReceipt { until_ms } | Self::Closing { until_ms } => until_ms,
+            Self::ReceiptFrom(_) => u64::MAX,
         }
     }
 }
@@ -225,6 +229,9 @@ impl Shares {
         for member in &members {
             self.turns.has_only(*member, |push, share| told.contains(&(push, share)));
         }
+        for (push, share) in self.take_awaited_from(node) {
+            self.turns.give_back(share, push);
+        }
         let mut conflicts = Vec::new();
         for &(held, assignment) in reported {
             match self.claim(cx, handed, held.share, held.push, held.member, false) {
@@ -233,13 +240,22 @@ impl Shares {
             }
             told.remove(&(held.push, held.share));
         }
+        // Such an edge also has a receipt for a push that stays pending, so no member must be guessed as its holder.
+        let reports_writes = cx.tables.level() >= Level::V0_4
+            && roster.edges.get(node).is_some_and(|edge| edge.speaks(Level::V0_4));
+        let until_ms = cx.now.mono_ms + REPORTED_RECEIPT_MS;
         for (push, share) in told {
             // Whoever is to answer: until then nobody else gets it.
             let member = members.iter().find(|no| self.turns.shares_of(**no).contains(&share));
             if self.turns.holder(share, push).is_none() {
                 match member {
+                    _ if reports_writes => {
+                        self.await_receipt(cx, handed, share, push, InPlace::ReceiptFrom(node))
+                    }
                     Some(member) => drop(self.claim(cx, handed, share, push, *member, false)),
-                    None => self.await_receipt(cx, handed, share, push),
+                    None => {
+                        self.await_receipt(cx, handed, share, push, InPlace::ReportedReceipt { until_ms })
+                    }
                 }
             }
             if self.turns.holder(share, push).is_some_and(|holder| members.contains(&holder)) {
@@ -251,12 +267,63 @@ impl Shares {
     }
 
     /// Lets the share hold a push until the receipt of a member that has since unsubscribed or disconnected is committed.
-    fn await_receipt(&mut self, cx: &Context, handed: &mut Handed, share: TerminalNo, push: PushId) {
+    fn await_receipt(
+        &mut self,
+        cx: &Context,
+        handed: &mut Handed,
+        share: TerminalNo,
+        push: PushId,
+        reason: InPlace,
+    ) {
         // A push whose exchange has begun stays with that member anyway.
         if cx.tables.begun_by(push, share).is_none() {
             self.claim(cx, handed, share, push, share, false);
-            let until_ms = cx.now.mono_ms + REPORTED_RECEIPT_MS;
-            self.held_in_place.insert((push, share), InPlace::ReportedReceipt { until_ms });
+            self.held_in_place.insert((push, share), reason);
+        }
+    }
+
+    /// Ends the waits for an edge's receipts, and returns the pushes that are still held for them, each with its share.
+    fn take_awaited_from(&mut self, node: NodeId) -> Vec<(PushId, TerminalNo)> {
+        let ended = self
+            .held_in_place
+            .extract_if(.., |_, it| matches!(it, InPlace::ReceiptFrom(edge) if *edge == node));
+        ended
+            .map(|(key, _)| key)
+            .filter(|(push, share)| self.turns.holder(*share, *push) == Some(*share))
+            .collect()
+    }
+
+    /// Ends the wait for the reported receipts that leave their pushes pending, so that other members get those.
+    pub(in crate::leader) fn note_unacknowledged(&mut self, cx: &Context, node: NodeId, items: &[Receipt]) {
+        if self.held_in_place.is_empty() {
+            return;
+        }
+        for of_push in items.chunk_by(|one, other| one.push == other.push) {
+            let Some(item) = of_push.iter().find(|it| it.outcome == Outcome::Unacknowledged) else {
+                continue;
+            };
+            let shares = &item.terminals & self.turns.numbers();
+            for share in shares.iter() {
+                let is_settled =
+                    of_push.iter().any(|it| it.outcome.state().is_some() && it.terminals.contains(share));
+                if let Some(reason) = self.held_in_place.get_mut(&(item.push, share))
+                    && matches!(reason, InPlace::ReceiptFrom(edge) if *edge == node)
+                    && !is_settled
+                {
+                    // With QoS 2, a receipt that settles the push may begin the next batch.
+                    let wait_ms = if has_qos_2(cx, item.push) { REPORTED_RECEIPT_MS } else { 0 };
+                    *reason = InPlace::ReportedReceipt { until_ms: cx.now.mono_ms + wait_ms };
+                }
+            }
+        }
+    }
+
+    /// Called when the receipts that an edge has reported will never come. A QoS 2 push goes to no other member.
+    pub(in crate::leader) fn receipts_lost(&mut self, cx: &Context, node: NodeId) {
+        let awaited = self.take_awaited_from(node);
+        self.settle_as_sent(cx, with_qos_2(cx, awaited.clone()));
+        for (push, share) in awaited {
+            self.turns.give_back(share, push);
         }
     }
 
@@ -265,7 +332,7 @@ impl Shares {
         self.turns.holder(share, push) == Some(share)
             && matches!(
                 self.held_in_place.get(&(push, share)),
-                Some(InPlace::ReportedReceipt { .. } | InPlace::Closing { .. })
+                Some(InPlace::ReportedReceipt { .. } | InPlace::ReceiptFrom(_) | InPlace::Closing { .. })
             )
     }
 
@@ -307,6 +374,7 @@ impl Shares {
             self.settle_written(cx, roster, leaving, self.turns.held_with_qos_2(no));
             self.turns.gone(no);
         }
+        self.held_in_place.retain(|(push, share), _| self.turns.holder(*share, *push) == Some(*share));
         let over: Vec<_> =
             self.held_in_place.extract_if(.., |_, it| it.until_ms() <= cx.now.mono_ms).collect();
         for ((push, share), reason) in over {
@@ -316,7 +384,7 @@ impl Shares {
                         self.settle_written(cx, roster, leaving, vec![(push, share)])
                     }
                     InPlace::Closing { .. } => self.settle_as_sent(cx, vec![(push, share)]),
-                    InPlace::ReportedReceipt { .. } => {}
+                    InPlace::ReportedReceipt { .. } | InPlace::ReceiptFrom(_) => {}
                 }
                 self.turns.give_back(share, push);
             }
@@ -480,6 +548,10 @@ fn receipts(cx: &Context, held: Vec<(PushId, TerminalNo)>, outcome: Outcome) -> 
 }
 
 fn with_qos_2(cx: &Context, mut held: Vec<(PushId, TerminalNo)>) -> Vec<(PushId, TerminalNo)> {
-    held.retain(|(push, _)| cx.tables.push(*push).is_some_and(|it| it.message.qos == Qos::ExactlyOnce));
+    held.retain(|(push, _)| has_qos_2(cx, *push));
     held
+}
+
+fn has_qos_2(cx: &Context, push: PushId) -> bool {
+    cx.tables.push(push).is_some_and(|it| it.message.qos == Qos::ExactlyOnce)
 }

@@ -58,3 +58,36 @@ fn a_qos_2_push_that_was_on_its_way_to_a_member_goes_to_another_at_the_unbind() 
     assert!(w.state_has(push, State::Pending, share));
     assert_eq!(w.leader.shares.holder(share, push), Some(second.no()));
 }
+
+/// Resumes the first edge without its member, and with an uncommitted receipt for the push.
+fn resume_with_receipt(w: &mut World, push: PushId, share: TerminalNo) -> LinkId {
+    let link = LinkId(177);
+    w.hello(link, 1);
+    w.event(Event::Control(link, EdgeControl::InFlight(vec![(push, TerminalSet::one(share))])));
+    w.event(Event::Control(link, EdgeControl::ResumeDone));
+    link
+}
+
+#[test]
+fn a_qos_2_push_with_a_reported_receipt_goes_to_nobody_else_even_if_that_never_comes() {
+    let (mut w, share, push, first, second) = assigned(false, Qos::ExactlyOnce);
+    w.event(Event::LinkClosed(first.link));
+    let link = resume_with_receipt(&mut w, push, share);
+    pass_seconds(&mut w, 12, &[link, second.link]);
+    assert!(w.state_has(push, State::Pending, share));
+    w.event(Event::LinkClosed(link));
+    pass_seconds(&mut w, EDGE_LOST_MS / 1_000 + 2, &[second.link]);
+    assert!(w.state_has(push, State::Sent, share));
+    assert_eq!(given(&mut w, &second), []);
+}
+
+#[test]
+fn a_reported_receipt_that_leaves_a_qos_1_push_unacknowledged_returns_it() {
+    let (mut w, share, push, first, second) = assigned(false, Qos::AtLeastOnce);
+    w.event(Event::LinkClosed(first.link));
+    let link = resume_with_receipt(&mut w, push, share);
+    assert_eq!(given(&mut w, &second), []);
+    w.answer(link, push, share, Outcome::Unacknowledged);
+    w.pass(TICK_MS);
+    assert_eq!(given(&mut w, &second), [(push, true)]);
+}
