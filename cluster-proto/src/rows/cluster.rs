@@ -111,3 +111,8 @@ pub struct RefusalsRow(pub Vec<(u64, BundleResults)>);
 /// A bit for each of 2,048 consecutive terminal numbers, set while the terminal counts as connected.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConnectedRow(pub [u64; 32]);
+
+impl ConnectedRow {
+    /// The number of terminals in one row.
+    pub const LEN: u32 = 8 * size_of::<Self>() as u32;
+}

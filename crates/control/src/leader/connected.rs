@@ -16,8 +16,6 @@ use super::{
 const ROWS_MAX: usize = 1_024;
 /// The same for terminals. Each costs apply one bit, and the leader a few lookups.
 const CHANGES_MAX: usize = 32 * 1_024;
-/// The terminals of one row.
-const ROW_LEN: u32 = 8 * size_of::<ConnectedRow>() as u32;
 
 #[derive(Debug)]
 pub(super) struct Connected {
@@ -160,7 +158,7 @@ impl Connected {
 fn take_some(terminals: &mut TerminalSet) -> TerminalSet {
     let (mut rows, mut last_row) = (0, None);
     let fits = |no: &TerminalNo| {
-        let row = no.0 / ROW_LEN;
+        let row = no.0 / ConnectedRow::LEN;
         rows += usize::from(last_row.replace(row) != Some(row));
         rows <= ROWS_MAX
     };
@@ -175,7 +173,7 @@ mod tests {
 
     #[test]
     fn a_command_takes_many_neighbouring_terminals_but_few_rows() {
-        for (step, expected) in [(1, CHANGES_MAX as u64), (ROW_LEN, ROWS_MAX as u64)] {
+        for (step, expected) in [(1, CHANGES_MAX as u64), (ConnectedRow::LEN, ROWS_MAX as u64)] {
             let mut left: TerminalSet = (0..40_000).map(|n| TerminalNo(n * step)).collect();
             assert_eq!(take_some(&mut left).len(), expected);
             assert_eq!(left.len(), 40_000 - expected);

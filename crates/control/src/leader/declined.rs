@@ -2,7 +2,7 @@
 //!
 //! They are found when the terminal pulls or fetches them, so an opt-out does not have to read anybody's pending pushes.
 //! Those that are in flight are withdrawn from the edge, and dropped unless it has written them. An edge without a link
-//! writes nothing, and is told when it resumes.
+//! writes nothing, and gets the withdrawal when it resumes.
 
 use std::collections::BTreeMap;
 

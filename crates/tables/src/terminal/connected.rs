@@ -17,8 +17,6 @@ use crate::{
     },
 };
 
-const ROW_LEN: u32 = 8 * size_of::<ConnectedRow>() as u32;
-
 impl Tables {
     /// Returns all terminals that count as connected.
     pub fn connected(&self) -> TerminalSet {
@@ -43,7 +41,7 @@ pub(crate) fn record(
         for first in rows(&terminals) {
             let key = keys::connected(TerminalNo(first));
             let mut row = txn.read::<ConnectedRow>(&key)?.unwrap_or_default();
-            for offset in terminals.range(first..=first + (ROW_LEN - 1)).map(|no| no - first) {
+            for offset in terminals.range(first..=first + (ConnectedRow::LEN - 1)).map(|no| no - first) {
                 let (word, bit) = (&mut row.0[offset as usize / 64], 1 << (offset % 64));
                 *word = if is_connected { *word | bit } else { *word & !bit };
             }
@@ -87,8 +85,8 @@ pub(crate) fn rows_of(terminals: &TerminalSet) -> u64 {
 
 /// Returns the first number of each row that holds any of `terminals`.
 fn rows(terminals: &RoaringBitmap) -> impl Iterator<Item = u32> {
-    let row_from = |from: u32| terminals.range(from..).next().map(|no| no - no % ROW_LEN);
-    std::iter::successors(row_from(0), move |first| row_from(first.checked_add(ROW_LEN)?))
+    let row_from = |from: u32| terminals.range(from..).next().map(|no| no - no % ConnectedRow::LEN);
+    std::iter::successors(row_from(0), move |first| row_from(first.checked_add(ConnectedRow::LEN)?))
 }
 
 fn members(first: u32, row: &ConnectedRow) -> RoaringBitmap {
