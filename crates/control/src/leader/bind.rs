@@ -174,6 +174,22 @@ impl Binder<'_> {
         (!edge.told || self.take_over(*app, terminal, old)).then_some(old)
     }
 
+    /// Closes the connections of a resuming edge whose sessions are being opened for others. The orders must precede
+    /// `Resumed`: apply ignores the `Begin` of such a connection, which would still write the push at `Committed`.
+    pub(super) fn close_replaced(&mut self, edge: NodeId) {
+        if self.cx.tables.level() < Level::V0_4 {
+            return;
+        }
+        for ((app, terminal), job) in self.queue.all_opening() {
+            let old = self
+                .bound_while_opening(job)
+                .or_else(|| self.roster.bound_as(&self.cx.tables, *app, terminal));
+            if let Some((_, old)) = old.filter(|(_, old)| old.edge == edge) {
+                self.roster.ask_to_unbind(&mut self.cx.out, *app, terminal, old, UnbindReason::TakenOver);
+            }
+        }
+    }
+
     /// Asks an edge that has resumed for what was awaited of it before.
     pub(super) fn edge_resumed(&mut self, edge: NodeId) {
         for ((app, terminal), epoch) in self.queue.taking_over_from(edge) {

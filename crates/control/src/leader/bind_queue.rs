@@ -139,6 +139,11 @@ impl BindQueue {
         self.jobs.get(key).is_some_and(|job| matches!(job.stage, Stage::Opening(_)))
     }
 
+    /// Returns the Binds whose sessions are being committed.
+    pub(super) fn all_opening(&self) -> impl Iterator<Item = (&Key, &Job)> {
+        self.jobs.iter().filter(|(_, job)| matches!(job.stage, Stage::Opening(_)))
+    }
+
     /// Returns the Bind if it may begin; otherwise it waits behind the one under way.
     pub(super) fn line_up(&mut self, out: &mut Output, key: &Key, asked: Asked) -> Option<Asked> {
         let Some(job) = self.jobs.get_mut(key) else { return Some(asked) };

@@ -260,6 +260,8 @@ impl Leader {
         shares.members_reachable(roster, node);
         let conflicts = shares.restore(cx, roster, handed, node, &of_shares, &resume.shared);
         missed.withdraw(&mut cx.out, &roster.edges, link);
+        self.binder().close_replaced(node);
+        let Self { cx, roster, .. } = self;
         cx.out.control(link, LeaderControl::Resumed);
         if !behind.is_empty() {
             cx.out.deliver(link, Deliver::Behind(behind));

@@ -49,6 +49,23 @@ fn a_persistent_member_with_qos_2_is_replaced_only_after_its_linked_edge_has_rep
 }
 
 #[test]
+fn an_edge_that_resumes_during_a_takeover_closes_the_old_connection_before_it_is_live() {
+    let (mut w, _, _, first, second) = assigned(true, Qos::ExactlyOnce);
+    w.event(Event::LinkClosed(first.link));
+    w.commits = false;
+    w.request(second.link, SessionRequestBody::Bind(w.lasting("m-1")));
+    while !w.leader.binds.is_opening(&(APP, terminal("m-1"))) {
+        w.commit_held();
+    }
+    let link = w.relink(1, vec![first.report(PushId(0), true)], Vec::new());
+    let (terminal, epoch, reason) = (first.id, first.bound.epoch, UnbindReason::TakenOver);
+    let frames = controls(&w.take(link));
+    let mut before = frames.iter().take_while(|frame| **frame != LeaderControl::Resumed);
+    let order = LeaderControl::Unbind { terminal, app: APP, epoch, reason };
+    assert!(before.any(|frame| *frame == order));
+}
+
+#[test]
 fn a_qos_2_push_that_was_on_its_way_to_a_member_goes_to_another_at_the_unbind() {
     let (mut w, share, push, first, second) = assigned(false, Qos::ExactlyOnce);
     w.unbind(&first, 0);
