@@ -178,7 +178,7 @@ impl Leader {
             }
         }
         for no in replaced.into_iter().filter(|no| !self.roster.is_bound(*no)) {
-            self.shares.member_gone(no);
+            self.shares.member_not_restored(&self.cx, &self.roster, edge.node, no);
         }
         self.dispatch.quiet.rewind(&mut self.cx, &mut self.roster, &mut self.shares, &to_rewind);
     }
@@ -250,8 +250,12 @@ impl Leader {
         let ended = with_pushes - here.unwrap_or(&TerminalSet::new()) - &cx.tables.share_numbers();
         // The rest was reported for a receipt, or for a member whose connection was not restored.
         let mut unheld = of_shares.clone();
-        for (held, _) in resume.shared.iter().filter(|(held, _)| roster.is_bound_at(held.member, node)) {
-            unheld.entry(held.push).and_modify(|shares| _ = shares.remove(held.share));
+        for (held, _) in &resume.shared {
+            if roster.is_bound_at(held.member, node) {
+                unheld.entry(held.push).and_modify(|shares| _ = shares.remove(held.share));
+            } else {
+                unheld.entry(held.push).or_default().insert(held.share);
+            }
         }
         let mut unreported = Unreported { cx, roster, handed, shares };
         unreported.of_ended(&ended);

@@ -204,6 +204,24 @@ impl Shares {
         self.refresh_member(cx, roster, handed, no);
     }
 
+    /// Called when a resuming edge is told to close a member's connection. What the member holds exclusively goes to nobody
+    /// else until [`Self::restore`] knows whether the edge has it.
+    pub(in crate::leader) fn member_not_restored(
+        &mut self,
+        cx: &Context,
+        roster: &Roster,
+        node: NodeId,
+        no: TerminalNo,
+    ) {
+        if reports_writes(cx, roster, node) {
+            for (push, share) in self.held_exclusively(cx, no) {
+                self.turns.hold_in_place(share, push);
+                self.held_in_place.insert((push, share), InPlace::ReceiptFrom(node));
+            }
+        }
+        self.member_gone(no);
+    }
+
     /// What the edge's members hold for their shares. Returns the frames that reclaim what another member has been given
     /// meanwhile.
     pub(in crate::leader) fn restore(
@@ -216,9 +234,9 @@ impl Shares {
         reported: &[HeldForShare],
     ) -> Vec<Deliver> {
         let members: Vec<_> = self.turns.members().filter(|no| roster.is_bound_at(*no, node)).collect();
-        // A connection that was not restored is being closed, and may send no receipt for what it has.
-        let reported: Vec<_> =
-            reported.iter().filter(|(held, _)| roster.is_bound_at(held.member, node)).collect();
+        // A connection that was not restored is being closed. Below level 9, it may send no receipt for what it has.
+        let (reported, closing): (Vec<&HeldForShare>, Vec<&HeldForShare>) =
+            reported.iter().partition(|(held, _)| roster.is_bound_at(held.member, node));
         let mut told: BTreeSet<(PushId, TerminalNo)> =
             reported.iter().map(|(held, _)| (held.push, held.share)).collect();
         // A receipt that is not committed names the share alone.
@@ -241,8 +259,13 @@ impl Shares {
             told.remove(&(held.push, held.share));
         }
         // Such an edge also has a receipt for a push that stays pending, so no member must be guessed as its holder.
-        let reports_writes = cx.tables.level() >= Level::V0_4
-            && roster.edges.get(node).is_some_and(|edge| edge.speaks(Level::V0_4));
+        let reports_writes = reports_writes(cx, roster, node);
+        for &(SharedInFlight { push, share, .. }, assignment) in closing {
+            if reports_writes && self.turns.holder(share, push).is_none() && has_qos_2(cx, push) {
+                self.await_receipt(cx, handed, share, push, InPlace::ReceiptFrom(node));
+                self.turns.set_assignment(share, push, assignment);
+            }
+        }
         let until_ms = cx.now.mono_ms + REPORTED_RECEIPT_MS;
         for (push, share) in told {
             // Whoever is to answer: until then nobody else gets it.
@@ -532,6 +555,11 @@ fn reclaim(roster: &Roster, held: SharedInFlight, assignment: Option<Assignment>
         true => Deliver::Reclaim(held, assignment),
         false => Deliver::WithdrawShared(held),
     }
+}
+
+/// Returns whether an edge sends a receipt for every push that a closed connection has held for a share.
+fn reports_writes(cx: &Context, roster: &Roster, node: NodeId) -> bool {
+    cx.tables.level() >= Level::V0_4 && roster.edges.get(node).is_some_and(|edge| edge.speaks(Level::V0_4))
 }
 
 /// Returns the outcome of a push whose exchange has ended with a member's session. The member may have the push.

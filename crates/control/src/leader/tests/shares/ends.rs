@@ -108,3 +108,22 @@ fn a_reported_receipt_that_leaves_a_qos_1_push_unacknowledged_returns_it() {
     w.pass(TICK_MS);
     assert_eq!(given(&mut w, &second), [(push, true)]);
 }
+
+#[test]
+fn a_qos_2_push_of_a_member_that_is_not_restored_waits_for_its_receipt() {
+    for has_new_leader in [false, true] {
+        let (mut w, share, push, first, mut second) = assigned(false, Qos::ExactlyOnce);
+        w.event(Event::LinkClosed(first.link));
+        w.commit_unseen(Command::own(registration(&["m-1"])));
+        if has_new_leader {
+            w.change_leader();
+            second.link = w.relink(2, vec![second.report(PushId(0), true)], Vec::new());
+        }
+        let held = SharedInFlight { push, share, member: first.no() };
+        let link = w.relink(1, vec![first.report(PushId(0), true)], vec![held]);
+        assert!(!w.leader.roster.is_bound(first.no()));
+        assert_eq!(given(&mut w, &second), []);
+        w.answer(link, push, share, Outcome::NotWritten);
+        assert_eq!(given(&mut w, &second), [(push, true)]);
+    }
+}
