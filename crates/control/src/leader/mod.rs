@@ -259,7 +259,7 @@ impl Leader {
                 self.begin_deferred();
             }
             Event::OptedOut(terminals) => self.pulls.declined.search_for(&self.roster, &terminals),
-            Event::Registered(app, terminals) => self.unbinder().registered(app, terminals),
+            Event::Registered(app, terminals) => self.unbinder().registration_hinted(app, terminals),
             Event::RegistrationsUnknown => self.roster.missed_registrations.note(),
             Event::CredentialsUnknown => edges.close_all(&mut cx.out),
             Event::OptOutsUnknown => {

@@ -94,10 +94,6 @@ impl Unbinder<'_> {
     pub(super) fn registered(&mut self, app: AppId, terminals: Vec<NewlyRegistered>) {
         for NewlyRegistered { id, no, former } in terminals {
             let Some((who, binding)) = self.roster.binding_of(app, &id, former) else { continue };
-            if self.is_reused(&who, app, &id) {
-                // The binding may be the next holder's. The edges resume, and report each connection by name.
-                return self.roster.edges.close_all(&mut self.cx.out);
-            }
             if former.is_some() {
                 self.send_off(&who, Some(&id), binding, UnbindReason::Kicked);
             } else if let Some(link) = self.roster.edges.link(binding.edge) {
@@ -108,11 +104,21 @@ impl Unbinder<'_> {
         }
     }
 
-    /// Returns whether a client's former number has gone to another client, or to a share.
-    fn is_reused(&self, who: &Who, app: AppId, id: &TerminalId) -> bool {
-        let Who::Numbered(no) = who else { return false };
-        let holder = self.cx.tables.holders(&[*no]).pop().flatten();
-        holder.is_some_and(|(other_app, other)| other_app != app || other != *id)
+    /// Handles the hint of a registration. If a purge has freed a former number since, another client may have used it, and
+    /// replaced the binding. The edges then resume, and report each connection by name.
+    pub(super) fn registration_hinted(&mut self, app: AppId, mut terminals: Vec<NewlyRegistered>) {
+        let hinted = terminals.len();
+        terminals.retain(|NewlyRegistered { id, former, .. }| {
+            former.is_none_or(|no| {
+                let holder = self.cx.tables.holders(&[no]).pop().flatten();
+                holder.is_some_and(|(its_app, its_id)| its_app == app && its_id == *id)
+            })
+        });
+        let is_any_freed = terminals.len() < hinted;
+        self.registered(app, terminals);
+        if is_any_freed {
+            self.roster.edges.close_all(&mut self.cx.out);
+        }
     }
 
     /// Disconnects some terminals of each deleted app. Only then is the app removed from the tables.

@@ -97,6 +97,22 @@ fn a_hint_that_is_later_than_the_reuse_of_its_number_unbinds_only_the_registered
 }
 
 #[test]
+fn a_late_hint_has_the_edge_resume_although_the_next_holder_of_its_number_has_left() {
+    let (mut w, link) = with_edge();
+    let other_link = w.link_edge(2);
+    let first = w.connect(link, w.lasting("tv-1"));
+    let (_, hints) = w.commit_unseen(Command::own(registration(&["tv-1"])));
+    w.apply(CommandBody::PurgePushes { settled_before_ms: 0, limit: 10 });
+    let second = w.connect(other_link, w.lasting("tv-2"));
+    assert_eq!(first.no(), second.no());
+    w.unbind(&second, 0);
+    w.take(link);
+    w.hint(hints);
+    w.run();
+    assert!(w.take(link).iter().any(|sent| matches!(sent, Sent::Closed)));
+}
+
+#[test]
 fn a_client_with_a_session_is_disconnected() {
     let (mut w, link) = with_edge();
     let client = w.connect(link, w.lasting("tv-1"));
