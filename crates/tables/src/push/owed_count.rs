@@ -16,9 +16,12 @@ pub(super) fn get(txn: &mut Txn<'_>, no: TerminalNo) -> Result<u32, StoreError> 
     if let Some(count) = txn.memory.owed(no) {
         return Ok(count);
     }
-    let count = match txn.stored_owed_count(no)? {
-        Some(count) => count,
-        None => count_rows(txn, no)?,
+    let count = match count_rows(txn, no, STORED_FROM as usize)? {
+        short @ ..STORED_FROM => short,
+        _ => match txn.stored_owed_count(no)? {
+            Some(count) => count,
+            None => count_rows(txn, no, usize::MAX)?,
+        },
     };
     txn.memory.remember_owed(no, count);
     Ok(count)
@@ -49,13 +52,14 @@ pub(crate) fn decrement(txn: &mut Txn<'_>, no: TerminalNo) -> Result<(), StoreEr
     Ok(())
 }
 
-fn count_rows(txn: &Txn<'_>, no: TerminalNo) -> Result<u32, StoreError> {
+/// Counts a backlog, and may stop at `enough` pushes.
+fn count_rows(txn: &Txn<'_>, no: TerminalNo, enough: usize) -> Result<u32, StoreError> {
     let [urgent, ordinary] = [true, false].map(|urgent| keys::owed_by(urgent, no));
-    let mut len = txn.young_owed(no).len();
+    let mut len = txn.some_young_owed(no, enough).len();
     // Opening a second iterator costs more than skipping the urgent broad pushes between the two prefixes.
     txn.scan(&urgent, keys::prefix_end(&ordinary), &mut |key, _| {
         len += usize::from(key.starts_with(&urgent) || key.starts_with(&ordinary));
-        Ok(true)
+        Ok(len < enough)
     })?;
     Ok(len as u32)
 }
