@@ -113,7 +113,9 @@ impl View {
     /// Writes a slice to the database, and updates the in-memory state to match.
     pub(super) fn commit(&mut self, outcome: Outcome, digests: Vec<u128>) -> Result<(), StoreError> {
         self.db.write(outcome.batch)?;
-        outcome.queued.into_iter().for_each(|key| self.db.scan_starts.lock().written(key));
+        let mut scan_starts = self.db.scan_starts.lock();
+        outcome.queued.into_iter().for_each(|key| scan_starts.written(key));
+        drop(scan_starts);
         self.runs.lock().changed(outcome.blocks.keys().chain(&outcome.outdated));
         self.runs.get_mut().added(&outcome.new_blocks);
         self.digests.extend(digests);

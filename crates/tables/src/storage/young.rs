@@ -118,6 +118,10 @@ impl Young {
 
     pub(super) fn follow(&mut self, changes: YoungChanges) {
         let (index, upto) = self.pending.get_mut();
+        if self.bundles.back().is_some_and(|(newest, _)| *newest <= changes.filed) {
+            self.bundles.clear();
+            *index = PendingIndex::default();
+        }
         while let Some((last, filed)) = self.bundles.pop_front_if(|(last, _)| *last <= changes.filed) {
             if last <= *upto {
                 filed.pending().for_each(|(key, _)| index.remove(key));
