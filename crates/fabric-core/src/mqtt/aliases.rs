@@ -46,9 +46,13 @@ impl Aliases {
 }
 
 /// The alias a PUBLISH of `topic` would carry. Nothing is remembered before [`give`]: it may not be sent.
+#[inline]
 pub(super) fn find(aliases: Option<&Aliases>, topic: &str, maximum: u16) -> Option<Alias> {
+    if maximum == 0 { None } else { find_among(aliases, topic, maximum) }
+}
+
+fn find_among(aliases: Option<&Aliases>, topic: &str, maximum: u16) -> Option<Alias> {
     match aliases {
-        _ if maximum == 0 => None,
         Some(aliases) => aliases.find(topic, maximum),
         None => Aliases::default().find(topic, maximum),
     }

@@ -244,6 +244,7 @@ impl<M> Deliveries<M> {
 
     /// Takes a dispatched push without queueing it, if nothing has to be written before it and the window has room. The
     /// caller must then write it.
+    #[inline]
     pub(super) fn bypass_queue(&mut self, head: PushHead<EdgeMs>) -> bool {
         let is_next = self.feed == Feed::Live
             && !head.is_urgent()
@@ -320,6 +321,7 @@ impl<M> Deliveries<M> {
     }
 
     /// Everything of its priority up to this push is queued here, or was.
+    #[inline]
     fn pass(&mut self, head: PushHead<EdgeMs>) {
         if head.is_urgent() {
             self.after.urgent = head.id();

@@ -216,6 +216,7 @@ impl Subscriptions {
 
     /// The QoS a push is delivered with: at most its own and what was granted ([MQTT-3.8.4-8]), the highest of the
     /// subscriptions that match ([MQTT-3.3.4-2]). `marked`: see [`super::Queued::marked`].
+    #[inline]
     pub(super) fn effective_qos(
         &self,
         message: &Message,
@@ -238,6 +239,7 @@ impl Subscriptions {
     }
 
     /// What its subscriptions make of a push; an identity push comes from none.
+    #[inline]
     pub(super) fn view_of_push(
         &mut self,
         message: &Message,

@@ -141,6 +141,7 @@ impl Window {
     }
 
     /// Gives a packet id; there must be room.
+    #[inline]
     pub(super) fn claim(&mut self, push: PushId, share: Option<TerminalNo>, qos: Qos, phase: Phase) -> u16 {
         debug_assert!(self.has_room_for(share, qos));
         let packet_id = self.next_packet_id();
@@ -175,6 +176,7 @@ impl Window {
     }
 
     /// Allocates room for up to `count` more deliveries.
+    #[inline]
     pub(super) fn reserve(&mut self, count: usize) {
         let count = count.min(self.room());
         match self.entries.capacity() {
@@ -183,6 +185,7 @@ impl Window {
         }
     }
 
+    #[inline]
     pub(super) fn next_packet_id(&mut self) -> u16 {
         loop {
             let id = self.last_packet_id.checked_add(1).unwrap_or(1);
@@ -215,6 +218,7 @@ impl Window {
         ready && (!crowded || written() < usize::from(self.window))
     }
 
+    #[inline]
     pub(super) fn remove(&mut self, packet_id: u16) -> Option<InFlight> {
         let at = self.entries.iter().position(|entry| entry.packet_id == packet_id)?;
         let entry = if at == 0 { self.entries.pop_front() } else { self.entries.remove(at) };

@@ -42,6 +42,7 @@ impl OwnProperties<'_> {
     }
 
     /// Their bytes.
+    #[inline]
     pub fn len(&self) -> usize {
         let push = |push: PushId| {
             let mask = usize::from(self.masks_metadata) * (5 + METADATA_PROPERTY.len() + NO_METADATA.len());
@@ -54,7 +55,7 @@ impl OwnProperties<'_> {
 }
 
 /// Bytes of a PUBLISH, fixed header included.
-#[inline]
+#[inline(always)]
 pub fn publish_len(
     message: &Message,
     version: ProtocolVersion,
@@ -75,6 +76,7 @@ pub fn publish_len(
 }
 
 /// Bytes of the MQTT 5 properties that a PUBLISH has to any terminal, without their own length.
+#[inline]
 pub fn properties_len(message: &Message, has_expiry: bool) -> usize {
     let p = &message.properties;
     let text = |s: &Option<String>| s.as_ref().map_or(0, |s| 3 + s.len());

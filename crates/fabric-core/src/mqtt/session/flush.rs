@@ -230,8 +230,7 @@ impl<M: MessageHandle> Live<M> {
 
     /// Writes one delivery; says how many bytes it took.
     fn write(&mut self, cx: &Context, at: Moment, waiting: Waiting<M>, out: &mut Vec<Action<M>>) -> usize {
-        if (cx.sends_copies()
-            || self.is_copy(waiting.packet_id.filter(|_| waiting.origin == Origin::Resumed)))
+        if (cx.sends_copies() || (waiting.origin == Origin::Resumed && self.is_copy(waiting.packet_id)))
             && let Some(len) = self.write_copy(cx, at, &waiting, out)
         {
             return len;
@@ -361,6 +360,7 @@ impl<M: MessageHandle> Live<M> {
     }
 
     /// Puts something into the queue, its effective QoS decided if its message is here.
+    #[inline]
     pub(super) fn waiting(&self, queued: Queued<M>) -> Waiting<M> {
         let qos = self.qos_of(&queued);
         // Begun anew it was never sent: QoS 2 is recorded first, and so is sent again with its own packet id only.
