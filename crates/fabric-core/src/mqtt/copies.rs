@@ -198,6 +198,7 @@ pub(super) fn claim<M>(
             copy: Some(PushCopy {
                 identifier: copy.identifier,
                 retain: copy.retain,
+                is_only: !resumed && wanted.len() == 1,
                 accepted: None,
                 progress,
             }),

@@ -52,6 +52,8 @@ pub(super) struct InFlight {
 pub(super) struct PushCopy {
     pub(super) identifier: Option<u32>,
     pub(super) retain: bool,
+    /// The push is known to have no other copy.
+    pub(super) is_only: bool,
     /// The terminal's answer, while an earlier copy has none.
     pub(super) accepted: Option<bool>,
     /// The same in all copies of the push, once it is split on this connection.

@@ -327,6 +327,16 @@ fn a_single_qos_2_copy_is_recorded_with_its_identifier() {
 }
 
 #[test]
+fn a_push_whose_only_copy_is_refused_is_dropped() {
+    let mut terminal = live(connect(V5), persistent(&[(7, QOS2)]));
+    let begun = terminal.queue(queued(1, message(QOS2)));
+    assert_eq!(copies(&terminal.recorded(step(&begun))), [(7, QOS2, 1)]);
+    let out = terminal.send(Packet::PubRec(Ack { packet_id: 1, reason: Reason::UNSPECIFIED_ERROR }));
+    assert_eq!(outcomes(&out), [Outcome::Dropped(DropReason::Refused)]);
+    assert_eq!(steps(&out)[0].1, Step::Complete);
+}
+
+#[test]
 fn a_resumed_retained_message_reaches_each_subscription_with_one_identifier() {
     let outbound = vec![Outbound { push: PushId::retained(4), ..row(1, OutboundStage::Begun) }];
     let (_, out) = resumed(connect(V5), Bound { outbound, ..persistent(&[(1, QOS2), (2, QOS2)]) });

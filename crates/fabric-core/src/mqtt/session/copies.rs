@@ -144,6 +144,7 @@ impl<M: MessageHandle> Live<M> {
         let entry = self.deliveries.window.get_mut(ack.packet_id);
         let Some(copy) = entry.and_then(|entry| entry.copy.as_mut()) else { return };
         copy.accepted = copy.accepted.or(Some(!ack.reason.is_error()));
+        let is_only = copy.is_only;
         let progress = match copy.progress {
             Progress::Written if copy.accepted == Some(false) => Progress::Refused,
             progress => progress,
@@ -153,7 +154,11 @@ impl<M: MessageHandle> Live<M> {
         let answers: Vec<bool> = open.iter().map_while(|entry| entry.copy?.accepted).collect();
         // The receipt precedes the last step, so a push that is pending has an open exchange.
         if answers.len() == open.len() && progress != Progress::Settled {
-            let outcome = if progress == Progress::Refused { Outcome::Sent } else { Outcome::Delivered };
+            let outcome = match progress {
+                Progress::Refused if is_only => Outcome::Dropped(DropReason::Refused),
+                Progress::Refused => Outcome::Sent,
+                _ => Outcome::Delivered,
+            };
             push_receipt(push, None, outcome, out);
         }
         for (entry, is_accepted) in open.iter().zip(answers) {
@@ -206,7 +211,13 @@ impl<M: MessageHandle> Live<M> {
         for entry in self.deliveries.window.iter_mut().filter(|entry| entry.share.is_none()) {
             if entry.copy.is_none() && pushes.iter().filter(|push| **push == entry.push).count() > 1 {
                 let progress = Progress::Resumed;
-                entry.copy = Some(PushCopy { identifier: None, retain: false, accepted: None, progress });
+                entry.copy = Some(PushCopy {
+                    identifier: None,
+                    retain: false,
+                    is_only: false,
+                    accepted: None,
+                    progress,
+                });
             }
         }
         for waiting in self.deliveries.queue.take() {

@@ -39,6 +39,7 @@ impl<M: MessageHandle> Live<M> {
             OutboundStage::BegunCopy { identifier, is_first } => Some(PushCopy {
                 identifier: (identifier != 0).then_some(identifier),
                 retain: false,
+                is_only: false,
                 accepted: None,
                 progress: Progress::Recorded { is_first },
             }),
