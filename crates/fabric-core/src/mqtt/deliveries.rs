@@ -86,6 +86,9 @@ pub(super) enum Origin {
     Resumed,
     /// A retained message, with the identifier of its subscription.
     Retained(Option<u32>),
+    /// A retained message that stays behind a live value of its topic, and for which the next page does not wait. It has
+    /// the identifier of its subscription, or 0.
+    Trailing(u32),
     /// A message without status that must not overtake what is in front of it.
     Shown {
         /// The terminal has published it.
@@ -561,7 +564,7 @@ impl<M> Deliveries<M> {
                 self.has_unordered_shown &= self.shown_len > 0;
                 return;
             }
-            Origin::Resumed => return,
+            Origin::Resumed | Origin::Trailing(_) => return,
         };
         *counter = counter.saturating_add_signed(by);
     }

@@ -290,6 +290,19 @@ fn a_retained_copy_neither_passes_a_live_value_of_its_topic_nor_blocks_the_next_
     }
 }
 
+/// [MQTT-3.3.1-9], [MQTT-4.6.0-5].
+#[test]
+fn a_retained_copy_directly_follows_a_live_value_that_waits_for_a_later_page() {
+    let (mut terminal, request) = fetching(Terminal::passing(V5), QOS1);
+    live(&mut terminal, 1, "news/c");
+    terminal.queue(queued(2, kept("news/a", QOS1).message));
+    live(&mut terminal, 3, "news/a");
+    let out = page(&mut terminal, request, Ok((vec![kept("news/a", QOS1)], Some("news/b".to_owned()))));
+    let out = page(&mut terminal, asked(&out), Ok((vec![kept("news/c", QOS1)], None)));
+    let (a, c) = ("news/a", "news/c");
+    assert_eq!(written(&out), [(c, true), (c, false), (a, false), (a, true), (a, false)]);
+}
+
 #[test]
 fn qos_0_waits_for_the_retained_message_only_while_there_is_a_leader() {
     let (mut terminal, _) = fetching(Terminal::passing(V5), QOS0);

@@ -1,15 +1,25 @@
 //! Moves a page of retained messages ahead of the live messages that wait for it.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 
 use cluster_proto::{Message, PushId, PushKind};
 
 use super::{Deliveries, Feed, Origin, PULL_BELOW, SHOWN_LEN_MAX, Waiting};
 use crate::mqtt::{action::MessageHandle, held::Matching};
 
+/// Bytes of [`Origin::Trailing`] messages in the queue; one may go beyond.
+const TRAILING_LEN_MAX: usize = 512 * 1024;
+
 impl<M: MessageHandle> Waiting<M> {
     pub(in crate::mqtt) fn is_retained_copy(&self) -> bool {
         matches!(self.origin, Origin::Retained(_))
+    }
+
+    fn trailing_len(&self) -> usize {
+        match (self.origin, &self.queued.message) {
+            (Origin::Trailing(_), Some(copy)) => copy.message().size(),
+            _ => 0,
+        }
     }
 
     /// Returns the message if it comes live through a plain subscription, and its delivery has not begun.
@@ -17,7 +27,7 @@ impl<M: MessageHandle> Waiting<M> {
         let is_plain = match self.origin {
             Origin::Push => self.share().is_none(),
             Origin::Shown { matching, .. } => matching != Matching::Shared,
-            Origin::Resumed | Origin::Retained(_) => false,
+            Origin::Resumed | Origin::Retained(_) | Origin::Trailing(_) => false,
         };
         let message = self.queued.message.as_ref()?.message();
         (is_plain && !self.is_begun() && message.kind == PushKind::Topic).then_some(message)
@@ -61,35 +71,38 @@ impl<M: MessageHandle> Deliveries<M> {
         true
     }
 
-    /// A copy stays behind a live value of its topic, which may be older. If it would keep the next page from being
-    /// requested there, and the live message has the same value, the copy is left out.
+    /// A copy moves no further than the last live value of its topic, which may be older. If a message up to there waits
+    /// for a later page, the copy must not keep that page from being requested.
     fn advance_to(&mut self, place: usize, awaits_later: impl Fn(&Message) -> bool) {
+        let mut trailing_len: usize = self.queue.iter().map(Waiting::trailing_len).sum();
         let behind = self.queue.to_mut().split_off(place);
-        let mut passed: VecDeque<Waiting<M>> = VecDeque::new();
-        // By topic, the place in `passed` of the last live value.
-        let mut values: BTreeMap<String, usize> = BTreeMap::new();
+        // Each has its rank. A copy shares that of the value which it follows.
+        let mut passed: Vec<(usize, Waiting<M>)> = Vec::new();
+        // By topic, the rank of the last value, and whether it is written only after a later page.
+        let mut values: BTreeMap<String, (usize, bool)> = BTreeMap::new();
         let mut needs_next_page = false;
-        for waiting in behind {
-            match waiting.queued.message.as_ref().map(M::message) {
-                Some(copy) if waiting.is_retained_copy() => {
-                    let Some(&value) = values.get(&copy.topic) else {
-                        self.queue.to_mut().push_back(waiting);
-                        continue;
-                    };
-                    let is_same = passed[value].live_message().is_some_and(|it| it.payload == copy.payload);
-                    if needs_next_page && is_same {
-                        self.count(&waiting, -1);
-                        continue;
-                    }
+        for (rank, mut waiting) in behind.into_iter().enumerate() {
+            let message = waiting.queued.message.as_ref().map(M::message);
+            let Origin::Retained(identifier) = waiting.origin else {
+                needs_next_page = needs_next_page || waiting.live_message().is_some_and(&awaits_later);
+                if let Some(value) = message.filter(|it| it.retain) {
+                    values.insert(value.topic.clone(), (rank, needs_next_page));
                 }
-                Some(message) if message.retain => {
-                    values.insert(message.topic.clone(), passed.len());
-                }
-                _ => {}
+                passed.push((rank, waiting));
+                continue;
+            };
+            let Some(&(value, is_held)) = message.and_then(|copy| values.get(&copy.topic)) else {
+                self.queue.to_mut().push_back(waiting);
+                continue;
+            };
+            if is_held && trailing_len < TRAILING_LEN_MAX {
+                self.count(&waiting, -1);
+                waiting.origin = Origin::Trailing(identifier.unwrap_or(0));
+                trailing_len += waiting.trailing_len();
             }
-            needs_next_page = needs_next_page || waiting.live_message().is_some_and(&awaits_later);
-            passed.push_back(waiting);
+            passed.push((value, waiting));
         }
-        self.queue.to_mut().append(&mut passed);
+        passed.sort_by_key(|(rank, _)| *rank);
+        self.queue.to_mut().extend(passed.into_iter().map(|(_, waiting)| waiting));
     }
 }

@@ -304,6 +304,10 @@ impl<M: MessageHandle> Live<M> {
                 self.asks.iter_mut().for_each(|asks| asks.written(&message.topic));
                 View { identifiers: identifier.into_iter().collect(), retain: true }
             }
+            Origin::Trailing(identifier) => View {
+                identifiers: (identifier != 0).then_some(identifier).into_iter().collect(),
+                retain: true,
+            },
             Origin::Shown { own, matching, .. } => {
                 self.subscriptions.view_of_shown(message, self.no, own, matching)?
             }
