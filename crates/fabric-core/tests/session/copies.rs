@@ -207,6 +207,26 @@ fn without_a_lease_a_qos_0_message_waits_only_for_the_pushes_that_it_follows() {
     }
 }
 
+/// [MQTT-4.6.0-5].
+#[test]
+fn a_qos_0_message_that_waits_for_a_retained_one_passes_no_push() {
+    let mut terminal = live(connect(V5), persistent(&[(1, QOS2)]));
+    terminal.session.support_order(true);
+    let begin = step(&terminal.queue(queued(2, message(QOS2))));
+    let out = terminal.subscribed(vec![subscription("other", QOS1, SubscriptionOptions::default())]);
+    let Some(&Action::Retained { request: asked, .. }) = out.last() else { panic!("{out:?}") };
+    let (other, order) = (message_on("other", QOS0), Order::behind(PushId(1)));
+    terminal.answer(|session, at, out| {
+        session.show_later(at, &other, (false, Matching::Any), (order, None), out)
+    });
+    let kept = Kept { id: PushId::retained(1), message: Arc::clone(&other), expires_at_ms: None };
+    let mut out =
+        terminal.answer(|session, at, out| session.handle_retained(at, asked, Ok((vec![kept], None)), out));
+    out.extend(terminal.recorded(begin));
+    let written: Vec<_> = deliveries(&out).iter().map(|it| (it.qos, it.retain)).collect();
+    assert_eq!(written, [(QOS2, false), (QOS0, true), (QOS0, false)]);
+}
+
 /// [MQTT-3.1.2-24].
 #[test]
 fn a_push_is_dropped_for_its_size_only_if_no_copy_was_written() {

@@ -246,7 +246,12 @@ impl<M: MessageHandle> Session<M> {
         let queued = Queued::new(head, Some(message.clone()));
         let waiting =
             Waiting { queued, qos: Qos::AtMostOnce, packet_id: None, origin, metadata: Metadata::Ready };
-        if cx.sends_copies() && matching != Matching::BestEffort && !is_early {
+        // A retained message that it waits for cannot pass the pushes that have begun.
+        if cx.sends_copies()
+            && matching != Matching::BestEffort
+            && !is_early
+            && !live.expects_retained(message.message())
+        {
             live.deliveries.put_shown_ahead(order, live.no.is_some(), waiting);
         } else {
             live.deliveries.put_shown(order, live.no.is_some(), waiting);
