@@ -324,3 +324,18 @@ fn live_messages_that_fill_the_queue_are_written_instead_of_lost() {
     let out: Vec<_> = (1..=200).flat_map(|id| live(&mut terminal, id, "news/a")).collect();
     assert!(!deliveries(&out).is_empty());
 }
+
+#[test]
+fn the_next_page_is_requested_when_the_last_expires_without_a_lease() {
+    let (mut terminal, request) = fetching(Terminal::passing(V5), QOS1);
+    live(&mut terminal, 1, "news/c");
+    terminal.room = 0;
+    let expires_at_ms = terminal.at().ms + 1_000;
+    let brief = Kept { expires_at_ms: Some(expires_at_ms), ..kept("news/a", QOS1) };
+    assert_eq!(page(&mut terminal, request, Ok((vec![brief], Some("news/b".to_owned())))), []);
+    let out = terminal.answer(|session, mut at, out| {
+        at.ms = expires_at_ms;
+        session.handle_writable_without_lease(at, out)
+    });
+    assert_eq!(asks(&out).len(), 1);
+}

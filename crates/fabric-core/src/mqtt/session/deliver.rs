@@ -88,6 +88,8 @@ impl<M: MessageHandle> Session<M> {
         let Some((cx, live)) = self.live_mut() else { return };
         live.drop_front(cx, at, out);
         live.write_transients(cx, at, out);
+        // The rest of a page may have expired, and live messages wait for the next.
+        live.ask_retained(out);
     }
 
     /// The leader wants a push back, of the terminal's own or of a share. Answered by a receipt:
