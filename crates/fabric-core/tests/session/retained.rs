@@ -313,6 +313,19 @@ fn qos_0_waits_for_the_retained_message_only_while_there_is_a_leader() {
 }
 
 #[test]
+fn a_qos_0_message_without_a_position_waits_for_the_retained_message_too() {
+    let (mut terminal, request) = fetching(Terminal::passing(V5), QOS0);
+    let message = message_on("news/a", QOS0);
+    let shown = terminal.session.show(terminal.at(), &message, false, Matching::Any, None);
+    assert!(matches!(shown, Shown::Later));
+    terminal.answer(|session, at, out| {
+        session.show_later(at, &message, (false, Matching::Any), (Order::default(), None), out)
+    });
+    let out = page(&mut terminal, request, Ok((vec![kept("news/a", QOS0)], None)));
+    assert_eq!(written(&out), [("news/a", true), ("news/a", false)]);
+}
+
+#[test]
 fn live_messages_that_fill_the_queue_are_written_instead_of_lost() {
     let (mut terminal, _) = fetching(Terminal::passing(V5), QOS0);
     let message =

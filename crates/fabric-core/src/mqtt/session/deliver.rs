@@ -182,7 +182,10 @@ impl<M: MessageHandle> Session<M> {
         let Some(view) = live.subscriptions.view_of_shown(message.message(), live.no, own, matching) else {
             return Shown::NotWanted;
         };
-        if cx.awaits_permissions || live.deliveries.has_unordered_shown() {
+        if cx.awaits_permissions
+            || live.deliveries.has_unordered_shown()
+            || live.expects_retained(message.message())
+        {
             return Shown::Later;
         }
         if at.room == 0
