@@ -4,9 +4,10 @@ mod lookups;
 mod script;
 
 use cluster_proto::{
-    AppId, LeaderMs, Message, Outcome, PushHead, PushId, PushKind, Qos, TerminalNo, TerminalSet,
-    link::{Deliver, LeaderControl, Payload, PushDelivery},
+    AppId, LeaderMs, Level, Message, Outcome, PushHead, PushId, PushKind, Qos, TerminalNo, TerminalSet,
+    link::{Deliver, LeaderControl, Payload, PushDelivery, Step, Subscription, SubscriptionOptions},
 };
+use edge::Limits;
 use net::link::FromLeader;
 
 use self::script::{Script, Terminal, pubacks};
@@ -119,6 +120,27 @@ fn the_messages_that_come_with_a_page_need_no_fetch() {
     let mut script = Script::new();
     script.owed = vec![(PushId(1), message(1)), (PushId(2), message(2))];
     assert_eq!(received(&script.connect(1)), [1, 2]);
+}
+
+#[test]
+fn the_identifier_of_a_copy_is_recorded_only_from_level_9() {
+    let push = PushId(1);
+    for (level, step) in [
+        (Level::V0_3, Step::Begin { push, target: TerminalNo(1) }),
+        (Level::V0_4, Step::BeginCopy { push, identifier: 7, is_first: true }),
+    ] {
+        let mut limits = Limits::default();
+        limits.session.copy_per_subscription = true;
+        let mut script = Script::with(limits);
+        script.tell(FromLeader::Control(LeaderControl::Level(level)));
+        let options = SubscriptionOptions { identifier: Some(7), ..Default::default() };
+        script.subscriptions = vec![Subscription { filter: "t".to_owned(), qos: Qos::ExactlyOnce, options }];
+        script.owed = vec![(push, Message { kind: PushKind::Topic, qos: Qos::ExactlyOnce, ..message(1) })];
+        // Resumes a session that expires after 60 s.
+        script.open(b"\x10\x16\0\x04MQTT\x05\0\0\0\x05\x11\0\0\0\x3c\0\x040001");
+        let steps = script.receipts.iter().flat_map(|batch| &batch.steps);
+        assert_eq!(Vec::from_iter(steps.map(|it| it.step)), [step]);
+    }
 }
 
 #[test]

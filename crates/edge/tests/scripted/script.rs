@@ -4,14 +4,15 @@ use std::{cell::RefCell, io, net::SocketAddr, rc::Rc};
 
 use bytes::BytesMut;
 use cluster_proto::{
-    AppId, EdgeMs, Epoch, LeaderMs, Level, Message, NodeId, PushHead, PushId, TerminalNo,
+    AppId, EdgeMs, Epoch, LeaderMs, Level, Message, NodeId, PushHead, PushId, SessionId, TerminalNo,
     link::{
         Bind, Bound, Committed, Deliver, EdgeControl, LeaderControl, Lookup, Owed, OwedMany, OwedPush,
-        Receipts, SessionReply, SessionReplyBody, SessionRequest, SessionRequestBody, UnbindReason, Welcome,
+        Receipts, SessionReply, SessionReplyBody, SessionRequest, SessionRequestBody, Subscription,
+        UnbindReason, Welcome,
     },
 };
 use edge::{
-    Kind,
+    Kind, Limits,
     stepped::{Action, Cause, Now, Options, SteppedEdge, Task, ToLeader, Transport},
 };
 use net::link::FromLeader;
@@ -30,6 +31,8 @@ pub(crate) struct Script {
     pub(crate) lookups: Vec<Lookup>,
     /// What every pull gets, with its messages.
     pub(crate) owed: Vec<(PushId, Message)>,
+    /// If there are any, every Bind resumes a persistent session that has them.
+    pub(crate) subscriptions: Vec<Subscription>,
 }
 
 pub(crate) struct Terminal {
@@ -46,7 +49,11 @@ struct Pipe {
 impl Script {
     /// Returns an edge whose link is live.
     pub(crate) fn new() -> Self {
-        let (control_seeds, limits) = (vec!["leader:1".to_owned()], Default::default());
+        Self::with(Limits::default())
+    }
+
+    pub(crate) fn with(limits: Limits) -> Self {
+        let control_seeds = vec!["leader:1".to_owned()];
         let options = Options {
             node: NodeId(2),
             control_seeds,
@@ -65,6 +72,7 @@ impl Script {
             fetches: Vec::new(),
             lookups: Vec::new(),
             owed: Vec::new(),
+            subscriptions: Vec::new(),
         };
         script.run();
         script
@@ -144,7 +152,7 @@ impl Script {
     fn reply(&mut self, SessionRequest { request, body }: SessionRequest) {
         let body = match body {
             SessionRequestBody::Bind(bind) => {
-                let bound = bound(&bind);
+                let bound = bound(&bind, &self.subscriptions);
                 for _ in 0..self.early_takeovers {
                     let (app, terminal, reason) = (bind.app, bind.terminal.clone(), UnbindReason::TakenOver);
                     let order = LeaderControl::Unbind { terminal, app, epoch: bound.epoch, reason };
@@ -202,14 +210,15 @@ fn responses_to(frame: &EdgeControl) -> Vec<LeaderControl> {
     }
 }
 
-fn bound(bind: &Bind) -> Bound {
+fn bound(bind: &Bind, subscriptions: &[Subscription]) -> Bound {
+    let is_resumed = !subscriptions.is_empty();
     Bound {
         no: bind.terminal.as_str().parse().ok().map(TerminalNo),
         epoch: Epoch { term: 1, counter: bind.bind_no },
-        session_present: false,
-        session: None,
-        session_expiry_s: 0,
-        subscriptions: Vec::new(),
+        session_present: is_resumed,
+        session: is_resumed.then_some(SessionId(1)),
+        session_expiry_s: if is_resumed { 60 } else { 0 },
+        subscriptions: subscriptions.to_vec(),
         outbound: Vec::new(),
         inbound: Vec::new(),
     }

@@ -7,6 +7,7 @@ mod binds;
 mod bundles;
 mod cluster;
 mod collapse;
+mod copies;
 mod dispatch;
 mod drains;
 mod duplicate_edge;
