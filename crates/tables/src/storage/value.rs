@@ -232,6 +232,8 @@ mod tests {
         let subscription = SubscriptionRow { qos: Qos::ExactlyOnce, options: SubscriptionOptions::default() };
         golden(&session, "01050203043c0109010202ac02");
         golden(&outbound, "0101020203");
+        let stage = OutboundStage::BegunCopy { identifier: 300, is_first: true };
+        golden(&OutboundRow { stage, ..outbound }, "01010203ac020103");
         golden(&InboundRow { push: PushId(1), audience: 300 }, "0101ac02");
         golden(&share, "010101670161");
         golden(&retained, "010101ac020102");

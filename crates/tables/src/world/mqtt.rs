@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use cluster_proto::{
-    Message, PushId, PushKind, TerminalId, TerminalNo, Will,
+    Level, Message, PushId, PushKind, TerminalId, TerminalNo, Will,
     command::Holder,
     link::{ExchangeStep, Inbound, Lane, Step, Unacknowledged},
 };
@@ -85,13 +85,20 @@ impl Generator {
             let step = match this.rng.random_range(0..4) {
                 0 => Step::Receive,
                 1 => Step::Complete,
-                _ => {
-                    this.begin_for_share(no).unwrap_or_else(|| Step::Begin { push: this.push(), target: no })
-                }
+                _ => this.begin_for_share(no).unwrap_or_else(|| this.begin_own(no)),
             };
             ExchangeStep { no, bind_no, packet_id: this.rng.random_range(1..5), step }
         };
         (0..self.rng.random_range(1..4)).map(|_| step(self)).collect()
+    }
+
+    /// Draws the same at every level.
+    fn begin_own(&mut self, target: TerminalNo) -> Step {
+        let push = self.push();
+        if self.tables.level() < Level::V0_4 || self.index.is_multiple_of(2) {
+            return Step::Begin { push, target };
+        }
+        Step::BeginCopy { push, identifier: self.index as u32 % 5, is_first: self.index.is_multiple_of(3) }
     }
 
     /// Begins the oldest push that is pending for one of the member's shares.
