@@ -3,7 +3,7 @@
 //! ```text
 //!                  ┌─► Delivered   the terminal acknowledged
 //!                  │       ▲ a late acknowledgement may still arrive
-//!  Pending ────────┼─► Sent        written to the connection, and no acknowledgement is expected
+//!  Pending ────────┼─► Sent        may have been written, and no acknowledgement is expected
 //!  (owed; may be   ├─► Expired     the time to live ended before the push was handed out
 //!   in flight)     ├─► Cancelled   recalled before the push was handed out
 //!                  ├─► Collapsed   replaced by a newer push with the same collapse key
@@ -24,7 +24,7 @@ pub enum State {
     Pending,
     /// The terminal acknowledged the push.
     Delivered,
-    /// The push was written to the terminal's connection, and no acknowledgement is expected.
+    /// The terminal may have the push, and no acknowledgement is expected.
     Sent,
     /// The time to live ended before the push was handed out.
     Expired,

@@ -2418,7 +2418,7 @@ export interface components {
              * @description NOT_IN_AUDIENCE: The terminal was not in the audience when the push was accepted.
              *     GROUP_CHOOSES: One member of the terminal's shared subscription receives the push. The state is that of the shared subscription.
              *     ACKNOWLEDGED: Delivered: the terminal acknowledged the push.
-             *     WRITTEN_UNANSWERED: Sent: the push has QoS 0, or was recalled or expired before the terminal acknowledged it.
+             *     WRITTEN_UNANSWERED: Sent: the push has QoS 0, or expired or was withdrawn while the terminal may have had it.
              *     TIME_TO_LIVE_OVER: Expired.
              *     RECALLED: Cancelled.
              *     REPLACED: Collapsed.
@@ -2485,7 +2485,7 @@ export interface components {
              * @description Unspecified if the terminal is not in the audience.
              *     PENDING: The terminal has still to receive the push.
              *     DELIVERED: The terminal acknowledged the push.
-             *     SENT: The push was written to the connection, and no acknowledgement is expected.
+             *     SENT: The terminal may have the push, and no acknowledgement is expected.
              *     EXPIRED: The time to live ran out.
              *     CANCELLED: The push was recalled.
              *     COLLAPSED: A newer push with the same collapse key replaced the push.
@@ -3068,7 +3068,7 @@ export interface components {
              * @description The state of the request's `terminal`, if the request names one.
              *     PENDING: The terminal has still to receive the push.
              *     DELIVERED: The terminal acknowledged the push.
-             *     SENT: The push was written to the connection, and no acknowledgement is expected.
+             *     SENT: The terminal may have the push, and no acknowledgement is expected.
              *     EXPIRED: The time to live ran out.
              *     CANCELLED: The push was recalled.
              *     COLLAPSED: A newer push with the same collapse key replaced the push.
@@ -3461,7 +3461,7 @@ export interface components {
              * @description `PENDING`, `DELIVERED`, `DISPLAYED` or `OPENED`.
              *     PENDING: The terminal has still to receive the push.
              *     DELIVERED: The terminal acknowledged the push.
-             *     SENT: The push was written to the connection, and no acknowledgement is expected.
+             *     SENT: The terminal may have the push, and no acknowledgement is expected.
              *     EXPIRED: The time to live ran out.
              *     CANCELLED: The push was recalled.
              *     COLLAPSED: A newer push with the same collapse key replaced the push.

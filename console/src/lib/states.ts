@@ -18,7 +18,7 @@ export type Counts = Partial<Record<Outcome, string>>;
 
 export const MEANING: Record<Outcome, string> = {
   delivered: 'Acknowledged by the terminal.',
-  sent: 'Written to the terminal’s connection or carried by a wake, and not acknowledged.',
+  sent: 'The terminal may have the push, from its connection or a wake, and has not acknowledged it.',
   pending: 'Waiting for delivery, or in flight.',
   expired: 'The time to live ended before delivery.',
   cancelled: 'Recalled before delivery.',

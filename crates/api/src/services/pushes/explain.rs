@@ -242,8 +242,8 @@ fn explain(place: &Place, holding: &Holding, owed_before: usize) -> (Explanation
         State::Delivered => (Explanation::Acknowledged, "the terminal acknowledged the push"),
         State::Sent => (
             Explanation::WrittenUnanswered,
-            "the push was written to the connection, and no acknowledgement is expected: it has QoS 0, or was \
-             recalled, replaced or expired before the terminal acknowledged it",
+            "the terminal may have the push, and no acknowledgement is expected: the push has QoS 0, or expired, \
+             or was withdrawn by a recall, a newer push, a logout, an opt-out or a deletion",
         ),
         State::Expired => {
             (Explanation::TimeToLiveOver, "the push's time to live ran out before it could be sent")
