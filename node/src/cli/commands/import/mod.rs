@@ -96,6 +96,9 @@ struct Report {
     #[serde(skip_serializing_if = "Option::is_none")]
     denied_publish: Option<&'static str>,
     left_out: Vec<String>,
+    /// Recommended settings. They are apart from `left_out`, which scripts test for a complete import.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    advice: Vec<String>,
 }
 
 pub(super) async fn run(args: ImportArgs, client: &mut Client, out: &mut Out) -> Result<(), Failure> {
@@ -157,7 +160,7 @@ pub(super) async fn run(args: ImportArgs, client: &mut Client, out: &mut Out) ->
     }
     // The imports of slices follow one without --where.
     if args.meant.is_none() {
-        report.left_out.push(COPIES_ADVICE.to_owned());
+        report.advice.push(COPIES_ADVICE.to_owned());
     }
     drop(progress);
     out.result(&report, || report.text())
@@ -195,7 +198,7 @@ impl Report {
                  as at the old broker."
             )
         }));
-        lines.extend(self.left_out.iter().map(|sentence| format!("- {sentence}")));
+        lines.extend(self.left_out.iter().chain(&self.advice).map(|sentence| format!("- {sentence}")));
         lines.join("\n")
     }
 }
