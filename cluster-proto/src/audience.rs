@@ -211,8 +211,11 @@ impl Audience {
 
     /// Returns the lowest level that supports every part of the expression.
     pub fn since(&self) -> Level {
-        match self {
+        let own = match self {
             Self::Terminals(_)
+            | Self::And(_)
+            | Self::Or(_)
+            | Self::Not(_)
             | Self::All
             | Self::Topic
             | Self::Aliases(_)
@@ -227,12 +230,9 @@ impl Audience {
                 Level::V0_2
             }
             Self::Woken(_) | Self::Unwakeable(_) | Self::HandedOver(_) => Level::V0_3,
-            Self::HasTag(_) | Self::Language(_) | Self::Zone(_) => Level::V0_3,
-            Self::Users(member) => member.since().max(Level::V0_3),
-            Self::And(_) | Self::Or(_) | Self::Not(_) => {
-                self.members().iter().map(Self::since).fold(Level::V0_1, Level::max)
-            }
-        }
+            Self::HasTag(_) | Self::Language(_) | Self::Zone(_) | Self::Users(_) => Level::V0_3,
+        };
+        self.members().iter().map(Self::since).fold(own, Level::max)
     }
 
     /// Returns the operands of an operator, or nothing for a leaf.

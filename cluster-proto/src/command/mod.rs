@@ -638,14 +638,14 @@ impl CommandBody {
                 if is_new { Level::V0_4 } else { Level::V0_1 }
             }
             Self::AcceptPush(push) => push.since(),
-            Self::AfterExchange(_, body) | Self::WithHanded(_, body) => body.since().max(Level::V0_3),
+            Self::AfterExchange(_, body) | Self::WithHanded(_, body) => level_of_wrapped(body, Level::V0_3),
             Self::AcceptBundle(bundle) => {
                 bundle.pushes.heads().map(|push| push.audience.since()).fold(Level::V0_3, Level::max)
             }
             Self::RegisterTerminals { terminals, .. } => level_of_tags(terminals),
             // A member that does not support the new level must not apply this entry.
             Self::Raise { level, .. } => *level,
-            Self::Audited { act, body } => body.since().max(act.shelf.since()),
+            Self::Audited { act, body } => level_of_wrapped(body, act.shelf.since()),
             Self::ChangeSettings(_) | Self::SetSubscriptionQuota { .. } => Level::V0_2,
             Self::Drain { .. } | Self::Undrain { .. } => Level::V0_2,
             Self::Rebalance { .. } | Self::AbortRebalance | Self::Rebalanced { .. } => Level::V0_2,
@@ -662,8 +662,8 @@ impl CommandBody {
             Self::SetStrictApps(_) => Level::V0_3,
             Self::ContinueDeferred | Self::AcceptPart(..) | Self::Refuse(_) => Level::V0_4,
             Self::ConnectionsLost { .. } | Self::RecordConnected { .. } => Level::V0_4,
-            Self::WithResolved(_, body) | Self::InTurns(_, body) => body.since().max(Level::V0_4),
-            Self::IfUnchanged { body, .. } | Self::Behind(_, body) => body.since().max(Level::V0_4),
+            Self::WithResolved(_, body) | Self::InTurns(_, body) => level_of_wrapped(body, Level::V0_4),
+            Self::IfUnchanged { body, .. } | Self::Behind(_, body) => level_of_wrapped(body, Level::V0_4),
             Self::SetWhenFull { .. } => Level::V0_4,
             Self::SetUnknownIds(..) | Self::SkipWebhookItem { .. } | Self::Restoration(_) => Level::V0_3,
             Self::Relay { .. } | Self::Mark | Self::RetainedLeft(_) | Self::Fallback(_) => Level::V0_3,
@@ -671,6 +671,12 @@ impl CommandBody {
             Self::OpenSessionWithRules(..) | Self::RenewWill(_) | Self::PurgePublishes { .. } => Level::V0_3,
         }
     }
+}
+
+/// Not inlined: Rust 1.95 has optimised a tail call of the form `since().max(level)` as if the result were never lower.
+#[inline(never)]
+fn level_of_wrapped(body: &CommandBody, wrapper: Level) -> Level {
+    body.since().max(wrapper)
 }
 
 /// Returns the level that these tags need. Version 0.1.0 supports only one value per key.
