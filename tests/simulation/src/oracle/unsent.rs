@@ -23,6 +23,8 @@ const EDGES_KNOWN_WITHIN: Micros = 25 * SECOND;
 pub(super) struct Unsent {
     /// The highest term that any leader has had.
     term: u64,
+    /// When a leader was last seen running.
+    led_at: Micros,
     /// The connections that were opened at level 9.
     connections: BTreeMap<Conn, Connection>,
     /// By terminal: the times in which the cluster may have taken it for connected, in order.
@@ -78,11 +80,12 @@ impl Unsent {
         if term > self.term {
             self.term = term;
             for (_, until) in self.bound.values_mut().filter_map(|times| times.last_mut()) {
-                if now <= *until + END_LOGGED_WITHIN {
+                if self.led_at <= *until + END_LOGGED_WITHIN {
                     *until = now + EDGES_KNOWN_WITHIN;
                 }
             }
         }
+        self.led_at = now;
         for terminal in bound {
             let times = self.bound.entry(terminal).or_default();
             match times.last_mut().filter(|(_, until)| now <= *until + SECOND) {
