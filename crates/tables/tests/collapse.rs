@@ -235,3 +235,20 @@ fn terminals_know_a_push_by_its_wave_if_it_has_a_key_and_is_released_after_its_a
         assert_eq!([notices[0].0.id, store.tables.recall_for(id, no).unwrap().id], [id; 2]);
     }
 }
+
+#[test]
+fn a_push_that_is_released_after_another_has_the_higher_id_even_if_log_time_stands_still() {
+    for is_overtaken in [false, true] {
+        let mut store = store(Level::V0_4, 1);
+        store.at_ms = HOUR_MS;
+        let paced = send(&mut store, planned(0, Pace::PerSecond(10)));
+        // The next leader's clock is behind.
+        store.at_ms = 0;
+        if is_overtaken {
+            send(&mut store, keyed());
+        }
+        release_at(&mut store, 0);
+        let wave = store.tables.dispatched_to(paced, TerminalNo(1)).unwrap();
+        assert_eq!(store.tables.shown_as(wave), Some(if is_overtaken { wave } else { paced }));
+    }
+}

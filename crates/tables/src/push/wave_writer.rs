@@ -10,12 +10,12 @@ use roaring::RoaringBitmap;
 
 use super::{
     audience_filter::AudienceFilter, broad, collapse_keys, deadlines, localized, members, sets::PushSets,
-    supersede, texts, wake_sets,
+    supersede, texts, wake_sets, waves,
 };
 use crate::{
     Effect,
     effect::AcceptedPush,
-    storage::{error::StoreError, keys, txn::Txn},
+    storage::{db::Read as _, error::StoreError, keys, txn::Txn},
 };
 
 /// The most steps of a paced release. A large audience at a slow pace is released in larger parts, less often.
@@ -136,7 +136,7 @@ impl WaveWriter<'_> {
         let row = WaveRow { push: sets.id, slice };
         txn.insert(keys::wave(wave), &row);
         txn.insert(keys::wave_of(sets.id, slice.last(), wave), &row);
-        if txn.level() >= Level::V0_4 && txn.now_ms() != sets.row.accepted_at_ms {
+        if txn.level() >= Level::V0_4 && is_late(txn, sets, wave)? {
             txn.insert(keys::wave_time(wave), &txn.now_ms());
         }
         sets.owe_wave(txn, wave, row, &pending)?;
@@ -167,6 +167,20 @@ impl WaveWriter<'_> {
         })));
         Ok(())
     }
+}
+
+/// Returns whether a wave does not count as released at its push's acceptance. Log time may stand still, so for a push
+/// with a collapse key it also matters whether another push has taken an id in between.
+fn is_late(txn: &Txn<'_>, sets: &PushSets, wave: PushId) -> Result<bool, StoreError> {
+    if txn.now_ms() != sets.row.accepted_at_ms {
+        return Ok(true);
+    }
+    let previous = PushId(wave.0 - 1);
+    if sets.keyed().is_none() || previous == sets.id {
+        return Ok(false);
+    }
+    let is_own = waves::find(txn, previous)?.is_some_and(|row| row.push == sets.id);
+    Ok(!is_own || txn.get(&keys::wave_time(previous))?.is_some())
 }
 
 /// Returns whether best-effort subscribers are still to get the push.

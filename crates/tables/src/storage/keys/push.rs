@@ -135,7 +135,7 @@ pub(crate) fn wave(wave: PushId) -> Key {
     Builder::new(tag::WAVE).u64(wave.0).done()
 }
 
-/// wave → when it was released. Absent below level 9, and if that is when its push was accepted.
+/// wave → when it was released. Absent below level 9, and if it was released at once.
 pub(crate) fn wave_time(wave: PushId) -> Key {
     Builder::new(tag::WAVE_TIME).u64(wave.0).done()
 }
