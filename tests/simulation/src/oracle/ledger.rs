@@ -266,6 +266,10 @@ impl Ledger {
         })
     }
 
+    pub(super) fn logged(&self, push: PushId) -> Option<&Logged> {
+        self.messages.get(self.keys.get(&push)?)?.logged.as_ref()
+    }
+
     pub(super) fn logged_mut(&mut self, push: PushId) -> Option<&mut Logged> {
         self.messages.get_mut(self.keys.get(&push)?)?.logged.as_mut()
     }
@@ -320,7 +324,9 @@ impl Ledger {
             };
             let exists = logged.follow(now, (tables, &self.deleted), may_grow, is_acknowledged, coverage)?;
             if sent.not_before_ms.is_some() && tables.level() >= Level::V0_4 {
-                let unreleased = |it: &Member| it.state == State::Pending && it.wave.is_none();
+                // A recall names such a push by its wave, even to a terminal that was no longer pending at the release.
+                let is_keyed = sent.push.is_some_and(|push| matches!(push.manner, Manner::Collapse(_)));
+                let unreleased = |it: &Member| (is_keyed || it.state == State::Pending) && it.wave.is_none();
                 for (no, member) in logged.members.iter_mut().filter(|(_, it)| unreleased(it)) {
                     member.wave = tables.dispatched_to(id, *no);
                 }

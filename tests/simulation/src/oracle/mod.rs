@@ -21,6 +21,7 @@ mod sizes;
 mod streams;
 mod unsent;
 mod violation;
+mod waves;
 mod wills;
 
 use chaos_tests::evidence::{Origin, Terminal};
@@ -58,7 +59,7 @@ use crate::{
     event::{Conn, Handed, ToEdge},
     message::{self, Key},
     plan::{
-        operation::{Manner, Push, Target, Will},
+        operation::{Push, Target, Will},
         people::TOPIC as PEOPLE_TOPIC,
         profile::Profile,
     },
@@ -91,6 +92,7 @@ pub(crate) struct Oracle {
     phones: Phones,
     people: People,
     notices: Notices,
+    waves: waves::Waves,
     unsent: unsent::Unsent,
     collapses: collapses::Collapses,
     copies: copies::Copies,
@@ -120,6 +122,7 @@ impl Oracle {
             phones: Phones::default(),
             people: People::new(profile.terminals.len(), profile.limits.step_rows < tables::STEP_ROWS),
             notices: Notices::default(),
+            waves: waves::Waves::default(),
             unsent: unsent::Unsent::default(),
             collapses: collapses::Collapses::default(),
             copies: copies::Copies::default(),
@@ -314,35 +317,6 @@ impl Oracle {
         });
     }
 
-    fn check_metadata(&mut self, terminal: usize, key: Key, publish: &Publish) -> Checked {
-        let (kind, sent) = (self.clients.terminals[terminal].kind, &self.ledger.messages[&key]);
-        let metadata = message::metadata(publish);
-        if !kind.has_metadata {
-            return ensure(metadata.is_null(), "metadata", || {
-                format!("{key:?} came with metadata that nobody asked for")
-            });
-        }
-        let Some((logged, id)) = sent.logged.as_ref().and_then(|it| Some((it, it.id?))) else {
-            return Ok(());
-        };
-        let may_lack_status = publish.retain
-            || (publish.qos == 0 && sent.topic != message::INBOX)
-            || self.ledger.purged.contains(&id);
-        if sent.is_ambiguous() || (may_lack_status && metadata["id"].is_null()) {
-            return Ok(());
-        }
-        // A share gets no notices, and an anonymous terminal loses its number with its session.
-        if kind.is_registered && logged.member(terminal).is_some() {
-            self.notices.shown.insert((id, terminal));
-        }
-        notices::check_metadata(&metadata, id, key, sent.push.map_or(Manner::Plain, |push| push.manner))
-    }
-
-    pub(crate) fn told_of_recalls(&mut self, terminal: usize, pushes: &[PushId]) {
-        self.coverage.reach(Branch::RecallNotice);
-        self.check(|it| pushes.iter().try_for_each(|push| it.notices.told(terminal, *push)));
-    }
-
     pub(crate) fn acknowledged(&mut self, terminal: usize, key: Key) {
         self.ledger.acknowledged.insert((key, terminal));
     }
@@ -474,6 +448,7 @@ impl Oracle {
         hints: &[Effect],
     ) {
         self.entries += 1;
+        self.waves.follow(tables);
         if std::mem::replace(&mut self.level, tables.level()) < self.level && now > 0 {
             self.coverage.reach(Branch::LevelRaised);
         }

@@ -3,10 +3,15 @@
 use std::collections::BTreeSet;
 
 use cluster_proto::PushId;
+use harness::packet::Publish;
 use serde_json::{Value, json};
 
-use super::violation::{Checked, ensure};
+use super::{
+    Oracle,
+    violation::{Checked, ensure},
+};
 use crate::{
+    coverage::Branch,
     message::{self, Key},
     plan::operation::Manner,
 };
@@ -35,7 +40,56 @@ impl Notices {
     }
 }
 
-pub(super) fn check_metadata(metadata: &Value, id: PushId, key: Key, manner: Manner) -> Checked {
+impl Oracle {
+    pub(super) fn check_metadata(&mut self, terminal: usize, key: Key, publish: &Publish) -> Checked {
+        let (kind, sent) = (self.clients.terminals[terminal].kind, &self.ledger.messages[&key]);
+        let metadata = message::metadata(publish);
+        if !kind.has_metadata {
+            return ensure(metadata.is_null(), "metadata", || {
+                format!("{key:?} came with metadata that nobody asked for")
+            });
+        }
+        let Some((logged, id)) = sent.logged.as_ref().and_then(|it| Some((it, it.id?))) else {
+            return Ok(());
+        };
+        let may_lack_status = publish.retain
+            || (publish.qos == 0 && sent.topic != message::INBOX)
+            || self.ledger.purged.contains(&id);
+        if sent.is_ambiguous() || (may_lack_status && metadata["id"].is_null()) {
+            return Ok(());
+        }
+        // A share gets no notices, and an anonymous terminal loses its number with its session.
+        if kind.is_registered && logged.member(terminal).is_some() {
+            self.notices.shown.insert((id, terminal));
+        }
+        let manner = sent.push.map_or(Manner::Plain, |push| push.manner);
+        check_metadata(&metadata, self.shown_to(terminal, id), key, manner)
+    }
+
+    pub(crate) fn told_of_recalls(&mut self, terminal: usize, ids: &[PushId]) {
+        self.coverage.reach(Branch::RecallNotice);
+        for &id in ids {
+            let push = self.waves.push_of(id);
+            let expected = self.shown_to(terminal, push);
+            if id != expected {
+                let name = message::name(terminal);
+                self.fail(
+                    "recalls",
+                    format!("{name} was told to remove {id}, but knows push {push} as {expected}"),
+                );
+            }
+            self.check(|it| it.notices.told(terminal, push));
+        }
+    }
+
+    /// Returns the id by which a terminal must know a push.
+    fn shown_to(&self, terminal: usize, push: PushId) -> PushId {
+        let wave = self.ledger.logged(push).and_then(|logged| logged.member(terminal)?.wave);
+        wave.map_or(push, |wave| self.waves.shown_as(wave))
+    }
+}
+
+fn check_metadata(metadata: &Value, id: PushId, key: Key, manner: Manner) -> Checked {
     let collapse_key = if let Manner::Collapse(key) = manner { Some(key.to_string()) } else { None };
     let expected = [
         ("id", json!(id.to_string())),

@@ -63,7 +63,10 @@ impl Term {
 fn respond(cx: &mut Context, PhoneCall { terminal, number }: PhoneCall, reply: InboxReply) {
     cx.trace.mix_frame(cx.time.now(), &reply);
     if let InboxReply::Page(page) = &reply {
-        page.pushes.iter().for_each(|push| cx.oracle.exposed(terminal, push.id, &push.message));
+        for listed in &page.pushes {
+            let push = cx.oracle.identify(listed.id, listed.wave);
+            cx.oracle.exposed(terminal, push, &listed.message);
+        }
     }
     cx.time.after(
         cx.network_delay(("reply", terminal)),

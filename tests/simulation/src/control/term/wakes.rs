@@ -136,7 +136,7 @@ impl Term {
         for Wake { ticket, address, content } in &wakes {
             let terminal =
                 cx.oracle.terminal_of(ticket.attempt.no).expect("only registered terminals have an address");
-            let push = content.envelope.id;
+            let push = cx.oracle.identify(content.envelope.id, content.envelope.wave);
             cx.oracle.wake_claimed(self.number, terminal, push, address);
             self.sender
                 .open
@@ -195,6 +195,8 @@ impl Term {
             open.expect("no node sends a wake that the leader has given up");
         let (push, terminal) = (*push, *terminal);
         *is_sent = true;
+        // A follower has the content from the leader's request.
+        cx.oracle.identify(content.envelope.id, content.envelope.wave);
         let form = content.options.form.for_address(&address.address);
         let outcome = service::outcome(cx, (push.0, terminal));
         cx.trace.mix_frame(cx.time.now(), &(push, terminal, form));
@@ -216,7 +218,8 @@ impl Term {
             (outcome.verdict, outcome.responds_after),
         );
         if let Some(delay) = outcome.arrives_after {
-            let event = if form == Form::Signal { PhoneEvent::Signal } else { PhoneEvent::Message(push) };
+            let id = content.envelope.id;
+            let event = if form == Form::Signal { PhoneEvent::Signal } else { PhoneEvent::Message(id) };
             if form != Form::Signal {
                 cx.oracle.exposed(terminal, push, &content.envelope.message);
             }

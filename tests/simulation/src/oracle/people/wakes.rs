@@ -67,7 +67,8 @@ impl Oracle {
             }
             (WakeChange::Report(access, report), Applied::Reported { .. }) => {
                 let Some(terminal) = self.terminal_of(access.no) else { return Ok(()) };
-                for push in self.people.pushes.values_mut().filter(|it| report.opened.contains(&it.id)) {
+                let pushes = self.people.pushes.values_mut();
+                for push in pushes.filter(|it| self.waves.names(&report.opened, it.id)) {
                     push.recipients.entry(terminal).and_modify(|it| it.has_opened = true);
                 }
                 Ok(())

@@ -93,8 +93,8 @@ impl Oracle {
             }
             (CommandBody::Wake(WakeChange::Report(access, report)), Applied::Reported { .. }) => {
                 for it in self.phones.records.values_mut().filter(|it| it.no == access.no) {
-                    it.delivery.is_displayed |= report.displayed.contains(&it.id);
-                    it.delivery.is_opened |= report.opened.contains(&it.id);
+                    it.delivery.is_displayed |= self.waves.names(&report.displayed, it.id);
+                    it.delivery.is_opened |= self.waves.names(&report.opened, it.id);
                 }
             }
             (CommandBody::PurgePushes { .. } | CommandBody::PurgePublishes { .. }, _) => {

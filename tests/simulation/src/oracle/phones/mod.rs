@@ -26,6 +26,7 @@ use self::{
 use super::{
     Oracle,
     violation::{Checked, Violation},
+    waves::Waves,
 };
 use crate::{
     coverage::Branch,
@@ -107,17 +108,25 @@ impl Phones {
         })
     }
 
-    fn check_page(&mut self, now_ms: u64, terminal: usize, call: &InboxCall, page: &InboxPage) -> Checked {
+    fn check_page(
+        &mut self,
+        waves: &Waves,
+        now_ms: u64,
+        terminal: usize,
+        call: &InboxCall,
+        page: &InboxPage,
+    ) -> Checked {
         let InboxCall::Fetch { after, shown } = call else { return Ok(()) };
         let is_whole = *after == After::default() && page.next.is_none();
         for it in self.records.values_mut().filter(|it| it.terminal == terminal && it.is_in_inbox) {
+            let id = it.delivery.release.map_or(it.id, |(wave, _)| waves.shown_as(wave));
             if is_whole {
                 it.judge("inbox", |it| {
-                    it.delivery.check_listed(now_ms, page.pushes.iter().any(|push| push.id == it.id))
+                    it.delivery.check_listed(now_ms, page.pushes.iter().any(|push| push.id == id))
                 })?;
             }
-            if shown.contains(&it.id) {
-                it.judge("inbox", |it| it.delivery.check_recalled(page.recalled.contains(&it.id)))?;
+            if shown.contains(&id) {
+                it.judge("inbox", |it| it.delivery.check_recalled(page.recalled.contains(&id)))?;
             }
         }
         Ok(())
@@ -233,19 +242,23 @@ impl Oracle {
         if let InboxPlan::Reply(InboxReply::Page(page)) | InboxPlan::Commit(_, PendingReply::Page(page)) =
             plan
         {
-            self.check(|it| it.phones.check_page(now_ms, terminal, &request.call, page));
-            self.check(|it| page.pushes.iter().try_for_each(|push| it.people.check_user(push.id, terminal)));
+            self.check(|it| it.phones.check_page(&it.waves, now_ms, terminal, &request.call, page));
+            for listed in &page.pushes {
+                let push = self.identify(listed.id, listed.wave);
+                self.check(|it| it.people.check_user(push, terminal));
+            }
         }
     }
 
     /// A terminal sends a report of deliveries, which counts as their acknowledgement (I2).
-    pub(crate) fn reporting(&mut self, terminal: usize, pushes: &[PushId]) {
+    pub(crate) fn reporting(&mut self, terminal: usize, ids: &[PushId]) {
         self.check(|it| {
-            for push in pushes {
-                if it.reporting_personal(terminal, *push) {
+            for id in ids {
+                let push = it.waves.push_of(*id);
+                if it.reporting_personal(terminal, push) {
                     continue;
                 }
-                let record = it.phones.get(*push, terminal)?;
+                let record = it.phones.get(push, terminal)?;
                 record.is_reported = true;
                 it.ledger.acknowledged.insert((record.key, terminal));
             }
@@ -253,10 +266,11 @@ impl Oracle {
         });
     }
 
-    pub(crate) fn report_confirmed(&mut self, terminal: usize, pushes: &[PushId]) {
-        pushes
-            .iter()
-            .for_each(|push| self.judge("inbox", *push, terminal, |it| it.delivery.check_reported()));
+    pub(crate) fn report_confirmed(&mut self, terminal: usize, ids: &[PushId]) {
+        for id in ids {
+            let push = self.waves.push_of(*id);
+            self.judge("inbox", push, terminal, |it| it.delivery.check_reported());
+        }
     }
 
     pub(crate) fn posted(&mut self, term: u64, item: &HandOver) {
