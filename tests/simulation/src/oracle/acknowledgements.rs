@@ -1,8 +1,9 @@
 //! Checks at level 9 that an acknowledgement which a surviving edge has read gives `delivered`.
 //!
-//! A PINGRESP proves the reading, because a PINGREQ never overtakes an acknowledgement.
+//! A PINGRESP proves the reading, because a PINGREQ never overtakes an acknowledgement. A message with Subscription
+//! Identifiers is acknowledged once one connection has acknowledged every copy that it may have with QoS 1 or 2.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use cluster_proto::State;
 use tables::Tables;
@@ -29,12 +30,24 @@ struct Connection {
     pings: VecDeque<usize>,
     /// How many of them the edge has certainly read.
     read: usize,
+    /// The copies that it has acknowledged, by message and identifier.
+    copies: BTreeSet<(Key, u32)>,
 }
 
 impl Oracle {
     /// A terminal acknowledges a message that did not come as a retained one.
-    pub(crate) fn acknowledged_live(&mut self, conn: Conn, key: Key) {
-        self.acknowledgements.connections.entry(conn).or_default().keys.push(key);
+    pub(crate) fn acknowledged_live(&mut self, conn: Conn, key: Key, identifier: Option<u32>) {
+        let connection = self.acknowledgements.connections.entry(conn).or_default();
+        if let Some(identifier) = identifier {
+            connection.copies.insert((key, identifier));
+            let client = &self.clients.terminals[self.clients.connections[conn].terminal];
+            let sent = &self.ledger.messages[&key];
+            let copies = client.acknowledged_identifiers(&sent.topic, sent.nth);
+            if copies.iter().any(|copy| !connection.copies.contains(&(key, *copy))) {
+                return;
+            }
+        }
+        connection.keys.push(key);
     }
 
     pub(crate) fn pinging(&mut self, conn: Conn) {

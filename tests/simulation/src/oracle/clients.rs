@@ -293,9 +293,20 @@ impl Client {
 
     /// Returns the lowest and highest QoS with which it may subscribe to the topic of the `nth` message of the run.
     pub(super) fn subscribed_qos(&self, topic: &str, nth: usize) -> Option<(Qos, Qos)> {
-        let matching = self.requested.iter().filter(|(filter, _)| matches(topic, filter));
-        let current = matching.filter(|(_, it)| it.ended_at.is_none_or(|sent| nth < sent));
-        current.map(|(_, it)| (it.qos_min, it.qos_max)).reduce(|a, b| (a.0.min(b.0), a.1.max(b.1)))
+        let ranges = self.matching(topic, nth).map(|(_, it)| (it.qos_min, it.qos_max));
+        ranges.reduce(|a, b| (a.0.min(b.0), a.1.max(b.1)))
+    }
+
+    /// Returns the identifiers for which the `nth` message of the run may have a copy that needs an acknowledgement.
+    pub(super) fn acknowledged_identifiers(&self, topic: &str, nth: usize) -> Vec<u32> {
+        let acknowledged = self.matching(topic, nth).filter(|(_, it)| it.qos_max != Qos::AtMostOnce);
+        acknowledged.filter_map(|(filter, _)| message::identifier(filter)).collect()
+    }
+
+    /// Returns the subscriptions to a topic that it may have had since the `nth` message of the run was sent.
+    fn matching(&self, topic: &str, nth: usize) -> impl Iterator<Item = (&'static str, &Requested)> {
+        let all = self.requested.iter().map(|(filter, it)| (*filter, it));
+        all.filter(move |(filter, it)| matches(topic, filter) && it.ended_at.is_none_or(|sent| nth < sent))
     }
 
     /// Returns whether a leader that has missed the last revocation may still have its lease.

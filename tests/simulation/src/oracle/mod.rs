@@ -303,15 +303,13 @@ impl Oracle {
         if has_status && !publish.retain {
             self.unsent.received(conn, key);
         }
-        if self.is_further_copy(conn, key, publish) {
-            return;
-        }
+        let is_further = self.is_further_copy(conn, key, publish);
         self.check(|it| {
             it.receptions.add(
                 (&it.clients, &it.unsent),
                 (conn, handed),
                 (key, &it.ledger.messages[&key]),
-                publish,
+                (publish, is_further),
             )?;
             it.check_metadata(it.clients.connections[conn].terminal, key, publish)
         });
@@ -406,7 +404,9 @@ impl Oracle {
             self.coverage.reach(Branch::FullQueue);
         }
         let own_max = QUEUED_PER_TERMINAL_MAX + URGENT_BEYOND_MAX + usize::from(profile.limits.in_flight);
-        if held > own_max || held_for_shares > SHARED_WINDOW_MAX {
+        // The copies of the window's last push may overfill it.
+        let further_copies = if profile.has_copies { message::NEWS_FILTERS.len() - 1 } else { 0 };
+        if held > own_max + further_copies || held_for_shares > SHARED_WINDOW_MAX {
             self.fail(
                 "I10",
                 format!("a connection of edge {edge} holds {held} pushes, or {held_for_shares} for shares"),

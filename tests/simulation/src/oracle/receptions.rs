@@ -52,12 +52,13 @@ struct Reception<'a> {
 }
 
 impl Receptions {
+    /// `is_further`: the connection has received the message before, for other Subscription Identifiers only.
     pub(super) fn add(
         &mut self,
         (clients, unsent): (&Clients, &Unsent),
         (conn, (earliest, latest)): (Conn, Handed),
         (key, sent): (Key, &Sent),
-        publish: &Publish,
+        (publish, is_further): (&Publish, bool),
     ) -> Checked {
         let terminal = clients.connections[conn].terminal;
         let member = sent.logged.as_ref().and_then(|logged| logged.member(terminal));
@@ -68,8 +69,11 @@ impl Receptions {
             return Ok(());
         }
         sent.logged.iter().try_for_each(|logged| it.check_rights(logged))?;
-        if sent.is_ambiguous() || self.is_copy(&it)? {
+        if sent.is_ambiguous() || (!is_further && self.is_copy(&it)?) {
             return Ok(());
+        }
+        if is_further {
+            return sent.logged.iter().try_for_each(|logged| it.check_logouts(logged, earliest));
         }
         let is_first = self.is_first(&it)?;
         if let Some(logged) = &sent.logged {
@@ -77,7 +81,7 @@ impl Receptions {
             it.check_status(logged, earliest)?;
             it.check_logouts(logged, earliest)?;
             // A QoS 2 exchange continues after its message has expired ([MQTT-4.3.3-7]).
-            let began = if publish.dup && publish.qos == 2 { logged.at } else { earliest.max(logged.at) };
+            let began = if it.resumes_qos_2() { logged.at } else { earliest.max(logged.at) };
             self.tracked.extend(member.map(|_| (conn, key, (began, latest))));
         }
         if is_first {
@@ -194,6 +198,17 @@ impl Reception<'_> {
 
     fn is_durable(&self) -> bool {
         self.clients.terminals[self.terminal].kind.is_durable
+    }
+
+    /// Returns whether it may resume a QoS 2 delivery, which includes that delivery's QoS 1 copies.
+    fn resumes_qos_2(&self) -> bool {
+        let Self { sent, publish, .. } = self;
+        let is_copy_of_qos_2 = || {
+            let subscribed = self.clients.terminals[self.terminal].subscribed_qos(&sent.topic, sent.nth);
+            !publish.properties.subscription_ids().is_empty()
+                && subscribed.is_some_and(|(_, highest)| highest.min(sent.qos) == Qos::ExactlyOnce)
+        };
+        publish.dup && (publish.qos == 2 || is_copy_of_qos_2())
     }
 
     fn is_by_identity(&self) -> bool {

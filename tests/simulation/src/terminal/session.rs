@@ -307,7 +307,7 @@ impl Session {
             if let Some((key, is_retained, identifier)) = message {
                 wire.cx.oracle.acknowledged(self.terminal, key);
                 if !is_retained {
-                    wire.cx.oracle.acknowledged_live(wire.conn, key);
+                    wire.cx.oracle.acknowledged_live(wire.conn, key, identifier);
                 }
                 if let Some(identifier) = identifier {
                     wire.cx.oracle.copy_acknowledged(self.terminal, key, identifier);
