@@ -284,6 +284,7 @@ impl Control {
             }
             (ControlFault::LoseQuorum { for_ms }, Some(term), _) if term.has_quorum(now) => {
                 term.without_quorum = (now, now + for_ms * MS);
+                cx.oracle.quorum_lost(now, now + for_ms * MS);
             }
             (ControlFault::RefuseProposals { count }, Some(term), _) => term.to_refuse = count,
             (ControlFault::LoseResponses { count }, Some(term), _) => term.responses_to_lose = count,

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use cluster_proto::{Level, PushId, State};
 
 use super::{
+    Oracle,
     ledger::Ledger,
     violation::{Checked, ensure},
 };
@@ -18,6 +19,8 @@ use crate::{
 const END_LOGGED_WITHIN: Micros = 10 * SECOND;
 /// A new leader has heard from an edge within this time, or has declared it dead.
 const EDGES_KNOWN_WITHIN: Micros = 25 * SECOND;
+/// With a quorum, a push that is accepted this long after the end of a connection cannot count for it.
+const END_KNOWN_WITHIN: Micros = 3 * SECOND;
 
 #[derive(Debug, Default)]
 pub(super) struct Unsent {
@@ -29,6 +32,8 @@ pub(super) struct Unsent {
     connections: BTreeMap<Conn, Connection>,
     /// By terminal: the times in which the cluster may have taken it for connected, in order.
     bound: BTreeMap<usize, Vec<(Micros, Micros)>>,
+    /// The times in which a leader could log nothing, in order.
+    without_quorum: Vec<(Micros, Micros)>,
     /// The first entry at level 9.
     pub(super) level_9_since: Option<u64>,
 }
@@ -42,6 +47,12 @@ struct Connection {
     has_edge_ended: bool,
     /// The messages that it has received with a status.
     received: Vec<Key>,
+}
+
+impl Oracle {
+    pub(crate) fn quorum_lost(&mut self, from: Micros, until: Micros) {
+        self.unsent.without_quorum.push((from, until));
+    }
 }
 
 impl Unsent {
@@ -101,6 +112,14 @@ impl Unsent {
         self.connections.get(&conn).is_some_and(|it| !it.has_edge_ended || it.term == self.term)
     }
 
+    /// Returns when the log has the end of a connection at the latest. That end waits for a quorum, behind the pushes and
+    /// deletions that were proposed before it.
+    fn end_known_at(&self, ended_at: Micros) -> Micros {
+        self.without_quorum.iter().fold(ended_at + END_KNOWN_WITHIN, |at, &(from, until)| {
+            if from <= at { at.max(until + END_KNOWN_WITHIN) } else { at }
+        })
+    }
+
     /// Checks a push that an entry accepted at a time, and that counts as sent since `since`.
     pub(super) fn check_sent(
         &self,
@@ -110,7 +129,7 @@ impl Unsent {
         since: Micros,
     ) -> Checked {
         let mut times = self.bound.get(&terminal).into_iter().flatten();
-        let was_bound = times.any(|(from, until)| *from <= since && at <= *until + 3 * SECOND);
+        let was_bound = times.any(|(from, until)| *from <= since && at <= self.end_known_at(*until));
         ensure(was_bound || self.level_9_since.is_none_or(|first| entry <= first), "status", || {
             format!("push {push} counts as sent, but {} was not connected", message::name(terminal))
         })
