@@ -16,7 +16,7 @@ use crate::{
     Applied, Queue,
     backlog::ROWS_PER_STEP_MAX,
     deferred::{self, Rest},
-    push::{abandon, cut_off},
+    push::{abandon, cut_off, sets::written},
     session,
     storage::{
         budget::Budget,
@@ -171,9 +171,14 @@ fn end_one(
         None => {}
     }
     let retired_before = ended.to_retire.len();
+    let mut remaining = TerminalSet::new();
     for key in &subscriptions {
         let filter = keys::text_of(key).ok_or_else(|| StoreError::damaged("subscription key", key))?;
-        ended.to_retire.extend(subscription::remove(txn, app, no, filter)?.emptied.map(|share| (app, share)));
+        let removed = subscription::remove(txn, app, no, filter)?;
+        ended.to_retire.extend(removed.emptied.map(|share| (app, share)));
+        if let Some(share) = removed.remaining {
+            remaining.insert(share);
+        }
     }
     if ended.is_forced
         && row.detached_at_ms.is_none()
@@ -182,6 +187,11 @@ fn end_one(
     {
         ended.open |=
             &ended.to_retire[retired_before..].iter().map(|(_, share)| *share).chain([no]).collect();
+        // These shares may lose their other members before the log has what was written to this one.
+        if !remaining.is_empty() {
+            let upto = txn.push_id(txn.head.last_push);
+            written::record_lost(txn, &remaining, upto)?;
+        }
     }
     exchanges::remove(txn, no, exchanges, is_deleted && are_all)?;
     session::retained_left::clear(txn, no)?;

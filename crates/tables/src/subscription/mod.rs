@@ -64,6 +64,8 @@ pub(crate) struct Removed {
     pub(crate) was_there: bool,
     /// The share that lost its last member, which the caller retires.
     pub(crate) emptied: Option<TerminalNo>,
+    /// The share that lost a member, and still has others.
+    pub(crate) remaining: Option<TerminalNo>,
 }
 
 /// Removes a subscription.
@@ -78,13 +80,17 @@ pub(super) fn remove(
         return Ok(Removed::default());
     }
     txn.delete(key);
-    let emptied = if let Ok(Filter::Shared { name, filter }) = validate_filter(filter) {
+    let left = if let Ok(Filter::Shared { name, filter }) = validate_filter(filter) {
         shares::leave(txn, app, (name, filter), no)?
     } else {
         filters::unindex(txn, app, no, filter)?;
         None
     };
-    Ok(Removed { was_there: true, emptied })
+    Ok(Removed {
+        was_there: true,
+        emptied: left.and_then(|(share, was_last)| was_last.then_some(share)),
+        remaining: left.and_then(|(share, was_last)| (!was_last).then_some(share)),
+    })
 }
 
 /// All subscriptions of a session, by filter.

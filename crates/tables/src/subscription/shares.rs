@@ -115,24 +115,24 @@ pub(super) fn join(
     Ok(())
 }
 
-/// Removes a member, and returns the share if that was its last member. The caller must then settle the share's pushes
-/// and free its number.
+/// Removes a member. Returns the share, and whether that was its last member: the caller must then settle the share's
+/// pushes and free its number.
 pub(super) fn leave(
     txn: &mut Txn<'_>,
     app: AppId,
     (name, filter): (&str, &str),
     member: TerminalNo,
-) -> Result<Option<TerminalNo>, StoreError> {
+) -> Result<Option<(TerminalNo, bool)>, StoreError> {
     let Some(share) = txn.read::<TerminalNo>(&keys::share_no(app, name, filter))? else { return Ok(None) };
     txn.delete(keys::share_member(share, member));
     if !txn.keys(&keys::share_members(share), 1)?.is_empty() {
-        return Ok(None);
+        return Ok(Some((share, false)));
     }
     txn.delete(keys::share_no(app, name, filter));
     txn.delete(keys::share(share));
     filters::unindex(txn, app, share, filter)?;
     txn.share_changes.push(ShareChange::Removed(share));
-    Ok(Some(share))
+    Ok(Some((share, true)))
 }
 
 fn create(txn: &mut Txn<'_>, app: AppId, name: &str, filter: &str) -> Result<TerminalNo, StoreError> {

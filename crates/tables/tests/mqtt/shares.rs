@@ -106,6 +106,26 @@ fn the_last_member_settles_what_the_share_is_owed() {
     assert_eq!(store.tables.audience(PushId(push.0 + 1)), Some(set([])), "nobody subscribes");
 }
 
+#[test]
+fn a_push_that_an_ousted_member_may_have_is_sent_when_its_share_ends_later() {
+    let dropped = State::Dropped(DropReason::SessionGone);
+    for (is_connected, state) in [(true, State::Sent), (false, dropped)] {
+        let mut store = Store::new();
+        store.apply(CommandBody::Raise { level: Level::V0_4, settings: ClusterSettings::default() });
+        let (holders, _) = share(&mut store, 1..3);
+        let no = store.no(&holders[0]);
+        store.record_connected(set(is_connected.then_some(no.0)));
+        let earlier = store.publish("a/b");
+        let terminals = vec![NewTerminal { id: holders[0].terminal.clone(), tags: None, alias: None }];
+        store.apply(CommandBody::RegisterTerminals { app: APP, terminals });
+        assert_eq!(store.count(earlier, State::Pending), 1);
+        let later = store.publish("a/b");
+        store.detach(&holders[1], 0, WillFate::Discard, Vec::new());
+        store.finish_deferred();
+        assert_eq!((store.count(earlier, state), store.count(later, dropped)), (1, 1));
+    }
+}
+
 /// A share of three members, of which the first `beginners` have begun the returned push.
 fn begun_at(level: Level, beginners: usize) -> (Store, Vec<Holder>, PushId) {
     let mut store = Store::new();
