@@ -12,6 +12,7 @@ use cluster_proto::{
     audience::OptOut,
     command::{AcceptOption, AcceptPush, AudienceChange, TerminalChange},
     link::PushName,
+    rows::QueueId,
     sign_in::SignInChange,
 };
 use harness::packet::Publish;
@@ -140,6 +141,11 @@ impl Oracle {
             }
         }
         let People { histories, pushes, last_waves, .. } = &mut self.people;
+        if tables.deferred_by(QueueId::OptOuts(AppId::DEFAULT)).is_none() {
+            for history in histories.iter_mut().filter(|it| it.current().is_opting_in) {
+                history.change(now, |it| it.is_opting_in = false);
+            }
+        }
         for push in pushes.values_mut().filter(|it| it.has_collapse_key) {
             push.follow_waves(tables, last_waves);
         }
@@ -216,7 +222,10 @@ impl Oracle {
             CommandBody::Audience(AudienceChange::SetCategoryOptOuts { names, is_out, .. }) => {
                 let [OptOut::Terminal(id)] = &names[..] else { return };
                 let Some(terminal) = message::index_of(id) else { return };
-                self.people.histories[terminal].change(now, |it| it.is_opted_out = *is_out);
+                self.people.histories[terminal].change(now, |it| {
+                    it.is_opting_in |= it.is_opted_out && !is_out;
+                    it.is_opted_out = *is_out;
+                });
             }
             CommandBody::RecordAppReceipts(report) => {
                 let Some(terminal) = self.terminal_of(report.no) else { return };

@@ -16,6 +16,8 @@ pub(super) struct Person {
     pub(super) revoked_until: u64,
     pub(super) profile: Profile,
     pub(super) is_opted_out: bool,
+    /// Whether the steps of an opt-in may be unfinished. Its call returns only after them.
+    pub(super) is_opting_in: bool,
 }
 
 impl Person {

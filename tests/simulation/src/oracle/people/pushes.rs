@@ -210,8 +210,8 @@ impl Accepted {
         for (terminal, recipient) in &self.recipients {
             let (history, state) = (&histories[*terminal], recipient.state);
             let has_left = history.current().changes_of_user != recipient.person.changes_of_user;
-            let has_opted_out =
-                self.has_category() && history.ever(self.at.1, Micros::MAX, |it| it.is_opted_out);
+            let has_opted_out = self.has_category()
+                && history.ever(self.at.1, Micros::MAX, |it| it.is_opted_out || it.is_opting_in);
             let is_replaced = recipient.wave.is_some_and(|wave| wave < last_waves[terminal]);
             let has_cause = match state {
                 State::Pending => true,
