@@ -19,8 +19,8 @@ use crate::leader::{context::Context, edges::Edge, event::Now, roster::Roster};
 
 /// An ended connection keeps what it holds for so long: its last receipts travel on another stream than its end.
 const LEAVING_MS: u64 = 400;
-/// The longest wait for a receipt that an edge has reported in its Resume, if no member is known for it. From
-/// level 9, the wait begins only with a receipt that does not settle the push.
+/// The longest wait for a receipt that an edge has reported in its Resume, if no member is known for it. On a link
+/// of level 9, the wait begins only with a receipt that does not settle the push.
 const REPORTED_RECEIPT_MS: u64 = 10_000;
 
 /// The connection of a member ended: what it holds stays with it until its last receipts have had time to come.
@@ -39,7 +39,7 @@ pub(super) enum InPlace {
     Reconnected(Leaving),
     /// An edge has reported a receipt in its Resume, and this leader never knew the member.
     ReportedReceipt { until_ms: u64 },
-    /// The same from level 9. The wait ends with the receipt, or when this edge resumes again or is lost.
+    /// The same on a link of level 9. The wait ends with the receipt, or when this edge resumes again or is lost.
     ReceiptFrom(NodeId),
     /// The leader has closed the member's connection, which may have been written the push with QoS 2.
     Closing { until_ms: u64 },
@@ -258,7 +258,6 @@ impl Shares {
             }
             told.remove(&(held.push, held.share));
         }
-        // Such an edge also has a receipt for a push that stays pending, so no member must be guessed as its holder.
         let reports_writes = reports_writes(cx, roster, node);
         for &(SharedInFlight { push, share, .. }, assignment) in closing {
             if reports_writes && self.turns.holder(share, push).is_none() && has_qos_2(cx, push) {
@@ -266,13 +265,15 @@ impl Shares {
                 self.turns.set_assignment(share, push, assignment);
             }
         }
+        // At any level, such an edge has receipts for pushes that stay pending, so no member must be guessed as a holder.
+        let sends_unacknowledged = roster.edges.get(node).is_some_and(|edge| edge.speaks(Level::V0_4));
         let until_ms = cx.now.mono_ms + REPORTED_RECEIPT_MS;
         for (push, share) in told {
             // Whoever is to answer: until then nobody else gets it.
             let member = members.iter().find(|no| self.turns.shares_of(**no).contains(&share));
             if self.turns.holder(share, push).is_none() {
                 match member {
-                    _ if reports_writes => {
+                    _ if sends_unacknowledged => {
                         self.await_receipt(cx, handed, share, push, InPlace::ReceiptFrom(node))
                     }
                     Some(member) => drop(self.claim(cx, handed, share, push, *member, false)),

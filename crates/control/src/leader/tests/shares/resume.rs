@@ -132,7 +132,7 @@ fn a_push_that_an_edge_has_only_a_receipt_for_after_a_lost_link_is_returned_by_t
 
 /// A new leader, to which the first edge reports a receipt for a share's push, but no member. Returns that edge's link,
 /// and the member on the second edge, which has not resumed yet.
-fn with_reported_receipt(ttl_ms: u64) -> (World, TerminalNo, PushId, LinkId, Client) {
+fn with_reported_receipt(ttl_ms: u64, level: Level) -> (World, TerminalNo, PushId, LinkId, Client) {
     let (mut w, share, _, second) = two(true, Qos::AtLeastOnce);
     let message = published("news", Qos::AtLeastOnce);
     w.apply(CommandBody::AcceptPush(AcceptPush {
@@ -142,16 +142,21 @@ fn with_reported_receipt(ttl_ms: u64) -> (World, TerminalNo, PushId, LinkId, Cli
     }));
     let (push, link) = (w.tables.applied().last_push, LinkId(177));
     w.change_leader();
-    w.hello(link, 1);
+    w.hello_at(link, 1, level);
     w.event(Event::Control(link, EdgeControl::InFlight(vec![(push, TerminalSet::one(share))])));
     w.event(Event::Control(link, EdgeControl::ResumeDone));
     (w, share, push, link, second)
 }
 
 #[test]
-fn a_new_leader_waits_for_the_reported_receipt_of_a_former_member_but_not_for_ever() {
-    for (receipt, given_again) in [(Some(Outcome::Delivered), 0), (Some(Outcome::NotWritten), 1), (None, 1)] {
-        let (mut w, share, push, link, second) = with_reported_receipt(60_000);
+fn a_new_leader_waits_for_the_reported_receipt_of_a_former_member_but_not_for_ever_from_an_older_edge() {
+    for (level, receipt, given_again) in [
+        (Level::NEWEST, Some(Outcome::Delivered), 0),
+        (Level::NEWEST, Some(Outcome::NotWritten), 1),
+        (Level::NEWEST, None, 0),
+        (Level::V0_3, None, 1),
+    ] {
+        let (mut w, share, push, link, second) = with_reported_receipt(60_000, level);
         let second = Client { link: w.relink(2, vec![second.report(PushId(0), true)], Vec::new()), ..second };
         assert_eq!(given(&mut w, &second), []);
         receipt.into_iter().for_each(|outcome| w.answer(link, push, share, outcome));
@@ -167,7 +172,7 @@ fn a_new_leader_waits_for_the_reported_receipt_of_a_former_member_but_not_for_ev
 
 #[test]
 fn a_member_that_reports_a_push_keeps_it_despite_the_receipt_of_a_former_member() {
-    let (mut w, share, push, link, second) = with_reported_receipt(60_000);
+    let (mut w, share, push, link, second) = with_reported_receipt(60_000, Level::NEWEST);
     let held = SharedInFlight { push, share, member: second.no() };
     let second = Client { link: w.relink(2, vec![second.report(PushId(0), true)], vec![held]), ..second };
     w.answer(link, push, share, Outcome::NotWritten);
@@ -177,7 +182,7 @@ fn a_member_that_reports_a_push_keeps_it_despite_the_receipt_of_a_former_member(
 
 #[test]
 fn the_reported_receipt_of_a_former_member_counts_though_the_push_expires_first() {
-    let (mut w, share, push, link, second) = with_reported_receipt(500);
+    let (mut w, share, push, link, second) = with_reported_receipt(500, Level::NEWEST);
     w.relink(2, vec![second.report(PushId(0), true)], Vec::new());
     w.pass(1_000);
     w.answer(link, push, share, Outcome::Delivered);
