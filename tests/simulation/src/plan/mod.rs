@@ -61,7 +61,7 @@ impl Plan {
     pub fn draw(seed: u64) -> Self {
         let random = &mut StdRng::seed_from_u64(seed);
         let mut profile = Profile::draw(random);
-        // Chosen by the seed itself, so that the seeds that were kept earlier draw the same plans.
+        // Chosen by the seed itself, so that a test can name seeds of one kind.
         if seed % 20 == 10 {
             profile.focus_on_share();
         } else if seed % 20 == 7 || (seed >= MORE_PHONES_FROM && seed % 4 == 3) {

@@ -154,7 +154,7 @@ impl Profile {
                 table_cache_bytes: one_of(random, &[0, 1 << 20]),
                 step_rows: tables::STEP_ROWS,
                 retention_ms: one_of(random, &[25_000, 3_600_000]),
-                // Drawn from a copy of the generator, so that the kept seeds draw the same operations.
+                // Drawn from a copy of the generator, so that the seeds in tests draw the same operations.
                 pushes_per_s: one_of(&mut StdRng::from_rng(&mut random.clone()), &[0, 0, 0, 0, 0, 0, 3, 20]),
             },
             terminals,
