@@ -211,11 +211,12 @@ fn a_share_that_is_gone_frees_the_windows_of_its_members() {
 fn a_message_nobody_keeps_goes_to_the_next_live_member() {
     let mut shared = share_of(&[A, B]);
     shared.join(SHARE, TerminalNo(3), Qos::AtMostOnce);
-    let to: Vec<_> = (0..3).filter_map(|_| shared.pick_live(SHARE)).collect();
+    let to: Vec<_> = (0..3).filter_map(|_| shared.pick_live(SHARE, |_| false)).collect();
     assert_eq!(to, [A, B, A]);
     shared.set_live(A, false);
     shared.set_live(B, false);
-    assert_eq!(shared.pick_live(SHARE), None);
+    assert_eq!(shared.pick_live(SHARE, |_| false), None);
+    assert_eq!(shared.pick_live(SHARE, |no| no == A), Some(A));
 }
 
 #[test]

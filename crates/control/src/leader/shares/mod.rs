@@ -292,7 +292,7 @@ impl Shares {
         }
     }
 
-    /// A QoS 0 message goes to one live member of each share it matches, behind the share's pushes that it follows.
+    /// A QoS 0 message goes to one member of each share it matches, behind the share's pushes that it follows.
     pub(super) fn relay(&mut self, cx: &mut Context, roster: &Roster, transient: &Transient, order: Order) {
         let mut members: BTreeMap<LinkId, Vec<TerminalNo>> = BTreeMap::new();
         for share in cx.tables.shares_matching(transient.app, &transient.topic) {
@@ -303,7 +303,7 @@ impl Shares {
                 if !self.queues.push(share, queued) {
                     count_dropped();
                 }
-            } else if let Some((link, member)) = self.pick_linked(roster, share) {
+            } else if let Some((link, member)) = self.pick_linked(cx, roster, share) {
                 members.entry(link).or_default().push(member);
             }
         }
@@ -321,7 +321,7 @@ impl Shares {
         while let Some(Queued { order, transient, since_ms }) =
             self.queues.pop_if(share, |after| after < next || !self.turns.has_backlog(share, after))
         {
-            let Some((link, member)) = self.pick_linked(roster, share) else {
+            let Some((link, member)) = self.pick_linked(cx, roster, share) else {
                 count_dropped();
                 continue;
             };
@@ -336,8 +336,20 @@ impl Shares {
         }
     }
 
-    fn pick_linked(&mut self, roster: &Roster, share: TerminalNo) -> Option<(LinkId, TerminalNo)> {
-        let member = self.turns.pick_live(share)?;
+    /// Chooses the member for a QoS 0 message. A new member takes its turn while it waits to be recorded as connected, and
+    /// one that is catching up gets the message if there is no other.
+    fn pick_linked(
+        &mut self,
+        cx: &Context,
+        roster: &Roster,
+        share: TerminalNo,
+    ) -> Option<(LinkId, TerminalNo)> {
+        let is_reachable = |no: TerminalNo| {
+            !cx.is_delivery_paused && !self.paused.contains_key(&no) && roster.link_of(no).is_some()
+        };
+        let is_new = |no: TerminalNo| !roster.connected.admits(&cx.tables, no) && is_reachable(no);
+        let member =
+            self.turns.pick_live(share, is_new).or_else(|| self.turns.pick_live(share, is_reachable))?;
         Some((roster.link_of(member)?, member))
     }
 

@@ -315,6 +315,22 @@ fn a_transient_message_goes_to_one_live_member_of_each_share_also_at_its_origin(
     assert!(matches!(&sent[..], [Sent::Transient(relayed)] if relayed.members == members), "{sent:?}");
 }
 
+#[test]
+fn a_transient_message_reaches_a_member_that_has_its_suback_but_no_page_yet() {
+    let mut w = World::new();
+    let a = w.link_edge(1);
+    let bind = w.bind("guest");
+    let client = w.connect(a, bind);
+    w.ask_to_subscribe(&client, SHARED, Qos::AtMostOnce);
+    let SessionReplyBody::Changed { no, .. } = w.reply(a) else { panic!("no SUBACK") };
+    assert_eq!(client.bound.no, None, "the member has not pulled");
+    w.take(a);
+    let mut relay = LinkRelay::new(w.leader.routes(), w.tables.clone(), NodeId(1), a);
+    relay_one(&mut relay, "news").1.into_iter().for_each(|event| w.event(event));
+    let sent = w.take(a);
+    assert!(matches!(&sent[..], [Sent::Transient(it)] if it.members == Some(vec![no])), "{sent:?}");
+}
+
 /// Links an edge that has a subscriber of all topics.
 fn link_subscribed_edge(w: &mut World, edge: u64) -> LinkId {
     let link = w.link_edge(edge);
