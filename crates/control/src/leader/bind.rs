@@ -29,7 +29,7 @@ use tables::{Applied, Refusal, Standing, Tables};
 use super::{
     bind_queue::{Asked, BindQueue, Job, Key, Stage},
     context::Context,
-    denial,
+    declined, denial,
     dispatch::Dispatch,
     event::{Answer, LinkId},
     lanes::Lanes,
@@ -291,6 +291,7 @@ impl Binder<'_> {
                 let numbered = no.or_else(|| self.cx.tables.terminal_no(key.0, &key.1));
                 if let Some(no) = numbered {
                     resumed_order::restore(self.cx, self.withheld, no, &mut outbound);
+                    declined::filter_resumed(&self.cx.tables, key.0, no, &mut outbound);
                     quiet_gate::filter_resumed(self.cx, key.0, no, &mut outbound);
                 }
                 // The old session has ended, even if this connection is never bound.

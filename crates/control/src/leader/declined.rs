@@ -4,11 +4,11 @@
 //! Those that are in flight are withdrawn from the edge, and dropped unless it has written them. An edge without a link
 //! writes nothing, and gets the withdrawal when it resumes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_proto::{
     AppId, DropReason, Level, NodeId, Outcome, PushId, TerminalNo, TerminalSet,
-    link::{Deliver, Receipt},
+    link::{Deliver, Outbound, OutboundStage, Receipt},
 };
 use fabric_core::link::Handed;
 use tables::{OwedRow, Tables};
@@ -67,6 +67,20 @@ impl Search {
         }
         self.after = last;
     }
+}
+
+/// Removes the declined pushes from the deliveries that a resumed session repeats, so that its first pull settles them. A
+/// QoS 2 exchange is completed, because the terminal may hold its packet id.
+pub(super) fn filter_resumed(tables: &Tables, app: AppId, no: TerminalNo, outbound: &mut Vec<Outbound>) {
+    if outbound.is_empty() || tables.level() < Level::V0_4 || !tables.may_decline(app, no) {
+        return;
+    }
+    let exchanges: BTreeSet<PushId> =
+        outbound.iter().filter(|it| it.stage != OutboundStage::Sent).map(|it| it.push).collect();
+    outbound.retain(|it| {
+        let may_stop = it.target == no && !it.push.is_retained() && !exchanges.contains(&it.push);
+        !may_stop || !tables.whole_push(it.push).is_some_and(|(_, whole)| tables.is_declined(app, whole, no))
+    });
 }
 
 impl Declined {

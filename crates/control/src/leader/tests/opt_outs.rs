@@ -141,3 +141,16 @@ fn an_opt_out_withdraws_a_long_queue_in_steps_and_in_order() {
     let expected: Vec<_> = pushes.into_iter().rev().map(|push| (push, TerminalSet::one(no))).collect();
     assert_eq!(withdrawals(&w.take(link)), expected);
 }
+
+#[test]
+fn a_resumed_session_does_not_repeat_a_push_that_its_terminal_has_opted_out_of() {
+    let (mut w, link, no) = with_phone();
+    let phone = w.connect(link, w.lasting("phone"));
+    let push = push_to_all(&mut w, false);
+    w.answer(link, push, no, Outcome::Unacknowledged);
+    w.unbind_with(&phone, 60, WillFate::Discard, vec![Unacknowledged { packet_id: 1, push, target: no }]);
+    w.apply(opt_out_of_all());
+    w.take(link);
+    assert_eq!(w.connect(link, w.lasting("phone")).bound.outbound, []);
+    assert!(w.state_has(push, State::Sent, no));
+}

@@ -110,7 +110,7 @@ impl Oracle {
             issued_at: issued_at.unwrap_or(0),
             at,
             known_until,
-            is_repeated: publish.dup,
+            is_repeated: publish.dup && publish.qos == 2,
         };
         push.received(&self.people.histories[terminal], reception, &mut self.coverage)
     }

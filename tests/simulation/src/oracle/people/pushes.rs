@@ -81,7 +81,7 @@ pub(super) struct Reception {
     pub(super) at: Micros,
     /// The edge knew of the opt-outs before this time.
     pub(super) known_until: Micros,
-    /// Whether the session repeats a delivery that an earlier connection began.
+    /// Whether the session repeats a QoS 2 delivery that an earlier connection began.
     pub(super) is_repeated: bool,
 }
 
