@@ -43,7 +43,7 @@ pub(crate) struct Oversized {
 impl Oversized {
     fn advice(self) -> &'static str {
         if self.size > self.setting {
-            "the packet exceeds `mqtt.packet_size_max`, which can be raised to 16MB for PUBLISH"
+            "the packet exceeds `mqtt.packet_size_max`, whose highest value is 16MB"
         } else if self.size > self.of_level {
             "`mqtt.packet_size_max` applies beyond its default only from cluster level 9; finish the upgrade"
         } else {
@@ -173,7 +173,7 @@ mod tests {
     #[test]
     fn a_refusal_for_size_names_the_limit_that_the_packet_exceeds() {
         let advice = |size, setting, of_level| Oversized { size, setting, of_level }.advice();
-        assert!(advice(3, 2, 9).contains("can be raised"));
+        assert!(advice(3, 2, 9).contains("highest value"));
         assert!(advice(3, 9, 2).contains("level 9"));
         assert!(advice(3, 9, 9).contains("fixed limits"));
     }
