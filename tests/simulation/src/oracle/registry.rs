@@ -26,6 +26,10 @@ impl Oracle {
             }
             CommandBody::DeleteTerminals { terminals, .. } => {
                 let Some(terminal) = terminals.only().and_then(|no| self.terminal_of(no)) else { return };
+                // An entry whose budget is spent leaves the deletion to the caller's next command.
+                if tables.terminal_no(AppId::DEFAULT, &message::id(terminal)) == terminals.only() {
+                    return;
+                }
                 self.coverage.reach(Branch::TerminalDeleted);
                 self.ledger.excuse([terminal].into_iter(), |_, _| true);
                 let client = &mut self.clients.terminals[terminal];
