@@ -5,7 +5,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use cluster_proto::{
-    LeaderMs, Message, PushId, PushKind, Qos, State, TerminalNo, TerminalSet,
+    LeaderMs, Message, PushId, Qos, State, TerminalNo, TerminalSet,
     limits::MQTT_PACKET_LEN_DEFAULT,
     rows::{CollapseRow, PushRow},
 };
@@ -91,11 +91,6 @@ impl Tables {
     /// Returns whether quiet hours hold a push or wave: it is from a back-end, and not urgent.
     pub fn obeys_quiet_hours(&self, push: PushId) -> bool {
         self.ask_push(push, |view, push| push.obeys_quiet_hours(view)).unwrap_or(false)
-    }
-
-    /// Returns whether a push exists and is an identity push.
-    pub(crate) fn is_identity_push(&self, push: PushId) -> bool {
-        self.ask_push(push, |_, push| Ok(push.row.kind == PushKind::Identity)).unwrap_or(false)
     }
 
     /// The ids under which a push was handed out: its own, or those of its waves.

@@ -51,9 +51,21 @@ impl Tables {
             })
         })
     }
+
+    /// See [`PushSets::obeys_opt_outs`].
+    pub(crate) fn obeys_opt_outs(&self, push: PushId) -> bool {
+        self.ask_push(push, |view, push| push.obeys_opt_outs(view)).unwrap_or(false)
+    }
 }
 
 impl PushSets {
+    /// Returns whether an opt-out stops the push after its release. A push from before level 8 does not record whether
+    /// it ignores opt-outs.
+    pub(crate) fn obeys_opt_outs(&self, tables: &impl Read) -> Result<bool, StoreError> {
+        Ok(self.row.kind == PushKind::Identity
+            && self.provenance(tables)?.is_some_and(|it| !it.request.ignores_opt_out))
+    }
+
     /// See [`Tables::obeys_quiet_hours`].
     pub(crate) fn obeys_quiet_hours(&self, tables: &impl Read) -> Result<bool, StoreError> {
         if self.row.options.urgent {

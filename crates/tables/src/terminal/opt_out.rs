@@ -83,12 +83,7 @@ impl Tables {
     /// Returns those of `terminals` for which [`Self::is_declined`] holds.
     pub fn declining(&self, app: AppId, push: PushId, terminals: &TerminalSet) -> TerminalSet {
         let out = self.ask(|view| of_push(view, app, push, terminals));
-        // A push from before level 8 does not record whether it ignores opt-outs.
-        let provenance = || self.push_source(push).and_then(|source| source.provenance);
-        let obeys = !out.is_empty()
-            && self.is_identity_push(push)
-            && provenance().is_some_and(|it| !it.request.ignores_opt_out);
-        if obeys { out.into() } else { TerminalSet::new() }
+        if !out.is_empty() && self.obeys_opt_outs(push) { out.into() } else { TerminalSet::new() }
     }
 }
 

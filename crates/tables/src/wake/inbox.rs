@@ -3,7 +3,7 @@
 //! The inbox returns nothing that only a subscription selected, because ACL rules decide on that at the edge.
 
 use cluster_proto::{
-    AppReceipt, PushId, PushKind, State,
+    AppReceipt, Level, PushId, PushKind, State, TerminalNo, TerminalSet,
     link::{AppReceipts, PushName},
     profile::ProfileChange,
     wake::{InboxAccess, InboxReport, WakePushRow},
@@ -20,7 +20,7 @@ use crate::{
     receipts::reported,
     session::exchanges,
     storage::{error::StoreError, keys, txn::Txn},
-    terminal::{profile, wake_address::inbox_app},
+    terminal::{opt_out, profile, wake_address::inbox_app},
 };
 
 /// A push with a plan must be named by the terminal's wave.
@@ -36,7 +36,10 @@ pub(super) fn fetch(
     let mut fetched = Vec::new();
     for id in pushes {
         let Some(push) = open(txn, id)? else { continue };
-        if jobs::deliverable(txn, id, &push, &terminal)?.is_empty() || push.is_marked(txn, access.no)? {
+        if jobs::deliverable(txn, id, &push, &terminal)?.is_empty()
+            || push.is_marked(txn, access.no)?
+            || is_declined(txn, &push, access.no)?
+        {
             continue;
         }
         if wake_sets::row(txn, push.id)?.is_none() {
@@ -47,6 +50,13 @@ pub(super) fn fetch(
         fetched.push(id);
     }
     Ok(Applied::Fetched(fetched))
+}
+
+/// The leader leaves out declined pushes, but an opt-out may be committed after it has read the page.
+fn is_declined(txn: &Txn<'_>, push: &PushSets, no: TerminalNo) -> Result<bool, StoreError> {
+    Ok(txn.level() >= Level::V0_4
+        && !opt_out::of_push(txn, push.row.app, push.id, &TerminalSet::one(no))?.is_empty()
+        && push.obeys_opt_outs(txn)?)
 }
 
 pub(super) fn report(

@@ -228,6 +228,31 @@ fn the_inbox_leaves_out_a_held_push_after_an_opt_out() {
 }
 
 #[test]
+fn from_level_9_an_opt_out_that_is_committed_during_a_fetch_stops_the_push() {
+    for level in [Level::V0_3, Level::V0_4] {
+        let (mut w, no) = world();
+        if level == Level::V0_4 {
+            w.apply(CommandBody::Raise { level, settings: ClusterSettings::default() });
+        }
+        let [sale, order, forced] = quiet_hours::push_sale_order_and_forced(&mut w);
+        let planned = plan(&w, fetch(no));
+        quiet_hours::opt_out_of_sales(&mut w, no);
+        let InboxReply::Page(page) = commit(&mut w, planned) else { panic!("no page") };
+        let returned: Vec<_> = page.pushes.iter().map(|push| push.id).collect();
+
+        let waves = declined_waves(&w.tables, no, w.now.wall_ms);
+        w.event(Event::Ask(Question::DeclinedAtInbox(no, waves)));
+        if level == Level::V0_4 {
+            assert_eq!(returned, [order, forced]);
+            assert!(w.state_has(sale, State::Dropped(DropReason::OptedOut), no));
+        } else {
+            assert_eq!(returned, [sale, order, forced]);
+            assert!(w.state_has(sale, State::Sent, no));
+        }
+    }
+}
+
+#[test]
 fn the_inbox_has_the_text_in_the_language_of_its_terminal() {
     let (mut w, no) = world();
     let change = fabric_core::profile::parse_change(Some("es-PE"), None, None).unwrap();

@@ -46,7 +46,14 @@ pub(super) fn push_to_all(w: &mut World, urgent: bool) -> PushId {
 
 /// Sends three pushes, of which the terminal then opts out of the first.
 pub(super) fn push_and_opt_out(w: &mut World, no: TerminalNo) -> [PushId; 3] {
-    let pushes = [("sales", None), ("orders", None), ("sales", Some(AcceptOption::IgnoreOptOut))].map(
+    let pushes = push_sale_order_and_forced(w);
+    opt_out_of_sales(w, no);
+    pushes
+}
+
+/// The last push is a sale that ignores opt-outs.
+pub(super) fn push_sale_order_and_forced(w: &mut World) -> [PushId; 3] {
+    [("sales", None), ("orders", None), ("sales", Some(AcceptOption::IgnoreOptOut))].map(
         |(category, more)| {
             let mut options =
                 vec![AcceptOption::SentBy(SentBy::new("shop")), AcceptOption::Category(category.to_owned())];
@@ -54,12 +61,14 @@ pub(super) fn push_and_opt_out(w: &mut World, no: TerminalNo) -> [PushId; 3] {
             w.apply(CommandBody::accept_push(lasting(Audience::All, false), options));
             w.tables.applied().last_push
         },
-    );
+    )
+}
+
+pub(super) fn opt_out_of_sales(w: &mut World, no: TerminalNo) {
     let names = vec![OptOut::Terminal(w.tables.terminal_by_no(no).unwrap().id)];
     let change =
         AudienceChange::SetCategoryOptOuts { app: APP, category: "sales".to_owned(), names, is_out: true };
     w.apply(CommandBody::Audience(change));
-    pushes
 }
 
 fn world() -> World {
