@@ -5,8 +5,8 @@ use cluster_proto::{
     TerminalSet,
     audience::OptOut,
     command::{
-        AcceptOption, AcceptPush, AttributeChange, AudienceChange, CommandBody, NewTerminal, Pace,
-        ReleasePlan, TerminalChange,
+        AcceptOption, AcceptPush, AttributeChange, AudienceChange, CommandBody, NewTerminal, OnLow, Pace,
+        ReleasePlan, Stage, TerminalChange,
     },
     fallback::{FallbackChange, FallbackOptions, Unless},
     limits::SMALL_AUDIENCE_MAX,
@@ -173,6 +173,34 @@ fn a_recall_ends_the_fallback_until_the_post_even_if_the_push_has_settled() {
         pass(&mut store, AFTER_MS);
         assert_eq!(store.tables.handed_over(push).is_empty(), recall_after_ms == 0);
         assert_eq!(post(&mut store), []);
+    }
+}
+
+#[test]
+fn from_level_9_a_halted_push_that_settles_still_awaits_its_recall() {
+    for (level, is_delivered) in
+        [Level::V0_3, Level::V0_4].into_iter().flat_map(|it| [(it, false), (it, true)])
+    {
+        let mut store = store(1);
+        if level == Level::V0_4 {
+            store.apply(CommandBody::Raise { level, settings: ClusterSettings::default() });
+        }
+        let stages =
+            [9_999, 10_000].map(|upto| Stage { upto, wait_ms: 1_000, delivered_min: 10_000 }).to_vec();
+        let push = send(&mut store, planned(0, Pace::Stages { stages, on_low: OnLow::Halt }), UNOPENED);
+        for _ in 0..2 {
+            store.apply(CommandBody::ReleaseReached(vec![(push, 0)]));
+            store.at_ms += 1_000;
+        }
+        assert_eq!(store.tables.halted(1), [(APP, push)]);
+        if is_delivered {
+            store.deliver(push, TerminalNo(1));
+        } else {
+            expire(&mut store, push);
+        }
+        assert_eq!(store.tables.halted(1).is_empty(), level < Level::V0_4);
+        store.apply(CommandBody::CancelPush { app: APP, push, in_flight: set([]) });
+        assert!(store.tables.is_recalled(push) && store.tables.halted(1).is_empty());
     }
 }
 

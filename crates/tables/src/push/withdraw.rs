@@ -76,6 +76,7 @@ pub(crate) fn cancel(
         return Ok(Applied::Refused(Refusal::UnknownPush(push)));
     };
     recalls::record(txn, sets.id)?;
+    sets.forget_halt(txn);
     if sets.row.settled_at_ms.is_none() {
         sets.withdraw(txn, Withdrawn::Cancelled, &in_flight.bitmap())?;
         txn.effects.push(Effect::Cancelled(sets.id));

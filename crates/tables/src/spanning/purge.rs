@@ -199,6 +199,7 @@ fn remove_alone(txn: &mut Txn<'_>, push: &PushSets) -> Result<u64, StoreError> {
     rows += hand_overs::forget(txn, push)?;
     rows += enough::forget(txn, push)?;
     waiting::forget(txn, push)?;
+    push.forget_halt(txn);
     if AppReceipt::ALL.into_iter().any(|what| push.count_reported(what) > 0) {
         late_reports::forget(txn, id)?;
     }

@@ -88,13 +88,24 @@ impl PushSets {
         Ok(self.row.release.is_none() || waves::with_terminal(tables, self.id, no)?.is_some())
     }
 
-    /// The push is withdrawn, or settled: nothing more is released. That it was halted stays known.
+    /// The push is withdrawn, or settled: nothing more is released. That it was halted stays known, and from level 9
+    /// it still awaits its recall.
     pub(super) fn stop_release(&mut self, txn: &mut Txn<'_>) {
         let Some(release) = self.row.release else { return };
         if matches!(release.phase, ReleasePhase::Halted(_)) {
-            txn.delete(keys::halted(self.id));
+            if txn.level() < Level::V0_4 {
+                txn.delete(keys::halted(self.id));
+            }
         } else if release.phase != ReleasePhase::Done {
             self.set_phase(txn, ReleasePhase::Done);
+        }
+    }
+
+    /// The push is recalled or purged, so it leaves the queue of halted pushes, if it was in it.
+    pub(crate) fn forget_halt(&self, txn: &mut Txn<'_>) {
+        let is_halted = self.row.release.is_some_and(|it| matches!(it.phase, ReleasePhase::Halted(_)));
+        if is_halted && txn.level() >= Level::V0_4 {
+            txn.delete(keys::halted(self.id));
         }
     }
 

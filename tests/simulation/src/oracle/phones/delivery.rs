@@ -19,6 +19,8 @@ pub(super) struct Delivery {
     /// The terminal's wave, and when it was released.
     pub(super) release: Option<(PushId, u64)>,
     pub(super) is_recalled: bool,
+    /// Its stages halted below level 9, where a push that settles before its recall is never recalled.
+    pub(super) may_miss_recall: bool,
     /// Its user has logged out since the audience was resolved.
     pub(super) is_logged_out: bool,
     /// A newer push with its collapse key was released to the terminal after it.
@@ -40,6 +42,7 @@ impl Delivery {
             expires_at_ms,
             release: None,
             is_recalled: false,
+            may_miss_recall: false,
             is_logged_out: false,
             is_replaced: false,
             may_be_withdrawn: false,

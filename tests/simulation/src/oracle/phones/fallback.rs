@@ -49,7 +49,10 @@ impl Fallback {
     }
 
     pub(super) fn awaits_post(&self, delivery: &Delivery) -> bool {
-        self.is_handed_over && self.posted_in.is_empty() && self.is_wanted(delivery)
+        self.is_handed_over
+            && self.posted_in.is_empty()
+            && !delivery.may_miss_recall
+            && self.is_wanted(delivery)
     }
 
     fn is_needed(&self, delivery: &Delivery) -> bool {

@@ -1,13 +1,13 @@
 //! Brings the records up to date after each entry, and checks the entry's claims, marks and hand-overs.
 
 use cluster_proto::{
-    PushId, Qos, State, TerminalNo,
+    Level, PushId, Qos, State, TerminalNo,
     command::TerminalChange,
     fallback::FallbackChange,
     wake::{Mark, Unwakeable, WakeChange},
 };
 use raft_store::CommandBody;
-use tables::{Applied, Tables, receipts::ReceiptKind};
+use tables::{Applied, ReleasePhase, Tables, receipts::ReceiptKind};
 
 use super::{
     Record,
@@ -44,7 +44,7 @@ impl Oracle {
         if std::mem::replace(&mut self.phones.last_push, position.last_push) != position.last_push {
             self.follow_releases(tables);
         }
-        self.update_records()?;
+        self.update_records(tables)?;
         let hands_over =
             |body: &CommandBody| matches!(body, CommandBody::Fallback(FallbackChange::HandOver { .. }));
         if bodies.iter().any(hands_over) { self.check_closed_deadlines(tables) } else { Ok(()) }
@@ -162,7 +162,7 @@ impl Oracle {
         }
     }
 
-    fn update_records(&mut self) -> Checked {
+    fn update_records(&mut self, tables: &Tables) -> Checked {
         for it in self.phones.records.values_mut() {
             let sent = &self.ledger.messages[&it.key];
             let Some(member) = sent.logged.as_ref().and_then(|logged| logged.members.get(&it.no)) else {
@@ -174,6 +174,11 @@ impl Oracle {
             }
             delivery.state = member.state;
             delivery.is_recalled = self.notices.recalled.contains(&it.id);
+            if it.manner == Manner::Staged && it.fallback.is_some() && tables.level() < Level::V0_4 {
+                let release = tables.push(it.id).and_then(|push| push.release);
+                delivery.may_miss_recall |=
+                    release.is_some_and(|it| matches!(it.phase, ReleasePhase::Halted(_)));
+            }
             delivery.is_purged = self.ledger.purged.contains(&it.id);
             if let Some(&(last_push, entry)) = self.phones.logged_out_after.get(&it.no) {
                 delivery.is_logged_out = match delivery.release {
