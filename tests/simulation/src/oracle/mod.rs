@@ -486,7 +486,7 @@ impl Oracle {
             it.ledger.follow(now, tables, false, &mut it.coverage)?;
             it.collapses.follow(&it.ledger, tables)?;
             it.copies.follow(&it.ledger)?;
-            it.follow_people(now, tables, &mut bodies, results)?;
+            it.follow_people(now, tables, &mut bodies, results, hints)?;
             if it.has_phones {
                 it.follow_phones(tables, &bodies, results, &marks)?;
             }

@@ -1,6 +1,7 @@
 //! Checks the runs with people. Their pushes are not in the ledger, whose rules assume one user and one text.
 
 mod opt_outs;
+mod order;
 mod persons;
 mod pushes;
 mod wakes;
@@ -17,9 +18,10 @@ use cluster_proto::{
 };
 use harness::packet::Publish;
 use raft_store::CommandBody;
-use tables::{Applied, Tables};
+use tables::{Applied, Effect, Tables};
 
 use self::{
+    order::EntryOrder,
     persons::History,
     pushes::{Accepted, Reception, Recipient},
 };
@@ -122,7 +124,9 @@ impl Oracle {
         tables: &Tables,
         bodies: &mut [CommandBody],
         results: &[Applied],
+        hints: &[Effect],
     ) -> Checked {
+        let mut order = EntryOrder::new(hints);
         for (body, result) in bodies.iter_mut().zip(results) {
             match &*body {
                 CommandBody::AcceptPushWith(push, options) => {
@@ -131,8 +135,12 @@ impl Oracle {
                 CommandBody::Wake(change) => self.follow_personal_wake(tables, change, result)?,
                 CommandBody::Terminal(TerminalChange::SignIn(change)) => {
                     let revocation = match change {
-                        SignInChange::In(it) => self.change_user(now, tables, &it.terminal, Some(&it.user)),
-                        SignInChange::Out(it) => self.change_user(now, tables, &it.terminal, None),
+                        SignInChange::In(it) => {
+                            self.change_user(now, tables, &mut order, &it.terminal, Some(&it.user))
+                        }
+                        SignInChange::Out(it) => {
+                            self.change_user(now, tables, &mut order, &it.terminal, None)
+                        }
                         _ => None,
                     };
                     *body = revocation.unwrap_or(CommandBody::Nothing);
@@ -200,10 +208,10 @@ impl Oracle {
             may_expire: push.ttl_ms < NEVER_MS,
             has_collapse_key: push.options.collapse_key.is_some(),
             options: options.to_vec(),
-            waits_for: user.filter(|user| match recipients.is_empty() {
-                true => options.contains(&AcceptOption::WaitForDevice),
+            waits_for: user.filter(|user| {
                 // It must not overtake a push whose release was deferred.
-                false => self.people.pushes.values().any(|it| it.waits_for.as_ref() == Some(user)),
+                let is_behind = self.people.pushes.values().any(|it| it.waits_for.as_ref() == Some(user));
+                options.contains(&AcceptOption::WaitForDevice) && (recipients.is_empty() || is_behind)
             }),
             recipients,
             counts: None,
@@ -244,6 +252,7 @@ impl Oracle {
         &mut self,
         now: Micros,
         tables: &Tables,
+        order: &mut EntryOrder<'_>,
         id: &TerminalId,
         user: Option<&str>,
     ) -> Option<CommandBody> {
@@ -253,6 +262,7 @@ impl Oracle {
         if user.is_some() && history.current().user.as_deref() == user {
             return None;
         }
+        let released = order.next_change(id, no);
         let issued_until = tables.revoked_until(AppId::DEFAULT, id);
         history.change(now, |it| {
             (it.user, it.revoked_until, it.profile.quiet_hours) =
@@ -266,7 +276,7 @@ impl Oracle {
             if push.pass_on(tables, terminal, history.current()) {
                 self.coverage.reach(Branch::KeptForNextUser);
             }
-            if user.is_some() && push.waits_for.as_deref() == user {
+            if user.is_some() && push.waits_for.as_deref() == user && !released.contains(&push.id) {
                 push.waits_for.take_if(|_| !self.people.has_small_steps);
                 self.coverage.reach(Branch::WaitedForDevice);
                 push.recipients.insert(terminal, Recipient::new(no, history.current()));
