@@ -260,10 +260,7 @@ impl Binder<'_> {
     pub(super) fn committed(&mut self, key: &Key, result: Answer) {
         use ProposeError::{DiskFull, Full, OldClusterRuns, TooLarge};
         match result {
-            // The client was registered meanwhile, which has ended that session.
-            Ok(Applied::Session { no: Some(no), session: Some(_), .. })
-                if !no.is_registered() && self.cx.tables.terminal_no(key.0, &key.1) != Some(no) =>
-            {
+            Ok(Applied::Session { no: Some(no), session, .. }) if self.must_reopen(key, no, session) => {
                 self.open_again(key);
             }
             Ok(Applied::Session {
@@ -314,6 +311,22 @@ impl Binder<'_> {
                 self.cx.out.propose_until_applied(Command::own(CommandBody::Nothing), waiting);
             }
         }
+    }
+
+    /// Returns whether a registration, deletion or sign-out has ended the number or the session that was opened. Its hint
+    /// may have come before this answer, and found no binding to close.
+    fn must_reopen(&self, key: &Key, no: TerminalNo, session: Option<SessionId>) -> bool {
+        let tables = &self.cx.tables;
+        let has_lost_number = tables.terminal_no(key.0, &key.1) != Some(no);
+        if has_lost_number && !no.is_registered() {
+            return true;
+        }
+        let has_ended = |id: SessionId| tables.session(no).is_none_or(|it| it.session != id);
+        // A connection that will not be bound must not leave a new session behind.
+        let may_be_bound = |job: &Job| {
+            self.roster.edges.on(job.asked.link).is_some() && self.shuts_out(&job.asked, true).is_none()
+        };
+        (has_lost_number || session.is_some_and(has_ended)) && self.queue.get(key).is_some_and(may_be_bound)
     }
 
     fn open_again(&mut self, key: &Key) {

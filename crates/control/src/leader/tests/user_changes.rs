@@ -161,3 +161,41 @@ fn a_session_that_a_registration_or_first_sign_in_ends_drops_what_the_edge_was_n
         assert_eq!(states, [State::Sent, State::Dropped(DropReason::SessionGone), State::Sent].map(Some));
     }
 }
+
+/// Applies `change` after the session of a Bind is opened, and before the leader has that answer. Returns the reply.
+fn bind_across(w: &mut World, link: LinkId, bind: Bind, change: CommandBody) -> SessionReplyBody {
+    w.commits = false;
+    w.request(link, SessionRequestBody::Bind(bind));
+    let at = w.held.iter().position(|(_, it)| matches!(it.body, CommandBody::OpenSession(_)));
+    let (token, open) = w.held.remove(at.expect("a proposal"));
+    let opened = w.commit(open);
+    w.commits = true;
+    w.apply(change);
+    w.event(Event::Applied(token, Ok(opened)));
+    w.reply(link)
+}
+
+#[test]
+fn a_connection_is_not_bound_to_a_number_or_session_that_ended_while_it_was_opened() {
+    let out = SignOut { app: APP, terminal: terminal("box"), user: None, requested_at_ms: None };
+    let delete = CommandBody::DeleteTerminals { app: APP, terminals: TerminalSet::one(BOX) };
+    for change in [delete, command(SignInChange::Out(out))] {
+        let (mut w, link) = used_by_ada();
+        let bind = w.lasting("box");
+        let SessionReplyBody::Bound(bound) = bind_across(&mut w, link, bind, change) else {
+            panic!("not bound");
+        };
+        let no = w.tables.terminal_no(APP, &terminal("box")).expect("a number");
+        assert_eq!(bound.no, Some(no));
+        assert_eq!(bound.session, Some(w.tables.session(no).expect("a session").session));
+    }
+}
+
+#[test]
+fn a_credential_whose_terminal_is_deleted_while_it_connects_leaves_no_session() {
+    let (mut w, link) = used_by_ada();
+    let bind = Bind { credential_issued_at: w.now.wall_ms / 1_000, ..w.lasting("box") };
+    let delete = CommandBody::DeleteTerminals { app: APP, terminals: TerminalSet::one(BOX) };
+    assert!(matches!(bind_across(&mut w, link, bind, delete), SessionReplyBody::Refused(_)));
+    assert_eq!(w.tables.terminal_no(APP, &terminal("box")), None);
+}
