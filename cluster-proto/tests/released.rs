@@ -45,6 +45,7 @@ fn link() -> String {
         .with::<link::UnbindReason>()
         .with::<link::RefuseReason>()
         .with::<link::WillFate>()
+        .with::<link::CopyPlace>()
         .with::<link::OutboundStage>()
         .with::<link::Step>()
         .with::<link::PushName>()

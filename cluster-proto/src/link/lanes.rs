@@ -55,9 +55,44 @@ pub enum Step {
         push: PushId,
         /// The Subscription Identifier, or 0 for the subscriptions without one.
         identifier: u32,
-        /// Whether this is the first of the push's QoS 2 copies.
-        is_first: bool,
+        /// The copy's place among the push's QoS 2 copies.
+        place: CopyPlace,
     },
+}
+
+/// The place of a copy among the QoS 2 copies of its push, in the order of writing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum CopyPlace {
+    /// Neither the first nor the last.
+    Middle,
+    /// The first of several.
+    First,
+    /// The last of several.
+    Last,
+    /// Both the first and the last.
+    Only,
+}
+
+impl CopyPlace {
+    /// Returns the place of the copy at `index` among `count` copies.
+    pub fn of(index: usize, count: usize) -> Self {
+        match (index == 0, index + 1 == count) {
+            (false, false) => Self::Middle,
+            (true, false) => Self::First,
+            (false, true) => Self::Last,
+            (true, true) => Self::Only,
+        }
+    }
+
+    /// Returns whether no QoS 2 copy precedes this one.
+    pub fn is_first(self) -> bool {
+        matches!(self, Self::First | Self::Only)
+    }
+
+    /// Returns whether no copy follows this one.
+    pub fn is_last(self) -> bool {
+        matches!(self, Self::Last | Self::Only)
+    }
 }
 
 impl ExchangeStep {

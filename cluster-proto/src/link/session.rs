@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{FilterDelta, InboxReply, InboxRequest, Lookup, PageRequest, Unacknowledged};
+use super::{CopyPlace, FilterDelta, InboxReply, InboxRequest, Lookup, PageRequest, Unacknowledged};
 use crate::{
     AppId, Epoch, LeaderMs, Message, PushId, Qos, SessionId, TerminalId, TerminalNo, Will,
     login::{LoginAnswer, LoginAsk, OwnRules, WillRight},
@@ -383,8 +383,8 @@ pub enum OutboundStage {
     BegunCopy {
         /// The Subscription Identifier, or 0 for the subscriptions without one.
         identifier: u32,
-        /// Whether this is the first of the push's QoS 2 copies.
-        is_first: bool,
+        /// The copy's place among the push's QoS 2 copies.
+        place: CopyPlace,
     },
 }
 

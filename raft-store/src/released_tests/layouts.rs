@@ -17,7 +17,9 @@ use cluster_proto::{
     compare::Relation,
     credential::Scope,
     event::{What, Witnessed},
-    link::{Lane, ListenerKind, NodeAddresses, OutboundStage, PushName, RefuseReason, Step, WillFate},
+    link::{
+        CopyPlace, Lane, ListenerKind, NodeAddresses, OutboundStage, PushName, RefuseReason, Step, WillFate,
+    },
     login::{JwtKeys, LoginApp, LoginChange, LoginMethod, TopicAction},
     owner::{Claimant, IdSharing, Owner, Registration, Subject},
     raft_rpc::LogTrust,
@@ -90,6 +92,7 @@ fn commands() -> String {
         .with::<Outcome>()
         .with::<Lane>()
         .with::<WillFate>()
+        .with::<CopyPlace>()
         .with::<Step>()
         .with::<PushName>()
         .with::<OnLow>()
@@ -136,6 +139,7 @@ fn tables() -> String {
         .with::<Revocation>()
         .with::<Shelf>()
         .with::<PushKind>()
+        .with::<CopyPlace>()
         .with::<OutboundStage>()
         .with::<OnLow>()
         .with::<Pace>()

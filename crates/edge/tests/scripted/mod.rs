@@ -5,7 +5,9 @@ mod script;
 
 use cluster_proto::{
     AppId, LeaderMs, Level, Message, Outcome, PushHead, PushId, PushKind, Qos, TerminalNo, TerminalSet,
-    link::{Deliver, LeaderControl, Payload, PushDelivery, Step, Subscription, SubscriptionOptions},
+    link::{
+        CopyPlace, Deliver, LeaderControl, Payload, PushDelivery, Step, Subscription, SubscriptionOptions,
+    },
 };
 use edge::Limits;
 use net::link::FromLeader;
@@ -127,7 +129,7 @@ fn the_identifier_of_a_copy_is_recorded_only_from_level_9() {
     let push = PushId(1);
     for (level, step) in [
         (Level::V0_3, Step::Begin { push, target: TerminalNo(1) }),
-        (Level::V0_4, Step::BeginCopy { push, identifier: 7, is_first: true }),
+        (Level::V0_4, Step::BeginCopy { push, identifier: 7, place: CopyPlace::Only }),
     ] {
         let mut limits = Limits::default();
         limits.session.copy_per_subscription = true;

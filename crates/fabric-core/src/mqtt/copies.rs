@@ -5,13 +5,16 @@
 //! The exchanges of all QoS 2 copies begin in one commit, and a copy gets its PUBREL only when all earlier copies are
 //! acknowledged. So one exchange stays open until the push has its receipt. Each is recorded with its identifier, and is
 //! resumed with that. QoS 1 has no such record after a lost edge, so all QoS 1 copies are repeated while the first QoS 2
-//! exchange is open.
+//! exchange is open. An exchange outlasts that of the last copy only if copies were abandoned; the push then stays sent.
 //!
 //! Below level 9 the identifiers are not recorded, and a resumed session gives the open exchanges to the last copies.
 
 use std::cmp::Reverse;
 
-use cluster_proto::{PushKind, Qos, TerminalNo, link::Step};
+use cluster_proto::{
+    PushKind, Qos, TerminalNo,
+    link::{CopyPlace, Step},
+};
 
 use super::{
     action::{Action, MessageHandle, RequestNo},
@@ -87,11 +90,11 @@ pub(super) fn recorded<M: MessageHandle>(
     sort_exchanges(begun, waiting.packet_id);
     let (mut open, mut is_first_open) = (Vec::new(), false);
     for entry in begun.iter().filter(|entry| entry.qos == Qos::ExactlyOnce) {
-        let Some(PushCopy { identifier, progress: Progress::Recorded { is_first }, .. }) = entry.copy else {
+        let Some(PushCopy { identifier, progress: Progress::Recorded { place }, .. }) = entry.copy else {
             return None;
         };
         open.push(Wanted { identifier, qos: Qos::ExactlyOnce, retain: false });
-        is_first_open |= is_first;
+        is_first_open |= place.is_first();
     }
     let message = waiting.queued.message.as_ref().filter(|_| !open.is_empty())?.message();
     let mut all: Vec<Wanted> = subscriptions
@@ -144,9 +147,11 @@ pub(super) fn begin<M>(
 ) {
     let mut copies = claim(window, waiting, wanted, &mut Vec::new());
     let mut request_left = Some(request);
-    for copy in copies.iter().filter(|copy| copy.qos == Qos::ExactlyOnce) {
+    let exchanges = copies.iter().filter(|copy| copy.qos == Qos::ExactlyOnce);
+    let count = exchanges.clone().count();
+    for (index, copy) in exchanges.enumerate() {
         let identifier = copy.copy.and_then(|it| it.identifier).unwrap_or(0);
-        let step = Step::BeginCopy { push: copy.push, identifier, is_first: request_left.is_some() };
+        let step = Step::BeginCopy { push: copy.push, identifier, place: CopyPlace::of(index, count) };
         out.push(Action::Step { request: request_left.take(), packet_id: copy.packet_id, step });
     }
     if let Some(first) = copies.first_mut() {
@@ -166,8 +171,12 @@ pub(super) fn claim<M>(
 ) -> Vec<InFlight> {
     let push = waiting.queued.head.id();
     let resumed = waiting.origin == Origin::Resumed;
-    let progress = if resumed { Progress::Written } else { Progress::Unwritten };
     sort_exchanges(begun, waiting.packet_id);
+    let progress = match begun.last().and_then(|entry| entry.copy).map(|copy| copy.progress) {
+        Some(Progress::Recorded { place }) if !place.is_last() => Progress::Incomplete,
+        _ if resumed => Progress::Written,
+        _ => Progress::Unwritten,
+    };
     let mut chosen = Vec::with_capacity(wanted.len());
     for copy in wanted.iter().rev() {
         let exchange = begun.pop_if(|entry| entry.qos == Qos::ExactlyOnce);

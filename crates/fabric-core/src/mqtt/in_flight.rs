@@ -10,7 +10,7 @@
 
 use std::collections::VecDeque;
 
-use cluster_proto::{PushId, Qos, TerminalNo};
+use cluster_proto::{PushId, Qos, TerminalNo, link::CopyPlace};
 
 use super::{action::RequestNo, lazy_deque::LazyDeque};
 
@@ -67,12 +67,12 @@ pub(super) enum Progress {
     Unwritten,
     /// An earlier connection began the exchanges, and their identifiers are not determined yet.
     Resumed,
-    /// Like `Resumed`, but the identifier of this copy was recorded. `is_first`: it is the first QoS 2 copy.
-    Recorded { is_first: bool },
+    /// Like `Resumed`, but the identifier of this copy was recorded.
+    Recorded { place: CopyPlace },
     /// The terminal may have received a copy.
     Written,
-    /// The terminal has refused a copy.
-    Refused,
+    /// The terminal has refused a copy, or an earlier connection has abandoned one.
+    Incomplete,
     /// Acknowledgements no longer change the status.
     Settled,
 }

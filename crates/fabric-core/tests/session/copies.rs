@@ -5,7 +5,10 @@ use std::{
     sync::Arc,
 };
 
-use cluster_proto::{limits::WITHDRAWN_ACK_WAIT_S, link::Order};
+use cluster_proto::{
+    limits::WITHDRAWN_ACK_WAIT_S,
+    link::{CopyPlace, Order},
+};
 use proptest::prelude::*;
 
 use super::support::*;
@@ -327,23 +330,45 @@ fn a_resumed_exchange_whose_subscription_is_gone_ends_without_a_publish() {
 
 #[test]
 fn a_resumed_copy_keeps_its_identifier_however_the_subscriptions_have_changed() {
-    let copy =
-        |packet_id, identifier, is_first| row(packet_id, OutboundStage::BegunCopy { identifier, is_first });
+    let copy = |packet_id, identifier, place| row(packet_id, OutboundStage::BegunCopy { identifier, place });
     // The terminal has the copy for 3.
     for now in [&[(2, QOS2), (3, QOS2)][..], &[(1, QOS2), (3, QOS1)], &[(0, QOS2), (1, QOS0)], &[]] {
-        let outbound = vec![copy(2, 2, false), copy(3, 1, false)];
+        let outbound = vec![copy(2, 2, CopyPlace::Middle), copy(3, 1, CopyPlace::Last)];
         let (_, out) = resumed(connect(V5), Bound { outbound, ..persistent(now) });
         assert_eq!(copies(&out), [(2, QOS2, 2), (1, QOS2, 3)], "{now:?}");
     }
-    let outbound = vec![copy(2, 2, true)];
+    let outbound = vec![copy(2, 2, CopyPlace::Only)];
     let (_, out) = resumed(connect(V5), Bound { outbound, ..persistent(&[(1, QOS2), (2, QOS1), (3, QOS1)]) });
     assert_eq!(copies(&out), [(3, QOS1, 3), (2, QOS2, 2)]);
 }
 
 #[test]
+fn a_resumed_copy_does_not_deliver_a_push_whose_other_copies_were_abandoned() {
+    let granted = vec![(1, QOS2), (2, QOS2), (3, QOS2)];
+    let mut terminal = live(window_of(1), persistent(&granted));
+    let begun = terminal.queue(queued(1, message(QOS2)));
+    assert_eq!(copies(&terminal.recorded(steps(&begun)[0].2.unwrap())), [(3, QOS2, 1)]);
+    let withdrawn = terminal.withdraw(1);
+    assert_eq!(outcomes(&withdrawn), [Outcome::Sent]);
+    let ends: Vec<_> = withdrawn.into_iter().filter(|action| matches!(action, Action::Step { .. })).collect();
+    let mut world = World { granted, uncommitted: VecDeque::from([begun]), ..World::default() };
+    world.commit();
+    assert_eq!(ends.len(), 2);
+    // The edge may be lost when only some of the steps are committed.
+    for end in ends {
+        world.uncommitted.push_back(vec![end]);
+        world.commit();
+        let bound = Bound { outbound: world.rows.clone(), ..persistent(&world.granted) };
+        let (mut terminal, out) = resumed(connect(V5), bound);
+        let answers: Vec<_> = copies(&out).into_iter().flat_map(|copy| terminal.pubrec(copy.2)).collect();
+        assert_eq!(outcomes(&answers), [Outcome::Sent]);
+    }
+}
+
+#[test]
 fn a_single_qos_2_copy_is_recorded_with_its_identifier() {
     let out = live(connect(V5), persistent(&[(7, QOS2)])).queue(queued(1, message(QOS2)));
-    assert_eq!(steps(&out)[0].1, Step::BeginCopy { push: PushId(1), identifier: 7, is_first: true });
+    assert_eq!(steps(&out)[0].1, Step::BeginCopy { push: PushId(1), identifier: 7, place: CopyPlace::Only });
 }
 
 #[test]
@@ -459,10 +484,9 @@ impl World {
             let before = self.rows.extract_if(.., |row| row.packet_id == packet_id).last();
             self.rows.extend(match step {
                 Step::Begin { push, .. } => Some(Outbound { push, ..row(packet_id, OutboundStage::Begun) }),
-                Step::BeginCopy { push, identifier, is_first } => Some(Outbound {
-                    push,
-                    ..row(packet_id, OutboundStage::BegunCopy { identifier, is_first })
-                }),
+                Step::BeginCopy { push, identifier, place } => {
+                    Some(Outbound { push, ..row(packet_id, OutboundStage::BegunCopy { identifier, place }) })
+                }
                 Step::Receive => before.map(|row| Outbound { stage: OutboundStage::Received, ..row }),
                 Step::Complete => None,
             });

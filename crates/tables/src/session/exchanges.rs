@@ -58,7 +58,7 @@ pub(crate) fn step(txn: &mut Txn<'_>, origin: &Origin, step: &ExchangeStep) -> R
         return Ok(());
     }
     let begun = match step.step {
-        Step::BeginCopy { identifier, is_first, .. } => OutboundStage::BegunCopy { identifier, is_first },
+        Step::BeginCopy { identifier, place, .. } => OutboundStage::BegunCopy { identifier, place },
         _ => OutboundStage::Begun,
     };
     match (step.without_identifier().step, before) {

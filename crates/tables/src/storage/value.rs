@@ -199,7 +199,7 @@ mod tests {
     use cluster_proto::{
         Incarnation, NodeId, PushId, PushKind, SessionId,
         command::{OldSecret, OnLow, Pace, PushOptions, Quotas, ReleasePlan, Stage, Webhook},
-        link::{OutboundStage, SubscriptionOptions},
+        link::{CopyPlace, OutboundStage, SubscriptionOptions},
         rows::{
             Attributes, AudienceRow, ReleasePhase, ReleaseRow, Removal, Slice, SmallTarget, WillState,
             Withdrawn, encode_set,
@@ -232,7 +232,7 @@ mod tests {
         let subscription = SubscriptionRow { qos: Qos::ExactlyOnce, options: SubscriptionOptions::default() };
         golden(&session, "01050203043c0109010202ac02");
         golden(&outbound, "0101020203");
-        let stage = OutboundStage::BegunCopy { identifier: 300, is_first: true };
+        let stage = OutboundStage::BegunCopy { identifier: 300, place: CopyPlace::First };
         golden(&OutboundRow { stage, ..outbound }, "01010203ac020103");
         golden(&InboundRow { push: PushId(1), audience: 300 }, "0101ac02");
         golden(&share, "010101670161");

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use cluster_proto::{
     Level, Message, PushId, PushKind, TerminalId, TerminalNo, Will,
     command::Holder,
-    link::{ExchangeStep, Inbound, Lane, Step, Unacknowledged},
+    link::{CopyPlace, ExchangeStep, Inbound, Lane, Step, Unacknowledged},
 };
 use rand::{Rng as _, seq::IndexedRandom as _};
 
@@ -98,7 +98,8 @@ impl Generator {
         if self.tables.level() < Level::V0_4 || self.index.is_multiple_of(2) {
             return Step::Begin { push, target };
         }
-        Step::BeginCopy { push, identifier: self.index as u32 % 5, is_first: self.index.is_multiple_of(3) }
+        let place = CopyPlace::of(self.index as usize % 3, 3);
+        Step::BeginCopy { push, identifier: self.index as u32 % 5, place }
     }
 
     /// Begins the oldest push that is pending for one of the member's shares.

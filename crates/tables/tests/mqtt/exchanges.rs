@@ -3,7 +3,7 @@
 use cluster_proto::{
     AppId, Incarnation, LeaderMs, Level, Message, NodeId, Outcome, PushId, PushKind, State, TerminalNo,
     command::{CommandBody, Holder, OpenSession, TerminalChange},
-    link::{Lane, OutboundStage, Step, Unacknowledged, WillFate},
+    link::{CopyPlace, Lane, OutboundStage, Step, Unacknowledged, WillFate},
 };
 use tables::{
     Applied, Refusal,
@@ -53,10 +53,11 @@ fn a_copy_is_resumed_with_its_identifier() {
     store.apply(CommandBody::Raise { level: Level::V0_4, settings: Default::default() });
     let (holder, _) = subscriber(&mut store);
     let push = store.publish("a");
-    let copy = |identifier, is_first| Step::BeginCopy { push, identifier, is_first };
-    store.steps(&holder, &[(1, copy(9, true)), (2, copy(8, false)), (1, Step::Receive)]);
+    let copy = |identifier, place| Step::BeginCopy { push, identifier, place };
+    store
+        .steps(&holder, &[(1, copy(9, CopyPlace::First)), (2, copy(8, CopyPlace::Last)), (1, Step::Receive)]);
     store.lose(&holder, 60);
-    let open = OutboundStage::BegunCopy { identifier: 8, is_first: false };
+    let open = OutboundStage::BegunCopy { identifier: 8, place: CopyPlace::Last };
     assert_eq!(resume(&mut store, 1).outbound, [(1, push, OutboundStage::Received), (2, push, open)]);
 }
 

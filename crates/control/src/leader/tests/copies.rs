@@ -1,10 +1,12 @@
 //! Tests how sessions resume the QoS 2 copies for their Subscription Identifiers.
 
+use cluster_proto::link::CopyPlace;
+
 use super::*;
 
 #[test]
 fn only_an_edge_of_level_9_is_told_the_identifier_of_a_copy() {
-    let with_identifier = OutboundStage::BegunCopy { identifier: 7, is_first: true };
+    let with_identifier = OutboundStage::BegunCopy { identifier: 7, place: CopyPlace::Only };
     for (level, stage) in [(Level::V0_3, OutboundStage::Begun), (Level::V0_4, with_identifier)] {
         let mut w = World::new();
         w.apply(CommandBody::Raise { level: Level::V0_4, settings: ClusterSettings::default() });
@@ -12,7 +14,7 @@ fn only_an_edge_of_level_9_is_told_the_identifier_of_a_copy() {
         let (a, b) = (w.link_edge(1), w.link_edge_at(2, level));
         let client = w.connect(a, w.lasting("tv-1"));
         let push = w.push(terminals(&["tv-1"]), Qos::ExactlyOnce);
-        let step = Step::BeginCopy { push, identifier: 7, is_first: true };
+        let step = Step::BeginCopy { push, identifier: 7, place: CopyPlace::Only };
         w.step(a, ExchangeStep { no: nos[0], bind_no: client.bind_no, packet_id: 5, step });
         w.unbind_with(&client, 60, WillFate::Discard, Vec::new());
         w.request(b, SessionRequestBody::Bind(w.lasting("tv-1")));

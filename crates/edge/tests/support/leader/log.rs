@@ -174,8 +174,8 @@ impl Log {
             Step::Begin { push, target } => {
                 exchanges.push(outbound(step.packet_id, push, target, OutboundStage::Begun));
             }
-            Step::BeginCopy { push, identifier, is_first } => {
-                let stage = OutboundStage::BegunCopy { identifier, is_first };
+            Step::BeginCopy { push, identifier, place } => {
+                let stage = OutboundStage::BegunCopy { identifier, place };
                 exchanges.push(outbound(step.packet_id, push, step.no, stage));
             }
             Step::Receive => exchanges

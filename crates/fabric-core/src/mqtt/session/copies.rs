@@ -146,7 +146,7 @@ impl<M: MessageHandle> Live<M> {
         copy.accepted = copy.accepted.or(Some(!ack.reason.is_error()));
         let is_only = copy.is_only;
         let progress = match copy.progress {
-            Progress::Written if copy.accepted == Some(false) => Progress::Refused,
+            Progress::Written if copy.accepted == Some(false) => Progress::Incomplete,
             progress => progress,
         };
         self.set_progress(push, progress);
@@ -155,8 +155,8 @@ impl<M: MessageHandle> Live<M> {
         // The receipt precedes the last step, so a push that is pending has an open exchange.
         if answers.len() == open.len() && progress != Progress::Settled {
             let outcome = match progress {
-                Progress::Refused if is_only => Outcome::Dropped(DropReason::Refused),
-                Progress::Refused => Outcome::Sent,
+                Progress::Incomplete if is_only => Outcome::Dropped(DropReason::Refused),
+                Progress::Incomplete => Outcome::Sent,
                 _ => Outcome::Delivered,
             };
             push_receipt(push, None, outcome, out);
@@ -198,7 +198,8 @@ impl<M: MessageHandle> Live<M> {
             push_receipt(push, None, Outcome::Sent, out);
         }
         self.set_progress(push, Progress::Settled);
-        for entry in open.iter().filter(|entry| is_unwritten(entry)) {
+        // The last copy ends first: its absence tells a resumed session that the push is incomplete.
+        for entry in open.iter().rev().filter(|entry| is_unwritten(entry)) {
             self.end_exchange(entry.packet_id, out);
         }
         progress != Progress::Unwritten
@@ -237,7 +238,7 @@ impl<M: MessageHandle> Live<M> {
         let open: Vec<InFlight> = self.deliveries.window.iter().filter(is_open_copy).copied().collect();
         for entry in open {
             match entry.copy.map(|copy| copy.progress) {
-                Some(Progress::Written | Progress::Refused) => {
+                Some(Progress::Written | Progress::Incomplete) => {
                     if let Some(entry) = self.deliveries.window.get_mut(entry.packet_id) {
                         entry.phase = Phase::Sent;
                     }

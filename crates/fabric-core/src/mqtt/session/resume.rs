@@ -36,12 +36,12 @@ impl<M: MessageHandle> Live<M> {
         let share = (Some(target) != self.no).then_some(target);
         let (resumed, withdrawn_at_s) = (true, None);
         let copy = match stage {
-            OutboundStage::BegunCopy { identifier, is_first } => Some(PushCopy {
+            OutboundStage::BegunCopy { identifier, place } => Some(PushCopy {
                 identifier: (identifier != 0).then_some(identifier),
                 retain: false,
                 is_only: false,
                 accepted: None,
-                progress: Progress::Recorded { is_first },
+                progress: Progress::Recorded { place },
             }),
             _ => None,
         };
