@@ -212,7 +212,7 @@ impl Leader {
             self.roster.ask_to_unbind(&mut self.cx.out, app, terminal, older, UnbindReason::TakenOver);
             if let Who::Numbered(no) = who {
                 self.unreported().of_ended(&TerminalSet::one(no));
-                self.shares.member_gone(no);
+                self.shares.member_superseded(&self.cx, &self.roster, older.edge, no);
             }
         }
         Ok(who)

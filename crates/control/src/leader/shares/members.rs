@@ -222,6 +222,27 @@ impl Shares {
         self.member_gone(no);
     }
 
+    /// Called when a resume reports a newer connection of a member that is bound at `node`. The QoS 2 pushes that the older
+    /// one may have written wait for that edge's receipts.
+    pub(in crate::leader) fn member_superseded(
+        &mut self,
+        cx: &Context,
+        roster: &Roster,
+        node: NodeId,
+        no: TerminalNo,
+    ) {
+        if reports_writes(cx, roster, node) && cx.tables.session(no).is_none_or(|it| it.expiry_s == 0) {
+            self.member_closing(cx, no);
+            // If the newer connection has ended the session, the tables no longer say which QoS was granted.
+            let until_ms = cx.now.mono_ms + REPORTED_RECEIPT_MS;
+            for (push, share) in with_qos_2(cx, self.turns.held(no).collect()) {
+                self.turns.hold_in_place(share, push);
+                self.held_in_place.insert((push, share), InPlace::ReportedReceipt { until_ms });
+            }
+        }
+        self.member_gone(no);
+    }
+
     /// What the edge's members hold for their shares. Returns the frames that reclaim what another member has been given
     /// meanwhile.
     pub(in crate::leader) fn restore(

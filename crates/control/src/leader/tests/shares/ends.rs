@@ -127,3 +127,34 @@ fn a_qos_2_push_of_a_member_that_is_not_restored_waits_for_its_receipt() {
         assert_eq!(given(&mut w, &second), [(push, true)]);
     }
 }
+
+#[test]
+fn a_qos_2_push_waits_for_its_receipt_when_a_later_resume_reports_a_newer_connection_of_its_member() {
+    let mut w = World::new();
+    w.apply(CommandBody::Raise { level: Level::V0_4, settings: ClusterSettings::default() });
+    for id in ["tv-1", "m-1", "m-2"] {
+        w.register(&[id]);
+    }
+    let (a, b) = (w.link_edge(1), w.link_edge(2));
+    let binds = vec![(a, w.bind("m-1")), (b, w.bind("m-2"))];
+    let (share, mut clients) = members(&mut w, binds, Qos::ExactlyOnce);
+    let (first, mut second) = (clients.remove(0), clients.remove(0));
+    let push = w.push_news(Qos::ExactlyOnce);
+    assert_eq!(given(&mut w, &first), [(push, false)]);
+
+    // The member reconnects under a leader that its first edge never reaches.
+    w.change_leader();
+    let b = w.relink(2, vec![second.report(PushId(0), true)], Vec::new());
+    w.bind_request(b, "m-1", 0);
+    let newer = Client { link: b, id: first.id.clone(), bound: w.bound(b).expect("bound"), ..first };
+
+    w.change_leader();
+    let held = SharedInFlight { push, share, member: first.no() };
+    let a = w.relink(1, vec![first.report(PushId(0), true)], vec![held]);
+    assert_eq!(w.leader.shares.holder(share, push), Some(first.no()));
+    let reports = vec![newer.report(PushId(0), false), second.report(PushId(0), true)];
+    second.link = w.relink(2, reports, Vec::new());
+    assert_eq!(given(&mut w, &second), []);
+    w.answer(a, push, share, Outcome::NotWritten);
+    assert_eq!(given(&mut w, &second), [(push, true)]);
+}
