@@ -424,14 +424,10 @@ impl ShareTurns {
             || s.first_returned(self.unreported).is_some_and(|push| push <= upto)
     }
 
-    /// Returns the next member in turn that is live or `is_ready`, for a message that is not stored.
-    pub fn pick_live(
-        &mut self,
-        share: TerminalNo,
-        is_ready: impl Fn(TerminalNo) -> bool,
-    ) -> Option<TerminalNo> {
+    /// Returns the next member in turn that is live or `ready`, for a message that is not stored.
+    pub fn pick_live(&mut self, share: TerminalNo, ready: impl Fn(TerminalNo) -> bool) -> Option<TerminalNo> {
         let s = self.shares.get_mut(&share)?;
-        let is_live = |no: &TerminalNo| self.members.get(no).is_some_and(|m| m.live) || is_ready(*no);
+        let is_live = |no: &TerminalNo| self.members.get(no).is_some_and(|m| m.live) || ready(*no);
         let later = s.members.range((Bound::Excluded(s.last), Bound::Unbounded));
         let member = later.chain(s.members.range(..=s.last)).map(|(no, _)| *no).find(is_live)?;
         s.last = member;
