@@ -32,8 +32,9 @@ mod retained;
 
 use std::collections::VecDeque;
 
+use bytes::Bytes;
 use cluster_proto::{
-    EdgeMs, PushHead, PushId, Qos, TerminalNo,
+    EdgeMs, Message, MessageProperties, PushHead, PushId, Qos, TerminalNo,
     limits::{OWED_PER_PULL_MAX, QUEUED_PER_TERMINAL_MAX, SHARED_WINDOW_MAX, URGENT_BEYOND_MAX},
     link::{After, Order},
 };
@@ -159,8 +160,9 @@ pub(super) struct Deliveries<M> {
     /// as the receipt is not committed. Bounded by the window of the connection before. After [`Self::rewind`], the
     /// pushes that were in the queue or the window then.
     resumed: LazyDeque<PushId>,
-    /// Of the queue: pushes whose large messages are to be fetched again.
-    postponed: LazyDeque<PushId>,
+    /// Of the queue: pushes whose large messages are to be fetched again, each with its message less payload and
+    /// properties, by which retained messages find their place.
+    postponed: LazyDeque<(PushId, Message)>,
     /// Of the queue: pushes that [`QUEUED_PER_TERMINAL_MAX`] bounds.
     pushes: u16,
     /// Of the queue: pushes for shares, which [`SHARED_WINDOW_MAX`] bounds.
@@ -603,13 +605,15 @@ impl<M> Deliveries<M> {
 
     /// The large message of `push` has arrived. Returns whether it is too early, and must not be kept.
     #[cold]
-    pub(super) fn postpone(&mut self, push: PushId) -> bool {
+    pub(super) fn postpone(&mut self, push: PushId, message: &Message) -> bool {
         if self.queue.front().is_none_or(|next| next.queued.head.id() == push) {
             return false;
         }
-        let others = self.postponed.take().into_iter().filter(|other| *other != push);
-        for postponed in others.chain([push]) {
-            if self.waiting_for(postponed).is_some() {
+        let outline =
+            Message { payload: Bytes::new(), properties: MessageProperties::default(), ..message.clone() };
+        let others = self.postponed.take().into_iter().filter(|(other, _)| *other != push);
+        for postponed in others.chain([(push, outline)]) {
+            if self.waiting_for(postponed.0).is_some() {
                 self.postponed.to_mut().push_back(postponed);
             }
         }
@@ -620,8 +624,8 @@ impl<M> Deliveries<M> {
     #[inline]
     pub(super) fn next_fetch(&mut self) -> Option<PushId> {
         let push = self.queue.front().filter(|next| !next.is_here())?.queued.head.id();
-        let at = self.postponed.iter().position(|postponed| *postponed == push)?;
-        self.postponed.remove(at)
+        let at = self.postponed.iter().position(|(postponed, _)| *postponed == push)?;
+        self.postponed.remove(at).map(|(push, _)| push)
     }
 
     pub(super) fn pop(&mut self) -> Option<Waiting<M>> {

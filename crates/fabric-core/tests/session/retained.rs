@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use cluster_proto::link::Order;
+use cluster_proto::{limits::MQTT_PACKET_LEN_DEFAULT, link::Order};
 
 use super::support::*;
 
@@ -301,6 +301,24 @@ fn a_retained_copy_directly_follows_a_live_value_that_waits_for_a_later_page() {
     let out = page(&mut terminal, asked(&out), Ok((vec![kept("news/c", QOS1)], None)));
     let (a, c) = ("news/a", "news/c");
     assert_eq!(written(&out), [(c, true), (c, false), (a, false), (a, true), (a, false)]);
+}
+
+/// [MQTT-4.6.0-5].
+#[test]
+fn a_page_passes_a_postponed_large_push_except_for_the_copy_of_its_value() {
+    let (mut terminal, request) = fetching(Terminal::passing(V5), QOS1);
+    let (a, b) = ("news/a", "news/b");
+    let payload = vec![0; MQTT_PACKET_LEN_DEFAULT + 1].into();
+    let large = Arc::new(Message { payload, ..(*kept(b, QOS1).message).clone() });
+    live(&mut terminal, 1, a);
+    terminal.queue(Queued::new(PushHead::new(PushId(2), EdgeMs::NEVER), None));
+    assert_eq!(terminal.payload(2, Some(large.clone())), []);
+    let out = page(&mut terminal, request, Ok((vec![kept(a, QOS1), kept(b, QOS1)], None)));
+    assert_eq!(written(&out), [(a, true), (a, false)]);
+    assert!(out.contains(&Action::FetchPayload(PushId(2))));
+    let mut out = terminal.payload(2, Some(large));
+    out.extend(terminal.writable());
+    assert_eq!(written(&out), [(b, false), (b, true)]);
 }
 
 #[test]

@@ -24,13 +24,16 @@ impl<M: MessageHandle> Waiting<M> {
 
     /// Returns the message if it comes live through a plain subscription, and its delivery has not begun.
     pub(in crate::mqtt) fn live_message(&self) -> Option<&Message> {
+        self.queued.message.as_ref().map(M::message).filter(|message| self.is_live(message))
+    }
+
+    fn is_live(&self, message: &Message) -> bool {
         let is_plain = match self.origin {
             Origin::Push => self.share().is_none(),
             Origin::Shown { matching, .. } => matching != Matching::Shared,
             Origin::Resumed | Origin::Retained(_) | Origin::Trailing(_) => false,
         };
-        let message = self.queued.message.as_ref()?.message();
-        (is_plain && !self.is_begun() && message.kind == PushKind::Topic).then_some(message)
+        is_plain && !self.is_begun() && message.kind == PushKind::Topic
     }
 }
 
@@ -46,6 +49,15 @@ impl<M: MessageHandle> Deliveries<M> {
             && (self.feed != Feed::Behind || usize::from(self.pushes) <= PULL_BELOW)
     }
 
+    /// Returns the message, without its payload if it is postponed, or `None` while it is being fetched.
+    fn outline<'a>(&'a self, waiting: &'a Waiting<M>) -> Option<&'a Message> {
+        if let Some(message) = &waiting.queued.message {
+            return Some(message.message());
+        }
+        let push = waiting.queued.head.id();
+        self.postponed.iter().find(|(postponed, _)| *postponed == push).map(|(_, outline)| outline)
+    }
+
     /// Moves the page that was read after the push `after` ahead of the first message that waits for it or for a later
     /// page. Returns `false`, and moves nothing, until every message that the page would pass is known.
     pub(in crate::mqtt) fn advance_retained(
@@ -58,13 +70,14 @@ impl<M: MessageHandle> Deliveries<M> {
             return false;
         }
         let end = self.queue.iter().rposition(Waiting::is_retained_copy).map_or(0, |last| last + 1);
-        let is_fetched = |it: &Waiting<M>| it.is_here() || self.postponed.contains(&it.queued.head.id());
-        if !self.queue.range(..end).all(is_fetched) {
+        if self.queue.range(..end).any(|it| self.outline(it).is_none()) {
             return false;
         }
-        let keeps_its_place = |it: &Waiting<M>| it.is_begun() || !it.is_here();
-        let start = self.queue.range(..end).rposition(keeps_its_place).map_or(0, |last| last + 1);
-        let waits = |it: &Waiting<M>| it.live_message().is_some_and(|it| awaits_this(it) || awaits_later(it));
+        let start = self.queue.range(..end).rposition(Waiting::is_begun).map_or(0, |last| last + 1);
+        let waits = |waiting: &Waiting<M>| {
+            self.outline(waiting)
+                .is_some_and(|it| waiting.is_live(it) && (awaits_this(it) || awaits_later(it)))
+        };
         if let Some(first) = self.queue.range(start..end).position(waits) {
             self.advance_to(start + first, awaits_later);
         }
@@ -82,9 +95,10 @@ impl<M: MessageHandle> Deliveries<M> {
         let mut values: BTreeMap<String, (usize, bool)> = BTreeMap::new();
         let mut needs_next_page = false;
         for (rank, mut waiting) in behind.into_iter().enumerate() {
-            let message = waiting.queued.message.as_ref().map(M::message);
+            let message = self.outline(&waiting);
             let Origin::Retained(identifier) = waiting.origin else {
-                needs_next_page = needs_next_page || waiting.live_message().is_some_and(&awaits_later);
+                needs_next_page =
+                    needs_next_page || message.is_some_and(|it| waiting.is_live(it) && awaits_later(it));
                 if let Some(value) = message.filter(|it| it.retain) {
                     values.insert(value.topic.clone(), (rank, needs_next_page));
                 }

@@ -62,8 +62,9 @@ impl<M: MessageHandle> Session<M> {
     /// that is not the next to be written is asked for again by [`Action::FetchPayload`].
     pub fn handle_payload(&mut self, at: Moment, push: PushId, message: Option<M>, out: &mut Vec<Action<M>>) {
         let Some((cx, live)) = self.live_mut() else { return };
-        let is_large = message.as_ref().is_some_and(|message| message.message().is_large());
-        if !(is_large && live.deliveries.postpone(push)) {
+        let large = message.as_ref().map(M::message).filter(|message| message.is_large());
+        let is_postponed = large.is_some_and(|large| live.deliveries.postpone(push, large));
+        if !is_postponed {
             live.take_payload(push, message.as_ref(), out);
         }
         live.flush(cx, at, out);
