@@ -144,7 +144,7 @@ impl Unbinder<'_> {
     /// Ends the connection of a terminal that is gone, and forgets it.
     fn send_off(&mut self, who: &Who, terminal: Option<&TerminalId>, binding: Binding, reason: UnbindReason) {
         if let Some(terminal) = terminal {
-            self.roster.ask_to_unbind(&mut self.cx.out, binding.app, terminal, binding, reason);
+            self.roster.shut_out(&mut self.cx.out, terminal, binding, reason);
         } else if let Some(link) = self.roster.edges.link(binding.edge) {
             // Its number is nobody's any more. Its edge tells again whom it holds, and is told to let this one go.
             self.cx.out.close(link);

@@ -151,6 +151,22 @@ fn a_deleted_terminal_is_disconnected_and_what_its_edge_says_later_harms_nobody(
 }
 
 #[test]
+fn no_later_message_overtakes_the_order_to_close_a_deleted_terminal() {
+    let mut w = World::new();
+    w.apply(CommandBody::Raise { level: Level::V0_4, settings: ClusterSettings::default() });
+    let nos = w.register(&["tv-1"]);
+    let a = w.link_edge(1);
+    let epoch = w.connect(a, w.bind("tv-1")).bound.epoch;
+    w.take(a);
+    w.apply(CommandBody::DeleteTerminals { app: APP, terminals: TerminalSet::one(nos[0]) });
+    let closed = |sent: Sent| match sent {
+        Sent::Deliver(Deliver::Close(_, id, epoch, UnbindReason::Deleted)) => Some((id, epoch)),
+        _ => None,
+    };
+    assert_eq!(w.take(a).into_iter().find_map(closed), Some((terminal("tv-1"), epoch)));
+}
+
+#[test]
 fn an_edge_that_resumes_with_a_deleted_terminal_is_told() {
     let mut w = World::new();
     let nos = w.register(&["tv-1"]);
