@@ -321,6 +321,17 @@ fn a_resumed_session_repeats_the_qos_1_copies_and_the_open_qos_2_copies() {
 }
 
 #[test]
+fn a_push_whose_exchanges_a_recall_has_ended_is_sent_and_repeats_no_copy() {
+    for now in [&[(1, QOS1), (2, QOS2)][..], &[(1, QOS1), (2, QOS1)], &[(2, QOS2)]] {
+        let outbound = vec![row(2, OutboundStage::Received), row(1, OutboundStage::Sent)];
+        let (mut terminal, out) = resumed(connect(V5), Bound { outbound, ..persistent(now) });
+        assert!(copies(&out).is_empty(), "{now:?}");
+        assert_eq!(outcomes(&out), [Outcome::Sent]);
+        assert_eq!(closed(&terminal.lose()).unacknowledged, Some(Vec::new()));
+    }
+}
+
+#[test]
 fn a_resumed_exchange_whose_subscription_is_gone_ends_without_a_publish() {
     let outbound = vec![row(1, OutboundStage::Begun), row(2, OutboundStage::Begun)];
     let (mut terminal, out) = resumed(connect(V5), Bound { outbound, ..persistent(&[(1, QOS2)]) });

@@ -195,6 +195,7 @@ impl<M: MessageHandle> Session<M> {
         live.resume(bound, outbound, out);
         if self.cx.sends_copies() || live.deliveries.window.iter().any(|entry| entry.copy.is_some()) {
             live.gather_copies();
+            live.end_recalled_copies(out);
         }
         live.give_up_forbidden(&self.cx, out);
         live.flush(&self.cx, at, out);

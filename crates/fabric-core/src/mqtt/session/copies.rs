@@ -232,6 +232,22 @@ impl<M: MessageHandle> Live<M> {
         }
     }
 
+    /// Abandons the resumed QoS 1 copies of each push whose QoS 2 exchanges have all ended, which a recall causes. Their
+    /// identifiers are unknown, so a repetition could reach a subscription that had the push with QoS 2.
+    pub(super) fn end_recalled_copies(&mut self, out: &mut Vec<Action<M>>) {
+        let has_ended = |entry: &&InFlight| {
+            entry.phase == Phase::PubRelSent && entry.share.is_none() && !entry.push.is_retained()
+        };
+        let ended: Vec<PushId> = self.deliveries.window.iter().filter(has_ended).map(|it| it.push).collect();
+        for push in ended {
+            let open = self.open_copies(push);
+            if !open.is_empty() && open.iter().all(|entry| entry.qos == Qos::AtLeastOnce) {
+                self.deliveries.unqueue(push, None);
+                self.end_copies(push, out);
+            }
+        }
+    }
+
     /// Prepares the window for the end of the connection: once one copy is written, the others count as written too.
     pub(super) fn leave_copies(&mut self) {
         let is_open_copy = |entry: &&InFlight| entry.copy.is_some() && entry.is_open();
