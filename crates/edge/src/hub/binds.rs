@@ -66,7 +66,7 @@ pub(super) struct PendingBind {
     came: (SocketAddr, u8),
     /// The connection has ended, so the binding must be given back.
     is_over: bool,
-    /// The leader has already ended the bindings up to this epoch: its Unbind overtook its Bound on another stream.
+    /// The leader has already ended the bindings up to this epoch: its order overtook its Bound on another stream.
     ended_upto: Option<Epoch>,
     /// See [`BoundPart::follows`].
     follows: bool,
@@ -97,6 +97,13 @@ impl Binds {
 
     fn is_pending(&self, app: AppId, terminal: &TerminalId) -> bool {
         self.counts.contains_key(&(app, terminal.clone()))
+    }
+
+    /// Has the terminal's pending Binds refused if their Bound has this epoch or an earlier one.
+    fn end_pending(&mut self, (app, terminal): (AppId, &TerminalId), epoch: Epoch) {
+        for bind in self.pending.values_mut().filter(|bind| bind.app == app && bind.terminal == *terminal) {
+            bind.ended_upto = bind.ended_upto.max(Some(epoch));
+        }
     }
 
     /// Returns whether a takeover must wait for the Bound of its binding, so that the connection is accepted first.
@@ -347,8 +354,22 @@ impl Binder<'_> {
         self.cx.respond(conn, ToShard::Registered(conn, no));
     }
 
+    /// Handles the order that travels among the deliveries, which may have overtaken the Bound of its binding.
+    pub(super) fn shut_out(
+        &mut self,
+        (app, terminal): (AppId, &TerminalId),
+        epoch: Epoch,
+        reason: UnbindReason,
+    ) {
+        if self.close_binding((app, terminal), epoch, reason).is_none()
+            && self.binds.is_pending(app, terminal)
+        {
+            self.binds.end_pending((app, terminal), epoch);
+        }
+    }
+
     /// Closes the connection of a binding, and returns it if it is still on this edge.
-    pub(super) fn close_binding(
+    fn close_binding(
         &mut self,
         (app, terminal): (AppId, &TerminalId),
         epoch: Epoch,
@@ -380,10 +401,7 @@ impl Binder<'_> {
             if reason == UnbindReason::TakenOver && self.binds.delays_takeover((app, terminal), epoch) {
                 return;
             }
-            let pending = self.binds.pending.values_mut();
-            for bind in pending.filter(|bind| bind.app == app && bind.terminal == *terminal) {
-                bind.ended_upto = bind.ended_upto.max(Some(epoch));
-            }
+            self.binds.end_pending((app, terminal), epoch);
         }
         // The unacknowledged deliveries were reported in the connection's own Unbind.
         if !self.ends.ask(epoch) {
@@ -442,6 +460,31 @@ fn still_unacknowledged(outbound: &[Outbound]) -> Option<Vec<Unacknowledged>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_order_that_overtakes_a_bound_ends_only_the_binds_of_its_terminal() {
+        let app = AppId::DEFAULT;
+        let id = |id: &str| TerminalId::new(id).expect("a valid id");
+        let mut binds = Binds::default();
+        for (slot, terminal) in [(1, "tv-1"), (2, "tv-2")] {
+            let bind = PendingBind {
+                conn: ConnId { shard: 0, slot, serial: 1 },
+                bind_no: u64::from(slot),
+                app,
+                terminal: id(terminal),
+                credential_issued_at: 0,
+                came: (SocketAddr::from(([192, 0, 2, 1], 0)), 4),
+                is_over: false,
+                ended_upto: None,
+                follows: false,
+            };
+            binds.insert(bind.bind_no, bind);
+        }
+        let epoch = Epoch { term: 2, counter: 1 };
+        binds.end_pending((app, &id("tv-1")), epoch);
+        let ended = [1, 2].map(|request| binds.take(request).expect("a pending Bind").ended_upto);
+        assert_eq!(ended, [Some(epoch), None]);
+    }
 
     #[test]
     fn an_unused_binding_reports_its_qos_1_deliveries_if_one_is_retained() {

@@ -384,7 +384,7 @@ impl Linked {
                 cx.ports.push_all(|| ToShard::Revoked(app, terminal.clone(), until));
             }
             Deliver::Close(app, terminal, epoch, reason) => {
-                self.binder(cx).close_binding((app, &terminal), epoch, reason);
+                self.binder(cx).shut_out((app, &terminal), epoch, reason);
             }
             Deliver::Transient(order, transient) => transients::receive(cx, &self.bindings, transient, order),
             Deliver::Relayed(order, answer) => {
