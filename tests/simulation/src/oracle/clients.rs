@@ -94,6 +94,8 @@ pub(super) struct Connection {
     pub(super) is_of_revoked_terminal: bool,
     /// That happened at level 6, where a revocation leaves the will to the edge.
     pub(super) was_revoked_at_level_6: bool,
+    /// After it was opened, a deletion ended its terminal's session without removing the terminal yet.
+    pub(super) precedes_partial_deletion: bool,
     /// Set when the terminal has left it: whether with a DISCONNECT.
     pub(super) disconnected: Option<bool>,
 }
@@ -198,6 +200,7 @@ impl Clients {
             accepted_after: 0,
             is_of_revoked_terminal: false,
             was_revoked_at_level_6: false,
+            precedes_partial_deletion: false,
             disconnected: None,
         });
     }
@@ -239,10 +242,11 @@ impl Clients {
     }
 
     /// Returns whether a terminal's present connection may have lost its binding or session: to a late attempt, a
-    /// revocation or a registration.
+    /// revocation, a deletion or a registration.
     pub(super) fn may_be_stale(&self, conn: Conn) -> bool {
         let own = &self.connections[conn];
         own.is_of_revoked_terminal
+            || own.precedes_partial_deletion
             || self.terminals[own.terminal].registered_at > 0
             || self.connections.iter().any(|it| it.terminal == own.terminal && !it.is_accepted)
     }

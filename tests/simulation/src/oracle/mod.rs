@@ -473,7 +473,7 @@ impl Oracle {
         let mut bodies: Vec<_> = commands.iter().map(body_of).collect();
         self.check(|it| {
             for ((command, body), result) in commands.iter().zip(&bodies).zip(results) {
-                it.follow_registry(now, tables, body);
+                it.follow_registry(now, tables, body, result);
                 it.follow_command(now, body, result)?;
                 command
                     .origin

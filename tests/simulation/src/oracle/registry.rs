@@ -9,8 +9,19 @@ use crate::{coverage::Branch, message, scheduler::Micros};
 
 impl Oracle {
     /// Must precede [`Self::follow_command`].
-    pub(super) fn follow_registry(&mut self, now: Micros, tables: &Tables, body: &CommandBody) {
+    pub(super) fn follow_registry(
+        &mut self,
+        now: Micros,
+        tables: &Tables,
+        body: &CommandBody,
+        result: &Applied,
+    ) {
         match body {
+            CommandBody::OpenSession(open) | CommandBody::OpenSessionWithRules(open, _)
+                if matches!(result, Applied::Session { .. }) =>
+            {
+                self.wills.session_opened(open);
+            }
             CommandBody::RegisterTerminals { terminals, .. } => {
                 for terminal in terminals.iter().filter_map(|it| message::index_of(&it.id)) {
                     let is_open =
@@ -26,7 +37,14 @@ impl Oracle {
             }
             CommandBody::DeleteTerminals { terminals, .. } => {
                 let Some(terminal) = terminals.only().and_then(|no| self.terminal_of(no)) else { return };
-                // An entry whose budget is spent leaves the deletion to the caller's next command.
+                // An entry whose budget is spent ends the session, and leaves the rest to the caller's next command.
+                if matches!(result, Applied::Changed { next: Some(_), .. }) {
+                    self.wills.session_deleted(terminal);
+                    for connection in self.clients.connections.iter_mut().filter(|it| it.terminal == terminal)
+                    {
+                        connection.precedes_partial_deletion = true;
+                    }
+                }
                 if tables.terminal_no(AppId::DEFAULT, &message::id(terminal)) == terminals.only() {
                     return;
                 }

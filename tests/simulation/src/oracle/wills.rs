@@ -32,6 +32,8 @@ pub(super) struct Wills {
     wills: BTreeMap<Key, Fate>,
     /// By edge and `Bind::bind_no`: the will, and when the leader last received the Bind.
     binds: BTreeMap<(usize, u64), (Option<Key>, Micros)>,
+    /// By terminal: the will of the last connection that the log has given its session.
+    latest: BTreeMap<usize, Option<Key>>,
 }
 
 #[derive(Debug)]
@@ -45,6 +47,8 @@ struct Fate {
     /// It was published while its edge could still have reported a DISCONNECT.
     is_published_early: bool,
     is_stored: bool,
+    /// A deletion has ended its session.
+    is_deleted: bool,
     /// Its connection was opened at level 9.
     is_exact: bool,
 }
@@ -59,6 +63,7 @@ impl Wills {
             discard_received_at: None,
             is_published_early: false,
             is_stored: false,
+            is_deleted: false,
             is_exact: level >= Level::V0_4,
         };
         self.wills.insert(message::will_key(conn), fate);
@@ -87,6 +92,21 @@ impl Wills {
     pub(super) fn unbind_received(&mut self, now: Micros, edge: usize, unbind: &Unbind) {
         if let Some(fate) = self.fate_of(edge, unbind).filter(|_| unbind.will == WillFate::Discard) {
             fate.discard_received_at = Some(now);
+        }
+    }
+
+    pub(super) fn session_opened(&mut self, open: &OpenSession) {
+        let Some(terminal) = message::index_of(&open.holder.terminal) else { return };
+        let will = open.will.as_ref().and_then(|will| message::key_of(&will.message.payload));
+        self.latest.insert(terminal, will);
+    }
+
+    /// The first step of a deletion discards the will of the session, and no other.
+    pub(super) fn session_deleted(&mut self, terminal: usize) {
+        if let Some(key) = self.latest.remove(&terminal).flatten()
+            && let Some(fate) = self.wills.get_mut(&key)
+        {
+            fate.is_deleted = true;
         }
     }
 
@@ -161,7 +181,8 @@ impl Wills {
         let (key, fate) = self.wills.iter().find(|(key, fate)| {
             let connection = &clients.connections[fate.conn];
             let is_due = connection.is_accepted && connection.disconnected == Some(false) && !fate.is_delayed;
-            is_due && !connection.is_of_revoked_terminal && ledger.messages[key].logged.is_none()
+            let is_void = connection.is_of_revoked_terminal || fate.is_deleted;
+            is_due && !is_void && ledger.messages[key].logged.is_none()
         })?;
         Some(format!("the will {key:?} of connection {} is not published", fate.conn))
     }
