@@ -145,4 +145,7 @@ pub struct CutOffCount {
     pub all: u32,
     /// The ordinals of those in [`QueueId::SignOuts`], in ascending order.
     pub sign_outs: Vec<u64>,
+    /// The same for those in [`QueueId::Endings`] that have the terminal in [`CutOff::open`]. Each names its app, because
+    /// a temporary number can pass to another.
+    pub open_endings: Vec<(AppId, u64)>,
 }

@@ -72,6 +72,34 @@ fn a_push_in_flight_at_a_sign_out_counts_as_sent_although_it_is_recalled_before_
 }
 
 #[test]
+fn a_push_in_flight_at_a_deletion_counts_as_sent_whatever_settles_it_before_its_step() {
+    let endings: [fn(&mut Store, PushId); 3] = [
+        |store, push| _ = store.apply(CommandBody::CancelPush { app: APP, push, in_flight: set([]) }),
+        |store, push| _ = store.apply(CommandBody::ExpirePushes { pushes: vec![(push, set([]))] }),
+        |store, push| _ = store.receipt(push, Outcome::Dropped(DropReason::Offline), set(1..=10)),
+    ];
+    for (size, ending) in [10, 100].into_iter().flat_map(|size| endings.map(|ending| (size, ending))) {
+        let mut store = store(1, size);
+        let pushes = broadcasts(&mut store, APP, 4);
+        store.record_connected(set([1, 2]));
+        let terminals = set(1..=3);
+        let handed = HandedPushes {
+            terminals: terminals.clone(),
+            after: PushId(0),
+            upto: pushes[3],
+            pushes: vec![(pushes[3], set([1]))],
+        };
+        let delete = CommandBody::DeleteTerminals { app: APP, terminals };
+        store.apply(CommandBody::WithHanded(Box::new(handed), Box::new(delete)));
+        assert_eq!(store.tables.state_of(pushes[3], TerminalNo(1)), Some(State::Pending));
+        ending(&mut store, pushes[3]);
+        store.finish_deferred();
+        assert_eq!(store.tables.targets(pushes[3], State::Sent), Some(set([1])));
+        assert_eq!(leftovers(&store), 0);
+    }
+}
+
+#[test]
 fn a_reminder_does_not_select_the_next_user_before_the_step() {
     let mut store = store(1, 100);
     let pushes = broadcasts(&mut store, APP, 3);

@@ -7,7 +7,8 @@
 //! - Whatever would settle or release a push of a user who has left, wake the terminal for it, or select the terminal by it, asks
 //!   [`sign_outs`] first.
 //!
-//! A push of an ended session or a deleted terminal that expires or is recalled meanwhile gets that state instead.
+//! A push of an ended session or a deleted terminal that expires or is recalled meanwhile gets that state instead, unless
+//! the cut-off counts it as sent.
 
 mod sweep;
 
@@ -42,7 +43,7 @@ pub(crate) fn record(
     let is_sign_out = matches!(cause, Cause::SignedOut { .. });
     let handed = txn.handed.as_ref().and_then(|handed| handed.part_for(&terminals)).map(Box::new);
     let cut_off = CutOff { terminals, open, handed, upto: txn.push_id(txn.head.last_push), cause };
-    let mut sweep = Sweep::new(app, vec![Cut::new(txn.head.commands, &cut_off)], true);
+    let mut sweep = Sweep::new(app, vec![Cut::new(txn.head.commands, &cut_off)], None);
     let is_finished = !txn.agreed.deferred.is_indexing && sweep.run(txn, &Key::new())?.is_none();
     let taken = sweep.taken().sum();
     if is_sign_out && let Some(no) = cut_off.terminals.only() {
@@ -65,7 +66,7 @@ pub(crate) fn step(
     cursor: &Key,
     freed: &mut TerminalSet,
 ) -> Result<Rest, StoreError> {
-    let mut sweep = Sweep::new(app, Cut::of_items(items), queue != QueueId::SignOuts(app));
+    let mut sweep = Sweep::new(app, Cut::of_items(items), Some(queue));
     let rest = sweep.run(txn, cursor)?;
     sign_outs::add_to_counts(txn, sweep.cuts(), sweep.taken())?;
     if rest.is_none() {
@@ -98,6 +99,19 @@ fn count(
                 signing_out.insert(no.0);
             } else {
                 signing_out.remove(no.0);
+            }
+        } else if cut_off.open.contains(no) {
+            let first = count.open_endings.iter().position(|(of, _)| *of == app);
+            match (added, first) {
+                (Some(ordinal), _) => count.open_endings.push((app, ordinal)),
+                (None, Some(first)) => _ = count.open_endings.remove(first),
+                (None, None) => {}
+            }
+            let open = txn.set_mut(keys::open_endings(app, no.block()))?;
+            if count.open_endings.iter().any(|(of, _)| *of == app) {
+                open.insert(no.0);
+            } else {
+                open.remove(no.0);
             }
         }
         if count.all > 0 {

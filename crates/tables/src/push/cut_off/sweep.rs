@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use cluster_proto::{
     AppId, PushId, TerminalNo,
-    rows::{Cause, OwedValue},
+    rows::{Cause, OwedValue, QueueId},
 };
 use roaring::{MultiOps as _, RoaringBitmap};
 
@@ -50,6 +50,8 @@ pub(super) struct Sweep<'a> {
     places: Vec<(u32, usize)>,
     /// Whether the app's deferred sign-outs take precedence. They do unless these cut-offs are the first of them.
     follows_sign_outs: bool,
+    /// The same for what its deferred endings count as sent.
+    follows_endings: bool,
     /// How many pushes each cut-off has taken.
     taken: Vec<u64>,
     only_topics: bool,
@@ -60,7 +62,10 @@ pub(super) struct Sweep<'a> {
 type Found = BTreeMap<PushId, RoaringBitmap>;
 
 impl<'a> Sweep<'a> {
-    pub(super) fn new(app: AppId, cuts: Vec<Cut<'a>>, follows_sign_outs: bool) -> Self {
+    /// `first_of`: the queue that begins with these cut-offs, if they are deferred.
+    pub(super) fn new(app: AppId, cuts: Vec<Cut<'a>>, first_of: Option<QueueId>) -> Self {
+        let follows_sign_outs = first_of != Some(QueueId::SignOuts(app));
+        let follows_endings = first_of != Some(QueueId::Endings(app));
         let only_topics = cuts.iter().all(|cut| cut.cut_off.cause == Cause::SessionEnded);
         let upto = cuts.iter().map(|cut| cut.cut_off.upto).max().unwrap_or_default();
         let mut places = Vec::new();
@@ -68,7 +73,16 @@ impl<'a> Sweep<'a> {
             (0..).zip(&cuts).for_each(|(at, cut)| places.extend(cut.terminals.iter().map(|no| (no, at))));
             places.sort_unstable();
         }
-        Self { app, taken: vec![0; cuts.len()], cuts, places, follows_sign_outs, only_topics, upto }
+        Self {
+            app,
+            taken: vec![0; cuts.len()],
+            cuts,
+            places,
+            follows_sign_outs,
+            follows_endings,
+            only_topics,
+            upto,
+        }
     }
 
     pub(super) fn cuts(&self) -> &[Cut<'a>] {
@@ -210,6 +224,9 @@ impl<'a> Sweep<'a> {
             let has_changed = self.follows_sign_outs && !sign_outs::settle(txn, &mut push, among)?.is_empty();
             let verdict = Verdict::new(txn, &push, places.iter().map(|at| (*at, &self.cuts[*at])), among)?;
             txn.budget.charge(verdict.rows_read);
+            if self.follows_endings {
+                verdict.yield_to_endings(txn, &mut push)?;
+            }
             verdict.apply(txn, &mut push)?;
             verdict.by_cut.iter().for_each(|(at, taken)| self.taken[*at] += taken);
             if has_changed || !verdict.is_empty() { push.close(txn) } else { Ok(()) }

@@ -6,6 +6,7 @@
 mod close;
 mod counts;
 mod message;
+mod open_endings;
 mod owed_rows;
 mod release;
 mod settle;

@@ -6,7 +6,7 @@ use cluster_proto::{
 };
 use roaring::RoaringBitmap;
 
-use super::{PushSets, sign_outs, written};
+use super::{PushSets, open_endings, sign_outs, written};
 use crate::{
     push::{
         broad,
@@ -33,11 +33,12 @@ impl PushSets {
     ) -> Result<(), StoreError> {
         if says_unsent(state) {
             sign_outs::settle(txn, self, terminals)?;
+            open_endings::settle(txn, self, terminals)?;
         }
         self.settle_now(txn, terminals, state)
     }
 
-    /// Like [`Self::settle`], without giving precedence to deferred sign-outs.
+    /// Like [`Self::settle`], without giving precedence to deferred cut-offs.
     pub(in crate::push) fn settle_now(
         &mut self,
         txn: &mut Txn<'_>,
@@ -64,6 +65,7 @@ impl PushSets {
     ) -> Result<(), StoreError> {
         if may_be_untrue(txn, self.id, state) {
             sign_outs::settle(txn, self, &terminals.bitmap())?;
+            open_endings::settle(txn, self, &terminals.bitmap())?;
             self.settle_exposed(txn, &terminals.bitmap())?;
         }
         match self.row.audience {
@@ -155,7 +157,7 @@ impl PushSets {
 }
 
 /// Returns whether a state says that the terminal never gets the push, while a wake, an inbox, an earlier
-/// connection or a deferred sign-out may contradict it.
+/// connection or a deferred cut-off may contradict it.
 pub(crate) fn may_be_untrue(txn: &Txn<'_>, push: PushId, state: State) -> bool {
     says_unsent(state)
         && (txn.agreed.has_wakes || txn.agreed.deferred.items > 0 || written::may_have_any(txn, push))

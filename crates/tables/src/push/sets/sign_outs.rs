@@ -46,6 +46,7 @@ pub(crate) fn settle(
     txn.budget.charge(2 * items.len());
     let cuts = Cut::of_items(&items);
     let verdict = Verdict::new(txn, push, cuts.iter().enumerate(), &terminals)?;
+    verdict.yield_to_endings(txn, push)?;
     verdict.apply(txn, push)?;
     for (at, taken) in &verdict.by_cut {
         add_to_counts(txn, &cuts[*at..=*at], [*taken])?;

@@ -7,7 +7,7 @@ use cluster_proto::{
 };
 use roaring::RoaringBitmap;
 
-use super::{PushSets, written};
+use super::{PushSets, open_endings, written};
 use crate::{
     push::handed_out,
     storage::{
@@ -133,6 +133,21 @@ impl Verdict {
 
     pub(in crate::push) fn terminals(self) -> RoaringBitmap {
         self.by_state.into_iter().fold(RoaringBitmap::new(), |all, (_, terminals)| all | terminals)
+    }
+
+    pub(super) fn sent(self) -> RoaringBitmap {
+        let sent = self.by_state.into_iter().find(|(state, _)| *state == State::Sent);
+        sent.map(|(_, terminals)| terminals).unwrap_or_default()
+    }
+
+    /// Settles as sent those that this would drop, but that may have the push according to a deferred ending.
+    pub(in crate::push) fn yield_to_endings(
+        &self,
+        txn: &mut Txn<'_>,
+        push: &mut PushSets,
+    ) -> Result<(), StoreError> {
+        let mut dropped = self.by_state.iter().filter(|(state, _)| *state != State::Sent);
+        dropped.try_for_each(|(_, terminals)| open_endings::settle(txn, push, terminals))
     }
 
     /// Gives the terminals their final states. The caller closes the push.

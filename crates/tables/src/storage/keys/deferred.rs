@@ -48,6 +48,11 @@ pub(crate) fn signing_out(app: AppId, block: u16) -> Key {
     Builder::new(tag::CUT_OFF).u8(1).u32(app.0).u16(block).done()
 }
 
+/// (app, block) → the terminals that were connected at an unsettled deletion or end of their session.
+pub(crate) fn open_endings(app: AppId, block: u16) -> Key {
+    Builder::new(tag::CUT_OFF).u8(6).u32(app.0).u16(block).done()
+}
+
 /// terminal → how many pushes its last sign-out has taken, if that was deferred.
 pub(crate) fn taken_in_steps(no: TerminalNo) -> Key {
     Builder::new(tag::CUT_OFF).u8(2).u32(no.0).done()
