@@ -260,7 +260,7 @@ impl Leader {
         let mut unreported = Unreported { cx, roster, handed, shares };
         unreported.of_ended(&ended);
         unreported.record_exactly(unheld.into_iter().collect());
-        shares.members_gone(roster, &gone);
+        shares.members_not_reported(cx, roster, node, &gone);
         shares.members_reachable(roster, node);
         let conflicts = shares.restore(cx, roster, handed, node, &of_shares, &resume.shared);
         missed.withdraw(&mut cx.out, &roster.edges, link);

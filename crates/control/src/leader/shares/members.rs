@@ -40,7 +40,11 @@ pub(super) enum InPlace {
     /// An edge has reported a receipt in its Resume, and this leader never knew the member.
     ReportedReceipt { until_ms: u64 },
     /// The same on a link of level 9. The wait ends with the receipt, or when this edge resumes again or is lost.
-    ReceiptFrom(NodeId),
+    ReceiptFrom {
+        edge: NodeId,
+        /// The member may have no persistent session, so the log need not show a QoS 2 exchange that it has begun.
+        is_unrecorded: bool,
+    },
     /// The leader has closed the member's connection, which may have been written the push with QoS 2.
     Closing { until_ms: u64 },
 }
@@ -50,7 +54,7 @@ impl InPlace {
         match self {
             Self::Reconnected(leaving) => leaving.at_ms,
             Self::ReportedReceipt { until_ms } | Self::Closing { until_ms } => until_ms,
-            Self::ReceiptFrom(_) => u64::MAX,
+            Self::ReceiptFrom { .. } => u64::MAX,
         }
     }
 }
@@ -216,10 +220,32 @@ impl Shares {
         if reports_writes(cx, roster, node) {
             for (push, share) in self.held_exclusively(cx, no) {
                 self.turns.hold_in_place(share, push);
-                self.held_in_place.insert((push, share), InPlace::ReceiptFrom(node));
+                let reason = InPlace::ReceiptFrom { edge: node, is_unrecorded: true };
+                self.held_in_place.insert((push, share), reason);
             }
         }
         self.member_gone(no);
+    }
+
+    /// Called just before [`Self::restore`] with the terminals that the edge no longer reports. A receipt names no member, so
+    /// this notes which kind of session held each QoS 2 push.
+    pub(in crate::leader) fn members_not_reported(
+        &mut self,
+        cx: &Context,
+        roster: &Roster,
+        node: NodeId,
+        nos: &TerminalSet,
+    ) {
+        let gone: Vec<_> =
+            self.turns.members().filter(|no| nos.contains(*no) && !roster.is_bound(*no)).collect();
+        for no in gone {
+            let reason = InPlace::ReceiptFrom { edge: node, is_unrecorded: !records_exchanges(cx, no) };
+            for (push, share) in self.turns.held_with_qos_2(no) {
+                self.turns.hold_in_place(share, push);
+                self.held_in_place.insert((push, share), reason);
+            }
+            self.member_gone(no);
+        }
     }
 
     /// Called when a resume reports a newer connection of a member that is bound at `node`. The QoS 2 pushes that the older
@@ -231,7 +257,7 @@ impl Shares {
         node: NodeId,
         no: TerminalNo,
     ) {
-        if reports_writes(cx, roster, node) && cx.tables.session(no).is_none_or(|it| it.expiry_s == 0) {
+        if reports_writes(cx, roster, node) && !records_exchanges(cx, no) {
             self.member_closing(cx, no);
             // If the newer connection has ended the session, the tables no longer say which QoS was granted.
             let until_ms = cx.now.mono_ms + REPORTED_RECEIPT_MS;
@@ -268,7 +294,8 @@ impl Shares {
         for member in &members {
             self.turns.has_only(*member, |push, share| told.contains(&(push, share)));
         }
-        for (push, share) in self.take_awaited_from(node) {
+        let awaited = self.take_awaited_from(node);
+        for &(push, share) in awaited.keys() {
             self.turns.give_back(share, push);
         }
         let mut conflicts = Vec::new();
@@ -280,22 +307,33 @@ impl Shares {
             told.remove(&(held.push, held.share));
         }
         let reports_writes = reports_writes(cx, roster, node);
-        for &(SharedInFlight { push, share, .. }, assignment) in closing {
+        for &(SharedInFlight { push, share, member }, assignment) in closing {
             if reports_writes && self.turns.holder(share, push).is_none() && has_qos_2(cx, push) {
-                self.await_receipt(cx, handed, share, push, InPlace::ReceiptFrom(node));
+                let known = awaited.get(&(push, share)).copied();
+                let is_unrecorded = known.unwrap_or_else(|| !records_exchanges(cx, member));
+                let reason = InPlace::ReceiptFrom { edge: node, is_unrecorded };
+                self.await_receipt(cx, handed, share, push, reason);
                 self.turns.set_assignment(share, push, assignment);
             }
         }
         // At any level, such an edge has receipts for pushes that stay pending, so no member must be guessed as a holder.
         let sends_unacknowledged = roster.edges.get(node).is_some_and(|edge| edge.speaks(Level::V0_4));
         let until_ms = cx.now.mono_ms + REPORTED_RECEIPT_MS;
+        let mut by_share: BTreeMap<TerminalNo, bool> = BTreeMap::new();
         for (push, share) in told {
             // Whoever is to answer: until then nobody else gets it.
             let member = members.iter().find(|no| self.turns.shares_of(**no).contains(&share));
             if self.turns.holder(share, push).is_none() {
                 match member {
                     _ if sends_unacknowledged => {
-                        self.await_receipt(cx, handed, share, push, InPlace::ReceiptFrom(node))
+                        let is_unrecorded = match awaited.get(&(push, share)) {
+                            Some(known) => *known,
+                            None => {
+                                *by_share.entry(share).or_insert_with(|| !all_record_exchanges(cx, share))
+                            }
+                        };
+                        let reason = InPlace::ReceiptFrom { edge: node, is_unrecorded };
+                        self.await_receipt(cx, handed, share, push, reason)
                     }
                     Some(member) => drop(self.claim(cx, handed, share, push, *member, false)),
                     None => {
@@ -327,14 +365,15 @@ impl Shares {
         }
     }
 
-    /// Ends the waits for an edge's receipts, and returns the pushes that are still held for them, each with its share.
-    fn take_awaited_from(&mut self, node: NodeId) -> Vec<(PushId, TerminalNo)> {
+    /// Ends the waits for an edge's receipts, and returns the pushes that are still held for them, each with its share and
+    /// whether its exchange may be unrecorded.
+    fn take_awaited_from(&mut self, node: NodeId) -> BTreeMap<(PushId, TerminalNo), bool> {
         let ended = self
             .held_in_place
-            .extract_if(.., |_, it| matches!(it, InPlace::ReceiptFrom(edge) if *edge == node));
+            .extract_if(.., |_, it| matches!(it, InPlace::ReceiptFrom { edge, .. } if *edge == node));
         ended
-            .map(|(key, _)| key)
-            .filter(|(push, share)| self.turns.holder(*share, *push) == Some(*share))
+            .map(|(key, reason)| (key, matches!(reason, InPlace::ReceiptFrom { is_unrecorded: true, .. })))
+            .filter(|((push, share), _)| self.turns.holder(*share, *push) == Some(*share))
             .collect()
     }
 
@@ -352,7 +391,7 @@ impl Shares {
                 let is_settled =
                     of_push.iter().any(|it| it.outcome.state().is_some() && it.terminals.contains(share));
                 if let Some(reason) = self.held_in_place.get_mut(&(item.push, share))
-                    && matches!(reason, InPlace::ReceiptFrom(edge) if *edge == node)
+                    && matches!(reason, InPlace::ReceiptFrom { edge, .. } if *edge == node)
                     && !is_settled
                 {
                     // With QoS 2, a receipt that settles the push may begin the next batch.
@@ -363,11 +402,13 @@ impl Shares {
         }
     }
 
-    /// Called when the receipts that an edge has reported will never come. A QoS 2 push goes to no other member.
+    /// Called when the receipts that an edge has reported will never come. A QoS 2 push goes to another member only if
+    /// the log would show that it was written.
     pub(in crate::leader) fn receipts_lost(&mut self, cx: &Context, node: NodeId) {
         let awaited = self.take_awaited_from(node);
-        self.settle_as_sent(cx, with_qos_2(cx, awaited.clone()));
-        for (push, share) in awaited {
+        let unrecorded = awaited.iter().filter_map(|(key, is_unrecorded)| is_unrecorded.then_some(*key));
+        self.settle_as_sent(cx, with_qos_2(cx, unrecorded.collect()));
+        for (push, share) in awaited.into_keys() {
             self.turns.give_back(share, push);
         }
     }
@@ -377,7 +418,7 @@ impl Shares {
         self.turns.holder(share, push) == Some(share)
             && matches!(
                 self.held_in_place.get(&(push, share)),
-                Some(InPlace::ReportedReceipt { .. } | InPlace::ReceiptFrom(_) | InPlace::Closing { .. })
+                Some(InPlace::ReportedReceipt { .. } | InPlace::ReceiptFrom { .. } | InPlace::Closing { .. })
             )
     }
 
@@ -429,7 +470,7 @@ impl Shares {
                         self.settle_written(cx, roster, leaving, vec![(push, share)])
                     }
                     InPlace::Closing { .. } => self.settle_as_sent(cx, vec![(push, share)]),
-                    InPlace::ReportedReceipt { .. } | InPlace::ReceiptFrom(_) => {}
+                    InPlace::ReportedReceipt { .. } | InPlace::ReceiptFrom { .. } => {}
                 }
                 self.turns.give_back(share, push);
             }
@@ -469,7 +510,7 @@ impl Shares {
         member: TerminalNo,
     ) -> Vec<(PushId, TerminalNo)> {
         let held = self.turns.held_with_qos_2(member);
-        let is_unrecorded = !held.is_empty() && cx.tables.session(member).is_none_or(|it| it.expiry_s == 0);
+        let is_unrecorded = !held.is_empty() && !records_exchanges(cx, member);
         if is_unrecorded { with_qos_2(cx, held) } else { Vec::new() }
     }
 
@@ -582,6 +623,16 @@ fn reclaim(roster: &Roster, held: SharedInFlight, assignment: Option<Assignment>
 /// Returns whether an edge sends a receipt for every push that a closed connection has held for a share.
 fn reports_writes(cx: &Context, roster: &Roster, node: NodeId) -> bool {
     cx.tables.level() >= Level::V0_4 && roster.edges.get(node).is_some_and(|edge| edge.speaks(Level::V0_4))
+}
+
+/// Returns whether a member's session is persistent, so that it is written a QoS 2 push only once its `Begin` is committed.
+fn records_exchanges(cx: &Context, member: TerminalNo) -> bool {
+    cx.tables.session(member).is_some_and(|it| it.expiry_s != 0)
+}
+
+/// Returns whether that holds for every member of a share.
+fn all_record_exchanges(cx: &Context, share: TerminalNo) -> bool {
+    cx.tables.share_members(share).iter().all(|(member, _)| records_exchanges(cx, *member))
 }
 
 /// Returns the outcome of a push whose exchange has ended with a member's session. The member may have the push.

@@ -99,6 +99,24 @@ fn a_qos_2_push_with_a_reported_receipt_goes_to_nobody_else_even_if_that_never_c
 }
 
 #[test]
+fn a_qos_2_push_that_a_persistent_member_has_not_begun_goes_to_another_if_its_receipt_is_lost() {
+    for has_new_leader in [false, true] {
+        let (mut w, share, push, first, mut second) = assigned(true, Qos::ExactlyOnce);
+        w.event(Event::LinkClosed(first.link));
+        if has_new_leader {
+            w.change_leader();
+            second.link = w.relink(2, vec![second.report(PushId(0), true)], Vec::new());
+        }
+        let link = resume_with_receipt(&mut w, push, share);
+        assert_eq!(given(&mut w, &second), []);
+        w.event(Event::LinkClosed(link));
+        pass_seconds(&mut w, EDGE_LOST_MS / 1_000 + 2, &[second.link]);
+        assert!(w.state_has(push, State::Pending, share));
+        assert_eq!(given(&mut w, &second), [(push, true)]);
+    }
+}
+
+#[test]
 fn a_reported_receipt_that_leaves_a_qos_1_push_unacknowledged_returns_it() {
     let (mut w, share, push, first, second) = assigned(false, Qos::AtLeastOnce);
     w.event(Event::LinkClosed(first.link));
