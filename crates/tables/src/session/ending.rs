@@ -187,7 +187,11 @@ fn end_one(
     {
         ended.open |=
             &ended.to_retire[retired_before..].iter().map(|(_, share)| *share).chain([no]).collect();
-        // These shares may lose their other members before the log has what was written to this one.
+        // These shares may lose their other members before the log has what was written to this one. Likewise, the
+        // pushes of a remnant are cut off by a later entry, which no longer sees the connection.
+        if !are_all {
+            remaining.insert(no);
+        }
         if !remaining.is_empty() {
             let upto = txn.push_id(txn.head.last_push);
             written::record_lost(txn, &remaining, upto)?;

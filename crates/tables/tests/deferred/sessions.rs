@@ -109,6 +109,17 @@ fn a_deletion_continues_at_the_terminal_whose_session_is_too_large() {
 }
 
 #[test]
+fn a_connected_terminal_may_have_the_topic_pushes_of_a_session_that_its_deletion_ends_in_steps() {
+    let mut store = store(64, 1);
+    subscribe_to_many(&mut store, 0, 2_000);
+    store.record_connected(set([1]));
+    let push = store.publish("t/7");
+    store.apply(CommandBody::DeleteTerminals { app: APP, terminals: set([1]) });
+    assert!(store.finish_deferred() > 1);
+    assert_eq!(store.count(push, State::Sent), 1);
+}
+
+#[test]
 fn an_unacknowledged_push_of_a_signed_out_session_counts_as_sent() {
     let mut store = store(1, 100);
     let pushes = broadcasts(&mut store, APP, 3);
