@@ -18,7 +18,7 @@ use cluster_proto::{
     },
     sign_in::HandedPushes,
 };
-use raft_store::{Command, CommandBody};
+use raft_store::{Command, CommandBody, ProposeError};
 use tables::{Applied, Tables};
 
 use super::{
@@ -379,6 +379,7 @@ pub(super) fn published(
 ) {
     let Publishing { link, seq, refused, topic, publisher } = publishing;
     delays::announce(cx, edges, (link, seq), result.iter().enumerate());
+    await_outcome(cx, &mut dispatch.precedence, publisher, &result);
     // Asked now, as by dispatch: a filter that was subscribed to just before may have come behind the PUBLISH.
     let showing = || topic.iter().flat_map(|(app, topic)| relay.showing(*app, topic));
     match (publisher, &result) {
@@ -435,6 +436,25 @@ pub(super) fn published(
         (failed, _) => return give_up_link(cx, link, &failed),
     };
     cx.out.push(Action::Published(link, Published { seq, result }));
+}
+
+/// A proposal with an unknown outcome may still be committed, though not after a later entry, and its edge need not
+/// send it again. So its publishers count as unanswered until a later entry is applied.
+fn await_outcome(
+    cx: &mut Context,
+    precedence: &mut Precedence,
+    publishers: impl IntoIterator<Item = Slot>,
+    result: &Answer,
+) {
+    if !matches!(result, Err(ProposeError::Unknown(_))) {
+        return;
+    }
+    let publishers: Vec<Slot> = publishers.into_iter().collect();
+    if !publishers.is_empty() {
+        publishers.iter().for_each(|publisher| precedence.proposed(*publisher));
+        let waiting = Waiting::FailedPublishes(publishers);
+        cx.out.propose_until_applied(Command::own(CommandBody::Nothing), waiting);
+    }
 }
 
 pub(super) fn receipts(

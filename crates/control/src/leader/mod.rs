@@ -391,6 +391,10 @@ impl Leader {
                     self.bundle_answered(&bundle, &result);
                 }
             }
+            Waiting::FailedPublishes(publishers) => {
+                let last_push = cx.tables.applied().last_push;
+                publishers.into_iter().for_each(|it| self.dispatch.precedence.answered(it, last_push));
+            }
             Waiting::FailedSteps(batch, steps) => self.shares.steps_answered(cx, batch, &steps, true),
             Waiting::Receipts(node, link, mut receipts) => {
                 self.shares.steps_answered(cx, (link, receipts.seq), &receipts.steps, result.is_ok());

@@ -35,6 +35,8 @@ pub(super) enum Waiting {
     PublishedBundle(PublishingBundle),
     /// A part of the bundle with this sequence number, and which one.
     PublishedPart((LinkId, u64), usize),
+    /// The publishers of messages whose outcome is unknown until this proposal is applied.
+    FailedPublishes(Vec<Slot>),
     Receipts(NodeId, LinkId, Receipts),
     /// The steps of a batch, by link and sequence number, whose outcome is unknown until this proposal is applied.
     FailedSteps((LinkId, u64), Vec<ExchangeStep>),

@@ -39,7 +39,7 @@ pub(super) struct Precedence {
     unknown: PushId,
     /// The last push of each slot.
     last: Vec<u64>,
-    /// Pushes of each slot that are proposed and not answered, so that their ids are not known.
+    /// Pushes of each slot that are proposed and may still be committed, so that their ids are not known.
     unanswered: Vec<u32>,
     /// QoS 0 messages of each slot that are committed, and wait for earlier pushes to be dispatched.
     queued: Vec<u32>,

@@ -12,7 +12,7 @@ use cluster_proto::{
 };
 use tables::Applied;
 
-use super::{Lanes, delays, give_up_link, is_replaced, may_be_superseded, origin, ttl_of};
+use super::{Lanes, await_outcome, delays, give_up_link, is_replaced, may_be_superseded, origin, ttl_of};
 use crate::leader::{
     context::Context,
     dispatch::Dispatch,
@@ -140,6 +140,7 @@ fn not_applied(
     result: &Answer,
 ) {
     let PublishingBundle { link, seq, ref messages } = *publishing;
+    await_outcome(cx, &mut dispatch.precedence, messages.heads().map(|message| message.publisher), result);
     let last_push = cx.tables.applied().last_push;
     messages.heads().for_each(|message| dispatch.precedence.answered(message.publisher, last_push));
     let (Ok(Applied::Duplicate), Some(origin)) = (result, origin(edges, link, Lane::Publish, seq)) else {

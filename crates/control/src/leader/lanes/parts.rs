@@ -7,7 +7,7 @@ use cluster_proto::{
     command::{AcceptBundle, BundlePart},
     link::{Origin, Predecessor, RefuseReason},
 };
-use raft_store::{Command, CommandBody};
+use raft_store::{Command, CommandBody, ProposeError};
 use tables::Applied;
 
 use super::give_up_link;
@@ -82,7 +82,9 @@ impl Parts {
         if results.iter().any(Option::is_none) {
             return None;
         }
-        let Divided { bundle, results } = self.0.remove(&key)?;
+        let Divided { bundle, mut results } = self.0.remove(&key)?;
+        // If any part may still be committed, that is the result.
+        results.sort_by_key(|result| !matches!(result, Some(Err(ProposeError::Unknown(_)))));
         let mut all = Vec::new();
         for result in results.into_iter().flatten() {
             match result {

@@ -1,6 +1,6 @@
-//! Tests that a push stays withheld while a command that settles it may still be committed.
+//! Tests what the leader holds back while a failed proposal may still be committed.
 
-use cluster_proto::DropReason;
+use cluster_proto::{DropReason, bundle::OpenBundle};
 
 use super::*;
 
@@ -75,5 +75,39 @@ fn a_repeated_logout_reports_a_count_only_if_that_is_exact() {
         w.event(Event::Applied(token, Err(ProposeError::LEADER_LOST)));
         assert_eq!(result.try_recv(), Ok(expected));
         assert!(w.state_has(push, State::Dropped(DropReason::LoggedOut), no));
+    }
+}
+
+#[test]
+fn a_relayed_message_follows_its_publishers_push_that_was_committed_after_its_proposal_failed() {
+    let message = published("news", Qos::AtLeastOnce);
+    let mut open = OpenBundle::default();
+    open.push(BundledPublish { terminal: terminal("publisher"), ttl_ms: None }, &message);
+    let single = PublishBody::Push { message, ttl_ms: None, exchange: None };
+    for body in [single, PublishBody::Bundle(open.close())] {
+        let mut w = World::new();
+        w.apply(CommandBody::Raise { level: Level::V0_4, settings: ClusterSettings::default() });
+        w.register(&["tv-1"]);
+        let (a, b) = (w.link_edge(1), w.link_edge(2));
+        let mut subscriber = w.connect(b, w.bind("tv-1"));
+        w.subscribe(&mut subscriber, "news", Qos::AtLeastOnce);
+        w.commits = false;
+        w.event(Event::Publish(a, Publish { seq: 1, terminal: terminal("publisher"), body }));
+        let (token, command) = w.held.pop().expect("a proposal");
+        w.event(Event::Applied(token, Err(ProposeError::LEADER_LOST)));
+        w.commit(command);
+        let push = w.tables.applied().last_push;
+        w.commits = true;
+        while !w.held.is_empty() {
+            w.commit_held();
+        }
+        // Other publishers' later pushes are not waited for.
+        w.push_to(&["tv-1"]);
+        let a = w.relink(1, Vec::new(), Vec::new());
+        let message = published("news", Qos::AtMostOnce);
+        let body = PublishBody::Relay { message, ttl_ms: None, after: PushId(0) };
+        w.event(Event::Publish(a, Publish { seq: 2, terminal: terminal("publisher"), body }));
+        let Some(Sent::Deliver(Deliver::Relayed(order, _))) = w.take(a).pop() else { panic!("no answer") };
+        assert_eq!(order.after, push);
     }
 }
