@@ -54,8 +54,8 @@ pub(crate) fn record(
     ahead.finish();
     // Only edges have connections.
     if let Some(origin) = origin {
-        for step in steps {
-            exchanges::step(txn, origin, step)?;
+        for (at, step) in steps.iter().enumerate() {
+            exchanges::step(txn, origin, step, &steps[at + 1..])?;
         }
     }
     Ok(Applied::Done)

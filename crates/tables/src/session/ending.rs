@@ -117,6 +117,11 @@ pub(crate) fn remove_remnant(txn: &mut Txn<'_>, no: TerminalNo, id: SessionId) -
     Ok(txn.get(&keys::session(no))?.is_none())
 }
 
+/// Returns whether a number has no session, or only a remnant.
+pub(super) fn has_ended(txn: &Txn<'_>, no: TerminalNo) -> Result<bool, StoreError> {
+    Ok(txn.read::<SessionRow>(&keys::session(no))?.is_none_or(|row| is_remnant(&row)))
+}
+
 fn is_remnant(row: &SessionRow) -> bool {
     row.bind_no == NO_CONNECTION && row.expiry_s == 0
 }

@@ -49,9 +49,16 @@ impl Tables {
     }
 }
 
-/// Applies a step of a connection that still holds its session, or held it last.
-pub(crate) fn step(txn: &mut Txn<'_>, origin: &Origin, step: &ExchangeStep) -> Result<(), StoreError> {
-    let Some(session) = session::held(txn, step.no, origin, step.bind_no)? else { return Ok(()) };
+/// Applies a step of a connection that still holds its session, or held it last. `later` is the rest of its batch.
+pub(crate) fn step(
+    txn: &mut Txn<'_>,
+    origin: &Origin,
+    step: &ExchangeStep,
+    later: &[ExchangeStep],
+) -> Result<(), StoreError> {
+    let Some(session) = session::held(txn, step.no, origin, step.bind_no)? else {
+        return settle_late_begin(txn, step, later);
+    };
     let before = row(txn, step.no, step.packet_id)?;
     let is_sent = before.as_ref().is_some_and(|row| row.stage == OutboundStage::Sent);
     if is_sent && session.detached_at_ms.is_some() {
@@ -76,6 +83,26 @@ pub(crate) fn step(txn: &mut Txn<'_>, origin: &Origin, step: &ExchangeStep) -> R
         }
         (Step::Complete, Some(row)) if !is_sent => delete(txn, step.no, step.packet_id, &row)?,
         (Step::Receive | Step::Complete | Step::BeginCopy { .. }, _) => {}
+    }
+    Ok(())
+}
+
+/// From level 9, settles a share's push whose `Begin` follows the end of its session, as [`remove`] does in the other order.
+/// The edge writes the push if it learns of this commit before that end, unless the batch itself ends the exchange.
+fn settle_late_begin(
+    txn: &mut Txn<'_>,
+    step: &ExchangeStep,
+    later: &[ExchangeStep],
+) -> Result<(), StoreError> {
+    let Step::Begin { push, target } = step.step else { return Ok(()) };
+    let exchange = |it: &ExchangeStep| (it.no, it.bind_no, it.packet_id);
+    if txn.level() >= Level::V0_4
+        && target != step.no
+        && !push.is_retained()
+        && session::ending::has_ended(txn, step.no)?
+        && !later.iter().any(|it| exchange(it) == exchange(step))
+    {
+        abandon::begun_for_share(txn, push, target)?;
     }
     Ok(())
 }

@@ -2,7 +2,8 @@
 //!
 //! A `Begin` can reach the log after the end of its connection, and its edge may be lost before it sends `Complete`. So
 //! the leader decides when it proposes the step. If another member may have the push, the exchange is recorded as ending
-//! without PUBLISH. Otherwise the push is given to no other member until the tables show the step's outcome.
+//! without PUBLISH. Otherwise the push is given to no other member until the tables show the step's outcome. If the
+//! member's session has ended by then, apply settles the push as sent.
 
 use cluster_proto::{
     Level, NodeId, PushId, TerminalNo,
@@ -39,7 +40,7 @@ impl Shares {
             };
             let is_contested = match self.turns.holder(share, push).or_else(|| self.begun_by(cx, push, share))
             {
-                Some(holder) => holder != step.no,
+                Some(holder) => holder != step.no && !self.is_held_for_ended(cx, share, push, step.no),
                 // An earlier leader may have given the push to a member whose edge has yet to resume.
                 None => !roster.edges.all_told() && !roster.is_bound_at(step.no, node),
             };
@@ -75,7 +76,7 @@ impl Shares {
                 self.begins.remove(&key);
             }
         }
-        // Apply ignores the steps of a connection that has lost its session.
+        // Apply records no exchange for a connection that has lost its session.
         self.check_found_begun(cx, |member| {
             steps.iter().any(|step| step.no == member && share_begun_in(step).is_some())
         });

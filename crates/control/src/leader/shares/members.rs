@@ -422,6 +422,19 @@ impl Shares {
             )
     }
 
+    /// Returns whether [`Self::member_closing`] holds this push, and `member` has no session that could resume it.
+    pub(super) fn is_held_for_ended(
+        &self,
+        cx: &Context,
+        share: TerminalNo,
+        push: PushId,
+        member: TerminalNo,
+    ) -> bool {
+        self.turns.holder(share, push) == Some(share)
+            && matches!(self.held_in_place.get(&(push, share)), Some(InPlace::Closing { .. }))
+            && !records_exchanges(cx, member)
+    }
+
     /// No receipt of its connection is waited for: what it holds goes back.
     pub(in crate::leader) fn member_gone(&mut self, no: TerminalNo) {
         self.leaving.remove(&no);

@@ -60,3 +60,43 @@ fn a_push_whose_begin_was_not_committed_goes_to_another_member() {
     w.pass(200);
     assert_eq!(given(&mut w, &second).len(), 1);
 }
+
+/// Like [`assigned`], with registered members. Also returns the command that deletes the first.
+fn assigned_to_registered() -> (World, TerminalNo, PushId, Client, Client, CommandBody) {
+    let mut w = World::new();
+    w.apply(CommandBody::Raise { level: Level::V0_4, settings: ClusterSettings::default() });
+    w.register(&["m-1", "m-2"]);
+    let (a, b) = (w.link_edge(1), w.link_edge(2));
+    let binds = vec![(a, w.lasting("m-1")), (b, w.lasting("m-2"))];
+    let (share, mut clients) = members(&mut w, binds, Qos::ExactlyOnce);
+    let push = w.push_news(Qos::ExactlyOnce);
+    assert_eq!(w.leader.shares.holder(share, push), Some(clients[0].no()));
+    let delete = CommandBody::DeleteTerminals { app: APP, terminals: TerminalSet::one(clients[0].no()) };
+    (w, share, push, clients.remove(0), clients.remove(0), delete)
+}
+
+#[test]
+fn a_begin_that_is_committed_after_its_member_is_deleted_settles_the_push_at_once() {
+    for is_hinted in [false, true] {
+        let (mut w, share, push, first, second, delete) = assigned_to_registered();
+        if is_hinted {
+            w.apply(delete);
+        } else {
+            w.commit_unseen(Command::own(delete));
+        }
+        send_begin(&mut w, &first, push, share);
+        assert!(w.state_has(push, State::Sent, share));
+        assert_eq!(given(&mut w, &second), []);
+    }
+}
+
+#[test]
+fn a_deleted_members_begin_leaves_a_push_pending_that_another_member_has() {
+    let (mut w, share, push, first, second, delete) = assigned_to_registered();
+    w.unbind(&first, 60);
+    w.pass(400);
+    assert_eq!(given(&mut w, &second).len(), 1);
+    w.apply(delete);
+    send_begin(&mut w, &first, push, share);
+    assert!(w.state_has(push, State::Pending, share));
+}
