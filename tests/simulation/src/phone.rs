@@ -110,7 +110,7 @@ impl Phone {
         let terminal = self.terminal;
         cx.note(|| format!("{} calls its inbox: {}", message::name(terminal), brief(&request.call)));
         if let InboxCall::Report(report) = &request.call {
-            cx.oracle.reporting(terminal, &report.delivered);
+            cx.oracle.reporting(cx.time.now(), terminal, &report.delivered);
         }
         (self.calls, self.call) = (self.calls + 1, Some(request.call.clone()));
         let call = PhoneCall { terminal, number: self.calls };

@@ -11,13 +11,14 @@ use super::{
     clients::Clients,
     ledger::{Ledger, Logged, Sent},
     phones::Phones,
+    promptness::REACHED_WITHIN,
     receptions::Receptions,
     violation::{Checked, ensure},
 };
 use crate::{
     message::{JOBS, Key, SHARE},
     plan::operation::Manner,
-    scheduler::wall_ms,
+    scheduler::{Micros, wall_ms},
 };
 
 /// `probe`: a push to all registered terminals after the run had settled. The last terminal has then read the retained
@@ -55,8 +56,15 @@ pub(super) fn check(
             acknowledged: ledger.acknowledged.contains(&(key, terminal)),
         });
     }
-    let (accepted_at_ms, connected) =
+    let (accepted_at_ms, mut connected) =
         (evidence.pushes[&probe].confirmed_at_ms, evidence.pushes[&probe].promised.clone());
+    // An earlier push's wake may make a phone fetch the probe, and its report withdraws the probe from the edge.
+    if let Some(Logged { id: Some(id), at, .. }) = &ledger.messages[&probe].logged {
+        connected.retain(|terminal| {
+            let record = phones.records.get(&(*id, terminal.0 as usize));
+            !is_reached_by_inbox(*at, record.and_then(|it| it.reported_at))
+        });
+    }
     evidence.probes.push(Probe { key: probe, accepted_at_ms, connected });
     let found = receptions.retained.iter().filter(|(terminal, _)| *terminal == clients.terminals.len() - 1);
     let mut kept = evidence.retained();
@@ -71,6 +79,10 @@ pub(super) fn check(
     })
 }
 
+fn is_reached_by_inbox(accepted_at: Micros, reported_at: Option<Micros>) -> bool {
+    reported_at.is_some_and(|at| at <= accepted_at + REACHED_WITHIN)
+}
+
 /// Leaves out what wakes and inboxes have settled, because the evidence has only receptions over MQTT.
 fn over_mqtt(ledger: &Ledger, phones: &Phones, logged: &Logged) -> Logged {
     use cluster_proto::State as Stored;
@@ -80,7 +92,7 @@ fn over_mqtt(ledger: &Ledger, phones: &Phones, logged: &Logged) -> Logged {
             continue;
         };
         let is_settled_outside = match member.state {
-            Stored::Delivered => record.is_reported,
+            Stored::Delivered => record.reported_at.is_some(),
             // A claimed push that the quota drops may have arrived.
             Stored::Sent => record.is_claimed && ledger.may_be_over_quota(),
             _ => false,
@@ -167,4 +179,16 @@ fn check_share(clients: &Clients, key: Key, sent: &Sent, logged: &Logged) -> Che
     ensure(!is_owed || states.iter().any(|state| is_done(*state)), "shares", || {
         format!("{key:?} ended as {states:?}")
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_report_within_two_seconds_stands_in_for_the_probe_over_mqtt() {
+        assert!(is_reached_by_inbox(7, Some(7 + REACHED_WITHIN)));
+        assert!(!is_reached_by_inbox(7, Some(8 + REACHED_WITHIN)));
+        assert!(!is_reached_by_inbox(7, None));
+    }
 }

@@ -126,7 +126,7 @@ impl Oracle {
                     manner: push.manner,
                     is_in_inbox,
                     is_claimed: false,
-                    is_reported: false,
+                    reported_at: None,
                     delivery: Delivery {
                         may_be_withdrawn: push.manner == Manner::Staged,
                         ..Delivery::new(begins_at_ms, tables.push(id).map_or(0, |push| push.expires_at_ms))

@@ -58,8 +58,8 @@ pub(super) struct Record {
     is_in_inbox: bool,
     /// The log has allowed a wake or the inbox to give it out.
     pub(super) is_claimed: bool,
-    /// The terminal has reported it to the inbox as delivered.
-    pub(super) is_reported: bool,
+    /// When the terminal first reported it to the inbox as delivered.
+    pub(super) reported_at: Option<Micros>,
     delivery: Delivery,
     wakes: Option<Wakes>,
     fallback: Option<Fallback>,
@@ -251,7 +251,7 @@ impl Oracle {
     }
 
     /// A terminal sends a report of deliveries, which counts as their acknowledgement (I2).
-    pub(crate) fn reporting(&mut self, terminal: usize, ids: &[PushId]) {
+    pub(crate) fn reporting(&mut self, now: Micros, terminal: usize, ids: &[PushId]) {
         self.check(|it| {
             for id in ids {
                 let push = it.waves.push_of(*id);
@@ -259,7 +259,7 @@ impl Oracle {
                     continue;
                 }
                 let record = it.phones.get(push, terminal)?;
-                record.is_reported = true;
+                record.reported_at.get_or_insert(now);
                 it.ledger.acknowledged.insert((record.key, terminal));
             }
             Ok(())
