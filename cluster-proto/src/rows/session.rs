@@ -20,7 +20,8 @@ pub struct SessionRow {
     pub expiry_s: u32,
     /// When the connection ended, in log time; `None` while it holds the session.
     pub detached_at_ms: Option<u64>,
-    /// Whether the session existed before that connection: the Session Present flag.
+    /// Whether the session existed before that connection: the Session Present flag. From level 9, in a session that is
+    /// being removed in steps: whether the connection was still open at the last step.
     pub present: bool,
     /// The number of subscriptions, including shared ones.
     pub subscriptions: u32,

@@ -2,7 +2,8 @@
 //! their temporary numbers.
 //!
 //! If a session has more rows than the entry's budget allows, it stays as a *remnant* that belongs to no connection and
-//! cannot be resumed, and the rest of its removal is deferred. The terminal's next session must wait for that.
+//! cannot be resumed, and the rest of its removal is deferred. The terminal's next session must wait for that. A remnant
+//! notes whether its last connection is still open, because the remaining subscriptions deliver to it.
 
 use std::collections::BTreeMap;
 
@@ -185,18 +186,14 @@ fn end_one(
             remaining.insert(share);
         }
     }
-    if ended.is_forced
-        && row.detached_at_ms.is_none()
-        && txn.level() >= Level::V0_4
-        && !connected::among(txn, &TerminalSet::one(no))?.is_empty()
-    {
+    let was_open =
+        if is_remnant(&row) { row.present } else { ended.is_forced && row.detached_at_ms.is_none() };
+    let is_open =
+        was_open && txn.level() >= Level::V0_4 && !connected::among(txn, &TerminalSet::one(no))?.is_empty();
+    if is_open {
         ended.open |=
             &ended.to_retire[retired_before..].iter().map(|(_, share)| *share).chain([no]).collect();
-        // These shares may lose their other members before the log has what was written to this one. Likewise, the
-        // pushes of a remnant are cut off by a later entry, which no longer sees the connection.
-        if !are_all {
-            remaining.insert(no);
-        }
+        // These shares may lose their other members before the log has what was written to this one.
         if !remaining.is_empty() {
             let upto = txn.push_id(txn.head.last_push);
             written::record_lost(txn, &remaining, upto)?;
@@ -217,6 +214,7 @@ fn end_one(
         }
         row.subscriptions = row.subscriptions.saturating_sub(subscriptions.len() as u32);
         (row.bind_no, row.expiry_s, row.detached_at_ms) = (NO_CONNECTION, 0, Some(txn.now_ms()));
+        row.present = is_open;
         txn.put(keys::session(no), &row);
     }
     Ok(are_all)

@@ -120,6 +120,22 @@ fn a_connected_terminal_may_have_the_topic_pushes_of_a_session_that_its_deletion
 }
 
 #[test]
+fn every_step_that_ends_a_connected_session_counts_its_pushes_and_those_of_its_shares_as_sent() {
+    let mut store = store(64, 1);
+    let holder = connection(0, 1, 1);
+    // These are removed before the share and the topic.
+    (0..500).for_each(|at| _ = store.subscribe(&holder, &format!("!/{at}")));
+    store.subscribe(&holder, "$share/workers/jobs");
+    store.subscribe(&holder, "news");
+    store.record_connected(set([1]));
+    let shared = store.publish("jobs");
+    store.apply(CommandBody::DeleteTerminals { app: APP, terminals: set([1]) });
+    let meanwhile = store.publish("news");
+    assert!(store.finish_deferred() > 1);
+    assert_eq!([shared, meanwhile].map(|push| store.count(push, State::Sent)), [1, 1]);
+}
+
+#[test]
 fn an_unacknowledged_push_of_a_signed_out_session_counts_as_sent() {
     let mut store = store(1, 100);
     let pushes = broadcasts(&mut store, APP, 3);
