@@ -36,7 +36,8 @@ use crate::{
 };
 
 /// Everything must settle within this time after the faults stop. The longest fault in progress takes 18 s more, and
-/// the longest chain of timeouts after it about 30 s.
+/// the longest chain of timeouts after it about 30 s. The time for further copies is added, because they triple a
+/// backlog that may pass through a window of one.
 const SETTLES_WITHIN: Micros = 90 * SECOND;
 const INSPECT_EVERY: Micros = 500 * MS;
 /// The number of the probe among the operations, above that of any plan.
@@ -259,11 +260,12 @@ impl World {
         if self.settle_by <= self.cx.now() + SETTLES_WITHIN / 2 {
             self.back_end.skip_stuck_stages(&mut self.cx, &self.control);
         }
+        let for_copies = self.cx.oracle.time_for_further_copies(&self.cx.profile);
         match (self.unsettled(), self.probe) {
-            (Some(why), _) if self.settle_by <= self.cx.now() => {
+            (Some(why), _) if self.settle_by + for_copies <= self.cx.now() => {
                 self.cx.oracle.fail(
                     "progress",
-                    format!("{} s after the faults stopped, {why}", SETTLES_WITHIN / SECOND),
+                    format!("{} s after the faults stopped, {why}", (SETTLES_WITHIN + for_copies) / SECOND),
                 );
             }
             (Some(_), _) => self.cx.time.after(INSPECT_EVERY, Event::Inspect),

@@ -15,6 +15,8 @@ use crate::{
     coverage::Branch,
     event::Conn,
     message::{self, Key, NEWS_FILTERS},
+    plan::profile::Profile,
+    scheduler::Micros,
 };
 
 #[derive(Debug, Default)]
@@ -28,9 +30,20 @@ pub(super) struct Copies {
     undelivered: BTreeSet<(Key, usize)>,
     /// The subscriptions with QoS 1 or 2 that a durable terminal has not touched since so many messages were sent.
     unchanged: BTreeMap<(usize, &'static str), usize>,
+    /// By terminal, how many second and third copies it has acknowledged since the faults stopped.
+    further: BTreeMap<usize, u64>,
 }
 
 impl Copies {
+    fn acknowledge(&mut self, terminal: usize, key: Key, identifier: u32, is_calm: bool) {
+        let is_new = self.acknowledged.insert((key, terminal, identifier));
+        let copies = self.acknowledged.range((key, terminal, 0)..=(key, terminal, u32::MAX)).count();
+        if is_calm && is_new && copies > 1 {
+            *self.further.entry(terminal).or_default() += 1;
+        }
+        self.undelivered.insert((key, terminal));
+    }
+
     pub(super) fn subscribed(&mut self, terminal: usize, filter: &'static str, sent: usize) {
         self.unchanged.insert((terminal, filter), sent);
     }
@@ -66,9 +79,21 @@ impl Copies {
 }
 
 impl Oracle {
-    pub(crate) fn copy_acknowledged(&mut self, terminal: usize, key: Key, identifier: u32) {
-        self.copies.acknowledged.insert((key, terminal, identifier));
-        self.copies.undelivered.insert((key, terminal));
+    pub(crate) fn copy_acknowledged(&mut self, terminal: usize, key: Key, identifier: u32, is_calm: bool) {
+        self.copies.acknowledge(terminal, key, identifier, is_calm);
+    }
+
+    /// Returns the longest time that one terminal has needed for further copies since the faults stopped. It follows
+    /// from the profile and is not measured, so a product that is slow or repeats itself gains nothing.
+    pub(crate) fn time_for_further_copies(&self, profile: &Profile) -> Micros {
+        let Profile { timing, limits, terminals, .. } = profile;
+        let time = |(terminal, copies): (&usize, &u64)| {
+            let kind = terminals[*terminal];
+            // With QoS 2, four packets, four frames and two commits, at their mean delays, and a wait for earlier commits.
+            let exchange = 2 * kind.ack_delay + 4 * timing.network + 2 * timing.commit;
+            copies * exchange / u64::from(kind.window.min(limits.in_flight))
+        };
+        self.copies.further.iter().map(time).max().unwrap_or(0)
     }
 
     /// Checks a PUBLISH. Returns whether the connection has received the message before, for other identifiers only.
@@ -100,5 +125,24 @@ impl Oracle {
             self.coverage.reach(Branch::FurtherCopy);
         }
         is_further
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_new_further_copies_after_the_faults_extend_the_time_to_settle() {
+        let (mut copies, key) = (Copies::default(), message::key(0, 0, false));
+        copies.acknowledge(0, key, 1, false);
+        copies.acknowledge(0, key, 2, false);
+        copies.acknowledge(0, key, 2, true);
+        copies.acknowledge(1, key, 1, true);
+        copies.acknowledge(0, message::key(1, 0, false), 1, true);
+        assert!(copies.further.is_empty());
+        copies.acknowledge(0, key, 3, true);
+        copies.acknowledge(0, key, 3, true);
+        assert_eq!(copies.further, BTreeMap::from([(0, 1)]));
     }
 }

@@ -310,7 +310,7 @@ impl Session {
                     wire.cx.oracle.acknowledged_live(wire.conn, key, identifier);
                 }
                 if let Some(identifier) = identifier {
-                    wire.cx.oracle.copy_acknowledged(self.terminal, key, identifier);
+                    wire.cx.oracle.copy_acknowledged(self.terminal, key, identifier, wire.cx.is_calm);
                 }
             }
             if kind != PUBREC {
