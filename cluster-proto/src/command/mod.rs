@@ -634,7 +634,9 @@ impl CommandBody {
             },
             Self::RecordReceipts { items, steps } => {
                 let is_new = items.iter().any(|item| item.outcome == Outcome::Unacknowledged)
-                    || steps.iter().any(|it| matches!(it.step, Step::BeginCopy { .. }));
+                    || steps
+                        .iter()
+                        .any(|it| matches!(it.step, Step::BeginCopy { .. } | Step::MarkIncomplete));
                 if is_new { Level::V0_4 } else { Level::V0_1 }
             }
             Self::AcceptPush(push) => push.since(),

@@ -58,6 +58,8 @@ pub enum Step {
         /// The copy's place among the push's QoS 2 copies.
         place: CopyPlace,
     },
+    /// The terminal has refused a copy, so this one, the push's last, no longer counts as that. Needs [`crate::Level::V0_4`].
+    MarkIncomplete,
 }
 
 /// The place of a copy among the QoS 2 copies of its push, in the order of writing.
@@ -92,6 +94,12 @@ impl CopyPlace {
     /// Returns whether no copy follows this one.
     pub fn is_last(self) -> bool {
         matches!(self, Self::Last | Self::Only)
+    }
+
+    /// Returns the place after [`Step::MarkIncomplete`].
+    #[must_use]
+    pub fn incomplete(self) -> Self {
+        if self.is_first() { Self::First } else { Self::Middle }
     }
 }
 

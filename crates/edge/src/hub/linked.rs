@@ -8,7 +8,8 @@ use std::collections::VecDeque;
 use cluster_proto::{
     EdgeMs, Incarnation, Level, PushId,
     link::{
-        Deliver, LeaderControl, Order, PageRequest, PublishOutcome, Published, RefuseReason, SessionReplyBody,
+        Deliver, LeaderControl, Order, PageRequest, PublishOutcome, Published, RefuseReason,
+        SessionReplyBody, Step,
     },
 };
 use fabric_core::{link::SessionAnswer, mqtt::RequestNo};
@@ -265,6 +266,9 @@ impl Linked {
                 all.into_iter().for_each(|(push, outcome, no)| self.link.machine.receipt(push, outcome, no));
             }
             ToHub::ShareReceipts(receipts) => self.credits.add(cx, &mut self.link, receipts),
+            // Lower levels record no places, and nothing waits for this step.
+            ToHub::Step { step, .. }
+                if step.step == Step::MarkIncomplete && self.link.group_level() < Some(Level::V0_4) => {}
             ToHub::Step { conn, request, step } => {
                 let has_identifiers = self.link.group_level() >= Some(Level::V0_4);
                 let seq =

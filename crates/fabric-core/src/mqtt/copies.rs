@@ -6,6 +6,7 @@
 //! acknowledged. So one exchange stays open until the push has its receipt. Each is recorded with its identifier, and is
 //! resumed with that. QoS 1 has no such record after a lost edge, so all QoS 1 copies are repeated while the first QoS 2
 //! exchange is open. An exchange outlasts that of the last copy only if copies were abandoned; the push then stays sent.
+//! After a refusal, [`Step::MarkIncomplete`] makes the last exchange look like such a one.
 //!
 //! Below level 9 the identifiers are not recorded, and a resumed session gives the open exchanges to the last copies.
 

@@ -71,7 +71,7 @@ pub(super) enum Progress {
     Recorded { place: CopyPlace },
     /// The terminal may have received a copy.
     Written,
-    /// The terminal has refused a copy, or an earlier connection has abandoned one.
+    /// The terminal has refused a copy, here or on an earlier connection, or such a connection has abandoned one.
     Incomplete,
     /// Acknowledgements no longer change the status.
     Settled,

@@ -377,6 +377,45 @@ fn a_resumed_copy_does_not_deliver_a_push_whose_other_copies_were_abandoned() {
 }
 
 #[test]
+fn a_resumed_qos_2_copy_is_written_once_and_does_not_deliver_a_refused_push() {
+    let refusal = Ack { packet_id: 1, reason: Reason::UNSPECIFIED_ERROR };
+    for (qos, refusal) in [(QOS1, Packet::PubAck(refusal)), (QOS2, Packet::PubRec(refusal))] {
+        let mut terminal = live(connect(V5), persistent(&[(2, qos), (1, QOS2)]));
+        let begun = terminal.queue(queued(1, message(QOS2)));
+        assert_eq!(copies(&terminal.recorded(steps(&begun)[0].2.unwrap())), [(2, qos, 1), (1, QOS2, 2)]);
+        let refused = terminal.send(refusal);
+        assert_eq!(steps(&refused)[0], (2, Step::MarkIncomplete, None));
+        // A push that is sent would be resumed without its PUBLISH.
+        assert_eq!(outcomes(&terminal.lose()), [Outcome::Unacknowledged]);
+        let mut world = World { uncommitted: VecDeque::from([begun, refused]), ..World::default() };
+        world.commit();
+        world.commit();
+        let bound = Bound { outbound: world.rows, ..persistent(&[(1, QOS2)]) };
+        let (mut terminal, out) = resumed(connect(V5), bound);
+        assert_eq!(copies(&out), [(1, QOS2, 2)]);
+        let out = terminal.pubrec(2);
+        assert_eq!((outcomes(&out), steps(&out)[0].1), (vec![Outcome::Sent], Step::Receive));
+    }
+}
+
+#[test]
+fn a_resumed_qos_1_push_repeats_its_refused_copy_too() {
+    let subscriptions = [(1, QOS1), (2, QOS1)];
+    let mut terminal = live(connect(V5), persistent(&subscriptions));
+    terminal.push(1);
+    terminal.send(Packet::PubAck(Ack { packet_id: 1, reason: Reason::UNSPECIFIED_ERROR }));
+    assert_eq!(outcomes(&terminal.lose()), [Outcome::Unacknowledged]);
+
+    let mut terminal =
+        Terminal::new(SessionConfig { copy_per_subscription: true, ..SessionConfig::default() });
+    terminal.connect(connect(V5));
+    terminal.authenticate();
+    let bound = Bound { outbound: vec![row(2, OutboundStage::Sent)], ..persistent(&subscriptions) };
+    assert_eq!(copies(&terminal.resume(bound, vec![queued(1, message(QOS1))])).len(), 2);
+    assert_eq!(outcomes(&terminal.puback(2)), []);
+}
+
+#[test]
 fn a_single_qos_2_copy_is_recorded_with_its_identifier() {
     let out = live(connect(V5), persistent(&[(7, QOS2)])).queue(queued(1, message(QOS2)));
     assert_eq!(steps(&out)[0].1, Step::BeginCopy { push: PushId(1), identifier: 7, place: CopyPlace::Only });
@@ -500,6 +539,13 @@ impl World {
                 }
                 Step::Receive => before.map(|row| Outbound { stage: OutboundStage::Received, ..row }),
                 Step::Complete => None,
+                Step::MarkIncomplete => before.map(|row| match row.stage {
+                    OutboundStage::BegunCopy { identifier, place } => Outbound {
+                        stage: OutboundStage::BegunCopy { identifier, place: place.incomplete() },
+                        ..row
+                    },
+                    _ => row,
+                }),
             });
         }
         steps(&out).into_iter().filter_map(|(_, _, request)| request).collect()

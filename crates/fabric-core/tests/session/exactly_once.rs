@@ -62,7 +62,9 @@ impl Log {
                 let stage = OutboundStage::Begun;
                 self.outbound.push(Outbound { packet_id, push, target, stage, expires_at_ms: None });
             }
-            Wanted::Step(_, Step::BeginCopy { .. }, _) => unreachable!("these sessions send no copies"),
+            Wanted::Step(_, Step::BeginCopy { .. } | Step::MarkIncomplete, _) => {
+                unreachable!("these sessions send no copies")
+            }
             Wanted::Step(packet_id, Step::Receive, _) => {
                 let row = self.outbound.iter_mut().find(|row| row.packet_id == packet_id);
                 row.expect("received before it was begun").stage = OutboundStage::Received;

@@ -82,7 +82,14 @@ pub(crate) fn step(
             put(txn, step.no, step.packet_id, push, target, OutboundStage::Received)?;
         }
         (Step::Complete, Some(row)) if !is_sent => delete(txn, step.no, step.packet_id, &row)?,
-        (Step::Receive | Step::Complete | Step::BeginCopy { .. }, _) => {}
+        (Step::MarkIncomplete, Some(row)) => {
+            if let OutboundStage::BegunCopy { identifier, place } = row.stage {
+                // The row keeps its order.
+                let stage = OutboundStage::BegunCopy { identifier, place: place.incomplete() };
+                txn.put(keys::outbound(step.no, step.packet_id), &OutboundRow { stage, ..row });
+            }
+        }
+        (Step::Receive | Step::Complete | Step::BeginCopy { .. } | Step::MarkIncomplete, _) => {}
     }
     Ok(())
 }

@@ -84,6 +84,9 @@ impl Generator {
         let step = |this: &mut Self| {
             let step = match this.rng.random_range(0..4) {
                 0 => Step::Receive,
+                1 if this.tables.level() >= Level::V0_4 && this.index.is_multiple_of(5) => {
+                    Step::MarkIncomplete
+                }
                 1 => Step::Complete,
                 _ => this.begin_for_share(no).unwrap_or_else(|| this.begin_own(no)),
             };

@@ -62,6 +62,19 @@ fn a_copy_is_resumed_with_its_identifier() {
 }
 
 #[test]
+fn a_copy_that_is_marked_incomplete_is_not_the_last_and_keeps_its_order() {
+    let mut store = Store::new();
+    store.apply(CommandBody::Raise { level: Level::V0_4, settings: Default::default() });
+    let (holder, no) = subscriber(&mut store);
+    let (push, later) = (store.publish("a"), store.publish("a"));
+    let copy = Step::BeginCopy { push, identifier: 8, place: CopyPlace::Only };
+    store.steps(&holder, &[(1, copy), (2, begin(later, no)), (1, Step::MarkIncomplete)]);
+    store.lose(&holder, 60);
+    let marked = OutboundStage::BegunCopy { identifier: 8, place: CopyPlace::First };
+    assert_eq!(resume(&mut store, 1).outbound, [(1, push, marked), (2, later, OutboundStage::Begun)]);
+}
+
+#[test]
 fn after_the_loss_of_an_edge_a_delivery_goes_on_too() {
     let mut store = Store::new();
     let (holder, no) = subscriber(&mut store);

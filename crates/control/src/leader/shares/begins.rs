@@ -92,6 +92,10 @@ impl Shares {
 fn share_begun_in(step: &ExchangeStep) -> Option<(PushId, TerminalNo)> {
     match step.step {
         Step::Begin { push, target } if target != step.no && !push.is_retained() => Some((push, target)),
-        Step::Begin { .. } | Step::BeginCopy { .. } | Step::Receive | Step::Complete => None,
+        Step::Begin { .. }
+        | Step::BeginCopy { .. }
+        | Step::Receive
+        | Step::Complete
+        | Step::MarkIncomplete => None,
     }
 }

@@ -183,6 +183,7 @@ impl Log {
                 .filter(|exchange| exchange.packet_id == step.packet_id)
                 .for_each(|exchange| exchange.stage = OutboundStage::Received),
             Step::Complete => exchanges.retain(|exchange| exchange.packet_id != step.packet_id),
+            Step::MarkIncomplete => {}
         }
         self.steps.push(step);
     }

@@ -4,7 +4,9 @@
 //! is delivered when the terminal has accepted every copy. It is sent if a copy was written and another is refused or
 //! abandoned.
 
-use cluster_proto::{DropReason, EdgeMs, Message, Outcome, PushId, Qos, limits::WITHDRAWN_ACK_WAIT_S};
+use cluster_proto::{
+    DropReason, EdgeMs, Message, Outcome, PushId, Qos, limits::WITHDRAWN_ACK_WAIT_S, link::Step,
+};
 
 use super::{
     Context, Live,
@@ -145,12 +147,19 @@ impl<M: MessageHandle> Live<M> {
         let Some(copy) = entry.and_then(|entry| entry.copy.as_mut()) else { return };
         copy.accepted = copy.accepted.or(Some(!ack.reason.is_error()));
         let is_only = copy.is_only;
-        let progress = match copy.progress {
-            Progress::Written if copy.accepted == Some(false) => Progress::Incomplete,
-            progress => progress,
-        };
+        let is_first_refusal = copy.progress == Progress::Written && copy.accepted == Some(false);
+        let progress = if is_first_refusal { Progress::Incomplete } else { copy.progress };
         self.set_progress(push, progress);
         let open = self.open_copies(push);
+        // This precedes the steps after which a resumed session would not repeat the refused copy.
+        if is_first_refusal
+            && self.is_recorded()
+            && !push.is_retained()
+            && let [_, .., last] = open.as_slice()
+            && last.qos == Qos::ExactlyOnce
+        {
+            out.push(Action::Step { request: None, packet_id: last.packet_id, step: Step::MarkIncomplete });
+        }
         let answers: Vec<bool> = open.iter().map_while(|entry| entry.copy?.accepted).collect();
         // The receipt precedes the last step, so a push that is pending has an open exchange.
         if answers.len() == open.len() && progress != Progress::Settled {
