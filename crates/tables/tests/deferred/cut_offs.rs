@@ -76,7 +76,7 @@ fn a_push_in_flight_at_a_deletion_counts_as_sent_whatever_settles_it_before_its_
     let endings: [fn(&mut Store, PushId); 3] = [
         |store, push| _ = store.apply(CommandBody::CancelPush { app: APP, push, in_flight: set([]) }),
         |store, push| _ = store.apply(CommandBody::ExpirePushes { pushes: vec![(push, set([]))] }),
-        |store, push| _ = store.receipt(push, Outcome::Dropped(DropReason::Offline), set(1..=10)),
+        |store, push| store.receipt(push, Outcome::Dropped(DropReason::Offline), set(1..=10)),
     ];
     for (size, ending) in [10, 100].into_iter().flat_map(|size| endings.map(|ending| (size, ending))) {
         let mut store = store(1, size);
