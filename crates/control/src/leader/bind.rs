@@ -321,7 +321,8 @@ impl Binder<'_> {
         if has_lost_number && !no.is_registered() {
             return true;
         }
-        let has_ended = |id: SessionId| tables.session(no).is_none_or(|it| it.session != id);
+        let has_ended =
+            |id: SessionId| tables.session(no).is_none_or(|it| it.session != id || it.is_remnant());
         // A connection that will not be bound must not leave a new session behind.
         let may_be_bound = |job: &Job| {
             self.roster.edges.on(job.asked.link).is_some() && self.shuts_out(&job.asked, true).is_none()

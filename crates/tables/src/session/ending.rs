@@ -127,6 +127,13 @@ fn is_remnant(row: &SessionRow) -> bool {
     row.bind_no == NO_CONNECTION && row.expiry_s == 0
 }
 
+impl session::SessionRecord {
+    /// Returns whether the session has ended, and is being removed in steps.
+    pub fn is_remnant(&self) -> bool {
+        self.bind_no == NO_CONNECTION && self.expiry_s == 0
+    }
+}
+
 /// What follows from sessions that have ended.
 #[derive(Default)]
 struct Ended {

@@ -192,6 +192,35 @@ fn a_connection_is_not_bound_to_a_number_or_session_that_ended_while_it_was_open
 }
 
 #[test]
+fn a_connection_is_not_bound_to_a_session_that_a_sign_out_is_ending_in_steps() {
+    let (mut w, link) = used_by_ada();
+    w.apply(CommandBody::Raise { level: Level::V0_4, settings: ClusterSettings::default() });
+    let mut client = w.connect(link, w.lasting("box"));
+    (0..1_100).for_each(|n| _ = w.subscribe(&mut client, &format!("news/{n}"), Qos::AtLeastOnce));
+    w.unbind(&client, 60);
+    w.take(link);
+    w.commits = false;
+    w.request(link, SessionRequestBody::Bind(w.lasting("box")));
+    let mut opened = 0;
+    while !w.held.is_empty() {
+        let (token, proposed) = w.held.remove(0);
+        let applied = w.commit(proposed);
+        let is_opened = matches!(applied, Applied::Session { .. });
+        opened += u32::from(is_opened);
+        // A large session is opened a second time, once its subscriptions are listed.
+        if is_opened && opened == 2 {
+            let out = SignOut { app: APP, terminal: terminal("box"), user: None, requested_at_ms: None };
+            w.commit(Command::own(command(SignInChange::Out(out))));
+            assert!(w.tables.session(BOX).is_some_and(|it| it.is_remnant()));
+        }
+        w.event(Event::Applied(token, Ok(applied)));
+    }
+    let bound = w.bound(link).expect("bound");
+    assert!(!bound.session_present && bound.subscriptions.is_empty());
+    assert_ne!(bound.session, client.bound.session);
+}
+
+#[test]
 fn a_credential_whose_terminal_is_deleted_while_it_connects_leaves_no_session() {
     let (mut w, link) = used_by_ada();
     let bind = Bind { credential_issued_at: w.now.wall_ms / 1_000, ..w.lasting("box") };
