@@ -7,7 +7,7 @@
 //! A held push just stays pending. Its terminal stays live for urgent pushes and terminals' messages, so its session moves past
 //! the held ids, and must rewind to find them. Until then newer pushes are held too, which keeps the order.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_proto::{
     AppId, Level, NodeId, PushId, TerminalNo, TerminalSet,
@@ -145,6 +145,7 @@ impl QuietGate {
 /// Removes the pushes that must wait from the deliveries that a resumed session repeats. They are pulled later.
 ///
 /// A begun QoS 2 exchange is completed, because the terminal may hold its packet id; so are the pushes before it (I12).
+/// A QoS 1 copy stays with an exchange of its push that a recall has ended, because only both make the edge abandon it.
 pub(super) fn filter_resumed(cx: &Context, app: AppId, no: TerminalNo, outbound: &mut Vec<Outbound>) {
     if outbound.is_empty() || !quiet::is_quiet(&cx.tables, app, no, cx.now.wall_ms) {
         return;
@@ -152,5 +153,12 @@ pub(super) fn filter_resumed(cx: &Context, app: AppId, no: TerminalNo, outbound:
     let obeys =
         |it: &Outbound| it.target == no && !it.push.is_retained() && cx.tables.obeys_quiet_hours(it.push);
     let last_begun = outbound.iter().filter(|it| it.stage.is_begun() && obeys(it)).map(|it| it.push).max();
-    outbound.retain(|it| Some(it.push) < last_begun || it.stage != OutboundStage::Sent || !obeys(it));
+    let has_ended = |it: &&Outbound| it.target == no && it.stage == OutboundStage::Received;
+    let ended: BTreeSet<PushId> = outbound.iter().filter(has_ended).map(|it| it.push).collect();
+    outbound.retain(|it| {
+        Some(it.push) < last_begun
+            || it.stage != OutboundStage::Sent
+            || ended.contains(&it.push)
+            || !obeys(it)
+    });
 }

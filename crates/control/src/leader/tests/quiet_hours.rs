@@ -15,7 +15,7 @@ use cluster_proto::{
 use tables::ReleasePhase;
 
 use super::*;
-use crate::leader::quiet_gate::RELEASED_PER_TICK;
+use crate::leader::quiet_gate::{RELEASED_PER_TICK, filter_resumed};
 
 /// When the quiet hours of [`begin_night`] end. A world starts at 00:16 UTC.
 pub(super) const MORNING_MS: u64 = 60 * MINUTE_MS;
@@ -315,6 +315,22 @@ fn a_session_resumed_at_night_completes_a_begun_qos_2_delivery_and_only_the_push
     let phone = w.connect(phone.link, w.lasting("phone"));
     let resumed: Vec<_> = phone.bound.outbound.iter().map(|it| (it.packet_id, it.push)).collect();
     assert_eq!(resumed, [(1, before), (2, begun)]);
+}
+
+#[test]
+fn quiet_hours_do_not_separate_a_qos_1_copy_from_the_exchange_that_a_recall_has_ended() {
+    let (mut w, phone) = with_phone();
+    let no = phone.no();
+    let [recalled, held] = [Qos::ExactlyOnce, Qos::AtLeastOnce].map(|qos| w.push(Audience::All, qos));
+    begin_night(&mut w);
+    let row = |packet_id, push, stage| Outbound { packet_id, push, target: no, stage, expires_at_ms: None };
+    let mut outbound = vec![
+        row(2, recalled, OutboundStage::Received),
+        row(1, recalled, OutboundStage::Sent),
+        row(3, held, OutboundStage::Sent),
+    ];
+    filter_resumed(&w.leader.cx, APP, no, &mut outbound);
+    assert_eq!(Vec::from_iter(outbound.iter().map(|it| it.packet_id)), [2, 1]);
 }
 
 #[test]
