@@ -30,8 +30,12 @@ pub(super) enum Event {
     Nothing,
     /// This side has a message.
     Passed(Side),
-    /// A message is dropped, for this reason.
-    Refused(String),
+    /// A message is dropped.
+    Refused {
+        why: String,
+        /// Its push ends as `dropped`, and apply counts that as the bridge's loss.
+        has_receipt: bool,
+    },
     /// A message is dropped, because it has this app's mark.
     Looped,
     /// This side has a message, but does not retain it.
@@ -76,6 +80,12 @@ impl Side {
     pub(super) fn name(self) -> &'static str {
         if self == Self::Local { "this cluster" } else { "the other broker" }
     }
+
+    /// What this side is told of its dropped message. An error ends a push as `dropped`; the other broker keeps no such
+    /// status, and must only not send the message again.
+    fn reason_for_drop(self) -> PubAckReason {
+        if self == Self::Local { PubAckReason::ImplementationSpecificError } else { PubAckReason::Success }
+    }
 }
 
 impl Outlet {
@@ -113,10 +123,10 @@ impl Outlet {
     }
 
     /// Tells this side that its message has arrived at the other, or was dropped.
-    fn acknowledge(&mut self, pkid: u16) -> Result<(), String> {
+    fn acknowledge(&mut self, pkid: u16, reason: PubAckReason) -> Result<(), String> {
         match self.exactly_once.remove(&pkid) {
             true => self.send(&Packet::PubRec(PubRec::new(pkid, None))),
-            false => self.send(&Packet::PubAck(PubAck::new(pkid, None))),
+            false => self.send(&Packet::PubAck(PubAck { pkid, reason, properties: None })),
         }
     }
 
@@ -192,7 +202,10 @@ impl Relay {
         (message.dup, message.retain) = (false, message.retain && to.can_retain);
         let event = match flaw(&message, from, to) {
             _ if has_been_here => Event::Looped,
-            Some(why) => Event::Refused(format!("{} does not accept a message {why}", from.other().name())),
+            Some(why) => Event::Refused {
+                why: format!("{} does not accept a message {why}", from.other().name()),
+                has_receipt: from == Side::Local && message.qos != QoS::AtMostOnce,
+            },
             None => {
                 let is_unanswered = message.qos == QoS::AtMostOnce;
                 to.unretained.extend((loses_flag && !is_unanswered).then_some(message.pkid));
@@ -207,7 +220,7 @@ impl Relay {
             }
         };
         if message.qos != QoS::AtMostOnce {
-            self.to[from as usize].acknowledge(message.pkid)?;
+            self.to[from as usize].acknowledge(message.pkid, from.reason_for_drop())?;
         }
         Ok(event)
     }
@@ -222,9 +235,13 @@ impl Relay {
             PubAckReason::Success | PubAckReason::NoMatchingSubscribers => Event::Passed(by),
             // That may pass.
             PubAckReason::QuotaExceeded | PubAckReason::UnspecifiedError => return Err(said()),
-            _ => Event::Refused(said()),
+            _ => Event::Refused { why: said(), has_receipt: by == Side::Remote },
         };
-        self.to[by.other() as usize].acknowledge(answer.pkid)?;
+        let reason = match event {
+            Event::Refused { .. } => by.other().reason_for_drop(),
+            _ => PubAckReason::Success,
+        };
+        self.to[by.other() as usize].acknowledge(answer.pkid, reason)?;
         let outlet = &mut self.to[by as usize];
         (outlet.has_answered, outlet.is_probing) = (true, false);
         if let Some(at) = outlet.unanswered.iter().position(|(pkid, _)| *pkid == answer.pkid) {
@@ -331,9 +348,11 @@ mod tests {
         let mut relay = relay(9);
         relay.handle(Local, message(1, "x")).unwrap();
         let marked = sent(&mut relay, Remote).remove(0);
-        for from in [Remote, Local] {
+        for (from, reason) in
+            [(Remote, PubAckReason::Success), (Local, PubAckReason::ImplementationSpecificError)]
+        {
             assert_eq!(relay.handle(from, marked.clone()), Ok(Event::Looped));
-            assert_eq!(sent(&mut relay, from), [answer(1, PubAckReason::Success)]);
+            assert_eq!(sent(&mut relay, from), [answer(1, reason)]);
             assert_eq!(sent(&mut relay, from.other()), []);
         }
     }
@@ -355,7 +374,7 @@ mod tests {
             ),
         ] {
             let mut relay = relay(9);
-            assert!(matches!(relay.handle(from, Packet::Publish(message)), Ok(Event::Refused(_))));
+            assert!(matches!(relay.handle(from, Packet::Publish(message)), Ok(Event::Refused { .. })));
             assert_eq!(sent(&mut relay, from.other()), []);
         }
     }
@@ -363,12 +382,33 @@ mod tests {
     #[test]
     fn what_will_never_be_taken_holds_nothing_up_and_what_may_be_is_not_acknowledged() {
         let mut relay = relay(9);
-        assert!(matches!(relay.handle(Local, message(1, &"x".repeat(200))), Ok(Event::Refused(_))));
+        assert!(matches!(
+            relay.handle(Local, message(1, &"x".repeat(200))),
+            Ok(Event::Refused { has_receipt: true, .. })
+        ));
         assert!(matches!(
             relay.handle(Remote, answer(2, PubAckReason::NotAuthorized)),
-            Ok(Event::Refused(_))
+            Ok(Event::Refused { has_receipt: true, .. })
         ));
         assert!(relay.handle(Remote, answer(3, PubAckReason::QuotaExceeded)).is_err());
-        assert_eq!(sent(&mut relay, Local), [1, 2].map(|pkid| answer(pkid, PubAckReason::Success)));
+        assert_eq!(
+            sent(&mut relay, Local),
+            [1, 2].map(|pkid| answer(pkid, PubAckReason::ImplementationSpecificError))
+        );
+    }
+
+    #[test]
+    fn a_dropped_message_has_no_receipt_if_it_is_incoming_or_has_qos_0() {
+        let mut relay = relay(9);
+        let at_most_once = Publish::new("a\r", QoS::AtMostOnce, "x", None);
+        for (from, packet) in [
+            (Remote, message(1, &"x".repeat(200))),
+            (Local, answer(2, PubAckReason::NotAuthorized)),
+            (Local, Packet::Publish(at_most_once)),
+        ] {
+            assert!(matches!(relay.handle(from, packet), Ok(Event::Refused { has_receipt: false, .. })));
+        }
+        assert_eq!(sent(&mut relay, Remote), [1, 2].map(|pkid| answer(pkid, PubAckReason::Success)));
+        assert_eq!(sent(&mut relay, Local), []);
     }
 }

@@ -229,20 +229,20 @@ impl Run {
             Event::Passed(Side::Remote) | Event::Unretained(Side::Remote) => {
                 (Some(&mut state.outward), "outward")
             }
-            Event::Refused(_) => (Some(&mut state.refused), "refused"),
+            Event::Refused { .. } => (Some(&mut state.refused), "refused"),
             Event::Looped => (None, "looped"),
         };
         if let Some(count) = count {
             *count += 1;
         }
         match &event {
-            Event::Refused(_) => self.count(Loss::Refused),
+            Event::Refused { has_receipt: false, .. } => self.count(Loss::Refused),
             Event::Looped => self.count(Loss::Looped),
             Event::Unretained(_) => self.count(Loss::RetainFlag),
             _ => {}
         }
         counter!(names::BRIDGED, "bridge" => self.bridge.name.clone(), "outcome" => outcome).increment(1);
-        if let Event::Refused(why) = event
+        if let Event::Refused { why, .. } = event
             && let Some(silent) = self.refusals.take(clock::now_ms())
         {
             tracing::warn!(bridge = self.bridge.name, why, silent, "a bridge dropped a message");

@@ -104,7 +104,7 @@ fn a_bridge_loses_nothing_when_its_edge_dies_or_the_other_broker_is_away() {
 }
 
 #[test]
-fn a_message_that_one_side_will_never_take_holds_up_no_other() {
+fn a_message_that_one_side_will_never_take_is_dropped_and_holds_up_no_other() {
     let site = Site::new();
     let old = Mosquitto::start(&site);
     old.bridge(&site, "--both #");
@@ -119,6 +119,14 @@ fn a_message_that_one_side_will_never_take_holds_up_no_other() {
         assert_eq!(here.publish(topic, payload, 1), 0);
     }
     assert_eq!(there.texts_until("last"), ["odd", "end"]);
+    let (large, small) = (site.push("topic", &"x".repeat(2_000), &[]), site.push("topic", "small", &[]));
+    eventually("the large push is dropped", || site.nodes.count(large, "dropped") == 1);
+    eventually("the small push is delivered", || site.nodes.count(small, "delivered") == 1);
+    let targets = site.text(&format!("status {large} --terminals dropped"));
+    let id = targets.split_whitespace().find(|word| word.starts_with("bridge-old-")).expect(&targets);
+    assert_eq!(site.json(&format!("explain {large} {id}"))["explanation"], "refused-by-terminal");
+    // One incoming and three outgoing messages, each counted once.
+    losses::expect_loss(&site, "refused", 4);
 }
 
 #[test]

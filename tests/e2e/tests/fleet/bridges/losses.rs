@@ -3,7 +3,7 @@
 use super::*;
 
 /// Waits until `bridge list` and `doctor` show exactly this count.
-fn expect_loss(site: &Site, kind: &str, count: u64) {
+pub(super) fn expect_loss(site: &Site, kind: &str, count: u64) {
     eventually(&format!("{count} losses of the kind {kind} are listed"), || {
         let listed = site.json("bridge list");
         let mut losses = listed["bridges"][0]["losses"].as_array().expect("losses").iter();
