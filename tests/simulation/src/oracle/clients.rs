@@ -56,6 +56,8 @@ pub(super) struct Client {
     /// How many messages had been sent when it was last registered.
     pub(super) registered_at: usize,
     has_session: bool,
+    /// How often the log has answered one of its CONNECTs with a new session. A repeated command counts again.
+    fresh_starts: u32,
     /// When the session that the log last showed expires, at level 9.
     session_ends_at_ms: Option<u64>,
     /// Every filter that it has ever sent.
@@ -82,6 +84,8 @@ pub(super) struct Connection {
     pub(super) opened_at: Micros,
     /// The last session of its terminal had expired by then.
     is_after_expiry: bool,
+    /// The `fresh_starts` of its terminal when it was opened, plus its own.
+    fresh_starts: u32,
     pub(super) issued_at: Option<u64>,
     /// Its CONNECT asked for a session that outlives it.
     pub(super) is_persistent: bool,
@@ -108,6 +112,7 @@ impl Clients {
             has_alias: false,
             registered_at: 0,
             has_session: false,
+            fresh_starts: 0,
             session_ends_at_ms: None,
             requested: BTreeMap::new(),
             held: BTreeSet::new(),
@@ -148,6 +153,13 @@ impl Clients {
                 for (index, no) in terminals.iter().filter_map(|it| message::index_of(&it.id)).zip(nos) {
                     (self.terminals[index].no, self.terminals[index].has_alias) = (Some(*no), true);
                 }
+            }
+            (
+                CommandBody::OpenSession(open) | CommandBody::OpenSessionWithRules(open, _),
+                Applied::Session { present: false, .. },
+            ) => {
+                let Some(terminal) = message::index_of(&open.holder.terminal) else { return };
+                self.terminals[terminal].fresh_starts += 1;
             }
             (CommandBody::Terminal(TerminalChange::ClearAlias { no, .. }), _) => {
                 self.terminals.iter_mut().filter(|it| it.no == Some(*no)).for_each(|it| it.has_alias = false);
@@ -193,6 +205,7 @@ impl Clients {
             is_after_expiry: self.terminals[terminal]
                 .session_ends_at_ms
                 .is_some_and(|at_ms| at_ms < wall_ms(opened_at)),
+            fresh_starts: self.terminals[terminal].fresh_starts,
             issued_at,
             is_persistent,
             must_be_refused,
@@ -212,6 +225,7 @@ impl Clients {
         let connection = &mut self.connections[conn];
         let client = &mut self.terminals[connection.terminal];
         connection.is_accepted = true;
+        connection.fresh_starts += u32::from(connection.is_persistent && !is_present);
         client.session_ends_at_ms = None;
         let had_session = std::mem::replace(&mut client.has_session, client.kind.is_durable);
         ensure(!connection.must_be_refused, "revocation", || {
@@ -233,6 +247,14 @@ impl Clients {
         let last_accepted =
             earlier.clone().rfind(|it| it.is_accepted).filter(|_| !self.connections[conn].is_after_expiry);
         earlier.filter(|it| !it.is_accepted).chain(last_accepted).any(|it| it.is_persistent)
+    }
+
+    /// Returns whether an attempt without a CONNACK may have begun another session than that of an accepted connection. Even
+    /// an older attempt may be bound late, but only the log can replace a persistent session.
+    pub(super) fn may_have_unseen_session(&self, conn: Conn) -> bool {
+        let own = &self.connections[conn];
+        let is_over = !own.is_persistent || own.fresh_starts < self.terminals[own.terminal].fresh_starts;
+        is_over && self.connections.iter().any(|it| it.terminal == own.terminal && !it.is_accepted)
     }
 
     pub(super) fn refused(&self, conn: Conn) -> Checked {
