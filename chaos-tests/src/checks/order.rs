@@ -7,7 +7,8 @@
 //! they are not checked, nor are wills:
 //!
 //! - a PUBLISH without PUBACK, or the will of a CONNECT without CONNACK, which may have waited in an edge that was cut off
-//!   while the terminal went on elsewhere;
+//!   while the terminal went on elsewhere. The PUBLISH may be late only if the leader was lost too, but the evidence has no
+//!   elections;
 //! - a push with a schedule, a pace or stages, which is ordered by its release.
 //!
 //! The order starts again after a restore or recovery, which may bring back a push that a lost push had replaced.

@@ -1,7 +1,7 @@
 //! **Invariant.** A new subscriber receives the last retained message of every topic.
 //!
 //! Tolerance: a PUBLISH without PUBACK may have been stored after a later one, because it may have waited in a paused
-//! edge.
+//! edge. At level 9 that also takes a lost leader, but the evidence has no elections.
 
 use super::Violation;
 use crate::evidence::{Evidence, Key, Look, Terminal};

@@ -1,5 +1,7 @@
 //! A fifth app, whose terminals all get new users just before each fault. Their backlogs are so long that the fault tends
 //! to interrupt the steps that settle them. Some faults are repeated until they have done so.
+//!
+//! The terminals never connect and have no address, so no push may be `sent` for them.
 
 use std::{
     sync::Arc,
@@ -22,6 +24,8 @@ const TERMINALS: u64 = 64;
 const BATCH_LEN: usize = if cfg!(debug_assertions) { 80 } else { 1_000 };
 /// The steps for so many batches outlast a failover, or the start of a backup.
 const BATCHES_TO_OUTLAST: usize = 8;
+/// Most faults last longer.
+const BRIEF_TTL_MS: u64 = 1_000;
 const WATCH_EVERY: Duration = Duration::from_millis(10);
 
 /// When a fault happened.
@@ -38,6 +42,8 @@ pub(crate) struct Crowd {
     backlog: Vec<u64>,
     /// A push to the new users.
     welcome: u64,
+    /// Another, which expires during the fault.
+    brief: u64,
     /// The call that changes the users responds only after the steps.
     call: JoinSet<Result<()>>,
     /// Runs [`watch`] during a fault that must interrupt the steps.
@@ -74,11 +80,12 @@ impl Crowd {
             self.call.try_join_next().transpose()?.transpose()?;
         }
         let reminder = push(&format!("pending:round={round}"), round, len);
-        let [reminder, welcome] = push_all(api, vec![reminder, push("all", round, len + 1)]).await?[..]
-        else {
-            anyhow::bail!("two pushes did not get two ids");
+        let welcome = push("all", round, len + 1);
+        let brief = PushRequest { ttl_ms: BRIEF_TTL_MS, ..push("all", round, len + 2) };
+        let [reminder, welcome, brief] = push_all(api, vec![reminder, welcome, brief]).await?[..] else {
+            anyhow::bail!("three pushes did not get three ids");
         };
-        self.welcome = welcome;
+        (self.welcome, self.brief) = (welcome, brief);
         ensure!(status(api, reminder).await?.audience == 0, "a reminder has selected the next users");
         if Self::must_be_interrupted_by(fault) {
             self.watch.spawn(watch(api.clone(), self.backlog[len - 1]));
@@ -93,7 +100,7 @@ impl Crowd {
         Self::check_settled(api, &self.backlog).await?;
         let welcome = status(api, self.welcome).await?;
         ensure!(welcome.pending == TERMINALS, "a push to the new users has {welcome:?}");
-        Ok(())
+        check_unsent(&status(api, self.brief).await?)
     }
 
     pub(crate) fn backlog(&self) -> &[u64] {
@@ -122,6 +129,11 @@ impl Crowd {
             Moment::LogIndex(index) => last_seen.1 >= index,
         })
     }
+}
+
+fn check_unsent(status: &StatusResponse) -> Result<()> {
+    ensure!(status.sent == 0, "a push to terminals that were neither connected nor woken has {status:?}");
+    Ok(())
 }
 
 /// Reads the status of a push until it is settled. Returns when the last call began that showed it pending, and the log
@@ -199,4 +211,16 @@ async fn status(api: &Api, push: u64) -> Result<StatusResponse> {
         async move { PushesClient::new(channel).status(request).await }
     });
     Ok(status.await.with_context(|| format!("push {push}"))?.into_inner())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_push_that_is_sent_for_one_absent_terminal_is_found() {
+        let ended = |sent| StatusResponse { sent, expired: TERMINALS - sent, ..Default::default() };
+        check_unsent(&ended(0)).unwrap();
+        check_unsent(&ended(1)).unwrap_err();
+    }
 }
