@@ -103,6 +103,21 @@ pub struct RetainedRest {
     pub after: Option<String>,
 }
 
+impl RetainedRest {
+    /// Lists unwritten `topics` that the position of the subscription has passed, and must follow that position's entry.
+    ///
+    /// No filter or topic contains U+0000. Here it ends `filter` and separates the topics in `after`, so the layout is
+    /// that of level 8, and an older edge ignores the entry like one of a removed subscription.
+    pub fn passed(filter: &str, upto: u64, topics: &[&str]) -> Self {
+        Self { filter: format!("{filter}\0"), upto, after: Some(topics.join("\0")) }
+    }
+
+    /// Returns the filter and the topics of an entry from [`Self::passed`].
+    pub fn as_passed(&self) -> Option<(&str, std::str::Split<'_, char>)> {
+        Some((self.filter.strip_suffix('\0')?, self.after.as_deref()?.split('\0')))
+    }
+}
+
 /// The retained messages that a session has yet to receive when its connection ends.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RetainedLeft {
@@ -110,7 +125,8 @@ pub struct RetainedLeft {
     pub no: TerminalNo,
     /// The connection, as in [`Bind::bind_no`].
     pub bind_no: u64,
-    /// One entry per subscription, at most [`crate::limits::SUBSCRIPTIONS_PER_PART_MAX`].
+    /// One position per subscription, then the [passed](RetainedRest::passed) topics. At most
+    /// [`crate::limits::SUBSCRIPTIONS_PER_PART_MAX`].
     pub rest: Vec<RetainedRest>,
 }
 

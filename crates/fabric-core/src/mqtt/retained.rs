@@ -1,7 +1,7 @@
 //! Tracks the retained messages that new subscriptions have yet to receive, which are requested from the leader page by
 //! page.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use cluster_proto::{PushId, Qos, limits::SUBSCRIPTIONS_PER_PART_MAX, link::RetainedRest};
 
@@ -20,9 +20,15 @@ pub(super) struct Ask {
     pub(super) upto: u64,
     /// The last topic that came.
     pub(super) after: Option<String>,
+    /// Only this topic is asked for, because the position of an earlier connection had passed it.
+    pub(super) topic: Option<String>,
 }
 
 impl Ask {
+    fn only(&self, topic: String) -> Self {
+        Self { after: None, topic: Some(topic), ..self.clone() }
+    }
+
     fn rest(&self) -> RetainedRest {
         RetainedRest { filter: self.filter.to_string(), upto: self.upto, after: self.after.clone() }
     }
@@ -35,12 +41,16 @@ pub(super) struct Asks {
     asks: VecDeque<Ask>,
     /// Of all of them, so that thousands are not searched for each new one.
     filters: BTreeSet<Box<str>>,
+    /// The asks for single topics, by filter. They precede the others, and are not in `filters`.
+    topics: BTreeMap<Box<str>, BTreeSet<String>>,
+    /// The queued messages that stay behind a live value of their topic, so that the position may pass them.
+    behind: Vec<Ask>,
     /// Under way.
     request: Option<Request>,
     /// Refused, for want of a leader: until there is one again.
     parked: bool,
     /// The page that is being written, and how far.
-    page: Option<RetainedRest>,
+    page: Option<Ask>,
     /// The push after which that page was read, until the page is moved ahead of the live messages that wait for it.
     pub(super) unplaced: Option<PushId>,
 }
@@ -60,23 +70,31 @@ impl Asks {
         self.asks.push_back(ask);
     }
 
+    /// Asks for a topic that an earlier connection has left behind. Must precede the first request.
+    pub(super) fn add_topic(&mut self, ask: &Ask, topic: &str) {
+        debug_assert!(self.request.is_none());
+        if self.topics.entry(ask.filter.clone()).or_default().insert(topic.to_owned()) {
+            self.asks.push_front(ask.only(topic.to_owned()));
+        }
+    }
+
     /// The subscription was given up.
     pub(super) fn remove(&mut self, filter: &str) {
-        if !self.filters.remove(filter) {
+        let had_topics = self.topics.remove(filter).is_some();
+        if !self.filters.remove(filter) && !had_topics {
             return;
         }
-        let Some(at) = self.asks.iter().position(|ask| *ask.filter == *filter) else { return };
-        self.asks.remove(at);
-        if at == 0
+        if self.asks.front().is_some_and(|ask| *ask.filter == *filter)
             && let Some(request) = &mut self.request
         {
             request.given_up = true;
         }
+        self.asks.retain(|ask| *ask.filter != *filter);
     }
 
-    /// Nothing to ask for, and no answer to come.
+    /// Nothing to ask for, no answer to come, and nothing for another connection to go on with.
     pub(super) fn is_empty(&self) -> bool {
-        self.asks.is_empty() && self.request.is_none()
+        self.asks.is_empty() && self.request.is_none() && self.behind.is_empty()
     }
 
     pub(super) fn is_parked(&self) -> bool {
@@ -85,13 +103,16 @@ impl Asks {
 
     /// Returns whether a page that is still to come for `filter` may contain `topic`. Pages are sorted by topic.
     pub(super) fn may_bring(&self, filter: &str, topic: &str) -> bool {
+        if self.topics.get(filter).is_some_and(|topics| topics.contains(topic)) {
+            return true;
+        }
         let first = self.asks.front().filter(|ask| *ask.filter == *filter);
         self.filters.contains(filter)
             && first.and_then(|ask| ask.after.as_deref()).is_none_or(|after| after < topic)
     }
 
     pub(super) fn is_last_page_for(&self, filter: &str) -> bool {
-        self.page.as_ref().is_some_and(|page| page.filter == filter)
+        self.page.as_ref().is_some_and(|page| *page.filter == *filter)
     }
 
     /// The next page to ask for, if none is under way.
@@ -99,10 +120,11 @@ impl Asks {
         if self.request.is_some() || self.parked {
             return None;
         }
-        let Ask { filter, upto, after, .. } = self.asks.front()?;
+        let Ask { filter, upto, after, topic, .. } = self.asks.front()?;
+        let filter = topic.as_deref().map_or_else(|| filter.clone(), Box::from);
         let request = number();
         self.request = Some(Request { no: request, given_up: false });
-        Some(Action::Retained { request, filter: filter.clone(), upto: *upto, after: after.clone() })
+        Some(Action::Retained { request, filter, upto: *upto, after: after.clone() })
     }
 
     /// The ask a page answers, which goes on behind `next`.
@@ -110,7 +132,7 @@ impl Asks {
         if !self.ends(request) {
             return None;
         }
-        self.page = self.asks.front().map(Ask::rest);
+        self.page = self.asks.front().cloned();
         match next {
             None => self.pop(),
             Some(_) => {
@@ -121,8 +143,24 @@ impl Asks {
         }
     }
 
+    /// The last page has its place in the queue, where the messages of `topics` stay behind live values.
+    pub(super) fn placed(&mut self, topics: Vec<String>) {
+        self.unplaced = None;
+        if let Some(page) = &self.page {
+            self.behind.extend(topics.into_iter().map(|topic| page.only(topic)));
+        }
+    }
+
+    /// A retained message has left the queue, written or not. Those of one topic leave in the order of their pages.
+    pub(super) fn unqueued(&mut self, topic: &str) {
+        if let Some(at) = self.behind.iter().position(|ask| ask.topic.as_deref() == Some(topic)) {
+            self.behind.remove(at);
+        }
+    }
+
     /// A message of the last page has left the queue. One that stayed behind its topic's live value leaves out of turn.
     pub(super) fn written(&mut self, topic: &str) {
+        self.unqueued(topic);
         if let Some(page) = &mut self.page
             && page.after.as_deref() < Some(topic)
         {
@@ -131,13 +169,28 @@ impl Asks {
     }
 
     /// What another connection has to go on with. `is_writing`: messages of the last page are still queued.
-    pub(super) fn rest(&self, is_writing: bool) -> Vec<RetainedRest> {
-        let page = self.page.clone().filter(|_| is_writing);
-        let begun = page.as_ref().map(|page| page.filter.clone());
+    /// `recorded` has the topics of queued messages that it resumes as QoS 2 exchanges.
+    pub(super) fn rest(&self, is_writing: bool, recorded: &BTreeSet<&str>) -> Vec<RetainedRest> {
+        let page = self.page.as_ref().filter(|_| is_writing);
+        let begun = page.filter(|page| page.topic.is_none()).map(|page| &*page.filter);
         // An ask without a position is that of a later SUBSCRIBE, and begins anew.
-        let others =
-            self.asks.iter().filter(|ask| Some(&*ask.filter) != begun.as_deref() || ask.after.is_none());
-        page.into_iter().chain(others.map(Ask::rest)).take(SUBSCRIPTIONS_PER_PART_MAX).collect()
+        let others = self.asks.iter().filter(|ask| Some(&*ask.filter) != begun || ask.after.is_none());
+        let all = page.into_iter().chain(others).chain(&self.behind);
+        let open = all.clone().filter(|ask| ask.topic.is_none());
+        let positions: BTreeMap<&str, Option<&str>> =
+            open.clone().map(|ask| (&*ask.filter, ask.after.as_deref())).collect();
+        let mut passed: BTreeMap<(&str, u64), Vec<&str>> = BTreeMap::new();
+        for ask in all {
+            if let Some(topic) = ask.topic.as_deref()
+                && !recorded.contains(topic)
+                && positions.get(&*ask.filter).is_none_or(|after| *after >= Some(topic))
+            {
+                passed.entry((&*ask.filter, ask.upto)).or_default().push(topic);
+            }
+        }
+        let passed =
+            passed.iter().map(|(&(filter, upto), topics)| RetainedRest::passed(filter, upto, topics));
+        open.map(Ask::rest).chain(passed).take(SUBSCRIPTIONS_PER_PART_MAX).collect()
     }
 
     /// Not now: asked again when there is a leader.
@@ -155,7 +208,12 @@ impl Asks {
     }
 
     fn pop(&mut self) -> Option<Ask> {
-        self.asks.pop_front().inspect(|ask| drop(self.filters.take(&ask.filter)))
+        let ask = self.asks.pop_front()?;
+        match (&ask.topic, self.topics.get_mut(&ask.filter)) {
+            (Some(topic), Some(topics)) => topics.remove(topic),
+            _ => self.filters.remove(&ask.filter),
+        };
+        Some(ask)
     }
 
     /// Whether `request`, which is answered, was for the first ask.
@@ -182,6 +240,7 @@ mod tests {
             no_local: false,
             upto: 1,
             after: None,
+            topic: None,
         }
     }
 

@@ -2,7 +2,10 @@
 
 use std::sync::Arc;
 
-use cluster_proto::{limits::MQTT_PACKET_LEN_DEFAULT, link::Order};
+use cluster_proto::{
+    limits::MQTT_PACKET_LEN_DEFAULT,
+    link::{Order, RetainedRest},
+};
 
 use super::support::*;
 
@@ -301,6 +304,69 @@ fn a_retained_copy_directly_follows_a_live_value_that_waits_for_a_later_page() {
     let out = page(&mut terminal, asked(&out), Ok((vec![kept("news/c", QOS1)], None)));
     let (a, c) = ("news/a", "news/c");
     assert_eq!(written(&out), [(c, true), (c, false), (a, false), (a, true), (a, false)]);
+}
+
+/// Ends the connection, and returns what it stores for the next.
+fn left(mut terminal: Terminal) -> Vec<RetainedRest> {
+    let found = terminal.lose().into_iter().find_map(|action| match action {
+        Action::RetainedLeft(rest) => Some(rest),
+        _ => None,
+    });
+    found.unwrap_or_default()
+}
+
+/// Returns the next connection of a session with the subscription `news/+`, and its first actions.
+fn resumed(rest: Vec<RetainedRest>) -> (Terminal, Vec<Out>) {
+    let subscriptions = vec![replicated("news/+", QOS1)];
+    let mut terminal =
+        Terminal::live_with(connect(V5), Bound { session_present: true, subscriptions, ..bound() });
+    let out = terminal.answer(|session, at, out| session.resume_retained(at, rest, out));
+    (terminal, out)
+}
+
+/// Returns a terminal that was written `news/b`, while `news/a` waits behind a live QoS 0 value. That value, which no
+/// later connection gets, waits for room or for the page after `next`.
+fn passed_by_the_position(next: Option<&str>) -> Terminal {
+    let (mut terminal, request) = fetching(Terminal::live(V5), QOS1);
+    show(&mut terminal, &message_on("news/c", QOS0));
+    show(&mut terminal, &kept("news/a", QOS0).message);
+    terminal.room = 1;
+    let messages = vec![kept("news/a", QOS0), kept("news/b", QOS0)];
+    let out = page(&mut terminal, request, Ok((messages, next.map(str::to_owned))));
+    assert_eq!(written(&out), [("news/b", true)]);
+    terminal.room = ROOM;
+    terminal
+}
+
+#[test]
+fn a_resumed_session_gets_the_retained_message_that_stayed_behind_a_live_value_and_no_other_again() {
+    let upto = changed().index;
+    for next in [None, Some("news/b")] {
+        let rest = left(passed_by_the_position(next));
+        // A connection that ends before the answer loses nothing either.
+        let (mut terminal, out) = resumed(left(resumed(rest).0));
+        assert_eq!(asks(&out), [("news/a", upto, None)]);
+        assert_eq!(live(&mut terminal, 1, "news/a"), [], "later messages wait for it");
+        let out = page(&mut terminal, asked(&out), Ok((vec![kept("news/a", QOS0)], None)));
+        assert_eq!(written(&out), [("news/a", true), ("news/a", false)]);
+        assert_eq!(asks(&out), [("news/+", upto, Some("news/b"))]);
+        assert!(left(terminal).iter().all(|rest| rest.as_passed().is_none()));
+    }
+}
+
+#[test]
+fn a_retained_message_that_was_written_behind_a_live_value_is_not_left_to_the_next_connection() {
+    let mut terminal = passed_by_the_position(None);
+    assert_eq!(written(&terminal.writable()), [("news/c", false), ("news/a", false), ("news/a", true)]);
+    assert!(left(terminal).is_empty());
+}
+
+#[test]
+fn a_passed_topic_is_not_sent_once_its_subscription_is_removed() {
+    let (mut terminal, out) = resumed(left(passed_by_the_position(None)));
+    let removal = terminal.send(unsubscribe(1, &["news/+"]));
+    terminal.changed(&removal);
+    assert_eq!(page(&mut terminal, asked(&out), Ok((vec![kept("news/a", QOS0)], None))), []);
 }
 
 /// [MQTT-4.6.0-5].

@@ -15,6 +15,12 @@ impl<M: MessageHandle> Waiting<M> {
         matches!(self.origin, Origin::Retained(_))
     }
 
+    /// Returns the topic if this is a subscription's retained message.
+    pub(in crate::mqtt) fn retained_topic(&self) -> Option<&str> {
+        let is_copy = matches!(self.origin, Origin::Retained(_) | Origin::Trailing(_));
+        self.queued.message.as_ref().filter(|_| is_copy).map(|copy| copy.message().topic.as_str())
+    }
+
     fn trailing_len(&self) -> usize {
         match (self.origin, &self.queued.message) {
             (Origin::Trailing(_), Some(copy)) => copy.message().size(),
@@ -59,34 +65,33 @@ impl<M: MessageHandle> Deliveries<M> {
     }
 
     /// Moves the page that was read after the push `after` ahead of the first message that waits for it or for a later
-    /// page. Returns `false`, and moves nothing, until every message that the page would pass is known.
+    /// page. Returns the topics whose copies stay behind a live value. Returns `None`, and moves nothing, until every
+    /// message that the page would pass is known.
     pub(in crate::mqtt) fn advance_retained(
         &mut self,
         after: PushId,
         awaits_this: impl Fn(&Message) -> bool,
         awaits_later: impl Fn(&Message) -> bool,
-    ) -> bool {
+    ) -> Option<Vec<String>> {
         if self.following.as_ref().and_then(|all| all.front()).is_some_and(|(push, _)| *push <= after) {
-            return false;
+            return None;
         }
         let end = self.queue.iter().rposition(Waiting::is_retained_copy).map_or(0, |last| last + 1);
         if self.queue.range(..end).any(|it| self.outline(it).is_none()) {
-            return false;
+            return None;
         }
         let start = self.queue.range(..end).rposition(Waiting::is_begun).map_or(0, |last| last + 1);
         let waits = |waiting: &Waiting<M>| {
             self.outline(waiting)
                 .is_some_and(|it| waiting.is_live(it) && (awaits_this(it) || awaits_later(it)))
         };
-        if let Some(first) = self.queue.range(start..end).position(waits) {
-            self.advance_to(start + first, awaits_later);
-        }
-        true
+        let first = self.queue.range(start..end).position(waits);
+        Some(first.map_or_else(Vec::new, |first| self.advance_to(start + first, awaits_later)))
     }
 
     /// A copy moves no further than the last live value of its topic, which may be older. If a message up to there waits
     /// for a later page, the copy must not keep that page from being requested.
-    fn advance_to(&mut self, place: usize, awaits_later: impl Fn(&Message) -> bool) {
+    fn advance_to(&mut self, place: usize, awaits_later: impl Fn(&Message) -> bool) -> Vec<String> {
         let mut trailing_len: usize = self.queue.iter().map(Waiting::trailing_len).sum();
         let behind = self.queue.to_mut().split_off(place);
         // Each has its rank. A copy shares that of the value which it follows.
@@ -94,6 +99,7 @@ impl<M: MessageHandle> Deliveries<M> {
         // By topic, the rank of the last value, and whether it is written only after a later page.
         let mut values: BTreeMap<String, (usize, bool)> = BTreeMap::new();
         let mut needs_next_page = false;
+        let mut topics = Vec::new();
         for (rank, mut waiting) in behind.into_iter().enumerate() {
             let message = self.outline(&waiting);
             let Origin::Retained(identifier) = waiting.origin else {
@@ -114,9 +120,11 @@ impl<M: MessageHandle> Deliveries<M> {
                 waiting.origin = Origin::Trailing(identifier.unwrap_or(0));
                 trailing_len += waiting.trailing_len();
             }
+            topics.extend(waiting.retained_topic().map(str::to_owned));
             passed.push((value, waiting));
         }
         passed.sort_by_key(|(rank, _)| *rank);
         self.queue.to_mut().extend(passed.into_iter().map(|(_, waiting)| waiting));
+        topics
     }
 }

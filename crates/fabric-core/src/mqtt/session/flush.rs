@@ -212,6 +212,9 @@ impl<M: MessageHandle> Live<M> {
                 return;
             }
             let Some(waiting) = self.deliveries.pop() else { return };
+            if let Some(topic) = waiting.retained_topic() {
+                self.asks.iter_mut().for_each(|asks| asks.unqueued(topic));
+            }
             if self.is_copy(waiting.packet_id) {
                 self.end_copies(waiting.queued.head.id(), out);
             } else if let Some(packet_id) = waiting.packet_id {
@@ -304,10 +307,11 @@ impl<M: MessageHandle> Live<M> {
                 self.asks.iter_mut().for_each(|asks| asks.written(&message.topic));
                 View { identifiers: identifier.into_iter().collect(), retain: true }
             }
-            Origin::Trailing(identifier) => View {
-                identifiers: (identifier != 0).then_some(identifier).into_iter().collect(),
-                retain: true,
-            },
+            Origin::Trailing(identifier) => {
+                self.asks.iter_mut().for_each(|asks| asks.unqueued(&message.topic));
+                let identifiers = (identifier != 0).then_some(identifier).into_iter().collect();
+                View { identifiers, retain: true }
+            }
             Origin::Shown { own, matching, .. } => {
                 self.subscriptions.view_of_shown(message, self.no, own, matching)?
             }

@@ -66,9 +66,14 @@ impl<M: MessageHandle> Session<M> {
     pub fn resume_retained(&mut self, at: Moment, rest: Vec<RetainedRest>, out: &mut Vec<Action<M>>) {
         let Some((cx, live)) = self.live_mut().filter(|_| !rest.is_empty()) else { return };
         live.has_resumed_retained = true;
-        for RetainedRest { filter, upto, after } in rest {
-            if let Some(held) = live.subscriptions.get(&filter) {
-                live.asks.get_or_insert_default().add(Ask { after, ..ask_for(held, upto) });
+        for rest in rest {
+            if let Some(held) = live.subscriptions.get(&rest.filter) {
+                live.asks.get_or_insert_default().add(Ask { after: rest.after, ..ask_for(held, rest.upto) });
+            } else if let Some((filter, topics)) = rest.as_passed()
+                && let Some(held) = live.subscriptions.get(filter)
+            {
+                let (asks, ask) = (live.asks.get_or_insert_default(), ask_for(held, rest.upto));
+                topics.rev().for_each(|topic| asks.add_topic(&ask, topic));
             }
         }
         live.flush(cx, at, out);
@@ -78,7 +83,8 @@ impl<M: MessageHandle> Session<M> {
 fn ask_for(held: &Held, upto: u64) -> Ask {
     let qos = held.qos;
     let no_local = held.options.no_local;
-    Ask { filter: held.filter.clone(), qos, identifier: held.options.identifier, no_local, upto, after: None }
+    let identifier = held.options.identifier;
+    Ask { filter: held.filter.clone(), qos, identifier, no_local, upto, after: None, topic: None }
 }
 
 impl<M: MessageHandle> Live<M> {
@@ -99,7 +105,10 @@ impl<M: MessageHandle> Live<M> {
     /// The connection of a session that outlives it ends.
     pub(super) fn leave_retained(&self, out: &mut Vec<Action<M>>) {
         let is_writing = !self.deliveries.has_no_retained();
-        let rest = self.asks.as_ref().map_or_else(Vec::new, |asks| asks.rest(is_writing));
+        let rest = self.asks.as_ref().map_or_else(Vec::new, |asks| {
+            let begun = self.deliveries.queue.iter().filter(|waiting| waiting.packet_id.is_some());
+            asks.rest(is_writing, &begun.filter_map(Waiting::retained_topic).collect())
+        });
         if self.has_resumed_retained || (self.sequence.is_supported && !rest.is_empty()) {
             out.push(Action::RetainedLeft(rest));
         }

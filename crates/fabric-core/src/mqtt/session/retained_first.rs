@@ -48,13 +48,13 @@ impl<M: MessageHandle> Live<M> {
     pub(super) fn place_retained(&mut self) {
         let Some(asks) = self.asks.as_deref_mut() else { return };
         let Some(after) = asks.unplaced else { return };
-        let is_placed = self.deliveries.advance_retained(
+        let behind = self.deliveries.advance_retained(
             after,
             |message| awaits_last_page(asks, &self.subscriptions, message),
             |message| awaits_later_page(asks, &self.subscriptions, message),
         );
-        if is_placed {
-            asks.unplaced = None;
+        if let Some(topics) = behind {
+            asks.placed(topics);
         }
     }
 }
