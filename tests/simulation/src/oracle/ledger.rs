@@ -30,6 +30,8 @@ const SWEEP_EVERY: Micros = 10 * SECOND;
 #[derive(Debug)]
 pub(super) struct Ledger {
     pub(super) messages: BTreeMap<Key, Sent>,
+    /// How many of them the log has accepted.
+    accepted: usize,
     /// The pushes whose status may still change.
     watched: BTreeSet<Key>,
     /// When the settled pushes were last read too.
@@ -81,6 +83,8 @@ pub(super) struct Logged {
     /// `None` for a QoS 0 message without status.
     pub(super) id: Option<PushId>,
     pub(super) entry: u64,
+    /// Orders the messages as the log does, also within an entry.
+    pub(super) position: usize,
     pub(super) at: Micros,
     /// How often it was accepted again.
     copies: u32,
@@ -178,6 +182,7 @@ impl Ledger {
         let quota = profile.limits.owed_per_terminal;
         Self {
             messages: BTreeMap::new(),
+            accepted: 0,
             watched: BTreeSet::new(),
             swept_at: 0,
             keys: BTreeMap::new(),
@@ -234,10 +239,12 @@ impl Ledger {
         let excused = if may_skip { promised.clone() } else { BTreeSet::new() };
         let is_new =
             |index: &usize| sent.push.is_some() && sent.nth < clients.terminals[*index].registered_at;
+        self.accepted += 1;
         sent.logged = Some(Logged {
             newcomers: promised.iter().copied().filter(is_new).collect(),
             id,
             entry,
+            position: self.accepted,
             at,
             copies: 0,
             promised,

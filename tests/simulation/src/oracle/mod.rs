@@ -17,6 +17,7 @@ mod promptness;
 mod receptions;
 mod registry;
 mod repeats;
+mod retained;
 mod sizes;
 mod streams;
 mod unsent;
@@ -83,6 +84,7 @@ pub(crate) struct Oracle {
     ledger: Ledger,
     receptions: Receptions,
     repeats: repeats::Repeats,
+    retained: retained::Retained,
     promptness: Promptness,
     streams: Streams,
     wills: Wills,
@@ -113,6 +115,7 @@ impl Oracle {
             ledger: Ledger::new(profile),
             receptions: Receptions::default(),
             repeats: repeats::Repeats::default(),
+            retained: retained::Retained::default(),
             promptness: Promptness::new(profile.terminals.len()),
             streams: Streams::new(profile),
             wills: Wills::default(),
@@ -246,6 +249,8 @@ impl Oracle {
             let terminal = self.clients.connections[conn].terminal;
             self.clients.terminals[terminal].note_ended(None, self.ledger.messages.len());
             self.repeats.session_began(terminal);
+        } else {
+            self.retained.session_resumed(conn);
         }
     }
 
@@ -303,6 +308,7 @@ impl Oracle {
         if has_status && !publish.retain {
             self.unsent.received(conn, key);
         }
+        self.check(|it| it.check_retained(conn, key, publish));
         let is_further = self.is_further_copy(conn, key, publish);
         self.check(|it| {
             it.receptions.add(
