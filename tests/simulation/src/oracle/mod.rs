@@ -265,6 +265,7 @@ impl Oracle {
 
     pub(crate) fn subscribing(&mut self, terminal: usize, filter: &'static str, qos: Qos) {
         self.clients.terminals[terminal].note_requested(filter, qos);
+        self.note_subscribe(terminal, filter, qos);
         self.copies.changing(terminal, filter);
         if qos == Qos::AtMostOnce {
             self.unsubscribing(terminal, filter);

@@ -1,17 +1,22 @@
-//! Checks at level 9 that an older value of a topic follows a newer one only when a resumed session repeats it.
+//! Checks at level 9 that an older value of a topic follows a newer one only when a resumed session repeats it, and
+//! that a SUBSCRIBE brings a retained QoS 2 message at most once.
 //!
 //! Every message on such a topic is retained, so a retained message that follows a later message is an older value too.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use chaos_tests::evidence::Origin;
+use cluster_proto::Qos;
 use harness::packet::Publish;
 
 use super::{
     Oracle,
     violation::{Checked, ensure},
 };
-use crate::{event::Conn, message::Key};
+use crate::{
+    event::Conn,
+    message::{self, Key, STATES},
+};
 
 #[derive(Debug, Default)]
 pub(super) struct Retained {
@@ -21,6 +26,12 @@ pub(super) struct Retained {
     received: BTreeSet<(usize, Key)>,
     /// By connection and topic.
     newest: BTreeMap<(Conn, String), Value>,
+    /// By terminal: how often it has subscribed to the retained topics with QoS 2.
+    subscribes: BTreeMap<usize, u32>,
+    /// The terminals that have done so below level 9.
+    exempt: BTreeSet<usize>,
+    /// By terminal and value: how many deliveries as a retained QoS 2 message have certainly begun.
+    begun: BTreeMap<(usize, Key), u32>,
 }
 
 /// A value of a topic, as a connection has received it.
@@ -35,11 +46,25 @@ struct Value {
 }
 
 impl Oracle {
+    pub(super) fn note_subscribe(&mut self, terminal: usize, filter: &str, qos: Qos) {
+        if filter != STATES || qos != Qos::ExactlyOnce {
+            return;
+        }
+        *self.retained.subscribes.entry(terminal).or_default() += 1;
+        let conn = self.clients.connections.iter().rposition(|it| it.terminal == terminal);
+        if !conn.is_some_and(|conn| self.keeps_retained_order(conn)) {
+            self.retained.exempt.insert(terminal);
+        }
+    }
+
     pub(super) fn check_retained(&mut self, conn: Conn, key: Key, publish: &Publish) -> Checked {
         let sent = self.ledger.messages.get(&key);
         let Some(sent) = sent.filter(|it| matches!(it.origin, Origin::Retain(_))) else { return Ok(()) };
         let terminal = self.clients.connections[conn].terminal;
         let is_known = !self.retained.received.insert((terminal, key));
+        if publish.retain && publish.qos == 2 {
+            self.retained.check_once(terminal, key, publish.dup)?;
+        }
         // Only a message that the log has exactly once has a place among the values.
         let Some(logged) = sent.logged.as_ref().filter(|_| !sent.is_ambiguous()) else { return Ok(()) };
         if !self.keeps_retained_order(conn) || !sent.publisher.is_some_and(|it| self.keeps_retained_order(it))
@@ -62,6 +87,19 @@ impl Retained {
         self.resumed.insert(conn);
     }
 
+    /// Counts over the whole run, because the client cannot always know which session it has resumed.
+    fn check_once(&mut self, terminal: usize, key: Key, is_dup: bool) -> Checked {
+        let subscribes = self.subscribes.get(&terminal).copied().unwrap_or(0);
+        let begun = self.begun.entry((terminal, key)).or_default();
+        *begun += u32::from(!is_dup || *begun == 0);
+        ensure(*begun <= subscribes || self.exempt.contains(&terminal), "once", || {
+            let name = message::name(terminal);
+            format!(
+                "{name} received the retained {key:?} {begun} times with QoS 2, for {subscribes} SUBSCRIBE"
+            )
+        })
+    }
+
     fn check_order(&mut self, conn: Conn, topic: &str, value: Value) -> Checked {
         let newest = self.newest.entry((conn, topic.to_owned())).or_insert(value);
         if newest.position < value.position {
@@ -81,6 +119,15 @@ mod tests {
 
     fn value(position: usize) -> Value {
         Value { key: Key(position as u64), position, is_dup: false, is_known: false }
+    }
+
+    #[test]
+    fn a_subscribe_begins_one_qos_2_delivery_of_a_value() {
+        let mut retained = Retained::default();
+        retained.subscribes.insert(0, 1);
+        let mut allows = |key: u64, is_dup: bool| retained.check_once(0, Key(key), is_dup).is_ok();
+        assert!(allows(1, false) && allows(1, true) && allows(2, true));
+        assert!(!allows(1, false) && !allows(2, false));
     }
 
     #[test]
