@@ -104,16 +104,18 @@ pub struct RetainedRest {
 }
 
 impl RetainedRest {
-    /// Lists unwritten `topics` that the position of the subscription has passed, and must follow that position's entry.
+    /// Lists the `topics` that are exceptions to the position of a subscription, and must follow that position's entry.
+    /// Those that it has passed are still to be sent. Those ahead of it are not, because their QoS 2 exchange has begun.
+    /// Without a position, all count as passed. Level 9.
     ///
     /// No filter or topic contains U+0000. Here it ends `filter` and separates the topics in `after`, so the layout is
     /// that of level 8, and an older edge ignores the entry like one of a removed subscription.
-    pub fn passed(filter: &str, upto: u64, topics: &[&str]) -> Self {
+    pub fn exceptions(filter: &str, upto: u64, topics: &[&str]) -> Self {
         Self { filter: format!("{filter}\0"), upto, after: Some(topics.join("\0")) }
     }
 
-    /// Returns the filter and the topics of an entry from [`Self::passed`].
-    pub fn as_passed(&self) -> Option<(&str, std::str::Split<'_, char>)> {
+    /// Returns the filter and the topics of an entry from [`Self::exceptions`].
+    pub fn as_exceptions(&self) -> Option<(&str, std::str::Split<'_, char>)> {
         Some((self.filter.strip_suffix('\0')?, self.after.as_deref()?.split('\0')))
     }
 }
@@ -125,7 +127,7 @@ pub struct RetainedLeft {
     pub no: TerminalNo,
     /// The connection, as in [`Bind::bind_no`].
     pub bind_no: u64,
-    /// One position per subscription, then the [passed](RetainedRest::passed) topics. At most
+    /// One position per subscription, then their [exceptions](RetainedRest::exceptions). At most
     /// [`crate::limits::SUBSCRIPTIONS_PER_PART_MAX`].
     pub rest: Vec<RetainedRest>,
 }

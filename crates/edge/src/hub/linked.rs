@@ -254,7 +254,11 @@ impl Linked {
             ToHub::Relay { conn, request, terminal, message } => {
                 self.publisher(cx).relay(conn, request, terminal, message);
             }
-            ToHub::RetainedLeft { conn, terminal, left } => {
+            ToHub::RetainedLeft { conn, terminal, mut left } => {
+                // Lower levels record only positions.
+                if self.link.group_level() < Some(Level::V0_4) {
+                    left.rest.retain(|rest| rest.as_exceptions().is_none());
+                }
                 self.publisher(cx).retained_left(conn, terminal, *left)
             }
             ToHub::RenewWill { conn, terminal, renewal } => {

@@ -45,6 +45,8 @@ pub(super) struct Asks {
     topics: BTreeMap<Box<str>, BTreeSet<String>>,
     /// The queued messages that stay behind a live value of their topic, so that the position may pass them.
     behind: Vec<Ask>,
+    /// By filter, the topics that pages omit, because an earlier connection has begun their QoS 2 exchange.
+    omitted: BTreeMap<Box<str>, BTreeSet<String>>,
     /// Under way.
     request: Option<Request>,
     /// Refused, for want of a leader: until there is one again.
@@ -70,16 +72,27 @@ impl Asks {
         self.asks.push_back(ask);
     }
 
-    /// Asks for a topic that an earlier connection has left behind. Must precede the first request.
-    pub(super) fn add_topic(&mut self, ask: &Ask, topic: &str) {
+    /// Takes the [exceptions](RetainedRest::exceptions) of an earlier connection. Must precede the first request.
+    pub(super) fn add_exceptions<'a>(&mut self, ask: &Ask, topics: impl DoubleEndedIterator<Item = &'a str>) {
         debug_assert!(self.request.is_none());
-        if self.topics.entry(ask.filter.clone()).or_default().insert(topic.to_owned()) {
-            self.asks.push_front(ask.only(topic.to_owned()));
+        let open = self.asks.iter().rfind(|open| open.topic.is_none() && open.filter == ask.filter);
+        let position = open.map(|open| open.after.clone());
+        for topic in topics.rev() {
+            if position.as_ref().is_some_and(|after| after.as_deref() < Some(topic)) {
+                self.omitted.entry(ask.filter.clone()).or_default().insert(topic.to_owned());
+            } else if self.topics.entry(ask.filter.clone()).or_default().insert(topic.to_owned()) {
+                self.asks.push_front(ask.only(topic.to_owned()));
+            }
         }
+    }
+
+    pub(super) fn omits(&self, filter: &str, topic: &str) -> bool {
+        self.omitted.get(filter).is_some_and(|topics| topics.contains(topic))
     }
 
     /// The subscription was given up.
     pub(super) fn remove(&mut self, filter: &str) {
+        self.omitted.remove(filter);
         let had_topics = self.topics.remove(filter).is_some();
         if !self.filters.remove(filter) && !had_topics {
             return;
@@ -169,28 +182,41 @@ impl Asks {
     }
 
     /// What another connection has to go on with. `is_writing`: messages of the last page are still queued.
-    /// `recorded` has the topics of queued messages that it resumes as QoS 2 exchanges.
-    pub(super) fn rest(&self, is_writing: bool, recorded: &BTreeSet<&str>) -> Vec<RetainedRest> {
+    /// It resumes some queued messages as QoS 2 exchanges: `recorded` has the topics of those that the last page waits
+    /// for, and `trailing` those of the others.
+    pub(super) fn rest(&self, is_writing: bool, recorded: &[&str], trailing: &[&str]) -> Vec<RetainedRest> {
         let page = self.page.as_ref().filter(|_| is_writing);
         let begun = page.filter(|page| page.topic.is_none()).map(|page| &*page.filter);
         // An ask without a position is that of a later SUBSCRIBE, and begins anew.
         let others = self.asks.iter().filter(|ask| Some(&*ask.filter) != begun || ask.after.is_none());
         let all = page.into_iter().chain(others).chain(&self.behind);
         let open = all.clone().filter(|ask| ask.topic.is_none());
-        let positions: BTreeMap<&str, Option<&str>> =
-            open.clone().map(|ask| (&*ask.filter, ask.after.as_deref())).collect();
-        let mut passed: BTreeMap<(&str, u64), Vec<&str>> = BTreeMap::new();
-        for ask in all {
-            if let Some(topic) = ask.topic.as_deref()
-                && !recorded.contains(topic)
-                && positions.get(&*ask.filter).is_none_or(|after| *after >= Some(topic))
-            {
-                passed.entry((&*ask.filter, ask.upto)).or_default().push(topic);
+        let positions: BTreeMap<&str, &Ask> = open.clone().map(|ask| (&*ask.filter, ask)).collect();
+        let ahead = |filter: &str, topic: &str| {
+            positions.get(filter).filter(|open| open.after.as_deref() < Some(topic)).map(|open| open.upto)
+        };
+        let resumed: BTreeSet<&str> = recorded.iter().chain(trailing).copied().collect();
+        let singles = all.filter_map(|ask| Some((ask, ask.topic.as_deref()?)));
+        let of_page = page.into_iter().flat_map(|page| recorded.iter().map(move |topic| (page, *topic)));
+        let mut exceptions: BTreeMap<(&str, u64), BTreeSet<&str>> = BTreeMap::new();
+        for (ask, topic) in singles.chain(of_page) {
+            // A later SUBSCRIBE has another `upto`, and gets a copy of its own.
+            let expected = resumed.contains(topic).then_some(ask.upto);
+            if ahead(&ask.filter, topic) == expected {
+                exceptions.entry((&*ask.filter, ask.upto)).or_default().insert(topic);
             }
         }
-        let passed =
-            passed.iter().map(|(&(filter, upto), topics)| RetainedRest::passed(filter, upto, topics));
-        open.map(Ask::rest).chain(passed).take(SUBSCRIPTIONS_PER_PART_MAX).collect()
+        for (filter, topics) in &self.omitted {
+            for topic in topics {
+                if let Some(upto) = ahead(filter, topic) {
+                    exceptions.entry((&**filter, upto)).or_default().insert(topic.as_str());
+                }
+            }
+        }
+        let exceptions = exceptions
+            .into_iter()
+            .map(|((filter, upto), topics)| RetainedRest::exceptions(filter, upto, &Vec::from_iter(topics)));
+        open.map(Ask::rest).chain(exceptions).take(SUBSCRIPTIONS_PER_PART_MAX).collect()
     }
 
     /// Not now: asked again when there is a leader.

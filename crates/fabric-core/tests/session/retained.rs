@@ -350,7 +350,7 @@ fn a_resumed_session_gets_the_retained_message_that_stayed_behind_a_live_value_a
         let out = page(&mut terminal, asked(&out), Ok((vec![kept("news/a", QOS0)], None)));
         assert_eq!(written(&out), [("news/a", true), ("news/a", false)]);
         assert_eq!(asks(&out), [("news/+", upto, Some("news/b"))]);
-        assert!(left(terminal).iter().all(|rest| rest.as_passed().is_none()));
+        assert!(left(terminal).iter().all(|rest| rest.as_exceptions().is_none()));
     }
 }
 
@@ -358,6 +358,23 @@ fn a_resumed_session_gets_the_retained_message_that_stayed_behind_a_live_value_a
 fn a_retained_message_that_was_written_behind_a_live_value_is_not_left_to_the_next_connection() {
     let mut terminal = passed_by_the_position(None);
     assert_eq!(written(&terminal.writable()), [("news/c", false), ("news/a", false), ("news/a", true)]);
+    assert!(left(terminal).is_empty());
+}
+
+/// [MQTT-4.3.3-1]: the next connection resumes the exchange, so a page must not begin a second one.
+#[test]
+fn a_retained_message_whose_qos_2_exchange_has_begun_is_not_sent_again_from_a_page() {
+    let (a, b, c) = ("news/a", "news/b", "news/c");
+    let (mut terminal, request) = fetching(Terminal::live(V5), QOS2);
+    terminal.room = 0;
+    let out = page(&mut terminal, request, Ok((vec![kept(a, QOS1), kept(b, QOS2), kept(c, QOS1)], None)));
+    assert_eq!(written(&terminal.recorded(step(&out))), []);
+    // A connection that ends before the answer passes this on.
+    let (mut terminal, out) = resumed(left(resumed(left(terminal)).0));
+    assert_eq!(asks(&out), [("news/+", changed().index, None)]);
+    let messages = vec![kept(a, QOS1), kept(b, QOS2), kept(c, QOS1)];
+    let out = page(&mut terminal, asked(&out), Ok((messages, None)));
+    assert_eq!(written(&out), [(a, true), (c, true)]);
     assert!(left(terminal).is_empty());
 }
 

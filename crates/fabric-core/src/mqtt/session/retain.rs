@@ -44,8 +44,9 @@ impl<M: MessageHandle> Session<M> {
         let keeps_order = live.keeps_retained_first();
         let Some(asks) = &mut live.asks else { return };
         match result {
-            Ok((messages, next)) => {
+            Ok((mut messages, next)) => {
                 if let Some(ask) = asks.answered(request, next) {
+                    messages.retain(|kept| !asks.omits(&ask.filter, &kept.message.message().topic));
                     asks.unplaced = (keeps_order && !messages.is_empty()).then_some(after);
                     // A bridge that was started anew has lost what it brought.
                     live.queue_retained(
@@ -69,11 +70,10 @@ impl<M: MessageHandle> Session<M> {
         for rest in rest {
             if let Some(held) = live.subscriptions.get(&rest.filter) {
                 live.asks.get_or_insert_default().add(Ask { after: rest.after, ..ask_for(held, rest.upto) });
-            } else if let Some((filter, topics)) = rest.as_passed()
+            } else if let Some((filter, topics)) = rest.as_exceptions()
                 && let Some(held) = live.subscriptions.get(filter)
             {
-                let (asks, ask) = (live.asks.get_or_insert_default(), ask_for(held, rest.upto));
-                topics.rev().for_each(|topic| asks.add_topic(&ask, topic));
+                live.asks.get_or_insert_default().add_exceptions(&ask_for(held, rest.upto), topics);
             }
         }
         live.flush(cx, at, out);
@@ -106,8 +106,12 @@ impl<M: MessageHandle> Live<M> {
     pub(super) fn leave_retained(&self, out: &mut Vec<Action<M>>) {
         let is_writing = !self.deliveries.has_no_retained();
         let rest = self.asks.as_ref().map_or_else(Vec::new, |asks| {
-            let begun = self.deliveries.queue.iter().filter(|waiting| waiting.packet_id.is_some());
-            asks.rest(is_writing, &begun.filter_map(Waiting::retained_topic).collect())
+            let (mut recorded, mut trailing) = (Vec::new(), Vec::new());
+            for waiting in self.deliveries.queue.iter().filter(|waiting| waiting.packet_id.is_some()) {
+                let topics = if waiting.is_retained_copy() { &mut recorded } else { &mut trailing };
+                topics.extend(waiting.retained_topic());
+            }
+            asks.rest(is_writing, &recorded, &trailing)
         });
         if self.has_resumed_retained || (self.sequence.is_supported && !rest.is_empty()) {
             out.push(Action::RetainedLeft(rest));
