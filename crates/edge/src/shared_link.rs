@@ -22,6 +22,7 @@ pub(crate) struct SharedLink {
     lease_until_ms: AtomicU64,
     forwards_transient: AtomicBool,
     has_level_8: AtomicBool,
+    has_level_9: AtomicBool,
     /// The largest packet that the level allows.
     packet_len_max: AtomicU32,
     /// The most subscriptions of a session that the level allows.
@@ -42,6 +43,7 @@ impl Default for SharedLink {
             lease_until_ms: AtomicU64::new(0),
             forwards_transient: AtomicBool::new(false),
             has_level_8: AtomicBool::new(false),
+            has_level_9: AtomicBool::new(false),
             packet_len_max: AtomicU32::new(mqtt_packet_len_max(Level::V0_1) as u32),
             subscriptions_kept: AtomicUsize::new(subscriptions_per_session_max(Level::V0_1)),
             subscription_quotas: ArcSwap::default(),
@@ -75,6 +77,11 @@ impl SharedLink {
         self.has_level_8.load(Ordering::Relaxed)
     }
 
+    /// Returns whether the cluster is known to be at level 9.
+    pub(crate) fn has_level_9(&self) -> bool {
+        self.has_level_9.load(Ordering::Relaxed)
+    }
+
     /// Returns the largest packet that the cluster's level allows.
     #[inline]
     pub(crate) fn packet_len_max(&self) -> u32 {
@@ -83,6 +90,7 @@ impl SharedLink {
 
     pub(crate) fn set_level(&self, level: Level) {
         self.has_level_8.store(level >= Level::V0_3, Ordering::Relaxed);
+        self.has_level_9.store(level >= Level::V0_4, Ordering::Relaxed);
         self.packet_len_max.store(mqtt_packet_len_max(level) as u32, Ordering::Relaxed);
         self.subscriptions_kept.store(subscriptions_per_session_max(level), Ordering::Relaxed);
     }

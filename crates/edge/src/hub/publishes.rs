@@ -333,6 +333,8 @@ impl Publisher<'_> {
     }
 
     pub(super) fn retained_left(&mut self, conn: ConnId, terminal: TerminalId, left: RetainedLeft) {
+        // No page may be read while the log has a position before it.
+        self.state.retains.begin(conn);
         let pending = PendingPublish { conn, what: What::RetainedLeft, size: left.size() };
         self.push_anyway(pending, terminal, PublishBody::RetainedLeft(left));
     }
@@ -419,7 +421,7 @@ impl Publisher<'_> {
                 self.state.bundled -= askers.all.len() - 1;
                 respond(self.cx, &mut self.state.chains, conn, askers.answer(result, 0));
             }
-            What::RetainedLeft => {}
+            What::RetainedLeft => return Some(self.state.retains.end(conn)),
             What::RenewWill => self.cx.respond(conn, ToShard::WillRenewed(conn)),
             What::Relay(request, message) => match result {
                 Ok(_) => self.transients.relayed(self.cx, conn, request, message.order),

@@ -253,6 +253,14 @@ impl<T: Transport> Shard<T> {
         self.ask(slot, |conn, _, terminal| ToHub::RetainedLeft { conn, terminal, left });
     }
 
+    /// Clears the stored position that the connection is about to move past, because its end may never be reported. The
+    /// hub asks for the first page after that is committed.
+    pub(super) fn take_retained(&mut self, slot: u32) {
+        let Some(Inbound { no, bind_no, .. }) = self.inbound(slot, 0) else { return };
+        let left = Box::new(RetainedLeft { no, bind_no, rest: Vec::new() });
+        self.ask(slot, |conn, _, terminal| ToHub::RetainedLeft { conn, terminal, left });
+    }
+
     /// The end of the connection waits for this, as for a message.
     fn renew_will(&mut self, slot: u32, right: WillRight) {
         let Some(Inbound { no, bind_no, .. }) = self.inbound(slot, 0) else { return };

@@ -145,6 +145,9 @@ impl<T: Transport> Shard<T> {
             self.stats.connects += 1;
             self.note_accepted(conn.slot);
             self.recheck_attributes(conn.slot);
+            if !retained.is_empty() && self.linked.shared.has_level_9() {
+                self.take_retained(conn.slot);
+            }
             self.with_session(conn.slot, |session, at, out| session.resume_retained(at, retained, out));
         }
         self.read_on(conn.slot);

@@ -8,9 +8,9 @@ use std::{
 
 use cluster_proto::{
     AppId, EdgeMs, Epoch, Level, Message, MessageProperties, NodeId, PushHead, PushId, PushKind, Qos,
-    TerminalNo, TerminalSet,
+    SessionId, TerminalNo, TerminalSet,
     limits::MQTT_PACKET_LEN_MAX,
-    link::{Bound, UnbindReason, WillFate},
+    link::{Bound, RetainedRest, Subscription, UnbindReason, WillFate},
 };
 use fabric_core::mqtt::{CloseCause, Reason, SessionConfig};
 use rand::SeedableRng as _;
@@ -456,4 +456,39 @@ async fn a_large_packet_that_stops_arriving_ends_its_connection_and_frees_its_ro
     assert_eq!(closed(&mut shard).map(|part| part.cause), Some(CloseCause::Peer(Reason::QUOTA_EXCEEDED)));
     tick_after(&mut shard, CLOSING_MS + 2 * TICK_MS);
     assert!(shard.shared.large_budget.reserve(1).is_some());
+}
+
+#[tokio::test]
+async fn from_level_9_a_connection_clears_the_stored_retained_position_before_it_asks_for_a_page() {
+    for (level, expected) in [(Level::V0_3, vec!["ask"]), (Level::V0_4, vec!["clear", "ask"])] {
+        let mut shard = shard(Limits::default());
+        shard.linked.shared.set_level(level);
+        let (mut client, socket) = open(None);
+        let slot = shard.insert(clock::now(), socket, clock::now_ms()).expect("room");
+        client.write_all(b"\x10\x0e\x00\x04MQTT\x04\x00\x0e\x10\x00\x02tv").expect("write");
+        settle().await;
+        serve(&mut shard, slot);
+        let Some(ToHub::Bind(ask)) = shard.to_hub.pop() else { panic!("no CONNECT") };
+        let held = Subscription { filter: "a/#".into(), qos: Qos::ExactlyOnce, options: Default::default() };
+        let bound = Bound {
+            no: Some(NO),
+            epoch: EPOCH,
+            session_present: true,
+            session: Some(SessionId(1)),
+            session_expiry_s: 60,
+            subscriptions: vec![held],
+            outbound: Vec::new(),
+            inbound: Vec::new(),
+        };
+        let retained = vec![RetainedRest { filter: "a/#".into(), upto: 1, after: Some("a/1".into()) }];
+        let part = BoundPart { bound, bind_no: 1, outbound: Vec::new(), follows: true, retained };
+        shard.handle(ToShard::Bound(ask.conn, Ok(Box::new(part))));
+        shard.finish();
+        let told = shard.to_hub.drain(..).filter_map(|message| match message {
+            ToHub::RetainedLeft { left, .. } if left.rest.is_empty() => Some("clear"),
+            ToHub::Retained { .. } => Some("ask"),
+            _ => None,
+        });
+        assert_eq!(told.collect::<Vec<_>>(), expected);
+    }
 }
