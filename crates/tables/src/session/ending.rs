@@ -12,7 +12,7 @@ use cluster_proto::{
     rows::{Cause, QueueId, SessionRow, TerminalRow, Work},
 };
 
-use super::{exchanges, imported, room, will_rules::DueWill, wills};
+use super::{NO_CONNECTION, exchanges, imported, is_remnant, room, will_rules::DueWill, wills};
 use crate::{
     Applied, Queue,
     backlog::ROWS_PER_STEP_MAX,
@@ -43,9 +43,6 @@ const FEW_PARTS: usize = 4;
 const ROWS_PER_PART: usize = 4;
 /// The most that [`end_at_once`] may be asked to remove for a terminal.
 const PARTS_AT_ONCE_MAX: usize = 1_024;
-
-/// The [`SessionRow::bind_no`] of a remnant. Edges number their connections from 1.
-const NO_CONNECTION: u64 = 0;
 
 pub(crate) fn expire(txn: &mut Txn<'_>, apps: &[AppId], limit: u32) -> Result<Applied, StoreError> {
     txn.budget.grant(txn.agreed.step_rows);
@@ -116,22 +113,6 @@ pub(crate) fn remove_remnant(txn: &mut Txn<'_>, no: TerminalNo, id: SessionId) -
     end_in_silence(txn, &[no])?;
     txn.budget.charge(ROWS_PER_SESSION);
     Ok(txn.get(&keys::session(no))?.is_none())
-}
-
-/// Returns whether a number has no session, or only a remnant.
-pub(super) fn has_ended(txn: &Txn<'_>, no: TerminalNo) -> Result<bool, StoreError> {
-    Ok(txn.read::<SessionRow>(&keys::session(no))?.is_none_or(|row| is_remnant(&row)))
-}
-
-fn is_remnant(row: &SessionRow) -> bool {
-    row.bind_no == NO_CONNECTION && row.expiry_s == 0
-}
-
-impl session::SessionRecord {
-    /// Returns whether the session has ended, and is being removed in steps.
-    pub fn is_remnant(&self) -> bool {
-        self.bind_no == NO_CONNECTION && self.expiry_s == 0
-    }
 }
 
 /// What follows from sessions that have ended.

@@ -106,7 +106,7 @@ fn settle_late_begin(
     if txn.level() >= Level::V0_4
         && target != step.no
         && !push.is_retained()
-        && session::ending::has_ended(txn, step.no)?
+        && session::has_ended(txn, step.no)?
         && !later.iter().any(|it| exchange(it) == exchange(step))
     {
         abandon::begun_for_share(txn, push, target)?;

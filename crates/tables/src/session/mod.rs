@@ -37,6 +37,18 @@ use super::{
 };
 use crate::{Refusal, deferred, timers};
 
+/// The [`SessionRow::bind_no`] of a [remnant](ending). Edges number their connections from 1.
+const NO_CONNECTION: u64 = 0;
+
+fn is_remnant(row: &SessionRow) -> bool {
+    row.bind_no == NO_CONNECTION && row.expiry_s == 0
+}
+
+/// Returns whether a number has no session, or only a remnant.
+fn has_ended(txn: &Txn<'_>, no: TerminalNo) -> Result<bool, StoreError> {
+    Ok(txn.read::<SessionRow>(&keys::session(no))?.is_none_or(|row| is_remnant(&row)))
+}
+
 /// A session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SessionRecord {
@@ -54,6 +66,13 @@ pub struct SessionRecord {
     pub detached_at_ms: Option<u64>,
     /// Whether its connection has a will.
     pub has_will: bool,
+}
+
+impl SessionRecord {
+    /// Returns whether the session has ended, and is being removed in steps.
+    pub fn is_remnant(&self) -> bool {
+        self.bind_no == NO_CONNECTION && self.expiry_s == 0
+    }
 }
 
 impl From<SessionRow> for SessionRecord {

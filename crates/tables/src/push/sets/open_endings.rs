@@ -55,6 +55,17 @@ pub(super) fn settle(
     push.settle_now(txn, &verdict.sent(), State::Sent)
 }
 
+impl Verdict {
+    /// Settles as sent those that this would drop, but that may have the push according to a deferred ending.
+    pub(in crate::push) fn yield_to_endings(
+        &self,
+        txn: &mut Txn<'_>,
+        push: &mut PushSets,
+    ) -> Result<(), StoreError> {
+        self.dropped().try_for_each(|terminals| settle(txn, push, terminals))
+    }
+}
+
 /// Returns those of `terminals` that were connected at a deferred ending.
 fn open_among(
     tables: &impl Read,

@@ -7,7 +7,7 @@ use cluster_proto::{
 };
 use roaring::RoaringBitmap;
 
-use super::{PushSets, open_endings, written};
+use super::{PushSets, written};
 use crate::{
     push::handed_out,
     storage::{
@@ -140,14 +140,8 @@ impl Verdict {
         sent.map(|(_, terminals)| terminals).unwrap_or_default()
     }
 
-    /// Settles as sent those that this would drop, but that may have the push according to a deferred ending.
-    pub(in crate::push) fn yield_to_endings(
-        &self,
-        txn: &mut Txn<'_>,
-        push: &mut PushSets,
-    ) -> Result<(), StoreError> {
-        let mut dropped = self.by_state.iter().filter(|(state, _)| *state != State::Sent);
-        dropped.try_for_each(|(_, terminals)| open_endings::settle(txn, push, terminals))
+    pub(super) fn dropped(&self) -> impl Iterator<Item = &RoaringBitmap> {
+        self.by_state.iter().filter(|(state, _)| *state != State::Sent).map(|(_, terminals)| terminals)
     }
 
     /// Gives the terminals their final states. The caller closes the push.
