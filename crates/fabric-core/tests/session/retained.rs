@@ -278,6 +278,22 @@ fn a_live_qos_2_message_is_begun_after_the_retained_one() {
     assert_eq!(begun, [PushId::retained(ID), PushId(1)].map(|push| Step::Begin { push, target }));
 }
 
+/// [MQTT-4.6.0-5]: the next connection would resume the exchange before it fetches the retained message.
+#[test]
+fn a_live_qos_2_message_is_not_begun_until_an_unrecorded_retained_one_is_written() {
+    for qos in [QOS0, QOS1] {
+        let (mut terminal, request) = fetching(Terminal::live(V5), QOS2);
+        terminal.room = 0;
+        let mut out = terminal.queue(queued(1, message_on("news/a", QOS2)));
+        out.extend(page(&mut terminal, request, Ok((vec![kept("news/a", qos)], None))));
+        assert!(steps(&out).is_empty());
+        terminal.room = ROOM;
+        let out = terminal.writable();
+        assert_eq!(written(&out), [("news/a", true)]);
+        assert_eq!(written(&terminal.recorded(step(&out))), [("news/a", false)]);
+    }
+}
+
 #[test]
 fn a_retained_copy_neither_passes_a_live_value_of_its_topic_nor_blocks_the_next_page() {
     for next in [None, Some("news/b".to_owned())] {

@@ -135,7 +135,8 @@ impl<M: MessageHandle> Live<M> {
 
     /// Gets the QoS 2 deliveries recorded that the window takes in their turn, ahead of writing them, so that commits
     /// overlap. Those of QoS 1 in front of them keep their place in the window. Any other push in front of them is
-    /// settled first, because the leader resumes an unrecorded one with QoS 1 (I12).
+    /// settled first, because the leader resumes an unrecorded one with QoS 1 (I12). No push is begun behind an
+    /// unrecorded retained message either, because the next connection would resume it before it fetches that message.
     #[inline]
     fn begin_ahead(&mut self, cx: &Context, at: Moment, out: &mut Vec<Action<M>>) {
         if self.deliveries.unbegun && self.is_recorded() {
@@ -150,6 +151,7 @@ impl<M: MessageHandle> Live<M> {
         let mut room = self.deliveries.window.room();
         let asks = self.asks.as_deref().filter(|_| self.holds_for_retained());
         let mut retained_behind = self.deliveries.retained_len();
+        let mut follows_retained = false;
         let deliveries = &mut self.deliveries;
         let requests = &mut self.requests;
         for waiting in deliveries.queue.iter_mut() {
@@ -164,12 +166,15 @@ impl<M: MessageHandle> Live<M> {
             if waiting.packet_id.is_some() {
                 continue;
             }
+            follows_retained |= waiting.qos != Qos::ExactlyOnce
+                && matches!(waiting.origin, Origin::Retained(_) | Origin::Trailing(_));
             let takes_no_place = waiting.qos == Qos::AtMostOnce
                 || waiting.is_expired(at.ms)
                 || (waiting.qos == Qos::ExactlyOnce
                     && len_min(cx, message, waiting) > self.packet_len_max as usize);
             match waiting.origin {
                 Origin::Push if takes_no_place => return,
+                Origin::Push if follows_retained && waiting.qos == Qos::ExactlyOnce => return,
                 _ if takes_no_place => continue,
                 _ => {}
             }
