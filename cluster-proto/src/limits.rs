@@ -67,6 +67,9 @@ pub const SCHEDULE_AHEAD_MAX: Duration = Duration::from_secs(366 * 24 * 3_600);
 pub const SUBSCRIPTIONS_PER_SESSION_DEFAULT: usize = 20_000;
 /// The maximum number of a session's subscriptions sent in one frame: one megabyte with the longest filters.
 pub const SUBSCRIPTIONS_PER_PART_MAX: usize = 1_000;
+/// From level 9, the maximum size of the positions at which a session resumes its retained messages, in bytes. They share a
+/// frame with subscriptions, which take at most half of it.
+pub const RETAINED_LEFT_LEN_MAX: usize = 3 * 1024 * 1024;
 
 /// From level 9, a resumed session returns at most so many subscriptions, and the leader reads the others in pages of this
 /// size. Apply depends on this.

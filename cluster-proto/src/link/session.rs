@@ -4,7 +4,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{CopyPlace, FilterDelta, InboxReply, InboxRequest, Lookup, PageRequest, Unacknowledged};
 use crate::{
-    AppId, Epoch, LeaderMs, Message, PushId, Qos, SessionId, TerminalId, TerminalNo, Will,
+    AppId, Epoch, LeaderMs, Level, Message, PushId, Qos, SessionId, TerminalId, TerminalNo, Will,
+    limits::{RETAINED_LEFT_LEN_MAX, SUBSCRIPTIONS_PER_PART_MAX},
     login::{LoginAnswer, LoginAsk, OwnRules, WillRight},
 };
 
@@ -118,6 +119,10 @@ impl RetainedRest {
     pub fn as_exceptions(&self) -> Option<(&str, std::str::Split<'_, char>)> {
         Some((self.filter.strip_suffix('\0')?, self.after.as_deref()?.split('\0')))
     }
+
+    fn size(&self) -> usize {
+        16 + self.filter.len() + self.after.as_ref().map_or(0, String::len)
+    }
 }
 
 /// The retained messages that a session has yet to receive when its connection ends.
@@ -127,16 +132,29 @@ pub struct RetainedLeft {
     pub no: TerminalNo,
     /// The connection, as in [`Bind::bind_no`].
     pub bind_no: u64,
-    /// One position per subscription, then their [exceptions](RetainedRest::exceptions). At most
-    /// [`crate::limits::SUBSCRIPTIONS_PER_PART_MAX`].
+    /// One position per subscription, then their [exceptions](RetainedRest::exceptions). Bounded by [`Self::fit`].
     pub rest: Vec<RetainedRest>,
 }
 
 impl RetainedLeft {
     /// Returns the approximate size in bytes.
     pub fn size(&self) -> usize {
-        let len = |rest: &RetainedRest| 16 + rest.filter.len() + rest.after.as_ref().map_or(0, String::len);
-        32 + self.rest.iter().map(len).sum::<usize>()
+        32 + self.rest.iter().map(RetainedRest::size).sum::<usize>()
+    }
+
+    /// Reduces the entries to what a group at `level` records. Returns how many were cut off at its limit.
+    pub fn fit(&mut self, level: Option<Level>) -> usize {
+        if level < Some(Level::V0_4) {
+            // Lower levels record only positions.
+            self.rest.retain(|rest| rest.as_exceptions().is_none());
+            return self.rest.drain(self.rest.len().min(SUBSCRIPTIONS_PER_PART_MAX)..).count();
+        }
+        let mut len = 0;
+        let excess = self.rest.iter().position(|rest| {
+            len += rest.size();
+            len > RETAINED_LEFT_LEN_MAX
+        });
+        excess.map_or(0, |at| self.rest.drain(at..).count())
     }
 }
 

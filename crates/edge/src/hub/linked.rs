@@ -255,9 +255,13 @@ impl Linked {
                 self.publisher(cx).relay(conn, request, terminal, message);
             }
             ToHub::RetainedLeft { conn, terminal, mut left } => {
-                // Lower levels record only positions.
-                if self.link.group_level() < Some(Level::V0_4) {
-                    left.rest.retain(|rest| rest.as_exceptions().is_none());
+                let cut = left.fit(self.link.group_level());
+                if cut > 0 {
+                    tracing::warn!(
+                        ?terminal,
+                        cut,
+                        "a session has too many subscriptions with unsent retained messages; some will not resume"
+                    );
                 }
                 self.publisher(cx).retained_left(conn, terminal, *left)
             }

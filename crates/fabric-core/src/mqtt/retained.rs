@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use cluster_proto::{PushId, Qos, limits::SUBSCRIPTIONS_PER_PART_MAX, link::RetainedRest};
+use cluster_proto::{PushId, Qos, link::RetainedRest};
 
 use super::action::{Action, RequestNo};
 
@@ -216,7 +216,7 @@ impl Asks {
         let exceptions = exceptions
             .into_iter()
             .map(|((filter, upto), topics)| RetainedRest::exceptions(filter, upto, &Vec::from_iter(topics)));
-        open.map(Ask::rest).chain(exceptions).take(SUBSCRIPTIONS_PER_PART_MAX).collect()
+        open.map(Ask::rest).chain(exceptions).collect()
     }
 
     /// Not now: asked again when there is a leader.
@@ -309,6 +309,14 @@ mod tests {
         assert_eq!(next(&mut asks, 2), None);
         assert!(asks.answered(RequestNo(1), Some("a".to_owned())).is_none());
         assert_eq!(next(&mut asks, 2), Some(("a".to_owned(), None)));
+    }
+
+    #[test]
+    fn every_subscription_leaves_its_position() {
+        let count = cluster_proto::limits::SUBSCRIPTIONS_PER_SESSION_DEFAULT;
+        let mut asks = Asks::default();
+        (0..count).for_each(|n| asks.add(ask(&n.to_string())));
+        assert_eq!(asks.rest(false, &[], &[]).len(), count);
     }
 
     #[test]

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use cluster_proto::{
     limits::MQTT_PACKET_LEN_DEFAULT,
-    link::{Order, RetainedRest},
+    link::{Order, RetainedLeft, RetainedRest},
 };
 
 use super::support::*;
@@ -392,6 +392,21 @@ fn a_retained_message_whose_qos_2_exchange_has_begun_is_not_sent_again_from_a_pa
     let out = page(&mut terminal, asked(&out), Ok((messages, None)));
     assert_eq!(written(&out), [(a, true), (c, true)]);
     assert!(left(terminal).is_empty());
+}
+
+#[test]
+fn positions_are_limited_by_size_from_level_9_and_by_count_below_it() {
+    use cluster_proto::Level;
+    let no = Terminal::live(V5).session.no().unwrap();
+    let fit = |filter_len: usize, level: Level| {
+        let rest = vec![RetainedRest { filter: "a".repeat(filter_len), upto: 1, after: None }; 20_000];
+        let mut left = RetainedLeft { no, bind_no: 1, rest };
+        let cut = left.fit(Some(level));
+        (left.rest.len(), cut)
+    };
+    assert_eq!(fit(140, Level::V0_4), (20_000, 0));
+    assert_eq!(fit(1_008, Level::V0_4), (3_072, 16_928));
+    assert_eq!(fit(140, Level::V0_3), (1_000, 19_000));
 }
 
 #[test]
