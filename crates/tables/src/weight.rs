@@ -176,7 +176,8 @@ pub fn weight(body: &CommandBody) -> u64 {
         }
         Body::Drain { .. } | Body::Undrain { .. } => SMALL,
         Body::Rebalance { .. } | Body::AbortRebalance | Body::Rebalanced { .. } => SMALL,
-        Body::HoldPush { .. } | Body::ResumePush { .. } | Body::RetainedLeft(_) | Body::RenewWill(_) => SMALL,
+        Body::HoldPush { .. } | Body::ResumePush { .. } | Body::RenewWill(_) => SMALL,
+        Body::RetainedLeft(left) => SMALL + of_bytes(left.size()),
         Body::SetWebhook { .. } | Body::RemoveWebhook { .. } => SMALL,
         Body::AdvanceWebhook { .. } | Body::SkipWebhookItem { .. } => SMALL,
         Body::Audience(AudienceChange::Save { .. })
