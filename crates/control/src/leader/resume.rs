@@ -177,7 +177,12 @@ impl Leader {
                 }
             }
         }
-        for no in replaced.into_iter().filter(|no| !self.roster.is_bound(*no)) {
+        let refused: TerminalSet = replaced.into_iter().filter(|no| !self.roster.is_bound(*no)).collect();
+        // They no longer count as connected, and the last step may come much later, or never.
+        if !refused.is_empty() {
+            self.unreported().of_ended(&refused);
+        }
+        for no in refused.iter() {
             self.shares.member_not_restored(&self.cx, &self.roster, edge.node, no);
         }
         self.dispatch.quiet.rewind(&mut self.cx, &mut self.roster, &mut self.shares, &to_rewind);

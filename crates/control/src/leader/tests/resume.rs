@@ -120,3 +120,23 @@ fn a_small_edge_does_not_wait_for_a_large_one_and_a_closed_link_ends_its_resume(
     assert!(!w.leader.restore(w.now));
     assert!(!w.leader.roster.edges.all_told());
 }
+
+#[test]
+fn a_push_in_flight_to_a_connection_that_a_step_refuses_ends_as_sent_without_the_last_step() {
+    let mut w = World::new();
+    w.apply(CommandBody::Raise { level: Level::V0_4, settings: ClusterSettings::default() });
+    w.register(&["tv-1"]);
+    let a = w.link_edge(1);
+    let client = w.connect(a, w.bind("tv-1"));
+    let push = w.push_to(&["tv-1"]);
+    w.apply(CommandBody::Revoke { app: APP, terminal: Some(terminal("tv-1")), issued_until: 1 });
+    w.hello(LINK, 1);
+    let report = BindingReport { credential_issued_at: 1, ..client.report(push, true) };
+    w.event(Event::Control(LINK, EdgeControl::Bindings(vec![report])));
+    w.leader.handle(w.now, Event::Control(LINK, EdgeControl::ResumeDone));
+    assert!(w.leader.restore(w.now));
+    w.run();
+    assert!(!w.leader.roster.is_bound(client.no()));
+    w.apply(CommandBody::DeleteTerminals { app: APP, terminals: TerminalSet::one(client.no()) });
+    assert!(w.state_has(push, State::Sent, client.no()));
+}
