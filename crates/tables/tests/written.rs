@@ -5,6 +5,7 @@ use cluster_proto::{
     audit::{Act, Actor, Shelf},
     command::{AcceptPush, Command, CommandBody, Pace, PushOptions, ReleasePlan},
     link::Receipt,
+    sign_in::HandedPushes,
 };
 use tables::{
     Applied, LostPeriod, Plan, Recovery,
@@ -130,6 +131,23 @@ fn deleting_terminals_counts_their_pushes_as_sent_only_for_the_connected_ones() 
         store.apply(CommandBody::RecordConnected { connected, disconnected, may_be_replaced: false });
         let push = store.push(PushKind::Identity, Audience::All);
         store.apply(CommandBody::DeleteTerminals { app: APP, terminals: set(1..9) });
+        store.finish_deferred();
+        assert_eq!(store.tables.targets(push, State::Sent), Some(set([1])));
+    }
+}
+
+#[test]
+fn a_deletion_counts_a_push_from_before_level_9_as_sent_if_an_ended_connection_was_handed_it() {
+    for size in SIZES {
+        let mut store = Store::new();
+        store.register(size);
+        let push = store.push(PushKind::Identity, Audience::All);
+        store.apply(CommandBody::Raise { level: Level::NEWEST, settings: Default::default() });
+        store.finish_deferred();
+        let (terminals, pushes) = (set(1..9), vec![(push, set([1]))]);
+        let handed = HandedPushes { terminals: terminals.clone(), after: PushId(0), upto: push, pushes };
+        let delete = CommandBody::DeleteTerminals { app: APP, terminals };
+        store.apply(CommandBody::WithHanded(Box::new(handed), Box::new(delete)));
         store.finish_deferred();
         assert_eq!(store.tables.targets(push, State::Sent), Some(set([1])));
     }

@@ -96,12 +96,13 @@ impl Verdict {
             };
             let is_sign_out = reason == DropReason::LoggedOut;
             let mut sent = RoaringBitmap::new();
-            if is_sign_out || !taken.is_disjoint(&cut.open) {
+            // Below level 9, connections ended without a record of what they had written.
+            let is_unrecorded = reason != DropReason::SessionGone && !written::is_complete(tables, push.id)?;
+            if is_sign_out || is_unrecorded || !taken.is_disjoint(&cut.open) {
                 let facts = match &mut facts {
                     Some(facts) => facts,
                     None => facts.insert(Facts::read(tables, push, &pending, &mut verdict.rows_read)?),
                 };
-                let is_unrecorded = is_sign_out && !written::is_complete(tables, push.id)?;
                 let open = if is_unrecorded { &cut.terminals } else { &cut.open };
                 let handed = cut.cut_off.handed.as_deref();
                 let released;
