@@ -243,6 +243,9 @@ pub enum LeaderControl {
     /// certificate with [`crate::login::LoginAsk::AdmitLogin`]. On a new link it precedes [`Self::Keys`]. Needs
     /// [`Level::V0_3`].
     HasSignOuts,
+    /// Replaces [`Self::Welcome`] if the incarnation had started before this link, so that a process notices when an
+    /// earlier one has used its number. Needs [`Level::V0_4`].
+    WelcomeBack(Welcome),
 }
 
 /// The counters that `$SYS` shows: of one edge since it started, or of all linked edges together.

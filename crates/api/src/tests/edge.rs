@@ -97,7 +97,7 @@ async fn keep(mut link: LinkStreams, binds: mpsc::UnboundedSender<Epoch>) -> any
     loop {
         tokio::select! {
             _ = beat.tick() => link.control.send(EdgeControl::Heartbeat { nonce: 0, stats: Default::default() })?,
-            Some(frame) = link.heard.recv() => if let FromLeader::Control(LeaderControl::Welcome(_)) = frame {
+            Some(frame) = link.heard.recv() => if let FromLeader::Control(LeaderControl::Welcome(_) | LeaderControl::WelcomeBack(_)) = frame {
                 link.control.send(EdgeControl::ResumeDone)?;
             },
             Some(FromLeader::Session(reply)) = link.frames.recv() => if let SessionReplyBody::Bound(bound) | SessionReplyBody::Rebound(bound, _) = reply.body {

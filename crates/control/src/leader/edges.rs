@@ -371,6 +371,7 @@ impl Edges {
         let receipts = applied.iter().find(|(lane, _)| *lane == Lane::Receipts).map_or(0, |(_, seq)| *seq);
         let edge = self.edges.get_mut(&node)?;
         edge.heard_ms = cx.now.mono_ms;
+        let is_back = !edge.is_starting() && edge.speaks(Level::V0_4);
         edge.phase = Phase::Resuming(Resume::default());
         edge.last_publish = None;
         let welcome = Welcome {
@@ -382,7 +383,9 @@ impl Edges {
             apps: cx.tables.apps(),
             now_ms: LeaderMs(cx.now.wall_ms),
         };
-        cx.out.control(link, LeaderControl::Welcome(welcome));
+        let frame =
+            if is_back { LeaderControl::WelcomeBack(welcome) } else { LeaderControl::Welcome(welcome) };
+        cx.out.control(link, frame);
         logins::welcome(cx, link, edge.caller.level);
         super::events::welcome(cx, link, edge.caller.level);
         tell_keys(cx, edge, link);

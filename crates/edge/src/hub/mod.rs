@@ -116,7 +116,7 @@ pub(crate) struct Hub {
 impl Hub {
     pub(crate) fn new(options: HubOptions, now: Now) -> Self {
         let HubOptions { shared, shards, addresses, reached, control_seeds: seeds, level } = options;
-        // If the clock was set back, the leader refuses this incarnation, and the edge takes a higher one.
+        // If the clock was set back, the leader refuses or recognises this incarnation, and the edge takes a higher one.
         let (edge, incarnation) = (shared.node, Incarnation(now.wall_ms.max(1)));
         let options = EdgeLinkOptions {
             edge,
@@ -455,6 +455,7 @@ impl Hub {
             | LeaderControl::RecentlyVoided(_)
             | LeaderControl::UsersVoided(_)
             | LeaderControl::Welcome(_)
+            | LeaderControl::WelcomeBack(_)
             | LeaderControl::Redirect { .. }
             | LeaderControl::Refused { .. }
             | LeaderControl::LifeOver(_)

@@ -7,6 +7,7 @@
 //! The edge ends its incarnation if `Welcome.applied` lacks receipts that it saw committed, because the log has then
 //! lost entries.
 
+mod incarnation;
 mod search;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -91,6 +92,8 @@ pub struct EdgeLink {
     term: (u64, EdgeMs),
     /// Whether a leader has welcomed this incarnation.
     was_welcomed: bool,
+    /// Whether this is the incarnation with which the process started.
+    is_first_life: bool,
     /// The address of this link, or attempt.
     dialled: String,
     /// The level of this link. An earlier leader may have numbered a share's assignments even if this one does not.
@@ -130,6 +133,7 @@ impl EdgeLink {
             last_contact_ms: now_ms,
             term: (0, now_ms),
             was_welcomed: false,
+            is_first_life: true,
             dialled: String::new(),
             level: Level::V0_1,
             lease: Lease::default(),
@@ -203,17 +207,6 @@ impl EdgeLink {
         self.term.1
     }
 
-    /// Returns the current incarnation.
-    pub fn incarnation(&self) -> Incarnation {
-        self.options.incarnation
-    }
-
-    /// Returns the next incarnation: the wall clock time, but above all earlier incarnations even if the clock was
-    /// ahead then.
-    pub fn next_life(&self, wall_ms: u64) -> Incarnation {
-        Incarnation(wall_ms.max(self.options.incarnation.max(self.last_life).0 + 1))
-    }
-
     /// Of all edges together, as the leader last told.
     pub fn cluster_stats(&self) -> Stats {
         self.cluster_stats
@@ -282,6 +275,7 @@ impl EdgeLink {
         }
         match (self.state, frame) {
             (EdgeState::Greeting, LeaderControl::Welcome(welcome)) => self.welcome(now_ms, welcome),
+            (EdgeState::Greeting, LeaderControl::WelcomeBack(welcome)) => self.welcome_back(now_ms, welcome),
             (EdgeState::Greeting, LeaderControl::Redirect { leader }) => self.follow(now_ms, leader),
             (EdgeState::Resuming, LeaderControl::Resumed) => self.resumed(now_ms),
             (EdgeState::Resuming | EdgeState::Live, LeaderControl::Redirect { leader }) => {
@@ -308,7 +302,7 @@ impl EdgeLink {
                     self.deadline_ms = now_ms + RESUMING_TIMEOUT_MS;
                 }
             }
-            (_, LeaderControl::Welcome(_) | LeaderControl::Resumed) => {}
+            (_, LeaderControl::Welcome(_) | LeaderControl::WelcomeBack(_) | LeaderControl::Resumed) => {}
             (_, frame) => self.outputs.push_back(EdgeOutput::Leader(frame)),
         }
     }
@@ -538,19 +532,6 @@ impl EdgeLink {
         if matches!(self.state, EdgeState::Resuming | EdgeState::Live) {
             self.lose(now_ms, true);
         }
-    }
-
-    /// Called in response to [`EdgeOutput::StartNewLife`], once every connection is closed. Discards the unanswered
-    /// commands of the old incarnation, which were never acknowledged to its terminals.
-    pub fn start_new_life(&mut self, now_ms: EdgeMs, incarnation: Incarnation) {
-        self.options.incarnation = incarnation;
-        self.was_welcomed = false;
-        self.publishes = Lane::new(self.options.publishes_max);
-        self.outbox = Outbox::default();
-        self.requests = Requests::new(self.options.requests_max);
-        self.lease = Lease::default();
-        self.state = EdgeState::Searching;
-        self.deadline_ms = now_ms;
     }
 
     // ------------------------------------------------------------ being linked

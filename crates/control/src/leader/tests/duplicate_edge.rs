@@ -35,7 +35,9 @@ fn refusals(sent: &[Sent]) -> Vec<(String, bool)> {
 }
 
 fn is_greeted(sent: &[Sent]) -> bool {
-    controls(sent).iter().any(|frame| matches!(frame, LeaderControl::Welcome(_)))
+    controls(sent)
+        .iter()
+        .any(|frame| matches!(frame, LeaderControl::Welcome(_) | LeaderControl::WelcomeBack(_)))
 }
 
 #[test]

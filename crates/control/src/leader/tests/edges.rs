@@ -191,6 +191,19 @@ fn an_edge_whose_clock_was_ahead_in_an_earlier_life_is_told_what_to_begin_after(
 }
 
 #[test]
+fn an_edge_of_level_9_is_told_that_its_incarnation_had_started_before() {
+    let mut w = World::new();
+    let mut is_welcomed_back = |link, level| {
+        w.hello_at(LinkId(link), 1, level);
+        w.run();
+        w.take(LinkId(link)).iter().any(|sent| matches!(sent, Sent::Control(LeaderControl::WelcomeBack(_))))
+    };
+    assert!(!is_welcomed_back(101, Level::V0_4));
+    assert!(is_welcomed_back(102, Level::V0_4));
+    assert!(!is_welcomed_back(103, Level::V0_3));
+}
+
+#[test]
 fn connection_counts_are_incomplete_after_a_failover_until_every_edge_is_steady() {
     fn is_complete(w: &mut World) -> bool {
         let (reply, mut load) = oneshot::channel();

@@ -245,7 +245,7 @@ fn a_refusal_whose_answer_was_lost_is_a_refusal_when_it_is_asked_again_also_of_a
     w.change_leader();
     let link = w.relink(1, Vec::new(), Vec::new());
     let welcome = controls(&w.take(link)).into_iter().find_map(|frame| match frame {
-        LeaderControl::Welcome(welcome) => Some(welcome.applied),
+        LeaderControl::Welcome(welcome) | LeaderControl::WelcomeBack(welcome) => Some(welcome.applied),
         _ => None,
     });
     assert!(welcome.expect("welcome").contains(&(Lane::Publish, 1)), "what follows is to be sent again");

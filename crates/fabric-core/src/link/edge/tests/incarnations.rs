@@ -101,3 +101,30 @@ fn a_life_begun_while_the_clock_was_ahead_keeps_no_later_one_out() {
     assert!(matches!(drain(&mut link).last(), Some(EdgeOutput::StartNewLife { .. })));
     assert_eq!(link.next_life(1_000), Incarnation(2_000_001));
 }
+
+fn welcome_back(link: &mut EdgeLink, now_ms: EdgeMs) {
+    let LeaderControl::Welcome(welcome) = welcome(Vec::new()) else { unreachable!() };
+    link.handle_timeout(now_ms);
+    link.handle_connected(now_ms, Level::NEWEST);
+    link.handle_control(now_ms, LeaderControl::WelcomeBack(welcome));
+}
+
+#[test]
+fn a_new_process_does_not_continue_an_incarnation_that_the_leader_already_knows() {
+    let mut link = EdgeLink::new(options(), EdgeMs(0));
+    welcome_back(&mut link, EdgeMs(0));
+    assert!(matches!(drain(&mut link).last(), Some(EdgeOutput::StartNewLife { .. })));
+    let next = link.next_life(1);
+    assert_eq!(next, Incarnation(2));
+    link.start_new_life(EdgeMs(1), next);
+    welcome_back(&mut link, EdgeMs(1));
+    assert_eq!(link.state(), EdgeState::Resuming, "only its own Welcome can have been lost");
+}
+
+#[test]
+fn an_edge_that_is_welcomed_back_keeps_its_incarnation() {
+    let mut link = live_link();
+    link.handle_disconnected(EdgeMs(1));
+    welcome_back(&mut link, EdgeMs(3_000));
+    assert_eq!(link.state(), EdgeState::Resuming);
+}
