@@ -287,7 +287,13 @@ impl Binder<'_> {
                 }
                 let numbered = no.or_else(|| self.cx.tables.terminal_no(key.0, &key.1));
                 if let Some(no) = numbered {
-                    resumed_order::restore(self.cx, self.withheld, no, &mut outbound);
+                    resumed_order::restore(
+                        self.cx,
+                        self.withheld,
+                        (key.0, no),
+                        &subscriptions,
+                        &mut outbound,
+                    );
                     declined::filter_resumed(&self.cx.tables, key.0, no, &mut outbound);
                     quiet_gate::filter_resumed(self.cx, key.0, no, &mut outbound);
                 }

@@ -7,9 +7,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_proto::{
-    Message, PushId, PushKind, Qos, TerminalNo,
-    link::{After, Outbound, OutboundStage},
+    AppId, Message, PushId, PushKind, Qos, TerminalNo,
+    link::{After, Outbound, OutboundStage, Subscription},
 };
+use fabric_core::subscriptions::filter;
 use tables::OwedRow;
 
 use super::{context::Context, withheld::Withheld};
@@ -18,11 +19,22 @@ use super::{context::Context, withheld::Withheld};
 const READ_MAX: usize = 4_096;
 
 /// Adds the pushes that are still owed and come before a recorded QoS 2 delivery of their priority, and sorts each
-/// priority. The added ones have QoS 1, because an edge settles every other push before it begins a later QoS 2 delivery.
-pub(super) fn restore(cx: &Context, withheld: &Withheld, no: TerminalNo, outbound: &mut Vec<Outbound>) {
+/// priority. The added ones have QoS 1, because an edge settles every other push that it has before it begins a later
+/// QoS 2 delivery.
+pub(super) fn restore(
+    cx: &Context,
+    withheld: &Withheld,
+    (app, no): (AppId, TerminalNo),
+    subscriptions: &[Subscription],
+    outbound: &mut Vec<Outbound>,
+) {
     let is_own = |it: &Outbound| it.target == no && !it.push.is_retained();
     let is_open = |it: &Outbound| is_own(it) && it.stage != OutboundStage::Received;
     let is_begun = |it: &Outbound| is_own(it) && it.stage.is_begun();
+    // A purged push has no priority, and so no place in the order. Its exchange ends even if an edge has its payload.
+    for purged in outbound.iter_mut().filter(|it| is_begun(it) && cx.tables.whole_push(it.push).is_none()) {
+        purged.stage = OutboundStage::Received;
+    }
     if !outbound.iter().any(is_begun) {
         return;
     }
@@ -33,11 +45,12 @@ pub(super) fn restore(cx: &Context, withheld: &Withheld, no: TerminalNo, outboun
         begun.map(|it| it.push).max().unwrap_or_default()
     };
     let mut missing = owed_upto(cx, no, After { ordinary: last_begun(false), urgent: last_begun(true) });
-    missing.retain(|row| {
-        !is_urgent.contains_key(&row.head.id())
-            && withheld.awaited_by(row, no).is_none()
-            && cx.tables.push(row.of).is_some_and(|push| !has_qos_0(&push.message, row))
-    });
+    missing.retain(|row| !is_urgent.contains_key(&row.head.id()) && withheld.awaited_by(row, no).is_none());
+    if cx.tables.app_has_quiet_hours(app) {
+        let begun = outbound.iter().filter(|it| is_begun(it) && cx.tables.obeys_quiet_hours(it.push));
+        remove_held(cx, subscriptions, begun.map(|it| it.push).max().unwrap_or_default(), &mut missing);
+    }
+    missing.retain(|row| cx.tables.push(row.of).is_some_and(|push| !has_qos_0(&push.message, row)));
     let used: BTreeSet<u16> = outbound.iter().map(|it| it.packet_id).collect();
     for (row, packet_id) in missing.iter().zip((1..=u16::MAX).filter(|id| !used.contains(id))) {
         let (push, expires_at_ms) = (row.head.id(), Some(row.head.expires_at_ms()));
@@ -47,6 +60,27 @@ pub(super) fn restore(cx: &Context, withheld: &Withheld, no: TerminalNo, outboun
     for urgent in [false, true] {
         sort_in_their_places(outbound, |it| is_open(it) && is_urgent[&it.push] == urgent);
     }
+}
+
+/// Removes the pushes that a terminal's message has overtaken in quiet hours, from the first that does not have QoS 1.
+/// No edge has had them, so they are pulled later. The pushes up to `handed_upto` were not held.
+fn remove_held(cx: &Context, subscriptions: &[Subscription], handed_upto: PushId, rows: &mut Vec<OwedRow>) {
+    let mut is_held = false;
+    rows.retain(|row| {
+        if row.head.id() <= handed_upto || !cx.tables.obeys_quiet_hours(row.of) {
+            return true;
+        }
+        let Some(push) = cx.tables.push(row.of) else { return false };
+        is_held |= has_qos_0(&push.message, row) || has_qos_2(&push.message, subscriptions);
+        !is_held
+    });
+}
+
+fn has_qos_2(message: &Message, subscriptions: &[Subscription]) -> bool {
+    let grants =
+        |it: &Subscription| it.qos == Qos::ExactlyOnce && filter::matches(&message.topic, &it.filter);
+    message.qos == Qos::ExactlyOnce
+        && (message.kind == PushKind::Identity || subscriptions.iter().any(grants))
 }
 
 /// An edge of 0.2.0 or earlier may leave such a push in front of a QoS 2 delivery. It is pulled later.

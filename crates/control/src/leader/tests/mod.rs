@@ -27,6 +27,7 @@ mod quiet_hours;
 mod registration;
 mod releases;
 mod resume;
+mod resumed_order;
 mod retained;
 mod settle;
 mod shares;
