@@ -11,6 +11,7 @@ use cluster_proto::{
 };
 use tables::{
     Applied, Effect, Refusal, TablesOptions,
+    receipts::PageLimits,
     world::{
         DAY_MS, Generator, id, message, rounds,
         store::{Store, accept, connection, create, open, set, terminals, will},
@@ -144,6 +145,26 @@ fn nothing_of_a_deleted_app_is_accepted_and_its_terminals_are_told() {
         assert_eq!(store.apply(body.clone()), Applied::Refused(Refusal::UnknownApp), "{body:?}");
     }
     assert_eq!(store.tables.apps().len(), 1);
+}
+
+#[test]
+fn the_receipts_of_a_deleted_app_end_before_its_removal_drops_its_pushes() {
+    let mut store = Store::new();
+    store.apply(CommandBody::Raise { level: Level::NEWEST, settings: Default::default() });
+    store.apply(create("other"));
+    let terminals = vec![NewTerminal { id: id(1), tags: None, alias: None }];
+    store.apply(CommandBody::RegisterTerminals { app: OTHER, terminals });
+    let mut push = accept(message(PushKind::Identity, "a", None), Audience::All);
+    push.message.app = OTHER;
+    store.apply(CommandBody::AcceptPush(push));
+    let from = store.tables.receipts_begin(OTHER);
+    let rows = |store: &Store| store.tables.receipts(from, PageLimits { rows: 9, bytes: 9_999 }).rows.len();
+    store.apply(CommandBody::DeleteApp { app: OTHER });
+    assert_eq!(rows(&store), 1, "the acceptance");
+    while !store.tables.apps_being_removed().is_empty() {
+        store.apply(CommandBody::RemoveApp { app: OTHER, limit: 100 });
+        assert_eq!(rows(&store), 0);
+    }
 }
 
 #[test]

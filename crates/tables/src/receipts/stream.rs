@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use cluster_proto::{
     AppId, AppReceipt, Partition, PushId, State,
     receipts::{At, ReceiptKind, StreamCursor},
-    rows::{AudienceRow, Head, ReceiptCount, set_body},
+    rows::{AppRow, AudienceRow, Head, ReceiptCount, Removal, set_body},
     wake::WakePushRow,
 };
 use roaring::RoaringBitmap;
@@ -65,6 +65,11 @@ fn page(
     from: StreamCursor,
     limits: PageLimits,
 ) -> Result<ReceiptPage, StoreError> {
+    // From its first step, the removal of an app drops pending pushes regardless of whether they were written.
+    let removal = read::<AppRow>(tables, &keys::app(from.app()))?.and_then(|row| row.removal);
+    if !matches!(removal, None | Some(Removal::Pending(PushId(0)))) {
+        return Ok(ReceiptPage::empty(from));
+    }
     let ReceiptCount { begin, .. } = deltas::count(tables, from.app())?;
     let began_at = if begin == (0, 0) { 0 } else { begin.0 + 1 };
     let page = match from.at {
