@@ -23,6 +23,9 @@ pub(super) struct Connected {
     recorded: TerminalSet,
     to_add: TerminalSet,
     to_remove: TerminalSet,
+    /// The terminals that may be past their first page, but are not recorded yet: they were connected at the raise to level 9,
+    /// or were reported in a resume. `None` until the first command after that raise, while this holds for all of `to_add`.
+    served_early: Option<TerminalSet>,
     /// The terminals that earlier leaders have recorded, and that may be at an edge which has not resumed.
     unreported: TerminalSet,
     /// Whether a terminal that one edge reports may have moved to another under an earlier leader.
@@ -42,6 +45,7 @@ impl Connected {
             recorded,
             to_add: TerminalSet::new(),
             to_remove: TerminalSet::new(),
+            served_early: (tables.level() >= Level::V0_4).then(TerminalSet::new),
             may_have_moved,
             may_be_replaced: Some(may_have_moved),
             waits: false,
@@ -52,6 +56,12 @@ impl Connected {
     /// Returns whether a terminal may be handed pushes.
     pub(super) fn admits(&self, tables: &Tables, no: TerminalNo) -> bool {
         (self.recorded.contains(no) && !self.to_add.contains(no)) || tables.level() < Level::V0_4
+    }
+
+    /// Returns whether a push to these terminals must wait, because one would get it at once and is not recorded yet.
+    pub(super) fn holds_back(&self, tables: &Tables, terminals: &TerminalSet) -> bool {
+        let early = self.served_early.as_ref().unwrap_or(&self.to_add);
+        !early.is_empty() && tables.level() >= Level::V0_4 && early.intersection_len(terminals) > 0
     }
 
     pub(super) fn add(&mut self, no: TerminalNo) {
@@ -69,12 +79,18 @@ impl Connected {
     pub(super) fn remove(&mut self, terminals: &TerminalSet) {
         self.to_add -= terminals;
         self.to_remove |= terminals;
+        if let Some(early) = &mut self.served_early {
+            *early -= terminals;
+        }
     }
 
     /// Notes that an edge has reported the terminal in its resume.
     pub(super) fn reported(&mut self, no: TerminalNo) {
         if !self.may_have_moved {
             self.unreported.remove(no);
+        }
+        if let Some(early) = self.served_early.as_mut().filter(|_| !self.recorded.contains(no)) {
+            early.insert(no);
         }
     }
 
@@ -106,6 +122,7 @@ impl Connected {
 
     /// `may_remove`: all that was written to the connections that have ended is logged.
     pub(super) fn propose(&mut self, cx: &mut Context, may_remove: bool, may_be_replaced: bool) {
+        self.served_early.get_or_insert_with(|| self.to_add.clone());
         let added = take_some(&mut self.to_add);
         let removed = if may_remove { take_some(&mut self.to_remove) } else { TerminalSet::new() };
         let is_news = !may_be_replaced && self.may_be_replaced != Some(false);
@@ -133,6 +150,9 @@ impl Connected {
         (self.waits, self.has_failed) = (!is_applied, !is_applied);
         if is_applied {
             self.recorded |= &added;
+            if let Some(early) = &mut self.served_early {
+                *early -= &added;
+            }
             return added;
         }
         self.to_add |= &(added - &self.to_remove);

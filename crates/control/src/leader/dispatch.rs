@@ -38,8 +38,10 @@ const RESCAN_MAX: usize = 1_024;
 #[derive(Debug)]
 pub(super) struct Dispatch {
     last: PushId,
-    /// The next push is being taken back: dispatch goes on when that is decided.
+    /// The next push is being taken back, or `awaits_record` is set: dispatch goes on when that is decided.
     waits: bool,
+    /// The next push is for a terminal that is not recorded as connected yet.
+    awaits_record: bool,
     /// Every hint up to this push has arrived or is lost. A rescan stops here: later pushes would overtake the QoS 0
     /// messages between them, which are in no table.
     hinted: PushId,
@@ -75,6 +77,7 @@ impl Dispatch {
         Self {
             last,
             waits: false,
+            awaits_record: false,
             hinted: last,
             outdated: last,
             bound_early: Default::default(),
@@ -302,7 +305,8 @@ impl Dispatcher<'_> {
 
     /// In order: where it is being decided whether a push is taken back, those behind it wait too.
     fn dispatch(&mut self, push: &AcceptedPush) {
-        self.state.waits |= self.withheld.is_from_any(push.of, &push.pending);
+        self.state.awaits_record |= self.flight.roster.connected.holds_back(&self.cx.tables, &push.pending);
+        self.state.waits |= self.state.awaits_record || self.withheld.is_from_any(push.of, &push.pending);
         if self.state.waits {
             return;
         }
@@ -351,10 +355,22 @@ impl Dispatcher<'_> {
     /// older than that.
     pub(super) fn decided(&mut self, push: PushId) {
         let is_ahead = self.cx.tables.dispatched_as(push).iter().any(|id| *id > self.state.last);
-        if std::mem::take(&mut self.state.waits) || is_ahead {
-            self.state.outdated = self.cx.tables.applied().last_push;
-            self.catch_up();
+        if self.state.waits || is_ahead {
+            self.try_again();
         }
+    }
+
+    /// Tries the next push again if it waits for terminals to be recorded as connected.
+    pub(super) fn continue_if_recorded(&mut self) {
+        if self.state.awaits_record {
+            self.try_again();
+        }
+    }
+
+    fn try_again(&mut self) {
+        (self.state.waits, self.state.awaits_record) = (false, false);
+        self.state.outdated = self.cx.tables.applied().last_push;
+        self.catch_up();
     }
 
     /// Each edge's part of the audience that takes it now: who is live, and of an urgent push also who is catching up on

@@ -369,6 +369,7 @@ impl Leader {
                 let added = self.roster.connected.answered(*recording, result.is_ok());
                 self.dispatch.distrust_hints(&added, cx.tables.applied().last_push);
                 self.pulls.continue_unrecorded(&added);
+                self.dispatcher().continue_if_recorded();
             }
             Waiting::Bind(app, terminal) => {
                 self.binder().committed(&(app, terminal), result);
@@ -470,6 +471,7 @@ impl Leader {
         cx.timings.tick(now.wall_ms);
         self.drains.tick(cx, roster);
         self.bridges.tick(cx, &roster.edges);
+        self.dispatcher().continue_if_recorded();
         self.end_quiet_hours();
         self.begin_periodic_tasks();
         self.cluster.sum_stats(&self.roster.edges);

@@ -70,6 +70,7 @@ impl Dispatcher<'_> {
             && self.state.following.front().is_none_or(|(after, _)| *after >= push)
             && !self.state.is_outdated(push, &target)
             && !self.withheld.is_from_any(push, &target)
+            && !self.flight.roster.connected.holds_back(&self.cx.tables, &target)
     }
 
     fn may_be_held(&self, push: &DirectPush, message: EncodedMessage<'_>) -> bool {

@@ -140,3 +140,28 @@ fn a_push_in_flight_to_a_connection_that_a_step_refuses_ends_as_sent_without_the
     w.apply(CommandBody::DeleteTerminals { app: APP, terminals: TerminalSet::one(client.no()) });
     assert!(w.state_has(push, State::Sent, client.no()));
 }
+
+#[test]
+fn a_terminal_that_is_live_at_the_raise_to_level_9_gets_no_push_until_it_is_recorded_as_connected() {
+    for changes_leader in [false, true] {
+        let mut w = World::new();
+        w.register(&["tv-1"]);
+        let mut link = w.link_edge(1);
+        let client = w.connect(link, w.bind("tv-1"));
+        w.commits = false;
+        w.apply(CommandBody::Raise { level: Level::V0_4, settings: ClusterSettings::default() });
+        if changes_leader {
+            w.held.clear();
+            w.change_leader();
+            link = w.relink(1, vec![client.report(PushId(0), true)], Vec::new());
+        }
+        w.push_to(&["tv-1"]);
+        assert!(deliveries(&w.take(link)).is_empty());
+
+        while !w.held.is_empty() {
+            w.commit_held();
+        }
+        assert!(w.tables.connected().contains(client.no()));
+        assert_eq!(deliveries(&w.take(link)).len(), 1);
+    }
+}
