@@ -312,6 +312,27 @@ impl Dispatcher<'_> {
         }
         self.send_upto(before(push.head.id()));
         self.state.last = push.head.id();
+        if !self.has_expired(push.head.expires_at_ms()) {
+            self.hand_out(push);
+        }
+        if push.message.qos == Qos::AtMostOnce {
+            self.flight.settle_offline(self.cx, self.withheld, push.head.id(), &push.pending);
+            // A periodic task then finds those whose connections end without a receipt.
+            self.flight.handed.add(push.head.id(), &self.flight.roster.bound_among(&push.pending));
+        }
+        if push.collapses {
+            collapse::begin(self.cx, &self.flight, self.withheld, push.of);
+        }
+    }
+
+    /// The command that expires a push names who has it in flight, so nobody may get it once that command can have been
+    /// built. Only the leader's clock can tell: an edge's estimate of it may lag.
+    fn has_expired(&self, expires_at_ms: LeaderMs) -> bool {
+        expires_at_ms.0 <= self.cx.now.wall_ms
+    }
+
+    /// Sends a push to the edges of its terminals and shares, and records it as in flight.
+    fn hand_out(&mut self, push: &AcceptedPush) {
         let mut handed = TerminalSet::new();
         let mut kept_by = BTreeSet::new();
         let dispatching = self.cx.timings.begin(self.cx.now.wall_ms, push);
@@ -332,14 +353,6 @@ impl Dispatcher<'_> {
         self.flight.handed.add(push.head.id(), &handed);
         self.cx.timings.handed(self.cx.now.wall_ms, dispatching, handed);
         self.flight.shares.dispatch(self.cx, self.flight.roster, self.flight.handed, push, kept_by);
-        if push.message.qos == Qos::AtMostOnce {
-            self.flight.settle_offline(self.cx, self.withheld, push.head.id(), &push.pending);
-            // A periodic task then finds those whose connections end without a receipt.
-            self.flight.handed.add(push.head.id(), &self.flight.roster.bound_among(&push.pending));
-        }
-        if push.collapses {
-            collapse::begin(self.cx, &self.flight, self.withheld, push.of);
-        }
     }
 
     /// The message, if it travels with its push to this edge. A push without audience is not stored, so nobody could fetch

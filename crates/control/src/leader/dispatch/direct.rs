@@ -62,12 +62,13 @@ impl Dispatcher<'_> {
     }
 
     /// Returns whether nothing must be read, decided or sent before this push.
-    fn is_next(&mut self, &DirectPush { push, target, .. }: &DirectPush) -> bool {
+    fn is_next(&mut self, &DirectPush { push, target, expires_at_ms, .. }: &DirectPush) -> bool {
         let target = TerminalSet::one(target);
         self.state.last == before(push)
             && !self.state.waits
             && !self.cx.is_delivery_paused
             && self.state.following.front().is_none_or(|(after, _)| *after >= push)
+            && !self.has_expired(expires_at_ms)
             && !self.state.is_outdated(push, &target)
             && !self.withheld.is_from_any(push, &target)
             && !self.flight.roster.connected.holds_back(&self.cx.tables, &target)

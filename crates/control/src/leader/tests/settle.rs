@@ -19,6 +19,30 @@ fn an_expired_push_in_flight_is_settled_by_the_edges_answer() {
 }
 
 #[test]
+fn a_push_whose_hint_arrives_during_or_after_its_expiry_is_handed_to_nobody() {
+    for (ids, commits) in [(vec!["tv-1"], false), (vec!["tv-1"], true), (vec!["tv-1", "tv-2"], false)] {
+        let mut w = World::new();
+        let nos = w.register(&["tv-1", "tv-2"]);
+        let a = w.link_edge(1);
+        w.online(a, "tv-1");
+        let accept = accept(terminals(&ids), Qos::AtLeastOnce);
+        let (_, effects) = w.commit_unseen(Command::own(CommandBody::AcceptPush(accept)));
+        let push = w.tables.applied().last_push;
+        w.commits = commits;
+        w.pass(11_000);
+        w.take(a);
+        w.hint(effects);
+        w.commits = true;
+        w.run();
+        while !w.held.is_empty() {
+            w.commit_held();
+        }
+        assert!(w.state_has(push, State::Expired, nos[0]));
+        assert!(!w.take(a).iter().any(|sent| matches!(sent, Sent::Deliver(_))));
+    }
+}
+
+#[test]
 fn an_expired_push_in_flight_to_a_lost_edge_ends_as_sent() {
     let mut w = World::new();
     let nos = w.register(&["tv-1"]);
