@@ -176,6 +176,31 @@ fn the_time_to_live_ends_zone_by_zone_and_a_purge_leaves_nothing() {
 }
 
 #[test]
+fn from_level_9_an_expiry_that_was_built_for_one_zone_waits_for_later_holders_in_another() {
+    for size in SIZES {
+        for is_raised in [false, true] {
+            let mut store = store(size);
+            if is_raised {
+                store.apply(CommandBody::Raise { level: Level::V0_4, settings: ClusterSettings::default() });
+            }
+            let push = send_local(&mut store, to_all(HOUR_MS / 2, None), Vec::new());
+            (0..3).for_each(|_| pass(&mut store, HOUR_MS));
+            assert_eq!(store.tables.expiries_due(None, store.at_ms, 1), [push]);
+            let built = CommandBody::ExpirePushes { pushes: vec![(push, TerminalSet::new())] };
+            // Terminal 3 can still pull the push.
+            assert_eq!(owed(&store, 3).len(), 1);
+            store.at_ms += HOUR_MS;
+            store.apply(built);
+            store.receipt(push, Outcome::Sent, set([3]));
+            store.receipt(push, Outcome::NotWritten, set(1..=size));
+            let sent = u64::from(is_raised);
+            let counts = [State::Sent, State::Expired].map(|state| store.count(push, state));
+            assert_eq!(counts, [sent, u64::from(size) - sent]);
+        }
+    }
+}
+
+#[test]
 fn a_push_that_is_resumed_by_the_id_of_a_wave_goes_on_with_the_other_terminals() {
     let mut store = store(4);
     let push = send(&mut store, to_all(HOUR_MS, Some(Pace::PerSecond(1))), vec![texts()]);

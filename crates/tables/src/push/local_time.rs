@@ -9,7 +9,11 @@ use cluster_proto::{
 };
 use roaring::RoaringBitmap;
 
-use super::{localized, members, sets::PushSets, zone_groups::ZoneGroups};
+use super::{
+    localized, members,
+    sets::{PushSets, written},
+    zone_groups::ZoneGroups,
+};
 use crate::{
     Tables,
     storage::{db::Read, error::StoreError, keys, txn::Txn},
@@ -130,4 +134,19 @@ pub(super) fn expire_waves(txn: &mut Txn<'_>, push: &mut PushSets) -> Result<boo
         push.take_back(txn, &expired, State::Expired)?;
     }
     Ok(lives_on)
+}
+
+/// Returns who may have a push at a local time in flight, although the command that expires it does not name them. The
+/// leader may have built that command for one zone's expiry, and handed the push out in other zones afterwards.
+///
+/// Returns nobody for a push from before level 9, for which the leader could not tell who never got it.
+pub(super) fn possible_holders(txn: &Txn<'_>, push: &PushSets) -> Result<RoaringBitmap, StoreError> {
+    if of(txn, push)?.is_none() || !written::is_complete(txn, push.id)? {
+        return Ok(RoaringBitmap::new());
+    }
+    let released = push.released(txn, &push.whole(txn, State::Pending)?)?;
+    let waves = push.waves(txn)?;
+    // These settle as sent anyway.
+    let handed_out = push.handed_out(txn, &waves, &released)?;
+    Ok(released - handed_out)
 }

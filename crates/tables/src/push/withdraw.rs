@@ -58,8 +58,9 @@ pub(crate) fn expire(
     for (push, in_flight) in pushes {
         let Some(mut push) = PushSets::open(txn, *push)? else { continue };
         if !local_time::expire_waves(txn, &mut push)? {
+            let in_flight = local_time::possible_holders(txn, &push)? | &*in_flight.bitmap();
             release::finish_zones(txn, &mut push, resolve)?;
-            push.withdraw(txn, Withdrawn::Expired, &in_flight.bitmap())?;
+            push.withdraw(txn, Withdrawn::Expired, &in_flight)?;
         }
         push.close(txn)?;
     }
