@@ -21,10 +21,15 @@ impl<T: Transport> Shard<T> {
     /// the process was stopped.
     pub(super) fn deliver(&mut self, link: LinkNo, delivery: ShardDelivery) {
         if link != self.linked.no {
+            // Otherwise a later link is live, and its Resume has covered the delivery.
+            if self.linked.no == LinkNo::default() {
+                self.discard(&delivery);
+            }
             return;
         }
         if !self.linked.shared.has_lease(self.now_ms) {
             self.deliver_series();
+            self.discard(&delivery);
             // From here on nothing of this link is taken: what is dropped now comes again, in order, after Resume.
             self.linked.no = LinkNo::default();
             return self.tell_hub(ToHub::LeaseMissed(link));
@@ -45,6 +50,34 @@ impl<T: Transport> Shard<T> {
             ShardDelivery::Reclaim(held, assignment) => self.reclaim(held, assignment),
             ShardDelivery::Rewind(targets) => targets.iter().for_each(|no| self.rewind(no)),
             ShardDelivery::Behind(targets) => targets.iter().for_each(|no| self.fall_behind(no)),
+        }
+    }
+
+    /// Tells the sessions that lose a delivery. QoS 0 messages need no lease, and would otherwise overtake its pushes.
+    #[cold]
+    fn discard(&mut self, delivery: &ShardDelivery) {
+        match delivery {
+            ShardDelivery::Push(PushPart { targets, .. }) | ShardDelivery::Behind(targets) => {
+                targets.iter().for_each(|no| self.miss_pushes(no));
+            }
+            ShardDelivery::Bundle(_, parts) => {
+                parts.iter().filter_map(|(part, _)| part.target).for_each(|no| self.miss_pushes(no));
+            }
+            ShardDelivery::Owed { no, .. } => self.miss_pushes(*no),
+            // These bring nothing that a QoS 0 message has to follow.
+            ShardDelivery::Withdraw(..)
+            | ShardDelivery::Shared(..)
+            | ShardDelivery::SharedBundle(_)
+            | ShardDelivery::WithdrawShared(..)
+            | ShardDelivery::Reclaim(..)
+            | ShardDelivery::Rewind(_) => {}
+        }
+    }
+
+    fn miss_pushes(&mut self, no: TerminalNo) {
+        let Some(slot) = self.linked.slot_of(no) else { return };
+        if let Some(connection) = self.connections.get_mut(slot as usize) {
+            connection.session.miss_pushes();
         }
     }
 

@@ -271,6 +271,59 @@ async fn a_push_whose_payload_follows_is_not_shown_to_a_muted_subscriber() {
 }
 
 #[tokio::test]
+async fn a_qos_0_message_does_not_overtake_a_push_that_was_discarded_for_lack_of_a_lease() {
+    let head = PushHead::new(PushId(1), EdgeMs::NEVER);
+    let first = Some(Outgoing::new(message("t", b"1")));
+    let second = Message { kind: PushKind::Topic, qos: Qos::AtMostOnce, ..message("t", b"2") };
+    let part = |targets: TerminalSet| {
+        let (marked, message) = (TerminalSet::default(), first.clone());
+        ShardDelivery::Push(PushPart { head, targets, marked, best_effort: false, muted: None, message })
+    };
+    let own = || TerminalSet::from_iter([NO]);
+    for discarded in [
+        vec![part(own())],
+        vec![part(TerminalSet::default()), part(own())],
+        vec![ShardDelivery::Behind(own())],
+    ] {
+        let mut shard = shard(Limits::default());
+        let (mut client, slot) = join(&mut shard).await;
+        client.write_all(b"\x82\x06\x00\x01\x00\x01t\x00").expect("SUBSCRIBE");
+        settle().await;
+        serve(&mut shard, slot);
+        let resume = |shard: &mut Shard<Socket>, link: LinkNo, pushes: Vec<OwedPart>| {
+            shard.shared.link.set_lease(EdgeMs::NEVER);
+            shard.handle(ToShard::LinkLive(link));
+            let page = ShardDelivery::Owed { no: NO, epoch: EPOCH, pushes, live: true };
+            shard.handle(ToShard::Deliver(link, page));
+            shard.finish();
+        };
+        resume(&mut shard, LinkNo(1), Vec::new());
+
+        // The hub ends the lease at once, but its `LinkLost` is behind the rest of the inbox.
+        shard.shared.link.set_lease(EdgeMs::PAST);
+        for delivery in discarded {
+            shard.handle(ToShard::Deliver(LinkNo(1), delivery));
+        }
+        shard.handle(ToShard::Transient(crate::messages::Untracked {
+            message: Outgoing::new(second.clone()),
+            expires_at_ms: None,
+            order: cluster_proto::link::Order { position: PushId(2), after: PushId(1) },
+        }));
+        shard.handle(ToShard::LinkLost);
+        shard.finish();
+        assert_eq!(shard.stats.publishes_sent, 0);
+
+        let owed = OwedPart { head, marked: false, dup: false, message: first.clone() };
+        resume(&mut shard, LinkNo(2), vec![owed]);
+        assert_eq!(shard.stats.publishes_sent, 2);
+        settle().await;
+        let mut received = [0; 64];
+        let len = client.read(&mut received).expect("CONNACK, SUBACK and both messages");
+        assert!(received[..len].ends_with(b"1\x30\x04\x00\x01t2"));
+    }
+}
+
+#[tokio::test]
 async fn what_was_queued_without_a_lease_is_handed_out_when_there_is_one() {
     let mut shard = shard(Limits::default());
     let (mut client, slot) = join(&mut shard).await;

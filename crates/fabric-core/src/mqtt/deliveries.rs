@@ -44,7 +44,7 @@ use super::{action::Queued, held::Matching, in_flight::Window, lazy_deque::LazyD
 /// How the terminal gets to know of pushes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Feed {
-    /// It has no number yet, or there is no leader.
+    /// It has no number yet, or there is no leader and it may lack pushes.
     Off,
     /// It is owed more than it has queued; a pull follows when there is room.
     Behind,
@@ -276,6 +276,12 @@ impl<M> Deliveries<M> {
     /// The link to the leader is lost: live delivery stops.
     pub(super) fn link_lost(&mut self) {
         self.feed = if matches!(self.feed, Feed::Live | Feed::Paused) { Feed::Paused } else { Feed::Off };
+        self.urgent_live = false;
+    }
+
+    /// Like [`Self::link_lost`] for a terminal that is known to lack pushes, and so does not count as paused.
+    pub(super) fn switch_off(&mut self) {
+        self.feed = Feed::Off;
         self.urgent_live = false;
     }
 

@@ -154,6 +154,14 @@ impl<M: MessageHandle> Session<M> {
         }
     }
 
+    /// Pushes for the terminal were discarded, because their link is ending. It pulls them after [`Self::link_ready`], and
+    /// the messages without status that may follow them wait for that.
+    pub fn miss_pushes(&mut self) {
+        if let Some((_, live)) = self.live_mut() {
+            live.deliveries.switch_off();
+        }
+    }
+
     /// There is a leader again, and Resume has told it where this session stands. A pull that seems to be under way was
     /// asked for when there was no link (a session bound by the last word of the old one): nobody will answer it.
     pub fn link_ready(&mut self, at: Moment, out: &mut Vec<Action<M>>) {
