@@ -223,7 +223,9 @@ impl Linked {
         match message {
             ToHub::Bind(ask) => self.binder(cx).connect(*ask),
             ToHub::Closed(part) => {
-                self.publishes.retains.forget(part.conn);
+                for change in self.publishes.retains.forget(part.conn) {
+                    self.handle_ordered(cx, change);
+                }
                 self.binder(cx).closed(*part);
             }
             ToHub::Noted(noted) => self.unreported.note(cx, &self.link, *noted),

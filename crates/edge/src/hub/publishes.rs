@@ -72,7 +72,7 @@ enum What {
     AppReceipts(Option<RequestNo>),
     /// A message with QoS 0 that is an event: nobody waits.
     Event,
-    /// What a connection has left of retained messages: nobody waits.
+    /// What a connection has left of retained messages. Its later requests wait in [`Retains`].
     RetainedLeft,
     /// New rights of a will: the answer to AUTH waits.
     RenewWill,
@@ -149,8 +149,11 @@ impl Retains {
         self.0.remove(&conn).map(|retaining| retaining.held).unwrap_or_default()
     }
 
-    pub(super) fn forget(&mut self, conn: ConnId) {
-        self.0.remove(&conn);
+    /// Forgets a connection that has ended. Returns its held subscription changes, which its session must still get.
+    pub(super) fn forget(&mut self, conn: ConnId) -> Vec<ToHub> {
+        let mut held = self.0.remove(&conn).map(|retaining| retaining.held).unwrap_or_default();
+        held.retain(|message| !matches!(message, ToHub::Retained { .. }));
+        held
     }
 }
 
@@ -500,5 +503,20 @@ mod tests {
         retains.begin(conn(1));
         retains.forget(conn(1));
         assert!(retains.end(conn(1)).is_empty());
+    }
+
+    #[test]
+    fn a_held_unsubscribe_outlives_its_connection() {
+        let mut retains = Retains::default();
+        retains.begin(conn(1));
+        let unsubscribe = ToHub::Unsubscribe {
+            conn: conn(1),
+            request: RequestNo(1),
+            app: cluster_proto::AppId::DEFAULT,
+            terminal: TerminalId::new("tv-1").expect("a valid id"),
+            filters: vec!["news/#".to_owned()],
+        };
+        assert!(retains.hold(conn(1), unsubscribe).is_none());
+        assert!(matches!(retains.forget(conn(1))[..], [ToHub::Unsubscribe { .. }]));
     }
 }
