@@ -96,11 +96,13 @@ impl<T: Transport> Shard<T> {
                     part.head.id(),
                     message.clone(),
                     part.head.expires_at_ms(),
+                    |no| part.targets.contains(no),
                     part.muted.as_deref(),
                 ),
                 None => self.linked.await_payload_for_best_effort(
                     part.head.id(),
                     part.head.expires_at_ms(),
+                    part.targets,
                     part.muted,
                 ),
             }
@@ -116,7 +118,13 @@ impl<T: Transport> Shard<T> {
                 self.with_session(slot, |session, at, out| session.handle_push(at, queued, out));
             }
             if let Some(message) = shown {
-                self.show_best_effort(head.id(), message, head.expires_at_ms(), None);
+                self.show_best_effort(
+                    head.id(),
+                    message,
+                    head.expires_at_ms(),
+                    |no| target == Some(no),
+                    None,
+                );
             }
         }
     }
@@ -229,7 +237,8 @@ impl<T: Transport> Shard<T> {
             }
         }
         if let (Some(expires_at_ms), Some(message)) = (waiting.best_effort, message) {
-            self.show_best_effort(push, message, expires_at_ms, waiting.muted.as_deref());
+            let is_target = |no: TerminalNo| waiting.targets.contains(no);
+            self.show_best_effort(push, message, expires_at_ms, is_target, waiting.muted.as_deref());
         }
     }
 }

@@ -28,6 +28,8 @@ pub(super) struct Waiting {
     pub(super) connections: Vec<(u32, u64)>,
     /// Set if best-effort subscribers get the push too, until this time.
     pub(super) best_effort: Option<EdgeMs>,
+    /// The terminals that get the push with status instead.
+    pub(super) targets: TerminalSet,
     /// The best-effort subscribers that are in their quiet hours.
     pub(super) muted: Option<Arc<TerminalSet>>,
 }
@@ -67,10 +69,12 @@ impl Linked {
         &mut self,
         push: PushId,
         expires_at_ms: EdgeMs,
+        targets: TerminalSet,
         muted: Option<Arc<TerminalSet>>,
     ) {
         let waiting = self.waiting.entry(push).or_default();
         waiting.best_effort = Some(expires_at_ms);
+        waiting.targets = targets;
         waiting.muted = muted;
     }
 

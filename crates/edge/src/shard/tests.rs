@@ -271,6 +271,37 @@ async fn a_push_whose_payload_follows_is_not_shown_to_a_muted_subscriber() {
 }
 
 #[tokio::test]
+async fn a_target_whose_only_subscription_is_best_effort_gets_a_push_once() {
+    let message = Outgoing::new(Message { kind: PushKind::Topic, ..message("t", b"news") });
+    for payload_follows in [false, true] {
+        let mut shard = shard(Limits::default());
+        let (mut client, slot) = join(&mut shard).await;
+        client.write_all(b"\x82\x06\x00\x01\x00\x01t\x00").expect("SUBSCRIBE");
+        settle().await;
+        serve(&mut shard, slot);
+        let link = LinkNo(1);
+        shard.shared.link.set_lease(EdgeMs::NEVER);
+        shard.handle(ToShard::LinkLive(link));
+        let page = ShardDelivery::Owed { no: NO, epoch: EPOCH, pushes: Vec::new(), live: true };
+        shard.handle(ToShard::Deliver(link, page));
+        let part = PushPart {
+            head: PushHead::new(PushId(1), EdgeMs::NEVER),
+            targets: TerminalSet::from_iter([NO]),
+            marked: TerminalSet::default(),
+            best_effort: true,
+            muted: None,
+            message: (!payload_follows).then(|| message.clone()),
+        };
+        shard.handle(ToShard::Deliver(link, ShardDelivery::Push(part)));
+        if payload_follows {
+            shard.handle(ToShard::Payload(PushId(1), Some(message.clone())));
+        }
+        shard.finish();
+        assert_eq!(shard.stats.publishes_sent, 1, "payload follows: {payload_follows}");
+    }
+}
+
+#[tokio::test]
 async fn a_qos_0_message_does_not_overtake_a_push_that_was_discarded_for_lack_of_a_lease() {
     let head = PushHead::new(PushId(1), EdgeMs::NEVER);
     let first = Some(Outgoing::new(message("t", b"1")));

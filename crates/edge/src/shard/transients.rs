@@ -12,11 +12,13 @@ use crate::{
 
 impl<T: Transport> Shard<T> {
     /// Shows a push to those who are not in its audience, because this edge alone keeps their subscription.
+    /// A target gets it with status, even if the subscription that put it into the audience has ended since.
     pub(super) fn show_best_effort(
         &mut self,
         push: PushId,
         message: Outgoing,
         expires_at_ms: EdgeMs,
+        is_target: impl Fn(TerminalNo) -> bool,
         muted: Option<&TerminalSet>,
     ) {
         let expires_at_ms = Some(expires_at_ms);
@@ -24,18 +26,17 @@ impl<T: Transport> Shard<T> {
         let shown = Transient::from_elsewhere(Untracked { message, expires_at_ms, order });
         let slots = self.subscriptions.matching(shown.place(), Matching::BestEffort);
         for &slot in &slots {
-            if muted.is_some_and(|muted| self.is_among(slot, muted)) {
+            let no = self.connections.get(slot as usize).and_then(|connection| connection.session.no());
+            if no.is_some_and(&is_target) {
+                continue;
+            }
+            if muted.zip(no).is_some_and(|(muted, no)| muted.contains(no)) {
                 self.counters.dropped_quiet.increment(1);
             } else {
                 self.show(slot, std::slice::from_ref(&shown), Matching::BestEffort);
             }
         }
         self.subscriptions.reuse(slots);
-    }
-
-    fn is_among(&self, slot: u32, terminals: &TerminalSet) -> bool {
-        let no = self.connections.get(slot as usize).and_then(|connection| connection.session.no());
-        no.is_some_and(|no| terminals.contains(no))
     }
 
     /// Takes a message for every matching subscriber of this shard; needs neither leader nor lease. It waits for others
