@@ -32,6 +32,7 @@ use super::{
     declined, denial,
     dispatch::Dispatch,
     event::{Answer, LinkId},
+    in_flight::InFlightPushes,
     lanes::Lanes,
     listing::Listing,
     output::{Output, Waiting},
@@ -419,6 +420,10 @@ impl Binder<'_> {
             self.roster.note_departure(terminal, *old);
         }
         self.roster.reconnects.connected(job.asked.edge, app, terminal);
+        if let Some(no) = numbered.filter(|_| old.is_none() && !job.has_timed_out) {
+            let mut flight = InFlightPushes::new(self.roster, self.handed, self.shares);
+            declined::forget_handed(self.cx, &mut flight, (app, no), &opened.outbound);
+        }
         let epoch = self.queue.next_epoch(self.cx.term.number);
         // A temporary number counts only with a session: without one, it may be assigned to another client.
         let no = numbered.filter(|no| opened.session.is_some() || no.is_registered());

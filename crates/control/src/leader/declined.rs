@@ -8,12 +8,19 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_proto::{
     AppId, DropReason, Level, NodeId, Outcome, PushId, TerminalNo, TerminalSet,
-    link::{Deliver, Outbound, OutboundStage, Receipt},
+    limits::OWED_PER_PULL_MAX,
+    link::{After, Deliver, Outbound, OutboundStage, Receipt},
 };
 use fabric_core::link::Handed;
 use tables::{OwedRow, Tables};
 
-use super::{context::Context, drops, in_flight::written_without_record, roster::Roster, withheld::Withheld};
+use super::{
+    context::Context,
+    drops,
+    in_flight::{InFlightPushes, written_without_record},
+    roster::Roster,
+    withheld::Withheld,
+};
 
 /// The work of one step of a search. Passing a push in flight costs 1, and 1 more for each this many of its terminals.
 const STEP_WORK: u64 = 4_096;
@@ -81,6 +88,36 @@ pub(super) fn filter_resumed(tables: &Tables, app: AppId, no: TerminalNo, outbou
         let may_stop = it.target == no && !it.push.is_retained() && !exchanges.contains(&it.push);
         !may_stop || !tables.whole_push(it.push).is_some_and(|(_, whole)| tables.is_declined(app, whole, no))
     });
+}
+
+/// Forgets that a terminal's earlier connections were handed the declined pushes of its first page, because the tables
+/// record which of them were written. Must be called before the terminal is bound: a pull cannot tell connections apart.
+pub(super) fn forget_handed(
+    cx: &Context,
+    flight: &mut InFlightPushes<'_>,
+    (app, no): (AppId, TerminalNo),
+    resumed: &[Outbound],
+) {
+    let tables = &cx.tables;
+    if flight.handed.is_empty()
+        || flight.roster.is_bound(no)
+        || !flight.is_known()
+        || !tables.may_decline(app, no)
+    {
+        return;
+    }
+    let upto = tables.applied().last_push;
+    let rows = tables.owed_page(no, After::default(), upto, cx.now.wall_ms, OWED_PER_PULL_MAX, 1);
+    for row in rows.into_iter().flatten() {
+        let push = row.head.id();
+        if flight.handed.holds(push, no)
+            && tables.records_writes_of(push)
+            && resumed.iter().all(|it| it.push != push)
+            && tables.is_declined(app, row.of, no)
+        {
+            flight.handed.settle(push, &TerminalSet::one(no));
+        }
+    }
 }
 
 impl Declined {
