@@ -35,12 +35,16 @@ fn the_log_that_the_next_release_keeps_has_every_command() {
     assert_has_every_command(&random());
 }
 
+/// Draws at least 450 entries. Some commands need a rare state, so it continues until the log has every command.
 fn random() -> Vec<Entry> {
     let directory = tempfile::tempdir().expect("temp");
     let (tables, mut machine) = open(directory.path(), 1 << 20);
     let mut generator = Generator::new(8_449_918, tables);
     let mut log = Vec::new();
-    for n in 0..450 {
+    for n in 0..2_000 {
+        if n >= 450 && n % 50 == 0 && missing_commands(&log).is_empty() {
+            break;
+        }
         let entry = if n == 0 { generator.world() } else { generator.entry_of_every_kind() };
         machine.apply(vec![entry.clone()], None, &mut Vec::new()).expect("apply");
         log.push(entry);
@@ -48,14 +52,19 @@ fn random() -> Vec<Entry> {
     log
 }
 
-/// Checks that the log contains every variant that the layout of `CommandBody` lists.
 fn assert_has_every_command(log: &[Entry]) {
+    let missing = missing_commands(log);
+    assert!(missing.is_empty(), "the generator in tables::world draws none of {missing:?}");
+}
+
+/// Returns the variants that the layout of `CommandBody` lists and the log lacks.
+fn missing_commands(log: &[Entry]) -> Vec<String> {
     let commands = log.iter().filter_map(|(_, batch)| batch.as_ref()).flat_map(|batch| &batch.commands);
     let number = |body| postcard::to_stdvec(body).expect("encode")[0];
     let drawn: BTreeSet<_> = commands.map(|command| number(&command.body)).collect();
     let [(_, layouts), ..] = layouts::texts();
     let body =
         layouts.split("\n\n").find(|layout| layout.starts_with("enum CommandBody\n")).expect("commands");
-    let missing: Vec<_> = (0..).zip(body.lines().skip(1)).filter(|(n, _)| !drawn.contains(n)).collect();
-    assert!(missing.is_empty(), "the generator in tables::world draws none of {missing:?}");
+    let missing = (0..).zip(body.lines().skip(1)).filter(|(n, _)| !drawn.contains(n));
+    missing.map(|(_, variant)| variant.to_owned()).collect()
 }
