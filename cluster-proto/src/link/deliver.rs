@@ -93,6 +93,10 @@ pub enum Deliver {
     Mute(Mute),
     /// Like one [`Self::Assigned`] for each push. Needs [`crate::Level::V0_4`].
     AssignedBundle(Bundle<AssignedPush>),
+    /// Precedes a push that has best-effort subscribers on this edge, and names the terminals of its audience that are
+    /// not among its targets. They must get no best-effort copy, because their status would deny it. Needs
+    /// [`crate::Level::V0_4`].
+    OtherAudience(PushId, TerminalSet),
 }
 
 /// The terminals whose best-effort subscriptions must not receive a push, because they are in their quiet hours.

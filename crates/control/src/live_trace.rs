@@ -86,6 +86,7 @@ impl LeaderTracer<'_> {
             Deliver::Behind(_)
             | Deliver::Rewind(_)
             | Deliver::Mute(_)
+            | Deliver::OtherAudience(..)
             | Deliver::Wave { .. }
             | Deliver::UsersVoided(_)
             | Deliver::Attributes(_)

@@ -192,6 +192,8 @@ pub(crate) struct PushPart {
     pub(crate) best_effort: bool,
     /// See [`cluster_proto::link::Mute`].
     pub(crate) muted: Option<Arc<TerminalSet>>,
+    /// See [`cluster_proto::link::Deliver::OtherAudience`].
+    pub(crate) other_audience: Option<Arc<TerminalSet>>,
     /// `None`: [`ToShard::Payload`] follows.
     pub(crate) message: Option<Outgoing>,
 }

@@ -7,7 +7,10 @@
 mod direct;
 mod mutes;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::{
+    borrow::Cow,
+    collections::{BTreeMap, BTreeSet, VecDeque},
+};
 
 use cluster_proto::{
     AppId, DropReason, LeaderMs, Level, Message, NodeId, Outcome, PushHead, PushId, PushKind, Qos,
@@ -28,6 +31,7 @@ use super::{
     precedence::{Precedence, Slot},
     quiet_gate::QuietGate,
     relay::Relay,
+    roster::Roster,
     withheld::{Offer, Withheld},
 };
 
@@ -387,7 +391,8 @@ impl Dispatcher<'_> {
     }
 
     /// Each edge's part of the audience that takes it now: who is live, and of an urgent push also who is catching up on
-    /// ordinary ones. With an empty part where only best-effort subscribers match; their edges get a `Mute` first.
+    /// ordinary ones. With an empty part where only best-effort subscribers match; their edges are told
+    /// first who must get no copy.
     fn targets_by_edge(&mut self, push: &AcceptedPush) -> BTreeMap<NodeId, TerminalSet> {
         let roster = self.flight.roster;
         let mut parts: BTreeMap<NodeId, TerminalSet> = BTreeMap::new();
@@ -417,8 +422,10 @@ impl Dispatcher<'_> {
             parts.retain(|_, part| !part.is_empty());
         }
         if push.shown {
+            let mut audience = None;
             for node in self.relay.showing(app, topic) {
-                parts.entry(node).or_default();
+                let audience = audience.get_or_insert_with(|| audience_of(self.cx, push));
+                send_other_audience(self.cx, roster, node, push, audience, parts.entry(node).or_default());
                 if obeys_quiet_hours {
                     self.state.mutes.send(self.cx, roster, node, app, push.head.id());
                 }
@@ -437,6 +444,30 @@ impl Dispatcher<'_> {
 
 fn before(push: PushId) -> PushId {
     PushId(push.0.saturating_sub(1))
+}
+
+/// Returns everyone who gets a push with status: in this wave or in another.
+fn audience_of<'p>(cx: &Context, push: &'p AcceptedPush) -> Cow<'p, TerminalSet> {
+    match push.of == push.head.id() {
+        true => Cow::Borrowed(&push.pending),
+        false => Cow::Owned(cx.tables.audience(push.of).unwrap_or_default()),
+    }
+}
+
+fn send_other_audience(
+    cx: &mut Context,
+    roster: &Roster,
+    node: NodeId,
+    push: &AcceptedPush,
+    audience: &TerminalSet,
+    targets: &TerminalSet,
+) {
+    let Some(edge) = roster.edges.get(node).filter(|edge| edge.speaks(Level::V0_4)) else { return };
+    let (Some(link), Some(at_edge)) = (edge.live_link(), roster.by_edge().get(&node)) else { return };
+    let others = (audience & &at_edge.bound) - targets;
+    if !others.is_empty() {
+        cx.out.deliver(link, Deliver::OtherAudience(push.head.id(), others));
+    }
 }
 
 fn send(

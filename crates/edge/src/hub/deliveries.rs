@@ -40,6 +40,7 @@ impl Deliverer<'_> {
             _ => self.payloads.keep(head.id(), message, stamp.clone()),
         });
         let muted = self.mutes.take(head.id());
+        let other_audience = self.mutes.take_other_audience(head.id());
         let places = message.as_ref().and_then(|message| Places::of(message.message()));
         // A large message follows its push as if it were fetched, so that a session keeps it only in its turn.
         let is_large = message.as_ref().is_some_and(|message| message.message().is_large());
@@ -58,6 +59,7 @@ impl Deliverer<'_> {
                 marked,
                 best_effort,
                 muted: muted.clone(),
+                other_audience: other_audience.clone(),
                 message: message.as_ref().filter(|_| !is_large).cloned(),
             };
             self.send(shard, ShardDelivery::Push(part));

@@ -374,6 +374,7 @@ impl Linked {
             Deliver::Lookup(reply) => self.lookups.handle_reply(cx, &self.bindings, reply),
             Deliver::Rewind(targets) => self.deliverer(cx).rewind(&targets),
             Deliver::Mute(mute) => self.mutes.update(mute),
+            Deliver::OtherAudience(push, terminals) => self.mutes.set_other_audience(push, terminals),
             Deliver::Behind(targets) => self.deliverer(cx).behind(&targets),
             Deliver::Withdraw { push, targets } => self.deliverer(cx).withdraw(push, &targets),
             Deliver::Shared(delivery) => self.deliverer(cx).shared(delivery, None),

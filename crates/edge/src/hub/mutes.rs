@@ -1,4 +1,5 @@
-//! Keeps the terminals that the leader has named in [`Mute`] frames.
+//! Keeps the terminals that must get no best-effort copy of the next push: those in [`Mute`] frames, and those that get
+//! the push with status later.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -9,6 +10,7 @@ use cluster_proto::{AppId, PushId, TerminalSet, link::Mute};
 pub(super) struct Mutes {
     by_app: BTreeMap<AppId, Arc<TerminalSet>>,
     next: Option<(PushId, AppId)>,
+    other_audience: Option<(PushId, TerminalSet)>,
 }
 
 impl Mutes {
@@ -26,6 +28,16 @@ impl Mutes {
     pub(super) fn take(&mut self, push: PushId) -> Option<Arc<TerminalSet>> {
         let (_, app) = self.next.take().filter(|(next, _)| *next == push)?;
         self.by_app.get(&app).cloned()
+    }
+
+    pub(super) fn set_other_audience(&mut self, push: PushId, terminals: TerminalSet) {
+        self.other_audience = Some((push, terminals));
+    }
+
+    /// Returns the terminals of [`cluster_proto::link::Deliver::OtherAudience`] for a push that has just arrived.
+    pub(super) fn take_other_audience(&mut self, push: PushId) -> Option<Arc<TerminalSet>> {
+        let (_, terminals) = self.other_audience.take().filter(|(next, _)| *next == push)?;
+        Some(Arc::new(terminals))
     }
 }
 

@@ -91,6 +91,9 @@ impl<T: Transport> Shard<T> {
         self.deliver_series();
         part.targets.iter().for_each(|no| self.deliver_push_to(no, &part));
         if part.best_effort {
+            if let Some(others) = &part.other_audience {
+                part.targets |= &**others;
+            }
             match &part.message {
                 Some(message) => self.show_best_effort(
                     part.head.id(),

@@ -261,6 +261,7 @@ async fn a_push_whose_payload_follows_is_not_shown_to_a_muted_subscriber() {
             marked: TerminalSet::default(),
             best_effort: true,
             muted,
+            other_audience: None,
             message: None,
         };
         shard.handle(ToShard::Deliver(link, ShardDelivery::Push(part)));
@@ -271,9 +272,9 @@ async fn a_push_whose_payload_follows_is_not_shown_to_a_muted_subscriber() {
 }
 
 #[tokio::test]
-async fn a_target_whose_only_subscription_is_best_effort_gets_a_push_once() {
+async fn a_terminal_in_the_audience_gets_no_best_effort_copy() {
     let message = Outgoing::new(Message { kind: PushKind::Topic, ..message("t", b"news") });
-    for payload_follows in [false, true] {
+    for (payload_follows, is_target) in [(false, true), (true, true), (false, false), (true, false)] {
         let mut shard = shard(Limits::default());
         let (mut client, slot) = join(&mut shard).await;
         client.write_all(b"\x82\x06\x00\x01\x00\x01t\x00").expect("SUBSCRIBE");
@@ -286,10 +287,11 @@ async fn a_target_whose_only_subscription_is_best_effort_gets_a_push_once() {
         shard.handle(ToShard::Deliver(link, page));
         let part = PushPart {
             head: PushHead::new(PushId(1), EdgeMs::NEVER),
-            targets: TerminalSet::from_iter([NO]),
+            targets: is_target.then_some(NO).into_iter().collect(),
             marked: TerminalSet::default(),
             best_effort: true,
             muted: None,
+            other_audience: (!is_target).then(|| Arc::new(TerminalSet::one(NO))),
             message: (!payload_follows).then(|| message.clone()),
         };
         shard.handle(ToShard::Deliver(link, ShardDelivery::Push(part)));
@@ -297,7 +299,7 @@ async fn a_target_whose_only_subscription_is_best_effort_gets_a_push_once() {
             shard.handle(ToShard::Payload(PushId(1), Some(message.clone())));
         }
         shard.finish();
-        assert_eq!(shard.stats.publishes_sent, 1, "payload follows: {payload_follows}");
+        assert_eq!(shard.stats.publishes_sent, u64::from(is_target), "payload follows: {payload_follows}");
     }
 }
 
@@ -308,7 +310,15 @@ async fn a_qos_0_message_does_not_overtake_a_push_that_was_discarded_for_lack_of
     let second = Message { kind: PushKind::Topic, qos: Qos::AtMostOnce, ..message("t", b"2") };
     let part = |targets: TerminalSet| {
         let (marked, message) = (TerminalSet::default(), first.clone());
-        ShardDelivery::Push(PushPart { head, targets, marked, best_effort: false, muted: None, message })
+        ShardDelivery::Push(PushPart {
+            head,
+            targets,
+            marked,
+            best_effort: false,
+            muted: None,
+            other_audience: None,
+            message,
+        })
     };
     let own = || TerminalSet::from_iter([NO]);
     for discarded in [
