@@ -58,6 +58,8 @@ pub enum SessionRequestBody {
     Inbox(Box<InboxRequest>),
     /// Requests metadata or recalls. The response is [`super::Deliver::Lookup`]. Needs [`crate::Level::V0_3`].
     Lookup(Lookup),
+    /// Asks for [`SessionReplyBody::FiltersConfirmed`]. It is not resent on a new link. Needs [`crate::Level::V0_4`].
+    ConfirmFilters,
 }
 
 impl SessionRequestBody {
@@ -343,6 +345,8 @@ pub enum SessionReplyBody {
     /// A connection without a number was registered. This answers no request, and travels here so that it follows the
     /// connection's `Bound`. Needs [`crate::Level::V0_4`].
     Registered(Box<Registered>),
+    /// The leader has applied every [`SessionRequestBody::Filters`] that preceded the request.
+    FiltersConfirmed,
 }
 
 /// The number of a terminal that was registered while it was connected.

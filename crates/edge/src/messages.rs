@@ -52,6 +52,8 @@ pub(crate) enum ToShard {
     Changed(ConnId, RequestNo, Result<Changed, RefuseReason>),
     /// The connection's terminal was registered with this number.
     Registered(ConnId, TerminalNo),
+    /// The answer to [`ToHub::ConfirmFilters`].
+    FiltersConfirmed(ConnId, RequestNo),
     /// The answer to [`ToHub::RenewWill`].
     WillRenewed(ConnId),
     /// The answer to [`ToHub::Publish`], [`ToHub::AppReceipts`] and [`ToHub::PubRel`].
@@ -315,6 +317,8 @@ pub(crate) enum ToHub {
     FilterAdded(AppId, Box<str>, FilterUse),
     /// Last subscriber of this shard.
     FilterRemoved(AppId, Box<str>, FilterUse),
+    /// Answered when the leader has the filters that were added before, or when there is no leader.
+    ConfirmFilters(ConnId, RequestNo),
     /// The answer to [`ToShard::Report`].
     Report(LinkNo, Box<ShardReport>),
     /// Tracked deliveries were dropped because the lease had run out before the shard came to them.

@@ -1,6 +1,8 @@
 //! Routes the frames that edges send.
 
-use cluster_proto::link::{EdgeControl, Publish, RefuseReason, SessionRequest, SessionRequestBody};
+use cluster_proto::link::{
+    EdgeControl, Publish, RefuseReason, SessionReply, SessionReplyBody, SessionRequest, SessionRequestBody,
+};
 use tokio::sync::oneshot;
 
 use super::{
@@ -95,6 +97,11 @@ impl Leader {
                 if let Some((node, _)) = roster.edges.on(link) {
                     self.relay.update(cx, &roster.edges, node, delta);
                 }
+            }
+            // Among the deliveries, so that no page of retained messages overtakes the SUBACK.
+            SessionRequestBody::ConfirmFilters => {
+                let reply = SessionReply { request, body: SessionReplyBody::FiltersConfirmed };
+                self.dispatch.reply_after(cx, &roster.edges, self.dispatch.last(), link, reply);
             }
             SessionRequestBody::Login(ask) => {
                 admission::ask(cx, roster, link, request, *ask, |cx, terminals| {

@@ -51,6 +51,7 @@ fn is_write(body: &SessionRequestBody) -> bool {
         | SessionRequestBody::Pulls(_)
         | SessionRequestBody::Retained(_)
         | SessionRequestBody::Filters(_)
+        | SessionRequestBody::ConfirmFilters
         | SessionRequestBody::Lookup(_)
         | SessionRequestBody::Inbox(_) => false,
     }

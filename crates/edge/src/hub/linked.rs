@@ -20,6 +20,7 @@ use super::{
     bindings::Bindings,
     binds::{Binder, Binds},
     changes::{Changer, Changes, PendingChange},
+    confirmations::Confirmations,
     context::Context,
     credits::Credits,
     deliveries::Deliverer,
@@ -69,6 +70,7 @@ pub(super) struct Linked {
     recording: VecDeque<(u64, ConnId, RequestNo)>,
     // Reset when the link is lost.
     resume: Option<Resume>,
+    confirmations: Confirmations,
     pulls: Pulls,
     credits: Credits,
     retained: RetainedAsks,
@@ -98,6 +100,7 @@ impl Linked {
             transients: Transients::default(),
             recording: VecDeque::new(),
             resume: None,
+            confirmations: Confirmations::default(),
             pulls: Pulls::default(),
             credits: Credits::default(),
             retained: RetainedAsks::default(),
@@ -108,7 +111,7 @@ impl Linked {
     }
 
     /// Returns how many items of each kind wait for the leader.
-    pub(super) fn waiting(&self) -> [(&'static str, usize); 12] {
+    pub(super) fn waiting(&self) -> [(&'static str, usize); 13] {
         let (publishes, receipts, requests) = self.link.machine.waiting();
         [
             ("publish lane", publishes),
@@ -118,6 +121,7 @@ impl Linked {
             ("unbinds", self.ends.len()),
             ("events", self.events.len()),
             ("subscription changes", self.changes.len()),
+            ("filter confirmations", self.confirmations.len()),
             ("publishes", self.publishes.len()),
             ("QoS 2 steps and drops", self.recording.len()),
             ("retained pages", self.retained.len()),
@@ -167,6 +171,7 @@ impl Linked {
         self.link.shared.set_forward_transient(false);
         self.resume = None;
         self.lookups.link_lost();
+        self.confirmations.link_lost(cx);
         self.pulls = Pulls::default();
         self.credits = Credits::default();
         self.retained = RetainedAsks::default();
@@ -189,6 +194,7 @@ impl Linked {
         self.transients = Transients::default();
         self.recording.clear();
         self.payloads.abandon_fetches();
+        self.confirmations = Confirmations::default();
         self.pulls = Pulls::default();
         self.credits = Credits::default();
         self.retained = RetainedAsks::default();
@@ -206,6 +212,7 @@ impl Linked {
     /// Sends what has accumulated during a turn.
     pub(super) fn flush(&mut self, cx: &mut Context) {
         self.filters.send_changes(&mut self.link);
+        self.confirmations.send(cx, &mut self.link);
         self.pulls.send(&mut self.link);
         self.credits.send(&mut self.link);
         self.publishes.tell_shards(cx);
@@ -302,6 +309,7 @@ impl Linked {
             ToHub::CheckShown(list) => self.lookups.check_shown(cx, *list),
             ToHub::FilterAdded(app, filter, used_for) => self.filters.add(app, filter, used_for),
             ToHub::FilterRemoved(app, filter, used_for) => self.filters.remove(app, filter, used_for),
+            ToHub::ConfirmFilters(conn, request) => self.confirmations.add(conn, request),
             ToHub::Report(no, report) if no == self.link.no() => self.reported(*report),
             ToHub::LeaseMissed(no) if no == self.link.no() => self.link.machine.restart(cx.now_ms),
             // These concern an earlier link, or the hub itself.
@@ -473,6 +481,9 @@ impl Linked {
     pub(super) fn session_answered(&mut self, cx: &mut Context, request: u64, answer: SessionAnswer) {
         if let SessionAnswer::Reply(SessionReplyBody::Registered(registered)) = &answer {
             return self.binder(cx).registered(registered);
+        }
+        if let SessionAnswer::Reply(SessionReplyBody::FiltersConfirmed) = answer {
+            return self.confirmations.answered(cx, request);
         }
         if let Some(bind) = self.binds.take(request) {
             return self.binder(cx).answered(bind, answer);

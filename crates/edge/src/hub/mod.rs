@@ -17,6 +17,7 @@ mod binds;
 mod cache;
 mod chains;
 mod changes;
+mod confirmations;
 mod context;
 mod credits;
 mod delays;

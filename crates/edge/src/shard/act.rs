@@ -112,6 +112,9 @@ impl<T: Transport> Shard<T> {
             Action::Unsubscribed { filter, best_effort } => {
                 self.unsubscribed(slot, &filter, Stage::granted(best_effort))
             }
+            Action::ConfirmFilters(request) => {
+                self.ask(slot, |conn, _, _| ToHub::ConfirmFilters(conn, request))
+            }
             Action::Subscribing(filter) => self.subscribed(slot, &filter, Stage::Pending),
             Action::SubscribingEnded(filter) => self.unsubscribed(slot, &filter, Stage::Pending),
             Action::Receipt { push, outcome, share } => self.receipt(slot, push, outcome, share),

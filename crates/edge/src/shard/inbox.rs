@@ -62,6 +62,7 @@ impl<T: Transport> Shard<T> {
             ToShard::Relayed(conn, request, order) => self.relayed(conn, request, order),
             ToShard::Bound(conn, result) => self.bound(conn, result),
             ToShard::Changed(conn, request, result) => self.changed(conn, request, result),
+            ToShard::FiltersConfirmed(conn, request) => self.filters_confirmed(conn, request),
             ToShard::Registered(conn, no) => self.registered(conn, no),
             ToShard::Published(conn, request, result) => self.published_all(&[((conn, request), result)]),
             ToShard::PublishedAll(all) => self.published_all(&all),
@@ -162,6 +163,15 @@ impl<T: Transport> Shard<T> {
         }
         self.with_session(conn.slot, |session, at, out| session.handle_changed(at, request, result, out));
         self.read_on(conn.slot);
+    }
+
+    fn filters_confirmed(&mut self, conn: ConnId, request: RequestNo) {
+        if self.connection(conn.slot, conn.serial).is_some() {
+            self.with_session(conn.slot, |session, at, out| {
+                session.handle_filters_confirmed(at, request, out)
+            });
+            self.read_on(conn.slot);
+        }
     }
 
     fn registered(&mut self, conn: ConnId, no: TerminalNo) {

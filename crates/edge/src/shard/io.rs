@@ -167,7 +167,7 @@ impl<T: Transport> Shard<T> {
                     self.meter(slot, before - buffer.len());
                     self.end_arrival(slot, before - buffer.len());
                 } else if let Packet::Subscribe(_) = &packet {
-                    self.limit_subscriptions(slot);
+                    self.prepare_subscribe(slot);
                 }
                 if is_answered {
                     // The answer comes behind what was published before.
@@ -209,13 +209,15 @@ impl<T: Transport> Shard<T> {
         self.stats.packets_received += count as u64;
     }
 
-    /// The quota of its app may have changed since it connected.
-    fn limit_subscriptions(&mut self, slot: u32) {
+    /// The quota of the app and the state of the link may have changed since the connection's last SUBSCRIBE.
+    fn prepare_subscribe(&mut self, slot: u32) {
         if let Some(connection) = self.connections.get_mut(slot as usize)
             && let Some(app) = connection.session.grant().map(|grant| grant.app)
         {
             let default = self.shared.session_config.subscriptions_max;
-            connection.session.limit_subscriptions(self.linked.shared.subscriptions_max(app, default));
+            let link = &self.linked.shared;
+            connection.session.limit_subscriptions(link.subscriptions_max(app, default));
+            connection.session.set_confirms_filters(link.has_level_9() && link.has_lease(self.now_ms));
         }
     }
 

@@ -82,8 +82,10 @@ impl Requests {
     /// Numbers a request that is sent once, and at once.
     pub fn pass(&mut self, body: SessionRequestBody) -> SessionRequest {
         let request = self.number();
-        if let SessionRequestBody::Retained(_) | SessionRequestBody::Login(_) | SessionRequestBody::Inbox(_) =
-            body
+        if let SessionRequestBody::Retained(_)
+        | SessionRequestBody::Login(_)
+        | SessionRequestBody::Inbox(_)
+        | SessionRequestBody::ConfirmFilters = body
         {
             self.heard.insert(request);
         }
@@ -229,6 +231,7 @@ pub(super) fn is_kept(body: &SessionRequestBody) -> bool {
             | SessionRequestBody::Inbox(_)
             | SessionRequestBody::Lookup(_)
             | SessionRequestBody::Filters(_)
+            | SessionRequestBody::ConfirmFilters
     )
 }
 

@@ -166,6 +166,8 @@ pub enum Action<M> {
         /// As in `Subscribed`.
         best_effort: bool,
     },
+    /// Wait until the leader has the filters announced so far, or is lost; then call `handle_filters_confirmed`.
+    ConfirmFilters(RequestNo),
     /// What became of a push; goes to the outbox.
     Receipt {
         /// The push.

@@ -47,6 +47,28 @@ fn a_qos_0_subscription_of_a_session_that_ends_with_its_connection_costs_no_comm
     }
 }
 
+#[test]
+fn a_best_effort_suback_and_the_packets_behind_it_wait_until_the_leader_has_the_filter() {
+    for next in [Packet::Publish(Box::new(publish(QOS1, 2, "a"))), unsubscribe(2, &["a"])] {
+        let mut terminal = Terminal::live_with(connect(V311), bound_clean());
+        terminal.session.set_confirms_filters(true);
+        let out = terminal.send(subscribe(1, &[("a", QOS0)]));
+        let [Action::Subscribed { .. }, Action::ConfirmFilters(request), Action::Retained { .. }] = out[..]
+        else {
+            panic!("{out:?}")
+        };
+        assert_eq!(terminal.send(next), []);
+        let out = terminal.answer(|session, at, out| session.handle_filters_confirmed(at, request, out));
+        assert!(
+            matches!(
+                out[..],
+                [Action::Send(Packet::SubAck(_)), Action::Accept(_) | Action::Unsubscribed { .. }, ..]
+            ),
+            "{out:?}"
+        );
+    }
+}
+
 // [MQTT-3.8.4-3]: no message is lost where one replaces another.
 #[test]
 fn a_subscription_that_is_replaced_is_there_at_any_time() {

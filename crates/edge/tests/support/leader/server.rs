@@ -134,6 +134,7 @@ impl Server {
             SessionRequestBody::Login(_) => panic!("this leader has told no logins"),
             SessionRequestBody::Lookup(_) => panic!("no client of this leader asks for metadata"),
             SessionRequestBody::Inbox(_) => panic!("this leader has no inboxes"),
+            SessionRequestBody::ConfirmFilters => SessionReplyBody::FiltersConfirmed,
             SessionRequestBody::Filters(delta) => {
                 self.log().filters.push(delta);
                 return Some(());

@@ -63,6 +63,8 @@ pub(super) struct Live<M> {
     pub(super) has_resumed_retained: bool,
     /// No retained messages can be fetched, so live ones do not wait for them.
     pub(super) is_link_lost: bool,
+    /// The SUBACK of a best-effort subscription waits for [`Action::ConfirmFilters`].
+    pub(super) confirms_filters: bool,
     pub(super) aliases: Option<Box<Aliases>>,
     /// How many topic aliases we may give.
     pub(super) alias_maximum: u16,
@@ -135,6 +137,7 @@ impl<M: MessageHandle> Live<M> {
             asks: None,
             has_resumed_retained: false,
             is_link_lost: false,
+            confirms_filters: false,
             aliases: None,
             alias_maximum: 0,
             extras: Extras::None,

@@ -424,6 +424,21 @@ impl<M: MessageHandle> Session<M> {
         result: Result<Changed, RefuseReason>,
         out: &mut Vec<Action<M>>,
     ) {
+        self.handle_request_result(at, request, result.map(Some), out);
+    }
+
+    /// The answer to [`Action::ConfirmFilters`].
+    pub fn handle_filters_confirmed(&mut self, at: Moment, request: RequestNo, out: &mut Vec<Action<M>>) {
+        self.handle_request_result(at, request, Ok(None), out);
+    }
+
+    fn handle_request_result(
+        &mut self,
+        at: Moment,
+        request: RequestNo,
+        result: pending::RequestResult,
+        out: &mut Vec<Action<M>>,
+    ) {
         let Stage::Live(live) = &mut self.stage else { return };
         let result = live.handle_changed(&self.cx, at, request, result, out);
         let result = result.and_then(|()| live.go_on(&self.cx, at, out));

@@ -103,11 +103,16 @@ impl<M: MessageHandle> Live<M> {
         out: &mut Vec<Action<M>>,
     ) -> Result<(), CloseCause> {
         let follows = self.follows(unsubscribe.filters.iter().map(String::as_str)).any(|follows| follows);
-        if !follows || self.hurries || self.is_in_use(cx, unsubscribe.packet_id) {
+        let waits = follows || self.awaits_confirmation();
+        if !waits || self.hurries || self.is_in_use(cx, unsubscribe.packet_id) {
             return self.handle_unsubscribe(cx, unsubscribe, out);
         }
         self.put_off = Some(Box::new(PutOff::Unsubscribe(unsubscribe)));
         Ok(())
+    }
+
+    fn awaits_confirmation(&self) -> bool {
+        self.pending.iter().any(Pending::awaits_confirmation)
     }
 
     /// Of each filter, whether it may match a publish that is not answered.
@@ -127,7 +132,7 @@ impl<M: MessageHandle> Live<M> {
             _ if self.hurries => true,
             PutOff::Publish(publish) => !self.puts_off(publish),
             PutOff::Subscribe(..) => self.inbound.waiting() == 0 && self.pending.is_empty(),
-            PutOff::Unsubscribe(_) => self.inbound.waiting() == 0,
+            PutOff::Unsubscribe(_) => self.inbound.waiting() == 0 && !self.awaits_confirmation(),
         });
         match self.put_off.take_if(|_| is_due).map(|due| *due) {
             Some(PutOff::Publish(publish)) => self.handle_publish(cx, at, publish, out),

@@ -15,6 +15,9 @@ use crate::mqtt::{
 /// SUBSCRIBE and UNSUBSCRIBE packets that wait for the leader; then no more is read from the connection (I10).
 pub(super) const REQUESTS_MAX: usize = 16;
 
+/// The leader's response: `Ok(None)` if it had nothing to commit.
+pub(super) type RequestResult = Result<Option<Changed>, RefuseReason>;
+
 /// A packet that is answered when the leader has.
 #[derive(Debug)]
 pub(super) struct Pending {
@@ -22,7 +25,7 @@ pub(super) struct Pending {
     pub(super) answer: Codes,
     pub(super) change: Change,
     /// The leader's response, while that of an earlier packet is missing.
-    pub(super) result: Option<Result<Changed, RefuseReason>>,
+    pub(super) result: Option<RequestResult>,
     /// The link was lost meanwhile, so the change may have taken effect earlier than the response says.
     pub(super) is_repeated: bool,
     /// The forbidden subscriptions that this SUBSCRIBE replaces. If it is refused, the leader has to remove them.
@@ -57,6 +60,11 @@ impl Pending {
             Change::Subscribe(adding) => Some(adding),
             Change::Unsubscribe(_) => None,
         }
+    }
+
+    /// Returns whether this SUBSCRIBE has nothing to commit, and waits only for the confirmation of its filters.
+    pub(super) fn awaits_confirmation(&self) -> bool {
+        self.adding().is_some_and(|adding| adding.held.is_empty())
     }
 
     pub(super) fn adds(&self, filter: &str) -> bool {
@@ -97,6 +105,6 @@ pub(super) enum PutOff {
     /// For everything before it. With each filter, whether it matches one of those publishes: only the log can tell then what came
     /// before the subscription, so it is replicated.
     Subscribe(Subscribe, Vec<bool>),
-    /// For the publishes before it.
+    /// For the publishes before it, and for the SUBACKs of best-effort subscriptions.
     Unsubscribe(Unsubscribe),
 }

@@ -1,19 +1,20 @@
 //! Handles SUBSCRIBE and UNSUBSCRIBE.
 //!
 //! A subscription that can put the session into a push's audience is replicated before SUBACK. A QoS 0 subscription of
-//! a non-persistent session is best effort: it exists only on this edge, and takes effect at once.
+//! a non-persistent session is best effort: it exists only on this edge. Its SUBACK waits until the leader has the
+//! filter, because the leader sends an edge only the messages that match one.
 
 use std::collections::BTreeSet;
 
 use cluster_proto::{
     Qos,
     limits::SUBSCRIPTIONS_PER_PART_MAX,
-    link::{RefuseReason, SubscriptionOptions, WillFate},
+    link::{SubscriptionOptions, WillFate},
 };
 
 use super::{
-    Changed, Context, Live, bridge,
-    pending::{Adding, Change, Pending, REQUESTS_MAX},
+    Changed, Context, Live, Session, bridge,
+    pending::{Adding, Change, Pending, REQUESTS_MAX, RequestResult},
     retain::UPTO_NOW,
 };
 use crate::{
@@ -26,6 +27,15 @@ use crate::{
     },
     subscriptions::{Filter, filter},
 };
+
+impl<M: MessageHandle> Session<M> {
+    /// Sets whether there is a leader to answer [`Action::ConfirmFilters`].
+    pub fn set_confirms_filters(&mut self, confirms_filters: bool) {
+        if let Some((_, live)) = self.live_mut() {
+            live.confirms_filters = confirms_filters;
+        }
+    }
+}
 
 impl<M: MessageHandle> Live<M> {
     /// `follows`: see [`super::pending::PutOff::Subscribe`].
@@ -45,12 +55,14 @@ impl<M: MessageHandle> Live<M> {
         }
         let mut codes = Vec::with_capacity(subscribe.filters.len());
         let mut adding = Adding::default();
+        let mut has_best_effort = false;
         for (asked, follows) in subscribe.filters.into_iter().zip(follows) {
             match self.grant(cx, asked, &adding)? {
                 Ok(held) => {
                     codes.push(Reason(held.qos as u8));
                     if held.best_effort && !follows {
                         self.hold(held, UPTO_NOW, out);
+                        has_best_effort = true;
                     } else {
                         let is_new =
                             self.subscriptions.get(&held.filter).is_none() && !self.adds(&held.filter);
@@ -63,7 +75,13 @@ impl<M: MessageHandle> Live<M> {
         }
         let answer = Codes { packet_id: subscribe.packet_id, codes };
         if adding.held.is_empty() {
-            out.push(Action::Send(Packet::SubAck(answer)));
+            if has_best_effort && self.confirms_filters {
+                let request = self.requests.next();
+                self.pending.to_mut().push_back(Pending::new(request, answer, Change::Subscribe(adding)));
+                out.push(Action::ConfirmFilters(request));
+            } else {
+                out.push(Action::Send(Packet::SubAck(answer)));
+            }
             self.flush(cx, at, out);
             return Ok(());
         }
@@ -205,7 +223,7 @@ impl<M: MessageHandle> Live<M> {
         cx: &Context,
         at: Moment,
         request: RequestNo,
-        result: Result<Changed, RefuseReason>,
+        result: RequestResult,
         out: &mut Vec<Action<M>>,
     ) -> Result<(), CloseCause> {
         if let Some(pending) = self.pending.iter_mut().find(|pending| pending.request == request) {
@@ -221,16 +239,17 @@ impl<M: MessageHandle> Live<M> {
         &mut self,
         cx: &Context,
         at: Moment,
-        result: Result<Changed, RefuseReason>,
+        result: RequestResult,
         out: &mut Vec<Action<M>>,
     ) -> Result<(), CloseCause> {
         if !self.may_read(cx) {
             self.keep_alive.heard(at.ms);
         }
         let Some(mut pending) = self.pending.pop_front() else { return Ok(()) };
-        let after = result.as_ref().ok().map(|changed| changed.after);
+        let after = result.ok().flatten().map(|changed| changed.after);
         match result {
-            Ok(changed) => {
+            Ok(None) => {}
+            Ok(Some(changed)) => {
                 let undecided = pending.adding().map(|_| self.places_to_decide(changed.after));
                 self.apply(&pending.change, changed.index, out);
                 self.adopt(changed);
