@@ -303,10 +303,7 @@ impl Oracle {
         if publish.topic == PEOPLE_TOPIC {
             return self.check(|it| it.received_personal(conn, key, publish, handed));
         }
-        // A best-effort subscription may bring a topic's message beside the status.
-        let is_persistent = self.clients.connections[conn].is_persistent;
-        let has_status = publish.qos > 0 || is_persistent || publish.topic == message::INBOX;
-        if has_status && !publish.retain {
+        if !publish.retain {
             self.unsent.received(conn, key);
         }
         self.check(|it| it.check_retained(conn, key, publish));

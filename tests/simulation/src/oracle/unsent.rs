@@ -45,7 +45,7 @@ struct Connection {
     /// When it was opened.
     term: u64,
     has_edge_ended: bool,
-    /// The messages that it has received with a status.
+    /// The messages that it has received, except as retained messages.
     received: Vec<Key>,
 }
 
