@@ -189,3 +189,28 @@ fn a_best_effort_push_behind_a_lost_hint_of_a_push_being_cancelled_is_shown() {
     w.commit_held();
     assert_eq!(deliveries(&w.take(a)).iter().map(|delivery| delivery.push).collect::<Vec<_>>(), [shown]);
 }
+
+#[test]
+fn a_rescanned_push_names_a_terminal_for_which_it_is_dropped_already() {
+    let mut w = World::new();
+    let nos = w.register(&["tv-1", "tv-2"]);
+    let a = w.link_edge(1);
+    for id in ["tv-1", "tv-2"] {
+        let mut client = w.connect(a, w.lasting(id));
+        w.subscribe(&mut client, "news", Qos::AtLeastOnce);
+        w.unbind(&client, 60);
+    }
+    let added = vec![(APP, "news".to_owned(), FilterUse::BestEffort)];
+    w.event(Event::Control(a, EdgeControl::Filters(FilterDelta { added, removed: Vec::new() })));
+    w.commit_unseen(Command::own(CommandBody::AcceptPush(accept(Audience::Topic, Qos::AtLeastOnce))));
+    let push = w.tables.applied().last_push;
+    w.online(a, "tv-1");
+    assert!(w.state_has(push, State::Dropped(cluster_proto::DropReason::SessionGone), nos[0]));
+
+    w.event(Event::Rescan(push));
+    let named = w.take(a).into_iter().find_map(|sent| match sent {
+        Sent::Deliver(Deliver::OtherAudience(id, terminals)) => Some((id, terminals)),
+        _ => None,
+    });
+    assert_eq!(named, Some((push, TerminalSet::one(nos[0]))));
+}
