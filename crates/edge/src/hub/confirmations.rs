@@ -10,7 +10,7 @@ use crate::messages::{ConnId, ToShard};
 
 type Waiters = Vec<(ConnId, RequestNo)>;
 
-/// Bounded by the SUBSCRIBE packets that each session may have unanswered.
+/// Each session adds at most its unanswered SUBSCRIBE packets. They stay until the response comes or the link is lost.
 #[derive(Debug, Default)]
 pub(super) struct Confirmations {
     unsent: Waiters,

@@ -26,8 +26,9 @@ impl<T: Transport> Shard<T> {
         let shown = Transient::from_elsewhere(Untracked { message, expires_at_ms, order });
         let slots = self.subscriptions.matching(shown.place(), Matching::BestEffort);
         for &slot in &slots {
-            let no = self.connections.get(slot as usize).and_then(|connection| connection.session.no());
-            if no.is_some_and(&is_target) {
+            let Some(session) = self.connections.get(slot as usize).map(|it| &it.session) else { continue };
+            let no = session.no();
+            if no.is_some_and(&is_target) || session.awaits_first_confirmation() {
                 continue;
             }
             if muted.zip(no).is_some_and(|(muted, no)| muted.contains(no)) {

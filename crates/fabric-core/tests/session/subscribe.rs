@@ -69,6 +69,20 @@ fn a_best_effort_suback_and_the_packets_behind_it_wait_until_the_leader_has_the_
     }
 }
 
+#[test]
+fn only_the_first_best_effort_subscription_passes_over_pushes_until_it_is_confirmed() {
+    for filters in [&[("a", QOS0)][..], &[("a", QOS0), ("b", QOS1)]] {
+        let mut terminal = Terminal::live_with(connect(V311), bound_clean());
+        terminal.session.set_confirms_filters(true);
+        let out = terminal.send(subscribe(1, filters));
+        let Action::ConfirmFilters(request) = out[1] else { panic!("{out:?}") };
+        assert!(terminal.session.awaits_first_confirmation());
+        terminal.answer(|session, at, out| session.handle_filters_confirmed(at, request, out));
+        terminal.send(subscribe(2, &[("c", QOS0)]));
+        assert!(!terminal.session.awaits_first_confirmation());
+    }
+}
+
 // [MQTT-3.8.4-3]: no message is lost where one replaces another.
 #[test]
 fn a_subscription_that_is_replaced_is_there_at_any_time() {

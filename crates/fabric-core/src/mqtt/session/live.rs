@@ -65,6 +65,8 @@ pub(super) struct Live<M> {
     pub(super) is_link_lost: bool,
     /// The SUBACK of a best-effort subscription waits for [`Action::ConfirmFilters`].
     pub(super) confirms_filters: bool,
+    /// Whether the first best-effort subscription is confirmed; `None` before there is one.
+    pub(super) is_first_confirmed: Option<bool>,
     pub(super) aliases: Option<Box<Aliases>>,
     /// How many topic aliases we may give.
     pub(super) alias_maximum: u16,
@@ -138,6 +140,7 @@ impl<M: MessageHandle> Live<M> {
             has_resumed_retained: false,
             is_link_lost: false,
             confirms_filters: false,
+            is_first_confirmed: None,
             aliases: None,
             alias_maximum: 0,
             extras: Extras::None,

@@ -429,6 +429,9 @@ impl<M: MessageHandle> Session<M> {
 
     /// The answer to [`Action::ConfirmFilters`].
     pub fn handle_filters_confirmed(&mut self, at: Moment, request: RequestNo, out: &mut Vec<Action<M>>) {
+        if let Stage::Live(live) = &mut self.stage {
+            live.is_first_confirmed = Some(true);
+        }
         self.handle_request_result(at, request, Ok(None), out);
     }
 

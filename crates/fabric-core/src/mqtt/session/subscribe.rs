@@ -35,6 +35,12 @@ impl<M: MessageHandle> Session<M> {
             live.confirms_filters = confirms_filters;
         }
     }
+
+    /// Returns whether the pushes that arrive now may have been dispatched before the leader knew this connection. The
+    /// leader could not say then whether the terminal is in their audience, so it must get no best-effort copy.
+    pub fn awaits_first_confirmation(&self) -> bool {
+        self.live().is_some_and(|live| live.is_first_confirmed == Some(false))
+    }
 }
 
 impl<M: MessageHandle> Live<M> {
@@ -74,11 +80,14 @@ impl<M: MessageHandle> Live<M> {
             }
         }
         let answer = Codes { packet_id: subscribe.packet_id, codes };
+        let confirmation = (has_best_effort && self.confirms_filters).then(|| self.requests.next());
+        if has_best_effort {
+            self.is_first_confirmed.get_or_insert(confirmation.is_none());
+        }
+        out.extend(confirmation.map(Action::ConfirmFilters));
         if adding.held.is_empty() {
-            if has_best_effort && self.confirms_filters {
-                let request = self.requests.next();
+            if let Some(request) = confirmation {
                 self.pending.to_mut().push_back(Pending::new(request, answer, Change::Subscribe(adding)));
-                out.push(Action::ConfirmFilters(request));
             } else {
                 out.push(Action::Send(Packet::SubAck(answer)));
             }
