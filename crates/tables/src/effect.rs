@@ -117,6 +117,8 @@ pub struct AcceptedPush {
     pub message: Arc<Message>,
     /// The terminals that were pending when this value was built.
     pub pending: TerminalSet,
+    /// `pending` is known to be the whole audience: no terminal is in another wave or has a final state already.
+    pub is_whole_audience: bool,
     /// The push is for all subscribers of its topic, so best-effort subscriptions receive it too.
     pub shown: bool,
     /// The marked terminals of the audience: see [`cluster_proto::link::PushDelivery::targets_marked`].
@@ -137,6 +139,7 @@ impl AcceptedPush {
             accepted_at_ms: Some(accepted_at_ms),
             message: Arc::new(message.decode()),
             pending: TerminalSet::one(push.target),
+            is_whole_audience: true,
             shown: push.best_effort,
             marked: push.marked.then_some(push.target).into_iter().collect(),
             collapses: false,
@@ -178,6 +181,7 @@ mod tests {
                 accepted_at_ms: None,
                 message: Arc::new(message.clone()),
                 pending,
+                is_whole_audience: true,
                 shown: true,
                 marked: TerminalSet::new(),
                 collapses: false,

@@ -76,13 +76,6 @@ enum Following {
     Shown(Box<AcceptedPush>),
 }
 
-/// Where the leader has read a push.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Source {
-    Hint,
-    Tables,
-}
-
 impl Dispatch {
     pub(super) fn after(last: PushId) -> Self {
         Self {
@@ -213,7 +206,7 @@ impl Dispatcher<'_> {
         if self.state.is_outdated(push.head.id(), &push.pending) {
             return self.catch_up();
         }
-        self.dispatch(push, Source::Hint);
+        self.dispatch(push);
     }
 
     /// A QoS 0 message was committed.
@@ -248,7 +241,7 @@ impl Dispatcher<'_> {
                     self.cx.out.deliver(link, Deliver::Relayed(order, answer));
                 }
                 Following::Shown(push) => {
-                    for (node, targets) in self.targets_by_edge(&push, Source::Hint) {
+                    for (node, targets) in self.targets_by_edge(&push) {
                         send(
                             self.cx,
                             &self.flight.roster.edges,
@@ -294,16 +287,16 @@ impl Dispatcher<'_> {
     /// The search after their opt-out has only found what was in flight.
     fn dispatch_late(&mut self, push: &AcceptedPush) {
         if self.state.waits || push.message.kind != PushKind::Identity {
-            return self.dispatch(push, Source::Tables);
+            return self.dispatch(push);
         }
         let bound = self.flight.roster.bound_among(&push.pending);
         let terminals = self.cx.tables.declining(push.message.app, push.of, &bound);
         if terminals.is_empty() {
-            return self.dispatch(push, Source::Tables);
+            return self.dispatch(push);
         }
         let mut wanted = push.clone();
         wanted.pending -= &terminals;
-        self.dispatch(&wanted, Source::Tables);
+        self.dispatch(&wanted);
         if !self.state.waits {
             let outcome = Outcome::Dropped(DropReason::OptedOut);
             drops::propose(
@@ -315,7 +308,7 @@ impl Dispatcher<'_> {
     }
 
     /// In order: where it is being decided whether a push is taken back, those behind it wait too.
-    fn dispatch(&mut self, push: &AcceptedPush, source: Source) {
+    fn dispatch(&mut self, push: &AcceptedPush) {
         self.state.awaits_record |= self.flight.roster.connected.holds_back(&self.cx.tables, &push.pending);
         self.state.waits |= self.state.awaits_record || self.withheld.is_from_any(push.of, &push.pending);
         if self.state.waits {
@@ -324,7 +317,7 @@ impl Dispatcher<'_> {
         self.send_upto(before(push.head.id()));
         self.state.last = push.head.id();
         if !self.has_expired(push.head.expires_at_ms()) {
-            self.hand_out(push, source);
+            self.hand_out(push);
         }
         if push.message.qos == Qos::AtMostOnce {
             self.flight.settle_offline(self.cx, self.withheld, push.head.id(), &push.pending);
@@ -343,12 +336,12 @@ impl Dispatcher<'_> {
     }
 
     /// Sends a push to the edges of its terminals and shares, and records it as in flight.
-    fn hand_out(&mut self, push: &AcceptedPush, source: Source) {
+    fn hand_out(&mut self, push: &AcceptedPush) {
         let mut handed = TerminalSet::new();
         let mut kept_by = BTreeSet::new();
         let dispatching = self.cx.timings.begin(self.cx.now.wall_ms, push);
         let timing = Some(dispatching.timing);
-        for (node, targets) in self.targets_by_edge(push, source) {
+        for (node, targets) in self.targets_by_edge(push) {
             match self.flight.roster.edges.get(node) {
                 Some(edge) if edge.is_live() => handed |= &targets,
                 Some(edge) if edge.is_restoring() => *self.state.unsent.entry(node).or_default() |= &targets,
@@ -400,7 +393,7 @@ impl Dispatcher<'_> {
     /// Each edge's part of the audience that takes it now: who is live, and of an urgent push also who is catching up on
     /// ordinary ones. With an empty part where only best-effort subscribers match; their edges are told
     /// first who must get no copy.
-    fn targets_by_edge(&mut self, push: &AcceptedPush, source: Source) -> BTreeMap<NodeId, TerminalSet> {
+    fn targets_by_edge(&mut self, push: &AcceptedPush) -> BTreeMap<NodeId, TerminalSet> {
         let roster = self.flight.roster;
         let mut parts: BTreeMap<NodeId, TerminalSet> = BTreeMap::new();
         if push.pending.len() <= SMALL_AUDIENCE_MAX as u64 {
@@ -431,7 +424,7 @@ impl Dispatcher<'_> {
         if push.shown {
             let mut audience = None;
             for node in self.relay.showing(app, topic) {
-                let audience = audience.get_or_insert_with(|| audience_of(self.cx, push, source));
+                let audience = audience.get_or_insert_with(|| audience_of(self.cx, push));
                 send_other_audience(self.cx, roster, node, push, audience, parts.entry(node).or_default());
                 if obeys_quiet_hours {
                     self.state.mutes.send(self.cx, roster, node, app, push.head.id());
@@ -454,8 +447,8 @@ fn before(push: PushId) -> PushId {
 }
 
 /// Returns everyone who has a status for a push, including those of other waves and those who are no longer pending.
-fn audience_of<'p>(cx: &Context, push: &'p AcceptedPush, source: Source) -> Cow<'p, TerminalSet> {
-    match source == Source::Hint && push.of == push.head.id() {
+fn audience_of<'p>(cx: &Context, push: &'p AcceptedPush) -> Cow<'p, TerminalSet> {
+    match push.is_whole_audience {
         true => Cow::Borrowed(&push.pending),
         false => Cow::Owned(cx.tables.audience(push.of).unwrap_or_default()),
     }

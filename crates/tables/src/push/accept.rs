@@ -67,6 +67,7 @@ pub(crate) struct Content<'a> {
 pub(crate) struct NewPush {
     pub(crate) head: PushHead<LeaderMs>,
     pub(crate) pending: TerminalSet,
+    pub(crate) is_whole_audience: bool,
     pub(crate) shown: bool,
     pub(crate) marked: TerminalSet,
     collapses: bool,
@@ -77,7 +78,9 @@ pub(crate) struct NewPush {
 impl NewPush {
     /// Tells the leader to dispatch the push, unless its waves will be dispatched instead.
     pub(crate) fn hint(self, txn: &mut Txn<'_>, message: Message) {
-        let Self { head, pending, shown, marked, collapses, will_of, has_waves: false } = self else {
+        let Self { head, pending, is_whole_audience, shown, marked, collapses, will_of, has_waves: false } =
+            self
+        else {
             return;
         };
         txn.effects.push(Effect::Accepted(Arc::new(AcceptedPush {
@@ -86,6 +89,7 @@ impl NewPush {
             accepted_at_ms: Some(LeaderMs(txn.now_ms())),
             message: Arc::new(message),
             pending,
+            is_whole_audience,
             shown,
             marked,
             collapses,
@@ -149,7 +153,8 @@ pub(crate) fn insert(
     let head = options.head(push, expires_at_ms);
     let shown = audience.shown;
     let marked = audience.marked.clone();
-    let (pending, collapses) = if is_kept(kind, audience.len(), by_back_end) {
+    let audience_len = audience.len();
+    let (pending, collapses) = if is_kept(kind, audience_len, by_back_end) {
         let row = PushRow {
             app,
             kind,
@@ -157,7 +162,7 @@ pub(crate) fn insert(
             size,
             accepted_at_ms: txn.now_ms(),
             expires_at_ms,
-            audience_len: audience.len(),
+            audience_len,
             withdrawn: None,
             settled_at_ms: None,
             idempotency: idempotency.map(|key| key.key.clone()),
@@ -202,7 +207,17 @@ pub(crate) fn insert(
     } else {
         (not_kept(txn), false)
     };
-    Ok(NewPush { head, pending, shown, marked, collapses, will_of, has_waves: release.is_some() })
+    let is_whole_audience = pending.len() == audience_len;
+    Ok(NewPush {
+        head,
+        pending,
+        is_whole_audience,
+        shown,
+        marked,
+        collapses,
+        will_of,
+        has_waves: release.is_some(),
+    })
 }
 
 /// Starts a new push's deadline and ends the fallbacks that it supersedes, unless its waves will do that.

@@ -163,6 +163,7 @@ fn accepted_push(view: &View, id: PushId) -> Result<Option<Arc<AcceptedPush>>, S
         message: Arc::new(message),
         // Whoever is asked whether it has it is handed it no more.
         pending: TerminalSet::from(push.in_state(view, State::Pending)? - push.collapsing(view)?),
+        is_whole_audience: false,
         shown,
         marked: TerminalSet::from(push.marked(view)?),
         collapses: read::<CollapseRow>(view, &keys::collapse(push.id))?.is_some(),

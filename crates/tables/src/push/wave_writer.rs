@@ -160,6 +160,7 @@ impl WaveWriter<'_> {
             accepted_at_ms: None,
             message: Arc::new(message),
             pending: TerminalSet::from(pending),
+            is_whole_audience: false,
             shown,
             marked: TerminalSet::from(marked),
             collapses,

@@ -224,7 +224,7 @@ impl Accepting<'_> {
 }
 
 fn as_direct(new: &NewPush) -> Option<DirectPush> {
-    let target = new.pending.only()?;
+    let target = new.pending.only().filter(|_| new.is_whole_audience)?;
     Some(DirectPush {
         push: new.head.id(),
         target,

@@ -25,7 +25,7 @@ fn on(topic: &str) -> Message {
     published(topic, Qos::AtLeastOnce)
 }
 
-fn publish(w: &mut World, link: LinkId, seq: u64, messages: &[Message]) {
+pub(super) fn publish(w: &mut World, link: LinkId, seq: u64, messages: &[Message]) {
     let (mut open, terminal) = (OpenBundle::default(), terminal("publisher"));
     for message in messages {
         open.push(BundledPublish { terminal: terminal.clone(), ttl_ms: None }, message);

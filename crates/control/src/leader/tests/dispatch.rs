@@ -1,6 +1,6 @@
 //! Tests sending accepted pushes to edges.
 
-use cluster_proto::command::PushOptions;
+use cluster_proto::{command::PushOptions, settings::SettingsChange};
 
 use super::*;
 
@@ -213,4 +213,37 @@ fn a_rescanned_push_names_a_terminal_for_which_it_is_dropped_already() {
         _ => None,
     });
     assert_eq!(named, Some((push, TerminalSet::one(nos[0]))));
+}
+
+#[test]
+fn a_terminal_over_its_quota_is_named_so_that_it_gets_no_best_effort_copy() {
+    for (ids, is_bundled) in [(&["full"][..], false), (&["full", "free"], false), (&["full", "free"], true)] {
+        let mut w = World::new();
+        w.apply(CommandBody::Raise { level: Level::NEWEST, settings: ClusterSettings::default() });
+        let change = SettingsChange { owed_per_terminal_max: Some(1), ..SettingsChange::default() };
+        w.apply(CommandBody::ChangeSettings(change));
+        let nos = w.register(ids);
+        let a = w.link_edge(1);
+        for id in ids {
+            let mut client = w.connect(a, w.bind(id));
+            w.subscribe(&mut client, "news", Qos::AtLeastOnce);
+        }
+        let added = vec![(APP, "news".to_owned(), FilterUse::BestEffort)];
+        w.event(Event::Control(a, EdgeControl::Filters(FilterDelta { added, removed: Vec::new() })));
+        w.push_to(&["full"]);
+        w.take(a);
+
+        if is_bundled {
+            bundles::publish(&mut w, a, 1, &[published("news", Qos::AtLeastOnce)]);
+        } else {
+            w.apply(CommandBody::AcceptPush(accept(Audience::Topic, Qos::AtLeastOnce)));
+        }
+        let push = w.tables.applied().last_push;
+        assert!(w.state_has(push, State::Dropped(cluster_proto::DropReason::OverQuota), nos[0]));
+        let named = w.take(a).into_iter().find_map(|sent| match sent {
+            Sent::Deliver(Deliver::OtherAudience(id, terminals)) => Some((id, terminals)),
+            _ => None,
+        });
+        assert_eq!(named, Some((push, TerminalSet::one(nos[0]))), "{ids:?}, bundled: {is_bundled}");
+    }
 }
