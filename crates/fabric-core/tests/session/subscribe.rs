@@ -70,6 +70,26 @@ fn a_best_effort_suback_and_the_packets_behind_it_wait_until_the_leader_has_the_
 }
 
 #[test]
+fn a_mixed_suback_waits_for_the_commit_and_the_confirmation_in_either_order() {
+    for is_commit_first in [true, false] {
+        let mut terminal = Terminal::live_with(connect(V311), bound_clean());
+        terminal.session.set_confirms_filters(true);
+        let out = terminal.send(subscribe(1, &[("a", QOS0), ("b", QOS1)]));
+        let [_, Action::ConfirmFilters(confirmation), .., Action::Subscribe { request, .. }] = out[..] else {
+            panic!("{out:?}")
+        };
+        let acknowledged = [is_commit_first, !is_commit_first].map(|is_commit| {
+            let out = terminal.answer(|session, at, out| match is_commit {
+                true => session.handle_changed(at, request, Ok(changed()), out),
+                false => session.handle_filters_confirmed(at, confirmation, out),
+            });
+            out.iter().any(|action| matches!(action, Action::Send(Packet::SubAck(_))))
+        });
+        assert_eq!(acknowledged, [false, true]);
+    }
+}
+
+#[test]
 fn only_the_first_best_effort_subscription_passes_over_pushes_until_it_is_confirmed() {
     for filters in [&[("a", QOS0)][..], &[("a", QOS0), ("b", QOS1)]] {
         let mut terminal = Terminal::live_with(connect(V311), bound_clean());

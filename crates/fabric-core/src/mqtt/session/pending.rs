@@ -24,7 +24,9 @@ pub(super) struct Pending {
     pub(super) request: RequestNo,
     pub(super) answer: Codes,
     pub(super) change: Change,
-    /// The leader's response, while that of an earlier packet is missing.
+    /// A SUBSCRIBE with both best-effort and replicated filters also waits for this confirmation.
+    pub(super) confirmation: Option<RequestNo>,
+    /// The leader's response, while the confirmation or the response to an earlier packet is missing.
     pub(super) result: Option<RequestResult>,
     /// The link was lost meanwhile, so the change may have taken effect earlier than the response says.
     pub(super) is_repeated: bool,
@@ -52,7 +54,15 @@ pub(super) struct Adding {
 
 impl Pending {
     pub(super) fn new(request: RequestNo, answer: Codes, change: Change) -> Self {
-        Self { request, answer, change, result: None, is_repeated: false, deferred_removals: Vec::new() }
+        Self {
+            request,
+            answer,
+            change,
+            confirmation: None,
+            result: None,
+            is_repeated: false,
+            deferred_removals: Vec::new(),
+        }
     }
 
     pub(super) fn adding(&self) -> Option<&Adding> {

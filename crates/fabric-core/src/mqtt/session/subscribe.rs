@@ -99,7 +99,8 @@ impl<M: MessageHandle> Live<M> {
         if self.sequence.is_supported {
             adding.announce(out);
         }
-        self.pending.to_mut().push_back(Pending::new(request, answer, Change::Subscribe(adding)));
+        let pending = Pending { confirmation, ..Pending::new(request, answer, Change::Subscribe(adding)) };
+        self.pending.to_mut().push_back(pending);
         out.push(Action::Subscribe { request, subscriptions });
         Ok(())
     }
@@ -235,10 +236,13 @@ impl<M: MessageHandle> Live<M> {
         result: RequestResult,
         out: &mut Vec<Action<M>>,
     ) -> Result<(), CloseCause> {
-        if let Some(pending) = self.pending.iter_mut().find(|pending| pending.request == request) {
-            pending.result = Some(result);
+        for pending in self.pending.iter_mut() {
+            pending.confirmation.take_if(|confirmation| *confirmation == request);
+            if pending.request == request {
+                pending.result = Some(result);
+            }
         }
-        while let Some(result) = self.pending.front().and_then(|first| first.result) {
+        while let Some(&Pending { confirmation: None, result: Some(result), .. }) = self.pending.front() {
             self.finish_first_change(cx, at, result, out)?;
         }
         Ok(())
