@@ -230,7 +230,9 @@ fn accept_now(txn: &mut Txn<'_>, push: AcceptPush, call: Call<'_>) -> Result<App
     if let Some(Effect::Accepted(accepted)) = txn.effects.last_mut()
         && accepted.head.id() == push
     {
-        Arc::make_mut(accepted).pending -= &offline.into();
+        let accepted = Arc::make_mut(accepted);
+        accepted.is_whole_audience &= offline.is_empty();
+        accepted.pending -= &offline.into();
     }
     Ok(answer)
 }

@@ -1,6 +1,9 @@
 //! Tests sending accepted pushes to edges.
 
-use cluster_proto::{command::PushOptions, settings::SettingsChange};
+use cluster_proto::{
+    command::{AcceptOption, PushOptions},
+    settings::SettingsChange,
+};
 
 use super::*;
 
@@ -208,10 +211,7 @@ fn a_rescanned_push_names_a_terminal_for_which_it_is_dropped_already() {
     assert!(w.state_has(push, State::Dropped(cluster_proto::DropReason::SessionGone), nos[0]));
 
     w.event(Event::Rescan(push));
-    let named = w.take(a).into_iter().find_map(|sent| match sent {
-        Sent::Deliver(Deliver::OtherAudience(id, terminals)) => Some((id, terminals)),
-        _ => None,
-    });
+    let named = other_audience(w.take(a));
     assert_eq!(named, Some((push, TerminalSet::one(nos[0]))));
 }
 
@@ -240,10 +240,32 @@ fn a_terminal_over_its_quota_is_named_so_that_it_gets_no_best_effort_copy() {
         }
         let push = w.tables.applied().last_push;
         assert!(w.state_has(push, State::Dropped(cluster_proto::DropReason::OverQuota), nos[0]));
-        let named = w.take(a).into_iter().find_map(|sent| match sent {
-            Sent::Deliver(Deliver::OtherAudience(id, terminals)) => Some((id, terminals)),
-            _ => None,
-        });
+        let named = other_audience(w.take(a));
         assert_eq!(named, Some((push, TerminalSet::one(nos[0]))), "{ids:?}, bundled: {is_bundled}");
     }
+}
+
+#[test]
+fn a_terminal_that_connects_too_late_for_a_push_to_those_online_is_named() {
+    let mut w = World::new();
+    let nos = w.register(&["tv-1"]);
+    let a = w.link_edge(1);
+    let mut client = w.connect(a, w.bind("tv-1"));
+    w.subscribe(&mut client, "news", Qos::AtLeastOnce);
+    let added = vec![(APP, "news".to_owned(), FilterUse::BestEffort)];
+    w.event(Event::Control(a, EdgeControl::Filters(FilterDelta { added, removed: Vec::new() })));
+
+    let to_nobody =
+        AcceptPush { online: Some(TerminalSet::new()), ..accept(Audience::Topic, Qos::AtLeastOnce) };
+    w.apply(CommandBody::accept_push(to_nobody, vec![AcceptOption::NowOrNever]));
+    let push = w.tables.applied().last_push;
+    assert!(w.state_has(push, State::Dropped(cluster_proto::DropReason::Offline), nos[0]));
+    assert_eq!(other_audience(w.take(a)), Some((push, TerminalSet::one(nos[0]))));
+}
+
+fn other_audience(sent: Vec<Sent>) -> Option<(PushId, TerminalSet)> {
+    sent.into_iter().find_map(|sent| match sent {
+        Sent::Deliver(Deliver::OtherAudience(id, terminals)) => Some((id, terminals)),
+        _ => None,
+    })
 }
