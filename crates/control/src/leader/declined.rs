@@ -19,6 +19,7 @@ use super::{
     drops,
     in_flight::{InFlightPushes, written_without_record},
     roster::Roster,
+    unreported::receipts_by_command,
     withheld::Withheld,
 };
 
@@ -30,7 +31,7 @@ const PUSH_WORK: u64 = 16;
 /// Both maps have the terminals by dispatched id.
 #[derive(Debug, Default)]
 pub(super) struct Declined {
-    /// Bounded by the pages of one turn.
+    /// Bounded by the pending pushes. Emptied in the same turn, except while [`Self::settle`] has to wait.
     to_drop: BTreeMap<PushId, TerminalSet>,
     /// Bounded by the pushes in flight.
     withdrawn: BTreeMap<PushId, TerminalSet>,
@@ -223,8 +224,16 @@ impl Declined {
         });
     }
 
-    pub(super) fn settle(&mut self, cx: &mut Context, handed: &Handed, withheld: &mut Withheld) {
-        if self.to_drop.is_empty() {
+    /// Proposes the drops, once all that may have been written is known: a terminal may have another connection at an
+    /// edge that has not resumed.
+    pub(super) fn settle(
+        &mut self,
+        cx: &mut Context,
+        roster: &Roster,
+        handed: &Handed,
+        withheld: &mut Withheld,
+    ) {
+        if self.to_drop.is_empty() || !roster.edges.are_writes_known() {
             return;
         }
         let mut receipts = Vec::new();
@@ -241,6 +250,8 @@ impl Declined {
                 }
             }
         }
-        drops::propose(cx, withheld, receipts);
+        for receipts in receipts_by_command(receipts) {
+            drops::propose(cx, withheld, receipts);
+        }
     }
 }

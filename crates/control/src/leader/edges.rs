@@ -289,6 +289,11 @@ impl Edges {
         self.edges.values().all(|edge| edge.told)
     }
 
+    /// Returns whether every push that may have been written is either in flight under this leader or logged.
+    pub(super) fn are_writes_known(&self) -> bool {
+        self.all_told() && self.losses.are_applied()
+    }
+
     /// The links of the edges that are welcome, and what each speaks.
     pub(super) fn welcome_links(&self) -> impl Iterator<Item = (LinkId, Level)> {
         let welcome = self.edges.values().filter(|edge| !edge.is_starting());

@@ -403,7 +403,7 @@ impl Leader {
                 if lanes::receipts_committed(cx, flight, (node, link), &mut receipts, &result) {
                     self.binds.receipts_applied(node, receipts.seq);
                     self.pulls.declined.receipts_committed(&receipts.items);
-                    self.pulls.declined.settle(cx, &self.handed, &mut self.withheld);
+                    self.pulls.declined.settle(cx, &self.roster, &self.handed, &mut self.withheld);
                 }
                 for drop in receipts.items.into_iter().filter(|item| item.outcome == drops::OFFLINE) {
                     self.dropped(drop, matches!(result, Ok(Applied::Done | Applied::Duplicate)));
@@ -457,6 +457,7 @@ impl Leader {
         self.postponed.tick();
         self.pulls.tick(roster);
         self.pulls.declined.tick(&self.handed);
+        self.pulls.declined.settle(cx, roster, &self.handed, &mut self.withheld);
         self.proven.record(cx);
         self.unrecorded.tick(cx);
         self.shares.tick(cx, roster);
@@ -540,7 +541,7 @@ impl Leader {
         for (no, live) in self.pulls.pull_queued(cx, roster, handed, &mut self.dispatch.quiet, offer) {
             self.shares.set_live(no, live);
         }
-        self.pulls.declined.settle(&mut self.cx, &self.handed, &mut self.withheld);
+        self.pulls.declined.settle(&mut self.cx, &self.roster, &self.handed, &mut self.withheld);
         self.serve_shares();
     }
 
@@ -550,7 +551,7 @@ impl Leader {
         if let Some((no, live)) = self.pulls.pull(cx, roster, handed, &mut self.dispatch.quiet, offer, pull) {
             self.shares.set_live(no, live);
         }
-        self.pulls.declined.settle(&mut self.cx, &self.handed, &mut self.withheld);
+        self.pulls.declined.settle(&mut self.cx, &self.roster, &self.handed, &mut self.withheld);
     }
 
     /// When delivery is resumed, edges link again, and their terminals repeat what was left unanswered.

@@ -33,7 +33,7 @@ impl Leader {
                 for wave in waves.into_iter().filter(|wave| *wave <= self.dispatch.last()) {
                     self.pulls.declined.add(wave, no);
                 }
-                self.pulls.declined.settle(&mut self.cx, &self.handed, &mut self.withheld);
+                self.pulls.declined.settle(&mut self.cx, &self.roster, &self.handed, &mut self.withheld);
             }
             Question::SeenAtInbox(no) => self.roster.seen.note(no),
             Question::LogOut(no, pushes, reply) => self.recaller().log_out(no, pushes, reply),

@@ -307,7 +307,7 @@ impl Roster {
             self.take_unreported();
         }
         if self.connected.is_due(&cx.tables) {
-            let may_remove = self.edges.all_told() && self.edges.losses.are_applied();
+            let may_remove = self.edges.are_writes_known();
             self.connected.propose(cx, may_remove, self.may_be_replaced());
         }
     }

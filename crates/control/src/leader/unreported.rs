@@ -71,7 +71,7 @@ impl Unreported<'_> {
         if !self.is_possible() {
             return;
         }
-        for items in receipts_by_command(pushes) {
+        for items in receipts_by_command(pushes.into_iter().map(unacknowledged)) {
             let body = CommandBody::RecordReceipts { items, steps: Vec::new() };
             self.roster.edges.losses.propose(&mut self.cx.out, body);
         }
@@ -120,11 +120,15 @@ impl Unreported<'_> {
     }
 }
 
-/// Divides the receipts for these pushes among commands that each fit a log entry.
-fn receipts_by_command(pushes: Vec<(PushId, TerminalSet)>) -> Vec<Vec<Receipt>> {
+fn unacknowledged((push, terminals): (PushId, TerminalSet)) -> Receipt {
+    Receipt { push, outcome: Outcome::Unacknowledged, terminals }
+}
+
+/// Divides receipts among commands that each fit a log entry.
+pub(super) fn receipts_by_command(receipts: impl IntoIterator<Item = Receipt>) -> Vec<Vec<Receipt>> {
     let (mut commands, mut items) = (Vec::new(), Vec::new());
     let (mut bytes, mut weight) = (0, 0);
-    for (push, terminals) in pushes {
+    for Receipt { push, outcome, terminals } in receipts {
         for terminals in split(terminals, BLOCKS_PER_RECEIPT) {
             let (own_bytes, own_weight) = (terminals.serialized_size(), weight_of_set(&terminals));
             if items.len() == RECEIPTS_PER_COMMAND
@@ -136,7 +140,7 @@ fn receipts_by_command(pushes: Vec<(PushId, TerminalSet)>) -> Vec<Vec<Receipt>> 
             }
             bytes += own_bytes;
             weight += own_weight;
-            items.push(Receipt { push, outcome: Outcome::Unacknowledged, terminals });
+            items.push(Receipt { push, outcome, terminals });
         }
     }
     if !items.is_empty() {
@@ -167,7 +171,7 @@ mod tests {
         for (step, end) in [(2, 2_400_000), (16, 4_000_000)] {
             let all: TerminalSet = (0..end).step_by(step).map(TerminalNo).collect();
             let mut recorded = [TerminalSet::new(), TerminalSet::new()];
-            for items in receipts_by_command(vec![(PushId(0), all.clone()), (PushId(1), all.clone())]) {
+            for items in receipts_by_command([0, 1].map(|id| unacknowledged((PushId(id), all.clone())))) {
                 let bytes: usize = items.iter().map(|item| item.terminals.serialized_size()).sum();
                 assert!(bytes <= PROPOSAL_BATCH_LEN_MAX);
                 for item in &items {

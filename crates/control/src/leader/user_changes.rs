@@ -43,10 +43,7 @@ impl UserChanges {
         terminals: TerminalSet,
         proposing: oneshot::Sender<()>,
     ) -> HandedPushes {
-        if !roster.edges.all_told()
-            || !roster.edges.losses.are_applied()
-            || self.terminals.len() >= TERMINALS_MAX
-        {
+        if !roster.edges.are_writes_known() || self.terminals.len() >= TERMINALS_MAX {
             return HandedPushes::unknown(terminals);
         }
         // Nobody is live during a pause, so these too would have to be pulled.

@@ -72,6 +72,31 @@ fn an_edge_that_missed_an_opt_out_withdraws_its_pushes_before_it_may_write_again
 }
 
 #[test]
+fn an_opt_out_drops_a_push_only_when_no_other_edge_can_have_written_it() {
+    for (has_written, state) in [(true, State::Sent), (false, OPTED_OUT)] {
+        let (mut w, link, no) = with_phone();
+        w.link_edge(2);
+        let phone = w.connect(link, w.bind("phone"));
+        let [sale, ..] = push_and_opt_out(&mut w, no);
+        w.change_leader();
+        w.event(Event::Ask(Question::DeclinedAtInbox(no, vec![sale])));
+        assert!(w.state_has(sale, State::Pending, no));
+
+        for (edge, holds) in [(2, false), (1, has_written)] {
+            let link = LinkId(200 + edge);
+            w.hello(link, edge);
+            if holds {
+                w.event(Event::Control(link, EdgeControl::Bindings(vec![phone.report(PushId(0), true)])));
+                w.event(Event::Control(link, EdgeControl::InFlight(vec![(sale, TerminalSet::one(no))])));
+            }
+            w.event(Event::Control(link, EdgeControl::ResumeDone));
+        }
+        w.pass(1_000);
+        assert!(w.state_has(sale, state, no), "written: {has_written}");
+    }
+}
+
+#[test]
 fn an_opt_out_withdraws_a_queued_push_and_drops_it_unless_the_edge_has_written_it() {
     for (outcome, state) in [(Outcome::NotWritten, OPTED_OUT), (Outcome::Delivered, State::Delivered)] {
         let (mut w, link, no) = with_phone();
