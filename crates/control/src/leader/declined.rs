@@ -130,6 +130,8 @@ impl Declined {
         no: TerminalNo,
         rows: &mut Vec<OwedRow>,
     ) {
+        // A delayed drop holds even if the terminal has opted in again, because later pushes may have overtaken the push.
+        rows.retain(|row| !self.to_drop.get(&row.head.id()).is_some_and(|terminals| terminals.contains(no)));
         if rows.is_empty() || !tables.may_decline(app, no) {
             return;
         }

@@ -97,6 +97,33 @@ fn an_opt_out_drops_a_push_only_when_no_other_edge_can_have_written_it() {
 }
 
 #[test]
+fn a_push_whose_drop_is_delayed_does_not_return_after_opting_back_in() {
+    let (mut w, _, no) = with_phone();
+    w.link_edge(2);
+    let [sale, order, forced] = push_and_opt_out(&mut w, no);
+    w.change_leader();
+    let link = LinkId(201);
+    w.hello(link, 1);
+    w.event(Event::Control(link, EdgeControl::ResumeDone));
+    w.event(Event::Ask(Question::DeclinedAtInbox(no, vec![sale])));
+    assert!(w.state_has(sale, State::Pending, no));
+
+    let names = vec![OptOut::Terminal(terminal("phone"))];
+    let category = "sales".to_owned();
+    w.apply(CommandBody::Audience(AudienceChange::SetCategoryOptOuts {
+        app: APP,
+        category,
+        names,
+        is_out: false,
+    }));
+    assert!(!w.tables.is_declined(APP, sale, no));
+    w.bind_request(link, "phone", 0);
+    let epoch = w.bound(link).expect("bound").epoch;
+    w.ask_for_page(link, no, epoch, PushId(0));
+    assert_eq!(owed(w.page(link)), Some(vec![order, forced]));
+}
+
+#[test]
 fn an_opt_out_withdraws_a_queued_push_and_drops_it_unless_the_edge_has_written_it() {
     for (outcome, state) in [(Outcome::NotWritten, OPTED_OUT), (Outcome::Delivered, State::Delivered)] {
         let (mut w, link, no) = with_phone();
