@@ -72,7 +72,7 @@ branches! {
     PublisherSlowed: "a publisher was slowed for a full backlog",
     BacklogFull: "a full backlog refused a push",
     SessionGone: "a push was dropped with its session",
-    MemberSessionGone: "a share's push was dropped with the session that had begun it",
+    MemberSessionGone: "a share's push ended with the session that had begun it",
     TooLarge: "a push exceeded a Maximum Packet Size",
     RefusedByRule: "a rule dropped a push",
     LateAcknowledgement: "an acknowledgement turned sent into delivered",

@@ -432,8 +432,9 @@ impl Logged {
             })?;
             (member.state, member.since) = (state, now);
             branch(before, state).into_iter().for_each(|branch| coverage.reach(branch));
-            if state == State::Dropped(DropReason::SessionGone) && tables.is_share(no) {
-                self.abandoned_at = Some(now);
+            if tables.is_share(no) && is_abandoned(tables, id, state) {
+                // A push that is `sent` may still reach the member that has begun it.
+                self.abandoned_at = (state != State::Sent).then_some(now);
                 coverage.reach(Branch::MemberSessionGone);
             }
             self.excused.extend(terminal.filter(|_| state == State::Dropped(DropReason::OverQuota)));
@@ -462,4 +463,16 @@ fn branch(before: State, now: State) -> Option<Branch> {
         State::Dropped(DropReason::Refused) => Branch::RefusedByRule,
         _ => return None,
     })
+}
+
+/// Returns whether a share's push has ended with the session of the member that had begun it.
+fn is_abandoned(tables: &Tables, id: PushId, state: State) -> bool {
+    match state {
+        // Below level 9.
+        State::Dropped(DropReason::SessionGone) => true,
+        State::Sent => tables
+            .push(id)
+            .is_some_and(|push| push.message.qos == Qos::ExactlyOnce && push.withdrawn.is_none()),
+        _ => false,
+    }
 }
