@@ -179,11 +179,15 @@ test('steps with a key set, public keys and a certificate admit their clients', 
   await submit(page, 'Save', { Keys: String(publicKey.export({ format: 'pem', type: 'spki' })) });
   issuer.stop();
   await expectAdmitted('valve', 'Password or token', jwt('valve', privateKey));
-  await fleet.call('DELETE', '/v1/logins/issuer');
 
   await button(page, 'New step').click();
   await inDialog(page, 'Method').selectOption('certificate');
-  await submit(page, 'Save', { Name: 'factory', 'Trusted CAs': pem('ca') });
+  await inDialog(page, 'Name').fill('factory');
+  await inDialog(page, 'Trusted CAs').fill(pem('ca'));
+  await expectAccessible(page);
+  // A change of another step, which the page has not seen yet, does not keep a new one from being saved.
+  await fleet.call('DELETE', '/v1/logins/issuer');
+  await submit(page, 'Save');
   await field(page, 'Password or token').clear();
   await page.getByText('Certificate and address').click();
   const name = /CN=(.*)/.exec(new X509Certificate(pem('operator')).subject)![1]!;

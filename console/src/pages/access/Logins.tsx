@@ -104,7 +104,8 @@ function SaveStep({ old, names }: { old?: LoginStep; names: string[] }) {
   async function run(values: Values, headers: HeadersInit) {
     const login = stepFrom(values, old);
     await api.POST('/v1/logins', {
-      headers,
+      // A new step depends on no read: the cluster refuses a name that exists.
+      headers: old && headers,
       body: { login, before: values.text('before'), ...(old && { replace: true, keepSecrets: true }) },
     });
     return `The login step ${login.name} was saved.`;
