@@ -260,12 +260,14 @@ impl World {
         if self.settle_by <= self.cx.now() + SETTLES_WITHIN / 2 {
             self.back_end.skip_stuck_stages(&mut self.cx, &self.control);
         }
-        let for_copies = self.cx.oracle.time_for_further_copies(&self.cx.profile);
+        // A rate limit lets in a burst long after the faults, and each refusal of an MQTT 3 client may publish a will.
+        let for_rate_limit = if self.cx.profile.limits.pushes_per_s > 0 { SETTLES_WITHIN } else { 0 };
+        let extra = self.cx.oracle.time_for_further_copies(&self.cx.profile) + for_rate_limit;
         match (self.unsettled(), self.probe) {
-            (Some(why), _) if self.settle_by + for_copies <= self.cx.now() => {
+            (Some(why), _) if self.settle_by + extra <= self.cx.now() => {
                 self.cx.oracle.fail(
                     "progress",
-                    format!("{} s after the faults stopped, {why}", (SETTLES_WITHIN + for_copies) / SECOND),
+                    format!("{} s after the faults stopped, {why}", (SETTLES_WITHIN + extra) / SECOND),
                 );
             }
             (Some(_), _) => self.cx.time.after(INSPECT_EVERY, Event::Inspect),
