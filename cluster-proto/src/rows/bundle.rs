@@ -34,6 +34,16 @@ pub struct BundleRow {
     pub targets: Vec<SmallTarget>,
 }
 
+/// What the pushes of a bundle would otherwise keep in rows of their own. Bit `n` of a mask stands for the push whose
+/// [`Slot::offset`] is `n`. Needs [`crate::Level::V0_4`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BundleAttributes {
+    /// The pushes that name all their terminals by alias.
+    pub personal: u64,
+    /// Each category with its pushes, in the order of first use.
+    pub categories: Vec<(String, u64)>,
+}
+
 /// One push of a bundle. The fields mean the same as those of [`super::PushRow`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Slot {

@@ -19,7 +19,7 @@ mod user;
 
 pub use self::{
     app::{AppCount, AppRow, Removal},
-    bundle::{BundleRow, Sender, Slot},
+    bundle::{BundleAttributes, BundleRow, Sender, Slot},
     cluster::{
         BundleProgress, ConnectedRow, EdgeRow, Head, LANES, RefusalsRow, RefusedInBundles, RefusedRow,
         TimeRow,

@@ -17,7 +17,7 @@ use super::{
     audience_filter, deadlines, enough,
     frozen::store,
     localized::Localized,
-    release,
+    personal, release,
     resolved::Resolved,
     sets::{Home, PushSets},
     spans, supersede,
@@ -27,6 +27,7 @@ use crate::{
     app::quotas,
     effect::AcceptedPush,
     storage::{bundled_messages::NewMessage, error::StoreError, keys, txn::Txn},
+    terminal::categories,
 };
 
 /// Whether a push is kept. One that a back-end asked for is, even if nobody is to get it, since its status may be asked
@@ -182,9 +183,6 @@ pub(crate) fn insert(
         if let Some(receipt) = enough {
             enough::attach(txn, push, receipt);
         }
-        if let Some(category) = category {
-            crate::terminal::categories::attach(txn, push, category);
-        }
         if let Some(options) = fallback {
             deadlines::attach(txn, push, options, &filter);
         }
@@ -194,15 +192,20 @@ pub(crate) fn insert(
         } else {
             Home::Row
         };
+        match category {
+            Some(_) if home.has_attributes(txn) => categories::enable(txn),
+            Some(category) => categories::attach(txn, push, category),
+            None => {}
+        }
         let mut sets = PushSets { id: push, row, part: Slice::All, home };
-        let has_personal = !audience.personal.is_empty();
+        let personal = personal::Place::of(txn, home, &audience);
         let stored = begin(txn, &mut sets, audience, filter, category)?;
         if txn.agreed.has_fallbacks && home == Home::Row {
             update_fallbacks(txn, &sets, &stored.0, is_online_only)?;
         }
         let sender =
             if by_back_end || txn.level() < Level::V0_3 { Sender::BackEnd } else { Sender::Terminal };
-        sets.insert(txn, sender, message, has_personal, category.is_some())?;
+        sets.insert(txn, sender, message, personal, category)?;
         stored
     } else {
         (not_kept(txn), false)

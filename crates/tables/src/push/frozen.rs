@@ -2,7 +2,7 @@
 //! *frozen*: it never changes.
 
 use cluster_proto::{
-    Level, TerminalSet,
+    TerminalSet,
     limits::SMALL_AUDIENCE_MAX,
     rows::{AudienceRow, OwedValue},
 };
@@ -10,12 +10,13 @@ use cluster_proto::{
 use super::{
     broad,
     collapse_keys::{self, Keyed},
+    personal,
     resolved::Resolved,
     sets::PushSets,
     small::{self, OVER_QUOTA, Of},
     waves::Waves,
 };
-use crate::storage::{error::StoreError, keys, txn::Txn};
+use crate::storage::{error::StoreError, txn::Txn};
 
 /// Returns the pending terminals, and whether older pushes must be replaced.
 pub(super) fn store(
@@ -26,9 +27,7 @@ pub(super) fn store(
     let all = &audience.any;
     txn.note_accepted(sets.row.app, sets.id, sets.row.audience_len);
     let value = sets.owed_value();
-    if !audience.personal.is_empty() && txn.level() >= Level::V0_2 {
-        txn.insert(keys::personal(sets.id), &audience.personal);
-    }
+    personal::store(txn, sets, &audience);
     let key = sets.row.options.collapse_key.clone();
     let keyed = key.as_deref().map(|key| Keyed { app: sets.row.app, key });
     let none = Waves::default();

@@ -3,14 +3,14 @@
 
 use std::collections::BTreeSet;
 
-use cluster_proto::{DropReason, PushId, State, TerminalNo, TerminalSet};
+use cluster_proto::{DropReason, PushId, State, TerminalNo};
 use roaring::RoaringBitmap;
 
-use super::{abandon, sets::PushSets};
+use super::{abandon, personal, sets::PushSets};
 use crate::{
     Applied, Tables,
     storage::{
-        db::{Read, read},
+        db::Read,
         error::StoreError,
         keys,
         txn::Txn,
@@ -38,8 +38,7 @@ pub(crate) fn pending_for(
     }
     let mut pending = Vec::new();
     for push in owed {
-        let is_meant = everything
-            || read::<TerminalSet>(tables, &keys::personal(push))?.is_some_and(|set| set.contains(no));
+        let is_meant = everything || personal::of_push(tables, push)?.contains(no);
         if is_meant
             && let Some(sets) = PushSets::open(tables, push)?
             && sets.is_pending(tables, no)?

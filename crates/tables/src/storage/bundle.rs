@@ -6,15 +6,21 @@
 use std::{ops::Range, sync::Arc};
 
 use cluster_proto::{
-    AppId, PushId, PushKind, State, TerminalNo,
+    AppId, PushId, PushKind, State, TerminalNo, TerminalSet,
+    codec::append_value,
     command::PushOptions,
-    rows::{AudienceRow, BundleRow, OwedValue, PushRow, Sender, Slot, SmallTarget},
+    rows::{AudienceRow, BundleAttributes, BundleRow, OwedValue, PushRow, Sender, Slot, SmallTarget},
 };
 
 use super::{error::StoreError, keys, value::Stored as _};
 
 /// The most ids that a bundle spans, and the most targets that it has. Apply depends on this.
 pub(crate) const BUNDLE_LEN_MAX: usize = 64;
+/// The usual size of an encoded slot with its targets and an idempotency key.
+const SLOT_ROOM: usize = 72;
+
+/// The form in which a bundle is stored if it has attributes.
+type WithAttributes = (BundleRow, BundleAttributes);
 
 /// What is stored under the key of a push.
 #[derive(Debug)]
@@ -45,6 +51,7 @@ impl StoredPush {
 pub(crate) struct Bundle {
     last: PushId,
     row: BundleRow,
+    attributes: BundleAttributes,
 }
 
 /// The times under which a bundle is in the queues that also hold single pushes.
@@ -72,17 +79,26 @@ pub(crate) struct NewSlot<'a> {
     pub(crate) sender: Sender,
     pub(crate) slot: Slot,
     pub(crate) targets: &'a [SmallTarget],
+    pub(crate) attributes: Attributes<'a>,
+}
+
+/// One push's part of [`BundleAttributes`].
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Attributes<'a> {
+    /// The audience names all its terminals by alias.
+    pub(crate) is_personal: bool,
+    pub(crate) category: Option<&'a str>,
 }
 
 impl<'a> NewSlot<'a> {
-    pub(crate) fn of_row(id: PushId, push: &'a PushRow, sender: Sender, has_personal: bool) -> Self {
+    pub(crate) fn of_row(id: PushId, push: &'a PushRow, sender: Sender) -> Self {
         let slot = Slot {
             offset: 0,
             targets_end: 0,
             kind: push.kind,
             shown: push.shown,
             urgent: push.options.urgent,
-            has_personal,
+            has_personal: false,
             has_category: false,
             size: push.size,
             ttl_ms: push.expires_at_ms - push.accepted_at_ms,
@@ -90,7 +106,7 @@ impl<'a> NewSlot<'a> {
             settled_after_ms: push.settled_at_ms.map(|at_ms| at_ms - push.accepted_at_ms),
             idempotency: push.idempotency.clone(),
         };
-        Self { id, app: push.app, sender, slot, targets: small_targets(push) }
+        Self { id, app: push.app, sender, slot, targets: small_targets(push), attributes: Attributes::default() }
     }
 }
 
@@ -114,16 +130,29 @@ impl Bundle {
                 slots: Vec::new(),
                 targets: Vec::new(),
             },
+            attributes: BundleAttributes::default(),
         }
     }
 
     /// Returns `None` if the row is that of a single push.
     pub(super) fn decode(key: &[u8], bytes: &[u8]) -> Result<Option<Self>, StoreError> {
-        if bytes.first() != Some(&BundleRow::VERSION) {
-            return Ok(None);
-        }
-        let bundle = Self { last: keys::push_in(key)?, row: BundleRow::decode(key, bytes)? };
+        let (row, attributes) = match bytes.first() {
+            Some(&BundleRow::VERSION) => (BundleRow::decode(key, bytes)?, BundleAttributes::default()),
+            Some(&WithAttributes::VERSION) => WithAttributes::decode(key, bytes)?,
+            _ => return Ok(None),
+        };
+        let bundle = Self { last: keys::push_in(key)?, row, attributes };
         if bundle.is_valid() { Ok(Some(bundle)) } else { Err(StoreError::damaged(BundleRow::NAME, key)) }
+    }
+
+    pub(super) fn encode(&self) -> Vec<u8> {
+        let mut bytes = Vec::with_capacity(SLOT_ROOM * (self.row.slots.len() + 1));
+        if self.attributes == BundleAttributes::default() {
+            return self.row.encode_in(bytes);
+        }
+        bytes.push(WithAttributes::VERSION);
+        // As in `Stored::encode_in`, this cannot fail.
+        append_value(&(&self.row, &self.attributes), &mut bytes).map(|()| bytes).unwrap_or_default()
     }
 
     /// Checks what the other methods rely on when they index and subtract.
@@ -206,6 +235,23 @@ impl Bundle {
         })
     }
 
+    /// Returns the category of a push, unless that has a row of its own.
+    pub(crate) fn category(&self, id: PushId) -> Option<&str> {
+        let bit = self.bit(id);
+        self.attributes.categories.iter().find(|(_, pushes)| pushes & bit != 0).map(|(name, _)| name.as_str())
+    }
+
+    /// Returns the terminals that a push names by alias, unless they have a row of their own.
+    pub(crate) fn personal(&self, id: PushId) -> Option<TerminalSet> {
+        let at = self.index_of(id).filter(|_| self.attributes.personal & self.bit(id) != 0)?;
+        Some(self.row.targets[self.targets_of(at)].iter().map(|target| TerminalNo(target.no)).collect())
+    }
+
+    /// Returns the bit of a push in the masks of the attributes.
+    fn bit(&self, id: PushId) -> u64 {
+        if self.covers(id) { 1 << (id.0 - self.row.first.0) } else { 0 }
+    }
+
     /// Returns whether a later push can join.
     pub(super) fn has_room(&self, push: &NewSlot<'_>) -> bool {
         (push.app, push.sender) == (self.row.app, self.row.sender)
@@ -221,11 +267,21 @@ impl Bundle {
 
     /// Adds a push for which the bundle [has room](Self::has_room).
     #[inline]
-    pub(super) fn append(&mut self, NewSlot { id, slot, targets, .. }: NewSlot<'_>) {
+    pub(super) fn append(&mut self, NewSlot { id, slot, targets, attributes, .. }: NewSlot<'_>) {
         self.row.targets.extend_from_slice(targets);
         self.last = id;
         let (offset, targets_end) = ((id.0 - self.row.first.0) as u8, self.row.targets.len() as u8);
         self.row.slots.push(Slot { offset, targets_end, ..slot });
+        let (BundleAttributes { personal, categories }, bit) = (&mut self.attributes, 1 << offset);
+        if attributes.is_personal {
+            *personal |= bit;
+        }
+        if let Some(category) = attributes.category {
+            match categories.iter_mut().find(|(name, _)| name == category) {
+                Some((_, pushes)) => *pushes |= bit,
+                None => categories.push((category.to_owned(), bit)),
+            }
+        }
     }
 
     /// Takes over the changes of a row that [`Self::push`] returned.
@@ -264,6 +320,12 @@ impl Bundle {
                 slots.push(Slot { targets_end: targets.len() as u8, ..slot.clone() });
             }
         }
+        let kept = slots.iter().fold(0, |kept, slot| kept | 1 << slot.offset);
+        self.attributes.personal &= kept;
+        self.attributes.categories.retain_mut(|(_, pushes)| {
+            *pushes &= kept;
+            *pushes != 0
+        });
         (self.row.slots, self.row.targets) = (slots, targets);
     }
 

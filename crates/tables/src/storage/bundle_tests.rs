@@ -30,7 +30,7 @@ fn row(nos: Range<u32>) -> PushRow {
 fn bundle() -> Bundle {
     let mut bundle = Bundle::new(AppId(1), Sender::Terminal, PushId(5), 10);
     for (id, nos) in [(5, 1..3), (6, 3..3), (9, 4..5)] {
-        bundle.append(NewSlot::of_row(PushId(id), &row(nos), Sender::Terminal, false));
+        bundle.append(NewSlot::of_row(PushId(id), &row(nos), Sender::Terminal));
     }
     bundle
 }
@@ -58,7 +58,7 @@ fn a_bundle_is_queued_by_its_first_expiry_and_its_first_settled_push() {
 #[test]
 fn a_bundle_has_one_app_one_kind_of_sender_and_at_most_64_ids_and_64_targets() {
     let bundle = bundle();
-    let has_room = |id, sender, row: &PushRow| bundle.has_room(&NewSlot::of_row(id, row, sender, false));
+    let has_room = |id, sender, row: &PushRow| bundle.has_room(&NewSlot::of_row(id, row, sender));
     assert!(!has_room(PushId(10), Sender::BackEnd, &row(0..0)));
     assert!(has_room(PushId(68), Sender::Terminal, &row(0..61)));
     assert!(

@@ -108,6 +108,7 @@ stored! {
     SubscriptionRow => "subscription",
     PushRow => "push",
     cluster_proto::rows::BundleRow => "bundle" version 2,
+    (cluster_proto::rows::BundleRow, cluster_proto::rows::BundleAttributes) => "bundle" version 3,
     IdempotencyRow => "idempotency key",
     OwedValue => "owed push",
     CollapseRow => "collapse progress",

@@ -12,6 +12,7 @@ use crate::{
     Tables,
     storage::{
         blocks::by_block,
+        bundle::StoredPush,
         db::{Read, read},
         error::StoreError,
         keys::{self, Key},
@@ -48,6 +49,7 @@ impl Tables {
     }
 }
 
+/// Stores a push's category in a row of its own.
 pub(crate) fn attach(txn: &mut Txn<'_>, push: PushId, category: &str) {
     enable(txn);
     txn.insert(keys::push_category(push), &category.to_owned());
@@ -55,19 +57,25 @@ pub(crate) fn attach(txn: &mut Txn<'_>, push: PushId, category: &str) {
 
 /// Removes the category of a purged push that is in no bundle.
 pub(crate) fn forget(txn: &mut Txn<'_>, push: PushId) -> Result<(), StoreError> {
-    if txn.agreed.has_categories && of_push(txn, push)?.is_some() {
+    if txn.agreed.has_categories && txn.get(&keys::push_category(push))?.is_some() {
         txn.delete(keys::push_category(push));
     }
     Ok(())
 }
 
-fn enable(txn: &mut Txn<'_>) {
+/// Must be called when a push or an opt-out gets a category.
+pub(crate) fn enable(txn: &mut Txn<'_>) {
     if !std::mem::replace(&mut txn.agreed.has_categories, true) {
         txn.put(keys::has_categories(), &());
     }
 }
 
 pub(crate) fn of_push(tables: &impl Read, push: PushId) -> Result<Option<String>, StoreError> {
+    if let Some(StoredPush::Bundle(bundle)) = tables.find_push(push)?
+        && let Some(category) = bundle.category(push)
+    {
+        return Ok(Some(category.to_owned()));
+    }
     read(tables, &keys::push_category(push))
 }
 

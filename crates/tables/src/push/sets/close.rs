@@ -7,7 +7,7 @@ use cluster_proto::{
 
 use super::{Home, PushSets};
 use crate::{
-    push::{collapse_keys, taken_sets},
+    push::{collapse_keys, personal, taken_sets},
     storage::{
         bundle::NewSlot,
         bundled_messages::NewMessage,
@@ -35,8 +35,8 @@ impl PushSets {
         txn: &mut Txn<'_>,
         sender: Sender,
         message: NewMessage<'_>,
-        has_personal: bool,
-        has_category: bool,
+        personal: personal::Place,
+        category: Option<&str>,
     ) -> Result<(), StoreError> {
         if self.home == Home::Row {
             txn.close_bundle();
@@ -47,8 +47,13 @@ impl PushSets {
             return self.close(txn);
         }
         self.finish(txn)?;
-        let mut new = NewSlot::of_row(self.id, &self.row, sender, has_personal);
-        new.slot.has_category = has_category;
+        let mut new = NewSlot::of_row(self.id, &self.row, sender);
+        new.slot.has_personal = personal == personal::Place::Row;
+        new.attributes.is_personal = personal == personal::Place::Bundle;
+        match self.home.has_attributes(txn) {
+            true => new.attributes.category = category,
+            false => new.slot.has_category = category.is_some(),
+        }
         txn.add_to_bundle(new, message);
         Ok(())
     }

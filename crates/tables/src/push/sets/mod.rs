@@ -17,7 +17,7 @@ mod withdraw;
 pub(crate) mod written;
 
 use cluster_proto::{
-    PushId,
+    Level, PushId,
     rows::{AudienceRow, PushRow, Slice, WaveRow},
 };
 
@@ -56,6 +56,13 @@ pub(crate) enum Home {
         /// The last id grows while the bundle is open, so apply must not read messages then.
         messages: PushId,
     },
+}
+
+impl Home {
+    /// Returns whether a new push keeps its [attributes](crate::storage::bundle::Attributes) in its bundle.
+    pub(super) fn has_attributes(self, txn: &Txn<'_>) -> bool {
+        self != Self::Row && txn.level() >= Level::V0_4
+    }
 }
 
 impl PushSets {

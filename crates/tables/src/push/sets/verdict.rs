@@ -1,7 +1,7 @@
 //! Decides what cut-offs mean for one push. The result does not depend on how long after the cut-off it is asked for.
 
 use cluster_proto::{
-    DropReason, PushId, PushKind, State, TerminalSet,
+    DropReason, PushId, PushKind, State,
     rows::{Cause, CutOff, Work, WorkRow},
     sign_in::HandedPushes,
 };
@@ -9,7 +9,7 @@ use roaring::RoaringBitmap;
 
 use super::{PushSets, written};
 use crate::{
-    push::handed_out,
+    push::{handed_out, personal},
     storage::{
         db::{Read, read},
         error::StoreError,
@@ -156,7 +156,7 @@ fn read_personal(
     push: &PushSets,
     rows_read: &mut usize,
 ) -> Result<RoaringBitmap, StoreError> {
-    let personal = read::<TerminalSet>(tables, &keys::personal(push.id))?.unwrap_or_default();
+    let personal = personal::of_push(tables, push.id)?;
     // About one row for each KiB.
     *rows_read += personal.len() as usize / 4_096;
     Ok(personal.into_bitmap())

@@ -317,8 +317,8 @@ impl Txn<'_> {
             let key = keys::push(bundle.last());
             match before {
                 _ if bundle.is_empty() => self.delete(key),
-                None => self.insert(key, bundle.row()),
-                Some(_) => self.put(key, bundle.row()),
+                None => self.insert_bytes(key, bundle.encode()),
+                Some(_) => self.put_bytes(key, bundle.encode()),
             }
             let before = before.unwrap_or_default();
             if before.expires_at_ms != queued.expires_at_ms {

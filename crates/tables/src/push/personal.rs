@@ -1,0 +1,52 @@
+//! Stores which terminals of a push its audience names by alias. They lose the push when their user leaves.
+
+use cluster_proto::{Level, PushId, TerminalSet};
+
+use super::{
+    resolved::Resolved,
+    sets::{Home, PushSets},
+};
+use crate::storage::{
+    bundle::StoredPush,
+    db::{Read, read},
+    error::StoreError,
+    keys,
+    txn::Txn,
+};
+
+/// Where the personal terminals of a push are recorded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Place {
+    Nowhere,
+    Row,
+    /// They are the whole audience, which the push's bundle notes.
+    Bundle,
+}
+
+impl Place {
+    pub(super) fn of(txn: &Txn<'_>, home: Home, audience: &Resolved) -> Self {
+        if audience.personal.is_empty() || txn.level() < Level::V0_2 {
+            Self::Nowhere
+        } else if home.has_attributes(txn) && audience.personal.len() == audience.len() {
+            Self::Bundle
+        } else {
+            Self::Row
+        }
+    }
+}
+
+pub(super) fn store(txn: &mut Txn<'_>, push: &PushSets, audience: &Resolved) {
+    if Place::of(txn, push.home, audience) == Place::Row {
+        txn.insert(keys::personal(push.id), &audience.personal);
+    }
+}
+
+pub(super) fn of_push(tables: &impl Read, push: PushId) -> Result<TerminalSet, StoreError> {
+    Ok(match read(tables, &keys::personal(push))? {
+        Some(terminals) => terminals,
+        None => match tables.find_push(push)? {
+            Some(StoredPush::Bundle(bundle)) => bundle.personal(push).unwrap_or_default(),
+            Some(StoredPush::Row(_)) | None => TerminalSet::new(),
+        },
+    })
+}
