@@ -1,4 +1,6 @@
-//! Sets of terminals, held as Roaring bitmaps of terminal numbers, with a cheaper form for a single terminal.
+//! Sets of terminals, held as Roaring bitmaps of terminal numbers, with a cheaper form for a few terminals.
+
+mod few;
 
 use std::{
     borrow::Cow,
@@ -9,31 +11,30 @@ use std::{
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
 
+use self::few::Few;
 use crate::TerminalNo;
 
 /// A set of terminal numbers. A small set is serialised as a list, and a larger one as a compressed bitmap.
 #[derive(Clone, Default)]
 pub struct TerminalSet(Members);
 
-/// A single terminal has its own variant, because a bitmap needs two allocations. Most pushes go to one terminal, and
-/// each passes through a dozen sets.
+/// A few terminals have their own variant, because a bitmap needs two allocations. Most pushes go to the devices of one
+/// user, and each passes through a dozen sets.
 #[derive(Clone)]
 enum Members {
-    One(TerminalNo),
-    /// Any number of terminals, possibly also one.
+    Few(Few),
+    /// Any number of terminals, possibly also a few.
     Any(RoaringBitmap),
 }
 
 impl Default for Members {
     fn default() -> Self {
-        Self::Any(RoaringBitmap::new())
+        Self::Few(Few::default())
     }
 }
 
 /// Sets up to this size are shorter as a list of varints.
 const LIST_LEN_MAX: u64 = 32;
-/// The size of a bitmap with one number, in the portable format.
-const ONE_LEN: usize = 18;
 
 #[derive(Serialize, Deserialize)]
 enum Wire<'a> {
@@ -49,13 +50,13 @@ impl TerminalSet {
 
     /// Creates a set of one terminal.
     pub fn one(no: TerminalNo) -> Self {
-        Self(Members::One(no))
+        Self(Members::Few(Few::one(no.0)))
     }
 
     /// Like collecting, but faster for numbers that are strictly ascending.
     pub fn from_sorted(nos: &[TerminalNo]) -> Self {
-        if let [one] = nos {
-            return Self::one(*one);
+        if nos.len() <= few::CAPACITY {
+            return nos.iter().copied().collect();
         }
         RoaringBitmap::from_sorted_iter(nos.iter().map(|no| no.0))
             .map_or_else(|_| nos.iter().copied().collect(), Self::from)
@@ -65,7 +66,7 @@ impl TerminalSet {
     #[inline]
     pub fn contains(&self, no: TerminalNo) -> bool {
         match &self.0 {
-            Members::One(one) => *one == no,
+            Members::Few(few) => few.as_slice().contains(&no.0),
             Members::Any(bitmap) => bitmap.contains(no.0),
         }
     }
@@ -74,29 +75,35 @@ impl TerminalSet {
     #[inline]
     pub fn insert(&mut self, no: TerminalNo) -> bool {
         match &mut self.0 {
-            Members::One(one) if *one == no => return false,
-            Members::One(one) => self.0 = Members::Any(RoaringBitmap::from([one.0, no.0])),
-            Members::Any(bitmap) if bitmap.is_empty() => self.0 = Members::One(no),
-            Members::Any(bitmap) => return bitmap.insert(no.0),
+            Members::Few(few) => match few.insert(no.0) {
+                Some(is_new) => is_new,
+                None => {
+                    self.0 = Members::Any(few.as_slice().iter().chain([&no.0]).collect());
+                    true
+                }
+            },
+            Members::Any(bitmap) => bitmap.insert(no.0),
         }
-        true
     }
 
     /// Removes `no`, and returns whether it was present.
+    #[inline]
     pub fn remove(&mut self, no: TerminalNo) -> bool {
         match &mut self.0 {
-            Members::One(one) if *one == no => self.0 = Members::default(),
-            Members::One(_) => return false,
-            Members::Any(bitmap) => return bitmap.remove(no.0),
+            Members::Few(few) => {
+                let was_present = few.as_slice().contains(&no.0);
+                *few = few.filtered(|other| other != no.0);
+                was_present
+            }
+            Members::Any(bitmap) => bitmap.remove(no.0),
         }
-        true
     }
 
     /// Returns the number of terminals.
     #[inline]
     pub fn len(&self) -> u64 {
         match &self.0 {
-            Members::One(_) => 1,
+            Members::Few(few) => few.as_slice().len() as u64,
             Members::Any(bitmap) => bitmap.len(),
         }
     }
@@ -104,14 +111,17 @@ impl TerminalSet {
     /// Returns whether the set is empty.
     #[inline]
     pub fn is_empty(&self) -> bool {
-        matches!(&self.0, Members::Any(bitmap) if bitmap.is_empty())
+        match &self.0 {
+            Members::Few(few) => few.as_slice().is_empty(),
+            Members::Any(bitmap) => bitmap.is_empty(),
+        }
     }
 
     /// Returns the terminal of a set that has exactly one.
     #[inline]
     pub fn only(&self) -> Option<TerminalNo> {
         match &self.0 {
-            Members::One(one) => Some(*one),
+            Members::Few(few) => <[u32; 1]>::try_from(few.as_slice()).ok().map(|[one]| TerminalNo(one)),
             Members::Any(bitmap) => bitmap.min().filter(|min| bitmap.max() == Some(*min)).map(TerminalNo),
         }
     }
@@ -120,7 +130,7 @@ impl TerminalSet {
     #[inline]
     pub fn iter(&self) -> impl Iterator<Item = TerminalNo> + '_ {
         match &self.0 {
-            Members::One(one) => Iter::One(Some(*one)),
+            Members::Few(few) => Iter::Few(few.as_slice().iter()),
             Members::Any(bitmap) => Iter::Any(bitmap.iter()),
         }
     }
@@ -128,16 +138,15 @@ impl TerminalSet {
     /// Returns the number of terminals that are in both sets.
     pub fn intersection_len(&self, other: &Self) -> u64 {
         match (&self.0, &other.0) {
-            (Members::One(one), _) => other.contains(*one).into(),
-            (_, Members::One(one)) => self.contains(*one).into(),
             (Members::Any(ours), Members::Any(theirs)) => ours.intersection_len(theirs),
+            _ => (self & other).len(),
         }
     }
 
     /// Returns the size of the set as a bitmap in the portable format, in bytes.
     pub fn serialized_size(&self) -> usize {
         match &self.0 {
-            Members::One(_) => ONE_LEN,
+            Members::Few(few) => few.serialized_size(),
             Members::Any(bitmap) => bitmap.serialized_size(),
         }
     }
@@ -145,7 +154,7 @@ impl TerminalSet {
     /// Returns the set as a bitmap, for operations that this type lacks.
     pub fn bitmap(&self) -> Cow<'_, RoaringBitmap> {
         match &self.0 {
-            Members::One(one) => Cow::Owned(RoaringBitmap::from([one.0])),
+            Members::Few(few) => Cow::Owned(few.as_slice().iter().collect()),
             Members::Any(bitmap) => Cow::Borrowed(bitmap),
         }
     }
@@ -153,14 +162,14 @@ impl TerminalSet {
     /// Converts the set into a bitmap.
     pub fn into_bitmap(self) -> RoaringBitmap {
         match self.0 {
-            Members::One(one) => RoaringBitmap::from([one.0]),
+            Members::Few(few) => few.as_slice().iter().collect(),
             Members::Any(bitmap) => bitmap,
         }
     }
 }
 
 enum Iter<'a> {
-    One(Option<TerminalNo>),
+    Few(std::slice::Iter<'a, u32>),
     Any(roaring::bitmap::Iter<'a>),
 }
 
@@ -170,14 +179,14 @@ impl Iterator for Iter<'_> {
     #[inline]
     fn next(&mut self) -> Option<TerminalNo> {
         match self {
-            Self::One(one) => one.take(),
+            Self::Few(nos) => nos.next().copied().map(TerminalNo),
             Self::Any(nos) => nos.next().map(TerminalNo),
         }
     }
 
     fn size_hint(&self) -> (usize, Option<usize>) {
         match self {
-            Self::One(one) => one.iter().size_hint(),
+            Self::Few(nos) => nos.size_hint(),
             Self::Any(nos) => nos.size_hint(),
         }
     }
@@ -186,24 +195,29 @@ impl Iterator for Iter<'_> {
 impl From<RoaringBitmap> for TerminalSet {
     fn from(bitmap: RoaringBitmap) -> Self {
         match bitmap.min() {
+            None => Self::new(),
             Some(only) if bitmap.max() == Some(only) => Self::one(TerminalNo(only)),
-            _ => Self(Members::Any(bitmap)),
+            Some(_) => Self(Members::Any(bitmap)),
         }
     }
 }
 
 impl FromIterator<TerminalNo> for TerminalSet {
     fn from_iter<I: IntoIterator<Item = TerminalNo>>(nos: I) -> Self {
-        let mut nos = nos.into_iter();
-        let Some(first) = nos.next() else { return Self::new() };
-        let Some(second) = nos.next() else { return Self::one(first) };
-        Self(Members::Any([first, second].into_iter().chain(nos).map(|no| no.0).collect()))
+        let (mut few, mut nos) = (Few::default(), nos.into_iter().map(|no| no.0));
+        match nos.find(|no| few.insert(*no).is_none()) {
+            None => Self(Members::Few(few)),
+            Some(next) => Self(Members::Any(few.as_slice().iter().copied().chain([next]).chain(nos).collect())),
+        }
     }
 }
 
 impl PartialEq for TerminalSet {
     fn eq(&self, other: &Self) -> bool {
-        self.bitmap() == other.bitmap()
+        match (&self.0, &other.0) {
+            (Members::Any(ours), Members::Any(theirs)) => ours == theirs,
+            _ => self.iter().eq(other.iter()),
+        }
     }
 }
 
@@ -213,11 +227,11 @@ impl BitAnd for &TerminalSet {
     type Output = TerminalSet;
 
     fn bitand(self, other: Self) -> TerminalSet {
+        let among = |few: &Few, all: Self| TerminalSet(Members::Few(few.filtered(|no| all.contains(TerminalNo(no)))));
         match (&self.0, &other.0) {
-            (Members::One(one), _) if other.contains(*one) => TerminalSet::one(*one),
-            (_, Members::One(one)) if self.contains(*one) => TerminalSet::one(*one),
+            (Members::Few(few), _) => among(few, other),
+            (_, Members::Few(few)) => among(few, self),
             (Members::Any(ours), Members::Any(theirs)) => (ours & theirs).into(),
-            _ => TerminalSet::new(),
         }
     }
 }
@@ -225,11 +239,11 @@ impl BitAnd for &TerminalSet {
 impl BitOrAssign<&Self> for TerminalSet {
     fn bitor_assign(&mut self, other: &Self) {
         match (&mut self.0, &other.0) {
-            (_, Members::One(one)) => drop(self.insert(*one)),
+            (_, Members::Few(few)) => few.as_slice().iter().for_each(|no| _ = self.insert(TerminalNo(*no))),
             (_, Members::Any(theirs)) if theirs.is_empty() => {}
-            (Members::One(one), Members::Any(theirs)) => {
+            (Members::Few(few), Members::Any(theirs)) => {
                 let mut both = theirs.clone();
-                both.insert(one.0);
+                both.extend(few.as_slice());
                 self.0 = Members::Any(both);
             }
             (Members::Any(ours), Members::Any(theirs)) => *ours |= theirs,
@@ -240,9 +254,8 @@ impl BitOrAssign<&Self> for TerminalSet {
 impl SubAssign<&Self> for TerminalSet {
     fn sub_assign(&mut self, other: &Self) {
         match (&mut self.0, &other.0) {
-            (_, Members::One(one)) => drop(self.remove(*one)),
-            (Members::One(one), _) if other.contains(*one) => self.0 = Members::default(),
-            (Members::One(_), _) => {}
+            (Members::Few(few), _) => *few = few.filtered(|no| !other.contains(TerminalNo(no))),
+            (Members::Any(ours), Members::Few(few)) => few.as_slice().iter().for_each(|no| _ = ours.remove(*no)),
             (Members::Any(ours), Members::Any(theirs)) => *ours -= theirs,
         }
     }
@@ -275,7 +288,7 @@ impl fmt::Debug for TerminalSet {
 impl Serialize for TerminalSet {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let wire = match &self.0 {
-            Members::One(one) => Wire::List(std::slice::from_ref(&one.0).into()),
+            Members::Few(few) => Wire::List(few.as_slice().into()),
             Members::Any(bitmap) if bitmap.len() <= LIST_LEN_MAX => Wire::List(bitmap.iter().collect()),
             Members::Any(bitmap) => {
                 let mut bytes = Vec::with_capacity(bitmap.serialized_size());
@@ -312,22 +325,29 @@ mod tests {
         }
     }
 
-    /// Returns every subset of three numbers in two blocks, in each of its representations.
+    /// Returns every subset of five numbers in three blocks, in each of its representations.
     fn all_forms() -> Vec<(TerminalSet, RoaringBitmap)> {
-        let subset = |mask: u32| (0..3).filter(|bit| mask >> bit & 1 == 1).map(|bit| bit * 40_000).collect();
+        let subset = |mask: u32| (0..5).filter(|bit| mask >> bit & 1 == 1).map(|bit| bit * 40_000).collect();
         let forms = |bitmap: RoaringBitmap| {
-            [TerminalSet(Members::Any(bitmap.clone())), bitmap.clone().into()]
+            let collected = bitmap.iter().rev().map(TerminalNo).collect();
+            [TerminalSet(Members::Any(bitmap.clone())), bitmap.clone().into(), collected]
                 .map(|set| (set, bitmap.clone()))
         };
-        (0..8).map(subset).flat_map(forms).collect()
+        (0..32).map(subset).flat_map(forms).collect()
     }
 
     #[test]
-    fn a_set_of_one_is_its_bitmap_in_everything() {
+    fn the_small_form_takes_no_more_room_than_a_bitmap() {
+        assert_eq!(size_of::<TerminalSet>(), size_of::<RoaringBitmap>());
+    }
+
+    #[test]
+    fn a_small_set_is_its_bitmap_in_everything() {
         for (set, bitmap) in all_forms() {
             assert_eq!((set.len(), set.is_empty()), (bitmap.len(), bitmap.is_empty()));
             assert_eq!(set.serialized_size(), bitmap.serialized_size());
             assert!(set.iter().eq(bitmap.iter().map(TerminalNo)));
+            assert_eq!(set.only(), bitmap.min().filter(|_| bitmap.len() == 1).map(TerminalNo));
             let list = postcard::to_allocvec(&Wire::List(bitmap.iter().collect()));
             assert_eq!(postcard::to_allocvec(&set), list);
             let (mut set, mut bitmap) = (set, bitmap);
