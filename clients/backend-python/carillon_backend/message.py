@@ -24,7 +24,7 @@ class Message(types.Notification, types.PushFields, total=False):
     """A notification's fields, the API's other fields of a push, and shorthands."""
 
     key: str
-    """The idempotency key. Default: a random one, which covers the library's own retries."""
+    """The idempotency key. Default: a generated one, which covers the library's own retries."""
     texts: Mapping[str, types.Notification | str | bytes]
     """Translations by language tag, of the same kind as the message's own content, which is the default."""
     at: datetime

@@ -17,6 +17,12 @@ from .retry import Budget, is_transient, may_have_taken_effect
 _ATTEMPT_SHARE = 1 / 3
 
 
+def _new_key() -> str:
+    """Returns a UUID of version 7: the time and 74 random bits. A node stores ascending keys faster than scattered ones."""
+    now = f"{time.time_ns() // 1_000_000:012x}"
+    return f"{now[:8]}-{now[8:]}-7{str(uuid.uuid4())[15:]}"
+
+
 def _http_request(method: str, given: Mapping[str, Any]) -> Request:
     route, fields = ROUTES[method], dict(given)
 
@@ -54,7 +60,7 @@ class Transport:
         if ROUTES[method]["app"]:
             fields.setdefault("app", self._app)
         if method == "Pushes_Push" and not fields.get("idempotency_key"):
-            fields["idempotency_key"] = str(uuid.uuid4())
+            fields["idempotency_key"] = _new_key()
         if method in ("Terminals_SignIn", "Terminals_SignOut"):
             fields.setdefault("requested_at_ms", time.time_ns() // 1_000_000)
         return fields

@@ -1,4 +1,5 @@
 from datetime import UTC, datetime
+from uuid import UUID
 
 import pytest
 from carillon_backend import AuthError, FileCursor, GapError, WebhookVerificationError, config, days, hours, to, verify_webhook
@@ -44,6 +45,16 @@ def test_responses_have_exact_integers_and_snake_case_but_maps_keep_their_text(m
 def test_only_loopback_addresses_default_to_plain_http():
     nodes = config.resolve(["127.0.0.1:1", "push.example:1"], "secret", "", None)
     assert [node.url for node in nodes] == ["http://127.0.0.1:1", "https://push.example:1"]
+
+
+def test_a_generated_key_is_a_uuid_of_version_7_that_starts_with_the_time(mock, monkeypatch):
+    node = mock({})
+    monkeypatch.setattr("time.time_ns", lambda: 0x0123456789AB * 1_000_000)
+    node.carillon.push(ALL)
+    node.carillon.push(ALL)
+    first, second = (body["idempotency_key"] for body in node.bodies)
+    assert (first[:14], UUID(first).version) == ("01234567-89ab-", 7)
+    assert first != second
 
 
 def test_paging_continues_past_an_empty_page(mock):

@@ -11,7 +11,7 @@ export const days = (count: number): number => hours(count * 24);
 /** A notification's fields, the API's other fields of a push, and shorthands. */
 export type Message = Types['Notification'] &
   Types['PushFields'] & {
-    /** The idempotency key. Default: a random one, which covers the library's own retries. */
+    /** The idempotency key. Default: a generated one, which covers the library's own retries. */
     key?: string;
     /** Translations by language tag, of the same kind as the message's own content, which is the default. */
     texts?: Record<string, Types['Notification'] | string | Uint8Array>;

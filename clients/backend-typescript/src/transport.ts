@@ -11,6 +11,12 @@ import { Budget, isTransient, mayHaveTakenEffect } from './retry.js';
 /** A call that can be repeated gives a node this share of its time, so that a frozen node cannot use it all up. */
 const ATTEMPT_SHARE = 1 / 3;
 
+/** Returns a UUID of version 7: the time and 74 random bits. A node stores ascending keys faster than scattered ones. */
+function newKey(): string {
+  const time = Date.now().toString(16).padStart(12, '0');
+  return `${time.slice(0, 8)}-${time.slice(8)}-7${randomUUID().slice(15)}`;
+}
+
 function httpRequest(method: keyof Methods, { ...fields }: Record<string, unknown>): Request {
   const route = ROUTES[method];
   const path = route.path.replace(/{(\w+)}/g, (_, name: string) => {
@@ -41,7 +47,7 @@ export class Transport {
   complete(method: keyof Methods, request: object): Record<string, unknown> & { idempotencyKey?: string } {
     const fields: Record<string, unknown> = { ...request };
     if (ROUTES[method].app) fields.app ??= this.#settings.app || 'default';
-    if (method === 'Pushes_Push') fields.idempotencyKey ||= randomUUID();
+    if (method === 'Pushes_Push') fields.idempotencyKey ||= newKey();
     if (method === 'Terminals_SignIn' || method === 'Terminals_SignOut') fields.requestedAtMs ??= Date.now();
     return fields;
   }

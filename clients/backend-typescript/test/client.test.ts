@@ -46,6 +46,15 @@ test('only loopback addresses default to plain HTTP, and printing a client shows
   expect(inspect((await mock()).carillon, { depth: null })).not.toContain('secret');
 });
 
+test('a generated key is a UUID of version 7 that starts with the time', async () => {
+  const { carillon, bodies } = await mock({});
+  vi.spyOn(Date, 'now').mockReturnValue(0x0123456789ab);
+  await carillon.push(to.everyone(), {});
+  await carillon.push(to.everyone(), {});
+  expect(bodies[0]!.idempotencyKey).toMatch(/^01234567-89ab-7[\da-f]{3}-[89ab][\da-f]{3}-[\da-f]{12}$/);
+  expect(bodies[1]!.idempotencyKey).not.toBe(bodies[0]!.idempotencyKey);
+});
+
 test('paging continues past an empty page', async () => {
   const { carillon, urls } = await mock({ pushes: [], next: '5' }, { pushes: [{}], next: '0' });
   expect(await collect(carillon.pushes())).toHaveLength(1);
