@@ -6,6 +6,7 @@ use super::{LookupReply, Order, OwedMany, Published, SessionReply, SharedInFligh
 use crate::{
     AppId, Assignment, Epoch, LeaderMs, Message, PushHead, PushId, Qos, TerminalId, TerminalNo, TerminalSet,
     bundle::Bundle,
+    encoded::EncodedMessage,
     login::{Logins, OptionsByStep},
     rows::Attributes,
     trace::TraceContext,
@@ -74,7 +75,7 @@ pub enum Deliver {
     Assigned(SharedDelivery, Assignment),
     /// Like [`Self::WithdrawShared`], for a push that came in [`Self::Assigned`]. Needs [`crate::Level::V0_3`].
     WithdrawAssigned(SharedInFlight, Assignment),
-    /// Like one [`Self::Timed`] for each push. Needs [`crate::Level::V0_3`].
+    /// Like one [`Self::Timed`] for each head. Needs [`crate::Level::V0_3`].
     Bundle(DirectPushes),
     /// Repeats the response to a bundle after the deliveries of its [deferred](super::BundleResults::deferred) messages.
     /// Needs [`crate::Level::V0_3`].
@@ -116,7 +117,7 @@ pub struct Mute {
 const LEN_PER_WEIGHT: usize = 32 * 1024;
 
 impl Deliver {
-    /// Returns what the frame counts in a queue: a bundle counts like a frame for each push, and a long message like
+    /// Returns what the frame counts in a queue: a bundle counts like a frame for each head, and a long message like
     /// several frames. A page of retained messages counts once, because an edge asks for few at a time.
     pub fn weight(&self) -> usize {
         match self {
@@ -132,13 +133,35 @@ impl Deliver {
     }
 }
 
-/// Pushes of one log entry that are each pending for one terminal, in the order of their ids.
+/// Pushes of one log entry, in the order of their ids. A push has one head for each of its terminals.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct DirectPushes {
     /// When the pushes were accepted.
     pub accepted_at_ms: LeaderMs,
     /// The pushes and their messages.
     pub pushes: Bundle<DirectPush>,
+}
+
+impl DirectPushes {
+    /// Calls `visit` for each push with its heads, its message, and an index of that message for [`Bundle::select`].
+    pub fn for_each_push(&self, mut visit: impl FnMut(&[DirectPush], EncodedMessage<'_>, usize)) {
+        let heads: Vec<_> = self.pushes.heads().copied().collect();
+        let mut messages = self.pushes.iter().enumerate();
+        for of_push in heads.chunk_by(|one, other| one.push == other.push) {
+            if let Some((index, (_, message))) = messages.nth(of_push.len() - 1) {
+                visit(of_push, message, index);
+            }
+        }
+    }
+
+    /// Returns each push with its terminals.
+    pub fn targets(&self) -> Vec<(PushId, TerminalSet)> {
+        let mut all = Vec::new();
+        self.for_each_push(|heads, _, _| {
+            all.push((heads[0].push, heads.iter().map(|it| it.target).collect()))
+        });
+        all
+    }
 }
 
 /// A push for one terminal. The fields mean the same as those of [`PushDelivery`].

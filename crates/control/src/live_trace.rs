@@ -38,8 +38,8 @@ impl LeaderTracer<'_> {
     }
 
     pub(crate) fn accepted_direct(&self, all: &DirectPushes) {
-        for push in all.pushes.heads() {
-            self.tell(push.push, Whom::One(push.target), "accepted", STORED);
+        for (push, targets) in all.targets() {
+            self.tell(push, Whom::Many(&targets), "accepted", STORED);
         }
     }
 
@@ -61,11 +61,15 @@ impl LeaderTracer<'_> {
             }
             _ => ("withdrawn", "from"),
         };
+        let bundled;
         let pushes = match frame {
             Deliver::Push(delivery) | Deliver::Timed(delivery, _) => {
                 vec![(delivery.push, Whom::Many(&delivery.targets))]
             }
-            Deliver::Bundle(all) => all.pushes.heads().map(|one| (one.push, Whom::One(one.target))).collect(),
+            Deliver::Bundle(all) => {
+                bundled = all.targets();
+                bundled.iter().map(|(push, targets)| (*push, Whom::Many(targets))).collect()
+            }
             Deliver::Owed(owed) => owed.pushes.iter().map(|one| (one.push, Whom::One(owed.no))).collect(),
             Deliver::OwedMany(many) => {
                 let pages = many.pages().into_iter().flatten();

@@ -17,6 +17,8 @@ use tokio::sync::mpsc;
 const EFFECTS_MAX: usize = 16 * 1024;
 /// Extra room for messages that are not stored: enough for the full publish lanes of four edges.
 const UNSTORED_BEYOND_MAX: usize = 256 * 1024;
+/// The most terminals of one push in [`Effect::Direct`].
+pub const DIRECT_TARGETS_MAX: usize = 8;
 
 /// Creates the queue from apply to the leader.
 pub fn channel() -> (mpsc::Sender<Effect>, mpsc::Receiver<Effect>) {
@@ -38,7 +40,11 @@ pub fn try_send(queue: &mpsc::Sender<Effect>, effect: Effect) -> bool {
 pub enum Effect {
     /// A push was accepted.
     Accepted(Arc<AcceptedPush>),
-    /// Like one [`Self::Accepted`] for each of these pushes, which have consecutive ids and QoS 1 or 2.
+    /// Like one [`Self::Accepted`] for each of these pushes, which have consecutive ids and QoS 1 or 2, and neither a
+    /// collapse key nor a release plan.
+    ///
+    /// A push has a head for each pending terminal, in ascending order and at most [`DIRECT_TARGETS_MAX`]. A push for
+    /// best-effort subscribers has one head, which is its whole audience. A hint may have more heads than fit a frame.
     Direct(DirectPushes),
     /// A QoS 0 message was ordered among the pushes. It is not stored, so a rescan cannot find it.
     Relayed(Box<RelayedMessage>),
@@ -131,17 +137,18 @@ pub struct AcceptedPush {
 }
 
 impl AcceptedPush {
-    /// Converts one push of [`Effect::Direct`].
-    pub fn direct(accepted_at_ms: LeaderMs, push: &DirectPush, message: EncodedMessage<'_>) -> Self {
+    /// Converts one push of [`Effect::Direct`], as [`DirectPushes::for_each_push`] passes it.
+    pub fn direct(accepted_at_ms: LeaderMs, heads: &[DirectPush], message: EncodedMessage<'_>) -> Self {
+        let push = &heads[0];
         Self {
             head: push.head(),
             of: push.push,
             accepted_at_ms: Some(accepted_at_ms),
             message: Arc::new(message.decode()),
-            pending: TerminalSet::one(push.target),
-            is_whole_audience: true,
+            pending: heads.iter().map(|head| head.target).collect(),
+            is_whole_audience: push.best_effort,
             shown: push.best_effort,
-            marked: push.marked.then_some(push.target).into_iter().collect(),
+            marked: heads.iter().filter(|head| head.marked).map(|head| head.target).collect(),
             collapses: false,
             will_of: None,
         }

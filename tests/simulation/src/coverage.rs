@@ -49,6 +49,7 @@ branches! {
     BundlePartlyRefused: "the leader refused a part of a bundle",
     FullBundle: "a batch of pushes filled a bundle",
     BundleDelivered: "several pushes reached an edge in one frame",
+    DevicesInBundle: "a push reached several terminals of an edge in a bundle",
     DeferredResponse: "the response to a bundle followed its deliveries",
     FullQueue: "a connection held as many pushes as its queue takes",
     BackPressure: "a socket was full",

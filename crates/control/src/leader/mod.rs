@@ -61,6 +61,7 @@ mod profiles;
 mod pull;
 mod questions;
 mod quiet_gate;
+mod quiet_profiles;
 mod quotas;
 mod recall;
 mod reconnects;

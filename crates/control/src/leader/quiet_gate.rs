@@ -16,7 +16,12 @@ use cluster_proto::{
 use roaring::RoaringBitmap;
 use tables::OwedRow;
 
-use super::{context::Context, roster::Roster, shares::Shares};
+use super::{
+    context::Context,
+    quiet_profiles::{AppHours, QuietProfiles},
+    roster::Roster,
+    shares::Shares,
+};
 use crate::quiet;
 
 /// A tick ends its review once it has released this many terminals: a million take about 50 s.
@@ -32,6 +37,7 @@ pub(super) struct QuietGate {
     /// Where the review under way continues.
     review_from: Option<u32>,
     next_review_ms: u64,
+    profiles: QuietProfiles,
 }
 
 impl QuietGate {
@@ -45,7 +51,22 @@ impl QuietGate {
         self.rewinding.remove(no.0);
     }
 
-    pub(super) fn is_closed(&self, cx: &Context, app: AppId, no: TerminalNo) -> bool {
+    /// Returns what [`Self::is_closed_under`] needs during one event, or `None` if the app holds no pushes.
+    pub(super) fn hours_of(&mut self, cx: &Context, app: AppId) -> Option<AppHours> {
+        self.profiles.begin(&cx.tables, app, cx.now.wall_ms)
+    }
+
+    /// Like [`Self::is_closed`], but usually without reading the tables.
+    pub(super) fn is_closed_under(&mut self, cx: &Context, hours: AppHours, no: TerminalNo) -> bool {
+        self.held.contains(no.0) || self.profiles.is_quiet(&cx.tables, hours, no)
+    }
+
+    /// Notes that a live terminal was not sent a push, because it is closed.
+    pub(super) fn hold(&mut self, no: TerminalNo) {
+        self.held.insert(no.0);
+    }
+
+    fn is_closed(&self, cx: &Context, app: AppId, no: TerminalNo) -> bool {
         self.held.contains(no.0) || quiet::is_quiet(&cx.tables, app, no, cx.now.wall_ms)
     }
 

@@ -70,12 +70,21 @@ fn apply(
     let results = machine.apply(vec![entry], None, &mut effects).unwrap().concat();
     let results = results.iter().flat_map(Applied::each).cloned();
     let hints = effects.iter().flat_map(|effect| match effect {
-        // Only the marks of pending terminals matter.
+        // Only the marks of pending terminals matter, and the rest of the audience only to best-effort subscribers.
         Effect::Accepted(push) => {
-            vec![AcceptedPush { marked: &push.marked & &push.pending, ..AcceptedPush::clone(push) }]
+            let is_whole_audience = push.is_whole_audience && push.shown;
+            vec![AcceptedPush {
+                marked: &push.marked & &push.pending,
+                is_whole_audience,
+                ..AcceptedPush::clone(push)
+            }]
         }
         Effect::Direct(all) => {
-            all.pushes.iter().map(|(push, it)| AcceptedPush::direct(all.accepted_at_ms, push, it)).collect()
+            let mut pushes = Vec::new();
+            all.for_each_push(|heads, it, _| {
+                pushes.push(AcceptedPush::direct(all.accepted_at_ms, heads, it))
+            });
+            pushes
         }
         _ => Vec::new(),
     });

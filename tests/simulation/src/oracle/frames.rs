@@ -130,7 +130,13 @@ pub(super) fn edge_received(frame: &ToEdge, coverage: &mut Coverage) -> Checked 
         }
         ToEdge::Deliver(Deliver::Reclaim(..)) => coverage.reach(Branch::Reclaim),
         ToEdge::Deliver(Deliver::Bundle(all)) if all.pushes.len() > 1 => {
-            coverage.reach(Branch::BundleDelivered)
+            let pushes = all.targets();
+            if pushes.len() > 1 {
+                coverage.reach(Branch::BundleDelivered);
+            }
+            if pushes.len() < all.pushes.len() {
+                coverage.reach(Branch::DevicesInBundle);
+            }
         }
         ToEdge::Deliver(Deliver::AssignedBundle(all)) if all.len() > 1 => {
             coverage.reach(Branch::AssignedBundle)

@@ -1,64 +1,125 @@
-//! Dispatches pushes that are for one terminal each, with one frame per edge and without decoding their messages.
+//! Dispatches pushes that are for a few terminals each, in bundles and without decoding their messages.
 //!
-//! A push that needs anything more is decoded, and dispatched like any other.
+//! A push that needs anything more for any of its terminals is decoded, and dispatched like any other.
 
 use cluster_proto::{
-    Level, TerminalSet,
+    AppId, Level, TerminalSet,
+    bundle::{BUNDLE_BYTES, BUNDLE_LEN_MAX},
     encoded::EncodedMessage,
     link::{Deliver, DirectPush, DirectPushes},
 };
 use net::spans;
-use tables::effect::AcceptedPush;
+use tables::effect::{AcceptedPush, DIRECT_TARGETS_MAX};
 
 use super::{Dispatcher, before};
-use crate::leader::{event::LinkId, timings::Dispatching};
+use crate::leader::{event::LinkId, quiet_profiles::AppHours, timings::Dispatching};
 
-/// A push that is dispatched but not sent yet, with its index in the hint.
-type Unsent = (LinkId, (usize, DirectPush));
+/// A head that is dispatched but not sent yet.
+struct Unsent {
+    link: LinkId,
+    head: DirectPush,
+    /// The index of its message in the hint.
+    index: usize,
+    message_len: usize,
+}
 
-/// Where a push goes.
+/// Where a push goes for one of its targets.
+#[derive(Clone, Copy)]
 enum Route {
     Link(LinkId),
     /// The target is a share, which chooses a member.
     Share,
+    /// The terminal will pull the push after its quiet hours.
+    Held,
     /// The terminal is offline or catching up, and will pull the push.
     Nowhere,
 }
+
+/// The routes of a push's heads, in their order.
+type Routes = [Route; DIRECT_TARGETS_MAX];
 
 impl Dispatcher<'_> {
     pub(in crate::leader) fn accepted_direct(&mut self, all: &DirectPushes) {
         let mut unsent = Vec::with_capacity(all.pushes.len());
         let has_quiet_hours = self.cx.tables.has_quiet_hours();
-        for (index, (push, message)) in all.pushes.iter().enumerate() {
-            let is_plain = self.is_next(push) && !(has_quiet_hours && self.may_be_held(push, message));
-            let Some(route) = is_plain.then(|| self.route(push, message)).flatten() else {
+        let mut last_app = None;
+        let mut routes = [Route::Nowhere; DIRECT_TARGETS_MAX];
+        all.for_each_push(|heads, message, index| {
+            let push = heads[0].push;
+            let may_be_held = has_quiet_hours && !heads[0].urgent;
+            let hours = may_be_held.then(|| self.hours_of(message.app(), &mut last_app)).flatten();
+            if !self.find_routes(heads, message, hours, &mut routes) {
                 self.send_direct(all, &mut unsent);
                 self.flight.shares.flush(self.cx);
-                self.accepted(&AcceptedPush::direct(all.accepted_at_ms, push, message));
-                continue;
-            };
-            self.state.hinted = self.state.hinted.max(push.push);
-            self.state.last = push.push;
-            // A member may have subscriptions of its own, so the two kinds of bundle must not overtake each other.
-            match route {
-                Route::Link(link) => {
-                    self.flight.shares.flush(self.cx);
-                    let target = TerminalSet::one(push.target);
-                    self.flight.handed.add(push.push, &target);
-                    let dispatching = Dispatching::untraced(push.push, all.accepted_at_ms);
-                    self.cx.timings.handed(self.cx.now.wall_ms, dispatching, target);
-                    unsent.push((link, (index, *push)));
-                }
-                Route::Share => {
-                    self.send_direct(all, &mut unsent);
-                    let flight = &mut self.flight;
-                    flight.shares.dispatch_direct(self.cx, flight.roster, flight.handed, push, message);
-                }
-                Route::Nowhere => {}
+                return self.accepted(&AcceptedPush::direct(all.accepted_at_ms, heads, message));
             }
-        }
+            self.state.hinted = self.state.hinted.max(push);
+            self.state.last = push;
+            let mut handed = TerminalSet::new();
+            for (head, route) in heads.iter().zip(&routes) {
+                // A member may have subscriptions of its own, so the two kinds of bundle must not overtake each other.
+                match *route {
+                    Route::Link(link) => {
+                        self.flight.shares.flush(self.cx);
+                        handed.insert(head.target);
+                        unsent.push(Unsent {
+                            link,
+                            head: *head,
+                            index,
+                            message_len: message.as_bytes().len(),
+                        });
+                    }
+                    Route::Share => {
+                        self.send_direct(all, &mut unsent);
+                        let flight = &mut self.flight;
+                        flight.shares.dispatch_direct(self.cx, flight.roster, flight.handed, head, message);
+                    }
+                    Route::Held => self.state.quiet.hold(head.target),
+                    Route::Nowhere => {}
+                }
+            }
+            if !handed.is_empty() {
+                self.flight.handed.add(push, &handed);
+                let dispatching = Dispatching::untraced(push, all.accepted_at_ms);
+                self.cx.timings.handed(self.cx.now.wall_ms, dispatching, handed);
+            }
+        });
         self.send_direct(all, &mut unsent);
         self.flight.shares.flush(self.cx);
+    }
+
+    /// Reads an app's quiet hours once for consecutive pushes.
+    fn hours_of(&mut self, app: AppId, last: &mut Option<(AppId, Option<AppHours>)>) -> Option<AppHours> {
+        last.take_if(|(last, _)| *last != app);
+        last.get_or_insert_with(|| (app, self.state.quiet.hours_of(self.cx, app))).1
+    }
+
+    /// Returns `false` if the push cannot be dispatched in bundles.
+    fn find_routes(
+        &mut self,
+        heads: &[DirectPush],
+        message: EncodedMessage<'_>,
+        hours: Option<AppHours>,
+        routes: &mut Routes,
+    ) -> bool {
+        let needs_mute = hours.is_some()
+            && heads[0].best_effort
+            && self.relay.is_shown(message, |_| true)
+            && self.waits_for_quiet_hours(&heads[0], message);
+        if needs_mute || heads.len() > routes.len() {
+            return false;
+        }
+        for (head, route) in heads.iter().zip(routes) {
+            *route = match self.is_next(head).then(|| self.route(head, message)).flatten() {
+                None => return false,
+                Some(Route::Share) if heads.len() > 1 => return false,
+                Some(Route::Link(_)) if hours.is_some_and(|hours| self.is_held(head, message, hours)) => {
+                    Route::Held
+                }
+                Some(route) => route,
+            };
+        }
+        true
     }
 
     /// Returns whether nothing must be read, decided or sent before this push.
@@ -74,19 +135,14 @@ impl Dispatcher<'_> {
             && !self.flight.roster.connected.holds_back(&self.cx.tables, &target)
     }
 
-    fn may_be_held(&self, push: &DirectPush, message: EncodedMessage<'_>) -> bool {
-        let app = message.app();
-        if push.urgent || !self.cx.tables.app_has_quiet_hours(app) {
-            return false;
-        }
+    fn is_held(&mut self, push: &DirectPush, message: EncodedMessage<'_>, hours: AppHours) -> bool {
+        self.state.quiet.is_closed_under(self.cx, hours, push.target)
+            && self.waits_for_quiet_hours(push, message)
+    }
+
+    fn waits_for_quiet_hours(&self, push: &DirectPush, message: EncodedMessage<'_>) -> bool {
         let fields = message.fields();
-        let is_shown = || push.best_effort && self.relay.is_shown(message, |_| true);
-        let is_closed = || {
-            self.flight.roster.is_bound(push.target) && self.state.quiet.is_closed(self.cx, app, push.target)
-        };
-        fields.publisher.is_none()
-            && (is_shown() || is_closed())
-            && self.obeys_quiet_hours(app, fields.kind, push.head())
+        fields.publisher.is_none() && self.obeys_quiet_hours(fields.app, fields.kind, push.head())
     }
 
     /// Returns `None` if the push may be traced, or must go to a second edge or to one that takes no bundle.
@@ -109,11 +165,29 @@ impl Dispatcher<'_> {
     }
 
     fn send_direct(&mut self, all: &DirectPushes, unsent: &mut Vec<Unsent>) {
-        unsent.sort_by_key(|(link, _)| *link);
-        for of_link in unsent.chunk_by(|one, other| one.0 == other.0) {
-            let pushes = all.pushes.select(of_link.iter().map(|(_, push)| *push));
-            self.cx.out.deliver(of_link[0].0, Deliver::Bundle(DirectPushes { pushes, ..*all }));
+        unsent.sort_by_key(|it| it.link);
+        for mut of_link in unsent.chunk_by(|one, other| one.link == other.link) {
+            while let Some(&Unsent { link, .. }) = of_link.first() {
+                let (of_frame, rest) = of_link.split_at(frame_len(of_link));
+                of_link = rest;
+                let pushes = all.pushes.select(of_frame.iter().map(|it| (it.index, it.head)));
+                self.cx.out.deliver(link, Deliver::Bundle(DirectPushes { pushes, ..*all }));
+            }
         }
         unsent.clear();
     }
+}
+
+/// Returns how many heads the next frame takes. Those of one push stay together, and each repeats the message.
+fn frame_len(unsent: &[Unsent]) -> usize {
+    const _: () = assert!(DIRECT_TARGETS_MAX <= BUNDLE_LEN_MAX);
+    let (mut len, mut bytes) = (0, 0);
+    for of_push in unsent.chunk_by(|one, other| one.index == other.index) {
+        if len + of_push.len() > BUNDLE_LEN_MAX || bytes >= BUNDLE_BYTES {
+            break;
+        }
+        len += of_push.len();
+        bytes += of_push.len() * of_push[0].message_len;
+    }
+    len
 }

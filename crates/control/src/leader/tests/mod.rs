@@ -8,6 +8,7 @@ mod bundles;
 mod cluster;
 mod collapse;
 mod copies;
+mod direct;
 mod dispatch;
 mod drains;
 mod duplicate_edge;
