@@ -501,7 +501,7 @@ proptest! {
         write_delivery(&delivery, version, &mut buffer);
         let own = OwnProperties { subscription_ids: &subscription_ids, alias, push, masks_metadata };
         let len = publish_len(&message, version, qos, expiry_s.is_some(), own);
-        prop_assert_eq!(buffer.len(), 2 * len);
+        prop_assert_eq!(&buffer[..len], &buffer[len..]);
         let mut in_parts = BytesMut::new();
         write_delivery_head(&delivery, version, &mut in_parts);
         in_parts.extend_from_slice(&message.payload);

@@ -2,6 +2,7 @@
 
 use std::{
     borrow::Borrow,
+    fmt::Write as _,
     ops::Range,
     sync::{
         Arc, OnceLock,
@@ -100,10 +101,14 @@ pub fn write_delivery(
     let has_expiry = delivery.expiry_s.is_some();
     let own = own_of(delivery);
     // Most messages are for one terminal: the first gets its packet without a template.
-    if own.properties.is_empty() && !inner.is_written.load(Ordering::Relaxed) {
+    if !inner.is_written.load(Ordering::Relaxed) {
         inner.is_written.store(true, Ordering::Relaxed);
         let start = buffer.len();
-        put_head(buffer, message, version, qos, has_expiry).patch(&mut buffer[start..], own);
+        if own.properties.is_empty() {
+            put_head(buffer, message, version, qos, has_expiry).patch(&mut buffer[start..], own);
+        } else {
+            put_longer_head(buffer, message, qos, own);
+        }
         return put_rest(buffer, start, &message.payload, own);
     }
     let templates = inner.templates.get_or_init(|| Box::new([const { OnceLock::new() }; TEMPLATES]));
@@ -214,21 +219,52 @@ impl PublishTemplate {
 
     /// The head with properties of the terminal's own, and without the topic where its alias is known.
     fn write_longer(&self, buffer: &mut BytesMut, payload_len: usize, own: Own<'_>) {
-        let OwnProperties { subscription_ids, alias, push, masks_metadata } = own.properties;
         let Places { topic, packet_id_at, expiry_at, properties: inherited } = &self.places;
+        let properties = &self.head[inherited.clone()];
+        let start = LongerStart {
+            first_byte: self.head[0],
+            topic: &self.head[topic.clone()],
+            has_packet_id: *packet_id_at > 0,
+            inherited_len: properties.len(),
+            payload_len,
+        };
+        start.put(buffer, own);
+        let from = buffer.len();
+        buffer.put_slice(properties);
+        if *expiry_at > 0 {
+            let at = expiry_at - inherited.start;
+            buffer[from + at..][..4].copy_from_slice(&own.expiry_s.unwrap_or(0).to_be_bytes());
+        }
+        put_last_properties(buffer, own.properties);
+    }
+}
+
+/// A PUBLISH with properties of the terminal's own, up to the properties that it has for any terminal.
+struct LongerStart<'a> {
+    first_byte: u8,
+    topic: &'a [u8],
+    has_packet_id: bool,
+    /// The length of the properties that it has for any terminal.
+    inherited_len: usize,
+    payload_len: usize,
+}
+
+impl LongerStart<'_> {
+    #[inline]
+    fn put(self, buffer: &mut BytesMut, own: Own<'_>) {
+        let OwnProperties { alias, push, masks_metadata, .. } = own.properties;
         let topic = match alias {
             Some(Alias { known: true, .. }) => &[],
-            _ => &self.head[topic.clone()],
+            _ => self.topic,
         };
-        let properties = &self.head[inherited.clone()];
-        let properties_len = properties.len() + own.properties.len();
-        let packet_id_len = if *packet_id_at > 0 { 2 } else { 0 };
+        let properties_len = self.inherited_len + own.properties.len();
+        let packet_id_len = if self.has_packet_id { 2 } else { 0 };
         let head_len = 2 + topic.len() + packet_id_len + varint_len(properties_len) + properties_len;
-        buffer.reserve(5 + head_len + payload_len);
-        buffer.put_u8(self.head[0]);
-        put_varint(buffer, head_len + payload_len);
+        buffer.reserve(5 + head_len + self.payload_len);
+        buffer.put_u8(self.first_byte);
+        put_varint(buffer, head_len + self.payload_len);
         put_binary(buffer, topic);
-        if *packet_id_at > 0 {
+        if self.has_packet_id {
             buffer.put_u16(own.packet_id);
         }
         put_varint(buffer, properties_len);
@@ -236,28 +272,47 @@ impl PublishTemplate {
         if let Some(push) = push {
             buffer.put_u8(0x26);
             put_text(buffer, PUSH_PROPERTY);
-            put_text(buffer, &push.0.to_string());
+            buffer.put_u16(push.0.checked_ilog10().map_or(1, |n| n as u16 + 1));
+            write!(buffer, "{}", push.0).expect("the buffer grows");
             if masks_metadata {
                 buffer.put_u8(0x26);
                 put_text(buffer, METADATA_PROPERTY);
                 put_text(buffer, NO_METADATA);
             }
         }
-        let from = buffer.len();
-        buffer.put_slice(properties);
-        if *expiry_at > 0 {
-            let at = expiry_at - inherited.start;
-            buffer[from + at..][..4].copy_from_slice(&own.expiry_s.unwrap_or(0).to_be_bytes());
-        }
-        if let Some(alias) = alias {
-            buffer.put_u8(0x23);
-            buffer.put_u16(alias.number);
-        }
-        for id in subscription_ids {
-            buffer.put_u8(0x0B);
-            put_varint(buffer, *id as usize);
-        }
     }
+}
+
+/// Appends the terminal's own properties that follow those of the message.
+#[inline]
+fn put_last_properties(buffer: &mut BytesMut, own: OwnProperties<'_>) {
+    if let Some(alias) = own.alias {
+        buffer.put_u8(0x23);
+        buffer.put_u16(alias.number);
+    }
+    for id in own.subscription_ids {
+        buffer.put_u8(0x0B);
+        put_varint(buffer, *id as usize);
+    }
+}
+
+/// Appends the same as [`PublishTemplate::write_longer`], without a template.
+#[inline(never)]
+fn put_longer_head(buffer: &mut BytesMut, message: &Message, qos: Qos, own: Own<'_>) {
+    let start = LongerStart {
+        first_byte: 0x30 | (qos as u8) << 1,
+        topic: message.topic.as_bytes(),
+        has_packet_id: qos != Qos::AtMostOnce,
+        inherited_len: properties_len(message, own.expiry_s.is_some()),
+        payload_len: message.payload.len(),
+    };
+    start.put(buffer, own);
+    if let Some(expiry_s) = own.expiry_s {
+        buffer.put_u8(0x02);
+        buffer.put_u32(expiry_s);
+    }
+    put_properties(buffer, message);
+    put_last_properties(buffer, own.properties);
 }
 
 impl Places {
