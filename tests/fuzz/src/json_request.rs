@@ -1,4 +1,5 @@
 //! HTTP/JSON requests: each is refused as the caller's mistake, or becomes a message that the gRPC side can decode.
+//! `translate_request` also asserts that the direct reader declines a request or agrees with reflection.
 
 use http::{Method, Uri};
 use prost_reflect::DynamicMessage;

@@ -12,7 +12,8 @@
 //! - `key_set`: no key verifies a made-up signature.
 //! - `audience`: printing and parsing again gives the same audience.
 //! - `bundle`: every message of a logged bundle can be read, and is the same as when it is decoded alone.
-//! - `json_request`: a request is refused as the caller's mistake, or becomes a valid message.
+//! - `json_request`: a request is refused as the caller's mistake, or becomes a valid message, which is the
+//!   same whether it is read directly or by reflection.
 //! - `session`: the session agrees with its model.
 //! - `decode_v3`, `decode_v5`, `websocket`, `proxy_header`, `client_hello`, `backup`: the result does not depend on
 //!   how the input is split.

@@ -11,7 +11,7 @@ use hyper::body::Frame;
 use prost_reflect::{DynamicMessage, MessageDescriptor, SerializeOptions};
 use tonic::{Code, Status, body::Body};
 
-use super::routes::Route;
+use super::{layout::Layout, routes::Route, writer};
 use crate::{
     forward::REQUEST_LEN_MAX,
     reason::{self, Reason},
@@ -93,7 +93,13 @@ pub(super) async fn translate(route: &Route, response: Response<Body>) -> Result
     let (parts, body) = response.into_parts();
     // A status in the headers: the call ended before there was anything to say.
     check(&parts.headers)?;
-    let messages = Messages { body, frames: Frames::default(), of: route.rpc.output(), ended: false };
+    let messages = Messages {
+        body,
+        frames: Frames::default(),
+        of: route.rpc.output(),
+        layout: route.output,
+        ended: false,
+    };
     if route.rpc.is_server_streaming() {
         return Ok(respond(StatusCode::OK, LINES, messages.into_lines()));
     }
@@ -105,6 +111,7 @@ struct Messages {
     body: Body,
     frames: Frames,
     of: MessageDescriptor,
+    layout: Option<&'static Layout>,
     ended: bool,
 }
 
@@ -134,7 +141,7 @@ impl Messages {
              response message",
             )
         })?;
-        Ok(text(&self.of, message)?.into())
+        Ok(self.text(message)?.into())
     }
 
     /// A line for each message, and one for the error if it ends with one.
@@ -155,7 +162,7 @@ impl Messages {
                 Err(status) => self.end_with(&status, &mut lines),
             }
             loop {
-                match self.frames.next().and_then(|message| message.map(|m| text(&self.of, m)).transpose()) {
+                match self.frames.next().and_then(|message| message.map(|m| self.text(m)).transpose()) {
                     Ok(Some(line)) => {
                         lines.extend_from_slice(&line);
                         lines.push(b'\n');
@@ -169,6 +176,11 @@ impl Messages {
             }
         }
         (!lines.is_empty()).then(|| lines.into())
+    }
+
+    fn text(&self, message: Bytes) -> Result<Vec<u8>, Status> {
+        let written = self.layout.and_then(|layout| writer::write(layout, &message));
+        written.map_or_else(|| reflected_text(&self.of, message), Ok)
     }
 
     fn end_with(&mut self, status: &Status, lines: &mut Vec<u8>) {
@@ -200,7 +212,8 @@ impl Frames {
     }
 }
 
-fn text(of: &MessageDescriptor, message: Bytes) -> Result<Vec<u8>, Status> {
+/// Converts any message to JSON by reflection.
+pub(super) fn reflected_text(of: &MessageDescriptor, message: Bytes) -> Result<Vec<u8>, Status> {
     let unreadable = |error: &dyn std::error::Error| {
         Reason::Internal.status(format!(
             "failed to convert the \

@@ -15,12 +15,17 @@
 
 mod answer;
 pub(crate) mod fuzzing;
+mod layout;
 mod openapi;
 mod parts;
+mod reader;
 mod request;
 mod routes;
 mod survey;
+#[cfg(test)]
+mod tests;
 mod translate;
+mod writer;
 
 use std::{
     convert::Infallible,

@@ -10,6 +10,7 @@ use prost_reflect::{
 };
 use tonic::Status;
 
+use super::layout::Layout;
 use crate::reason::Reason;
 
 const OPTION: &str = "google.api.http";
@@ -28,6 +29,11 @@ pub(super) struct Route {
     pub(super) rpc: MethodDescriptor,
     /// `/package.Service/Method`.
     pub(super) rpc_path: Uri,
+    /// The layouts of the method's request and response.
+    pub(super) input: Option<&'static Layout>,
+    pub(super) output: Option<&'static Layout>,
+    /// The template up to its first field, which rules out most routes with one comparison.
+    prefix: String,
 }
 
 /// A path with places for fields.
@@ -81,7 +87,7 @@ impl Routes {
     pub(super) fn find(&self, method: &Method, path: &str) -> Result<RouteMatch<'_>, Status> {
         let mut found = None;
         let mut others = Vec::new();
-        for route in &self.0 {
+        for route in self.0.iter().filter(|route| path.starts_with(&route.prefix)) {
             let Some(bound) = route.template.bind(path) else { continue };
             if route.http != *method {
                 others.push(route.http.clone());
@@ -130,7 +136,9 @@ impl Route {
         }
         let rpc_path = format!("/{}/{}", rpc.parent_service().full_name(), rpc.name());
         let rpc_path = rpc_path.parse().map_err(|error| format!("{rpc_path}: {error}"))?;
-        Ok(Self { http, template, takes_body, rpc: rpc.clone(), rpc_path })
+        let (input, output) = (Layout::of(&rpc.input()), Layout::of(&rpc.output()));
+        let prefix = template.to_string().chars().take_while(|char| *char != '{').collect();
+        Ok(Self { http, template, takes_body, rpc: rpc.clone(), rpc_path, input, output, prefix })
     }
 }
 

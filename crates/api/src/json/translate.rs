@@ -1,4 +1,6 @@
 //! Converts a received JSON body to the gRPC message, within the memory that the intake reserves for the request.
+//!
+//! The [`reader`] converts ordinary bodies. All others are surveyed, and then converted by reflection.
 
 use std::io::{self, Read as _};
 
@@ -7,7 +9,7 @@ use flate2::read::MultiGzDecoder;
 use http::HeaderValue;
 use tonic::Status;
 
-use super::{request, routes::Route};
+use super::{reader, request, routes::Route};
 use crate::{
     intake::{Intake, REQUEST_LEN_MAX},
     services::pushes::default_qos,
@@ -29,7 +31,14 @@ pub(super) async fn message(
     body: Bytes,
 ) -> Result<(Bytes, Option<HeaderValue>), Status> {
     let len = text_len(intake, body.clone()).await?;
-    let reserved = intake.reserve(COPIES * len).await?;
+    let mut reserved = intake.reserve(COPIES * len).await?;
+    if let Some(layout) = reader::layout(route, query, &body) {
+        let body = body.clone();
+        match intake.parse(len, move || Ok((reader::read(layout, &body), reserved))).await? {
+            (Some((framed, header)), reserved) => return Ok((reserved.attach(framed), header)),
+            (None, unused) => reserved = unused,
+        }
+    }
     let own_route = route.clone();
     let bytes = body.clone();
     // The text is not kept: a request that waits for more memory must hold none.

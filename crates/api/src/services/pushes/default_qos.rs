@@ -12,6 +12,10 @@ use tonic::metadata::MetadataMap;
 use super::request::BATCH_MAX;
 
 pub(crate) const HEADER: &str = "carillon-qos-unsaid";
+/// The field whose absence the header reports.
+pub(crate) const FIELD: &str = "carillon.v1.PushRequest.qos";
+const PUSH: &str = "PushRequest";
+const BATCH: &str = "PushBatchRequest";
 
 /// What matters here of a push, or of a batch.
 #[derive(Default, Deserialize)]
@@ -20,20 +24,30 @@ struct Said {
     requests: Option<Vec<Said>>,
 }
 
+/// Returns whether a request whose message has this name gets the header.
+pub(crate) fn has_header(message: &str) -> bool {
+    [PUSH, BATCH].contains(&message)
+}
+
 /// The header for a request whose message has this name.
 pub(crate) fn header(message: &str, query: &str, body: &str) -> Option<HeaderValue> {
     // Of a field that stands twice the last one counts, as in the message.
     let by_last = |_| serde_json::from_str(body).and_then(serde_json::from_value);
     let said = || serde_json::from_str::<Said>(body).or_else(by_last).unwrap_or_default();
     let pushes = match message {
-        "PushRequest" if form_urlencoded::parse(query.as_bytes()).all(|(name, _)| name != "qos") => {
+        PUSH if form_urlencoded::parse(query.as_bytes()).all(|(name, _)| name != "qos") => {
             vec![said()]
         }
-        "PushBatchRequest" => said().requests?,
+        BATCH => said().requests?,
         _ => return None,
     };
-    let digits = pushes.iter().take(BATCH_MAX).map(|push| if push.qos.is_none() { '1' } else { '0' });
-    HeaderValue::try_from(digits.collect::<String>()).ok()
+    digits(pushes.iter().map(|push| push.qos.is_none()))
+}
+
+/// Returns the header, given whether each push lacks `qos`. A call without pushes has none.
+pub(crate) fn digits(lacks_qos: impl IntoIterator<Item = bool>) -> Option<HeaderValue> {
+    let digits: Vec<u8> = lacks_qos.into_iter().take(BATCH_MAX).map(|lacks| b'0' + u8::from(lacks)).collect();
+    HeaderValue::from_bytes(&digits).ok().filter(|digits| !digits.is_empty())
 }
 
 /// Returns what 0 stands for in the push at each place of a call.
