@@ -2,7 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{LookupReply, Order, OwedMany, Published, SessionReply, SharedInFlight, Transient, UnbindReason};
+use super::{
+    LookupReply, Order, OwedMany, Published, PushMetadata, SessionReply, SharedInFlight, Transient,
+    UnbindReason,
+};
 use crate::{
     AppId, Assignment, Epoch, LeaderMs, Message, PushHead, PushId, Qos, TerminalId, TerminalNo, TerminalSet,
     bundle::Bundle,
@@ -98,6 +101,13 @@ pub enum Deliver {
     /// not among its targets. They must get no best-effort copy, because their status would deny it. Needs
     /// [`crate::Level::V0_4`].
     OtherAudience(PushId, TerminalSet),
+    /// Precedes a [`Self::Timed`] or [`Self::OwedMany`] with the metadata of some of its pushes, by ascending id. None of
+    /// them is recalled. Sent only after the edge has asked for [recalls](super::Lookup::Recalls) on this link. Needs
+    /// [`crate::Level::V0_4`].
+    Metadata(Vec<(PushId, PushMetadata)>),
+    /// Replaces [`Self::Bundle`] under the same conditions. With this [offset of log time](crate::rows::TimeRow::ahead_ms),
+    /// the heads imply [their metadata](PushMetadata::of_bundled). Needs [`crate::Level::V0_4`].
+    DescribedBundle(DirectPushes, i64),
 }
 
 /// The terminals whose best-effort subscriptions must not receive a push, because they are in their quiet hours.
@@ -121,7 +131,7 @@ impl Deliver {
     /// several frames. A page of retained messages counts once, because an edge asks for few at a time.
     pub fn weight(&self) -> usize {
         match self {
-            Self::Bundle(all) => all.pushes.len(),
+            Self::Bundle(all) | Self::DescribedBundle(all, _) => all.pushes.len(),
             Self::AssignedBundle(all) => all.len(),
             Self::OwedMany(many) => many.weight(),
             Self::Push(delivery) | Self::Timed(delivery, _) => {

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{PushId, TerminalNo, TerminalSet};
+use crate::{LeaderMs, PushHead, PushId, TerminalNo, TerminalSet, rows::TimeRow};
 
 /// The most push ids in a [`Lookup`].
 pub const LOOKUP_IDS_MAX: usize = 256;
@@ -58,6 +58,21 @@ pub struct PushMetadata {
     pub collapse_key: Option<String>,
     /// Whether the push is recalled.
     pub is_recalled: bool,
+}
+
+impl PushMetadata {
+    /// Returns the metadata of a push in [`super::Deliver::DescribedBundle`], which has no waves and no collapse key.
+    pub fn of_bundled(head: PushHead<LeaderMs>, accepted_at_ms: LeaderMs, ahead_ms: i64) -> Self {
+        let time = TimeRow { ahead_ms, next: None };
+        Self {
+            id: head.id(),
+            time_ms: time.true_ms(accepted_at_ms.0),
+            expires_at_ms: time.true_ms(head.expires_at_ms().0),
+            urgent: head.is_urgent(),
+            collapse_key: None,
+            is_recalled: false,
+        }
+    }
 }
 
 /// A recalled push.

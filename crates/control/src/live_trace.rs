@@ -54,7 +54,9 @@ impl LeaderTracer<'_> {
     /// Returns what the edge must hear before the frame, to know the waves of pushes that are followed.
     pub(crate) fn delivered(&self, edge: NodeId, frame: &Deliver) -> Vec<Deliver> {
         let (kind, how) = match frame {
-            Deliver::Push(_) | Deliver::Timed(..) | Deliver::Bundle(_) => ("dispatched", "to"),
+            Deliver::Push(_) | Deliver::Timed(..) | Deliver::Bundle(_) | Deliver::DescribedBundle(..) => {
+                ("dispatched", "to")
+            }
             Deliver::Owed(_) => ("dispatched", "as owed, to"),
             Deliver::Shared(_) | Deliver::Assigned(..) | Deliver::AssignedBundle(_) => {
                 ("dispatched", "for a shared subscription, to")
@@ -66,7 +68,7 @@ impl LeaderTracer<'_> {
             Deliver::Push(delivery) | Deliver::Timed(delivery, _) => {
                 vec![(delivery.push, Whom::Many(&delivery.targets))]
             }
-            Deliver::Bundle(all) => {
+            Deliver::Bundle(all) | Deliver::DescribedBundle(all, _) => {
                 bundled = all.targets();
                 bundled.iter().map(|(push, targets)| (*push, Whom::Many(targets))).collect()
             }
@@ -101,6 +103,7 @@ impl LeaderTracer<'_> {
             | Deliver::Published(..)
             | Deliver::Reply(..)
             | Deliver::Lookup(_)
+            | Deliver::Metadata(_)
             | Deliver::Close(..) => Vec::new(),
         };
         let detail = format!("{how} node {edge}");

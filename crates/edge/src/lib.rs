@@ -38,6 +38,7 @@ mod listener;
 mod log_limiter;
 mod logins;
 mod messages;
+mod metadata;
 mod metrics;
 mod peers;
 mod shard;

@@ -7,7 +7,8 @@ use std::{
 };
 
 use cluster_proto::{
-    AppId, Assignment, EdgeMs, Epoch, Outcome, PushHead, PushId, TerminalId, TerminalNo, TerminalSet, Will,
+    AppId, Assignment, EdgeMs, Epoch, LeaderMs, Outcome, PushHead, PushId, TerminalId, TerminalNo,
+    TerminalSet, Will,
     bundle::{Bundle, OpenBundle},
     last_connection::Peer,
     link::{
@@ -20,7 +21,7 @@ use cluster_proto::{
 use fabric_core::mqtt::{AuthRefusal, Changed, CloseCause, Grant, Kept, Queued, RequestNo};
 use login::Attempt;
 
-use crate::codec::Outgoing;
+use crate::{codec::Outgoing, metadata::Carried};
 
 /// Names a connection for as long as the edge lives: its shard, its place there, and a serial number that is never
 /// given twice. The leader knows it by the number of its Bind ([`BoundPart::bind_no`]).
@@ -132,8 +133,8 @@ pub(crate) enum Leave {
 pub(crate) enum ShardDelivery {
     /// A push for these terminals, all of this shard.
     Push(PushPart),
-    /// Pushes that were accepted at this time. The shard decodes their messages, so that one thread allocates and frees.
-    Bundle(EdgeMs, Bundle<DirectPart>),
+    /// The shard decodes the messages, so that one thread allocates and frees.
+    Bundle(BundleTimes, Bundle<DirectPart>),
     /// A page for one terminal.
     Owed {
         /// The terminal.
@@ -198,12 +199,37 @@ pub(crate) struct PushPart {
     pub(crate) other_audience: Option<Arc<TerminalSet>>,
     /// `None`: [`ToShard::Payload`] follows.
     pub(crate) message: Option<Outgoing>,
+    pub(crate) metadata: Option<Box<Carried>>,
+}
+
+impl PushPart {
+    /// Returns the message for one target. `wants_metadata` is called only if the push has brought its metadata.
+    #[inline]
+    pub(crate) fn message_for(&self, wants_metadata: impl FnOnce() -> bool) -> Option<Outgoing> {
+        let plain = self.message.as_ref()?;
+        Some(
+            self.metadata
+                .as_ref()
+                .filter(|_| wants_metadata())
+                .map_or_else(|| plain.clone(), |it| it.add_to(plain)),
+        )
+    }
+}
+
+/// When the pushes of a bundle were accepted.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct BundleTimes {
+    pub(crate) accepted_ms: EdgeMs,
+    pub(crate) accepted_in_log: LeaderMs,
+    /// See [`cluster_proto::link::Deliver::DescribedBundle`]. `None` if metadata must be looked up.
+    pub(crate) ahead_ms: Option<i64>,
 }
 
 /// Like [`PushPart`], for a push in a bundle.
 #[derive(Debug)]
 pub(crate) struct DirectPart {
     pub(crate) head: PushHead<EdgeMs>,
+    pub(crate) expires_in_log: LeaderMs,
     /// `None` if the terminal is not on this shard.
     pub(crate) target: Option<TerminalNo>,
     pub(crate) marked: bool,
@@ -239,6 +265,7 @@ pub(crate) struct OwedPart {
     pub(crate) marked: bool,
     pub(crate) dup: bool,
     pub(crate) message: Option<Outgoing>,
+    pub(crate) metadata: Option<Box<Carried>>,
 }
 
 /// Shard to hub, in order.

@@ -1,10 +1,14 @@
-//! A push as terminals see it in wakes and in the inbox.
+//! A push as terminals see it in wakes, in the inbox, and in the metadata of MQTT.
 
-use std::sync::{Arc, OnceLock};
+use std::{
+    fmt::{self, Write as _},
+    sync::{Arc, OnceLock},
+};
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use cluster_proto::{
-    Message, PushId,
+    AppId, Message, PushId,
+    link::PushMetadata,
     wake::{Form, NOTIFICATION_TYPE, WakeOptions},
 };
 use ring::digest::{SHA256, digest};
@@ -32,8 +36,8 @@ pub struct Envelope {
 }
 
 impl Envelope {
-    /// Returns the documented JSON without the topic and content, which MQTT carries itself.
-    pub fn metadata(&self) -> Value {
+    /// Returns the documented JSON without the topic and content. [`metadata_text`] must have the same fields.
+    fn metadata(&self) -> Value {
         let mut json = json!({
             "id": self.id.to_string(),
             "time": self.time_ms,
@@ -98,14 +102,107 @@ impl Envelope {
         }
     }
 
-    /// Returns 32 hexadecimal digits, which every service accepts as the name under which a wake replaces another.
     fn tag(&self) -> String {
-        let app = self.message.app;
-        let name = match &self.collapse_key {
-            Some(key) => format!("{app}/key/{key}"),
-            None => format!("{app}/push/{}", self.id),
-        };
+        Tag::new(self.message.app, self.id, self.collapse_key.as_deref()).to_string()
+    }
+}
+
+/// Displayed as 32 hexadecimal digits, which every service accepts as the name under which a wake replaces another.
+struct Tag(u128);
+
+impl Tag {
+    fn new(app: AppId, id: PushId, collapse_key: Option<&str>) -> Self {
+        let mut name = String::with_capacity(64);
+        match collapse_key {
+            Some(key) => write!(name, "{app}/key/{key}"),
+            None => write!(name, "{app}/push/{id}"),
+        }
+        .expect("a string takes any text");
         let hash = digest(&SHA256, name.as_bytes());
-        format!("{:032x}", hash.as_ref()[..16].iter().fold(0, |tag, &byte| tag << 8 | u128::from(byte)))
+        Self(hash.as_ref()[..16].iter().fold(0, |tag, &byte| tag << 8 | u128::from(byte)))
+    }
+}
+
+impl fmt::Display for Tag {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:032x}", self.0)
+    }
+}
+
+/// Returns the documented JSON without the topic and content, which MQTT carries itself. `wave` is the id that the
+/// terminal sees over MQTT.
+///
+/// The text is printable ASCII, because a collapse key may have characters at which MQTT clients disconnect (section 1.5.4).
+pub fn metadata_text(app: AppId, wave: PushId, metadata: &PushMetadata) -> String {
+    let mut text = String::with_capacity(160);
+    write_metadata(&mut text, app, wave, metadata).expect("a string takes any text");
+    text
+}
+
+fn write_metadata(text: &mut String, app: AppId, wave: PushId, metadata: &PushMetadata) -> fmt::Result {
+    let PushMetadata { id, time_ms, expires_at_ms, urgent, ref collapse_key, is_recalled: _ } = *metadata;
+    text.push('{');
+    if let Some(key) = collapse_key {
+        text.push_str(r#""collapse_key":"#);
+        for unit in Value::from(key.as_str()).to_string().encode_utf16() {
+            match u8::try_from(unit) {
+                Ok(byte @ b' '..=b'~') => text.push(byte.into()),
+                _ => write!(text, "\\u{unit:04x}")?,
+            }
+        }
+        text.push(',');
+    }
+    let tag = Tag::new(app, id, collapse_key.as_deref());
+    write!(
+        text,
+        r#""expires":{expires_at_ms},"id":"{id}","tag":"{tag}","time":{time_ms},"urgent":{urgent}"#
+    )?;
+    if wave != id {
+        write!(text, r#","wave":"{wave}""#)?;
+    }
+    text.write_char('}')
+}
+
+#[cfg(test)]
+mod tests {
+    use cluster_proto::{MessageProperties, PushKind, Qos};
+
+    use super::*;
+
+    /// Returns the text, and the JSON of the envelope.
+    fn both(wave: u64, collapse_key: Option<&str>) -> (String, Value) {
+        let (id, wave, app) = (PushId(42), PushId(wave), AppId(3));
+        let (time_ms, expires_at_ms, urgent) = (7, u64::MAX, wave != id);
+        let collapse_key = collapse_key.map(str::to_owned);
+        let message = Arc::new(Message {
+            app,
+            kind: PushKind::Identity,
+            topic: "t".to_owned(),
+            qos: Qos::AtLeastOnce,
+            payload: "x".into(),
+            properties: MessageProperties::default(),
+            retain: false,
+            tells_expiry: false,
+            publisher: None,
+        });
+        let metadata = PushMetadata { id, time_ms, expires_at_ms, urgent, collapse_key, is_recalled: false };
+        let text = metadata_text(app, wave, &metadata);
+        let collapse_key = metadata.collapse_key;
+        (text, Envelope { id, wave, time_ms, expires_at_ms, urgent, collapse_key, message }.metadata())
+    }
+
+    #[test]
+    fn the_text_for_mqtt_is_the_compact_json_of_the_envelope() {
+        for (wave, collapse_key) in [(42, None), (43, None), (42, Some("")), (43, Some("a \"b\"\\\n\0"))] {
+            let (text, json) = both(wave, collapse_key);
+            assert_eq!(text, json.to_string());
+        }
+    }
+
+    #[test]
+    fn any_collapse_key_survives_as_printable_ascii() {
+        let (text, json) = both(42, Some("\u{7f}\u{85}\u{ffff}\u{1f514}"));
+        assert!(text.starts_with(r#"{"collapse_key":"\u007f\u0085\uffff\ud83d\udd14","#), "{text}");
+        assert_eq!(serde_json::from_str::<Value>(&text).unwrap(), json);
     }
 }

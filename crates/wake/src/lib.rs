@@ -30,7 +30,7 @@ pub use self::{
     client::{Client, Options},
     content::Content,
     credentials::Credentials,
-    envelope::Envelope,
+    envelope::{Envelope, metadata_text},
     invalid::Invalid,
     network::{Network, is_public},
     service::Account,

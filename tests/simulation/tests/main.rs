@@ -37,6 +37,8 @@ fn seeds_with_phones_lose_no_wake_and_hand_over_exactly_who_lacks_a_push() {
             Branch::WithdrawnAfterWake,
             Branch::Fetched,
             Branch::HandedOver,
+            Branch::MetadataInBundle,
+            Branch::MetadataAhead,
             Branch::RecallNotice,
         ],
     );

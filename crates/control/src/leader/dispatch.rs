@@ -25,9 +25,10 @@ use super::{
     collapse,
     context::Context,
     drops,
-    edges::Edges,
+    edges::{Edge, Edges},
     event::LinkId,
     in_flight::InFlightPushes,
+    lookups,
     precedence::{Precedence, Slot},
     quiet_gate::QuietGate,
     relay::Relay,
@@ -341,6 +342,7 @@ impl Dispatcher<'_> {
         let mut kept_by = BTreeSet::new();
         let dispatching = self.cx.timings.begin(self.cx.now.wall_ms, push);
         let timing = Some(dispatching.timing);
+        let mut metadata = None;
         for (node, targets) in self.targets_by_edge(push) {
             match self.flight.roster.edges.get(node) {
                 Some(edge) if edge.is_live() => handed |= &targets,
@@ -352,6 +354,14 @@ impl Dispatcher<'_> {
                 kept_by.insert(node);
             }
             let message = self.inline(push, node);
+            if let Some(link) = self.flight.roster.edges.get(node).and_then(Edge::link_with_metadata)
+                && message.is_some()
+                && !targets.is_empty()
+                && let Some(frame) =
+                    metadata.get_or_insert_with(|| lookups::metadata_frame(&self.cx.tables, [push.head.id()]))
+            {
+                self.cx.out.deliver(link, frame.clone());
+            }
             send(self.cx, &self.flight.roster.edges, node, push, targets, message, timing);
         }
         self.flight.handed.add(push.head.id(), &handed);

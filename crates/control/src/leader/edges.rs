@@ -71,6 +71,8 @@ pub(super) struct Edge {
     just_resumed_until_ms: u64,
     /// From [`EdgeControl::LastPublish`] on the present link. An edge below level 9 does not send it.
     last_publish: Option<u64>,
+    /// The last link on which the edge has asked for recalls.
+    watching: Option<LinkId>,
     phase: Phase,
     /// It has told this leader whom it holds, or began anew since.
     pub(super) told: bool,
@@ -119,6 +121,7 @@ impl Edge {
             heard_ms: now.mono_ms,
             just_resumed_until_ms: now.mono_ms + timeouts.lease_ms,
             last_publish: None,
+            watching: None,
             phase: Phase::Unlinked,
             told: false,
             is_ending: false,
@@ -181,6 +184,11 @@ impl Edge {
     /// Its link, once deliveries flow on it.
     pub(super) fn live_link(&self) -> Option<LinkId> {
         self.link.filter(|_| self.is_live())
+    }
+
+    /// Returns the live link if metadata travels with its deliveries.
+    pub(super) fn link_with_metadata(&self) -> Option<LinkId> {
+        self.watching.filter(|link| self.live_link() == Some(*link) && self.speaks(Level::V0_4))
     }
 
     /// The sender decides: an edge is told nothing that its link has no word for.
@@ -421,6 +429,19 @@ impl Edges {
             self.links.remove(&refused);
         }
         Some(node)
+    }
+
+    /// Notes that the edge on this link has asked for recalls, and so has clients that want metadata.
+    pub(super) fn note_watching(&mut self, link: LinkId) {
+        let edge = self.links.get(&link).and_then(|node| self.edges.get_mut(node));
+        if let Some(edge) = edge.filter(|edge| edge.link == Some(link)) {
+            edge.watching = Some(link);
+        }
+    }
+
+    /// Returns whether metadata travels with the deliveries on this link.
+    pub(super) fn carries_metadata(&self, link: LinkId) -> bool {
+        self.on(link).is_some_and(|(_, edge)| edge.link_with_metadata() == Some(link))
     }
 
     /// Keeps what an edge tells of itself, and while it resumes, of its terminals.

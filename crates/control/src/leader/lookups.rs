@@ -1,14 +1,16 @@
 //! Serves what edges look up for MQTT clients that ask for metadata and recalls.
 //!
 //! Responses are sent in the order in which they were read. So either a push's metadata says that it is recalled, or the
-//! recall reaches the edge afterwards.
+//! recall reaches the edge afterwards. Metadata travels with deliveries only once the edge has asked for recalls, and only
+//! for pushes that are not recalled, so the same holds for them.
 
 use std::collections::BTreeMap;
 
 use cluster_proto::{
     PushId, TerminalNo, TerminalSet,
-    link::{Deliver, Lookup, LookupReply, Recall},
+    link::{Deliver, Lookup, LookupReply, PushMetadata, Recall},
 };
+use tables::Tables;
 
 use super::{context::Context, event::LinkId, roster::Roster};
 
@@ -19,7 +21,10 @@ pub(super) struct Lookups {
 }
 
 impl Lookups {
-    pub(super) fn serve(&mut self, cx: &mut Context, roster: &Roster, link: LinkId, lookup: Lookup) {
+    pub(super) fn serve(&mut self, cx: &mut Context, roster: &mut Roster, link: LinkId, lookup: Lookup) {
+        if matches!(lookup, Lookup::Recalls(_)) {
+            roster.edges.note_watching(link);
+        }
         let tables = &cx.tables;
         let reply = match lookup {
             Lookup::Metadata(pushes) => LookupReply::Metadata(
@@ -58,6 +63,13 @@ impl Lookups {
             cx.out.deliver(link, Deliver::Lookup(page_for(roster, link, upto, &recalls)));
         }
     }
+}
+
+/// Returns the frame that precedes a delivery of these pushes, whose ids must ascend. The edge looks up what it lacks.
+pub(super) fn metadata_frame(tables: &Tables, pushes: impl IntoIterator<Item = PushId>) -> Option<Deliver> {
+    let read = |push| Some((push, tables.push_metadata(push).filter(|it| !it.is_recalled)?));
+    let all: Vec<(PushId, PushMetadata)> = pushes.into_iter().filter_map(read).collect();
+    (!all.is_empty()).then_some(Deliver::Metadata(all))
 }
 
 /// Cuts a page of recalls to the terminals of one edge.

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use cluster_proto::{
-    Epoch, Message, PushId, TerminalNo, TerminalSet,
+    Epoch, Message, PushId, PushKind, TerminalNo, TerminalSet,
     limits::OWED_PER_PULL_MAX,
     link::{
         After, Deliver, Owed, OwedMany, OwedPush, PAGES_MAX, PageRequest, RefuseReason, RetainedAsk,
@@ -18,7 +18,7 @@ use fabric_core::link::Handed;
 use tables::{OwedRow, RetainedPage, Tables};
 
 use super::{
-    context::Context, declined::Declined, dispatch::Dispatch, event::LinkId, quiet_gate::QuietGate,
+    context::Context, declined::Declined, dispatch::Dispatch, event::LinkId, lookups, quiet_gate::QuietGate,
     roster::Roster, withheld::Offer,
 };
 
@@ -151,7 +151,15 @@ impl Pulls {
                 let mut many = OwedMany::new(pages, |push, no| handed.add_one(push, no));
                 reads_left -= small.len();
                 many.messages = messages(&cx.tables, small);
-                cx.out.deliver(of_link[0].link, Deliver::OwedMany(many));
+                let link = of_link[0].link;
+                // The backlogs of topics are mostly those of consumers, which do not ask for metadata.
+                let personal = many.messages.iter().filter(|(_, message)| message.kind == PushKind::Identity);
+                if roster.edges.carries_metadata(link)
+                    && let Some(frame) = lookups::metadata_frame(&cx.tables, personal.map(|(push, _)| *push))
+                {
+                    cx.out.deliver(link, frame);
+                }
+                cx.out.deliver(link, Deliver::OwedMany(many));
             }
         }
         served

@@ -31,6 +31,7 @@ pub struct Outgoing(Arc<Inner>);
 struct Inner {
     message: Message,
     stamp: Option<Stamp>,
+    has_metadata: bool,
     /// Somebody got it.
     is_written: AtomicBool,
     templates: OnceLock<Box<Templates>>,
@@ -50,9 +51,21 @@ impl Outgoing {
 
     /// The same, timed if there is a stamp.
     pub(crate) fn stamped(message: Message, stamp: Option<Stamp>) -> Self {
+        Self::with(message, stamp, false)
+    }
+
+    /// Like [`Self::stamped`], with this text as the first user property: see [`MessageHandle::has_metadata`].
+    pub(crate) fn with_metadata(mut message: Message, stamp: Option<Stamp>, metadata: String) -> Self {
+        message.properties.user_properties.insert(0, (METADATA_PROPERTY.to_owned(), metadata));
+        Self::with(message, stamp, true)
+    }
+
+    #[inline]
+    fn with(message: Message, stamp: Option<Stamp>, has_metadata: bool) -> Self {
         Self(Arc::new(Inner {
             message,
             stamp,
+            has_metadata,
             is_written: AtomicBool::new(false),
             templates: OnceLock::new(),
         }))
@@ -60,7 +73,7 @@ impl Outgoing {
 
     /// Returns a copy that shares only the payload, and has a reference count of its own.
     pub(crate) fn unshared(&self) -> Self {
-        Self::stamped(self.0.message.clone(), self.0.stamp.clone())
+        Self::with(self.0.message.clone(), self.0.stamp.clone(), self.0.has_metadata)
     }
 
     pub(crate) fn stamp(&self) -> Option<&Stamp> {
@@ -86,6 +99,10 @@ impl From<Message> for Outgoing {
 impl MessageHandle for Outgoing {
     fn message(&self) -> &Message {
         &self.0.message
+    }
+
+    fn has_metadata(&self) -> bool {
+        self.0.has_metadata
     }
 }
 

@@ -4,8 +4,8 @@ use cluster_proto::{
     Assignment, Outcome, PushId, TerminalSet,
     bundle::Bundle,
     link::{
-        AssignedPush, DirectPush, DirectPushes, Owed, OwedMany, OwedPush, PushDelivery, SharedDelivery,
-        SharedInFlight, Timing,
+        AssignedPush, DirectPush, DirectPushes, Owed, OwedMany, OwedPush, PushDelivery, PushMetadata,
+        SharedDelivery, SharedInFlight, Timing,
     },
 };
 use fabric_core::mqtt::{MessageHandle as _, Queued, Shared};
@@ -14,9 +14,13 @@ use super::{bindings::Bindings, context::Context, link::Link, mutes::Mutes, payl
 use crate::{
     codec::Outgoing,
     interest::Places,
-    messages::{DirectPart, OwedPart, PushPart, ShardDelivery, ToShard},
+    messages::{BundleTimes, DirectPart, OwedPart, PushPart, ShardDelivery, ToShard},
+    metadata::Carried,
     timing::Stamp,
 };
+
+/// See [`cluster_proto::link::Deliver::Metadata`].
+type Metadata = [(PushId, PushMetadata)];
 
 /// What a delivery reads and changes.
 pub(super) struct Deliverer<'a> {
@@ -28,7 +32,7 @@ pub(super) struct Deliverer<'a> {
 }
 
 impl Deliverer<'_> {
-    pub(super) fn push(&mut self, delivery: PushDelivery, timing: Option<Timing>) {
+    pub(super) fn push(&mut self, delivery: PushDelivery, timing: Option<Timing>, metadata: &Metadata) {
         let clock = self.link.machine.leader_clock();
         let head = clock.edge_head(delivery.head());
         let stamp = timing.map(|timing| Stamp::new(clock.edge_ms(timing.accepted_at_ms), timing.trace));
@@ -61,6 +65,7 @@ impl Deliverer<'_> {
                 muted: muted.clone(),
                 other_audience: other_audience.clone(),
                 message: message.as_ref().filter(|_| !is_large).cloned(),
+                metadata: Carried::find(metadata, head.id()),
             };
             self.send(shard, ShardDelivery::Push(part));
             if is_large {
@@ -69,12 +74,20 @@ impl Deliverer<'_> {
         }
     }
 
-    pub(super) fn bundle(&mut self, DirectPushes { accepted_at_ms, pushes }: &DirectPushes) {
+    pub(super) fn bundle(
+        &mut self,
+        DirectPushes { accepted_at_ms, pushes }: &DirectPushes,
+        ahead_ms: Option<i64>,
+    ) {
         let clock = self.link.machine.leader_clock();
-        let accepted_ms = clock.edge_ms(*accepted_at_ms);
+        let times = BundleTimes {
+            accepted_ms: clock.edge_ms(*accepted_at_ms),
+            accepted_in_log: *accepted_at_ms,
+            ahead_ms,
+        };
         let mut by_shard: Vec<_> = (0..self.cx.ports.len()).map(|_| Vec::new()).collect();
         for (index, (push, message)) in pushes.iter().enumerate() {
-            let DirectPush { target, marked, best_effort, .. } = *push;
+            let DirectPush { target, marked, best_effort, expires_at_ms: expires_in_log, .. } = *push;
             let (head, own) = (clock.edge_head(push.head()), self.bindings.shard_of(target));
             let places = best_effort.then(|| Places::at(message.app(), message.topic()));
             for (shard, parts) in (0u16..).zip(&mut by_shard) {
@@ -82,23 +95,23 @@ impl Deliverer<'_> {
                 if target.is_some()
                     || (best_effort && self.cx.shared.interest(shard).may_match(places.as_ref()))
                 {
-                    parts.push((index, DirectPart { head, target, marked, best_effort }));
+                    parts.push((index, DirectPart { head, expires_in_log, target, marked, best_effort }));
                 }
             }
         }
         for (shard, parts) in (0u16..).zip(by_shard).filter(|(_, parts)| !parts.is_empty()) {
-            self.send(shard, ShardDelivery::Bundle(accepted_ms, pushes.select(parts)));
+            self.send(shard, ShardDelivery::Bundle(times, pushes.select(parts)));
         }
     }
 
-    pub(super) fn owed(&mut self, Owed { no, epoch, pushes, live }: Owed) {
+    pub(super) fn owed(&mut self, Owed { no, epoch, pushes, live }: Owed, metadata: &Metadata) {
         // A terminal that has disconnected pulls the same pushes on its next connection.
         let Some(shard) = self.bindings.shard_of(no) else { return };
-        let pushes = pushes.into_iter().map(|owed| self.owed_part(shard, &owed)).collect();
+        let pushes = pushes.into_iter().map(|owed| self.owed_part(shard, &owed, metadata)).collect();
         self.send(shard, ShardDelivery::Owed { no, epoch, pushes, live });
     }
 
-    pub(super) fn owed_many(&mut self, many: OwedMany) {
+    pub(super) fn owed_many(&mut self, many: OwedMany, metadata: &Metadata) {
         let Some(pages) = many.pages() else {
             tracing::error!("the leader sent malformed pages of owed pushes; reconnecting to it");
             return self.link.machine.restart(self.cx.now_ms);
@@ -106,13 +119,19 @@ impl Deliverer<'_> {
         for (push, message) in many.messages {
             self.payloads.keep(push, message, None);
         }
-        pages.into_iter().for_each(|page| self.owed(page));
+        pages.into_iter().for_each(|page| self.owed(page, metadata));
     }
 
-    fn owed_part(&mut self, shard: u16, owed: &OwedPush) -> OwedPart {
+    fn owed_part(&mut self, shard: u16, owed: &OwedPush, metadata: &Metadata) -> OwedPart {
         let head = self.link.machine.leader_clock().edge_head(owed.head());
         let message = self.payloads.get(self.cx, self.link, head.id(), shard);
-        OwedPart { head, marked: owed.marked, dup: owed.dup, message }
+        OwedPart {
+            head,
+            marked: owed.marked,
+            dup: owed.dup,
+            message,
+            metadata: Carried::find(metadata, head.id()),
+        }
     }
 
     /// Makes these terminals pull what they are owed.

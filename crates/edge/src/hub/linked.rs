@@ -3,12 +3,12 @@
 //! It only routes. Its parts own their state, and borrow the [`Context`] and each other: as arguments or, for a job of
 //! many steps, through a handler such as [`Binder`].
 
-use std::collections::VecDeque;
+use std::{collections::VecDeque, mem};
 
 use cluster_proto::{
     EdgeMs, Incarnation, Level, PushId,
     link::{
-        Deliver, LeaderControl, Order, PageRequest, PublishOutcome, Published, RefuseReason,
+        Deliver, DirectPushes, LeaderControl, Order, PageRequest, PublishOutcome, Published, RefuseReason,
         SessionReplyBody, Step,
     },
 };
@@ -366,19 +366,22 @@ impl Linked {
         match frame {
             Deliver::Push(delivery) => {
                 self.transients.note_dispatched(delivery.head().id());
-                self.deliverer(cx).push(delivery, None);
+                self.deliverer(cx).push(delivery, None, &[]);
             }
             Deliver::Timed(delivery, timing) => {
                 self.transients.note_dispatched(delivery.head().id());
-                self.deliverer(cx).push(delivery, Some(timing));
+                let metadata = mem::take(&mut self.lookups.carried);
+                self.deliverer(cx).push(delivery, Some(timing), &metadata);
             }
-            Deliver::Bundle(all) => {
-                all.pushes.heads().for_each(|push| self.transients.note_dispatched(push.push));
-                self.deliverer(cx).bundle(&all);
-            }
+            Deliver::Bundle(all) => self.deliver_bundle(cx, &all, None),
+            Deliver::DescribedBundle(all, ahead_ms) => self.deliver_bundle(cx, &all, Some(ahead_ms)),
+            Deliver::Metadata(all) => self.lookups.carried = all,
             Deliver::Published(published) => self.link.machine.handle_published(published),
-            Deliver::Owed(owed) => self.deliverer(cx).owed(owed),
-            Deliver::OwedMany(many) => self.deliverer(cx).owed_many(many),
+            Deliver::Owed(owed) => self.deliverer(cx).owed(owed, &[]),
+            Deliver::OwedMany(many) => {
+                let metadata = mem::take(&mut self.lookups.carried);
+                self.deliverer(cx).owed_many(many, &metadata);
+            }
             Deliver::Lookup(reply) => self.lookups.handle_reply(cx, &self.bindings, reply),
             Deliver::Rewind(targets) => self.deliverer(cx).rewind(&targets),
             Deliver::Mute(mute) => self.mutes.update(mute),
@@ -427,6 +430,11 @@ impl Linked {
                 self.link.machine.handle_session_reply(cx.now_ms, reply);
             }
         }
+    }
+
+    fn deliver_bundle(&mut self, cx: &mut Context, all: &DirectPushes, ahead_ms: Option<i64>) {
+        all.pushes.heads().for_each(|push| self.transients.note_dispatched(push.push));
+        self.deliverer(cx).bundle(all, ahead_ms);
     }
 
     /// Handles a control frame that concerns this link's apps, terminals or logins, and returns any other.

@@ -1,15 +1,18 @@
 //! Passes the leader's deliveries to the sessions of this shard.
 
 use cluster_proto::{
-    Assignment, EdgeMs, Epoch, PushId, TerminalNo, TerminalSet, bundle::Bundle, link::SharedInFlight,
+    Assignment, Epoch, PushHead, PushId, TerminalNo, TerminalSet,
+    bundle::Bundle,
+    link::{PushMetadata, SharedInFlight},
 };
 use fabric_core::link::shares::SHARED_WINDOW;
-use fabric_core::mqtt::Queued;
+use fabric_core::mqtt::{MessageHandle as _, Queued};
 
 use super::{Shard, Transport, to_hub};
 use crate::{
     codec::Outgoing,
-    messages::{DirectPart, LinkNo, OwedPart, PushPart, ShardDelivery, ToHub},
+    messages::{BundleTimes, DirectPart, LinkNo, OwedPart, PushPart, ShardDelivery, ToHub},
+    metadata::described,
     timing::Stamp,
 };
 
@@ -36,7 +39,7 @@ impl<T: Transport> Shard<T> {
         }
         match delivery {
             ShardDelivery::Push(part) => self.deliver_push(part),
-            ShardDelivery::Bundle(accepted_ms, parts) => self.deliver_bundle(accepted_ms, &parts),
+            ShardDelivery::Bundle(times, parts) => self.deliver_bundle(times, &parts),
             ShardDelivery::Owed { no, epoch, pushes, live } => self.deliver_owed(no, epoch, pushes, live),
             ShardDelivery::Withdraw(push, targets) => self.withdraw(push, &targets),
             ShardDelivery::Shared(member, queued) => self.deliver_shared(member, queued),
@@ -112,11 +115,30 @@ impl<T: Transport> Shard<T> {
         }
     }
 
-    fn deliver_bundle(&mut self, accepted_ms: EdgeMs, parts: &Bundle<DirectPart>) {
-        for (&DirectPart { head, target, marked, best_effort }, message) in parts.iter() {
-            let message = Outgoing::stamped(message.decode(), Some(Stamp::new(accepted_ms, None)));
-            let shown = (best_effort && self.subscriptions.has_best_effort()).then(|| message.clone());
-            if let Some(slot) = target.and_then(|no| self.linked.slot_of(no)) {
+    fn deliver_bundle(&mut self, times: BundleTimes, parts: &Bundle<DirectPart>) {
+        let stamp = || Some(Stamp::new(times.accepted_ms, None));
+        let mut next_ids = parts.heads().skip(1).map(|part| part.head.id());
+        // The message of the previous head, if this one is for the same push.
+        let mut previous: Option<Outgoing> = None;
+        for (&DirectPart { head, expires_in_log, target, marked, best_effort }, encoded) in parts.iter() {
+            let slot = target.and_then(|no| self.linked.slot_of(no));
+            let plain = || Outgoing::stamped(encoded.decode(), stamp());
+            let ahead_ms = times.ahead_ms.filter(|_| slot.is_some_and(|slot| self.wants_metadata(slot)));
+            let message = match (previous.take(), ahead_ms) {
+                (Some(same), _) if same.has_metadata() == ahead_ms.is_some() => same,
+                (_, None) => plain(),
+                (_, Some(ahead_ms)) => {
+                    let in_log = PushHead::new(head.id(), expires_in_log).with_urgency(head.is_urgent());
+                    let metadata = PushMetadata::of_bundled(in_log, times.accepted_in_log, ahead_ms);
+                    described(encoded.decode(), stamp(), head.id(), Some(&metadata))
+                }
+            };
+            if next_ids.next() == Some(head.id()) {
+                previous = Some(message.clone());
+            }
+            let shown = (best_effort && self.subscriptions.has_best_effort())
+                .then(|| if message.has_metadata() { plain() } else { message.clone() });
+            if let Some(slot) = slot {
                 let queued = Queued { marked, ..Queued::new(head, Some(message)) };
                 self.with_session(slot, |session, at, out| session.handle_push(at, queued, out));
             }
@@ -137,8 +159,8 @@ impl<T: Transport> Shard<T> {
         if part.message.is_none() {
             self.await_payload(part.head.id(), slot);
         }
-        let queued =
-            Queued { marked: part.marked.contains(no), ..Queued::new(part.head, part.message.clone()) };
+        let message = part.message_for(|| self.wants_metadata(slot));
+        let queued = Queued { marked: part.marked.contains(no), ..Queued::new(part.head, message) };
         self.with_session(slot, |session, at, out| session.handle_push(at, queued, out));
     }
 
@@ -151,10 +173,13 @@ impl<T: Transport> Shard<T> {
         for owed in pushes.iter().filter(|owed| owed.message.is_none()) {
             self.await_payload(owed.head.id(), slot);
         }
-        let queued = pushes.into_iter().map(|owed| Queued {
-            marked: owed.marked,
-            dup: owed.dup,
-            ..Queued::new(owed.head, owed.message)
+        let wants_metadata = self.wants_metadata(slot);
+        let queued = pushes.into_iter().map(|OwedPart { head, marked, dup, message, metadata }| {
+            let message = match metadata.filter(|_| wants_metadata) {
+                Some(metadata) => message.map(|plain| metadata.add_to(&plain)),
+                None => message,
+            };
+            Queued { marked, dup, ..Queued::new(head, message) }
         });
         self.with_session(slot, |session, at, out| session.handle_owed(at, queued, live, out));
     }

@@ -52,9 +52,10 @@ impl<T: Transport> Shard<T> {
         let Some(first) = series.first() else { return };
         for no in first.targets.iter() {
             let Some(slot) = self.linked.slot_of(no) else { continue };
+            let wants_metadata = self.wants_metadata(slot);
             let pushes = series.iter().map(|part| Queued {
                 marked: !part.marked.is_empty() && part.marked.contains(no),
-                ..Queued::new(part.head, part.message.clone())
+                ..Queued::new(part.head, part.message_for(|| wants_metadata))
             });
             self.with_session(slot, |session, at, out| session.handle_pushes(at, pushes, out));
             then(self, slot);

@@ -262,6 +262,7 @@ async fn a_push_whose_payload_follows_is_not_shown_to_a_muted_subscriber() {
             best_effort: true,
             muted,
             other_audience: None,
+            metadata: None,
             message: None,
         };
         shard.handle(ToShard::Deliver(link, ShardDelivery::Push(part)));
@@ -292,6 +293,7 @@ async fn a_terminal_in_the_audience_gets_no_best_effort_copy() {
             best_effort: true,
             muted: None,
             other_audience: (!is_target).then(|| Arc::new(TerminalSet::one(NO))),
+            metadata: None,
             message: (!payload_follows).then(|| message.clone()),
         };
         shard.handle(ToShard::Deliver(link, ShardDelivery::Push(part)));
@@ -317,6 +319,7 @@ async fn a_qos_0_message_does_not_overtake_a_push_that_was_discarded_for_lack_of
             best_effort: false,
             muted: None,
             other_audience: None,
+            metadata: None,
             message,
         })
     };
@@ -354,7 +357,7 @@ async fn a_qos_0_message_does_not_overtake_a_push_that_was_discarded_for_lack_of
         shard.finish();
         assert_eq!(shard.stats.publishes_sent, 0);
 
-        let owed = OwedPart { head, marked: false, dup: false, message: first.clone() };
+        let owed = OwedPart { head, marked: false, dup: false, message: first.clone(), metadata: None };
         resume(&mut shard, LinkNo(2), vec![owed]);
         assert_eq!(shard.stats.publishes_sent, 2);
         settle().await;
@@ -379,6 +382,7 @@ async fn what_was_queued_without_a_lease_is_handed_out_when_there_is_one() {
         marked: false,
         dup: false,
         message: Some(Outgoing::new(message("t", b"late"))),
+        metadata: None,
     };
     let page = ShardDelivery::Owed { no: NO, epoch: EPOCH, pushes: vec![push], live: true };
     shard.handle(ToShard::Deliver(link, page));

@@ -2,7 +2,8 @@
 
 use cluster_proto::{
     Level,
-    link::{Lookup, LookupReply, PushMetadata, Recall},
+    bundle::OpenBundle,
+    link::{DirectPush, DirectPushes, Lookup, LookupReply, PushMetadata, Recall, Timing},
 };
 
 use super::*;
@@ -23,11 +24,104 @@ fn reply(script: &mut Script, reply: LookupReply) {
     script.run();
 }
 
+/// How far the leader's log time is ahead of true time.
+const AHEAD_MS: i64 = 300;
+
+/// Returns the metadata of a push of [`bundle`] or [`timed`].
+fn metadata_of(id: u8) -> (PushId, PushMetadata) {
+    let (id, time_ms, expires_at_ms) = (PushId(id.into()), 600, 59_700);
+    (id, PushMetadata { id, time_ms, expires_at_ms, urgent: false, collapse_key: None, is_recalled: false })
+}
+
 fn metadata(is_recalled: bool) -> LookupReply {
-    let id = PushId(1);
-    let metadata =
-        PushMetadata { id, time_ms: 1, expires_at_ms: 2, urgent: false, collapse_key: None, is_recalled };
-    LookupReply::Metadata(vec![(id, Some(metadata))])
+    let (id, metadata) = metadata_of(1);
+    LookupReply::Metadata(vec![(id, Some(PushMetadata { is_recalled, ..metadata }))])
+}
+
+fn timed(id: u8, targets: &[u32]) -> Deliver {
+    let Deliver::Push(delivery) = push(id, targets) else { unreachable!() };
+    Deliver::Timed(delivery, Timing { accepted_at_ms: LeaderMs(900), trace: None })
+}
+
+/// Each head is a push and its terminal.
+fn bundle(heads: &[(u8, u32)]) -> DirectPushes {
+    let mut open = OpenBundle::default();
+    for &(id, no) in heads {
+        let (push, target, expires_at_ms) = (PushId(id.into()), TerminalNo(no), LeaderMs(60_000));
+        open.push(
+            DirectPush { push, target, marked: false, best_effort: false, expires_at_ms, urgent: false },
+            &message(id),
+        );
+    }
+    DirectPushes { accepted_at_ms: LeaderMs(900), pushes: open.close() }
+}
+
+fn looked_up(script: &Script) -> Vec<u64> {
+    let ids =
+        script.lookups.iter().filter_map(|it| if let Lookup::Metadata(ids) = it { Some(ids) } else { None });
+    ids.flatten().map(|id| id.0).collect()
+}
+
+#[test]
+fn metadata_that_travels_with_pushes_needs_no_lookup_and_gives_every_client_the_same_bytes() {
+    let all = [1, 2, 3, 4];
+    let run = |frames: Vec<Deliver>| {
+        let mut script = Script::new();
+        let terminals =
+            [ask(&mut script, 1).0, ask(&mut script, 2).0, script.connect(3), ask(&mut script, 4).0];
+        frames.into_iter().for_each(|frame| script.deliver(frame));
+        script.run();
+        let looked_up = looked_up(&script);
+        let found = looked_up.iter().map(|id| metadata_of(*id as u8)).map(|(id, it)| (id, Some(it)));
+        reply(&mut script, LookupReply::Metadata(found.collect()));
+        (looked_up, terminals.each_ref().map(Terminal::read))
+    };
+    let heads = [(1, 1), (1, 2), (1, 3), (1, 4), (2, 1), (2, 2), (2, 3), (2, 4), (3, 4)];
+    let (ids, bytes) = run(vec![Deliver::Bundle(bundle(&heads))]);
+    assert_eq!(ids, [1, 2, 3]);
+    assert_eq!(
+        bytes.each_ref().map(|it| String::from_utf8_lossy(it).matches("\"time\":600").count()),
+        [2, 2, 0, 3]
+    );
+    assert_eq!(run(vec![Deliver::DescribedBundle(bundle(&heads), AHEAD_MS)]), (vec![], bytes.clone()));
+    let singly = [(1, &all[..]), (2, &all[..]), (3, &all[3..])]
+        .map(|(id, targets)| [Deliver::Metadata(vec![metadata_of(id)]), timed(id, targets)]);
+    assert_eq!(run(singly.concat()), (vec![], bytes));
+}
+
+#[test]
+fn a_push_with_metadata_does_not_overtake_one_that_waits_and_does_not_follow_its_recall() {
+    let mut script = Script::new();
+    let (terminal, _) = ask(&mut script, 1);
+    script.deliver(timed(1, &[1]));
+    script.deliver(Deliver::DescribedBundle(bundle(&[(2, 1), (3, 1)]), AHEAD_MS));
+    script.run();
+    assert_eq!((looked_up(&script), terminal.read()), (vec![1], vec![]));
+    let recall = (Recall { id: PushId(2), wave: PushId(2) }, TerminalSet::one(TerminalNo(1)));
+    reply(&mut script, LookupReply::Recalls { upto: 7, recalls: vec![recall] });
+    reply(&mut script, metadata(false));
+    let text = String::from_utf8_lossy(&terminal.read()).into_owned();
+    assert_eq!(Vec::from_iter(text.split(r#""id":""#).skip(1).map(|rest| &rest[..1])), ["1", "3"]);
+}
+
+#[test]
+fn only_the_pushes_of_a_page_that_lack_metadata_are_looked_up() {
+    let mut script = Script::new();
+    script.owed = vec![(PushId(1), message(1)), (PushId(2), message(2))];
+    script.deliver(Deliver::Metadata(vec![metadata_of(1)]));
+    ask(&mut script, 1);
+    assert_eq!(looked_up(&script), [2]);
+}
+
+#[test]
+fn metadata_from_a_lost_link_is_not_used_on_the_next() {
+    let mut script = Script::new();
+    script.deliver(Deliver::Metadata(vec![metadata_of(1)]));
+    script.run();
+    script.redirect();
+    script.owed = vec![(PushId(1), message(1))];
+    ask(&mut script, 1);
+    assert_eq!(looked_up(&script), [1]);
 }
 
 #[test]
@@ -41,7 +135,7 @@ fn clients_that_ask_share_one_lookup_and_the_others_do_not_wait_for_it() {
     assert_eq!(script.lookups, [Lookup::Recalls(None), Lookup::Metadata(vec![PushId(1)])]);
     assert_eq!((received(&plain), asking[0].read()), (vec![1], vec![]));
     reply(&mut script, metadata(false));
-    assert!(asking.iter().all(|it| String::from_utf8_lossy(&it.read()).contains(r#""expires":2"#)));
+    assert!(asking.iter().all(|it| String::from_utf8_lossy(&it.read()).contains(r#""expires":59700"#)));
 }
 
 #[test]

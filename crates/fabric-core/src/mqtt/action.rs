@@ -16,6 +16,12 @@ use super::{packet::Packet, permissions::Permissions, reason::CloseCause, rules:
 pub trait MessageHandle: Clone + From<Message> {
     /// The message.
     fn message(&self) -> &Message;
+
+    /// Returns whether the first user property is the push's metadata already. Only a session that
+    /// [wants metadata](super::Session::wants_metadata) may be given such a message.
+    fn has_metadata(&self) -> bool {
+        false
+    }
 }
 
 impl MessageHandle for std::sync::Arc<Message> {

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use cluster_proto::{
     Epoch, Incarnation, NodeId, TerminalNo,
     link::{
-        Deliver, EdgeControl, Lane, LeaderControl, Origin, OutboundStage, PublishBody, PublishOutcome,
-        Published, SessionReplyBody, SessionRequestBody,
+        Deliver, EdgeControl, Lane, LeaderControl, LookupReply, Origin, OutboundStage, PublishBody,
+        PublishOutcome, Published, SessionReplyBody, SessionRequestBody,
     },
 };
 use control::machine::Leader;
@@ -137,6 +137,11 @@ pub(super) fn edge_received(frame: &ToEdge, coverage: &mut Coverage) -> Checked 
             if pushes.len() < all.pushes.len() {
                 coverage.reach(Branch::DevicesInBundle);
             }
+        }
+        ToEdge::Deliver(Deliver::DescribedBundle(..)) => coverage.reach(Branch::MetadataInBundle),
+        ToEdge::Deliver(Deliver::Metadata(_)) => coverage.reach(Branch::MetadataAhead),
+        ToEdge::Deliver(Deliver::Lookup(LookupReply::Metadata(_))) => {
+            coverage.reach(Branch::MetadataLookedUp)
         }
         ToEdge::Deliver(Deliver::AssignedBundle(all)) if all.len() > 1 => {
             coverage.reach(Branch::AssignedBundle)

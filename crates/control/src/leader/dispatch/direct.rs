@@ -171,7 +171,12 @@ impl Dispatcher<'_> {
                 let (of_frame, rest) = of_link.split_at(frame_len(of_link));
                 of_link = rest;
                 let pushes = all.pushes.select(of_frame.iter().map(|it| (it.index, it.head)));
-                self.cx.out.deliver(link, Deliver::Bundle(DirectPushes { pushes, ..*all }));
+                let pushes = DirectPushes { pushes, ..*all };
+                let frame = match self.flight.roster.edges.carries_metadata(link) {
+                    true => Deliver::DescribedBundle(pushes, self.cx.tables.time().ahead_ms),
+                    false => Deliver::Bundle(pushes),
+                };
+                self.cx.out.deliver(link, frame);
             }
         }
         unsent.clear();

@@ -1,8 +1,15 @@
 //! Tests how the leader serves metadata and recalls.
 
-use cluster_proto::command::{Pace, PushOptions, ReleasePlan};
+use cluster_proto::{
+    bundle::OpenBundle,
+    command::{AcceptBundle, Pace, PushOptions, ReleasePlan},
+};
 
-use super::*;
+use super::{
+    direct::{self, push_bundle, to},
+    quiet_hours::lasting,
+    *,
+};
 
 fn world() -> World {
     let mut w = World::new();
@@ -139,4 +146,74 @@ fn the_last_reported_language_counts_and_an_unchanged_one_is_not_logged() {
         assert_eq!(w.tables.applied().commands > before, is_logged);
         assert_eq!(w.tables.profile(no).language.as_deref(), Some("de"));
     }
+}
+
+/// Returns the metadata that has travelled with deliveries.
+fn carried(w: &mut World, link: LinkId) -> Vec<(PushId, PushMetadata)> {
+    let sent = w.take(link);
+    let of_frame = |(at, frame): (usize, &Sent)| match frame {
+        Sent::Deliver(Deliver::Metadata(all)) => {
+            assert!(matches!(sent[at + 1], Sent::Deliver(Deliver::Timed(..) | Deliver::OwedMany(_))));
+            all.clone()
+        }
+        Sent::Deliver(Deliver::DescribedBundle(all, ahead_ms)) => {
+            let of = |it: &DirectPush| {
+                (it.push, PushMetadata::of_bundled(it.head(), all.accepted_at_ms, *ahead_ms))
+            };
+            all.pushes.heads().map(of).collect()
+        }
+        _ => Vec::new(),
+    };
+    sent.iter().enumerate().flat_map(of_frame).collect()
+}
+
+fn stored(w: &World, pushes: impl IntoIterator<Item = u64>) -> Vec<(PushId, PushMetadata)> {
+    pushes.into_iter().map(|id| (PushId(id), w.tables.push_metadata(PushId(id)).unwrap())).collect()
+}
+
+#[test]
+fn metadata_travels_only_to_an_edge_of_level_9_that_has_asked_for_recalls() {
+    let (mut w, [link, old]) = direct::world(Level::V0_3);
+    for has_asked in [false, true] {
+        w.push_to(&["a", "c"]);
+        push_bundle(&mut w, vec![to(&["a", "c"])]);
+        assert_eq!([link, old].map(|link| carried(&mut w, link).len()), [2 * usize::from(has_asked), 0]);
+        [link, old].into_iter().for_each(|link| drop(look_up(&mut w, link, Lookup::Recalls(None))));
+    }
+}
+
+#[test]
+fn the_metadata_that_travels_is_what_a_lookup_would_find() {
+    let (mut w, [link, _]) = direct::world(Level::NEWEST);
+    w.apply(CommandBody::SetTime { ahead_ms: 300, limit: 100 });
+    look_up(&mut w, link, Lookup::Recalls(None));
+    let mut open = OpenBundle::default();
+    [false, true].into_iter().for_each(|urgent| lasting(terminals(&["a"]), urgent).add_to(&mut open));
+    w.apply(CommandBody::AcceptBundle(AcceptBundle {
+        pushes: open.close(),
+        refused: 0,
+        sender: None,
+        category: None,
+    }));
+    let release = Some(ReleasePlan { not_before_ms: 0, pace: Pace::PerSecond(1) });
+    for release in [None, release] {
+        let options =
+            PushOptions { release, collapse_key: Some("score".to_owned()), ..PushOptions::default() };
+        w.apply(CommandBody::AcceptPush(AcceptPush { options, ..to(&["b"]) }));
+    }
+    w.pass(200);
+    assert_eq!(carried(&mut w, link), stored(&w, [1, 2, 3, 5]));
+}
+
+#[test]
+fn a_page_brings_the_metadata_of_its_identity_pushes() {
+    let (mut w, [link, _]) = direct::world(Level::NEWEST);
+    look_up(&mut w, link, Lookup::Recalls(None));
+    w.push_to(&["d"]);
+    w.push_to(&["d"]);
+    w.bind_request(link, "d", 0);
+    let epoch = w.bound(link).unwrap().epoch;
+    let pull = PageRequest { no: TerminalNo(4), epoch, after: After::default(), max: 64 };
+    w.request(link, SessionRequestBody::Pulls(vec![pull]));
+    assert_eq!(carried(&mut w, link), stored(&w, [1, 2]));
 }

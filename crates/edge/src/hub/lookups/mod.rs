@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use cluster_proto::{
     AppId, Level, PushId, TerminalNo,
-    link::{LOOKUP_IDS_MAX, Lookup, LookupReply, RefuseReason, SessionRequestBody},
+    link::{LOOKUP_IDS_MAX, Lookup, LookupReply, PushMetadata, RefuseReason, SessionRequestBody},
 };
 
 use self::{
@@ -30,6 +30,8 @@ pub(super) struct Lookups {
     /// Those of the pushes that were not requested on this link.
     unsent: VecDeque<PushId>,
     metadata_under_way: usize,
+    /// The metadata that the leader has sent for the next frame with pushes.
+    pub(super) carried: Vec<(PushId, PushMetadata)>,
     pub(super) profiles: Profiles,
     shown: Queue<ShownList>,
     /// The leader responds in this order.
@@ -84,6 +86,7 @@ impl Lookups {
         self.profiles.link_lost();
         self.unsent = self.awaited.keys().copied().collect();
         self.metadata_under_way = 0;
+        self.carried.clear();
         self.shown_under_way.drain(..).flatten().for_each(|list| self.shown.push(list));
         self.watch.iter_mut().for_each(|watch| watch.is_requested = false);
     }

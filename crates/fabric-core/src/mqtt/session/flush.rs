@@ -76,10 +76,7 @@ impl<M: MessageHandle> Live<M> {
         mut pushes: impl ExactSizeIterator<Item = Queued<M>>,
         out: &mut Vec<Action<M>>,
     ) {
-        let is_open = !cx.awaits_permissions
-            && self.pending.is_empty()
-            && self.extras != Extras::Metadata
-            && !self.holds_for_retained();
+        let is_open = !cx.awaits_permissions && self.pending.is_empty() && !self.holds_for_retained();
         // A terminal that has fallen behind pulls the rest.
         while let Some(queued) = pushes.next().filter(|queued| self.deliveries.is_live_for(queued.head)) {
             debug_assert!(queued.shared.is_none());
@@ -87,6 +84,7 @@ impl<M: MessageHandle> Live<M> {
             let may_write = is_open && at.room > 0 && self.skipped.is_none() && !waiting.is_expired(at.ms);
             if may_write
                 && waiting.qos == Qos::AtLeastOnce
+                && waiting.metadata == Metadata::Ready
                 && self.deliveries.bypass_queue(waiting.queued.head)
             {
                 debug_assert!(waiting.is_here(), "a push has QoS 0 until its message arrives");
@@ -378,7 +376,10 @@ impl<M: MessageHandle> Live<M> {
         let qos = self.qos_of(&queued);
         // Begun anew it was never sent: QoS 2 is recorded first, and so is sent again with its own packet id only.
         let dup = queued.dup && !(qos == Qos::ExactlyOnce && self.is_recorded());
-        let metadata = self.extras.metadata_of(queued.head.id());
+        let metadata = match self.extras.metadata_of(queued.head.id()) {
+            Metadata::Missing if queued.message.as_ref().is_some_and(M::has_metadata) => Metadata::Ready,
+            other => other,
+        };
         Waiting { queued: Queued { dup, ..queued }, qos, packet_id: None, origin: Origin::Push, metadata }
     }
 

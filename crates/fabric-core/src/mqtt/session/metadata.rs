@@ -1,6 +1,6 @@
 //! Holds each push in the queue until it has its metadata, if the terminal has asked for that.
 //!
-//! Every path to the terminal leads through the queue, so the frames that carry pushes need no metadata.
+//! A push that arrives [with its metadata](MessageHandle::has_metadata) does not wait.
 
 use cluster_proto::PushId;
 
