@@ -11,6 +11,7 @@ from .campaign import Campaign, FunnelBy
 from .errors import CarillonError
 from .generated import types
 from .generated.methods import Api
+from .merge import Merger
 from .message import Message, push_request
 from .transport import Transport
 
@@ -28,6 +29,7 @@ class Carillon:
         server_name: The name that certificates must have. Default: `carillon` with `ca`, otherwise each node's host.
         app: Default: `CARILLON_APP`, or else the app `default`.
         timeout_ms: The time for a call with all its retries.
+        merge_pushes: Whether concurrent calls of `push` may share a request.
     """
 
     api: Api
@@ -42,9 +44,11 @@ class Carillon:
         server_name: str | None = None,
         app: str | None = None,
         timeout_ms: int = 30_000,
+        merge_pushes: bool = True,
     ) -> None:
         app = app or environ.get("CARILLON_APP") or "default"
         self._transport = Transport(config.resolve(nodes, token, ca, server_name), app, timeout_ms)
+        self._merger = Merger(self._transport) if merge_pushes else None
         self.api = Api(self._transport.call)
 
     def __enter__(self) -> Self:
@@ -85,8 +89,9 @@ class Carillon:
         self.api.audiences_opt_in(aliases=[user], category=category)
 
     def push(self, audience: Audience, **message: Unpack[Message]) -> types.PushResponse:
-        """Returns once the push is stored."""
-        return self.api.pushes_push(**push_request(audience, message))
+        """Returns once the push is stored. Concurrent calls may share a request, but each has its own result."""
+        request = push_request(audience, message)
+        return self._merger.push(request) if self._merger else self.api.pushes_push(**request)
 
     def push_all(self, pushes: Iterable[tuple[Audience, Message]]) -> list[types.PushResponse]:
         """Sends any number of independent pushes. Raises a BatchError unless all were accepted."""

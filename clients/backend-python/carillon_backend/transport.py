@@ -3,7 +3,7 @@
 import re
 import time
 import uuid
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Any
 from urllib.parse import quote, urlencode
 
@@ -65,20 +65,36 @@ class Transport:
             fields.setdefault("requested_at_ms", time.time_ns() // 1_000_000)
         return fields
 
-    def call(self, method: str, given: Mapping[str, Any], budget: Budget | None = None) -> Any:
+    def attempt(self, method: str, request: Request, budget: Budget) -> Any:
+        """Sends a request once. If the node is unavailable, later attempts go to the next node."""
+        route, node = ROUTES[method], self._node
+        attempt_ms = self._timeout_ms if route["retry"] == "unsafe" else self._timeout_ms * _ATTEMPT_SHARE
+        try:
+            return decode(self._nodes[node].attempt(request, min(attempt_ms, budget.left_ms)), route["response"])
+        except UnavailableError:
+            # Concurrent calls that fail at one node move on only once.
+            if node == self._node:
+                self._node = (node + 1) % len(self._nodes)
+            raise
+
+    def call(
+        self,
+        method: str,
+        given: Mapping[str, Any],
+        budget: Budget | None = None,
+        first: Callable[[Request, Budget], Any] | None = None,
+    ) -> Any:
+        """`first` replaces the first attempt. If `first` returns None, an ordinary attempt follows immediately."""
         budget = budget or self.budget()
-        retry, response = ROUTES[method]["retry"], ROUTES[method]["response"]
+        retry = ROUTES[method]["retry"]
         fields = self.complete(method, given)
         request = _http_request(method, fields)
-        attempt_ms = self._timeout_ms if retry == "unsafe" else self._timeout_ms * _ATTEMPT_SHARE
         while True:
-            node = self._node
             try:
-                return decode(self._nodes[node].attempt(request, min(attempt_ms, budget.left_ms)), response)
+                response = first(request, budget) if first else None
+                return self.attempt(method, request, budget) if response is None else response
             except CarillonError as error:
-                # Concurrent calls that fail at one node move on only once.
-                if isinstance(error, UnavailableError) and node == self._node:
-                    self._node = (node + 1) % len(self._nodes)
+                first = None
                 budget.outcome_unknown |= retry != "safe" and may_have_taken_effect(error)
                 may_retry = error.code == "UNAVAILABLE" if retry == "unsafe" else is_transient(error)
                 if may_retry and budget.wait(error.retry_after_ms):

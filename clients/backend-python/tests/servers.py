@@ -1,7 +1,7 @@
 import json
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from queue import Queue
-from threading import Thread
+from threading import Lock, Thread
 
 from carillon_backend import Carillon
 
@@ -19,10 +19,14 @@ def client(*nodes, **options):
 class Handler(BaseHTTPRequestHandler):
     def do_POST(self):
         mock, body = self.server, self.rfile.read(int(self.headers.get("content-length", 0)))
-        reply = mock.replies[min(len(mock.urls), len(mock.replies) - 1)]
-        mock.urls.append(self.path)
-        mock.bodies.append(json.loads(body or "{}"))
+        fields = json.loads(body or "{}")
+        with mock.lock:
+            reply = mock.replies[min(len(mock.urls), len(mock.replies) - 1)]
+            mock.urls.append(self.path)
+            mock.bodies.append(fields)
         mock.posts.put((self.headers, body))
+        if callable(reply):
+            reply = reply(fields)
         if reply is FREEZE:
             self.rfile.read()
         elif reply is not HANG_UP:
@@ -36,11 +40,12 @@ class Handler(BaseHTTPRequestHandler):
 
 
 class Mock(ThreadingHTTPServer):
-    """Gives these replies in turn, and then repeats the last."""
+    """Gives these replies in turn, and then repeats the last. A function is called with the request's body."""
 
     def __init__(self, replies):
         super().__init__(("127.0.0.1", 0), Handler)
         self.replies, self.urls, self.bodies, self.posts = replies, [], [], Queue()
+        self.lock = Lock()
         self.address = f"127.0.0.1:{self.server_port}"
         self.carillon = client(self.address)
         Thread(target=self.serve_forever, args=[0.01]).start()

@@ -5,7 +5,17 @@ import signal
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from carillon_backend import BatchError, Carillon, FileCursor, NotFoundError, UnavailableError, days, to, verify_webhook
+from carillon_backend import (
+    BatchError,
+    Carillon,
+    CarillonError,
+    FileCursor,
+    NotFoundError,
+    UnavailableError,
+    days,
+    to,
+    verify_webhook,
+)
 
 pytestmark = pytest.mark.skipif("LEADER_PID" not in os.environ, reason="run `make check-backends`")
 
@@ -40,6 +50,31 @@ def test_a_refusal_in_the_second_batch_is_raised_with_its_position(carillon):
     with pytest.raises(BatchError) as raised:
         carillon.push_all((to.terminal(id), {"title": "Hello"}) for id in [*IDS, "unknown"])
     assert {index: type(error) for index, error in raised.value.failed.items()} == {len(IDS): NotFoundError}
+
+
+@pytest.mark.parametrize("malformed", [[], [(TV, {"titel": "Hello"})]])
+def test_merged_pushes_get_the_responses_and_errors_of_single_calls(carillon, malformed):
+    carillon.push(TV, title="First", key="taken")
+    pushes = [
+        (TV, {"title": "Default QoS"}),
+        (TV, {"topic": "raw", "text": "QoS 0", "qos": 0}),
+        (to.user(AWKWARD), {"title": "Hello"}),
+        (TV, {"title": "First", "key": "taken"}),
+        (TV, {"title": "Second", "key": "taken"}),
+        (to.terminal("unknown"), {"title": "Hello"}),
+        (TV, {"topic": "a/#", "text": "Hello"}),
+        *malformed,
+    ]
+
+    def outcome(client, audience, message):
+        try:
+            return client.push(audience, **message) | {"push": 0}
+        except CarillonError as error:
+            return type(error), vars(error) | {"key": bool(error.key)}
+
+    with Carillon(app="python", merge_pushes=False) as single, ThreadPoolExecutor(16) as threads:
+        expected = [outcome(single, *push) for push in pushes]
+        assert list(threads.map(lambda push: outcome(carillon, *push), pushes * 10)) == expected * 10
 
 
 def test_the_webhook_post_of_a_node_verifies(carillon, mock):

@@ -4,6 +4,7 @@ import { Campaign, type FunnelBy } from './campaign.js';
 import { type Config, resolve } from './config.js';
 import { CarillonError } from './errors.js';
 import type { Methods, Types } from './generated/methods.js';
+import { Merger } from './merge.js';
 import { type Message, pushRequest } from './message.js';
 import { events, type Receipt, receipts, type StreamOptions } from './streams.js';
 import { Transport } from './transport.js';
@@ -11,9 +12,11 @@ import { Transport } from './transport.js';
 /** A client for one app. Create one, and share it. */
 export class Carillon {
   readonly #transport: Transport;
+  readonly #merger?: Merger;
 
   constructor(config: Config = {}) {
     this.#transport = new Transport(resolve(config));
+    if (config.mergePushes ?? true) this.#merger = new Merger(this.#transport);
   }
 
   /** Calls a method of the API by its name, with the same failover and retries as the methods below. */
@@ -60,9 +63,10 @@ export class Carillon {
     await this.call('Audiences_OptIn', { aliases: [user], category });
   }
 
-  /** Returns once the push is stored. */
+  /** Returns once the push is stored. Concurrent calls may share a request, but each has its own result. */
   async push(audience: Audience, message: Message): Promise<Types['PushResponse']> {
-    return this.call('Pushes_Push', pushRequest(audience, message));
+    const request = pushRequest(audience, message);
+    return this.#merger?.push(request) ?? this.call('Pushes_Push', request);
   }
 
   /** Sends any number of independent pushes. Throws a BatchError unless all were accepted. */

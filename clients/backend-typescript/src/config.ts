@@ -13,6 +13,8 @@ export interface Config {
   app?: string;
   /** The time for a call with all its retries. Default: 30 seconds. */
   timeoutMs?: number;
+  /** Whether concurrent calls of `push` may share a request. Default: true. */
+  mergePushes?: boolean;
 }
 
 export interface Settings {

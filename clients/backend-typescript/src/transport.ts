@@ -52,25 +52,37 @@ export class Transport {
     return fields;
   }
 
+  /** Sends a request once. If the node is unavailable, later attempts go to the next node. */
+  async attempt<M extends keyof Methods>(method: M, request: Request, budget: Budget): Promise<Methods[M]['response']> {
+    const { retry, response } = ROUTES[method];
+    const { urls, timeoutMs } = this.#settings;
+    const attemptMs = retry === 'unsafe' ? timeoutMs : timeoutMs * ATTEMPT_SHARE;
+    const node = this.#node;
+    try {
+      const json = await attempt(urls[node]!, request, this.#settings, Math.min(attemptMs, budget.leftMs));
+      return decode(json, response) as Methods[M]['response'];
+    } catch (error) {
+      // Concurrent calls that fail at one node move on only once.
+      if (error instanceof UnavailableError && node === this.#node) this.#node = (node + 1) % urls.length;
+      throw error;
+    }
+  }
+
+  /** `first` replaces the first attempt. If `first` returns nothing, an ordinary attempt follows immediately. */
   async call<M extends keyof Methods>(
     method: M,
     given: Methods[M]['request'],
     budget = this.budget(),
+    first?: (request: Request, budget: Budget) => Promise<Methods[M]['response'] | undefined>,
   ): Promise<Methods[M]['response']> {
-    const { retry, response } = ROUTES[method];
-    const { urls, timeoutMs } = this.#settings;
+    const { retry } = ROUTES[method];
     const fields = this.complete(method, given);
     const request = httpRequest(method, fields);
-    const attemptMs = retry === 'unsafe' ? timeoutMs : timeoutMs * ATTEMPT_SHARE;
-    for (;;) {
-      const node = this.#node;
+    for (; ; first = undefined) {
       try {
-        const json = await attempt(urls[node]!, request, this.#settings, Math.min(attemptMs, budget.leftMs));
-        return decode(json, response) as Methods[M]['response'];
+        return (first && (await first(request, budget))) ?? (await this.attempt(method, request, budget));
       } catch (error) {
         if (!(error instanceof CarillonError)) throw error;
-        // Concurrent calls that fail at one node move on only once.
-        if (error instanceof UnavailableError && node === this.#node) this.#node = (node + 1) % urls.length;
         budget.outcomeUnknown ||= retry !== 'safe' && mayHaveTakenEffect(error);
         const mayRetry = retry === 'unsafe' ? error.code === 'UNAVAILABLE' : isTransient(error);
         if (mayRetry && (await budget.wait(error.retryAfterMs))) continue;

@@ -6,6 +6,7 @@ import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { buffer } from 'node:stream/consumers';
 import { test } from 'node:test';
+import type { Audience, Message } from 'carillon-backend';
 import { BatchError, Carillon, days, fileCursor, NotFoundError, to, verifyWebhook } from 'carillon-backend';
 import { collect } from './collect.js';
 
@@ -37,6 +38,44 @@ test('a refusal in the second batch is thrown with its position', async () => {
     carillon.pushAll([...ids, 'unknown'].map((id) => [to.terminal(id), { title: 'Hello' }])),
     (error: BatchError) => error.accepted.size === ids.length && error.failed.get(ids.length) instanceof NotFoundError,
   );
+});
+
+test('merged pushes get the responses and errors of single calls', async () => {
+  await carillon.call('Apps_Create', { name: 'typescript-full', quotas: { storedBytes: 1 } });
+  await carillon.call('Terminals_Register', { app: 'typescript-full', terminals: [{ id: 'tv-0' }] });
+  await carillon.push(tv, { title: 'First', key: 'taken' });
+  const wellFormed: [Audience, Message][] = [
+    [tv, { title: 'Sent alone' }],
+    [tv, { title: 'Default QoS' }],
+    [tv, { topic: 'raw', text: 'QoS 0', qos: 0 }],
+    [to.user(AWKWARD), { title: 'Hello' }],
+    [tv, { title: 'First', key: 'taken' }],
+    [tv, { title: 'Second', key: 'taken' }],
+    [to.terminal('unknown'), { title: 'Hello' }],
+    [tv, { topic: 'a/#', text: 'Hello' }],
+    [tv, { title: 'Hello', app: 'typescript-full' } as Message],
+  ];
+  const outcomes = (client: Carillon, pushes: typeof wellFormed) =>
+    Promise.all(
+      pushes.map((push) =>
+        client.push(...push).then(
+          (response) => ({ ...response, push: 0 }),
+          (error) => ({ ...error, message: error.message, key: typeof error.key }),
+        ),
+      ),
+    );
+  const single = new Carillon({ app: 'typescript', mergePushes: false });
+  const malformed: [Audience, Message] = [tv, { titel: 'Hello' } as Message];
+  for (const pushes of [wellFormed, [...wellFormed, malformed]]) {
+    deepEqual(await outcomes(carillon, pushes), await outcomes(single, pushes));
+  }
+});
+
+test('concurrent pushes with one key are accepted once', async () => {
+  const keys = ['other', 'same', 'same', 'same'];
+  const [, ...same] = await Promise.all(keys.map((key) => carillon.push(tv, { title: 'Hello', key })));
+  equal(new Set(same.map(({ push }) => push)).size, 1);
+  equal(same.filter(({ repeated }) => !repeated).length, 1);
 });
 
 test("a node's webhook post verifies", async (t) => {

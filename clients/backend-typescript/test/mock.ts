@@ -6,11 +6,12 @@ import { onTestFinished } from 'vitest';
 import { Carillon, type Config, type Types } from '../src/index.js';
 
 type Body = Types['PushRequest'] & { requests: Types['PushRequest'][] };
-type Reply = object | ((response: ServerResponse, body: Body) => void);
+export type Handler = (response: ServerResponse, body: Body) => void;
+export type Reply = Record<string, unknown> | Handler;
 
-export const hangUp: Reply = (response) => response.destroy();
+export const hangUp: Handler = (response) => response.destroy();
 
-export function refuse(code: string, reason: string, retryAfter = '0'): Reply {
+export function refuse(code: string, reason: string, retryAfter = '0'): Handler {
   return (response) =>
     response
       .writeHead(400, { 'retry-after': retryAfter })
