@@ -6,11 +6,12 @@
 //! bytes) replaces the set. An entry usually writes one row per app, and a large row is split into parts.
 
 use cluster_proto::{
-    AppId, PushId, TerminalNo,
+    AppId, PushId, TerminalSet,
     receipts::ReceiptKind,
     rows::{ReceiptCount, set_body},
 };
 use roaring::RoaringBitmap;
+use smallvec::SmallVec;
 
 use crate::{
     Applied, Tables,
@@ -75,7 +76,7 @@ pub(crate) fn write(txn: &mut Txn<'_>) -> Result<(), StoreError> {
         let part = part.get_or_insert_with(|| Part::new(app, txn.now_ms()));
         match note {
             Note::Accepted(len) => part.add(txn, push, kind, &len.to_be_bytes())?,
-            Note::Gained(set) if let Some(no) = set.only() => part.add(txn, push, kind, &body_of_one(no))?,
+            Note::Gained(set) if let Some(body) = body_of_few(&set) => part.add(txn, push, kind, &body)?,
             Note::Gained(set) if set.serialized_size() <= PART_LEN_MAX => {
                 part.add(txn, push, kind, &set_body(&mut set.into_bitmap()))?;
             }
@@ -92,11 +93,22 @@ pub(crate) fn write(txn: &mut Txn<'_>) -> Result<(), StoreError> {
     }
 }
 
-/// Returns the same bytes as [`set_body`] for one terminal, without building a bitmap.
-fn body_of_one(no: TerminalNo) -> [u8; 18] {
-    let [low_0, low_1, high_0, high_1] = no.0.to_le_bytes();
-    // The format's cookie; one container; its key and its size minus one; its offset; its value.
-    [0x3a, 0x30, 0, 0, 1, 0, 0, 0, high_0, high_1, 0, 0, 16, 0, 0, 0, low_0, low_1]
+/// Returns the same bytes as [`set_body`] for a few terminals of one block, without building a bitmap.
+#[inline]
+fn body_of_few(set: &TerminalSet) -> Option<SmallVec<[u8; 24]>> {
+    let last_index = u8::try_from(set.len().checked_sub(1)?).ok().filter(|index| *index < 4)?;
+    let block = set.iter().next()?.block();
+    let [block_0, block_1] = block.to_le_bytes();
+    // The format's cookie; one container; its key and its size minus one; its offset. Its values follow.
+    let mut body =
+        SmallVec::from_slice(&[0x3a, 0x30, 0, 0, 1, 0, 0, 0, block_0, block_1, last_index, 0, 16, 0, 0, 0]);
+    for no in set.iter() {
+        if no.block() != block {
+            return None;
+        }
+        body.extend_from_slice(&(no.0 as u16).to_le_bytes());
+    }
+    Some(body)
 }
 
 /// The row being written.
@@ -296,10 +308,12 @@ mod tests {
     }
 
     #[test]
-    fn one_terminal_is_encoded_like_any_set() {
-        for no in [0, 1, 256, 65_535, 0x0102_0304, u32::MAX] {
-            assert_eq!(body_of_one(TerminalNo(no))[..], set_body(&mut RoaringBitmap::from([no])));
+    fn a_few_terminals_of_one_block_are_encoded_like_any_set() {
+        for nos in [&[0][..], &[65_535], &[u32::MAX], &[1, 256], &[0x0102_0304, 0x0102_0305, 0x0102_0405]] {
+            let mut set: RoaringBitmap = nos.iter().collect();
+            assert_eq!(body_of_few(&set.clone().into()).expect("few")[..], set_body(&mut set));
         }
+        assert_eq!(body_of_few(&RoaringBitmap::from([1, 65_536]).into()), None);
     }
 
     #[test]

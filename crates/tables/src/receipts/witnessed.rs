@@ -2,12 +2,13 @@
 //! receipts too.
 
 use cluster_proto::{
-    Outcome, PushId, State, TerminalSet,
+    Outcome, PushId, State,
     link::{ExchangeStep, Origin, Receipt},
 };
 
 use crate::{
     Applied,
+    effect::DIRECT_TARGETS_MAX,
     push::{
         handed_out, owed_count,
         prefetch::PrefetchedRows,
@@ -61,18 +62,18 @@ pub(crate) fn record(
     Ok(Applied::Done)
 }
 
-/// Applies the usual receipt directly in its bundle: that of one terminal, for a young push that is pending for it and not
-/// withdrawn. Returns `false`, and changes nothing, for any other receipt.
+/// Applies the usual receipt directly in its bundle: that of a few terminals, for a young push that is pending for them and
+/// not withdrawn. Returns `false`, and changes nothing, for any other receipt.
 fn settle_young(txn: &mut Txn<'_>, receipt: &Receipt) -> Result<bool, StoreError> {
-    let (Some(state), Some(no)) = (receipt.outcome.state(), receipt.terminals.only()) else {
-        return Ok(false);
-    };
-    if may_be_untrue(txn, receipt.push, state) {
+    let Some(state) = receipt.outcome.state() else { return Ok(false) };
+    if !(1..=DIRECT_TARGETS_MAX as u64).contains(&receipt.terminals.len())
+        || may_be_untrue(txn, receipt.push, state)
+    {
         return Ok(false);
     }
-    let Some(app) = txn.settle_young(receipt.push, no, state) else { return Ok(false) };
-    owed_count::decrement(txn, no)?;
-    txn.note(app, receipt.push, state.code(), TerminalSet::one(no));
+    let Some(app) = txn.settle_young(receipt.push, &receipt.terminals, state) else { return Ok(false) };
+    receipt.terminals.iter().try_for_each(|no| owed_count::decrement(txn, no))?;
+    txn.note(app, receipt.push, state.code(), receipt.terminals.clone());
     Ok(true)
 }
 

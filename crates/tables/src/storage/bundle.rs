@@ -106,15 +106,22 @@ impl<'a> NewSlot<'a> {
             settled_after_ms: push.settled_at_ms.map(|at_ms| at_ms - push.accepted_at_ms),
             idempotency: push.idempotency.clone(),
         };
-        Self { id, app: push.app, sender, slot, targets: small_targets(push), attributes: Attributes::default() }
+        Self {
+            id,
+            app: push.app,
+            sender,
+            slot,
+            targets: small_targets(push),
+            attributes: Attributes::default(),
+        }
     }
 }
 
-/// The indexes of a target and of its slot.
+/// The index of a slot, and a bit for the index of each of some of its targets.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Place {
     slot: usize,
-    target: usize,
+    targets: u64,
 }
 
 impl Bundle {
@@ -159,7 +166,9 @@ impl Bundle {
     fn is_valid(&self) -> bool {
         let BundleRow { first, slots, targets, .. } = &self.row;
         let span = self.last.0.checked_sub(first.0).filter(|span| *span < BUNDLE_LEN_MAX as u64);
-        slots.is_sorted_by(|one, other| one.offset < other.offset && one.targets_end <= other.targets_end)
+        targets.len() <= BUNDLE_LEN_MAX
+            && slots
+                .is_sorted_by(|one, other| one.offset < other.offset && one.targets_end <= other.targets_end)
             && slots.last().zip(span).is_some_and(|(slot, span)| {
                 u64::from(slot.offset) <= span && usize::from(slot.targets_end) == targets.len()
             })
@@ -295,17 +304,21 @@ impl Bundle {
         debug_assert_eq!(self.push(id).as_ref(), Some(push), "a slot cannot hold this change");
     }
 
-    /// Finds a terminal for which a push is pending and not withdrawn.
-    pub(super) fn find_pending(&self, id: PushId, no: TerminalNo) -> Option<Place> {
+    /// Finds terminals, if a push is pending for all of them and not withdrawn.
+    pub(super) fn find_pending(&self, id: PushId, terminals: &TerminalSet) -> Option<Place> {
         let slot = self.index_of(id).filter(|at| self.row.slots[*at].withdrawn.is_none())?;
-        let target = self.targets_of(slot).find(|at| self.row.targets[*at].no == no.0)?;
-        is_pending(&self.row.targets[target]).then_some(Place { slot, target })
+        let is_meant = |target: &SmallTarget| is_pending(target) && terminals.contains(TerminalNo(target.no));
+        let found = self.targets_of(slot).filter(|at| is_meant(&self.row.targets[*at]));
+        let targets = found.fold(0_u64, |targets, at| targets | 1 << at);
+        (u64::from(targets.count_ones()) == terminals.len()).then_some(Place { slot, targets })
     }
 
-    /// Gives a pending target its final state. With the last one, the push settles.
-    pub(super) fn settle(&mut self, Place { slot, target }: Place, state: State, now_ms: u64) {
+    /// Gives pending targets their final state. With the last one, the push settles.
+    pub(super) fn settle(&mut self, Place { slot, targets }: Place, state: State, now_ms: u64) {
         debug_assert!(State::Pending.may_become(state));
-        self.row.targets[target].state = state.code();
+        for at in self.targets_of(slot).filter(|at| targets >> at & 1 == 1) {
+            self.row.targets[at].state = state.code();
+        }
         if !self.row.targets[self.targets_of(slot)].iter().any(is_pending) {
             self.row.slots[slot].settled_after_ms = Some(now_ms.saturating_sub(self.row.accepted_at_ms));
         }

@@ -6,7 +6,7 @@
 use std::{cell::RefCell, collections::BTreeMap, sync::Arc};
 
 use cluster_proto::{
-    AppId, PushId, State, TerminalNo,
+    AppId, PushId, State, TerminalNo, TerminalSet,
     provenance::Provenance,
     rows::{OwedValue, PushRow, Sender},
 };
@@ -236,8 +236,14 @@ impl Txn<'_> {
         self.bundles.change(id, |bundle| bundle.update(id, row));
     }
 
-    /// Gives a terminal a final state, if the push is young, pending for it and not withdrawn. Returns the push's app then.
-    pub(crate) fn settle_young(&mut self, id: PushId, no: TerminalNo, state: State) -> Option<AppId> {
+    /// Gives terminals a final state, if the push is young, pending for all of them and not withdrawn. Returns the push's app
+    /// then.
+    pub(crate) fn settle_young(
+        &mut self,
+        id: PushId,
+        terminals: &TerminalSet,
+        state: State,
+    ) -> Option<AppId> {
         if !self.is_young(id) {
             return None;
         }
@@ -246,7 +252,7 @@ impl Txn<'_> {
             bundle.settle(place, state, now_ms);
             bundle.app()
         };
-        self.bundles.change_if(id, |bundle| bundle.find_pending(id, no), settle)
+        self.bundles.change_if(id, |bundle| bundle.find_pending(id, terminals), settle)
     }
 
     /// Removes settled pushes, in ascending order, from a bundle, with their messages if those are apart or the last.
