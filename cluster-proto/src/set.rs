@@ -207,7 +207,9 @@ impl FromIterator<TerminalNo> for TerminalSet {
         let (mut few, mut nos) = (Few::default(), nos.into_iter().map(|no| no.0));
         match nos.find(|no| few.insert(*no).is_none()) {
             None => Self(Members::Few(few)),
-            Some(next) => Self(Members::Any(few.as_slice().iter().copied().chain([next]).chain(nos).collect())),
+            Some(next) => {
+                Self(Members::Any(few.as_slice().iter().copied().chain([next]).chain(nos).collect()))
+            }
         }
     }
 }
@@ -227,7 +229,8 @@ impl BitAnd for &TerminalSet {
     type Output = TerminalSet;
 
     fn bitand(self, other: Self) -> TerminalSet {
-        let among = |few: &Few, all: Self| TerminalSet(Members::Few(few.filtered(|no| all.contains(TerminalNo(no)))));
+        let among =
+            |few: &Few, all: Self| TerminalSet(Members::Few(few.filtered(|no| all.contains(TerminalNo(no)))));
         match (&self.0, &other.0) {
             (Members::Few(few), _) => among(few, other),
             (_, Members::Few(few)) => among(few, self),
@@ -255,7 +258,9 @@ impl SubAssign<&Self> for TerminalSet {
     fn sub_assign(&mut self, other: &Self) {
         match (&mut self.0, &other.0) {
             (Members::Few(few), _) => *few = few.filtered(|no| !other.contains(TerminalNo(no))),
-            (Members::Any(ours), Members::Few(few)) => few.as_slice().iter().for_each(|no| _ = ours.remove(*no)),
+            (Members::Any(ours), Members::Few(few)) => {
+                few.as_slice().iter().for_each(|no| _ = ours.remove(*no))
+            }
             (Members::Any(ours), Members::Any(theirs)) => *ours -= theirs,
         }
     }

@@ -191,7 +191,9 @@ pub(crate) struct Encoded {
 impl Encoded {
     pub(crate) fn new(commands: &[Command]) -> Result<Self, postcard::Error> {
         let usual_len = |command: &Command| match &command.body {
-            CommandBody::AcceptBundle(bundle) => bundle.pushes.size(),
+            CommandBody::AcceptBundle(bundle) | CommandBody::AcceptBundleWith(bundle, _) => {
+                bundle.pushes.size()
+            }
             _ => USUAL_COMMAND_LEN,
         };
         let mut bytes = Vec::with_capacity(commands.iter().map(usual_len).sum());
@@ -225,7 +227,11 @@ impl Encoded {
 ///
 /// Nothing else is compressed: the length of encrypted traffic would show how much one caller's text resembles another's.
 fn compress(commands: &[Command], bytes: &[u8]) -> Option<Vec<u8>> {
-    let [Command { origin: None, body: CommandBody::AcceptBundle(_) }] = commands else { return None };
+    let [Command { origin: None, body: CommandBody::AcceptBundle(_) | CommandBody::AcceptBundleWith(..) }] =
+        commands
+    else {
+        return None;
+    };
     if !(COMPRESSED_LEN_MIN..=COMPRESSED_LEN_MAX).contains(&bytes.len()) {
         return None;
     }

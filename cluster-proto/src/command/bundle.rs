@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{AcceptOption, AcceptPush, CommandBody, EventChange, IdempotencyKey, PushOptions};
+use super::{AcceptOption, AcceptPush, BundleOptions, CommandBody, EventChange, IdempotencyKey, PushOptions};
 use crate::{
     Audience, Message, TerminalId,
     bundle::{Bundle, OpenBundle, may_bundle},
@@ -60,14 +60,20 @@ pub struct BundledPush {
 impl AcceptBundle {
     /// Returns a command for each push.
     pub fn unbundled(&self) -> impl Iterator<Item = CommandBody> {
-        self.pushes.iter().map(|(push, message)| {
+        self.unbundled_with(const { &BundleOptions::NONE })
+    }
+
+    /// Like [`Self::unbundled`], for [`CommandBody::AcceptBundleWith`].
+    pub fn unbundled_with(&self, options: &BundleOptions) -> impl Iterator<Item = CommandBody> {
+        self.pushes.iter().enumerate().map(|(index, (push, message))| {
             let accept = push.with(message.decode());
             match push.event_of.clone() {
                 Some(terminal) => CommandBody::Events(EventChange::Publish(terminal, Box::new(accept))),
                 None => {
                     let sent_by = self.sender.as_deref().map(SentBy::new).map(AcceptOption::SentBy);
                     let category = self.category.clone().map(AcceptOption::Category);
-                    CommandBody::accept_push(accept, sent_by.into_iter().chain(category).collect())
+                    let own = options.of(index).iter().cloned();
+                    CommandBody::accept_push(accept, sent_by.into_iter().chain(category).chain(own).collect())
                 }
             }
         })

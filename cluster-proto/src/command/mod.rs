@@ -8,6 +8,7 @@
 
 mod app;
 mod bundle;
+mod call_bundle;
 mod domains;
 mod events;
 pub(crate) mod fallback;
@@ -25,6 +26,7 @@ use self::legacy::{FleetChange, Terms};
 pub use self::{
     app::{OldSecret, QuotaChange, Quotas, Webhook},
     bundle::{AcceptBundle, BundlePart, BundledPush},
+    call_bundle::{BundleOptions, CallBundle},
     domains::{AudienceChange, BridgeChange, ImportChange, ImportedSession, TerminalChange},
     events::EventChange,
     localized::{IfPast, LocalTime, TEXTS_MAX, Translation, ZoneGroup, ZoneHash},
@@ -549,6 +551,8 @@ pub enum CommandBody {
     Refuse(RefuseReason),
     /// Applies the command of an edge's message unless its predecessor was refused.
     Behind(crate::link::Predecessor, Box<CommandBody>),
+    /// Like `AcceptBundle`, for a back-end's pushes that each have their own options.
+    AcceptBundleWith(AcceptBundle, Box<BundleOptions>),
 }
 
 impl CommandBody {
@@ -573,7 +577,8 @@ impl CommandBody {
     /// Returns how many new pushes the command has.
     pub fn pushes(&self) -> usize {
         match self {
-            Self::AcceptBundle(bundle) | Self::AcceptPart(_, bundle) => bundle.pushes.len(),
+            Self::AcceptBundle(bundle) | Self::AcceptBundleWith(bundle, _) => bundle.pushes.len(),
+            Self::AcceptPart(_, bundle) => bundle.pushes.len(),
             Self::AfterExchange(_, body) | Self::Behind(_, body) | Self::Audited { body, .. } => {
                 body.pushes()
             }
@@ -666,7 +671,7 @@ impl CommandBody {
             Self::ConnectionsLost { .. } | Self::RecordConnected { .. } => Level::V0_4,
             Self::WithResolved(_, body) | Self::InTurns(_, body) => level_of_wrapped(body, Level::V0_4),
             Self::IfUnchanged { body, .. } | Self::Behind(_, body) => level_of_wrapped(body, Level::V0_4),
-            Self::SetWhenFull { .. } => Level::V0_4,
+            Self::SetWhenFull { .. } | Self::AcceptBundleWith(..) => Level::V0_4,
             Self::SetUnknownIds(..) | Self::SkipWebhookItem { .. } | Self::Restoration(_) => Level::V0_3,
             Self::Relay { .. } | Self::Mark | Self::RetainedLeft(_) | Self::Fallback(_) => Level::V0_3,
             Self::SetPublishTtl(_) | Self::SetDeniedPublish { .. } | Self::Wake(_) => Level::V0_3,

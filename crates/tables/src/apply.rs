@@ -195,6 +195,7 @@ fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result
         CommandBody::AcceptPush(push) => accept_push::accept(txn, origin, push),
         CommandBody::AcceptPushWith(push, options) => accept_push::accept_with(txn, push, options),
         CommandBody::AcceptBundle(bundle) => bundle_parts::accept(txn, origin, &BundlePart::WHOLE, &bundle),
+        CommandBody::AcceptBundleWith(bundle, options) => bundle_parts::accept_call(txn, &bundle, &options),
         CommandBody::AcceptPart(part, bundle) => bundle_parts::accept(txn, origin, &part, &bundle),
         CommandBody::Behind(predecessor, body) => behind(txn, origin, predecessor, *body),
         CommandBody::AfterExchange(previous, body) => after_exchange(txn, origin, &previous, *body),

@@ -20,9 +20,13 @@ mod eventual;
 mod plan;
 mod unknown_tags;
 
-use std::sync::Arc;
+use std::{slice, sync::Arc};
 
-use cluster_proto::{AppId, Audience, Level, Message, PushId, PushKind, TerminalId, TerminalNo, TerminalSet};
+use cluster_proto::{
+    AppId, Audience, Level, Message, PushId, PushKind, TerminalId, TerminalNo, TerminalSet,
+    limits::SMALL_AUDIENCE_MAX,
+};
+use roaring::MultiOps as _;
 
 pub(super) use self::{ahead::resolve_or_confirm, plan::check_pace};
 use super::{
@@ -37,6 +41,7 @@ use super::{
         txn::Txn,
     },
     subscription::filters,
+    terminal::attributes::aliased,
 };
 use crate::Refusal;
 
@@ -146,7 +151,7 @@ pub(super) fn only_id(audience: &Audience) -> Option<&TerminalId> {
     ids.first().filter(|_| ids.len() == 1)
 }
 
-/// Like [`resolve`]. `cached` is what apply's cache of numbers has for the audience's [only id](only_id).
+/// Like [`resolve`], with apply's caches. `cached` is what apply's cache of numbers has for the audience's [only id](only_id).
 #[inline]
 pub(super) fn resolve_cached(
     txn: &mut Txn<'_>,
@@ -168,7 +173,33 @@ pub(super) fn resolve_cached(
             return Ok(Ok(Resolved::of(TerminalSet::one(no))));
         }
     }
+    if let Audience::Aliases(aliases) = audience
+        && let ([alias], PushKind::Identity) = (&aliases[..], about.kind)
+    {
+        let any = devices_cached(txn, about.app, alias)?;
+        return Ok(Ok(Resolved { personal: any.clone(), ..Resolved::of(any) }));
+    }
     resolve_any(txn, audience, about)
+}
+
+fn devices_cached(txn: &mut Txn<'_>, app: AppId, alias: &String) -> Result<TerminalSet, StoreError> {
+    let read = |txn: &Txn<'_>| -> Result<TerminalSet, StoreError> {
+        let mut all = aliased(txn, app, slice::from_ref(alias))?.into_values().union();
+        all.remove_range(TerminalNo::UNREGISTERED_FIRST.0..);
+        // Collecting gives a few terminals the form that needs no allocation.
+        Ok(if all.len() <= SMALL_AUDIENCE_MAX as u64 {
+            all.iter().map(TerminalNo).collect()
+        } else {
+            all.into()
+        })
+    };
+    if let Some(cached) = txn.memory.devices.get(app, alias) {
+        debug_assert_eq!(*cached, read(txn)?, "the cache is wrong about an alias");
+        return Ok(cached.clone());
+    }
+    let devices = read(txn)?;
+    txn.memory.devices.remember(app, alias, &devices);
+    Ok(devices)
 }
 
 fn resolve_any(

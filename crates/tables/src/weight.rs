@@ -7,8 +7,8 @@ use cluster_proto::{
     AppId, Audience, Outcome, TerminalSet,
     access::AccessChange,
     command::{
-        AcceptOption, AcceptPush, AttributeChange, AudienceChange, BridgeChange, CommandBody, EventChange,
-        ImportChange, NewTerminal, TerminalChange,
+        AcceptOption, AcceptPush, AttributeChange, AudienceChange, BridgeChange, BundledPush, CommandBody,
+        EventChange, ImportChange, NewTerminal, TerminalChange,
     },
     fallback::FallbackChange,
     limits::SMALL_AUDIENCE_MAX,
@@ -74,7 +74,9 @@ impl Tables {
             CommandBody::Events(EventChange::Publish(_, push)) => {
                 of_topic(&push.audience, push.message.app, &push.message.topic)
             }
-            CommandBody::AcceptBundle(bundle) | CommandBody::AcceptPart(_, bundle) => bundle
+            CommandBody::AcceptBundle(bundle)
+            | CommandBody::AcceptBundleWith(bundle, _)
+            | CommandBody::AcceptPart(_, bundle) => bundle
                 .pushes
                 .iter()
                 .map(|(push, message)| of_topic(&push.audience, message.app(), message.topic()))
@@ -105,6 +107,12 @@ pub fn weight(body: &CommandBody) -> u64 {
         Body::AcceptPushWith(push, options) => of_push(push, options),
         Body::AcceptBundle(bundle) | Body::AcceptPart(_, bundle) => {
             bundle.pushes.heads().map(|push| names(&push.audience).max(1)).sum()
+        }
+        Body::AcceptBundleWith(bundle, options) => {
+            let of_push = |(index, push): (usize, &BundledPush)| {
+                names(&push.audience).max(1) + options.of(index).iter().map(of_bundled_option).sum::<u64>()
+            };
+            bundle.pushes.heads().enumerate().map(of_push).sum()
         }
         Body::RecordReceipts { items, steps } => {
             // Such a receipt completes a withdrawal, which also reads why and whether the push was written elsewhere.
@@ -201,6 +209,15 @@ fn of_push(push: &AcceptPush, options: &[AcceptOption]) -> u64 {
     });
     let audience = resolved.unwrap_or_else(|| names(&push.audience) * 2);
     SMALL + audience + of_small_audience(push, options) + of_bytes(push.message.size()) + len(options)
+}
+
+fn of_bundled_option(option: &AcceptOption) -> u64 {
+    match option {
+        AcceptOption::Category(_) => 0,
+        AcceptOption::Labels(labels) => 1 + len(&labels.0),
+        // The push may get rows of its own.
+        _ => SMALL + TERMINALS_PER_ALIAS,
+    }
 }
 
 /// Estimates the rows that a push writes if its audience turns out so small that each terminal gets its own.

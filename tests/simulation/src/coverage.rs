@@ -47,6 +47,7 @@ branches! {
     PublishRefused: "a PUBLISH was refused",
     BundleInParts: "a bundle was applied in parts",
     BundlePartlyRefused: "the leader refused a part of a bundle",
+    BundleWithOptions: "a bundle had pushes with options",
     FullBundle: "a batch of pushes filled a bundle",
     BundleDelivered: "several pushes reached an edge in one frame",
     DevicesInBundle: "a push reached several terminals of an edge in a bundle",

@@ -111,7 +111,7 @@ fn accept(key: Key, push: &PersonalPush) -> AcceptPush {
 }
 
 fn waits(push: &PersonalPush) -> bool {
-    push.user.is_some() && push.zones_apart_ms.is_none()
+    push.user.is_some() && push.zones_apart_ms.is_none() && !push.is_for_present_devices
 }
 
 fn options(key: Key, push: &PersonalPush, now_ms: u64) -> Vec<AcceptOption> {

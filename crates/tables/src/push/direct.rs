@@ -1,10 +1,9 @@
-//! Stores the usual push of a bundle, which is pending for one terminal, without building its row first. The tables change
-//! exactly as by [`super::accept::insert`].
+//! Stores the usual push of a bundle, which is pending for all of its few terminals, without building its row first. The
+//! tables change exactly as by [`super::accept::insert`].
 
 use cluster_proto::{
-    LeaderMs, State,
+    LeaderMs, Level, PushHead, State,
     command::BundledPush,
-    link::DirectPush,
     rows::{Sender, Slot, SmallTarget},
 };
 
@@ -14,9 +13,18 @@ use super::{
     resolved::Resolved,
     spans,
 };
-use crate::storage::{bundle::NewSlot, error::StoreError, txn::Txn};
+use crate::{
+    effect::DIRECT_TARGETS_MAX,
+    storage::{
+        bundle::{Attributes, NewSlot},
+        error::StoreError,
+        txn::Txn,
+    },
+    terminal::categories,
+};
 
-/// Returns `None`, and changes nothing, for any other push. Opt-outs must not apply to the push.
+/// Returns `None`, and changes nothing, for any other push. No opt-out must match the audience, which must have at most
+/// [`DIRECT_TARGETS_MAX`] terminals.
 #[inline(always)]
 pub(crate) fn insert(
     txn: &mut Txn<'_>,
@@ -24,19 +32,37 @@ pub(crate) fn insert(
     audience: &Resolved,
     &BundledPush { ttl_ms, urgent, ref idempotency, .. }: &BundledPush,
     sender: Sender,
-) -> Result<Option<DirectPush>, StoreError> {
-    let Some(target) = audience.any.only().filter(|_| audience.personal.is_empty()) else { return Ok(None) };
-    if full::is_over_quota(txn, app, target)? {
+    category: Option<&str>,
+) -> Result<Option<PushHead<LeaderMs>>, StoreError> {
+    let (len, is_personal) = (audience.len(), !audience.personal.is_empty());
+    let needs_rows = (is_personal && audience.personal.len() < len)
+        || ((is_personal || category.is_some()) && txn.level() < Level::V0_4);
+    if len == 0 || needs_rows {
         return Ok(None);
     }
-    let id = txn.take_push_id();
-    let (expires_at_ms, marked) = (txn.now_ms().saturating_add(ttl_ms), audience.marked.contains(target));
-    if let Some(key) = idempotency {
-        remember(txn, app, key, id, 1);
+    let mut targets =
+        [SmallTarget { no: 0, marked: false, state: State::Pending.code(), reported: 0 }; DIRECT_TARGETS_MAX];
+    for (target, no) in targets.iter_mut().zip(audience.any.iter()) {
+        if full::is_over_quota(txn, app, no)? {
+            return Ok(None);
+        }
+        (target.no, target.marked) = (no.0, audience.marked.contains(no));
     }
-    txn.note_accepted(app, id, 1);
+    let id = txn.take_push_id();
+    let expires_at_ms = txn.now_ms().saturating_add(ttl_ms);
+    if let Some(key) = idempotency {
+        remember(txn, app, key, id, len);
+    }
+    if category.is_some() {
+        categories::enable(txn);
+    }
+    txn.note_accepted(app, id, len);
     spans::add(txn, app, id)?;
-    owed_count::increment(txn, target);
+    for no in audience.any.iter() {
+        // Counting one terminal may have evicted the count of another.
+        owed_count::get(txn, no)?;
+        owed_count::increment(txn, no);
+    }
     let slot = Slot {
         offset: 0,
         targets_end: 0,
@@ -51,8 +77,7 @@ pub(crate) fn insert(
         settled_after_ms: None,
         idempotency: idempotency.as_ref().map(|key| key.key.clone()),
     };
-    let targets = &[SmallTarget { no: target.0, marked, state: State::Pending.code(), reported: 0 }];
-    txn.add_to_bundle(NewSlot { id, app, sender, slot, targets }, message);
-    let expires_at_ms = LeaderMs(expires_at_ms);
-    Ok(Some(DirectPush { push: id, target, marked, best_effort: audience.shown, expires_at_ms, urgent }))
+    let (targets, attributes) = (&targets[..len as usize], Attributes { is_personal, category });
+    txn.add_to_bundle(NewSlot { id, app, sender, slot, targets, attributes }, message);
+    Ok(Some(PushHead::new(id, LeaderMs(expires_at_ms)).with_urgency(urgent)))
 }

@@ -9,12 +9,7 @@ use roaring::RoaringBitmap;
 use super::{abandon, personal, sets::PushSets};
 use crate::{
     Applied, Tables,
-    storage::{
-        db::Read,
-        error::StoreError,
-        keys,
-        txn::Txn,
-    },
+    storage::{db::Read, error::StoreError, keys, txn::Txn},
 };
 
 impl Tables {

@@ -1,16 +1,18 @@
 //! Accepts a bundle of pushes. The tables change exactly as if each push had a command of its own.
 //!
 //! A bundle is cheaper because its messages are stored without decoding, an app's rows are read and written once, and
-//! pushes to one terminal share a hint.
+//! pushes to a few terminals share a hint.
 
 use cluster_proto::{
-    AppId, LeaderMs, Level, PushId, PushKind, Qos, TerminalNo,
+    AppId, LeaderMs, Level, PushHead, PushKind, Qos, TerminalNo, TerminalSet,
     bundle::Bundle,
-    command::{AcceptBundle, AcceptOption, BundledPush},
+    campaign::PushLabels,
+    command::{AcceptBundle, AcceptOption, BundleOptions, BundledPush},
     encoded::{EncodedMessage, MessageRef},
     link::{DirectPush, DirectPushes, Origin},
     provenance::{Provenance, SentBy},
     rows::{AppRow, AudienceFilterRow, Sender},
+    wake::WakeOptions,
 };
 
 use super::accept_push;
@@ -18,13 +20,16 @@ use crate::{
     Applied, Effect, Refusal,
     app::{self, quotas, when_full},
     audience::{self, About},
+    effect::DIRECT_TARGETS_MAX,
     push::{
-        accept::{self, Call, Content, NewPush},
+        accept::{self, Call, Content},
         direct,
         full::Awaited,
+        labels,
     },
     storage::{bundled_messages::NewMessage, error::StoreError, txn::Txn},
     terminal::opt_out,
+    wake,
 };
 
 /// Returns a result for each push. The first `repeated` ones were decided before. `follows_refused` gets the results so
@@ -33,6 +38,7 @@ pub(super) fn accept(
     txn: &mut Txn<'_>,
     origin: Option<&Origin>,
     AcceptBundle { pushes, sender, category, .. }: &AcceptBundle,
+    options: &BundleOptions,
     repeated: usize,
     mut follows_refused: impl FnMut(&Txn<'_>, &[Applied]) -> Result<bool, StoreError>,
 ) -> Result<Vec<Applied>, StoreError> {
@@ -47,6 +53,7 @@ pub(super) fn accept(
         origin,
         token: sender.as_deref().filter(|_| origin.is_none()),
         category: category.as_deref(),
+        options,
         app: None,
         direct: Vec::with_capacity(pushes.len()),
     };
@@ -74,9 +81,10 @@ struct Accepting<'a> {
     /// The name of the token that sent the pushes.
     token: Option<&'a str>,
     category: Option<&'a str>,
+    options: &'a BundleOptions,
     /// The app of the previous push.
     app: Option<App>,
-    /// The pushes of the next hint, by their index.
+    /// The heads of the next hint, each with the index of its push.
     direct: Vec<(usize, DirectPush)>,
 }
 
@@ -89,6 +97,27 @@ struct App {
     uncounted: u64,
 }
 
+/// The options with which a push is stored without decoding its message.
+#[derive(Clone, Copy, Default)]
+struct Plain<'a> {
+    category: Option<&'a str>,
+    labels: Option<&'a PushLabels>,
+    wake: Option<&'a WakeOptions>,
+}
+
+impl<'a> Plain<'a> {
+    /// Returns `None` if there is any other option.
+    #[inline]
+    fn of(category: Option<&'a str>, options: &'a [AcceptOption]) -> Option<Self> {
+        options.iter().try_fold(Self { category, ..Self::default() }, |plain, option| match option {
+            AcceptOption::Category(name) => Some(Self { category: Some(name), ..plain }),
+            AcceptOption::Labels(labels) => Some(Self { labels: Some(labels), ..plain }),
+            AcceptOption::Wake(wake) => Some(Self { wake: Some(wake), ..plain }),
+            _ => None,
+        })
+    }
+}
+
 impl Accepting<'_> {
     fn accept(
         &mut self,
@@ -98,10 +127,12 @@ impl Accepting<'_> {
         encoded: EncodedMessage<'_>,
     ) -> Result<Applied, StoreError> {
         let (message, no) = (encoded.fields(), self.numbers[index]);
-        if push.event_of.is_some() || message.retain || message.kind != push.audience.kind() {
-            return self.accept_decoded(txn, push, encoded);
-        }
-        let category = self.category;
+        let is_plain = push.event_of.is_none() && !message.retain && message.kind == push.audience.kind();
+        let options = self.options.of(index);
+        let Some(plain @ Plain { category, .. }) = Plain::of(self.category, options).filter(|_| is_plain)
+        else {
+            return self.accept_decoded(txn, push, encoded, options);
+        };
         let idempotency = push.idempotency.as_deref();
         let by_back_end = self.origin.is_none() || idempotency.is_some();
         let Some(app) = self.app(txn, message.app)? else { return Ok(Applied::Refused(Refusal::UnknownApp)) };
@@ -135,39 +166,66 @@ impl Accepting<'_> {
         }
         let content = Content { app: app.id, kind, size, message: NewMessage::Encoded(encoded) };
         let sender = if by_back_end { Sender::BackEnd } else { Sender::Terminal };
-        if message.qos != Qos::AtMostOnce
-            && category.is_none()
-            && (kind == PushKind::Topic || !app.has_opt_outs)
+        let has_opt_outs = app.has_opt_outs;
+        let is_acknowledged = message.qos != Qos::AtMostOnce;
+        let may_be_direct = is_acknowledged
+            && len <= direct_targets_max(kind)
             && txn.level() >= Level::V0_3
-            && let Some(direct) = direct::insert(txn, content, &audience, push, sender)?
+            && (kind == PushKind::Topic
+                || !opt_out::stops_any(txn, content.app, has_opt_outs, category, &audience.any)?);
+        let id = if may_be_direct
+            && let Some(head) = direct::insert(txn, content, &audience, push, sender, category)?
         {
-            awaited.delay(txn, content.app, direct.push, sender)?;
-            self.add_provenance(txn, direct.push, push);
-            self.direct.push((index, direct));
-            return Ok(Applied::Accepted { push: direct.push, audience: len, repeated: false });
-        }
-        let filter = AudienceFilterRow {
-            ignores_opt_out: !app.has_opt_outs && category.is_none(),
-            ..AudienceFilterRow::default()
-        };
-        let call = Call { idempotency, by_back_end, filter, category, ..Call::default() };
-        let new = accept::insert(txn, content, audience, push.ttl_ms, push.options(), call)?;
-        let id = new.head.id();
-        awaited.delay(txn, content.app, id, sender)?;
-        self.add_provenance(txn, id, push);
-        match as_direct(&new).filter(|_| message.qos != Qos::AtMostOnce) {
-            Some(direct) => self.direct.push((index, direct)),
-            None => {
+            self.add_direct(index, head, &audience.any, &audience.marked, audience.shown);
+            head.id()
+        } else {
+            let filter = AudienceFilterRow {
+                ignores_opt_out: !has_opt_outs && category.is_none(),
+                ..AudienceFilterRow::default()
+            };
+            let call = Call { idempotency, by_back_end, filter, category, ..Call::default() };
+            let new = accept::insert(txn, content, audience, push.ttl_ms, push.options(), call)?;
+            let id = new.head.id();
+            // A terminal that has a state for a topic push gets no best-effort copy, which the leader must check.
+            if is_acknowledged
+                && (1..=direct_targets_max(kind)).contains(&new.pending.len())
+                && (new.is_whole_audience || kind == PushKind::Identity)
+            {
+                self.add_direct(index, new.head, &new.pending, &new.marked, new.shown);
+            } else {
                 self.hint_direct(txn);
                 new.hint(txn, encoded.decode());
             }
+            id
+        };
+        awaited.delay(txn, content.app, id, sender)?;
+        if let Some(token) = self.token {
+            txn.add_provenance(id, &Provenance::plain(token, &push.audience, push.ttl_ms));
+        }
+        if let Some(labels) = plain.labels {
+            labels::attach(txn, content.app, id, labels);
+        }
+        if let Some(options) = plain.wake {
+            wake::jobs::attach(txn, content.app, id, options.clone(), false)?;
         }
         Ok(Applied::Accepted { push: id, audience: len, repeated: false })
     }
 
-    fn add_provenance(&self, txn: &mut Txn<'_>, id: PushId, push: &BundledPush) {
-        if let Some(token) = self.token {
-            txn.add_provenance(id, &Provenance::plain(token, &push.audience, push.ttl_ms));
+    /// Adds a push to the next hint, with a head for each pending terminal.
+    #[inline(always)]
+    fn add_direct(
+        &mut self,
+        index: usize,
+        head: PushHead<LeaderMs>,
+        pending: &TerminalSet,
+        marked: &TerminalSet,
+        best_effort: bool,
+    ) {
+        let (push, expires_at_ms, urgent) = (head.id(), head.expires_at_ms(), head.is_urgent());
+        for target in pending.iter() {
+            let marked = marked.contains(target);
+            self.direct
+                .push((index, DirectPush { push, target, marked, best_effort, expires_at_ms, urgent }));
         }
     }
 
@@ -176,6 +234,7 @@ impl Accepting<'_> {
         txn: &mut Txn<'_>,
         push: &BundledPush,
         encoded: EncodedMessage<'_>,
+        own_options: &[AcceptOption],
     ) -> Result<Applied, StoreError> {
         self.flush(txn)?;
         let accept = push.with(encoded.decode());
@@ -187,6 +246,7 @@ impl Accepting<'_> {
                 Some(sent_by) => {
                     let mut options = vec![AcceptOption::SentBy(sent_by)];
                     options.extend(self.category.map(|name| AcceptOption::Category(name.to_owned())));
+                    options.extend_from_slice(own_options);
                     accept_push::accept_with(txn, accept, options)
                 }
                 None => accept_push::accept(txn, origin, accept),
@@ -223,14 +283,10 @@ impl Accepting<'_> {
     }
 }
 
-fn as_direct(new: &NewPush) -> Option<DirectPush> {
-    let target = new.pending.only().filter(|_| new.is_whole_audience)?;
-    Some(DirectPush {
-        push: new.head.id(),
-        target,
-        marked: new.marked.contains(target),
-        best_effort: new.shown,
-        expires_at_ms: new.head.expires_at_ms(),
-        urgent: new.head.is_urgent(),
-    })
+/// Returns how many terminals a push may have in [`Effect::Direct`].
+fn direct_targets_max(kind: PushKind) -> u64 {
+    match kind {
+        PushKind::Identity => DIRECT_TARGETS_MAX as u64,
+        PushKind::Topic => 1,
+    }
 }

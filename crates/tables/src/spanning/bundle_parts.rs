@@ -4,7 +4,7 @@
 //! messages of it.
 
 use cluster_proto::{
-    command::{AcceptBundle, BundlePart},
+    command::{AcceptBundle, BundleOptions, BundlePart},
     link::{Origin, Predecessor, RefuseReason},
     rows::BundleProgress,
 };
@@ -16,15 +16,22 @@ use crate::{
     storage::{error::StoreError, keys, txn::Txn},
 };
 
+/// Accepts a back-end's bundle, which is never divided.
+pub(crate) fn accept_call(
+    txn: &mut Txn<'_>,
+    bundle: &AcceptBundle,
+    options: &BundleOptions,
+) -> Result<Applied, StoreError> {
+    accept_bundle::accept(txn, None, bundle, options, 0, |_, _| Ok(false)).map(Applied::Bundle)
+}
+
 pub(crate) fn accept(
     txn: &mut Txn<'_>,
     origin: Option<&Origin>,
     part: &BundlePart,
     bundle: &AcceptBundle,
 ) -> Result<Applied, StoreError> {
-    let Some(origin) = origin else {
-        return accept_bundle::accept(txn, None, bundle, 0, |_, _| Ok(false)).map(Applied::Bundle);
-    };
+    let Some(origin) = origin else { return accept_call(txn, bundle, &BundleOptions::NONE) };
     let before = edges::bundle_progress(txn, origin.edge)?;
     let indexes = (part.from..u64::BITS as u8)
         .filter(|index| bundle.refused >> index & 1 == 0)
@@ -42,18 +49,19 @@ pub(crate) fn accept(
     // The index in the edge's bundle of each push, if any has a predecessor.
     let places: Vec<u8> = if part.predecessors.is_empty() { Vec::new() } else { indexes.clone().collect() };
     let mut earlier = refusals::Earlier::default();
-    let mut results = accept_bundle::accept(txn, Some(origin), bundle, repeated, |txn, results| {
-        let predecessor =
-            places.get(results.len()).and_then(|index| part.predecessors.get(usize::from(*index)));
-        match predecessor.copied().flatten() {
-            None => Ok(false),
-            Some(Predecessor { distance: 0, index }) => {
-                let result = places.binary_search(&index).ok().and_then(|at| results.get(at));
-                Ok(refused.is_refused(index) || matches!(result, Some(Applied::Refused(_))))
+    let mut results =
+        accept_bundle::accept(txn, Some(origin), bundle, &BundleOptions::NONE, repeated, |txn, results| {
+            let predecessor =
+                places.get(results.len()).and_then(|index| part.predecessors.get(usize::from(*index)));
+            match predecessor.copied().flatten() {
+                None => Ok(false),
+                Some(Predecessor { distance: 0, index }) => {
+                    let result = places.binary_search(&index).ok().and_then(|at| results.get(at));
+                    Ok(refused.is_refused(index) || matches!(result, Some(Applied::Refused(_))))
+                }
+                Some(predecessor) => earlier.is_refused(txn, origin, predecessor),
             }
-            Some(predecessor) => earlier.is_refused(txn, origin, predecessor),
-        }
-    })?;
+        })?;
     for (index, result) in indexes.zip(&results) {
         if let Applied::Refused(refusal) = result {
             refused.set(index.into(), Err(refusal.reason()));

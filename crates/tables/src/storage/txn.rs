@@ -8,6 +8,7 @@
 
 mod agreed;
 mod bundles;
+mod opt_outs;
 mod timers;
 
 use std::{
@@ -476,6 +477,8 @@ impl<'a> Txn<'a> {
             } else if Family::of(first) == Family::Owed {
                 owed.extend(of_tag.iter().map(|(key, _)| prefix(key)));
                 owed.dedup();
+            } else if keys::may_be_opt_out_index(first) {
+                of_tag.iter().for_each(|(key, _)| self.memory.opt_outs.forget(key));
             } else if self.agreed.has_quiet_hours && first.starts_with(&keys::has_quiet_hours()) {
                 quiet_flags.extend(of_tag.iter().filter_map(|&(key, change)| {
                     let app = keys::app_of(key).filter(|app| *key == keys::app_has_quiet_hours(*app))?;

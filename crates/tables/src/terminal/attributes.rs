@@ -77,6 +77,9 @@ pub(super) fn follow(
 ) -> Result<(), StoreError> {
     spellings::follow_alias(txn, app, no, before.alias.as_deref(), after.alias.as_deref());
     users::follow(txn, app, no, before.alias.as_deref(), after.alias.as_deref())?;
+    if before.alias != after.alias {
+        before.alias.iter().chain(&after.alias).for_each(|alias| txn.memory.devices.forget(app, alias));
+    }
     let before = rows(app, no, before);
     let after = rows(app, no, after);
     for key in before.iter().filter(|key| !after.contains(key)) {

@@ -112,6 +112,26 @@ pub(crate) fn on_either_list(
     Ok(out)
 }
 
+/// Like [`on_either_list`], for a few terminals. `has_general` is the app's [`is_used`].
+#[inline]
+pub(crate) fn stops_any(
+    txn: &mut Txn<'_>,
+    app: AppId,
+    has_general: bool,
+    category: Option<&str>,
+    terminals: &TerminalSet,
+) -> Result<bool, StoreError> {
+    for no in terminals.iter() {
+        let general = has_general.then(|| keys::opted_out(app, no.block()));
+        for key in general.into_iter().chain(category.map(|it| keys::out_of_category(app, it, no.block()))) {
+            if txn.is_in_opt_out_index(key, no)? {
+                return Ok(true);
+            }
+        }
+    }
+    Ok(false)
+}
+
 /// Returns `false` if [`of_push`] certainly finds nobody in this app.
 pub(crate) fn may_apply(txn: &Txn<'_>, app: AppId) -> Result<bool, StoreError> {
     Ok((txn.agreed.has_categories && categories::is_used(txn, app)?) || is_used(txn, app)?)

@@ -1,5 +1,6 @@
 //! Tests how plain pushes are bundled, filed and purged at level 8.
 
+mod attributes;
 mod same_answers;
 mod same_tables;
 

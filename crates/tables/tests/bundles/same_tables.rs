@@ -2,9 +2,17 @@
 //! equal.
 
 use cluster_proto::{
-    AppId, Audience, Message, Qos,
+    AppId, Audience, Level, Message, PushKind, Qos,
+    audience::OptOut,
     bundle::OpenBundle,
-    command::{AcceptBundle, BundledPush, Command, CommandBody, IdempotencyKey},
+    campaign::{PushLabel, PushLabels},
+    command::{
+        AcceptBundle, AcceptOption, AudienceChange, BundleOptions, BundledPush, Command, CommandBody,
+        IdempotencyKey, NewTerminal,
+    },
+    enough::Enough,
+    settings::ClusterSettings,
+    wake::{Form, WakeOptions},
 };
 use rand::{Rng, seq::IndexedRandom as _};
 use tables::{
@@ -15,21 +23,89 @@ use tables::{
 
 use super::same_answers::first_entry;
 
+const USERS: u32 = 12;
+const CATEGORIES: [&str; 2] = ["orders", "news"];
+
 #[test]
 fn a_bundle_changes_the_tables_exactly_as_a_command_for_each_push_does() {
+    compare(Level::V0_3);
+}
+
+#[test]
+fn so_does_a_bundle_whose_pushes_have_their_own_options() {
+    compare(Level::V0_4);
+}
+
+fn compare(level: Level) {
     for seed in rounds(1, 1..=3) {
         let directories = [(); 2].map(|()| tempfile::tempdir().unwrap());
         let [(bundled, mut machine), (single, mut single_machine)] =
             directories.each_ref().map(|it| tables::open(it.path(), TablesOptions::default()).unwrap());
         let mut generator = Generator::new(seed, single.clone());
         for nth in rounds(150, 0..300) {
-            let entry = if nth == 0 { first_entry(&mut generator) } else { generator.entry_of_every_kind() };
+            let mut entry =
+                if nth == 0 { first_entry(&mut generator) } else { generator.entry_of_every_kind() };
+            if let Some(batch) = &mut entry.1 {
+                let settings = ClusterSettings::default();
+                let raise =
+                    (single.level() < level && nth > 0).then_some(CommandBody::Raise { level, settings });
+                batch
+                    .commands
+                    .extend(raise.into_iter().chain([change_users(&mut generator.rng)]).map(Command::own));
+            }
             let bundle = bundle(&mut generator.rng);
-            let expected = apply(&mut single_machine, entry.clone(), bundle.unbundled().collect());
-            assert_eq!(apply(&mut machine, entry, vec![CommandBody::AcceptBundle(bundle)]), expected);
+            let mut options = BundleOptions::default();
+            let has_options =
+                single.level() >= Level::V0_4 && bundle.sender.is_some() && bundle.category.is_none();
+            for (_, message) in bundle.pushes.iter().filter(|_| has_options) {
+                options.push(self::options(&mut generator.rng, message.fields().kind));
+            }
+            let expected =
+                apply(&mut single_machine, entry.clone(), bundle.unbundled_with(&options).collect());
+            let body = match has_options {
+                true => CommandBody::AcceptBundleWith(bundle, Box::new(options)),
+                false => CommandBody::AcceptBundle(bundle),
+            };
+            assert_eq!(apply(&mut machine, entry, vec![body]), expected, "seed {seed}");
             assert_eq!(bundled.applied(), single.applied(), "seed {seed}");
         }
     }
+}
+
+fn user(rng: &mut impl Rng) -> String {
+    format!("user-{}", rng.random_range(0..USERS))
+}
+
+/// Gives a terminal another user, or opts a user or a terminal out or in.
+fn change_users(rng: &mut impl Rng) -> CommandBody {
+    let (app, terminal, is_out) =
+        (AppId::DEFAULT, id(rng.random_range(0..REGISTERED)), rng.random_ratio(1, 3));
+    let names =
+        vec![if rng.random() { OptOut::Alias(user(rng)) } else { OptOut::Terminal(terminal.clone()) }];
+    let category = (*CATEGORIES.choose(rng).unwrap()).to_owned();
+    match rng.random_range(0..4) {
+        0 => CommandBody::Audience(AudienceChange::SetOptOuts { app, names, is_out }),
+        1 => CommandBody::Audience(AudienceChange::SetCategoryOptOuts { app, category, names, is_out }),
+        _ => {
+            let terminals = vec![NewTerminal { id: terminal, tags: None, alias: Some(user(rng)) }];
+            CommandBody::RegisterTerminals { app, terminals }
+        }
+    }
+}
+
+fn options(rng: &mut impl Rng, kind: PushKind) -> Vec<AcceptOption> {
+    let label = PushLabel::new("campaign".to_owned(), "sale".to_owned()).unwrap();
+    let wake = WakeOptions { form: Form::Sealed, grace_ms: 0, placeholder: String::new() };
+    let all = [
+        (2, AcceptOption::Category((*CATEGORIES.choose(rng).unwrap()).to_owned())),
+        (4, AcceptOption::Labels(PushLabels(vec![label]))),
+        (4, AcceptOption::Wake(wake)),
+        (8, AcceptOption::Enough(Enough::Delivered)),
+        (8, AcceptOption::IgnoreOptOut),
+    ];
+    let chosen =
+        all.into_iter().filter(|(one_in, _)| kind == PushKind::Identity && rng.random_ratio(1, *one_in));
+    chosen.map(|(_, option)| option).collect()
 }
 
 fn bundle(rng: &mut impl Rng) -> AcceptBundle {
@@ -37,7 +113,8 @@ fn bundle(rng: &mut impl Rng) -> AcceptBundle {
     for _ in 0..rng.random_range(1..8) {
         let audience = match rng.random_range(0..20) {
             0 => Audience::All,
-            1..8 => Audience::Topic,
+            1..6 => Audience::Topic,
+            6..14 => Audience::Aliases(vec![user(rng)]),
             _ => Audience::Terminals(vec![id(rng.random_range(0..REGISTERED + 5))]),
         };
         let message = Message {

@@ -108,7 +108,8 @@ impl Control {
 
     pub(crate) fn propose(&mut self, cx: &mut Context, body: CommandBody, call: usize) {
         if let Some(term) = self.current_mut() {
-            term.propose_call(cx, body, call);
+            term.add_to_batch(cx, body, call);
+            term.propose_bundle(cx);
         }
     }
 

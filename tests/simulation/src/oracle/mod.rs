@@ -3,6 +3,7 @@
 //! It reads the product's tables and frames, but shares none of its logic.
 
 mod acknowledgements;
+mod bundles;
 mod clients;
 mod collapses;
 mod copies;
@@ -466,6 +467,7 @@ impl Oracle {
         {
             self.coverage.reach(Branch::BundleInParts);
         }
+        let (commands, results) = &bundles::unbundle_calls(commands, results, &mut self.coverage);
         let body_of = |command: &Command| match command.body.clone() {
             CommandBody::WithHanded(_, body)
             | CommandBody::WithResolved(_, body)

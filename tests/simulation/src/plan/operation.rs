@@ -98,7 +98,7 @@ pub(crate) enum PeopleOp {
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct PersonalPush {
-    /// `None` for everybody. A push to a user waits for a device, unless it has a local time.
+    /// `None` for everybody. A push to a user waits for a device, unless it has a local time or is for present devices.
     pub(crate) user: Option<usize>,
     pub(crate) qos: Qos,
     pub(crate) ttl_ms: u64,
@@ -108,6 +108,9 @@ pub(crate) struct PersonalPush {
     /// Set for a local time: how much later it comes in each zone.
     pub(crate) zones_apart_ms: Option<u64>,
     pub(crate) enough: Option<Enough>,
+    /// A push to a user goes to the devices that the user has now, without waiting for one.
+    #[serde(default)]
+    pub(crate) is_for_present_devices: bool,
 }
 
 /// How a terminal ends a connection.

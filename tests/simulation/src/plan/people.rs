@@ -59,6 +59,18 @@ fn draw(random: &mut StdRng, profile: &Profile, number: usize) -> PeopleOp {
         }
         9 => PeopleOp::OptOut { terminal, is_out: random.random_ratio(2, 3) },
         10..13 => PeopleOp::Open { terminal },
+        // What the libraries usually send.
+        13..16 => PeopleOp::Push(PersonalPush {
+            user: Some(user),
+            qos: Qos::AtLeastOnce,
+            ttl_ms: one_of(random, &[3_000, 3_600_000, 3_600_000]),
+            is_urgent: random.random_ratio(1, 5),
+            has_texts: false,
+            has_category: random.random(),
+            zones_apart_ms: None,
+            enough: one_of(random, &[None, None, None, Some(Enough::Delivered)]),
+            is_for_present_devices: true,
+        }),
         _ => PeopleOp::Push(PersonalPush {
             user: one_of(random, &[None, None, Some(user)]),
             qos: one_of(random, &[Qos::AtLeastOnce, Qos::AtLeastOnce, Qos::ExactlyOnce]),
@@ -68,6 +80,7 @@ fn draw(random: &mut StdRng, profile: &Profile, number: usize) -> PeopleOp {
             has_category: random.random_ratio(1, 3),
             zones_apart_ms: one_of(random, &[None, None, None, Some(300), Some(4_000)]),
             enough: one_of(random, &[None, None, Some(Enough::Delivered), Some(Enough::Opened)]),
+            is_for_present_devices: false,
         }),
     }
 }

@@ -8,7 +8,9 @@ use std::sync::Arc;
 use cluster_proto::{AppId, TerminalNo, TerminalSet, login::Logins};
 use foldhash::HashMap;
 
-use super::{filter_costs::FilterCosts, numbers::Numbers, wildcards::Wildcards};
+use super::{
+    devices::Devices, filter_costs::FilterCosts, numbers::Numbers, opt_outs::OptOuts, wildcards::Wildcards,
+};
 use crate::storage::{
     db::Read,
     error::StoreError,
@@ -43,6 +45,8 @@ pub(crate) struct Memory {
     /// The decoded login configuration, with the change count at which it was read.
     pub(crate) logins: Option<(u64, Arc<Logins>)>,
     pub(crate) numbers: Numbers,
+    pub(crate) devices: Devices,
+    pub(in crate::storage) opt_outs: OptOuts,
     /// Shared with [`crate::Tables`], unlike the other fields.
     pub(crate) filter_costs: Arc<FilterCosts>,
     owed: HashMap<u32, Box<[u32; PAGE_LEN as usize]>>,

@@ -4,10 +4,12 @@
 //! cached (I8).
 
 pub(crate) mod blocks;
+mod devices;
 pub(crate) mod digests;
 pub(crate) mod filter_costs;
 pub(crate) mod memory;
 mod numbers;
+pub(super) mod opt_outs;
 pub(crate) mod owed;
 pub(crate) mod profile_changes;
 pub(crate) mod rows;

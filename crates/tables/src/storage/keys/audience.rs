@@ -46,6 +46,11 @@ pub(crate) fn opt_out_count(app: AppId) -> Key {
     Builder::new(tag::OPT_OUT_COUNT).u32(app.0).done()
 }
 
+/// Returns whether a key has the tag of [`opted_out`] or of [`super::out_of_category`].
+pub(crate) fn may_be_opt_out_index(key: &[u8]) -> bool {
+    matches!(key.first(), Some(&(tag::OPTED_OUT | tag::CATEGORY)))
+}
+
 /// (app, block) → the registered terminals that the opt-out list matches.
 pub(crate) fn opted_out(app: AppId, block: u16) -> Key {
     Builder::new(tag::OPTED_OUT).u32(app.0).u16(block).done()

@@ -5,7 +5,13 @@ use cluster_proto::{AppId, rows::AliasRow};
 use super::column::NO_USER;
 use crate::{
     Refusal, Tables,
-    storage::{db::Read as _, error::StoreError, keys, txn::Txn, value::Stored as _},
+    storage::{
+        db::{Read as _, read},
+        error::StoreError,
+        keys,
+        txn::Txn,
+        value::Stored as _,
+    },
 };
 
 /// The most rows that one page reads. Users who have left all their devices still have a row for a while.
@@ -21,6 +27,15 @@ pub struct AliasPage {
 }
 
 impl Tables {
+    /// Returns how many terminals have an alias, or `None` while the index of users is incomplete.
+    pub fn device_count(&self, app: AppId, alias: &str) -> Option<u32> {
+        self.ask(|view| {
+            // An incomplete index may have counted only some of them.
+            let row = super::is_complete(view)?.then(|| read::<AliasRow>(view, &keys::alias(app, alias)));
+            Ok(row.transpose()?.map(|row| row.map_or(0, |row| row.devices)))
+        })
+    }
+
     /// Lists the aliases that begin with `prefix` and sort after `after`.
     pub fn aliases(&self, app: AppId, prefix: &str, after: &str, limit: usize) -> Result<AliasPage, Refusal> {
         let (all, prefix) = (keys::alias(app, ""), keys::alias(app, prefix));

@@ -10,8 +10,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use cluster_proto::{
     Level, NodeId, PushId,
-    bundle::OpenBundle,
-    command::{AcceptBundle, AcceptOption, BundledPush},
+    command::{AcceptOption, CallBundle},
     link::{Deliver, EdgeControl, PublishBody},
     provenance::SentBy,
     receipts::StreamCursor,
@@ -53,7 +52,7 @@ pub(super) struct Term {
     /// The proposals that are not committed yet, in order.
     pub(super) proposals: VecDeque<Proposal>,
     /// The pushes of a batch that are not proposed yet, and their calls.
-    bundle: Option<(OpenBundle<BundledPush>, Vec<usize>)>,
+    bundle: Option<(CallBundle, Vec<usize>)>,
     is_commit_scheduled: bool,
     is_turn_scheduled: bool,
     /// A resume has had a step, and its next one is scheduled.
@@ -348,7 +347,7 @@ impl Term {
     // ------------------------------------------------------------ proposals
 
     /// Proposes a back-end's command. Like the API, this names the sender of a push from level 8 on.
-    pub(super) fn propose_call(&mut self, cx: &mut Context, body: CommandBody, call: usize) {
+    fn propose_call(&mut self, cx: &mut Context, body: CommandBody, call: usize) {
         let sent_by = AcceptOption::SentBy(SentBy::new(SENDER));
         let body = match body {
             body if self.tables.level() < Level::V0_3 => body,
@@ -364,22 +363,29 @@ impl Term {
 
     /// Puts a push into the open bundle, or proposes it after that bundle.
     pub(super) fn add_to_batch(&mut self, cx: &mut Context, body: CommandBody, call: usize) {
-        match body {
-            CommandBody::AcceptPush(push) if push.may_bundle() && self.tables.level() >= Level::V0_3 => {
-                if self.bundle.is_none() {
-                    cx.time.after(0, self.event(TermEvent::BatchEnd));
-                }
-                let (open, calls) = self.bundle.get_or_insert_default();
-                push.add_to(open);
-                calls.push(call);
-                if open.is_full() {
-                    self.propose_bundle(cx);
-                }
+        let level = self.tables.level();
+        let (push, options) = match body {
+            CommandBody::AcceptPush(push) if CallBundle::may_hold(level, &push, &[]) => (push, Vec::new()),
+            CommandBody::AcceptPushWith(push, options) if CallBundle::may_hold(level, &push, &options) => {
+                (push, options)
             }
             other => {
                 self.propose_bundle(cx);
-                self.propose_call(cx, other, call);
+                return self.propose_call(cx, other, call);
             }
+        };
+        if self.bundle.as_ref().is_some_and(|(open, _)| !open.has_room(&options)) {
+            self.propose_bundle(cx);
+        }
+        let batch_end = self.event(TermEvent::BatchEnd);
+        let (open, calls) = self.bundle.get_or_insert_with(|| {
+            cx.time.after(0, batch_end);
+            (CallBundle::with_room(level, 1, &push), Vec::new())
+        });
+        open.add(push, options);
+        calls.push(call);
+        if open.is_full() {
+            self.propose_bundle(cx);
         }
     }
 
@@ -388,12 +394,7 @@ impl Term {
         if open.is_full() {
             cx.reach(Branch::FullBundle);
         }
-        let body = CommandBody::AcceptBundle(AcceptBundle {
-            pushes: open.close(),
-            refused: 0,
-            category: None,
-            sender: Some(SENDER.to_owned()),
-        });
+        let body = open.close(SENDER.to_owned());
         self.propose(cx, &[Command::own(body)], vec![Proposer::Bundle(calls)]);
     }
 

@@ -1,0 +1,57 @@
+//! Caches the terminals of the aliases that bundles have named. Reading them takes a scan of the database.
+
+use std::hash::{Hash, Hasher};
+
+use cluster_proto::{AppId, TerminalSet};
+use foldhash::fast::RandomState;
+use indexmap::{Equivalent, IndexMap};
+
+/// They take about 30 MiB. At the limit, a new alias replaces another.
+const LEN_MAX: usize = if cfg!(debug_assertions) { 8 } else { 229_376 };
+/// An alias with more terminals is not cached.
+const DEVICES_MAX: u64 = 16;
+
+#[derive(Debug, Default)]
+pub(crate) struct Devices {
+    by_alias: IndexMap<(AppId, Box<str>), TerminalSet, RandomState>,
+    /// The index of the entry that is replaced next.
+    victim: usize,
+}
+
+/// A key that borrows its alias.
+struct Name<'a>(AppId, &'a str);
+
+impl Hash for Name<'_> {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        (self.0, self.1).hash(state);
+    }
+}
+
+impl Equivalent<(AppId, Box<str>)> for Name<'_> {
+    fn equivalent(&self, (app, alias): &(AppId, Box<str>)) -> bool {
+        self.0 == *app && self.1 == &**alias
+    }
+}
+
+impl Devices {
+    #[inline]
+    pub(crate) fn get(&self, app: AppId, alias: &str) -> Option<&TerminalSet> {
+        self.by_alias.get(&Name(app, alias))
+    }
+
+    pub(crate) fn remember(&mut self, app: AppId, alias: &str, terminals: &TerminalSet) {
+        if terminals.len() > DEVICES_MAX {
+            return;
+        }
+        if self.by_alias.len() >= LEN_MAX {
+            self.victim = (self.victim + 1) % LEN_MAX;
+            self.by_alias.swap_remove_index(self.victim);
+        }
+        self.by_alias.insert((app, alias.into()), terminals.clone());
+    }
+
+    /// Must be called when a terminal gets or loses the alias.
+    pub(crate) fn forget(&mut self, app: AppId, alias: &str) {
+        self.by_alias.swap_remove(&Name(app, alias));
+    }
+}
