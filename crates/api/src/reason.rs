@@ -262,12 +262,7 @@ impl Reason {
         message: impl Into<String>,
     ) -> Status {
         let facts: HashMap<_, _> = facts.into_iter().map(|(name, fact)| (name.to_owned(), fact)).collect();
-        let told = facts.get(WAIT_MS).and_then(|ms| ms.parse().ok()).map(Duration::from_millis);
-        let mut details = ErrorDetails::with_error_info(self.name(), DOMAIN, facts);
-        if let Some(wait) = told.or_else(|| self.wait()) {
-            details.set_retry_info(Some(wait));
-        }
-        Status::with_error_details(self.code(), clipped(message.into()), details)
+        with_details(self.code(), self.name(), facts, self.wait(), clipped(message.into()))
     }
 
     /// Returns the delay before a retry, or `None` if a retry would be refused again.
@@ -283,6 +278,36 @@ impl Reason {
             _ => None,
         }
     }
+}
+
+/// Builds a status from the parts that a batch's result has of it. A newer node may have given an unknown reason.
+pub(crate) fn rebuild(
+    code: Code,
+    reason: &str,
+    metadata: HashMap<String, String>,
+    message: String,
+) -> Status {
+    if reason.is_empty() {
+        return Status::new(code, message);
+    }
+    let wait = Reason::ALL.iter().find(|known| known.name() == reason).and_then(|known| known.wait());
+    with_details(code, reason, metadata, wait, message)
+}
+
+/// `wait` is the delay before a retry, unless the metadata has one.
+fn with_details(
+    code: Code,
+    reason: &str,
+    metadata: HashMap<String, String>,
+    wait: Option<Duration>,
+    message: String,
+) -> Status {
+    let told = metadata.get(WAIT_MS).and_then(|ms| ms.parse().ok()).map(Duration::from_millis);
+    let mut details = ErrorDetails::with_error_info(reason, DOMAIN, metadata);
+    if let Some(wait) = told.or(wait) {
+        details.set_retry_info(Some(wait));
+    }
+    Status::with_error_details(code, message, details)
 }
 
 /// Returns the same status with another message.

@@ -1,5 +1,6 @@
 //! The `Pushes` service: accepts, dry-runs, holds and recalls pushes, and reports their status.
 
+mod accept;
 mod audiences;
 mod batches;
 mod check;
@@ -17,6 +18,8 @@ mod quiet_hours;
 mod receipts;
 pub(super) mod release;
 pub(crate) mod request;
+pub(crate) mod results;
+mod streams;
 mod texts;
 mod traced;
 mod unknown;

@@ -1,4 +1,4 @@
-//! Proposes the pushes of one call in order, small ones in bundles, and returns their results one by one.
+//! Proposes the pushes of one caller in order, small ones in bundles, and returns their results one by one.
 
 use std::{
     collections::VecDeque,
@@ -8,8 +8,7 @@ use std::{
 
 use cluster_proto::{
     Audience, Level,
-    bundle::OpenBundle,
-    command::{AcceptBundle, AcceptOption, AcceptPush, BundledPush},
+    command::{AcceptOption, AcceptPush, CallBundle},
     provenance::{AudienceText, SentBy},
 };
 use raft_store::{Command, CommandBody, ProposeError, Proposed};
@@ -20,13 +19,11 @@ use crate::{auth::Caller, services::Services};
 
 pub(super) struct Proposals<'a> {
     services: &'a Services,
-    caller: &'a Caller,
-    uses_bundles: bool,
+    level: Level,
     /// About how many more pushes will be added.
     expected: usize,
-    open: Option<OpenBundle<BundledPush>>,
-    /// The category of all pushes in `open`.
-    category: Option<String>,
+    /// The open bundle, and the name of its sender.
+    open: Option<(CallBundle, String)>,
     /// The weight of the topics of the pushes in `open`.
     weight: u64,
     /// Each command with its number of pushes.
@@ -38,19 +35,12 @@ pub(super) struct Proposals<'a> {
 }
 
 impl<'a> Proposals<'a> {
-    pub(super) fn new(
-        services: &'a Services,
-        caller: &'a Caller,
-        uses_bundles: bool,
-        expected: usize,
-    ) -> Self {
+    pub(super) fn new(services: &'a Services, expected: usize) -> Self {
         Self {
             services,
-            caller,
-            uses_bundles,
+            level: services.tables.level(),
             expected,
             open: None,
-            category: None,
             weight: 0,
             proposed: VecDeque::new(),
             results: vec::IntoIter::default(),
@@ -58,30 +48,34 @@ impl<'a> Proposals<'a> {
         }
     }
 
-    /// Adds a push after all earlier ones. It is proposed at the latest by [`Self::next_result`].
+    /// Adds a push after all earlier ones. It is proposed at the latest by [`Self::close_bundle`] or
+    /// [`Self::next_result`].
     pub(super) fn add(
         &mut self,
+        caller: &Caller,
         push: AcceptPush,
         options: Vec<AcceptOption>,
         written: Option<AudienceText>,
     ) {
-        let category = if let [AcceptOption::Category(name)] = &options[..] { Some(name) } else { None };
-        if !(self.uses_bundles && (options.is_empty() || category.is_some()) && push.may_bundle()) {
+        let tables = &self.services.tables;
+        let is_topic = push.audience == Audience::Topic;
+        // A bundle has no audit record, which a labelled push needs unless it is for one name.
+        let is_audited = is_topic && AcceptOption::labels(&options).is_some();
+        if is_audited || !CallBundle::may_hold(self.level, &push, &options) {
             self.close_bundle();
-            return self.propose(self.unbundled(push, options, written));
+            return self.propose(self.unbundled(caller, push, options, written));
         }
-        let weight = match push.audience {
-            Audience::Topic => self.services.tables.weight_of_topic(push.message.app, &push.message.topic),
-            _ => 0,
-        };
-        if self.category.as_ref() != category || self.weight + weight > ENTRY_WEIGHT_MAX {
+        let weight = if is_topic { tables.weight_of_topic(push.message.app, &push.message.topic) } else { 0 };
+        let has_room = self.open.as_ref().is_none_or(|(open, _)| open.has_room(&options));
+        if !has_room || self.weight + weight > ENTRY_WEIGHT_MAX {
             self.close_bundle();
-            self.category = category.cloned();
         }
         self.weight += weight;
-        let open = self.open.get_or_insert_with(|| OpenBundle::with_room(self.expected, &push.message));
+        let (open, _) = self.open.get_or_insert_with(|| {
+            (CallBundle::with_room(self.level, self.expected, &push), caller.name.clone())
+        });
         self.expected = self.expected.saturating_sub(1);
-        push.add_to(open);
+        open.add(push, options);
         if open.is_full() {
             self.close_bundle();
         }
@@ -101,8 +95,17 @@ impl<'a> Proposals<'a> {
         self.results.next().map(Ok).or_else(|| self.common.next()).unwrap_or(Err(ProposeError::LEADER_LOST))
     }
 
+    /// Proposes the pushes that wait in the open bundle.
+    pub(super) fn close_bundle(&mut self) {
+        self.weight = 0;
+        if let Some((open, sender)) = self.open.take() {
+            self.propose(open.close(sender));
+        }
+    }
+
     fn unbundled(
         &self,
+        caller: &Caller,
         push: AcceptPush,
         mut options: Vec<AcceptOption>,
         written: Option<AudienceText>,
@@ -111,22 +114,9 @@ impl<'a> Proposals<'a> {
         if tables.level() < Level::V0_3 {
             return CommandBody::accept_push(push, options);
         }
-        let act = provenance::audit(tables, self.caller, &push, &options);
-        options.push(AcceptOption::SentBy(SentBy { sender: self.caller.name.clone(), written }));
+        let act = provenance::audit(tables, caller, &push, &options);
+        options.push(AcceptOption::SentBy(SentBy { sender: caller.name.clone(), written }));
         CommandBody::accept_push(push, options).audited(act)
-    }
-
-    fn close_bundle(&mut self) {
-        self.weight = 0;
-        if let Some(open) = self.open.take() {
-            let sender = Some(self.caller.name.clone());
-            self.propose(CommandBody::AcceptBundle(AcceptBundle {
-                pushes: open.close(),
-                refused: 0,
-                sender,
-                category: self.category.clone(),
-            }));
-        }
     }
 
     fn propose(&mut self, body: CommandBody) {
