@@ -58,6 +58,7 @@ settings! {
     api.tls_cert: "The certificate chain (PEM) that the API presents to clients. If empty, tls.cert is used.";
     api.tls_key: "The private key (PEM) of api.tls_cert.";
     api.unavailable_until_added: "Until this node belongs to a cluster, respond with NODE_NOT_READY (503), so that clients try another node. If false, respond with CLUSTER_NOT_INITIALISED (400), which clients do not retry.";
+    api.merge_pushes: "Send concurrent Push calls of one token to the leader as one PushBatch. If false, each is sent alone, and the leader's metrics count it as a call of Push.";
 
     console.enabled: "Serve the web console. It asks for an API token, and has the permissions of that token.";
     console.address: "A separate listen address for the console. It serves HTTP/JSON with the API's certificates, but no gRPC. If empty, the console is served at api.address.";

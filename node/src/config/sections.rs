@@ -74,11 +74,18 @@ pub struct Api {
     pub tls_cert: Option<PathBuf>,
     pub tls_key: Option<PathBuf>,
     pub unavailable_until_added: bool,
+    pub merge_pushes: bool,
 }
 
 impl Default for Api {
     fn default() -> Self {
-        Self { address: everywhere(API_PORT), tls_cert: None, tls_key: None, unavailable_until_added: true }
+        Self {
+            address: everywhere(API_PORT),
+            tls_cert: None,
+            tls_key: None,
+            unavailable_until_added: true,
+            merge_pushes: true,
+        }
     }
 }
 

@@ -56,6 +56,7 @@ pub(super) async fn start(
         console,
         machine,
         unavailable_until_added: config.api.unavailable_until_added,
+        merge_pushes: config.api.merge_pushes,
         role,
     };
     let server = Server::start(listener, options)?;

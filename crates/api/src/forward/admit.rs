@@ -4,7 +4,7 @@
 use std::convert::Infallible;
 
 use bytes::Bytes;
-use cluster_proto::credential::Scope;
+use cluster_proto::{Level, credential::Scope};
 use http::{Extensions, HeaderMap, Request, Response};
 use http_body_util::BodyExt as _;
 use tonic::{Status, body::Body};
@@ -26,7 +26,25 @@ use crate::{
 /// The limit of the services that every node answers by itself: tonic's default.
 const LOCAL_LEN_MAX: usize = 4 * 1024 * 1024;
 
+/// Proof that this node has authenticated a call and checked its scope. As an extension of a request, it saves doing so
+/// again.
+#[derive(Clone, Debug)]
+pub(crate) struct Admitted(pub(crate) Intake);
+
 impl Forward {
+    /// Admits the usual caller, whose token is valid and has the method's scope. Any other must go through
+    /// [`super::token_check::TokenCheck::know`] and [`Self::admit`], which say what is wrong.
+    pub(crate) fn admit_at_once(
+        &self,
+        method: &Method,
+        headers: &HeaderMap,
+        extensions: &Extensions,
+    ) -> Option<Admitted> {
+        let Need::Scope(scope) = method.need else { return None };
+        let caller = self.authorizer.caller(headers, extensions).ok()?;
+        caller.may(scope).ok().map(|()| Admitted(self.memory.intake(caller.account())))
+    }
+
     /// Refuses a caller that lacks the scope or the certificate for a method. A token that this node cannot verify is
     /// left to the service.
     pub(crate) async fn admit(
@@ -101,6 +119,9 @@ impl Call {
     }
 
     pub(super) async fn check_level(&self, version_guard: &VersionGuard) -> Result<(), Status> {
+        if version_guard.level().is_none_or(|level| level >= Level::NEWEST) {
+            return Ok(());
+        }
         let version_guard = version_guard.clone();
         let uri = self.parts.uri.clone();
         let bytes = Bytes::clone(&self.bytes);

@@ -14,12 +14,15 @@ mod admit;
 pub(crate) mod answering;
 pub(crate) mod body;
 pub(crate) mod channels;
+mod merger;
 pub(crate) mod probe;
+mod pushes;
 pub(crate) mod target;
 pub(crate) mod token_check;
 pub(crate) mod version_guard;
 
 use std::{
+    borrow::Cow,
     convert::Infallible,
     future::Future,
     pin::Pin,
@@ -38,10 +41,13 @@ use tokio::{
 use tonic::{Code, Status, body::Body, transport::Channel};
 use tower::{Layer, Service, ServiceExt as _};
 
+pub(crate) use self::admit::Admitted;
 use self::{
     answering::Answering,
     body::{Sent, Watched},
     channels::{Channels, READY_WITHIN},
+    merger::Merger,
+    pushes::{Merged, Waiting},
     target::{Remote, Target},
     token_check::{Peers, TokenCheck},
     version_guard::VersionGuard,
@@ -80,6 +86,8 @@ pub(crate) struct Forward {
     version_guard: VersionGuard,
     token_check: TokenCheck,
     memory: Memory,
+    /// Absent if each push is sent alone.
+    merger: Option<Merger<Waiting>>,
 }
 
 impl Forward {
@@ -92,7 +100,21 @@ impl Forward {
     ) -> Self {
         let answering = Answering::new(channels.clone());
         let token_check = TokenCheck::new(authorizer.clone(), channels.clone(), peers);
-        Self { target, channels, answering, authorizer, version_guard, token_check, memory: Memory::new() }
+        Self {
+            target,
+            channels,
+            answering,
+            authorizer,
+            version_guard,
+            token_check,
+            memory: Memory::new(),
+            merger: Some(Merger::default()),
+        }
+    }
+
+    /// Chooses whether concurrent pushes are [sent together](pushes), as they are by default.
+    pub(crate) fn merging_pushes(self, is_on: bool) -> Self {
+        Self { merger: is_on.then(Merger::default), ..self }
     }
 
     pub(crate) fn token_check(&self) -> TokenCheck {
@@ -167,6 +189,8 @@ struct Call {
     intake: Intake,
     /// The memory that decoding the request takes.
     cost: usize,
+    /// How many calls of clients it stands for.
+    count: u64,
 }
 
 /// What became of one try.
@@ -190,11 +214,17 @@ impl Forward {
         S::Future: Send,
     {
         let kind = method.kind;
-        let (parts, body) = request.into_parts();
+        let (mut parts, body) = request.into_parts();
         let operator = self.authorizer.operator(&parts.headers, &parts.extensions);
         let target = self.target.borrow().clone();
-        // An unauthenticated caller is refused here, before it costs the leader's time or this node's memory.
-        self.token_check.know(&parts.headers, &parts.extensions).await?;
+        let admitted = parts
+            .extensions
+            .remove()
+            .or_else(|| self.admit_at_once(method, &parts.headers, &parts.extensions));
+        if admitted.is_none() {
+            // An unauthenticated caller is refused here, before it costs the leader's time or this node's memory.
+            self.token_check.know(&parts.headers, &parts.extensions).await?;
+        }
         if let Target::Any(remotes) = &target
             && operator.is_some()
             && !remotes.is_empty()
@@ -202,7 +232,11 @@ impl Forward {
         {
             return Err(send_on(remotes));
         }
-        let intake = match self.admit(Some(method), &parts.headers, &parts.extensions).await {
+        let admitted = match admitted {
+            Some(Admitted(intake)) => Ok(intake),
+            None => self.admit(Some(method), &parts.headers, &parts.extensions).await,
+        };
+        let intake = match admitted {
             Err(refused) if kind != Kind::Stream => {
                 intake::discard(body).await;
                 return Err(refused);
@@ -211,7 +245,7 @@ impl Forward {
         };
         let local = parts.headers.contains_key(LOCAL_HEADER) || target == Target::Nowhere;
         let hops = hops(&parts.headers);
-        let mut call = Call { parts, bytes: Bytes::new(), method, operator, hops, intake, cost: 0 };
+        let mut call = Call { parts, bytes: Bytes::new(), method, operator, hops, intake, cost: 0, count: 1 };
         if kind == Kind::Stream {
             return self.stream(call, body, inner).await;
         }
@@ -223,7 +257,12 @@ impl Forward {
             return call.answer(inner).await;
         }
         call.check_level(&self.version_guard).await?;
-        match self.try_until_answered(&call, inner.clone()).await {
+        let deadline = Instant::now() + call.patience();
+        let _in_flight = match self.merge(&call, inner.clone()).await {
+            Merged::Done(response) => return response,
+            Merged::Alone(in_flight) => in_flight,
+        };
+        match self.try_until_answered(&call, deadline, inner.clone()).await {
             Err(_) if kind == Kind::LeaderPreferred && !matches!(target, Target::Any(_)) => {
                 self.token_check.confirm(&call.parts.headers, &call.parts.extensions).await?;
                 call.answer(inner).await
@@ -311,50 +350,66 @@ impl Forward {
         }
     }
 
-    async fn try_until_answered<S>(&mut self, call: &Call, inner: S) -> Result<Response<Body>, Status>
+    async fn try_until_answered<S>(
+        &mut self,
+        call: &Call,
+        deadline: Instant,
+        inner: S,
+    ) -> Result<Response<Body>, Status>
     where
         S: Service<Request<Body>, Response = Response<Body>, Error = Infallible> + Clone + Send + 'static,
         S::Future: Send,
     {
-        let deadline = Instant::now() + call.patience();
-        let mut last = status::unavailable("there is no leader now");
-        let mut failed = None;
+        let (mut last, mut failed) = (None, None);
         loop {
             let target = self.target.borrow_and_update().clone();
-            let tried = match &target {
-                Target::Here => self.here(call, inner.clone()).await,
-                Target::Leader(remote) => self.there(call, remote).await?,
-                Target::Any(remotes) => match self.any_of(remotes, failed.as_ref()).await {
-                    Ok(remote) => {
-                        let tried = self.there(call, &remote).await.unwrap_or_else(Try::NotDone);
-                        if !matches!(tried, Try::Answer(_)) {
-                            // Another one may do better.
-                            self.answering.failed(&remote);
-                            failed = Some(remote);
-                        } else if !matches!(call.method.kind, Kind::LeaderPreferred | Kind::AnyControlNode) {
-                            // A node that was removed or has no leader answers those too, and must not stay chosen for it.
-                            self.answering.heard(&remote);
-                        }
-                        tried
-                    }
-                    Err(why) => Try::NotDone(why),
-                },
-                Target::Nowhere => Try::NotDone(last.clone()),
-            };
-            match tried {
+            match self.try_once(call, &target, &mut failed, inner.clone()).await? {
                 Try::Answer(response) => return Ok(response),
-                Try::NotDone(why) => last = why,
-                Try::Lost if call.method.kind == Kind::Write => {
-                    counter!(API_UNKNOWN_TOTAL).increment(1);
-                    return Err(status::unknown("the leader was lost while the call was in flight"));
-                }
-                Try::Lost => last = status::unavailable("the leader was lost"),
+                // An earlier reason says more.
+                Try::NotDone(why) if target == Target::Nowhere => last = last.or(Some(why)),
+                Try::NotDone(why) => last = Some(why),
+                Try::Lost if call.method.kind == Kind::Write => return Err(call.lost()),
+                Try::Lost => last = Some(status::unavailable("the leader was lost")),
             }
-            if Instant::now() >= deadline {
-                return Err(last);
+            if let Some(why) = last.take_if(|_| Instant::now() >= deadline) {
+                return Err(why);
             }
             self.pause(&target, deadline).await;
         }
+    }
+
+    /// `failed` is the control node that an edge has last tried in vain.
+    async fn try_once<S>(
+        &self,
+        call: &Call,
+        target: &Target,
+        failed: &mut Option<Remote>,
+        inner: S,
+    ) -> Result<Try, Status>
+    where
+        S: Service<Request<Body>, Response = Response<Body>, Error = Infallible> + Send + 'static,
+        S::Future: Send,
+    {
+        Ok(match target {
+            Target::Here => self.here(call, inner).await,
+            Target::Leader(remote) => self.there(call, remote).await?,
+            Target::Any(remotes) => match self.any_of(remotes, failed.as_ref()).await {
+                Ok(remote) => {
+                    let tried = self.there(call, &remote).await.unwrap_or_else(Try::NotDone);
+                    if !matches!(tried, Try::Answer(_)) {
+                        // Another one may do better.
+                        self.answering.failed(&remote);
+                        *failed = Some(remote);
+                    } else if !matches!(call.method.kind, Kind::LeaderPreferred | Kind::AnyControlNode) {
+                        // A node that was removed or has no leader answers those too, and must not stay chosen for it.
+                        self.answering.heard(&remote);
+                    }
+                    tried
+                }
+                Err(why) => Try::NotDone(why),
+            },
+            Target::Nowhere => Try::NotDone(status::unavailable("there is no leader now")),
+        })
     }
 
     /// Until another node leads; or, where this target may do better the next time, a moment.
@@ -393,7 +448,7 @@ impl Forward {
         if call.hops >= HOPS_MAX {
             return Ok(Try::NotDone(status::unavailable("the nodes do not agree on the leader yet")));
         }
-        counter!(API_FORWARDED_TOTAL).increment(1);
+        counter!(API_FORWARDED_TOTAL).increment(call.count);
         let sent = Sent::default();
         let body = Body::new(Watched::new(call.bytes.clone(), sent.clone()));
         let mut request = call.request(body);
@@ -452,6 +507,12 @@ impl Call {
             headers.insert(HeaderName::from_static(OPERATOR_UNTIL_HEADER), HeaderValue::from(until_s));
             headers.insert(HeaderName::from_static(OPERATOR_HEADER), HeaderValue::from_static("1"));
         }
+    }
+
+    /// Counts a write that got no response, and returns its status.
+    fn lost(&self) -> Status {
+        counter!(API_UNKNOWN_TOTAL).increment(self.count);
+        status::unknown("the leader was lost while the call was in flight")
     }
 
     /// The call's status where its answer breaks off.
@@ -559,7 +620,8 @@ pub(crate) fn record_refusal(path: &str, began: Instant, refused: &Status) {
 fn record(method: &'static str, began: Instant, response: &Response<Body>) {
     // A streamed answer's last word comes later; counted is how it began.
     let code = Status::from_header_map(response.headers()).map_or(Code::Ok, |status| status.code());
-    counter!(API_CALLS_TOTAL, "method" => method, "code" => format!("{code:?}")).increment(1);
+    let code = if code == Code::Ok { Cow::Borrowed("Ok") } else { format!("{code:?}").into() };
+    counter!(API_CALLS_TOTAL, "method" => method, "code" => code).increment(1);
     histogram!(API_CALL_SECONDS, "method" => method).record(began.elapsed());
 }
 

@@ -27,6 +27,14 @@ pub(crate) enum VersionGuard {
 }
 
 impl VersionGuard {
+    /// Returns the cluster's level, unless this is an edge that has not learnt it yet.
+    pub(super) fn level(&self) -> Option<Level> {
+        match self {
+            Self::Read(tables) => Some(tables.level()),
+            Self::Reported(told) => told.get(),
+        }
+    }
+
     /// Refuses a framed request that says something the cluster does not know. Its items are counted, so its depth is
     /// bounded.
     pub(crate) fn check(&self, path: &str, framed: &[u8]) -> Result<(), Status> {
@@ -34,11 +42,7 @@ impl VersionGuard {
         if path == "/carillon.v1.Cluster/Init" {
             return Ok(());
         }
-        let level = match self {
-            Self::Read(tables) => Some(tables.level()),
-            Self::Reported(told) => told.get(),
-        };
-        let Some(known) = level.and_then(api_of) else { return Ok(()) };
+        let Some(known) = self.level().and_then(api_of) else { return Ok(()) };
         match framed.get(PREFIX_LEN..).and_then(|message| unknown(known, path, message)) {
             Some(field) => Err(status::field_too_new(&field)),
             None => Ok(()),

@@ -67,7 +67,7 @@ fn next_field_of_any_size<'a>(bytes: &mut &'a [u8]) -> Option<(u32, Value<'a>)> 
 }
 
 /// The length of the uncompressed message that `bytes` begin with, including its prefix.
-pub(super) fn framed_len(bytes: &[u8]) -> Option<usize> {
+pub(crate) fn framed_len(bytes: &[u8]) -> Option<usize> {
     let [0, len @ ..] = *bytes.first_chunk::<PREFIX_LEN>()? else { return None };
     usize::try_from(u32::from_be_bytes(len)).ok()?.checked_add(PREFIX_LEN)
 }

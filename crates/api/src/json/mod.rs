@@ -53,7 +53,7 @@ use self::{
 };
 use crate::{
     console,
-    forward::{self, Forward, LOCAL_HEADER},
+    forward::{self, Admitted, Forward, LOCAL_HEADER},
     intake, methods,
     reason::{self, Reason},
     revision,
@@ -170,16 +170,23 @@ impl Json {
                 return Err(Reason::PathNotFound.status(nothing_at(parts.uri.path())).into());
             }
         };
-        self.know(&parts.headers).await?;
         let path = route.rpc_path.path();
+        let (method, no_certificate) = (methods::find(path), http::Extensions::new());
+        let at_once =
+            method.and_then(|method| self.forward.admit_at_once(method, &parts.headers, &no_certificate));
+        if at_once.is_none() {
+            self.know(&parts.headers).await?;
+        }
         let began = tokio::time::Instant::now();
         let record = |refused: &Status| {
             if reason::info(refused).reason != Reason::RequestMalformed.name() {
                 forward::record_refusal(path, began, refused);
             }
         };
-        let admitted =
-            self.forward.admit(methods::find(path), &parts.headers, &http::Extensions::new()).await;
+        let admitted = match &at_once {
+            Some(Admitted(intake)) => Ok(intake.clone()),
+            None => self.forward.admit(method, &parts.headers, &no_certificate).await,
+        };
         let intake = match admitted.inspect_err(record) {
             Ok(intake) => intake,
             Err(refused) => {
@@ -198,6 +205,9 @@ impl Json {
         let mut call = call(route, &parts.headers, message);
         if let Some(digits) = unsaid {
             call.headers_mut().insert(default_qos::HEADER, digits);
+        }
+        if let Some(admitted) = at_once {
+            call.extensions_mut().insert(admitted);
         }
         if let Some(connection) = crate::origin::connection(&parts.extensions) {
             call.extensions_mut().insert(connection.clone());

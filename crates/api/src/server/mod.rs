@@ -63,6 +63,8 @@ pub struct Options {
     pub thresholds: crate::HealthOptions,
     /// Whether a node without a cluster responds `NODE_NOT_READY` rather than `CLUSTER_NOT_INITIALISED`.
     pub unavailable_until_added: bool,
+    /// Whether concurrent `Push` calls of one token reach the leader as one `PushBatch`.
+    pub merge_pushes: bool,
     /// Who answers calls.
     pub role: Role,
 }
@@ -166,7 +168,8 @@ impl Server {
             limited: LimitedListener::new(listener, options.connections_max),
             console: options.console,
             tls: tls.as_ref().map(|tls| Arc::clone(&tls.slot)),
-            forward: Forward::new(watched, channels, authorizer, version_guard, peers),
+            forward: Forward::new(watched, channels, authorizer, version_guard, peers)
+                .merging_pushes(options.merge_pushes),
             health: options.health,
         };
         let (stop, stopped) = oneshot::channel();

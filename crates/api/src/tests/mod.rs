@@ -7,6 +7,7 @@ mod forward;
 mod joins;
 mod lagging;
 mod member;
+mod merged;
 mod policies;
 mod released;
 mod services;
@@ -107,6 +108,8 @@ impl Drop for Threads {
 struct Node {
     /// What callers' tokens and certificates are compared with.
     clock: Arc<LateClock>,
+    /// The level of the cluster, as far as the node knows. Pushes are merged only once it is set.
+    level: ToldLevel,
     metrics: PrometheusHandle,
     address: SocketAddr,
     target: watch::Sender<Target>,
@@ -132,10 +135,12 @@ impl Node {
         let authorizer = Authorizer::new(keyring, clock.clone());
         let services =
             Services::new(member.control.clone(), authorizer.clone(), TTL_MAX, webhooks(), wakes());
+        let level = ToldLevel::default();
+        let told = level.clone();
         threads.handle().spawn(async move {
             let listener = TcpListener::from_std(listener).expect("listener");
             let channels = Channels::new(tls.as_ref());
-            let (health, older) = (Health::new(&[]), VersionGuard::Reported(ToldLevel::default()));
+            let (health, older) = (Health::new(&[]), VersionGuard::Reported(told));
             let forward =
                 Forward::new(watched, channels, authorizer, older, Peers::Listed(Vec::new().into()));
             let bound = Bound {
@@ -148,7 +153,7 @@ impl Node {
             };
             bound.serve(Some(services), std::future::pending()).await.expect("serve");
         });
-        Self { clock, metrics: recorder.handle(), address, target, _threads: threads, member }
+        Self { clock, level, metrics: recorder.handle(), address, target, _threads: threads, member }
     }
 
     /// A node that leads.
