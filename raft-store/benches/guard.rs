@@ -7,15 +7,19 @@
 use cluster_proto::{
     AppId, Audience, Incarnation, Level, Message, MessageProperties, NodeId, Outcome, Partition, PushId,
     PushKind, Qos, State, TerminalId, TerminalNo, TerminalSet,
+    audience::OptOut,
     bundle::OpenBundle,
-    command::{AcceptBundle, AcceptPush, NewTerminal, PushOptions},
+    command::{
+        AcceptBundle, AcceptOption, AcceptPush, AudienceChange, CallBundle, IdempotencyKey, NewTerminal,
+        PushOptions,
+    },
     link::{Lane, Origin, Receipt},
 };
 use raft_store::{ClusterSettings, Command, CommandBatch, CommandBody};
 use tables::{Applied, EntryPosition, StateMachine, Tables, TablesOptions};
 use tempfile::TempDir;
 
-const CASES: [(&str, fn()); 8] = [
+const CASES: [(&str, fn()); 9] = [
     ("accept", accept),
     ("receipts", receipts),
     ("broad", broad),
@@ -24,6 +28,7 @@ const CASES: [(&str, fn()); 8] = [
     ("file", file),
     ("purge", purge),
     ("propose", propose),
+    ("standard", standard),
 ];
 
 /// Pushes to one terminal each.
@@ -208,6 +213,58 @@ fn purge() {
 #[inline(never)]
 fn guard_purge(store: &mut Store, entry: &[u8]) -> bool {
     store.apply(entry) == [Applied::Done]
+}
+
+// ------------------------------------------------------------ cases of level 9
+
+/// The whole life of the benchmark's standard push: accepted in a bundle, acknowledged by two devices, and purged.
+fn standard() {
+    const USERS: u32 = 250;
+    let (app, category) = (AppId::DEFAULT, "orders");
+    let user = |n: u32| format!("user-{:04}", n % USERS);
+    let mut store = Store::new(0);
+    let terminals =
+        (0..2 * USERS).map(|n| NewTerminal { id: id(n + 1), tags: None, alias: Some(user(n / 2)) });
+    let names = |first: u32| (first..USERS).step_by(50).map(|n| OptOut::Alias(user(n))).collect();
+    let setup = [
+        CommandBody::Raise { level: Level::V0_4, settings: ClusterSettings::default() },
+        CommandBody::RegisterTerminals { app, terminals: terminals.collect() },
+        CommandBody::Audience(AudienceChange::SetOptOuts { app, names: names(0), is_out: true }),
+        CommandBody::Audience(AudienceChange::SetCategoryOptOuts {
+            app,
+            category: category.to_owned(),
+            names: names(25),
+            is_out: true,
+        }),
+    ];
+    setup.into_iter().for_each(|body| drop(store.apply(&entry(vec![Command::own(body)]))));
+
+    let push = |n: u32| {
+        let digest = u128::from(n).wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835);
+        let idempotency = Some(IdempotencyKey { key: format!("{digest:036x}"), digest });
+        AcceptPush { idempotency, ..to(Audience::Aliases(vec![user(n)])) }
+    };
+    let id_of = |n: u32| PushId::new(Partition::FIRST, u64::from(n) + 1);
+    let mut entries = Vec::new();
+    for (seq, some) in (1..).zip(Vec::from_iter(0..SMALL).chunks(50)) {
+        let mut bundle = CallBundle::with_room(Level::V0_4, some.len(), &push(0));
+        some.iter().for_each(|n| bundle.add(push(*n), vec![AcceptOption::Category(category.to_owned())]));
+        entries.push(entry(vec![Command::own(bundle.close("shop".to_owned()))]));
+        let devices = |n: u32| (1..=2).map(|nth| TerminalNo(n % USERS * 2 + nth)).collect();
+        let reached = some.iter().filter(|n| *n % 25 != 0);
+        entries.push(record(seq, &Vec::from_iter(reached.map(|n| delivered(id_of(*n), devices(*n))))));
+    }
+    guard_standard(&mut store, &entries, (id_of(1), 2));
+    assert!((0..SMALL).all(|n| store.tables.counts(id_of(n)).is_none()));
+}
+
+/// Applies the entries, checks how many terminals have received one push, and purges all.
+#[inline(never)]
+fn guard_standard(store: &mut Store, entries: &[Vec<u8>], (push, devices): (PushId, u64)) {
+    entries.iter().for_each(|entry| drop(store.apply(entry)));
+    assert_eq!(store.delivered(push), devices);
+    let purge = CommandBody::PurgePushes { settled_before_ms: AT_MS + 1, limit: SMALL };
+    store.apply(&entry(vec![Command::own(purge)]));
 }
 
 // ------------------------------------------------------------ the tables
