@@ -14,6 +14,8 @@ pub(super) async fn watch(group: ControlGroup, health: Health) {
     loop {
         if !group.own_disk_full() {
             health.met(Condition::Disk);
+            group.wait_until_own_disk_full().await;
+            continue;
         } else if group.leadership().borrow().is_leader && !group.has_successor() {
             let remark = format!(
                 "{FULL}, and no voter with free space can take over as leader: new pushes are refused"

@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, io, path::Path, sync::atomic::AtomicBool};
 
 use cluster_proto::{NodeId, raft_rpc::DiskSpace};
 use parking_lot::Mutex;
+use tokio::sync::watch;
 
 /// The most bytes that a flush of all memtables can write.
 const FLUSH_LEN_MAX: u64 = 256 * 1024 * 1024;
@@ -11,7 +12,7 @@ const FLUSH_LEN_MAX: u64 = 256 * 1024 * 1024;
 /// The disk space of this member and, while it leads, of the other voters.
 #[derive(Debug, Default)]
 pub(crate) struct Disks {
-    pub(crate) own: Mutex<DiskSpace>,
+    pub(crate) own: watch::Sender<DiskSpace>,
     pub(crate) others: Mutex<BTreeMap<NodeId, DiskSpace>>,
     /// Whether so many voters are [`DiskSpace::Exhausted`] that the rest do not form a quorum.
     pub(crate) lacks_majority: AtomicBool,
@@ -19,7 +20,7 @@ pub(crate) struct Disks {
 
 impl Disks {
     pub(crate) fn own(&self) -> DiskSpace {
-        *self.own.lock()
+        *self.own.borrow()
     }
 }
 

@@ -23,6 +23,12 @@ impl ControlGroup {
         self.inner.disks.own() != DiskSpace::Enough
     }
 
+    /// Waits until [`Self::own_disk_full`] is true.
+    pub async fn wait_until_own_disk_full(&self) {
+        // The sender lives as long as `self`.
+        drop(self.inner.disks.own.subscribe().wait_for(|space| *space != DiskSpace::Enough).await);
+    }
+
     /// The disk space that another voter last reported to this leader; `None` if it did not respond.
     pub(super) fn disk_of(&self, voter: NodeId) -> Option<DiskSpace> {
         self.inner.disks.others.lock().get(&voter).copied()

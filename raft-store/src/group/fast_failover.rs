@@ -13,7 +13,10 @@ use std::{sync::Arc, time::Duration};
 
 use cluster_proto::{NodeId, link::NodeAddresses};
 use openraft::{async_runtime::watch::WatchReceiver as _, raft::TransferLeaderRequest};
-use tokio::{sync::watch, time::sleep};
+use tokio::{
+    sync::watch,
+    time::{sleep, timeout},
+};
 
 use crate::{
     Leadership,
@@ -81,7 +84,8 @@ impl FastFailover {
         loop {
             let silent = self.leader_contact.silence();
             if silent < overdue {
-                sleep(overdue - silent).await;
+                // A contact wakes this thread anyway. Restarting the timer then saves the wake-up at its expiry.
+                let _ = timeout(overdue - silent, self.leader_contact.next()).await;
             } else if self.probe_port(leader).await == PortState::Refused
                 && self.leader_contact.silence() >= overdue
             {

@@ -160,7 +160,8 @@ impl Housekeeping {
             // If the free space cannot be read, keep accepting pushes.
             Err(_) => DiskSpace::Enough,
         };
-        let before = std::mem::replace(&mut *self.disks.own.lock(), space);
+        let before = self.disks.own();
+        self.disks.own.send_if_modified(|own| std::mem::replace(own, space) != space);
         let full = space != DiskSpace::Enough;
         if full != (before != DiskSpace::Enough) {
             if full {

@@ -41,7 +41,7 @@ pub(crate) struct LevelRaiser {
 
 impl LevelRaiser {
     /// Runs until Raft stops.
-    pub(crate) async fn run(self) {
+    pub(crate) async fn run(mut self) {
         let mut tick = interval(POLL_EVERY);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut common = Common::default();
@@ -60,6 +60,9 @@ impl LevelRaiser {
                 self.raise(level, &check).await;
             } else {
                 check.ok();
+            }
+            if !leads && self.leadership.wait_for(|now| now.is_leader).await.is_err() {
+                return;
             }
         }
     }

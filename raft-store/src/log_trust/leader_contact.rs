@@ -12,7 +12,7 @@ use std::{
 
 use cluster_proto::NodeId;
 use parking_lot::Mutex;
-use tokio::time::Instant;
+use tokio::{sync::Notify, time::Instant};
 
 /// The leader of a running cluster contacts a newly started member within this time.
 pub(crate) const LEADER_CALLS_WITHIN: Duration = Duration::from_secs(3);
@@ -25,6 +25,7 @@ pub(crate) struct LeaderContact {
     /// The leader that fast failover last considered gone, and when.
     marked_gone: Arc<Mutex<Option<(NodeId, Instant)>>>,
     was_called: Arc<AtomicBool>,
+    contacted: Arc<Notify>,
 }
 
 impl LeaderContact {
@@ -34,11 +35,18 @@ impl LeaderContact {
             last: Arc::default(),
             marked_gone: Arc::default(),
             was_called: Arc::default(),
+            contacted: Arc::default(),
         }
     }
 
     pub(crate) fn record_leader(&self, leader: NodeId) {
         *self.last.lock() = Some((leader, Instant::now()));
+        self.contacted.notify_waiters();
+    }
+
+    /// Waits for the next contact of any leader.
+    pub(crate) async fn next(&self) {
+        self.contacted.notified().await;
     }
 
     /// Records that another member sent a Raft RPC, even if the RPC is refused.

@@ -30,6 +30,8 @@ use self::{follower::Follower, sender::Sender};
 
 /// The tables are checked this often for new and deleted apps.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
+/// The same on a follower that has never sent a wake.
+const IDLE_LOOK_EVERY: Duration = Duration::from_secs(1);
 const FORGET_ACCOUNTS_EVERY: Duration = Duration::from_secs(30);
 /// On a machine with more cores than this, two are left to the log and the network.
 const ALL_CORES_UPTO: usize = 4;
@@ -67,6 +69,8 @@ impl Wakes {
             self.forget_deleted(&tables);
             follower.follow(&control);
             senders.retain(term, &apps);
+            let is_idle = !is_leader && senders.runtimes.is_none();
+            tick.reset_after(if is_idle { IDLE_LOOK_EVERY } else { LOOK_EVERY });
             let started = apps.into_iter().try_for_each(|app| {
                 senders.ensure(term, app, |requests| {
                     Sender::new(&control, &self, caller.clone(), app, term, requests)

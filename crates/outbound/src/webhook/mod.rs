@@ -40,6 +40,8 @@ pub use self::{client::check_url, sign::Secret, source::oldest_ms};
 
 /// The tables are checked this often for webhooks that were set or removed.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
+/// A follower only updates gauges.
+const FOLLOWER_LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// Names a webhook: an app has one for each of its streams.
 type Hook = (AppId, Feed);
@@ -111,6 +113,7 @@ impl Webhooks {
         loop {
             let leads = leadership.borrow_and_update().is_leader;
             deliveries.follow(leads);
+            tick.reset_after(if leads { LOOK_EVERY } else { FOLLOWER_LOOK_EVERY });
             tokio::select! {
                 _ = tick.tick() => {}
                 changed = leadership.changed() => if changed.is_err() {
