@@ -23,6 +23,7 @@ pub mod transport;
 
 mod catch_up;
 mod clock;
+mod commit_notices;
 mod consistency;
 mod databases;
 mod log;

@@ -5,7 +5,7 @@
 
 use std::{
     collections::BTreeMap,
-    future::Future,
+    future::{Future, ready},
     io,
     sync::{Arc, Weak},
     time::Duration,
@@ -13,21 +13,23 @@ use std::{
 
 use bytes::Bytes;
 use cluster_proto::{NodeId, codec::decode_value, link::NodeAddresses, raft_rpc::RaftCall};
+use futures_util::{Stream, StreamExt as _, future::BoxFuture, stream::BoxStream};
 use health::{Check, Kind};
 use openraft::{
     OptionalSend, RaftNetworkFactory, RaftNetworkV2, RaftSnapshotBuilder,
     async_runtime::watch::WatchReceiver,
     errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable},
-    network::{RPCOption, RPCTypes},
+    network::{RPCOption, RPCTypes, stream_append_sequential},
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
-        TransferLeaderResponse, VoteRequest, VoteResponse,
+        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
+        TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
     },
 };
 use parking_lot::Mutex;
 use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{
+    commit_notices::CommitNotices,
     log::store::LogStore,
     log_trust::{Acknowledged, HighWaterMarks},
     peers::{AddressBook, request},
@@ -206,6 +208,22 @@ impl RaftNetworkV2<TypeConfig> for Peer {
                 "the peer lacks log entries that it had acknowledged",
             )))),
         }
+    }
+
+    fn stream_append<'s, S>(
+        &'s mut self,
+        appends: S,
+        option: RPCOption,
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RpcError>>, RpcError>>
+    where
+        S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
+    {
+        let mut notices = CommitNotices::default();
+        stream_append_sequential(
+            self,
+            appends.filter_map(move |append| ready(notices.filter(append))),
+            option,
+        )
     }
 
     async fn vote(

@@ -31,7 +31,24 @@ const COMPRESSED_LEN_MAX: usize = 1024 * 1024;
 /// decoded once per replica, by apply.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
-pub(crate) struct Proposal(Bytes);
+pub(crate) struct Proposal {
+    bytes: Bytes,
+    /// Whether all commands are [routine](is_routine). Only the proposing node knows this, while the entry is in memory.
+    #[serde(skip)]
+    pub(crate) is_routine: bool,
+}
+
+impl From<Bytes> for Proposal {
+    fn from(bytes: Bytes) -> Self {
+        Self { bytes, is_routine: false }
+    }
+}
+
+/// Whether a command only accepts pushes or records receipts. No caller waits for a follower to apply these, unlike keys,
+/// revocations or settings.
+fn is_routine(command: &Command) -> bool {
+    command.body.pushes() > 0 || matches!(command.body, CommandBody::RecordReceipts { .. })
+}
 
 #[derive(Serialize, Deserialize)]
 struct Header {
@@ -92,7 +109,7 @@ impl Proposal {
             put(&mut bytes, &(at_ms, all().map(|part| part.count).sum::<usize>()));
             all().for_each(|part| bytes.extend_from_slice(&part.bytes));
         }
-        Self(bytes.into())
+        Bytes::from(bytes).into()
     }
 
     pub(crate) fn decode(&self) -> Result<CommandBatch, ProposalError> {
@@ -124,11 +141,11 @@ impl Proposal {
 
     /// Returns the length in the log and on the network.
     pub(crate) fn stored_len(&self) -> usize {
-        self.0.len()
+        self.bytes.len()
     }
 
     fn split(&self) -> Result<(Level, &[u8]), ProposalError> {
-        let (&byte, body) = self.0.split_first().ok_or(ProposalError::Empty)?;
+        let (&byte, body) = self.bytes.split_first().ok_or(ProposalError::Empty)?;
         let level = Level::all().find(|level| batch_byte(*level) == byte);
         Ok((level.ok_or(ProposalError::Level(byte))?, body))
     }
@@ -163,7 +180,7 @@ fn take<'a, T: Deserialize<'a>>(bytes: &mut &'a [u8]) -> Result<T, postcard::Err
 
 impl fmt::Debug for Proposal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Proposal({} bytes)", self.0.len())
+        write!(f, "Proposal({} bytes)", self.bytes.len())
     }
 }
 
@@ -185,6 +202,8 @@ pub(crate) struct Encoded {
     pub(crate) pushes: usize,
     /// The sum of the commands' [weights](tables::weight).
     pub(crate) weight: u64,
+    /// Whether all commands are [routine](is_routine).
+    pub(crate) is_routine: bool,
     since: Level,
 }
 
@@ -208,6 +227,7 @@ impl Encoded {
             unbundled: commands.iter().map(|command| command.body.pushes().max(1)).sum(),
             pushes: commands.iter().map(|command| command.body.pushes()).sum(),
             weight: commands.iter().map(|command| tables::weight(&command.body)).sum(),
+            is_routine: commands.iter().all(is_routine),
             since: commands.iter().map(|command| command.body.since()).max().unwrap_or(Level::V0_1),
         })
     }
@@ -318,10 +338,10 @@ pub(crate) mod tests {
     #[test]
     fn an_entry_that_is_cut_anywhere_or_has_an_extra_part_is_refused() {
         let nothing = Command::own(CommandBody::Nothing);
-        let Proposal(whole) = of_calls(&[bundle(|| [1; 256]), nothing]);
+        let whole = of_calls(&[bundle(|| [1; 256]), nothing]).bytes;
         let longer = [&whole[..], &whole[whole.len() - 4..]].concat().into();
         for bytes in (0..whole.len()).map(|len| whole.slice(..len)).chain([longer]) {
-            assert!(Proposal(bytes.clone()).decode().is_err(), "{} bytes", bytes.len());
+            assert!(Proposal::from(bytes.clone()).decode().is_err(), "{} bytes", bytes.len());
         }
     }
 
@@ -333,7 +353,7 @@ pub(crate) mod tests {
             panic!()
         };
         let compressed = [20, 12, 0x28, a, b, 2, 0, 0x60, a, b, a, b, a, b];
-        let proposal = Proposal([&[8, 22, 7][..], &[2, 2, a, b], &compressed].concat().into());
+        let proposal = Proposal::from(Bytes::from([&[8, 22, 7][..], &[2, 2, a, b], &compressed].concat()));
         assert_eq!(
             proposal.decode().expect("decode"),
             CommandBatch { at_ms: 7, commands: vec![nothing; 11] }
@@ -359,16 +379,16 @@ pub(crate) mod tests {
         let encode = |body| Encoded::new(&[Command::own(body)]).expect("encode");
         let (old, new) =
             (encode(CommandBody::Nothing), encode(CommandBody::ChangeSettings(Default::default())));
-        assert_eq!(Proposal::join(1, [&old, &old]).0[0], 3);
-        assert_eq!(Proposal::join(1, &[old, new]).0[0], 7);
+        assert_eq!(Proposal::join(1, [&old, &old]).bytes[0], 3);
+        assert_eq!(Proposal::join(1, &[old, new]).bytes[0], 7);
     }
 
     #[test]
     fn a_batch_of_a_newer_level_is_refused_and_not_guessed_at() {
         let newer = Level::NEWEST.number() as u8 + 1;
-        let proposal = Proposal(Bytes::from(vec![newer, 0, 0]));
+        let proposal = Proposal::from(Bytes::from(vec![newer, 0, 0]));
         let error = proposal.decode().expect_err("refused");
         assert!(error.to_string().contains("upgrade this node"), "{error}");
-        assert!(matches!(Proposal(Bytes::new()).decode(), Err(ProposalError::Empty)));
+        assert!(matches!(Proposal::from(Bytes::new()).decode(), Err(ProposalError::Empty)));
     }
 }

@@ -407,7 +407,9 @@ impl<L: Log> Task<L> {
         let bytes: usize = parts.clone().map(Encoded::len).sum();
         let next_bytes_min = if count < BULK_FROM { 0 } else { bytes.min(PROPOSAL_BATCH_LEN_MAX) };
         let pushes = parts.clone().map(|part| part.pushes).sum();
-        let proposal = Proposal::join(self.last_ms, parts);
+        let is_routine = parts.clone().all(|part| part.is_routine);
+        let mut proposal = Proposal::join(self.last_ms, parts);
+        proposal.is_routine = is_routine;
         let outcome = self.log.submit(proposal, pushes).await;
         self.in_flight.push_back(InFlight { batch, outcome, next_bytes_min });
     }
