@@ -1,7 +1,8 @@
 //! Decides which of openraft's requests tell a follower the commit index.
 //!
 //! openraft follows every commit with a request without entries. For [routine](crate::proposal::Proposal::is_routine)
-//! entries that request is omitted, and the follower learns of the commit with the next append or heartbeat.
+//! entries that request is omitted, and the follower learns of the commit with the next heartbeat. So it applies a
+//! heartbeat's worth of small entries in one write.
 
 use openraft::{EntryPayload, raft::AppendEntriesRequest};
 
@@ -28,7 +29,7 @@ pub(crate) struct CommitNotices {
 
 impl CommitNotices {
     /// Returns the request to send, if any.
-    pub(crate) fn filter(&mut self, append: Append) -> Option<Append> {
+    pub(crate) fn filter(&mut self, mut append: Append) -> Option<Append> {
         if !self.has_sent_entries {
             // The contents of earlier entries are unknown.
             self.urgent = append.prev_log_id;
@@ -44,8 +45,10 @@ impl CommitNotices {
             }
         }
         let may_wait = self.has_sent_entries && self.announced >= self.urgent;
-        if may_wait && append.entries.is_empty() {
-            return None;
+        if may_wait {
+            // Not an older index, which a member that is catching up would take for its target.
+            append.leader_commit = None;
+            return (!append.entries.is_empty()).then_some(append);
         }
         self.has_sent_entries |= !append.entries.is_empty();
         self.announced = self.announced.max(append.leader_commit);
@@ -93,6 +96,17 @@ mod tests {
             assert!(notices.filter(append(index, is_routine, 100)).is_some());
             assert_eq!(notices.filter(notice(index, index)).is_none(), is_routine);
         }
+    }
+
+    #[test]
+    fn appends_carry_the_commit_index_until_all_but_routine_entries_are_announced() {
+        let mut notices = CommitNotices::default();
+        let announced =
+            [(6, true), (7, true), (8, false), (9, true), (10, true)].map(|(index, is_routine)| {
+                let sent = notices.filter(append(index, is_routine, 100)).expect("entries are sent");
+                sent.leader_commit.map(|commit| commit.index)
+            });
+        assert_eq!(announced, [Some(5), None, Some(7), Some(8), None]);
     }
 
     #[test]
