@@ -5,6 +5,8 @@
 //! [`PROPOSAL_BATCH_LEN_MAX`] bytes and [`ENTRY_WEIGHT_MAX`]. So the batch size follows the load. Every entry has a fixed cost on each member, so a
 //! small batch does not follow a bulk entry that is still in flight, but grows meanwhile.
 //!
+//! While entries follow each other closely, commands that nobody awaits start no entry of their own, but join the next.
+//!
 //! Commands enter the log in the order they were queued, also across retries.
 
 use std::{
@@ -22,12 +24,13 @@ use std::{
 use cluster_proto::{
     Level, NodeId,
     limits::{LARGE_PROPOSAL_LEN_MAX, PROPOSAL_BATCH_LEN_MAX, PROPOSAL_LEN_MAX},
+    link::Receipts,
 };
 use futures_util::future::BoxFuture;
 use tables::{Applied, ENTRY_WEIGHT_MAX};
 use tokio::{
     sync::{mpsc, oneshot},
-    time::{Instant, sleep, timeout},
+    time::{Instant, sleep, sleep_until, timeout},
 };
 
 use crate::{
@@ -46,6 +49,8 @@ const _: () = assert!(LARGE_PROPOSAL_LEN_MAX <= QUEUE_BYTES_MAX / 2);
 const IN_FLIGHT_MAX: usize = 2;
 /// An entry with this many commands or pushes is a *bulk* entry.
 const BULK_FROM: usize = 64;
+/// After two entries within this time, a third is expected within the same time.
+const NEXT_ENTRY_WITHIN: Duration = Duration::from_millis(Receipts::WAIT_MS_MAX);
 /// The interval between retries while the leader's lease has lapsed, as happens right after an election or without
 /// enough CPU.
 const RETRY_EVERY: Duration = Duration::from_millis(15);
@@ -143,6 +148,8 @@ pub(crate) struct Proposer {
     pub(crate) compresses: bool,
     /// Whether calls through this handle may fill the queue to twice its limits.
     pub(crate) uses_reserve: bool,
+    /// Whether calls through this handle start an entry even if another is expected soon.
+    pub(crate) is_awaited: bool,
 }
 
 /// Nothing is proposed until this is dropped.
@@ -159,6 +166,7 @@ struct Pause {
 struct Request {
     commands: Encoded,
     bytes: Queued,
+    is_awaited: bool,
     reply: oneshot::Sender<Answers>,
 }
 
@@ -228,7 +236,10 @@ impl Proposer {
             open: Vec::new(),
             open_bytes: 0,
             open_weight: 0,
+            is_open_awaited: false,
             spill: None,
+            last_awaited_at: None,
+            next_entry_by: None,
             last_ms: 0,
         };
         (
@@ -238,6 +249,7 @@ impl Proposer {
                 pauses: pause,
                 compresses: true,
                 uses_reserve: false,
+                is_awaited: true,
             },
             task.run(),
         )
@@ -269,6 +281,12 @@ impl Proposer {
         self.queue(commands, more).unwrap_or_else(|error| Proposed::answered(Err(error)))
     }
 
+    /// Ends the wait of the calls so far, with an empty call that is awaited and then abandoned.
+    pub(crate) fn hurry(&self) {
+        // If the queue is full, the next entry is due anyway.
+        drop(Self { is_awaited: true, ..self.clone() }.queue(&[], 0));
+    }
+
     fn queue(&self, commands: &[Command], more: u64) -> Result<Proposed, ProposeError> {
         let mut encoded = Encoded::new(commands).map_err(|error| {
             tracing::error!(%error, "a command cannot be encoded");
@@ -288,7 +306,8 @@ impl Proposer {
             return Err(ProposeError::Full);
         }
         let bytes_max = if self.uses_reserve { 2 * QUEUE_BYTES_MAX } else { QUEUE_BYTES_MAX };
-        let request = Request { commands, bytes: Queued::new(bytes, &self.queued_bytes, bytes_max)?, reply };
+        let bytes = Queued::new(bytes, &self.queued_bytes, bytes_max)?;
+        let request = Request { commands, bytes, is_awaited: self.is_awaited, reply };
         self.queue.try_send(request).map_err(|error| match error {
             mpsc::error::TrySendError::Full(_) => ProposeError::Full,
             mpsc::error::TrySendError::Closed(_) => ProposeError::Stopped,
@@ -308,8 +327,13 @@ struct Task<L> {
     open: Vec<Request>,
     open_bytes: usize,
     open_weight: u64,
+    is_open_awaited: bool,
     /// A request that was taken from the queue, and follows those.
     spill: Option<Request>,
+    /// When the last entry with an awaited request was submitted.
+    last_awaited_at: Option<Instant>,
+    /// Until then, requests that are not awaited stay in the open batch.
+    next_entry_by: Option<Instant>,
     last_ms: u64,
 }
 
@@ -339,12 +363,15 @@ impl<L: Log> Task<L> {
                 self.submit_open().await;
                 continue;
             }
+            let waits_until = self.next_entry_by.filter(|_| !self.open.is_empty() && !self.is_open_awaited);
             tokio::select! {
                 biased;
                 outcome = first_outcome(&mut self.in_flight), if !self.in_flight.is_empty() => self.finish(outcome),
                 Some(pause) = self.pauses.recv() => self.pause(pause).await,
+                () = reached(waits_until) => self.next_entry_by = None,
                 request = self.requests.recv(), if may_submit => match request {
                     Some(request) => self.spill = Some(request),
+                    None if waits_until.is_some() => self.next_entry_by = None,
                     None if self.in_flight.is_empty() => return,
                     // The last handle was dropped. Wait for the entries in flight.
                     None => {
@@ -377,19 +404,26 @@ impl<L: Log> Task<L> {
                 return true;
             }
             (self.open_bytes, self.open_weight) = (bytes, weight);
+            self.is_open_awaited |= next.is_awaited;
             self.open.push(next);
         }
+        let is_due = self.is_open_awaited || self.next_entry_by.is_none_or(|by| by <= Instant::now());
         self.open_weight >= ENTRY_WEIGHT_MAX
-            || self.in_flight.back().is_none_or(|entry| self.open_bytes >= entry.next_bytes_min)
+            || (is_due && self.in_flight.back().is_none_or(|entry| self.open_bytes >= entry.next_bytes_min))
     }
 
     async fn submit_open(&mut self) {
         let mut requests = std::mem::take(&mut self.open);
-        (self.open_bytes, self.open_weight) = (0, 0);
-        // Skip requests whose callers have stopped waiting.
-        requests.retain(|request| !request.reply.is_closed());
+        (self.open_bytes, self.open_weight, self.is_open_awaited) = (0, 0, false);
+        // Skip `Proposer::hurry`, and requests whose callers have stopped waiting.
+        requests.retain(|request| request.commands.count > 0 && !request.reply.is_closed());
+        let now = Instant::now();
+        if requests.iter().any(|request| request.is_awaited) {
+            let is_steady = self.last_awaited_at.replace(now).is_some_and(|at| now - at < NEXT_ENTRY_WITHIN);
+            self.next_entry_by = is_steady.then(|| now + NEXT_ENTRY_WITHIN);
+        }
         if !requests.is_empty() {
-            self.submit(Batch { requests, since: Instant::now(), is_resubmitted: false }).await;
+            self.submit(Batch { requests, since: now, is_resubmitted: false }).await;
         }
     }
 
@@ -435,6 +469,13 @@ impl<L: Log> Task<L> {
             Err(Refused::Stopped) => ProposeError::Stopped,
         };
         batch.refuse(&refusal);
+    }
+}
+
+async fn reached(deadline: Option<Instant>) {
+    match deadline {
+        Some(deadline) => sleep_until(deadline).await,
+        None => std::future::pending().await,
     }
 }
 

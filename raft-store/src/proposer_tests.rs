@@ -59,6 +59,19 @@ impl World {
         tokio::spawn(self.proposer.propose(&commands))
     }
 
+    fn propose_unawaited(&self, name: &str) -> Waiting {
+        tokio::spawn(Proposer { is_awaited: false, ..self.proposer.clone() }.propose(&[command(name)]))
+    }
+
+    /// Applies entries of one awaited command each.
+    async fn apply_entries(&mut self, count: usize) {
+        for _ in 0..count {
+            let waiting = self.propose(&["1"]);
+            self.next().await.apply();
+            assert_eq!(waiting.await.expect("join"), apps(&[1]));
+        }
+    }
+
     async fn next(&mut self) -> Submitted {
         timeout(Duration::from_secs(5), self.log.recv()).await.expect("a proposal in time").expect("open")
     }
@@ -107,6 +120,43 @@ async fn an_idle_proposer_proposes_at_once() {
     let waiting = world.propose(&["1"]);
     world.next().await.apply();
     assert_eq!(waiting.await.expect("join"), apps(&[1]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_unawaited_call_joins_the_next_entry_of_steady_traffic_in_order() {
+    let mut world = World::new();
+    world.apply_entries(2).await;
+    let unawaited = world.propose_unawaited("2");
+    World::settle().await;
+    assert!(world.log.try_recv().is_err());
+    let _awaited = world.propose(&["3"]);
+    let entry = world.next().await;
+    assert_eq!(entry.names, ["2", "3"]);
+    entry.apply();
+    assert_eq!(unawaited.await.expect("join"), apps(&[2]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_unawaited_call_does_not_wait_after_a_lone_entry_or_once_it_is_hurried() {
+    for entries in [1, 2] {
+        let mut world = World::new();
+        world.apply_entries(entries).await;
+        let _unawaited = world.propose_unawaited("2");
+        World::settle().await;
+        if entries == 2 {
+            world.proposer.hurry();
+            World::settle().await;
+        }
+        assert_eq!(world.log.try_recv().expect("an entry").names, ["2"]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_unawaited_call_gets_its_own_entry_when_the_traffic_ends() {
+    let mut world = World::new();
+    world.apply_entries(2).await;
+    let _unawaited = world.propose_unawaited("2");
+    assert_eq!(world.next().await.names, ["2"]);
 }
 
 #[tokio::test]

@@ -76,6 +76,9 @@ pub enum EdgeControl {
     /// Part of the resume: the edge's last sequence number in [`Lane::Publish`]. Later numbers carry no messages of
     /// connections that had ended before the resume. Needs [`Level::V0_4`].
     LastPublish(u64),
+    /// The edge waits for the commit of [`Lane::Receipts`] up to this sequence number, which may not have arrived yet.
+    /// Sent only for batches that [may wait](super::Receipts::may_wait). Needs [`Level::V0_4`].
+    AwaitReceipts(u64),
 }
 
 /// The pushes that a member of shares has just acknowledged, or that need no acknowledgement.

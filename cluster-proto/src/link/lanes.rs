@@ -20,6 +20,22 @@ pub struct Receipts {
     pub steps: Vec<ExchangeStep>,
 }
 
+impl Receipts {
+    /// The longest that the leader lets a batch wait for another command's log entry.
+    pub const WAIT_MS_MAX: u64 = 20;
+    const WAITING_ITEMS_MAX: usize = 8;
+    const WAITING_TERMINALS_MAX: u64 = 64;
+
+    /// Whether the batch has only a few successful deliveries. From [`crate::Level::V0_4`], such a batch may wait unless
+    /// the edge sends [`super::EdgeControl::AwaitReceipts`].
+    pub fn may_wait(&self) -> bool {
+        self.steps.is_empty()
+            && self.items.len() <= Self::WAITING_ITEMS_MAX
+            && self.items.iter().all(|item| matches!(item.outcome, Outcome::Delivered | Outcome::Sent))
+            && self.items.iter().map(|item| item.terminals.len()).sum::<u64>() <= Self::WAITING_TERMINALS_MAX
+    }
+}
+
 /// A step of a QoS 2 delivery. It is committed before the next packet is written, so that the exchange can continue on
 /// whichever edge the session resumes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -7,6 +7,7 @@
 //! The task works in turns of bounded size. A turn takes some events from one queue, responds to the heartbeats, does one
 //! step of each kind of long work, and carries out the resulting actions.
 
+mod receipt_waits;
 mod session_queue;
 #[cfg(test)]
 mod tests;
@@ -42,6 +43,7 @@ use tokio::{
 };
 
 use self::{
+    receipt_waits::ReceiptWaits,
     session_queue::{SessionQueue, Write},
     turn_meter::{Turn, TurnMeter},
     turn_queue::{TurnQueue, Weighed},
@@ -161,6 +163,7 @@ struct Leading {
     proposed_bytes: Arc<AtomicUsize>,
     /// Where [`tables::Tables::weigh_filters`] continues, until it has read all filters.
     unweighed_filters: Option<Vec<u8>>,
+    waits: ReceiptWaits,
 }
 
 impl Actor {
@@ -419,10 +422,10 @@ impl Actor {
             tracing::info!(term, "this node is the leader; waiting for edges to resume");
             let leader = Leader::new(self.me, term, self.group.tables(), self.settings.clone(), self.now());
             self.relays.set_routes(leader.routes());
-            let (links, proposals) = (BTreeMap::new(), Proposals::new());
+            let (links, proposals, waits) = (BTreeMap::new(), Proposals::new(), ReceiptWaits::default());
             let (proposed_bytes, unweighed_filters) = (Arc::default(), Some(Vec::new()));
             self.leading =
-                Some(Leading { term, leader, links, proposals, proposed_bytes, unweighed_filters });
+                Some(Leading { term, leader, links, proposals, proposed_bytes, unweighed_filters, waits });
         }
     }
 
@@ -534,6 +537,9 @@ impl Actor {
             if let Event::LinkClosed(link) = event {
                 leading.links.remove(&link);
             }
+            if leading.waits.observe(&event) {
+                self.group.hurry();
+            }
             if self.live_traces.is_any() {
                 leading.trace_event(
                     &LeaderTracer { live_traces: &self.live_traces, tables: self.group.tables() },
@@ -592,6 +598,7 @@ impl Actor {
                 leading.propose(&self.group, std::mem::take(&mut batch));
             }
             let weight = tables.weight(&command.body);
+            batch.is_awaited |= !leading.waits.may_wait(&command);
             batch.add(token, *command, weight);
         }
         leading.propose(&self.group, batch);
@@ -608,7 +615,7 @@ impl Leading {
         if batch.commands.is_empty() {
             return;
         }
-        let proposed = group.propose_reserved(&batch.commands);
+        let proposed = group.propose_reserved(&batch.commands, batch.is_awaited);
         let (Batch { tokens, bytes, .. }, proposed_bytes) = (batch, Arc::clone(&self.proposed_bytes));
         proposed_bytes.fetch_add(bytes, Ordering::Relaxed);
         self.proposals.push(Box::pin(async move {

@@ -15,6 +15,8 @@ pub(crate) struct Batch {
     pub(crate) tokens: Vec<Token>,
     pub(crate) commands: Vec<Command>,
     pub(crate) bytes: usize,
+    /// Whether somebody waits for any of the commands.
+    pub(crate) is_awaited: bool,
     weight: u64,
 }
 

@@ -160,13 +160,22 @@ impl ControlGroup {
     /// While this node accepts no pushes, a call that contains only pushes is refused. A call that also contains other
     /// commands is proposed, because those must not be held up.
     pub fn propose_all(&self, commands: &[Command]) -> Proposed {
-        self.try_propose(commands, false).unwrap_or_else(|error| Proposed::answered(Err(error)))
+        self.try_propose(commands, false, true).unwrap_or_else(|error| Proposed::answered(Err(error)))
     }
 
     /// Like [`Self::propose_all`], but may use a part of the queue that no other call can fill. The caller must wait while
     /// many of its calls are under way.
-    pub fn propose_reserved(&self, commands: &[Command]) -> Proposed {
-        self.try_propose(commands, true).unwrap_or_else(|error| Proposed::answered(Err(error)))
+    ///
+    /// Unless `is_awaited`, the commands may wait briefly for the entry of a later call, or for [`Self::hurry`].
+    pub fn propose_reserved(&self, commands: &[Command], is_awaited: bool) -> Proposed {
+        self.try_propose(commands, true, is_awaited).unwrap_or_else(|error| Proposed::answered(Err(error)))
+    }
+
+    /// Treats all calls so far as awaited.
+    pub fn hurry(&self) {
+        if let Some(proposer) = &*self.inner.proposer.lock() {
+            proposer.hurry();
+        }
     }
 
     /// Lets this node raise the level without delay: a cluster that is being bootstrapped has no older version to
@@ -183,7 +192,12 @@ impl ControlGroup {
         if self.displaces_old_voter() { Err(ProposeError::OldClusterRuns) } else { Ok(()) }
     }
 
-    fn try_propose(&self, commands: &[Command], uses_reserve: bool) -> Result<Proposed, ProposeError> {
+    fn try_propose(
+        &self,
+        commands: &[Command],
+        uses_reserve: bool,
+        is_awaited: bool,
+    ) -> Result<Proposed, ProposeError> {
         if let Err(refusal) = self.accepts_pushes()
             && commands.iter().all(|command| command.body.pushes() > 0)
         {
@@ -193,7 +207,7 @@ impl ControlGroup {
         let commands =
             Command::for_level(commands, || self.inner.tables.level()).map_err(ProposeError::Level)?;
         let mut proposer = self.inner.proposer.lock().clone().ok_or(ProposeError::Stopped)?;
-        proposer.uses_reserve = uses_reserve;
+        (proposer.uses_reserve, proposer.is_awaited) = (uses_reserve, is_awaited);
         let of_topics =
             commands.iter().map(|command| self.inner.tables.weight_of_topics(&command.body)).sum();
         Ok(proposer.propose_weighing(&commands, of_topics))

@@ -20,6 +20,8 @@ impl Leader {
         match frame {
             // The first frame, which opened the link.
             EdgeControl::Hello(_) => {}
+            // The actor handles this, because it decides when proposals enter the log.
+            EdgeControl::AwaitReceipts(_) => {}
             EdgeControl::Version(_)
             | EdgeControl::Bindings(_)
             | EdgeControl::InFlight(_)

@@ -486,8 +486,10 @@ impl EdgeLink {
         }
         let is_held = follows_receipts(&body);
         // Before a terminal is handed anything on its next connection, the leader must know what it acknowledged.
-        if is_held || body.bind().is_some_and(|bind| bind.after_receipts >= self.outbox.covering_seq()) {
+        if is_held {
             self.outbox.hurry();
+        } else if let Some(bind) = body.bind() {
+            self.outbox.hurry_upto(bind.after_receipts);
         }
         let request = self.requests.push(body)?;
         if is_held {
@@ -598,6 +600,9 @@ impl EdgeLink {
     fn send_receipts(&mut self, now_ms: EdgeMs) {
         while let Some(batch) = self.outbox.next_unsent(now_ms) {
             self.outputs.push_back(EdgeOutput::Receipts(batch));
+        }
+        if let Some(seq) = self.outbox.take_awaited().filter(|_| self.level >= Level::V0_4) {
+            self.control(EdgeControl::AwaitReceipts(seq));
         }
     }
 

@@ -21,6 +21,8 @@ const GATHER: u64 = 10;
 /// The maximum time that receipts are collected for a batch. They are sent at once if a connection begins, ends or
 /// waits for them.
 const GATHER_MS_MAX: u64 = 250;
+/// The time that receipts are collected for while the leader's waiting hides how long a commit takes.
+const GATHER_MS_LIGHT: u64 = 30;
 /// A batch with this many receipts of shares is sent at once, because their pushes still fill the shares' backlogs.
 const SHARE_RECEIPTS_MAX: usize = 512;
 /// The open batch is closed at about this size: an eighth of the largest frame.
@@ -46,11 +48,15 @@ pub struct Outbox {
     open_len: usize,
     open_share_receipts: usize,
     closed: Lane<Receipts>,
-    /// A batch under way, and when it was sent.
-    timed: Option<(u64, EdgeMs)>,
+    /// A batch under way, when it was sent, and how long the leader may let it wait.
+    timed: Option<(u64, EdgeMs, u64)>,
     gather_ms: u64,
     /// Before this the open batch stays open, unless it is full.
     due_ms: EdgeMs,
+    /// The last batch that somebody waits for.
+    awaited: u64,
+    /// The last result of [`Outbox::take_awaited`] on this link.
+    announced: u64,
 }
 
 impl Default for Outbox {
@@ -64,6 +70,8 @@ impl Default for Outbox {
             timed: None,
             gather_ms: 0,
             due_ms: EdgeMs::PAST,
+            awaited: 0,
+            announced: 0,
         }
     }
 }
@@ -111,11 +119,25 @@ impl Outbox {
         seq
     }
 
-    /// Somebody waits for what is in the open batch: it goes as soon as there is room for it.
+    /// Somebody waits for all receipts so far, so the open batch is sent as soon as there is room for it.
     pub fn hurry(&mut self) {
-        if self.has_open() {
+        self.hurry_upto(self.covering_seq());
+    }
+
+    /// Like [`Self::hurry`], for the batches up to `seq`.
+    pub fn hurry_upto(&mut self, seq: u64) {
+        self.awaited = self.awaited.max(seq.min(self.covering_seq()));
+        if self.has_open() && seq >= self.covering_seq() {
             self.due_ms = EdgeMs::PAST;
         }
+    }
+
+    /// Returns the last awaited batch, once, if the leader might otherwise let it or an earlier one wait.
+    pub fn take_awaited(&mut self) -> Option<u64> {
+        let unannounced = self.announced + 1..=self.awaited;
+        self.closed.iter().find(|batch| unannounced.contains(&batch.seq) && batch.may_wait())?;
+        self.announced = self.awaited;
+        Some(self.awaited)
     }
 
     /// The next batch to send on this link.
@@ -133,7 +155,8 @@ impl Outbox {
                 self.closed.next_unsent()?.clone()
             }
         };
-        self.timed.get_or_insert((batch.seq, now_ms));
+        let wait_ms = if batch.seq > self.awaited && batch.may_wait() { Receipts::WAIT_MS_MAX } else { 0 };
+        self.timed.get_or_insert((batch.seq, now_ms, wait_ms));
         Some(batch)
     }
 
@@ -145,8 +168,12 @@ impl Outbox {
     /// Everything up to `seq` is committed.
     pub fn committed(&mut self, now_ms: EdgeMs, seq: u64) {
         self.closed.answer_upto(seq);
-        if let Some((_, sent_ms)) = self.timed.take_if(|(timed, _)| *timed <= seq) {
-            self.gather_ms = (GATHER * now_ms.ms_since(sent_ms)).min(GATHER_MS_MAX);
+        if let Some((_, sent_ms, wait_ms)) = self.timed.take_if(|(timed, ..)| *timed <= seq) {
+            // The commit itself took between these two times, so the previous estimate moves only into that range.
+            let longest = now_ms.ms_since(sent_ms);
+            let shortest = longest.saturating_sub(wait_ms);
+            let gather_ms = self.gather_ms.max(GATHER_MS_LIGHT).clamp(GATHER * shortest, GATHER * longest);
+            self.gather_ms = gather_ms.min(GATHER_MS_MAX);
         }
     }
 
@@ -155,6 +182,7 @@ impl Outbox {
         self.closed.rewind();
         // The time without a link says nothing of commits.
         (self.timed, self.gather_ms) = (None, 0);
+        self.announced = 0;
     }
 
     /// Rewrites the returned pushes for a leader that does not understand the numbers of assignments.
@@ -303,6 +331,34 @@ mod tests {
         assert_eq!(outbox.due_ms(), EdgeMs(10_000 + GATHER_MS_MAX));
         outbox.hurry();
         outbox.next_unsent(EdgeMs(10_000)).expect("a second one under way, because somebody waits");
+    }
+
+    #[test]
+    fn the_time_that_a_small_batch_may_have_waited_does_not_count_as_commit_time() {
+        for (terminals, gather_ms) in [(1, GATHER_MS_LIGHT), (100, GATHER * Receipts::WAIT_MS_MAX)] {
+            let mut outbox = Outbox::default();
+            deliver(&mut outbox, 0..terminals);
+            outbox.next_unsent(EdgeMs(0)).expect("a batch");
+            outbox.committed(EdgeMs(Receipts::WAIT_MS_MAX), 1);
+            assert_eq!(outbox.gather_ms, gather_ms);
+        }
+    }
+
+    #[test]
+    fn an_awaited_batch_is_announced_once_on_each_link_if_the_leader_might_let_it_wait() {
+        let mut outbox = Outbox::default();
+        outbox.add_step(step(1));
+        outbox.next_unsent(EdgeMs(0)).expect("a batch");
+        deliver(&mut outbox, 0..1);
+        outbox.next_unsent(EdgeMs(0)).expect("a batch");
+        assert_eq!(outbox.take_awaited(), None, "steps never wait, and nobody awaits the receipt");
+        outbox.hurry();
+        assert_eq!([outbox.take_awaited(), outbox.take_awaited()], [Some(2), None]);
+        outbox.rewind();
+        assert_eq!(outbox.take_awaited(), Some(2));
+        outbox.committed(EdgeMs(0), 2);
+        outbox.rewind();
+        assert_eq!(outbox.take_awaited(), None);
     }
 
     #[test]

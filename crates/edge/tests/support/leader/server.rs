@@ -124,6 +124,7 @@ impl Server {
             | EdgeControl::InFlight(_)
             | EdgeControl::Credits(_)
             | EdgeControl::LastPublish(_)
+            | EdgeControl::AwaitReceipts(_)
             | EdgeControl::Intake(_) => {}
         }
         Some(())

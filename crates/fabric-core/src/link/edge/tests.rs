@@ -398,11 +398,32 @@ fn awaited_receipts_are_recorded_with_their_commit_or_at_once_if_none_is_left() 
     link.receipt(PushId(1), Outcome::Delivered, TerminalNo(1));
     let seq = link.await_receipts();
     link.flush(EdgeMs(0));
-    assert!(matches!(&drain(&mut link)[..], [EdgeOutput::Receipts(batch)] if batch.seq == seq));
+    let awaited = EdgeOutput::Control(EdgeControl::AwaitReceipts(seq));
+    let outputs = drain(&mut link);
+    assert!(
+        matches!(&outputs[..], [EdgeOutput::Receipts(batch), next] if batch.seq == seq && *next == awaited)
+    );
     link.handle_committed(EdgeMs(5), Committed { seq });
     assert_eq!(drain(&mut link), [EdgeOutput::Recorded { seq }]);
     assert_eq!(link.await_receipts(), seq);
     assert_eq!(drain(&mut link), [EdgeOutput::Recorded { seq }]);
+}
+
+#[test]
+fn a_request_behind_sent_receipts_is_announced_only_to_a_leader_of_level_9() {
+    let behind =
+        SessionRequestBody::Bind(Bind { after_receipts: 1, ..bind().bind().expect("a Bind").clone() });
+    for (level, body) in [(Level::V0_4, behind), (Level::V0_4, unbind(0)), (Level::V0_3, unbind(0))] {
+        let mut link = live_link();
+        link.level = level;
+        let awaited = EdgeOutput::Control(EdgeControl::AwaitReceipts(1));
+        link.receipt(PushId(1), Outcome::Delivered, TerminalNo(1));
+        link.flush(EdgeMs(0));
+        assert!(!drain(&mut link).contains(&awaited));
+        link.request(body).expect("room");
+        link.flush(EdgeMs(0));
+        assert_eq!(drain(&mut link).contains(&awaited), level == Level::V0_4);
+    }
 }
 
 #[test]
