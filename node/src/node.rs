@@ -56,15 +56,21 @@ use crate::{
 /// The time allowed to redirect the last terminals and to commit what they leave behind.
 const DRAIN_MAX: Duration = Duration::from_secs(10);
 
+/// The time allowed for blocking work of the control group, such as a compaction, to end after the node has stopped.
+const RAFT_STOP_MAX: Duration = Duration::from_secs(5);
+
 /// The network threads of a node with the control role: one can carry bulk data while the other sends heartbeats.
 const NETWORK_THREADS: usize = 2;
 
 /// Separate runtimes for latency-critical work. A burst of API calls, each with a signature check, must not delay
-/// heartbeats until a follower starts an election or an edge loses its lease. Raft and the edge's shards have further
+/// heartbeats until a follower starts an election or an edge loses its lease. The edge's shards have further
 /// threads. `docs/internals/decisions/0011-few-threads-to-wake.md` explains why there are no more.
 #[derive(Clone, Debug)]
 pub struct Threads {
-    /// QUIC, and with it Raft's messages and the links of edges.
+    /// One thread for Raft and its QUIC connections, which also reads the UDP socket. Without a control role it is the
+    /// network's.
+    raft: Handle,
+    /// The links of edges, and the handshakes of accepted QUIC connections.
     network: Handle,
     /// One thread for the leader and the edge's hub. Without a control role it is the network's.
     hub: Handle,
@@ -91,12 +97,20 @@ where
     };
     let main = start("carillon", None)?;
     let network = start("network", Some(if has_control { NETWORK_THREADS } else { 1 }))?;
+    let raft = has_control.then(|| start("raft", Some(1))).transpose()?;
     let hub = has_control.then(|| start("hub", Some(1))).transpose()?;
     let relay = has_control.then(|| start("relay", Some(1))).transpose()?;
     let or_network = |own: &Option<runtime::Runtime>| own.as_ref().unwrap_or(&network).handle().clone();
-    let threads =
-        Threads { network: network.handle().clone(), hub: or_network(&hub), relay: or_network(&relay) };
+    let threads = Threads {
+        raft: or_network(&raft),
+        network: network.handle().clone(),
+        hub: or_network(&hub),
+        relay: or_network(&relay),
+    };
     let ended = main.block_on(node(threads));
+    if let Some(raft) = raft {
+        raft.shutdown_timeout(RAFT_STOP_MAX);
+    }
     // Each waits for its threads.
     drop((hub, relay, network, main));
     ended
@@ -189,7 +203,7 @@ impl Base {
         let alpns: &[Alpn] = if roles.control { &[Alpn::Raft, Alpn::Link] } else { &[] };
         let endpoint = {
             let _network = threads.network.enter();
-            Endpoint::bind(config.link.address, certificates, alpns)?
+            Endpoint::bind_for_raft(config.link.address, certificates, alpns, threads.raft.clone())?
         };
         if mode == Mode::Cluster {
             tls.push(Arc::new(certificates::of_links(&config, &endpoint, certificates)?));
@@ -267,7 +281,7 @@ impl Node {
         // Report readiness only now, because clients look for the token of `carillon dev` as soon as it is ready.
         self.base.health.met(Condition::Serving);
         tracing::info!(node = self.base.config.node_id().0, "started");
-        let Threads { network, hub, relay } = self.base.threads.clone();
+        let Threads { network, hub, relay, .. } = self.base.threads.clone();
         self.base.background.extend(supervisor::started(self.base.health.clone(), vec![network, hub, relay]));
         let failed = async {
             match &self.control {

@@ -4,6 +4,7 @@ use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use cluster_proto::{NodeId, Partition, link::NodeAddresses};
 use tables::TablesOptions;
+use tokio::runtime::Handle;
 
 use crate::{ClusterSettings, MachineClock, SystemClock};
 
@@ -52,6 +53,9 @@ pub struct Options {
     pub level_delay: Duration,
     /// The clocks of this machine.
     pub clock: Arc<dyn MachineClock>,
+    /// The runtime for Raft, which it shares with its transport. It must be multi-threaded, and should have one worker. With
+    /// `None`, the member starts its own.
+    pub runtime: Option<Handle>,
 }
 
 impl Options {
@@ -85,6 +89,7 @@ impl Options {
             accepts_joins: false,
             level_delay: Self::LEVEL_DELAY,
             clock: Arc::new(SystemClock),
+            runtime: None,
         }
     }
 }

@@ -21,6 +21,7 @@
 mod alpn;
 pub mod certs;
 mod crypto;
+mod drivers;
 mod error;
 pub mod frames;
 mod host;

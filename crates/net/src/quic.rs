@@ -31,6 +31,7 @@ use tracing::{debug, warn};
 pub use crate::{alpn::Alpn, error::BindError};
 use crate::{
     certs::{Certificates, SERVER_NAME},
+    drivers::{self, Drivers},
     identity::{Identity, IdentityError, Peer},
     setup,
 };
@@ -81,7 +82,7 @@ pub struct Connection {
     pub quic: quinn::Connection,
 }
 
-/// The node's QUIC socket. Cheap to clone; sockets and connections live on the runtime it was bound in.
+/// The node's QUIC socket. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Endpoint(Arc<Inner>);
 
@@ -92,7 +93,10 @@ struct Inner {
     alpns: Vec<Alpn>,
     dialling: ArcSwap<Dialling>,
     accepted: Mutex<mpsc::Receiver<Connection>>,
+    /// Drives the links, and the handshakes of accepted connections.
     runtime: Handle,
+    /// Reads the socket, and drives Raft's connections.
+    raft: Handle,
     strangers: Arc<Strangers>,
 }
 
@@ -197,24 +201,33 @@ impl Endpoint {
     /// runtime, which then drives the socket and every connection, dialled ones too, wherever
     /// [`Endpoint::connect`] is called.
     pub fn bind(address: SocketAddr, certificates: &Certificates, alpns: &[Alpn]) -> Result<Self, BindError> {
+        Self::bind_for_raft(address, certificates, alpns, Handle::current())
+    }
+
+    /// Like [`Self::bind`], but `raft` reads the socket and drives the connections of [`Alpn::Raft`]. An accepted
+    /// connection moves there only once its peer is known to be a control node.
+    pub fn bind_for_raft(
+        address: SocketAddr,
+        certificates: &Certificates,
+        alpns: &[Alpn],
+        raft: Handle,
+    ) -> Result<Self, BindError> {
         if certificates.identity().is_none() {
             return Err(BindError::NotANode);
         }
         let roots = Arc::new(setup::roots(certificates)?);
         let server = setup::server_config(certificates, &roots, alpns)?;
         let socket = setup::udp_socket(address).map_err(|source| BindError::Socket { address, source })?;
-        let quic = quinn::Endpoint::new(
-            setup::endpoint_config(certificates),
-            server,
-            socket,
-            Arc::new(quinn::TokioRuntime),
-        )
-        .map_err(|source| BindError::Socket { address, source })?;
+        let quic = {
+            let _raft = raft.enter();
+            quinn::Endpoint::new(setup::endpoint_config(certificates), server, socket, Arc::new(Drivers))
+                .map_err(|source| BindError::Socket { address, source })?
+        };
         let (sender, accepted) = mpsc::channel(ACCEPTED_MAX);
         let strangers = Arc::<Strangers>::default();
         tokio::spawn(health::task(
             "link_listener",
-            accept_loop(quic.clone(), sender, Arc::clone(&strangers)),
+            accept_loop(quic.clone(), sender, Arc::clone(&strangers), raft.clone()),
         ));
         Ok(Self(Arc::new(Inner {
             quic,
@@ -222,6 +235,7 @@ impl Endpoint {
             dialling: ArcSwap::from_pointee(Dialling::new(certificates, &roots)?),
             accepted: Mutex::new(accepted),
             runtime: Handle::current(),
+            raft,
             strangers,
         })))
     }
@@ -251,9 +265,12 @@ impl Endpoint {
         self.0.quic.local_addr()
     }
 
-    /// The runtime that drives it.
-    pub fn runtime(&self) -> &Handle {
-        &self.0.runtime
+    /// The runtime that drives the connections of `alpn`.
+    pub fn runtime(&self, alpn: Alpn) -> &Handle {
+        match alpn {
+            Alpn::Raft => &self.0.raft,
+            Alpn::Link => &self.0.runtime,
+        }
     }
 
     /// Dials the control node at `address` (`host:port`). Each address of a name is tried in turn.
@@ -280,7 +297,7 @@ impl Endpoint {
             }
         };
         let connecting = {
-            let _runtime = self.0.runtime.enter();
+            let _runtime = self.runtime(alpn).enter();
             // Health: the caller gets the outcome.
             self.0.quic.connect_with(config, address, SERVER_NAME).map_err(|e| e.to_string())?
         };
@@ -452,6 +469,7 @@ async fn accept_loop(
     endpoint: quinn::Endpoint,
     accepted: mpsc::Sender<Connection>,
     strangers: Arc<Strangers>,
+    raft: Handle,
 ) {
     let permits = Arc::new(Semaphore::new(HANDSHAKES_MAX));
     while let Some(incoming) = endpoint.accept().await {
@@ -470,7 +488,7 @@ async fn accept_loop(
             continue;
         }
         // Health: serves one inbound connection.
-        tokio::spawn(handshake(incoming, permit, accepted.clone(), Arc::clone(&strangers)));
+        tokio::spawn(handshake(incoming, permit, accepted.clone(), Arc::clone(&strangers), raft.clone()));
     }
 }
 
@@ -479,9 +497,11 @@ async fn handshake(
     permit: OwnedSemaphorePermit,
     accepted: mpsc::Sender<Connection>,
     strangers: Arc<Strangers>,
+    raft: Handle,
 ) {
     let remote = incoming.remote_address();
-    let quic = match timeout(HANDSHAKE_TIMEOUT, incoming).await {
+    let (connecting, move_to) = drivers::movable(|| incoming.into_future());
+    let quic = match timeout(HANDSHAKE_TIMEOUT, connecting).await {
         Ok(Ok(quic)) => quic,
         Ok(Err(reason)) => {
             // Not inside the line below, which is not looked at unless somebody reads it.
@@ -491,8 +511,14 @@ async fn handshake(
         Err(_) => return debug!(%remote, "QUIC handshake timed out"),
     };
     match admitted(&quic) {
-        // The error is the connection itself: nobody accepts any more.
-        Ok((alpn, level, peer)) => drop(accepted.send(Connection { alpn, level, peer, quic }).await),
+        Ok((alpn, level, peer)) => {
+            if alpn == Alpn::Raft {
+                // This fails only if the connection has ended.
+                drop(move_to.send(raft));
+            }
+            // The error is the connection itself: nobody accepts any more.
+            drop(accepted.send(Connection { alpn, level, peer, quic }).await);
+        }
         Err(reason) => {
             warn!(%remote, %reason, "refused a QUIC connection");
             quic.close(close::REFUSED, reason.to_string().as_bytes());

@@ -69,6 +69,39 @@ async fn both_ends_learn_who_the_other_is() {
     assert_eq!((dialled.level, accepted.level), (Level::NEWEST, Level::NEWEST));
 }
 
+#[test]
+fn raft_connections_work_while_the_runtime_of_the_links_stands_still() {
+    // Each of these runs its tasks only inside `block_on`.
+    let [links, raft] = [(); 2]
+        .map(|()| tokio::runtime::Builder::new_current_thread().enable_all().build().expect("runtime"));
+    let authority = Authority::new();
+    let [server, client] = [1, 2].map(|node| {
+        let (_links, certificates) = (links.enter(), authority.certificates(node, Roles::CONTROL));
+        let any = (Ipv4Addr::LOCALHOST, 0).into();
+        Endpoint::bind_for_raft(any, &certificates, &[Alpn::Raft], raft.handle().clone()).expect("bind")
+    });
+    let (done, is_done) = tokio::sync::oneshot::channel::<()>();
+    let (dialled, accepted) = std::thread::scope(|scope| {
+        scope.spawn(|| raft.block_on(is_done));
+        let _done = done;
+        links.block_on(async {
+            let dialled = client.connect(&address(&server), Alpn::Raft).await.expect("connect");
+            let accepted = server.accept().await.expect("accept");
+            // Lets the accepted connection move.
+            tokio::task::yield_now().await;
+            (dialled, accepted)
+        })
+    });
+    let received = raft.block_on(async {
+        let mut stream = dialled.quic.open_uni().await.expect("a stream");
+        stream.write_all(b"vote").await.expect("written");
+        stream.finish().expect("finished");
+        let read = async { accepted.quic.accept_uni().await.expect("a stream").read_to_end(16).await };
+        tokio::time::timeout(Duration::from_secs(60), read).await
+    });
+    assert_eq!(received.expect("in time").expect("read"), b"vote");
+}
+
 #[tokio::test]
 async fn a_server_of_another_cluster_is_not_believed() {
     let (ours, theirs) = (Authority::new(), Authority::new());

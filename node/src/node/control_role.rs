@@ -10,7 +10,7 @@ use net::{Endpoint, quic::Alpn, tokens::Keyring};
 use outbound::wakes::WakePeers;
 use raft_store::{Agreement, ControlGroup, Options};
 use telemetry::{Condition, Health, watch_cluster};
-use tokio::{runtime::Handle, sync::watch, task::JoinHandle};
+use tokio::{sync::watch, task::JoinHandle};
 
 use super::{Base, cluster_settings, drained, full_disk, membership, millis};
 use crate::config::Config;
@@ -27,7 +27,7 @@ impl Control {
     /// `keyring` is kept up to date with the tables.
     pub(super) async fn start(base: &mut Base, keyring: Keyring) -> anyhow::Result<Self> {
         let Base { config, threads, health, metrics, endpoint, background, .. } = base;
-        let options = group_options(config);
+        let options = Options { runtime: Some(threads.raft.clone()), ..group_options(config) };
         let transport = Arc::new(QuicTransport::new(endpoint.clone(), options.partition));
         let partition = options.partition;
         let (group, effects) = ControlGroup::start(options, transport.clone()).await?;
@@ -36,7 +36,7 @@ impl Control {
         let checked = tokio::select! {
             biased;
             checked = group.check_first_start(&prober) => checked,
-            never = accept_only_raft(endpoint, &raft, threads.network.clone()) => match never {},
+            never = accept_only_raft(endpoint, &raft) => match never {},
         };
         if let Err(error) = checked {
             group.shutdown().await;
@@ -135,12 +135,12 @@ async fn fence_when_superseded(transport: Arc<QuicTransport>, group: ControlGrou
 
 /// Accepts only Raft connections, so that a restored node can hear the old cluster's leader before it serves anyone.
 /// Edges are refused, and reconnect later.
-async fn accept_only_raft(endpoint: &Endpoint, raft: &RaftServer, runtime: Handle) -> Infallible {
+async fn accept_only_raft(endpoint: &Endpoint, raft: &RaftServer) -> Infallible {
     while let Some(connection) = endpoint.accept().await {
         if connection.alpn == Alpn::Raft {
             let raft = raft.clone();
             // Health: serves one inbound connection.
-            runtime.spawn(async move { raft.serve(connection).await });
+            endpoint.runtime(Alpn::Raft).spawn(async move { raft.serve(connection).await });
         }
     }
     pending().await
@@ -152,7 +152,7 @@ async fn accept_connections(endpoint: Endpoint, raft: RaftServer, handle: Contro
         let raft = raft.clone();
         let handle = handle.clone();
         // Health: serves one inbound connection.
-        tokio::spawn(async move {
+        endpoint.runtime(connection.alpn).spawn(async move {
             match connection.alpn {
                 Alpn::Raft => raft.serve(connection).await,
                 Alpn::Link => control::serve_link(handle, connection).await,

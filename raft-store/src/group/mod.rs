@@ -1,8 +1,8 @@
 //! [`ControlGroup`]: the interface through which the rest of the node proposes commands, reads, watches leadership and
 //! changes the membership.
 //!
-//! openraft runs on its own runtime, so that load elsewhere cannot delay a heartbeat. RocksDB is written on dedicated
-//! threads outside that runtime (`log-writer` and `apply`).
+//! openraft shares its runtime at most with its transport, so that load elsewhere cannot delay a heartbeat. RocksDB is
+//! written on dedicated threads outside that runtime (`log-writer` and `apply`).
 
 mod calls;
 mod disks;

@@ -2,11 +2,12 @@
 
 use std::{thread::JoinHandle, time::Duration};
 
+use parking_lot::Mutex;
 use tables::{Effect, Tables};
 use tokio::{
-    runtime::{self, Runtime},
+    runtime::{self, Handle, Runtime},
     sync::mpsc,
-    time::timeout,
+    task::JoinSet,
 };
 
 use crate::{
@@ -62,9 +63,60 @@ impl Storage {
     }
 }
 
+/// The member's tasks, on a runtime that may outlive it.
+pub(super) struct Tasks {
+    pub(super) handle: Handle,
+    spawned: Mutex<JoinSet<()>>,
+    /// `None` with [`Options::runtime`].
+    own: Option<Runtime>,
+}
+
+impl Tasks {
+    fn new(shared: Option<Handle>) -> std::io::Result<Self> {
+        let (handle, own) = match shared {
+            Some(handle) => (handle, None),
+            None => build_runtime().map(|own| (own.handle().clone(), Some(own)))?,
+        };
+        Ok(Self { handle, spawned: Mutex::default(), own })
+    }
+
+    /// Runs a [`health::task`] until the member stops.
+    pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        // Health: reported as `Kind::Task`.
+        self.spawned.lock().spawn_on(task, &self.handle);
+    }
+
+    /// Stops Raft, and then drops the tasks with their handles to the log.
+    fn stop(self, raft: Option<Raft>) {
+        let Self { handle, spawned, own } = self;
+        if let Some(raft) = raft
+            && !finishes(&handle, async move { drop(raft.shutdown().await) })
+        {
+            tracing::warn!("Raft did not stop within the shutdown timeout");
+        }
+        let mut spawned = spawned.into_inner();
+        finishes(&handle, async move { spawned.shutdown().await });
+        if let Some(own) = own {
+            own.shutdown_timeout(SHUTDOWN_STEP_MAX);
+        }
+    }
+}
+
+/// Runs a step of the shutdown, and returns `false` if it takes too long. Uses no timer of the runtime, which may have
+/// stopped already.
+fn finishes(runtime: &Handle, step: impl Future<Output = ()> + Send + 'static) -> bool {
+    let (running, ended) = std::sync::mpsc::channel::<()>();
+    // Health: the caller gets the outcome.
+    runtime.spawn(async move {
+        step.await;
+        drop(running);
+    });
+    ended.recv_timeout(SHUTDOWN_STEP_MAX) != Err(std::sync::mpsc::RecvTimeoutError::Timeout)
+}
+
 /// Everything that must be stopped. [`Running::stop`] defines the order.
 pub(super) struct Running {
-    pub(super) runtime: Runtime,
+    pub(super) runtime: Tasks,
     /// `None` until Raft has started.
     pub(super) raft: Option<Raft>,
     pub(super) storage: Storage,
@@ -76,22 +128,16 @@ impl Running {
         options: Options,
         effects: mpsc::Sender<Effect>,
     ) -> Result<(Self, Tables), OpenError> {
+        let shared = options.runtime.clone();
         let opened = tokio::task::spawn_blocking(move || Storage::open(&options, effects)).await;
         let (storage, tables) = opened.map_err(|e| OpenError::Raft(e.to_string()))??;
-        let runtime = build_runtime().map_err(|e| OpenError::Raft(e.to_string()))?;
+        let runtime = Tasks::new(shared).map_err(|e| OpenError::Raft(e.to_string()))?;
         Ok((Self { runtime, raft: None, storage }, tables))
     }
 
-    /// Stops Raft, then its runtime, then the storage. Blocks until the writer threads have ended.
+    /// Stops Raft, then the tasks, then the storage. Blocks until the writer threads have ended.
     fn stop(self) {
-        if let Some(raft) = self.raft {
-            let stopped = self.runtime.block_on(async { timeout(SHUTDOWN_STEP_MAX, raft.shutdown()).await });
-            if stopped.is_err() {
-                tracing::warn!("Raft did not stop within the shutdown timeout");
-            }
-        }
-        // This drops every task, and with the tasks their handles to the log.
-        self.runtime.shutdown_timeout(SHUTDOWN_STEP_MAX);
+        self.runtime.stop(self.raft);
         self.storage.close();
     }
 

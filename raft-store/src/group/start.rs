@@ -6,7 +6,7 @@ use cluster_proto::NodeId;
 use openraft::{Config, SnapshotPolicy};
 use parking_lot::Mutex;
 use tables::Tables;
-use tokio::{runtime::Runtime, sync::watch};
+use tokio::{runtime::Handle, sync::watch};
 
 use super::{
     Inner,
@@ -50,7 +50,7 @@ impl Inner {
         let leader_contact = LeaderContact::new();
         let config = config(options, differs_since.is_none() && trust.is_complete())?;
         let network = Network::new(options.node, transport.clone(), storage.log.clone());
-        let raft = start_raft(runtime, options.node, config, storage, network.clone()).await?;
+        let raft = start_raft(&runtime.handle, options.node, config, storage, network.clone()).await?;
         let clock = Clock::new(options.node, options.clock.clone(), tables.applied().at_ms);
         let trust_and_time = (trust.clone(), clock.clone(), leader_contact.clone());
         let replicas = Replicas::new(options, raft.clone(), tables.clone(), trust_and_time, differs_since);
@@ -229,7 +229,7 @@ impl Inner {
 }
 
 async fn start_raft(
-    runtime: &Runtime,
+    runtime: &Handle,
     node: NodeId,
     config: Config,
     storage: &Storage,

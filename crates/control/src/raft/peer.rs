@@ -110,7 +110,7 @@ impl Peer {
     pub(super) fn new(caller: Caller, target: NodeId, address: String) -> Self {
         let (demand, demanded) = mpsc::channel(1);
         let (publish, state) = watch::channel(State::Idle);
-        let runtime = caller.endpoint.runtime().clone();
+        let runtime = caller.endpoint.runtime(Alpn::Raft).clone();
         // Health: reported as `Kind::Peer`.
         runtime.spawn(keep(caller, target, address.clone(), demanded, publish));
         Self { target, address, demand, state }
