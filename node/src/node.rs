@@ -59,8 +59,9 @@ const DRAIN_MAX: Duration = Duration::from_secs(10);
 /// The time allowed for blocking work of the control group, such as a compaction, to end after the node has stopped.
 const RAFT_STOP_MAX: Duration = Duration::from_secs(5);
 
-/// The network threads of a node with the control role: one can carry bulk data while the other sends heartbeats.
-const NETWORK_THREADS: usize = 2;
+/// From this many cores, a node with the control role has a second network thread. With fewer, that thread adds no
+/// capacity, and the first would still wake it for most datagrams.
+const SECOND_NETWORK_THREAD_FROM: usize = 4;
 
 /// Separate runtimes for latency-critical work. A burst of API calls, each with a signature check, must not delay
 /// heartbeats until a follower starts an election or an edge loses its lease. The edge's shards have further
@@ -96,7 +97,9 @@ where
         threads.enable_all().thread_name(name).build().context("cannot start threads")
     };
     let main = start("carillon", None)?;
-    let network = start("network", Some(if has_control { NETWORK_THREADS } else { 1 }))?;
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    let has_second = has_control && cores >= SECOND_NETWORK_THREAD_FROM;
+    let network = start("network", Some(if has_second { 2 } else { 1 }))?;
     let raft = has_control.then(|| start("raft", Some(1))).transpose()?;
     let hub = has_control.then(|| start("hub", Some(1))).transpose()?;
     let relay = has_control.then(|| start("relay", Some(1))).transpose()?;
