@@ -9,7 +9,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 . scripts/env.sh
 
-release=1e2e079 # the aims in load-test/src/bench/rows.rs are multiples of this one
+release=231269f # 0.3.0; the aims in load-test/src/bench/rows.rs are multiples of this one
 kept=$PWD/target/released
 PATH=$PATH:/usr/sbin:${CARILLON_CACHE:-$HOME/.cache/carillon}/peers/bin
 

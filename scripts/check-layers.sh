@@ -65,9 +65,10 @@ ours chaos-sys
 ours harness     cluster-grpc cluster-proto chaos-sys
 ours recorded    cluster-proto
 ours wake-mocks
-ours chaos-tests cluster-grpc cluster-proto harness wake-mocks
+ours standard-push cluster-grpc
+ours chaos-tests cluster-grpc cluster-proto harness standard-push wake-mocks
 ours simulation  tables chaos-tests harness control edge wake net raft-store fabric-core cluster-proto
-ours load-test   net fabric-core cluster-grpc cluster-proto carillon-text
+ours load-test   net fabric-core cluster-grpc cluster-proto carillon-text standard-push
 ours fuzz-parsers carillon edge cluster-grpc api import login net raft-store fabric-core cluster-proto carillon-text
 free fabric-core tokio quinn tonic rustls socket2 rand openraft rocksdb
 free tables      openraft quinn tonic

@@ -11,7 +11,7 @@ use crate::{bench::BenchArgs, fleet::FleetArgs, relay::RelayArgs, report::Report
 Examples:
   carillon-load fanout --subscribers 1000 --server-pid $(pidof mosquitto)
   carillon-load p2p --pairs 500 --rate 1000 --qos 1 --target 10.0.0.4:1883 --json > p2p.json
-  carillon-load push --clients 1000 --to each --cluster .cluster
+  carillon-load push --standard --clients 1000 --cluster .cluster
 
 `carillon-load SCENARIO --help` lists the options of a scenario.")]
 pub(crate) struct Cli {

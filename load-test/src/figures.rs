@@ -28,6 +28,8 @@ pub(crate) const OUT_OF_ORDER: &str = "out of order";
 /// A second.
 pub(crate) const PUSHES: &str = "accepted pushes";
 pub(crate) const CPU_PER_PUSHES: &str = "CPU-seconds per million pushes";
+pub(crate) const LEADER_CPU_PER_PUSHES: &str = "leader's CPU-seconds per million pushes";
+pub(crate) const IDLE_CPU: &str = "CPU-seconds per idle minute";
 /// Seconds, from the death of a node.
 pub(crate) const UNTIL_NEXT_PUSH: &str = "time until the next push was accepted";
 

@@ -1,5 +1,7 @@
 //! The header of each test message, from which a receiver learns its sender, its sequence number and when it was due.
 
+use standard_push::{Stamp, text};
+
 /// Bytes that every payload begins with.
 pub(crate) const HEADER_LEN: usize = 24;
 
@@ -26,8 +28,19 @@ impl Header {
         payload[16..24].copy_from_slice(&self.due_ns.to_be_bytes());
     }
 
-    /// Of a message that this harness sent.
+    /// Writes the header, and fills the rest of `payload` with text that differs from message to message.
+    pub(crate) fn write_with_text(self, payload: &mut [u8]) {
+        self.write(payload);
+        let seed = self.number.wrapping_mul(1_000_003).wrapping_add(self.stream.into());
+        text::fill(&mut payload[HEADER_LEN..], seed);
+    }
+
+    /// Of a message that this harness sent. The stream of a standard push is its user.
     pub(crate) fn read(payload: &[u8]) -> Option<Self> {
+        if payload.starts_with(b"{") {
+            let Stamp { user, number, due_ns } = Stamp::read(payload)?;
+            return Some(Self { stream: user, number, due_ns });
+        }
         let (header, _) = payload.split_first_chunk::<HEADER_LEN>()?;
         let (magic, rest) = header.split_first_chunk::<4>()?;
         let (stream, rest) = rest.split_first_chunk::<4>()?;

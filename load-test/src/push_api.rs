@@ -13,9 +13,10 @@ use std::{
 use anyhow::{Context as _, Result, bail, ensure};
 use cluster_grpc::admin::{
     Audience, ClusterStatusRequest, CreateAppRequest, Credential, DeleteTerminalsRequest, DrainRequest,
-    Drains, GetDrainsRequest, IssueCredentialsRequest, NewTerminal, NodeRequest, PushBatchRequest,
-    PushRequest, PushResponse, PushResult, ReceiptsRequest, ReceiptsResponse, RegisterRequest, StatusRequest,
-    StatusResponse, apps_client::AppsClient, cluster_client::ClusterClient, pushes_client::PushesClient,
+    Drains, GetDrainsRequest, IssueCredentialsRequest, NewTerminal, NodeRequest, OptOutRequest,
+    PushBatchRequest, PushRequest, PushResponse, PushResult, ReceiptsRequest, ReceiptsResponse,
+    RegisterRequest, StatusRequest, StatusResponse, apps_client::AppsClient,
+    audiences_client::AudiencesClient, cluster_client::ClusterClient, pushes_client::PushesClient,
     terminals_client::TerminalsClient,
 };
 use tokio::{
@@ -52,6 +53,13 @@ pub(crate) struct Access {
     pub(crate) addresses: Vec<String>,
     pub(crate) token: Option<String>,
     pub(crate) ca: Option<PathBuf>,
+}
+
+impl Access {
+    /// Returns `HOST:PORT` of an address that may be a URL.
+    pub(crate) fn bare(address: &str) -> &str {
+        address.trim_start_matches("http://").trim_start_matches("https://").trim_end_matches('/')
+    }
 }
 
 /// Clones share their connections.
@@ -188,6 +196,13 @@ impl Api {
         }
     }
 
+    pub(crate) async fn opt_out(&self, request: OptOutRequest) -> Result<()> {
+        let added = self.call("add opt-outs", request, async |channel, request| {
+            AudiencesClient::new(channel).opt_out(request).await
+        });
+        added.await.map(drop)
+    }
+
     /// A call that times out is repeated, and continues where it was interrupted.
     pub(crate) async fn delete_terminals(&self, app: &str, audience: Audience) -> Result<()> {
         let request =
@@ -286,8 +301,8 @@ impl Api {
         Ok(())
     }
 
-    /// Its id, and the address of its API.
-    async fn find_leader(&self) -> Result<(u64, String)> {
+    /// Returns the leader's id, and the address of its API.
+    pub(crate) async fn find_leader(&self) -> Result<(u64, String)> {
         let began = Instant::now();
         while began.elapsed() < self.patience {
             let status = self.call("find the leader", ClusterStatusRequest {}, async |channel, request| {
@@ -315,7 +330,7 @@ impl Api {
 
 impl Node {
     fn new(address: &str, tls: Option<&ClientTlsConfig>) -> Result<Self> {
-        let bare = address.trim_start_matches("http://").trim_start_matches("https://").trim_end_matches('/');
+        let bare = Access::bare(address);
         let scheme = if tls.is_some() { "https" } else { "http" };
         let endpoint = Endpoint::from_shared(format!("{scheme}://{bare}"))
             .with_context(|| format!("{address:?} is not a valid API address; expected HOST:PORT"))?;

@@ -122,6 +122,8 @@ pub(crate) enum Hears {
     Nothing,
     /// The stream of its own number.
     Own,
+    /// The stream of its user, as a device of the standard push; none if it has opted out.
+    User,
     /// All streams, every message.
     All,
     /// All streams, but of each message only one of the group's clients in this worker: a shared subscription.
@@ -174,6 +176,8 @@ pub(crate) struct Connect {
     pub(crate) clean: bool,
     /// Subscribes those that did not resume a session.
     pub(crate) subscribe: bool,
+    /// Sends the CONNECT of the device library, which needs MQTT 5.
+    pub(crate) as_library: bool,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -36,12 +36,17 @@ pub(super) struct Work {
 }
 
 const WORKS: [Work; 4] = [
-    Work { about: "accepted pushes", row: "push", rate: PUSHES, cost: (CPU_PER_PUSHES, 1e6) },
     Work {
-        about: "pushes to one terminal, with their receipts",
+        about: "standard pushes in batches, with their receipts",
         row: "push-online",
-        rate: DELIVERIES,
-        cost: (CPU_PER_DELIVERIES, 1e6),
+        rate: PUSHES,
+        cost: (CPU_PER_PUSHES, 1e6),
+    },
+    Work {
+        about: "standard pushes in single calls to followers, with their receipts",
+        row: "push-followers",
+        rate: PUSHES,
+        cost: (CPU_PER_PUSHES, 1e6),
     },
     Work {
         about: "receipts of pushes to all",
@@ -134,7 +139,7 @@ mod tests {
 
     /// A push costs three nodes 100 µs, of which the leader has half.
     fn pushes(threads: &[(&str, &[f64])]) -> RowResults {
-        let mut found = found("push", &[(Subject::Carillon, &[16e3]), (Subject::OnCores(2), &[9e3])]);
+        let mut found = found("push-online", &[(Subject::Carillon, &[16e3]), (Subject::OnCores(2), &[9e3])]);
         let outcome = &mut found.outcomes.get_mut(&Subject::Carillon).expect("a subject")[0];
         outcome.figures.push(Figure { name: CPU_PER_PUSHES.into(), value: 100.0, unit: "s".into() });
         let threads = threads.iter().map(|(name, cpu_s)| ((*name).to_owned(), cpu_s.to_vec())).collect();
@@ -158,7 +163,7 @@ mod tests {
         let text = tables(&[pushes(&THREADS)], 4);
         let wanted = "| estimated | 40 k (cores) | 80 k (cores) | 100 k (apply) | 100 k (apply) |";
         assert!(text.contains(wanted), "{text}");
-        assert!(text.contains("| accepted pushes | 50 | 10 | 5 | 5 | 0 | 15 |"), "{text}");
+        assert!(text.contains("with their receipts | 50 | 10 | 5 | 5 | 0 | 15 |"), "{text}");
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! The programs to measure, if they are installed and selected: Carillon, its released version, other brokers and the
 //! relay.
 //!
-//! `scripts/bench.sh` finds them. The released version is commit 1e2e079; `CARILLON_RELEASED` may name a directory with a
+//! `scripts/bench.sh` finds them. The released version is 0.3.0, commit 231269f; `CARILLON_RELEASED` may name a directory with a
 //! build of it.
 
 use std::{

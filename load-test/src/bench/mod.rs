@@ -30,7 +30,7 @@ use self::{
     contestants::{Absence, ContestantArgs, Lineup, Subject},
     document::Reader,
     row_results::RowResults,
-    rows::{ROWS, Row},
+    rows::{FORMER_NAMES, ROWS, Row},
     servers::CLUSTER_SCRIPT,
 };
 use crate::{args::positive, outcome::Outcome, report};
@@ -59,7 +59,7 @@ pub(crate) struct BenchArgs {
     /// Number of rounds for secondary rows, which have no aim and include the slow ones [default: as --rounds]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=100))]
     other_rounds: Option<u32>,
-    /// Seconds that each measurement sends for; batches of pushes take three times as long [default: 10]
+    /// Seconds that each measurement sends for; batches of pushes and idle nodes take three times as long [default: 10]
     #[arg(long, value_name = "S", value_parser = positive)]
     seconds: Option<f64>,
     /// Directory for the results, the report, and the data of running servers
@@ -137,12 +137,15 @@ pub(crate) fn run(args: &BenchArgs) -> Result<()> {
     Ok(())
 }
 
-fn chosen(only: &[String]) -> Result<Vec<&'static Row>> {
+fn chosen<'a>(only: &'a [String]) -> Result<Vec<&'static Row>> {
     let names: Vec<&str> = ROWS.iter().map(|row| row.name).collect();
-    if let Some(unknown) = only.iter().find(|name| !names.contains(&name.as_str())) {
+    let current =
+        |name: &'a String| FORMER_NAMES.iter().find(|(old, _)| old == name).map_or(name.as_str(), |it| it.1);
+    let only: Vec<&str> = only.iter().map(current).collect();
+    if let Some(unknown) = only.iter().find(|name| !names.contains(name)) {
         bail!("unknown row {unknown:?}; expected one of {}", names.join(", "));
     }
-    Ok(ROWS.iter().filter(|row| only.is_empty() || only.iter().any(|name| name == row.name)).collect())
+    Ok(ROWS.iter().filter(|row| only.is_empty() || only.contains(&row.name)).collect())
 }
 
 /// Servers inherit how many files they may open, and not all raise it themselves.
@@ -157,7 +160,7 @@ fn conditions(args: &BenchArgs, lineup: &Lineup, fsync: Duration) -> String {
     let seconds = args.seconds();
     let others = if others == rounds { String::new() } else { format!(" ({others} in secondary rows)") };
     format!(
-        "{}\nRounds: {rounds}{others}, of {seconds} s each (three times that for batches of pushes). An fsync of 4 KiB: {}. Compared with: {}.",
+        "{}\nRounds: {rounds}{others}, of {seconds} s each (three times that for batches of pushes and idle nodes). An fsync of 4 KiB: {}. Compared with: {}.",
         machine::conditions(),
         report::rounded(fsync.as_secs_f64() * 1e6, "µs"),
         lineup.versions()
@@ -205,4 +208,16 @@ fn line(row: &Row, outcome: &Outcome) -> String {
 
 fn say(text: impl Display) -> io::Result<()> {
     writeln!(io::stdout().lock(), "{text}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_name_of_a_removed_row_selects_its_replacement_once() {
+        let rows = chosen(&["push-keys", "push-random", "push"].map(str::to_owned)).expect("known names");
+        assert_eq!(rows.iter().map(|row| row.name).collect::<Vec<_>>(), ["push"]);
+        assert!(chosen(&["push-other".to_owned()]).is_err());
+    }
 }

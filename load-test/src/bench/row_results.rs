@@ -147,13 +147,13 @@ pub(super) mod tests {
             ];
             met("fanout", &rounds)
         };
-        assert_eq!(beside(0.9e6), [Some(true), Some(false)]);
-        assert_eq!(beside(1e6), [Some(false), Some(false)]);
+        assert_eq!(beside(0.9e6), [Some(true), None, Some(false)]);
+        assert_eq!(beside(1e6), [Some(false), None, Some(false)]);
     }
 
     #[test]
     fn an_aim_is_open_while_there_is_nothing_to_judge() {
-        assert_eq!(met("fanout", &[(Subject::Carillon, &[2e6])]), [None, None]);
+        assert_eq!(met("fanout", &[(Subject::Carillon, &[2e6])]), [None, None, None]);
         assert_eq!(
             met("p2p-qos1", &[(Subject::Carillon, &[2e6]), (Subject::Mosquitto, &[1.0])]),
             [None, Some(true)]
@@ -163,13 +163,13 @@ pub(super) mod tests {
     #[test]
     fn an_aim_is_the_same_multiple_of_the_released_carillon_on_a_slower_machine() {
         let beside = |own: f64| {
-            judged(&found("p2p-qos1-nodes", &[(Subject::Carillon, &[own]), (Subject::Released, &[600.0])]))
+            judged(&found("p2p-qos2", &[(Subject::Carillon, &[own]), (Subject::Released, &[600.0])]))
         };
         assert_eq!(
-            beside(1_990.0),
-            [Judged { aim: "3.3× released".into(), met: Some(true), without: Vec::new() }]
+            beside(910.0),
+            [Judged { aim: "1.5× released".into(), met: Some(true), without: Vec::new() }]
         );
-        assert_eq!(beside(1_970.0)[0].met, Some(false));
+        assert_eq!(beside(890.0)[0].met, Some(false));
     }
 
     #[test]
@@ -179,6 +179,6 @@ pub(super) mod tests {
         assert_eq!((beside(7_390.0), beside(7_410.0)), (vec![Some(true)], vec![Some(false)]));
         let peers: [(Subject, &[f64]); 3] =
             [(Subject::Carillon, &[130.0]), (Subject::Mosquitto, &[112.0]), (Subject::Rumqttd, &[190.0])];
-        assert_eq!(met("p2p-latency", &peers), [Some(false)]);
+        assert_eq!(met("p2p-latency", &peers), [None, Some(false)]);
     }
 }

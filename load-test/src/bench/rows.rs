@@ -4,8 +4,8 @@
 
 use super::contestants::Subject;
 use crate::figures::{
-    CPU_PER_CONNECTIONS, CPU_PER_PUSHES, DELIVERIES_PER_CPU_SECOND, PUSHES, RESIDENT_PER_CONNECTION,
-    UNTIL_NEXT_PUSH,
+    CPU_PER_CONNECTIONS, CPU_PER_PUSHES, DELIVERIES_PER_CPU_SECOND, IDLE_CPU, LEADER_CPU_PER_PUSHES, PUSHES,
+    RESIDENT_PER_CONNECTION, UNTIL_NEXT_PUSH,
 };
 
 /// Pushes for each fsync of the leader's log: `bench` adds it to what a push scenario finds.
@@ -27,7 +27,7 @@ pub(super) struct Row {
     pub(super) measures: &'static [Measure],
     /// Measurements in a round: more where one gives a single sample.
     pub(super) repeats: u32,
-    /// A factor for the duration, where the release needs longer to flush its tables for the first time.
+    /// A factor for the duration, for example where tables take longer to be flushed for the first time.
     pub(super) times_as_long: f64,
 }
 
@@ -97,6 +97,7 @@ const ROW: Row = Row {
 };
 const ALONE: Row = Row { peers: &[], ..ROW };
 const BATCHES: Row = Row { times_as_long: 3.0, ..ALONE };
+const NO_SLOWER: Aim = Aim::Released(1.0);
 const MORE: Measure = Measure { figure: "", better: Better::More, aims: &[] };
 const LESS: Measure = Measure { better: Better::Less, ..MORE };
 const PER_CPU_SECOND: Measure = Measure { figure: DELIVERIES_PER_CPU_SECOND, ..MORE };
@@ -106,13 +107,17 @@ const RESIDENT: Measure = Measure { figure: RESIDENT_PER_CONNECTION, ..LESS };
 const ACCEPTED: Measure = Measure { figure: PUSHES, ..MORE };
 const PER_PUSH: Measure = Measure { figure: CPU_PER_PUSHES, ..LESS };
 
+/// Names of removed rows that `--only` still accepts, and the rows that replace them.
+pub(super) const FORMER_NAMES: [(&str, &str); 2] = [("push-keys", "push"), ("push-random", "push")];
+
+/// A warm-up of 3 s outlasts the retention, so that purging runs throughout the measurement.
 pub(super) const ROWS: &[Row] = &[
     Row {
         name: "fanout",
         about: "fan-out 1 → 1000, QoS 0, at most 32 outstanding",
         scenario: "fanout --subscribers 1000",
         limit: Some("limit --subscribers 1000 --coalesce 8"),
-        measures: &[Measure { aims: &[Aim::BestPeer(2.2), Aim::Limit(0.77)], ..PER_CPU_SECOND }],
+        measures: &[Measure { aims: &[Aim::BestPeer(2.2), NO_SLOWER, Aim::Limit(0.77)], ..PER_CPU_SECOND }],
         ..ROW
     },
     Row {
@@ -127,7 +132,7 @@ pub(super) const ROWS: &[Row] = &[
         name: "fanout-qos1-one",
         about: "fan-out 1 → 1000, QoS 1, one node",
         scenario: "fanout --subscribers 1000 --qos 1",
-        measures: &[Measure { aims: &[Aim::BestPeer(1.3)], ..PER_CPU_SECOND }],
+        measures: &[Measure { aims: &[Aim::BestPeer(1.3), NO_SLOWER], ..PER_CPU_SECOND }],
         ..ROW
     },
     Row {
@@ -147,8 +152,8 @@ pub(super) const ROWS: &[Row] = &[
     Row {
         name: "p2p-qos1",
         about: "500 pairs, QoS 1, one node",
-        scenario: "p2p --pairs 500 --qos 1",
-        measures: &[Measure { aims: &[Aim::Released(3.3), Aim::BestPeer(1.0)], ..PER_CPU_SECOND }],
+        scenario: "p2p --pairs 500 --qos 1 --warm-up 3",
+        measures: &[Measure { aims: &[Aim::Released(1.25), Aim::BestPeer(1.0)], ..PER_CPU_SECOND }],
         ..ROW
     },
     Row {
@@ -157,7 +162,15 @@ pub(super) const ROWS: &[Row] = &[
         scenario: "p2p --pairs 500 --qos 1",
         carillon: Carillon::Nodes(3),
         peers: &[Subject::Nats],
-        measures: &[Measure { aims: &[Aim::Released(3.3)], ..PER_CPU_SECOND }],
+        measures: &[Measure { aims: &[NO_SLOWER], ..PER_CPU_SECOND }],
+        ..ROW
+    },
+    Row {
+        name: "p2p-qos2",
+        about: "500 pairs, persistent sessions, QoS 2, 16 outstanding, one node",
+        scenario: "p2p --pairs 500 --qos 2 --persistent --outstanding 16 --warm-up 3",
+        peers: &[Subject::Mosquitto, Subject::Flashmq],
+        measures: &[Measure { aims: &[Aim::Released(1.5)], ..PER_CPU_SECOND }],
         ..ROW
     },
     Row {
@@ -186,7 +199,7 @@ pub(super) const ROWS: &[Row] = &[
         about: "500 pairs, 1,000 messages/s, QoS 0",
         scenario: "p2p --pairs 500 --rate 1000",
         measures: &[
-            Measure { aims: &[Aim::BestPeer(1.0)], ..P50 },
+            Measure { aims: &[NO_SLOWER, Aim::BestPeer(1.0)], ..P50 },
             Measure { aims: &[Aim::BestPeer(1.0)], ..P99 },
         ],
         ..ROW
@@ -196,69 +209,72 @@ pub(super) const ROWS: &[Row] = &[
         about: "fan-out 1 → 1000, 5 messages/s, QoS 0",
         scenario: "fanout --subscribers 1000 --rate 5",
         measures: &[
-            Measure { aims: &[Aim::BestPeer(1.0)], ..P50 },
+            Measure { aims: &[NO_SLOWER, Aim::BestPeer(1.0)], ..P50 },
             Measure { aims: &[Aim::BestPeer(1.0)], ..P99 },
         ],
         ..ROW
     },
     Row {
         name: "push-latency",
-        about: "from call to terminal, 20 pushes/s, three nodes",
-        scenario: "push --clients 100 --to each --call unary --rate 20",
+        about: "from call to device, 20 standard pushes/s, three nodes",
+        scenario: "push --standard --clients 100 --in-flight 4 --rate 20",
         carillon: Carillon::Nodes(3),
         measures: &[
-            Measure { aims: &[Aim::Released(1.0)], ..P50 },
+            Measure { aims: &[NO_SLOWER], ..P50 },
             Measure { aims: &[Aim::Figure(4.0, "delivery p50")], ..P99 },
         ],
         ..ALONE
     },
     Row {
         name: "push",
-        about: "256 bytes to one offline terminal each, 100 per call, three nodes",
-        scenario: "push --clients 10000 --to offline --call batch --batch 100 --in-flight 16 --payload 256",
+        about: "standard pushes in batches of 1,000, delivered, three nodes",
+        scenario: "push --standard --clients 10000 --call batch --batch 1000 --in-flight 4 --warm-up 3",
         carillon: Carillon::Nodes(3),
-        measures: &[
-            ACCEPTED,
-            Measure { figure: PUSHES_PER_FSYNC, aims: &[Aim::Value(50.0)], ..MORE },
-            Measure { aims: &[Aim::Released(2.3)], ..PER_PUSH },
-        ],
-        ..BATCHES
-    },
-    Row {
-        name: "push-keys",
-        about: "as `push`, with idempotency keys",
-        scenario: "push --clients 10000 --to offline --call batch --batch 100 --in-flight 16 --payload 256 --keys",
-        carillon: Carillon::Nodes(3),
-        measures: &[ACCEPTED, PER_PUSH],
-        ..BATCHES
-    },
-    Row {
-        name: "push-random",
-        about: "as `push`, with random bytes instead of zeros",
-        scenario: "push --clients 10000 --random-payload \
-                   --to offline --call batch --batch 100 --in-flight 16 --payload 256",
-        carillon: Carillon::Nodes(3),
-        measures: &[ACCEPTED, PER_PUSH],
+        measures: &[ACCEPTED, Measure { aims: &[Aim::Released(2.0)], ..PER_PUSH }],
         ..BATCHES
     },
     Row {
         name: "push-unary",
-        about: "as `push`, one per call",
-        scenario: "push --clients 10000 --to offline --call unary --in-flight 64 --payload 256",
+        about: "as `push`, in single calls, 32 at a time",
+        scenario: "push --standard --clients 10000 --in-flight 32 --warm-up 3",
+        carillon: Carillon::Nodes(3),
+        measures: &[ACCEPTED, Measure { aims: &[Aim::Released(2.0)], ..PER_PUSH }],
+        ..ALONE
+    },
+    Row {
+        name: "push-followers",
+        about: "as `push-unary`, with calls and devices at the two followers",
+        scenario: "push --standard --clients 10000 --in-flight 32 --avoid-leader --warm-up 3",
+        carillon: Carillon::Nodes(3),
+        measures: &[ACCEPTED, Measure { figure: LEADER_CPU_PER_PUSHES, aims: &[Aim::Released(3.0)], ..LESS }],
+        ..ALONE
+    },
+    Row {
+        name: "push-light",
+        about: "200 standard pushes/s in single calls, delivered, three nodes",
+        scenario: "push --standard --clients 1000 --in-flight 32 --rate 200 --warm-up 3",
+        carillon: Carillon::Nodes(3),
+        measures: &[Measure { aims: &[Aim::Released(1.7)], ..PER_PUSH }],
+        ..ALONE
+    },
+    Row {
+        name: "push-offline",
+        about: "as `push`, to offline devices, expiring after 2 s",
+        scenario: "push --standard --clients 10000 --to offline --call batch --batch 1000 --in-flight 4 --warm-up 5",
         carillon: Carillon::Nodes(3),
         measures: &[
-            Measure { aims: &[Aim::Released(1.0)], ..ACCEPTED },
-            Measure { figure: PUSHES_PER_FSYNC, ..MORE },
+            ACCEPTED,
+            Measure { figure: PUSHES_PER_FSYNC, aims: &[Aim::Value(50.0)], ..MORE },
             PER_PUSH,
         ],
-        ..ALONE
+        ..BATCHES
     },
     Row {
         name: "failover",
         about: "SIGKILL of the leader, 100 pushes/s, three nodes and an edge",
         scenario: "kill-leader --clients 100 --seconds 3",
         carillon: Carillon::Edges(1),
-        measures: &[Measure { figure: UNTIL_NEXT_PUSH, aims: &[Aim::Released(1.0)], ..LESS }],
+        measures: &[Measure { figure: UNTIL_NEXT_PUSH, aims: &[NO_SLOWER], ..LESS }],
         repeats: 4,
         ..ALONE
     },
@@ -278,12 +294,22 @@ pub(super) const ROWS: &[Row] = &[
         measures: &[Measure { aims: &[Aim::Value(12.0)], ..RESIDENT }],
         ..ALONE
     },
+    Row {
+        name: "idle-nodes",
+        about: "three nodes without clients",
+        scenario: "idle --warm-up 3",
+        carillon: Carillon::Nodes(3),
+        measures: &[Measure { figure: IDLE_CPU, aims: &[Aim::Released(1.5)], ..LESS }],
+        // The kernel counts CPU time in hundredths of a second.
+        times_as_long: 3.0,
+        ..ALONE
+    },
     // At a rate below 20,000 a second, from which on Carillon refuses connections.
     Row {
         name: "churn",
         about: "CONNECT, CONNACK, DISCONNECT, anonymous",
         scenario: "churn --at-once 50 --connect-rate 10000",
-        measures: &[Measure { figure: CPU_PER_CONNECTIONS, aims: &[Aim::BestPeer(1.0)], ..LESS }],
+        measures: &[Measure { figure: CPU_PER_CONNECTIONS, aims: &[NO_SLOWER, Aim::BestPeer(1.0)], ..LESS }],
         ..ROW
     },
     Row {
@@ -305,10 +331,10 @@ pub(super) const ROWS: &[Row] = &[
     },
     Row {
         name: "push-online",
-        about: "as `push`, to terminals connected to an edge",
-        scenario: "push --clients 5000 --to each --call batch --batch 100 --in-flight 16 --payload 256",
+        about: "as `push`, to devices connected to an edge",
+        scenario: "push --standard --clients 10000 --call batch --batch 1000 --in-flight 4 --warm-up 3",
         carillon: Carillon::Edges(1),
-        measures: &[Measure { aims: &[Aim::Released(2.5)], ..PER_CPU_SECOND }],
+        measures: &[ACCEPTED, PER_PUSH],
         ..BATCHES
     },
     // What a delivery costs as there are more subscribers.
@@ -325,8 +351,8 @@ pub(super) const ROWS: &[Row] = &[
     Row {
         name: "push-100000",
         about: "as `push`, 100,000 registered",
-        scenario: "push --clients 10000 --registered 100000 \
-                   --to offline --call batch --batch 100 --in-flight 16 --payload 256",
+        scenario: "push --standard --clients 10000 --registered 100000 \
+                   --call batch --batch 1000 --in-flight 4 --warm-up 3",
         carillon: Carillon::Nodes(3),
         measures: &[ACCEPTED, PER_PUSH],
         ..BATCHES
@@ -334,8 +360,8 @@ pub(super) const ROWS: &[Row] = &[
     Row {
         name: "push-1000000",
         about: "as `push`, 1,000,000 registered",
-        scenario: "push --clients 10000 --registered 1000000 \
-                   --to offline --call batch --batch 100 --in-flight 16 --payload 256",
+        scenario: "push --standard --clients 10000 --registered 1000000 \
+                   --call batch --batch 1000 --in-flight 4 --warm-up 3",
         carillon: Carillon::Nodes(3),
         measures: &[ACCEPTED, PER_PUSH],
         ..BATCHES

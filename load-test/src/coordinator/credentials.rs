@@ -10,6 +10,7 @@ use std::{
 
 use anyhow::{Context as _, Result, ensure};
 use carillon_text::Lines;
+use standard_push::users;
 
 use crate::{
     clock::now_ns,
@@ -33,11 +34,10 @@ impl Credentials {
     }
 
     /// Registers `load-0`, `load-1` and so on, and keeps what they log in with in a file that only its owner can read.
-    /// The clients join the apps in turn; the first app is the default one.
-    pub(crate) async fn issue(api: &Api, clients: u32, apps: u32) -> Result<Self> {
-        let name = |app| if app == 0 { String::new() } else { format!("load-{app}") };
-        for app in 1..apps {
-            api.create_app(name(app)).await?;
+    /// The clients join the apps in turn; the empty name is the default app.
+    pub(crate) async fn issue(api: &Api, clients: u32, apps: &[String]) -> Result<Self> {
+        for app in apps.iter().filter(|app| !app.is_empty()) {
+            api.create_app(app.clone()).await?;
         }
         let path = env::temp_dir().join(format!("carillon-load-{:x}.credentials", now_ns()));
         let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path);
@@ -46,10 +46,11 @@ impl Credentials {
         for first in (0..clients).step_by(TERMINALS_PER_CALL) {
             let end = clients.min(first + TERMINALS_PER_CALL as u32);
             let mut issued = Vec::new();
-            for start in (first..end).take(apps as usize) {
-                let numbers = (start..end).step_by(apps as usize);
-                let ids = numbers.clone().map(|number| format!("load-{number}")).collect();
-                issued.extend(numbers.zip(api.issue_credentials(name(start % apps), ids).await?));
+            for start in (first..end).take(apps.len()) {
+                let numbers = (start..end).step_by(apps.len());
+                let ids = numbers.clone().map(users::id).collect();
+                let app = apps[start as usize % apps.len()].clone();
+                issued.extend(numbers.zip(api.issue_credentials(app, ids).await?));
             }
             issued.sort_by_key(|(number, _)| *number);
             for (_, one) in issued {

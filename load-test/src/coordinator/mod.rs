@@ -98,7 +98,7 @@ impl Run {
     pub(crate) fn usual(&self, group: GroupName) -> Connect {
         let per_second = self.load.connect_rate;
         let at_once = self.load.connecting.unwrap_or(CONNECTING);
-        Connect { group, per_second, at_once, clean: true, subscribe: true }
+        Connect { group, per_second, at_once, clean: true, subscribe: true, as_library: false }
     }
 
     /// Clients that connect from now on do so to these nodes.
@@ -228,6 +228,11 @@ impl Run {
             format!("connections were lost: {}; see the server's log", reasons(&tally))
         });
         Phase { tally, cost }
+    }
+
+    /// Returns the CPU time of one node in the part that was measured last.
+    pub(crate) fn cpu_s_of(&self, node: &Node) -> Option<f64> {
+        self.outcome.processes.iter().find(|process| process.pid == node.pid).map(|process| process.cpu_s)
     }
 
     /// Adds a warning to the result, once.

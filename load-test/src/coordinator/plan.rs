@@ -43,14 +43,14 @@ pub(crate) fn tag() -> String {
 impl Run {
     /// Finds the broker and starts the workers.
     pub(crate) async fn start(common: &Common, plan: Plan) -> Result<Self> {
-        Self::start_in_apps(common, plan, 1).await
+        Self::start_in_apps(common, plan, &[String::new()]).await
     }
 
-    /// Like [`Self::start`], with clients that are spread over several apps.
-    pub(crate) async fn start_in_apps(common: &Common, mut plan: Plan, apps: u32) -> Result<Self> {
+    /// Like [`Self::start`], with clients that are spread over these apps. The empty name is the default app.
+    pub(crate) async fn start_in_apps(common: &Common, mut plan: Plan, apps: &[String]) -> Result<Self> {
         let site = Site::find(common)?;
         anyhow::ensure!(
-            apps == 1 || (site.api.is_some() && common.broker.credentials.is_none()),
+            apps.len() == 1 || (site.api.is_some() && common.broker.credentials.is_none()),
             "--apps issues its own credentials: give --cluster or --api, and leave out --credentials"
         );
         let clients = number(&mut plan.groups);

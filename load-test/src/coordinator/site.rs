@@ -53,7 +53,7 @@ pub(crate) struct Node {
     mqtts: String,
     ws: String,
     wss: String,
-    api: String,
+    pub(crate) api: String,
     #[serde(default)]
     pub(crate) http: String,
     #[serde(default)]

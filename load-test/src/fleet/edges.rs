@@ -15,6 +15,7 @@ use cluster_proto::{
 };
 use fabric_core::link::{EdgeLink, EdgeLinkOptions};
 use net::{Certificates, Endpoint, Identity, Roles, certs};
+use standard_push::text;
 use tokio::{
     runtime::{Builder, Runtime},
     sync::mpsc,
@@ -190,7 +191,7 @@ fn transient(origin: NodeId, to: &Edge) -> Result<Transient> {
         kind: PushKind::Topic,
         topic: to.relay_topic.clone(),
         qos: Qos::AtMostOnce,
-        payload: vec![0; PAYLOAD_LEN].into(),
+        payload: text::bytes(PAYLOAD_LEN, 0).into(),
         properties: Default::default(),
         retain: false,
         tells_expiry: false,

@@ -7,6 +7,7 @@ use cluster_grpc::admin::{
     Audience, Everyone, NewTerminal, PushRequest, StatusResponse, Subscribers, Tag, audience::Of,
 };
 use cluster_proto::PushId;
+use standard_push::text;
 use tokio::time::{Instant, sleep};
 
 use super::{
@@ -134,7 +135,7 @@ impl Steps<'_> {
             app: self.app.to_owned(),
             audience: Some(Audience { of: Some(audience) }),
             topic: self.args.common_topic().unwrap_or("fleet").to_owned(),
-            payload: vec![0; PAYLOAD_LEN],
+            payload: text::bytes(PAYLOAD_LEN, self.pushes.into()),
             qos: 1,
             ttl_ms: TTL_MS,
             idempotency_key: self.pushes.to_string(),

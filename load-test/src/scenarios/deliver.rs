@@ -12,7 +12,7 @@ use crate::{
         CPU_PER_DELIVERIES, DELIVERIES, DELIVERIES_PER_CPU_SECOND, DUPLICATES, Findings, LOST, OUT_OF_ORDER,
     },
     outcome::Outcome,
-    step::{Filter, GroupName, Hears, Tally, Topic},
+    step::{Connect, Filter, GroupName, Hears, Tally, Topic},
 };
 
 const CLOSED_LOOP: &str = "publishers wait until the subscribers in their own process have received their messages. With --rate they do not \
@@ -40,6 +40,9 @@ pub(crate) struct P2pArgs {
     /// Number of Carillon apps to spread the pairs over; the further apps are created
     #[arg(long, value_name = "N", default_value = "1", value_parser = count)]
     apps: u32,
+    /// Give publishers and subscribers persistent sessions
+    #[arg(long)]
+    persistent: bool,
     #[command(flatten)]
     pub(super) common: Common,
 }
@@ -73,6 +76,7 @@ pub(crate) struct SharedsubArgs {
 pub(super) struct Shape {
     pub(super) scenario: &'static str,
     pub(super) apps: u32,
+    pub(super) is_persistent: bool,
     pub(super) publishers: u32,
     pub(super) subscribers: u32,
     pub(super) topic: String,
@@ -87,6 +91,7 @@ pub(super) async fn fanout(args: &FanoutArgs) -> Result<Outcome> {
     let shape = Shape {
         scenario: "fanout",
         apps: 1,
+        is_persistent: false,
         publishers: args.publishers,
         subscribers: args.subscribers,
         filter: topic.clone(),
@@ -103,6 +108,7 @@ pub(super) async fn p2p(args: &P2pArgs) -> Result<Outcome> {
     let shape = Shape {
         scenario: "p2p",
         apps: args.apps,
+        is_persistent: args.persistent,
         publishers: args.pairs,
         subscribers: args.pairs,
         filter: topic.clone(),
@@ -118,6 +124,7 @@ pub(super) async fn fanin(args: &FaninArgs) -> Result<Outcome> {
     let shape = Shape {
         scenario: "fanin",
         apps: 1,
+        is_persistent: false,
         publishers: args.publishers,
         subscribers: args.subscribers,
         topic: format!("load/{tag}/{{n}}"),
@@ -133,6 +140,7 @@ pub(super) async fn sharedsub(args: &SharedsubArgs) -> Result<Outcome> {
     let shape = Shape {
         scenario: "sharedsub",
         apps: 1,
+        is_persistent: false,
         publishers: args.publishers,
         subscribers: args.subscribers,
         topic: format!("load/{tag}/{{n}}"),
@@ -144,10 +152,20 @@ pub(super) async fn sharedsub(args: &SharedsubArgs) -> Result<Outcome> {
 }
 
 pub(super) async fn run(common: &Common, shape: &Shape) -> Result<Outcome> {
-    let mut run = Run::start_in_apps(common, plan(common, shape), shape.apps).await?;
-    run.connect(run.usual(GroupName::Subscribers)).await?;
-    run.connect(run.usual(GroupName::Publishers)).await?;
+    let name = |app| if app == 0 { String::new() } else { format!("load-{app}") };
+    let apps: Vec<String> = (0..shape.apps).map(name).collect();
+    let mut run = Run::start_in_apps(common, plan(common, shape), &apps).await?;
+    let groups = [GroupName::Subscribers, GroupName::Publishers];
+    for group in groups {
+        if shape.is_persistent {
+            run.forget(group).await?;
+        }
+        run.connect(Connect { clean: !shape.is_persistent, ..run.usual(group) }).await?;
+    }
     let phase = run.publish().await?;
+    for group in groups.into_iter().filter(|_| shape.is_persistent) {
+        run.forget(group).await?;
+    }
     let mut found = Findings::default();
     add_deliveries(&mut found, phase);
     Ok(run.finish(found).await)
@@ -161,6 +179,7 @@ fn plan(common: &Common, shape: &Shape) -> Plan {
     let mut conditions =
         vec![condition("publishers", shape.publishers), condition("subscribers", shape.subscribers)];
     conditions.extend((shape.apps > 1).then(|| condition("apps", shape.apps)));
+    conditions.extend(shape.is_persistent.then(|| condition("sessions", "persistent")));
     conditions.extend(load_conditions(&common.load, qos));
     Plan {
         scenario: shape.scenario,

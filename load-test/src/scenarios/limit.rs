@@ -44,6 +44,7 @@ pub(super) async fn run(args: &LimitArgs) -> Result<Outcome> {
     let shape = Shape {
         scenario: "limit",
         apps: 1,
+        is_persistent: false,
         publishers: 1,
         subscribers: args.subscribers,
         filter: topic.clone(),

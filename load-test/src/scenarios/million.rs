@@ -117,7 +117,7 @@ async fn broadcast(
     let load = &args.common.load;
     let began = Instant::now();
     let mut payload = vec![0; load.payload as usize];
-    Header { stream: 0, number, due_ns: now_ns() }.write(&mut payload);
+    Header { stream: 0, number, due_ns: now_ns() }.write_with_text(&mut payload);
     let request = PushRequest {
         audience: Some(Audience { of: Some(Of::All(Everyone {})) }),
         topic: topic.to_owned(),

@@ -5,6 +5,7 @@ mod conn;
 mod consumers;
 mod deliver;
 mod drain;
+mod idle;
 mod kill;
 mod limit;
 mod million;
@@ -24,6 +25,8 @@ use crate::{
 pub(crate) enum Scenario {
     /// Connects clients and keeps them connected: measures the connect rate, and the cost per connection
     Conn(conn::ConnArgs),
+    /// Connects no client: measures the CPU time of an idle server
+    Idle(idle::IdleArgs),
     /// Connects and disconnects clients repeatedly: measures the cost per connect
     Churn(churn::ChurnArgs),
     /// Sends every message to every subscriber
@@ -61,6 +64,7 @@ impl Scenario {
     pub(crate) async fn run(&self) -> Result<Outcome> {
         match self {
             Self::Conn(args) => Box::pin(conn::run(args)).await,
+            Self::Idle(args) => Box::pin(idle::run(args)).await,
             Self::Churn(args) => Box::pin(churn::run(args)).await,
             Self::Fanout(args) => Box::pin(deliver::fanout(args)).await,
             Self::P2p(args) => Box::pin(deliver::p2p(args)).await,
@@ -82,6 +86,7 @@ impl Scenario {
     pub(crate) fn output(&self) -> &OutputArgs {
         let common = match self {
             Self::Conn(args) => &args.common,
+            Self::Idle(args) => &args.common,
             Self::Churn(args) => &args.common,
             Self::Fanout(args) => &args.common,
             Self::P2p(args) => &args.common,

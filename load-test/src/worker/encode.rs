@@ -1,5 +1,7 @@
 //! Encodes a client's MQTT 3.1.1 and 5 packets. Each function appends one packet to the caller's buffer.
 
+use standard_push::{CONNECT_PROPERTIES, RECEIVE_MAXIMUM};
+
 use crate::{
     payload::{HEADER_LEN, Header},
     step::Version,
@@ -26,6 +28,8 @@ pub(super) struct Connect<'a> {
     pub(super) id: &'a str,
     /// User name and password.
     pub(super) login: Option<(&'a str, &'a str)>,
+    /// With MQTT 5, sends the properties of the device library, which include the password as a token.
+    pub(super) as_library: bool,
 }
 
 pub(super) fn connect(out: &mut Vec<u8>, connect: &Connect<'_>) {
@@ -35,24 +39,43 @@ pub(super) fn connect(out: &mut Vec<u8>, connect: &Connect<'_>) {
         Version::V3 => 4,
         Version::V5 => 5,
     });
-    let login = if connect.login.is_some() { 0xC0 } else { 0 };
+    let (user, password) = connect.login.unzip();
+    let (password, token) = if connect.as_library { (None, password) } else { (password, None) };
+    let login = user.map_or(0, |_| 0x80) | password.map_or(0, |_| 0x40);
     let clean = if connect.clean { 0x02 } else { 0 };
     body.push(login | clean);
     body.extend_from_slice(&connect.keep_alive_s.to_be_bytes());
-    match connect.version {
-        Version::V3 => {}
-        Version::V5 if connect.clean => body.push(0),
-        Version::V5 => {
-            body.extend_from_slice(&[5, 0x11]);
-            body.extend_from_slice(&SESSION_EXPIRY_S.to_be_bytes());
-        }
+    if connect.version == Version::V5 {
+        with_length(&mut body, &connect_properties(connect, token));
     }
-    string(&mut body, connect.id);
-    if let Some((user, password)) = connect.login {
-        string(&mut body, user);
-        string(&mut body, password);
+    for text in [Some(connect.id), user, password].into_iter().flatten() {
+        string(&mut body, text);
     }
     packet(out, 0x10, &body);
+}
+
+fn connect_properties(connect: &Connect<'_>, token: Option<&str>) -> Vec<u8> {
+    let mut out = Vec::new();
+    if !connect.clean {
+        out.push(0x11);
+        out.extend_from_slice(&SESSION_EXPIRY_S.to_be_bytes());
+    }
+    if let Some(token) = token {
+        out.push(0x15);
+        string(&mut out, "JWT");
+        out.push(0x16);
+        string(&mut out, token);
+    }
+    if connect.as_library {
+        out.push(0x21);
+        out.extend_from_slice(&RECEIVE_MAXIMUM.to_be_bytes());
+        for (name, value) in CONNECT_PROPERTIES {
+            out.push(0x26);
+            string(&mut out, name);
+            string(&mut out, value);
+        }
+    }
+    out
 }
 
 /// Subscribes to one filter.
@@ -72,7 +95,7 @@ pub(super) fn answer(out: &mut Vec<u8>, first: u8, id: u16) {
     out.extend_from_slice(&[first, 2, high, low]);
 }
 
-/// A PUBLISH that is sent again and again: only its packet id and the header of its payload change, in place.
+/// A PUBLISH that is sent again and again: only its packet id and its payload change, in place.
 #[derive(Debug)]
 pub(super) struct Message {
     bytes: Box<[u8]>,
@@ -94,7 +117,7 @@ impl Message {
             body.push(0);
         }
         let payload_at = body.len();
-        body.resize(payload_at + payload_len.max(HEADER_LEN), b'.');
+        body.resize(payload_at + payload_len.max(HEADER_LEN), 0);
         let mut bytes = Vec::new();
         packet(&mut bytes, 0x30 | (qos << 1), &body);
         let body_at = bytes.len() - body.len();
@@ -109,13 +132,17 @@ impl Message {
         if let Some(at) = self.id_at {
             self.bytes[at..at + 2].copy_from_slice(&id.to_be_bytes());
         }
-        header.write(&mut self.bytes[self.payload_at..]);
+        header.write_with_text(&mut self.bytes[self.payload_at..]);
         out.extend_from_slice(&self.bytes);
     }
 }
 
 fn packet(out: &mut Vec<u8>, first: u8, body: &[u8]) {
     out.push(first);
+    with_length(out, body);
+}
+
+fn with_length(out: &mut Vec<u8>, body: &[u8]) {
     let mut len = body.len();
     while len > 0x7F {
         out.push(0x80 | (len & 0x7F) as u8);
@@ -139,7 +166,7 @@ mod tests {
 
     fn connected(version: Version, clean: bool, login: Option<(&str, &str)>) -> Vec<u8> {
         let mut out = Vec::new();
-        connect(&mut out, &Connect { version, clean, keep_alive_s: 60, id: "c", login });
+        connect(&mut out, &Connect { version, clean, keep_alive_s: 60, id: "c", login, as_library: false });
         out
     }
 
@@ -150,6 +177,20 @@ mod tests {
             connected(Version::V5, false, Some(("u", "pw"))),
             b"\x10\x1A\0\x04MQTT\x05\xC0\0\x3C\x05\x11\0\0\x0E\x10\0\x01c\0\x01u\0\x02pw"
         );
+    }
+
+    #[test]
+    fn a_device_of_the_library_sends_its_token_as_a_property_and_asks_for_metadata() {
+        let mut out = Vec::new();
+        let login = Some(("u", "jwt"));
+        let version = Version::V5;
+        connect(
+            &mut out,
+            &Connect { version, clean: true, keep_alive_s: 60, id: "c", login, as_library: true },
+        );
+        let expected = b"\x10\x4D\0\x04MQTT\x05\x82\0\x3C\x3C\x15\0\x03JWT\x16\0\x03jwt\x21\0\x40\
+            \x26\0\x10carillon-push-id\0\x011\x26\0\x11carillon-metadata\0\x011\0\x01c\0\x01u";
+        assert_eq!(out, expected);
     }
 
     #[test]

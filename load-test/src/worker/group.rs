@@ -16,6 +16,7 @@ pub(super) struct Group {
     /// As the last Connect step wants it.
     pub(super) clean: bool,
     pub(super) subscribe: bool,
+    pub(super) as_library: bool,
     pub(super) streams: Streams,
     first_number: u32,
     id: String,
@@ -49,6 +50,7 @@ impl Group {
                 len: group.numbers.len(),
                 clean: true,
                 subscribe: false,
+                as_library: false,
                 streams: Streams::new(group.hears, &group.numbers, assignment.publishers),
                 first_number: group.numbers.start,
                 id: group.id.clone(),
@@ -65,7 +67,8 @@ impl Group {
         let login = self.logins.get(place);
         let id = login.map_or_else(|| numbered(&self.id, self.number(place)), |login| login.id.clone());
         let login = login.map(|login| (login.user.as_str(), login.password.as_str()));
-        encode::connect(out, &encode::Connect { version, clean: self.clean, keep_alive_s, id: &id, login });
+        let Self { clean, as_library, .. } = *self;
+        encode::connect(out, &encode::Connect { version, clean, keep_alive_s, id: &id, login, as_library });
     }
 
     /// SUBSCRIBE, if there is anything to subscribe to.

@@ -260,6 +260,7 @@ impl Fleet {
     fn begin_connect(&mut self, step: &Connect) -> anyhow::Result<()> {
         let group = self.group(step.group)?;
         self.groups[group].clean = step.clean;
+        self.groups[group].as_library = step.as_library;
         self.groups[group].subscribe = step.subscribe;
         self.then = Then::Retry(group);
         self.queue.set_pace(step.at_once, step.per_second, self.now_ns);

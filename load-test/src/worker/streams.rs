@@ -2,6 +2,8 @@
 
 use std::{collections::VecDeque, ops::Range};
 
+use standard_push::users;
+
 use crate::step::Hears;
 
 /// Ranges of missing messages that are remembered of one stream and client. Where there are more, what is missing in the
@@ -114,7 +116,7 @@ impl Streams {
     pub(super) fn new(hears: Hears, clients: &Range<u32>, count: u32) -> Self {
         let len = match hears {
             Hears::Nothing => 0,
-            Hears::Own => clients.len(),
+            Hears::Own | Hears::User => clients.len(),
             Hears::All => clients.len() * count as usize,
             Hears::Shared => count as usize,
         };
@@ -132,6 +134,7 @@ impl Streams {
         let at = match self.hears {
             _ if number > NUMBER_MAX => return Arrival::Again,
             Hears::Own if stream == self.first + place as u32 => place,
+            Hears::User if Some(stream) == self.user_at(place) => place,
             Hears::All if stream < self.count => place * self.count as usize + stream as usize,
             Hears::Shared if stream < self.count => stream as usize,
             _ => return Arrival::Again,
@@ -145,11 +148,18 @@ impl Streams {
     /// What has not come, if so much was sent of each stream.
     pub(super) fn missing(&self, sent: &[u64]) -> u64 {
         let stream = |at: usize| match self.hears {
-            Hears::Own => self.first as usize + at,
-            _ => at % self.count as usize,
+            Hears::Own => Some(self.first as usize + at),
+            Hears::User => self.user_at(at).map(|user| user as usize),
+            _ => Some(at % self.count as usize),
         };
-        let sent = |at: usize| sent.get(stream(at)).copied().unwrap_or(0);
+        let sent = |at: usize| stream(at).and_then(|stream| sent.get(stream)).copied().unwrap_or(0);
         self.trackers.iter().enumerate().map(|(at, tracker)| tracker.missing(sent(at))).sum()
+    }
+
+    /// Returns the user whose pushes the device at `place` must receive.
+    fn user_at(&self, place: usize) -> Option<u32> {
+        let device = self.first + place as u32;
+        users::receives(device).then(|| users::user_of(device))
     }
 }
 
@@ -197,6 +207,16 @@ mod tests {
         assert_eq!(own.take(1, 5, 0), Arrival::Again);
         let sent = [9, 9, 9, 9, 9, 2, 3, 9, 9, 9];
         assert_eq!(own.missing(&sent), 2 + 2);
+    }
+
+    #[test]
+    fn a_device_is_owed_the_pushes_of_its_user_unless_it_has_opted_out() {
+        // User 11 has opted out on the second device.
+        let mut devices = Streams::new(Hears::User, &(20..24), 12);
+        assert_eq!(devices.missing(&[1; 12]), 3);
+        assert_eq!([devices.take(1, 10, 0), devices.take(2, 11, 0)], [Arrival::First; 2]);
+        assert_eq!([devices.take(0, 11, 0), devices.take(3, 11, 0)], [Arrival::Again; 2]);
+        assert_eq!(devices.missing(&[1; 12]), 1);
     }
 
     #[test]

@@ -83,7 +83,8 @@ fn does(worker: &mut Worker, step: Step) -> Tally {
 fn clients_connect_publish_hear_everything_and_leave() {
     let mut worker = worker(broker());
     let group = GroupName::Publishers;
-    let connect = Connect { group, per_second: None, at_once: 1, clean: true, subscribe: true };
+    let connect =
+        Connect { group, per_second: None, at_once: 1, clean: true, subscribe: true, as_library: false };
     let connected = does(&mut worker, Step::Connect(connect));
     assert_eq!((connected.connected, connected.subscribed, connected.connecting.count()), (2, 2, 2));
 
@@ -100,7 +101,8 @@ fn clients_connect_publish_hear_everything_and_leave() {
     let churned = does(&mut worker, churn);
     assert!(churned.connected >= 2 && churned.failed.is_empty(), "{churned:?}");
 
-    let connect = Connect { group, per_second: None, at_once: 9, clean: true, subscribe: false };
+    let connect =
+        Connect { group, per_second: None, at_once: 9, clean: true, subscribe: false, as_library: false };
     does(&mut worker, Step::Connect(connect));
     let left = does(&mut worker, Step::Disconnect { group, how: Farewell::Disconnect });
     assert!(left.lost.is_empty() && left.failed.is_empty(), "{left:?}");
@@ -113,8 +115,14 @@ fn a_broker_that_is_not_there_is_tried_so_often_and_counted() {
     let listener = TcpListener::bind("127.0.0.1:0").expect("listen");
     let address = listener.local_addr().expect("an address");
     drop(listener);
-    let connect =
-        Connect { group: GroupName::Publishers, per_second: None, at_once: 2, clean: true, subscribe: true };
+    let connect = Connect {
+        group: GroupName::Publishers,
+        per_second: None,
+        at_once: 2,
+        clean: true,
+        subscribe: true,
+        as_library: false,
+    };
     let tally = does(&mut worker(address), Step::Connect(connect));
     assert_eq!(tally.failed.into_iter().collect::<Vec<_>>(), [("connection refused".to_owned(), 10)]);
 }
@@ -122,8 +130,14 @@ fn a_broker_that_is_not_there_is_tried_so_often_and_counted() {
 #[test]
 fn who_is_lost_at_the_end_of_a_hold_comes_back_in_the_drain_after_it() {
     let mut worker = worker(broker());
-    let connect =
-        Connect { group: GroupName::Publishers, per_second: None, at_once: 2, clean: true, subscribe: true };
+    let connect = Connect {
+        group: GroupName::Publishers,
+        per_second: None,
+        at_once: 2,
+        clean: true,
+        subscribe: true,
+        as_library: false,
+    };
     does(&mut worker, Step::Connect(connect));
     does(&mut worker, Step::Hold { seconds: 0.0, reconnect: true });
     worker.steps.fleet.end(0, &io::ErrorKind::UnexpectedEof.into());

@@ -12,7 +12,7 @@ use tokio::{
 
 use super::{
     receipts::Receipts,
-    source::{Due, Source, Turns, wait},
+    source::{Content, Due, Source, Turns, wait},
 };
 use crate::{clock::now_ns, latency::Latencies, push_api::Api};
 
@@ -21,7 +21,7 @@ const LOOK: Duration = Duration::from_millis(5);
 /// A push that is not where it should be after this never will be.
 const DELIVERED_WITHIN: Duration = Duration::from_secs(60);
 
-pub(crate) type Shared = Rc<RefCell<Source>>;
+pub(crate) type Shared<C = Content> = Rc<RefCell<Source<C>>>;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Calls {
@@ -144,7 +144,7 @@ async fn answered(source: &Shared, api: &Api, due: &Due, result: PushResult) -> 
     Ok(())
 }
 
-async fn next(source: &Shared, turns: &mut Turns) -> Option<Due> {
+pub(super) async fn next<C>(source: &Shared<C>, turns: &mut Turns) -> Option<Due> {
     let due = source.borrow_mut().take(turns, now_ns())?;
     Some(wait(due).await)
 }

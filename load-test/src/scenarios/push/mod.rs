@@ -3,6 +3,7 @@
 pub(super) mod calls;
 mod receipts;
 pub(super) mod source;
+mod standard;
 
 use std::{cell::RefCell, rc::Rc};
 
@@ -16,7 +17,7 @@ use self::{
 use super::{condition, deliver::add_deliveries, subscribers};
 use crate::{
     args::{Common, count},
-    coordinator::{Plan, RATE_REACHED, Run, tag},
+    coordinator::{Phase, Plan, RATE_REACHED, Run, tag},
     figures::{CPU_PER_PUSHES, Findings, PUSHES},
     latency::Latencies,
     outcome::Outcome,
@@ -29,6 +30,13 @@ pub(crate) struct PushArgs {
     /// Number of terminals
     #[arg(long, value_name = "N", default_value = "1000", value_parser = count)]
     clients: u32,
+    /// Send what the back-end libraries send: HTTP/JSON over TLS, with a random key, a notification and a category, to
+    /// users with two terminals each, in the app `load-standard`, which has opt-outs and quiet hours
+    #[arg(long, conflicts_with_all = ["keys", "random_payload", "receipts", "qos", "payload", "mqtt", "credentials"])]
+    standard: bool,
+    /// Spread the calls and the terminals over the nodes that do not lead
+    #[arg(long, requires = "standard", requires = "cluster")]
+    avoid_leader: bool,
     /// Audience of each push
     #[arg(long, value_enum, default_value_t = To::Each)]
     to: To,
@@ -44,7 +52,7 @@ pub(crate) struct PushArgs {
     /// Give each push an idempotency key
     #[arg(long)]
     keys: bool,
-    /// Fill payloads with random bytes, which cannot be compressed, instead of zeros
+    /// Fill payloads with random bytes, which cannot be compressed, instead of text
     #[arg(long)]
     random_payload: bool,
     /// Also follow receipts, to measure how long the API takes to report a delivery
@@ -81,6 +89,9 @@ pub(super) async fn run(args: &PushArgs) -> Result<Outcome> {
     let load = &args.common.load;
     let registered = args.registered.unwrap_or(args.clients);
     ensure!(registered >= args.clients, "--registered must be at least --clients, because it includes them");
+    if args.standard {
+        return Box::pin(standard::run(args, registered)).await;
+    }
     let mut run = Run::start(&args.common, plan(args)).await?;
     let api = run.api()?;
     api.register((args.clients..registered).map(|number| format!("load-other-{number}"))).await?;
@@ -114,23 +125,28 @@ pub(super) async fn run(args: &PushArgs) -> Result<Outcome> {
     tally.add_step(&run.drain(sent(args, &source)).await?);
     let phase = run.measured(tally, &before);
 
-    let pushes = source.borrow().accepted_per_second();
-    let accepted = source.borrow().accepted_count() as f64;
-    run.warn_if(load.rate.is_some_and(|rate| pushes < rate * RATE_REACHED), || {
+    let mut found = findings(args, &mut run, &source.borrow(), phase, api.repeated() - repeated_before);
+    found.add_times("receipt", receipts);
+    Ok(run.finish(found).await)
+}
+
+/// Returns the figures of the measured pushes, and adds their warnings to the run.
+fn findings<C>(args: &PushArgs, run: &mut Run, source: &Source<C>, phase: Phase, repeated: u64) -> Findings {
+    let pushes = source.accepted_per_second();
+    let accepted = source.accepted_count() as f64;
+    run.warn_if(args.common.load.rate.is_some_and(|rate| pushes < rate * RATE_REACHED), || {
         format!("only {pushes:.0} pushes/s were accepted, limited by the server or by --in-flight; lower --rate, or raise \
              --in-flight")
     });
-    let repeated = api.repeated() - repeated_before;
     run.warn_if(repeated > 0, || format!("{repeated} calls had to be retried, which may cause duplicates"));
     let mut found = Findings::default();
     found.add(PUSHES, pushes, "/s");
     found.add(CPU_PER_PUSHES, phase.cost.cpu_s / accepted * 1e6, "s");
-    found.add_times("push", source.borrow().latency().clone());
+    found.add_times("push", source.latency().clone());
     if args.to != To::Offline {
         add_deliveries(&mut found, phase);
     }
-    found.add_times("receipt", receipts);
-    Ok(run.finish(found).await)
+    found
 }
 
 /// Pushes for as long as the source has some. Answers how long it took until the API told that terminals have them, if
@@ -155,7 +171,7 @@ async fn work(args: &PushArgs, connected: u64, source: &Shared, api: &Api) -> Re
 }
 
 /// What connected terminals must get.
-fn sent(args: &PushArgs, source: &Shared) -> Vec<u64> {
+fn sent<C>(args: &PushArgs, source: &Shared<C>) -> Vec<u64> {
     if args.to == To::Offline { Vec::new() } else { source.borrow().sent() }
 }
 
@@ -178,6 +194,23 @@ fn plan(args: &PushArgs) -> Plan {
         To::Each => "one connected terminal each",
         To::Offline => "one offline terminal each",
     };
+    let random = if args.random_payload { "random " } else { "" };
+    let mut conditions = conditions(args, to);
+    conditions.push(condition("QoS", load.qos.unwrap_or(1)));
+    conditions.push(condition("payload", format!("{} {random}bytes", load.payload)));
+    Plan {
+        scenario: "push",
+        // Pushes to terminals need no subscription.
+        groups: vec![subscribers(connected, &tag(), None, hears)],
+        streams,
+        one_process_because: None,
+        conditions,
+    }
+}
+
+/// Returns the conditions that every kind of push has.
+fn conditions(args: &PushArgs, to: &str) -> Vec<(String, String)> {
+    let load = &args.common.load;
     let calls = match args.call {
         _ if args.to == To::All && load.rate.is_none() => "one push at a time".to_owned(),
         Call::Unary => format!("{} at a time", args.in_flight),
@@ -185,22 +218,12 @@ fn plan(args: &PushArgs) -> Plan {
         Call::Stream => format!("a stream, {} pushes in flight", args.in_flight),
     };
     let pace = load.rate.map_or("as fast as it goes".to_owned(), |rate| format!("{rate} pushes/s"));
-    let random = if args.random_payload { "random " } else { "" };
     let keys = if args.keys { ", with idempotency keys" } else { "" };
-    Plan {
-        scenario: "push",
-        // Pushes to terminals need no subscription.
-        groups: vec![subscribers(connected, &tag(), None, hears)],
-        streams,
-        one_process_because: None,
-        conditions: vec![
-            condition("terminals", args.clients),
-            condition("registered", args.registered.unwrap_or(args.clients)),
-            condition("pushes to", to),
-            condition("calls", calls + keys),
-            condition("pace", pace),
-            condition("QoS", load.qos.unwrap_or(1)),
-            condition("payload", format!("{} {random}bytes", load.payload)),
-        ],
-    }
+    vec![
+        condition("terminals", args.clients),
+        condition("registered", args.registered.unwrap_or(args.clients)),
+        condition("pushes to", to),
+        condition("calls", calls + keys),
+        condition("pace", pace),
+    ]
 }

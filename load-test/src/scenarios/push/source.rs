@@ -4,10 +4,15 @@ use std::{cell::Cell, rc::Rc, time::Duration};
 
 use cluster_grpc::admin::{Audience, Everyone, PushRequest, TerminalList, audience::Of};
 use rand::{RngCore as _, SeedableRng as _, rngs::StdRng};
+use standard_push::Stamp;
 use tokio::time::sleep;
 
 use super::receipts::Receipts;
-use crate::{clock::now_ns, latency::Latencies, payload::Header};
+use crate::{
+    clock::now_ns,
+    latency::Latencies,
+    payload::{HEADER_LEN, Header},
+};
 
 /// What is left of a run goes by itself after this.
 const TIME_TO_LIVE: Duration = Duration::from_secs(600);
@@ -17,11 +22,11 @@ const TIME_TO_LIVE: Duration = Duration::from_secs(600);
 pub(crate) struct Message {
     pub(crate) topic: String,
     pub(crate) qos: u8,
-    /// At least [`crate::payload::HEADER_LEN`].
+    /// At least [`HEADER_LEN`].
     pub(crate) payload_len: usize,
     /// Each push has an idempotency key, so that it is accepted once however often it is repeated.
     pub(crate) with_keys: bool,
-    /// The payload is filled with random bytes instead of zeros.
+    /// The payload is filled with random bytes instead of text.
     pub(crate) is_random: bool,
 }
 
@@ -50,10 +55,17 @@ pub(super) struct Turns {
     callers: usize,
 }
 
+/// What the requests of pushes over gRPC are made of.
 #[derive(Debug)]
-pub(crate) struct Source {
+pub(crate) struct Content {
     message: Message,
     whom: Whom,
+}
+
+/// The standard push needs no `content`: its requests follow from [`Due::stamp`].
+#[derive(Debug)]
+pub(crate) struct Source<C = Content> {
+    content: C,
     /// Pushes of each stream so far.
     sent: Vec<u64>,
     part: Part,
@@ -79,6 +91,12 @@ struct Part {
     mended_ns: Option<u64>,
 }
 
+impl Due {
+    pub(super) fn stamp(&self) -> Stamp {
+        Stamp { user: self.stream as u32, number: self.number, due_ns: self.due_ns }
+    }
+}
+
 impl Turns {
     /// There are at least as many streams as callers.
     pub(super) fn of(caller: u32, callers: u32) -> Self {
@@ -101,7 +119,43 @@ impl Source {
             Whom::Everyone => 1,
             Whom::Each(terminals) => terminals.len(),
         };
-        Self { message, whom, sent: vec![0; streams], part: Part::default(), receipts: None, pushed }
+        Self::with(Content { message, whom }, streams, pushed)
+    }
+
+    pub(super) fn request(&self, due: &Due) -> PushRequest {
+        let Message { topic, qos, payload_len, with_keys, is_random } = &self.content.message;
+        let Due { stream, number, due_ns } = *due;
+        let mut payload = vec![0; *payload_len];
+        Header { stream: stream as u32, number, due_ns }.write_with_text(&mut payload);
+        if *is_random {
+            StdRng::seed_from_u64(number << 32 | stream as u64).fill_bytes(&mut payload[HEADER_LEN..]);
+        }
+        let of = match &self.content.whom {
+            Whom::Everyone => Of::All(Everyone {}),
+            Whom::Each(terminals) => Of::Terminals(TerminalList { ids: vec![terminals[stream].clone()] }),
+        };
+        PushRequest {
+            audience: Some(Audience { of: Some(of) }),
+            topic: topic.clone(),
+            payload,
+            qos: u32::from(*qos),
+            ttl_ms: TIME_TO_LIVE.as_millis() as u64,
+            idempotency_key: if *with_keys { format!("{topic}/{stream}/{number}") } else { String::new() },
+            ..Default::default()
+        }
+    }
+}
+
+impl Source<()> {
+    /// The pushes of each user are one stream.
+    pub(super) fn of_users(users: u32, pushed: Rc<Cell<u64>>) -> Self {
+        Self::with((), users as usize, pushed)
+    }
+}
+
+impl<C> Source<C> {
+    fn with(content: C, streams: usize, pushed: Rc<Cell<u64>>) -> Self {
+        Self { content, sent: vec![0; streams], part: Part::default(), receipts: None, pushed }
     }
 
     /// Pushes are due from now on, for so long. What was counted until now is forgotten.
@@ -131,30 +185,14 @@ impl Source {
         Some(Due { stream, number, due_ns })
     }
 
-    pub(super) fn request(&self, due: &Due) -> PushRequest {
-        let Message { topic, qos, payload_len, with_keys, is_random } = &self.message;
-        let Due { stream, number, due_ns } = *due;
-        let mut payload = vec![0; *payload_len];
-        if *is_random {
-            StdRng::seed_from_u64(number << 32 | stream as u64).fill_bytes(&mut payload);
-        }
-        Header { stream: stream as u32, number, due_ns }.write(&mut payload);
-        let of = match &self.whom {
-            Whom::Everyone => Of::All(Everyone {}),
-            Whom::Each(terminals) => Of::Terminals(TerminalList { ids: vec![terminals[stream].clone()] }),
-        };
-        PushRequest {
-            audience: Some(Audience { of: Some(of) }),
-            topic: topic.clone(),
-            payload,
-            qos: u32::from(*qos),
-            ttl_ms: TIME_TO_LIVE.as_millis() as u64,
-            idempotency_key: if *with_keys { format!("{topic}/{stream}/{number}") } else { String::new() },
-            ..Default::default()
+    pub(super) fn accepted(&mut self, due: &Due, push: u64) {
+        self.count_accepted(due);
+        if let Some(receipts) = &mut self.receipts {
+            receipts.accepted(push, due.due_ns, now_ns());
         }
     }
 
-    pub(super) fn accepted(&mut self, due: &Due, push: u64) {
+    pub(super) fn count_accepted(&mut self, due: &Due) {
         let now_ns = now_ns();
         let part = &mut self.part;
         part.accepted += 1;
@@ -162,9 +200,6 @@ impl Source {
         part.latency.record_ns(now_ns.saturating_sub(due.due_ns));
         if part.mended_ns.is_none() && part.broken_ns.is_some_and(|broken_ns| due.due_ns >= broken_ns) {
             part.mended_ns = Some(now_ns);
-        }
-        if let Some(receipts) = &mut self.receipts {
-            receipts.accepted(push, due.due_ns, now_ns);
         }
         self.pushed.set(self.pushed.get() + 1);
     }
