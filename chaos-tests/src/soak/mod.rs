@@ -1,6 +1,7 @@
 //! The soak test, which checks that a cluster can run indefinitely.
 //!
-//! Three nodes with a retention of 5 s get QoS 1 pushes and terminals' messages of 256 bytes for 100 connected terminals.
+//! Three nodes with a retention of 5 s get [standard pushes](standard_push) for 50 users with two connected devices each,
+//! in batches and in single calls, and terminals' QoS 1 messages of 256 bytes for 100 other terminals.
 //! Other clients connect, subscribe and disconnect; each leaves a delayed will and a session that expires.
 //!
 //! The run first sends as fast as delivery allows, and prints the **highest sustained rate**: that of 30 s with purging

@@ -1,4 +1,4 @@
-//! The load of a soak run: pushes, terminals' messages, and sessions that come and go with a will.
+//! The load of a soak run: standard pushes, terminals' messages, and sessions that come and go with a will.
 
 use std::{
     net::SocketAddrV4,
@@ -6,13 +6,13 @@ use std::{
         Arc, Mutex, PoisonError,
         atomic::{AtomicU64, Ordering},
     },
-    time::{Duration, Instant},
+    time::{Duration, Instant, SystemTime},
 };
 
-use anyhow::{Context as _, Result, bail};
-use cluster_grpc::admin::{NewTerminal, PushBatchRequest, PushRequest, pushes_client::PushesClient};
+use anyhow::{Context as _, Result, bail, ensure};
+use cluster_grpc::admin::{NewTerminal, audiences_client::AudiencesClient};
 use harness::{
-    back_end::{BackEnd, LIMIT, expression},
+    back_end::{BackEnd, LIMIT},
     cluster::Cluster,
 };
 use rand::{RngCore as _, SeedableRng as _, rngs::StdRng};
@@ -23,6 +23,7 @@ use rumqttc::v5::{
         v5::{LastWill, LastWillProperties, Packet, PubAckReason},
     },
 };
+use standard_push::{CONNECT_PROPERTIES, Client, Push, RECEIVE_MAXIMUM, Server, Stamp, users};
 use tokio::{
     task::JoinSet,
     time::{sleep, timeout},
@@ -30,12 +31,21 @@ use tokio::{
 
 use super::flow::Flow;
 
+/// The terminals that receive other terminals' messages.
 const RECEIVERS: u32 = 100;
+/// The users that receive pushes, each on two devices.
+const USERS: u32 = 50;
+const DEVICES: u32 = USERS * users::DEVICES;
+const APP: &str = "default";
+/// Quiet hours are moved this often, so that a long run never reaches them.
+const MOVE_QUIET_HOURS_EVERY: Duration = Duration::from_secs(3_600);
 /// Each sender waits for its commit. Together they can have about [`UNDELIVERED_MAX`] messages in flight.
 const BACK_ENDS: u32 = 96;
+/// So many of the back-ends make single calls, and the others send batches.
+const SINGLE_CALLERS: u32 = 32;
 const PUBLISHERS: u32 = 96;
 const VISITORS: u32 = 4;
-/// Pushes in a call, and messages that a publisher sends before it waits for their acknowledgements.
+/// Pushes in a batch, and messages that a publisher sends before it waits for their acknowledgements.
 const BATCH: u32 = 50;
 const PAYLOAD_LEN: usize = 256;
 /// Senders wait while so many accepted messages have not arrived: a rate counts only if delivery keeps up with it.
@@ -50,7 +60,9 @@ pub(super) struct Traffic {
     pub(super) pushes: Flow,
     pub(super) messages: Flow,
     pub(super) sessions: Flow,
-    /// Pushes and messages that have arrived.
+    /// The deliveries that the accepted pushes must cause.
+    owed: AtomicU64,
+    /// Deliveries of pushes and messages.
     received: AtomicU64,
     wills: AtomicU64,
     /// Of those that arrived since this was last taken.
@@ -66,6 +78,7 @@ impl Traffic {
             pushes: Flow::default(),
             messages: Flow::default(),
             sessions: Flow::default(),
+            owed: AtomicU64::new(0),
             received: AtomicU64::new(0),
             wills: AtomicU64::new(0),
             latencies: Mutex::default(),
@@ -73,15 +86,28 @@ impl Traffic {
             addresses: cluster.nodes.iter().map(|node| node.at(node.ports.mqtt)).collect(),
         });
         let terminal = |n| NewTerminal { id: format!("receiver-{n}"), ..Default::default() };
-        BackEnd::new(cluster)?.register((0..RECEIVERS).map(terminal).collect()).await?;
+        let back_end = BackEnd::new(cluster)?;
+        back_end.register((0..RECEIVERS).map(terminal).collect()).await?;
+        register_devices(&back_end).await?;
+        for request in users::opt_outs(APP, DEVICES) {
+            let call = |channel, request| async move { AudiencesClient::new(channel).opt_out(request).await };
+            back_end.call(request, call).await.context("opt-outs were refused")?;
+        }
         let mut tasks = JoinSet::new();
+        tasks.spawn(move_quiet_hours(back_end));
+        for device in 0..DEVICES {
+            let connection = traffic.connect_device(device).await?;
+            tasks.spawn(traffic.clone().receive_pushes(device, connection));
+        }
         for n in 0..=RECEIVERS {
             let filter = if n < RECEIVERS { format!("chat/{n}") } else { WILLS.to_owned() };
             let connection = subscribed(traffic.options(&format!("receiver-{n}"), n), filter).await?;
             tasks.spawn(traffic.clone().receive(connection));
         }
+        let apis = cluster.nodes.iter().map(|node| node.at(node.ports.api).to_string()).collect();
+        let server = Server::new(apis, &cluster.ca, &cluster.admin_token, APP)?;
         for n in 0..BACK_ENDS {
-            tasks.spawn(traffic.clone().push(BackEnd::new(cluster)?, n));
+            tasks.spawn(traffic.clone().push(Client::new(server.clone(), n as usize), n));
         }
         for n in 0..PUBLISHERS {
             tasks.spawn(traffic.clone().publish(n));
@@ -96,9 +122,10 @@ impl Traffic {
         [&self.pushes, &self.messages, &self.sessions]
     }
 
-    /// Pushes and messages that were accepted and have not arrived.
+    /// The deliveries that accepted pushes and messages still lack.
     pub(super) fn undelivered(&self) -> u64 {
-        (self.pushes.done() + self.messages.done()).saturating_sub(self.received.load(Ordering::Relaxed))
+        (self.owed.load(Ordering::Relaxed) + self.messages.done())
+            .saturating_sub(self.received.load(Ordering::Relaxed))
     }
 
     /// How many wills have arrived.
@@ -123,38 +150,73 @@ impl Traffic {
             }
             let sent_us =
                 u64::from_be_bytes(*message.payload.first_chunk().context("a payload is cut short")?);
-            let latency = self.began.elapsed().saturating_sub(Duration::from_micros(sent_us));
-            self.latencies.lock().unwrap_or_else(PoisonError::into_inner).push(latency);
-            self.received.fetch_add(1, Ordering::Relaxed);
+            self.count_arrival(Duration::from_micros(sent_us));
         }
     }
 
-    async fn push(self: Arc<Self>, back_end: BackEnd, mut turn: u32) -> Result<()> {
+    /// Connects with the properties of the device library.
+    async fn connect_device(&self, device: u32) -> Result<(AsyncClient, Box<EventLoop>)> {
+        let mut options = self.options(&users::id(device), device);
+        let properties = CONNECT_PROPERTIES.map(|(name, value)| (name.to_owned(), value.to_owned()));
+        options.set_user_properties(properties.into()).set_receive_maximum(Some(RECEIVE_MAXIMUM));
+        let (client, mut events) = connection(options);
+        // The first event is the CONNACK.
+        Box::pin(events.poll()).await.context("a device could not connect")?;
+        Ok((client, events))
+    }
+
+    async fn receive_pushes(
+        self: Arc<Self>,
+        device: u32,
+        (_client, mut events): (AsyncClient, Box<EventLoop>),
+    ) -> Result<()> {
         loop {
-            self.admit(&self.pushes).await;
-            let request = |_| {
-                turn = (turn + 1) % RECEIVERS;
-                let audience = Some(expression(&format!("terminal:receiver-{turn}")));
-                PushRequest {
-                    audience,
-                    topic: "news".to_owned(),
-                    payload: self.payload(),
-                    qos: 1,
-                    ..Default::default()
-                }
+            let event = events.poll().await.context("a device lost its connection")?;
+            let Event::Incoming(Packet::Publish(push)) = event else { continue };
+            let stamp = Stamp::read(&push.payload).context("a notification has no stamp")?;
+            ensure!(
+                stamp.user == users::user_of(device) && users::receives(device),
+                "device {device} received a push that is for another user, or that it has opted out of"
+            );
+            self.count_arrival(Duration::from_nanos(stamp.due_ns));
+        }
+    }
+
+    /// `sent` counts from the start of the traffic.
+    fn count_arrival(&self, sent: Duration) {
+        let latency = self.began.elapsed().saturating_sub(sent);
+        self.latencies.lock().unwrap_or_else(PoisonError::into_inner).push(latency);
+        self.received.fetch_add(1, Ordering::Relaxed);
+    }
+
+    async fn push(self: Arc<Self>, mut client: Client, back_end: u32) -> Result<()> {
+        let len = if back_end < SINGLE_CALLERS { 1 } else { BATCH };
+        let mut random = StdRng::from_os_rng();
+        // The number only varies the text, so back-ends start far apart.
+        let mut number = u64::from(back_end) << 32;
+        loop {
+            self.admit(&self.pushes, len).await;
+            let due_ns = self.began.elapsed().as_nanos() as u64;
+            let (mut pushes, mut owed) = (Vec::new(), 0);
+            for _ in 0..len {
+                number += 1;
+                let user = (number % u64::from(USERS)) as u32;
+                owed += users::deliveries(user);
+                pushes.push(Push::new(Stamp { user, number, due_ns }, None, &mut random));
+            }
+            let refusals = match pushes.as_slice() {
+                [push] => client.push(push).await.map(|()| 0)?,
+                _ => client.push_all(pushes).await?,
             };
-            let batch = PushBatchRequest { requests: (0..BATCH).map(request).collect() };
-            let call = |channel, request| async move { PushesClient::new(channel).push_batch(request).await };
-            let results = back_end.call(batch, call).await.context("a batch of pushes was refused")?.results;
-            let accepted = results.iter().filter(|result| result.code == 0).count() as u64;
-            self.pushes.count(accepted, u64::from(BATCH) - accepted);
+            self.owed.fetch_add(owed, Ordering::Relaxed);
+            self.pushes.count(len.into(), refusals);
         }
     }
 
     async fn publish(self: Arc<Self>, mut turn: u32) -> Result<()> {
         let (client, mut events) = connection(self.options(&format!("publisher-{turn}"), turn));
         loop {
-            self.admit(&self.messages).await;
+            self.admit(&self.messages, BATCH).await;
             for _ in 0..BATCH {
                 turn = (turn + 1) % RECEIVERS;
                 client.try_publish(format!("chat/{turn}"), QoS::AtLeastOnce, false, self.payload())?;
@@ -200,8 +262,8 @@ impl Traffic {
         Ok(())
     }
 
-    async fn admit(&self, flow: &Flow) {
-        flow.admit(BATCH).await;
+    async fn admit(&self, flow: &Flow, items: u32) {
+        flow.admit(items).await;
         while self.undelivered() > UNDELIVERED_MAX {
             sleep(Duration::from_millis(5)).await;
         }
@@ -231,6 +293,18 @@ impl Traffic {
 fn connection(options: MqttOptions) -> (AsyncClient, Box<EventLoop>) {
     let (client, events) = AsyncClient::new(options, 2 * BATCH as usize);
     (client, Box::new(events))
+}
+
+async fn register_devices(back_end: &BackEnd) -> Result<()> {
+    back_end.register(users::terminals(DEVICES, SystemTime::now()).collect()).await?;
+    Ok(())
+}
+
+async fn move_quiet_hours(back_end: BackEnd) -> Result<()> {
+    loop {
+        sleep(MOVE_QUIET_HOURS_EVERY).await;
+        register_devices(&back_end).await?;
+    }
 }
 
 async fn subscribed(options: MqttOptions, filter: String) -> Result<(AsyncClient, Box<EventLoop>)> {
