@@ -35,7 +35,7 @@ pub(crate) struct PushArgs {
     #[arg(long, conflicts_with_all = ["keys", "random_payload", "receipts", "qos", "payload", "mqtt", "credentials"])]
     standard: bool,
     /// Spread the calls and the terminals over the nodes that do not lead
-    #[arg(long, requires = "standard", requires = "cluster")]
+    #[arg(long, requires = "standard")]
     avoid_leader: bool,
     /// Audience of each push
     #[arg(long, value_enum, default_value_t = To::Each)]
