@@ -13,11 +13,11 @@ from math import ceil
 from threading import Event, Lock
 from typing import Any, cast
 
-from .errors import CarillonError, LimitError, UnavailableError, code_name, error_of
+from .errors import CarillonError, LimitError, code_name, error_of
 from .generated.methods import ROUTES
 from .generated.types import PushResponse, PushResult
 from .http import Request
-from .retry import Budget, may_have_taken_effect
+from .retry import Budget, is_transient, may_have_taken_effect
 from .transport import Transport
 
 # The longest time that a push waits for the requests in flight.
@@ -46,8 +46,8 @@ class _Batch:
         if isinstance(outcome, list):
             return _response_of(outcome[index], budget)
         budget.outcome_unknown |= outcome is None or may_have_taken_effect(outcome)
-        # An outage would have hit each call. Any other failure of a whole batch may be due to one push, or to its size.
-        if isinstance(outcome, UnavailableError):
+        # An outage or overload would have hit each call. Any other failure of a batch may be due to one push, or to its size.
+        if outcome is not None and is_transient(outcome):
             raise deepcopy(outcome) from outcome.__cause__
         return None
 
@@ -57,11 +57,12 @@ def _response_of(result: PushResult, budget: Budget) -> PushResponse | None:
         return result["response"]
     error = error_of(code_name(result["code"]), result["reason"], result["message"], result["metadata"])
     budget.outcome_unknown |= may_have_taken_effect(error)
-    if error.reason == "RATE_EXCEEDED":
-        # A single call's Retry-After has whole seconds.
-        error.retry_after_ms = ceil(error.retry_after_ms / 1000) * 1000
-    elif isinstance(error, UnavailableError | LimitError) or may_have_taken_effect(error):
-        # Another push of the batch may have caused these errors, and a result lacks their Retry-After.
+    if is_transient(error):
+        # A result lacks the Retry-After of a single call, which has whole seconds.
+        if not may_have_taken_effect(error):
+            error.retry_after_ms = max(1, ceil(error.retry_after_ms / 1000)) * 1000
+    elif isinstance(error, LimitError) or may_have_taken_effect(error):
+        # Only a single call tells how long to wait for a quota.
         return None
     raise error
 

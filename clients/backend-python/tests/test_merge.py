@@ -149,11 +149,19 @@ def test_a_rate_limit_in_a_batch_is_waited_for_in_whole_seconds_unless_it_exceed
     assert (retried, error.retry_after_ms, [int(seconds) for seconds in waits]) == (1, 60_000, [2])
 
 
-@pytest.mark.parametrize("refusal", [refused(14, "PRESENCE_UNKNOWN"), refused(8, "QUOTA_EXCEEDED")])
-def test_a_push_that_may_have_failed_for_another_is_sent_alone_and_remembers_an_unknown_outcome(busy, threads, waits, refusal):
-    node = busy(results({"1": refusal, "2": refused(2, "OUTCOME_UNKNOWN")}), refuse("RESOURCE_EXHAUSTED", "QUOTA_EXCEEDED", 60))
+def test_a_push_over_a_quota_is_sent_alone_to_learn_its_delay_and_an_unknown_outcome_is_remembered(busy, threads, waits):
+    refusals = {"1": refused(8, "QUOTA_EXCEEDED"), "2": refused(2, "OUTCOME_UNKNOWN")}
+    node = busy(results(refusals), refuse("RESOURCE_EXHAUSTED", "QUOTA_EXCEEDED", 60))
     errors = [(type(error), error.retry_after_ms, error.outcome_unknown) for error in pushes(threads, node)]
-    assert (errors, waits) == ([(LimitError, 60_000, False), (LimitError, 60_000, True)], [])
+    assert (errors, len(waits)) == ([(LimitError, 60_000, False), (LimitError, 60_000, True)], 1)
+
+
+@pytest.mark.parametrize(
+    "reply",
+    [refuse("RESOURCE_EXHAUSTED", "TOO_MANY_CALLS", 1), results({"1": refused(8, "TOO_MANY_CALLS"), "2": refused(14, "NO_LEADER")})],
+)
+def test_if_a_busy_node_refuses_a_batch_each_push_waits_before_it_is_retried(busy, threads, waits, reply):
+    assert (list(pushes(threads, busy(reply, accept))), [int(seconds) for seconds in waits]) == ([1, 2], [1, 1])
 
 
 @pytest.mark.parametrize(

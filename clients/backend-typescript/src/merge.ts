@@ -1,9 +1,9 @@
 // Merges the first attempts of concurrent pushes into batches. Each call keeps its own timeout, and is retried alone.
 
-import { CarillonError, codeName, errorOf, LimitError, UnavailableError } from './errors.js';
+import { CarillonError, codeName, errorOf, LimitError } from './errors.js';
 import { type Methods, ROUTES, type Types } from './generated/methods.js';
 import type { Request } from './http.js';
-import { type Budget, mayHaveTakenEffect } from './retry.js';
+import { type Budget, isTransient, mayHaveTakenEffect } from './retry.js';
 import type { Transport } from './transport.js';
 
 /** The longest time that a push waits for the requests in flight. */
@@ -36,20 +36,20 @@ function settle(call: Call, result: Types['PushResult']): void {
   if (result.response) return call.resolve(result.response);
   const error = errorOf({ ...result, code: codeName(result.code) });
   call.budget.outcomeUnknown ||= mayHaveTakenEffect(error);
-  if (error.reason === 'RATE_EXCEEDED') {
-    // A single call's Retry-After has whole seconds.
-    error.retryAfterMs = Math.ceil(error.retryAfterMs / 1000) * 1000;
-  } else if (error instanceof UnavailableError || error instanceof LimitError || mayHaveTakenEffect(error)) {
-    // Another push of the batch may have caused these errors, and a result lacks their Retry-After.
+  if (isTransient(error)) {
+    // A result lacks the Retry-After of a single call, which has whole seconds.
+    if (!mayHaveTakenEffect(error)) error.retryAfterMs = Math.max(1, Math.ceil(error.retryAfterMs / 1000)) * 1000;
+  } else if (error instanceof LimitError || mayHaveTakenEffect(error)) {
+    // Only a single call tells how long to wait for a quota.
     return call.resolve(undefined);
   }
   call.reject(error);
 }
 
-/** An outage would have hit each call. Any other failure of a whole batch may be due to one push, or to its size. */
+/** An outage or overload would have hit each call. Any other failure of a batch may be due to one push, or to its size. */
 function fail(call: Call, error: unknown): void {
   call.budget.outcomeUnknown ||= !(error instanceof CarillonError) || mayHaveTakenEffect(error);
-  if (!(error instanceof UnavailableError)) return call.resolve(undefined);
+  if (!(error instanceof CarillonError && isTransient(error))) return call.resolve(undefined);
   const { code, reason, message, metadata, retryAfterMs } = error;
   call.reject(Object.assign(errorOf({ code, reason, message, metadata: { ...metadata } }), { retryAfterMs }));
 }

@@ -122,12 +122,21 @@ test('a rate limit in a batch is waited for in whole seconds, unless it exceeds 
   expect(bodies.slice(2)).toEqual([bodies[1]!.requests[0]]);
 });
 
-test('a push that may have failed for another is sent alone immediately, and remembers an unknown outcome', async () => {
-  const results = [refused(14, 'PRESENCE_UNKNOWN'), refused(2, 'OUTCOME_UNKNOWN'), refused(8, 'QUOTA_EXCEEDED')];
+test('a push over a quota is sent alone to learn its delay, and an unknown outcome is remembered', async () => {
+  const results = [refused(2, 'OUTCOME_UNKNOWN'), refused(8, 'QUOTA_EXCEEDED')];
   const { carillon } = await mock(accept, { results }, refuse('RESOURCE_EXHAUSTED', 'QUOTA_EXCEEDED', '60'));
-  const errors = (await pushes(carillon, 4)).slice(1);
+  const errors = (await pushes(carillon, 3)).slice(1);
   expect(errors.every((error) => error instanceof LimitError && error.retryAfterMs === 60_000)).toBe(true);
-  expect([errors.map((error) => error.outcomeUnknown), sleeps]).toEqual([[false, true, false], []]);
+  expect(errors.map((error) => error.outcomeUnknown)).toEqual([true, false]);
+});
+
+test.each<[string, Reply]>([
+  ['as a whole', refuse('RESOURCE_EXHAUSTED', 'TOO_MANY_CALLS', '1')],
+  ['push by push', { results: [refused(8, 'TOO_MANY_CALLS'), refused(14, 'NO_LEADER')] }],
+])('if a busy node refuses a batch %s, each push waits before it is retried', async (_, reply) => {
+  const { carillon } = await mock(accept, reply, accept);
+  expect(await pushes(carillon, 3)).toEqual([0, 1, 2]);
+  expect(sleeps.map((ms) => Math.floor(ms / 1000))).toEqual([1, 1]);
 });
 
 test.each<[string, Reply, boolean]>([
