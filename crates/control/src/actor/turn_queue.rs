@@ -81,6 +81,7 @@ impl Weighed for Effect {
     fn extra_weight(&self) -> usize {
         match self {
             Self::Accepted(push) => (push.pending.len() / SET_MEMBERS_PER_EVENT) as usize,
+            Self::Direct(all) => all.pushes.len() / TURN_WEIGHT,
             Self::OptedOut(_, terminals) => (terminals.len() / SET_MEMBERS_PER_EVENT) as usize,
             Self::AttributesChanged(terminals) => terminals.len() / ITEMS_PER_EVENT,
             Self::Registered(_, terminals) => terminals.len() / ITEMS_PER_EVENT,

@@ -106,7 +106,9 @@ impl Dispatcher<'_> {
             && heads[0].best_effort
             && self.relay.is_shown(message, |_| true)
             && self.waits_for_quiet_hours(&heads[0], message);
-        if needs_mute || heads.len() > routes.len() {
+        // A bundle repeats the message for each head.
+        let is_large = heads.len() > 1 && heads.len() * message.as_bytes().len() > BUNDLE_BYTES;
+        if needs_mute || is_large || heads.len() > routes.len() {
             return false;
         }
         for (head, route) in heads.iter().zip(routes) {
