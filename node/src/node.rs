@@ -284,8 +284,10 @@ impl Node {
         // Report readiness only now, because clients look for the token of `carillon dev` as soon as it is ready.
         self.base.health.met(Condition::Serving);
         tracing::info!(node = self.base.config.node_id().0, "started");
-        let Threads { network, hub, relay, .. } = self.base.threads.clone();
-        self.base.background.extend(supervisor::started(self.base.health.clone(), vec![network, hub, relay]));
+        let Threads { raft, network, hub, relay } = self.base.threads.clone();
+        self.base
+            .background
+            .extend(supervisor::started(self.base.health.clone(), vec![raft, network, hub, relay]));
         let failed = async {
             match &self.control {
                 Some(control) => wait_failed(control.handle.group().failed()).await,
