@@ -106,11 +106,11 @@ pub fn weight(body: &CommandBody) -> u64 {
         Body::AcceptLabelled(push, ..) | Body::Events(EventChange::Publish(_, push)) => of_push(push, &[]),
         Body::AcceptPushWith(push, options) => of_push(push, options),
         Body::AcceptBundle(bundle) | Body::AcceptPart(_, bundle) => {
-            bundle.pushes.heads().map(|push| names(&push.audience).max(1)).sum()
+            bundle.pushes.heads().map(of_bundled).sum()
         }
         Body::AcceptBundleWith(bundle, options) => {
             let of_push = |(index, push): (usize, &BundledPush)| {
-                names(&push.audience).max(1) + options.of(index).iter().map(of_bundled_option).sum::<u64>()
+                of_bundled(push) + options.of(index).iter().map(of_bundled_option).sum::<u64>()
             };
             bundle.pushes.heads().enumerate().map(of_push).sum()
         }
@@ -209,6 +209,13 @@ fn of_push(push: &AcceptPush, options: &[AcceptOption]) -> u64 {
     });
     let audience = resolved.unwrap_or_else(|| names(&push.audience) * 2);
     SMALL + audience + of_small_audience(push, options) + of_bytes(push.message.size()) + len(options)
+}
+
+fn of_bundled(push: &BundledPush) -> u64 {
+    match &push.audience {
+        Audience::Aliases(aliases) => len(aliases) * TERMINALS_PER_ALIAS,
+        other => names(other).max(1),
+    }
 }
 
 fn of_bundled_option(option: &AcceptOption) -> u64 {

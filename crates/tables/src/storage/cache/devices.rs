@@ -6,10 +6,11 @@ use cluster_proto::{AppId, TerminalSet};
 use foldhash::fast::RandomState;
 use indexmap::{Equivalent, IndexMap};
 
-/// They take about 30 MiB. At the limit, a new alias replaces another.
+/// They take about 25 MiB if users have up to three devices, and at most 120. At the limit, a new alias replaces another.
 const LEN_MAX: usize = if cfg!(debug_assertions) { 8 } else { 229_376 };
-/// An alias with more terminals is not cached.
-const DEVICES_MAX: u64 = 16;
+/// An alias with more terminals or bytes is not cached.
+const DEVICES_MAX: u64 = 6;
+const ALIAS_LEN_MAX: usize = 96;
 
 #[derive(Debug, Default)]
 pub(crate) struct Devices {
@@ -40,7 +41,7 @@ impl Devices {
     }
 
     pub(crate) fn remember(&mut self, app: AppId, alias: &str, terminals: &TerminalSet) {
-        if terminals.len() > DEVICES_MAX {
+        if terminals.len() > DEVICES_MAX || alias.len() > ALIAS_LEN_MAX {
             return;
         }
         if self.by_alias.len() >= LEN_MAX {
