@@ -287,9 +287,6 @@ pub(crate) fn rebuild(
     metadata: HashMap<String, String>,
     message: String,
 ) -> Status {
-    if reason.is_empty() {
-        return Status::new(code, message);
-    }
     let wait = Reason::ALL.iter().find(|known| known.name() == reason).and_then(|known| known.wait());
     with_details(code, reason, metadata, wait, message)
 }

@@ -16,6 +16,8 @@ use tokio::{sync::oneshot, time::timeout};
 
 /// Calls gather for at most this long, so that they do not wait for a slow or distant leader twice.
 const GATHER_MAX: Duration = Duration::from_millis(5);
+/// A batch is due once decoding it takes this much memory, so that it still counts as a small request at the intake.
+const COST_MAX: usize = 80 * 1024;
 
 /// The calls that are in flight or gathering, by key. A key without any has no entry. Cheap to clone.
 #[derive(Debug)]
@@ -26,6 +28,8 @@ struct Lane<T> {
     in_flight: usize,
     /// The calls that gather, and where they go when they are due.
     open: Option<(Vec<T>, oneshot::Sender<Vec<T>>)>,
+    /// The memory that decoding those calls takes.
+    cost: usize,
 }
 
 /// What a call must do next.
@@ -64,9 +68,14 @@ impl<T> Clone for Merger<T> {
 
 impl<T> Merger<T> {
     /// `gather` is called if the call joins a batch. It returns the call's place there, and what the call waits for.
-    pub(super) fn join<R>(&self, key: &HeaderValue, gather: impl FnOnce() -> (T, R)) -> Joined<T, R> {
+    pub(super) fn join<R>(
+        &self,
+        key: &HeaderValue,
+        cost: usize,
+        gather: impl FnOnce() -> (T, R),
+    ) -> Joined<T, R> {
         let mut lanes = self.0.lock();
-        let lane = lanes.entry(key.clone()).or_insert(Lane { in_flight: 0, open: None });
+        let lane = lanes.entry(key.clone()).or_insert(Lane { in_flight: 0, open: None, cost: 0 });
         if lane.open.is_none() && lane.in_flight <= 1 {
             lane.in_flight += 1;
             return Joined::Alone(InFlight { merger: self.clone(), key: key.clone(), count: 1 });
@@ -79,6 +88,7 @@ impl<T> Merger<T> {
         });
         let (call, response) = gather();
         calls.push(call);
+        lane.cost += cost;
         lane.release_if_due();
         Joined::Gathers(response, gathering)
     }
@@ -86,7 +96,8 @@ impl<T> Merger<T> {
 
 impl<T> Lane<T> {
     fn release_if_due(&mut self) {
-        if self.open.as_ref().is_some_and(|(calls, _)| calls.len() >= self.in_flight.min(BUNDLE_LEN_MAX)) {
+        let len = self.open.as_ref().map_or(0, |(calls, _)| calls.len());
+        if len >= self.in_flight.min(BUNDLE_LEN_MAX) || self.cost >= COST_MAX {
             self.release();
         }
     }
@@ -94,6 +105,7 @@ impl<T> Lane<T> {
     fn release(&mut self) {
         if let Some((calls, release)) = self.open.take() {
             let count = calls.len();
+            self.cost = 0;
             self.in_flight += release.send(calls).map_or(0, |()| count);
         }
     }
@@ -142,12 +154,12 @@ mod tests {
     const KEY: HeaderValue = HeaderValue::from_static("shop");
 
     fn alone(merger: &Merger<u32>, key: &HeaderValue) -> InFlight<u32> {
-        let Joined::Alone(in_flight) = merger.join(key, || (0, ())) else { panic!("the call waits") };
+        let Joined::Alone(in_flight) = merger.join(key, 1, || (0, ())) else { panic!("the call waits") };
         in_flight
     }
 
     fn gathers(merger: &Merger<u32>, call: u32) -> Option<Gathering<u32>> {
-        let Joined::Gathers((), batch) = merger.join(&KEY, || (call, ())) else {
+        let Joined::Gathers((), batch) = merger.join(&KEY, 1, || (call, ())) else {
             panic!("the call is alone")
         };
         batch

@@ -258,7 +258,7 @@ impl Forward {
         }
         call.check_level(&self.version_guard).await?;
         let deadline = Instant::now() + call.patience();
-        let _in_flight = match self.merge(&call, inner.clone()).await {
+        let _in_flight = match self.merge(&call, deadline, inner.clone()).await {
             Merged::Done(response) => return response,
             Merged::Alone(in_flight) => in_flight,
         };

@@ -8,7 +8,7 @@ use std::{convert::Infallible, future::ready};
 
 use bytes::{BufMut as _, Bytes};
 use cluster_grpc::admin::{PushBatchResponse, PushResponse};
-use cluster_proto::{Level, bundle::BUNDLE_BYTES, trace::TRACEPARENT};
+use cluster_proto::{Level, trace::TRACEPARENT};
 use http::{
     HeaderMap, HeaderValue, Request, Response, Version,
     header::{AUTHORIZATION, CONTENT_TYPE, TE},
@@ -20,7 +20,7 @@ use prost::{
     encoding::{WireType, encode_key, encode_varint},
 };
 use telemetry::metrics::API_UNKNOWN_TOTAL;
-use tokio::sync::oneshot;
+use tokio::{sync::oneshot, time::Instant};
 use tonic::{Code, Status, body::Body};
 use tower::Service;
 
@@ -41,8 +41,8 @@ use crate::{
 const PUSH: &str = "/carillon.v1.Pushes/Push";
 const PUSH_BATCH: &str = "/carillon.v1.Pushes/PushBatch";
 const GRPC: HeaderValue = HeaderValue::from_static("application/grpc");
-/// An audience of at most this many bytes has too few names to be costly.
-const AUDIENCE_LEN_MAX: usize = 320;
+/// A call that takes more memory to decode is sent alone. That is a request of about 8 KiB.
+const COST_MAX: usize = 32 * 1024;
 
 /// The numbers of protobuf fields.
 mod field {
@@ -66,7 +66,7 @@ pub(super) struct Waiting {
     qos_digit: u8,
     /// The memory that decoding the message takes.
     cost: usize,
-    /// Gets `None` if the call must continue alone.
+    /// Gets `None` if the batch was refused as a whole, which another call may have caused.
     reply: oneshot::Sender<Option<Result<PushResponse, Status>>>,
 }
 
@@ -78,7 +78,7 @@ pub(super) enum Merged {
 }
 
 impl Forward {
-    pub(super) async fn merge<S>(&self, call: &Call, inner: S) -> Merged
+    pub(super) async fn merge<S>(&self, call: &Call, deadline: Instant, inner: S) -> Merged
     where
         S: Service<Request<Body>, Response = Response<Body>, Error = Infallible> + Clone + Send + 'static,
         S::Future: Send,
@@ -93,7 +93,7 @@ impl Forward {
             let (reply, response) = oneshot::channel();
             (Waiting { message: call.bytes.slice(PREFIX_LEN..), qos_digit, cost: call.cost, reply }, response)
         };
-        let response = match merger.join(token, gather) {
+        let response = match merger.join(token, call.cost, gather) {
             Joined::Alone(in_flight) => return Merged::Alone(Some(in_flight)),
             Joined::Gathers(response, None) => response,
             Joined::Gathers(response, Some(batch)) => {
@@ -103,6 +103,9 @@ impl Forward {
             }
         };
         match response.await {
+            Ok(Some(Err(why))) if why.code() == Code::Unavailable && Instant::now() < deadline => {
+                Merged::Alone(None)
+            }
             Ok(Some(result)) => Merged::Done(result.map(|response| unary_response(&response))),
             Ok(None) => Merged::Alone(None),
             Err(_) => Merged::Done(Err(status::unknown("this node stopped while the call was in flight"))),
@@ -117,7 +120,8 @@ impl Forward {
             && call.operator.is_none()
             && !headers.contains_key(TRACEPARENT)
             && !headers.contains_key(revision::CONDITION_HEADER)
-            && is_small(&call.bytes)
+            && call.cost <= COST_MAX
+            && is_immediate_to_one_name(&call.bytes)
             // Older leaders gain nothing from a batch, and 0.1.0 gives no reasons in its results.
             && self.version_guard.level().is_some_and(|level| level >= Level::V0_3);
         headers.get(AUTHORIZATION).filter(|_| may_merge)
@@ -130,27 +134,34 @@ impl Forward {
     {
         let (mut calls, in_flight) = batch.finish().await;
         calls.retain(|call| !call.reply.is_closed());
-        let results = match batch_call(&calls, token, intake) {
-            Some(batch) => self.try_batch(&batch, inner).await,
-            None => Ok(None),
+        let Some(batch) = batch_call(&calls, token, intake) else { return };
+        let abandoned = async {
+            for call in &mut calls {
+                call.reply.closed().await;
+            }
+        };
+        let results = tokio::select! {
+            biased;
+            results = self.try_batch(&batch, inner) => results,
+            // As for a single call, what is still queued is then not proposed.
+            () = abandoned => return,
         };
         drop(in_flight);
         // A caller that has left needs no result.
         match results {
             Ok(Some(batch)) => {
                 for (call, result) in calls.into_iter().zip(batch.results) {
-                    let is_done = result.code != Code::Unavailable as u32;
-                    drop(call.reply.send(is_done.then(|| results::into_response(result))));
+                    drop(call.reply.send(Some(results::into_response(result))));
                 }
             }
             Ok(None) => calls.into_iter().for_each(|call| drop(call.reply.send(None))),
-            Err(unknown) => {
-                calls.into_iter().for_each(|call| drop(call.reply.send(Some(Err(unknown.clone())))))
+            Err(status) => {
+                calls.into_iter().for_each(|call| drop(call.reply.send(Some(Err(status.clone())))))
             }
         }
     }
 
-    /// Returns a result for each push, or `None` if certainly none was accepted. An error is an unknown outcome.
+    /// Returns a result for each push, or `None` if the batch is refused. An error is UNAVAILABLE or UNKNOWN.
     async fn try_batch<S>(&self, batch: &Call, inner: S) -> Result<Option<PushBatchResponse>, Status>
     where
         S: Service<Request<Body>, Response = Response<Body>, Error = Infallible> + Clone + Send + 'static,
@@ -159,6 +170,7 @@ impl Forward {
         let target = self.target.borrow().clone();
         let response = match self.try_once(batch, &target, &mut None, inner).await {
             Ok(Try::Answer(response)) => response,
+            Ok(Try::NotDone(why)) if why.code() == Code::Unavailable => return Err(why),
             Ok(Try::NotDone(_)) | Err(_) => return Ok(None),
             Ok(Try::Lost) => return Err(batch.lost()),
         };
@@ -180,34 +192,41 @@ impl Forward {
     }
 }
 
-/// Returns whether a framed request is one small push that goes at once to a few names. Any other may wait for its
-/// audience.
-fn is_small(framed: &[u8]) -> bool {
-    if framed.len() > BUNDLE_BYTES || wire::framed_len(framed) != Some(framed.len()) {
+/// Returns whether a framed request is one push that goes at once to one user or terminal. Any other may wait for its
+/// audience, or need its caller's address for an audit record.
+fn is_immediate_to_one_name(framed: &[u8]) -> bool {
+    if wire::framed_len(framed) != Some(framed.len()) {
         return false;
     }
-    let (mut message, mut has_names) = (&framed[PREFIX_LEN..], false);
+    let (mut message, mut has_name) = (&framed[PREFIX_LEN..], false);
     while let Some(field) = wire::next_field(&mut message) {
         match field {
-            (field::AUDIENCE, Value::Delimited(audience)) if is_few_names(audience) => has_names = true,
+            (field::AUDIENCE, Value::Delimited(audience)) if !has_name && is_one_name(audience) => {
+                has_name = true
+            }
             (field::AUDIENCE | field::NOW_OR_NEVER | field::RELEASE, _) => return false,
             _ => {}
         }
     }
-    has_names
+    has_name
 }
 
-fn is_few_names(mut audience: &[u8]) -> bool {
-    let is_short = audience.len() <= AUDIENCE_LEN_MAX;
-    let is_names = match wire::next_field(&mut audience) {
-        Some((field::TERMINALS | field::ALIASES, _)) => true,
+fn is_one_name(audience: &[u8]) -> bool {
+    match only_field(audience) {
+        Some((field::TERMINALS | field::ALIASES, Value::Delimited(list))) => only_field(list).is_some(),
         Some((field::EXPRESSION, Value::Delimited(text))) => {
-            (text.starts_with(b"alias:") || text.starts_with(b"terminal:"))
-                && !text.iter().any(u8::is_ascii_whitespace)
+            match text.strip_prefix(b"alias:").or_else(|| text.strip_prefix(b"terminal:")) {
+                Some([b'"', quoted @ .., b'"']) => !quoted.contains(&b'"'),
+                Some(bare) => bare.iter().all(|byte| byte.is_ascii_alphanumeric() || b"-_.@".contains(byte)),
+                None => false,
+            }
         }
         _ => false,
-    };
-    is_short && is_names && audience.is_empty()
+    }
+}
+
+fn only_field(mut message: &[u8]) -> Option<(u32, Value<'_>)> {
+    wire::next_field(&mut message).filter(|_| message.is_empty())
 }
 
 /// Returns `None` if there is nothing to send.
@@ -257,7 +276,7 @@ mod tests {
 
     fn may_merge(request: &PushRequest) -> bool {
         let message = request.encode_to_vec();
-        is_small(&[&[0][..], &(message.len() as u32).to_be_bytes(), &message].concat())
+        is_immediate_to_one_name(&[&[0][..], &(message.len() as u32).to_be_bytes(), &message].concat())
     }
 
     fn to(of: Of) -> PushRequest {
@@ -265,22 +284,22 @@ mod tests {
     }
 
     #[test]
-    fn only_small_immediate_pushes_to_a_few_names_are_merged() {
+    fn only_immediate_pushes_to_one_name_are_merged() {
         let expression = |text: &str| to(Of::Expression(text.to_owned()));
         let ids =
             |count: usize| to(Of::Terminals(admin::TerminalList { ids: vec!["tv-1".to_owned(); count] }));
-        let user = to(Of::Aliases(admin::AliasList { aliases: vec!["ada".to_owned()] }));
+        let user = to(Of::Aliases(admin::AliasList { names: vec!["ada".to_owned()] }));
         assert!(
-            [expression("alias:\"ada\""), expression("terminal:tv-1"), ids(2), user].iter().all(may_merge)
+            [expression("alias:\"ada l\""), expression("terminal:tv-1"), ids(1), user].iter().all(may_merge)
         );
         for other in [
             PushRequest::default(),
             expression("all"),
             expression("alias:ada or tag:os=tv"),
-            ids(1_000),
+            expression("alias:\"ada\",\"bob\""),
+            ids(2),
             PushRequest { now_or_never: true, ..ids(1) },
             PushRequest { release: Some(Default::default()), ..ids(1) },
-            PushRequest { payload: vec![1; BUNDLE_BYTES], ..ids(1) },
         ] {
             assert!(!may_merge(&other), "{other:?}");
         }

@@ -3,7 +3,8 @@
 use std::vec;
 
 use cluster_grpc::admin;
-use cluster_proto::{Audience, command::AcceptPush, limits::SMALL_AUDIENCE_MAX};
+use cluster_proto::{Audience, command::CallBundle};
+use tables::effect::DIRECT_TARGETS_MAX;
 use tonic::{Code, Request, Status};
 
 use super::{
@@ -76,10 +77,10 @@ impl Services {
                 && let Some(next) = checked.as_slice().first()
             {
                 // A push that names its terminals is as large as its work, and the call is bounded.
-                let open = next.as_ref().ok().map(|push| &push.accept);
-                match open
-                    .filter(|push| !matches!(push.audience, Audience::Terminals(_) | Audience::Known(_)))
-                {
+                let open = next.as_ref().ok();
+                match open.filter(|push| {
+                    !matches!(push.accept.audience, Audience::Terminals(_) | Audience::Known(_))
+                }) {
                     Some(_) if room > 0 => room -= 1,
                     Some(push) if !self.is_small(push) => break,
                     _ => {}
@@ -103,14 +104,14 @@ impl Services {
         Ok(())
     }
 
-    /// Returns whether a push is known to cost apply no more than its names show.
-    fn is_small(&self, AcceptPush { audience, message, .. }: &AcceptPush) -> bool {
-        let is_small = |alias: &str| {
-            self.tables
-                .device_count(message.app, alias)
-                .is_some_and(|count| count as usize <= SMALL_AUDIENCE_MAX)
+    /// Returns whether a push joins a bundle, and is for a user with few devices.
+    fn is_small(&self, Checked { accept, options, .. }: &Checked) -> bool {
+        let has_few_devices = |alias: &str| {
+            let count = self.tables.device_count(accept.message.app, alias);
+            count.is_some_and(|count| count as usize <= DIRECT_TARGETS_MAX)
         };
-        matches!(audience, Audience::Aliases(aliases) if matches!(&aliases[..], [alias] if is_small(alias)))
+        CallBundle::may_hold(self.tables.level(), accept, options)
+            && matches!(&accept.audience, Audience::Aliases(aliases) if aliases.iter().all(|it| has_few_devices(it)))
     }
 }
 

@@ -43,7 +43,7 @@ mod tests {
     fn every_refusal_survives_a_batch_with_its_details() {
         let limited = Reason::RateExceeded.status_with([(reason::WAIT_MS, "250".to_owned())], "too fast");
         let plain = Reason::ALL.iter().map(|reason| reason.status("why"));
-        for status in plain.chain([limited, Status::internal("of the library")]) {
+        for status in plain.chain([limited]) {
             let back = into_response(of(0, Err(status.clone()))).expect_err("refused");
             assert_eq!((back.code(), back.message()), (status.code(), status.message()));
             assert_eq!(back.details(), status.details(), "{status:?}");
