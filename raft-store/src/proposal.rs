@@ -243,16 +243,12 @@ impl Encoded {
     }
 }
 
-/// Compresses a bundle of one API call, if that saves an eighth. Its pushes tend to be alike.
+/// Compresses a bundle of several pushes that one token has sent, if that saves an eighth. Its pushes tend to be alike.
 ///
 /// Nothing else is compressed: the length of encrypted traffic would show how much one caller's text resembles another's.
 fn compress(commands: &[Command], bytes: &[u8]) -> Option<Vec<u8>> {
-    let [Command { origin: None, body: CommandBody::AcceptBundle(_) | CommandBody::AcceptBundleWith(..) }] =
-        commands
-    else {
-        return None;
-    };
-    if !(COMPRESSED_LEN_MIN..=COMPRESSED_LEN_MAX).contains(&bytes.len()) {
+    let [Command { origin: None, body }] = commands else { return None };
+    if body.pushes() < 2 || !(COMPRESSED_LEN_MIN..=COMPRESSED_LEN_MAX).contains(&bytes.len()) {
         return None;
     }
     lz4::block::compress(bytes, None, false).ok().filter(|block| block.len() <= bytes.len() / 8 * 7)

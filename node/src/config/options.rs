@@ -133,7 +133,7 @@ settings! {
     raft.election_timeout_max: "The upper bound of the election timeout. A silent leader is replaced after about this time plus the random election timeout.";
     raft.snapshot_every: "The number of log entries between snapshots.";
     raft.log_keep: "The number of log entries kept behind a snapshot, so that a slow follower can catch up without one. Fewer are kept if the log grows larger than the tables or disk space is low.";
-    raft.compress_batches: "Whether the leader compresses the pushes of a batch call in the log. That saves CPU, but the size of the traffic between control nodes then shows how alike those pushes are.";
+    raft.compress_batches: "Whether the leader compresses pushes in the log that one token has sent together: in a batch, a stream or concurrent calls. That saves CPU, but the size of the traffic between control nodes then shows how alike those pushes are.";
 
     push.ttl_default: "The time to live of a push that does not specify one. The leader's value only initialises a cluster setting; change that with `carillon cluster settings`.";
     push.ttl_max: "The longest time to live that a push may request.";
