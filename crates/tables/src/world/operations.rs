@@ -121,6 +121,7 @@ impl Generator {
                     .extend([ttl, CommandBody::SetStrictApps(drops), CommandBody::Mark].map(Command::own));
                 batch.commands.extend(super::joins::changes(self.index / 16).map(Command::own));
                 batch.commands.push(self.bundle());
+                batch.commands.extend(self.call_bundle().map(Command::own));
                 batch.commands.push(Command::own(self.monitoring(self.index / 16)));
             }
         }
@@ -165,6 +166,16 @@ impl Generator {
             false => CommandBody::AcceptBundle(bundle),
         };
         Command { origin, body }
+    }
+
+    /// From level 9, a back-end's bundle whose pushes to a user have different options.
+    fn call_bundle(&self) -> Option<CommandBody> {
+        let level = Some(self.tables.level()).filter(|level| *level >= Level::V0_4)?;
+        let push = super::sign_in::to_user("u1");
+        let mut bundle = cluster_proto::command::CallBundle::with_room(level, 2, &push);
+        bundle.add(push.clone(), vec![AcceptOption::Category("orders".to_owned())]);
+        bundle.add(push, Vec::new());
+        Some(bundle.close("shop".to_owned()))
     }
 
     fn operation(&mut self) -> Command {
