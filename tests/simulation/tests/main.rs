@@ -66,8 +66,16 @@ fn people_get_one_text_outside_their_quiet_hours_and_nothing_of_the_last_user() 
 #[test]
 fn wakes_and_inboxes_give_nothing_of_the_last_user_to_the_next() {
     assert_reached(
-        (10_000_054..).step_by(20).take(if is_full_size() { 8 } else { 1 }),
+        (10_000_414..).step_by(20).take(if is_full_size() { 8 } else { 1 }),
         &[Branch::UserLeftAfterWake],
+    );
+}
+
+#[test]
+fn bundles_to_the_devices_of_users_keep_every_invariant() {
+    assert_reached(
+        (10_000_094..).step_by(20).take(if is_full_size() { 8 } else { 1 }),
+        &[Branch::DevicesInBundle, Branch::BundleWithOptions],
     );
 }
 
