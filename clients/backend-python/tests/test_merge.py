@@ -158,7 +158,10 @@ def test_a_push_over_a_quota_is_sent_alone_to_learn_its_delay_and_an_unknown_out
 
 @pytest.mark.parametrize(
     "reply",
-    [refuse("RESOURCE_EXHAUSTED", "TOO_MANY_CALLS", 1), results({"1": refused(8, "TOO_MANY_CALLS"), "2": refused(14, "NO_LEADER")})],
+    [
+        refuse("RESOURCE_EXHAUSTED", "TOO_MANY_CALLS", 1),
+        results({"1": refused(8, "TOO_MANY_CALLS"), "2": refused(14, "NO_LEADER")}),
+    ],
 )
 def test_if_a_busy_node_refuses_a_batch_each_push_waits_before_it_is_retried(busy, threads, waits, reply):
     assert (list(pushes(threads, busy(reply, accept))), [int(seconds) for seconds in waits]) == ([1, 2], [1, 1])
