@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{AcceptOption, AcceptPush, BundleOptions, CommandBody, EventChange, IdempotencyKey, PushOptions};
+use super::{AcceptOption, AcceptPush, CommandBody, EventChange, IdempotencyKey, PushOptions};
 use crate::{
     Audience, Message, TerminalId,
     bundle::{Bundle, OpenBundle, may_bundle},
@@ -55,6 +55,38 @@ pub struct BundledPush {
     pub idempotency: Option<Box<IdempotencyKey>>,
     /// The publisher, if the PUBLISH is also recorded as an event.
     pub event_of: Option<TerminalId>,
+}
+
+/// The options of the pushes in a bundle. Needs [`crate::Level::V0_4`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BundleOptions {
+    /// Each list of options that any push has.
+    pub(super) lists: Vec<Vec<AcceptOption>>,
+    /// For each push, the index of its list.
+    indexes: Vec<u8>,
+}
+
+impl BundleOptions {
+    /// No push has options.
+    pub const NONE: Self = Self { lists: Vec::new(), indexes: Vec::new() };
+
+    /// Returns the options of the push at an index.
+    #[inline]
+    pub fn of(&self, push: usize) -> &[AcceptOption] {
+        self.indexes
+            .get(push)
+            .and_then(|index| self.lists.get(usize::from(*index)))
+            .map_or(&[], Vec::as_slice)
+    }
+
+    /// Adds the options of the next push. A bundle has too few pushes to overflow an index.
+    pub fn push(&mut self, options: Vec<AcceptOption>) {
+        let index = self.lists.iter().position(|list| *list == options).unwrap_or(self.lists.len());
+        if index == self.lists.len() {
+            self.lists.push(options);
+        }
+        self.indexes.push(index as u8);
+    }
 }
 
 impl AcceptBundle {

@@ -1,41 +1,7 @@
 //! Gathers a back-end's pushes, with their options, into the command of a bundle.
 
-use serde::{Deserialize, Serialize};
-
-use super::{AcceptBundle, AcceptOption, AcceptPush, BundledPush, CommandBody};
+use super::{AcceptBundle, AcceptOption, AcceptPush, BundleOptions, BundledPush, CommandBody};
 use crate::{Level, bundle::OpenBundle};
-
-/// The options of the pushes in a bundle. Needs [`Level::V0_4`].
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct BundleOptions {
-    /// Each list of options that any push has.
-    lists: Vec<Vec<AcceptOption>>,
-    /// For each push, the index of its list.
-    indexes: Vec<u8>,
-}
-
-impl BundleOptions {
-    /// No push has options.
-    pub const NONE: Self = Self { lists: Vec::new(), indexes: Vec::new() };
-
-    /// Returns the options of the push at an index.
-    #[inline]
-    pub fn of(&self, push: usize) -> &[AcceptOption] {
-        self.indexes
-            .get(push)
-            .and_then(|index| self.lists.get(usize::from(*index)))
-            .map_or(&[], Vec::as_slice)
-    }
-
-    /// Adds the options of the next push. A bundle has too few pushes to overflow an index.
-    pub fn push(&mut self, options: Vec<AcceptOption>) {
-        let index = self.lists.iter().position(|list| *list == options).unwrap_or(self.lists.len());
-        if index == self.lists.len() {
-            self.lists.push(options);
-        }
-        self.indexes.push(index as u8);
-    }
-}
 
 /// A bundle that still takes the pushes of one sender.
 #[derive(Debug)]

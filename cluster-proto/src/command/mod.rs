@@ -25,8 +25,8 @@ use serde::{Deserialize, Serialize};
 use self::legacy::{FleetChange, Terms};
 pub use self::{
     app::{OldSecret, QuotaChange, Quotas, Webhook},
-    bundle::{AcceptBundle, BundlePart, BundledPush},
-    call_bundle::{BundleOptions, CallBundle},
+    bundle::{AcceptBundle, BundleOptions, BundlePart, BundledPush},
+    call_bundle::CallBundle,
     domains::{AudienceChange, BridgeChange, ImportChange, ImportedSession, TerminalChange},
     events::EventChange,
     localized::{IfPast, LocalTime, TEXTS_MAX, Translation, ZoneGroup, ZoneHash},

@@ -24,6 +24,7 @@ mod intake;
 mod json;
 pub mod methods;
 mod origin;
+mod push_results;
 pub mod reason;
 mod revision;
 mod server;

@@ -25,7 +25,7 @@ use tonic::{Code, Status, body::Body};
 use tower::Service;
 
 use super::{
-    Call, Forward, Try,
+    Call, Forward, QOS_UNSAID_HEADER, Try,
     merger::{Gathering, InFlight, Joined},
 };
 use crate::{
@@ -33,9 +33,7 @@ use crate::{
         Intake,
         wire::{self, PREFIX_LEN, Value},
     },
-    methods, revision,
-    services::pushes::{default_qos, results},
-    status,
+    methods, push_results, revision, status,
 };
 
 const PUSH: &str = "/carillon.v1.Pushes/Push";
@@ -62,7 +60,7 @@ mod field {
 #[derive(Debug)]
 pub(super) struct Waiting {
     message: Bytes,
-    /// The digit for [`default_qos::HEADER`].
+    /// The digit for [`QOS_UNSAID_HEADER`].
     qos_digit: u8,
     /// The memory that decoding the message takes.
     cost: usize,
@@ -87,7 +85,7 @@ impl Forward {
             return Merged::Alone(None);
         };
         let gather = || {
-            let digits = call.parts.headers.get(default_qos::HEADER);
+            let digits = call.parts.headers.get(QOS_UNSAID_HEADER);
             let qos_digit =
                 if digits.is_some_and(|it| it.as_bytes().starts_with(b"1")) { b'1' } else { b'0' };
             let (reply, response) = oneshot::channel();
@@ -97,7 +95,7 @@ impl Forward {
             Joined::Alone(in_flight) => return Merged::Alone(Some(in_flight)),
             Joined::Gathers(response, None) => response,
             Joined::Gathers(response, Some(batch)) => {
-                // Health: the callers get the outcome.
+                // Health: the caller gets the outcome.
                 tokio::spawn(self.clone().send(batch, token.clone(), call.intake.clone(), inner));
                 response
             }
@@ -151,7 +149,7 @@ impl Forward {
         match results {
             Ok(Some(batch)) => {
                 for (call, result) in calls.into_iter().zip(batch.results) {
-                    drop(call.reply.send(Some(results::into_response(result))));
+                    drop(call.reply.send(Some(push_results::into_response(result))));
                 }
             }
             Ok(None) => calls.into_iter().for_each(|call| drop(call.reply.send(None))),
@@ -248,7 +246,7 @@ fn batch_call(calls: &[Waiting], token: HeaderValue, intake: Intake) -> Option<C
         .header(CONTENT_TYPE, GRPC)
         .header(TE, HeaderValue::from_static("trailers"))
         .header(AUTHORIZATION, token)
-        .header(default_qos::HEADER, calls.iter().map(|call| call.qos_digit).collect::<Vec<_>>())
+        .header(QOS_UNSAID_HEADER, calls.iter().map(|call| call.qos_digit).collect::<Vec<_>>())
         .extension(method);
     let (parts, ()) = request.body(()).ok()?.into_parts();
     let (cost, count) = (calls.iter().map(|call| call.cost).sum(), calls.len() as u64);

@@ -17,9 +17,9 @@ use super::{
     audience_filter, deadlines, enough,
     frozen::store,
     localized::Localized,
-    personal, release,
+    release,
     resolved::Resolved,
-    sets::{Home, PushSets},
+    sets::{Home, PushSets, personal},
     spans, supersede,
 };
 use crate::{

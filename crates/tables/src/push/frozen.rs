@@ -10,9 +10,8 @@ use cluster_proto::{
 use super::{
     broad,
     collapse_keys::{self, Keyed},
-    personal,
     resolved::Resolved,
-    sets::PushSets,
+    sets::{PushSets, personal},
     small::{self, OVER_QUOTA, Of},
     waves::Waves,
 };

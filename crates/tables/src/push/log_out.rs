@@ -6,7 +6,10 @@ use std::collections::BTreeSet;
 use cluster_proto::{DropReason, PushId, State, TerminalNo};
 use roaring::RoaringBitmap;
 
-use super::{abandon, personal, sets::PushSets};
+use super::{
+    abandon,
+    sets::{PushSets, personal},
+};
 use crate::{
     Applied, Tables,
     storage::{db::Read, error::StoreError, keys, txn::Txn},

@@ -42,7 +42,6 @@ pub(super) mod owed_count;
 #[cfg(test)]
 mod owed_tests;
 pub(super) mod pending_count;
-mod personal;
 pub(super) mod prefetch;
 pub(super) mod provenance;
 pub(super) mod recalls;

@@ -10,13 +10,14 @@ use tonic::{Code, Request, Status};
 use super::{
     accept::{Answer, Round},
     check::{Checked, Checker},
-    default_qos, request, results,
+    default_qos, request,
     traced::CallTrace,
     window::{SETS_LEN_MAX, Window},
 };
 use crate::{
     auth::Caller,
     intake::EXPANDED_PART_LEN,
+    push_results,
     reason::{self, Reason},
     services::Services,
 };
@@ -58,7 +59,7 @@ impl Services {
             return Err(status.clone());
         }
         let failed = answers.iter().filter(|answer| answer.is_err()).count() as u32;
-        let results = (0..).zip(answers).map(|(index, answer)| results::of(index, answer)).collect();
+        let results = (0..).zip(answers).map(|(index, answer)| push_results::of(index, answer)).collect();
         Ok(admin::PushBatchResponse { results, failed })
     }
 

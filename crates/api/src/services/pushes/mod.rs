@@ -18,7 +18,6 @@ mod quiet_hours;
 mod receipts;
 pub(super) mod release;
 pub(crate) mod request;
-pub(crate) mod results;
 mod streams;
 mod texts;
 mod traced;

@@ -9,8 +9,8 @@ use futures_util::{
 use tokio::sync::mpsc;
 use tonic::{Code, Request, Status, Streaming};
 
-use super::{accept::Round, check::Checker, results, traced::CallTrace, window::Window};
-use crate::{auth::StreamCaller, intake::Handover, services::Services, status};
+use super::{accept::Round, check::Checker, traced::CallTrace, window::Window};
+use crate::{auth::StreamCaller, intake::Handover, push_results, services::Services, status};
 
 /// Results of one stream that its caller has not read.
 const ANSWERS_MAX: usize = 64;
@@ -57,7 +57,7 @@ impl Services {
                 biased;
                 Some((first, responses)) = in_flight.next() => {
                     for (index, response) in (first..).zip(responses) {
-                        let answer = results::of(index, response);
+                        let answer = push_results::of(index, response);
                         unanswered -= 1;
                         answer.response.iter().for_each(|response| window.accepted(response.audience));
                         if answer.code == Code::Unavailable as u32 && !self.control.leadership().borrow().is_leader {

@@ -5,9 +5,9 @@ use cluster_proto::{
     rows::{AudienceFilterRow, AudienceRow, Sender},
 };
 
-use super::{Home, PushSets};
+use super::{Home, PushSets, personal};
 use crate::{
-    push::{collapse_keys, personal, taken_sets},
+    push::{collapse_keys, taken_sets},
     storage::{
         bundle::NewSlot,
         bundled_messages::NewMessage,

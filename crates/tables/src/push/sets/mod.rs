@@ -8,6 +8,7 @@ mod counts;
 mod message;
 mod open_endings;
 mod owed_rows;
+pub(super) mod personal;
 mod release;
 mod settle;
 pub(crate) mod sign_outs;

@@ -7,9 +7,9 @@ use cluster_proto::{
 };
 use roaring::RoaringBitmap;
 
-use super::{PushSets, written};
+use super::{PushSets, personal, written};
 use crate::{
-    push::{handed_out, personal},
+    push::handed_out,
     storage::{
         db::{Read, read},
         error::StoreError,

@@ -6,7 +6,7 @@ use tonic_types::ErrorInfo;
 
 use crate::{reason, status};
 
-pub(super) fn of(index: u64, answer: Result<PushResponse, Status>) -> PushResult {
+pub(crate) fn of(index: u64, answer: Result<PushResponse, Status>) -> PushResult {
     match answer {
         Ok(response) => PushResult { index, response: Some(response), ..Default::default() },
         Err(status) => {

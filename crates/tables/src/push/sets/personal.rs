@@ -2,21 +2,21 @@
 
 use cluster_proto::{Level, PushId, TerminalSet};
 
-use super::{
-    resolved::Resolved,
-    sets::{Home, PushSets},
-};
-use crate::storage::{
-    bundle::StoredPush,
-    db::{Read, read},
-    error::StoreError,
-    keys,
-    txn::Txn,
+use super::{Home, PushSets};
+use crate::{
+    push::resolved::Resolved,
+    storage::{
+        bundle::StoredPush,
+        db::{Read, read},
+        error::StoreError,
+        keys,
+        txn::Txn,
+    },
 };
 
 /// Where the personal terminals of a push are recorded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Place {
+pub(in crate::push) enum Place {
     Nowhere,
     Row,
     /// They are the whole audience, which the push's bundle notes.
@@ -24,7 +24,7 @@ pub(super) enum Place {
 }
 
 impl Place {
-    pub(super) fn of(txn: &Txn<'_>, home: Home, audience: &Resolved) -> Self {
+    pub(in crate::push) fn of(txn: &Txn<'_>, home: Home, audience: &Resolved) -> Self {
         if audience.personal.is_empty() || txn.level() < Level::V0_2 {
             Self::Nowhere
         } else if home.has_attributes(txn) && audience.personal.len() == audience.len() {
@@ -35,13 +35,13 @@ impl Place {
     }
 }
 
-pub(super) fn store(txn: &mut Txn<'_>, push: &PushSets, audience: &Resolved) {
+pub(in crate::push) fn store(txn: &mut Txn<'_>, push: &PushSets, audience: &Resolved) {
     if Place::of(txn, push.home, audience) == Place::Row {
         txn.insert(keys::personal(push.id), &audience.personal);
     }
 }
 
-pub(super) fn of_push(tables: &impl Read, push: PushId) -> Result<TerminalSet, StoreError> {
+pub(in crate::push) fn of_push(tables: &impl Read, push: PushId) -> Result<TerminalSet, StoreError> {
     Ok(match read(tables, &keys::personal(push))? {
         Some(terminals) => terminals,
         None => match tables.find_push(push)? {
