@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{LeaderMs, PushHead, PushId, TerminalNo, TerminalSet, rows::TimeRow};
+use crate::{LeaderMs, PushHead, PushId, TerminalNo, TerminalSet};
 
 /// The most push ids in a [`Lookup`].
 pub const LOOKUP_IDS_MAX: usize = 256;
@@ -63,11 +63,11 @@ pub struct PushMetadata {
 impl PushMetadata {
     /// Returns the metadata of a push in [`super::Deliver::DescribedBundle`], which has no waves and no collapse key.
     pub fn of_bundled(head: PushHead<LeaderMs>, accepted_at_ms: LeaderMs, ahead_ms: i64) -> Self {
-        let time = TimeRow { ahead_ms, next: None };
+        let true_ms = |log_ms: LeaderMs| log_ms.0.saturating_add_signed(ahead_ms.saturating_neg());
         Self {
             id: head.id(),
-            time_ms: time.true_ms(accepted_at_ms.0),
-            expires_at_ms: time.true_ms(head.expires_at_ms().0),
+            time_ms: true_ms(accepted_at_ms),
+            expires_at_ms: true_ms(head.expires_at_ms()),
             urgent: head.is_urgent(),
             collapse_key: None,
             is_recalled: false,
