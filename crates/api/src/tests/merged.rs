@@ -78,14 +78,15 @@ async fn concurrent_pushes_reach_the_leader_in_batches_and_keep_their_own_result
 #[tokio::test]
 async fn merged_pushes_wait_for_a_leader_like_single_ones() {
     let leader = Node::leading(Member::founded().await);
-    let follower = merging(Node::start(leader.member.clone(), Target::Nowhere));
+    // This node knows no leader, so it refuses every forwarded call at once.
+    let refusing = Node::start(leader.member.clone(), Target::Nowhere);
+    let follower = merging(Node::behind(&refusing));
     let calls = push_all(&follower, (0..CALLS).map(|nth| push("a", nth)).collect()).await;
-    // This node refuses every push for not leading, and counts the calls.
-    let deposed = Node::leading(leader.member.follower().await);
-    follower.target.send_replace(deposed.remote());
     eventually(async || counted(&follower, FORWARDED) >= 2 * CALLS).await;
     follower.target.send_replace(leader.remote());
-    assert!(calls.await.iter().all(|answer| answer.as_ref().is_ok_and(|accepted| !accepted.repeated)));
+    for answer in calls.await {
+        assert!(!answer.expect("accepted").repeated);
+    }
     assert_eq!(leader.member.pushes(), CALLS);
 }
 
