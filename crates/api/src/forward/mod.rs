@@ -76,7 +76,7 @@ pub const CONTROL_API: &str = "control_api";
 /// Asks for the answer of this very node.
 pub const LOCAL_HEADER: &str = "carillon-local";
 /// Has a digit for each push of a call: `1` where JSON has left out `qos`.
-pub(crate) const QOS_UNSAID_HEADER: &str = "carillon-qos-unsaid";
+pub(crate) const QOS_ABSENT_HEADER: &str = "carillon-qos-unsaid";
 
 /// The tower layer that admits each call, and then serves it on this node or forwards it.
 #[derive(Clone, Debug)]

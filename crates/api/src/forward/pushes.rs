@@ -25,7 +25,7 @@ use tonic::{Code, Status, body::Body};
 use tower::Service;
 
 use super::{
-    Call, Forward, QOS_UNSAID_HEADER, Try,
+    Call, Forward, QOS_ABSENT_HEADER, Try,
     merger::{Gathering, InFlight, Joined},
 };
 use crate::{
@@ -60,7 +60,7 @@ mod field {
 #[derive(Debug)]
 pub(super) struct Waiting {
     message: Bytes,
-    /// The digit for [`QOS_UNSAID_HEADER`].
+    /// The digit for [`QOS_ABSENT_HEADER`].
     qos_digit: u8,
     /// The memory that decoding the message takes.
     cost: usize,
@@ -85,7 +85,7 @@ impl Forward {
             return Merged::Alone(None);
         };
         let gather = || {
-            let digits = call.parts.headers.get(QOS_UNSAID_HEADER);
+            let digits = call.parts.headers.get(QOS_ABSENT_HEADER);
             let qos_digit =
                 if digits.is_some_and(|it| it.as_bytes().starts_with(b"1")) { b'1' } else { b'0' };
             let (reply, response) = oneshot::channel();
@@ -246,7 +246,7 @@ fn batch_call(calls: &[Waiting], token: HeaderValue, intake: Intake) -> Option<C
         .header(CONTENT_TYPE, GRPC)
         .header(TE, HeaderValue::from_static("trailers"))
         .header(AUTHORIZATION, token)
-        .header(QOS_UNSAID_HEADER, calls.iter().map(|call| call.qos_digit).collect::<Vec<_>>())
+        .header(QOS_ABSENT_HEADER, calls.iter().map(|call| call.qos_digit).collect::<Vec<_>>())
         .extension(method);
     let (parts, ()) = request.body(()).ok()?.into_parts();
     let (cost, count) = (calls.iter().map(|call| call.cost).sum(), calls.len() as u64);

@@ -200,10 +200,10 @@ impl Json {
             check_type(&parts, &body)?;
         }
         let query = parts.uri.query().unwrap_or_default();
-        let (message, unsaid) =
+        let (message, absent) =
             translate::message(&intake, route, bound, query, body).await.inspect_err(record)?;
         let mut call = call(route, &parts.headers, message);
-        if let Some(digits) = unsaid {
+        if let Some(digits) = absent {
             call.headers_mut().insert(default_qos::HEADER, digits);
         }
         if let Some(admitted) = at_once {

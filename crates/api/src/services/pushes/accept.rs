@@ -119,7 +119,7 @@ impl<'a> Round<'a> {
                 return Err(status::unexpected(&applied));
             };
             tracing::debug!(%push, audience, repeated, %app, caller, "push accepted");
-            // The first version gave 0 to what is unsaid.
+            // Version 0.1.0 took an absent `qos` as 0.
             let qos = repeated
                 .then(|| self.services.tables.push(push))
                 .flatten()

@@ -11,7 +11,7 @@ use tonic::metadata::MetadataMap;
 
 use super::request::BATCH_MAX;
 
-pub(crate) const HEADER: &str = crate::forward::QOS_UNSAID_HEADER;
+pub(crate) const HEADER: &str = crate::forward::QOS_ABSENT_HEADER;
 /// The field whose absence the header reports.
 pub(crate) const FIELD: &str = "carillon.v1.PushRequest.qos";
 const PUSH: &str = "PushRequest";
