@@ -36,6 +36,9 @@ export type SessionState = 'online' | 'offline' | 'signed-out' | 'taken-over';
 
 /** Keeps a terminal connected, and its credential valid, until the signal aborts. The owner aborts it on a final state. */
 export class Session {
+  /** Resolves when the handlers of all connections that have ended have finished. */
+  idle: Promise<void> = Promise.resolve();
+
   private readonly receiver: Receiver;
   private credential?: Credential;
   private renewAt = 0;
@@ -124,7 +127,7 @@ export class Session {
 
   /** Resolves when the connection has ended. */
   private async connect(url: string, credential: Credential): Promise<Ending> {
-    const earlierHandlers = this.connection?.idle;
+    const earlierHandlers = this.idle;
     let openedAt = Infinity;
     let needsRedelivery = false;
     const connection: Connection = new Connection(url, credential, this.options.tls, {
@@ -153,6 +156,7 @@ export class Session {
     });
     this.connection = connection;
     const ending = await connection.ended;
+    this.idle = this.idle.then(() => connection.idle);
     this.isOnline = false;
     if (needsRedelivery) this.failures = 0;
     else if (performance.now() - openedAt >= STABLE_MS) this.failures = this.redeliveries = 0;

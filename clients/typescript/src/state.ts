@@ -64,6 +64,11 @@ export function updateState<T>(store: Store, change: (state: State) => T): Promi
   });
 }
 
+/** Resolves when all changes that were requested so far have ended. */
+export function awaitUpdates(store: Store): Promise<void> {
+  return locked(store, 'state', () => Promise.resolve());
+}
+
 /** Empties the store and returns true if it was another terminal's, whose reports and wakes are not this one's. */
 export function setOwner(
   store: Store,

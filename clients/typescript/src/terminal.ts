@@ -5,7 +5,12 @@ import { Inbox } from './inbox.js';
 import type { Profile } from './profile.js';
 import { type Handlers, warn } from './receiver.js';
 import { Session, type SessionOptions, type SessionState } from './session.js';
+import { awaitUpdates } from './state.js';
 import { broadcast, openChannel, type TabMessage } from './tabs.js';
+import { within } from './time.js';
+
+/** Short, because a handler that awaits `close` cannot finish before it. */
+const CLOSE_WAIT_MS = 5_000;
 
 type FinalState = 'signed-out' | 'taken-over' | 'closed';
 
@@ -30,6 +35,8 @@ export class Terminal {
   /** Aborts when this tab stops holding or awaiting the connection. */
   private turn = new AbortController();
   private running: Promise<void>;
+  /** The calls to the inbox that the terminal has started by itself. */
+  private background: Promise<void> = Promise.resolve();
   private session?: Session;
   private isAddressCurrent = false;
 
@@ -105,10 +112,14 @@ export class Terminal {
     }
   }
 
-  /** Disconnects, so that another tab can connect. Wakes continue. */
+  /** Disconnects, so that another tab can connect. Waits for pending writes, and up to 5 s for handlers. Wakes continue. */
   async close(): Promise<void> {
     this.finish('closed');
     await this.running;
+    await within(CLOSE_WAIT_MS, 'a handler', Promise.all([this.session?.idle, this.background])).catch(() => {
+      // A push whose handler ends later is still recorded, so that it is not handled twice.
+    });
+    await awaitUpdates(this.options.store).catch((error) => warn(this.options, error));
   }
 
   private changeProfile({ language = this.profile.language, timeZone = this.profile.timeZone }: Profile): void {
@@ -146,9 +157,14 @@ export class Terminal {
     if (this.lifetime.signal.aborted) return;
     if (state === 'taken-over') return this.finishAllTabs(state);
     // Otherwise wakes would go on showing the last user's pushes.
-    if (state === 'signed-out') return void this.logOut().catch((error) => warn(this.options, error));
+    if (state === 'signed-out') return this.track(this.logOut());
     this.setState(state);
-    if (state === 'online') this.refreshInbox().catch((error) => warn(this.options, error));
+    if (state === 'online') this.track(this.refreshInbox());
+  }
+
+  private track(work: Promise<void>): void {
+    const ended = work.catch((error) => warn(this.options, error));
+    this.background = this.background.then(() => ended);
   }
 
   private async refreshInbox(): Promise<void> {

@@ -124,3 +124,26 @@ test('a Server Reference is followed once, and an unconfirmed report from anothe
   next.disconnect(0x8b);
   await expect.poll(() => edge.got('connect')).toHaveLength(2);
 });
+
+test('close waits until the push of a running handler is recorded', async () => {
+  const { edge, terminal, onPush, store } = await setUp();
+  const handler = gate();
+  onPush.mockReturnValue(handler.opened);
+  edge.push(1);
+  await expect.poll(() => onPush).toHaveBeenCalled();
+  const stateAtClose = terminal.close().then(() => readState(store));
+  await expect.poll(() => edge.got('disconnect')).toHaveLength(1);
+  handler.open();
+  expect((await stateAtClose).handled).toMatchObject([{ id: '1' }]);
+});
+
+test('close waits for a write that nobody awaits', async () => {
+  const { edge, terminal, store } = await setUp();
+  const [disk, { save }] = [gate(), store];
+  store.save = (content) => disk.opened.then(() => save(content));
+  void terminal.opened('7');
+  const stateAtClose = terminal.close().then(() => readState(store));
+  await expect.poll(() => edge.got('disconnect')).toHaveLength(1);
+  disk.open();
+  expect((await stateAtClose).reports.opened).toEqual(['7']);
+});
