@@ -28,7 +28,7 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 use anyhow::Context as _;
 use edge::EdgeHandle;
 use net::{Certificates, Endpoint, Roles, level::ToldLevel, quic::Alpn, tls::Reload, tokens::Keyring};
-use raft_store::{Failure, OpenError};
+use raft_store::{Failure, OpenError, SharedRuntime};
 use rustix::{fs, process::umask};
 use telemetry::{Condition, Health, Metrics, http::Pages};
 use tokio::{
@@ -70,7 +70,7 @@ const SECOND_NETWORK_THREAD_FROM: usize = 4;
 pub struct Threads {
     /// One thread for Raft and its QUIC connections, which also reads the UDP socket. Without a control role it is the
     /// network's.
-    raft: Handle,
+    raft: SharedRuntime,
     /// The links of edges, and the handshakes of accepted QUIC connections.
     network: Handle,
     /// One thread for the leader and the edge's hub. Without a control role it is the network's.
@@ -104,8 +104,9 @@ where
     let hub = has_control.then(|| start("hub", Some(1))).transpose()?;
     let relay = has_control.then(|| start("relay", Some(1))).transpose()?;
     let or_network = |own: &Option<runtime::Runtime>| own.as_ref().unwrap_or(&network).handle().clone();
+    let shared = SharedRuntime::new(or_network(&raft));
     let threads = Threads {
-        raft: or_network(&raft),
+        raft: shared.clone(),
         network: network.handle().clone(),
         hub: or_network(&hub),
         relay: or_network(&relay),
@@ -116,6 +117,8 @@ where
     }
     // Each waits for its threads.
     drop((hub, relay, network, main));
+    // Unlocks the data directory.
+    drop(shared);
     ended
 }
 
@@ -206,7 +209,7 @@ impl Base {
         let alpns: &[Alpn] = if roles.control { &[Alpn::Raft, Alpn::Link] } else { &[] };
         let endpoint = {
             let _network = threads.network.enter();
-            Endpoint::bind_for_raft(config.link.address, certificates, alpns, threads.raft.clone())?
+            Endpoint::bind_for_raft(config.link.address, certificates, alpns, threads.raft.handle.clone())?
         };
         if mode == Mode::Cluster {
             tls.push(Arc::new(certificates::of_links(&config, &endpoint, certificates)?));
@@ -287,7 +290,7 @@ impl Node {
         let Threads { raft, network, hub, relay } = self.base.threads.clone();
         self.base
             .background
-            .extend(supervisor::started(self.base.health.clone(), vec![raft, network, hub, relay]));
+            .extend(supervisor::started(self.base.health.clone(), vec![raft.handle, network, hub, relay]));
         let failed = async {
             match &self.control {
                 Some(control) => wait_failed(control.handle.group().failed()).await,

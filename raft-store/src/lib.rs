@@ -63,6 +63,6 @@ pub use group::ControlGroup;
 pub use group::reads::ReadError;
 pub use leadership::{LED_WITHIN, Leadership, Positions};
 pub use membership::{Member, MembershipError};
-pub use options::Options;
+pub use options::{Options, SharedRuntime};
 pub use proposer::{NoResult, ProposeError, Proposed};
 pub use proposer_guard::propose_without_raft;

@@ -1,8 +1,9 @@
 //! The configuration of a member of the control group.
 
-use std::{path::PathBuf, sync::Arc, time::Duration};
+use std::{fs::File, path::PathBuf, sync::Arc, time::Duration};
 
 use cluster_proto::{NodeId, Partition, link::NodeAddresses};
+use parking_lot::Mutex;
 use tables::TablesOptions;
 use tokio::runtime::Handle;
 
@@ -55,7 +56,27 @@ pub struct Options {
     pub clock: Arc<dyn MachineClock>,
     /// The runtime for Raft, which it shares with its transport. It must be multi-threaded, and should have one worker. With
     /// `None`, the member starts its own.
-    pub runtime: Option<Handle>,
+    pub runtime: Option<SharedRuntime>,
+}
+
+/// A runtime that outlives its member. A compaction or another blocking task may still write there after the member has
+/// stopped, so the data directory stays locked until the last clone of this is dropped.
+#[derive(Clone, Debug)]
+pub struct SharedRuntime {
+    /// Spawns tasks on the runtime.
+    pub handle: Handle,
+    locks: Arc<Mutex<Vec<File>>>,
+}
+
+impl SharedRuntime {
+    /// The owner of the runtime must keep a clone until the runtime has shut down.
+    pub fn new(handle: Handle) -> Self {
+        Self { handle, locks: Arc::default() }
+    }
+
+    pub(crate) fn hold(&self, lock: File) {
+        self.locks.lock().push(lock);
+    }
 }
 
 impl Options {

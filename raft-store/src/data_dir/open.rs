@@ -179,7 +179,7 @@ pub(crate) struct DataDir {
     root: PathBuf,
     /// The directory has no `VERSION` yet, so no node has acknowledged anything from it.
     is_new: bool,
-    _lock: File,
+    lock: File,
 }
 
 impl DataDir {
@@ -215,7 +215,12 @@ impl DataDir {
         if found != node {
             return Err(OpenError::OtherNode { dir: root.to_owned(), found, node });
         }
-        Ok(Self { root: root.to_owned(), is_new, _lock: lock })
+        Ok(Self { root: root.to_owned(), is_new, lock })
+    }
+
+    /// Returns a file that keeps the directory locked for as long as it is open.
+    pub(crate) fn share_lock(&self) -> Result<File, OpenError> {
+        self.lock.try_clone().map_err(failed(&self.root, "lock it"))
     }
 
     /// Whether missing databases are expected, and may be created.

@@ -29,13 +29,16 @@ pub(super) struct Storage {
     apply_thread: JoinHandle<()>,
     pub(super) snapshots: SnapshotStore,
     pub(super) progress: ApplyProgress,
-    /// Dropped last, which releases the directory's lock.
+    /// Dropped last, which releases the directory's lock unless a [`crate::SharedRuntime`] holds it too.
     data_dir: DataDir,
 }
 
 impl Storage {
     fn open(options: &Options, effects: mpsc::Sender<Effect>) -> Result<(Self, Tables), OpenError> {
         let data_dir = DataDir::open(&options.data_dir, options.node)?;
+        if let Some(runtime) = &options.runtime {
+            runtime.hold(data_dir.share_lock()?);
+        }
         let Databases { log, snapshots, tables, machine } = Databases::open(&data_dir, options.of_tables())?;
         let progress = ApplyProgress::default();
         let (log, log_thread) = LogStore::open(log, TAIL_LEN_MAX, progress.durable.clone())
@@ -128,7 +131,7 @@ impl Running {
         options: Options,
         effects: mpsc::Sender<Effect>,
     ) -> Result<(Self, Tables), OpenError> {
-        let shared = options.runtime.clone();
+        let shared = options.runtime.as_ref().map(|runtime| runtime.handle.clone());
         let opened = tokio::task::spawn_blocking(move || Storage::open(&options, effects)).await;
         let (storage, tables) = opened.map_err(|e| OpenError::Raft(e.to_string()))??;
         let runtime = Tasks::new(shared).map_err(|e| OpenError::Raft(e.to_string()))?;
@@ -161,4 +164,26 @@ impl Running {
 /// tasks.
 fn build_runtime() -> std::io::Result<Runtime> {
     runtime::Builder::new_multi_thread().worker_threads(1).thread_name("raft").enable_all().build()
+}
+
+#[cfg(test)]
+mod tests {
+    use cluster_proto::{NodeId, link::NodeAddresses};
+
+    use super::*;
+    use crate::{SharedRuntime, data_dir::open::lock};
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+    async fn a_shared_runtime_keeps_the_directory_of_a_stopped_member_locked() {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let shared = SharedRuntime::new(Handle::current());
+        let defaults = Options::new(NodeId(1), NodeAddresses::default(), dir.path().to_owned());
+        let options = Options { runtime: Some(shared.clone()), ..defaults };
+        let (effects, _receiver) = mpsc::channel(1);
+        let (running, _tables) = Running::open(options, effects).await.expect("open");
+        running.stop_elsewhere().await;
+        assert!(matches!(lock(dir.path()), Err(OpenError::InUse(_))));
+        drop(shared);
+        assert!(lock(dir.path()).is_ok());
+    }
 }
