@@ -38,7 +38,7 @@ mod tests;
 
 pub use self::{
     forward::{CONTROL_API, LOCAL_HEADER, answering::first_to_answer, target::ControlApis},
-    guard::read_batch,
+    guard::{read_batch, serve_json_batch},
     json::{from_json, fuzzing::translate_request},
     server::{Console, Options, Role, Server},
     services::{

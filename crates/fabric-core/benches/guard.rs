@@ -13,10 +13,12 @@
 //! | `accept`, `receipts` | 1,000 single-terminal pushes and their receipts, 100 per entry |
 //! | `broad` | a push to 100,000 terminals, with receipts in 10 entries |
 //! | `propose`, `bundle`, `settle`, `file`, `purge` | the steps of 1,000 bundled pushes |
+//! | `standard` | accepting, settling and purging 1,000 standard pushes |
 //! | `fan_out_qos*` | one message to 1,000 terminals |
 //! | `decode` | 1,000 PUBLISH packets |
 //! | `hub_*` | 1,000 deliveries and their receipts, through the hub and a shard |
 //! | `api_batch` | decoding and validating 1,000 pushes |
+//! | `api_standard` | 1,000 standard pushes from JSON to bundles, and their results to JSON |
 //!
 //! The kernel, database threads, Raft and the network are not counted.
 #![allow(clippy::print_stdout, reason = "it says which cases there are")]

@@ -52,7 +52,7 @@ impl Push {
     }
 
     /// Appends the JSON: a title of 16 to 39 bytes, and a body of 50 to 129 bytes and the stamp.
-    pub(crate) fn write(&self, app: &str, json: &mut String) {
+    pub fn write(&self, app: &str, json: &mut String) {
         let Stamp { user, number, due_ns } = self.stamp;
         let seed = number.wrapping_mul(1_000_003).wrapping_add(user.into());
         let title = text::passage(!seed, 16 + (seed % 24) as usize);

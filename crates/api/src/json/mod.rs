@@ -15,6 +15,7 @@
 
 mod answer;
 pub(crate) mod fuzzing;
+pub(crate) mod guard;
 mod layout;
 mod openapi;
 mod parts;

@@ -122,7 +122,7 @@ pub(crate) fn push(
 }
 
 /// Returns the options of the log command for a request.
-pub(super) fn accept_options(request: &admin::PushRequest) -> Result<Vec<AcceptOption>, Status> {
+pub(crate) fn accept_options(request: &admin::PushRequest) -> Result<Vec<AcceptOption>, Status> {
     let mut options = Vec::new();
     if request.now_or_never {
         options.push(AcceptOption::NowOrNever);
