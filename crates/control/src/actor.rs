@@ -7,7 +7,6 @@
 //! The task works in turns of bounded size. A turn takes some events from one queue, responds to the heartbeats, does one
 //! step of each kind of long work, and carries out the resulting actions.
 
-mod receipt_waits;
 mod session_queue;
 #[cfg(test)]
 mod tests;
@@ -43,7 +42,6 @@ use tokio::{
 };
 
 use self::{
-    receipt_waits::ReceiptWaits,
     session_queue::{SessionQueue, Write},
     turn_meter::{Turn, TurnMeter},
     turn_queue::{TurnQueue, Weighed},
@@ -54,6 +52,7 @@ use crate::{
     leader::{Action, Event, Leader, LinkId, Now, Question, Settings, TICK_MS, Token},
     live_trace::LeaderTracer,
     queues::LinkSender,
+    receipt_waits::ReceiptWaits,
     relay::Relays,
 };
 

@@ -3,6 +3,7 @@
 //! - `leader`: the leader's decisions, without I/O: which terminal is connected where, which edge gets which push, and
 //!   when a push is finished.
 //! - `actor`: the task that owns that state while this node is the leader, and executes its decisions.
+//! - `receipt_waits`: which receipts may wait for the next log entry.
 //! - `link`, `queues`: the connections from edges, over QUIC or within the process.
 //! - `relay`: the queues into which links relay QoS 0 messages, outside that task.
 //! - `inbox`: the HTTP requests of terminals, which edges forward.
@@ -29,6 +30,7 @@ mod live_trace;
 mod queues;
 mod quiet;
 pub mod raft;
+mod receipt_waits;
 mod relay;
 mod wakes;
 
@@ -43,6 +45,7 @@ pub mod machine {
             Action, Answer, Caller, Event, Leader, LinkId, LinkRelay, Now, Question, Routes, TICK_MS, Token,
         },
         link::read_payload,
+        receipt_waits::ReceiptWaits,
         wakes::{
             Ticket, Wake, WakeOutcome, WakeSender,
             assignments::{Assignments, WAKE_CALL_TIMEOUT_MS},

@@ -52,6 +52,8 @@ branches! {
     BundleDelivered: "several pushes reached an edge in one frame",
     DevicesInBundle: "a push reached several terminals of an edge in a bundle",
     DeferredResponse: "the response to a bundle followed its deliveries",
+    ReceiptsWaited: "receipts waited for the next log entry",
+    ReceiptsHurried: "an edge ended the wait of its receipts",
     FullQueue: "a connection held as many pushes as its queue takes",
     BackPressure: "a socket was full",
     Withdrawal: "a push in flight was withdrawn",

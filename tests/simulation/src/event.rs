@@ -115,6 +115,8 @@ pub(crate) enum TermEvent {
     Restore,
     /// The last push of a batch was added.
     BatchEnd,
+    /// Receipts that nobody awaits have waited long enough for another command.
+    WaitEnd,
     Commit,
     Hint(Effect),
     /// A QoS 0 message that its link has not relayed reaches the leader.

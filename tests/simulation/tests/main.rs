@@ -80,6 +80,11 @@ fn bundles_to_the_devices_of_users_keep_every_invariant() {
 }
 
 #[test]
+fn receipts_that_wait_for_the_next_entry_keep_every_invariant() {
+    assert_reached(5..10, &[Branch::ReceiptsWaited]);
+}
+
+#[test]
 fn deletions_and_registrations_of_connected_clients_keep_every_invariant() {
     assert_reached(
         (10_000_000..).step_by(20).take(if is_full_size() { 12 } else { 2 }),

@@ -208,6 +208,7 @@ impl Control {
                     TermEvent::InboxAnswer(commit, answer) => term.inbox_committed(cx, links, commit, answer),
                     TermEvent::InboxRetry(commit) => term.propose_for_inbox(cx, commit),
                     TermEvent::BatchEnd => term.propose_bundle(cx),
+                    TermEvent::WaitEnd => term.schedule_commit(cx),
                     TermEvent::Commit => self.commit(cx, links, number),
                     TermEvent::StepDown => {
                         cx.note(|| format!("the leader of term {number} steps down"));

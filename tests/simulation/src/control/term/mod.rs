@@ -11,15 +11,15 @@ use std::collections::{BTreeMap, VecDeque};
 use cluster_proto::{
     Level, NodeId, PushId,
     command::{AcceptOption, CallBundle},
-    link::{Deliver, EdgeControl, PublishBody},
+    link::{Deliver, EdgeControl, PublishBody, Receipts},
     provenance::SentBy,
     receipts::StreamCursor,
 };
 use control::{
     Settings,
     machine::{
-        self, Action, Answer, Caller, InboxRates, Leader, LinkId, LinkRelay, Now, TICK_MS, Token,
-        read_payload,
+        self, Action, Answer, Caller, InboxRates, Leader, LinkId, LinkRelay, Now, ReceiptWaits, TICK_MS,
+        Token, read_payload,
     },
 };
 use edge::stepped::ToLeader;
@@ -53,6 +53,7 @@ pub(super) struct Term {
     pub(super) proposals: VecDeque<Proposal>,
     /// The pushes of a batch that are not proposed yet, and their calls.
     bundle: Option<(CallBundle, Vec<usize>)>,
+    waits: ReceiptWaits,
     is_commit_scheduled: bool,
     is_turn_scheduled: bool,
     /// A resume has had a step, and its next one is scheduled.
@@ -129,6 +130,7 @@ impl Term {
             clock,
             proposals: VecDeque::new(),
             bundle: None,
+            waits: ReceiptWaits::default(),
             is_commit_scheduled: false,
             is_turn_scheduled: false,
             is_restoring: false,
@@ -184,6 +186,10 @@ impl Term {
         }
         if cx.oracle.level >= Level::V0_4 {
             self.leader.set_lease(self.clock.ms(self.confirmed_at(cx.now())) + LEASE_MS);
+        }
+        if self.waits.observe(&event) && !self.proposals.is_empty() && !self.is_commit_scheduled {
+            cx.reach(Branch::ReceiptsHurried);
+            self.schedule_commit(cx);
         }
         self.leader.handle(now, event);
         if !self.is_restoring {
@@ -413,8 +419,16 @@ impl Term {
         if use_up(&mut self.responses_to_lose, cx) {
             self.fail(cx, std::mem::take(&mut proposal.callers), &ProposeError::LEADER_LOST);
         }
+        let may_wait = proposal.commands.iter().all(|command| self.waits.may_wait(command));
         self.proposals.push_back(proposal);
-        self.schedule_commit(cx);
+        if may_wait && !self.is_commit_scheduled {
+            cx.reach(Branch::ReceiptsWaited);
+            // The real proposer waits only during steady traffic, and for what is left of this time.
+            let wait = cx.time.below(Receipts::WAIT_MS_MAX * MS, "receipts wait");
+            cx.time.after(wait, self.event(TermEvent::WaitEnd));
+        } else {
+            self.schedule_commit(cx);
+        }
     }
 
     pub(super) fn schedule_commit(&mut self, cx: &mut Context) {

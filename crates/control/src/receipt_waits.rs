@@ -12,7 +12,7 @@ use crate::leader::{Event, LinkId};
 
 /// Has only the edges that announce when they wait.
 #[derive(Debug, Default)]
-pub(super) struct ReceiptWaits {
+pub struct ReceiptWaits {
     links: BTreeMap<LinkId, NodeId>,
     edges: BTreeMap<NodeId, Batches>,
 }
@@ -28,7 +28,7 @@ struct Batches {
 
 impl ReceiptWaits {
     /// Returns whether the event ends the wait of receipts that may be queued already.
-    pub(super) fn observe(&mut self, event: &Event) -> bool {
+    pub fn observe(&mut self, event: &Event) -> bool {
         match event {
             Event::Opened(link, caller, hello) => {
                 self.edges.remove(&hello.edge);
@@ -58,7 +58,7 @@ impl ReceiptWaits {
     }
 
     /// Whether the command records receipts that nobody awaits.
-    pub(super) fn may_wait(&self, command: &Command) -> bool {
+    pub fn may_wait(&self, command: &Command) -> bool {
         let Some(origin) = command.origin.filter(|origin| origin.lane == Lane::Receipts) else {
             return false;
         };
