@@ -126,7 +126,8 @@ impl Client {
         }
     }
 
-    async fn call(&mut self, path: &'static str, json: Bytes) -> Result<Bytes> {
+    /// Posts any JSON, and returns the body of the successful response.
+    pub async fn call(&mut self, path: &'static str, json: Bytes) -> Result<Bytes> {
         let began = Instant::now();
         loop {
             let error = match timeout(ATTEMPT_WITHIN, self.attempt(path, json.clone())).await {

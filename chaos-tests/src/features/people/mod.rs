@@ -6,8 +6,9 @@
 //! - a shared box gets a new user, who receives the push that has waited for them, and nothing of the last user;
 //! - one device of a user settles the other.
 //!
-//! These devices use MQTT. `offline` checks wakes and the inbox.
+//! These devices use MQTT. `offline` checks wakes and the inbox, and `burst` checks concurrent calls.
 
+mod burst;
 mod device;
 mod offline;
 mod phone;
@@ -19,7 +20,7 @@ use jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
 use wake_mocks::Mock;
 
-use self::{device::Device, offline::Offline};
+use self::{burst::Burst, device::Device, offline::Offline};
 use crate::faults::Fault;
 
 pub(crate) const APP: &str = "people";
@@ -42,6 +43,7 @@ pub(crate) struct People {
     bedside: Device,
     shared: Device,
     offline: Offline,
+    burst: Burst,
     is_level_9: bool,
     /// Counts the faults.
     round: u32,
@@ -62,6 +64,7 @@ impl People {
             bedside: Device::new("bedside", "eve"),
             shared: Device::new("box", "guest-0"),
             offline: Box::pin(Offline::start(cluster, mock)).await?,
+            burst: Box::pin(Burst::start(cluster)).await?,
             is_level_9: level >= Level::V0_4.number(),
             round: 0,
             campaign: 0,
@@ -96,7 +99,7 @@ impl People {
         self.send_campaign(cluster).await?;
         self.phone.expect(self.text("enough"));
         self.enough = self.push(cluster, "enough", "--to users(terminal:phone) --enough delivered").await?;
-        Ok(())
+        self.burst.send(cluster, self.round).await
     }
 
     async fn begin_night(&mut self, cluster: &Cluster) -> Result<()> {
@@ -149,10 +152,12 @@ impl People {
     pub(crate) async fn after(&mut self, cluster: &Cluster, fault: Fault) -> Result<()> {
         if fault == Fault::RotateKey {
             self.sign_in(cluster).await?;
+            self.burst.sign_in(cluster).await?;
         } else if !self.signs_in_early() {
             self.shared.sign_in(cluster).await?;
         }
         self.check(cluster).await?;
+        self.burst.check().await?;
         self.bedside.expect(self.text("evening"));
         self.bedside.expect(self.text("held"));
         self.bedside.set_profile(cluster, "--time-zone Pacific/Auckland").await?;
