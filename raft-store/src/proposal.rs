@@ -265,9 +265,13 @@ pub(crate) mod tests {
 
     use super::*;
 
-    pub(crate) fn bundle(mut payload: impl FnMut() -> [u8; 256]) -> Command {
+    pub(crate) fn bundle(payload: impl FnMut() -> [u8; 256]) -> Command {
+        bundle_of(20, payload)
+    }
+
+    fn bundle_of<const LEN: usize>(count: usize, mut payload: impl FnMut() -> [u8; LEN]) -> Command {
         let mut open = OpenBundle::default();
-        for _ in 0..20 {
+        for _ in 0..count {
             let head = BundledPush {
                 audience: Audience::Topic,
                 ttl_ms: 1,
@@ -314,6 +318,16 @@ pub(crate) mod tests {
         let proposal = of_calls(&commands);
         assert_eq!(proposal.decode().expect("decode"), CommandBatch { at_ms: 7, commands });
         assert!(proposal.len() > 3 * 20 * 256 && proposal.stored_len() < 24 * 256, "{proposal}");
+    }
+
+    #[test]
+    fn a_lone_push_is_not_compressed() {
+        let is_compressed = |count: usize| {
+            let commands = [bundle_of(count, || [1; COMPRESSED_LEN_MIN])];
+            let encoded = Encoded::new(&commands).expect("encode").compressed(&commands);
+            encoded.bytes.len() < encoded.len()
+        };
+        assert_eq!([1, 2].map(is_compressed), [false, true]);
     }
 
     #[test]

@@ -326,3 +326,21 @@ fn names(audience: &Audience) -> u64 {
 fn len<T>(items: &[T]) -> u64 {
     items.len() as u64
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_bundled_push_to_a_user_weighs_as_much_as_the_expected_devices() {
+        let to = |audience: Audience| BundledPush {
+            audience,
+            ttl_ms: 1,
+            urgent: false,
+            idempotency: None,
+            event_of: None,
+        };
+        assert_eq!(of_bundled(&to(Audience::Aliases(vec!["ada".to_owned()]))), TERMINALS_PER_ALIAS);
+        assert_eq!(of_bundled(&to(Audience::Topic)), 1);
+    }
+}

@@ -202,4 +202,17 @@ mod tests {
         assert_eq!(gathers(&merger, 7).expect("the first").finish().await.0, [7]);
         assert_eq!(began.elapsed(), GATHER_MAX);
     }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_costly_batch_is_due_before_it_has_as_many_calls_as_are_in_flight() {
+        let merger = Merger::default();
+        let _in_flight = (alone(&merger, &KEY), alone(&merger, &KEY));
+        let Joined::Gathers((), Some(costly)) = merger.join(&KEY, COST_MAX, || (7, ())) else {
+            panic!("the call begins no batch")
+        };
+        let (calls, _sent) = due(costly);
+        assert_eq!(calls, [7]);
+        let _next = gathers(&merger, 8).expect("the first");
+        assert!(gathers(&merger, 9).is_none(), "the next batch begins without cost");
+    }
 }

@@ -94,6 +94,12 @@ impl Weighed for Effect {
 
 #[cfg(test)]
 mod tests {
+    use cluster_proto::{
+        AppId, LeaderMs, Message, MessageProperties, PushId, PushKind, Qos, TerminalNo,
+        bundle::OpenBundle,
+        link::{DirectPush, DirectPushes},
+    };
+
     use super::*;
 
     impl Weighed for usize {
@@ -112,5 +118,36 @@ mod tests {
         assert_eq!(queue.next_turn().await, Some(vec![40, 41]));
         assert_eq!(queue.next_turn().await, Some(vec![2]));
         assert_eq!(queue.next_turn().await, None);
+    }
+
+    #[test]
+    fn a_hint_of_bundled_pushes_weighs_by_its_heads() {
+        let message = Message {
+            app: AppId::DEFAULT,
+            kind: PushKind::Identity,
+            topic: "t".to_owned(),
+            qos: Qos::AtLeastOnce,
+            payload: vec![7].into(),
+            properties: MessageProperties::default(),
+            publisher: None,
+            retain: false,
+            tells_expiry: false,
+        };
+        let head = DirectPush {
+            push: PushId(1),
+            target: TerminalNo(1),
+            marked: false,
+            best_effort: false,
+            expires_at_ms: LeaderMs(1),
+            urgent: false,
+        };
+        let mut open = OpenBundle::default();
+        open.push((), &message);
+        let messages = open.close();
+        let weight = |heads: usize| {
+            let pushes = messages.select(vec![(0, head); heads]);
+            Effect::Direct(DirectPushes { accepted_at_ms: LeaderMs(0), pushes }).extra_weight()
+        };
+        assert_eq!([2, 512].map(weight), [0, 8]);
     }
 }

@@ -120,6 +120,17 @@ fn a_frame_counts_the_bytes_of_a_message_for_each_head() {
 }
 
 #[test]
+fn a_large_message_for_several_terminals_travels_once_to_their_edge() {
+    let (mut w, [link, _]) = world(Level::NEWEST);
+    let mut push = to(&["a", "b"]);
+    push.message.payload = vec![7; BUNDLE_BYTES / 4 * 3].into();
+    push_bundle(&mut w, vec![push]);
+    let is_for_both =
+        |sent: &Sent| matches!(sent, Sent::Deliver(Deliver::Timed(one, _)) if one.targets.len() == 2);
+    assert_eq!(w.take(link).into_iter().filter(is_for_both).count(), 1);
+}
+
+#[test]
 fn a_push_that_is_recalled_before_its_hint_arrives_reaches_none_of_its_terminals() {
     let (mut w, [link, _]) = world(Level::NEWEST);
     let hint = commit_as_bundle(&mut w, vec![to(&["a", "b"]); 3]);

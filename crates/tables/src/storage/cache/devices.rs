@@ -56,3 +56,22 @@ impl Devices {
         self.by_alias.swap_remove(&Name(app, alias));
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use cluster_proto::TerminalNo;
+
+    use super::*;
+
+    #[test]
+    fn an_alias_with_many_terminals_or_bytes_is_not_cached() {
+        let is_cached = |terminals: u64, len: usize| {
+            let (mut devices, alias) = (Devices::default(), "a".repeat(len));
+            devices.remember(AppId::DEFAULT, &alias, &(1..=terminals as u32).map(TerminalNo).collect());
+            devices.get(AppId::DEFAULT, &alias).is_some()
+        };
+        assert!(is_cached(DEVICES_MAX, ALIAS_LEN_MAX));
+        assert!(!is_cached(DEVICES_MAX + 1, 1));
+        assert!(!is_cached(1, ALIAS_LEN_MAX + 1));
+    }
+}
