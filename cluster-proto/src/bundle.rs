@@ -31,9 +31,9 @@ pub struct OpenBundle<Head> {
     bytes: Vec<u8>,
 }
 
-/// Returns whether a message may travel in a bundle.
+/// Returns whether a message is small enough for a bundle.
 pub fn may_bundle(message: &Message) -> bool {
-    !message.retain && message.size() <= BUNDLE_BYTES
+    message.size() <= BUNDLE_BYTES
 }
 
 impl<Head> Default for OpenBundle<Head> {

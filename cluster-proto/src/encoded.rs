@@ -95,8 +95,10 @@ impl<'a> MessageRef<'a> {
             _ => return None,
         };
         let (topic, [qos, rest @ ..]) = short_bytes(rest)? else { return None };
-        // The zeros are the five properties and `retain`.
-        let (payload, [0, 0, 0, 0, 0, 0, tells_expiry @ (0 | 1), publisher @ ..]) = short_bytes(rest)? else {
+        // The zeros are the five properties.
+        let (payload, [0, 0, 0, 0, 0, retain @ (0 | 1), tells_expiry @ (0 | 1), publisher @ ..]) =
+            short_bytes(rest)?
+        else {
             return None;
         };
         Some(Self {
@@ -110,7 +112,7 @@ impl<'a> MessageRef<'a> {
             response_topic: None,
             correlation_data: None,
             user_properties: Vec::new(),
-            retain: false,
+            retain: *retain == 1,
             tells_expiry: *tells_expiry == 1,
             publisher: if publisher == [0] { None } else { decode_value(publisher).ok()? },
         })

@@ -44,10 +44,11 @@ impl From<Bytes> for Proposal {
     }
 }
 
-/// Whether a command only accepts pushes or records receipts. No caller waits for a follower to apply these, unlike keys,
-/// revocations or settings.
+/// Whether a command only accepts pushes or records receipts or PUBRELs. No caller waits for a follower to apply these,
+/// unlike keys, revocations or settings.
 fn is_routine(command: &Command) -> bool {
-    command.body.pushes() > 0 || matches!(command.body, CommandBody::RecordReceipts { .. })
+    command.body.pushes() > 0
+        || matches!(command.body, CommandBody::RecordReceipts { .. } | CommandBody::PubRels(_))
 }
 
 #[derive(Serialize, Deserialize)]

@@ -6,7 +6,7 @@ use super::{AcceptOption, AcceptPush, CommandBody, EventChange, IdempotencyKey, 
 use crate::{
     Audience, Message, TerminalId,
     bundle::{Bundle, OpenBundle, may_bundle},
-    link::Predecessor,
+    link::{Predecessor, PublishOptions},
     provenance::SentBy,
 };
 
@@ -35,11 +35,14 @@ pub struct BundlePart {
     pub stale: u64,
     /// The predecessors of the messages, by their index in the edge's bundle.
     pub predecessors: Vec<Option<Predecessor>>,
+    /// The options of the messages, by their index in [`AcceptBundle::pushes`]. Messages beyond the list have none.
+    pub options: Vec<Option<PublishOptions>>,
 }
 
 impl BundlePart {
     /// A bundle that is not divided.
-    pub const WHOLE: Self = Self { from: 0, is_last: true, stale: 0, predecessors: Vec::new() };
+    pub const WHOLE: Self =
+        Self { from: 0, is_last: true, stale: 0, predecessors: Vec::new(), options: Vec::new() };
 }
 
 /// The head of a message in [`AcceptBundle`]. The fields mean the same as those of [`AcceptPush`].
@@ -145,6 +148,7 @@ impl AcceptPush {
         };
         is_short
             && matches!((online, exchange, collapse_key, release), (None, None, None, None))
+            && !message.retain
             && may_bundle(message)
     }
 

@@ -516,7 +516,7 @@ pub enum CommandBody {
     },
     /// Divides a step of `ExpireSessions`, `PublishWills`, `ExpireRetained` or `HandOver` equally among these apps.
     InTurns(Vec<AppId>, Box<CommandBody>),
-    /// Like `AcceptBundle`, for a part of an edge's bundle. If an earlier proposal has decided some of
+    /// Like `AcceptBundle`, for all or a part of an edge's bundle. If an earlier proposal has decided some of
     /// its messages, the results of either command contain `Applied::Duplicate`.
     AcceptPart(BundlePart, AcceptBundle),
     /// Applies a command unless settings of one kind have changed since its proposer's caller read them.
@@ -553,6 +553,8 @@ pub enum CommandBody {
     Behind(crate::link::Predecessor, Box<CommandBody>),
     /// Like `AcceptBundle`, for a back-end's pushes that each have their own options.
     AcceptBundleWith(AcceptBundle, Box<BundleOptions>),
+    /// Like a [`Self::PubRel`] for each exchange.
+    PubRels(Vec<Inbound>),
 }
 
 impl CommandBody {
@@ -671,7 +673,7 @@ impl CommandBody {
             Self::ConnectionsLost { .. } | Self::RecordConnected { .. } => Level::V0_4,
             Self::WithResolved(_, body) | Self::InTurns(_, body) => level_of_wrapped(body, Level::V0_4),
             Self::IfUnchanged { body, .. } | Self::Behind(_, body) => level_of_wrapped(body, Level::V0_4),
-            Self::SetWhenFull { .. } | Self::AcceptBundleWith(..) => Level::V0_4,
+            Self::SetWhenFull { .. } | Self::AcceptBundleWith(..) | Self::PubRels(_) => Level::V0_4,
             Self::SetUnknownIds(..) | Self::SkipWebhookItem { .. } | Self::Restoration(_) => Level::V0_3,
             Self::Relay { .. } | Self::Mark | Self::RetainedLeft(_) | Self::Fallback(_) => Level::V0_3,
             Self::SetPublishTtl(_) | Self::SetDeniedPublish { .. } | Self::Wake(_) => Level::V0_3,

@@ -219,7 +219,7 @@ pub enum PublishBody {
         /// The packet id of the connection's previous QoS 2 message, which has no PUBREC yet.
         previous: u16,
     },
-    /// Like [`Self::Push`] or [`Self::PushAfter`], for a message with a predecessor. This and the following variant need
+    /// Like [`Self::Push`] or [`Self::PushAfter`], for a message with a predecessor. This and the following variants need
     /// [`crate::Level::V0_4`].
     PushBehind {
         /// The message.
@@ -233,8 +233,11 @@ pub enum PublishBody {
         /// The connection's previous message.
         predecessor: Predecessor,
     },
-    /// Like [`Self::Bundle`], with the predecessors of the messages by index. Messages beyond the list have none.
-    BundleBehind(Bundle<BundledPublish>, Vec<Option<Predecessor>>),
+    /// Like [`Self::Bundle`], with the predecessors and the options of the messages by index. Messages beyond a list have
+    /// none.
+    BundleWith(Bundle<BundledPublish>, Vec<Option<Predecessor>>, Vec<Option<PublishOptions>>),
+    /// Several [`Self::PubRel`], of any terminals, under one sequence number and with one result.
+    PubRels(Vec<Inbound>),
 }
 
 /// The place in the publish lane of an MQTT 3 connection's previous QoS 1 or 2 message, which has no response yet.
@@ -264,6 +267,32 @@ pub struct BundledPublish {
     pub terminal: TerminalId,
     /// The time to live in milliseconds; `None` for the default.
     pub ttl_ms: Option<u64>,
+}
+
+/// What a bundled message needs if it is retained, or has QoS 2 in a persistent session. Every such message has options,
+/// even if all fields are `None`, because they add to the weight of its command. Needs [`crate::Level::V0_4`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PublishOptions {
+    /// As in [`PublishBody::Push`].
+    pub exchange: Option<Inbound>,
+    /// As in [`PublishBody::PushAfter`].
+    pub previous: Option<u16>,
+    /// As in [`crate::command::AcceptPush`].
+    pub retained_ttl_ms: Option<u64>,
+}
+
+impl PublishOptions {
+    /// Returns the options at an index of a bundle's list.
+    #[inline]
+    pub fn at(all: &[Option<Self>], index: usize) -> Self {
+        all.get(index).copied().flatten().unwrap_or_default()
+    }
+
+    /// Returns the exchange whose message must have been accepted before this one.
+    #[inline]
+    pub fn previous_exchange(&self) -> Option<Inbound> {
+        Some(Inbound { packet_id: self.previous?, ..self.exchange? })
+    }
 }
 
 /// Receipts that the application on a terminal sends for pushes.

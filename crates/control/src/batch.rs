@@ -58,7 +58,9 @@ fn size(body: &CommandBody) -> usize {
         CommandBody::AcceptPush(accept) => accept.message.size(),
         CommandBody::Events(EventChange::Publish(_, accept)) => 256 + accept.message.size(),
         CommandBody::Events(EventChange::Record(_, Witnessed::Published(message))) => 256 + message.size(),
-        CommandBody::AcceptBundle(bundle) | CommandBody::AcceptPart(_, bundle) => 64 + bundle.pushes.size(),
+        CommandBody::AcceptBundle(bundle) => 64 + bundle.pushes.size(),
+        CommandBody::AcceptPart(part, bundle) => 64 + part.options.len() * 32 + bundle.pushes.size(),
+        CommandBody::PubRels(all) => 64 + all.len() * 16,
         CommandBody::Retain { message, .. } | CommandBody::Relay { message, .. } => message.size(),
         CommandBody::OpenSession(open) => 256 + open.will.as_ref().map_or(0, |will| will.message.size()),
         CommandBody::OpenSessionWithRules(open, own_rules) => {

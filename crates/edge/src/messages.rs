@@ -9,12 +9,13 @@ use std::{
 use cluster_proto::{
     AppId, Assignment, EdgeMs, Epoch, LeaderMs, Outcome, PushHead, PushId, TerminalId, TerminalNo,
     TerminalSet, Will,
-    bundle::{Bundle, OpenBundle},
+    bundle::{BUNDLE_LEN_MAX, Bundle, OpenBundle},
     last_connection::Peer,
     link::{
         After, AppReceipts, Bound, BundledPublish, ExchangeStep, FilterUse, HeldForShare, Inbound, Order,
-        PublishBody, PublishOutcome, PublishResult, PushMetadata, Recall, RefuseReason, RetainedAsk,
-        RetainedLeft, RetainedRest, SharedInFlight, Subscription, Unacknowledged, WillFate, WillRenewal,
+        PublishBody, PublishOptions, PublishOutcome, PublishResult, PushMetadata, Recall, RefuseReason,
+        RetainedAsk, RetainedLeft, RetainedRest, SharedInFlight, Subscription, Unacknowledged, WillFate,
+        WillRenewal,
     },
     login::OwnRules,
 };
@@ -249,13 +250,41 @@ pub(crate) struct ShareReceipts {
     pub(crate) receipts: Vec<(PushId, Outcome, TerminalNo)>,
 }
 
-/// Messages of one shard's terminals, and who waits for each. Never empty.
+/// Messages and PUBRELs of one shard's terminals, and who waits for each. Never empty.
 #[derive(Debug, Default)]
 pub(crate) struct BundledPublishes {
     pub(crate) messages: OpenBundle<BundledPublish>,
     pub(crate) askers: Vec<Asker>,
     /// A bit for each message that is [chained](fabric_core::mqtt::Incoming::is_chained).
     pub(crate) chained: u64,
+    /// The options of the messages, up to the last one that has any.
+    pub(crate) options: Vec<Option<PublishOptions>>,
+    /// These follow the messages, which may name their exchanges as [previous](PublishOptions::previous).
+    pub(crate) pubrels: Option<PubRels>,
+}
+
+impl BundledPublishes {
+    /// Returns the number of messages and PUBRELs.
+    pub(crate) fn count(&self) -> usize {
+        self.askers.len() + self.pubrels_len()
+    }
+
+    pub(crate) fn is_full(&self) -> bool {
+        self.messages.is_full() || self.pubrels_len() >= BUNDLE_LEN_MAX
+    }
+
+    fn pubrels_len(&self) -> usize {
+        self.pubrels.as_ref().map_or(0, |all| all.askers.len())
+    }
+}
+
+/// PUBRELs for one command, and who waits for each. Never empty.
+#[derive(Debug)]
+pub(crate) struct PubRels {
+    /// The terminal of the first one.
+    pub(crate) terminal: TerminalId,
+    pub(crate) exchanges: Vec<Inbound>,
+    pub(crate) askers: Vec<Asker>,
 }
 
 /// See [`cluster_proto::link::OwedPush`].
@@ -289,8 +318,8 @@ pub(crate) enum ToHub {
     },
     /// Remove.
     Unsubscribe { conn: ConnId, request: RequestNo, app: AppId, terminal: TerminalId, filters: Vec<String> },
-    /// Small messages for the log.
-    Bundle(BundledPublishes),
+    /// Small messages for the log, and from level 9 PUBRELs.
+    Bundle(Box<BundledPublishes>),
     /// A PUBLISH for the log.
     Publish {
         conn: ConnId,
@@ -302,7 +331,7 @@ pub(crate) enum ToHub {
     },
     /// What the application on a terminal reports; answered if there is a request.
     AppReceipts { conn: ConnId, request: Option<RequestNo>, terminal: TerminalId, receipts: Box<AppReceipts> },
-    /// PUBREL of an exchange that was named in a Publish.
+    /// Below level 9: the PUBREL of an exchange that was named in a Publish.
     PubRel { conn: ConnId, request: RequestNo, terminal: TerminalId, exchange: Inbound },
     /// A QoS 0 PUBLISH, for other edges.
     Transient(Untracked),

@@ -227,7 +227,8 @@ fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result
         CommandBody::ExpireSessions { limit } => ending::expire(txn, &[], limit),
         CommandBody::Subscribe { holder, subscriptions } => subscribe::add(txn, &holder, &subscriptions),
         CommandBody::Unsubscribe { holder, filters } => subscribe::remove(txn, &holder, &filters),
-        CommandBody::PubRel(exchange) => exchanges::pubrel(txn, origin, &exchange),
+        CommandBody::PubRel(exchange) => exchanges::pubrels(txn, origin, &[exchange]),
+        CommandBody::PubRels(all) => exchanges::pubrels(txn, origin, &all),
         CommandBody::RenewWill(renewal) => wills::renew(txn, origin, &renewal),
         CommandBody::PublishWills { limit } => wills::publish_due(txn, &[], limit),
         CommandBody::Relay { publisher, message, ttl_ms, is_over_rate } => {

@@ -105,8 +105,10 @@ pub fn weight(body: &CommandBody) -> u64 {
         }
         Body::AcceptLabelled(push, ..) | Body::Events(EventChange::Publish(_, push)) => of_push(push, &[]),
         Body::AcceptPushWith(push, options) => of_push(push, options),
-        Body::AcceptBundle(bundle) | Body::AcceptPart(_, bundle) => {
-            bundle.pushes.heads().map(of_bundled).sum()
+        Body::AcceptBundle(bundle) => bundle.pushes.heads().map(of_bundled).sum(),
+        Body::AcceptPart(part, bundle) => {
+            let with_options = part.options.iter().flatten().count() as u64;
+            bundle.pushes.heads().map(of_bundled).sum::<u64>() + with_options * SMALL
         }
         Body::AcceptBundleWith(bundle, options) => {
             let of_push = |(index, push): (usize, &BundledPush)| {
@@ -174,15 +176,15 @@ pub fn weight(body: &CommandBody) -> u64 {
         }
 
         Body::Nothing | Body::Refuse(_) | Body::Mark | Body::PubRel(_) => 1,
+        Body::PubRels(all) => len(all),
         Body::CreateApp { .. } | Body::DeleteApp { .. } | Body::SetQuotas { .. } => SMALL,
         Body::SetSubscriptionQuota { .. } | Body::SetUnknownIds(..) | Body::SetStrictApps(_) => SMALL,
         Body::SetDeniedPublish { .. } | Body::SetPublishTtl(_) | Body::ChangeSettings(_) => SMALL,
-        Body::SetWhenFull { .. } => SMALL,
         Body::InstallKey(_) | Body::Revoke { .. } | Body::Access(_) | Body::Raise { .. } => SMALL,
         Body::EdgeStarted { .. } | Body::EdgeEnded { .. } | Body::Monitoring(_) | Body::Restoration(_) => {
             SMALL
         }
-        Body::Drain { .. } | Body::Undrain { .. } => SMALL,
+        Body::SetWhenFull { .. } | Body::Drain { .. } | Body::Undrain { .. } => SMALL,
         Body::Rebalance { .. } | Body::AbortRebalance | Body::Rebalanced { .. } => SMALL,
         Body::HoldPush { .. } | Body::ResumePush { .. } | Body::RenewWill(_) => SMALL,
         Body::RetainedLeft(left) => SMALL + of_bytes(left.size()),

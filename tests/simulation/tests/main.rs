@@ -85,6 +85,14 @@ fn receipts_that_wait_for_the_next_entry_keep_every_invariant() {
 }
 
 #[test]
+fn bundles_of_retained_and_qos_2_messages_keep_every_invariant() {
+    assert_reached(
+        (11_000_129..).step_by(8).take(if is_full_size() { 16 } else { 6 }),
+        &[Branch::RetainedInBundle, Branch::Qos2InBundle, Branch::PubRelsTogether],
+    );
+}
+
+#[test]
 fn deletions_and_registrations_of_connected_clients_keep_every_invariant() {
     assert_reached(
         (10_000_000..).step_by(20).take(if is_full_size() { 12 } else { 2 }),

@@ -221,11 +221,11 @@ impl Lanes {
                 CommandBody::Relay { publisher: terminal, message, ttl_ms, is_over_rate }
             }
             PublishBody::Bundle(bundle) => {
-                let (limits, bundle) = ((quotas, precedence), (&bundle, Vec::new()));
+                let (limits, bundle) = ((quotas, precedence), (&bundle, Vec::new(), &[][..]));
                 return self.publish_bundle(cx, roster, limits, default_ttl_ms, (link, origin), bundle);
             }
-            PublishBody::BundleBehind(bundle, predecessors) => {
-                let (limits, bundle) = ((quotas, precedence), (&bundle, predecessors));
+            PublishBody::BundleWith(bundle, predecessors, options) => {
+                let (limits, bundle) = ((quotas, precedence), (&bundle, predecessors, &options[..]));
                 return self.publish_bundle(cx, roster, limits, default_ttl_ms, (link, origin), bundle);
             }
             PublishBody::RenewWill(renewal) => CommandBody::RenewWill(renewal),
@@ -234,6 +234,7 @@ impl Lanes {
             // The link has waited for it.
             PublishBody::Fence(_) => return,
             PublishBody::PubRel(exchange) => CommandBody::PubRel(exchange),
+            PublishBody::PubRels(all) => CommandBody::PubRels(all),
             PublishBody::AppReceipts(receipts) => CommandBody::RecordAppReceipts(receipts),
             PublishBody::Event(seen) => CommandBody::Events(EventChange::Record(terminal, seen)),
         };
@@ -282,7 +283,7 @@ impl Lanes {
                 return self.is_refusing.then_some(RefuseReason::Quota);
             }
             // Each of its messages is checked.
-            PublishBody::Bundle(_) | PublishBody::BundleBehind(..) => return None,
+            PublishBody::Bundle(_) | PublishBody::BundleWith(..) => return None,
             // App receipts as those of edges are: they are small, and the push is there already.
             PublishBody::Retain { .. }
             | PublishBody::Relay { .. }
@@ -291,6 +292,7 @@ impl Lanes {
             | PublishBody::RenewWill(_)
             | PublishBody::Fence(_)
             | PublishBody::PubRel(_)
+            | PublishBody::PubRels(_)
             | PublishBody::AppReceipts(_)
             | PublishBody::Event(_) => {
                 return None;

@@ -10,7 +10,7 @@
 
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash};
 
-use cluster_proto::{AppId, Message, PushId, TerminalId, link::Order};
+use cluster_proto::{AppId, Message, PushId, TerminalId, encoded::EncodedMessage, link::Order};
 use tables::effect::AcceptedPush;
 
 const SLOTS: usize = 256 * 1024;
@@ -24,8 +24,8 @@ impl Slot {
         Self::of((app, true, terminal.as_str()))
     }
 
-    fn of_topic(message: &Message) -> Self {
-        Self::of((message.app, false, message.topic.as_str()))
+    fn of_topic(app: AppId, topic: &str) -> Self {
+        Self::of((app, false, topic))
     }
 
     fn of(key: impl Hash) -> Self {
@@ -74,7 +74,15 @@ impl Precedence {
             self.raise(Slot::of_publisher(push.message.app, terminal), push.head.id());
         }
         if push.message.retain {
-            self.raise(Slot::of_topic(&push.message), push.head.id());
+            self.raise(Slot::of_topic(push.message.app, &push.message.topic), push.head.id());
+        }
+    }
+
+    /// Like [`Self::accepted`], for a push that is dispatched in a bundle, and so is no will.
+    pub(super) fn accepted_direct(&mut self, push: PushId, message: EncodedMessage<'_>) {
+        let fields = message.fields();
+        if fields.retain {
+            self.raise(Slot::of_topic(fields.app, fields.topic), push);
         }
     }
 
@@ -88,7 +96,7 @@ impl Precedence {
         if !message.retain {
             return self.order_of_next(publisher, position);
         }
-        let topic = Slot::of_topic(message);
+        let topic = Slot::of_topic(message.app, &message.topic);
         self.raise(publisher, PushId(self.last[topic.0]).min(position));
         let order = self.order_of_next(publisher, position);
         self.raise(topic, order.after);

@@ -249,7 +249,7 @@ impl Linked {
             ToHub::Publish { conn, request, terminal, body, size, is_chained } => {
                 self.publisher(cx).publish(conn, request, terminal, *body, size, is_chained);
             }
-            ToHub::Bundle(publishes) => self.publisher(cx).publish_bundle(publishes),
+            ToHub::Bundle(publishes) => self.publisher(cx).publish_bundle(*publishes),
             ToHub::AppReceipts { conn, request, terminal, receipts } => {
                 self.publisher(cx).app_receipts(conn, request, terminal, *receipts);
             }

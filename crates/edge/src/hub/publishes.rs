@@ -24,7 +24,7 @@ use super::{
 };
 use crate::{
     codec::Outgoing,
-    messages::{Asker, BundledPublishes, ConnId, ToHub, ToShard, Untracked},
+    messages::{Asker, BundledPublishes, ConnId, PubRels, ToHub, ToShard, Untracked},
     metrics as names,
 };
 
@@ -62,7 +62,7 @@ struct PendingPublish {
 enum What {
     /// The session waits for it.
     Asked(RequestNo),
-    /// Sessions of that connection's shard wait for a bundle.
+    /// Sessions of that connection's shard wait for a bundle of messages or of PUBRELs.
     Bundle(Askers),
     /// A QoS 0 message for the log.
     Relay(RequestNo, Box<Untracked>),
@@ -249,10 +249,26 @@ impl Publisher<'_> {
         self.link.group_level() >= Some(Level::V0_4)
     }
 
+    pub(super) fn publish_bundle(&mut self, mut all: BundledPublishes) {
+        let pubrels = all.pubrels.take();
+        self.publish_messages(all);
+        if let Some(PubRels { terminal, exchanges, askers }) = pubrels
+            && let Some(&(conn, _)) = askers.first()
+        {
+            self.state.bundled += askers.len() - 1;
+            let what = What::Bundle(Askers { all: askers, answered: 0 });
+            self.push_anyway(
+                PendingPublish { conn, what, size: 0 },
+                terminal,
+                PublishBody::PubRels(exchanges),
+            );
+        }
+    }
+
     /// The bundle that reaches a limit is still taken whole.
-    pub(super) fn publish_bundle(
+    fn publish_messages(
         &mut self,
-        BundledPublishes { messages, askers, chained }: BundledPublishes,
+        BundledPublishes { messages, askers, chained, options, .. }: BundledPublishes,
     ) {
         let bundle = messages.close();
         let (Some(&(conn, _)), Some(first)) = (askers.first(), bundle.heads().next()) else { return };
@@ -268,9 +284,9 @@ impl Publisher<'_> {
         let size = bundle.size();
         let seq = self.link.machine.publish_anyway(|seq| {
             let predecessors = chains.add_bundle(pending, &askers.all, chained, seq);
-            let body = match predecessors.is_empty() {
+            let body = match predecessors.is_empty() && options.is_empty() {
                 true => PublishBody::Bundle(bundle),
-                false => PublishBody::BundleBehind(bundle, predecessors),
+                false => PublishBody::BundleWith(bundle, predecessors, options),
             };
             Publish { seq, terminal, body }
         });

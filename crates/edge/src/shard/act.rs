@@ -231,7 +231,12 @@ impl<T: Transport> Shard<T> {
     fn pubrel(&mut self, slot: u32, request: RequestNo, packet_id: u16) {
         let Some(exchange) = self.inbound(slot, packet_id) else { return };
         self.await_commit(slot);
-        self.ask(slot, |conn, _, terminal| ToHub::PubRel { conn, request, terminal, exchange });
+        let (Some(conn), Some(grant)) = (self.conn_id(slot), self.grant_of(slot)) else { return };
+        let terminal = grant.terminal.clone();
+        match self.linked.shared.has_level_9() {
+            true => to_hub::add_pubrel(&mut self.to_hub, (conn, request), terminal, exchange),
+            false => self.tell_hub(ToHub::PubRel { conn, request, terminal, exchange }),
+        }
     }
 
     /// How an inbound exchange is known to the log. A session that outlives its connection has a number.
@@ -245,7 +250,7 @@ impl<T: Transport> Shard<T> {
         let Some(connection) = self.connections.get(slot as usize) else { return };
         let Some(no) = connection.no else { return };
         let step = ExchangeStep { no, bind_no: connection.bind_no, packet_id, step };
-        self.tell_hub(ToHub::Step { conn, request, step });
+        to_hub::add_before_bundle(&mut self.to_hub, ToHub::Step { conn, request, step });
     }
 
     /// The next connection waits for this, as for a message.

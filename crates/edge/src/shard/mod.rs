@@ -302,7 +302,7 @@ impl<T: Transport> Shard<T> {
 
     /// Returns whether the news for the hub can wait for more. Each bundle costs the same on its way through the log.
     pub(crate) fn is_collecting(&self) -> bool {
-        matches!(&self.to_hub[..], [ToHub::Bundle(open)] if open.askers.len() < SMALL_BUNDLE && !open.messages.is_full())
+        matches!(&self.to_hub[..], [ToHub::Bundle(open)] if open.count() < SMALL_BUNDLE && !open.is_full())
             && self.shared.has_many_publishes.load(Ordering::Relaxed)
     }
 

@@ -3,7 +3,7 @@
 use cluster_proto::{
     EdgeMs, Qos,
     bundle::may_bundle,
-    link::{BundledPublish, Order, PublishBody},
+    link::{BundledPublish, Order, PublishBody, PublishOptions},
 };
 use fabric_core::mqtt::{Incoming, MessageHandle as _};
 
@@ -31,10 +31,24 @@ impl<T: Transport> Shard<T> {
         self.fence(slot);
         self.await_commit(slot);
         let exchange = exchange.and_then(|packet_id| self.inbound(slot, packet_id));
-        if exchange.is_none() && may_bundle(&message) && self.linked.shared.has_level_8() {
+        let retained_ttl_ms = ttl_ms.filter(|_| message.retain);
+        let options = (exchange.is_some() || message.retain).then_some(PublishOptions {
+            exchange,
+            previous,
+            retained_ttl_ms,
+        });
+        let link = &self.linked.shared;
+        let has_level = if options.is_some() { link.has_level_9() } else { link.has_level_8() };
+        if has_level && may_bundle(&message) {
             let (Some(conn), Some(grant)) = (self.conn_id(slot), self.grant_of(slot)) else { return };
             let head = BundledPublish { terminal: grant.terminal.clone(), ttl_ms };
-            return to_hub::add_publish(&mut self.to_hub, (conn, request), head, &message, is_chained);
+            return to_hub::add_publish(
+                &mut self.to_hub,
+                (conn, request),
+                (head, options),
+                &message,
+                is_chained,
+            );
         }
         message.payload = self.shared.large_budget.hold(message.payload);
         let size = message.size();

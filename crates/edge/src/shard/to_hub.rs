@@ -1,10 +1,15 @@
 //! Merges publishes and receipts into the last messages for the hub, so that the hub handles one message for many.
 //!
-//! The two kinds reach the leader on separate streams, so either may overtake the other. Neither overtakes anything else.
+//! The two kinds reach the leader on separate streams, so receipts and QoS 2 steps may overtake the open bundle, which
+//! stays last. Within a bundle, messages overtake PUBRELs. That is safe because a terminal cannot reuse a packet id before
+//! its PUBREL is committed. Nothing else is overtaken.
 
-use cluster_proto::{Message, Outcome, PushId, TerminalNo, link::BundledPublish};
+use cluster_proto::{
+    Message, Outcome, PushId, TerminalId, TerminalNo,
+    link::{BundledPublish, Inbound, PublishOptions},
+};
 
-use crate::messages::{Asker, BundledPublishes, ShareReceipts, ToHub};
+use crate::messages::{Asker, BundledPublishes, PubRels, ShareReceipts, ToHub};
 
 /// The most receipts in one message, which bounds the hub's work for it.
 const RECEIPTS_MAX: usize = 1_024;
@@ -16,7 +21,7 @@ pub(super) fn add_receipt(to_hub: &mut Vec<ToHub>, receipt: (PushId, Outcome, Te
         {
             all.push(receipt);
         }
-        _ => to_hub.push(ToHub::Receipts(vec![receipt])),
+        _ => add_before_bundle(to_hub, ToHub::Receipts(vec![receipt])),
     }
 }
 
@@ -32,37 +37,106 @@ pub(super) fn add_share_receipt(
         {
             all.receipts.extend(receipt);
         }
-        _ => to_hub.push(ToHub::ShareReceipts(ShareReceipts {
-            member,
-            receive_maximum,
-            receipts: Vec::from_iter(receipt),
-        })),
+        _ => add_before_bundle(
+            to_hub,
+            ToHub::ShareReceipts(ShareReceipts {
+                member,
+                receive_maximum,
+                receipts: Vec::from_iter(receipt),
+            }),
+        ),
     }
+}
+
+/// Adds receipts or a step, and leaves the last bundle open.
+pub(super) fn add_before_bundle(to_hub: &mut Vec<ToHub>, message: ToHub) {
+    let at = to_hub.len() - usize::from(matches!(to_hub.last(), Some(ToHub::Bundle(_))));
+    to_hub.insert(at, message);
 }
 
 pub(super) fn add_publish(
     to_hub: &mut Vec<ToHub>,
     asker: Asker,
-    head: BundledPublish,
+    (head, options): (BundledPublish, Option<PublishOptions>),
     message: &Message,
     is_chained: bool,
 ) {
-    let add = |open: &mut BundledPublishes| {
+    add_to_bundle(to_hub, |open| {
         open.messages.push(head, message);
         open.chained |= u64::from(is_chained) << open.askers.len();
-        open.askers.push(asker);
-    };
-    match &mut to_hub[..] {
-        [.., ToHub::Bundle(open)]
-        | [.., ToHub::Bundle(open), ToHub::Receipts(_) | ToHub::ShareReceipts(_)]
-            if !open.messages.is_full() =>
-        {
-            add(open)
+        if options.is_some() {
+            open.options.resize(open.askers.len(), None);
+            open.options.push(options);
         }
+        open.askers.push(asker);
+    });
+}
+
+pub(super) fn add_pubrel(to_hub: &mut Vec<ToHub>, asker: Asker, terminal: TerminalId, exchange: Inbound) {
+    add_to_bundle(to_hub, |open| {
+        let all = open.pubrels.get_or_insert_with(|| PubRels {
+            terminal,
+            exchanges: Vec::new(),
+            askers: Vec::new(),
+        });
+        all.exchanges.push(exchange);
+        all.askers.push(asker);
+    });
+}
+
+fn add_to_bundle(to_hub: &mut Vec<ToHub>, add: impl FnOnce(&mut BundledPublishes)) {
+    match to_hub.last_mut() {
+        Some(ToHub::Bundle(open)) if !open.is_full() => add(open),
         _ => {
-            let mut new = BundledPublishes::default();
+            let mut new = Box::<BundledPublishes>::default();
             add(&mut new);
             to_hub.push(ToHub::Bundle(new));
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use cluster_proto::{
+        bundle::BUNDLE_LEN_MAX,
+        link::{ExchangeStep, Step},
+    };
+    use fabric_core::mqtt::RequestNo;
+
+    use super::*;
+    use crate::messages::ConnId;
+
+    const CONN: ConnId = ConnId { shard: 0, slot: 0, serial: 1 };
+    const NO: TerminalNo = TerminalNo(1);
+
+    fn pubrel(to_hub: &mut Vec<ToHub>) {
+        let exchange = Inbound { no: NO, bind_no: 1, packet_id: 1 };
+        add_pubrel(to_hub, (CONN, RequestNo(1)), TerminalId::new("tv").expect("a valid id"), exchange);
+    }
+
+    #[test]
+    fn receipts_and_steps_keep_their_order_and_leave_the_bundle_open() {
+        let mut to_hub = Vec::new();
+        let step = ExchangeStep { no: NO, bind_no: 1, packet_id: 1, step: Step::Receive };
+        pubrel(&mut to_hub);
+        add_receipt(&mut to_hub, (PushId(1), Outcome::Delivered, NO));
+        add_before_bundle(&mut to_hub, ToHub::Step { conn: CONN, request: None, step });
+        add_receipt(&mut to_hub, (PushId(2), Outcome::Delivered, NO));
+        pubrel(&mut to_hub);
+        let [ToHub::Receipts(_), ToHub::Step { .. }, ToHub::Receipts(_), ToHub::Bundle(open)] = &to_hub[..]
+        else {
+            panic!("{to_hub:?}")
+        };
+        assert_eq!(open.count(), 2);
+    }
+
+    #[test]
+    fn a_pubrel_joins_neither_a_full_bundle_nor_one_before_another_request() {
+        let mut to_hub = Vec::new();
+        (0..=BUNDLE_LEN_MAX).for_each(|_| pubrel(&mut to_hub));
+        to_hub.push(ToHub::WatchRecalls);
+        pubrel(&mut to_hub);
+        let counts = to_hub.iter().map(|it| if let ToHub::Bundle(open) = it { open.count() } else { 0 });
+        assert_eq!(Vec::from_iter(counts), [BUNDLE_LEN_MAX, 1, 0, 1]);
     }
 }

@@ -1,6 +1,7 @@
 //! Tests of what an edge does with frames and packets that arrive together.
 
 mod lookups;
+mod publishes;
 mod script;
 
 use cluster_proto::{

@@ -7,7 +7,7 @@ use cluster_proto::{
     AppId, EdgeMs, Epoch, LeaderMs, Level, Message, NodeId, PushHead, PushId, SessionId, TerminalNo,
     link::{
         Bind, Bound, Committed, Deliver, EdgeControl, LeaderControl, Lookup, Owed, OwedMany, OwedPush,
-        Receipts, SessionReply, SessionReplyBody, SessionRequest, SessionRequestBody, Subscription,
+        Publish, Receipts, SessionReply, SessionReplyBody, SessionRequest, SessionRequestBody, Subscription,
         UnbindReason, Welcome,
     },
 };
@@ -27,6 +27,8 @@ pub(crate) struct Script {
     /// How often it orders the takeover of each binding before it sends the Bound.
     pub(crate) early_takeovers: usize,
     pub(crate) receipts: Vec<Receipts>,
+    /// The leader does not respond to these by itself.
+    pub(crate) publishes: Vec<Publish>,
     pub(crate) fetches: Vec<PushId>,
     pub(crate) lookups: Vec<Lookup>,
     /// What every pull gets, with its messages.
@@ -69,6 +71,7 @@ impl Script {
             binds: Vec::new(),
             early_takeovers: 0,
             receipts: Vec::new(),
+            publishes: Vec::new(),
             fetches: Vec::new(),
             lookups: Vec::new(),
             owed: Vec::new(),
@@ -139,6 +142,7 @@ impl Script {
                         .for_each(|frame| self.edge.receive(FromLeader::Control(frame)));
                 }
                 Action::Send(ToLeader::Session(request)) => self.reply(request),
+                Action::Send(ToLeader::Publish(publish)) => self.publishes.push(publish),
                 Action::Send(ToLeader::Fetch(fetch)) => self.fetches.push(fetch.push),
                 Action::Send(ToLeader::Receipts(receipts)) => {
                     self.edge.receive(FromLeader::Committed(Committed { seq: receipts.seq }));

@@ -430,18 +430,19 @@ pub(crate) fn accept(txn: &mut Txn<'_>, exchange: &Inbound, row: &InboundRow) {
     txn.put(keys::inbound(exchange.no, exchange.packet_id), row);
 }
 
-/// PUBREL. Of a connection that does not hold the session any more it is void: the terminal sends it again.
-pub(crate) fn pubrel(
+/// Records PUBRELs. One from a connection that has lost its session is ignored, because the terminal sends it again.
+pub(crate) fn pubrels(
     txn: &mut Txn<'_>,
     origin: Option<&Origin>,
-    exchange: &Inbound,
+    exchanges: &[Inbound],
 ) -> Result<Applied, StoreError> {
     // Only edges have connections.
-    if let Some(origin) = origin
-        && session::held(txn, exchange.no, origin, exchange.bind_no)?.is_some()
-    {
+    let Some(origin) = origin else { return Ok(Applied::Done) };
+    for exchange in exchanges {
         let key = keys::inbound(exchange.no, exchange.packet_id);
-        if txn.get(&key)?.is_some() {
+        if session::held(txn, exchange.no, origin, exchange.bind_no)?.is_some()
+            && txn.show(&key, |_| ())?.is_some()
+        {
             txn.delete(key);
         }
     }

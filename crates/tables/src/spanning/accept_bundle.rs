@@ -7,11 +7,11 @@ use cluster_proto::{
     AppId, LeaderMs, Level, PushHead, PushKind, Qos, TerminalNo, TerminalSet,
     bundle::Bundle,
     campaign::PushLabels,
-    command::{AcceptBundle, AcceptOption, BundleOptions, BundledPush},
+    command::{AcceptBundle, AcceptOption, AcceptPush, BundleOptions, BundledPush},
     encoded::{EncodedMessage, MessageRef},
-    link::{DirectPush, DirectPushes, Origin},
+    link::{DirectPush, DirectPushes, Origin, PublishOptions},
     provenance::{Provenance, SentBy},
-    rows::{AppRow, AudienceFilterRow, Sender},
+    rows::{AppRow, AudienceFilterRow, InboundRow, Sender},
     wake::WakeOptions,
 };
 
@@ -27,6 +27,8 @@ use crate::{
         full::Awaited,
         labels,
     },
+    retained::{self, Live},
+    session::exchanges,
     storage::{bundled_messages::NewMessage, error::StoreError, txn::Txn},
     terminal::opt_out,
     wake,
@@ -39,6 +41,7 @@ pub(super) fn accept(
     origin: Option<&Origin>,
     AcceptBundle { pushes, sender, category, .. }: &AcceptBundle,
     options: &BundleOptions,
+    published: &[Option<PublishOptions>],
     repeated: usize,
     mut follows_refused: impl FnMut(&Txn<'_>, &[Applied]) -> Result<bool, StoreError>,
 ) -> Result<Vec<Applied>, StoreError> {
@@ -54,6 +57,7 @@ pub(super) fn accept(
         token: sender.as_deref().filter(|_| origin.is_none()),
         category: category.as_deref(),
         options,
+        published,
         app: None,
         direct: Vec::with_capacity(pushes.len()),
     };
@@ -82,6 +86,8 @@ struct Accepting<'a> {
     token: Option<&'a str>,
     category: Option<&'a str>,
     options: &'a BundleOptions,
+    /// The options of an edge's messages.
+    published: &'a [Option<PublishOptions>],
     /// The app of the previous push.
     app: Option<App>,
     /// The heads of the next hint, each with the index of its push.
@@ -95,6 +101,32 @@ struct App {
     waits_when_full: bool,
     /// The stored bytes that the app's count does not include yet.
     uncounted: u64,
+}
+
+impl App {
+    /// Counts the bytes of a push that is `kept`, and stores a `retained` message with its time to live. A refusal changes
+    /// nothing.
+    #[inline]
+    fn reserve(
+        &mut self,
+        txn: &mut Txn<'_>,
+        kept: Option<u64>,
+        retained: Option<(EncodedMessage<'_>, Option<u64>)>,
+    ) -> Result<Result<(), Refusal>, StoreError> {
+        let bytes = self.uncounted + kept.unwrap_or(0);
+        if kept.is_some()
+            && let Err(refusal) = quotas::check_stored(txn, self.id, &self.row, bytes, None)?
+        {
+            return Ok(Err(refusal));
+        }
+        if let Some((message, ttl_ms)) = retained
+            && let Err(refusal) = retained::keep(txn, &message.decode(), ttl_ms, Live::Audience, bytes)?
+        {
+            return Ok(Err(refusal));
+        }
+        self.uncounted = bytes;
+        Ok(Ok(()))
+    }
 }
 
 /// The options with which a push is stored without decoding its message.
@@ -127,16 +159,23 @@ impl Accepting<'_> {
         encoded: EncodedMessage<'_>,
     ) -> Result<Applied, StoreError> {
         let (message, no) = (encoded.fields(), self.numbers[index]);
-        let is_plain = push.event_of.is_none() && !message.retain && message.kind == push.audience.kind();
+        let is_plain = push.event_of.is_none() && message.kind == push.audience.kind();
+        let PublishOptions { exchange, retained_ttl_ms, .. } = PublishOptions::at(self.published, index);
         let options = self.options.of(index);
         let Some(plain @ Plain { category, .. }) = Plain::of(self.category, options).filter(|_| is_plain)
         else {
-            return self.accept_decoded(txn, push, encoded, options);
+            let accept = AcceptPush { exchange, retained_ttl_ms, ..push.with(encoded.decode()) };
+            return self.accept_decoded(txn, push, accept, options);
         };
         let idempotency = push.idempotency.as_deref();
-        let by_back_end = self.origin.is_none() || idempotency.is_some();
+        let (origin, by_back_end) = (self.origin, self.origin.is_none() || idempotency.is_some());
         let Some(app) = self.app(txn, message.app)? else { return Ok(Applied::Refused(Refusal::UnknownApp)) };
         if let Some(answer) = accept_push::answered_before(txn, app.id, idempotency)? {
+            return Ok(answer);
+        }
+        if let Some(exchange) = &exchange
+            && let Some(answer) = accept_push::taken_before(txn, origin, exchange)?
+        {
             return Ok(answer);
         }
         if let Err(refusal) = audience::check_campaigns(txn, app.id, &push.audience, false)? {
@@ -158,11 +197,9 @@ impl Accepting<'_> {
             Err(refusal) => return Ok(Applied::Refused(refusal)),
         };
         let (len, size) = (audience.len(), message.size() as u64);
-        if accept::is_kept(kind, len, by_back_end) {
-            if let Err(refusal) = quotas::check_stored(txn, app.id, &app.row, app.uncounted + size, None)? {
-                return Ok(Applied::Refused(refusal));
-            }
-            app.uncounted += size;
+        let kept = accept::is_kept(kind, len, by_back_end).then_some(size);
+        if let Err(refusal) = app.reserve(txn, kept, message.retain.then_some((encoded, retained_ttl_ms)))? {
+            return Ok(Applied::Refused(refusal));
         }
         let content = Content { app: app.id, kind, size, message: NewMessage::Encoded(encoded) };
         let sender = if by_back_end { Sender::BackEnd } else { Sender::Terminal };
@@ -199,6 +236,9 @@ impl Accepting<'_> {
             id
         };
         awaited.delay(txn, content.app, id, sender)?;
+        if let Some(exchange) = &exchange {
+            exchanges::accept(txn, exchange, &InboundRow { push: id, audience: len });
+        }
         if let Some(token) = self.token {
             txn.add_provenance(id, &Provenance::plain(token, &push.audience, push.ttl_ms));
         }
@@ -233,11 +273,10 @@ impl Accepting<'_> {
         &mut self,
         txn: &mut Txn<'_>,
         push: &BundledPush,
-        encoded: EncodedMessage<'_>,
+        accept: AcceptPush,
         own_options: &[AcceptOption],
     ) -> Result<Applied, StoreError> {
         self.flush(txn)?;
-        let accept = push.with(encoded.decode());
         match (push.event_of.clone(), self.origin) {
             (Some(terminal), Some(origin)) => accept_push::accept_as_event(txn, origin, terminal, accept),
             // Only an edge has terminals.

@@ -254,7 +254,7 @@ pub(super) fn answered_before(
 
 /// A QoS 2 PUBLISH is taken once ([MQTT-4.3.3-10]). One of a connection that does not hold the session any more is
 /// refused: its terminal sends it again over the connection that does, and may be past its PUBREL there already.
-fn taken_before(
+pub(super) fn taken_before(
     txn: &Txn<'_>,
     origin: Option<&Origin>,
     exchange: &Inbound,

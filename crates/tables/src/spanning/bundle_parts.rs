@@ -5,7 +5,7 @@
 
 use cluster_proto::{
     command::{AcceptBundle, BundleOptions, BundlePart},
-    link::{Origin, Predecessor, RefuseReason},
+    link::{Origin, Predecessor, PublishOptions, RefuseReason},
     rows::BundleProgress,
 };
 
@@ -13,6 +13,7 @@ use super::accept_bundle;
 use crate::{
     Applied,
     cluster::{edges, refusals},
+    session::exchanges,
     storage::{error::StoreError, keys, txn::Txn},
 };
 
@@ -22,7 +23,7 @@ pub(crate) fn accept_call(
     bundle: &AcceptBundle,
     options: &BundleOptions,
 ) -> Result<Applied, StoreError> {
-    accept_bundle::accept(txn, None, bundle, options, 0, |_, _| Ok(false)).map(Applied::Bundle)
+    accept_bundle::accept(txn, None, bundle, options, &[], 0, |_, _| Ok(false)).map(Applied::Bundle)
 }
 
 pub(crate) fn accept(
@@ -49,19 +50,26 @@ pub(crate) fn accept(
     // The index in the edge's bundle of each push, if any has a predecessor.
     let places: Vec<u8> = if part.predecessors.is_empty() { Vec::new() } else { indexes.clone().collect() };
     let mut earlier = refusals::Earlier::default();
-    let mut results =
-        accept_bundle::accept(txn, Some(origin), bundle, &BundleOptions::NONE, repeated, |txn, results| {
-            let predecessor =
-                places.get(results.len()).and_then(|index| part.predecessors.get(usize::from(*index)));
-            match predecessor.copied().flatten() {
-                None => Ok(false),
-                Some(Predecessor { distance: 0, index }) => {
-                    let result = places.binary_search(&index).ok().and_then(|at| results.get(at));
-                    Ok(refused.is_refused(index) || matches!(result, Some(Applied::Refused(_))))
-                }
-                Some(predecessor) => earlier.is_refused(txn, origin, predecessor),
+    let follows_refused = |txn: &Txn<'_>, results: &[Applied]| -> Result<bool, StoreError> {
+        if let Some(previous) = PublishOptions::at(&part.options, results.len()).previous_exchange()
+            && exchanges::accepted(txn, &previous)?.is_none()
+        {
+            return Ok(true);
+        }
+        let predecessor =
+            places.get(results.len()).and_then(|index| part.predecessors.get(usize::from(*index)));
+        match predecessor.copied().flatten() {
+            None => Ok(false),
+            Some(Predecessor { distance: 0, index }) => {
+                let result = places.binary_search(&index).ok().and_then(|at| results.get(at));
+                Ok(refused.is_refused(index) || matches!(result, Some(Applied::Refused(_))))
             }
-        })?;
+            Some(predecessor) => earlier.is_refused(txn, origin, predecessor),
+        }
+    };
+    let none = &BundleOptions::NONE;
+    let mut results =
+        accept_bundle::accept(txn, Some(origin), bundle, none, &part.options, repeated, follows_refused)?;
     for (index, result) in indexes.zip(&results) {
         if let Applied::Refused(refusal) = result {
             refused.set(index.into(), Err(refusal.reason()));

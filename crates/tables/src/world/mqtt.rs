@@ -3,12 +3,12 @@
 use bytes::Bytes;
 use cluster_proto::{
     Level, Message, PushId, PushKind, TerminalId, TerminalNo, Will,
-    command::Holder,
-    link::{CopyPlace, ExchangeStep, Inbound, Lane, Step, Unacknowledged},
+    command::{Command, Holder},
+    link::{CopyPlace, ExchangeStep, Inbound, Lane, PublishOptions, Step, Unacknowledged},
 };
 use rand::{Rng as _, seq::IndexedRandom as _};
 
-use super::{Generator, TOPICS, message};
+use super::{Generator, TOPICS, message, store::edge_bundle};
 
 impl Generator {
     pub(super) fn retained(&mut self) -> Message {
@@ -49,6 +49,26 @@ impl Generator {
         self.from(&holder, Lane::Publish);
         let (no, bind_no) = (self.no_of(&holder.terminal), holder.bind_no);
         Inbound { no, bind_no, packet_id: self.rng.random_range(1..3) }
+    }
+
+    /// Returns a bundle of two QoS 2 messages, of which the first is retained, and some PUBRELs. Needs level 9.
+    pub(super) fn bundled_exchanges(&mut self) -> [Command; 2] {
+        let first = self.inbound();
+        let second = Inbound { packet_id: 3, ..first };
+        let retained_ttl_ms = self.retained_ttl_ms();
+        let messages = [
+            (
+                self.retained(),
+                Some(PublishOptions { exchange: Some(first), previous: None, retained_ttl_ms }),
+            ),
+            (
+                message(PushKind::Topic, "a", None),
+                Some(PublishOptions { exchange: Some(second), previous: Some(1), retained_ttl_ms: None }),
+            ),
+        ];
+        let released = [first, second].into_iter().filter(|_| self.rng.random()).collect();
+        [edge_bundle(&messages), cluster_proto::command::CommandBody::PubRels(released)]
+            .map(|body| self.numbered(body))
     }
 
     /// What the connection that holds a session reports from level 8 on.

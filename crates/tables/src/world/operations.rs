@@ -79,6 +79,9 @@ impl Generator {
                 batch.commands.push(Command::own(self.in_turns(batch.at_ms)));
                 batch.commands.push(Command::own(edit(self.index / 2)));
                 batch.commands.push(Command::own(self.ended_connections()));
+                if self.index.is_multiple_of(4) {
+                    batch.commands.extend(self.bundled_exchanges());
+                }
                 if self.index.is_multiple_of(7) {
                     let life = self.incarnations.get(&1).copied().unwrap_or_default();
                     let behind = Predecessor { distance: 1, index: 0 };

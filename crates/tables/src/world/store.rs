@@ -5,12 +5,14 @@ use std::collections::BTreeMap;
 use cluster_proto::{
     AppId, Audience, Incarnation, NodeId, Outcome, Partition, PushId, PushKind, Qos, State, TerminalId,
     TerminalNo, TerminalSet, Will,
+    bundle::OpenBundle,
     command::{
-        AcceptPush, Command, CommandBatch, CommandBody, Holder, NewTerminal, OpenSession, PushOptions, Quotas,
+        AcceptBundle, AcceptPush, BundlePart, BundledPush, Command, CommandBatch, CommandBody, Holder,
+        NewTerminal, OpenSession, PushOptions, Quotas,
     },
     link::{
-        ExchangeStep, Inbound, Lane, Origin, Outbound, OutboundStage, Receipt, Step, Subscription,
-        SubscriptionOptions, Unacknowledged, WillFate,
+        ExchangeStep, Inbound, Lane, Origin, Outbound, OutboundStage, PublishOptions, Receipt, Step,
+        Subscription, SubscriptionOptions, Unacknowledged, WillFate,
     },
     settings::ClusterSettings,
 };
@@ -300,6 +302,24 @@ pub fn accept(message: cluster_proto::Message, audience: Audience) -> AcceptPush
         exchange: None,
         idempotency: None,
     }
+}
+
+/// Returns the command of an edge's bundle whose messages may have options.
+pub fn edge_bundle(messages: &[(cluster_proto::Message, Option<PublishOptions>)]) -> CommandBody {
+    let mut open = OpenBundle::default();
+    for (message, _) in messages {
+        let push = BundledPush {
+            audience: Audience::Topic,
+            ttl_ms: 1_000,
+            urgent: false,
+            idempotency: None,
+            event_of: None,
+        };
+        open.push(push, message);
+    }
+    let options = messages.iter().map(|(_, options)| *options).collect();
+    let bundle = AcceptBundle { pushes: open.close(), refused: 0, sender: None, category: None };
+    CommandBody::AcceptPart(BundlePart { options, ..BundlePart::WHOLE }, bundle)
 }
 
 pub fn will(topic: &str, delay_s: u32) -> Will {

@@ -1,6 +1,7 @@
 //! Tests how plain pushes are bundled, filed and purged at level 8.
 
 mod attributes;
+mod exchanges;
 mod same_answers;
 mod same_tables;
 

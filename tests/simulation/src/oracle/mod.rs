@@ -461,12 +461,7 @@ impl Oracle {
             self.unsent.level_9_since.get_or_insert(self.entries);
             self.clients.follow_sessions(tables);
         }
-        if commands
-            .iter()
-            .any(|command| matches!(&command.body, CommandBody::AcceptPart(part, _) if !part.is_last))
-        {
-            self.coverage.reach(Branch::BundleInParts);
-        }
+        commands.iter().for_each(|command| bundles::count_edge_bundle(&command.body, &mut self.coverage));
         let (commands, results) = &bundles::unbundle_calls(commands, results, &mut self.coverage);
         let body_of = |command: &Command| match command.body.clone() {
             CommandBody::WithHanded(_, body)

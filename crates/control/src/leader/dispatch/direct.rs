@@ -53,6 +53,7 @@ impl Dispatcher<'_> {
                 self.flight.shares.flush(self.cx);
                 return self.accepted(&AcceptedPush::direct(all.accepted_at_ms, heads, message));
             }
+            self.state.precedence.accepted_direct(push, message);
             self.state.hinted = self.state.hinted.max(push);
             self.state.last = push;
             let mut handed = TerminalSet::new();

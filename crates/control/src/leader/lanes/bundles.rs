@@ -4,10 +4,10 @@
 use cluster_proto::{
     Audience, PushId,
     bundle::Bundle,
-    command::{AcceptBundle, BundledPush},
+    command::{AcceptBundle, BundlePart, BundledPush},
     link::{
-        BundleResults, BundledPublish, Deliver, Lane, Origin, Predecessor, PublishOutcome, Published,
-        RefuseReason,
+        BundleResults, BundledPublish, Deliver, Lane, Origin, Predecessor, PublishOptions, PublishOutcome,
+        Published, RefuseReason,
     },
 };
 use tables::Applied;
@@ -25,6 +25,9 @@ use crate::leader::{
     roster::Roster,
 };
 
+/// The messages of an edge's bundle, with their predecessors and options.
+type Received<'a> = (&'a Bundle<BundledPublish>, Vec<Option<Predecessor>>, &'a [Option<PublishOptions>]);
+
 impl Lanes {
     /// The messages that the leader refuses stay out of the log.
     pub(super) fn publish_bundle(
@@ -34,7 +37,7 @@ impl Lanes {
         (quotas, precedence): (&mut AppQuotas, &mut Precedence),
         default_ttl_ms: u64,
         (link, origin): (LinkId, Origin),
-        (bundle, predecessors): (&Bundle<BundledPublish>, Vec<Option<Predecessor>>),
+        (bundle, predecessors, options): Received<'_>,
     ) {
         let may_be_superseded = may_be_superseded(cx, roster, &origin);
         let (mut checked, mut pushes) = (Vec::with_capacity(bundle.len()), Vec::with_capacity(bundle.len()));
@@ -67,6 +70,8 @@ impl Lanes {
             };
             pushes.push((index, push));
         }
+        let options = pushes.iter().map_while(|(index, _)| options.get(*index).copied()).collect();
+        let place = BundlePart { predecessors, options, ..BundlePart::WHOLE };
         let whole = AcceptBundle {
             pushes: bundle.select(pushes),
             refused: refused_bits,
@@ -74,7 +79,7 @@ impl Lanes {
             sender: None,
         };
         let publishing = PublishingBundle { link, seq: origin.seq, messages: bundle.select(checked) };
-        self.parts.propose(cx, origin, whole, predecessors, publishing);
+        self.parts.propose(cx, origin, whole, place, publishing);
     }
 }
 
@@ -100,7 +105,7 @@ pub(in crate::leader) fn published(
     let (own, mut applied) = (edges.node_of(link), applied.iter());
     let (mut results, mut deferred_upto) = (BundleResults::default(), None);
     for (index, (&Checked { publisher, refused }, message)) in messages.iter().enumerate() {
-        let (push, audience) = match refused.map_or_else(|| accepted(applied.next()), Err) {
+        let (push, has_no_audience) = match refused.map_or_else(|| accepted(applied.next()), Err) {
             Ok(accepted) => accepted,
             Err(reason) => {
                 dispatch.precedence.answered(publisher, cx.tables.applied().last_push);
@@ -111,8 +116,9 @@ pub(in crate::leader) fn published(
         dispatch.precedence.answered(publisher, push);
         if relay.is_shown(message, |node| Some(node) == own) {
             results.deferred |= 1 << index;
-            deferred_upto = Some(push);
-        } else if audience == 0 && !relay.is_shown(message, |_| true) {
+            // A repeated QoS 2 message has the id of an earlier push.
+            deferred_upto = deferred_upto.max(Some(push));
+        } else if has_no_audience && !relay.is_shown(message, |_| true) {
             results.set(index, Ok(PublishOutcome::NoSubscribers));
         }
     }
@@ -122,10 +128,10 @@ pub(in crate::leader) fn published(
     }
 }
 
-/// Returns the id of an accepted push and the size of its audience.
-fn accepted(applied: Option<&Applied>) -> Result<(PushId, u64), RefuseReason> {
+/// Returns the id of an accepted push and whether it is new and has no audience.
+fn accepted(applied: Option<&Applied>) -> Result<(PushId, bool), RefuseReason> {
     match applied {
-        Some(&Applied::Accepted { push, audience, .. }) => Ok((push, audience)),
+        Some(&Applied::Accepted { push, audience, repeated }) => Ok((push, audience == 0 && !repeated)),
         Some(Applied::Refused(refusal)) => Err(refusal.reason()),
         _ => Err(RefuseReason::Quota),
     }

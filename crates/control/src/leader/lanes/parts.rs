@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use cluster_proto::{
     Level,
     command::{AcceptBundle, BundlePart},
-    link::{Origin, Predecessor, RefuseReason},
+    link::{Origin, RefuseReason},
 };
 use raft_store::{Command, CommandBody, ProposeError};
 use tables::Applied;
@@ -29,22 +29,22 @@ struct Divided {
 }
 
 impl Parts {
-    /// Proposes a bundle, usually as one command.
+    /// Proposes a bundle, usually as one command. `place` has its predecessors and options.
     pub(super) fn propose(
         &mut self,
         cx: &mut Context,
         origin: Origin,
         whole: AcceptBundle,
-        predecessors: Vec<Option<Predecessor>>,
+        place: BundlePart,
         bundle: PublishingBundle,
     ) {
         let mut ends = starts_of_later_parts(cx, &whole);
         let stale = if whole.refused == 0 { 0 } else { stale_bits(&bundle) };
         if ends.is_empty() {
-            let body = match (stale != 0 || !predecessors.is_empty()) && cx.tables.level() >= Level::V0_4 {
-                true => {
-                    CommandBody::AcceptPart(BundlePart { from: 0, is_last: true, stale, predecessors }, whole)
-                }
+            let has_details =
+                (stale != 0 || !place.predecessors.is_empty()) && cx.tables.level() >= Level::V0_4;
+            let body = match has_details || !place.options.is_empty() {
+                true => CommandBody::AcceptPart(BundlePart { stale, ..place }, whole),
                 false => CommandBody::AcceptBundle(whole),
             };
             return cx.out.propose(Command { origin: Some(origin), body }, Waiting::PublishedBundle(bundle));
@@ -57,8 +57,9 @@ impl Parts {
             let from = start.checked_sub(1).map_or(0, |previous| indexes[previous] + 1);
             let pushes = whole.pushes.select((start..end).map(|at| (at, heads[at].clone())));
             let part = AcceptBundle { pushes, refused: whole.refused, category: None, sender: None };
-            let place =
-                BundlePart { from, is_last: end == heads.len(), stale, predecessors: predecessors.clone() };
+            let options = place.options.iter().copied().take(end).skip(start).collect();
+            let predecessors = place.predecessors.clone();
+            let place = BundlePart { from, is_last: end == heads.len(), stale, predecessors, options };
             let body = CommandBody::AcceptPart(place, part);
             cx.out.propose(Command { origin: Some(origin), body }, Waiting::PublishedPart(key, nth));
             start = end;

@@ -9,8 +9,12 @@ const REFUSED: PublishResult = Err(RefuseReason::Quota);
 
 /// Edge 1 publishes. Edges 2 and 3 have a subscriber of the topics `a` and `b`.
 fn world(level_of_third: Level) -> (World, [LinkId; 3]) {
+    world_at(Level::V0_3, level_of_third)
+}
+
+fn world_at(level: Level, level_of_third: Level) -> (World, [LinkId; 3]) {
     let mut w = World::new();
-    w.apply(CommandBody::Raise { level: Level::V0_3, settings: ClusterSettings::default() });
+    w.apply(CommandBody::Raise { level, settings: ClusterSettings::default() });
     w.register(&["a", "b"]);
     let links = [w.link_edge(1), w.link_edge(2), w.link_edge_at(3, level_of_third)];
     for (link, name) in [(links[1], "a"), (links[2], "b")] {
@@ -298,7 +302,7 @@ fn publish_behind(w: &mut World, link: LinkId, seq: u64, messages: &[Message], b
         open.push(BundledPublish { terminal: terminal.clone(), ttl_ms: None }, message);
     }
     let behind = behind.iter().map(|it| it.map(|(distance, index)| Predecessor { distance, index }));
-    let body = PublishBody::BundleBehind(open.close(), behind.collect());
+    let body = PublishBody::BundleWith(open.close(), behind.collect(), Vec::new());
     w.event(Event::Publish(link, Publish { seq, terminal, body }));
 }
 
@@ -347,4 +351,100 @@ fn a_refusal_in_one_part_of_a_bundle_holds_for_its_successors_in_later_parts() {
     }
     assert_eq!(results(&w.take(from))[2..], [FOLLOWS_REFUSED; 2]);
     assert_eq!(w.tables.applied().last_push, PushId(1));
+}
+
+fn publish_with(
+    w: &mut World,
+    link: LinkId,
+    seq: u64,
+    messages: &[Message],
+    options: Vec<Option<PublishOptions>>,
+) {
+    let (mut open, terminal) = (OpenBundle::default(), terminal("publisher"));
+    for message in messages {
+        open.push(BundledPublish { terminal: terminal.clone(), ttl_ms: None }, message);
+    }
+    let body = PublishBody::BundleWith(open.close(), Vec::new(), options);
+    w.event(Event::Publish(link, Publish { seq, terminal, body }));
+}
+
+/// Connects a publisher with a persistent session, and returns its exchange with packet id 0.
+fn persistent_publisher(w: &mut World, link: LinkId) -> Inbound {
+    let commits = std::mem::replace(&mut w.commits, true);
+    let client = w.connect(link, w.lasting("publisher"));
+    w.commits = commits;
+    w.take(link);
+    Inbound { no: client.no(), bind_no: client.bind_no, packet_id: 0 }
+}
+
+fn exchanges(of: Inbound, packet_ids: impl IntoIterator<Item = u16>) -> Vec<Option<PublishOptions>> {
+    let options =
+        |packet_id| PublishOptions { exchange: Some(Inbound { packet_id, ..of }), ..Default::default() };
+    packet_ids.into_iter().map(options).map(Some).collect()
+}
+
+#[test]
+fn bundled_qos_2_messages_share_a_frame_and_are_dispatched_once_until_their_pubrels() {
+    let (mut w, [from, a, _]) = world_at(Level::V0_4, Level::NEWEST);
+    let publisher = persistent_publisher(&mut w, from);
+    let messages = ["a", "a", "a", "nobody"].map(|topic| published(topic, Qos::ExactlyOnce));
+    publish_with(&mut w, from, 1, &messages, exchanges(publisher, 1..=4));
+    assert_eq!(results(&w.take(from)), [ACCEPTED, ACCEPTED, ACCEPTED, Ok(PublishOutcome::NoSubscribers)]);
+    assert_eq!(frames(&w.take(a)), [[1, 2, 3]]);
+
+    let pubrels = [1, 3].map(|packet_id| Inbound { packet_id, ..publisher });
+    assert_eq!(w.publish_as(from, 2, PublishBody::PubRels(pubrels.into())), ACCEPTED);
+    publish_with(&mut w, from, 3, &messages, exchanges(publisher, 1..=4));
+    assert_eq!(results(&w.take(from)), [ACCEPTED; 4]);
+    assert_eq!(frames(&w.take(a)), [[5, 6]]);
+}
+
+#[test]
+fn a_message_keeps_its_options_when_the_leader_leaves_an_earlier_one_out() {
+    let (mut w, [from, ..]) = world_at(Level::V0_4, Level::NEWEST);
+    let publisher = persistent_publisher(&mut w, from);
+    let Applied::App(other) =
+        w.apply(CommandBody::CreateApp { name: "other".into(), quotas: Default::default() })
+    else {
+        panic!("no app")
+    };
+    let change = QuotaChange { pushes_per_s: Some(1), ..Default::default() };
+    w.apply(CommandBody::SetQuotas { app: other, change });
+    w.commits = false;
+    let messages = [other, other, APP, APP].map(|app| Message { app, ..on("a") });
+    publish_with(&mut w, from, 1, &messages, exchanges(publisher, 1..=3));
+    let Some((_, Command { body: CommandBody::AcceptPart(part, bundle), .. })) = w.held.last() else {
+        panic!("no part")
+    };
+    assert_eq!((bundle.refused, &part.options), (0b10, &exchanges(publisher, [1, 3])));
+}
+
+#[test]
+fn each_part_of_a_bundle_has_the_options_of_its_own_messages() {
+    let (mut w, from) = broad_topic();
+    let publisher = persistent_publisher(&mut w, from);
+    publish_with(&mut w, from, 1, &burst(), exchanges(publisher, 1..=60));
+    let options = w.held.iter().filter_map(|(_, command)| match &command.body {
+        CommandBody::AcceptPart(part, _) => Some((usize::from(part.from), part.options.clone())),
+        _ => None,
+    });
+    let (mut all, mut parts) = (Vec::new(), 0);
+    for (from, of_part) in options {
+        assert_eq!(from, all.len());
+        all.extend(of_part);
+        parts += 1;
+    }
+    assert_eq!((parts, all), (3, exchanges(publisher, 1..=60)));
+}
+
+#[test]
+fn a_retained_qos_0_message_follows_another_publishers_bundled_retained_push() {
+    let (mut w, [from, a, b]) = world_at(Level::V0_4, Level::NEWEST);
+    let retained = |qos| Message { retain: true, ..published("a", qos) };
+    publish_with(&mut w, from, 1, &[retained(Qos::AtLeastOnce)], vec![Some(PublishOptions::default())]);
+    assert!(w.take(a).iter().any(|sent| matches!(sent, Sent::Deliver(Deliver::Bundle(_)))));
+    let body = PublishBody::Relay { message: retained(Qos::AtMostOnce), ttl_ms: None, after: PushId(0) };
+    w.event(Event::Publish(b, Publish { seq: 1, terminal: terminal("b"), body }));
+    let Some(Sent::Deliver(Deliver::Relayed(order, _))) = w.take(b).pop() else { panic!("no answer") };
+    assert_eq!(order.after, PushId(1));
 }

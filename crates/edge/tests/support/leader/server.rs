@@ -295,7 +295,8 @@ fn take(log: &mut Log, terminal: TerminalId, body: PublishBody) {
         | PublishBody::Bundle(_)
         | PublishBody::PushAfter { .. }
         | PublishBody::PushBehind { .. }
-        | PublishBody::BundleBehind(..)
+        | PublishBody::BundleWith(..)
+        | PublishBody::PubRels(_)
         | PublishBody::Mark
         | PublishBody::Fence(_)
         | PublishBody::RenewWill(_)
