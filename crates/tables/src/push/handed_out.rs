@@ -63,7 +63,9 @@ pub(crate) fn remove(
 ) -> Result<(), StoreError> {
     txn.delete(keys::handed_out(push, target, no, packet_id));
     let key = keys::handed_out_set(push, target);
+    // A bundled push is small, and has no sets.
     if txn.level() >= Level::V0_4
+        && !txn.is_in_young_bundle(push)
         && txn.existing_set_mut(key.clone())?.is_some()
         && holder(txn, push, target)?.is_none()
     {

@@ -414,7 +414,7 @@ impl Bundle {
         self.row.accepted_at_ms.saturating_add(slot.ttl_ms)
     }
 
-    fn index_of(&self, id: PushId) -> Option<usize> {
+    pub(super) fn index_of(&self, id: PushId) -> Option<usize> {
         let offset = u8::try_from(id.0.checked_sub(self.row.first.0)?).ok()?;
         // Most bundles have no gaps.
         if self.row.slots.get(usize::from(offset)).is_some_and(|slot| slot.offset == offset) {

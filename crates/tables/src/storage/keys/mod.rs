@@ -405,6 +405,7 @@ pub(crate) fn is_read_again(key: &[u8]) -> bool {
                     | tag::PUBLISH_RETENTION
                     | tag::IDEMPOTENCY
                     | tag::RECEIPTS
+                    | tag::HANDED_OUT
                     | tag::PERSONAL
                     | tag::PUSH_LABELS
                     | tag::LABELLED

@@ -291,6 +291,11 @@ impl Txn<'_> {
         id > self.bundles.filed
     }
 
+    /// Returns whether an id is that of a push in a young bundle. Reads nothing from the database.
+    pub(crate) fn is_in_young_bundle(&self, id: PushId) -> bool {
+        self.is_young(id) && self.bundles.covering(id).is_some_and(|bundle| bundle.index_of(id).is_some())
+    }
+
     /// Returns the pushes of young bundles that a terminal is owed, in no particular order.
     pub(crate) fn young_owed(&self, no: TerminalNo) -> Vec<(PushId, OwedValue)> {
         self.some_young_owed(no, usize::MAX)
