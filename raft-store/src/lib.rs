@@ -9,6 +9,7 @@
 //! This is the only crate that uses openraft. It opens no sockets: the network is behind
 //! [`transport::Transport`].
 
+pub mod cohort;
 pub mod data_dir;
 mod failure;
 pub mod group;

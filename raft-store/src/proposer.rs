@@ -6,6 +6,7 @@
 //! small batch does not follow a bulk entry that is still in flight, but grows meanwhile.
 //!
 //! While entries follow each other closely, commands that nobody awaits start no entry of their own, but join the next.
+//! Pushes that an API node has merged wait briefly for those of the other nodes ([`Cohort`]).
 //!
 //! Commands enter the log in the order they were queued, also across retries.
 
@@ -35,6 +36,7 @@ use tokio::{
 
 use crate::{
     Command,
+    cohort::Cohort,
     proposal::{Encoded, Proposal},
     telemetry,
 };
@@ -138,6 +140,17 @@ pub(crate) trait Log: Send + Sync + 'static {
     fn now_ms(&self) -> impl Future<Output = u64> + Send;
 }
 
+/// When a call starts a log entry. In any case it joins an entry that another call starts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Urgency {
+    /// At once.
+    Awaited,
+    /// Once the other calls of this kind that are expected have arrived.
+    Merged,
+    /// If no other entry is expected soon.
+    Unawaited,
+}
+
 /// A handle to the proposer task.
 #[derive(Clone)]
 pub(crate) struct Proposer {
@@ -148,8 +161,8 @@ pub(crate) struct Proposer {
     pub(crate) compresses: bool,
     /// Whether calls through this handle may fill the queue to twice its limits.
     pub(crate) uses_reserve: bool,
-    /// Whether calls through this handle start an entry even if another is expected soon.
-    pub(crate) is_awaited: bool,
+    /// The urgency of calls through this handle.
+    pub(crate) urgency: Urgency,
 }
 
 /// Nothing is proposed until this is dropped.
@@ -166,7 +179,7 @@ struct Pause {
 struct Request {
     commands: Encoded,
     bytes: Queued,
-    is_awaited: bool,
+    urgency: Urgency,
     reply: oneshot::Sender<Answers>,
 }
 
@@ -236,7 +249,10 @@ impl Proposer {
             open: Vec::new(),
             open_bytes: 0,
             open_weight: 0,
-            is_open_awaited: false,
+            open_pushes: 0,
+            is_open_due: false,
+            cohort: Cohort::default(),
+            gathers_until: None,
             spill: None,
             last_awaited_at: None,
             next_entry_by: None,
@@ -249,7 +265,7 @@ impl Proposer {
                 pauses: pause,
                 compresses: true,
                 uses_reserve: false,
-                is_awaited: true,
+                urgency: Urgency::Awaited,
             },
             task.run(),
         )
@@ -284,7 +300,7 @@ impl Proposer {
     /// Ends the wait of the calls so far, with an empty call that is awaited and then abandoned.
     pub(crate) fn hurry(&self) {
         // If the queue is full, the next entry is due anyway.
-        drop(Self { is_awaited: true, ..self.clone() }.queue(&[], 0));
+        drop(Self { urgency: Urgency::Awaited, ..self.clone() }.queue(&[], 0));
     }
 
     fn queue(&self, commands: &[Command], more: u64) -> Result<Proposed, ProposeError> {
@@ -307,7 +323,7 @@ impl Proposer {
         }
         let bytes_max = if self.uses_reserve { 2 * QUEUE_BYTES_MAX } else { QUEUE_BYTES_MAX };
         let bytes = Queued::new(bytes, &self.queued_bytes, bytes_max)?;
-        let request = Request { commands, bytes, is_awaited: self.is_awaited, reply };
+        let request = Request { commands, bytes, urgency: self.urgency, reply };
         self.queue.try_send(request).map_err(|error| match error {
             mpsc::error::TrySendError::Full(_) => ProposeError::Full,
             mpsc::error::TrySendError::Closed(_) => ProposeError::Stopped,
@@ -327,7 +343,12 @@ struct Task<L> {
     open: Vec<Request>,
     open_bytes: usize,
     open_weight: u64,
-    is_open_awaited: bool,
+    open_pushes: usize,
+    is_open_due: bool,
+    /// The callers of merged requests.
+    cohort: Cohort,
+    /// Until then, the merged requests of the open batch wait for more.
+    gathers_until: Option<Instant>,
     /// A request that was taken from the queue, and follows those.
     spill: Option<Request>,
     /// When the last entry with an awaited request was submitted.
@@ -363,15 +384,15 @@ impl<L: Log> Task<L> {
                 self.submit_open().await;
                 continue;
             }
-            let waits_until = self.next_entry_by.filter(|_| !self.open.is_empty() && !self.is_open_awaited);
+            let waits_until = self.waits_until().filter(|_| !self.open.is_empty() && !self.is_open_due);
             tokio::select! {
                 biased;
                 outcome = first_outcome(&mut self.in_flight), if !self.in_flight.is_empty() => self.finish(outcome),
                 Some(pause) = self.pauses.recv() => self.pause(pause).await,
-                () = reached(waits_until) => self.next_entry_by = None,
+                () = reached(waits_until) => self.is_open_due = true,
                 request = self.requests.recv(), if may_submit => match request {
                     Some(request) => self.spill = Some(request),
-                    None if waits_until.is_some() => self.next_entry_by = None,
+                    None if waits_until.is_some() => self.is_open_due = true,
                     None if self.in_flight.is_empty() => return,
                     // The last handle was dropped. Wait for the entries in flight.
                     None => {
@@ -404,21 +425,38 @@ impl<L: Log> Task<L> {
                 return true;
             }
             (self.open_bytes, self.open_weight) = (bytes, weight);
-            self.is_open_awaited |= next.is_awaited;
+            self.open_pushes += next.commands.pushes;
+            self.is_open_due |= next.urgency == Urgency::Awaited;
+            if next.urgency == Urgency::Merged {
+                self.cohort.arrived();
+                self.gathers_until.get_or_insert_with(|| Instant::now() + self.cohort.wait());
+            }
             self.open.push(next);
         }
-        let is_due = self.is_open_awaited || self.next_entry_by.is_none_or(|by| by <= Instant::now());
+        let now = Instant::now();
+        let has_gathered = self.open_pushes >= BULK_FROM || self.cohort.expected(now) == 0;
+        let is_due = self.is_open_due
+            || (self.gathers_until.is_some() && has_gathered)
+            || self.waits_until().is_none_or(|until| until <= now);
         self.open_weight >= ENTRY_WEIGHT_MAX
             || (is_due && self.in_flight.back().is_none_or(|entry| self.open_bytes >= entry.next_bytes_min))
     }
 
+    /// Returns until when an open batch without an awaited request may grow.
+    fn waits_until(&self) -> Option<Instant> {
+        self.gathers_until.or(self.next_entry_by)
+    }
+
     async fn submit_open(&mut self) {
         let mut requests = std::mem::take(&mut self.open);
-        (self.open_bytes, self.open_weight, self.is_open_awaited) = (0, 0, false);
+        (self.open_bytes, self.open_weight, self.open_pushes, self.is_open_due) = (0, 0, 0, false);
         // Skip `Proposer::hurry`, and requests whose callers have stopped waiting.
         requests.retain(|request| request.commands.count > 0 && !request.reply.is_closed());
         let now = Instant::now();
-        if requests.iter().any(|request| request.is_awaited) {
+        if self.gathers_until.take().is_some_and(|until| until <= now) {
+            self.cohort.timed_out();
+        }
+        if requests.iter().any(|request| request.urgency != Urgency::Unawaited) {
             let is_steady = self.last_awaited_at.replace(now).is_some_and(|at| now - at < NEXT_ENTRY_WITHIN);
             self.next_entry_by = is_steady.then(|| now + NEXT_ENTRY_WITHIN);
         }
@@ -445,11 +483,13 @@ impl<L: Log> Task<L> {
         let mut proposal = Proposal::join(self.last_ms, parts);
         proposal.is_routine = is_routine;
         let outcome = self.log.submit(proposal, pushes).await;
+        self.cohort.sent(batch.merged_count());
         self.in_flight.push_back(InFlight { batch, outcome, next_bytes_min });
     }
 
     fn finish(&mut self, outcome: Outcome) {
         let Some(InFlight { batch, .. }) = self.in_flight.pop_front() else { return };
+        self.cohort.answered(batch.merged_count(), batch.since, Instant::now());
         // A resubmitted batch is older than those that wait for a retry, and any other is newer. Once a newer batch may
         // be in the log, they can no longer be written in order.
         if !batch.is_resubmitted && matches!(outcome, Ok(_) | Err(Refused::Unknown(_))) {
@@ -487,6 +527,10 @@ async fn first_outcome(in_flight: &mut VecDeque<InFlight>) -> Outcome {
 }
 
 impl Batch {
+    fn merged_count(&self) -> usize {
+        self.requests.iter().filter(|request| request.urgency == Urgency::Merged).count()
+    }
+
     /// Sends each caller its results. Send errors are ignored, because a caller may have stopped waiting.
     fn answer(self, answers: Vec<Applied>) {
         let mut answers = answers.into_iter();

@@ -60,7 +60,22 @@ impl World {
     }
 
     fn propose_unawaited(&self, name: &str) -> Waiting {
-        tokio::spawn(Proposer { is_awaited: false, ..self.proposer.clone() }.propose(&[command(name)]))
+        self.propose_with(Urgency::Unawaited, name)
+    }
+
+    fn propose_with(&self, urgency: Urgency, name: &str) -> Waiting {
+        tokio::spawn(Proposer { urgency, ..self.proposer.clone() }.propose(&[command(name)]))
+    }
+
+    /// Applies one entry with two merged calls, which takes `took`.
+    async fn apply_two_merged(&mut self, took: Duration) {
+        let calls = ["1", "2"].map(|name| self.propose_with(Urgency::Merged, name));
+        let entry = self.next().await;
+        tokio::time::advance(took).await;
+        entry.apply();
+        for call in calls {
+            assert!(call.await.expect("join").is_ok());
+        }
     }
 
     /// Applies entries of one awaited command each.
@@ -120,6 +135,31 @@ async fn an_idle_proposer_proposes_at_once() {
     let waiting = world.propose(&["1"]);
     world.next().await.apply();
     assert_eq!(waiting.await.expect("join"), apps(&[1]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_merged_call_waits_for_the_callers_of_the_last_entry_but_not_after_an_awaited_call() {
+    for second in [Urgency::Merged, Urgency::Awaited] {
+        let mut world = World::new();
+        world.apply_two_merged(Duration::from_millis(3)).await;
+        let (began, _first) = (Instant::now(), world.propose_with(Urgency::Merged, "3"));
+        World::settle().await;
+        let _second = world.propose_with(second, "4");
+        assert_eq!(world.next().await.names, ["3", "4"]);
+        assert_eq!(began.elapsed(), Duration::ZERO);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_caller_that_does_not_return_delays_one_merged_call_by_the_time_of_an_entry() {
+    let (mut world, took) = (World::new(), Duration::from_millis(3));
+    world.apply_two_merged(took).await;
+    for waits in [took, Duration::ZERO] {
+        let (began, call) = (Instant::now(), world.propose_with(Urgency::Merged, "3"));
+        world.next().await.apply();
+        assert_eq!(began.elapsed(), waits);
+        assert_eq!(call.await.expect("join"), apps(&[3]));
+    }
 }
 
 #[tokio::test(start_paused = true)]

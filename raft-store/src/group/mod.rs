@@ -60,7 +60,7 @@ use crate::{
     log_trust::{HighWaterMarks, LeaderContact, LocalLogTrust},
     membership::{self, Member, MembershipError},
     old_cluster::OldCallers,
-    proposer::{ProposeError, Proposed, Proposer},
+    proposer::{ProposeError, Proposed, Proposer, Urgency},
     snapshot::SnapshotStore,
     state_machine::{ApplyProgress, Raft},
     telemetry,
@@ -160,7 +160,13 @@ impl ControlGroup {
     /// While this node accepts no pushes, a call that contains only pushes is refused. A call that also contains other
     /// commands is proposed, because those must not be held up.
     pub fn propose_all(&self, commands: &[Command]) -> Proposed {
-        self.try_propose(commands, false, true).unwrap_or_else(|error| Proposed::answered(Err(error)))
+        self.propose_with(commands, false, Urgency::Awaited)
+    }
+
+    /// Like [`Self::propose_all`], for the pushes of concurrent calls that a node has merged. They may wait briefly for
+    /// those of other nodes.
+    pub fn propose_merged(&self, commands: &[Command]) -> Proposed {
+        self.propose_with(commands, false, Urgency::Merged)
     }
 
     /// Like [`Self::propose_all`], but may use a part of the queue that no other call can fill. The caller must wait while
@@ -168,7 +174,7 @@ impl ControlGroup {
     ///
     /// Unless `is_awaited`, the commands may wait briefly for the entry of a later call, or for [`Self::hurry`].
     pub fn propose_reserved(&self, commands: &[Command], is_awaited: bool) -> Proposed {
-        self.try_propose(commands, true, is_awaited).unwrap_or_else(|error| Proposed::answered(Err(error)))
+        self.propose_with(commands, true, if is_awaited { Urgency::Awaited } else { Urgency::Unawaited })
     }
 
     /// Treats all calls so far as awaited.
@@ -192,11 +198,16 @@ impl ControlGroup {
         if self.displaces_old_voter() { Err(ProposeError::OldClusterRuns) } else { Ok(()) }
     }
 
+    fn propose_with(&self, commands: &[Command], uses_reserve: bool, urgency: Urgency) -> Proposed {
+        self.try_propose(commands, uses_reserve, urgency)
+            .unwrap_or_else(|error| Proposed::answered(Err(error)))
+    }
+
     fn try_propose(
         &self,
         commands: &[Command],
         uses_reserve: bool,
-        is_awaited: bool,
+        urgency: Urgency,
     ) -> Result<Proposed, ProposeError> {
         if let Err(refusal) = self.accepts_pushes()
             && commands.iter().all(|command| command.body.pushes() > 0)
@@ -207,7 +218,7 @@ impl ControlGroup {
         let commands =
             Command::for_level(commands, || self.inner.tables.level()).map_err(ProposeError::Level)?;
         let mut proposer = self.inner.proposer.lock().clone().ok_or(ProposeError::Stopped)?;
-        (proposer.uses_reserve, proposer.is_awaited) = (uses_reserve, is_awaited);
+        (proposer.uses_reserve, proposer.urgency) = (uses_reserve, urgency);
         let of_topics =
             commands.iter().map(|command| self.inner.tables.weight_of_topics(&command.body)).sum();
         Ok(proposer.propose_weighing(&commands, of_topics))

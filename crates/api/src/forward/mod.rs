@@ -77,6 +77,8 @@ pub const CONTROL_API: &str = "control_api";
 pub const LOCAL_HEADER: &str = "carillon-local";
 /// Has a digit for each push of a call: `1` where JSON has left out `qos`.
 pub(crate) const QOS_ABSENT_HEADER: &str = "carillon-qos-unsaid";
+/// Marks a batch that consists of single calls.
+pub(crate) const MERGED_HEADER: &str = "carillon-merged";
 
 /// The tower layer that admits each call, and then serves it on this node or forwards it.
 #[derive(Clone, Debug)]

@@ -25,7 +25,7 @@ use tonic::{Code, Status, body::Body};
 use tower::Service;
 
 use super::{
-    Call, Forward, QOS_ABSENT_HEADER, Try,
+    Call, Forward, MERGED_HEADER, QOS_ABSENT_HEADER, Try,
     merger::{Gathering, InFlight, Joined},
 };
 use crate::{
@@ -246,6 +246,7 @@ fn batch_call(calls: &[Waiting], token: HeaderValue, intake: Intake) -> Option<C
         .header(CONTENT_TYPE, GRPC)
         .header(TE, HeaderValue::from_static("trailers"))
         .header(AUTHORIZATION, token)
+        .header(MERGED_HEADER, HeaderValue::from_static("1"))
         .header(QOS_ABSENT_HEADER, calls.iter().map(|call| call.qos_digit).collect::<Vec<_>>())
         .extension(method);
     let (parts, ()) = request.body(()).ok()?.into_parts();

@@ -69,6 +69,12 @@ impl<'a> Round<'a> {
         Self { services, proposals, audiences: Audiences::default(), pushes, sets_len: 0 }
     }
 
+    /// States whether the pushes are single calls that a node has merged.
+    pub(super) fn merged(mut self, are_merged: bool) -> Self {
+        self.proposals.are_merged = are_merged;
+        self
+    }
+
     /// Adds a push, or the refusal of its check, after all earlier ones.
     pub(super) async fn add(&mut self, caller: &Caller, checked: Result<Box<Checked>, Status>) {
         if checked.as_ref().is_ok_and(|push| !push.accept.may_bundle()) {

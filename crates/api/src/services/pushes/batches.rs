@@ -16,6 +16,7 @@ use super::{
 };
 use crate::{
     auth::Caller,
+    forward::MERGED_HEADER,
     intake::EXPANDED_PART_LEN,
     push_results,
     reason::{self, Reason},
@@ -35,7 +36,7 @@ impl Services {
         let (mut checker, qos_default) =
             (Checker::new(self, &caller, &trace), default_qos::by_place(&metadata));
         let mut window = Window::default();
-        let count = requests.len();
+        let (count, is_merged) = (requests.len(), metadata.contains_key(MERGED_HEADER));
         let mut answers = Vec::with_capacity(count);
         while answers.len() < count {
             let (mut part, mut grown) = (Vec::with_capacity(count - answers.len()), 0);
@@ -48,7 +49,8 @@ impl Services {
                     break;
                 }
             }
-            if let Err(stop) = self.propose_part(&caller, part.into_iter(), &mut window, &mut answers).await {
+            let proposed = self.propose_part(&caller, is_merged, part.into_iter(), &mut window, &mut answers);
+            if let Err(stop) = proposed.await {
                 answers.resize(count, Err(stop));
             }
         }
@@ -67,12 +69,13 @@ impl Services {
     async fn propose_part(
         &self,
         caller: &Caller,
+        is_merged: bool,
         mut checked: vec::IntoIter<Result<Box<Checked>, Status>>,
         window: &mut Window,
         answers: &mut Vec<Answer>,
     ) -> Result<(), Status> {
         while checked.len() > 0 {
-            let mut round = Round::new(self, checked.len());
+            let mut round = Round::new(self, checked.len()).merged(is_merged);
             let mut room = window.len();
             while round.sets_len < SETS_LEN_MAX
                 && let Some(next) = checked.as_slice().first()

@@ -20,6 +20,8 @@ use crate::{auth::Caller, services::Services};
 pub(super) struct Proposals<'a> {
     services: &'a Services,
     level: Level,
+    /// Whether the pushes are single calls that a node has merged.
+    pub(super) are_merged: bool,
     /// About how many more pushes will be added.
     expected: usize,
     /// The open bundle, and the name of its sender.
@@ -39,6 +41,7 @@ impl<'a> Proposals<'a> {
         Self {
             services,
             level: services.tables.level(),
+            are_merged: false,
             expected,
             open: None,
             weight: 0,
@@ -120,7 +123,9 @@ impl<'a> Proposals<'a> {
     }
 
     fn propose(&mut self, body: CommandBody) {
-        let pushes = body.pushes();
-        self.proposed.push_back((self.services.group().propose_all(&[Command::own(body)]), pushes));
+        let (pushes, group, commands) = (body.pushes(), self.services.group(), [Command::own(body)]);
+        let proposed =
+            if self.are_merged { group.propose_merged(&commands) } else { group.propose_all(&commands) };
+        self.proposed.push_back((proposed, pushes));
     }
 }
