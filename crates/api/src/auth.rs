@@ -501,14 +501,18 @@ fn declared_need(extensions: &Extensions) -> Need {
 /// If the call comes from an operator, directly or through a control node: the end of the certificates it rests on.
 fn operator_until_s(headers: &HeaderMap, extensions: &Extensions) -> Option<u64> {
     let chain = extensions.get::<TlsConnectInfo<TcpConnectInfo>>()?.peer_certs()?;
-    let told = match Peer::from_certificate(chain.first()?).ok()? {
+    let certificate = chain.first()?;
+    if !headers.contains_key(OPERATOR_HEADER) && !Peer::may_be_operator(certificate) {
+        return None;
+    }
+    let told = match Peer::from_certificate(certificate).ok()? {
         Peer::Operator => None,
         Peer::Node(Identity { roles, .. }) if roles.control && headers.contains_key(OPERATOR_HEADER) => {
             headers.get(OPERATOR_UNTIL_HEADER).and_then(|until| until.to_str().ok()?.parse().ok())
         }
         Peer::Node(_) => return None,
     };
-    Some(Shown::of(chain.first()?)?.until_s.min(told.unwrap_or(u64::MAX)))
+    Some(Shown::of(certificate)?.until_s.min(told.unwrap_or(u64::MAX)))
 }
 
 /// The id of the key that the token of a call names.

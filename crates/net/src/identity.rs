@@ -157,6 +157,11 @@ impl Peer {
         }
     }
 
+    /// Returns `false` if the certificate is certainly no operator's. Much cheaper than parsing it.
+    pub fn may_be_operator(der: &[u8]) -> bool {
+        der.windows(OPERATOR.len()).any(|bytes| bytes == OPERATOR.as_bytes())
+    }
+
     /// Reads a name such as `carillon://node/7?roles=edge`.
     pub fn from_name(name: &str) -> Result<Self, IdentityError> {
         match name {
