@@ -1,9 +1,11 @@
 //! Validates the notification of a push, and turns it into the payload.
 
+use std::collections::BTreeMap;
+
 use cluster_grpc::admin;
 use cluster_proto::{limits::PAYLOAD_LEN_MAX, wake::NOTIFICATION_TYPE};
 use prost::Message as _;
-use serde_json::{Map, Value};
+use serde::Serialize;
 use tonic::Status;
 
 use crate::{
@@ -77,19 +79,28 @@ fn is_absolute_url(url: &str) -> bool {
         && !rest.contains(|c: char| c.is_whitespace() || c.is_control())
 }
 
-pub(in crate::services) fn encode(
-    admin::Notification { title, body, link, image, data }: admin::Notification,
-) -> Vec<u8> {
-    let mut members = Map::new();
-    for (name, text) in [("title", title), ("body", body), ("link", link), ("image", image)] {
-        if !text.is_empty() {
-            members.insert(name.to_owned(), text.into());
-        }
-    }
-    if !data.is_empty() {
-        members.insert("data".to_owned(), data.into_iter().collect());
-    }
-    Value::Object(members).to_string().into_bytes()
+/// The payload's members, in alphabetical order.
+#[derive(Serialize)]
+struct Payload {
+    #[serde(skip_serializing_if = "String::is_empty")]
+    body: String,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    data: BTreeMap<String, String>,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    image: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    link: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    title: String,
+}
+
+pub(in crate::services) fn encode(notification: admin::Notification) -> Vec<u8> {
+    const NAMES_LEN: usize = 64;
+    let mut json = Vec::with_capacity(notification.encoded_len() + NAMES_LEN);
+    let admin::Notification { title, body, link, image, data } = notification;
+    // Writing strings to a vector cannot fail.
+    drop(serde_json::to_writer(&mut json, &Payload { body, data, image, link, title }));
+    json
 }
 
 #[cfg(test)]
