@@ -42,7 +42,7 @@ pub(crate) const OPERATOR_HEADER: &str = "carillon-operator";
 /// Beside it: when that operator's certificate ends, Unix seconds.
 pub(crate) const OPERATOR_UNTIL_HEADER: &str = "carillon-operator-until";
 
-/// Verified tokens remembered, 36 bytes each.
+/// The number of verified tokens that are cached with their claims.
 const TOKENS_MAX: usize = 4_096;
 
 /// A call that lasts outlives tokens and apps: its caller is looked at again this often.

@@ -19,9 +19,9 @@ use super::{
 #[derive(Debug)]
 pub struct TokenCache(Verified<NonZeroU32>);
 
-/// The same for API tokens, which every call brings along.
+/// The same for API tokens. Every call has one and there are few, so their claims are cached too.
 #[derive(Debug)]
-pub struct ApiTokenCache(Mutex<Verified<()>>);
+pub struct ApiTokenCache(Mutex<Verified<ApiClaims>>);
 
 /// Bounded: a full one forgets half of its entries, whichever, and they are checked again.
 #[derive(Debug)]
@@ -71,22 +71,21 @@ impl ApiTokenCache {
     pub fn verify_api(&self, ring: &Keyring, token: &str, now: u64) -> Result<ApiClaims, AuthError> {
         let hash = hash(token);
         let generation = ring.generation();
-        if self.verified().get(generation, &hash).is_some() {
-            let claims: ApiClaims = read(token)?;
+        if let Some(claims) = self.verified().get(generation, &hash) {
             return not_expired(claims.exp, now).map(|()| claims);
         }
         // Not under the lock: forged tokens must not hold up the calls of others.
         let claims = ring.verify_api(token, now)?;
-        self.verified().insert(generation, hash, ());
+        self.verified().insert(generation, hash, claims.clone());
         Ok(claims)
     }
 
-    fn verified(&self) -> parking_lot::MutexGuard<'_, Verified<()>> {
+    fn verified(&self) -> parking_lot::MutexGuard<'_, Verified<ApiClaims>> {
         self.0.lock()
     }
 }
 
-impl<T: Copy> Verified<T> {
+impl<T: Clone> Verified<T> {
     fn new(capacity: usize) -> Self {
         Self { capacity: capacity.max(2), generation: 0, tokens: HashMap::new() }
     }
@@ -96,7 +95,7 @@ impl<T: Copy> Verified<T> {
             self.tokens.clear();
             self.generation = generation;
         }
-        self.tokens.get(hash).copied().filter(|_| generation == self.generation)
+        self.tokens.get(hash).filter(|_| generation == self.generation).cloned()
     }
 
     /// `generation`: as it was before the check. One that was replaced meanwhile says nothing any more.
