@@ -1,12 +1,13 @@
 //! [`Key`], a byte string that is optimised for lookups and sorting.
 //!
-//! Apply spends most of its time finding and sorting keys. So nearly all keys are stored inline and compared as two
+//! Apply spends most of its time finding and sorting keys. So nearly all keys are stored inline and compared as three
 //! integers (measured: comparing vectors took a fifth of apply's time).
 
 use std::{cmp::Ordering, hash, ops::Deref};
 
-/// The longest key that is stored inline. Keys with a long name or topic go on the heap.
-const SHORT_LEN_MAX: usize = 30;
+/// The longest key that is stored inline. A UUID fits as an idempotency key. Keys with a long name or topic go on the
+/// heap.
+const SHORT_LEN_MAX: usize = 46;
 
 /// A database key, which begins with its tag. Keys are ordered bytewise, as in RocksDB.
 #[derive(Clone)]
@@ -91,18 +92,20 @@ impl Ord for Key {
     #[inline]
     fn cmp(&self, other: &Self) -> Ordering {
         match (&self.0, &other.0) {
-            (Bytes::Short(one), Bytes::Short(other)) => halves(one).cmp(&halves(other)),
+            (Bytes::Short(one), Bytes::Short(other)) => {
+                let compare = |at: usize| word(one, at).cmp(&word(other, at));
+                // The last two words share a byte, which is known to be equal when the last word is compared.
+                compare(0).then_with(|| compare(16)).then_with(|| compare(SHORT_LEN_MAX + 1 - 16))
+            }
             _ => self[..].cmp(&other[..]),
         }
     }
 }
 
-/// Returns the first and the last 16 bytes as integers. They overlap by one byte, which does not affect the order: the
-/// second halves are compared only if the first are equal.
-fn halves(place: &[u8; SHORT_LEN_MAX + 1]) -> [u128; 2] {
-    let first = place.first_chunk().map(|bytes| u128::from_be_bytes(*bytes));
-    let last = place.last_chunk().map(|bytes| u128::from_be_bytes(*bytes));
-    [first.unwrap_or_default(), last.unwrap_or_default()]
+/// Returns the 16 bytes from `at` on as an integer.
+#[inline]
+fn word(bytes: &[u8; SHORT_LEN_MAX + 1], at: usize) -> u128 {
+    bytes[at..].first_chunk().map_or(0, |bytes| u128::from_be_bytes(*bytes))
 }
 
 impl PartialOrd for Key {
@@ -147,8 +150,8 @@ mod tests {
         let byte = prop_oneof![Just(0), Just(1), Just(u8::MAX)];
         prop_oneof![
             proptest::collection::vec(byte.clone(), 0..4),
-            proptest::collection::vec(byte, 14..40),
-            proptest::collection::vec(Just(0), 0..40),
+            proptest::collection::vec(byte, 14..56),
+            proptest::collection::vec(Just(0), 0..56),
         ]
     }
 
@@ -157,6 +160,15 @@ mod tests {
         fn keys_have_the_order_of_their_bytes(one in bytes(), other in bytes()) {
             let (a, b) = (Key::from(&one[..]), Key::from(&other[..]));
             prop_assert_eq!((a.cmp(&b), a == b), (one.cmp(&other), one == other));
+        }
+
+        #[test]
+        fn every_byte_of_a_key_affects_its_order(one in bytes(), at in 0..56_usize) {
+            let mut other = one.clone();
+            if let Some(byte) = other.get_mut(at) {
+                *byte ^= 1;
+            }
+            prop_assert_eq!(Key::from(&one[..]).cmp(&Key::from(&other[..])), one.cmp(&other));
         }
 
         #[test]
@@ -169,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_takes_32_bytes() {
-        assert_eq!(size_of::<Key>(), 32);
+    fn a_key_takes_48_bytes() {
+        assert_eq!(size_of::<Key>(), 48);
     }
 }

@@ -11,7 +11,7 @@ use crate::storage::{
     value::Value,
 };
 
-/// The maximum number of rows in one generation. They fill a hash table of 65,536 slots, which takes 6 MiB.
+/// The maximum number of rows in one generation. They fill a hash table of 65,536 slots, which takes 7 MiB.
 const ROWS_MAX: usize = if cfg!(debug_assertions) { 448 } else { 57_344 };
 /// Longer values are not cached.
 const ROW_LEN_MAX: usize = 256;
