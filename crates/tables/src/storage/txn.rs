@@ -544,6 +544,9 @@ impl<'a> Txn<'a> {
 
     /// Calls `look`, which must not read the tables, with the committed value of a row.
     fn show_stored<T>(&self, key: &Key, look: impl FnOnce(&[u8]) -> T) -> Result<Option<T>, StoreError> {
+        if !keys::is_read_again(key) {
+            return Ok(self.db.get_pinned(key)?.map(|bytes| look(&bytes)));
+        }
         if let Some(known) = self.work.stored.borrow().recent(key) {
             debug_assert_eq!(
                 known.as_deref(),
