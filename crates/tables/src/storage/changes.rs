@@ -46,6 +46,8 @@ pub(super) struct Changes {
     rows: IndexMap<Key, Row, RandomState>,
     /// The rows that the current entry has changed.
     touched: Vec<Place>,
+    /// The rows that finished entries have added, as one sorted run for each entry.
+    runs: Vec<Place>,
     /// Sorted keys for each column family, built only for families that are scanned.
     ordered: [RefCell<Ordered>; Family::ALL.len()],
     unhashed: Vec<u8>,
@@ -91,6 +93,7 @@ impl Changes {
         }
         self.rows.clear();
         self.touched.clear();
+        self.runs.clear();
         self.ordered = Default::default();
     }
 
@@ -136,6 +139,8 @@ impl Changes {
     /// Hashes the changes of the current entry, in key order.
     pub(super) fn end_entry(&mut self, hash: &mut Xxh3) {
         sort(&self.rows, &mut self.touched);
+        let first_added = self.runs.len();
+        self.runs.extend(self.touched.iter().filter(|(_, place)| *place >= first_added));
         for (_, place) in self.touched.drain(..) {
             let Some((key, row)) = self.rows.get_index_mut(place) else { continue };
             row.is_touched = false;
@@ -155,11 +160,12 @@ impl Changes {
 
     /// Returns the changes that must be written to the database, in key order.
     pub(super) fn net(&self) -> Vec<(&Key, &Change)> {
-        let left = self.rows.iter().enumerate().filter(|(_, (_, row))| !row.is_gone());
-        let mut places: Vec<Place> = left.map(|(place, (key, _))| (tag_of(key), place)).collect();
+        let after_entries = self.touched.iter().filter(|(_, place)| *place >= self.runs.len());
+        let mut places: Vec<Place> = self.runs.iter().chain(after_entries).copied().collect();
+        // The stable sort only has to merge the runs.
         sort(&self.rows, &mut places);
         let rows = places.into_iter().filter_map(|(_, place)| self.rows.get_index(place));
-        rows.map(|(key, row)| (key, &row.change)).collect()
+        rows.filter(|(_, row)| !row.is_gone()).map(|(key, row)| (key, &row.change)).collect()
     }
 
     /// Returns the changes of a family in key order. Each row is sorted in once, by the first scan of its family after
@@ -276,6 +282,19 @@ mod tests {
         }
         end_entry(&mut changes);
         assert!(matches!(changes.net()[..], [(left, Change::Delete)] if *left == key([0x30, 2])));
+    }
+
+    #[test]
+    fn the_rows_of_all_entries_and_later_rows_are_written_once_and_in_order() {
+        let mut changes = Changes::default();
+        for entry in [[[0x40, 1], [0x30, 7], [0x30, 3]], [[0x30, 5], [0x30, 3], [0x20, 9]]] {
+            entry.iter().for_each(|key| put(&mut changes, *key, false));
+            end_entry(&mut changes);
+        }
+        put(&mut changes, [0x30, 7], false);
+        put(&mut changes, [0x30, 4], false);
+        let written: Vec<Key> = changes.net().into_iter().map(|(key, _)| key.clone()).collect();
+        assert_eq!(written, [[0x20, 9], [0x30, 3], [0x30, 4], [0x30, 5], [0x30, 7], [0x40, 1]].map(key));
     }
 
     #[test]
