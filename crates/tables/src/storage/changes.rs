@@ -15,7 +15,7 @@ use roaring::RoaringBitmap;
 use xxhash_rust::xxh3::Xxh3;
 
 use super::{
-    keys::{Family, Key},
+    keys::{self, Family, Key},
     value::Value,
 };
 
@@ -176,7 +176,9 @@ impl Changes {
         if ordered.borrow().upto < self.rows.len() {
             let Ordered { places, upto } = &mut *ordered.borrow_mut();
             let new = self.rows[*upto..].iter().zip(*upto..);
-            let new = new.filter(|((key, row), _)| Family::of(key) == family && !row.is_gone());
+            let new = new.filter(|((key, row), _)| {
+                Family::of(key) == family && keys::may_be_scanned(key) && !row.is_gone()
+            });
             places.extend(new.map(|((key, _), place)| (key.clone(), place)));
             *upto = self.rows.len();
         }
@@ -186,6 +188,7 @@ impl Changes {
 
 impl InOrder<'_> {
     pub(super) fn range(&self, from: Key, end: Key) -> impl Iterator<Item = (&Key, &Change)> {
+        debug_assert!(keys::may_be_scanned(&from), "the changes from {from:?} on are not sorted");
         let places = self.ordered.places.range(from..end);
         places.map(|(key, place)| (key, &self.changes.rows[*place].change))
     }
@@ -320,7 +323,7 @@ mod tests {
         put(&mut changes, [0x40, 1], true);
         assert_eq!(found(&changes), [5]);
         put(&mut changes, [0x30, 2], true);
-        put(&mut changes, [0x31, 3], true);
+        put(&mut changes, [0x32, 3], true);
         assert_eq!(found(&changes), [2, 5]);
         *changes.touch(key([0x30, 2]), false) = Change::Delete;
         end_entry(&mut changes);

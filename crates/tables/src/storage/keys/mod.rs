@@ -425,6 +425,12 @@ pub(crate) fn is_read_again(key: &[u8]) -> bool {
         )
 }
 
+/// Returns whether a transaction's scan may visit this row. Idempotency keys are many and arrive in random order, so
+/// sorting them for the scans of their family would be expensive.
+pub(crate) fn may_be_scanned(key: &[u8]) -> bool {
+    key.first() != Some(&tag::IDEMPOTENCY)
+}
+
 /// Appends a block number to the prefix of an index that has one row per block.
 pub(crate) fn in_block(blocks: Key, block: u16) -> Key {
     Builder(blocks).u16(block).done()
