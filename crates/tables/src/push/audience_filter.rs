@@ -121,7 +121,7 @@ pub(super) fn drop_opted_out(
     category: Option<&str>,
     pending: &mut TerminalSet,
 ) -> Result<(), StoreError> {
-    let out = opt_out::on_either_list(txn, sets.row.app, category, pending)?;
+    let out = opt_out::on_either_list_cached(txn, sets.row.app, category, pending)?;
     if !out.is_empty() {
         sets.settle(txn, &out, State::Dropped(DropReason::OptedOut))?;
         *pending -= &out.into();

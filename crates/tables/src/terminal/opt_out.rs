@@ -112,7 +112,25 @@ pub(crate) fn on_either_list(
     Ok(out)
 }
 
-/// Like [`on_either_list`], for a few terminals. `has_general` is the app's [`is_used`].
+/// Like [`on_either_list`], with apply's cache of the indexes.
+pub(crate) fn on_either_list_cached(
+    txn: &mut Txn<'_>,
+    app: AppId,
+    category: Option<&str>,
+    terminals: &TerminalSet,
+) -> Result<RoaringBitmap, StoreError> {
+    let (mut out, has_general) = (RoaringBitmap::new(), is_used(txn, app)?);
+    if has_general || category.is_some() {
+        for (block, part) in by_block(&terminals.bitmap()) {
+            for key in index_keys(app, has_general, category, block) {
+                out |= txn.show_opt_out_index(key, |listed| &part & listed)?;
+            }
+        }
+    }
+    Ok(out)
+}
+
+/// Returns whether [`on_either_list`] finds any of a few terminals. `has_general` is the app's [`is_used`].
 #[inline]
 pub(crate) fn stops_any(
     txn: &mut Txn<'_>,
@@ -121,15 +139,29 @@ pub(crate) fn stops_any(
     category: Option<&str>,
     terminals: &TerminalSet,
 ) -> Result<bool, StoreError> {
-    for no in terminals.iter() {
-        let general = has_general.then(|| keys::opted_out(app, no.block()));
-        for key in general.into_iter().chain(category.map(|it| keys::out_of_category(app, it, no.block()))) {
-            if txn.is_in_opt_out_index(key, no)? {
+    let mut previous = None;
+    let blocks =
+        terminals.iter().map(TerminalNo::block).filter(|block| previous.replace(*block) != Some(*block));
+    for block in blocks {
+        for key in index_keys(app, has_general, category, block) {
+            if txn.show_opt_out_index(key, |listed| terminals.iter().any(|no| listed.contains(no.0)))? {
                 return Ok(true);
             }
         }
     }
     Ok(false)
+}
+
+/// Returns the keys of one block in the indexes of the general list and of the category's.
+#[inline]
+fn index_keys(
+    app: AppId,
+    has_general: bool,
+    category: Option<&str>,
+    block: u16,
+) -> impl Iterator<Item = Key> {
+    let general = has_general.then(|| keys::opted_out(app, block));
+    general.into_iter().chain(category.map(|name| keys::out_of_category(app, name, block)))
 }
 
 /// Returns `false` if [`of_push`] certainly finds nobody in this app.

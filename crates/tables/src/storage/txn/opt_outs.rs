@@ -1,6 +1,5 @@
 //! Looks terminals up in the opt-out indexes, through [apply's cache](crate::storage::cache::opt_outs).
 
-use cluster_proto::TerminalNo;
 use roaring::RoaringBitmap;
 
 use super::Txn;
@@ -12,21 +11,25 @@ use crate::storage::{
 };
 
 impl Txn<'_> {
-    /// Returns whether the block of an opt-out index under `key` has a terminal.
+    /// Calls `look` with the terminals in the block of an opt-out index under `key`.
     #[inline]
-    pub(crate) fn is_in_opt_out_index(&mut self, key: Key, no: TerminalNo) -> Result<bool, StoreError> {
+    pub(crate) fn show_opt_out_index<T>(
+        &mut self,
+        key: Key,
+        look: impl FnOnce(&RoaringBitmap) -> T,
+    ) -> Result<T, StoreError> {
         debug_assert!(keys::may_be_opt_out_index(&key));
         let is_changed = self.work.changes.get(&key).is_some();
         if let Some(cached) = self.memory.opt_outs.get(&key).filter(|_| !is_changed) {
             debug_assert_eq!(*cached, self.read_set(&key)?, "the cache is wrong about {key:?}");
-            return Ok(cached.contains(no.0));
+            return Ok(look(cached));
         }
         let terminals = self.read_set(&key)?;
-        let has_it = terminals.contains(no.0);
+        let shown = look(&terminals);
         if !is_changed {
             self.memory.opt_outs.remember(key, terminals);
         }
-        Ok(has_it)
+        Ok(shown)
     }
 
     fn read_set(&self, key: &Key) -> Result<RoaringBitmap, StoreError> {
