@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{SmallTarget, Withdrawn};
+use super::{InlineText, SmallTarget, Withdrawn};
 use crate::{AppId, PushId, PushKind};
 
 /// Who sent a push. Each has its own retention period. Below [`crate::Level::V0_3`], every push counts as a back-end's.
@@ -70,5 +70,5 @@ pub struct Slot {
     /// How long after [`BundleRow::accepted_at_ms`] the last pending terminal was settled.
     pub settled_after_ms: Option<u64>,
     /// The push's idempotency key, if it has one.
-    pub idempotency: Option<String>,
+    pub idempotency: Option<InlineText>,
 }

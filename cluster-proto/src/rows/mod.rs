@@ -8,6 +8,7 @@ mod app;
 mod bundle;
 mod cluster;
 mod deferred;
+mod inline_text;
 mod push;
 mod receipts;
 mod retained;
@@ -25,6 +26,7 @@ pub use self::{
         TimeRow,
     },
     deferred::{Cause, CutOff, CutOffCount, DeadEdge, DeferredRow, QueueId, QueueRow, Work, WorkRow},
+    inline_text::InlineText,
     push::{
         AudienceFilterRow, AudienceRow, CollapseRow, GroupPace, IdempotencyRow, KIND_AUDIENCE, KIND_MARKED,
         LocalizedRow, OwedValue, PushRow, ReleasePhase, ReleaseRow, Slice, SmallTarget, WaveRow, Withdrawn,

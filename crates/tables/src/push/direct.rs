@@ -75,7 +75,7 @@ pub(crate) fn insert(
         ttl_ms: expires_at_ms - txn.now_ms(),
         withdrawn: None,
         settled_after_ms: None,
-        idempotency: idempotency.as_ref().map(|key| key.key.clone()),
+        idempotency: idempotency.as_ref().map(|key| key.key.as_str().into()),
     };
     let (targets, attributes) = (&targets[..len as usize], Attributes { is_personal, category });
     txn.add_to_bundle(NewSlot { id, app, sender, slot, targets, attributes }, message);

@@ -104,7 +104,7 @@ impl<'a> NewSlot<'a> {
             ttl_ms: push.expires_at_ms - push.accepted_at_ms,
             withdrawn: push.withdrawn,
             settled_after_ms: push.settled_at_ms.map(|at_ms| at_ms - push.accepted_at_ms),
-            idempotency: push.idempotency.clone(),
+            idempotency: push.idempotency.as_deref().map(Into::into),
         };
         Self {
             id,
@@ -235,7 +235,7 @@ impl Bundle {
             audience_len: targets.len() as u64,
             withdrawn: slot.withdrawn,
             settled_at_ms: self.settled_at_ms(slot),
-            idempotency: slot.idempotency.clone(),
+            idempotency: slot.idempotency.as_deref().map(str::to_owned),
             options: PushOptions { urgent: slot.urgent, ..PushOptions::default() },
             replaced_by: None,
             collapsing: false,

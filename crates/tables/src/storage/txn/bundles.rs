@@ -29,7 +29,7 @@ const MESSAGES_LEN_MAX: usize = 16 * 1024;
 const YOUNG_MS: u64 = 2_000;
 /// Rows that are filed together, because sorted rows are cheaper to write. An entry that accepts more targets files more.
 const FILED_ROWS_MAX: usize = 8 * 1024;
-/// Beyond this number, bundles are filed whatever their age. Full ones take about 50 MiB, plus idempotency keys.
+/// Beyond this number, bundles are filed whatever their age. Full ones take about 60 MiB, plus long idempotency keys.
 const YOUNG_BUNDLES_MAX: usize = 8 * 1024;
 
 /// A slice ends after the entry that makes it hold this many bundles, because a receipt of a few bytes can bring a whole
