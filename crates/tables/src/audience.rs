@@ -23,8 +23,8 @@ mod unknown_tags;
 use std::{slice, sync::Arc};
 
 use cluster_proto::{
-    AppId, Audience, Level, Message, PushId, PushKind, TerminalId, TerminalNo, TerminalSet,
-    limits::SMALL_AUDIENCE_MAX,
+    AppId, Audience, Level, Message, PushId, PushKind, TerminalId, TerminalNo, TerminalSet, bundle::Bundle,
+    command::BundledPush, limits::SMALL_AUDIENCE_MAX,
 };
 use roaring::MultiOps as _;
 
@@ -34,7 +34,7 @@ use super::{
     push::{audience_filter::Matching, resolved::Resolved},
     saved,
     storage::{
-        cache::memory::Subscribers,
+        cache::memory::{Memory, Subscribers},
         db::{Read, Snapshot, read},
         error::StoreError,
         keys,
@@ -146,43 +146,62 @@ pub(super) fn resolve(
 }
 
 /// Returns the id of an audience that names exactly one terminal.
-pub(super) fn only_id(audience: &Audience) -> Option<&TerminalId> {
+fn only_id(audience: &Audience) -> Option<&TerminalId> {
     let Audience::Terminals(ids) = audience else { return None };
     ids.first().filter(|_| ids.len() == 1)
 }
 
-/// Like [`resolve`], with apply's caches. `cached` is what apply's cache of numbers has for the audience's [only id](only_id).
+/// Returns the alias of an audience that names exactly one user.
+fn only_alias(audience: &Audience) -> Option<&String> {
+    let Audience::Aliases(aliases) = audience else { return None };
+    aliases.first().filter(|_| aliases.len() == 1)
+}
+
+/// Returns the terminals that apply's caches have for each push that names one terminal or user. In a loop of their own,
+/// the lookups wait for memory side by side.
+pub(super) fn cached(txn: &Txn<'_>, pushes: &Bundle<BundledPush>) -> Vec<Option<TerminalSet>> {
+    let Memory { numbers, devices, .. } = &*txn.memory;
+    let cached = pushes.iter().map(|(push, message)| match only_id(&push.audience) {
+        Some(id) => numbers.get(message.app(), id).map(TerminalSet::one),
+        None => only_alias(&push.audience).and_then(|alias| devices.get(message.app(), alias).cloned()),
+    });
+    cached.collect()
+}
+
+/// Like [`resolve`], with apply's caches. `cached` is what [`cached()`] has returned for this push.
 #[inline]
 pub(super) fn resolve_cached(
     txn: &mut Txn<'_>,
     audience: &Audience,
     about: &About<'_>,
-    cached: Option<TerminalNo>,
+    cached: Option<TerminalSet>,
 ) -> Result<Result<Resolved, Refusal>, StoreError> {
     if let Some(id) = only_id(audience).filter(|_| about.kind == PushKind::Identity) {
-        debug_assert!(
-            cached.is_none() || cached == registered_no(txn, about.app, id)?,
-            "the cache is wrong about {id}"
-        );
-        let no = match cached {
-            None => registered_no(txn, about.app, id)?
-                .inspect(|no| txn.memory.numbers.remember(about.app, id, *no)),
-            cached => cached,
-        };
-        if let Some(no) = no {
+        if let Some(cached) = cached {
+            debug_assert_eq!(
+                Some(&cached),
+                registered_no(txn, about.app, id)?.map(TerminalSet::one).as_ref(),
+                "the cache is wrong about {id}"
+            );
+            return Ok(Ok(Resolved::of(cached)));
+        }
+        if let Some(no) = registered_no(txn, about.app, id)? {
+            txn.memory.numbers.remember(about.app, id, no);
             return Ok(Ok(Resolved::of(TerminalSet::one(no))));
         }
-    }
-    if let Audience::Aliases(aliases) = audience
-        && let ([alias], PushKind::Identity) = (&aliases[..], about.kind)
-    {
-        let any = devices_cached(txn, about.app, alias)?;
+    } else if let Some(alias) = only_alias(audience).filter(|_| about.kind == PushKind::Identity) {
+        let any = devices_cached(txn, about.app, alias, cached)?;
         return Ok(Ok(Resolved { personal: any.clone(), ..Resolved::of(any) }));
     }
     resolve_any(txn, audience, about)
 }
 
-fn devices_cached(txn: &mut Txn<'_>, app: AppId, alias: &String) -> Result<TerminalSet, StoreError> {
+fn devices_cached(
+    txn: &mut Txn<'_>,
+    app: AppId,
+    alias: &String,
+    cached: Option<TerminalSet>,
+) -> Result<TerminalSet, StoreError> {
     let read = |txn: &Txn<'_>| -> Result<TerminalSet, StoreError> {
         let mut all = aliased(txn, app, slice::from_ref(alias))?.into_values().union();
         all.remove_range(TerminalNo::UNREGISTERED_FIRST.0..);
@@ -193,9 +212,10 @@ fn devices_cached(txn: &mut Txn<'_>, app: AppId, alias: &String) -> Result<Termi
             all.into()
         })
     };
-    if let Some(cached) = txn.memory.devices.get(app, alias) {
-        debug_assert_eq!(*cached, read(txn)?, "the cache is wrong about an alias");
-        return Ok(cached.clone());
+    // An earlier push of the same bundle may have named the alias.
+    if let Some(cached) = cached.or_else(|| txn.memory.devices.get(app, alias).cloned()) {
+        debug_assert_eq!(cached, read(txn)?, "the cache is wrong about an alias");
+        return Ok(cached);
     }
     let devices = read(txn)?;
     txn.memory.devices.remember(app, alias, &devices);

@@ -4,7 +4,7 @@
 //! pushes to a few terminals share a hint.
 
 use cluster_proto::{
-    AppId, LeaderMs, Level, PushHead, PushKind, Qos, TerminalNo, TerminalSet,
+    AppId, LeaderMs, Level, PushHead, PushKind, Qos, TerminalSet,
     bundle::Bundle,
     campaign::PushLabels,
     command::{AcceptBundle, AcceptOption, AcceptPush, BundleOptions, BundledPush},
@@ -45,14 +45,9 @@ pub(super) fn accept(
     repeated: usize,
     mut follows_refused: impl FnMut(&Txn<'_>, &[Applied]) -> Result<bool, StoreError>,
 ) -> Result<Vec<Applied>, StoreError> {
-    // In a loop of their own, the lookups wait for memory side by side.
-    let cached = pushes.iter().map(|(push, message)| {
-        let id = audience::only_id(&push.audience)?;
-        txn.memory.numbers.get(message.app(), id)
-    });
     let mut accepting = Accepting {
         pushes,
-        numbers: cached.collect(),
+        cached: audience::cached(txn, pushes),
         origin,
         token: sender.as_deref().filter(|_| origin.is_none()),
         category: category.as_deref(),
@@ -79,8 +74,8 @@ pub(super) fn accept(
 /// What the pushes of one bundle share.
 struct Accepting<'a> {
     pushes: &'a Bundle<BundledPush>,
-    /// For each push, the cached number of the terminal that it names.
-    numbers: Vec<Option<TerminalNo>>,
+    /// For each push, the cached terminals of the id or alias that it names.
+    cached: Vec<Option<TerminalSet>>,
     origin: Option<&'a Origin>,
     /// The name of the token that sent the pushes.
     token: Option<&'a str>,
@@ -158,7 +153,7 @@ impl Accepting<'_> {
         push: &BundledPush,
         encoded: EncodedMessage<'_>,
     ) -> Result<Applied, StoreError> {
-        let (message, no) = (encoded.fields(), self.numbers[index]);
+        let (message, cached) = (encoded.fields(), self.cached[index].take());
         let is_plain = push.event_of.is_none() && message.kind == push.audience.kind();
         let PublishOptions { exchange, retained_ttl_ms, .. } = PublishOptions::at(self.published, index);
         let options = self.options.of(index);
@@ -184,7 +179,7 @@ impl Accepting<'_> {
         let MessageRef { kind, topic, publisher, .. } = message;
         let about =
             About { app: app.id, kind, topic, publisher, online: None, now_ms: txn.true_ms(), own: None };
-        let audience = match audience::resolve_cached(txn, &push.audience, &about, no)? {
+        let audience = match audience::resolve_cached(txn, &push.audience, &about, cached)? {
             Ok(audience) => audience,
             Err(refusal) => return Ok(Applied::Refused(refusal)),
         };

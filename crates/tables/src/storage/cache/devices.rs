@@ -2,7 +2,7 @@
 
 use std::hash::{Hash, Hasher};
 
-use cluster_proto::{AppId, TerminalSet};
+use cluster_proto::{AppId, TerminalSet, rows::InlineText};
 use foldhash::fast::RandomState;
 use indexmap::{Equivalent, IndexMap};
 
@@ -14,7 +14,7 @@ const ALIAS_LEN_MAX: usize = 96;
 
 #[derive(Debug, Default)]
 pub(crate) struct Devices {
-    by_alias: IndexMap<(AppId, Box<str>), TerminalSet, RandomState>,
+    by_alias: IndexMap<(AppId, InlineText), TerminalSet, RandomState>,
     /// The index of the entry that is replaced next.
     victim: usize,
 }
@@ -24,13 +24,13 @@ struct Name<'a>(AppId, &'a str);
 
 impl Hash for Name<'_> {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        (self.0, self.1).hash(state);
+        (self.0, self.1.as_bytes()).hash(state);
     }
 }
 
-impl Equivalent<(AppId, Box<str>)> for Name<'_> {
-    fn equivalent(&self, (app, alias): &(AppId, Box<str>)) -> bool {
-        self.0 == *app && self.1 == &**alias
+impl Equivalent<(AppId, InlineText)> for Name<'_> {
+    fn equivalent(&self, (app, alias): &(AppId, InlineText)) -> bool {
+        self.0 == *app && self.1.as_bytes() == alias.as_bytes()
     }
 }
 
