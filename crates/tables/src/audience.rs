@@ -34,7 +34,7 @@ use super::{
     push::{audience_filter::Matching, resolved::Resolved},
     saved,
     storage::{
-        cache::memory::{Memory, Subscribers},
+        cache::memory::Subscribers,
         db::{Read, Snapshot, read},
         error::StoreError,
         keys,
@@ -160,7 +160,7 @@ fn only_alias(audience: &Audience) -> Option<&String> {
 /// Returns the terminals that apply's caches have for each push that names one terminal or user. In a loop of their own,
 /// the lookups wait for memory side by side.
 pub(super) fn cached(txn: &Txn<'_>, pushes: &Bundle<BundledPush>) -> Vec<Option<TerminalSet>> {
-    let Memory { numbers, devices, .. } = &*txn.memory;
+    let (numbers, devices) = (&txn.memory.numbers, txn.memory.devices.read());
     let cached = pushes.iter().map(|(push, message)| match only_id(&push.audience) {
         Some(id) => numbers.get(message.app(), id).map(TerminalSet::one),
         None => only_alias(&push.audience).and_then(|alias| devices.get(message.app(), alias).cloned()),
@@ -213,12 +213,12 @@ fn devices_cached(
         })
     };
     // An earlier push of the same bundle may have named the alias.
-    if let Some(cached) = cached.or_else(|| txn.memory.devices.get(app, alias).cloned()) {
+    if let Some(cached) = cached.or_else(|| txn.memory.devices.read().get(app, alias).cloned()) {
         debug_assert_eq!(cached, read(txn)?, "the cache is wrong about an alias");
         return Ok(cached);
     }
     let devices = read(txn)?;
-    txn.memory.devices.remember(app, alias, &devices);
+    txn.memory.devices.write().remember(app, alias, &devices);
     Ok(devices)
 }
 

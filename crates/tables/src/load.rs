@@ -86,6 +86,7 @@ pub(super) fn view(db: Db, options: &TablesOptions) -> Result<View, OpenError> {
         cache: Mutex::new(BlockCache::new(options.cache_bytes)),
         owed: Mutex::default(),
         runs: Mutex::default(),
+        devices: Arc::default(),
         shares: ShareIndex::default(),
         young: Young::default(),
         last_read: Mutex::default(),

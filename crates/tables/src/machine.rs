@@ -40,7 +40,7 @@ pub fn open_checkpoint(directory: &Path, options: TablesOptions) -> Result<State
 
 fn open_db(db: Db, path: &Path, options: TablesOptions) -> Result<(Tables, StateMachine), OpenError> {
     let view = load::view(db, &options)?;
-    let memory = Memory::load(&view, Arc::default())?;
+    let memory = Memory::load(&view, view.devices.clone(), Arc::default())?;
     let durable = view.position();
     let tables = Tables::new(view, memory.filter_costs.clone());
     let machine = StateMachine {
@@ -197,7 +197,7 @@ impl StateMachine {
         let incoming = Incoming::new(&self.path, directory)?;
         // Load the checkpoint before switching to it, so that an unreadable one leaves the current tables in use.
         let view = load::view(incoming.open()?, &self.options)?;
-        let memory = Memory::load(&view, self.memory.filter_costs.clone())?;
+        let memory = Memory::load(&view, view.devices.clone(), self.memory.filter_costs.clone())?;
         incoming.put_in_use()?;
         (self.memory, self.work) = (memory, Workspace::default());
         let contents = Contents { position: view.applied(), membership: view.db.get(&keys::membership())? };

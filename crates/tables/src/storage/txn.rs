@@ -75,7 +75,7 @@ pub(crate) struct Txn<'a> {
     db: &'a Db,
     cache: &'a Mutex<BlockCache>,
     owed: &'a Mutex<OwedCache>,
-    /// Apply's caches, which are derived from the tables and never read by queries.
+    /// Apply's caches, which are derived from the tables.
     pub(crate) memory: &'a mut Memory,
     /// Cluster-wide state, including the changes that this slice has made to it.
     pub(crate) agreed: Agreed,

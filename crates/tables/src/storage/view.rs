@@ -12,14 +12,14 @@ use cluster_proto::{
     AppId, Message, PushId,
     rows::{AppRow, Head},
 };
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 
 use super::{
     blocks::BlockSets,
     bundle::{Bundle, StoredPush},
     cache::{
-        blocks::BlockCache, digests::RecentDigests, owed::OwedCache, profile_changes::ProfileChanges,
-        runs::Runs, shares::ShareIndex,
+        blocks::BlockCache, devices::Devices, digests::RecentDigests, owed::OwedCache,
+        profile_changes::ProfileChanges, runs::Runs, shares::ShareIndex,
     },
     db::{Db, Read, Visit, bundle_after, read, visit_rows},
     error::StoreError,
@@ -40,6 +40,8 @@ pub(crate) struct View {
     pub(crate) cache: Mutex<BlockCache>,
     pub(crate) owed: Mutex<OwedCache>,
     pub(crate) runs: Mutex<Runs>,
+    /// Apply's cache of aliases, which may be one slice ahead of the view.
+    pub(crate) devices: Arc<RwLock<Devices>>,
     pub(crate) shares: ShareIndex,
     pub(crate) young: Young,
     /// The filed bundle that was read last since the commit, because queries often ask for consecutive pushes.

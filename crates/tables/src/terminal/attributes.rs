@@ -78,7 +78,11 @@ pub(super) fn follow(
     spellings::follow_alias(txn, app, no, before.alias.as_deref(), after.alias.as_deref());
     users::follow(txn, app, no, before.alias.as_deref(), after.alias.as_deref())?;
     if before.alias != after.alias {
-        before.alias.iter().chain(&after.alias).for_each(|alias| txn.memory.devices.forget(app, alias));
+        before
+            .alias
+            .iter()
+            .chain(&after.alias)
+            .for_each(|alias| txn.memory.devices.write().forget(app, alias));
     }
     let before = rows(app, no, before);
     let after = rows(app, no, after);

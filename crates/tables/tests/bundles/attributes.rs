@@ -78,3 +78,16 @@ fn the_rows_that_level_8_has_written_are_still_read_and_purged() {
     purge(&mut store, 10);
     assert_eq!([rows(&store, PERSONAL), rows(&store, CATEGORIES)], [0, 1]);
 }
+
+#[test]
+fn the_count_of_a_users_devices_is_the_same_before_and_after_a_push_and_follows_a_new_device() {
+    let mut store = with_ada();
+    raise(&mut store);
+    let count = |store: &Store| store.tables.device_count(AppId::DEFAULT, "ada");
+    assert_eq!(count(&store), Some(2));
+    send(&mut store, [(to_ada(), None), (to_ada(), None)]);
+    assert_eq!(count(&store), Some(2));
+    let terminals = vec![NewTerminal { id: id(2), tags: None, alias: Some("ada".to_owned()) }];
+    store.apply(CommandBody::RegisterTerminals { app: AppId::DEFAULT, terminals });
+    assert_eq!(count(&store), Some(3));
+}

@@ -1,4 +1,4 @@
-//! Caches that only apply uses, for data that would be too expensive to read from the tables for every command.
+//! Caches that only apply fills, for data that would be too expensive to read from the tables for every command.
 //!
 //! Everything here is derived from the tables, so no result depends on what is cached. Code that changes the underlying
 //! rows must update the cache too.
@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use cluster_proto::{AppId, TerminalNo, TerminalSet, login::Logins};
 use foldhash::HashMap;
+use parking_lot::RwLock;
 
 use super::{
     devices::Devices, filter_costs::FilterCosts, numbers::Numbers, opt_outs::OptOuts, wildcards::Wildcards,
@@ -37,7 +38,7 @@ pub(crate) struct Subscribers {
     pub(crate) no_local: TerminalSet,
 }
 
-/// Apply's private caches. Queries never read them.
+/// Apply's caches. Queries read only those that are marked as shared.
 #[derive(Debug, Default)]
 pub(crate) struct Memory {
     /// All wildcard filters that have a subscriber.
@@ -45,9 +46,10 @@ pub(crate) struct Memory {
     /// The decoded login configuration, with the change count at which it was read.
     pub(crate) logins: Option<(u64, Arc<Logins>)>,
     pub(crate) numbers: Numbers,
-    pub(crate) devices: Devices,
+    /// Shared with the view.
+    pub(crate) devices: Arc<RwLock<Devices>>,
     pub(in crate::storage) opt_outs: OptOuts,
-    /// Shared with [`crate::Tables`], unlike the other fields.
+    /// Shared with [`crate::Tables`].
     pub(crate) filter_costs: Arc<FilterCosts>,
     owed: HashMap<u32, Box<[u32; PAGE_LEN as usize]>>,
     /// Subscribers by the key prefix of their filter. Saves a database scan for a publish with few subscribers.
@@ -55,7 +57,11 @@ pub(crate) struct Memory {
 }
 
 impl Memory {
-    pub(crate) fn load(tables: &impl Read, filter_costs: Arc<FilterCosts>) -> Result<Self, StoreError> {
+    pub(crate) fn load(
+        tables: &impl Read,
+        devices: Arc<RwLock<Devices>>,
+        filter_costs: Arc<FilterCosts>,
+    ) -> Result<Self, StoreError> {
         let mut wildcards = Wildcards::default();
         tables.scan_prefix(&keys::wildcards(), &mut |key, _| {
             let damaged = || StoreError::damaged("wildcard filter", key);
@@ -63,7 +69,7 @@ impl Memory {
             wildcards.insert(app, keys::text_of(key).ok_or_else(damaged)?);
             Ok(true)
         })?;
-        Ok(Self { wildcards, filter_costs, ..Self::default() })
+        Ok(Self { wildcards, devices, filter_costs, ..Self::default() })
     }
 
     pub(crate) fn owed(&self, no: TerminalNo) -> Option<u32> {

@@ -4,7 +4,7 @@
 //! cached (I8).
 
 pub(crate) mod blocks;
-mod devices;
+pub(crate) mod devices;
 pub(crate) mod digests;
 pub(crate) mod filter_costs;
 pub(crate) mod memory;

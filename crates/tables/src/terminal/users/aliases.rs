@@ -1,6 +1,6 @@
 //! Numbers an app's aliases, counts their devices, and lists them.
 
-use cluster_proto::{AppId, rows::AliasRow};
+use cluster_proto::{AppId, Level, rows::AliasRow};
 
 use super::column::NO_USER;
 use crate::{
@@ -27,11 +27,17 @@ pub struct AliasPage {
 }
 
 impl Tables {
-    /// Returns how many terminals have an alias, or `None` while the index of users is incomplete.
+    /// Returns how many terminals have an alias, or `None` if that is unknown because the index of users is incomplete.
+    /// The count may include entries that are being applied.
     pub fn device_count(&self, app: AppId, alias: &str) -> Option<u32> {
         self.ask(|view| {
+            if let Some(terminals) = view.devices.read().get(app, alias) {
+                return Ok(Some(terminals.len() as u32));
+            }
             // An incomplete index may have counted only some of them.
-            let row = super::is_complete(view)?.then(|| read::<AliasRow>(view, &keys::alias(app, alias)));
+            let is_complete =
+                view.agreed.level >= Level::V0_3 && view.get(&keys::first_unindexed())?.is_none();
+            let row = is_complete.then(|| read::<AliasRow>(view, &keys::alias(app, alias)));
             Ok(row.transpose()?.map(|row| row.map_or(0, |row| row.devices)))
         })
     }
