@@ -29,7 +29,12 @@ use crate::{
     },
     retained::{self, Live},
     session::exchanges,
-    storage::{bundled_messages::NewMessage, error::StoreError, txn::Txn},
+    storage::{
+        bundled_messages::NewMessage,
+        error::StoreError,
+        keys,
+        txn::{Txn, Unstored},
+    },
     terminal::opt_out,
     wake,
 };
@@ -48,6 +53,7 @@ pub(super) fn accept(
     let mut accepting = Accepting {
         pushes,
         cached: audience::cached(txn, pushes),
+        new_keys: new_keys(txn, pushes)?,
         origin,
         token: sender.as_deref().filter(|_| origin.is_none()),
         category: category.as_deref(),
@@ -71,11 +77,26 @@ pub(super) fn accept(
     Ok(results)
 }
 
+/// Returns for each push its idempotency key, unless that is stored. The list is empty if the bundle has only one push,
+/// or a push without a key.
+fn new_keys(txn: &Txn<'_>, pushes: &Bundle<BundledPush>) -> Result<Vec<Option<Unstored>>, StoreError> {
+    if pushes.len() < 2 || pushes.heads().any(|push| push.idempotency.is_none()) {
+        return Ok(Vec::new());
+    }
+    let mut all = Vec::with_capacity(pushes.len());
+    for (push, message) in pushes.iter() {
+        all.extend(push.idempotency.as_ref().map(|call| keys::idempotency(message.app(), &call.key)));
+    }
+    txn.unstored(all)
+}
+
 /// What the pushes of one bundle share.
 struct Accepting<'a> {
     pushes: &'a Bundle<BundledPush>,
     /// For each push, the cached terminals of the id or alias that it names.
     cached: Vec<Option<TerminalSet>>,
+    /// See [`new_keys`].
+    new_keys: Vec<Option<Unstored>>,
     origin: Option<&'a Origin>,
     /// The name of the token that sent the pushes.
     token: Option<&'a str>,
@@ -164,8 +185,9 @@ impl Accepting<'_> {
         };
         let idempotency = push.idempotency.as_deref();
         let (origin, by_back_end) = (self.origin, self.origin.is_none() || idempotency.is_some());
+        let is_new = matches!(self.new_keys.get(index), Some(Some(key)) if txn.is_still_absent(key));
         let Some(app) = self.app(txn, message.app)? else { return Ok(Applied::Refused(Refusal::UnknownApp)) };
-        if let Some(answer) = accept_push::answered_before(txn, app.id, idempotency)? {
+        if !is_new && let Some(answer) = accept_push::answered_before(txn, app.id, idempotency)? {
             return Ok(answer);
         }
         if let Some(exchange) = &exchange

@@ -96,6 +96,13 @@ impl Db {
         Ok(self.rocks.get_pinned_cf(self.family(Family::of(key))?, key)?)
     }
 
+    /// Returns for each key whether its row exists. The keys must belong to one family.
+    pub(super) fn has_each(&self, keys: &[Key]) -> Result<Vec<bool>, StoreError> {
+        let Some(first) = keys.first() else { return Ok(Vec::new()) };
+        let rows = self.rocks.batched_multi_get_cf(self.family(Family::of(first))?, keys, false);
+        rows.into_iter().map(|row| row.map(|row| row.is_some()).map_err(StoreError::from)).collect()
+    }
+
     /// Returns an iterator at the first key in `from..end`. The range must lie within one family.
     pub(super) fn iterator(&self, from: &[u8], end: Key) -> Result<DBRawIterator<'_>, StoreError> {
         let front = keys::queue_of(from).and_then(|_| self.scan_starts.lock().of(from, &end));

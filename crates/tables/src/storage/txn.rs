@@ -10,6 +10,7 @@ mod agreed;
 mod bundles;
 mod opt_outs;
 mod timers;
+mod unstored;
 
 use std::{
     cell::RefCell,
@@ -27,8 +28,8 @@ use roaring::RoaringBitmap;
 use rocksdb::WriteBatch;
 use xxhash_rust::xxh3::{Xxh3, xxh3_64_with_seed};
 
-pub(crate) use self::agreed::Agreed;
 use self::bundles::Bundles;
+pub(crate) use self::{agreed::Agreed, unstored::Unstored};
 use super::{
     blocks::{BlockSets, Reported, Settled},
     budget::Budget,

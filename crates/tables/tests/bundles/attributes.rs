@@ -2,7 +2,7 @@
 
 use cluster_proto::{
     AppId, Audience, Level, PushId, TerminalNo,
-    command::{AcceptOption, AcceptPush, CallBundle, CommandBody, NewTerminal},
+    command::{AcceptOption, AcceptPush, CallBundle, CommandBody, IdempotencyKey, NewTerminal},
     settings::ClusterSettings,
 };
 use tables::{
@@ -90,4 +90,17 @@ fn the_count_of_a_users_devices_is_the_same_before_and_after_a_push_and_follows_
     let terminals = vec![NewTerminal { id: id(2), tags: None, alias: Some("ada".to_owned()) }];
     store.apply(CommandBody::RegisterTerminals { app: AppId::DEFAULT, terminals });
     assert_eq!(count(&store), Some(3));
+}
+
+#[test]
+fn a_bundle_finds_the_idempotency_keys_of_earlier_entries_and_of_its_own_pushes() {
+    let mut store = with_ada();
+    raise(&mut store);
+    let keyed = |key: &str| {
+        let idempotency = Some(IdempotencyKey { key: key.to_owned(), digest: 0 });
+        (AcceptPush { idempotency, ..to_ada() }, None)
+    };
+    let [a, b] = send(&mut store, ["a", "b"].map(keyed));
+    let c = PushId(b.0 + 1);
+    assert_eq!(send(&mut store, ["c", "b", "c", "a"].map(keyed)), [c, b, c, a]);
 }
