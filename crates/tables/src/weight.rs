@@ -52,6 +52,11 @@ impl Tables {
         self.view().agreed.step_rows.into()
     }
 
+    /// Returns `false` if the [weight](Self::weight_of_topic) of every topic is 0.
+    pub fn may_have_broad_filters(&self) -> bool {
+        !self.filter_costs().is_empty()
+    }
+
     /// Estimates the rows that a push writes for the subscribers of its topic.
     pub fn weight_of_topic(&self, app: AppId, topic: &str) -> u64 {
         self.filter_costs().of_topic(app, topic)
@@ -76,11 +81,15 @@ impl Tables {
             }
             CommandBody::AcceptBundle(bundle)
             | CommandBody::AcceptBundleWith(bundle, _)
-            | CommandBody::AcceptPart(_, bundle) => bundle
-                .pushes
-                .iter()
-                .map(|(push, message)| of_topic(&push.audience, message.app(), message.topic()))
-                .sum(),
+            | CommandBody::AcceptPart(_, bundle)
+                if self.may_have_broad_filters() =>
+            {
+                bundle
+                    .pushes
+                    .iter()
+                    .map(|(push, message)| of_topic(&push.audience, message.app(), message.topic()))
+                    .sum()
+            }
             _ => 0,
         }
     }

@@ -109,6 +109,9 @@ fn starts_of_later_parts(cx: &Context, whole: &AcceptBundle) -> Vec<usize> {
         return starts;
     }
     let (weight_max, mut previous) = (cx.tables.bundle_weight_max(), None);
+    if !cx.tables.may_have_broad_filters() && whole.pushes.len() as u64 <= weight_max {
+        return starts;
+    }
     for (at, (_, message)) in whole.pushes.iter().enumerate() {
         let topic = (message.app(), message.topic());
         previous.take_if(|(other, _)| *other != topic);

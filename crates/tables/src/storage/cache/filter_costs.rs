@@ -59,6 +59,10 @@ impl FilterCosts {
         Ok(rest)
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.read().is_empty()
+    }
+
     pub(crate) fn of_topic(&self, app: AppId, topic: &str) -> u64 {
         let mut rows = 0;
         if let Some(filters) = self.0.read().get(&app) {
