@@ -211,9 +211,9 @@ pub(crate) struct Encoded {
 impl Encoded {
     pub(crate) fn new(commands: &[Command]) -> Result<Self, postcard::Error> {
         let usual_len = |command: &Command| match &command.body {
-            CommandBody::AcceptBundle(bundle) | CommandBody::AcceptBundleWith(bundle, _) => {
-                bundle.pushes.size()
-            }
+            CommandBody::AcceptBundle(bundle)
+            | CommandBody::AcceptBundleWith(bundle, _)
+            | CommandBody::AcceptPart(_, bundle) => bundle.pushes.size(),
             _ => USUAL_COMMAND_LEN,
         };
         let mut bytes = Vec::with_capacity(commands.iter().map(usual_len).sum());
