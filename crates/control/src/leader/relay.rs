@@ -8,6 +8,7 @@ use cluster_proto::{
     encoded::EncodedMessage,
     link::{Deliver, FilterDelta, FilterUse, LeaderControl, Order, Transient},
 };
+use fabric_core::link::EdgeFilters;
 use tables::effect::RelayedMessage;
 
 use super::{
@@ -27,6 +28,8 @@ pub(super) struct Relay {
     routes: Routes,
     /// Edges that were told to forward QoS 0 messages.
     forwarding: BTreeSet<NodeId>,
+    /// `false` if no edge has a best-effort filter. Saves each push the lock of `routes`.
+    may_show: bool,
 }
 
 impl Relay {
@@ -35,7 +38,7 @@ impl Relay {
     }
 
     pub(super) fn update(&mut self, cx: &mut Context, edges: &Edges, node: NodeId, delta: FilterDelta) {
-        self.routes.0.write().filters.update(node, delta);
+        self.change_filters(|filters| filters.update(node, delta));
         self.tell_who_forwards(cx, edges);
     }
 
@@ -57,8 +60,14 @@ impl Relay {
     }
 
     pub(super) fn tick(&mut self, cx: &mut Context, edges: &Edges) {
-        self.routes.0.write().filters.sweep(SWEPT_PER_TICK);
+        self.change_filters(|filters| filters.sweep(SWEPT_PER_TICK));
         self.tell_who_forwards(cx, edges);
+    }
+
+    fn change_filters(&mut self, change: impl FnOnce(&mut EdgeFilters)) {
+        let mut routes = self.routes.0.write();
+        change(&mut routes.filters);
+        self.may_show = routes.filters.may_have_any(FilterUse::BestEffort);
     }
 
     /// Edges that show messages on a topic to subscribers that are in no audience.
@@ -68,9 +77,12 @@ impl Relay {
 
     /// Returns whether one of the edges that `is_meant` shows a message. Parses the topic only if the app needs that.
     pub(super) fn is_shown(&self, message: EncodedMessage<'_>, is_meant: impl FnMut(NodeId) -> bool) -> bool {
+        if !self.may_show {
+            return false;
+        }
         let app = message.app();
-        let may_show = self.routes.0.read().filters.may_have(app, FilterUse::BestEffort);
-        may_show && self.showing(app, message.topic()).any(is_meant)
+        let may_have = self.routes.0.read().filters.may_have(app, FilterUse::BestEffort);
+        may_have && self.showing(app, message.topic()).any(is_meant)
     }
 
     /// Tells each edge whether QoS 0 messages have takers it does not know: subscribers of other edges, or members of

@@ -21,6 +21,8 @@ use crate::subscriptions::{FilterTree, filter::is_wildcard};
 #[derive(Debug, Default)]
 pub struct EdgeFilters {
     apps: BTreeMap<AppId, AppFilters>,
+    /// The sums of the apps' counts.
+    counts: PerUse<usize>,
     /// An edge without filters has no report.
     reports: BTreeMap<NodeId, Report>,
     /// The edge of each of those reports. A filter of any other report is ignored.
@@ -151,6 +153,11 @@ impl EdgeFilters {
         self.apps.get(&app).is_some_and(|filters| filters.counts[used_for] > 0)
     }
 
+    /// Like [`Self::may_have`], for all apps.
+    pub fn may_have_any(&self, used_for: FilterUse) -> bool {
+        self.counts[used_for] > 0
+    }
+
     /// Whether any edge other than `edge` has a subscriber at all.
     pub fn any_beside(&self, edge: NodeId) -> bool {
         self.reports.keys().any(|other| *other != edge)
@@ -176,7 +183,9 @@ impl EdgeFilters {
             }
             report.filters.entry(app).or_default().insert(filter);
         }
-        counts[used_for] += usize::from(!std::mem::replace(&mut uses[used_for], true));
+        let added = usize::from(!std::mem::replace(&mut uses[used_for], true));
+        counts[used_for] += added;
+        self.counts[used_for] += added;
     }
 
     fn remove(&mut self, edge: NodeId, app: AppId, text: &str, used_for: FilterUse) {
@@ -205,7 +214,9 @@ impl EdgeFilters {
         let Some(filters) = self.apps.get_mut(&app) else { return false };
         let Some(uses) = filters.uses.get_mut(&(hash, no)) else { return false };
         for used_for in ended {
-            filters.counts[*used_for] -= usize::from(std::mem::take(&mut uses[*used_for]));
+            let removed = usize::from(std::mem::take(&mut uses[*used_for]));
+            filters.counts[*used_for] -= removed;
+            self.counts[*used_for] -= removed;
         }
         if *uses != PerUse::default() {
             return false;
