@@ -114,7 +114,8 @@ impl Timings {
                 span,
             }
         });
-        timed.unanswered = terminals | &timed.unanswered;
+        timed.unanswered =
+            if timed.unanswered.is_empty() { terminals } else { terminals | &timed.unanswered };
         if self.timed.len() > TIMED_MAX {
             self.give_up_oldest(|_| true);
         }
@@ -126,8 +127,9 @@ impl Timings {
         let mut runs: Vec<(u64, u64)> = Vec::new();
         for Receipt { push, outcome, terminals } in receipts {
             let done = self.timed.remove_if(*push, |timed| {
-                let answered = timed.unanswered.intersection_len(terminals);
+                let before = timed.unanswered.len();
                 timed.unanswered -= terminals;
+                let answered = before - timed.unanswered.len();
                 if *outcome == Outcome::Delivered && answered > 0 {
                     match runs.last_mut() {
                         Some((at_ms, count)) if *at_ms == timed.accepted_at_ms => *count += answered,

@@ -97,7 +97,7 @@ pub(in crate::leader) fn published(
         return not_applied(cx, edges, dispatch, publishing, result);
     };
     // An earlier proposal has decided a part of the bundle.
-    if applied.contains(&Applied::Duplicate) {
+    if applied.iter().any(|result| matches!(result, Applied::Duplicate)) {
         return not_applied(cx, edges, dispatch, publishing, &Ok(Applied::Duplicate));
     }
     let proposed = messages.heads().enumerate().filter(|(_, message)| message.refused.is_none());
