@@ -58,7 +58,7 @@ impl<T> PushMap<T> {
             self.pages.entry(push.0 / PAGE_LEN).or_insert(Page { present: 0, values: VecDeque::new() });
         let at = page.search(push).unwrap_or_else(|at| {
             page.present |= bit(push);
-            page.values.insert(at, new());
+            page.insert(at, new());
             self.len += 1;
             at
         });
@@ -93,6 +93,15 @@ impl<T> PushMap<T> {
 }
 
 impl<T> Page<T> {
+    /// Most pages become full, so the room grows fourfold.
+    fn insert(&mut self, at: usize, value: T) {
+        let len = self.values.len();
+        if len == self.values.capacity() {
+            self.values.reserve_exact((4 * len).clamp(4, PAGE_LEN as usize) - len);
+        }
+        if at == len { self.values.push_back(value) } else { self.values.insert(at, value) }
+    }
+
     /// Like [`slice::binary_search`].
     fn search(&self, push: PushId) -> Result<usize, usize> {
         let at = (self.present & (bit(push) - 1)).count_ones() as usize;
