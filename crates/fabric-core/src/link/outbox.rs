@@ -255,13 +255,14 @@ impl Outbox {
         let (mut receipts, mut sorted) = (Vec::with_capacity(self.open.len()), Vec::new());
         for (push, outcomes) in self.open.iter_from(PushId(0)) {
             for (outcome, terminals) in outcomes {
-                terminals[..].clone_into(&mut sorted);
-                sorted.sort_unstable();
-                receipts.push(Receipt {
-                    push,
-                    outcome: *outcome,
-                    terminals: TerminalSet::from_sorted(&sorted),
-                });
+                let terminals = if let [only] = terminals[..] {
+                    TerminalSet::one(only)
+                } else {
+                    terminals[..].clone_into(&mut sorted);
+                    sorted.sort_unstable();
+                    TerminalSet::from_sorted(&sorted)
+                };
+                receipts.push(Receipt { push, outcome: *outcome, terminals });
             }
         }
         receipts
