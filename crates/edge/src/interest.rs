@@ -1,7 +1,7 @@
 //! A Bloom filter of the topics that a shard may have subscribers for. The hub and other shards check it before they
 //! wake the shard for a QoS 0 message.
 
-use std::sync::atomic::{AtomicU8, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicUsize, Ordering::Relaxed};
 
 use cluster_proto::{AppId, Message};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -18,6 +18,7 @@ const COUNTS: usize = 1 << 16;
 pub(crate) struct Interest {
     counts: Box<[AtomicU8]>,
     filters: AtomicUsize,
+    has_best_effort: AtomicBool,
 }
 
 /// The counts that say whether a topic may have subscribers.
@@ -38,7 +39,11 @@ impl Places {
 
 impl Default for Interest {
     fn default() -> Self {
-        Self { counts: (0..COUNTS).map(|_| AtomicU8::new(0)).collect(), filters: AtomicUsize::new(0) }
+        Self {
+            counts: (0..COUNTS).map(|_| AtomicU8::new(0)).collect(),
+            filters: AtomicUsize::new(0),
+            has_best_effort: AtomicBool::new(false),
+        }
     }
 }
 
@@ -54,6 +59,15 @@ impl Interest {
         self.filters.fetch_sub(1, Relaxed);
         // What was too much to be counted stays: at worst a thread is woken in vain.
         self.change(app, filter, |count| if count == u8::MAX { count } else { count.saturating_sub(1) });
+    }
+
+    pub(crate) fn set_has_best_effort(&self, has_any: bool) {
+        self.has_best_effort.store(has_any, Relaxed);
+    }
+
+    /// Returns whether the shard has a best-effort subscription.
+    pub(crate) fn has_best_effort(&self) -> bool {
+        self.has_best_effort.load(Relaxed)
     }
 
     /// `None`: whether there are subscribers at all.

@@ -53,7 +53,10 @@ impl Index {
         }
         subscribers.add(slot, best_effort);
         self.subscriptions += 1;
-        self.best_effort += u64::from(best_effort);
+        if best_effort {
+            self.best_effort += 1;
+            self.interest.set_has_best_effort(true);
+        }
     }
 
     /// The reverse.
@@ -71,7 +74,10 @@ impl Index {
             return;
         }
         self.subscriptions -= 1;
-        self.best_effort -= u64::from(best_effort);
+        if best_effort {
+            self.best_effort -= 1;
+            self.interest.set_has_best_effort(self.best_effort > 0);
+        }
         if best_effort && subscribers.list(true).is_empty() {
             news.push(ToHub::FilterRemoved(app, filter.into(), FilterUse::BestEffort));
         }
