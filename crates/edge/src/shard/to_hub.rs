@@ -6,6 +6,7 @@
 
 use cluster_proto::{
     Message, Outcome, PushId, TerminalId, TerminalNo,
+    bundle::OpenBundle,
     link::{BundledPublish, Inbound, PublishOptions},
 };
 
@@ -61,6 +62,17 @@ pub(super) fn add_publish(
     message: &Message,
     is_chained: bool,
 ) {
+    // The bundle after a full one is likely to become as large.
+    if let Some(ToHub::Bundle(full)) = to_hub.last()
+        && full.messages.is_full()
+    {
+        let count = full.askers.len();
+        to_hub.push(ToHub::Bundle(Box::new(BundledPublishes {
+            messages: OpenBundle::with_room(count, message),
+            askers: Vec::with_capacity(count),
+            ..BundledPublishes::default()
+        })));
+    }
     add_to_bundle(to_hub, |open| {
         open.messages.push(head, message);
         open.chained |= u64::from(is_chained) << open.askers.len();
