@@ -306,6 +306,11 @@ impl<T: Transport> Shard<T> {
             && self.shared.has_many_publishes.load(Ordering::Relaxed)
     }
 
+    /// Like [`Self::is_collecting`], for receipts. Each batch wakes the hub.
+    pub(crate) fn is_collecting_receipts(&self) -> bool {
+        to_hub::has_only_acknowledgements(&self.to_hub)
+    }
+
     /// Returns all that was gathered for the hub, as one batch.
     pub(crate) fn take_for_hub(&mut self) -> Option<Vec<ToHub>> {
         self.has_news_for_hub().then(|| std::mem::take(&mut self.to_hub))

@@ -37,6 +37,8 @@ const BATCHES_MAX: usize = 64;
 const TICK: Duration = Duration::from_millis(TICK_MS);
 /// How long a bundle is collected under load. The poller rounds the wait up to whole milliseconds.
 const COLLECT: Duration = Duration::from_millis(2);
+/// The same for receipts.
+const COLLECT_RECEIPTS: Duration = Duration::from_millis(10);
 
 /// What a shard begins with.
 pub(crate) struct ShardParts {
@@ -63,7 +65,7 @@ struct Driver {
     hub: PollSender<Vec<ToHub>>,
     inboxes: Vec<mpsc::Sender<Vec<ToShard>>>,
     tick_at: Instant,
-    /// When the bundle that is being collected is due.
+    /// When the bundle or the receipts that are being collected are due.
     collected_at: Option<Instant>,
 }
 
@@ -174,9 +176,10 @@ impl Driver {
 
     /// Returns how much longer the news for the hub should wait.
     fn collect(&mut self) -> Option<Duration> {
-        let left = self.shard.is_collecting().then(|| {
+        let for_receipts = self.shard.is_collecting_receipts().then_some(COLLECT_RECEIPTS);
+        let left = self.shard.is_collecting().then_some(COLLECT).or(for_receipts).map(|longest| {
             let now = Instant::now();
-            self.collected_at.get_or_insert(now + COLLECT).saturating_duration_since(now)
+            self.collected_at.get_or_insert(now + longest).saturating_duration_since(now)
         });
         let left = left.filter(|left| !left.is_zero());
         self.collected_at.take_if(|_| left.is_none());

@@ -14,6 +14,14 @@ use crate::messages::{Asker, BundledPublishes, PubRels, ShareReceipts, ToHub};
 
 /// The most receipts in one message, which bounds the hub's work for it.
 const RECEIPTS_MAX: usize = 1_024;
+/// Fewer receipts in one turn are no sign of load. Waiting for more would only cost the shard another wake-up.
+const COLLECTED_RECEIPTS_MIN: usize = 3;
+
+/// Returns whether `to_hub` has only several acknowledgements, which the hub would collect for longer anyway.
+pub(super) fn has_only_acknowledgements(to_hub: &[ToHub]) -> bool {
+    let [ToHub::Receipts(all)] = to_hub else { return false };
+    all.len() >= COLLECTED_RECEIPTS_MIN && all.iter().all(|(_, outcome, _)| *outcome == Outcome::Delivered)
+}
 
 pub(super) fn add_receipt(to_hub: &mut Vec<ToHub>, receipt: (PushId, Outcome, TerminalNo)) {
     match &mut to_hub[..] {
@@ -140,6 +148,21 @@ mod tests {
             panic!("{to_hub:?}")
         };
         assert_eq!(open.count(), 2);
+    }
+
+    #[test]
+    fn only_several_acknowledgements_that_fit_one_message_are_collected() {
+        let is_collected = |count: usize, then: fn(&mut Vec<ToHub>)| {
+            let mut to_hub = Vec::new();
+            (0..count as u64)
+                .for_each(|push| add_receipt(&mut to_hub, (PushId(push), Outcome::Delivered, NO)));
+            then(&mut to_hub);
+            has_only_acknowledgements(&to_hub)
+        };
+        let counts = [COLLECTED_RECEIPTS_MIN - 1, COLLECTED_RECEIPTS_MIN, RECEIPTS_MAX + 1];
+        assert_eq!(counts.map(|count| is_collected(count, |_| {})), [false, true, false]);
+        assert!(!is_collected(10, pubrel));
+        assert!(!is_collected(10, |to_hub| add_receipt(to_hub, (PushId(99), Outcome::NotWritten, NO))));
     }
 
     #[test]
