@@ -2,7 +2,6 @@
 
 use std::{
     borrow::Borrow,
-    fmt::Write as _,
     ops::Range,
     sync::{
         Arc, OnceLock,
@@ -289,8 +288,7 @@ impl LongerStart<'_> {
         if let Some(push) = push {
             buffer.put_u8(0x26);
             put_text(buffer, PUSH_PROPERTY);
-            buffer.put_u16(push.0.checked_ilog10().map_or(1, |n| n as u16 + 1));
-            write!(buffer, "{}", push.0).expect("the buffer grows");
+            put_decimal(buffer, push.0);
             if masks_metadata {
                 buffer.put_u8(0x26);
                 put_text(buffer, METADATA_PROPERTY);
@@ -420,6 +418,17 @@ fn put_properties(head: &mut BytesMut, message: &Message) {
     }
 }
 
+/// Appends a number as a string, faster than formatting would.
+fn put_decimal(head: &mut BytesMut, mut number: u64) {
+    let mut digits = [b'0'; u64::MAX.ilog10() as usize + 1];
+    let digits = &mut digits[..=number.checked_ilog10().unwrap_or(0) as usize];
+    for digit in digits.iter_mut().rev() {
+        *digit += (number % 10) as u8;
+        number /= 10;
+    }
+    put_binary(head, digits);
+}
+
 fn put_text(head: &mut BytesMut, text: &str) {
     put_binary(head, text.as_bytes());
 }
@@ -429,4 +438,19 @@ fn put_binary(head: &mut BytesMut, bytes: &[u8]) {
     debug_assert!(bytes.len() <= usize::from(u16::MAX));
     head.put_u16(bytes.len() as u16);
     head.put_slice(bytes);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_number_is_written_as_its_decimal_text() {
+        for number in [0, 9, 10, 1_234_567_890, u64::MAX] {
+            let (mut written, mut expected) = (BytesMut::new(), BytesMut::new());
+            put_decimal(&mut written, number);
+            put_text(&mut expected, &number.to_string());
+            assert_eq!(written, expected);
+        }
+    }
 }
