@@ -13,7 +13,7 @@ const PAGE_LEN: u32 = 1_024;
 /// A terminal's own quiet hours and time zone. `None` means the app's default.
 type Own = (Option<QuietHours>, Option<String>);
 
-/// Bounded by the registered terminals. Starts anew when it has 65,535 combinations.
+/// Bounded by the registered terminals and the apps. Starts anew when it has 65,535 combinations.
 #[derive(Debug, Default)]
 pub(super) struct QuietProfiles {
     /// For each terminal, the number of its combination, or 0 if its profile must be read.
@@ -21,6 +21,8 @@ pub(super) struct QuietProfiles {
     /// By their numbers, which start at 1.
     combinations: Vec<Combination>,
     numbers: BTreeMap<Own, u16>,
+    /// Each is valid for the minute in which it was read.
+    apps: BTreeMap<AppId, AppHours>,
     /// The changes of profiles that the cache has followed.
     changes: Option<u64>,
 }
@@ -53,9 +55,16 @@ impl QuietProfiles {
             None => *self = Self::default(),
         }
         self.changes = Some(changes);
-        let (defaults, true_ms) = (tables.profile_defaults(app), tables.true_ms(now_ms));
+        let true_ms = tables.true_ms(now_ms);
+        if let Some(read) = self.apps.get(&app).filter(|read| read.true_ms / MINUTE_MS == true_ms / MINUTE_MS)
+        {
+            return Some(AppHours { true_ms, ..*read });
+        }
+        let defaults = tables.profile_defaults(app);
         let local_minute = local_minute(&defaults.time_zone, true_ms);
-        Some(AppHours { hours: defaults.quiet_hours, local_minute, true_ms })
+        let read = AppHours { hours: defaults.quiet_hours, local_minute, true_ms };
+        self.apps.insert(app, read);
+        Some(read)
     }
 
     /// Returns the same as [`crate::quiet::is_quiet`].

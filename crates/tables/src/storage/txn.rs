@@ -129,6 +129,8 @@ pub(crate) struct Outcome {
     pub(super) quiet_flags: Vec<(AppId, bool)>,
     /// Terminals whose profiles changed. Empty until the cluster has had quiet hours.
     pub(super) profiles: Vec<TerminalNo>,
+    /// Like `profiles`, for the defaults of any app.
+    pub(super) changes_profile_defaults: bool,
     /// The prefixes of the owed rows that changed.
     pub(super) owed: Vec<Prefix>,
     /// The first written key of each queue that gained rows.
@@ -468,6 +470,7 @@ impl<'a> Txn<'a> {
         let mut apps = Vec::new();
         let mut quiet_flags = Vec::new();
         let mut profiles = Vec::new();
+        let mut changes_profile_defaults = false;
         let mut owed = Vec::new();
         let mut queued = Vec::<Key>::new();
         for of_tag in rows.chunk_by(|one, other| one.0.first() == other.0.first()) {
@@ -492,6 +495,8 @@ impl<'a> Txn<'a> {
                         .iter()
                         .filter_map(|&(key, _)| keys::no_of(key).filter(|no| *key == keys::profile(*no))),
                 );
+                let defaults = keys::all_profile_defaults();
+                changes_profile_defaults |= of_tag.iter().any(|(key, _)| key.starts_with(&defaults));
             }
             for &(key, change) in of_tag {
                 match change {
@@ -536,6 +541,7 @@ impl<'a> Txn<'a> {
             apps,
             quiet_flags,
             profiles,
+            changes_profile_defaults,
             owed,
             queued,
             tally,

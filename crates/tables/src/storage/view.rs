@@ -128,6 +128,9 @@ impl View {
         outcome.share_changes.into_iter().for_each(|change| self.shares.follow(change));
         outcome.apps.into_iter().try_for_each(|app| self.read_app(app))?;
         outcome.profiles.into_iter().for_each(|no| self.profile_changes.add(no));
+        if outcome.changes_profile_defaults {
+            self.profile_changes.add_all();
+        }
         for (app, is_set) in outcome.quiet_flags {
             if is_set {
                 self.quiet_apps.insert(app);

@@ -26,6 +26,8 @@ impl Tables {
 
     /// Returns the number of changes of profiles so far, and the terminals of those after the first `count` if they are
     /// still known. The number is local to this node, and grows only once the cluster has had quiet hours.
+    ///
+    /// A change of an app's defaults counts as one whose terminals are unknown.
     pub fn profile_changes(&self, count: Option<u64>) -> (u64, Option<TerminalSet>) {
         let view = self.view();
         (view.profile_changes.count(), count.and_then(|count| view.profile_changes.after(count)))

@@ -26,6 +26,12 @@ impl ProfileChanges {
         self.count += 1;
     }
 
+    /// Notes a change that may concern any terminal, so that every reader starts anew.
+    pub(crate) fn add_all(&mut self) {
+        self.recent.clear();
+        self.count += 1;
+    }
+
     /// Returns the terminals of all changes after the first `count`, or `None` if some are forgotten.
     pub(crate) fn after(&self, count: u64) -> Option<TerminalSet> {
         let len = usize::try_from(self.count.checked_sub(count)?).ok()?;

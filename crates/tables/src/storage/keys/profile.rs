@@ -27,6 +27,11 @@ pub(crate) fn profile_defaults(app: AppId) -> Key {
     Builder::new(tag::PROFILE).u8(DEFAULTS).u32(app.0).done()
 }
 
+/// The prefix of all [`profile_defaults`] rows.
+pub(crate) fn all_profile_defaults() -> Key {
+    Builder::new(tag::PROFILE).u8(DEFAULTS).done()
+}
+
 /// (app, field, block, value) → the terminals with that value. An empty `value` gives the prefix of the block.
 pub(crate) fn profile_index(app: AppId, field: ProfileField, block: u16, value: &[u8]) -> Key {
     let mut key = Builder::new(tag::PROFILE).u8(INDEX).u32(app.0).u8(field as u8).u16(block).done();
