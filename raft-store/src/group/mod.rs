@@ -7,6 +7,7 @@
 mod calls;
 mod disks;
 mod drained;
+mod election_ticks;
 mod fast_failover;
 mod fence;
 mod heartbeat;

@@ -18,6 +18,7 @@ use crate::{
     consistency::{DivergedMarker, Repairer, Replicas, Watcher},
     data_dir::open::OpenError,
     group::{
+        election_ticks,
         fast_failover::FastFailover,
         heartbeat,
         housekeeping::Housekeeping,
@@ -114,6 +115,12 @@ impl Inner {
         acknowledged: Acknowledged,
     ) {
         let Running { runtime, storage, .. } = running;
+        let ticks = election_ticks::pause_while_led(
+            self.raft.clone(),
+            self.leadership.clone(),
+            options.election_timeout.0,
+        );
+        runtime.spawn(health::task("election_ticks", ticks));
         runtime.spawn(health::task("housekeeping", self.housekeeping(options, storage).run()));
         runtime.spawn(health::task("reclaim_space", self.reclaimer(options, storage).run()));
         runtime.spawn(health::task("raise_level", self.raiser(options, proposer.clone()).run()));
