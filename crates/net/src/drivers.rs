@@ -71,7 +71,9 @@ struct Timer {
 
 impl AsyncTimer for Timer {
     fn reset(mut self: Pin<&mut Self>, deadline: Instant) {
-        Sleep::reset(self.sleep.as_mut(), deadline.into());
+        // `Sleep::reset` would keep an earlier deadline registered, and the thread would wake for it. quinn polls the
+        // timer after every reset, which registers the new one.
+        self.sleep.set(sleep_until(deadline.into()));
     }
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
