@@ -61,6 +61,12 @@ impl LevelRaiser {
             } else {
                 check.ok();
             }
+            if self.tables.level() >= Level::NEWEST {
+                // A level is never lowered.
+                check.ok();
+                while self.leadership.changed().await.is_ok() {}
+                return;
+            }
             if !leads && self.leadership.wait_for(|now| now.is_leader).await.is_err() {
                 return;
             }
