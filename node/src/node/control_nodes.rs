@@ -15,7 +15,7 @@ use net::{
     certs::{SERVER_NAME, write_public},
     pki::{self, IdentityDir},
 };
-use raft_store::ControlGroup;
+use raft_store::{ControlGroup, TablesPoll};
 use serde::{Deserialize, Serialize};
 use tokio::{
     task::{JoinHandle, block_in_place},
@@ -79,6 +79,7 @@ pub(super) fn record(base: &Base, control: &ControlHandle) -> Option<JoinHandle<
 async fn record_members(dir: IdentityDir, group: ControlGroup) {
     let check = Check::new(Kind::Maintenance, "store_member_addresses");
     let mut stored = Addresses::read_or_warn(dir.path());
+    let mut poll = TablesPoll::new(group.positions());
     loop {
         let (links, apis) =
             group.members().into_iter().map(|it| (it.addresses.link, it.addresses.api)).unzip();
@@ -90,7 +91,7 @@ async fn record_members(dir: IdentityDir, group: ControlGroup) {
         } else {
             stored = current;
         }
-        sleep(RECORD_EVERY).await;
+        poll.due(RECORD_EVERY).await;
     }
 }
 

@@ -6,11 +6,12 @@ use std::{collections::BTreeSet, time::Duration};
 use cluster_proto::{Level, NodeId, raft_rpc::DiskSpace};
 use tokio::time::{Instant, sleep};
 
-use super::ControlGroup;
+use super::{ControlGroup, poll::TablesPoll};
 use crate::membership::Member;
 
 const POLL_EVERY: Duration = Duration::from_millis(250);
-const ASK_DISKS_EVERY: Duration = Duration::from_secs(1);
+/// Just under the second between two idle polls.
+const ASK_DISKS_EVERY: Duration = Duration::from_millis(900);
 /// After the leader falls silent, a yielding member waits this long before it campaigns, so that another voter is
 /// elected. The others cannot win if only the yielding member has the end of the log.
 const HEAD_START: Duration = Duration::from_millis(1_500);
@@ -25,12 +26,21 @@ impl ControlGroup {
     pub async fn yield_lead(self) {
         let mut failed_at = None::<Instant>;
         let mut asked_at = None::<Instant>;
+        let mut poll = TablesPoll::new(self.positions());
+        let mut yields = true;
         loop {
-            sleep(POLL_EVERY).await;
+            if yields {
+                sleep(POLL_EVERY).await;
+            } else {
+                tokio::select! {
+                    () = poll.due(POLL_EVERY) => {}
+                    () = self.wait_until_own_disk_full() => {}
+                }
+            }
             let now = *self.inner.leadership.borrow();
             let is_drained = self.inner.tables.is_drained(self.own().0);
             let is_full = self.own_disk_full();
-            let yields = is_drained || is_full;
+            yields = is_drained || is_full;
             let heard = now.leader.and_then(|leader| self.heard(leader));
             self.inner.replicas.set_yielding(yields && heard.is_some_and(|ago| ago < HEAD_START));
             if !now.is_leader {

@@ -16,6 +16,7 @@ mod housekeeping;
 mod install_tests;
 mod level;
 mod members;
+pub mod poll;
 mod promotion;
 mod raft_log;
 pub mod reads;

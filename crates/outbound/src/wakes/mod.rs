@@ -56,6 +56,7 @@ impl Wakes {
         let mut leadership = control.leadership();
         let mut tick = interval(LOOK_EVERY);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut poll = raft_store::TablesPoll::new(control.group().positions());
         let mut forget = interval(FORGET_ACCOUNTS_EVERY);
         forget.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut senders, mut follower) = (Senders::default(), Follower::default());
@@ -69,8 +70,8 @@ impl Wakes {
             self.forget_deleted(&tables);
             follower.follow(&control);
             senders.retain(term, &apps);
-            let is_idle = !is_leader && senders.runtimes.is_none();
-            tick.reset_after(if is_idle { IDLE_LOOK_EVERY } else { LOOK_EVERY });
+            let is_idle = apps.is_empty() && senders.runtimes.is_none();
+            tick.reset();
             let started = apps.into_iter().try_for_each(|app| {
                 senders.ensure(term, app, |requests| {
                     Sender::new(&control, &self, caller.clone(), app, term, requests)
@@ -85,7 +86,8 @@ impl Wakes {
             }
             loop {
                 tokio::select! {
-                    _ = tick.tick() => break,
+                    _ = tick.tick(), if !is_idle => break,
+                    () = poll.due(if is_leader { LOOK_EVERY } else { IDLE_LOOK_EVERY }), if is_idle => break,
                     changed = leadership.changed() => match changed {
                         Ok(()) => break,
                         Err(_) => return,

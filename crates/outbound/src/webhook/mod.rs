@@ -32,7 +32,7 @@ use control::ControlHandle;
 use http::Uri;
 use parking_lot::{Mutex, MutexGuard};
 use tables::receipts::{Feed, StreamCursor};
-use tokio::{task::JoinHandle, time::MissedTickBehavior};
+use tokio::task::JoinHandle;
 
 pub use self::hosts::check_allowed_host;
 use self::{client::Client, delivery::Delivery};
@@ -106,16 +106,17 @@ impl Webhooks {
     /// Delivers while this node leads; ends with the group.
     pub async fn run(self: Arc<Self>, control: ControlHandle) {
         let mut leadership = control.leadership();
-        let mut tick = tokio::time::interval(LOOK_EVERY);
-        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut poll = raft_store::TablesPoll::new(control.group().positions());
         let mut deliveries =
             Deliveries { control, webhooks: self, running: BTreeMap::new(), gone: BTreeMap::new() };
         loop {
             let leads = leadership.borrow_and_update().is_leader;
             deliveries.follow(leads);
-            tick.reset_after(if leads { LOOK_EVERY } else { FOLLOWER_LOOK_EVERY });
+            // Lags grow, and tasks end, without a change to the tables.
+            let is_idle = deliveries.running.is_empty() && deliveries.gone.is_empty();
             tokio::select! {
-                _ = tick.tick() => {}
+                () = tokio::time::sleep(LOOK_EVERY), if !is_idle => {}
+                () = poll.due(if leads { LOOK_EVERY } else { FOLLOWER_LOOK_EVERY }), if is_idle => {}
                 changed = leadership.changed() => if changed.is_err() {
                     return;
                 },
