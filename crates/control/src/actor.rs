@@ -10,6 +10,7 @@
 mod session_queue;
 #[cfg(test)]
 mod tests;
+mod ticks;
 mod turn_meter;
 mod turn_queue;
 
@@ -38,11 +39,11 @@ use tables::{Applied, Effect};
 use tokio::{
     sync::{mpsc, watch},
     task::{JoinHandle, yield_now},
-    time::MissedTickBehavior,
 };
 
 use self::{
     session_queue::{SessionQueue, Write},
+    ticks::Ticks,
     turn_meter::{Turn, TurnMeter},
     turn_queue::{TurnQueue, Weighed},
 };
@@ -225,8 +226,7 @@ impl Actor {
 
     /// Runs until every handle is gone.
     pub(crate) async fn run(mut self) {
-        let mut tick = tokio::time::interval(Duration::from_millis(TICK_MS));
-        tick.set_missed_tick_behavior(MissedTickBehavior::Skip);
+        let mut ticks = Ticks::new(Duration::from_millis(TICK_MS));
         self.follow_leadership();
         self.follow_keys();
         let check = health::Check::new(health::Kind::Task, "leader");
@@ -249,6 +249,7 @@ impl Actor {
                     }
                     self.meter.begin(Turn::Links);
                     self.follow_leadership();
+                    ticks.resume();
                 }
                 frames = self.links.next_turn() => {
                     let Some(frames) = frames else { return };
@@ -287,7 +288,7 @@ impl Actor {
                     self.meter.begin(Turn::Commits);
                     self.answered(answers);
                 }
-                _ = tick.tick() => self.tick(),
+                () = ticks.due() => self.tick(&mut ticks),
             }
         }
     }
@@ -303,14 +304,16 @@ impl Actor {
         has_steps
     }
 
-    fn tick(&mut self) {
+    fn tick(&mut self, ticks: &mut Ticks) {
         self.meter.begin(Turn::Tick);
         self.meter.publish();
         if self.leading.is_none() {
             self.follow_leadership();
         }
         // A snapshot may have brought keys without a hint.
-        self.follow_keys();
+        if ticks.record(self.group.tables().applied(), self.leadership.borrow().is_leader) {
+            self.follow_keys();
+        }
         if self.group.take_credentials_unknown() {
             self.handle(Event::CredentialsUnknown);
         }
