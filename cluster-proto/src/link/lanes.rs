@@ -23,10 +23,10 @@ pub struct Receipts {
 impl Receipts {
     /// The longest that the leader lets a batch wait for another command's log entry.
     pub const WAIT_MS_MAX: u64 = 20;
-    const WAITING_ITEMS_MAX: usize = 8;
-    const WAITING_TERMINALS_MAX: u64 = 64;
+    const WAITING_ITEMS_MAX: usize = 512;
+    const WAITING_TERMINALS_MAX: u64 = 2_048;
 
-    /// Whether the batch has only a few successful deliveries. From [`crate::Level::V0_4`], such a batch may wait unless
+    /// Whether the batch is small and has only deliveries. From [`crate::Level::V0_4`], such a batch may wait unless
     /// the edge sends [`super::EdgeControl::AwaitReceipts`].
     pub fn may_wait(&self) -> bool {
         self.steps.is_empty()
