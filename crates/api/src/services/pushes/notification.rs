@@ -105,7 +105,26 @@ pub(in crate::services) fn encode(notification: admin::Notification) -> Vec<u8> 
 
 #[cfg(test)]
 mod tests {
-    use super::is_absolute_url;
+    use super::{admin, encode, is_absolute_url};
+
+    #[test]
+    fn a_payload_has_the_bytes_that_version_0_3_0_wrote() {
+        let text =
+            |notification: admin::Notification| String::from_utf8(encode(notification)).expect("UTF-8");
+        let title = admin::Notification { title: "Sale".to_owned(), ..Default::default() };
+        assert_eq!(text(title.clone()), r#"{"title":"Sale"}"#);
+        let all = admin::Notification {
+            body: "\"é\"\\\n\u{1}".to_owned(),
+            link: "shop://a".to_owned(),
+            image: "shop://b".to_owned(),
+            data: [("b", ""), ("a", "1")].map(|(key, value)| (key.to_owned(), value.to_owned())).into(),
+            ..title
+        };
+        assert_eq!(
+            text(all),
+            r#"{"body":"\"é\"\\\n\u0001","data":{"a":"1","b":""},"image":"shop://b","link":"shop://a","title":"Sale"}"#
+        );
+    }
 
     #[test]
     fn deep_links_are_absolute_urls_but_paths_and_bare_hosts_are_not() {
