@@ -336,7 +336,7 @@ mod tests {
 
     #[test]
     fn the_time_that_a_small_batch_may_have_waited_does_not_count_as_commit_time() {
-        for (terminals, gather_ms) in [(1, GATHER_MS_LIGHT), (100, GATHER * Receipts::WAIT_MS_MAX)] {
+        for (terminals, gather_ms) in [(1, GATHER_MS_LIGHT), (10_000, GATHER * Receipts::WAIT_MS_MAX)] {
             let mut outbox = Outbox::default();
             deliver(&mut outbox, 0..terminals);
             outbox.next_unsent(EdgeMs(0)).expect("a batch");
