@@ -77,13 +77,34 @@ impl SessionQueue {
                 return pending().await;
             }
             let write = self.receiver.recv().await?;
-            self.push(write);
+            if !is_open {
+                self.push(write);
+            } else if let Some(turn) = self.bypass(write) {
+                return Some(turn);
+            }
         }
         for _ in 0..RECEIVED_MAX {
             let Some(Ok(write)) = (self.bytes < BYTES_MAX).then(|| self.receiver.try_recv()) else { break };
             self.push(write);
         }
         Some((0..TURN_WEIGHT).filter_map(|_| self.pop()).collect())
+    }
+
+    /// Returns `first` and the writes that have arrived after it, if all are of one link and app and fit one turn. Otherwise
+    /// queues what was received. The queues must be empty.
+    fn bypass(&mut self, first: Write) -> Option<Vec<Write>> {
+        let source_of = |(link, request): &Write| (*link, app_of(&request.body));
+        let source = source_of(&first);
+        let mut turn = vec![first];
+        while let Ok(write) = self.receiver.try_recv() {
+            let fits = turn.len() < TURN_WEIGHT && source_of(&write) == source;
+            turn.push(write);
+            if !fits {
+                turn.into_iter().for_each(|write| self.push(write));
+                return None;
+            }
+        }
+        Some(turn)
     }
 
     /// Drops the writes in the queues of a closed link. The edge sends those that it still needs on its next link, and the
@@ -108,8 +129,8 @@ impl SessionQueue {
     fn push(&mut self, (link, request): Write) {
         self.last_ordinal += 1;
         let ordinal = self.last_ordinal;
-        let terminal = terminal_of(&request.body);
-        let app = terminal.as_ref().map(|(app, _)| *app).or_else(|| app_of_login(&request.body));
+        let terminal = terminal_of(&request.body).map(|(app, id)| (app, id.clone()));
+        let app = app_of(&request.body);
         let bytes = size_of::<(Queued, SessionRequest, Terminal)>() + codec::encoded_len(&request);
         let queue = terminal.clone().map_or(link, |terminal| {
             let (queue, len) = self.terminals.entry(terminal).or_insert((link, 0));
@@ -190,19 +211,17 @@ impl<K: Copy + Ord, V> RoundRobin<K, V> {
     }
 }
 
-fn terminal_of(body: &SessionRequestBody) -> Option<Terminal> {
+fn terminal_of(body: &SessionRequestBody) -> Option<(AppId, &TerminalId)> {
     match body {
         SessionRequestBody::Unbind(Unbind { app, terminal, .. })
         | SessionRequestBody::Subscribe(Subscribe { app, terminal, .. })
-        | SessionRequestBody::Unsubscribe(Unsubscribe { app, terminal, .. }) => {
-            Some((*app, terminal.clone()))
-        }
-        body => body.bind().map(|bind| (bind.app, bind.terminal.clone())),
+        | SessionRequestBody::Unsubscribe(Unsubscribe { app, terminal, .. }) => Some((*app, terminal)),
+        body => body.bind().map(|bind| (bind.app, &bind.terminal)),
     }
 }
 
-fn app_of_login(body: &SessionRequestBody) -> Option<AppId> {
-    let SessionRequestBody::Login(ask) = body else { return None };
+fn app_of(body: &SessionRequestBody) -> Option<AppId> {
+    let SessionRequestBody::Login(ask) = body else { return terminal_of(body).map(|(app, _)| app) };
     match &**ask {
         LoginAsk::User(app, _) | LoginAsk::Admit { app, .. } | LoginAsk::KnownElsewhere((app, _), _) => {
             Some(*app)
@@ -251,14 +270,18 @@ mod tests {
         (LinkId(link), SessionRequest { request, body })
     }
 
-    /// Takes (link, app, is a change) for each write.
-    fn queue_of(writes: &[(u64, u32, bool)]) -> SessionQueue {
+    /// Takes (link, app, is a change) for each write. The queue has not received them yet.
+    fn sent_to_queue(writes: &[(u64, u32, bool)]) -> SessionQueue {
         let (sender, receiver) = mpsc::channel(writes.len());
         for (request, &(link, app, is_change)) in (0..).zip(writes) {
             sender.try_send(write(request, link, app, is_change)).expect("room");
         }
-        let mut queue = SessionQueue::new(receiver);
-        assert!(queue.next_turn(false).now_or_never().is_none());
+        SessionQueue::new(receiver)
+    }
+
+    fn queue_of(writes: &[(u64, u32, bool)]) -> SessionQueue {
+        let mut queue = sent_to_queue(writes);
+        assert!(queue.next_turn(false).now_or_never().flatten().is_none());
         assert!(queue.receiver.is_empty(), "a closed gate must not stop the links");
         queue
     }
@@ -281,6 +304,19 @@ mod tests {
         let mut writes = vec![(1, 1, false); 10_000];
         writes.push((2, 1, false));
         assert_eq!(served(&writes)[..3], [0, 10_000, 1]);
+    }
+
+    #[test]
+    fn writes_that_find_the_queues_empty_are_served_in_the_same_order_and_turns() {
+        for len in [1, 3, TURN_WEIGHT, TURN_WEIGHT + 1] {
+            for last in [(1, 1, false), (1, 1, true), (2, 1, false), (1, 2, true)] {
+                let mut writes = vec![(1, 1, false); len - 1];
+                writes.push(last);
+                assert_eq!(drain(sent_to_queue(&writes)), served(&writes));
+                let turn = sent_to_queue(&writes).next_turn(true).now_or_never().flatten();
+                assert_eq!(turn.map(|turn| turn.len()), Some(len.min(TURN_WEIGHT)));
+            }
+        }
     }
 
     fn bind(request: u64, link: u64, of: u64) -> Write {
