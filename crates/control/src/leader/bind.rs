@@ -230,7 +230,8 @@ impl Binder<'_> {
             return self.readmit(key, next);
         };
         let incarnation = edge.incarnation;
-        if self.awaits_end(&job.asked, no) {
+        // `begin` has just checked this for an admitted Bind.
+        if job.stage != Stage::Admitted && self.awaits_end(&job.asked, no) {
             return self.start_over(key);
         }
         let old = self.roster.binding_of(key.0, &key.1, no);
