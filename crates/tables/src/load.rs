@@ -9,6 +9,7 @@ use std::{
 
 use cluster_proto::{
     Level, Partition, PushId,
+    login::LoginCounts,
     rows::{DeferredRow, Head, TimeRow},
     settings::ClusterSettings,
 };
@@ -95,6 +96,7 @@ pub(super) fn view(db: Db, options: &TablesOptions) -> Result<View, OpenError> {
         app_names: BTreeMap::new(),
         quiet_apps: BTreeSet::new(),
         profile_changes: ProfileChanges::default(),
+        login_counts: LoginCounts::default(),
     };
     view.agreed.level = stored_level(&view)?;
     if let Some(settings) = read(&view, &keys::settings())? {
@@ -119,6 +121,7 @@ pub(super) fn view(db: Db, options: &TablesOptions) -> Result<View, OpenError> {
         None => create(&mut view)?,
     }
     view.digests = RecentDigests::new(view.head.index, view.head.digest);
+    view.login_counts = read(&view, &keys::login_counts())?.unwrap_or_default();
     view.shares = ShareIndex::load(&view)?;
     view.young = Young::load(&view)?;
     view.apps = app::all(&view)?.into_iter().collect();

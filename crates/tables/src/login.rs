@@ -56,7 +56,7 @@ impl Tables {
 
     /// Returns the change counters of the configuration and of users. Cheap to call.
     pub fn login_counts(&self) -> LoginCounts {
-        self.ask(|view| read(view, &keys::login_counts())).unwrap_or_default()
+        self.ask(|view| Ok(view.login_counts))
     }
 
     /// One user.

@@ -131,6 +131,7 @@ pub(crate) struct Outcome {
     pub(super) profiles: Vec<TerminalNo>,
     /// Like `profiles`, for the defaults of any app.
     pub(super) changes_profile_defaults: bool,
+    pub(super) changes_login_counts: bool,
     /// The prefixes of the owed rows that changed.
     pub(super) owed: Vec<Prefix>,
     /// The first written key of each queue that gained rows.
@@ -464,6 +465,7 @@ impl<'a> Txn<'a> {
         // A recovery has no entry.
         self.write_owed_counts();
         self.put(keys::head(), &self.head.clone());
+        let changes_login_counts = self.work.changes.get(&keys::login_counts()).is_some();
         let rows = self.work.changes.net();
         let withdrawns = keys::withdrawns();
         let mut batch = WriteBatch::with_capacity_bytes(rows.iter().map(room_for).sum());
@@ -542,6 +544,7 @@ impl<'a> Txn<'a> {
             quiet_flags,
             profiles,
             changes_profile_defaults,
+            changes_login_counts,
             owed,
             queued,
             tally,

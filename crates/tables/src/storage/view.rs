@@ -10,6 +10,7 @@ use std::{
 
 use cluster_proto::{
     AppId, Message, PushId,
+    login::LoginCounts,
     rows::{AppRow, Head},
 };
 use parking_lot::{Mutex, RwLock};
@@ -55,6 +56,8 @@ pub(crate) struct View {
     /// The apps that have had quiet hours, because every dispatch and pull asks.
     pub(crate) quiet_apps: BTreeSet<AppId>,
     pub(crate) profile_changes: ProfileChanges,
+    /// Kept in memory because every anonymous CONNECT needs them.
+    pub(crate) login_counts: LoginCounts,
 }
 
 impl Read for View {
@@ -127,6 +130,9 @@ impl View {
         (self.head, self.agreed) = (outcome.head, outcome.agreed);
         outcome.share_changes.into_iter().for_each(|change| self.shares.follow(change));
         outcome.apps.into_iter().try_for_each(|app| self.read_app(app))?;
+        if outcome.changes_login_counts {
+            self.login_counts = read(self, &keys::login_counts())?.unwrap_or_default();
+        }
         outcome.profiles.into_iter().for_each(|no| self.profile_changes.add(no));
         if outcome.changes_profile_defaults {
             self.profile_changes.add_all();
