@@ -53,7 +53,7 @@ pub(crate) struct Memory {
     pub(crate) filter_costs: Arc<FilterCosts>,
     owed: HashMap<u32, Box<[u32; PAGE_LEN as usize]>>,
     /// Subscribers by the key prefix of their filter. Saves a database scan for a publish with few subscribers.
-    filters: std::collections::HashMap<Key, Subscribers>,
+    filters: HashMap<Key, Subscribers>,
 }
 
 impl Memory {
