@@ -240,8 +240,10 @@ impl BitAnd for &TerminalSet {
 }
 
 impl BitOrAssign<&Self> for TerminalSet {
+    #[inline]
     fn bitor_assign(&mut self, other: &Self) {
         match (&mut self.0, &other.0) {
+            (Members::Few(ours), Members::Few(theirs)) if ours.as_slice().is_empty() => *ours = *theirs,
             (_, Members::Few(few)) => few.as_slice().iter().for_each(|no| _ = self.insert(TerminalNo(*no))),
             (_, Members::Any(theirs)) if theirs.is_empty() => {}
             (Members::Few(few), Members::Any(theirs)) => {
@@ -255,6 +257,7 @@ impl BitOrAssign<&Self> for TerminalSet {
 }
 
 impl SubAssign<&Self> for TerminalSet {
+    #[inline]
     fn sub_assign(&mut self, other: &Self) {
         match (&mut self.0, &other.0) {
             (Members::Few(few), _) => *few = few.filtered(|no| !other.contains(TerminalNo(no))),
@@ -278,6 +281,7 @@ impl BitOr<&Self> for TerminalSet {
 impl Sub<&Self> for TerminalSet {
     type Output = Self;
 
+    #[inline]
     fn sub(mut self, other: &Self) -> Self {
         self -= other;
         self

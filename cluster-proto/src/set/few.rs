@@ -40,6 +40,10 @@ impl Few {
     /// Returns the members for which `keeps` holds.
     #[inline]
     pub(super) fn filtered(&self, keeps: impl Fn(u32) -> bool) -> Self {
+        // The usual case. Copying a set right after the loop has written it piece by piece is slow.
+        if self.len == 1 {
+            return if keeps(self.nos[0]) { *self } else { Self::default() };
+        }
         let mut kept = Self::default();
         for &no in self.as_slice().iter().filter(|no| keeps(**no)) {
             kept.nos[usize::from(kept.len)] = no;
