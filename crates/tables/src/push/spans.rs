@@ -33,18 +33,20 @@ pub(super) fn first_indexed(tables: &impl Read) -> Result<PushId, StoreError> {
     Ok(PushId(read(tables, &keys::first_of_level_9())?.unwrap_or(u64::MAX)))
 }
 
-/// Must be called for each push that is stored.
+/// Must be called for each push that is stored, in the order of their ids.
 #[inline]
 pub(super) fn add(txn: &mut Txn<'_>, app: AppId, id: PushId) -> Result<(), StoreError> {
     let span = (app, span_of(id));
     if txn.level() < Level::V0_4 || txn.last_span.replace(span) == Some(span) {
         return Ok(());
     }
-    add_row(txn, app, span.1)
+    add_row(txn, app, id)
 }
 
-fn add_row(txn: &mut Txn<'_>, app: AppId, span: PushId) -> Result<(), StoreError> {
-    if txn.get(&keys::span(app, span))?.is_some() {
+fn add_row(txn: &mut Txn<'_>, app: AppId, id: PushId) -> Result<(), StoreError> {
+    let span = span_of(id);
+    // No row can exist before the first push of a span, and the cache would not know that.
+    if id != span && txn.get(&keys::span(app, span))?.is_some() {
         return Ok(());
     }
     let oldest = span_of(txn.push_id(txn.head.oldest_push)).min(span);
