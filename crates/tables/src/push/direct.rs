@@ -60,7 +60,9 @@ pub(crate) fn insert(
     spans::add(txn, app, id)?;
     for no in audience.any.iter() {
         // Counting one terminal may have evicted the count of another.
-        owed_count::get(txn, no)?;
+        if len > 1 {
+            owed_count::get(txn, no)?;
+        }
         owed_count::increment(txn, no);
     }
     let slot = Slot {

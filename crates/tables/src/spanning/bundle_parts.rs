@@ -40,7 +40,8 @@ pub(crate) fn accept(
     let repeated = indexes.clone().filter(|index| *index < before.decided).count();
     let end =
         if part.is_last { u64::BITS as u8 } else { indexes.clone().last().map_or(0, |index| index + 1) };
-    let by_leader = (before.decided..end).filter(|index| bundle.refused >> index & 1 == 1);
+    let refused_end = end.min((u64::BITS - bundle.refused.leading_zeros()) as u8);
+    let by_leader = (before.decided..refused_end).filter(|index| bundle.refused >> index & 1 == 1);
     let mut refused = before.refused;
     for index in by_leader {
         let reason = if part.stale >> index & 1 == 1 { RefuseReason::Stale } else { RefuseReason::Quota };
