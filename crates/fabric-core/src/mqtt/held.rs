@@ -239,7 +239,7 @@ impl Subscriptions {
     }
 
     /// What its subscriptions make of a push; an identity push comes from none.
-    #[inline]
+    #[inline(always)]
     pub(super) fn view_of_push(
         &mut self,
         message: &Message,
@@ -249,6 +249,11 @@ impl Subscriptions {
         if !self.look_at_each || message.kind == PushKind::Identity {
             return View::default();
         }
+        self.view_of_each(message, no, shared)
+    }
+
+    /// The part of [`Self::view_of_push`] that looks at each subscription.
+    fn view_of_each(&mut self, message: &Message, no: Option<TerminalNo>, shared: Option<Shared>) -> View {
         match shared {
             Some(shared) => self.member(&message.topic, shared).map(|held| view(message, [held])),
             None => Some(view(message, self.plain_matching(message, is_own(message, no)))),

@@ -327,7 +327,7 @@ impl<M: MessageHandle> Live<M> {
     }
 
     /// The last step of every PUBLISH: its length, its alias, its expiry.
-    #[inline]
+    #[inline(always)]
     pub(super) fn delivery<H: Borrow<M>>(
         &mut self,
         cx: &Context,
