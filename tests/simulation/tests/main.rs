@@ -8,12 +8,17 @@ fn assert_passes(first: u64, count: u64) {
     assert!(failures.is_empty(), "replay with `make simulate SEED=N SHRINK=1`: {failures:#?}");
 }
 
+/// Unless the tests run at full size, stops at the seed that reaches the last branch.
 fn assert_reached(seeds: impl Iterator<Item = u64>, branches: &[Branch]) {
     let mut coverage = Coverage::default();
     for seed in seeds {
         let report = run(&Plan::draw(seed), false);
         assert_eq!(report.violation, None, "seed {seed}");
         coverage += &report.coverage;
+        let missed = coverage.missed();
+        if !is_full_size() && !branches.iter().any(|branch| missed.contains(branch)) {
+            return;
+        }
     }
     for branch in branches {
         assert!(!coverage.missed().contains(branch), "no seed reached {branch:?}");
@@ -65,18 +70,12 @@ fn people_get_one_text_outside_their_quiet_hours_and_nothing_of_the_last_user() 
 
 #[test]
 fn wakes_and_inboxes_give_nothing_of_the_last_user_to_the_next() {
-    assert_reached(
-        (10_000_414..).step_by(20).take(if is_full_size() { 8 } else { 1 }),
-        &[Branch::UserLeftAfterWake],
-    );
+    assert_reached((10_000_454..).step_by(20).take(8), &[Branch::UserLeftAfterWake]);
 }
 
 #[test]
 fn bundles_to_the_devices_of_users_keep_every_invariant() {
-    assert_reached(
-        (10_000_094..).step_by(20).take(if is_full_size() { 8 } else { 1 }),
-        &[Branch::DevicesInBundle, Branch::BundleWithOptions],
-    );
+    assert_reached((10_000_094..).step_by(20).take(8), &[Branch::DevicesInBundle, Branch::BundleWithOptions]);
 }
 
 #[test]
@@ -87,7 +86,7 @@ fn receipts_that_wait_for_the_next_entry_keep_every_invariant() {
 #[test]
 fn bundles_of_retained_and_qos_2_messages_keep_every_invariant() {
     assert_reached(
-        (11_000_129..).step_by(8).take(if is_full_size() { 16 } else { 6 }),
+        (11_000_129..).step_by(8).take(16),
         &[Branch::RetainedInBundle, Branch::Qos2InBundle, Branch::PubRelsTogether],
     );
 }
@@ -95,33 +94,27 @@ fn bundles_of_retained_and_qos_2_messages_keep_every_invariant() {
 #[test]
 fn deletions_and_registrations_of_connected_clients_keep_every_invariant() {
     assert_reached(
-        (10_000_000..).step_by(20).take(if is_full_size() { 12 } else { 2 }),
+        (10_000_000..).step_by(20).take(12),
         &[Branch::TerminalDeleted, Branch::RegisteredWhileConnected],
     );
 }
 
 #[test]
 fn overlapping_subscriptions_get_a_copy_each_and_a_qos_2_copy_once() {
-    assert_reached(
-        (11_000_001..).step_by(8).take(if is_full_size() { 16 } else { 3 }),
-        &[Branch::FurtherCopy],
-    );
+    assert_reached((11_000_001..).step_by(8).take(16), &[Branch::FurtherCopy]);
 }
 
 #[test]
 fn work_in_small_steps_keeps_every_invariant_across_failovers_backups_and_the_rise_of_the_level() {
     assert_reached(
-        (4_000_002..).step_by(3).take(if is_full_size() { 60 } else { 10 }),
+        (4_000_002..).step_by(3).take(60),
         &[Branch::Deferred, Branch::DeferredInBackup, Branch::DeferredAcrossFailover, Branch::DeferredAtRise],
     );
 }
 
 #[test]
 fn publishers_wait_for_full_backlogs_and_no_acknowledged_message_is_dropped() {
-    assert_reached(
-        (12..).step_by(40).take(if is_full_size() { 20 } else { 5 }),
-        &[Branch::PublisherSlowed, Branch::BacklogFull],
-    );
+    assert_reached((12..).step_by(40).take(20), &[Branch::PublisherSlowed, Branch::BacklogFull]);
 }
 
 #[test]
