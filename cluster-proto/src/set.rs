@@ -37,10 +37,13 @@ impl Default for Members {
 const LIST_LEN_MAX: u64 = 32;
 
 #[derive(Serialize, Deserialize)]
-enum Wire<'a> {
-    List(Cow<'a, [u32]>),
+enum Wire<List> {
+    List(List),
     Bitmap(Vec<u8>),
 }
+
+/// A set that is deserialised from a list of numbers, without a vector in between.
+struct Listed(TerminalSet);
 
 impl TerminalSet {
     /// Creates an empty set.
@@ -296,7 +299,7 @@ impl fmt::Debug for TerminalSet {
 
 impl Serialize for TerminalSet {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let wire = match &self.0 {
+        let wire: Wire<Cow<'_, [u32]>> = match &self.0 {
             Members::Few(few) => Wire::List(few.as_slice().into()),
             Members::Any(bitmap) if bitmap.len() <= LIST_LEN_MAX => Wire::List(bitmap.iter().collect()),
             Members::Any(bitmap) => {
@@ -312,12 +315,38 @@ impl Serialize for TerminalSet {
 impl<'de> Deserialize<'de> for TerminalSet {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         match Wire::deserialize(deserializer)? {
-            Wire::List(nos) => Ok(nos.iter().copied().map(TerminalNo).collect()),
+            Wire::List(Listed(set)) => Ok(set),
             // Use the validating reader: bytes from a peer must not build a bitmap that panics later.
             Wire::Bitmap(bytes) => {
                 RoaringBitmap::deserialize_from(&bytes[..]).map(Self::from).map_err(de::Error::custom)
             }
         }
+    }
+}
+
+impl<'de> Deserialize<'de> for Listed {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        struct Inserting;
+
+        impl<'de> de::Visitor<'de> for Inserting {
+            type Value = Listed;
+
+            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.write_str("a list of terminal numbers")
+            }
+
+            #[inline]
+            fn visit_seq<A: de::SeqAccess<'de>>(self, mut nos: A) -> Result<Listed, A::Error> {
+                let Some(first) = nos.next_element()? else { return Ok(Listed(TerminalSet::new())) };
+                let mut set = TerminalSet::one(TerminalNo(first));
+                while let Some(no) = nos.next_element()? {
+                    set.insert(TerminalNo(no));
+                }
+                Ok(Listed(set))
+            }
+        }
+
+        deserializer.deserialize_seq(Inserting)
     }
 }
 
@@ -357,7 +386,7 @@ mod tests {
             assert_eq!(set.serialized_size(), bitmap.serialized_size());
             assert!(set.iter().eq(bitmap.iter().map(TerminalNo)));
             assert_eq!(set.only(), bitmap.min().filter(|_| bitmap.len() == 1).map(TerminalNo));
-            let list = postcard::to_allocvec(&Wire::List(bitmap.iter().collect()));
+            let list = postcard::to_allocvec(&Wire::List(Vec::from_iter(&bitmap)));
             assert_eq!(postcard::to_allocvec(&set), list);
             let (mut set, mut bitmap) = (set, bitmap);
             assert_eq!(set.insert(TerminalNo(0)), bitmap.insert(0));
@@ -381,7 +410,7 @@ mod tests {
 
     #[test]
     fn damaged_bitmap_bytes_are_an_error() {
-        let bytes = postcard::to_allocvec(&Wire::Bitmap(vec![0xff; 40])).expect("serialize");
+        let bytes = postcard::to_allocvec(&Wire::<()>::Bitmap(vec![0xff; 40])).expect("serialize");
         assert!(postcard::from_bytes::<TerminalSet>(&bytes).is_err());
     }
 }
