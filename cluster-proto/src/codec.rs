@@ -110,8 +110,11 @@ impl<B: BufMut> Flavor for Appender<'_, B> {
     #[inline]
     fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
         match bytes {
-            // Most integers and lengths have one byte, which is cheaper to append than a slice.
+            // Most integers and lengths are this short. A copy of a fixed size needs no call.
             [byte] => self.0.put_u8(*byte),
+            [_, _] => self.0.put_slice(&bytes[..2]),
+            [_, _, _] => self.0.put_slice(&bytes[..3]),
+            [_, _, _, _] => self.0.put_slice(&bytes[..4]),
             _ => self.0.put_slice(bytes),
         }
         Ok(())
