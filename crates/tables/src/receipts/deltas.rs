@@ -11,7 +11,6 @@ use cluster_proto::{
     rows::{ReceiptCount, set_body},
 };
 use roaring::RoaringBitmap;
-use smallvec::SmallVec;
 
 use crate::{
     Applied, Tables,
@@ -34,6 +33,9 @@ const PART_LEN_MAX: usize = 256 * 1024;
 
 /// What a set is split into: so many blocks have at most [`PART_LEN_MAX`] bytes.
 pub(super) const BLOCKS_PER_DELTA: u32 = 32;
+
+/// The size of a set of four terminals in one block.
+const FEW_BODY_LEN_MAX: usize = 24;
 
 /// Bytes of deltas removed by one command: they are read for it.
 const PURGE_LEN_MAX: u64 = 8 * 1024 * 1024;
@@ -69,6 +71,7 @@ impl Tables {
 /// Writes what was noted in the entry that ends.
 pub(crate) fn write(txn: &mut Txn<'_>) -> Result<(), StoreError> {
     let mut part: Option<Part> = None;
+    let mut buffer = [0; FEW_BODY_LEN_MAX];
     for ((app, push, kind), note) in txn.noted.take() {
         if let Some(done) = part.take_if(|part| part.app != app) {
             done.close(txn)?;
@@ -76,7 +79,9 @@ pub(crate) fn write(txn: &mut Txn<'_>) -> Result<(), StoreError> {
         let part = part.get_or_insert_with(|| Part::new(app, txn.now_ms()));
         match note {
             Note::Accepted(len) => part.add(txn, push, kind, &len.to_be_bytes())?,
-            Note::Gained(set) if let Some(body) = body_of_few(&set) => part.add(txn, push, kind, &body)?,
+            Note::Gained(set) if let Some(body) = body_of_few(&set, &mut buffer) => {
+                part.add(txn, push, kind, body)?
+            }
             Note::Gained(set) if set.serialized_size() <= PART_LEN_MAX => {
                 part.add(txn, push, kind, &set_body(&mut set.into_bitmap()))?;
             }
@@ -95,20 +100,20 @@ pub(crate) fn write(txn: &mut Txn<'_>) -> Result<(), StoreError> {
 
 /// Returns the same bytes as [`set_body`] for a few terminals of one block, without building a bitmap.
 #[inline]
-fn body_of_few(set: &TerminalSet) -> Option<SmallVec<[u8; 24]>> {
-    let last_index = u8::try_from(set.len().checked_sub(1)?).ok().filter(|index| *index < 4)?;
-    let block = set.iter().next()?.block();
-    let [block_0, block_1] = block.to_le_bytes();
-    // The format's cookie; one container; its key and its size minus one; its offset. Its values follow.
-    let mut body =
-        SmallVec::from_slice(&[0x3a, 0x30, 0, 0, 1, 0, 0, 0, block_0, block_1, last_index, 0, 16, 0, 0, 0]);
+fn body_of_few<'a>(set: &TerminalSet, body: &'a mut [u8; FEW_BODY_LEN_MAX]) -> Option<&'a [u8]> {
+    let (head, values) = body.split_at_mut(16);
+    let (mut block, mut count) = (None, 0_u8);
     for no in set.iter() {
-        if no.block() != block {
+        if *block.get_or_insert(no.block()) != no.block() {
             return None;
         }
-        body.extend_from_slice(&(no.0 as u16).to_le_bytes());
+        *values.as_chunks_mut().0.get_mut(usize::from(count))? = (no.0 as u16).to_le_bytes();
+        count += 1;
     }
-    Some(body)
+    let [block_0, block_1] = block?.to_le_bytes();
+    // The format's cookie; one container; its key and its size minus one; its offset. Its values follow.
+    head.copy_from_slice(&[0x3a, 0x30, 0, 0, 1, 0, 0, 0, block_0, block_1, count - 1, 0, 16, 0, 0, 0]);
+    Some(&body[..16 + 2 * usize::from(count)])
 }
 
 /// The row being written.
@@ -155,10 +160,11 @@ fn header(at_ms: u64) -> Vec<u8> {
 }
 
 fn encode_delta(bytes: &mut Vec<u8>, push: PushId, kind: u8, body: &[u8]) {
-    bytes.extend(push.0.to_be_bytes());
-    bytes.push(kind);
-    bytes.extend((body.len() as u32).to_be_bytes());
-    bytes.extend(body);
+    let mut head = [kind; 13];
+    head[..8].copy_from_slice(&push.0.to_be_bytes());
+    head[9..].copy_from_slice(&(body.len() as u32).to_be_bytes());
+    bytes.extend_from_slice(&head);
+    bytes.extend_from_slice(body);
 }
 
 /// What a row counts against the bound of its app.
@@ -309,11 +315,13 @@ mod tests {
 
     #[test]
     fn a_few_terminals_of_one_block_are_encoded_like_any_set() {
+        let buffer = &mut [0; FEW_BODY_LEN_MAX];
         for nos in [&[0][..], &[65_535], &[u32::MAX], &[1, 256], &[0x0102_0304, 0x0102_0305, 0x0102_0405]] {
             let mut set: RoaringBitmap = nos.iter().collect();
-            assert_eq!(body_of_few(&set.clone().into()).expect("few")[..], set_body(&mut set));
+            assert_eq!(body_of_few(&set.clone().into(), buffer).expect("few"), set_body(&mut set));
         }
-        assert_eq!(body_of_few(&RoaringBitmap::from([1, 65_536]).into()), None);
+        assert_eq!(body_of_few(&RoaringBitmap::from([1, 65_536]).into(), buffer), None);
+        assert_eq!(body_of_few(&RoaringBitmap::from([1, 2, 3, 4, 5]).into(), buffer), None);
     }
 
     #[test]

@@ -117,7 +117,7 @@ impl<'a> NewSlot<'a> {
     }
 }
 
-/// The index of a slot, and a bit for the index of each of some of its targets.
+/// The index of a slot, and a mask that selects some of its targets.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Place {
     slot: usize,
@@ -307,19 +307,24 @@ impl Bundle {
     /// Finds terminals, if a push is pending for all of them and not withdrawn.
     pub(super) fn find_pending(&self, id: PushId, terminals: &TerminalSet) -> Option<Place> {
         let slot = self.index_of(id).filter(|at| self.row.slots[*at].withdrawn.is_none())?;
-        let is_meant = |target: &SmallTarget| is_pending(target) && terminals.contains(TerminalNo(target.no));
-        let found = self.targets_of(slot).filter(|at| is_meant(&self.row.targets[*at]));
-        let targets = found.fold(0_u64, |targets, at| targets | 1 << at);
-        (u64::from(targets.count_ones()) == terminals.len()).then_some(Place { slot, targets })
+        let (all, mut targets) = (&self.row.targets[self.targets_of(slot)], 0);
+        for no in terminals.iter() {
+            targets |= 1 << all.iter().position(|target| target.no == no.0 && is_pending(target))?;
+        }
+        Some(Place { slot, targets })
     }
 
     /// Gives pending targets their final state. With the last one, the push settles.
     pub(super) fn settle(&mut self, Place { slot, targets }: Place, state: State, now_ms: u64) {
         debug_assert!(State::Pending.may_become(state));
-        for at in self.targets_of(slot).filter(|at| targets >> at & 1 == 1) {
-            self.row.targets[at].state = state.code();
+        let (all, mut is_settled) = (self.targets_of(slot), true);
+        for (at, target) in self.row.targets[all].iter_mut().enumerate() {
+            if targets >> at & 1 == 1 {
+                target.state = state.code();
+            }
+            is_settled &= !is_pending(target);
         }
-        if !self.row.targets[self.targets_of(slot)].iter().any(is_pending) {
+        if is_settled {
             self.row.slots[slot].settled_after_ms = Some(now_ms.saturating_sub(self.row.accepted_at_ms));
         }
     }
