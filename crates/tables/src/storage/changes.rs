@@ -215,8 +215,8 @@ impl Change {
         let mut append = |kind: u8, value: &[u8]| {
             hashed.extend_from_slice(&(key.len() as u32).to_be_bytes());
             hashed.extend_from_slice(key);
-            hashed.push(kind);
-            hashed.extend_from_slice(&(value.len() as u32).to_be_bytes());
+            let [a, b, c, d] = (value.len() as u32).to_be_bytes();
+            hashed.extend_from_slice(&[kind, a, b, c, d]);
             if value.len() < HASHED_AT_ONCE {
                 return hashed.extend_from_slice(value);
             }

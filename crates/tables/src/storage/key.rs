@@ -129,7 +129,8 @@ impl Eq for Key {}
 
 impl hash::Hash for Key {
     fn hash<H: hash::Hasher>(&self, state: &mut H) {
-        self[..].hash(state);
+        // A key is never hashed together with other fields, so its length needs no prefix.
+        state.write(self);
     }
 }
 

@@ -41,10 +41,14 @@ impl RowCache {
     }
 
     /// Records the value that the database has for `key`. Must be called for every row that is written or deleted.
+    #[inline]
     pub(crate) fn set(&mut self, key: &Key, value: Option<&[u8]>) {
-        if !keys::is_read_again(key) {
-            return;
+        if keys::is_read_again(key) {
+            self.insert(key, value);
         }
+    }
+
+    fn insert(&mut self, key: &Key, value: Option<&[u8]>) {
         if value.is_some_and(|value| value.len() > ROW_LEN_MAX) {
             self.young.swap_remove(key);
             self.old.swap_remove(key);

@@ -351,6 +351,7 @@ impl Builder {
 }
 
 /// Returns the prefix of the queue that a key belongs to, if it belongs to one. See [`super::scan_start`].
+#[inline]
 pub(crate) fn queue_of(key: &[u8]) -> Option<&[u8]> {
     match *key.first()? {
         tag::TEMPORARY_WAITING
@@ -395,6 +396,7 @@ pub(crate) fn queue_of(key: &[u8]) -> Option<&[u8]> {
 
 /// Returns whether apply is likely to look up this row again, so that caching it pays. Other rows are only scanned, or
 /// not read again.
+#[inline]
 pub(crate) fn is_read_again(key: &[u8]) -> bool {
     !matches!(Family::of(key), Family::Payloads | Family::Owed | Family::Sets)
         && !matches!(
