@@ -53,9 +53,12 @@ pub(crate) fn decrement(txn: &mut Txn<'_>, no: TerminalNo) -> Result<(), StoreEr
 }
 
 /// Counts a backlog, and may stop at `enough` pushes.
-fn count_rows(txn: &Txn<'_>, no: TerminalNo, enough: usize) -> Result<u32, StoreError> {
-    let [urgent, ordinary] = [true, false].map(|urgent| keys::owed_by(urgent, no));
+fn count_rows(txn: &mut Txn<'_>, no: TerminalNo, enough: usize) -> Result<u32, StoreError> {
     let mut len = txn.some_young_owed(no, enough).len();
+    if !txn.may_have_owed_rows(no)? {
+        return Ok(len as u32);
+    }
+    let [urgent, ordinary] = [true, false].map(|urgent| keys::owed_by(urgent, no));
     // Opening a second iterator costs more than skipping the urgent broad pushes between the two prefixes.
     txn.scan(&urgent, keys::prefix_end(&ordinary), &mut |key, _| {
         len += usize::from(key.starts_with(&urgent) || key.starts_with(&ordinary));

@@ -42,7 +42,7 @@ use super::{
         shares::ShareChange,
     },
     changes::{Change, Changes},
-    db::{Db, Prefix, Read, Visit, prefix, read},
+    db::{Db, Prefix, Read, Steps, Visit, prefix, read},
     error::StoreError,
     keys::{self, Family, Key},
     meter,
@@ -108,6 +108,8 @@ pub(crate) struct Txn<'a> {
     bundles: Bundles<'a>,
     /// The current entry's changes to [`keys::owed_count`] rows. Each is written once, however many pushes change it.
     owed_counts: BTreeMap<TerminalNo, Option<u32>>,
+    /// A cursor over the committed owed rows. Opening one costs several times as much as a seek.
+    owed_rows: Option<Steps<'a>>,
 }
 
 /// For each block of a push, the terminals that were moved to each state, in order.
@@ -173,6 +175,7 @@ impl<'a> Txn<'a> {
             unread: RefCell::default(),
             new_blocks: Vec::new(),
             owed_counts: BTreeMap::new(),
+            owed_rows: None,
         }
     }
 

@@ -1,7 +1,12 @@
-//! Looks up many rows together that are unlikely to exist. RocksDB then visits each memtable and file once for all.
+//! Looks up rows that are unlikely to exist, and shares the fixed cost of a RocksDB lookup among many of them.
+
+use cluster_proto::TerminalNo;
 
 use super::Txn;
-use crate::storage::{error::StoreError, keys::Key};
+use crate::storage::{
+    error::StoreError,
+    keys::{self, Family, Key},
+};
 
 /// A key that the committed tables do not have. It is valid for one transaction.
 #[derive(Debug)]
@@ -21,5 +26,19 @@ impl Txn<'_> {
     /// Returns `true` if this slice has not written the row either, so that it certainly does not exist.
     pub(crate) fn is_still_absent(&self, Unstored(key): &Unstored) -> bool {
         self.work.changes.get(key).is_none()
+    }
+
+    /// Returns `false` if the terminal certainly has no owed row.
+    pub(crate) fn may_have_owed_rows(&mut self, no: TerminalNo) -> Result<bool, StoreError> {
+        let prefix = keys::owed_all(no);
+        let changes = self.work.changes.in_order(Family::Owed);
+        if changes.range(prefix.clone(), keys::prefix_end(&prefix)).next().is_some() {
+            return Ok(true);
+        }
+        let rows = match &mut self.owed_rows {
+            Some(rows) => rows,
+            none => none.insert(self.db.brief_owed_steps()?),
+        };
+        rows.has(&prefix).or_else(|error| if rows.has_given_up() { Ok(true) } else { Err(error) })
     }
 }
