@@ -311,19 +311,25 @@ pub(super) fn check_campaigns(
 
 /// Everyone who subscribes to the topic.
 pub(super) fn subscribers(source: &mut impl Source, about: &About<'_>) -> Result<Resolved, StoreError> {
-    // Granted more than QoS 0 by some filter: what is left of the audience is granted QoS 0 by all.
-    let mut any = TerminalSet::new();
-    let mut granted = TerminalSet::new();
+    // The terminals to which some filter grants QoS 0, and those to which some filter grants more.
+    let (mut marked, mut granted) = (TerminalSet::new(), TerminalSet::new());
     let wildcards = source.wildcards_matching(about.app, about.topic)?;
     for filter in wildcards.iter().map(AsRef::as_ref).chain([about.topic]) {
         let Subscribers { any: mut these, qos0, no_local } = source.subscribers(about.app, filter)?;
         if let Some(publisher) = about.publisher.filter(|no| no_local.contains(*no)) {
             these.remove(publisher);
         }
-        any |= &these;
-        granted |= &(these - &qos0);
+        if !qos0.is_empty() {
+            marked |= &(&these & &qos0);
+            these -= &qos0;
+        }
+        granted |= &these;
     }
-    Ok(Resolved { marked: any.clone() - &granted, any, shown: true, ..Resolved::default() })
+    if !marked.is_empty() {
+        marked -= &granted;
+        granted |= &marked;
+    }
+    Ok(Resolved { any: granted, marked, shown: true, ..Resolved::default() })
 }
 
 /// Why an audience could not be resolved.
