@@ -55,9 +55,7 @@ pub(crate) fn record(
     ahead.finish();
     // Only edges have connections.
     if let Some(origin) = origin {
-        for (at, step) in steps.iter().enumerate() {
-            exchanges::step(txn, origin, step, &steps[at + 1..])?;
-        }
+        exchanges::steps(txn, origin, steps)?;
     }
     Ok(Applied::Done)
 }

@@ -21,7 +21,7 @@ use std::collections::BTreeSet;
 use cluster_proto::{
     DropReason, LeaderMs, Level, PushId, State, TerminalNo,
     link::{ExchangeStep, Inbound, Origin, Outbound, OutboundStage, Step, Unacknowledged},
-    rows::{InboundRow, OutboundRow, Withdrawn},
+    rows::{InboundRow, OutboundRow, SessionRow, Withdrawn},
 };
 
 use crate::{
@@ -49,16 +49,23 @@ impl Tables {
     }
 }
 
-/// Applies a step of a connection that still holds its session, or held it last. `later` is the rest of its batch.
-pub(crate) fn step(
-    txn: &mut Txn<'_>,
-    origin: &Origin,
-    step: &ExchangeStep,
-    later: &[ExchangeStep],
-) -> Result<(), StoreError> {
-    let Some(session) = session::held(txn, step.no, origin, step.bind_no)? else {
-        return settle_late_begin(txn, step, later);
-    };
+/// Applies the steps of those connections that still hold their sessions, or held them last.
+pub(crate) fn steps(txn: &mut Txn<'_>, origin: &Origin, steps: &[ExchangeStep]) -> Result<(), StoreError> {
+    let mut done = 0;
+    for of_one in steps.chunk_by(|one, other| (one.no, one.bind_no) == (other.no, other.bind_no)) {
+        let session = session::held(txn, of_one[0].no, origin, of_one[0].bind_no)?;
+        for step in of_one {
+            done += 1;
+            match &session {
+                Some(session) => apply_step(txn, session, step)?,
+                None => settle_late_begin(txn, step, &steps[done..])?,
+            }
+        }
+    }
+    Ok(())
+}
+
+fn apply_step(txn: &mut Txn<'_>, session: &SessionRow, step: &ExchangeStep) -> Result<(), StoreError> {
     let before = row(txn, step.no, step.packet_id)?;
     let is_sent = before.as_ref().is_some_and(|row| row.stage == OutboundStage::Sent);
     if is_sent && session.detached_at_ms.is_some() {
@@ -70,16 +77,20 @@ pub(crate) fn step(
     };
     match (step.without_identifier().step, before) {
         (Step::Begin { push, target }, before) => {
-            if let Some(row) = before.filter(|_| is_sent && txn.agreed.has_quiet_hours) {
-                renumber_held(txn, step.no, &row)?;
+            if let Some(row) = before.as_ref().filter(|_| is_sent && txn.agreed.has_quiet_hours) {
+                renumber_held(txn, step.no, row)?;
             }
             // A logout may have overtaken this step. Once the push expires, `is_recalled` cannot tell that any more.
             let is_taken = txn.level() >= Level::V0_3 && target == step.no && is_taken(txn, push, target)?;
             let stage = if is_taken { OutboundStage::Received } else { begun };
-            put(txn, step.no, step.packet_id, push, target, stage)?;
+            if let Some(row) = &before {
+                delete(txn, step.no, step.packet_id, row)?;
+            }
+            insert(txn, step.no, step.packet_id, push, target, stage)?;
         }
-        (Step::Receive, Some(OutboundRow { push, target, stage, .. })) if stage.is_begun() => {
-            put(txn, step.no, step.packet_id, push, target, OutboundStage::Received)?;
+        (Step::Receive, Some(row)) if row.stage.is_begun() => {
+            delete(txn, step.no, step.packet_id, &row)?;
+            insert(txn, step.no, step.packet_id, row.push, row.target, OutboundStage::Received)?;
         }
         (Step::Complete, Some(row)) if !is_sent => delete(txn, step.no, step.packet_id, &row)?,
         (Step::MarkIncomplete, Some(row)) => {
@@ -286,8 +297,20 @@ fn put(
     if let Some(before) = row(txn, no, packet_id)? {
         delete(txn, no, packet_id, &before)?;
     }
+    insert(txn, no, packet_id, push, target, stage)
+}
+
+/// Like [`put`], for a packet id that has no row.
+fn insert(
+    txn: &mut Txn<'_>,
+    no: TerminalNo,
+    packet_id: u16,
+    push: PushId,
+    target: TerminalNo,
+    stage: OutboundStage,
+) -> Result<(), StoreError> {
     let order = next_order(txn);
-    txn.put(keys::outbound(no, packet_id), &OutboundRow { push, target, stage, order });
+    txn.insert(keys::outbound(no, packet_id), &OutboundRow { push, target, stage, order });
     match stage {
         OutboundStage::Received => Ok(()),
         _ if push.is_retained() => Pin { id: push, no, packet_id }.add(txn),
@@ -438,12 +461,14 @@ pub(crate) fn pubrels(
 ) -> Result<Applied, StoreError> {
     // Only edges have connections.
     let Some(origin) = origin else { return Ok(Applied::Done) };
-    for exchange in exchanges {
-        let key = keys::inbound(exchange.no, exchange.packet_id);
-        if session::held(txn, exchange.no, origin, exchange.bind_no)?.is_some()
-            && txn.show(&key, |_| ())?.is_some()
-        {
-            txn.delete(key);
+    for of_one in exchanges.chunk_by(|one, other| (one.no, one.bind_no) == (other.no, other.bind_no)) {
+        if session::held(txn, of_one[0].no, origin, of_one[0].bind_no)?.is_none() {
+            continue;
+        }
+        for key in of_one.iter().map(|exchange| keys::inbound(exchange.no, exchange.packet_id)) {
+            if txn.show(&key, |_| ())?.is_some() {
+                txn.delete(key);
+            }
         }
     }
     Ok(Applied::Done)
