@@ -1,8 +1,13 @@
 //! The cluster settings that apply depends on. They are stored in the log, so that all members apply with the same
-//! values.
+//! values. The cluster's other settings are [`SharedSettings`].
+
+mod shared;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::shared::{
+    NodeSettings, SHARED_LEN_MAX, SettingChanges, SettingReports, SettingValues, SharedChange, SharedSettings,
+};
 use crate::limits::{OWED_PER_TERMINAL_MAX, PUSH_TTL_DEFAULT, PUSH_TTL_MAX, SESSION_MESSAGE_TTL};
 
 /// The cluster settings. Below [`crate::Level::V0_2`], each member takes them from its own configuration.

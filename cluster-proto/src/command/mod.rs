@@ -51,7 +51,7 @@ use crate::{
     login::{LoginChange, OwnRules},
     receipts::StreamCursor,
     restoration::RestorationChange,
-    settings::{ClusterSettings, SettingsChange, UnknownIds},
+    settings::{ClusterSettings, SettingsChange, SharedChange, UnknownIds},
 };
 
 /// One Raft entry. Its commands are applied in order, and each returns one `Applied`.
@@ -556,6 +556,8 @@ pub enum CommandBody {
     AcceptBundleWith(AcceptBundle, Box<BundleOptions>),
     /// Like a [`Self::PubRel`] for each exchange.
     PubRels(Vec<Inbound>),
+    /// Changes the settings that nodes apply to their configuration.
+    ChangeShared(Box<SharedChange>),
 }
 
 impl CommandBody {

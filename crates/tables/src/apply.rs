@@ -145,6 +145,7 @@ fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result
         // The cluster.
         CommandBody::Raise { level, settings } => raise::raise(txn, level, settings),
         CommandBody::ChangeSettings(change) => cluster::change_settings(txn, &change),
+        CommandBody::ChangeShared(change) => cluster::shared_settings::change(txn, &change),
         CommandBody::SetPublishTtl(ttl_ms) => cluster::publish_ttl::set(txn, ttl_ms),
         CommandBody::SetTime { ahead_ms, limit } => time::set(txn, ahead_ms, limit),
         CommandBody::Restoration(change) => restoration::change(txn, change),

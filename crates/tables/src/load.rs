@@ -97,6 +97,7 @@ pub(super) fn view(db: Db, options: &TablesOptions) -> Result<View, OpenError> {
         quiet_apps: BTreeSet::new(),
         profile_changes: ProfileChanges::default(),
         login_counts: LoginCounts::default(),
+        shared_settings: Arc::default(),
     };
     view.agreed.level = stored_level(&view)?;
     if let Some(settings) = read(&view, &keys::settings())? {
@@ -121,6 +122,7 @@ pub(super) fn view(db: Db, options: &TablesOptions) -> Result<View, OpenError> {
         None => create(&mut view)?,
     }
     view.digests = RecentDigests::new(view.head.index, view.head.digest);
+    view.shared_settings = Arc::new(read(&view, &keys::shared_settings())?.unwrap_or_default());
     view.login_counts = read(&view, &keys::login_counts())?.unwrap_or_default();
     view.shares = ShareIndex::load(&view)?;
     view.young = Young::load(&view)?;

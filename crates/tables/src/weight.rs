@@ -189,6 +189,7 @@ pub fn weight(body: &CommandBody) -> u64 {
         Body::CreateApp { .. } | Body::DeleteApp { .. } | Body::SetQuotas { .. } => SMALL,
         Body::SetSubscriptionQuota { .. } | Body::SetUnknownIds(..) | Body::SetStrictApps(_) => SMALL,
         Body::SetDeniedPublish { .. } | Body::SetPublishTtl(_) | Body::ChangeSettings(_) => SMALL,
+        Body::ChangeShared(_) => SMALL + of_bytes(cluster_proto::settings::SHARED_LEN_MAX),
         Body::InstallKey(_) | Body::Revoke { .. } | Body::Access(_) | Body::Raise { .. } => SMALL,
         Body::EdgeStarted { .. } | Body::EdgeEnded { .. } | Body::Monitoring(_) | Body::Restoration(_) => {
             SMALL

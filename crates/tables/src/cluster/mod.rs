@@ -15,6 +15,7 @@ pub(super) mod refusals;
 pub(super) mod restoration;
 pub(super) mod revisions;
 pub(super) mod revocations;
+pub(super) mod shared_settings;
 pub(super) mod signing;
 
 use cluster_proto::{

@@ -134,6 +134,7 @@ pub(crate) struct Outcome {
     /// Like `profiles`, for the defaults of any app.
     pub(super) changes_profile_defaults: bool,
     pub(super) changes_login_counts: bool,
+    pub(super) changes_settings: bool,
     /// The prefixes of the owed rows that changed.
     pub(super) owed: Vec<Prefix>,
     /// The first written key of each queue that gained rows.
@@ -469,6 +470,7 @@ impl<'a> Txn<'a> {
         self.write_owed_counts();
         self.put(keys::head(), &self.head.clone());
         let changes_login_counts = self.work.changes.get(&keys::login_counts()).is_some();
+        let changes_settings = self.work.changes.get(&keys::shared_settings()).is_some();
         let rows = self.work.changes.net();
         let withdrawns = keys::withdrawns();
         let mut batch = WriteBatch::with_capacity_bytes(rows.iter().map(room_for).sum());
@@ -548,6 +550,7 @@ impl<'a> Txn<'a> {
             profiles,
             changes_profile_defaults,
             changes_login_counts,
+            changes_settings,
             owed,
             queued,
             tally,

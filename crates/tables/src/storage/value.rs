@@ -131,6 +131,8 @@ stored! {
     SkippedItems => "skipped items of a webhook",
     AppCount => "usage of an app",
     ClusterSettings => "settings of the cluster",
+    cluster_proto::settings::SharedSettings => "shared settings",
+    cluster_proto::settings::SettingReports => "settings of the nodes",
     cluster_proto::settings::UnknownIds => "setting for unknown ids",
     TimeRow => "time",
     TokenRow => "API token",

@@ -12,6 +12,7 @@ use cluster_proto::{
     AppId, Message, PushId,
     login::LoginCounts,
     rows::{AppRow, Head},
+    settings::SharedSettings,
 };
 use parking_lot::{Mutex, RwLock};
 
@@ -58,6 +59,8 @@ pub(crate) struct View {
     pub(crate) profile_changes: ProfileChanges,
     /// Kept in memory because every anonymous CONNECT needs them.
     pub(crate) login_counts: LoginCounts,
+    /// Kept in memory because every push needs some of them.
+    pub(crate) shared_settings: Arc<SharedSettings>,
 }
 
 impl Read for View {
@@ -132,6 +135,9 @@ impl View {
         outcome.apps.into_iter().try_for_each(|app| self.read_app(app))?;
         if outcome.changes_login_counts {
             self.login_counts = read(self, &keys::login_counts())?.unwrap_or_default();
+        }
+        if outcome.changes_settings {
+            self.shared_settings = Arc::new(read(self, &keys::shared_settings())?.unwrap_or_default());
         }
         outcome.profiles.into_iter().for_each(|no| self.profile_changes.add(no));
         if outcome.changes_profile_defaults {

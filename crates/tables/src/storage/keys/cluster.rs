@@ -19,6 +19,16 @@ pub(crate) fn settings() -> Key {
     Builder::new(tag::SETTINGS).done()
 }
 
+/// The settings that nodes apply to their configuration.
+pub(crate) fn shared_settings() -> Key {
+    Builder::new(tag::SHARED_SETTINGS).u8(0).done()
+}
+
+/// What each node's own configuration sets.
+pub(crate) fn setting_reports() -> Key {
+    Builder::new(tag::SHARED_SETTINGS).u8(1).done()
+}
+
 /// The cluster id.
 pub(crate) fn cluster_id() -> Key {
     Builder::new(tag::CLUSTER_ID).done()

@@ -1,0 +1,82 @@
+//! The cluster settings that nodes apply to their configuration. All types need [`Level::V0_4`](crate::Level::V0_4).
+//!
+//! Keys and values are text, which only the node's configuration interprets. So a new setting needs no new format.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::{NodeId, raft_rpc::ClusterId};
+
+/// The maximum total length of the keys and values in one [`SettingValues`].
+pub const SHARED_LEN_MAX: usize = 384 * 1024;
+
+/// Values by key, such as `90d` for `push.retention`. A value is written as in an environment variable, except that a
+/// file of CA certificates is given by its content.
+pub type SettingValues = BTreeMap<String, String>;
+
+/// New values by key. `None` removes a value.
+pub type SettingChanges = BTreeMap<String, Option<String>>;
+
+/// The cluster's values of settings. A node uses them for the keys that its own configuration does not set.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SharedSettings {
+    /// The values that an operator has set through the API.
+    pub set: SettingValues,
+    /// The values that were adopted from the nodes' configurations. Those in `set` take precedence.
+    pub adopted: SettingValues,
+}
+
+impl SharedSettings {
+    /// Returns the cluster's value of a setting.
+    pub fn get(&self, key: &str) -> Option<&str> {
+        self.set.get(key).or_else(|| self.adopted.get(key)).map(String::as_str)
+    }
+
+    /// Returns these settings with the change applied.
+    #[must_use]
+    pub fn changed(mut self, change: &SharedChange) -> Self {
+        for (values, changes) in [(&mut self.set, &change.set), (&mut self.adopted, &change.adopted)] {
+            for (key, value) in changes {
+                match value {
+                    Some(value) => values.insert(key.clone(), value.clone()),
+                    None => values.remove(key),
+                };
+            }
+        }
+        self
+    }
+}
+
+/// What a node's own file and variables set, among the settings that concern other nodes. It contains no secret.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct NodeSettings {
+    /// Whether the report covers the settings of control nodes.
+    pub is_control: bool,
+    /// Whether the report covers the settings of edges.
+    pub is_edge: bool,
+    /// The values.
+    pub values: SettingValues,
+}
+
+/// The last report of each node, which shows the leader when a configuration was edited.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SettingReports {
+    /// The cluster in which the nodes reported. After a restore, their ids may belong to other machines.
+    pub cluster: Option<ClusterId>,
+    /// Each distinct report, with fingerprints instead of certificates, and the nodes that made it.
+    pub groups: Vec<(NodeSettings, Vec<NodeId>)>,
+    /// The reporting edges that are not running, each with the log time at which the leader noticed that.
+    pub absent: BTreeMap<NodeId, u64>,
+}
+
+/// A change to the [`SharedSettings`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SharedChange {
+    /// The changes to [`SharedSettings::set`].
+    pub set: SettingChanges,
+    /// The changes to [`SharedSettings::adopted`].
+    pub adopted: SettingChanges,
+    /// If given, replaces the stored reports.
+    pub reports: Option<SettingReports>,
+}

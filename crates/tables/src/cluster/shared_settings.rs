@@ -1,0 +1,34 @@
+//! Stores the settings that nodes apply to their configuration. Apply does not interpret them.
+
+use std::sync::Arc;
+
+use cluster_proto::settings::{SettingReports, SharedChange, SharedSettings};
+
+use crate::{
+    Applied, Effect, Tables,
+    storage::{db::read, error::StoreError, keys, txn::Txn},
+};
+
+impl Tables {
+    /// Returns the cluster's values of settings, from memory. The result is the same `Arc` until they change.
+    pub fn shared_settings(&self) -> Arc<SharedSettings> {
+        self.view().shared_settings.clone()
+    }
+
+    /// Returns what each node's own configuration sets.
+    pub fn setting_reports(&self) -> SettingReports {
+        self.ask(|view| read::<SettingReports>(view, &keys::setting_reports())).unwrap_or_default()
+    }
+}
+
+pub(crate) fn change(txn: &mut Txn<'_>, change: &SharedChange) -> Result<Applied, StoreError> {
+    if !(change.set.is_empty() && change.adopted.is_empty()) {
+        let before = txn.read::<SharedSettings>(&keys::shared_settings())?.unwrap_or_default();
+        txn.put(keys::shared_settings(), &before.changed(change));
+        txn.effects.push(Effect::AgreementChanged);
+    }
+    if let Some(reports) = &change.reports {
+        txn.put(keys::setting_reports(), reports);
+    }
+    Ok(Applied::Done)
+}
