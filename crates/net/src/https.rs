@@ -1,7 +1,7 @@
 //! The HTTP(S) client with which a node calls webhook receivers, the trace collector and the servers of login steps,
 //! and the TLS client configuration of bridges.
 
-use std::{path::Path, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use http_body_util::Full;
@@ -16,7 +16,7 @@ use rustls::{
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _},
 };
 
-use crate::{pem::Authorities, pinned::PinnedOrChained, provider};
+use crate::{pem::CaSource, pinned::PinnedOrChained, provider};
 
 const IDLE_MAX: Duration = Duration::from_secs(30);
 
@@ -24,8 +24,8 @@ const IDLE_MAX: Duration = Duration::from_secs(30);
 pub type Client = legacy::Client<HttpsConnector<HttpConnector>, Full<Bytes>>;
 
 /// For one call at a time. Trusts the CAs of the system, and those of `ca`.
-pub fn trusting(ca: Option<&Path>, connect_timeout: Duration) -> anyhow::Result<Client> {
-    let roots = ca.map(Authorities::read).transpose()?.map_or_else(RootCertStore::empty, |read| read.roots);
+pub fn trusting(ca: Option<&CaSource>, connect_timeout: Duration) -> anyhow::Result<Client> {
+    let roots = ca.map(CaSource::read).transpose()?.map_or_else(RootCertStore::empty, |read| read.roots);
     Ok(Connector::new(roots, connect_timeout)?.client(1))
 }
 

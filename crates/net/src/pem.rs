@@ -1,7 +1,12 @@
 //! Reads certificates and private keys from PEM files. Errors name the file and the exact cause.
 
-use std::{fmt, fs, path::Path, sync::Arc};
+use std::{
+    fmt, fs,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
+use base64::{Engine as _, engine::general_purpose::STANDARD};
 use rustls::{
     RootCertStore,
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _},
@@ -25,6 +30,39 @@ pub struct Authorities {
     pub roots: RootCertStore,
 }
 
+/// Where a setting's CA certificates come from.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum CaSource {
+    /// A file on this machine, which may change.
+    File(PathBuf),
+    /// PEM text that is stored in the cluster.
+    Cluster(Arc<str>),
+}
+
+impl CaSource {
+    /// Reads and parses the certificates.
+    pub fn read(&self) -> Result<Authorities, CertsError> {
+        match self {
+            Self::File(path) => Authorities::read(path),
+            Self::Cluster(text) => Authorities::parse(Path::new("the cluster's setting"), text.to_string()),
+        }
+    }
+
+    /// Returns the path, if the source is a file.
+    pub fn file(&self) -> Option<&PathBuf> {
+        match self {
+            Self::File(path) => Some(path),
+            Self::Cluster(_) => None,
+        }
+    }
+}
+
+impl From<PathBuf> for CaSource {
+    fn from(path: PathBuf) -> Self {
+        Self::File(path)
+    }
+}
+
 /// A chain, and the key of its first certificate.
 pub struct Pair {
     /// As PEM that every library reads.
@@ -42,7 +80,16 @@ pub struct Pair {
 impl Authorities {
     /// Reads them.
     pub fn read(path: &Path) -> Result<Self, CertsError> {
-        let text = text(path)?;
+        Self::parse(path, text(path)?)
+    }
+
+    /// Returns the certificates as PEM, without anything else that their file contains, such as a key.
+    pub fn to_pem(&self) -> String {
+        self.certificates.iter().map(|certificate| encode_certificate(certificate)).collect()
+    }
+
+    /// `path` is used only in errors.
+    fn parse(path: &Path, text: String) -> Result<Self, CertsError> {
         let certificates = certificates(path, &text)?;
         let mut roots = RootCertStore::empty();
         for (number, certificate) in (1..).zip(&certificates) {
@@ -130,6 +177,12 @@ pub fn text(path: &Path) -> Result<String, CertsError> {
     };
     let text = text.replace('\u{feff}', "").replace("----------BEGIN", "-----\n-----BEGIN");
     Ok(text.lines().map(str::trim).filter(|line| !line.is_empty()).flat_map(|line| [line, "\n"]).collect())
+}
+
+/// Encodes one certificate as a PEM block.
+pub(crate) fn encode_certificate(der: &[u8]) -> String {
+    let lines: String = der.chunks(48).map(|line| STANDARD.encode(line) + "\n").collect();
+    format!("-----BEGIN CERTIFICATE-----\n{lines}-----END CERTIFICATE-----\n")
 }
 
 fn certificates(path: &Path, text: &str) -> Result<Vec<CertificateDer<'static>>, CertsError> {

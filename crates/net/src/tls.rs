@@ -36,7 +36,7 @@ pub use self::{
 };
 use crate::{
     certs::CertsError,
-    pem::{Authorities, Pair},
+    pem::{CaSource, Pair},
     provider,
     validity::now_s,
 };
@@ -189,7 +189,7 @@ pub struct TerminalTls {
 #[derive(Clone, Debug)]
 pub struct Clients {
     /// Who signed them.
-    pub ca: PathBuf,
+    pub ca: CaSource,
     /// Without one the handshake fails.
     pub required: bool,
     /// Certificates of X.509 version 1 are accepted too.
@@ -236,7 +236,7 @@ impl TerminalTls {
 }
 
 fn verifier(clients: &Clients) -> anyhow::Result<Arc<ClientCheck>> {
-    let roots = Authorities::read(&clients.ca)?.roots;
+    let roots = clients.ca.read()?.roots;
     Ok(Arc::new(ClientCheck::new(roots, clients.required, clients.allow_v1)?))
 }
 

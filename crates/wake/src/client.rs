@@ -4,6 +4,7 @@ use std::{fmt, net::ToSocketAddrs as _, path::PathBuf, sync::Arc};
 
 use anyhow::{Context as _, anyhow};
 use cluster_proto::{AppId, login::Secret, wake::ServiceRow};
+use net::pem::CaSource;
 
 use crate::{
     Account, Credentials, Invalid, Network, Resolver, at_rest::AtRest, credentials::Stored,
@@ -16,7 +17,7 @@ pub struct Options {
     /// The networks that Web Push endpoints may lead to, besides the public internet.
     pub allow_networks: Vec<Network>,
     /// CAs to trust besides the system's.
-    pub ca: Option<PathBuf>,
+    pub ca: Option<CaSource>,
     /// The secret with which credentials are encrypted at rest.
     pub key_file: Option<PathBuf>,
     /// Replaces Google's servers, for mocks. OAuth is then at `{fcm_url}/token`.
@@ -59,7 +60,7 @@ impl Client {
                 "https://api.sandbox.push.apple.com",
             )?,
         };
-        let ca = options.ca.as_deref().map(net::pem::Authorities::read).transpose().context("wake.ca")?;
+        let ca = options.ca.as_ref().map(CaSource::read).transpose().context("wake.ca")?;
         let roots = ca.map_or_else(rustls::RootCertStore::empty, |ca| ca.roots);
         Ok(Self {
             at_rest: Arc::new(AtRest::read(options.key_file.as_deref())?),

@@ -3,6 +3,7 @@
 use std::{net::SocketAddr, path::PathBuf, time::Duration};
 
 use cluster_proto::limits;
+use net::pem::CaSource;
 
 use super::{ByteSize, CertificatePair, ClientAuth, ClientIdentity, MQTT_PORT, ProxyProtocol, everywhere};
 
@@ -17,7 +18,7 @@ pub struct Mqtt {
     pub tls_cert: Option<PathBuf>,
     pub tls_key: Option<PathBuf>,
     pub tls_certs_by_name: Vec<CertificatePair>,
-    pub tls_client_ca: Option<PathBuf>,
+    pub tls_client_ca: Option<CaSource>,
     pub tls_client_auth: ClientAuth,
     pub tls_client_allow_v1: bool,
     pub tls_client_identity: ClientIdentity,

@@ -3,7 +3,10 @@
 use std::{net::SocketAddr, path::PathBuf, time::Duration};
 
 use cluster_proto::limits;
-use net::pki::{self, IdentityDir};
+use net::{
+    pem::CaSource,
+    pki::{self, IdentityDir},
+};
 
 use super::{API_PORT, ByteSize, DATA_DIR, HTTP_PORT, LINK_PORT, LogFormat, LogLevel, Roles, everywhere};
 
@@ -256,7 +259,7 @@ impl Default for Receipts {
 #[derive(Clone, Debug, PartialEq)]
 #[allow(missing_docs)]
 pub struct Webhook {
-    pub ca: Option<PathBuf>,
+    pub ca: Option<CaSource>,
     pub allow_http: bool,
     pub allow_hosts: Vec<String>,
     pub timeout: Duration,
@@ -284,7 +287,7 @@ impl Default for Webhook {
 #[allow(missing_docs)]
 pub struct Wake {
     pub allow_networks: Vec<String>,
-    pub ca: Option<PathBuf>,
+    pub ca: Option<CaSource>,
     pub key_file: Option<PathBuf>,
     pub leader_only: bool,
     pub fcm_url: Option<String>,

@@ -11,6 +11,7 @@ use std::{
 };
 
 use cluster_proto::limits;
+use net::pem::CaSource;
 
 use super::{Config, Problem};
 
@@ -234,17 +235,24 @@ impl Check {
             ("http.tls_key", &config.http.tls_key),
             ("http.token_file", &config.http.token_file),
             ("traces.ca", &config.traces.ca),
-            ("webhook.ca", &config.webhook.ca),
-            ("wake.ca", &config.wake.ca),
             ("wake.key_file", &config.wake.key_file),
             ("api.tls_cert", &config.api.tls_cert),
             ("api.tls_key", &config.api.tls_key),
             ("mqtt.tls_cert", &config.mqtt.tls_cert),
             ("mqtt.tls_key", &config.mqtt.tls_key),
-            ("mqtt.tls_client_ca", &config.mqtt.tls_client_ca),
         ];
         for (key, path) in optional {
             if let Some(path) = path {
+                self.readable(key, path);
+            }
+        }
+        let authorities = [
+            ("webhook.ca", &config.webhook.ca),
+            ("wake.ca", &config.wake.ca),
+            ("mqtt.tls_client_ca", &config.mqtt.tls_client_ca),
+        ];
+        for (key, source) in authorities {
+            if let Some(path) = source.as_ref().and_then(CaSource::file) {
                 self.readable(key, path);
             }
         }

@@ -7,6 +7,8 @@ use std::{
     time::Duration,
 };
 
+use net::pem::CaSource;
+
 use super::{LogFormat, LogLevel, Roles};
 
 /// A value as the file or the environment gives it.
@@ -175,6 +177,18 @@ impl Value for PathBuf {
 
     fn print(&self) -> String {
         quote(&self.to_string_lossy())
+    }
+}
+
+impl Value for CaSource {
+    const KIND: &'static str = PathBuf::KIND;
+
+    fn read(raw: &Raw) -> Result<Self, String> {
+        PathBuf::read(raw).map(Self::File)
+    }
+
+    fn print(&self) -> String {
+        self.file().map_or_else(|| quote("(from the cluster)"), Value::print)
     }
 }
 

@@ -63,8 +63,8 @@ pub fn check_certificates(config: &Config) -> anyhow::Result<()> {
     if config.node.roles.control {
         wake::Client::new(config.wake.options()?)?;
     }
-    if let Some(path) = config.webhook.ca.as_ref().filter(|_| config.node.roles.control) {
-        Authorities::read(path)?;
+    if let Some(ca) = config.webhook.ca.as_ref().filter(|_| config.node.roles.control) {
+        ca.read()?;
     }
     Ok(())
 }

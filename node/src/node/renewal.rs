@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use net::tls::Reload;
+use net::{pem::CaSource, tls::Reload};
 use tokio::{signal::unix::Signal, time::sleep};
 
 use super::certificates;
@@ -76,7 +76,8 @@ impl Files {
             &http.tls_key,
             &http.token_file,
         ];
-        let single = own.into_iter().chain([&mqtt.tls_cert, &mqtt.tls_key, &mqtt.tls_client_ca]).flatten();
+        let client_ca = mqtt.tls_client_ca.as_ref().and_then(CaSource::file);
+        let single = own.into_iter().chain([&mqtt.tls_cert, &mqtt.tls_key]).flatten().chain(client_ca);
         let by_name = mqtt.tls_certs_by_name.iter().flat_map(|pair| [&pair.cert, &pair.key]);
         let renewed = tls.cert.iter().filter(|_| tls.renew);
         let watched = single.chain(by_name).filter(|_| tls.watch).chain(renewed);

@@ -126,7 +126,7 @@ fn with_clients(dir: &std::path::Path, required: bool) -> TerminalTls {
     certificate(&dir.join("clients"), &[]);
     certificate(&dir.join("strangers"), &[]);
     let ca = dir.join("clients").join(certs::AUTHORITY_FILE);
-    TerminalTls { clients: Some(Clients { ca, required, allow_v1: false }), ..default_tls(dir) }
+    TerminalTls { clients: Some(Clients { ca: ca.into(), required, allow_v1: false }), ..default_tls(dir) }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

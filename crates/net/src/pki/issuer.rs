@@ -6,13 +6,13 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use base64::{Engine as _, engine::general_purpose::STANDARD};
 use rcgen::{CertificateParams, KeyPair, PublicKeyData};
 
 use super::{
     Holder, ISSUERS_MAX, LIFETIME_DEFAULT, Request, authority_name, check_key, decode, holder::period, parse,
     rejected, verifier::verify_chain,
 };
+use crate::pem::encode_certificate;
 use crate::{
     Identity,
     certs::{self, CertificatePaths, CertsError},
@@ -55,8 +55,8 @@ impl Issuer {
             .ok_or_else(|| unusable(format!("not signed by a CA in {}", paths.ca.display())))?;
         Ok(Self {
             signer: rcgen::Issuer::from_ca_cert_der(&chain[0], certs::read_key(&paths.key)?)?,
-            chain: chain.iter().map(|certificate| encode(certificate)).collect(),
-            root: encode(root),
+            chain: chain.iter().map(|certificate| encode_certificate(certificate)).collect(),
+            root: encode_certificate(root),
             trusted: trusted.text,
             depth: depth.unwrap_or(ISSUERS_MAX).min(ISSUERS_MAX),
             until: period(&chain[0])?.1,
@@ -135,9 +135,4 @@ impl fmt::Debug for Issuer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Issuer").field("depth", &self.depth).finish_non_exhaustive()
     }
-}
-
-fn encode(der: &[u8]) -> String {
-    let lines: String = der.chunks(48).map(|line| STANDARD.encode(line) + "\n").collect();
-    format!("-----BEGIN CERTIFICATE-----\n{lines}-----END CERTIFICATE-----\n")
 }

@@ -4,12 +4,12 @@
 //! `webhook.allow_hosts` allows. Redirects are not followed, so a receiver cannot send the request elsewhere, and only the
 //! status of a response is reported to users. `Retry-After` is honoured, up to a limit.
 
-use std::{path::Path, time::Duration};
+use std::time::Duration;
 
 use anyhow::Context as _;
 use http::{Method, Request, StatusCode, Uri, header};
 use http_body_util::{BodyExt as _, Full, Limited};
-use net::{https, retry_after};
+use net::{https, pem::CaSource, retry_after};
 use raft_store::{MachineClock as _, SystemClock};
 
 use super::{batch::Post, sign::Signer};
@@ -94,7 +94,7 @@ impl std::fmt::Debug for Client {
 
 impl Client {
     /// Trusts the system's CAs and those in `ca`.
-    pub(super) fn new(ca: Option<&Path>, timeout: Duration) -> anyhow::Result<Self> {
+    pub(super) fn new(ca: Option<&CaSource>, timeout: Duration) -> anyhow::Result<Self> {
         // Health: reported as `Kind::ReceiptWebhook`, `Kind::EventWebhook` or `Kind::FallbackWebhook`.
         let inner = https::trusting(ca, timeout).context("`webhook.ca`")?;
         Ok(Self { inner, timeout })
@@ -197,14 +197,14 @@ mod tests {
         ca.write_all(pair.cert.pem().as_bytes()).expect("write");
         let url = check_url(&format!("https://localhost:{}/hook", address.port()), false).expect("url");
         let post = Post { id: "rcpt_1".to_owned(), body: "{}".into() };
-        let post = async |ca: Option<&Path>| {
+        let post = async |ca: Option<&CaSource>| {
             let client = Client::new(ca, Duration::from_secs(20)).expect("client");
             client.post(&url, &Secret(vec![7; 32]).into(), &post).await
         };
-        assert_eq!(post(Some(ca.path())).await, Answer::Taken);
+        assert_eq!(post(Some(&ca.path().to_owned().into())).await, Answer::Taken);
         let Answer::Failed(why) = post(None).await else { panic!("a certificate of nobody was trusted") };
         assert!(why.contains("certificate"), "{why}");
-        let missing = Client::new(Some(Path::new("/nowhere/ca.pem")), Duration::from_secs(1));
+        let missing = Client::new(Some(&CaSource::File("/nowhere/ca.pem".into())), Duration::from_secs(1));
         assert!(missing.expect_err("no file").to_string().contains("webhook.ca"));
     }
 

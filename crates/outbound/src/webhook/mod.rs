@@ -25,11 +25,12 @@ mod item;
 mod sign;
 mod source;
 
-use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use cluster_proto::AppId;
 use control::ControlHandle;
 use http::Uri;
+use net::pem::CaSource;
 use parking_lot::{Mutex, MutexGuard};
 use tables::receipts::{Feed, StreamCursor};
 use tokio::task::JoinHandle;
@@ -50,7 +51,7 @@ type Hook = (AppId, Feed);
 #[derive(Clone, Debug)]
 pub struct WebhookOptions {
     /// A file of CAs that are trusted in addition to the system's.
-    pub ca: Option<PathBuf>,
+    pub ca: Option<CaSource>,
     /// Other machines may be posted to without TLS.
     pub allow_http: bool,
     /// The only hosts that are posted to; empty: any.
@@ -99,7 +100,7 @@ pub struct Webhooks {
 impl Webhooks {
     /// Reads certificates.
     pub fn new(options: WebhookOptions) -> anyhow::Result<Arc<Self>> {
-        let client = Client::new(options.ca.as_deref(), options.timeout)?;
+        let client = Client::new(options.ca.as_ref(), options.timeout)?;
         Ok(Arc::new(Self { options, client, states: Mutex::default() }))
     }
 

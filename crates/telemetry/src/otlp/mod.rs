@@ -74,7 +74,7 @@ pub fn start(options: Options) -> anyhow::Result<impl Future<Output = ()> + Send
     let Options { endpoint, ca, sample, cluster, node, probes } = options;
     let url = url(&endpoint).map_err(|why| anyhow::anyhow!("`traces.endpoint` {why}"))?;
     // Health: reported as `Kind::TraceCollector`.
-    let client = https::trusting(ca.as_deref(), POST_MAX).context("`traces.ca`")?;
+    let client = https::trusting(ca.map(Into::into).as_ref(), POST_MAX).context("`traces.ca`")?;
     let resource = vec![
         ("service.name", "carillon".to_owned()),
         ("service.namespace", cluster),

@@ -69,7 +69,7 @@ impl Fixture {
 pub(crate) fn options(mock: &Mock) -> Options {
     Options {
         allow_networks: vec![wake_mocks::NETWORK.parse().unwrap()],
-        ca: Some(mock.ca_file()),
+        ca: Some(mock.ca_file().into()),
         key_file: None,
         fcm_url: Some(mock.fcm_url()),
         apns_url: Some(mock.apns_url()),
