@@ -1,4 +1,5 @@
-//! The configuration of a node: a TOML file, overridden by environment variables and validated once at start.
+//! The configuration of a node: a TOML file, overridden by environment variables and validated once at start. The
+//! module `shared` adds the cluster's settings while the node runs.
 //!
 //! ```text
 //!  defaults ──► carillon.toml ──► CARILLON_SECTION__KEY ──► validate ──► Config
@@ -12,7 +13,9 @@ mod file;
 mod mqtt;
 mod options;
 mod print;
+mod scope;
 mod sections;
+mod shared;
 mod suggest;
 mod validate;
 mod value;
@@ -32,10 +35,12 @@ pub use self::{
     mqtt::Mqtt,
     options::{SettingInfo, settings},
     print::{changed_without_texts, example, print, value_of},
+    scope::{Scope, Users},
     sections::{
         Api, Cluster, Console, Drain, Health, Http, Link, Log, Node, Push, Raft, Receipts, Storage, Tls,
         Traces, Wake, Webhook,
     },
+    shared::{IS_SET, is_fingerprint, scope_of, shown},
     validate::{Purpose, explain_bind},
     value::{
         ByteSize, CertificatePair, ClientAuth, ClientIdentity, ProxyProtocol, parse_duration, parse_size,

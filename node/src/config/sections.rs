@@ -38,6 +38,7 @@ pub struct Cluster {
     pub advertise_tls: Option<String>,
     pub advertise_ws: Option<String>,
     pub advertise_wss: Option<String>,
+    pub share_settings: bool,
 }
 
 impl Default for Cluster {
@@ -52,6 +53,7 @@ impl Default for Cluster {
             advertise_tls: None,
             advertise_ws: None,
             advertise_wss: None,
+            share_settings: true,
         }
     }
 }

@@ -48,11 +48,30 @@ impl Raw {
 pub(super) trait Value: Sized {
     /// The name of the type in the configuration reference.
     const KIND: &'static str;
+    /// Whether a node names a file of CA certificates, and the cluster stores its content.
+    const IS_PEM: bool = false;
 
     /// Parses a value. The error says what was expected.
     fn read(raw: &Raw) -> Result<Self, String>;
     /// As TOML.
     fn print(&self) -> String;
+
+    /// Returns the value as the cluster stores it, which is how an environment variable gives it.
+    fn to_shared(&self) -> Result<String, String> {
+        let printed = self.print();
+        Ok(match printed.parse::<toml::Value>() {
+            Ok(toml::Value::String(text)) => text,
+            Ok(toml::Value::Array(items)) => {
+                items.iter().filter_map(toml::Value::as_str).collect::<Vec<_>>().join(",")
+            }
+            _ => printed,
+        })
+    }
+
+    /// Parses the result of [`Self::to_shared`].
+    fn from_shared(text: &str) -> Result<Self, String> {
+        Self::read(&Raw::Text(text.to_owned()))
+    }
 }
 
 /// A number of bytes; `64MB` in the file. Units are powers of 1024.
@@ -182,6 +201,7 @@ impl Value for PathBuf {
 
 impl Value for CaSource {
     const KIND: &'static str = PathBuf::KIND;
+    const IS_PEM: bool = true;
 
     fn read(raw: &Raw) -> Result<Self, String> {
         PathBuf::read(raw).map(Self::File)
@@ -190,11 +210,24 @@ impl Value for CaSource {
     fn print(&self) -> String {
         self.file().map_or_else(|| quote("(from the cluster)"), Value::print)
     }
+
+    fn to_shared(&self) -> Result<String, String> {
+        Ok(CaSource::read(self).map_err(|error| error.to_string())?.to_pem())
+    }
+
+    fn from_shared(text: &str) -> Result<Self, String> {
+        let source = Self::Cluster(text.into());
+        match source.read() {
+            Ok(_) => Ok(source),
+            Err(_) => Err("must be whole CA certificates in PEM format, not the name of a file".to_owned()),
+        }
+    }
 }
 
 /// Empty text is "not set".
 impl<T: Value> Value for Option<T> {
     const KIND: &'static str = T::KIND;
+    const IS_PEM: bool = T::IS_PEM;
 
     fn read(raw: &Raw) -> Result<Self, String> {
         match raw {
@@ -205,6 +238,14 @@ impl<T: Value> Value for Option<T> {
 
     fn print(&self) -> String {
         self.as_ref().map_or_else(|| quote(""), Value::print)
+    }
+
+    fn to_shared(&self) -> Result<String, String> {
+        self.as_ref().map_or_else(|| Ok(String::new()), Value::to_shared)
+    }
+
+    fn from_shared(text: &str) -> Result<Self, String> {
+        (!text.is_empty()).then(|| T::from_shared(text)).transpose()
     }
 }
 
