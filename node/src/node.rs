@@ -20,6 +20,7 @@ mod monitoring;
 mod open_files;
 mod renewal;
 mod seeds;
+mod settings;
 mod signals;
 mod supervisor;
 
@@ -46,6 +47,7 @@ pub(crate) use self::{
 use self::{
     control_role::Control,
     machine::ThisMachine,
+    settings::Settings,
     signals::{Stop, end_at_once},
 };
 use crate::{
@@ -173,7 +175,9 @@ enum Mode {
 
 /// What every node has, whatever its roles.
 struct Base {
+    /// The node's own file and variables. Read the settings of the cluster from `settings` instead.
     config: Config,
+    settings: Settings,
     threads: Threads,
     health: Health,
     metrics: Metrics,
@@ -214,8 +218,10 @@ impl Base {
         if mode == Mode::Cluster {
             tls.push(Arc::new(certificates::of_links(&config, &endpoint, certificates)?));
         }
+        let settings = Settings::new(config.clone())?;
+        tls.push(Arc::new(settings.clone()));
         let control_apis = config.cluster.control_api.clone().into();
-        Ok(Self { config, threads, health, metrics, endpoint, control_apis, tls, background })
+        Ok(Self { config, settings, threads, health, metrics, endpoint, control_apis, tls, background })
     }
 }
 

@@ -13,7 +13,7 @@ use tokio::{
 };
 
 use crate::{
-    EdgeInfo, Holding, Load, Moves, UnregisteredFrom, UnregisteredPart,
+    EdgeInfo, Holding, Load, Moves, ReportedSettings, UnregisteredFrom, UnregisteredPart,
     actor::{Actor, ActorHandle},
     inbox::Inboxes,
     leader::{Question, Settings},
@@ -28,6 +28,7 @@ pub struct ControlHandle {
     inboxes: Inboxes,
     leadership: watch::Receiver<Leadership>,
     relay_thread: Handle,
+    reported_settings: ReportedSettings,
 }
 
 impl ControlHandle {
@@ -42,7 +43,8 @@ impl ControlHandle {
         let (task, actor) = Actor::new(group.own().0, group.clone(), effects, settings, keyring);
         let leadership = leadership::follow(group.clone());
         let inboxes = Inboxes::new(group.clone(), actor.questions.clone());
-        (Self { group, actor, inboxes, leadership, relay_thread: Handle::current() }, task.run())
+        let (relay_thread, reported_settings) = (Handle::current(), ReportedSettings::default());
+        (Self { group, actor, inboxes, leadership, relay_thread, reported_settings }, task.run())
     }
 
     /// Has QoS 0 messages relayed on `thread`, instead of on the runtime that created the handle.
@@ -58,6 +60,11 @@ impl ControlHandle {
     /// Who leads, while there are signs of it.
     pub fn leadership(&self) -> watch::Receiver<Leadership> {
         self.leadership.clone()
+    }
+
+    /// Returns where the reports of nodes about their own configurations are recorded.
+    pub fn reported_settings(&self) -> &ReportedSettings {
+        &self.reported_settings
     }
 
     /// The replicated group.

@@ -8,6 +8,7 @@
 //! - `relay`: the queues into which links relay QoS 0 messages, outside that task.
 //! - `inbox`: the HTTP requests of terminals, which edges forward.
 //! - `wakes`: which wakes are claimed, and which node sends them.
+//! - `reported_settings`: what nodes report about their own configurations.
 //! - `quiet`: who is in their quiet hours.
 //! - `leadership`: which node is the leader, as far as recent evidence shows.
 //! - `handle`, `answers`: the API's queries to the leader, and their results.
@@ -32,6 +33,7 @@ mod quiet;
 pub mod raft;
 mod receipt_waits;
 mod relay;
+mod reported_settings;
 mod wakes;
 
 /// The leader's state machines without their tasks and links, for the simulation and the sender of wakes.
@@ -62,4 +64,5 @@ pub use self::{
     handle::ControlHandle,
     leader::{ACCESS_UPKEEP_EVERY, Settings, Timeouts},
     link::{local::local_links, quic::serve_link},
+    reported_settings::ReportedSettings,
 };

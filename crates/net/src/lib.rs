@@ -12,6 +12,7 @@
 //! - [`frames`]: typed, batched frames on QUIC streams.
 //! - [`link`]: the streams between an edge and the leader.
 //! - [`level`] and [`version`]: the cluster's level and the program's version.
+//! - [`Live`]: a value that follows the cluster's settings.
 //! - [`spans`]: trace spans that record the path of a push.
 //! - [`tokens`]: terminal credentials and API tokens.
 //! - [`live_trace`]: live traces of a terminal or a push on this node.
@@ -31,6 +32,7 @@ pub mod join_token;
 pub mod level;
 pub mod link;
 mod link_tls;
+mod live;
 pub mod live_trace;
 pub mod pem;
 mod pinned;
@@ -54,5 +56,6 @@ pub use frames::{FrameError, FrameReceiver, FrameSender};
 pub use host::is_loopback_host;
 pub use identity::{Identity, Roles};
 pub use link_tls::LinkTls;
+pub use live::Live;
 pub use quic::{ConnectError, Connection, Endpoint};
 pub use wording::error_chain;

@@ -191,9 +191,8 @@ pub fn weight(body: &CommandBody) -> u64 {
         Body::SetDeniedPublish { .. } | Body::SetPublishTtl(_) | Body::ChangeSettings(_) => SMALL,
         Body::ChangeShared(_) => SMALL + of_bytes(cluster_proto::settings::SHARED_LEN_MAX),
         Body::InstallKey(_) | Body::Revoke { .. } | Body::Access(_) | Body::Raise { .. } => SMALL,
-        Body::EdgeStarted { .. } | Body::EdgeEnded { .. } | Body::Monitoring(_) | Body::Restoration(_) => {
-            SMALL
-        }
+        Body::EdgeStarted { .. } | Body::EdgeEnded { .. } => SMALL,
+        Body::Monitoring(_) | Body::Restoration(_) => SMALL,
         Body::SetWhenFull { .. } | Body::Drain { .. } | Body::Undrain { .. } => SMALL,
         Body::Rebalance { .. } | Body::AbortRebalance | Body::Rebalanced { .. } => SMALL,
         Body::HoldPush { .. } | Body::ResumePush { .. } | Body::RenewWill(_) => SMALL,

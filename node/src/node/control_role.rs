@@ -26,11 +26,13 @@ pub(super) struct Control {
 impl Control {
     /// `keyring` is kept up to date with the tables.
     pub(super) async fn start(base: &mut Base, keyring: Keyring) -> anyhow::Result<Self> {
-        let Base { config, threads, health, metrics, endpoint, background, .. } = base;
+        let Base { config, settings: node_settings, threads, health, metrics, endpoint, background, .. } =
+            base;
         let options = Options { runtime: Some(threads.raft.clone()), ..group_options(config) };
         let transport = Arc::new(QuicTransport::new(endpoint.clone(), options.partition));
         let partition = options.partition;
         let (group, effects) = ControlGroup::start(options, transport.clone()).await?;
+        background.push(node_settings.follow(&group));
         let [prober, fencer] = [(); 2].map(|()| QuicTransport::new(endpoint.clone(), partition));
         let raft = RaftServer::new(Arc::new(group.clone()));
         let checked = tokio::select! {
@@ -66,6 +68,7 @@ impl Control {
         let (handle, actor) = ControlHandle::new(group, effects, settings, keyring);
         let handle = handle.relaying_on(threads.relay.clone());
         background.extend([
+            node_settings.adopt(handle.clone()),
             threads.network.spawn(health::task(
                 "node_connections",
                 accept_connections(endpoint.clone(), raft, handle.clone()),
