@@ -26,7 +26,16 @@ impl Tables {
         self.ask(|view| read(view, &keys::restoration()))
     }
 
-    /// Whether bridges, webhooks, login hooks and key fetches are paused.
+    /// Whether this cluster is a rehearsal. A rehearsal has production's settings, and must not use the buckets, CAs
+    /// and other services that those name.
+    pub fn is_rehearsal(&self) -> bool {
+        // Negated, so that a failed read, which returns `false`, counts as a rehearsal.
+        !self.ask(|view| {
+            Ok(read::<Restoration>(view, &keys::restoration())?.is_none_or(|state| !state.is_rehearsal()))
+        })
+    }
+
+    /// Whether bridges, webhooks, login hooks and key fetches are paused. In a rehearsal, they always are.
     pub fn is_outbound_paused(&self) -> bool {
         // Negated, so that a failed read, which returns `false`, counts as paused.
         !self.ask(|view| {
