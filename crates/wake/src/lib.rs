@@ -24,6 +24,7 @@ mod texts;
 mod transport;
 
 pub use cluster_proto::wake::{Response, Verdict};
+pub use net::Network;
 
 pub use self::{
     address::destination,
@@ -32,7 +33,7 @@ pub use self::{
     credentials::Credentials,
     envelope::{Envelope, metadata_text},
     invalid::Invalid,
-    network::{Network, is_public},
+    network::is_public,
     service::Account,
     transport::Resolver,
 };
