@@ -1,27 +1,55 @@
-//! The HTTP(S) client with which a node calls webhook receivers, the trace collector and the servers of login steps,
-//! and the TLS client configuration of bridges.
+//! The HTTP(S) client with which a node calls other servers, and the TLS client configuration of bridges.
+//!
+//! The client connects through [`egress`], so it uses the egress proxy without any action of its caller.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll},
+    time::Duration,
+};
 
 use bytes::Bytes;
+use http::{Request, Uri};
 use http_body_util::Full;
 use hyper_rustls::HttpsConnector;
 use hyper_util::{
-    client::legacy::{self, connect::HttpConnector},
-    rt::{TokioExecutor, TokioTimer},
+    client::legacy,
+    rt::{TokioExecutor, TokioIo, TokioTimer},
 };
+use parking_lot::Mutex;
 use rustls::{
     ClientConfig, RootCertStore,
     client::WebPkiServerVerifier,
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _},
 };
+use tokio::net::TcpStream;
 
-use crate::{pem::CaSource, pinned::PinnedOrChained, provider};
+use crate::{egress, pem::CaSource, pinned::PinnedOrChained, provider};
 
 const IDLE_MAX: Duration = Duration::from_secs(30);
 
+type Pool = legacy::Client<HttpsConnector<Tcp>, Full<Bytes>>;
+
 /// Follows no redirects. Cheap to clone; connections are shared, and kept for a while.
-pub type Client = legacy::Client<HttpsConnector<HttpConnector>, Full<Bytes>>;
+#[derive(Clone, Debug)]
+pub struct Client {
+    connector: Connector,
+    kept_max: usize,
+    /// With the [`egress::version`] under which its connections were opened.
+    pool: Arc<Mutex<(u64, Pool)>>,
+}
+
+impl Client {
+    /// Sends a request. The caller bounds the time.
+    pub fn request(&self, request: Request<Full<Bytes>>) -> legacy::ResponseFuture {
+        let mut pool = self.pool.lock();
+        if pool.0 != egress::version() {
+            *pool = self.connector.pool(self.kept_max);
+        }
+        pool.1.request(request)
+    }
+}
 
 /// For one call at a time. Trusts the CAs of the system, and those of `ca`.
 pub fn trusting(ca: Option<&CaSource>, connect_timeout: Duration) -> anyhow::Result<Client> {
@@ -31,7 +59,7 @@ pub fn trusting(ca: Option<&CaSource>, connect_timeout: Duration) -> anyhow::Res
 
 /// Opens the connections of a [`Client`].
 #[derive(Clone, Debug)]
-pub struct Connector(HttpsConnector<HttpConnector>);
+pub struct Connector(HttpsConnector<Tcp>);
 
 impl Connector {
     /// Trusts the CAs of the system and `roots`.
@@ -41,30 +69,56 @@ impl Connector {
             .with_safe_default_protocol_versions()?
             .with_root_certificates(roots)
             .with_no_client_auth();
-        let mut http = HttpConnector::new();
-        http.enforce_http(false);
-        http.set_nodelay(true);
-        http.set_connect_timeout(Some(connect_timeout));
         let connector =
             hyper_rustls::HttpsConnectorBuilder::new().with_tls_config(tls).https_or_http().enable_http1();
-        Ok(Self(connector.wrap_connector(http)))
+        Ok(Self(connector.wrap_connector(Tcp { connect_timeout })))
     }
 
     /// Returns a client that keeps so many connections to a host.
     pub fn client(&self, kept_max: usize) -> Client {
+        Client { connector: self.clone(), kept_max, pool: Arc::new(Mutex::new(self.pool(kept_max))) }
+    }
+
+    fn pool(&self, kept_max: usize) -> (u64, Pool) {
         // Health: the caller gets the outcome.
-        legacy::Client::builder(TokioExecutor::new())
+        let pool = legacy::Client::builder(TokioExecutor::new())
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(IDLE_MAX)
             .pool_max_idle_per_host(kept_max)
-            .build(self.0.clone())
+            .build(self.0.clone());
+        (egress::version(), pool)
     }
 
     /// Opens a connection, with TLS if the URL asks for it, and closes it without a request. The caller bounds the time.
-    pub async fn probe(&self, url: http::Uri) -> Result<(), String> {
+    pub async fn probe(&self, url: Uri) -> Result<(), String> {
         // This connector is always ready.
         let connecting = tower::Service::call(&mut self.0.clone(), url);
         connecting.await.map(drop).map_err(|error| crate::error_chain(&*error))
+    }
+}
+
+/// Opens the TCP connection to the host of a URL.
+#[derive(Clone, Copy, Debug)]
+struct Tcp {
+    connect_timeout: Duration,
+}
+
+impl tower::Service<Uri> for Tcp {
+    type Response = TokioIo<TcpStream>;
+    type Error = egress::Error;
+    type Future = Pin<Box<dyn Future<Output = Result<Self::Response, Self::Error>> + Send>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, url: Uri) -> Self::Future {
+        let within = self.connect_timeout;
+        Box::pin(async move {
+            let host = url.host().unwrap_or_default();
+            let port = url.port_u16().unwrap_or(if url.scheme_str() == Some("https") { 443 } else { 80 });
+            egress::route(host).await?.connect(host, port, within).await.map(TokioIo::new)
+        })
     }
 }
 

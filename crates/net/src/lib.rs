@@ -9,6 +9,7 @@
 //! - [`tls`]: TLS over TCP towards clients, with certificates that can be reloaded while the node runs.
 //! - `link_tls`: reloads the certificate that nodes present to each other.
 //! - [`https`]: the HTTP client for calls to other servers.
+//! - [`egress`]: opens that client's connections, directly or through the egress proxy.
 //! - [`frames`]: typed, batched frames on QUIC streams.
 //! - [`link`]: the streams between an edge and the leader.
 //! - [`level`] and [`version`]: the cluster's level and the program's version.
@@ -23,6 +24,7 @@ mod alpn;
 pub mod certs;
 mod crypto;
 mod drivers;
+pub mod egress;
 mod error;
 pub mod frames;
 mod host;
