@@ -33,6 +33,11 @@ impl SharedSettings {
         self.set.get(key).or_else(|| self.adopted.get(key)).map(String::as_str)
     }
 
+    /// Returns the cluster's value of every setting that has one.
+    pub fn values(&self) -> SettingValues {
+        self.adopted.clone().into_iter().chain(self.set.clone()).collect()
+    }
+
     /// Returns these settings with the change applied.
     #[must_use]
     pub fn changed(mut self, change: &SharedChange) -> Self {
@@ -68,6 +73,24 @@ pub struct SettingReports {
     pub groups: Vec<(NodeSettings, Vec<NodeId>)>,
     /// The reporting edges that are not running, each with the log time at which the leader noticed that.
     pub absent: BTreeMap<NodeId, u64>,
+}
+
+impl SettingReports {
+    /// Returns each value that nodes give a key in their own configuration, with those nodes.
+    pub fn values_of(&self, key: &str) -> BTreeMap<&str, Vec<NodeId>> {
+        let mut values: BTreeMap<&str, Vec<NodeId>> = BTreeMap::new();
+        for (report, nodes) in &self.groups {
+            if let Some(value) = report.values.get(key) {
+                values
+                    .entry(value)
+                    .or_default()
+                    .extend(nodes.iter().filter(|node| !self.absent.contains_key(node)));
+            }
+        }
+        values.values_mut().for_each(|nodes| nodes.sort_unstable());
+        values.retain(|_, nodes| !nodes.is_empty());
+        values
+    }
 }
 
 /// A change to the [`SharedSettings`].

@@ -48,6 +48,7 @@ pub use self::{
         },
         diagnosis,
         review::HealthOptions,
+        setting_rules::{CheckedSettings, SettingRules},
     },
     tls::{CertificateFiles, NODE_NAME},
 };

@@ -13,6 +13,7 @@ mod file;
 mod mqtt;
 mod options;
 mod print;
+mod rules;
 mod scope;
 mod sections;
 mod shared;

@@ -123,6 +123,10 @@ impl Machine for ThisMachine {
         self.config.node_id()
     }
 
+    fn setting_rules(&self) -> Option<&(dyn api::SettingRules + Sync)> {
+        Some(&self.config)
+    }
+
     fn check_certificate(&self, chain: &[CertificateDer<'_>]) -> admin::CheckCertificateResponse {
         let checked = self
             .started

@@ -22,7 +22,7 @@ use super::Services;
 use crate::{auth::Caller, revision};
 
 /// Of [`Act::what`], in bytes: a call may name 100,000 terminals.
-const WHAT_LEN_MAX: usize = 512;
+pub(super) const WHAT_LEN_MAX: usize = 512;
 
 impl Caller {
     /// What this caller does. `action` is `noun.verb`; `app` is empty where it is about the cluster; `what` says to

@@ -26,6 +26,7 @@ mod page;
 mod profile;
 pub(crate) mod pushes;
 pub(crate) mod review;
+pub(crate) mod setting_rules;
 mod spelling;
 mod terminals;
 mod topics;
@@ -69,6 +70,8 @@ pub(crate) struct Services {
     backups: Arc<Semaphore>,
     /// Held while an app is updated. That takes several commands, and a read must not see only the first of them.
     app_change: Arc<tokio::sync::Mutex<()>>,
+    /// Held while the cluster settings are changed.
+    settings_change: Arc<tokio::sync::Mutex<()>>,
     /// Held while signing keys are changed.
     keys_change: Arc<tokio::sync::Mutex<()>>,
     /// Held while an account at a push service is set.
@@ -114,6 +117,7 @@ impl Services {
             review: Arc::default(),
             backups: Arc::new(Semaphore::new(1)),
             app_change: Arc::default(),
+            settings_change: Arc::default(),
             keys_change: Arc::default(),
             signer: None,
             admission: Arc::default(),

@@ -11,6 +11,7 @@ mod overview;
 mod removal;
 pub(crate) mod restored;
 mod settings;
+mod shared_settings;
 
 use cluster_grpc::admin::{self, cluster_server::Cluster};
 use cluster_proto::{NodeId, access::TTL_MAX_S, audit::Act, link::NodeAddresses};

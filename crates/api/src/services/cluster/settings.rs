@@ -8,10 +8,9 @@ use cluster_proto::{
     limits::{OWED_PER_TERMINAL_MAX, PUSH_TTL_MAX},
 };
 use raft_store::{CommandBody, SettingsChange};
-use tables::Tables;
 use tonic::Status;
 
-use super::members::unfinished;
+use super::{members::unfinished, shared_settings::ACTION};
 use crate::{
     auth::Caller,
     reason::Reason,
@@ -22,7 +21,7 @@ use crate::{
 impl Services {
     pub(super) async fn cluster_settings(&self) -> Result<admin::ClusterSettings, Status> {
         self.linearize().await?;
-        Ok(to_proto(&self.tables))
+        Ok(self.described_settings())
     }
 
     pub(super) async fn change_settings(
@@ -30,7 +29,10 @@ impl Services {
         caller: &Caller,
         asked: admin::ClusterSettings,
     ) -> Result<admin::ClusterSettings, Status> {
-        let needed = if asked.strict_apps.is_some() || asked.publish_ttl_ms.is_some() {
+        let has_shared = !(asked.values.is_empty() && asked.reset.is_empty());
+        let needed = if has_shared {
+            Level::V0_4
+        } else if asked.strict_apps.is_some() || asked.publish_ttl_ms.is_some() {
             Level::V0_3
         } else {
             Level::V0_2
@@ -41,8 +43,14 @@ impl Services {
             let waits_for = unfinished(self.tables.level(), &members, &replicas.borrow());
             return Err(status::upgrade_unfinished(needed, &waits_for));
         }
-        let change = checked(&asked, self.ttl_max)?;
-        tracing::info!(?change, asked.publish_ttl_ms, "changing the cluster settings");
+        // Settings depend on each other, so a change is checked against the result of the previous one.
+        let _changing = self.settings_change.lock().await;
+        self.linearize().await?;
+        let shared = has_shared.then(|| self.check_shared(&asked)).transpose()?;
+        let change = checked(&asked, shared.as_ref().map_or(self.ttl_max, |shared| shared.ttl_max))?;
+        if asked.validate_only {
+            return Ok(self.described_settings());
+        }
         let what = audit::given([
             ("owed_per_terminal_max", change.owed_per_terminal_max),
             ("ttl_default_ms", change.ttl_default_ms),
@@ -51,26 +59,38 @@ impl Services {
             ("publish_ttl_ms", asked.publish_ttl_ms),
             ("strict_apps", asked.strict_apps.map(u64::from)),
         ]);
-        self.commit_as(caller.act("cluster.settings", "", what), CommandBody::ChangeSettings(change)).await?;
+        if let Some(shared) = shared {
+            self.commit_shared(caller, shared.change).await?;
+        }
+        if !(has_shared && what.is_empty()) {
+            tracing::info!(?change, asked.publish_ttl_ms, "changing the cluster settings");
+            let committed =
+                self.commit_as(caller.act(ACTION, "", what), CommandBody::ChangeSettings(change)).await;
+            committed.map_err(|status| if has_shared { status::done_but(status) } else { status })?;
+        }
         if let Some(is_on) = asked.strict_apps {
             self.commit(CommandBody::SetStrictApps(is_on)).await.map_err(status::done_but)?;
         }
         if let Some(ttl_ms) = asked.publish_ttl_ms {
             self.commit(CommandBody::SetPublishTtl(ttl_ms)).await.map_err(status::done_but)?;
         }
-        Ok(to_proto(&self.tables))
+        Ok(self.described_settings())
     }
-}
 
-fn to_proto(tables: &Tables) -> admin::ClusterSettings {
-    let settings = tables.settings();
-    admin::ClusterSettings {
-        owed_per_terminal_max: Some(settings.owed_per_terminal_max),
-        ttl_default_ms: Some(settings.ttl_default_ms),
-        retained_max: Some(settings.retained_max),
-        retained_bytes_max: Some(settings.retained_bytes_max),
-        publish_ttl_ms: Some(tables.publish_ttl_ms()),
-        strict_apps: Some(tables.has_strict_apps()),
+    fn described_settings(&self) -> admin::ClusterSettings {
+        let settings = self.tables.settings();
+        let (values, states) = self.described_shared();
+        admin::ClusterSettings {
+            owed_per_terminal_max: Some(settings.owed_per_terminal_max),
+            ttl_default_ms: Some(settings.ttl_default_ms),
+            retained_max: Some(settings.retained_max),
+            retained_bytes_max: Some(settings.retained_bytes_max),
+            publish_ttl_ms: Some(self.tables.publish_ttl_ms()),
+            strict_apps: Some(self.tables.has_strict_apps()),
+            values,
+            settings: states,
+            ..Default::default()
+        }
     }
 }
 
@@ -110,10 +130,10 @@ mod tests {
         let hour = Duration::from_secs(3_600);
         let none = admin::ClusterSettings::default();
         for (asked, says) in [
-            (admin::ClusterSettings { owed_per_terminal_max: Some(0), ..none }, "1 to 10000"),
-            (admin::ClusterSettings { owed_per_terminal_max: Some(10_001), ..none }, "1 to 10000"),
-            (admin::ClusterSettings { ttl_default_ms: Some(0), ..none }, "1 to 3600000"),
-            (admin::ClusterSettings { ttl_default_ms: Some(3_600_001), ..none }, "push.ttl_max"),
+            (admin::ClusterSettings { owed_per_terminal_max: Some(0), ..none.clone() }, "1 to 10000"),
+            (admin::ClusterSettings { owed_per_terminal_max: Some(10_001), ..none.clone() }, "1 to 10000"),
+            (admin::ClusterSettings { ttl_default_ms: Some(0), ..none.clone() }, "1 to 3600000"),
+            (admin::ClusterSettings { ttl_default_ms: Some(3_600_001), ..none.clone() }, "push.ttl_max"),
         ] {
             let status = checked(&asked, hour).expect_err("refused");
             assert_eq!(status.code(), Code::InvalidArgument);

@@ -34,7 +34,7 @@ pub use self::{
     log_level::FOR_MAX_MS as LOG_LEVEL_FOR_MAX_MS,
     nodes::examine,
 };
-use super::{Services, page};
+use super::{Services, page, setting_rules::SettingRules};
 use crate::forward::channels::Channels;
 
 /// How long one page of a trace is gathered.
@@ -50,6 +50,11 @@ pub trait Machine: Debug + Send + Sync {
 
     /// Its roles, certificates, disk, files and settings; `cluster`: those that hold for all nodes. May block.
     fn report(&self, cluster: Option<ClusterSettings>) -> admin::NodeReport;
+
+    /// Returns the rules for the cluster settings, if the program has a configuration.
+    fn setting_rules(&self) -> Option<&(dyn SettingRules + Sync)> {
+        None
+    }
 
     /// What its listeners for terminals make of a client's certificates.
     fn check_certificate(&self, chain: &[CertificateDer<'_>]) -> admin::CheckCertificateResponse;

@@ -59,7 +59,8 @@ async fn settings_of_the_cluster_are_changed_one_by_one_and_need_an_admin() {
     let node = Node::leading(Member::founded().await);
     let mut client = ClusterClient::new(node.channel().await);
     let change = admin::ClusterSettings { retained_max: Some(5), ..Default::default() };
-    let changed = client.update_settings(admin(&node.member, change)).await.expect("changed").into_inner();
+    let changed =
+        client.update_settings(admin(&node.member, change.clone())).await.expect("changed").into_inner();
     assert_eq!((changed.retained_max(), changed.ttl_default_ms()), (5, 3_600_000));
     let read = client.get_settings(admin(&node.member, admin::GetSettingsRequest {})).await.expect("read");
     assert_eq!(read.into_inner(), changed);

@@ -71,7 +71,9 @@ impl Services {
         });
         let certificates = Some(signed.await?);
         let members = self.group().members().into_iter().map(describe).collect();
-        Ok(admin::JoinResponse { id: node.0, certificates, members })
+        let settings = self.tables.shared_settings().values().into_iter().collect();
+        let disputed_settings = self.disputed_settings();
+        Ok(admin::JoinResponse { id: node.0, certificates, members, settings, disputed_settings })
     }
 
     async fn record_at(
