@@ -2,7 +2,7 @@
 
 use std::{env, fmt::Write as _, fs};
 
-use carillon::config::{self, SettingInfo};
+use carillon::config::{self, Scope, SettingInfo};
 
 use super::{assert_current, inline, table};
 
@@ -17,14 +17,15 @@ Every setting of a node's TOML file, by section. An environment variable overrid
 - An address is `IP:PORT`, `localhost:PORT`, or `:PORT` for every IPv4 address.
 - An empty string means that the setting is not set.
 
-A changed setting takes effect when the node restarts.
+Each setting has an [owner](../operate/configuration.md#who-owns-a-setting): the cluster or the node.
+A change of the file takes effect when the node restarts.
 For a setting that reloads, a running node reads the named file again on SIGHUP, or when the file changes if `tls.watch` is on.
 ";
 
 const CLUSTER_SETTINGS: &str = "
 ## Cluster settings
 
-These settings are stored in the cluster and apply to all nodes.
+These settings are the cluster's too, and no node's configuration overrides them.
 [`carillon cluster settings`](cli.md#carillon-cluster-settings) shows them, and changes them without a restart.
 
 ";
@@ -69,15 +70,23 @@ fn entry(setting: &SettingInfo) -> String {
     let SettingInfo { key, variable, kind, default, .. } = setting;
     let description = inline(setting.description);
     let reloads = if setting.reloads { "yes" } else { "no" };
+    let owner = match setting.scope {
+        Scope::Cluster(_) | Scope::Initial => "the cluster",
+        Scope::Alike(_) => "the node; should be equal on all",
+        Scope::Private(_) => "the node; all or none should have it",
+        Scope::Node => "the node",
+    };
     format!(
-        "### `{key}`\n\n{description}\n\nType: {kind}. Default: `{default}`. Reloads: {reloads}. Variable: `{variable}`.\n\n"
+        "### `{key}`\n\n{description}\n\nOwner: {owner}. Type: {kind}. Default: `{default}`. Reloads: {reloads}. Variable: `{variable}`.\n\n"
     )
 }
 
 fn cluster_settings() -> String {
     let root = carillon::cli::command();
     let command = root.find_subcommand("cluster").unwrap().find_subcommand("settings").unwrap();
-    let rows = command.get_arguments().map(|arg| {
+    let own =
+        command.get_arguments().filter(|arg| arg.get_help_heading().is_none() && arg.get_id() != "reset");
+    let rows = own.map(|arg| {
         let name = arg.get_long().unwrap();
         let initial = match INITIAL_VALUES.iter().find(|(flag, _)| *flag == name) {
             Some((_, key)) => format!("the leader's `{key}`"),

@@ -2,6 +2,7 @@
 //! in the submodules.
 
 mod drain;
+mod setting_options;
 mod settings;
 
 use std::{

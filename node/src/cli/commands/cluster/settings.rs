@@ -5,13 +5,15 @@ use std::time::Duration;
 
 use clap::Args;
 use cluster_grpc::admin;
-use serde_json::json;
+use cluster_proto::Level;
+use serde_json::{Map, Value, json};
 
+use super::setting_options::{self, SharedArgs};
 use crate::{
     cli::{
         Failure,
         client::{Client, level, rpc},
-        output::{Out, table},
+        output::{Out, note, table},
     },
     config::{parse_duration, parse_size, print_duration, print_size},
 };
@@ -36,6 +38,13 @@ pub(in crate::cli) struct SettingsArgs {
     /// Whether new apps start with `--alias-change logout` and `--unknown-ids refuse`
     #[arg(long, value_name = "BOOL")]
     pub strict_apps: Option<bool>,
+    /// Forget the value of a setting, given by its option's name or its key; repeatable
+    ///
+    /// If the nodes' own configurations still set the key, the cluster adopts their value again.
+    #[arg(long, value_name = "SETTING")]
+    pub reset: Vec<String>,
+    #[command(flatten)]
+    shared: SharedArgs,
 }
 
 /// Zero stands for `session`, as in the API.
@@ -56,27 +65,43 @@ pub(super) async fn run(args: SettingsArgs, client: &mut Client, out: &mut Out) 
         client,
     )
     .await?;
-    let change = args.into_proto();
+    let change = args.into_proto()?;
+    let is_shared = !(change.values.is_empty() && change.reset.is_empty());
+    level::require(Level::V0_4, &[("this setting", is_shared)], client).await?;
+    let changed: Vec<String> = change.values.keys().chain(&change.reset).cloned().collect();
     let settings = if change == admin::ClusterSettings::default() {
         let request = admin::GetSettingsRequest {};
         client.call(request, rpc!(cluster.get_settings)).await?
     } else {
         client.call(change, rpc!(cluster.update_settings)).await?
     };
+    for state in settings.settings.iter().filter(|state| changed.contains(&state.key)) {
+        if !state.overrides.is_empty() {
+            note(&format!(
+                "warning: the change has no effect on some nodes, because their own configuration sets {} ({}): remove \
+                 the key or its variable there, and restart them",
+                state.key,
+                overrides(state)
+            ));
+        }
+    }
     show(&settings, out)
 }
 
 impl SettingsArgs {
-    fn into_proto(self) -> admin::ClusterSettings {
+    fn into_proto(self) -> Result<admin::ClusterSettings, Failure> {
         let ms = |ttl: Duration| u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX);
-        admin::ClusterSettings {
+        Ok(admin::ClusterSettings {
             owed_per_terminal_max: self.owed_per_terminal_max,
             ttl_default_ms: self.ttl_default.map(ms),
             publish_ttl_ms: self.publish_ttl.map(ms),
             retained_max: self.retained_max,
             retained_bytes_max: self.retained_bytes_max,
             strict_apps: self.strict_apps,
-        }
+            values: self.shared.values()?,
+            reset: self.reset.iter().map(|name| setting_options::key_of(name).to_owned()).collect(),
+            ..Default::default()
+        })
     }
 }
 
@@ -90,14 +115,15 @@ fn show(settings: &admin::ClusterSettings, out: &mut Out) -> Result<(), Failure>
         "retained_max": settings.retained_max(),
         "retained_bytes_max": settings.retained_bytes_max(),
         "strict_apps": settings.strict_apps(),
+        "settings": settings.settings.iter().map(|state| (state.key.clone(), state_json(state))).collect::<Map<_, _>>(),
     });
     out.result(&json, || {
-        let row = |name: &str, value: String| vec![name.to_owned(), value];
+        let row = |name: &str, value: String| vec![name.to_owned(), value, String::new()];
         let publish_ttl = match publish_ttl_ms {
             0 => "session".to_owned(),
             ms => print_duration(Duration::from_millis(ms)),
         };
-        let rows = [
+        let mut rows = vec![
             row("owed-per-terminal-max", settings.owed_per_terminal_max().to_string()),
             row("ttl-default", print_duration(Duration::from_millis(settings.ttl_default_ms()))),
             row("publish-ttl", publish_ttl),
@@ -105,6 +131,33 @@ fn show(settings: &admin::ClusterSettings, out: &mut Out) -> Result<(), Failure>
             row("retained-bytes-max", print_size(settings.retained_bytes_max())),
             row("strict-apps", settings.strict_apps().to_string()),
         ];
-        table(&["SETTING", "VALUE"], &rows)
+        rows.extend(settings.settings.iter().map(state_row));
+        table(&["SETTING", "VALUE", "SOURCE"], &rows)
     })
+}
+
+fn state_json(state: &admin::SettingState) -> Value {
+    let overrides: Vec<_> =
+        state.overrides.iter().map(|own| json!({ "value": own.value, "nodes": own.nodes })).collect();
+    json!({ "value": state.value, "source": state.source, "overrides": overrides })
+}
+
+fn state_row(state: &admin::SettingState) -> Vec<String> {
+    let source = match state.overrides.is_empty() {
+        true => state.source.clone(),
+        false => format!("{}; overridden by {}", state.source, overrides(state)),
+    };
+    vec![setting_options::name_of(&state.key), or_none(&state.value).to_owned(), source]
+}
+
+fn overrides(state: &admin::SettingState) -> String {
+    let each = state.overrides.iter().map(|own| {
+        let nodes: Vec<_> = own.nodes.iter().map(u64::to_string).collect();
+        format!("{} on node {}", or_none(&own.value), nodes.join(", "))
+    });
+    each.collect::<Vec<_>>().join(" and ")
+}
+
+fn or_none(value: &str) -> &str {
+    if value.is_empty() { "(none)" } else { value }
 }
