@@ -253,7 +253,7 @@ impl Node {
         // Without a control role the API has no keys but those that the edge gets over its link.
         let edge_keyring = if roles.control { Keyring::default() } else { api_keyring.clone() };
         let live_traces = control.as_ref().map(|control| control.handle.live_traces()).unwrap_or_default();
-        let machine = ThisMachine::new(base.config.clone(), live_traces.clone());
+        let machine = ThisMachine::new(base.config.clone(), base.settings.clone(), live_traces.clone());
         let api =
             api_server::start(&mut base, mode, control.as_mut(), api_keyring, level.clone(), machine.clone())
                 .await?;

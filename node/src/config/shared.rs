@@ -4,6 +4,8 @@
 //!  defaults ──► adopted from other nodes ──► `carillon cluster settings` ──► this node's file and variables
 //! ```
 
+use std::fmt;
+
 use cluster_proto::settings::{NodeSettings, SHARED_LEN_MAX, SettingValues, SharedSettings};
 use sha2::{Digest as _, Sha256};
 
@@ -13,7 +15,7 @@ use super::{
 };
 
 /// Stands for the value of a [`Scope::Private`] setting.
-pub const IS_SET: &str = "(set)";
+const IS_SET: &str = "(set)";
 /// Begins a [`fingerprint`].
 const FINGERPRINT: &str = "sha256:";
 /// Longer values are shown and compared by their fingerprint.
@@ -24,6 +26,24 @@ const REPORTED_LEN_MAX: usize = SHARED_LEN_MAX / 4;
 const CLIENT_CA: &str = "mqtt.tls_client_ca";
 /// The prefix of the settings that say what the certificates of [`CLIENT_CA`] allow.
 const CLIENT_RULES: &str = "mqtt.tls_client_";
+
+/// A setting of the node that its configuration lacks.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Missing {
+    /// `section.key`.
+    pub key: &'static str,
+    /// The other nodes' value as TOML, unless it is private.
+    pub value: Option<String>,
+}
+
+impl fmt::Display for Missing {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.value {
+            Some(value) => write!(f, "{} = {value}", self.key),
+            None => f.write_str(self.key),
+        }
+    }
+}
 
 impl Config {
     /// Returns this configuration with the cluster's values for the keys that it does not set itself. Also returns the
@@ -66,14 +86,45 @@ impl Config {
         Ok(NodeSettings { is_control: self.node.roles.control, is_edge: self.node.roles.edge, values })
     }
 
-    /// Returns the [`shown`] values of the settings that should be equal on all nodes with this node's roles.
+    /// Returns the settings that should be equal on all nodes with this node's roles. The values are TOML, as in the
+    /// reports of older versions, except for private values and certificates.
     pub fn compared_values(&self) -> impl Iterator<Item = (&'static str, String)> {
         self.compared().map(|setting| {
-            (
-                setting.key,
-                self.public_value(setting).map_or_else(|_| "(unreadable)".to_owned(), |it| shown(&it)),
-            )
+            let is_hidden = (setting.is_pem)() || matches!(setting.scope, Scope::Private(_));
+            let value = match is_hidden.then(|| self.public_value(setting)) {
+                None => (setting.get)(self),
+                Some(Ok(value)) if value.is_empty() => "(not set)".to_owned(),
+                Some(Ok(value)) => shown(&value),
+                Some(Err(_)) => "(unreadable)".to_owned(),
+            };
+            (setting.key, value)
         })
+    }
+
+    /// Returns the keys whose value in this configuration overrides another value in `values`.
+    pub fn overriding(&self, values: &SettingValues) -> Vec<&'static str> {
+        let of_cluster = self.compared().filter(|setting| matches!(setting.scope, Scope::Cluster(_)));
+        let own = of_cluster.filter(|setting| self.origin_of(setting.key).is_some());
+        own.filter(|setting| self.differs(setting, values)).map(|setting| setting.key).collect()
+    }
+
+    /// Returns the node's settings that this configuration does not mention, although they have another value than
+    /// the default in `values`.
+    pub fn missing(&self, values: &SettingValues) -> Vec<Missing> {
+        let of_node = self.compared().filter(|setting| !matches!(setting.scope, Scope::Cluster(_)));
+        let silent =
+            of_node.filter(|setting| self.cluster.share_settings && self.origin_of(setting.key).is_none());
+        let missing = silent.filter(|setting| self.differs(setting, values)).map(|setting| {
+            let mut other = Self::default();
+            let value = values.get(setting.key).filter(|_| matches!(setting.scope, Scope::Alike(_)));
+            let parsed = value.and_then(|value| (setting.set_shared)(&mut other, value).ok());
+            Missing { key: setting.key, value: parsed.map(|()| (setting.get)(&other)) }
+        });
+        missing.collect()
+    }
+
+    fn differs(&self, setting: &Setting, values: &SettingValues) -> bool {
+        values.get(setting.key).is_some_and(|value| self.public_value(setting).as_ref() != Ok(value))
     }
 
     fn compared(&self) -> impl Iterator<Item = &'static Setting> + use<> {
@@ -204,6 +255,22 @@ mod tests {
         let ca = reported.remove("webhook.ca").unwrap();
         assert!(ca.starts_with("-----BEGIN CERTIFICATE-----") && !ca.contains("KEY-"), "{ca}");
         assert_eq!(reported, values(&[("traces.endpoint", IS_SET)]));
+    }
+
+    #[test]
+    fn only_keys_that_a_node_does_not_mention_are_missing() {
+        let others = values(&[
+            ("raft.heartbeat", "20ms"),
+            ("raft.log_keep", "100000"),
+            ("wake.key_file", IS_SET),
+            ("traces.endpoint", IS_SET),
+            ("push.retention", "1d"),
+            ("webhook.timeout", "3s"),
+        ]);
+        let own = config(&[("traces.endpoint", ""), ("webhook.timeout", "4s")]);
+        let missing: Vec<_> = own.missing(&others).iter().map(ToString::to_string).collect();
+        assert_eq!(missing, [r#"raft.heartbeat = "20ms""#, "wake.key_file"]);
+        assert_eq!(own.overriding(&others), ["webhook.timeout"]);
     }
 
     #[test]

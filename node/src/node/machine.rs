@@ -19,42 +19,16 @@ use raft_store::ClusterSettings;
 use rustix::process::{Resource, getrlimit};
 use rustls::pki_types::CertificateDer;
 
-use super::{certificates, cluster_settings};
+use super::{certificates, cluster_settings, settings::Settings};
 use crate::{
     config::{self, Config, Mqtt},
     telemetry::logging,
 };
 
-/// Settings that should be equal on all control nodes, because the leader applies its own. Only these and
-/// [`ALIKE_ON_EDGES`] are reported, since other settings may be secret.
-const ALIKE_ON_CONTROL: [&str; 12] = [
-    "raft.heartbeat",
-    "raft.election_timeout_min",
-    "raft.election_timeout_max",
-    "push.ttl_max",
-    "push.retention",
-    "push.publish_retention",
-    "receipts.retention",
-    "receipts.bytes_max",
-    "webhook.allow_hosts",
-    "webhook.allow_http",
-    "webhook.split_failing",
-    "wake.allow_networks",
-];
-/// Settings that should be equal on all edges, because a terminal that moves would notice a difference.
-const ALIKE_ON_EDGES: [&str; 7] = [
-    "mqtt.anonymous",
-    "mqtt.anonymous_sys",
-    "mqtt.keep_alive_max",
-    "mqtt.packet_size_max",
-    "mqtt.session_expiry_max",
-    "mqtt.subscriptions_per_session",
-    "mqtt.response_information",
-];
-
 /// Gives the API's diagnosis methods access to this node's configuration and operating system.
 pub(super) struct ThisMachine {
     config: Config,
+    settings: Settings,
     live_traces: LiveTraces,
     /// Set once the edge runs, which is after the API starts.
     started: OnceLock<Started>,
@@ -66,8 +40,8 @@ struct Started {
 }
 
 impl ThisMachine {
-    pub(super) fn new(config: Config, live_traces: LiveTraces) -> Arc<Self> {
-        Arc::new(Self { config, live_traces, started: OnceLock::new() })
+    pub(super) fn new(config: Config, settings: Settings, live_traces: LiveTraces) -> Arc<Self> {
+        Arc::new(Self { config, settings, live_traces, started: OnceLock::new() })
     }
 
     /// Records that all components have started.
@@ -109,13 +83,6 @@ impl ThisMachine {
             Err(error) => admin::Disk { error: error.to_string(), ..disk },
         }
     }
-
-    fn settings(&self) -> impl Iterator<Item = (String, String)> {
-        let roles = &self.config.node.roles;
-        let keys = ALIKE_ON_CONTROL.into_iter().filter(|_| roles.control);
-        let keys = keys.chain(ALIKE_ON_EDGES.into_iter().filter(|_| roles.edge)).chain(["cluster.name"]);
-        keys.filter_map(|key| Some((key.to_owned(), config::value_of(&self.config, key)?)))
-    }
 }
 
 impl Machine for ThisMachine {
@@ -148,6 +115,7 @@ impl Machine for ThisMachine {
         let (connections, connections_max) = occupancy.unwrap_or_default();
         let is_set = occupancy.is_some() && config.mqtt.connections_max != Mqtt::default().connections_max;
         let ignored = cluster.iter().flat_map(|cluster| cluster_settings::ignored(config, cluster));
+        let (effective, shared) = (self.settings.effective(), self.settings.shared());
         admin::NodeReport {
             control: config.node.roles.control,
             edge: config.node.roles.edge,
@@ -158,8 +126,10 @@ impl Machine for ThisMachine {
             connections: connections as u64,
             connections_max: connections_max as u64,
             connections_wanted: if is_set { config.mqtt.connections_max as u64 } else { 0 },
-            settings: self.settings().collect(),
-            changed_settings: config::changed_without_texts(config).collect(),
+            settings: effective.compared_values().map(|(key, value)| (key.to_owned(), value)).collect(),
+            overriding: config.overriding(&shared.set).into_iter().map(str::to_owned).collect(),
+            missing: config.missing(&shared.adopted).iter().map(ToString::to_string).collect(),
+            changed_settings: config::changed_without_texts(&effective).collect(),
             system: system(),
             advertised_api: config.advertised().api,
             ignored: ignored.map(|(key, _)| key.to_owned()).collect(),
@@ -203,15 +173,4 @@ fn files_open() -> u64 {
     const OPEN: &str = "/proc/self/fd";
     let told = std::fs::metadata(OPEN).ok().map(|dir| dir.len()).filter(|len| *len > 0);
     told.unwrap_or_else(|| std::fs::read_dir(OPEN).map_or(0, |all| all.count() as u64))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn every_setting_that_is_compared_exists() {
-        let machine = ThisMachine::new(Config::default(), LiveTraces::default());
-        assert_eq!(machine.settings().count(), ALIKE_ON_CONTROL.len() + ALIKE_ON_EDGES.len() + 1);
-    }
 }

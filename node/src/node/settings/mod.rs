@@ -59,6 +59,11 @@ impl Settings {
         current.1.clone()
     }
 
+    /// Returns the cluster's settings as of the last call of [`Self::effective`].
+    pub(super) fn shared(&self) -> Arc<SharedSettings> {
+        self.0.current.lock().0.clone()
+    }
+
     /// Returns a value that follows the configuration that is in effect.
     pub(super) fn live<T: 'static>(&self, derive: impl Fn(&Config) -> T + Send + Sync + 'static) -> Live<T> {
         let settings = self.clone();

@@ -17,8 +17,9 @@ pub(super) fn judge(nodes: &[ExaminedNode], found: &mut Findings) {
     }
     for key in reports(nodes).flat_map(|report| report.settings.keys()).collect::<BTreeSet<_>>() {
         if let Some(values) = differing(nodes, |report| report.settings.get(key)) {
-            let advice = "give the setting the same value on all nodes and restart those that you changed; until then, behaviour depends on \
-                          which node a client reaches, or which node is the leader";
+            let advice = "give the key the same value in all nodes' configurations, or remove it from all and use \
+                          `carillon cluster settings`; until then, behaviour depends on which node a client reaches, \
+                          or which node is the leader";
             found.add(
                 WARNING,
                 "setting-differs",

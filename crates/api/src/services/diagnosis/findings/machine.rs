@@ -133,6 +133,18 @@ fn settings(report: &NodeReport, found: &mut Findings) {
             "remove it from the configuration; use `carillon cluster settings` to change it for all nodes",
         );
     }
+    for key in &report.overriding {
+        let what =
+            format!("{key} in the node's configuration overrides the value of `carillon cluster settings`");
+        let advice = "remove the key or its variable, and restart the node";
+        found.add(WARNING, "setting-overridden", id, what, advice);
+    }
+    for setting in &report.missing {
+        let what = format!("the node's configuration lacks {setting}, which other or former nodes have");
+        let advice = "add the setting, with its file if it names one, and restart the node; if no node needs the \
+                      setting any more, run `carillon cluster settings --reset KEY`";
+        found.add(WARNING, "setting-missing", id, what, advice);
+    }
     if report.settings.get("mqtt.anonymous").is_some_and(|value| value == "true") {
         found.add(
             WARNING,
