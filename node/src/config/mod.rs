@@ -150,6 +150,13 @@ impl Config {
         if problems.is_empty() { Ok(config) } else { Err(ConfigError(problems)) }
     }
 
+    /// Parses the text of a configuration file, without variables and without checking the whole.
+    pub fn from_text(text: &str) -> Result<Self, ConfigError> {
+        let found =
+            file::settings(Path::new("carillon.toml"), text).map_err(|problem| ConfigError(vec![problem]))?;
+        Self::default().with(&found)
+    }
+
     /// The node's id. An edge that is given none takes it from its address.
     pub fn node_id(&self) -> NodeId {
         match self.node.id {

@@ -20,6 +20,7 @@ use super::{
     pinned_client::PinnedClient,
     service,
     summary::{self, Summary},
+    take_over::TakeOver,
 };
 use crate::cli::{
     Failure,
@@ -28,6 +29,7 @@ use crate::cli::{
     input::files,
     output::{Out, progress::Progress},
 };
+use crate::config::Config;
 
 /// The numbers of control nodes at which the leader promotes learners.
 const GROUP_SIZES: [usize; 2] = [3, 5];
@@ -44,6 +46,9 @@ pub(in crate::cli::commands) struct JoinArgs {
     /// Only serve terminals; do not store the log or vote
     #[arg(long)]
     edge: bool,
+    /// Do not start the service, so that you can first add files and settings
+    #[arg(long)]
+    no_start: bool,
     #[command(flatten)]
     machine: MachineArgs,
 }
@@ -63,14 +68,14 @@ pub(in crate::cli::commands) fn run(args: &JoinArgs) -> Result<(), Failure> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let mut installation = Installation::begin(layout, &join.describe(&args.machine))?;
     let progress = Progress::start("joining");
-    let id = match installation.committed_id() {
-        Some(id) => id,
+    let (id, settings) = match installation.committed_id() {
+        Some(id) => (id, TakeOver::default()),
         None => runtime.block_on(join.enrol(&mut installation, &progress))?,
     };
     let api = vec![addresses.own_api(), join.address.to_string()];
     let context = summary::operator_context(api, layout);
     let mut is_voter = false;
-    if service::is_managed(layout) {
+    if service::is_managed(layout) && !args.no_start {
         service::start(addresses, &progress)?;
         if let Some(context) = &context {
             progress.step("waiting for the leader's decision on voters");
@@ -85,9 +90,15 @@ pub(in crate::cli::commands) fn run(args: &JoinArgs) -> Result<(), Failure> {
         (false, true) => "a voter",
         (false, false) => "a control node, which votes once three or five of them are running",
     };
-    let summary = Summary::new(id, context.and_then(summary::remember), addresses, layout);
-    Out::new(args.machine.json).result(&summary, || {
-        format!("This machine is node {id}: {role}.\n\n{}\n{}", summary.details(), summary.start_advice())
+    let mut summary = Summary::new(id, context.and_then(summary::remember), addresses, layout);
+    if args.no_start {
+        summary.start_command = Some(service::start_command(layout));
+    }
+    let mut json = serde_json::to_value(&summary).map_err(anyhow::Error::from)?;
+    json["settings"] = serde_json::json!(settings);
+    Out::new(args.machine.json).result(&json, || {
+        let (details, start) = (summary.details(), summary.start_advice());
+        format!("This machine is node {id}: {role}.\n\n{details}\n{}{start}", settings.words())
     })?;
     Ok(installation.finish()?)
 }
@@ -123,7 +134,11 @@ impl Join {
     }
 
     /// Obtains the certificates, writes the configuration, and returns the node's id.
-    async fn enrol(&self, installation: &mut Installation<'_>, progress: &Progress) -> Result<u64, Failure> {
+    async fn enrol(
+        &self,
+        installation: &mut Installation<'_>,
+        progress: &Progress,
+    ) -> Result<(u64, TakeOver), Failure> {
         self.addresses.check()?;
         progress.step("verifying the cluster");
         let mut client = PinnedClient::connect(&self.address, &self.token.pin).await?;
@@ -134,13 +149,13 @@ impl Join {
         }
         let joined = joined?;
         check_members(&joined.members, self.is_edge)?;
-        self.install(&joined, &client.ca, installation).map_err(|error| {
+        let settings = self.install(&joined, &client.ca, installation).map_err(|error| {
             Failure::Unknown(format!(
                 "the cluster has accepted this machine, but its files are incomplete ({error:#}): correct that, and \
                  repeat this command"
             ))
         })?;
-        Ok(joined.id)
+        Ok((joined.id, settings))
     }
 
     /// Creates the keys, unless an interrupted run has done so.
@@ -163,13 +178,17 @@ impl Join {
         joined: &admin::JoinResponse,
         ca: &str,
         installation: &mut Installation<'_>,
-    ) -> anyhow::Result<()> {
+    ) -> anyhow::Result<TakeOver> {
         let certificates = joined.certificates.clone().unwrap_or_default();
         let issuer = Some(certificates.issuer.as_str()).filter(|chain| !chain.is_empty());
         self.layout.as_node(|| Ok(self.layout.identity().install(ca, &certificates.node, issuer)?))?;
         let role = if self.is_edge { Role::Edge { members: &joined.members } } else { Role::Control };
-        installation.draft(&config_file::text(joined.id, role, &self.addresses, &self.layout))?;
-        installation.commit()
+        let mut text = config_file::text(joined.id, role, &self.addresses, &self.layout);
+        let own = Config::from_text(&text)?;
+        let settings = TakeOver::apply(&mut text, &own, joined);
+        installation.draft(&text)?;
+        installation.commit()?;
+        Ok(settings)
     }
 }
 

@@ -2,6 +2,7 @@
 //!
 //! - `first_node`, `join`, `tokens`: the commands.
 //! - `addresses`, `layout`, `config_file`: where the node listens, where its files are, and what it is configured with.
+//! - `take_over`: copies and names the settings of the other nodes.
 //! - `installation`: makes the changes to a machine repeatable, and takes them back after a refusal.
 //! - `pinned_client`: calls a cluster that is known only by a join token.
 //! - `service`, `summary`: start the node, and say what to do next.
@@ -15,6 +16,7 @@ mod layout;
 mod pinned_client;
 mod service;
 mod summary;
+mod take_over;
 pub(super) mod tokens;
 
 use std::path::PathBuf;
