@@ -8,6 +8,7 @@ pub(super) mod progress;
 mod push_origin;
 pub(super) mod push_status;
 pub(super) mod restored;
+pub(super) mod restored_settings;
 
 use std::{
     io::{self, Write as _},

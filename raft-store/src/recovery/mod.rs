@@ -17,10 +17,11 @@ mod survivor;
 use std::{collections::BTreeMap, error::Error, fs, path::PathBuf};
 
 use cluster_proto::{
-    NodeId,
+    Level, NodeId,
     audit::{Act, Actor, Shelf},
     raft_rpc::{ClusterId, LogTrust},
     restoration::{OldCluster, Restoration},
+    settings::SettingValues,
 };
 use openraft::Membership;
 use tables::{EntryPosition, LostPeriod, Recovery, StoreError};
@@ -53,6 +54,8 @@ pub struct Outcome {
     pub held: Vec<Unfinished>,
     /// The releases that continue by themselves.
     pub scheduled: Vec<Unfinished>,
+    /// The cluster's values of settings, or `None` if the data is from before they were stored.
+    pub settings: Option<SettingValues>,
 }
 
 /// Why a restore or a recovery failed.
@@ -189,7 +192,8 @@ fn create_successor(
     open::write(&options.data_dir, UNCHECKED, begin.index)?;
     let held = tables.unfinished(&held);
     let scheduled = tables.unfinished(&tables.scheduled());
-    Ok(Outcome { state: tables.restoration(), held, scheduled })
+    let settings = (tables.level() >= Level::V0_4).then(|| tables.shared_settings().values());
+    Ok(Outcome { state: tables.restoration(), held, scheduled, settings })
 }
 
 /// Builds the audit record. It names the directory's owner, because this operation needs write access but no token.

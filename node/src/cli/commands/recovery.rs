@@ -34,7 +34,7 @@ use super::backup::{self, encryption::SourceArgs};
 use crate::{
     cli::{
         Failure,
-        output::{Out, note, progress::Progress, restored, time},
+        output::{Out, note, progress::Progress, restored, restored_settings::RestoredSettings, time},
     },
     config::{Config, Purpose, variables},
     node,
@@ -162,7 +162,9 @@ pub(super) fn restore(args: RestoreArgs) -> Result<(), Failure> {
     let mut json = backup::described(&summary);
     json["node"] = options.node.0.into();
     restored::add_outcome(&mut json, &outcome);
-    Out::new(args.json).result(&json, || restored_words(&summary, &options, &outcome))
+    let settings = RestoredSettings::new(&config, outcome.settings.as_ref());
+    json["settings"] = json!(settings);
+    Out::new(args.json).result(&json, || restored_words(&summary, &options, &outcome, &settings))
 }
 
 /// Fails if the node would take the address of a voter while the old cluster runs, unless it `replaces` that cluster.
@@ -286,10 +288,16 @@ fn age(taken_ms: u64, now_ms: u64) -> String {
     )
 }
 
-fn restored_words(summary: &Summary, options: &Options, outcome: &Outcome) -> String {
+fn restored_words(
+    summary: &Summary,
+    options: &Options,
+    outcome: &Outcome,
+    settings: &RestoredSettings,
+) -> String {
     format!(
-        "restored the {}\n\nAll later changes are missing: pushes, registrations, revocations and new keys.\n{}",
+        "restored the {}\n\nAll later changes are missing: pushes, registrations, revocations and new keys.\n{}{}",
         backup::in_words(summary),
+        settings.words(),
         next_steps(options, outcome)
     )
 }
