@@ -4,7 +4,7 @@
 #
 #   scripts/setup.sh [--quiet] [--demo] [--interop] [--bench] [--guard] [--wire] [--package] [--deploy] [--console] [--web] [--kotlin] [--clients] [--backends] [--deny] [--lint] [--docs]
 #
-# --quiet: no word when there is nothing to do. --interop: also MQTT and push clients of other vendors, Node-RED, ntfy and OpenAPI generators, for tests.
+# --quiet: no word when there is nothing to do. --interop: also MQTT and push clients of other vendors, Node-RED, ntfy, SeaweedFS and OpenAPI generators, for tests.
 # --demo: only what `make demo` needs, with conda-forge's RocksDB if micromamba can install it.
 # --guard: also valgrind, which counts instructions. --bench: that, and the brokers that Carillon is compared with.
 # --wire: also nginx with nchan, and prosody, whose bytes on the wire it is compared with.
@@ -186,6 +186,7 @@ python_clients=(paho-mqtt==2.1.0 gmqtt==0.7.0 openapi-python-client==0.29.1)
 # These check the mocks of FCM and APNs.
 wake_clients=(firebase-admin==7.8.0 aioapns==4.0)
 ntfy_version=2.21.0
+seaweedfs_version=4.18
 node_clients=(mqtt@5.14.1 openapi-fetch@0.17.0 openapi-typescript@7.13.0 typescript@5.9.3)
 
 # have_stamp FILE WANTED: whether FILE says that exactly WANTED was installed; the stamp is written last.
@@ -221,16 +222,16 @@ install_node_red() {
   ensure_npm_packages "$dir"
 }
 
-# Debian 12 has no package of the ntfy server.
-install_ntfy() {
-  local dir=$1
-  have_stamp "$dir/.installed" $ntfy_version && return
-  command -v micromamba >/dev/null || { say "micromamba is missing, so the test with ntfy will be skipped"; return; }
-  say "installing ntfy $ntfy_version into $dir"
+# install_server DIR NAME VERSION: a server for tests, of which Debian 12 has no package.
+install_server() {
+  local dir=$1 name=$2 version=$3
+  have_stamp "$dir/.installed" "$version" && return
+  command -v micromamba >/dev/null || { say "micromamba is missing, so the tests with $name will be skipped"; return; }
+  say "installing $name $version into $dir"
   rm -rf "$dir"
-  micromamba create --yes --quiet --prefix "$dir" --override-channels --channel conda-forge "ntfy==$ntfy_version" \
-    || fail "micromamba could not install ntfy $ntfy_version: is there a network?"
-  printf '%s' $ntfy_version > "$dir/.installed"
+  micromamba create --yes --quiet --prefix "$dir" --override-channels --channel conda-forge "$name==$version" \
+    || fail "micromamba could not install $name $version: is there a network?"
+  printf '%s' "$version" > "$dir/.installed"
 }
 
 ensure_interop() {
@@ -241,7 +242,8 @@ ensure_interop() {
   install_node_clients "$cache/interop/node"
   install_node_red "$cache/interop/node-red"
   install_python "$cache/interop/wake" "${wake_clients[@]}"
-  install_ntfy "$cache/interop/ntfy"
+  install_server "$cache/interop/ntfy" ntfy $ntfy_version
+  install_server "$cache/interop/seaweedfs" seaweedfs $seaweedfs_version
   exec 9>&-
 }
 
