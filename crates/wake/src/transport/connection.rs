@@ -85,6 +85,8 @@ pub(super) struct Connection {
     sender: Sender,
     flags: Arc<Flags>,
     driver: JoinHandle<()>,
+    /// The [`net::egress::version`] under which the connection was opened.
+    route_version: u64,
 }
 
 impl Connection {
@@ -93,6 +95,7 @@ impl Connection {
         tls: TlsStream<TcpStream>,
         peer: Peer,
         permit: Option<OwnedSemaphorePermit>,
+        route_version: u64,
     ) -> Option<Self> {
         let (sender, pings, io) = if tls.get_ref().1.alpn_protocol() == Some(b"h2") {
             let mut builder = h2::client::Builder::new();
@@ -117,11 +120,13 @@ impl Connection {
             let _permit = permit;
             tokio::select! { () = io => {}, () = watched => {} }
         });
-        Some(Self { sender, flags, driver })
+        Some(Self { sender, flags, driver, route_version })
     }
 
     pub(super) fn is_usable(&self) -> bool {
-        !self.flags.retired.load(Relaxed) && !self.driver.is_finished()
+        !self.flags.retired.load(Relaxed)
+            && !self.driver.is_finished()
+            && self.route_version == net::egress::version()
     }
 
     pub(super) fn is_http2(&self) -> bool {

@@ -1,14 +1,14 @@
 //! Opens TLS connections, and keeps endpoints that terminals name out of private networks.
 
 use std::{
-    io,
-    net::IpAddr,
+    net::{IpAddr, SocketAddr},
     sync::{Arc, OnceLock},
     time::Duration,
 };
 
 use cluster_proto::wake::Unwakeable;
 use futures_util::future::select_ok;
+use net::egress::{self, Route};
 use rustls::{ClientConfig, RootCertStore, pki_types::ServerName};
 use tokio::{net::TcpStream, task::spawn_blocking, time::sleep};
 use tokio_rustls::{TlsConnector, client::TlsStream};
@@ -18,6 +18,7 @@ use crate::{Network, Response, Verdict, is_public};
 
 /// How long a destination waits after a failure of the network.
 pub(super) const RETRY: Duration = Duration::from_secs(2);
+pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(8);
 const ADDRESSES_PER_FAMILY_MAX: usize = 3;
 /// The head start of each address over the next (RFC 8305).
 const STAGGER: Duration = Duration::from_millis(250);
@@ -44,6 +45,7 @@ impl Connector {
     }
 
     /// Resolves the name anew, and connects to exactly the addresses that were checked. The caller bounds the time.
+    /// The egress proxy is given a name only if the operator has chosen or listed it.
     pub(super) async fn connect(
         self: &Arc<Self>,
         host: &str,
@@ -52,16 +54,26 @@ impl Connector {
         lookups: &Permits,
     ) -> Result<TlsStream<TcpStream>, Response> {
         let name = ServerName::try_from(host.to_owned()).map_err(|_| cannot_connect("invalid host name"))?;
-        let found = self.lookups.resolve(host, (peer == Peer::Untrusted).then_some(lookups)).await;
-        let addresses = self.filter(&found, peer)?;
+        let route = egress::route(host).await.map_err(failed)?;
+        let is_by_name =
+            route.proxy_may_resolve(host) || (peer == Peer::Configured && route.is_proxied(host));
+        let addresses =
+            if is_by_name { None } else { Some(self.look_up(&route, host, peer, lookups).await?) };
         let this = self.clone();
         let tls = spawn_blocking(move || this.tls.get_or_init(|| this.load_tls()).clone())
             .await
             .map_err(|_| cannot_connect("the node is stopping"))?
             .ok_or_else(|| cannot_connect("TLS is not available"))?;
-        let attempts =
-            (0..).zip(addresses).map(|(place, ip)| Box::pin(connect_tcp(STAGGER * place, ip, port)));
-        let tcp = select_ok(attempts).await.map_err(|error| cannot_connect(&error.kind().to_string()))?.0;
+        let tcp = match addresses {
+            None => route.connect(host, port, CONNECT_TIMEOUT).await,
+            Some(addresses) => {
+                let attempt = |(place, ip): (u32, IpAddr)| {
+                    Box::pin(connect_after(STAGGER * place, &route, host, (ip, port).into()))
+                };
+                select_ok((0..).zip(addresses).map(attempt)).await.map(|(tcp, _)| tcp)
+            }
+        };
+        let tcp = tcp.map_err(failed)?;
         // The error's own text may quote the peer's certificate.
         tls.connect(name, tcp).await.map_err(|error| {
             match error.get_ref().and_then(|cause| cause.downcast_ref()) {
@@ -74,9 +86,21 @@ impl Connector {
     }
 
     /// Returns at least one address.
-    fn filter(&self, found: &[IpAddr], peer: Peer) -> Result<Vec<IpAddr>, Response> {
+    async fn look_up(
+        &self,
+        route: &Route,
+        host: &str,
+        peer: Peer,
+        lookups: &Permits,
+    ) -> Result<Vec<IpAddr>, Response> {
+        let found = self.lookups.resolve(host, (peer == Peer::Untrusted).then_some(lookups)).await;
         if found.is_empty() {
-            return Err(cannot_connect("its host name does not resolve"));
+            return Err(cannot_connect(if route.is_proxied(host) {
+                "its host name does not resolve on the node, which must check the address before it uses the \
+                 egress proxy (see egress.proxy_resolves)"
+            } else {
+                "its host name does not resolve"
+            }));
         }
         let mut addresses: Vec<IpAddr> = Vec::new();
         for ip in found.iter().map(IpAddr::to_canonical) {
@@ -106,12 +130,21 @@ impl Connector {
     }
 }
 
-async fn connect_tcp(delay: Duration, ip: IpAddr, port: u16) -> io::Result<TcpStream> {
+async fn connect_after(
+    delay: Duration,
+    route: &Route,
+    host: &str,
+    address: SocketAddr,
+) -> Result<TcpStream, egress::Error> {
     sleep(delay).await;
-    // Health: reported as `Kind::WakeService`.
-    let tcp = TcpStream::connect((ip, port)).await?;
-    tcp.set_nodelay(true)?;
-    Ok(tcp)
+    route.connect_checked(host, address, CONNECT_TIMEOUT).await
+}
+
+fn failed(error: egress::Error) -> Response {
+    match error {
+        egress::Error::Direct(error) => cannot_connect(&error.kind().to_string()),
+        error => cannot_connect(&error.to_string()),
+    }
 }
 
 pub(super) fn cannot_connect(why: &str) -> Response {

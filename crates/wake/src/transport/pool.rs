@@ -15,14 +15,13 @@ use tokio::{
 
 use super::{
     connection::{Connection, Lost, Reply},
-    connector::{Connector, Peer, RETRY, cannot_connect},
+    connector::{CONNECT_TIMEOUT, Connector, Peer, RETRY, cannot_connect},
     lookups::Permits,
 };
 use crate::{Response, Verdict, endpoint::Endpoint};
 
 const HTTP2_CONNECTIONS_MAX: usize = 12;
 const HTTP1_CONNECTIONS_MAX: usize = 32;
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(8);
 const WAIT_MAX: Duration = Duration::from_secs(10);
 /// How long a failure to connect is reused, so that a thousand waiting requests cause one attempt.
 const FAILURE_KEPT: Duration = Duration::from_secs(1);
@@ -168,8 +167,9 @@ impl Pool {
 
     async fn connect(self: Arc<Self>, permit: Option<OwnedSemaphorePermit>) {
         let connect = Box::pin(async {
+            let route_version = net::egress::version();
             let tls = self.connector.connect(&self.host, self.port, self.peer, &self.limits.lookups).await?;
-            Connection::start(tls, self.peer, permit)
+            Connection::start(tls, self.peer, permit, route_version)
                 .await
                 .ok_or_else(|| cannot_connect("it closed the connection"))
         });
