@@ -13,6 +13,7 @@ mod control_nodes;
 mod control_role;
 mod drained;
 mod edge_role;
+mod egress;
 mod full_disk;
 mod machine;
 mod membership;
@@ -46,6 +47,7 @@ pub(crate) use self::{
 };
 use self::{
     control_role::Control,
+    egress::Egress,
     machine::ThisMachine,
     settings::Settings,
     signals::{Stop, end_at_once},
@@ -178,6 +180,7 @@ struct Base {
     /// The node's own file and variables. Read the settings of the cluster from `settings` instead.
     config: Config,
     settings: Settings,
+    egress: Arc<Egress>,
     threads: Threads,
     health: Health,
     metrics: Metrics,
@@ -209,7 +212,6 @@ impl Base {
         let mut tls: Vec<Arc<dyn Reload>> = pages.access.files().collect();
         let mut background =
             vec![tokio::spawn(health::task("metrics_listener", telemetry::http::serve(http, pages)))];
-        background.extend(monitoring::send_spans(&config)?);
         let alpns: &[Alpn] = if roles.control { &[Alpn::Raft, Alpn::Link] } else { &[] };
         let endpoint = {
             let _network = threads.network.enter();
@@ -220,8 +222,24 @@ impl Base {
         }
         let settings = Settings::new(config.clone())?;
         tls.push(Arc::new(settings.clone()));
+        let egress = Egress::start(&config, &settings)?;
+        if config.egress.credentials_file.is_some() {
+            tls.push(egress.clone());
+        }
+        background.extend(monitoring::send_spans(&config)?);
         let control_apis = config.cluster.control_api.clone().into();
-        Ok(Self { config, settings, threads, health, metrics, endpoint, control_apis, tls, background })
+        Ok(Self {
+            config,
+            settings,
+            egress,
+            threads,
+            health,
+            metrics,
+            endpoint,
+            control_apis,
+            tls,
+            background,
+        })
     }
 }
 
@@ -264,6 +282,15 @@ impl Node {
         };
         base.background.extend(edge.as_ref().and_then(|edge| control_nodes::start(&base, edge)));
         base.background.extend(handle.and_then(|control| control_nodes::record(&base, control)));
+        let link = edge.as_ref().filter(|_| !roles.control).map(EdgeHandle::ready);
+        base.background.push(base.egress.clone().follow(async move {
+            // Without the tables, a node gets the cluster's settings over its link.
+            if let Some(mut link) = link
+                && link.wait_for(Result::is_ok).await.is_err()
+            {
+                std::future::pending::<()>().await;
+            }
+        }));
         base.background.extend(auto_renew::start(&base, handle));
         machine.started(base.tls.clone(), edge.as_ref());
         base.background.extend([

@@ -8,6 +8,7 @@
 //! `docs/carillon.example.toml` and `docs/reference/configuration.md` from both.
 
 mod dev;
+mod egress;
 mod env;
 mod file;
 mod mqtt;
@@ -32,6 +33,7 @@ use cluster_proto::{NodeId, link::NodeAddresses};
 
 pub use self::{
     dev::DevOptions,
+    egress::Egress,
     env::variables,
     mqtt::Mqtt,
     options::{SettingInfo, settings},
@@ -84,6 +86,7 @@ pub struct Config {
     pub receipts: Receipts,
     pub webhook: Webhook,
     pub wake: Wake,
+    pub egress: Egress,
     pub storage: Storage,
     pub log: Log,
     origins: Origins,

@@ -176,6 +176,11 @@ settings! {
     Cluster(Control) wake.fcm_url: "For tests: the https URL of a server that stands in for FCM, with its OAuth endpoint at /token. If empty, Google is called.";
     Cluster(Control) wake.apns_url: "For tests: the https URL of a server that stands in for APNs. If empty, Apple is called.";
 
+    Cluster(All) egress.proxy: "The HTTP proxy for all outbound HTTP, as http://HOST:PORT. Nodes send it CONNECT requests. If empty, nodes connect directly; variables such as HTTP_PROXY are not read.";
+    Cluster(All) egress.no_proxy: "The hosts that nodes call without egress.proxy, each as HOST, *.DOMAIN or a network like 10.0.0.0/8. Loopback hosts are called directly, unless the proxy is on loopback too.";
+    Cluster(All) egress.proxy_resolves: "The hosts of Web Push endpoints that egress.proxy may resolve, each as HOST or *.DOMAIN. Nodes cannot check their addresses, so list only push services that you trust. For other endpoints the node resolves the name, and gives the proxy the checked address.";
+    Private(All) egress.credentials_file: "A file with the line USER:PASSWORD, for Basic authentication at egress.proxy. SIGHUP and tls.watch reload it.";
+
     Node storage.disk_reserve: "The free space to keep on the disk of node.data_dir. With less, the node transfers leadership or, if it cannot, refuses new pushes.";
     Node storage.cache: "The memory for caching the terminal sets of recent pushes to large audiences.";
 
@@ -184,9 +189,10 @@ settings! {
 }
 
 /// The settings whose files a running node reads again on SIGHUP, or when `tls.watch` sees them change.
-const RELOADED_FILES: [&str; 12] = [
+const RELOADED_FILES: [&str; 13] = [
     "api.tls_cert",
     "api.tls_key",
+    "egress.credentials_file",
     "http.tls_cert",
     "http.tls_key",
     "http.token_file",

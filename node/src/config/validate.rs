@@ -235,6 +235,7 @@ impl Check {
             ("http.tls_key", &config.http.tls_key),
             ("http.token_file", &config.http.token_file),
             ("traces.ca", &config.traces.ca),
+            ("egress.credentials_file", &config.egress.credentials_file),
             ("wake.key_file", &config.wake.key_file),
             ("api.tls_cert", &config.api.tls_cert),
             ("api.tls_key", &config.api.tls_key),

@@ -54,6 +54,7 @@ pub fn check_certificates(config: &Config) -> anyhow::Result<()> {
         }
     }
     monitoring::access(config)?;
+    config.egress.credentials()?;
     if let Some(path) = &config.traces.ca {
         Authorities::read(path)?;
     }
@@ -85,6 +86,7 @@ pub(super) fn readable_keys(config: &Config) -> impl Iterator<Item = &PathBuf> {
         &config.http.tls_key,
         &config.http.token_file,
         &config.wake.key_file,
+        &config.egress.credentials_file,
     ]
     .into_iter()
     .flatten()

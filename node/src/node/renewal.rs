@@ -75,6 +75,7 @@ impl Files {
             &http.tls_cert,
             &http.tls_key,
             &http.token_file,
+            &config.egress.credentials_file,
         ];
         let client_ca = mqtt.tls_client_ca.as_ref().and_then(CaSource::file);
         let single = own.into_iter().chain([&mqtt.tls_cert, &mqtt.tls_key]).flatten().chain(client_ca);
