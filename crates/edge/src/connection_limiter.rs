@@ -1,5 +1,5 @@
 //! Limits new connections before they cost anything: before the TLS handshake, and before any byte is read, except for
-//! a PROXY header that gives the client's address.
+//! a PROXY header or a trusted proxy's request that gives the client's address.
 //!
 //! ```text
 //!  accept ► listener's rate, handshakes under way ► [PROXY header] ► address's rate and connections ► TLS, WebSocket, MQTT
@@ -165,7 +165,7 @@ impl ConnectionLimiter {
     pub(crate) fn source(&self, peer: SocketAddr) -> Option<IpAddr> {
         let unlimited = self.limits.connect_rate_per_address == 0 && self.limits.connections_per_address == 0;
         // Of this machine: a proxy without PROXY headers, or a test.
-        (!unlimited && !peer.ip().to_canonical().is_loopback()).then(|| network(peer.ip()))
+        (!unlimited && !net::is_local_peer(peer)).then(|| network(peer.ip()))
     }
 
     /// It comes from `peer`.

@@ -12,7 +12,7 @@
 //! - [`codec`]: decodes and encodes MQTT packets.
 //! - `messages`: the messages between hub and shards; `shared`: the state that both read.
 //! - `interest`: which topics a shard may have subscribers for.
-//! - `peers`: the other edges to which terminals can be redirected.
+//! - `peers`: the other edges to which terminals can be redirected; `proxies`: the HTTP proxies in front.
 //! - `auth`: authenticates by a credential of the cluster; `logins`: authenticates by login steps.
 //! - `connection_limiter`: rate limits new connections; `large_budget`: bounds the memory of large incoming messages.
 //! - `inbox`: the HTTP routes for woken terminals.
@@ -41,6 +41,7 @@ mod messages;
 mod metadata;
 mod metrics;
 mod peers;
+mod proxies;
 mod shard;
 mod shared;
 mod shared_link;
@@ -75,6 +76,7 @@ use self::{
 pub use self::{
     connection_limiter::ConnectionLimits,
     listener::{Kind, ListenError, Listener, Listeners},
+    proxies::Proxies,
 };
 
 /// Batches in a shard's inbox. When full, the hub gathers, and then stops taking deliveries from the leader; other
@@ -217,6 +219,7 @@ pub async fn start(
     let mut shared =
         EdgeShared::new(options.node, options.anonymous, keyring, options.limits.clone(), shards);
     shared.live_traces = options.live_traces;
+    shared.proxies = options.listeners.proxies.clone();
     let shared = Arc::new(shared);
     let (inboxes, receivers): (Vec<_>, Vec<_>) = (0..shards).map(|_| mpsc::channel(INBOX_MAX)).unzip();
     let (hub_inbox, from_shards) = mpsc::channel(HUB_INBOX_MAX);

@@ -11,6 +11,8 @@ pub use cluster_proto::link::ListenerKind as Kind;
 use net::tls::TlsSlot;
 use socket2::{Domain, Protocol, Socket, Type};
 
+use crate::proxies::Proxies;
+
 /// Connections the kernel keeps for a shard that is busy: a reconnect storm is tens of thousands within seconds.
 const BACKLOG: i32 = 4_096;
 
@@ -32,6 +34,8 @@ pub struct Listeners {
     pub listeners: Vec<Listener>,
     /// Certificates; needed where a kind has TLS.
     pub tls: Option<Arc<TlsSlot>>,
+    /// The HTTP proxies in front of the WebSocket listeners.
+    pub proxies: Proxies,
 }
 
 /// A listener as one shard has it.
@@ -148,7 +152,7 @@ mod tests {
 
     fn listeners(address: SocketAddr) -> Listeners {
         let listener = |kind| Listener { kind, address, proxy_protocol: false };
-        Listeners { listeners: vec![listener(Kind::Tcp)], tls: None }
+        Listeners { listeners: vec![listener(Kind::Tcp)], ..Listeners::default() }
     }
 
     #[test]

@@ -16,7 +16,7 @@ use net::{live_trace::LiveTraces, tokens::Keyring};
 
 use crate::{
     Limits, connection_limiter::ConnectionLimiter, interest::Interest, large_budget::LargeBudget,
-    listener::Kind, logins::Logins, peers::Peers, shared_link::SharedLink,
+    listener::Kind, logins::Logins, peers::Peers, proxies::Proxies, shared_link::SharedLink,
 };
 
 #[derive(Debug)]
@@ -44,6 +44,7 @@ pub(crate) struct EdgeShared {
     /// By shard, each written by its shard alone.
     stats: Vec<ShardStats>,
     pub(crate) peers: Peers,
+    pub(crate) proxies: Proxies,
     connections: AtomicUsize,
     bound: AtomicUsize,
     /// Whether so many publishes wait for their commits that further ones should be collected into larger bundles.
@@ -125,6 +126,7 @@ impl EdgeShared {
             interests: (0..shards).map(|_| Arc::default()).collect(),
             stats: (0..shards).map(|_| ShardStats::default()).collect(),
             peers: Peers::default(),
+            proxies: Proxies::default(),
             connections: AtomicUsize::new(0),
             bound: AtomicUsize::new(0),
             has_many_publishes: AtomicBool::new(false),

@@ -91,7 +91,7 @@ impl LoginThrottle {
         let user = attempt.user.as_ref().filter(|_| of_user && !has_token(attempt));
         all.extend(user.map(|user| (key(b"user", user.as_bytes()), OF_NAME)));
         // This machine's own address is that of a proxy.
-        if !attempt.peer.ip().to_canonical().is_loopback() {
+        if !net::is_local_peer(attempt.peer) {
             all.push((key(b"address", &network(attempt)), OF_ADDRESS));
         }
         all

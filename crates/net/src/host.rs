@@ -1,6 +1,6 @@
 //! Classifies host names without resolving them.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 
 /// Returns whether `host`, given without a port, is `localhost` or a loopback address. An IPv6 address may be in brackets.
 ///
@@ -9,6 +9,14 @@ use std::net::IpAddr;
 pub fn is_loopback_host(host: &str) -> bool {
     let host = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(host);
     host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
+}
+
+/// Returns whether a connection comes from this machine, and so is exempt from limits per address.
+///
+/// An address from `X-Forwarded-For` has the port 0, which TCP does not use. It is never exempt, because a proxy that is
+/// set up wrongly passes on what its client claims.
+pub fn is_local_peer(peer: SocketAddr) -> bool {
+    peer.ip().to_canonical().is_loopback() && peer.port() != 0
 }
 
 #[cfg(test)]

@@ -56,7 +56,7 @@ mod tests;
 pub use certs::Certificates;
 pub use crypto::provider;
 pub use frames::{FrameError, FrameReceiver, FrameSender};
-pub use host::is_loopback_host;
+pub use host::{is_local_peer, is_loopback_host};
 pub use identity::{Identity, Roles};
 pub use link_tls::LinkTls;
 pub use live::Live;

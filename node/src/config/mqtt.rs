@@ -3,7 +3,7 @@
 use std::{net::SocketAddr, path::PathBuf, time::Duration};
 
 use cluster_proto::limits;
-use net::pem::CaSource;
+use net::{Network, pem::CaSource};
 
 use super::{ByteSize, CertificatePair, ClientAuth, ClientIdentity, MQTT_PORT, ProxyProtocol, everywhere};
 
@@ -23,6 +23,8 @@ pub struct Mqtt {
     pub tls_client_allow_v1: bool,
     pub tls_client_identity: ClientIdentity,
     pub proxy_protocol: ProxyProtocol,
+    pub trusted_proxies: Vec<Network>,
+    pub proxy_ping: Duration,
     pub anonymous: bool,
     pub anonymous_sys: bool,
     pub shards: usize,
@@ -68,6 +70,8 @@ impl Default for Mqtt {
             tls_client_allow_v1: false,
             tls_client_identity: ClientIdentity::None,
             proxy_protocol: ProxyProtocol::default(),
+            trusted_proxies: Vec::new(),
+            proxy_ping: Duration::from_secs(45),
             anonymous: false,
             anonymous_sys: false,
             shards: 0,

@@ -92,6 +92,8 @@ settings! {
     Cluster(Edges) mqtt.tls_client_allow_v1: "With mqtt.tls_client_ca: also accept X.509 version 1 certificates, which `openssl x509 -req` creates without extensions. Issuer, signature, dates and key strength are checked as for version 3.";
     Cluster(Edges) mqtt.tls_client_identity: "With \"common-name\", a client certificate authenticates the terminal of that name in the app `default`. With \"none\", a certificate alone authenticates nobody.";
     Node mqtt.proxy_protocol: "The listeners that expect a PROXY protocol header (v1 or v2): true, false, or some of [\"tcp\", \"tls\", \"ws\", \"wss\"]. Health checks (v2 LOCAL, v1 UNKNOWN) count under the proxy's address.";
+    Alike(Edges) mqtt.trusted_proxies: "The addresses or networks of HTTP proxies whose X-Forwarded-For header gives the address of a terminal, for WebSocket and the inbox. Each must append its client's address to that header.";
+    Alike(Edges) mqtt.proxy_ping: "The interval of WebSocket pings on connections through a trusted proxy or an advertised TLS proxy, so that the proxy does not close them as idle. 0s disables the pings.";
     Alike(Edges) mqtt.anonymous: "Accept clients without credentials. Use this only for trials.";
     Alike(Edges) mqtt.anonymous_sys: "Let clients without credentials read $SYS topics.";
     Node mqtt.shards: "The number of threads that serve terminals. 0 means one per core.";

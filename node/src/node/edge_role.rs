@@ -6,7 +6,9 @@ use std::sync::Arc;
 use anyhow::Context as _;
 use cluster_proto::{NodeId, limits::INFLIGHT_PER_TERMINAL_MAX};
 use control::ControlHandle;
-use edge::{ConnectionLimits, EdgeHandle, EdgeOptions, Kind, Limits, Listener, Listeners, Readiness};
+use edge::{
+    ConnectionLimits, EdgeHandle, EdgeOptions, Kind, Limits, Listener, Listeners, Proxies, Readiness,
+};
 use fabric_core::mqtt::SessionConfig;
 use net::{
     Identity,
@@ -193,7 +195,9 @@ fn listeners(config: &Config, tls: Option<Arc<TlsSlot>>) -> Listeners {
         (Kind::Wss, mqtt.wss_address, proxy.wss),
     ];
     let on = |(kind, address, proxy_protocol)| Some(Listener { kind, address: address?, proxy_protocol });
-    Listeners { listeners: all.into_iter().filter_map(on).collect(), tls }
+    let proxies =
+        Proxies { trusted: mqtt.trusted_proxies.clone(), add_tls_to_ws: false, ping_every: mqtt.proxy_ping };
+    Listeners { listeners: all.into_iter().filter_map(on).collect(), tls, proxies }
 }
 
 /// Loads the certificates of the TLS listeners: their own, or else the node's.

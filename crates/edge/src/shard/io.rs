@@ -378,6 +378,7 @@ impl<T: Transport> Shard<T> {
     pub(crate) fn tick(&mut self, now: Now) {
         self.begin(now);
         self.rule_some();
+        self.ping_some();
         for slot in self.wheel.advance(self.now_ms) {
             let now_ms = self.now_ms;
             let Some(connection) = self.connections.get_mut(slot as usize) else { continue };

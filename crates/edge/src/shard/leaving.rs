@@ -30,7 +30,7 @@ impl<T: Transport> Shard<T> {
     pub(super) fn send_away(&mut self, slot: u32) {
         self.handle_waiting_disconnect(slot);
         let kind = self.connections.get(slot as usize).map(|connection| connection.socket.kind());
-        let peer = kind.and_then(|kind| self.shared.peers.next(kind));
+        let peer = kind.and_then(|kind| self.shared.peers.next(self.shared.proxies.public_kind(kind)));
         let cause = match peer.is_none() && self.shared.is_draining() {
             true => CloseCause::ServerShuttingDown,
             false => CloseCause::UseAnotherServer,

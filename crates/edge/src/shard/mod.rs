@@ -52,6 +52,7 @@ mod nonblocking;
 mod noted;
 mod opening;
 mod out_buffer;
+mod pings;
 mod poller;
 mod profiles;
 mod proxy;
@@ -141,6 +142,8 @@ pub(crate) struct Shard<T> {
     last_serial: u64,
     /// The slot from which on terminals are looked for that are to leave.
     next_to_leave: usize,
+    /// The first slot of the latest round of WebSocket pings.
+    next_to_ping: usize,
     linked: linked::Linked,
     subscriptions: Subscriptions,
     burst: Burst,
@@ -201,6 +204,7 @@ impl<T: Transport> Shard<T> {
             connections: Slots::new(),
             last_serial: 0,
             next_to_leave: 0,
+            next_to_ping: 0,
             authenticator: Authenticator::new(),
             claims: foldhash::HashMap::default(),
             unruled: admit::Unruled::default(),

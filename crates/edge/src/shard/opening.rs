@@ -6,6 +6,7 @@
 //! ```
 //!
 //! A request for the inbox takes the place of the WebSocket handshake, and its connection never reaches a shard.
+//! For a trusted proxy, the limits by address come after the HTTP request, which names the client.
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
@@ -16,8 +17,13 @@ use rustls::ServerConnection;
 use tokio::{net::TcpStream, sync::mpsc, time::timeout};
 
 use super::{
-    http_stream::HttpStream, nonblocking::Nonblocking, proxy, socket::Socket, stream::Stream, tls_handshake,
-    websocket::Request,
+    http_stream::HttpStream,
+    nonblocking::Nonblocking,
+    proxy,
+    socket::Socket,
+    stream::Stream,
+    tls_handshake,
+    websocket::{Refused, Request},
 };
 use crate::{
     clock,
@@ -68,8 +74,7 @@ struct InboxConnection {
 /// Why a connection ends before MQTT begins.
 enum Stopped {
     Turned(Turned),
-    /// With the client's address, as a proxy tells it.
-    Tls(Failure, SocketAddr),
+    Tls(Failure),
 }
 
 impl From<Turned> for Stopped {
@@ -122,14 +127,15 @@ impl Entrance {
         self.shared.limiter.begin_handshake(self.kind, now_ms)
     }
 
-    async fn open(&self, tcp: TcpStream, peer: SocketAddr) -> Option<Socket> {
+    async fn open(&self, tcp: TcpStream, mut peer: SocketAddr) -> Option<Socket> {
         let within = Duration::from_millis(self.shared.session_config.connect_timeout_ms);
-        match timeout(within, self.handshakes(tcp, peer)).await.unwrap_or(Err(Turned::TimedOut.into())) {
+        let opened = timeout(within, self.handshakes(tcp, &mut peer)).await;
+        match opened.unwrap_or(Err(Turned::TimedOut.into())) {
             Ok(Purpose::Mqtt(socket)) => return Some(socket),
             // Boxed, so that the tasks of MQTT connections stay small.
             Ok(Purpose::Inbox(connection)) => Box::pin(self.serve_inbox(connection)).await,
             Err(Stopped::Turned(why)) => self.turned(why, peer),
-            Err(Stopped::Tls(failure, peer)) => {
+            Err(Stopped::Tls(failure)) => {
                 tracing::debug!(listener = self.kind.name(), %peer, "TLS handshake failed: {failure}");
                 self.shared.limiter.tls_failed(self.kind, &failure, peer.ip(), clock::now_ms());
             }
@@ -137,34 +143,56 @@ impl Entrance {
         None
     }
 
-    async fn handshakes(&self, mut tcp: TcpStream, peer: SocketAddr) -> Result<Purpose, Stopped> {
-        let failed = |why: Turned, error: &dyn std::fmt::Display| {
-            tracing::debug!(listener = self.kind.name(), %peer, "{}: {error}", why.name());
-            why
-        };
-        let peer = match self.proxy_protocol {
-            true => proxy::read(&mut tcp).await.map_err(|e| failed(Turned::ProxyHeader, &e))?.unwrap_or(peer),
-            false => peer,
-        };
-        let place = self.shared.limiter.enter(peer, clock::now_ms())?;
+    /// Replaces `peer` with the client's address when a proxy reports it.
+    async fn handshakes(&self, mut tcp: TcpStream, peer: &mut SocketAddr) -> Result<Purpose, Stopped> {
+        if self.proxy_protocol {
+            let reported = proxy::read(&mut tcp).await;
+            *peer = reported.map_err(|e| self.broken(Turned::ProxyHeader, *peer, &e))?.unwrap_or(*peer);
+        }
+        let proxies = &self.shared.proxies;
+        let is_forwarded = proxies.forwards(self.kind, *peer);
+        let enter = |peer| self.shared.limiter.enter(peer, clock::now_ms());
+        let mut place = if is_forwarded { Place::uncounted(*peer) } else { enter(*peer)? };
         let mut tls = None;
         if let Some(slot) = &self.tls {
             let terminals = slot.terminals().ok_or(Turned::Tls)?;
             let accepted = tls_handshake::accept(&tcp, &terminals).await;
-            tls = Some(accepted.map_err(|failure| Stopped::Tls(failure, peer))?);
+            tls = Some(accepted.map_err(Stopped::Tls)?);
         }
         let mut frame_len_max = None;
         if self.kind.is_websocket() {
             let mut stream = Stream::new(Nonblocking(&tcp), tls);
-            let for_inbox = upgrade(&mut stream).await.map_err(|e| failed(Turned::WebSocket, &e))?;
-            tls = stream.tls;
-            if let Some(unread) = for_inbox {
-                return Ok(Purpose::Inbox(InboxConnection { tcp, tls, unread, place }));
+            let read = read_request(&mut stream).await;
+            let (request, answer) = read.map_err(|e| self.broken(Turned::WebSocket, *peer, &e))?;
+            if is_forwarded {
+                *peer = proxies.client(*peer, request.bytes());
+                place = match enter(*peer) {
+                    Ok(place) => place,
+                    Err(why) => {
+                        // The refusal is counted whether or not the proxy gets the response.
+                        let _ = respond(&mut stream, Err(Refused::TOO_MANY)).await;
+                        return Err(why.into());
+                    }
+                };
             }
+            if let Some(unread) = answer.is_err().then(|| request.for_inbox()).flatten() {
+                let tls = stream.tls;
+                return Ok(Purpose::Inbox(InboxConnection { tcp, tls, unread: unread.into(), place }));
+            }
+            respond(&mut stream, answer).await.map_err(|e| self.broken(Turned::WebSocket, *peer, &e))?;
+            tls = stream.tls;
             frame_len_max = Some(FRAME_LEN_MAX);
         }
-        let tcp = tcp.into_std().map_err(|e| failed(Turned::Accept, &e))?;
-        Ok(Purpose::Mqtt(Socket::new(mio::net::TcpStream::from_std(tcp), tls, place, frame_len_max)))
+        let tcp = tcp.into_std().map_err(|e| self.broken(Turned::Accept, *peer, &e))?;
+        let mut socket = Socket::new(mio::net::TcpStream::from_std(tcp), tls, place, frame_len_max);
+        socket.is_proxied = is_forwarded || proxies.public_kind(self.kind) != self.kind;
+        Ok(Purpose::Mqtt(socket))
+    }
+
+    /// Logs why a handshake has failed, and returns `why`.
+    fn broken(&self, why: Turned, peer: SocketAddr, error: &dyn std::fmt::Display) -> Turned {
+        tracing::debug!(listener = self.kind.name(), %peer, "{}: {error}", why.name());
+        why
     }
 
     async fn serve_inbox(&self, InboxConnection { tcp, tls, unread, place }: InboxConnection) {
@@ -180,26 +208,31 @@ impl Entrance {
     }
 }
 
-/// Performs the WebSocket handshake. If the request is for the inbox, returns the bytes read instead.
-async fn upgrade(stream: &mut Stream<Nonblocking<'_>>) -> anyhow::Result<Option<BytesMut>> {
+/// The response to a WebSocket handshake.
+type Answer = Result<Vec<u8>, Refused>;
+
+/// Reads the head of an HTTP request.
+async fn read_request(stream: &mut Stream<Nonblocking<'_>>) -> anyhow::Result<(Request, Answer)> {
     let mut request = Request::default();
     let mut buffer = BytesMut::new();
     loop {
         buffer.clear();
         let count = stream.read(&mut buffer, REQUEST_READ_LEN).await?;
         anyhow::ensure!(count > 0, "the connection closed before the WebSocket request was complete");
-        match request.push(&buffer) {
-            None => {}
-            Some(Ok(answer)) => {
-                stream.write_all(&answer).await?;
-                return Ok(None);
-            }
-            Some(Err(_)) if let Some(bytes) = request.for_inbox() => return Ok(Some(bytes.into())),
-            Some(Err(refused)) => {
-                stream.write_all(&refused.response()).await?;
-                stream.close();
-                return Err(refused.into());
-            }
+        if let Some(answer) = request.push(&buffer) {
+            return Ok((request, answer));
+        }
+    }
+}
+
+/// Writes the response. A refusal is also returned as the error.
+async fn respond(stream: &mut Stream<Nonblocking<'_>>, answer: Answer) -> anyhow::Result<()> {
+    match answer {
+        Ok(response) => Ok(stream.write_all(&response).await?),
+        Err(refused) => {
+            stream.write_all(&refused.response()).await?;
+            stream.close();
+            Err(refused.into())
         }
     }
 }

@@ -22,6 +22,8 @@ pub(crate) struct Socket {
     websocket: Option<Box<WebSocket>>,
     /// The last read stopped for its limit: there may be more than TCP knows of.
     has_more: bool,
+    /// The WebSocket comes through an HTTP proxy.
+    pub(super) is_proxied: bool,
     /// The certificate the terminal showed.
     certificate: Option<Box<tls::Shown>>,
     /// Held for as long as the connection lives.
@@ -41,7 +43,7 @@ impl Socket {
         let websocket = frame_len_max.map(|len| Box::new(WebSocket::new(len)));
         // What came with the end of a handshake is in TLS already.
         let has_more = stream.tls.is_some();
-        Self { stream, websocket, has_more, certificate, place }
+        Self { stream, websocket, has_more, is_proxied: false, certificate, place }
     }
 
     pub(super) fn tcp(&mut self) -> &mut Tcp {
@@ -101,6 +103,10 @@ impl Transport for Socket {
             websocket.flush(|head| stream.try_write(&[], head))?;
         }
         stream.try_flush()
+    }
+
+    fn ping(&mut self) -> bool {
+        self.is_proxied && self.websocket.as_mut().is_some_and(|websocket| websocket.ping())
     }
 
     fn close(&mut self) {

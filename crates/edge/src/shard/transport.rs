@@ -57,6 +57,11 @@ pub trait Transport {
         Ok(())
     }
 
+    /// Buffers a WebSocket ping if the connection comes through an HTTP proxy, and returns whether it did.
+    fn ping(&mut self) -> bool {
+        false
+    }
+
     /// Sends the closing message of TLS or WebSocket, if there is room.
     fn close(&mut self) {}
 

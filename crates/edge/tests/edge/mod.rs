@@ -79,6 +79,7 @@ impl Fixture {
             listeners: Listeners {
                 listeners: vec![listener(Kind::Tcp), listener(Kind::Tls)],
                 tls: Some(tls),
+                ..Listeners::default()
             },
             control_seeds: vec![seed],
             shards: setting.shards,

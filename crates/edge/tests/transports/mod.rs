@@ -79,7 +79,11 @@ impl Fixture {
             node: NodeId(2),
             addresses: NodeAddresses::default(),
             reached: vec![(Kind::Tls, "own:8883".to_owned())],
-            listeners: Listeners { listeners: KINDS.map(listener).to_vec(), tls: Some(Arc::clone(&tls)) },
+            listeners: Listeners {
+                listeners: KINDS.map(listener).to_vec(),
+                tls: Some(Arc::clone(&tls)),
+                ..Listeners::default()
+            },
             control_seeds: vec![leader.address.to_string()],
             shards: 2,
             anonymous: !setting.certificates_let_in,

@@ -15,6 +15,7 @@ const CERTIFICATES_MAX: usize = 1_024;
 impl Check {
     pub(super) fn mqtt(&mut self, mqtt: &Mqtt) {
         self.connections(mqtt);
+        self.proxies(mqtt);
         self.sessions(mqtt);
         self.packets(mqtt);
         self.that(mqtt.shards <= 1_024, || "`mqtt.shards` must be at most 1024".to_owned());
@@ -39,6 +40,17 @@ impl Check {
         self.that(mqtt.keep_alive_max <= most && is_whole, || {
             format!("`mqtt.keep_alive_max` must be whole seconds, 0s (any) to {}s", u16::MAX)
         });
+    }
+
+    fn proxies(&mut self, mqtt: &Mqtt) {
+        self.that(!mqtt.trusted_proxies.iter().any(net::Network::is_everything), || {
+            "`mqtt.trusted_proxies` includes every address, so any client could claim any address: list only the proxies"
+                .to_owned()
+        });
+        self.that(
+            mqtt.proxy_ping <= Duration::from_secs(3_600) && mqtt.proxy_ping.subsec_nanos() == 0,
+            || "`mqtt.proxy_ping` must be whole seconds, 0s (never) to 1h".to_owned(),
+        );
     }
 
     fn sessions(&mut self, mqtt: &Mqtt) {

@@ -28,6 +28,13 @@ pub(in crate::shard) struct Refused {
 }
 
 impl Refused {
+    /// For a client behind a trusted proxy. If the edge only closed the connection, the proxy would consider the edge down.
+    pub(in crate::shard) const TOO_MANY: Self = Self {
+        status: "429 Too Many Requests",
+        header: "Retry-After: 1\r\nAccess-Control-Allow-Origin: *\r\n",
+        why: "too many connections from this IP address",
+    };
+
     const fn bad(why: &'static str) -> Self {
         Self { status: "400 Bad Request", header: "", why }
     }
@@ -45,6 +52,11 @@ impl Refused {
 }
 
 impl Request {
+    /// Returns all bytes received.
+    pub(in crate::shard) fn bytes(&self) -> &[u8] {
+        &self.bytes
+    }
+
     /// Returns all bytes received, if they hold the complete head of a request for the inbox.
     pub(in crate::shard) fn for_inbox(&self) -> Option<&[u8]> {
         let target = self.bytes.split(|byte| *byte == b' ').nth(1)?;

@@ -20,7 +20,7 @@ use tungstenite::protocol::frame::{
     coding::{CloseCode, Control, Data, OpCode},
 };
 
-pub(super) use self::handshake::Request;
+pub(super) use self::handshake::{Refused, Request};
 
 /// Two bytes, a length of eight, a mask of four.
 const HEADER_LEN_MAX: usize = 14;
@@ -239,6 +239,15 @@ impl WebSocket {
     /// Whether something waits that [`WebSocket::flush`] would write.
     pub(super) fn wants_write(&self) -> bool {
         !self.head.is_empty() || (self.pong.is_some() && self.out_left == 0)
+    }
+
+    /// Buffers a ping, unless other output is waiting. Returns whether it did.
+    pub(super) fn ping(&mut self) -> bool {
+        let is_idle = self.head.is_empty() && self.out_left == 0 && !self.is_closing;
+        if is_idle {
+            self.put_header(OpCode::Control(Control::Ping), 0);
+        }
+        is_idle
     }
 
     /// Says good-bye after what was begun; nothing may be written after it.
