@@ -7,6 +7,7 @@
 //! [`Config::default`] holds all defaults, and the module `options` lists all settings. `make reference` generates
 //! `docs/carillon.example.toml` and `docs/reference/configuration.md` from both.
 
+mod advertised;
 mod dev;
 mod egress;
 mod env;

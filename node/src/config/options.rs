@@ -65,8 +65,8 @@ settings! {
     Node cluster.advertise_api: "The address (host:port) at which other nodes and clients reach api.address. Required if that listens on 0.0.0.0.";
     Node cluster.advertise_mqtt: "The address (host:port) that terminals are given for mqtt.address or, if that is disabled, for the first enabled MQTT listener. Required if that listens on 0.0.0.0.";
     Node cluster.advertise_tls: "The address (host:port) at which terminals reach mqtt.tls_address. Needed behind a proxy or a mapped port.";
-    Node cluster.advertise_ws: "The address (host:port) at which terminals reach mqtt.ws_address. Needed behind a proxy or a mapped port.";
-    Node cluster.advertise_wss: "The address (host:port) at which terminals reach mqtt.wss_address. Needed behind a proxy or a mapped port.";
+    Node cluster.advertise_ws: "The address (host:port) at which terminals reach mqtt.ws_address, or the public URL of a TLS proxy in front of it, like `wss://push.example.org`. Needed behind a proxy or a mapped port.";
+    Node cluster.advertise_wss: "The address (host:port) at which terminals reach mqtt.wss_address, or the `wss://` URL of a TLS proxy in front of it. Needed behind a proxy or a mapped port.";
     Node cluster.share_settings: "Offer the cluster settings in this node's configuration to other nodes, and use those that they offer. If false, this node uses only its own values and those of `carillon cluster settings`.";
 
     Node link.address: "The UDP listen address for QUIC between nodes: the links from edges to the leader, and Raft between control nodes.";

@@ -171,6 +171,7 @@ impl Check {
 
     fn addresses(&mut self, config: &Config) {
         self.listeners(config);
+        self.0.extend(config.advertising_problems());
         let unspecified = |address: SocketAddr| address.ip().is_unspecified();
         let needed = |name: &str, listener: &str, address: SocketAddr| {
             format!(

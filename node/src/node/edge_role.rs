@@ -153,21 +153,17 @@ fn limits(config: &Config) -> Limits {
 /// one.
 fn reached(config: &Config, mqtt: &str) -> Vec<(Kind, String)> {
     let listeners = listeners(config, None).listeners;
+    let own = |listener: &Listener| config.advertised_for(listener.kind);
     let (Some(first), Some((host, port))) = (listeners.first(), mqtt.rsplit_once(':')) else {
-        return Vec::new();
+        return listeners.iter().filter_map(own).collect();
     };
     let is_named = config.cluster.advertise_mqtt.is_some();
     let is_mapped = first.proxy_protocol || port.parse() != Ok(first.address.port());
     let address = |listener: &Listener| {
         let ip = listener.address.ip();
-        let own = match listener.kind {
-            Kind::Tcp => &None,
-            Kind::Tls => &config.cluster.advertise_tls,
-            Kind::Ws => &config.cluster.advertise_ws,
-            Kind::Wss => &config.cluster.advertise_wss,
-        };
-        if own.is_some() {
-            return own.clone();
+        // Terminals would try this listener as often as the proxy, although it may lack a public certificate.
+        if listener.kind == Kind::Wss && config.is_ws_behind_tls() {
+            return None;
         }
         if listener.kind == first.kind {
             return (is_named || !first.proxy_protocol).then(|| mqtt.to_owned());
@@ -181,7 +177,10 @@ fn reached(config: &Config, mqtt: &str) -> Vec<(Kind, String)> {
         let is_same_host = ip.is_unspecified() || ip == first.address.ip();
         (is_same_host && !is_mapped).then(|| format!("{host}:{}", listener.address.port()))
     };
-    listeners.iter().filter_map(|listener| Some((listener.kind, address(listener)?))).collect()
+    listeners
+        .iter()
+        .filter_map(|listener| own(listener).or_else(|| Some((listener.kind, address(listener)?))))
+        .collect()
 }
 
 /// Where terminals connect, as the config says.
@@ -195,8 +194,11 @@ fn listeners(config: &Config, tls: Option<Arc<TlsSlot>>) -> Listeners {
         (Kind::Wss, mqtt.wss_address, proxy.wss),
     ];
     let on = |(kind, address, proxy_protocol)| Some(Listener { kind, address: address?, proxy_protocol });
-    let proxies =
-        Proxies { trusted: mqtt.trusted_proxies.clone(), add_tls_to_ws: false, ping_every: mqtt.proxy_ping };
+    let proxies = Proxies {
+        trusted: mqtt.trusted_proxies.clone(),
+        add_tls_to_ws: config.is_ws_behind_tls(),
+        ping_every: mqtt.proxy_ping,
+    };
     Listeners { listeners: all.into_iter().filter_map(on).collect(), tls, proxies }
 }
 
@@ -263,6 +265,16 @@ mod tests {
         );
         let tls_alone = [None, Some("0.0.0.0:8883"), None, None];
         assert_eq!(advertised(tls_alone, Some("[::1]:9"), direct), owned(&[(Kind::Tls, "[::1]:9")]));
+    }
+
+    #[test]
+    fn the_url_of_a_tls_proxy_replaces_both_websocket_listeners() {
+        let mut config = Config::default();
+        config.mqtt.ws_address = Some(([127, 0, 0, 1], 8083).into());
+        config.mqtt.wss_address = Some(([0, 0, 0, 0], 8084).into());
+        config.cluster.advertise_ws = Some("wss://push.example".to_owned());
+        let told = [(Kind::Tcp, "edge:1883".to_owned()), (Kind::Wss, "push.example:443".to_owned())];
+        assert_eq!(reached(&config, "edge:1883"), told);
     }
 
     #[test]
