@@ -15,6 +15,7 @@ mod drained;
 mod edge_role;
 mod egress;
 mod full_disk;
+mod inbox_certificate;
 mod machine;
 mod membership;
 mod monitoring;

@@ -62,6 +62,10 @@ impl ThisNode {
             report.cluster = Some(services.cluster_status().await);
             report.cluster_id = services.tables.lineage().map_or(0, |lineage| lineage.id.0);
             report.apps = services.tables.apps().len() as u64;
+            let tables = &services.tables;
+            let has_service = |app: &AppId| !tables.wake_settings(*app).services.is_empty();
+            let waking = tables.waking_apps().into_iter().filter(has_service);
+            report.apps_with_wakes = waking.filter_map(|app| tables.app_name(app)).take(10).collect();
             // A repair shows at once, unless the leader is too busy.
             let _ = tokio::time::timeout(ASK_LEADER_MAX, services.review_health()).await;
             report.elections_ago_ms = elections.ago_ms();

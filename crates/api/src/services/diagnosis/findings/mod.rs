@@ -7,6 +7,7 @@
 mod activities;
 mod differences;
 mod group;
+mod inbox;
 mod machine;
 mod restored;
 #[cfg(test)]
@@ -30,6 +31,7 @@ pub fn findings(nodes: &[ExaminedNode]) -> Vec<Finding> {
     group::judge(nodes, &mut found);
     activities::judge(nodes, &mut found);
     differences::judge(nodes, &mut found);
+    inbox::judge(nodes, &mut found);
     reports(nodes).for_each(|report| machine::judge(report, &mut found));
     found.0.sort_by_key(|finding| {
         [PROBLEM, WARNING, NOTE].iter().position(|severity| *severity == finding.severity)

@@ -74,6 +74,24 @@ fn nothing_is_found_of_a_healthy_cluster_or_of_none() {
 }
 
 #[test]
+fn wake_services_are_warned_of_if_no_inbox_has_another_certificate_than_the_clusters() {
+    let with = |apps: &[&str], certificates: [&str; 2]| {
+        after(|nodes| {
+            report(nodes, 2).apps_with_wakes = apps.iter().map(ToString::to_string).collect();
+            for (id, certificate) in [3, 4].into_iter().zip(certificates) {
+                let edge = report(nodes, id);
+                (edge.edge, edge.inbox_certificate) = (true, certificate.to_owned());
+            }
+        })
+    };
+    assert_eq!(with(&["shop"], ["none", "cluster"]), ["warning inbox-certificate [4]"]);
+    assert_eq!(with(&[], ["cluster", "cluster"]), [""; 0]);
+    for other in ["other", "proxy", ""] {
+        assert_eq!(with(&["shop"], [other, "cluster"]), [""; 0], "{other}");
+    }
+}
+
+#[test]
 fn too_few_voters_and_an_even_number_are_warned_of() {
     for voters in [1, 2, 4] {
         assert_eq!(told(&healthy(voters)), ["warning voters []"]);
