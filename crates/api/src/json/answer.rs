@@ -101,7 +101,10 @@ pub(super) async fn translate(route: &Route, response: Response<Body>) -> Result
         ended: false,
     };
     if route.rpc.is_server_streaming() {
-        return Ok(respond(StatusCode::OK, LINES, messages.into_lines()));
+        let mut response = respond(StatusCode::OK, LINES, messages.into_lines());
+        // By default, nginx holds a response back until its buffer is full.
+        response.headers_mut().insert("x-accel-buffering", HeaderValue::from_static("no"));
+        return Ok(response);
     }
     Ok(json(StatusCode::OK, messages.single().await?))
 }
