@@ -12,8 +12,8 @@ from .retry import is_transient, may_have_taken_effect
 from .transport import Transport
 
 _PUSHES_MAX = 1000
-# Below the node's 4 MiB, with room for the JSON around the pushes.
-_BYTES_MAX = 3 * 2**20
+# Below 1 MiB, the default limit of nginx, with room for the JSON around the pushes.
+_BYTES_MAX = 1_000_000
 
 
 class BatchError(Exception):

@@ -81,7 +81,7 @@ def test_a_batch_repeats_only_its_transient_failures_and_raises_its_refusals(moc
 
 def test_batches_are_split_by_size_and_an_outage_tells_accepted_uncertain_and_unsent_pushes_apart(mock):
     node = mock({"results": [ACCEPTED]}, refuse("UNKNOWN", "OUTCOME_UNKNOWN", 60))
-    error = caught(BatchError, node.carillon.push_all, [(USER, {"text": "é" * 2**20})] * 3)
+    error = caught(BatchError, node.carillon.push_all, [(USER, {"text": "é" * 2**18})] * 3)
     assert list(error.accepted) == [0]
     assert [failure.outcome_unknown for failure in error.failed.values()] == [True, False]
 

@@ -7,8 +7,8 @@ import { isTransient, mayHaveTakenEffect } from './retry.js';
 import type { Transport } from './transport.js';
 
 const PUSHES_MAX = 1000;
-// Below the node's 4 MiB, with room for the JSON around the pushes.
-const BYTES_MAX = 3 * 2 ** 20;
+// Below 1 MiB, the default limit of nginx, with room for the JSON around the pushes.
+const BYTES_MAX = 1_000_000;
 
 /** Some pushes failed. Both maps are keyed by the push's position in the input. */
 export class BatchError extends Error {

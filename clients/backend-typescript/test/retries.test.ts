@@ -80,7 +80,7 @@ test('a batch repeats only its transient failures, and throws its refusals', asy
 
 test('batches are split by size, and an outage tells accepted, uncertain and unsent pushes apart', async () => {
   const { carillon } = await mock({ results: [ACCEPTED] }, refuse('UNKNOWN', 'OUTCOME_UNKNOWN', '60'));
-  const error: BatchError = await caught(carillon.pushAll(Array(3).fill([PUSH[0], { text: 'é'.repeat(2 ** 20) }])));
+  const error: BatchError = await caught(carillon.pushAll(Array(3).fill([PUSH[0], { text: 'é'.repeat(2 ** 18) }])));
   expect([...error.accepted.keys()]).toEqual([0]);
   expect([...error.failed.values()].map((failure) => failure.outcomeUnknown)).toEqual([true, false]);
 });
