@@ -20,7 +20,8 @@
 //! - An intruder keeps trying these ids as another user, and with a token that lacks the required claim.
 //! - A third app uses wakes, inboxes, fallbacks, metadata and recall notices.
 //!
-//! A run that begins at level 9 also has recalls, overlapping subscriptions with a copy each, and large messages.
+//! A run that begins at level 9 also has recalls, overlapping subscriptions with a copy each, large messages,
+//! and terminals with client certificates.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -38,12 +39,12 @@ use crate::{
     api::Api,
     checks,
     evidence::{Digest, Evidence, FinalStatus, Key, Look, Probe, State, Terminal, now_ms},
-    features::{self, Features, Moment, Tenants},
+    features::{self, ClusterSettings, Features, Moment, Tenants},
     load::{Load, push_to, push_to_online},
     terminal::{Handle, PASSWORD, Profile, retained},
     world::World,
 };
-use harness::cluster::{Cluster, Listeners, Node, READY_LIMIT, Setup, wait_until};
+use harness::cluster::{Cluster, Listeners, Node, Setup, wait_until};
 
 /// Terminals that want to be must be connected within this once every node is ready.
 const ONLINE_LIMIT: Duration = Duration::from_secs(30);
@@ -101,6 +102,7 @@ pub struct Run {
     seed: u64,
     features: Option<Features>,
     tenants: Option<Tenants>,
+    settings: Option<ClusterSettings>,
     /// How many receptions and probes there were after the last disturbance.
     told: (usize, usize),
     /// The pushes that were being settled in steps when the current fault began.
@@ -111,18 +113,18 @@ pub struct Run {
 
 impl Run {
     /// Connects so many terminals and begins to push. The nodes must let clients in without credentials, too.
-    /// With `is_level_9`, the run first waits for that level, and then checks everything that the level promises.
-    pub async fn start(
-        cluster: Cluster,
+    /// With `settings`, the run first waits for level 9, and then checks everything that the level promises.
+    pub(crate) async fn start(
+        mut cluster: Cluster,
         api: Api,
         terminals: u32,
         seed: u64,
-        is_level_9: bool,
+        mut settings: Option<ClusterSettings>,
     ) -> Result<Self> {
-        if is_level_9 {
-            let has_level =
-                async || Ok((api.cluster_status().await?.level >= Level::V0_4.number()).then_some(()));
-            wait_until("the cluster has level 9", READY_LIMIT, has_level).await?;
+        let is_level_9 = settings.is_some();
+        let mut edges: Vec<_> = cluster.machines().map(|node| node.at(node.ports.mqtt)).collect();
+        if let Some(settings) = &mut settings {
+            edges.extend(settings.start(&mut cluster).await.context("the cluster's settings")?);
         }
         let api = Arc::new(api);
         let world = Arc::new(World::default());
@@ -130,7 +132,6 @@ impl Run {
         let terminals: Vec<Terminal> = (0..terminals).map(Terminal).collect();
         api.register(&terminals).await?;
         let tokens = api.credentials(&terminals).await?;
-        let edges: Vec<_> = cluster.machines().map(|node| node.at(node.ports.mqtt)).collect();
         let start = |(terminal, token)| {
             let profile = if is_level_9 { Profile::at_level_9(terminal) } else { Profile::of(terminal) };
             Handle::start(profile, token, edges.clone(), world.clone(), seed)
@@ -149,6 +150,7 @@ impl Run {
             seed,
             features: None,
             tenants: None,
+            settings,
             told: (0, 0),
             crowd_backlog: Vec::new(),
             moment: None,
@@ -232,6 +234,9 @@ impl Run {
         self.look().await?;
         for node in self.cluster.nodes.iter().filter(|_| self.features.is_some()) {
             features::check_guards(node, &self.world).await?;
+        }
+        if let Some(settings) = &self.settings {
+            settings.check(&self.cluster).await?;
         }
         if let Some(tenants) = &mut self.tenants {
             tenants.probe(&self.cluster, &self.world).await?;

@@ -16,7 +16,7 @@ use crate::{
     api::Api,
     disturb::disturb,
     faults::{Fault, Kind, Schedule, Step},
-    features::{Crowd, People, Sleepers},
+    features::{ClusterSettings, Crowd, People, Sleepers},
     operations::{Opening, issue_send_token},
     run::{Report, Run, setup},
 };
@@ -26,9 +26,6 @@ use harness::{
 };
 
 const UNRELEASED_SETTINGS: &str = "[push]\npublish_retention = \"10s\"\n";
-/// For runs without released programs, because all edges must have these settings.
-const LEVEL_9_SETTINGS: &[(&str, &str)] =
-    &[("CARILLON_MQTT__COPY_PER_SUBSCRIPTION", "true"), ("CARILLON_MQTT__PACKET_SIZE_MAX", "16MB")];
 /// How often a fault that must interrupt work in steps may come too late for that.
 const INTERRUPTION_ATTEMPTS: u32 = 5;
 
@@ -73,9 +70,9 @@ pub async fn run(options: &Options, mut tell: impl FnMut(String)) -> Result<Repo
         faults.retain(|fault| *fault != Fault::ReplaceAuthority);
         tell("the cluster is created with `carillon setup` and `carillon join`, and keeps its CA".to_owned());
     }
-    let (cluster, mock) = start(options, &opening).await?;
+    let (cluster, mock, settings) = start(options, &opening).await?;
     let api = Api::new(&cluster)?;
-    let mut run = Run::start(cluster, api, options.terminals, options.seed, !opening.is_released).await?;
+    let mut run = Run::start(cluster, api, options.terminals, options.seed, settings).await?;
     let nodes = run.cluster.nodes.len();
     let now = jiff::Timestamp::now();
     let program = opening.binary.display();
@@ -144,7 +141,7 @@ fn next(schedule: &mut Schedule, put_off: &mut Option<Step>, is_early: bool) -> 
 }
 
 /// With what the faults need, and nothing else.
-async fn start(options: &Options, opening: &Opening) -> Result<(Cluster, Mock)> {
+async fn start(options: &Options, opening: &Opening) -> Result<(Cluster, Mock, Option<ClusterSettings>)> {
     let binary = &opening.binary;
     let needs = |kinds: &[Kind]| options.faults.iter().any(|fault| kinds.contains(&fault.kind()));
     let network = needs(&[Kind::Networks]).then(|| Network::new(options.seed)).transpose()?;
@@ -156,12 +153,10 @@ async fn start(options: &Options, opening: &Opening) -> Result<(Cluster, Mock)> 
     let mock = Mock::with(Settings { ip, ignores_times: true, ..Settings::default() });
     for node in &mut cluster.nodes {
         node.unreleased_config = Some(mock.node_config() + UNRELEASED_SETTINGS);
-        if !opening.is_released {
-            node.environment = LEVEL_9_SETTINGS;
-        }
     }
+    let settings = (!opening.is_released).then(|| ClusterSettings::prepare(&mut cluster)).transpose()?;
     opening.begin(&mut cluster).await?;
-    Ok((cluster, mock))
+    Ok((cluster, mock, settings))
 }
 
 /// The features are on from the beginning, or else as soon as the cluster is upgraded.

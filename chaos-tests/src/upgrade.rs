@@ -139,7 +139,7 @@ impl<'a> Upgrade<'a> {
     async fn start(options: &'a Options) -> Result<Self> {
         let cluster = Cluster::start_from(&options.dir, &old_release(options, 3, 2)).await?;
         let api = Api::patient(&cluster, ATTEMPT_LIMIT)?;
-        let mut run = Run::start(cluster, api, options.terminals, options.seed, false).await?;
+        let mut run = Run::start(cluster, api, options.terminals, options.seed, None).await?;
         if run.api.cluster_status().await?.level >= Level::V0_2.number() {
             run.start_features().await?;
         }

@@ -18,6 +18,7 @@ mod logins;
 mod owners;
 mod people;
 mod second_app;
+mod settings;
 mod sleepers;
 mod subscriber;
 mod tenants;
@@ -36,6 +37,7 @@ pub(crate) use self::{
     inherited::Inherited,
     logins::check_guards,
     people::{APP as PEOPLE_APP, People},
+    settings::Settings as ClusterSettings,
     sleepers::{APP as SLEEPERS_APP, Sleepers},
     tenants::Tenants,
 };

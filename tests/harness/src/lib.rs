@@ -19,6 +19,7 @@ pub mod client;
 pub mod cluster;
 pub mod field;
 pub mod machine;
+pub mod mutual_tls;
 pub mod network;
 pub mod nodes;
 pub mod packet;

@@ -48,6 +48,8 @@ pub struct Node {
     pub unreleased_config: Option<String>,
     /// Variables for its process, which can also add settings to a section that its config already has.
     pub environment: &'static [(&'static str, &'static str)],
+    /// The port of a listener for MQTT over TLS, and the file with its certificate and key.
+    pub mqtt_tls: Option<(u16, PathBuf)>,
     binary: PathBuf,
     dir: PathBuf,
     process: Option<Child>,
@@ -83,6 +85,7 @@ impl Node {
             ports,
             unreleased_config: None,
             environment: &[],
+            mqtt_tls: None,
             binary: binary.to_owned(),
             dir,
             process: None,
@@ -320,6 +323,14 @@ key = "{own}/node.key"
         }
         self.machine.iter_mut().try_for_each(Machine::prepare)?;
         let log = fs::OpenOptions::new().create(true).append(true).open(self.log_path())?;
+        let tls = self.mqtt_tls.iter().flat_map(|(port, pem)| {
+            let (address, pem) = (self.at(*port).to_string(), pem.display().to_string());
+            [
+                ("CARILLON_MQTT__TLS_ADDRESS", address),
+                ("CARILLON_MQTT__TLS_CERT", pem.clone()),
+                ("CARILLON_MQTT__TLS_KEY", pem),
+            ]
+        });
         let child = self
             .program()
             .arg("node")
@@ -327,6 +338,7 @@ key = "{own}/node.key"
             .arg(self.dir.join("carillon.toml"))
             .envs(self.machine.iter().flat_map(Machine::environment))
             .envs(self.environment.iter().copied())
+            .envs(tls)
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)
             .stderr(log)

@@ -1,0 +1,84 @@
+//! Gives the cluster settings that no node has in its own configuration, among them a required client certificate.
+//!
+//! Half of the terminals' connections use TLS. The run's other checks fail on a node that has forgotten the settings for
+//! large messages or overlapping subscriptions.
+
+use std::net::SocketAddrV4;
+
+use anyhow::{Context, Result, ensure};
+use cluster_proto::Level;
+use harness::{
+    cluster::{Cluster, Node, Ports, READY_LIMIT, wait_until},
+    mutual_tls::{Devices, TlsClient},
+};
+use tokio::task::JoinSet;
+
+const OPTIONS: &str =
+    "--copy-per-subscription true --packet-size-max 16MB --retention 90d --receipts-retention 30d";
+
+/// The certificates and tunnels of a run.
+#[derive(Debug)]
+pub(crate) struct Settings {
+    devices: Devices,
+    certified: TlsClient,
+    stranger: TlsClient,
+    tunnels: JoinSet<()>,
+}
+
+impl Settings {
+    /// Gives the nodes a TLS listener. Call it before they start.
+    pub(crate) fn prepare(cluster: &mut Cluster) -> Result<Self> {
+        let devices = Devices::create(cluster.dir())?;
+        let (certified, stranger) = (devices.client(&devices.ca, true)?, devices.client(&devices.ca, false)?);
+        let this = Self { devices, certified, stranger, tunnels: JoinSet::new() };
+        this.add_listeners(cluster)?;
+        Ok(this)
+    }
+
+    /// Changes the settings, and returns an address for each machine that leads to its TLS listener.
+    pub(crate) async fn start(&mut self, cluster: &mut Cluster) -> Result<Vec<SocketAddrV4>> {
+        self.add_listeners(cluster)?;
+        let has_level = async || {
+            let level = cluster.command(&["cluster", "status"]).await?["level"].as_u64();
+            Ok((level >= Some(Level::V0_4.number().into())).then_some(()))
+        };
+        wait_until("the cluster has level 9", READY_LIMIT, has_level).await?;
+        let ca = self.devices.ca.to_string_lossy();
+        let command = ["cluster", "settings", "--tls-client-ca", &ca];
+        cluster.command(&command.into_iter().chain(OPTIONS.split(' ')).collect::<Vec<_>>()).await?;
+        for node in &cluster.nodes {
+            let refuses = async || Ok((!self.stranger.gets_connack(listener(node)?).await?).then_some(()));
+            wait_until(&format!("node {} has the settings", node.id), READY_LIMIT, refuses).await?;
+        }
+        let mut addresses = Vec::new();
+        for node in cluster.machines() {
+            addresses.push(self.certified.tunnel(listener(node)?, &mut self.tunnels).await?);
+        }
+        Ok(addresses)
+    }
+
+    /// Checks that every node, however new, serves clients with a certificate and no others.
+    pub(crate) async fn check(&self, cluster: &Cluster) -> Result<()> {
+        for node in &cluster.nodes {
+            let address = listener(node)?;
+            let serves =
+                async || Ok(self.certified.gets_connack(address).await.unwrap_or(false).then_some(()));
+            wait_until(&format!("node {} serves MQTT over TLS", node.id), READY_LIMIT, serves).await?;
+            let is_admitted = self.stranger.gets_connack(address).await?;
+            ensure!(!is_admitted, "node {} served a client without a certificate", node.id);
+        }
+        Ok(())
+    }
+
+    fn add_listeners(&self, cluster: &mut Cluster) -> Result<()> {
+        for node in cluster.nodes.iter_mut().chain(&mut cluster.spares).filter(|node| node.mqtt_tls.is_none())
+        {
+            node.mqtt_tls = Some((Ports::allocate()?.mqtt, self.devices.server.clone()));
+        }
+        Ok(())
+    }
+}
+
+fn listener(node: &Node) -> Result<SocketAddrV4> {
+    Ok(node.at(node.mqtt_tls.as_ref().context("the node has no TLS listener")?.0))
+}
