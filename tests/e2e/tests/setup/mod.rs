@@ -5,6 +5,7 @@ mod interruptions;
 mod members;
 mod restore;
 mod retirement;
+mod settings;
 mod three_machines;
 
 use harness::cluster::{Node, READY_LIMIT, find_binary};
