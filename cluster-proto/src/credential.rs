@@ -11,6 +11,8 @@ use crate::Level;
 pub const AUDIENCE_TERMINAL: &str = "carillon-terminal";
 /// The `aud` claim of an API token.
 pub const AUDIENCE_API: &str = "carillon-api";
+/// The start of the id of every signing key that a rehearsal has created.
+pub const REHEARSAL_KEY_PREFIX: &str = "rehearsal-";
 
 /// A key that signs credentials and tokens. It is replicated within the control group, never leaves it, and is never
 /// logged.
@@ -22,6 +24,14 @@ pub struct SigningKey {
     pub pkcs8: Bytes,
     /// The public key.
     pub ed25519: [u8; 32],
+}
+
+impl SigningKey {
+    /// Marks the key as a rehearsal's, so that a restore can tell it from production's keys at any level.
+    #[must_use]
+    pub fn for_rehearsal(self) -> Self {
+        Self { kid: format!("{REHEARSAL_KEY_PREFIX}{}", self.kid), ..self }
+    }
 }
 
 impl std::fmt::Debug for SigningKey {

@@ -50,6 +50,8 @@ use crate::{
 pub struct Outcome {
     /// What is paused, and why.
     pub state: Option<Restoration>,
+    /// Whether the data was that of a rehearsal.
+    pub was_rehearsal: bool,
     /// The releases that had become due, and are held.
     pub held: Vec<Unfinished>,
     /// The releases that continue by themselves.
@@ -170,6 +172,7 @@ fn create_successor(
     plan: Plan,
 ) -> Result<Outcome, RecoveryError> {
     let Databases { log, machine, tables, .. } = databases;
+    let was_rehearsal = tables.is_rehearsal();
     let mut known = machine.applied_position();
     known.term = known.term.max(log.load().map_err(storage)?.vote.map_or(0, |vote| vote.leader_id.term));
     let lost =
@@ -193,7 +196,7 @@ fn create_successor(
     let held = tables.unfinished(&held);
     let scheduled = tables.unfinished(&tables.scheduled());
     let settings = (tables.level() >= Level::V0_4).then(|| tables.shared_settings().values());
-    Ok(Outcome { state: tables.restoration(), held, scheduled, settings })
+    Ok(Outcome { state: tables.restoration(), was_rehearsal, held, scheduled, settings })
 }
 
 /// Builds the audit record. It names the directory's owner, because this operation needs write access but no token.

@@ -6,7 +6,7 @@
 use cluster_proto::{
     Level,
     access::{KeyRow, TTL_MAX_S},
-    credential::{PublicKey, SigningKey},
+    credential::{PublicKey, REHEARSAL_KEY_PREFIX, SigningKey},
 };
 
 use crate::{
@@ -75,6 +75,12 @@ fn records(tables: &impl Read) -> Result<Vec<KeyRecord>, StoreError> {
         Ok(KeyRecord { kid, signed, expires_at_ms })
     };
     installed(tables)?.into_iter().map(record).collect()
+}
+
+/// Returns the ids of the installed and announced keys that a rehearsal has created.
+pub(crate) fn of_rehearsals(tables: &impl Read) -> Result<Vec<String>, StoreError> {
+    let all = installed(tables)?.into_iter().map(|(_, key)| key).chain(read(tables, &keys::next_key())?);
+    Ok(all.map(|key| key.kid).filter(|kid| kid.starts_with(REHEARSAL_KEY_PREFIX)).collect())
 }
 
 /// The ids of those that nothing valid depends on.

@@ -6,7 +6,9 @@
 
 use cluster_proto::{
     Incarnation, Level, PushId,
+    access::AccessChange,
     audit::Act,
+    credential::SigningKey,
     raft_rpc::ClusterId,
     restoration::{Fencing, Gap, OldCluster, Pause, Restoration, RestorationChange},
     rows::EdgeRow,
@@ -19,7 +21,7 @@ use super::{
     steps,
 };
 use crate::{
-    cluster::{audit, joins, refusals, restoration},
+    cluster::{access, audit, joins, refusals, restoration, signing},
     events::connections,
     push::{overdue, sets::written},
     receipts::deltas,
@@ -44,6 +46,8 @@ pub struct Plan {
     pub sends_overdue: bool,
     /// Reasons to pause outbound traffic.
     pub found: Vec<Pause>,
+    /// An unused key. It signs from now on if the new cluster is a rehearsal, or the old one was.
+    pub new_key: Option<SigningKey>,
 }
 
 /// How the new cluster begins.
@@ -117,6 +121,7 @@ pub(crate) fn apply(txn: &mut Txn<'_>, new: &Recovery) -> Result<Vec<PushId>, St
     let held = if new.plan.sends_overdue { Vec::new() } else { overdue::hold(txn)? };
     let before = txn.read::<Restoration>(&keys::restoration())?;
     txn.put(keys::restoration(), &new.restoration(txn.head.at_ms, before.as_ref(), &held));
+    separate_keys(txn, &new.plan, before.as_ref().is_some_and(Restoration::is_rehearsal))?;
     audit::record(txn, new.act.clone())?;
     end_edges(txn)?;
     joins::skip_lost(txn, new.wall_ms)?;
@@ -127,6 +132,21 @@ pub(crate) fn apply(txn: &mut Txn<'_>, new: &Recovery) -> Result<Vec<PushId>, St
     deltas::write(txn)?;
     txn.finish_entry();
     Ok(held)
+}
+
+/// Keeps what a rehearsal signs from being valid in production: both in the cluster whose backup the rehearsal has, and
+/// in one that is restored from the rehearsal's backup.
+fn separate_keys(txn: &mut Txn<'_>, plan: &Plan, was_rehearsal: bool) -> Result<(), StoreError> {
+    let Some(key) = &plan.new_key else { return Ok(()) };
+    if plan.is_rehearsal {
+        signing::install_key(txn, &key.clone().for_rehearsal())?;
+    } else if was_rehearsal {
+        signing::install_key(txn, key)?;
+        for kid in signing::of_rehearsals(&*txn)? {
+            access::change(txn, AccessChange::RetireKey(kid))?;
+        }
+    }
+    Ok(())
 }
 
 /// Records that every push so far may have been written to the connected terminals, because their edges will never

@@ -54,8 +54,8 @@ pub(super) struct RestoreArgs {
     /// Without it, they come from environment variables, or else from the first voter in the backup.
     #[arg(long, short, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Restore a test copy that may run beside the cluster: it never calls bridges, webhooks or login hooks, sends no
-    /// wakes, and fences no node
+    /// Restore a test copy that may run beside the cluster: it signs with a key of its own, never calls bridges,
+    /// webhooks or login hooks, sends no wakes, and fences no node
     #[arg(long, conflicts_with_all = ["replace_running_cluster", "no_pause"])]
     rehearsal: bool,
     #[command(flatten)]
@@ -107,6 +107,7 @@ impl PlanArgs {
             holds: self.hold,
             never_pauses: self.no_pause,
             sends_overdue: self.send_overdue,
+            new_key: Some(net::tokens::generate_key(&mut rand::rng())),
             ..Plan::default()
         }
     }

@@ -10,6 +10,16 @@ use serde_json::{Value, json};
 
 use super::{table, time};
 
+const REHEARSAL: &str = "
+The rehearsal signs with a new key, so the tokens and credentials that it issues do not work in production.
+Production's tokens and credentials work in it, and its disk holds production's keys: protect and erase it like a backup.
+Your current context may be production: give --context or --api with every command that is meant for the rehearsal.
+";
+const FROM_REHEARSAL: &str = "
+This is the data of a rehearsal. The tokens and credentials that the rehearsal issued are now void, but its other changes
+remain, including users, login steps and webhooks: prefer a backup of production.
+";
+
 /// Returns one line for each decision that the operator must make.
 pub(in crate::cli) fn lines(state: &Restored) -> Vec<String> {
     restored_findings(state, "this restored cluster")
@@ -35,7 +45,11 @@ fn status(outcome: &Outcome) -> Restored {
 
 /// Paragraphs for the output of `restore` and `recover`, each after an empty line.
 pub(in crate::cli) fn outcome_words(outcome: &Outcome) -> String {
-    let mut words = String::new();
+    let mut words = String::from(match (status(outcome).rehearsal, outcome.was_rehearsal) {
+        (true, _) => REHEARSAL,
+        (false, true) => FROM_REHEARSAL,
+        (false, false) => "",
+    });
     for (releases, heading) in [
         (&outcome.held, "These releases became due after the end of the data, and are held:"),
         (

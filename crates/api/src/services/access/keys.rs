@@ -53,6 +53,7 @@ impl Services {
             ));
         }
         let key = tokens::generate_key(&mut rand::rng());
+        let key = if self.tables.is_rehearsal() { key.for_rehearsal() } else { key };
         let announce = CommandBody::Access(AccessChange::AnnounceKey(key.clone()));
         self.commit_as(caller.act("key.announce", "", &key.kid), announce).await?;
         tokio::time::sleep(ANNOUNCED_FOR).await;
