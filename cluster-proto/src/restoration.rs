@@ -35,7 +35,12 @@ impl OldCluster {
 
     /// Returns whether the old cluster is known to trust none of these CAs.
     pub fn distrusts(&self, authorities: &[Authority]) -> bool {
-        !self.authorities.is_empty() && !authorities.iter().any(|it| self.authorities.contains(it))
+        !self.authorities.is_empty() && !self.trusts(authorities)
+    }
+
+    /// Returns whether the old cluster is known to trust one of these CAs.
+    pub fn trusts(&self, authorities: &[Authority]) -> bool {
+        authorities.iter().any(|it| self.authorities.contains(it))
     }
 
     /// Returns a reason to suspect that a node with these CAs and this link address is a copy of the old cluster, not

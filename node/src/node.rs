@@ -20,6 +20,7 @@ mod machine;
 mod membership;
 mod monitoring;
 mod open_files;
+pub(crate) mod rehearsal;
 mod renewal;
 mod seeds;
 mod settings;

@@ -12,7 +12,7 @@ use raft_store::{Agreement, ControlGroup, Options};
 use telemetry::{Condition, Health, watch_cluster};
 use tokio::{sync::watch, task::JoinHandle};
 
-use super::{Base, cluster_settings, drained, full_disk, membership, millis};
+use super::{Base, cluster_settings, drained, full_disk, membership, millis, rehearsal};
 use crate::config::Config;
 
 /// A running member of the control group.
@@ -32,6 +32,10 @@ impl Control {
         let transport = Arc::new(QuicTransport::new(endpoint.clone(), options.partition));
         let partition = options.partition;
         let (group, effects) = ControlGroup::start(options, transport.clone()).await?;
+        if let Err(error) = rehearsal::check_start(config, &group) {
+            group.shutdown().await;
+            return Err(error);
+        }
         background.push(node_settings.follow(&group));
         let [prober, fencer] = [(); 2].map(|()| QuicTransport::new(endpoint.clone(), partition));
         let raft = RaftServer::new(Arc::new(group.clone()));

@@ -101,6 +101,10 @@ impl Recovery {
             held: before.map(|before| before.held.clone()).unwrap_or_default(),
         };
         state.add_held(held);
+        // A rehearsal that is recovered or restored again must still recognise production's CAs.
+        if let Some(before) = before.filter(|before| before.is_rehearsal() && plan.is_rehearsal) {
+            state.old.authorities.extend(&before.old.authorities);
+        }
         let was_paused = inherited.and_then(|before| before.outbound).map(|_| Pause::Inherited);
         for reason in plan.found.iter().copied().chain(was_paused).chain(plan.holds.then_some(Pause::Hold)) {
             state.change(RestorationChange::Pause(reason));
@@ -231,6 +235,15 @@ mod tests {
         assert_eq!((restored.outbound, restored.is_delivery_paused), (Some(Pause::Inherited), true));
         let unpaused = restoration(Plan { never_pauses: true, ..Plan::default() }, Some(&rehearsal));
         assert_eq!((unpaused.outbound, unpaused.is_delivery_paused), (None, false));
+    }
+
+    #[test]
+    fn a_copy_of_a_rehearsal_still_knows_the_authority_of_production() {
+        let production = [cluster_proto::restoration::Authority([1; 32])];
+        let plan = || Plan { is_rehearsal: true, ..Plan::default() };
+        let mut first = restoration(plan(), None);
+        first.old.authorities = production.to_vec();
+        assert!(restoration(plan(), Some(&first)).old.trusts(&production));
     }
 
     #[test]

@@ -136,6 +136,7 @@ pub(super) fn restore(args: RestoreArgs) -> Result<(), Failure> {
     act_as_owner(&options.data_dir)?;
     let mut plan = Plan { is_rehearsal: args.rehearsal, ..args.plan.plan() };
     match certificates {
+        Ok(certificates) if plan.is_rehearsal => check_rehearsal(&config, &certificates, &summary)?,
         _ if plan.is_rehearsal => {}
         Ok(certificates) => {
             let look = async |endpoint: &Endpoint, transport: &QuicTransport| {
@@ -166,6 +167,20 @@ pub(super) fn restore(args: RestoreArgs) -> Result<(), Failure> {
     let settings = RestoredSettings::new(&config, outcome.settings.as_ref());
     json["settings"] = json!(settings);
     Out::new(args.json).result(&json, || restored_words(&summary, &options, &outcome, &settings))
+}
+
+/// Compares the node's CA with production's. Contacts no other node.
+fn check_rehearsal(config: &Config, certificates: &Certificates, summary: &Summary) -> Result<(), Failure> {
+    let authorities = ask(config, certificates, async |endpoint, _| Ok(endpoint.authorities()))?;
+    let production = summary.cluster_then();
+    node::rehearsal::check_authority(config, &authorities, &production)?;
+    if production.trusts(&authorities) {
+        note(
+            "warning: this node has production's CA, so production accepts its certificate, and clients cannot tell \
+             the two clusters apart: give the rehearsal certificates from a new CA (`carillon certs ca`)",
+        );
+    }
+    Ok(())
 }
 
 /// Fails if the node would take the address of a voter while the old cluster runs, unless it `replaces` that cluster.
