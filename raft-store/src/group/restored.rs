@@ -134,6 +134,9 @@ impl ControlGroup {
         if let Some(reason) = state.old.differs_from(&self.authorities(), own) {
             self.pause(reason).await?;
         }
+        if state.is_rehearsal() {
+            self.record_own_addresses().await?;
+        }
         if !state.is_rehearsal()
             && state.fencing != Fencing::Always
             && let Some(running) = self.find_running(prober, &state.old).await
@@ -259,10 +262,23 @@ impl ControlGroup {
         old.voters.iter().filter(|(_, addresses)| !taken.contains(&&addresses.link)).cloned().collect()
     }
 
-    async fn change(&self, change: RestorationChange, purpose: &str) -> Result<(), OpenError> {
+    /// A restore without a configuration records the addresses of an old voter. Clients would learn those, and send
+    /// production the calls that are meant for a rehearsal.
+    async fn record_own_addresses(&self) -> Result<(), OpenError> {
+        self.wait_until_leader().await;
+        let (own, addresses) = self.own();
+        let recorded = membership::add_learner(&self.inner.raft, own, addresses).await;
+        recorded.map_err(|error| OpenError::Raft(format!("cannot record this node's addresses: {error}")))
+    }
+
+    /// If this node does not become leader in time, the caller's next change fails.
+    async fn wait_until_leader(&self) {
         let mut leadership = self.inner.leadership.clone();
-        // If this node does not become leader in time, the proposal fails.
         let _ = timeout(LEADS_WITHIN, leadership.wait_for(|now| now.is_leader)).await.map(drop);
+    }
+
+    async fn change(&self, change: RestorationChange, purpose: &str) -> Result<(), OpenError> {
+        self.wait_until_leader().await;
         let proposed = self.propose(Command::own(CommandBody::Restoration(change))).await;
         proposed.map(drop).map_err(|error| OpenError::Raft(format!("cannot {purpose}: {error}")))
     }
