@@ -58,10 +58,21 @@ pub(super) struct Contexts {
     pub entries: BTreeMap<String, Entry>,
 }
 
-/// Saves a context, makes it the current one, and returns its name.
-pub(super) fn remember(name_hint: &str, context: Context) -> Result<String, Failure> {
+/// How the context of a new node relates to those that are stored. Any context becomes current if it is the only one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Placement {
+    /// It replaces the operator's context for the same CA, and becomes the current one.
+    Current,
+    /// It replaces the operator's context for the same CA, but is not chosen, because the cluster may be a rehearsal.
+    Unchosen,
+    /// It is stored beside all others, and is not chosen, because the cluster may become a copy of one of theirs.
+    Separate,
+}
+
+/// Saves the context of a new node, and returns its name.
+pub(super) fn remember(name_hint: &str, context: Context, placement: Placement) -> Result<String, Failure> {
     let entry = Entry::new(context)?;
-    Contexts::update(|contexts| Ok(contexts.add_node(name_hint, entry)))
+    Contexts::update(|contexts| Ok(contexts.add_node(name_hint, entry, placement)))
 }
 
 /// Returns the path of the file, unless contexts are turned off.
@@ -101,10 +112,14 @@ impl Entry {
 
     /// Switches to the files of another node on this machine if the context's own were deleted.
     fn replace_lost_files(&mut self) {
+        if self.context.cert.as_ref().is_some_and(|cert| !cert.exists()) {
+            self.use_remaining_node();
+        }
+    }
+
+    fn use_remaining_node(&mut self) {
         let mut operators = self.identity_dirs.iter().map(|dir| IdentityDir::new(dir).operator());
-        if self.context.cert.as_ref().is_some_and(|cert| !cert.exists())
-            && let Some(files) = operators.find(|files| files.cert.exists())
-        {
+        if let Some(files) = operators.find(|files| files.cert.exists()) {
             self.context.ca = Some(files.ca);
             self.context.cert = Some(files.cert);
             self.context.key = Some(files.key);
@@ -154,18 +169,26 @@ impl Contexts {
         self.chosen_at_ms = now_ms();
     }
 
-    /// Stores the context of a new node on this machine as the current one, and returns its name.
-    fn add_node(&mut self, name_hint: &str, mut entry: Entry) -> String {
+    /// Stores the context of a new node on this machine, and returns its name.
+    fn add_node(&mut self, name_hint: &str, mut entry: Entry, placement: Placement) -> String {
         let dir = entry.context.cert.as_deref().and_then(Path::parent).map(Path::to_owned);
         // The directory may have belonged to another cluster before.
         for other in self.entries.values_mut() {
             other.identity_dirs.retain(|known| known.exists() && Some(known) != dir.as_ref());
+            if other.context.cert == entry.context.cert {
+                other.use_remaining_node();
+            }
         }
-        let name = self.name_for(name_hint, &entry.context);
+        let name = match placement {
+            Placement::Current | Placement::Unchosen => self.name_for(name_hint, &entry.context),
+            Placement::Separate => self.separate_name(name_hint, &entry.context),
+        };
         entry.identity_dirs = self.entries.remove(&name).map(|old| old.identity_dirs).unwrap_or_default();
         entry.identity_dirs.extend(dir);
         self.entries.insert(name.clone(), entry);
-        self.choose(Some(name.clone()));
+        if placement == Placement::Current || self.entries.len() == 1 {
+            self.choose(Some(name.clone()));
+        }
         name
     }
 
@@ -211,6 +234,18 @@ impl Contexts {
         if let Some((name, _)) = self.entries.iter().find(|(_, entry)| is_same(&entry.context)) {
             return name.clone();
         }
+        self.unused_name(hint)
+    }
+
+    /// Returns the name of the context that already has the same certificate file, or else an unused name.
+    fn separate_name(&self, hint: &str, context: &Context) -> String {
+        match self.entries.iter().find(|(_, entry)| entry.context.cert == context.cert) {
+            Some((name, _)) => name.clone(),
+            None => self.unused_name(if self.entries.is_empty() { hint } else { "restored" }),
+        }
+    }
+
+    fn unused_name(&self, hint: &str) -> String {
         let (mut name, mut number) = (hint.to_owned(), 1);
         while self.entries.contains_key(&name) {
             number += 1;
@@ -292,11 +327,35 @@ mod tests {
             fs::write(&files.cert, "").unwrap();
             let context = Context { ca: Some(files.ca), cert: Some(files.cert), ..Context::default() };
             let entry = Entry::new(context).unwrap();
-            Contexts::update_at(&path, |all| Ok(all.add_node("north", entry))).unwrap();
+            Contexts::update_at(&path, |all| Ok(all.add_node("north", entry, Placement::Current))).unwrap();
         }
         fs::remove_dir_all(dir.path().join("c")).unwrap();
         let contexts = Contexts::read(&path).unwrap();
         assert_eq!(contexts.entries["north"].context.key, Some(dir.path().join("b/operator.key")));
+    }
+
+    #[test]
+    fn a_restored_cluster_neither_replaces_nor_displaces_the_context_of_production() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut contexts = Contexts::default();
+        let mut add = |node: &str, authority: &str, placement| {
+            fs::create_dir_all(dir.path().join(node)).unwrap();
+            let files = IdentityDir::new(dir.path().join(node)).operator();
+            fs::write(&files.ca, authority).unwrap();
+            fs::write(&files.cert, "").unwrap();
+            let context = Context { ca: Some(files.ca), cert: Some(files.cert), ..Context::default() };
+            contexts.add_node("north", Entry::new(context).unwrap(), placement)
+        };
+        assert_eq!(add("a", "production", Placement::Separate), "north");
+        assert_eq!(add("b", "production", Placement::Current), "north");
+        for _ in 0..2 {
+            assert_eq!(add("c", "production", Placement::Separate), "restored");
+        }
+        // The directory of a removed production node is used again.
+        assert_eq!(add("b", "rehearsal", Placement::Separate), "restored-2");
+        assert_eq!(add("d", "rehearsal", Placement::Unchosen), "restored-2");
+        assert_eq!(contexts.current.as_deref(), Some("north"));
+        assert_eq!(contexts.entries["north"].context.cert, Some(dir.path().join("a/operator.pem")));
     }
 
     #[test]

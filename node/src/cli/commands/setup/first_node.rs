@@ -35,7 +35,7 @@ use crate::{
     cli::{
         Failure,
         client::{Client, rpc},
-        contexts::Context,
+        contexts::{Context, Placement},
         output::{Out, note, progress::Progress},
     },
     config::Config,
@@ -56,7 +56,8 @@ pub(in crate::cli::commands) struct SetupArgs {
     /// Only write the certificates and the configuration, for a cluster that `carillon restore` then creates
     #[arg(long)]
     for_restore: bool,
-    /// The directory with ca.pem and ca.key of the lost cluster, which clients already trust [default: a new CA]
+    /// The directory with ca.pem and ca.key of the lost cluster, which clients already trust; not for a rehearsal
+    /// [default: a new CA]
     #[arg(long, value_name = "DIR", requires = "for_restore")]
     ca_dir: Option<PathBuf>,
 }
@@ -104,7 +105,8 @@ pub(in crate::cli::commands) fn run(setup: &SetupArgs) -> Result<(), Failure> {
     if setup.for_restore {
         installation.commit()?;
         drop(progress);
-        let mut summary = Summary::new(FIRST_NODE, summary::remember(context), &addresses, &layout);
+        let name = summary::remember(context, Placement::Separate);
+        let mut summary = Summary::new(FIRST_NODE, name, &addresses, &layout);
         summary.start_command = Some(service::start_command(&layout));
         Out::new(args.json).result(&summary, || restore_advice(&summary, &layout))?;
         return Ok(installation.finish()?);
@@ -123,7 +125,8 @@ pub(in crate::cli::commands) fn run(setup: &SetupArgs) -> Result<(), Failure> {
     }
     drop(progress);
 
-    let summary = Summary::new(FIRST_NODE, summary::remember(context), &addresses, &layout);
+    let summary =
+        Summary::new(FIRST_NODE, summary::remember(context, Placement::Current), &addresses, &layout);
     let created = Created { summary, invitation, ca_key: layout.root_dir().join(AUTHORITY_KEY_FILE) };
     Out::new(args.json).result(&created, || created.text())?;
     Ok(installation.finish()?)
@@ -142,10 +145,12 @@ fn restore_advice(summary: &Summary, layout: &Layout) -> String {
     format!(
         "This machine is node {FIRST_NODE}, and has no data yet.\n\n{}\n\
          Restore the backup:\n\n  carillon restore --from FILE --identity KEY --config {}\n\n\
-         {}Then add the other machines with `carillon join-token create`.",
+         Add --rehearsal for a test copy that runs beside the cluster.\n\n\
+         {}Then add the other machines with `carillon join-token create{}`.",
         summary.details(),
         shell_word(&layout.config().to_string_lossy()),
-        summary.start_advice()
+        summary.start_advice(),
+        summary.context_option()
     )
 }
 

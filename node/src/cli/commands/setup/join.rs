@@ -25,7 +25,7 @@ use super::{
 use crate::cli::{
     Failure,
     client::{Client, rpc},
-    contexts::Context,
+    contexts::{Context, Placement},
     input::files,
     output::{Out, progress::Progress},
 };
@@ -68,8 +68,9 @@ pub(in crate::cli::commands) fn run(args: &JoinArgs) -> Result<(), Failure> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let mut installation = Installation::begin(layout, &join.describe(&args.machine))?;
     let progress = Progress::start("joining");
-    let (id, settings) = match installation.committed_id() {
-        Some(id) => (id, TakeOver::default()),
+    let (id, settings, placement) = match installation.committed_id() {
+        // The response that said whether the cluster is a rehearsal is gone.
+        Some(id) => (id, TakeOver::default(), Placement::Unchosen),
         None => runtime.block_on(join.enrol(&mut installation, &progress))?,
     };
     let api = vec![addresses.own_api(), join.address.to_string()];
@@ -90,7 +91,8 @@ pub(in crate::cli::commands) fn run(args: &JoinArgs) -> Result<(), Failure> {
         (false, true) => "a voter",
         (false, false) => "a control node, which votes once three or five of them are running",
     };
-    let mut summary = Summary::new(id, context.and_then(summary::remember), addresses, layout);
+    let name = context.and_then(|context| summary::remember(context, placement));
+    let mut summary = Summary::new(id, name, addresses, layout);
     if args.no_start {
         summary.start_command = Some(service::start_command(layout));
     }
@@ -138,7 +140,7 @@ impl Join {
         &self,
         installation: &mut Installation<'_>,
         progress: &Progress,
-    ) -> Result<(u64, TakeOver), Failure> {
+    ) -> Result<(u64, TakeOver, Placement), Failure> {
         self.addresses.check()?;
         progress.step("verifying the cluster");
         let mut client = PinnedClient::connect(&self.address, &self.token.pin).await?;
@@ -155,7 +157,7 @@ impl Join {
                  repeat this command"
             ))
         })?;
-        Ok((joined.id, settings))
+        Ok((joined.id, settings, if joined.rehearsal { Placement::Unchosen } else { Placement::Current }))
     }
 
     /// Creates the keys, unless an interrupted run has done so.

@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use super::{addresses::Addresses, layout::Layout, service};
 use crate::cli::{
-    contexts::{self, Context},
+    contexts::{self, Context, Contexts, Placement},
     output::note,
 };
 
@@ -23,6 +23,8 @@ pub(super) struct Summary {
     metrics_token_file: PathBuf,
     /// The name of the saved context.
     context: Option<String>,
+    /// Whether commands use that context without naming it.
+    context_is_current: bool,
     /// Absent if the node is running.
     pub start_command: Option<String>,
 }
@@ -38,6 +40,7 @@ impl Summary {
             config: layout.config(),
             ca: layout.public_ca(),
             metrics_token_file: layout.metrics_token(),
+            context_is_current: context.is_some() && Contexts::load().is_ok_and(|all| all.current == context),
             context,
             start_command: (!service::is_managed(layout)).then(|| service::start_command(layout)),
         }
@@ -55,8 +58,19 @@ impl Summary {
             ("CA for clients", self.ca.display().to_string()),
             ("configuration", self.config.display().to_string()),
         ];
-        rows.extend(self.context.clone().map(|name| ("current context", name)));
+        rows.extend(self.context.clone().map(|name| match self.context_is_current {
+            true => ("current context", name),
+            false => {
+                ("context", format!("{name}, which is not the current one: give commands --context {name}"))
+            }
+        }));
         rows.iter().map(|(name, value)| format!("  {name:17}{value}\n")).collect()
+    }
+
+    /// Returns the option with which a command reaches this node's cluster, after a space, if it needs one.
+    pub(super) fn context_option(&self) -> String {
+        let other = self.context.as_ref().filter(|_| !self.context_is_current);
+        other.map(|name| format!(" --context {name}")).unwrap_or_default()
     }
 
     /// Returns a paragraph that says how to start the node, or nothing if it is running.
@@ -81,8 +95,8 @@ pub(super) fn operator_context(api: Vec<String>, layout: &Layout) -> Option<Cont
 }
 
 /// Saves a context and returns its name. The node works without one, so a failure is only a warning.
-pub(super) fn remember(context: Context) -> Option<String> {
-    contexts::remember("carillon", context)
+pub(super) fn remember(context: Context, placement: Placement) -> Option<String> {
+    contexts::remember("carillon", context, placement)
         .inspect_err(|failure| note(&format!("warning: no context was saved: {failure}")))
         .ok()
 }

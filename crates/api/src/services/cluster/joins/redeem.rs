@@ -73,7 +73,8 @@ impl Services {
         let members = self.group().members().into_iter().map(describe).collect();
         let settings = self.tables.shared_settings().values().into_iter().collect();
         let disputed_settings = self.disputed_settings();
-        Ok(admin::JoinResponse { id: node.0, certificates, members, settings, disputed_settings })
+        let rehearsal = self.tables.is_rehearsal();
+        Ok(admin::JoinResponse { id: node.0, rehearsal, certificates, members, settings, disputed_settings })
     }
 
     async fn record_at(
