@@ -8,7 +8,7 @@ use std::{net::ToSocketAddrs as _, path::Path, time::Duration};
 use clap::Args;
 use cluster_grpc::admin;
 use cluster_proto::Level;
-use net::join_token::JoinToken;
+use net::{join_token::JoinToken, pki::ISSUERS_MAX};
 use tokio::time::{Instant, sleep};
 
 use super::{
@@ -27,7 +27,7 @@ use crate::cli::{
     client::{Client, rpc},
     contexts::{Context, Placement},
     input::files,
-    output::{Out, progress::Progress},
+    output::{Out, note, progress::Progress},
 };
 use crate::config::Config;
 
@@ -91,18 +91,33 @@ pub(in crate::cli::commands) fn run(args: &JoinArgs) -> Result<(), Failure> {
         (false, true) => "a voter",
         (false, false) => "a control node, which votes once three or five of them are running",
     };
+    let has_issuer = context.is_some();
+    if !join.is_edge && !has_issuer {
+        note(&without_issuer(layout));
+    }
     let name = context.and_then(|context| summary::remember(context, placement));
     let mut summary = Summary::new(id, name, addresses, layout);
     if args.no_start {
         summary.start_command = Some(service::start_command(layout));
     }
     let mut json = serde_json::to_value(&summary).map_err(anyhow::Error::from)?;
+    json["has_issuer"] = has_issuer.into();
     json["settings"] = serde_json::json!(settings);
     Out::new(args.machine.json).result(&json, || {
         let (details, start) = (summary.details(), summary.start_advice());
         format!("This machine is node {id}: {role}.\n\n{details}\n{}{start}", settings.words())
     })?;
     Ok(installation.finish()?)
+}
+
+fn without_issuer(layout: &Layout) -> String {
+    format!(
+        "warning: this node has no issuer, because a chain holds at most {ISSUERS_MAX}: no machine can join through it, \
+         it has no operator certificate and no context, and it needs another control node to renew its certificate. To \
+         give it an issuer, run `carillon certs issuer --ca CA_DIR --request {dir}/issuer.csr --out {dir}` with the \
+         CA's key: see \"Sign an issuer with the root\" in docs/security/tls.md",
+        dir = layout.identity_dir.display()
+    )
 }
 
 impl Join {
