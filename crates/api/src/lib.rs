@@ -47,7 +47,7 @@ pub use self::{
             restored::restored_status,
         },
         diagnosis,
-        review::HealthOptions,
+        review::{HealthOptions, RELINK_EDGES},
         setting_rules::{CheckedSettings, SettingRules},
     },
     tls::{CertificateFiles, NODE_NAME},

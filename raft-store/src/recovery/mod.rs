@@ -52,6 +52,8 @@ pub struct Outcome {
     pub state: Option<Restoration>,
     /// Whether the data was that of a rehearsal.
     pub was_rehearsal: bool,
+    /// The edges that were linked to the old cluster, other than its voters. A rehearsal lists none.
+    pub edges: Vec<NodeId>,
     /// The releases that had become due, and are held.
     pub held: Vec<Unfinished>,
     /// The releases that continue by themselves.
@@ -196,7 +198,8 @@ fn create_successor(
     let held = tables.unfinished(&held);
     let scheduled = tables.unfinished(&tables.scheduled());
     let settings = (tables.level() >= Level::V0_4).then(|| tables.shared_settings().values());
-    Ok(Outcome { state: tables.restoration(), was_rehearsal, held, scheduled, settings })
+    let edges = tables.missing_edges().iter().map(|lost| lost.edge).collect();
+    Ok(Outcome { state: tables.restoration(), was_rehearsal, edges, held, scheduled, settings })
 }
 
 /// Builds the audit record. It names the directory's owner, because this operation needs write access but no token.

@@ -18,6 +18,12 @@ impl Tables {
         all.0.into_iter().filter(|lost| !lost.is_removed).collect()
     }
 
+    /// Returns the lost edges that have been missing since the last restore or recovery.
+    pub fn missing_edges(&self) -> Vec<LostEdge> {
+        let restored_ms = self.restoration().map(|state| state.at_ms);
+        self.lost_edges().into_iter().filter(|lost| Some(lost.at_ms) == restored_ms).collect()
+    }
+
     /// Returns the log time at which the last backup was completed.
     pub fn last_backup_ms(&self) -> Option<u64> {
         self.ask(|view| read(view, &keys::last_backup()))
@@ -38,6 +44,12 @@ pub(crate) fn change(txn: &mut Txn<'_>, change: MonitoringChange) -> Result<Appl
         MonitoringChange::BackupCompleted => txn.put(keys::last_backup(), &at_ms),
     }
     Ok(Applied::Done)
+}
+
+/// Records an edge of the old cluster as lost, in the entry of a restore or recovery.
+pub(crate) fn record_missing(txn: &mut Txn<'_>, edge: NodeId) -> Result<(), StoreError> {
+    let at_ms = txn.now_ms();
+    record(txn, LostEdge { edge, address: String::new(), at_ms, is_removed: false })
 }
 
 fn record(txn: &mut Txn<'_>, new: LostEdge) -> Result<(), StoreError> {

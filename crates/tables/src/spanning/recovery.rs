@@ -5,7 +5,7 @@
 //! records the gap in the data, and sets which traffic starts paused.
 
 use cluster_proto::{
-    Incarnation, Level, PushId,
+    Incarnation, Level, NodeId, PushId,
     access::AccessChange,
     audit::Act,
     credential::SigningKey,
@@ -21,7 +21,7 @@ use super::{
     steps,
 };
 use crate::{
-    cluster::{access, audit, joins, refusals, restoration, signing},
+    cluster::{access, audit, joins, monitoring, refusals, restoration, signing},
     events::connections,
     push::{overdue, sets::written},
     receipts::deltas,
@@ -127,11 +127,17 @@ pub(crate) fn apply(txn: &mut Txn<'_>, new: &Recovery) -> Result<Vec<PushId>, St
     txn.put(keys::restoration(), &new.restoration(txn.head.at_ms, before.as_ref(), &held));
     separate_keys(txn, &new.plan, before.as_ref().is_some_and(Restoration::is_rehearsal))?;
     audit::record(txn, new.act.clone())?;
-    end_edges(txn)?;
+    let linked = end_edges(txn)?;
     joins::skip_lost(txn, new.wall_ms)?;
     // Drains and lost edges concern the nodes of the old cluster.
     txn.delete(keys::lost_edges());
     txn.delete(keys::orders());
+    // The old voters are replaced, and a rehearsal must not get production's edges.
+    let is_expected =
+        |edge: &NodeId| !new.plan.is_rehearsal && new.old.voters.iter().all(|(id, _)| id != edge);
+    for edge in linked.into_iter().filter(is_expected) {
+        monitoring::record_missing(txn, edge)?;
+    }
     (txn.head.term, txn.head.index) = (new.position.term, new.position.index);
     deltas::write(txn)?;
     txn.finish_entry();
@@ -186,21 +192,24 @@ fn become_successor(txn: &mut Txn<'_>, new: &Recovery) -> Result<(), StoreError>
     Ok(())
 }
 
-/// Treats all edges as lost. A successor refuses the first incarnation with which an edge connects.
-fn end_edges(txn: &mut Txn<'_>) -> Result<(), StoreError> {
+/// Treats all edges as lost, and returns those that were linked. A successor refuses the first incarnation with which
+/// an edge connects.
+fn end_edges(txn: &mut Txn<'_>) -> Result<Vec<NodeId>, StoreError> {
     // Deferred work may name an edge whose id the successor uses again.
     steps::run(txn)?;
     record_lost_connections(txn)?;
+    let mut linked = Vec::new();
     for key in txn.keys(&keys::edges(), usize::MAX)? {
         let edge = keys::edge_of(&key).ok_or_else(|| StoreError::damaged("edge key", &key))?;
         if let Some(row) = txn.read::<EdgeRow>(&key)?.filter(|row| !row.ended) {
             connections::lose(txn, edge, row.incarnation)?;
+            linked.push(edge);
         }
         lost_edge::begin(txn, edge, Incarnation(u64::MAX))?;
         refusals::forget(txn, edge)?;
         txn.delete(key);
     }
-    Ok(())
+    Ok(linked)
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! Formats what a restore or recovery has paused, held or lost, for the commands that report it.
 
-use api::{diagnosis::restored_findings, restored_status};
+use api::{RELINK_EDGES, diagnosis::restored_findings, restored_status};
 use cluster_grpc::admin::{Gap, Restored};
 use raft_store::{
     MachineClock as _, SystemClock,
@@ -22,10 +22,17 @@ remain, including users, login steps and webhooks: prefer a backup of production
 
 /// Returns one line for each decision that the operator must make.
 pub(in crate::cli) fn lines(state: &Restored) -> Vec<String> {
-    restored_findings(state, "this restored cluster")
-        .into_iter()
-        .map(|found| format!("{}; {}", found.what, found.advice))
-        .collect()
+    let findings = restored_findings(state, "this restored cluster").into_iter();
+    let mut lines: Vec<_> = findings.map(|found| format!("{}; {}", found.what, found.advice)).collect();
+    if !state.missing_edges.is_empty() {
+        let ids: Vec<_> = state.missing_edges.iter().map(u64::to_string).collect();
+        lines.push(format!(
+            "these edges of the old cluster have not linked yet: {}; {RELINK_EDGES}; run `carillon cluster remove ID` \
+             for an edge that is gone",
+            ids.join(", ")
+        ));
+    }
+    lines
 }
 
 pub(in crate::cli) fn to_json(state: &Restored) -> Value {
@@ -35,12 +42,13 @@ pub(in crate::cli) fn to_json(state: &Restored) -> Value {
         "delivery_paused": state.delivery_paused,
         "old_cluster_found": state.old_cluster_found,
         "held_pushes": state.held_pushes,
+        "missing_edges": state.missing_edges,
     })
 }
 
 fn status(outcome: &Outcome) -> Restored {
     let held: Vec<_> = outcome.held.iter().map(|release| release.push).collect();
-    outcome.state.as_ref().map(|state| restored_status(state, &held)).unwrap_or_default()
+    outcome.state.as_ref().map(|state| restored_status(state, &held, &outcome.edges)).unwrap_or_default()
 }
 
 /// Paragraphs for the output of `restore` and `recover`, each after an empty line.

@@ -2,7 +2,7 @@
 
 use cluster_grpc::admin;
 use cluster_proto::{
-    PushId,
+    NodeId, PushId,
     restoration::{Restoration, RestorationChange},
 };
 use raft_store::{CommandBody, ProposeError};
@@ -10,21 +10,23 @@ use tonic::Status;
 
 use crate::{auth::Caller, reason::Reason, services::Services, status};
 
-/// A cluster's state as the API reports it; `held` are the releases that are still held.
-pub fn restored_status(state: &Restoration, held: &[PushId]) -> admin::Restored {
+/// A cluster's state as the API reports it; `held` are the releases that are still held, and `missing` the edges that
+/// have not linked yet.
+pub fn restored_status(state: &Restoration, held: &[PushId], missing: &[NodeId]) -> admin::Restored {
     admin::Restored {
         rehearsal: state.is_rehearsal(),
         outbound_paused: state.outbound.map(|reason| reason.to_string()).unwrap_or_default(),
         delivery_paused: state.is_delivery_paused,
         old_cluster_found: state.has_found_old_cluster,
         held_pushes: held.iter().map(|push| push.0).collect(),
+        missing_edges: missing.iter().map(|edge| edge.0).collect(),
     }
 }
 
 impl Services {
     pub(super) fn restored(&self) -> Option<admin::Restored> {
         let state = self.tables.restoration()?;
-        let status = restored_status(&state, &self.tables.still_held(&state.held));
+        let status = restored_status(&state, &self.tables.still_held(&state.held), &self.missing_edges());
         (status != admin::Restored::default()).then_some(status)
     }
 

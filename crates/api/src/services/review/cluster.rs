@@ -13,6 +13,10 @@ use tonic::Status;
 
 use crate::services::Services;
 
+/// What an operator must do for the edges after a restore or recovery.
+pub const RELINK_EDGES: &str = "if the control nodes have new addresses, put them into cluster.seeds and \
+    cluster.control_api on each edge, and restart it; with a new CA, an edge must join again or get a new certificate";
+
 impl Services {
     pub(super) fn review_members(&self, checks: &mut Checks) {
         let replicas = self.group().replicas().borrow().clone();
@@ -27,24 +31,40 @@ impl Services {
     }
 
     pub(super) fn review_edges(&self, checks: &mut Checks) {
-        let members = self.group().members();
-        for LostEdge { edge, address, at_ms, .. } in self.tables.lost_edges() {
-            let age = self.age_of_log_time(at_ms);
-            // A missing member has findings of its own.
-            if age < self.review.options.lost_edge_retention && members.iter().all(|member| member.id != edge)
-            {
-                let place = if address.is_empty() { address } else { format!(" at {address}") };
-                let why = format!(
+        let missing = self.missing_edges();
+        for LostEdge { edge, address, at_ms, .. } in self.reportable(self.tables.lost_edges()) {
+            let place = if address.is_empty() { address } else { format!(" at {address}") };
+            let why = match missing.contains(&edge) {
+                true => format!("the node has not linked since the restore or recovery: {RELINK_EDGES}"),
+                false => format!(
                     "the node{place} died, was cut off or stopped while there was no leader, and has not returned"
-                );
-                checks.get(Kind::EdgeLost, "", edge).failed_for(age, why);
-            }
+                ),
+            };
+            checks.get(Kind::EdgeLost, "", edge).failed_for(self.age_of_log_time(at_ms), why);
         }
+    }
+
+    /// Returns the edges of the old cluster that have not linked since a restore or recovery.
+    pub(in crate::services) fn missing_edges(&self) -> Vec<NodeId> {
+        self.reportable(self.tables.missing_edges()).iter().map(|lost| lost.edge).collect()
+    }
+
+    fn reportable(&self, mut edges: Vec<LostEdge>) -> Vec<LostEdge> {
+        let members = self.group().members();
+        // A missing member has findings of its own.
+        edges.retain(|lost| {
+            self.age_of_log_time(lost.at_ms) < self.review.options.lost_edge_retention
+                && members.iter().all(|member| member.id != lost.edge)
+        });
+        edges
     }
 
     /// Keeps the absence of a removed node's edge from being reported.
     pub(in crate::services) async fn forget_edge(&self, edge: NodeId) -> Result<(), Status> {
-        if self.tables.level() < Level::V0_3 || self.tables.last_life(edge).is_none() {
+        // A restore forgets the incarnations of the edges that it records as lost.
+        let is_known = self.tables.last_life(edge).is_some()
+            || self.tables.lost_edges().iter().any(|lost| lost.edge == edge);
+        if self.tables.level() < Level::V0_3 || !is_known {
             return Ok(());
         }
         self.commit(CommandBody::Monitoring(MonitoringChange::EdgeRemoved(edge))).await

@@ -18,6 +18,7 @@ use health::{Check, Checks, Kind};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+pub use self::cluster::RELINK_EDGES;
 use super::Services;
 
 const PAUSE_MIN: Duration = Duration::from_secs(1);
