@@ -61,6 +61,7 @@ pub use consistency::{Agreement, Replica, Silent, Standing};
 pub use data_dir::open::OpenError;
 pub use failure::Failure;
 pub use group::ControlGroup;
+pub use group::knowledge::Knowledge;
 pub use group::poll::TablesPoll;
 pub use group::reads::ReadError;
 pub use leadership::{LED_WITHIN, Leadership, Positions};

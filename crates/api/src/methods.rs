@@ -19,6 +19,14 @@ pub(crate) const OPEN_LEN_MAX: usize = 32 * 1024;
 
 /// The method with which one node asks another about a token.
 pub(crate) const CHECK_TOKEN: &str = "/carillon.v1.Access/CheckToken";
+/// The method that describes the caller, and names the cluster's level.
+pub(crate) const CALLER: &str = "/carillon.v1.Access/Caller";
+/// The method that bootstraps a cluster.
+pub(crate) const INIT: &str = "/carillon.v1.Cluster/Init";
+/// The method with which a new machine redeems a join token.
+pub(crate) const JOIN: &str = "/carillon.v1.Joins/Join";
+/// The method with which `carillon doctor` examines a node.
+pub(crate) const REPORT: &str = "/carillon.v1.ThisNode/Report";
 
 static API: LazyLock<Option<DescriptorPool>> =
     LazyLock::new(|| DescriptorPool::decode(admin::DESCRIPTORS).ok());

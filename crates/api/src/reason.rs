@@ -228,7 +228,7 @@ reasons! {
         LeaderChanged = "LEADER_CHANGED" => "Reopen the stream, with the last cursor for receipts and events.",
         /// A new leader does not know yet which terminals are online.
         PresenceUnknown = "PRESENCE_UNKNOWN" => "Retry.",
-        /// The node is shutting down, is waiting to be added to a cluster, or is catching up and lacks the token's signing key.
+        /// The node is shutting down, or does not know the cluster's state yet: it is empty, catching up, being repaired, or an edge before its first link.
         NodeNotReady = "NODE_NOT_READY" => "Retry at another node.",
     }
     Unknown {

@@ -78,6 +78,11 @@ pub(crate) fn waiting_for_cluster() -> Status {
     )
 }
 
+/// This node belongs to a cluster, but its tables may be out of date.
+pub(crate) fn catching_up() -> Status {
+    not_done(Reason::NodeNotReady, "this node is catching up with the cluster's state")
+}
+
 /// There is no signing key, because bootstrapping has not finished.
 pub(crate) fn not_initialised() -> Status {
     Reason::ClusterNotInitialised.status("the cluster is not initialised: run `carillon cluster init` once")

@@ -74,7 +74,7 @@ settings! {
     Node api.address: "The listen address of the API, for gRPC and HTTP/JSON.";
     Private(All) api.tls_cert: "The certificate chain (PEM) that the API presents to clients. If empty, tls.cert is used.";
     Private(All) api.tls_key: "The private key (PEM) of api.tls_cert.";
-    Node api.unavailable_until_added: "Until this node belongs to a cluster, respond with NODE_NOT_READY (503), so that clients try another node. If false, respond with CLUSTER_NOT_INITIALISED (400), which clients do not retry.";
+    Node api.unavailable_until_added: "Until this node belongs to a cluster, respond with NODE_NOT_READY (503), so that clients try another node. If false, a control node responds with CLUSTER_NOT_INITIALISED (400), which clients do not retry, and an edge forwards calls before its first link.";
     Alike(All) api.merge_pushes: "Send concurrent Push calls of one token to the leader as one PushBatch. If false, each is sent alone, and the leader's metrics count it as a call of Push.";
 
     Alike(All) console.enabled: "Serve the web console. It asks for an API token, and has the permissions of that token.";

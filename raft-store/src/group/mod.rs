@@ -14,6 +14,7 @@ mod heartbeat;
 mod housekeeping;
 #[cfg(test)]
 mod install_tests;
+pub mod knowledge;
 mod level;
 mod members;
 pub mod poll;

@@ -18,8 +18,8 @@ use super::{
 };
 use crate::{
     account::Account,
-    intake::{Handover, Intake, REQUEST_LEN_MAX, Reserved},
-    methods::{self, Method, Need},
+    intake::{self, Handover, Intake, REQUEST_LEN_MAX, Reserved},
+    methods::{self, Kind, Method, Need},
     revision, status,
 };
 
@@ -32,6 +32,25 @@ const LOCAL_LEN_MAX: usize = 4 * 1024 * 1024;
 pub(crate) struct Admitted(pub(crate) Intake);
 
 impl Forward {
+    /// Returns the request's body, unless this node knows too little to judge the call. This precedes every other check.
+    pub(crate) async fn pass_gate(
+        &self,
+        method: Option<&Method>,
+        headers: &HeaderMap,
+        extensions: &Extensions,
+        body: Body,
+    ) -> Result<Body, Status> {
+        let Some(method) = method else { return Ok(body) };
+        let Err(refused) = self.gate.pass(&self.authorizer, method, headers, extensions).await else {
+            return Ok(body);
+        };
+        // Closing a connection with unread input may discard the response.
+        if method.kind != Kind::Stream {
+            intake::discard(body).await;
+        }
+        Err(refused)
+    }
+
     /// Admits the usual caller, whose token is valid and has the method's scope. Any other must go through
     /// [`super::token_check::TokenCheck::know`] and [`Self::admit`], which say what is wrong.
     pub(crate) fn admit_at_once(
@@ -93,6 +112,7 @@ impl Forward {
         request: Request<Body>,
     ) -> Result<Request<Body>, Status> {
         let (parts, body) = request.into_parts();
+        let body = self.pass_gate(method, &parts.headers, &parts.extensions, body).await?;
         if let Some(open) = method.filter(|method| method.need == Need::Open) {
             let (request, input) = (Request::from_parts(parts, body), Some(open.descriptor.input()));
             return Ok(self.memory.intake(Account::Unknown).stream(request, input, methods::OPEN_LEN_MAX));

@@ -14,6 +14,7 @@ mod admit;
 pub(crate) mod answering;
 pub(crate) mod body;
 pub(crate) mod channels;
+pub(crate) mod gate;
 mod merger;
 pub(crate) mod probe;
 mod pushes;
@@ -46,6 +47,7 @@ use self::{
     answering::Answering,
     body::{Sent, Watched},
     channels::{Channels, READY_WITHIN},
+    gate::Gate,
     merger::Merger,
     pushes::{Merged, Waiting},
     target::{Remote, Target},
@@ -88,6 +90,7 @@ pub(crate) struct Forward {
     answering: Answering,
     authorizer: Authorizer,
     version_guard: VersionGuard,
+    gate: Gate,
     token_check: TokenCheck,
     memory: Memory,
     /// Absent if each push is sent alone.
@@ -110,6 +113,7 @@ impl Forward {
             answering,
             authorizer,
             version_guard,
+            gate: Gate::Open,
             token_check,
             memory: Memory::new(),
             merger: Some(Merger::default()),
@@ -119,6 +123,10 @@ impl Forward {
     /// Chooses whether concurrent pushes are [sent together](pushes), as they are by default.
     pub(crate) fn merging_pushes(self, is_on: bool) -> Self {
         Self { merger: is_on.then(Merger::default), ..self }
+    }
+
+    pub(crate) fn behind(self, gate: Gate) -> Self {
+        Self { gate, ..self }
     }
 
     pub(crate) fn token_check(&self) -> TokenCheck {
@@ -219,6 +227,7 @@ impl Forward {
     {
         let kind = method.kind;
         let (mut parts, body) = request.into_parts();
+        let body = self.pass_gate(Some(method), &parts.headers, &parts.extensions, body).await?;
         let operator = self.authorizer.operator(&parts.headers, &parts.extensions);
         let target = self.target.borrow().clone();
         let admitted = parts
@@ -260,7 +269,10 @@ impl Forward {
             self.token_check.confirm(&call.parts.headers, &call.parts.extensions).await?;
             return call.answer(inner).await;
         }
-        call.check_level(&self.version_guard).await?;
+        if call.check_level(&self.version_guard).await.is_err() {
+            self.gate.confirm_level().await?;
+            call.check_level(&self.version_guard).await?;
+        }
         let deadline = Instant::now() + call.patience();
         let _in_flight = match self.merge(&call, deadline, inner.clone()).await {
             Merged::Done(response) => return response,

@@ -13,7 +13,7 @@ use cluster_proto::Level;
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use http::{Extensions, HeaderMap, header::AUTHORIZATION};
 use parking_lot::{Mutex, MutexGuard};
-use raft_store::{ControlGroup, LED_WITHIN};
+use raft_store::{ControlGroup, Knowledge, LED_WITHIN};
 use tokio::{
     sync::Semaphore,
     time::{Instant, timeout},
@@ -193,10 +193,11 @@ impl TokenCheck {
         // A follower that knows no other member has not replayed the current membership yet.
         let have_all_responded =
             responded == others.len() && (responded > 0 || matches!(self.0.peers, Peers::Listed(_)));
+        let is_complete = self.group().is_none_or(|group| group.knowledge() == Knowledge::Complete);
         match best {
             Some(answer) if answer.leads || have_all_responded => Outcome::Verdict(verdict(answer)),
             Some(answer) => Outcome::Provisional(verdict(answer)),
-            None if have_all_responded => Outcome::UpToDate,
+            None if have_all_responded && is_complete => Outcome::UpToDate,
             None => Outcome::Inconclusive,
         }
     }

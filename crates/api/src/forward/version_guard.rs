@@ -13,7 +13,7 @@ use tonic::Status;
 
 use crate::{
     intake::wire::{self, PREFIX_LEN, Value},
-    methods::own_api,
+    methods::{INIT, own_api},
     status,
 };
 
@@ -39,7 +39,7 @@ impl VersionGuard {
     /// bounded.
     pub(crate) fn check(&self, path: &str, framed: &[u8]) -> Result<(), Status> {
         // Before it is bootstrapped, a cluster has the first level, whatever its nodes know.
-        if path == "/carillon.v1.Cluster/Init" {
+        if path == INIT {
             return Ok(());
         }
         let Some(known) = self.level().and_then(api_of) else { return Ok(()) };

@@ -173,6 +173,9 @@ impl Json {
         };
         let path = route.rpc_path.path();
         let (method, no_certificate) = (methods::find(path), http::Extensions::new());
+        let arrived = tokio::time::Instant::now();
+        let body = self.forward.pass_gate(method, &parts.headers, &no_certificate, body).await;
+        let body = body.inspect_err(|refused| forward::record_refusal(path, arrived, refused))?;
         let at_once =
             method.and_then(|method| self.forward.admit_at_once(method, &parts.headers, &no_certificate));
         if at_once.is_none() {

@@ -31,6 +31,7 @@ use crate::{
     forward::{
         Forward,
         channels::Channels,
+        gate::Gate,
         probe,
         target::{ControlApis, Target, follow},
         token_check::Peers,
@@ -130,6 +131,11 @@ impl Server {
             Role::Control { control, .. } => Peers::Of(control.group().clone()),
             Role::Edge { control_api, .. } => Peers::Listed(control_api.clone()),
         };
+        let gate = match &options.role {
+            Role::Control { control, .. } => Gate::of_control(control.group().clone()),
+            Role::Edge { level, .. } if options.unavailable_until_added => Gate::Edge(level.clone()),
+            Role::Edge { .. } => Gate::Open,
+        };
         let (services, version_guard) = match options.role {
             Role::Control { control, ttl_max, webhooks, wakes, wake_peers, issuer } => {
                 let webhooks = Webhooks::new(*webhooks)?;
@@ -169,6 +175,7 @@ impl Server {
             console: options.console,
             tls: tls.as_ref().map(|tls| Arc::clone(&tls.slot)),
             forward: Forward::new(watched, channels, authorizer, version_guard, peers)
+                .behind(gate)
                 .merging_pushes(options.merge_pushes),
             health: options.health,
         };

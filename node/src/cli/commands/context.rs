@@ -3,11 +3,12 @@
 use std::{path::PathBuf, time::Duration};
 
 use clap::{Args, Subcommand};
+use cluster_grpc::admin;
 use serde_json::{Value, json};
 
 use crate::cli::{
     Failure,
-    client::{Client, level, target::split_addresses},
+    client::{Client, level, rpc, target::split_addresses},
     contexts::{Context, Contexts, Entry},
     output::{Out, note, table},
 };
@@ -114,8 +115,13 @@ async fn check(context: &Context, is_offline: bool) -> Result<Vec<String>, Failu
     if is_offline {
         return Ok(Vec::new());
     }
-    // Every valid caller may ask for the level.
-    level::has_level_8(&mut client).await.map_err(|why| {
+    let checked = match context.cert {
+        // An operator may ask for the status, which a node has even before its cluster is bootstrapped.
+        Some(_) => client.call(admin::ClusterStatusRequest {}, rpc!(cluster.status)).await.map(drop),
+        // Every valid caller may ask for the level.
+        None => level::has_level_8(&mut client).await.map(drop),
+    };
+    checked.map_err(|why| {
         Failure::Refused(format!("{why}; the context was not saved, but --no-check saves it anyway"))
     })?;
     Ok(client.members().await.unwrap_or_default())

@@ -23,7 +23,14 @@ impl Access for Services {
         &self,
         request: Request<admin::CallerRequest>,
     ) -> Result<Response<admin::CallerResponse>, Status> {
-        Ok(Response::new(self.authorizer.allow(&request)?.into_proto(self.tables.level())))
+        let caller = self.authorizer.allow(&request)?;
+        // Clients refuse new features because of this level. Without a leader, the console still needs a response.
+        let may_be_stale =
+            self.tables.level() < Level::NEWEST && self.control.leadership().borrow().leader.is_some();
+        if may_be_stale && !self.group().has_applied_own_log().await {
+            return Err(status::catching_up());
+        }
+        Ok(Response::new(caller.into_proto(self.tables.level())))
     }
 
     async fn list_tokens(
