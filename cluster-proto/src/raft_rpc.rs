@@ -251,7 +251,8 @@ pub struct Report {
     pub differs: bool,
     /// The member's program version.
     pub version: String,
-    /// The highest level that the version supports.
+    /// The highest level to which the member lets the cluster rise: the highest that its version supports, or the
+    /// current one if an operator holds the level.
     pub level: u32,
     /// The member's log trust.
     #[serde(rename = "part")]

@@ -52,6 +52,8 @@ pub struct Options {
     /// All members must have supported a level for this long before it is raised. A raise cannot be undone, and a node that
     /// crashes right after its upgrade must still be able to return to the old version.
     pub level_delay: Duration,
+    /// Whether this member keeps the level from being raised, so that all nodes can return to the old version.
+    pub holds_level: bool,
     /// The clocks of this machine.
     pub clock: Arc<dyn MachineClock>,
     /// The runtime for Raft, which it shares with its transport. It must be multi-threaded, and should have one worker. With
@@ -109,6 +111,7 @@ impl Options {
             has_peers: false,
             accepts_joins: false,
             level_delay: Self::LEVEL_DELAY,
+            holds_level: false,
             clock: Arc::new(SystemClock),
             runtime: None,
         }

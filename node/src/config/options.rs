@@ -68,6 +68,7 @@ settings! {
     Node cluster.advertise_ws: "The address (host:port) at which terminals reach mqtt.ws_address, or the public URL of a TLS proxy in front of it, like `wss://push.example.org`. Needed behind a proxy or a mapped port.";
     Node cluster.advertise_wss: "The address (host:port) at which terminals reach mqtt.wss_address, or the `wss://` URL of a TLS proxy in front of it. Needed behind a proxy or a mapped port.";
     Node cluster.share_settings: "Offer the cluster settings in this node's configuration to other nodes, and use those that they offer. If false, this node uses only its own values and those of `carillon cluster settings`.";
+    Node cluster.hold_level: "Keep the cluster at its current level, so that all nodes can run a new version and still be rolled back. One control node suffices. Set the variable CARILLON_HOLD_LEVEL=true instead of this key: versions before 0.4.0 ignore that variable, but refuse the key.";
 
     Node link.address: "The UDP listen address for QUIC between nodes: the links from edges to the leader, and Raft between control nodes.";
 

@@ -39,6 +39,7 @@ pub struct Cluster {
     pub advertise_ws: Option<String>,
     pub advertise_wss: Option<String>,
     pub share_settings: bool,
+    pub hold_level: bool,
 }
 
 impl Default for Cluster {
@@ -54,6 +55,7 @@ impl Default for Cluster {
             advertise_ws: None,
             advertise_wss: None,
             share_settings: true,
+            hold_level: false,
         }
     }
 }

@@ -23,6 +23,13 @@ fn an_unknown_key_names_its_line_and_the_nearest_known_key() {
 }
 
 #[test]
+fn the_level_is_held_by_a_variable_that_older_versions_ignore() {
+    assert!(load("", &[("CARILLON_HOLD_LEVEL", "true")]).expect("valid").cluster.hold_level);
+    let error = load("", &[("CARILLON_HOLD_LEVEL", "8")]).expect_err("no boolean");
+    assert!(error.contains("CARILLON_HOLD_LEVEL must be true or false"), "{error}");
+}
+
+#[test]
 fn a_dotted_key_at_the_top_is_found_too() {
     assert_eq!(
         load("mqtt.adress = 1", &[]).expect_err("unknown"),

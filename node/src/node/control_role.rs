@@ -123,6 +123,7 @@ pub(crate) fn group_options(config: &Config) -> Options {
         disk_reserve_bytes: config.storage.disk_reserve.0,
         has_peers: config.cluster.seeds.len() > 1,
         level_delay: timeouts().level_delay,
+        holds_level: config.cluster.hold_level,
         accepts_joins: config.tls.renew,
         version: net::version::full().to_owned(),
         ..Options::new(config.node_id(), config.advertised(), config.node.data_dir.clone())

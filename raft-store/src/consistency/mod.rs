@@ -66,6 +66,8 @@ pub(crate) struct Replicas {
 struct Shared {
     node: NodeId,
     version: String,
+    /// See [`Options::holds_level`].
+    holds_level: bool,
     raft: Raft,
     tables: Tables,
     trust: LocalLogTrust,
@@ -95,6 +97,7 @@ impl Replicas {
         let shared = Shared {
             node: options.node,
             version: options.version.clone(),
+            holds_level: options.holds_level,
             raft,
             tables,
             trust,
@@ -136,7 +139,7 @@ impl Replicas {
             digest: self.shared.tables.digest_at(question.index),
             differs: self.differs(),
             version: self.shared.version.clone(),
-            level: Level::NEWEST.number(),
+            level: if self.shared.holds_level { self.shared.tables.level() } else { Level::NEWEST }.number(),
             trust: self.shared.trust.now(),
             time: self.shared.clock.member_time(),
         }

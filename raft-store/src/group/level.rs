@@ -1,4 +1,4 @@
-//! Raises the cluster's level, on the leader, once every member supports a higher one.
+//! Raises the cluster's level, on the leader, once every member supports a higher one and none holds the level.
 
 use std::{
     sync::{
@@ -17,8 +17,8 @@ use tokio::{
 };
 
 use crate::{
-    ClusterSettings, Command, CommandBody, Leadership, membership, proposer::Proposer, state_machine::Raft,
-    transport::Transport,
+    ClusterSettings, Command, CommandBody, Leadership, Member, Replica, membership, proposer::Proposer,
+    state_machine::Raft, transport::Transport,
 };
 
 const POLL_EVERY: Duration = Duration::from_millis(200);
@@ -30,8 +30,9 @@ pub(crate) struct LevelRaiser {
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) proposer: Proposer,
     pub(crate) leadership: watch::Receiver<Leadership>,
+    pub(crate) replicas: watch::Receiver<Vec<Replica>>,
     /// This process bootstrapped the group, so there is no older version to return to, and the level is raised without
-    /// delay.
+    /// delay, even if a member holds it.
     pub(crate) founded: Arc<AtomicBool>,
     /// This node's cluster settings, which apply to all members from [`Level::V0_2`] on.
     pub(crate) settings: ClusterSettings,
@@ -49,14 +50,17 @@ impl LevelRaiser {
         while self.leadership.has_changed().is_ok() {
             tick.tick().await;
             let leads = self.leadership.borrow().is_leader;
-            let known = leads.then(|| self.known_to_all()).flatten();
+            let members = membership::members(&self.raft, &*self.transport);
+            let known = known_to_all(&members).filter(|_| leads);
             if known.is_some_and(|level| level < Level::NEWEST) {
                 // A member runs an older version. Its later upgrade may have to be rolled back, so the delay applies.
                 self.founded.store(false, Ordering::Relaxed);
             }
-            let settled_after =
-                if self.founded.load(Ordering::Relaxed) { Duration::ZERO } else { self.delay };
-            if let Some(level) = common.look(known, self.tables.level(), Instant::now(), settled_after) {
+            let (allowed, settled_after) = match self.founded.load(Ordering::Relaxed) {
+                true => (known, Duration::ZERO),
+                false => (known.min(allowed_by_all(&members, &self.replicas.borrow())), self.delay),
+            };
+            if let Some(level) = common.look(allowed, self.tables.level(), Instant::now(), settled_after) {
                 self.raise(level, &check).await;
             } else {
                 check.ok();
@@ -71,13 +75,6 @@ impl LevelRaiser {
                 return;
             }
         }
-    }
-
-    /// The highest level that every member supports; `None` while any member is not connected.
-    fn known_to_all(&self) -> Option<Level> {
-        let members = membership::members(&self.raft, &*self.transport);
-        let levels: Option<Vec<_>> = members.iter().map(|member| member.level).collect();
-        levels?.into_iter().min()
     }
 
     async fn raise(&self, level: Level, check: &Check) {
@@ -96,6 +93,21 @@ impl LevelRaiser {
             Err(error) => tracing::debug!(%level, %error, "raising the cluster's level failed; retrying"),
         }
     }
+}
+
+/// The highest level that every member supports; `None` while any member is not connected.
+fn known_to_all(members: &[Member]) -> Option<Level> {
+    members.iter().map(|member| member.level).min().flatten()
+}
+
+/// The highest level that every member's last report allows; `None` while any member has not reported, because that
+/// member may hold the level.
+fn allowed_by_all(members: &[Member], replicas: &[Replica]) -> Option<Level> {
+    let allowed = |member: &Member| {
+        let report = replicas.iter().find(|replica| replica.node == member.id)?.report.as_ref()?;
+        Level::known(report.level.min(Level::NEWEST.number()))
+    };
+    members.iter().map(allowed).min().flatten()
 }
 
 /// The level that all members support, and since when.
@@ -126,9 +138,46 @@ impl Common {
 
 #[cfg(test)]
 mod tests {
+    use cluster_proto::{
+        NodeId,
+        raft_rpc::{LogTrust, Report},
+    };
+
     use super::*;
+    use crate::Standing;
 
     const SECOND: Duration = Duration::from_secs(1);
+
+    #[test]
+    fn one_member_that_holds_the_level_or_has_not_reported_prevents_a_raise() {
+        let allowed = |reported: [Option<u32>; 2]| {
+            let pair = |(node, level): (NodeId, Option<u32>)| {
+                let report = level.map(|level| {
+                    let (version, time) = Default::default();
+                    Report {
+                        applied: 0,
+                        digest: None,
+                        differs: false,
+                        version,
+                        level,
+                        trust: LogTrust::Trusted,
+                        time,
+                    }
+                });
+                let level = Some(Level::NEWEST);
+                (
+                    Member { id: node, addresses: Default::default(), voter: true, matched: None, level },
+                    Replica { node, report, standing: Standing::Agrees, silent: None },
+                )
+            };
+            let (members, replicas): (Vec<_>, Vec<_>) = (1..).map(NodeId).zip(reported).map(pair).unzip();
+            allowed_by_all(&members, &replicas)
+        };
+        let newest = Some(Level::NEWEST.number());
+        assert_eq!(allowed([newest, Some(1_000)]), Some(Level::NEWEST));
+        assert_eq!(allowed([newest, Some(8)]), Some(Level::V0_3));
+        assert_eq!(allowed([newest, None]), None);
+    }
 
     #[test]
     fn a_level_is_raised_when_all_have_known_it_for_a_while() {

@@ -181,6 +181,7 @@ impl Inner {
             transport: self.transport.clone(),
             proposer,
             leadership: self.leadership.clone(),
+            replicas: self.replicas.members(),
             founded: self.founded.clone(),
             settings: options.settings,
             delay: options.level_delay,

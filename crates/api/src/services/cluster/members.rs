@@ -90,7 +90,10 @@ pub(super) fn unfinished(reached: Level, members: &[Member], replicas: &[Replica
         return String::new();
     }
     let waits_for = |member: &Member| match member.level {
-        Some(level) if level >= newest => None,
+        Some(level) if level >= newest => {
+            let holds = report(replica_of(replicas, member.id)).is_some_and(|it| it.level < newest.number());
+            holds.then(|| format!("node {} to stop holding the level (CARILLON_HOLD_LEVEL)", member.id))
+        }
         Some(level) => {
             let told = report(replica_of(replicas, member.id)).map(|report| &report.version);
             let version = version(told, member.level);
@@ -165,6 +168,19 @@ mod tests {
         assert!(
             told.starts_with("control nodes 1 and 3 do not") && told.contains("docs/operate/failures.md"),
             "{told}"
+        );
+    }
+
+    #[test]
+    fn a_node_that_holds_the_level_is_named() {
+        let members = [1, 2].map(|id| member(id, Some(Level::NEWEST)));
+        let mut replicas = [1, 2].map(|id| replica(id, LogTrust::Trusted, Standing::Agrees));
+        for (replica, level) in replicas.iter_mut().zip([Level::NEWEST, Level::V0_3]) {
+            replica.report.as_mut().expect("a report").level = level.number();
+        }
+        assert_eq!(
+            unfinished(Level::V0_3, &members, &replicas),
+            "level 9 waits for node 2 to stop holding the level (CARILLON_HOLD_LEVEL)"
         );
     }
 

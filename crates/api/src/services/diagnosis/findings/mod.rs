@@ -7,6 +7,7 @@
 mod activities;
 mod differences;
 mod group;
+mod held_level;
 mod inbox;
 mod machine;
 mod restored;
@@ -33,6 +34,7 @@ pub fn findings(nodes: &[ExaminedNode]) -> Vec<Finding> {
     differences::judge(nodes, &mut found);
     inbox::judge(nodes, &mut found);
     reports(nodes).for_each(|report| machine::judge(report, &mut found));
+    reports(nodes).for_each(|report| held_level::judge(report, &mut found));
     found.0.sort_by_key(|finding| {
         [PROBLEM, WARNING, NOTE].iter().position(|severity| *severity == finding.severity)
     });

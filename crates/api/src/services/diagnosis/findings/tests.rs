@@ -92,6 +92,20 @@ fn wake_services_are_warned_of_if_no_inbox_has_another_certificate_than_the_clus
 }
 
 #[test]
+fn a_held_level_is_a_warning_and_a_hold_without_effect_is_explained() {
+    let held = |id: usize, level: u32| {
+        after(|nodes| {
+            report(nodes, id).changed_settings.insert("cluster.hold_level".to_owned(), "true".to_owned());
+            view(nodes, 2).level = level;
+            view(nodes, 2).nodes[1].level = 9;
+        })
+    };
+    assert_eq!(held(2, 8), ["warning level-held [2]"]);
+    assert_eq!(held(2, 9), ["note level-held [2]"]);
+    assert_eq!(held(4, 8), ["note level-held [4]"]);
+}
+
+#[test]
 fn too_few_voters_and_an_even_number_are_warned_of() {
     for voters in [1, 2, 4] {
         assert_eq!(told(&healthy(voters)), ["warning voters []"]);
