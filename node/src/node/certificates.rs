@@ -1,13 +1,19 @@
 //! Checks the node's certificates: that they match its id and roles, that their keys are private, and that other nodes
 //! accept them.
 
-use std::{collections::BTreeSet, os::unix::fs::PermissionsExt as _, path::PathBuf, time::Duration};
+use std::{
+    collections::BTreeSet,
+    os::unix::fs::PermissionsExt as _,
+    path::PathBuf,
+    time::{Duration, SystemTime},
+};
 
 use anyhow::{Context as _, bail};
 use net::{
     Certificates, Endpoint, Identity, LinkTls,
     certs::CertificatePaths,
     pem::{Authorities, Pair},
+    tls::Validity,
 };
 use telemetry::{Condition, Health};
 
@@ -43,14 +49,22 @@ pub(super) fn check_own(config: &Config) -> anyhow::Result<()> {
 }
 
 /// For `carillon config check`: reads every certificate and key as a start does. A certificate outside its validity is
-/// an error here, whereas a start only warns, because the clock may be wrong.
-pub fn check_certificates(config: &Config) -> anyhow::Result<()> {
-    check_own(config)?;
+/// an error here, whereas a start only warns, because the clock may be wrong. Returns a warning instead if the node
+/// will renew that certificate.
+pub fn check_certificates(config: &Config) -> anyhow::Result<Option<String>> {
+    let renewed = awaiting_renewal(config)?;
+    let check_now = |validity: &Validity| match Some(&validity.file) == renewed {
+        true => Ok(()),
+        false => validity.check_now(),
+    };
+    if renewed.is_none() {
+        check_own(config)?;
+    }
     for (cert, key) in
         [(&config.api.tls_cert, &config.api.tls_key), (&config.http.tls_cert, &config.http.tls_key)]
     {
         if let Some((cert, key)) = cert.as_ref().zip(key.as_ref()) {
-            Pair::read(cert, key)?.validity.check_now()?;
+            check_now(&Pair::read(cert, key)?.validity)?;
         }
     }
     monitoring::access(config)?;
@@ -59,7 +73,7 @@ pub fn check_certificates(config: &Config) -> anyhow::Result<()> {
         Authorities::read(path)?;
     }
     if let Some(tls) = edge_role::terminal_tls(config)?.filter(|_| config.node.roles.edge) {
-        tls.load()?.certificates.iter().try_for_each(|validity| validity.check_now())?;
+        tls.load()?.certificates.iter().try_for_each(check_now)?;
     }
     if config.node.roles.control {
         wake::Client::new(config.wake.options()?)?;
@@ -67,7 +81,24 @@ pub fn check_certificates(config: &Config) -> anyhow::Result<()> {
     if let Some(ca) = config.webhook.ca.as_ref().filter(|_| config.node.roles.control) {
         ca.read()?;
     }
-    Ok(())
+    Ok(renewed.map(|file| {
+        format!(
+            "the certificate {} has expired: the node renews it when it starts, with its own issuer or at a running \
+             control node",
+            file.display()
+        )
+    }))
+}
+
+/// Returns `tls.cert` if it has expired, and the node can renew it.
+fn awaiting_renewal(config: &Config) -> anyhow::Result<Option<&PathBuf>> {
+    let Some(dir) = config.tls.identity_dir() else { return Ok(None) };
+    if !dir.holder().is_ok_and(|holder| holder.until <= SystemTime::now()) {
+        return Ok(None);
+    }
+    check_identity(config, &Certificates::load(&dir.node())?)?;
+    dir.check_renewable()?;
+    Ok(config.tls.cert.as_ref())
 }
 
 /// Returns a warning for each world-readable key. Access for a group may be intended, and is not reported.

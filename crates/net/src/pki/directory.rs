@@ -51,6 +51,21 @@ impl IdentityDir {
         Holder::of(&pem::Pair::read(&paths.cert, &paths.key)?.certified.cert[0])
     }
 
+    /// Checks that the node's certificate, which may have expired, can be renewed: it is from this directory's CA, and
+    /// its issuers are still valid.
+    pub fn check_renewable(&self) -> Result<(), CertsError> {
+        let paths = self.node();
+        let chain = decode(&pem::text(&paths.cert)?)?;
+        verify_chain(&pem::text(&paths.ca)?, &chain, self.holder()?.until)?;
+        if self.issuer()?.is_some() {
+            return Ok(());
+        }
+        match holder::period(&chain[chain.len() - 1])? {
+            (_, until) if until > SystemTime::now() => Ok(()),
+            _ => Err(CertsError::Expired { path: paths.cert }),
+        }
+    }
+
     /// Returns a signing request for the node's key, which the first call generates.
     pub fn node_request(&self) -> Result<String, CertsError> {
         request::encode(&read_or_create_key(&self.node().key)?)

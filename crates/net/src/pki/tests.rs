@@ -35,6 +35,18 @@ fn an_expired_certificate_is_renewed_with_the_same_identity_and_hosts() {
 }
 
 #[test]
+fn an_expired_certificate_is_renewable_only_if_an_issuer_of_the_same_ca_signed_it() {
+    let (cluster, first) = Cluster::new();
+    let edge = cluster.join(&first, 2, Roles::EDGE);
+    for node in [&first, &edge] {
+        expire(node, &first);
+        node.check_renewable().unwrap();
+    }
+    expire(&edge, &Cluster::new().1);
+    assert!(edge.check_renewable().is_err());
+}
+
+#[test]
 fn any_issuer_of_the_cluster_recognises_an_expired_certificate_but_only_with_its_key() {
     let (cluster, first) = Cluster::new();
     let second = cluster.join(&first, 2, Roles::BOTH);

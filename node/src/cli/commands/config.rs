@@ -35,8 +35,8 @@ pub(super) fn run(command: ConfigCommand, out: &mut Out) -> Result<(), Failure> 
     match command {
         ConfigCommand::Check(args) => {
             let config = load(&args, Purpose::Run)?;
-            node::check_certificates(&config)?;
-            node::open_keys(&config).iter().for_each(|warning| note(warning));
+            let expired = node::check_certificates(&config)?;
+            expired.iter().chain(&node::open_keys(&config)).for_each(|warning| note(warning));
             out.result(&json!({ "valid": true }), || "the config is valid".to_owned())
         }
         ConfigCommand::Print(args) => {
