@@ -228,6 +228,13 @@ fn a_rehearsal_in_the_place_of_a_member_fences_nobody_and_shares_no_edge_with_th
     let (mut terminal, _) = site.connect(EDGE, &login);
     site.push("all", "real");
     assert_eq!(terminal.take().text(), "real");
+
+    // The rehearsal is now the only control node that the edge can forward a call to.
+    site.kill(&[2, 3]);
+    site.called = Some(EDGE);
+    assert!(!site.run("app create astray --timeout 2s").status.success());
+    site.called = Some(1);
+    assert!(!site.ok("app list").contains("astray"));
 }
 
 #[test]

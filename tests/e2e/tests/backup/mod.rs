@@ -7,6 +7,7 @@ mod first_release;
 mod held;
 mod outbound;
 mod recover;
+mod rehearsal;
 mod released_clients;
 mod restore;
 pub(crate) mod site;

@@ -3,6 +3,7 @@
 mod bad_input;
 mod interruptions;
 mod members;
+mod rehearsal;
 mod restore;
 mod retirement;
 mod settings;
