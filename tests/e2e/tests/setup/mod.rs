@@ -2,6 +2,7 @@
 
 mod bad_input;
 mod interruptions;
+mod issuers;
 mod members;
 mod rehearsal;
 mod restore;

@@ -2,9 +2,9 @@
 
 use std::fs;
 
-use harness::cluster::Node;
+use harness::cluster::{Node, READY_LIMIT, wait_until};
 
-use super::{Invitation, Site, json, start};
+use super::{Invitation, Site, json, printed, start};
 
 #[tokio::test]
 async fn a_backup_is_restored_onto_new_machines_with_the_old_ca_or_a_new_one() {
@@ -33,4 +33,39 @@ async fn a_backup_is_restored_onto_new_machines_with_the_old_ca_or_a_new_one() {
         assert_eq!(json(&second, "app get shop").await["alias_change"], "logout");
         assert_eq!(root(&second) == root(&lost), keeps_ca);
     }
+}
+
+#[tokio::test]
+async fn the_edges_of_a_backup_are_reported_until_they_are_linked_again_or_removed() {
+    let site = Site::new();
+    let (mut lost, invitation) = site.first_node().await;
+    let [mut edge, mut gone, mut first] = [2, 3, 4].map(|number| site.machine(number));
+    for node in [&mut edge, &mut gone] {
+        node.control = false;
+        node.install(&invitation.join()).await.unwrap();
+        start(node).await;
+    }
+    let (backup, ca) = (lost.dir().join("backup"), lost.dir().join("ca"));
+    json(&lost, &format!("backup --unencrypted --out {}", backup.display())).await;
+    lost.kill().await.unwrap();
+    gone.kill().await.unwrap();
+
+    first.install(&["setup", "--for-restore", "--ca-dir", ca.to_str().unwrap()]).await.unwrap();
+    let restored = first.command(&["restore", "--from", backup.to_str().unwrap()]).await.unwrap();
+    assert_eq!(restored["restored"]["missing_edges"], serde_json::json!([2, 3]));
+    start(&mut first).await;
+    assert!(printed(first.cli(&["cluster", "status"])).await.contains("have not linked yet: 2, 3"));
+    let doctor = String::from_utf8(first.cli(&["doctor"]).output().await.unwrap().stdout).unwrap();
+    assert!(doctor.contains("edge-lost") && doctor.contains("cluster.control_api"), "{doctor}");
+
+    let config = edge.dir().join("carillon.toml");
+    let mut text = fs::read_to_string(&config).unwrap();
+    for (old, new) in [(lost.ports.api, first.ports.api), (lost.ports.link, first.ports.link)] {
+        text = text.replace(&Node::address(old), &Node::address(new));
+    }
+    fs::write(config, text).unwrap();
+    edge.restart().await.unwrap();
+    json(&first, "cluster remove 3").await;
+    let is_whole = async || Ok(json(&first, "cluster status").await["restored"].is_null().then_some(()));
+    wait_until("no edge is missing", READY_LIMIT, is_whole).await.unwrap();
 }
