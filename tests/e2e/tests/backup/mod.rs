@@ -2,6 +2,7 @@
 
 mod beside;
 mod bootstrap;
+mod empty_nodes;
 mod files;
 mod first_release;
 mod held;
