@@ -1,0 +1,73 @@
+//! Runs this version on all nodes of a released version's cluster while one node holds the level, and rolls back.
+
+use std::path::Path;
+
+use cluster_proto::Level;
+use harness::{cluster::find_binary, eventually, released};
+
+use crate::backup::site::Site;
+
+/// With these timeouts, the level would rise after one second.
+const SHORT: (&str, &str) = ("CARILLON_TEST_TIMEOUTS", "short");
+const HOLDING: &[(&str, &str)] = &[SHORT, ("CARILLON_HOLD_LEVEL", "true")];
+const HOLDER: u64 = 2;
+
+fn install(site: &mut Site, id: u64, program: &Path) {
+    site.runtime.block_on(site.cluster.node(id).stop()).unwrap();
+    site.cluster.node(id).set_binary(program);
+    site.launch(id);
+    site.wait_ready(id);
+}
+
+/// Lets a node lead for longer than a raise takes, and returns a push that has expired meanwhile.
+fn serve_under(site: &Site, leader: u64) -> u64 {
+    eventually("the node leads", || {
+        site.run(&format!("cluster transfer-leader {leader}")).status.success()
+            && site.json("cluster status")["leader"] == leader
+    });
+    let push = site.json("push --to all --topic news --payload trial --ttl 4s")["push"].as_u64().unwrap();
+    eventually("the push expires", || site.count(push, "expired") == 1);
+    push
+}
+
+#[test]
+fn all_nodes_return_to_a_released_version_while_one_holds_the_level() {
+    let new = find_binary().unwrap();
+    for (old, level) in released::all().unwrap().into_iter().zip(Level::V0_1.number()..) {
+        let mut site = Site::start_of(old.clone(), 3, 0);
+        let login = site.login("tv");
+        for id in 1..=3 {
+            site.cluster.node(id).environment = if id == HOLDER { HOLDING } else { &[SHORT] };
+            install(&mut site, id, &new);
+        }
+        let mut expired = Vec::new();
+        for leader in [HOLDER, 1] {
+            expired.push(serve_under(&site, leader));
+            let status = site.json("cluster status");
+            assert_eq!(status["level"], level);
+            assert!(status["upgrade"].as_str().unwrap().contains("node 2 to stop holding"), "{status}");
+            install(&mut site, HOLDER, &new);
+        }
+        assert!(site.doctor().contains(&format!("holds the cluster at level {level}")));
+        site.push("all", "pending");
+
+        (1..=3).for_each(|id| install(&mut site, id, &old));
+        assert!(expired.iter().all(|push| site.count(*push, "expired") == 1));
+        assert_eq!(site.connect(1, &login).0.take().text(), "pending");
+
+        site.cluster.node(HOLDER).environment = &[SHORT];
+        (1..=3).for_each(|id| install(&mut site, id, &new));
+        eventually("the level rises", || site.json("cluster status")["level"] == Level::NEWEST.number());
+    }
+}
+
+#[test]
+fn a_new_cluster_gets_the_newest_level_despite_a_hold_and_doctor_explains_that() {
+    let mut site = Site::start(1, 0);
+    site.kill(&[1]);
+    site.empty(1);
+    site.cluster.node(1).environment = HOLDING;
+    site.runtime.block_on(site.cluster.begin(&find_binary().unwrap())).unwrap();
+    assert_eq!(site.json("cluster status")["level"], Level::NEWEST.number());
+    assert!(site.doctor().contains("the cluster already has level"));
+}
