@@ -77,6 +77,15 @@ fn records(tables: &impl Read) -> Result<Vec<KeyRecord>, StoreError> {
     installed(tables)?.into_iter().map(record).collect()
 }
 
+/// Removes the private half of every stored key, so install a new key next. The keys still verify.
+pub(crate) fn erase_secrets(txn: &mut Txn<'_>) -> Result<(), StoreError> {
+    let next = txn.read::<SigningKey>(&keys::next_key())?.map(|key| (keys::next_key(), key));
+    for (at, key) in installed(&*txn)?.into_iter().chain(next) {
+        txn.put(at, &SigningKey { pkcs8: Default::default(), ..key });
+    }
+    Ok(())
+}
+
 /// Returns the ids of the installed and announced keys that a rehearsal has created.
 pub(crate) fn of_rehearsals(tables: &impl Read) -> Result<Vec<String>, StoreError> {
     let all = installed(tables)?.into_iter().map(|(_, key)| key).chain(read(tables, &keys::next_key())?);

@@ -149,6 +149,8 @@ pub(crate) fn apply(txn: &mut Txn<'_>, new: &Recovery) -> Result<Vec<PushId>, St
 fn separate_keys(txn: &mut Txn<'_>, plan: &Plan, was_rehearsal: bool) -> Result<(), StoreError> {
     let Some(key) = &plan.new_key else { return Ok(()) };
     if plan.is_rehearsal {
+        // Otherwise an administrator of the rehearsal would get production's keys with a backup.
+        signing::erase_secrets(txn)?;
         signing::install_key(txn, &key.clone().for_rehearsal())?;
     } else if was_rehearsal {
         signing::install_key(txn, key)?;

@@ -12,7 +12,7 @@ use super::{table, time};
 
 const REHEARSAL: &str = "
 The rehearsal signs with a new key, so the tokens and credentials that it issues do not work in production.
-Production's tokens and credentials work in it, and its disk holds production's keys: protect and erase it like a backup.
+Production's tokens and credentials work in it, and its disk holds production's secrets: protect and erase it like a backup.
 Your current context may be production: give --context or --api with every command that is meant for the rehearsal.
 ";
 const FROM_REHEARSAL: &str = "

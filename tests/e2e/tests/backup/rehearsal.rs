@@ -1,7 +1,8 @@
 //! Tests that the tokens and credentials of a rehearsal are valid nowhere else.
 
-use std::{fs, path::PathBuf};
+use std::{fs, io::Read as _, path::PathBuf};
 
+use flate2::read::GzDecoder;
 use harness::{client::Client, cluster::find_binary, released};
 
 use crate::backup::{is_refused, printed, site::Site};
@@ -50,4 +51,24 @@ fn a_cluster_restored_from_the_backup_of_a_rehearsal_refuses_its_tokens() {
         is_refused(copy.run(&format!("app list --token {token}")), "unknown key");
     }
     copy.connect(1, &copy.login("tv"));
+}
+
+#[test]
+fn the_backup_of_a_rehearsal_holds_only_its_own_private_key() {
+    let (production, copy, _) = rehearse(find_binary().unwrap());
+    let [of_production, of_copy] = [production, copy].map(|site| private_keys(&site));
+    assert_eq!((of_production.len(), of_copy.len()), (1, 1));
+    assert_ne!(of_production, of_copy);
+}
+
+/// Takes a backup, and returns the Ed25519 keys in it.
+fn private_keys(site: &Site) -> Vec<Vec<u8>> {
+    /// The last bytes of PKCS#8 before such a key.
+    const PREFIX: [u8; 7] = [0x2b, 0x65, 0x70, 0x04, 0x22, 0x04, 0x20];
+    /// The magic bytes and the format precede the gzip stream.
+    const HEADER_LEN: usize = 20;
+    site.ok("backup --unencrypted --out plain");
+    let mut rows = Vec::new();
+    GzDecoder::new(&fs::read(site.dir.join("plain")).unwrap()[HEADER_LEN..]).read_to_end(&mut rows).unwrap();
+    rows.windows(PREFIX.len() + 32).filter(|bytes| bytes.starts_with(&PREFIX)).map(<[u8]>::to_vec).collect()
 }
