@@ -2,6 +2,7 @@
 //! both while the node runs. TLS between nodes is configured separately, in `setup`.
 
 mod accept;
+mod client_rules;
 mod clients;
 mod failure;
 mod hello;
@@ -18,16 +19,17 @@ use std::{
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use metrics::gauge;
+use parking_lot::Mutex;
 use rustls::{
     ServerConfig,
-    crypto::ring::Ticketer,
     pki_types::{CertificateDer, UnixTime},
-    server::{ClientHello, NoServerSessionStorage, ResolvesServerCert},
+    server::{ClientHello, ResolvesServerCert},
     sign::CertifiedKey,
 };
 use sha2::{Digest as _, Sha256};
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
+use self::client_rules::{ClientRules, server_config};
 pub use self::{
     accept::Terminals,
     clients::ClientCheck,
@@ -37,7 +39,6 @@ pub use self::{
 use crate::{
     certs::CertsError,
     pem::{CaSource, Pair},
-    provider,
     validity::now_s,
 };
 pub use crate::{validity::Validity, wording::plain};
@@ -90,6 +91,8 @@ pub struct TlsSlot {
     current: ArcSwap<ServerConfig>,
     in_use: ArcSwap<Vec<Validity>>,
     terminals: ArcSwapOption<Terminals>,
+    /// `terminals` is written under this lock.
+    client_rules: Mutex<ClientRules>,
     load: Box<Load>,
 }
 
@@ -110,8 +113,9 @@ impl TlsSlot {
         tell(listener, &loaded.certificates, now_s);
         let current = ArcSwap::from_pointee(loaded.config);
         let in_use = ArcSwap::from_pointee(loaded.certificates);
+        let client_rules = Mutex::new(ClientRules::new(loaded.terminals.clone()));
         let terminals = ArcSwapOption::new(loaded.terminals);
-        Ok(Arc::new(Self { listener, current, in_use, terminals, load: Box::new(load) }))
+        Ok(Arc::new(Self { listener, current, in_use, terminals, client_rules, load: Box::new(load) }))
     }
 
     /// For a connection that begins now.
@@ -119,7 +123,7 @@ impl TlsSlot {
         self.current.load_full()
     }
 
-    /// For a terminal's connection that begins now.
+    /// For a terminal's connection that begins now. Returns `None` after [`Self::refuse_terminals`].
     pub fn terminals(&self) -> Option<Arc<Terminals>> {
         self.terminals.load_full()
     }
@@ -130,8 +134,8 @@ impl TlsSlot {
         let now_s = now_s();
         loaded.certificates.iter().try_for_each(|validity| validity.check(now_s))?;
         tell(self.listener, &loaded.certificates, now_s);
+        self.set_loaded(loaded.terminals)?;
         self.current.store(Arc::new(loaded.config));
-        self.terminals.store(loaded.terminals);
         self.in_use.store(Arc::new(loaded.certificates));
         Ok(())
     }
@@ -151,6 +155,9 @@ impl Reload for TlsSlot {
     }
 
     fn check_terminal(&self, chain: &[CertificateDer<'_>]) -> Option<Result<(), Failure>> {
+        if self.refuses_terminals() {
+            return Some(Err(Cause::NotServed.into()));
+        }
         Some(self.terminals()?.clients.as_ref()?.check(chain, UnixTime::now()))
     }
 }
@@ -186,7 +193,7 @@ pub struct TerminalTls {
 }
 
 /// Which certificates terminals may show.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Clients {
     /// Who signed them.
     pub ca: CaSource,
@@ -213,24 +220,10 @@ impl TerminalTls {
             let certified = certified(pair)?;
             resolver.add(names(&pair.0, &certified.cert)?, &certified);
         }
-        let builder =
-            ServerConfig::builder_with_provider(provider()).with_safe_default_protocol_versions()?;
         let clients = self.clients.as_ref().map(verifier).transpose()?;
-        let builder = match clients.clone() {
-            None => builder.with_no_client_auth(),
-            Some(check) => builder.with_client_cert_verifier(check),
-        };
         let by_name = Arc::new(resolver);
-        let mut config = builder.with_cert_resolver(Arc::<ByName>::clone(&by_name));
-        if self.clients.is_some() {
-            // Every connection proves its certificate anew: an expired one must not live on in tickets.
-            config.session_storage = Arc::new(NoServerSessionStorage {});
-            config.send_tls13_tickets = 0;
-        } else {
-            // A reconnect storm costs no signature for who has been here. Keys of tickets end with the config.
-            config.ticketer = Ticketer::new()?;
-        }
-        let terminals = Terminals { config: Arc::new(config.clone()), names: by_name, clients };
+        let config = server_config(Arc::<ByName>::clone(&by_name), clients.clone())?;
+        let terminals = Terminals { config: Arc::new(config.clone()), names: by_name, clients, rules_no: 0 };
         Ok(Loaded { config, certificates, terminals: Some(Arc::new(terminals)) })
     }
 }

@@ -448,7 +448,8 @@ const CONNECTIONS: &[Metric] = &[
         "`listener`: `tls`, `wss`; `cause`: `not-tls`, `version`, `cipher-suite`, `group`, \
          `signature-algorithm`, `server-name`, `no-certificate`, `certificate-version`, `certificate-key`, \
          `certificate-algorithm`, `certificate-usage`, `certificate-dates`, `certificate-issuer`, \
-         `certificate-signature`, `certificate-invalid`, `client-alert`, `closed`, `silent`, `protocol`",
+         `certificate-signature`, `certificate-invalid`, `client-alert`, `closed`, `silent`, `protocol`, \
+         `not-served`",
         "Failed TLS handshakes of terminals.",
     ),
     counter("carillon_edge_connects_total", "", "CONNECT packets that were accepted."),

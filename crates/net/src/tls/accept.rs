@@ -15,11 +15,12 @@ use super::{
 const RECORD_HEADER_LEN: usize = 5;
 
 /// What the listeners for terminals serve and check.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Terminals {
     pub(super) config: Arc<ServerConfig>,
     pub(super) names: Arc<ByName>,
     pub(super) clients: Option<Arc<ClientCheck>>,
+    pub(super) rules_no: u32,
 }
 
 impl Terminals {

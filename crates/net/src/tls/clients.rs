@@ -32,7 +32,7 @@ const UNCOMPRESSED: u8 = 4;
 /// Verifies client certificates against some CAs.
 #[derive(Debug)]
 pub struct ClientCheck {
-    roots: Arc<RootCertStore>,
+    pub(super) roots: Arc<RootCertStore>,
     inner: Arc<dyn ClientCertVerifier>,
     algorithms: WebPkiSupportedAlgorithms,
     required: bool,

@@ -83,6 +83,8 @@ pub enum Cause {
     Silent,
     #[error("the client's handshake does not follow the TLS protocol")]
     Protocol,
+    #[error("this node does not serve its TLS listeners: `carillon doctor` gives the reason")]
+    NotServed,
 }
 
 impl Cause {
@@ -108,6 +110,7 @@ impl Cause {
             Self::Closed => "closed",
             Self::Silent => "silent",
             Self::Protocol => "protocol",
+            Self::NotServed => "not-served",
         }
     }
 
