@@ -1,11 +1,13 @@
 //! Handles a connection from its CONNECT until CONNACK is sent.
 
+use std::sync::Arc;
+
 use cluster_proto::{
     EdgeMs, TerminalId,
     link::{Bound, RefuseReason},
 };
 
-use super::{Context, Farewell, Live, Session, Stage, auth, bridge, extras::Extras, will};
+use super::{Context, Farewell, Live, Session, SessionConfig, Stage, auth, bridge, extras::Extras, will};
 use crate::mqtt::{
     action::{Action, Close, Credentials, Grant, MessageHandle, Moment, Queued},
     aliases,
@@ -144,6 +146,27 @@ impl<M: MessageHandle> Session<M> {
             opening.prolongations += 1;
             opening.deadline_ms = now_ms.saturating_add(self.cx.config.bind_timeout_ms);
         }
+    }
+
+    /// Replaces the configuration of a connection that waits for its CONNACK. A connection that has its CONNACK keeps the
+    /// limits that were announced there.
+    pub fn reconfigure(&mut self, config: &Arc<SessionConfig>) {
+        match &mut self.stage {
+            _ if Arc::ptr_eq(&self.cx.config, config) => return,
+            Stage::Authenticating(opening) => {
+                opening.session_expiry_s = opening.session_expiry_s_asked.min(config.session_expiry_s_max);
+                opening.announced_len_max = config.packet_len_max;
+            }
+            Stage::Binding(opening) => opening.announced_len_max = config.packet_len_max,
+            Stage::AwaitConnect { .. } | Stage::Live(_) | Stage::Closed => return,
+        }
+        self.cx.config = Arc::clone(config);
+    }
+
+    /// Returns [`SessionConfig::packet_len_max`] of this connection.
+    #[inline]
+    pub fn packet_len_max(&self) -> u32 {
+        self.cx.config.packet_len_max
     }
 
     /// Lowers the Maximum Packet Size of CONNACK to what the cluster takes. Call it before [`Self::handle_bound`].
