@@ -14,6 +14,7 @@ use crate::{
     event::Choices,
     listener::ListenerKind,
     login::{Logins, OptionsByStep},
+    settings::{NodeSettings, SharedSettings},
 };
 
 /// A frame from an edge to the leader on the control stream.
@@ -79,6 +80,11 @@ pub enum EdgeControl {
     /// The edge waits for the commit of [`Lane::Receipts`] up to this sequence number, which may not have arrived yet.
     /// Sent only for batches that [may wait](super::Receipts::may_wait). Needs [`Level::V0_4`].
     AwaitReceipts(u64),
+    /// What the node's own configuration sets. Sent after `Welcome` and after every change. Needs [`Level::V0_4`].
+    Settings(NodeSettings),
+    /// Each listener, and whether the edge serves it. The first is that of [`NodeAddresses::mqtt`]. Sent before the
+    /// resume unless all are served, and after every change. Needs [`Level::V0_4`].
+    Served(Vec<(ListenerKind, bool)>),
 }
 
 /// The pushes that a member of shares has just acknowledged, or that need no acknowledgement.
@@ -249,6 +255,9 @@ pub enum LeaderControl {
     /// Replaces [`Self::Welcome`] if the incarnation had started before this link, so that a process notices when an
     /// earlier one has used its number. Needs [`Level::V0_4`].
     WelcomeBack(Welcome),
+    /// The cluster's settings, sent after every change. On a new link the frame precedes [`Self::Welcome`], and is
+    /// omitted if there are none. Needs [`Level::V0_4`].
+    Settings(SharedSettings),
 }
 
 /// The counters that `$SYS` shows: of one edge since it started, or of all linked edges together.

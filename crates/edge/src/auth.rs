@@ -206,7 +206,7 @@ fn anonymous(shared: &EdgeShared, credentials: &Credentials) -> Result<Grant, Au
     };
     let terminal = credentials.client_id.as_ref().unwrap_or(&credentials.assigned_id).clone();
     let permissions =
-        if shared.limits.anonymous_sys { Permissions::reading_sys() } else { Permissions::everything() };
+        if shared.limits().anonymous_sys { Permissions::reading_sys() } else { Permissions::everything() };
     Ok(Grant {
         app,
         terminal,

@@ -19,6 +19,7 @@ use std::{
     },
 };
 
+use arc_swap::ArcSwap;
 use cluster_proto::EdgeMs;
 use fabric_core::token_bucket::{Rate, TokenBucket};
 use metrics::counter;
@@ -110,7 +111,7 @@ impl Turned {
 /// Enforces [`ConnectionLimits`] for all listeners and shards of an edge.
 #[derive(Debug)]
 pub(crate) struct ConnectionLimiter {
-    limits: ConnectionLimits,
+    limits: ArcSwap<ConnectionLimits>,
     handshakes: [Arc<AtomicUsize>; Kind::COUNT],
     state: Mutex<State>,
 }
@@ -137,23 +138,29 @@ pub(crate) struct Place {
 
 impl ConnectionLimiter {
     pub(crate) fn new(limits: ConnectionLimits) -> Arc<Self> {
+        let limits = ArcSwap::from_pointee(limits);
         Arc::new(Self { limits, handshakes: Default::default(), state: Mutex::default() })
+    }
+
+    /// Connections that began while no limit per address applied stay uncounted.
+    pub(crate) fn set_limits(&self, limits: ConnectionLimits) {
+        self.limits.store(Arc::new(limits));
+    }
+
+    fn limits(&self) -> ConnectionLimits {
+        **self.limits.load()
     }
 
     /// A connection to `listener` was accepted.
     pub(crate) fn begin_handshake(&self, listener: Kind, now_ms: EdgeMs) -> Result<Handshake, Turned> {
-        let count = &self.handshakes[listener as usize];
+        let (count, limits) = (&self.handshakes[listener as usize], self.limits());
         // Held from here on, so that every early return gives it back.
         let handshake = Handshake(Arc::clone(count));
-        if count.fetch_add(1, Ordering::Relaxed) >= self.limits.handshakes_max {
+        if count.fetch_add(1, Ordering::Relaxed) >= limits.handshakes_max {
             return Err(Turned::Handshakes);
         }
         let bucket = &mut self.state().listeners[listener as usize];
-        if take(bucket, rate(self.limits.connect_rate), now_ms) {
-            Ok(handshake)
-        } else {
-            Err(Turned::ConnectRate)
-        }
+        if take(bucket, rate(limits.connect_rate), now_ms) { Ok(handshake) } else { Err(Turned::ConnectRate) }
     }
 
     /// Connections on their way through their handshakes, on all listeners.
@@ -163,7 +170,8 @@ impl ConnectionLimiter {
 
     /// Returns the address under which `peer` is counted, unless no limit per address applies to it.
     pub(crate) fn source(&self, peer: SocketAddr) -> Option<IpAddr> {
-        let unlimited = self.limits.connect_rate_per_address == 0 && self.limits.connections_per_address == 0;
+        let limits = self.limits();
+        let unlimited = limits.connect_rate_per_address == 0 && limits.connections_per_address == 0;
         // Of this machine: a proxy without PROXY headers, or a test.
         (!unlimited && !net::is_local_peer(peer)).then(|| network(peer.ip()))
     }
@@ -171,7 +179,7 @@ impl ConnectionLimiter {
     /// It comes from `peer`.
     pub(crate) fn enter(self: &Arc<Self>, peer: SocketAddr, now_ms: EdgeMs) -> Result<Place, Turned> {
         let Some(source) = self.source(peer) else { return Ok(Place::uncounted(peer)) };
-        let is_counted = self.state().addresses.enter(source, &self.limits, now_ms)?;
+        let is_counted = self.state().addresses.enter(source, &self.limits(), now_ms)?;
         Ok(Place { peer, limiter: is_counted.then(|| Arc::clone(self)) })
     }
 
@@ -371,6 +379,14 @@ mod tests {
         assert_eq!(limiter.enter(address(1), EdgeMs(1_000)).err(), Some(Turned::AddressConnections));
         places.clear();
         assert!(limiter.enter(address(1), EdgeMs(2_000)).is_ok(), "places of closed connections are free");
+    }
+
+    #[test]
+    fn a_lowered_limit_counts_the_connections_that_are_open() {
+        let limiter = ConnectionLimiter::new(LIMITS);
+        let _place = limiter.enter(address(1), EdgeMs(0)).expect("place");
+        limiter.set_limits(ConnectionLimits { connections_per_address: 1, ..LIMITS });
+        assert_eq!(limiter.enter(address(1), EdgeMs(0)).err(), Some(Turned::AddressConnections));
     }
 
     #[test]

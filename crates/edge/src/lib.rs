@@ -48,10 +48,14 @@ mod shared_link;
 pub mod stepped;
 mod timing;
 
-use std::{net::SocketAddr, sync::Arc, thread, time::Duration};
+use std::{fmt, net::SocketAddr, sync::Arc, thread, time::Duration};
 
 use anyhow::Result;
-use cluster_proto::{NodeId, link::NodeAddresses};
+use cluster_proto::{
+    NodeId,
+    link::NodeAddresses,
+    settings::{NodeSettings, SharedSettings},
+};
 use fabric_core::mqtt::SessionConfig;
 use net::{level::ToldLevel, link::Dialler, live_trace::LiveTraces, tokens::Keyring};
 use tokio::{
@@ -156,6 +160,30 @@ impl Default for Limits {
     }
 }
 
+impl Limits {
+    fn session_config(&self) -> SessionConfig {
+        SessionConfig {
+            bind_timeout_ms: self.bind_timeout.as_millis() as u64,
+            keep_alive_s_max: self.keep_alive_s_max,
+            strict_receive_maximum: self.strict_receive_maximum,
+            ordered_qos0: self.ordered_qos0,
+            ..self.session.clone()
+        }
+    }
+}
+
+/// Combines the node's configuration with the cluster's settings.
+pub trait Configuration: fmt::Debug + Send + Sync {
+    /// Gives [`Listeners::tls`] the rules for client certificates, and returns the limits. The hub calls this when the
+    /// settings have changed, before it admits another terminal, so it must not block.
+    ///
+    /// The edge keeps its first `connections_max`, `drain_notice`, `probes_logins` and `payload_cache_bytes`.
+    fn apply(&self, shared: Arc<SharedSettings>) -> Limits;
+
+    /// Returns what the node's own configuration sets, for the leader.
+    fn own(&self) -> watch::Receiver<NodeSettings>;
+}
+
 /// What an edge is.
 #[derive(Clone, Debug)]
 pub struct EdgeOptions {
@@ -173,8 +201,10 @@ pub struct EdgeOptions {
     pub shards: usize,
     /// Whether clients without a credential are let in.
     pub anonymous: bool,
-    /// Bounds.
+    /// The limits while the cluster has no settings.
     pub limits: Limits,
+    /// Without it, the edge ignores the cluster's settings.
+    pub configuration: Option<Arc<dyn Configuration>>,
     /// Follows what the leader tells.
     pub level: ToldLevel,
     /// Who follows terminals and pushes.
@@ -220,6 +250,7 @@ pub async fn start(
         EdgeShared::new(options.node, options.anonymous, keyring, options.limits.clone(), shards);
     shared.live_traces = options.live_traces;
     shared.proxies = options.listeners.proxies.clone();
+    shared.tls = options.listeners.tls;
     let shared = Arc::new(shared);
     let (inboxes, receivers): (Vec<_>, Vec<_>) = (0..shards).map(|_| mpsc::channel(INBOX_MAX)).unzip();
     let (hub_inbox, from_shards) = mpsc::channel(HUB_INBOX_MAX);
@@ -254,8 +285,17 @@ pub async fn start(
     let (orders, orders_rx) = mpsc::channel(4);
     let (ready_tx, ready) = watch::channel(Err(hub::NO_LINK.to_owned()));
     let (drained_tx, drained) = watch::channel(false);
-    let EdgeOptions { reached, control_seeds, level, .. } = options;
-    let hub = HubOptions { shared: Arc::clone(&shared), shards, addresses, reached, control_seeds, level };
+    let EdgeOptions { reached, control_seeds, level, configuration, .. } = options;
+    let hub = HubOptions {
+        shared: Arc::clone(&shared),
+        shards,
+        addresses,
+        reached,
+        listeners: listeners.iter().map(|(kind, _)| *kind).collect(),
+        configuration,
+        control_seeds,
+        level,
+    };
     let around = Surroundings {
         dialler: dialler.into(),
         bridges: Bridges::new(Arc::clone(&shared), seats),
@@ -298,7 +338,7 @@ impl EdgeHandle {
     /// Tells, whenever it is called, how many connections are open and how many may be.
     pub fn occupancy(&self) -> impl Fn() -> (usize, usize) + Send + Sync + use<> {
         let shared = Arc::clone(&self.shared);
-        move || (shared.connections(), shared.limits.connections_max)
+        move || (shared.connections(), shared.connections_max)
     }
 
     /// Returns a function that replaces the link addresses of the control nodes. A call is dropped if the hub is busy

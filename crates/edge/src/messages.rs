@@ -86,6 +86,8 @@ pub(crate) enum ToShard {
     KeyRetired,
     /// Other apps drop denied publishes than before.
     DroppingAppsChanged,
+    /// The limits or the rules for client certificates may have changed.
+    SettingsChanged,
     /// The result of a login, from the login worker.
     Decided(Box<Decided>),
     /// A login step is gone, certificates are revoked, or these apps have other rules.

@@ -9,10 +9,13 @@ use std::{
     },
 };
 
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, Guard};
 use cluster_proto::{AppId, NodeId, TerminalId, drain::Destination, link::Stats};
-use fabric_core::mqtt::SessionConfig;
-use net::{live_trace::LiveTraces, tokens::Keyring};
+use net::{
+    live_trace::LiveTraces,
+    tls::{Terminals, TlsSlot},
+    tokens::Keyring,
+};
 
 use crate::{
     Limits, connection_limiter::ConnectionLimiter, interest::Interest, large_budget::LargeBudget,
@@ -24,8 +27,10 @@ pub(crate) struct EdgeShared {
     pub(crate) node: NodeId,
     pub(crate) anonymous: bool,
     pub(crate) keyring: Arc<Keyring>,
-    pub(crate) session_config: Arc<SessionConfig>,
-    pub(crate) limits: Limits,
+    /// The hub and the shards keep a copy, so that no packet pays for reading this.
+    limits: ArcSwap<Limits>,
+    pub(crate) connections_max: usize,
+    pub(crate) tls: Option<Arc<TlsSlot>>,
     pub(crate) limiter: Arc<ConnectionLimiter>,
     pub(crate) large_budget: LargeBudget,
     pub(crate) live_traces: LiveTraces,
@@ -101,20 +106,14 @@ impl EdgeShared {
         limits: Limits,
         shards: usize,
     ) -> Self {
-        let session_config = SessionConfig {
-            bind_timeout_ms: limits.bind_timeout.as_millis() as u64,
-            keep_alive_s_max: limits.keep_alive_s_max,
-            strict_receive_maximum: limits.strict_receive_maximum,
-            ordered_qos0: limits.ordered_qos0,
-            ..limits.session.clone()
-        };
         Self {
             node,
             anonymous,
             keyring,
-            session_config: Arc::new(session_config),
             limiter: ConnectionLimiter::new(limits.limiter),
-            limits,
+            connections_max: limits.connections_max,
+            limits: ArcSwap::from_pointee(limits),
+            tls: None,
             large_budget: LargeBudget::default(),
             live_traces: LiveTraces::default(),
             logins: Arc::default(),
@@ -132,6 +131,25 @@ impl EdgeShared {
             has_many_publishes: AtomicBool::new(false),
             is_lane_full: AtomicBool::new(false),
         }
+    }
+
+    pub(crate) fn limits(&self) -> Guard<Arc<Limits>> {
+        self.limits.load()
+    }
+
+    pub(crate) fn set_limits(&self, limits: Arc<Limits>) {
+        self.limiter.set_limits(limits.limiter);
+        self.limits.store(limits);
+    }
+
+    /// Returns what the TLS listeners check, or `None` if they are not served.
+    pub(crate) fn terminal_tls(&self) -> Option<Arc<Terminals>> {
+        self.tls.as_ref()?.terminals()
+    }
+
+    /// Returns whether the rules for client certificates have changed since a handshake. `rules_no` is `None` without TLS.
+    pub(crate) fn is_handshake_outdated(&self, rules_no: Option<u32>) -> bool {
+        rules_no.is_some() && rules_no != self.terminal_tls().map(|tls| tls.rules_no())
     }
 
     pub(crate) fn is_draining(&self) -> bool {
@@ -193,7 +211,7 @@ impl EdgeShared {
     /// Takes a place for a connection; `false`: all are taken.
     pub(crate) fn enter(&self) -> bool {
         let before = self.connections.fetch_add(1, Ordering::Relaxed);
-        let room = before < self.limits.connections_max;
+        let room = before < self.connections_max;
         if !room {
             self.leave();
         }
@@ -202,7 +220,7 @@ impl EdgeShared {
 
     /// Whether a connection could take a place now. Each that is on its way through its handshakes has a file, too.
     pub(crate) fn has_room(&self) -> bool {
-        self.connections() + self.limiter.handshakes() < self.limits.connections_max && !self.is_draining()
+        self.connections() + self.limiter.handshakes() < self.connections_max && !self.is_draining()
     }
 
     pub(crate) fn leave(&self) {

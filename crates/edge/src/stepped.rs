@@ -15,7 +15,7 @@ use net::{level::ToldLevel, link::FromLeader};
 use rand::{SeedableRng as _, rngs::StdRng};
 
 use crate::{
-    Limits,
+    Configuration, Limits,
     hub::{
         Hub, HubOptions,
         event::{Event, Queues},
@@ -43,6 +43,8 @@ pub struct Options {
     pub anonymous: bool,
     /// The limits that an operator can set.
     pub limits: Limits,
+    /// Without it, the edge ignores the cluster's settings.
+    pub configuration: Option<Arc<dyn Configuration>>,
     /// The number of batches that a shard's inbox holds.
     pub inbox_max: usize,
     /// Seeds the client ids that shards assign.
@@ -97,13 +99,16 @@ struct Arrived {
 impl<T: Transport> SteppedEdge<T> {
     /// Creates an edge that dials in its first turn.
     pub fn new(options: Options, now: Now) -> Self {
-        let Options { node, control_seeds, shards, anonymous, limits, inbox_max, seed } = options;
+        let Options { node, control_seeds, shards, anonymous, limits, configuration, inbox_max, seed } =
+            options;
         let shared = Arc::new(EdgeShared::new(node, anonymous, Arc::default(), limits, shards.into()));
         let hub = HubOptions {
             shared: Arc::clone(&shared),
             shards: shards.into(),
             addresses: NodeAddresses { mqtt: format!("edge-{node}:1883"), ..NodeAddresses::default() },
             reached: Vec::new(),
+            listeners: Vec::new(),
+            configuration,
             control_seeds,
             level: ToldLevel::default(),
         };

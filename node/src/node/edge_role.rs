@@ -64,6 +64,7 @@ pub(super) async fn start(
         shards: config.mqtt.shards,
         anonymous: config.mqtt.anonymous,
         limits: limits(config),
+        configuration: None,
         level,
         live_traces,
     };

@@ -202,6 +202,7 @@ impl Edge {
                 drain_notice: std::time::Duration::from_millis(STOP_WITHIN_MS / 4),
                 ..Default::default()
             },
+            configuration: None,
             inbox_max: limits.shard_inbox,
             seed: cx.time.below(u64::MAX, ("edge", index)),
         };

@@ -113,7 +113,7 @@ impl Bridges {
         let can = |node: NodeId, terminal: &TerminalId| {
             let is_v5 = cx.tables.bridge_record(terminal).setup.protocol == Protocol::V5;
             let level = if is_v5 { Level::V0_2 } else { Level::V0_3 };
-            !is_paused && edges.get(node).is_some_and(|it| it.takes_terminals() && it.speaks(level))
+            !is_paused && edges.get(node).is_some_and(|it| it.is_in_service() && it.speaks(level))
         };
         self.places.retain(|terminal, (edge, _)| {
             can(*edge, terminal) && bridges.iter().any(|it| it.terminal == *terminal)

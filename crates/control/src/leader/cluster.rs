@@ -1,12 +1,12 @@
-//! Keeps edges informed about the cluster: responds to their heartbeats, and sends them the cluster's level, the
-//! addresses to which they can redirect terminals, and the counters summed over all edges.
+//! Keeps edges informed about the cluster: responds to their heartbeats, and sends them the cluster's level and
+//! settings, the addresses to which they can redirect terminals, and the counters summed over all edges.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use cluster_proto::{
     LeaderMs, Level, NodeId,
     link::{LeaderControl, ListenerKind, Stats},
-    settings::publish_lifetime_ms,
+    settings::{SharedSettings, publish_lifetime_ms},
 };
 use tables::Tables;
 
@@ -25,6 +25,8 @@ pub(super) const CONFIRMED_WITHIN_MS: u64 = raft_store::LED_WITHIN.as_millis() a
 pub(super) struct Cluster {
     /// The level and the setting `publish-ttl`, as the tables had them last.
     agreed: (Level, u64),
+    /// The settings as the tables had them last.
+    settings: Arc<SharedSettings>,
     /// When this node certainly led, last.
     confirmed_ms: Option<u64>,
     /// Where each edge was told that its terminals may go.
@@ -39,6 +41,7 @@ impl Cluster {
     pub(super) fn new(tables: &Tables) -> Self {
         Self {
             agreed: (tables.level(), tables.publish_ttl_ms()),
+            settings: tables.shared_settings(),
             confirmed_ms: None,
             peers: BTreeMap::new(),
             stats: BTreeMap::new(),
@@ -73,6 +76,13 @@ impl Cluster {
         let (level, _) = std::mem::replace(&mut self.agreed, (cx.tables.level(), cx.tables.publish_ttl_ms()));
         if level != self.agreed.0 {
             edges.iter().for_each(|(node, _)| self.tell_level(cx, edges, quotas, node));
+        }
+        // Compared by identity, because an edge that was welcomed since may have settings that were taken back.
+        let before = std::mem::replace(&mut self.settings, cx.tables.shared_settings());
+        if !Arc::ptr_eq(&before, &self.settings) {
+            for (link, _) in edges.welcome_links().filter(|(_, level)| *level >= Level::V0_4) {
+                cx.out.control(link, LeaderControl::Settings(SharedSettings::clone(&self.settings)));
+            }
         }
     }
 

@@ -25,6 +25,7 @@ use cluster_proto::{
         NodeAddresses, Welcome,
     },
     monitoring::MonitoringChange,
+    settings::SharedSettings,
 };
 use raft_store::{Command, CommandBody};
 use tables::Applied;
@@ -54,7 +55,9 @@ pub(super) struct Edge {
     pub(super) incarnation: Incarnation,
     pub(super) addresses: NodeAddresses,
     /// As it said; older ones do not.
-    pub(super) listeners: Option<Vec<(ListenerKind, String)>>,
+    listeners: Option<Vec<(ListenerKind, String)>>,
+    /// From [`EdgeControl::Served`] on the present link. Empty if all listeners are served.
+    served: Vec<(ListenerKind, bool)>,
     /// As it said; older ones do not.
     pub(super) version: Option<String>,
     pub(super) link: Option<LinkId>,
@@ -112,6 +115,7 @@ impl Edge {
             incarnation,
             addresses: NodeAddresses::default(),
             listeners: None,
+            served: Vec::new(),
             version: None,
             link: None,
             caller: Caller { level: Level::V0_1, address: None },
@@ -171,14 +175,35 @@ impl Edge {
         !self.draining && !self.intake.stops
     }
 
+    /// Returns whether the edge is live, and is neither drained nor stopping.
+    pub(super) fn is_in_service(&self) -> bool {
+        self.is_live() && self.stays() && !self.intake.is_drained
+    }
+
     /// Whether terminals may be sent there.
     pub(super) fn takes_terminals(&self) -> bool {
-        self.is_live() && self.stays() && !self.intake.is_drained
+        self.is_in_service()
+            && (self.served.is_empty() || self.served.iter().any(|(_, is_served)| *is_served))
+    }
+
+    /// Returns the edge's addresses, without that for MQTT if its listener is not served.
+    pub(super) fn served_addresses(&self) -> NodeAddresses {
+        let mut addresses = self.addresses.clone();
+        if let Some((_, false)) = self.served.first() {
+            addresses.mqtt.clear();
+        }
+        addresses
+    }
+
+    /// Returns the listeners that the edge has announced and serves. An edge of version 0.1.0 announces none.
+    pub(super) fn served_listeners(&self) -> Option<Vec<(ListenerKind, String)>> {
+        let all = self.listeners.as_ref()?.iter();
+        Some(all.filter(|(kind, _)| !self.served.contains(&(*kind, false))).cloned().collect())
     }
 
     /// Where terminals may be sent. Edges that do not say what is spoken there nearly always mean TCP.
     pub(super) fn reached(&self) -> Vec<(ListenerKind, String)> {
-        self.listeners.clone().unwrap_or_else(|| vec![(ListenerKind::Tcp, self.addresses.mqtt.clone())])
+        self.served_listeners().unwrap_or_else(|| vec![(ListenerKind::Tcp, self.addresses.mqtt.clone())])
     }
 
     /// Its link, once deliveries flow on it.
@@ -346,7 +371,7 @@ impl Edges {
         let edge =
             self.edges.entry(node).or_insert_with(|| Edge::new(hello.incarnation, cx.now, self.timeouts));
         edge.incarnation = hello.incarnation;
-        (edge.addresses, edge.listeners) = (hello.addresses, None);
+        (edge.addresses, edge.listeners, edge.served) = (hello.addresses, None, Vec::new());
         edge.link = Some(link);
         (edge.caller, edge.version) = (caller, version);
         edge.heard_ms = cx.now.mono_ms;
@@ -396,6 +421,10 @@ impl Edges {
             apps: cx.tables.apps(),
             now_ms: LeaderMs(cx.now.wall_ms),
         };
+        let settings = cx.tables.shared_settings();
+        if edge.speaks(Level::V0_4) && *settings != SharedSettings::default() {
+            cx.out.control(link, LeaderControl::Settings(SharedSettings::clone(&settings)));
+        }
         let frame =
             if is_back { LeaderControl::WelcomeBack(welcome) } else { LeaderControl::Welcome(welcome) };
         cx.out.control(link, frame);
@@ -407,7 +436,8 @@ impl Edges {
 
     /// Keys or revocations of API tokens have changed.
     pub(super) fn tell_keys(&self, cx: &mut Context) {
-        for edge in self.edges.values() {
+        // Keys let an edge admit terminals, so they must not precede the settings and logins of its Welcome.
+        for edge in self.edges.values().filter(|edge| !edge.is_starting()) {
             if let Some(link) = edge.link {
                 tell_keys(cx, edge, link);
             }
@@ -450,6 +480,7 @@ impl Edges {
         match (frame, &mut edge.phase) {
             (EdgeControl::Version(version), _) => edge.version = Some(version),
             (EdgeControl::Listeners(listeners), _) => edge.listeners = Some(listeners),
+            (EdgeControl::Served(served), _) => edge.served = served,
             (EdgeControl::Draining, _) => edge.draining = true,
             (EdgeControl::Intake(intake), _) => edge.intake = intake,
             (EdgeControl::Bindings(reports), Phase::Resuming(resume)) => {

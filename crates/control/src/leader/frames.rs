@@ -22,13 +22,18 @@ impl Leader {
             EdgeControl::Hello(_) => {}
             // The actor handles this, because it decides when proposals enter the log.
             EdgeControl::AwaitReceipts(_) => {}
+            // The link passes this to `crate::ReportedSettings` instead.
+            EdgeControl::Settings(_) => {}
             EdgeControl::Version(_)
             | EdgeControl::Bindings(_)
             | EdgeControl::InFlight(_)
             | EdgeControl::LastPublish(_)
             | EdgeControl::SharedInFlight(_)
             | EdgeControl::AssignedInFlight(_) => edges.note(node, frame),
-            EdgeControl::Listeners(_) | EdgeControl::Draining | EdgeControl::Intake(_) => {
+            EdgeControl::Listeners(_)
+            | EdgeControl::Served(_)
+            | EdgeControl::Draining
+            | EdgeControl::Intake(_) => {
                 edges.note(node, frame);
                 self.drains.follow(cx, edges);
                 self.cluster.tell_peers(&mut cx.out, edges);

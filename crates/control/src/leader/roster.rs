@@ -167,8 +167,8 @@ impl Roster {
             terminals: self.len_at(node),
             connected: self.presence.at(node),
             takes_terminals: edge.takes_terminals(),
-            addresses: edge.addresses.clone(),
-            listeners: edge.listeners.clone().unwrap_or_default(),
+            addresses: edge.served_addresses(),
+            listeners: edge.served_listeners().unwrap_or_default(),
             level: edge.caller.level,
             version: edge.version.clone(),
         };

@@ -110,7 +110,10 @@ impl Link {
         );
         let hear_control = async {
             while let Some(frame) = control.from_edge.recv().await? {
-                actor.control(self.id, frame).await?;
+                match frame {
+                    EdgeControl::Settings(own) => self.handle.reported_settings().record(hello.edge, own),
+                    frame => actor.control(self.id, frame).await?,
+                }
             }
             bail!("the edge closed the link")
         };

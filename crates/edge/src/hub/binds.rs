@@ -239,7 +239,7 @@ impl Binder<'_> {
 
     /// Returns whether the app may have one more terminal on this edge. A terminal that is here keeps its place.
     fn has_place(&mut self, app: AppId, terminal: &TerminalId) -> bool {
-        let max = self.cx.shared.limits.connections_per_app;
+        let max = self.cx.limits.connections_per_app;
         let full = max > 0 && self.bindings.len_of(app) >= max && self.bindings.get(app, terminal).is_none();
         if full {
             self.cx.notices.limited(self.cx.now_ms, Limit::ConnectionsPerApp, Some(terminal));

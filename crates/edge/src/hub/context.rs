@@ -8,6 +8,7 @@ use net::level::ToldLevel;
 
 use super::{delays::Delays, event::Action, ports::Ports};
 use crate::{
+    Limits,
     log_limiter::Notices,
     messages::{ConnId, ToShard},
     metrics as names,
@@ -18,6 +19,7 @@ use crate::{
 pub(super) struct Context {
     pub(super) now_ms: EdgeMs,
     pub(super) shared: Arc<EdgeShared>,
+    pub(super) limits: Arc<Limits>,
     /// The level that the node reports.
     pub(super) level: ToldLevel,
     pub(super) ports: Ports,

@@ -22,7 +22,7 @@ impl Credits {
         ShareReceipts { member, receive_maximum, receipts }: ShareReceipts,
     ) {
         receipts.iter().for_each(|&(push, outcome, share)| link.machine.share_receipt(push, outcome, share));
-        if cx.shared.limits.fixed_share_window || !link.speaks(Level::V0_4) {
+        if cx.limits.fixed_share_window || !link.speaks(Level::V0_4) {
             // The leader gives the member more only after the commit.
             return link.machine.hurry_receipts();
         }

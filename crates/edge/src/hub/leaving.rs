@@ -58,7 +58,7 @@ impl Leaving {
     /// another edge.
     pub(super) fn notice_isolation(&mut self, cx: &Context, link: &Link) {
         let silent_ms = cx.now_ms.ms_since(link.machine.last_contact_ms());
-        let is_isolated = silent_ms >= cx.shared.limits.isolation_grace.as_millis() as u64;
+        let is_isolated = silent_ms >= cx.limits.isolation_grace.as_millis() as u64;
         if is_isolated && !self.is_isolated {
             tracing::warn!(
                 silent_ms,

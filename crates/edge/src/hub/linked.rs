@@ -85,7 +85,7 @@ impl Linked {
         Self {
             link,
             filters: FilterCounts::default(),
-            payloads: Payloads::new(cx.shared.limits.payload_cache_bytes),
+            payloads: Payloads::new(cx.limits.payload_cache_bytes),
             mutes: Mutes::default(),
             unreported: Unreported::default(),
             log_refusal_at_ms: EdgeMs::PAST,

@@ -9,7 +9,7 @@
 //! shard or a stream: every queue has a bound, and a rule for what happens when it is full (see [`ports`] and
 //! [`net::link`]).
 //!
-//! [`Hub`] owns what concerns the whole edge: settings, readiness, [`leaving`], shutdown and the [`sys`] topics.
+//! [`Hub`] owns what concerns the whole edge: [`settings`], readiness, [`leaving`], shutdown and the [`sys`] topics.
 //! Everything that belongs to the link to one leader is in [`Linked`].
 
 mod bindings;
@@ -43,6 +43,7 @@ mod pulls;
 mod resume;
 mod retained;
 pub(crate) mod run;
+mod settings;
 mod sys;
 mod transients;
 
@@ -71,9 +72,11 @@ use self::{
     linked::Linked,
     ports::Ports,
     publishes::PUBLISHES_MAX,
+    settings::Settings,
     sys::Sys,
 };
 use crate::{
+    Configuration,
     clock::Now,
     listener::Kind,
     log_limiter::Notices,
@@ -97,6 +100,9 @@ pub(crate) struct HubOptions {
     pub(crate) shards: usize,
     pub(crate) addresses: NodeAddresses,
     pub(crate) reached: Vec<(Kind, String)>,
+    /// The first is the listener of `addresses.mqtt`.
+    pub(crate) listeners: Vec<Kind>,
+    pub(crate) configuration: Option<Arc<dyn Configuration>>,
     pub(crate) control_seeds: Vec<String>,
     pub(crate) level: ToldLevel,
 }
@@ -106,7 +112,8 @@ pub(crate) struct Hub {
     cx: Context,
     linked: Linked,
     leaving: Leaving,
-    sys: Option<Sys>,
+    settings: Settings,
+    sys: Sys,
     /// Where terminals of other edges may be redirected to.
     reached: Vec<(Kind, String)>,
     /// The wall-clock time of this turn, from which a new incarnation is taken.
@@ -116,7 +123,16 @@ pub(crate) struct Hub {
 
 impl Hub {
     pub(crate) fn new(options: HubOptions, now: Now) -> Self {
-        let HubOptions { shared, shards, addresses, reached, control_seeds: seeds, level } = options;
+        let HubOptions {
+            shared,
+            shards,
+            addresses,
+            reached,
+            listeners,
+            configuration,
+            control_seeds: seeds,
+            level,
+        } = options;
         // If the clock was set back, the leader refuses or recognises this incarnation, and the edge takes a higher one.
         let (edge, incarnation) = (shared.node, Incarnation(now.wall_ms.max(1)));
         let options = EdgeLinkOptions {
@@ -130,10 +146,13 @@ impl Hub {
         };
         let (ports, notices) = (Ports::new(shards), Notices::default());
         let (delays, actions) = (Delays::default(), Vec::new());
-        let cx = Context { now_ms: now.ms, shared, level, ports, delays, actions, notices, dropped: 0 };
+        let limits = Arc::clone(&shared.limits());
+        let cx =
+            Context { now_ms: now.ms, shared, limits, level, ports, delays, actions, notices, dropped: 0 };
         Self {
             linked: Linked::new(&cx, Link::new(EdgeLink::new(options, now.ms), cx.shared.link.clone())),
-            leaving: Leaving::new(&cx.shared.limits),
+            leaving: Leaving::new(&cx.limits),
+            settings: Settings::new(configuration, listeners),
             sys: Sys::new(&cx),
             reached,
             wall_ms: now.wall_ms,
@@ -183,7 +202,7 @@ impl Hub {
 
     /// Returns when the hub needs its next turn if nothing arrives.
     pub(crate) fn deadline_ms(&self) -> EdgeMs {
-        let sys_ms = self.sys.as_ref().map_or(EdgeMs::NEVER, |sys| sys.next_ms);
+        let sys_ms = self.sys.next_ms;
         let link_ms = self.linked.link.machine.poll_timeout().min(self.linked.exit_at_ms());
         sys_ms.min(link_ms).min(self.leaving.departure.poll_timeout()).min(self.cx.delays.next_end_ms())
     }
@@ -263,8 +282,7 @@ impl Hub {
             ToHub::AllClosed => self.shard_closed_all(),
             ToHub::Retained { conn, request, ask, .. } if is_sys(&ask.filter) => {
                 let cluster = self.linked.link.machine.cluster_stats();
-                let current = |sys: &Sys| sys.current(&self.cx, cluster, ask.app, &ask.filter);
-                let messages = self.sys.as_ref().map(current).unwrap_or_default();
+                let messages = self.sys.current(&self.cx, cluster, ask.app, &ask.filter);
                 let page = RetainedPage { messages, next: None, after: PushId(0) };
                 self.cx.respond(conn, ToShard::Retained(conn, request, Ok(page)));
             }
@@ -276,8 +294,8 @@ impl Hub {
         self.leaving.notice_isolation(&self.cx, &self.linked.link);
         self.advance_leaving();
         let Self { cx, linked, .. } = self;
-        if let Some(sys) = self.sys.as_mut().filter(|sys| sys.next_ms <= cx.now_ms) {
-            sys.publish(cx, linked.link.machine.cluster_stats(), linked.filters.sys_apps());
+        if self.sys.next_ms <= cx.now_ms {
+            self.sys.publish(cx, linked.link.machine.cluster_stats(), linked.filters.sys_apps());
         }
         linked.flush(cx);
         cx.delays.end_upto(&mut cx.ports, cx.now_ms);
@@ -290,6 +308,7 @@ impl Hub {
             self.report_at_ms = self.cx.now_ms + REPORT_EVERY_MS;
             self.set_gauges();
             self.cx.actions.push(Action::ReportBridges);
+            self.settings.report(&mut self.cx, &self.linked.link);
             self.linked.unreported.report(&mut self.cx, &self.linked.link);
             if cfg!(debug_assertions) {
                 self.check_invariants();
@@ -322,6 +341,7 @@ impl Hub {
             Some(level) => {
                 link.open(&self.cx, level);
                 self.linked.transients.link_opened();
+                self.settings.link_opened();
                 // A leader of version 0.1.0 does not send the level.
                 if level == Level::V0_1 {
                     self.set_level(level);
@@ -378,6 +398,8 @@ impl Hub {
 
     fn welcomed(&mut self, welcome: Welcome) {
         tracing::info!(leader = %welcome.leader, term = welcome.term, "leader found, resuming");
+        self.settings.welcomed(&mut self.cx, &self.linked.link);
+        self.sys.follow_limits(&self.cx);
         self.cx.shared.set_apps(welcome.apps);
         // This leader sends the other edges, if there are any.
         self.cx.shared.set_peers(Vec::new());
@@ -435,6 +457,10 @@ impl Hub {
             }
             LeaderControl::PeerListeners(peers) => cx.shared.set_peers(peers),
             LeaderControl::Level(level) => self.set_level(level),
+            LeaderControl::Settings(shared) => {
+                self.settings.received(cx, &self.linked.link, shared);
+                self.sys.follow_limits(cx);
+            }
             LeaderControl::Drained(is_drained) => {
                 self.leaving.set_drained(cx, is_drained, self.linked.bindings.len());
                 // Before the link is live, and the edge would accept terminals.

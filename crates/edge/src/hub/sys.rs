@@ -16,20 +16,29 @@ use crate::{
     messages::{ToShard, Untracked},
 };
 
-/// When the topics are looked at again. Without it there are none.
+/// The topics, and when they are sampled next.
 #[derive(Debug)]
 pub(super) struct Sys {
     topics: SysTopics,
+    /// 0 turns the topics off.
     interval_ms: u64,
     pub(super) next_ms: EdgeMs,
 }
 
 impl Sys {
-    /// Returns `None` if the topics are turned off.
-    pub(super) fn new(cx: &Context) -> Option<Self> {
-        let interval_ms = cx.shared.limits.sys_interval.as_millis() as u64;
+    pub(super) fn new(cx: &Context) -> Self {
         let topics = SysTopics::new(cx.shared.node, env!("CARGO_PKG_VERSION"), cx.now_ms);
-        (interval_ms > 0).then_some(Self { topics, interval_ms, next_ms: cx.now_ms + interval_ms })
+        let mut sys = Self { topics, interval_ms: 0, next_ms: EdgeMs::NEVER };
+        sys.follow_limits(cx);
+        sys
+    }
+
+    pub(super) fn follow_limits(&mut self, cx: &Context) {
+        let interval_ms = cx.limits.sys_interval.as_millis() as u64;
+        if std::mem::replace(&mut self.interval_ms, interval_ms) != interval_ms {
+            self.next_ms =
+                if interval_ms == 0 { EdgeMs::NEVER } else { cx.now_ms.saturating_add(interval_ms) };
+        }
     }
 
     /// Publishes the values that have changed to these apps, which have subscribers.
@@ -52,6 +61,9 @@ impl Sys {
         app: AppId,
         filter: &str,
     ) -> Vec<Kept<Outgoing>> {
+        if self.interval_ms == 0 {
+            return Vec::new();
+        }
         let values = self.topics.values(cx.now_ms, own_stats(cx), cluster);
         // They have QoS 0, so no session resumes them by their id.
         let kept = |message| Kept { id: PushId::retained(0), message, expires_at_ms: None };

@@ -58,6 +58,8 @@ pub(crate) struct Forward {
 pub(crate) struct Peer {
     pub(crate) address: SocketAddr,
     pub(crate) certificate: Option<Shown>,
+    /// See [`net::tls::Terminals::rules_no`].
+    pub(crate) tls_rules_no: Option<u32>,
 }
 
 #[derive(Debug)]
@@ -130,7 +132,7 @@ impl InboxServer {
         let Some(mut call) = route.parse(head.uri.query().unwrap_or_default(), &body)? else {
             return Ok(None);
         };
-        let caller = self.authenticate(request::bearer(&head.headers)?, peer.certificate.as_ref())?;
+        let caller = self.authenticate(request::bearer(&head.headers)?, peer)?;
         let mut secret = None;
         if let (InboxCall::SetAddress(_, secret_hash), InboxCaller::Credential { no, .. }) =
             (&mut call, &caller)
@@ -144,16 +146,20 @@ impl InboxServer {
         Ok(Some(response::to_json(reply, secret)?.to_string()))
     }
 
-    fn authenticate(&self, token: &str, certificate: Option<&Shown>) -> Result<InboxCaller, InboxRefusal> {
+    fn authenticate(&self, token: &str, peer: &Peer) -> Result<InboxCaller, InboxRefusal> {
         let shared = &self.shared;
         // Without a lease, the edge may have missed a new key or a revocation list.
         if !shared.link.has_lease(clock::now_ms()) || shared.keyring.is_empty() {
             return Err(InboxRefusal::Unavailable);
         }
+        // After the lease, because that implies the leader's settings. A retry makes a new handshake.
+        if shared.is_handshake_outdated(peer.tls_rules_no) {
+            return Err(InboxRefusal::Unavailable);
+        }
         if !shared.link.has_level_8() {
             return Err(InboxRefusal::Level);
         }
-        if shared.logins.policy().is_revoked(certificate) {
+        if shared.logins.policy().is_revoked(peer.certificate.as_ref()) {
             return Err(InboxRefusal::Unauthorized);
         }
         if let Some(access) = wake::inbox_secret::parse(token) {

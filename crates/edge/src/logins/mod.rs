@@ -117,7 +117,7 @@ impl Logins {
     }
 }
 
-fn is_by_certificate(grant: &Grant) -> bool {
+pub(crate) fn is_by_certificate(grant: &Grant) -> bool {
     grant.login.is_none() && grant.no.is_none() && grant.credential_issued_at != 0
 }
 

@@ -30,6 +30,7 @@ impl<T: Transport> Shard<T> {
         if self.shared.is_draining() {
             return self.send_away(slot);
         }
+        self.follow_limits();
         let conn = self.conn_id(slot);
         if let Some(at) = self.bridges.iter().position(|(bridge, _)| Some(*bridge) == conn) {
             let (_, grant) = self.bridges.swap_remove(at);
@@ -37,7 +38,7 @@ impl<T: Transport> Shard<T> {
         }
         let shown =
             self.connections.get(slot as usize).and_then(|connection| connection.socket.certificate());
-        let certified = shown.filter(|_| self.shared.limits.certificates_let_in);
+        let certified = shown.filter(|_| self.limits.certificates_let_in);
         let now_ms = self.now_ms;
         let wall_s = self.wall_s;
         let own = self.authenticator.authenticate(&self.shared, &credentials, certified, now_ms, wall_s);
@@ -101,6 +102,10 @@ impl<T: Transport> Shard<T> {
         mut own: Result<Grant, AuthRefusal>,
     ) {
         let is_told = self.shared.logins.is_told();
+        // After `is_told`, because that implies the cluster's rules. The terminal retries with a new handshake.
+        if purpose == Purpose::Connect && self.has_outdated_handshake(slot) {
+            return self.conclude(slot, purpose, Err(AuthRefusal::Unavailable));
+        }
         let policy = self.shared.logins.policy();
         // The leader refuses these ids to the login steps.
         let is_bridge = |grant: &Grant| {
@@ -167,7 +172,14 @@ impl<T: Transport> Shard<T> {
         match (purpose, result.map(|grant| self.within_certificate(slot, grant))) {
             // Where the other edges are is told only to those who may use them.
             (Purpose::Connect, Ok(_)) if self.shared.is_refusing() => self.send_away(slot),
-            (Purpose::Connect, result) => {
+            (Purpose::Connect, mut result) => {
+                self.follow_limits();
+                if result.as_ref().is_ok_and(|grant| self.has_lost_identity(slot, grant)) {
+                    result = Err(AuthRefusal::Unavailable);
+                }
+                if let Some(connection) = self.connections.get_mut(slot as usize) {
+                    connection.session.reconfigure(&self.session_config);
+                }
                 let drops = result.as_ref().is_ok_and(|grant| self.linked.shared.drops_denied(grant.app));
                 self.with_session(slot, |session, at, out| {
                     session.drop_denied_publishes(drops);

@@ -88,6 +88,7 @@ impl<T: Transport> Shard<T> {
             ToShard::Attributes(no, attributes) => self.attributes_changed(no, &attributes),
             ToShard::KeyRetired => self.key_retired(),
             ToShard::DroppingAppsChanged => self.follow_dropping_apps(),
+            ToShard::SettingsChanged => self.settings_changed(),
             ToShard::Revoked(app, terminal, issued_until) => self.revoked(app, terminal, issued_until),
             ToShard::Report(link) => self.report(link),
             ToShard::LinkLive(link) => self.link_live(link),
@@ -107,8 +108,10 @@ impl<T: Transport> Shard<T> {
     // ------------------------------------------------------------ answers
 
     fn bound(&mut self, conn: ConnId, result: Result<Box<BoundPart>, RefuseReason>) {
-        let packet_len_max = self.packet_len_max();
-        let Some(connection) = self.connection(conn.slot, conn.serial) else { return };
+        let packet_len_max = self.linked.shared.packet_len_max();
+        let connection = self.connections.get_mut(conn.slot as usize);
+        let Some(connection) = connection.filter(|it| it.serial == conn.serial) else { return };
+        connection.session.reconfigure(&self.session_config);
         connection.session.limit_packets(packet_len_max);
         let mut result = result.map(|part| *part);
         let retained = result.as_mut().map(|part| std::mem::take(&mut part.retained)).unwrap_or_default();

@@ -27,6 +27,10 @@ impl<T: Transport> Shard<T> {
         self.serve(now, &slots);
         slots.clear();
         self.spare_ready = slots;
+        if self.recheck.has_work() {
+            self.verify_some();
+            self.finish();
+        }
     }
 
     /// Reads and writes the connections in `slots` as far as their sockets are ready. What all of them bring for one
@@ -139,7 +143,7 @@ impl<T: Transport> Shard<T> {
     }
 
     fn decode_one(&mut self, slot: u32, serial: u64, buffer: &mut BytesMut) -> bool {
-        let len_max = self.packet_len_max() as usize;
+        let level_len_max = self.linked.shared.packet_len_max();
         let keeps_order = self.linked.shared.has_level_8();
         let is_lane_full = self.shared.is_lane_full.load(std::sync::atomic::Ordering::Relaxed);
         let is_traced = self.is_traced;
@@ -152,6 +156,7 @@ impl<T: Transport> Shard<T> {
             return true;
         }
         let before = buffer.len();
+        let len_max = connection.session.packet_len_max().min(level_len_max) as usize;
         match codec::decode(buffer, connection.session.decode_version(), len_max) {
             Ok(Some(packet)) => {
                 connection.session.support_order(keeps_order);
@@ -214,7 +219,7 @@ impl<T: Transport> Shard<T> {
         if let Some(connection) = self.connections.get_mut(slot as usize)
             && let Some(app) = connection.session.grant().map(|grant| grant.app)
         {
-            let default = self.shared.session_config.subscriptions_max;
+            let default = self.session_config.subscriptions_max;
             let link = &self.linked.shared;
             connection.session.limit_subscriptions(link.subscriptions_max(app, default));
             connection.session.set_confirms_filters(link.has_level_9() && link.has_lease(self.now_ms));

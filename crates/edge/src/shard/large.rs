@@ -14,19 +14,13 @@ use crate::{
 };
 
 impl<T: Transport> Shard<T> {
-    /// Returns the size of the largest packet that both the setting and the cluster's level allow.
-    #[inline]
-    pub(super) fn packet_len_max(&self) -> u32 {
-        self.shared.session_config.packet_len_max.min(self.linked.shared.packet_len_max())
-    }
-
     /// `bytes` begin with a packet that the decoder has refused for its size.
     #[cold]
     pub(super) fn report_too_large(&mut self, slot: u32, bytes: &[u8]) {
         let Some(connection) = self.connections.get(slot as usize) else { return };
         let packet = Oversized {
             size: announced_len(bytes).unwrap_or(bytes.len()),
-            setting: self.shared.session_config.packet_len_max as usize,
+            setting: connection.session.packet_len_max() as usize,
             of_level: self.linked.shared.packet_len_max() as usize,
         };
         self.notices.too_large(self.now_ms, connection.session.grant(), connection.socket.peer(), packet);

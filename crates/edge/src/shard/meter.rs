@@ -78,7 +78,9 @@ impl Meter {
 
 /// Answers how long to wait afterwards.
 fn take(bucket: &mut Option<TokenBucket>, rate: Option<Rate>, now_ms: EdgeMs, count: u64) -> u64 {
-    let (Some(bucket), Some(rate)) = (bucket, rate) else { return 0 };
+    let Some(rate) = rate else { return 0 };
+    // The limit may be newer than the connection's meter.
+    let bucket = bucket.get_or_insert_with(|| TokenBucket::full(rate, now_ms.0));
     bucket.take(rate, now_ms.0, count);
     bucket.wait_ms(rate, now_ms.0)
 }
@@ -121,6 +123,13 @@ mod tests {
                 && meter.end_pause(EdgeMs(2_000))
                 && meter.paused_until_ms().is_none()
         );
+    }
+
+    #[test]
+    fn a_limit_applies_to_a_connection_that_is_older() {
+        let mut meter = Meter::new(&rates(0, 1_000), EdgeMs(0));
+        let limited = [1, 2].map(|_| meter.published(&rates(1, 0), EdgeMs(0), 10));
+        assert_eq!(limited, [None, Some(Limit::PublishRate)]);
     }
 
     #[test]

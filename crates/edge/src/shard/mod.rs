@@ -13,6 +13,7 @@
 //! - [`stalled`]: handles connections that make no progress.
 //! - [`last_packets`]: reads a connection once more before it is closed.
 //! - [`admit`]: authenticates and authorises connections.
+//! - [`settings`]: follows changes of the limits and of the rules for client certificates.
 //! - [`fanout`]: passes the leader's deliveries to sessions, which it finds in [`linked`], a [`series`] at once.
 //! - [`metadata`] and [`recalls`]: serve the terminals that ask for them.
 //! - [`transients`]: shows QoS 0 messages, each [`burst`] at once, to [`subscriptions`] and [`siblings`].
@@ -61,6 +62,7 @@ mod ready;
 mod recalls;
 mod run;
 mod series;
+mod settings;
 mod siblings;
 mod slots;
 mod socket;
@@ -84,7 +86,7 @@ use std::{
 
 use bytes::BytesMut;
 use cluster_proto::{EdgeMs, limits::MQTT_PACKET_LEN_DEFAULT, link::Stats};
-use fabric_core::mqtt::{Action, Grant, Moment, Session};
+use fabric_core::mqtt::{Action, Grant, Moment, Session, SessionConfig};
 use rand::{Rng as _, rngs::StdRng};
 
 pub(crate) use self::{
@@ -104,6 +106,7 @@ use self::{
     wheel::Wheel,
 };
 use super::{
+    Limits,
     auth::Authenticator,
     clock::Now,
     codec::Outgoing,
@@ -138,6 +141,10 @@ type Actions = Vec<Action<Outgoing>>;
 pub(crate) struct Shard<T> {
     index: u16,
     shared: Arc<EdgeShared>,
+    limits: Arc<Limits>,
+    /// For new connections.
+    session_config: Arc<SessionConfig>,
+    recheck: settings::Recheck,
     connections: Slots<Connection<T>>,
     last_serial: u64,
     /// The slot from which on terminals are looked for that are to leave.
@@ -192,9 +199,13 @@ pub(crate) struct Shard<T> {
 impl<T: Transport> Shard<T> {
     pub(crate) fn new(index: u16, shared: Arc<EdgeShared>, random: StdRng, now: Now) -> Self {
         let now_ms = now.ms;
+        let limits = Arc::clone(&shared.limits());
         Self {
             index,
-            rates: Rates::new(&shared.limits),
+            rates: Rates::new(&limits),
+            session_config: Arc::new(limits.session_config()),
+            limits,
+            recheck: settings::Recheck::new(&shared),
             subscriptions: Subscriptions::new(shared.interest(index)),
             burst: Burst::default(),
             series: Vec::new(),
@@ -239,7 +250,7 @@ impl<T: Transport> Shard<T> {
         self.last_serial += 1;
         // Unique over all shards: each counts in its own residue class.
         let serial = self.last_serial * (u64::from(u16::MAX) + 1) + u64::from(self.index);
-        let session = Session::new(Arc::clone(&self.shared.session_config), since_ms, self.random.random());
+        let session = Session::new(Arc::clone(&self.session_config), since_ms, self.random.random());
         let slot = self.connections.insert(Connection {
             serial,
             socket,
@@ -297,7 +308,7 @@ impl<T: Transport> Shard<T> {
     }
 
     pub(crate) fn has_ready(&self) -> bool {
-        !self.ready.is_empty()
+        !self.ready.is_empty() || self.recheck.has_work()
     }
 
     pub(crate) fn has_news_for_hub(&self) -> bool {

@@ -12,7 +12,7 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use bytes::BytesMut;
 use cluster_proto::EdgeMs;
-use net::tls::{Failure, Shown, TlsSlot};
+use net::tls::{Cause, Failure, Shown, TlsSlot};
 use rustls::ServerConnection;
 use tokio::{net::TcpStream, sync::mpsc, time::timeout};
 
@@ -67,6 +67,7 @@ enum Purpose {
 struct InboxConnection {
     tcp: TcpStream,
     tls: Option<Box<ServerConnection>>,
+    tls_rules_no: Option<u32>,
     unread: BytesMut,
     place: Place,
 }
@@ -128,7 +129,7 @@ impl Entrance {
     }
 
     async fn open(&self, tcp: TcpStream, mut peer: SocketAddr) -> Option<Socket> {
-        let within = Duration::from_millis(self.shared.session_config.connect_timeout_ms);
+        let within = Duration::from_millis(self.shared.limits().session.connect_timeout_ms);
         let opened = timeout(within, self.handshakes(tcp, &mut peer)).await;
         match opened.unwrap_or(Err(Turned::TimedOut.into())) {
             Ok(Purpose::Mqtt(socket)) => return Some(socket),
@@ -153,9 +154,10 @@ impl Entrance {
         let is_forwarded = proxies.forwards(self.kind, *peer);
         let enter = |peer| self.shared.limiter.enter(peer, clock::now_ms());
         let mut place = if is_forwarded { Place::uncounted(*peer) } else { enter(*peer)? };
-        let mut tls = None;
+        let (mut tls, mut tls_rules_no) = (None, None);
         if let Some(slot) = &self.tls {
-            let terminals = slot.terminals().ok_or(Turned::Tls)?;
+            let terminals = slot.terminals().ok_or_else(|| Stopped::Tls(Cause::NotServed.into()))?;
+            tls_rules_no = Some(terminals.rules_no());
             let accepted = tls_handshake::accept(&tcp, &terminals).await;
             tls = Some(accepted.map_err(Stopped::Tls)?);
         }
@@ -176,8 +178,8 @@ impl Entrance {
                 };
             }
             if let Some(unread) = answer.is_err().then(|| request.for_inbox()).flatten() {
-                let tls = stream.tls;
-                return Ok(Purpose::Inbox(InboxConnection { tcp, tls, unread: unread.into(), place }));
+                let (tls, unread) = (stream.tls, unread.into());
+                return Ok(Purpose::Inbox(InboxConnection { tcp, tls, tls_rules_no, unread, place }));
             }
             respond(&mut stream, answer).await.map_err(|e| self.broken(Turned::WebSocket, *peer, &e))?;
             tls = stream.tls;
@@ -186,6 +188,7 @@ impl Entrance {
         let tcp = tcp.into_std().map_err(|e| self.broken(Turned::Accept, *peer, &e))?;
         let mut socket = Socket::new(mio::net::TcpStream::from_std(tcp), tls, place, frame_len_max);
         socket.is_proxied = is_forwarded || proxies.public_kind(self.kind) != self.kind;
+        socket.tls_rules_no = tls_rules_no.unwrap_or(0);
         Ok(Purpose::Mqtt(socket))
     }
 
@@ -195,11 +198,11 @@ impl Entrance {
         why
     }
 
-    async fn serve_inbox(&self, InboxConnection { tcp, tls, unread, place }: InboxConnection) {
+    async fn serve_inbox(&self, InboxConnection { tcp, tls, tls_rules_no, unread, place }: InboxConnection) {
         let stream = Stream::new(Nonblocking(&tcp), tls);
         let certificate = Shown::of_chain(stream.certificates());
         self.inbox_server
-            .serve(HttpStream { stream, unread }, Peer { address: place.peer(), certificate })
+            .serve(HttpStream { stream, unread }, Peer { address: place.peer(), certificate, tls_rules_no })
             .await;
     }
 

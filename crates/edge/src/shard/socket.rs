@@ -26,6 +26,8 @@ pub(crate) struct Socket {
     pub(super) is_proxied: bool,
     /// The certificate the terminal showed.
     certificate: Option<Box<tls::Shown>>,
+    /// The rules for client certificates that the TLS handshake has followed, if there was one.
+    pub(super) tls_rules_no: u32,
     /// Held for as long as the connection lives.
     place: Place,
 }
@@ -43,7 +45,7 @@ impl Socket {
         let websocket = frame_len_max.map(|len| Box::new(WebSocket::new(len)));
         // What came with the end of a handshake is in TLS already.
         let has_more = stream.tls.is_some();
-        Self { stream, websocket, has_more, is_proxied: false, certificate, place }
+        Self { stream, websocket, has_more, is_proxied: false, certificate, tls_rules_no: 0, place }
     }
 
     pub(super) fn tcp(&mut self) -> &mut Tcp {
@@ -119,6 +121,10 @@ impl Transport for Socket {
 
     fn certificates(&self) -> &[CertificateDer<'static>] {
         self.stream.certificates()
+    }
+
+    fn tls_rules_no(&self) -> Option<u32> {
+        self.stream.tls.as_ref().map(|_| self.tls_rules_no)
     }
 
     fn is_plain(&self) -> bool {

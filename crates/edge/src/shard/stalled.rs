@@ -31,7 +31,7 @@ impl<T: Transport> Shard<T> {
         (connection.blocked, connection.dirty) = (false, true);
         self.write(slot);
         let Some(connection) = self.connections.get(slot as usize) else { return };
-        let is_strict = self.shared.limits.disconnect_on_full_output && connection.is_output_full();
+        let is_strict = self.limits.disconnect_on_full_output && connection.is_output_full();
         if is_strict || now_ms.ms_since(connection.progress_ms) >= NO_PROGRESS_MS {
             let terminal = connection.session.grant().map(|grant| &grant.terminal);
             self.notices.limited(now_ms, Limit::Output, terminal);
@@ -44,7 +44,7 @@ impl<T: Transport> Shard<T> {
     pub(super) fn handle_out_of_turn(&mut self, slot: u32) {
         let Some(mut taken) = self.read_ahead(slot, take_out_of_turn) else { return };
         let version = self.connections[slot as usize].session.decode_version();
-        let len_max = self.shared.session_config.packet_len_max as usize;
+        let len_max = self.connections[slot as usize].session.packet_len_max() as usize;
         while !taken.is_empty() {
             match codec::decode(&mut taken, version, len_max) {
                 Ok(Some(packet)) => {

@@ -42,6 +42,11 @@ pub trait Transport {
         &[]
     }
 
+    /// Returns the [`net::tls::Terminals::rules_no`] of the TLS handshake, if there was one.
+    fn tls_rules_no(&self) -> Option<u32> {
+        None
+    }
+
     /// Returns the bytes of TLS records that have arrived since the last call. A slow terminal takes long to complete one.
     fn take_encrypted(&mut self) -> usize {
         0

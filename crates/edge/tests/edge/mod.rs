@@ -85,6 +85,7 @@ impl Fixture {
             shards: setting.shards,
             anonymous: setting.anonymous,
             limits: setting.limits,
+            configuration: None,
             level: Default::default(),
             live_traces: Default::default(),
         };

@@ -62,6 +62,7 @@ impl Script {
             shards: 1,
             anonymous: true,
             limits,
+            configuration: None,
             inbox_max: 16,
             seed: 0,
         };

@@ -93,6 +93,7 @@ impl Fixture {
                 session,
                 ..Limits::default()
             },
+            configuration: None,
             level: Default::default(),
             live_traces: Default::default(),
         };

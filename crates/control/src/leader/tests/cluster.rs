@@ -105,3 +105,41 @@ fn qos_0_messages_are_forwarded_while_there_is_a_shared_group() {
     w.pass(200);
     assert_eq!(forwards(&w.take(a)), [false]);
 }
+
+fn set_receive_max(w: &mut World, value: &str) -> LeaderControl {
+    let set = [("mqtt.receive_max".to_owned(), Some(value.to_owned()))].into();
+    let change = cluster_proto::settings::SharedChange { set, ..Default::default() };
+    w.apply(CommandBody::ChangeShared(Box::new(change)));
+    LeaderControl::Settings(w.tables.shared_settings().as_ref().clone())
+}
+
+#[test]
+fn settings_precede_the_welcome_and_follow_each_change_on_links_of_level_9() {
+    let mut w = World::new();
+    w.apply(CommandBody::Raise { level: Level::NEWEST, settings: ClusterSettings::default() });
+    let first = set_receive_max(&mut w, "1");
+    let (old, new) = (w.link_edge_at(1, Level::V0_3), w.link_edge(2));
+    let sent = controls(&w.take(new));
+    assert!(sent[0] == first && matches!(sent[1], LeaderControl::Welcome(_)), "{sent:?}");
+
+    let second = set_receive_max(&mut w, "2");
+    w.pass(400);
+    let is_settings = |frame: &LeaderControl| matches!(frame, LeaderControl::Settings(_));
+    assert_eq!(controls(&w.take(new)).into_iter().filter(is_settings).collect::<Vec<_>>(), [second]);
+    assert!(!controls(&w.take(old)).iter().any(is_settings));
+}
+
+#[test]
+fn no_terminal_is_redirected_to_a_listener_that_is_not_served() {
+    let mut w = World::new();
+    let (a, b) = (w.link_edge(1), w.link_edge(2));
+    let listeners = [(ListenerKind::Tls, "edge-2:8883"), (ListenerKind::Ws, "edge-2:8083")];
+    let listeners = listeners.map(|(kind, address)| (kind, address.to_owned()));
+    w.event(Event::Control(b, EdgeControl::Listeners(listeners.into())));
+    w.take(a);
+    for has_tls in [false, true] {
+        let served = vec![(ListenerKind::Tls, has_tls), (ListenerKind::Ws, true)];
+        w.event(Event::Control(b, EdgeControl::Served(served)));
+    }
+    assert_eq!(peers(&w.take(a)), [vec!["ws edge-2:8083"], vec!["tls edge-2:8883", "ws edge-2:8083"]]);
+}

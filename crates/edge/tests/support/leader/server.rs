@@ -125,6 +125,8 @@ impl Server {
             | EdgeControl::Credits(_)
             | EdgeControl::LastPublish(_)
             | EdgeControl::AwaitReceipts(_)
+            | EdgeControl::Settings(_)
+            | EdgeControl::Served(_)
             | EdgeControl::Intake(_) => {}
         }
         Some(())
