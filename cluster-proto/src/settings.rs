@@ -6,7 +6,8 @@ mod shared;
 use serde::{Deserialize, Serialize};
 
 pub use self::shared::{
-    NodeSettings, SHARED_LEN_MAX, SettingChanges, SettingReports, SettingValues, SharedChange, SharedSettings,
+    CLIENT_AUTH, CLIENT_CA, CLIENT_RULES, NodeSettings, SHARED_LEN_MAX, SettingChanges, SettingReports,
+    SettingValues, SharedChange, SharedSettings,
 };
 use crate::limits::{OWED_PER_TERMINAL_MAX, PUSH_TTL_DEFAULT, PUSH_TTL_MAX, SESSION_MESSAGE_TTL};
 

@@ -11,6 +11,13 @@ use crate::{NodeId, raft_rpc::ClusterId};
 /// The maximum total length of the keys and values in one [`SettingValues`].
 pub const SHARED_LEN_MAX: usize = 384 * 1024;
 
+/// The key of the CAs that verify the certificates of terminals.
+pub const CLIENT_CA: &str = "mqtt.tls_client_ca";
+/// The key that says whether terminals must present such a certificate.
+pub const CLIENT_AUTH: &str = "mqtt.tls_client_auth";
+/// The prefix of these keys, and of all others about client certificates.
+pub const CLIENT_RULES: &str = "mqtt.tls_client_";
+
 /// Values by key, such as `90d` for `push.retention`. A value is written as in an environment variable, except that a
 /// file of CA certificates is given by its content.
 pub type SettingValues = BTreeMap<String, String>;
@@ -36,6 +43,16 @@ impl SharedSettings {
     /// Returns the cluster's value of every setting that has one.
     pub fn values(&self) -> SettingValues {
         self.adopted.clone().into_iter().chain(self.set.clone()).collect()
+    }
+
+    /// Returns whether terminals must present a certificate.
+    pub fn requires_certificates(&self) -> bool {
+        self.get(CLIENT_CA).is_some_and(|ca| !ca.is_empty()) && self.get(CLIENT_AUTH) != Some("optional")
+    }
+
+    /// Returns whether an operator's command has required certificates, so that no node may make an exception.
+    pub fn enforces_certificates(&self) -> bool {
+        self.requires_certificates() && [CLIENT_CA, CLIENT_AUTH].iter().any(|key| self.set.contains_key(*key))
     }
 
     /// Returns these settings with the change applied.

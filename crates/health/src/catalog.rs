@@ -258,6 +258,14 @@ kinds! {
         problem_s: NEVER,
         advice: "correct the files and send SIGHUP: the node still uses the previous ones, but may not start again",
     }
+    /// Whether an edge's TLS listeners check client certificates as the cluster requires.
+    Guard {
+        code: "guard",
+        subject: "the check of client certificates",
+        warning_s: 0,
+        problem_s: 0,
+        advice: "correct the node's configuration or upgrade the node, and restart it; or change the cluster's value with `carillon cluster settings`",
+    }
     /// An edge's link to the leader.
     Link {
         code: "link",

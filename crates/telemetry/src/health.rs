@@ -20,6 +20,8 @@ pub enum Condition {
     Tables,
     /// No refused certificate keeps the node from reaching a leader.
     Certificate,
+    /// The edge checks client certificates as the cluster requires, and so serves its TLS listeners.
+    Guard,
     /// No operator has drained the node.
     Drain,
     /// The control member's disk has room, or no other member can lead.

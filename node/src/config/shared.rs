@@ -6,7 +6,9 @@
 
 use std::fmt;
 
-use cluster_proto::settings::{NodeSettings, SHARED_LEN_MAX, SettingValues, SharedSettings};
+use cluster_proto::settings::{
+    CLIENT_CA, CLIENT_RULES, NodeSettings, SHARED_LEN_MAX, SettingValues, SharedSettings,
+};
 use sha2::{Digest as _, Sha256};
 
 use super::{
@@ -22,10 +24,6 @@ const FINGERPRINT: &str = "sha256:";
 const SHOWN_LEN_MAX: usize = 256;
 /// A node reports only the fingerprint of a longer value, so the cluster cannot adopt that value.
 const REPORTED_LEN_MAX: usize = SHARED_LEN_MAX / 4;
-
-const CLIENT_CA: &str = "mqtt.tls_client_ca";
-/// The prefix of the settings that say what the certificates of [`CLIENT_CA`] allow.
-const CLIENT_RULES: &str = "mqtt.tls_client_";
 
 /// A setting of the node that its configuration lacks.
 #[derive(Debug, PartialEq, Eq)]

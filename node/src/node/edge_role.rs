@@ -1,6 +1,9 @@
 //! Starts the edge role from the configuration: its listeners, limits and TLS, and the addresses that it advertises to
 //! terminals.
 
+mod configuration;
+mod guard;
+
 use std::sync::Arc;
 
 use anyhow::Context as _;
@@ -21,8 +24,9 @@ use net::{
 use telemetry::{Condition, Health};
 use tokio::sync::watch;
 
+use self::configuration::EdgeConfiguration;
 use super::{Base, drained, millis, open_files, roles, seeds};
-use crate::config::{ClientAuth, ClientIdentity, Config};
+use crate::config::{ClientAuth, ClientIdentity, Config, Mqtt};
 
 /// The QoS 1 pushes in flight to a member of shares: enough for 20,000 a second with a round trip of 10 ms.
 const SHARED_INFLIGHT_MAX: u16 = 256;
@@ -55,6 +59,8 @@ pub(super) async fn start(
     if config.node.roles.control {
         control_seeds.insert(0, advertised.link.clone());
     }
+    let limits = limits(config, open_files::connections_max(config));
+    let configuration = EdgeConfiguration::new(base, tls.clone(), limits.connections_max);
     let options = EdgeOptions {
         node: config.node_id(),
         reached: reached(config, advertised.mqtt.as_str()),
@@ -63,8 +69,8 @@ pub(super) async fn start(
         control_seeds,
         shards: config.mqtt.shards,
         anonymous: config.mqtt.anonymous,
-        limits: limits(config),
-        configuration: None,
+        limits,
+        configuration: Some(Arc::new(configuration)),
         level,
         live_traces,
     };
@@ -102,7 +108,7 @@ async fn watch_edge(
 }
 
 /// The config is checked: every value fits.
-fn limits(config: &Config) -> Limits {
+fn limits(config: &Config, connections_max: usize) -> Limits {
     let mqtt = &config.mqtt;
     let session = SessionConfig {
         connect_timeout_ms: millis(mqtt.connect_timeout),
@@ -123,7 +129,7 @@ fn limits(config: &Config) -> Limits {
         ..SessionConfig::default()
     };
     Limits {
-        connections_max: open_files::connections_max(config),
+        connections_max,
         connections_per_app: mqtt.connections_per_app,
         limiter: ConnectionLimits {
             connect_rate: mqtt.connect_rate,
@@ -131,7 +137,8 @@ fn limits(config: &Config) -> Limits {
             connections_per_address: mqtt.connections_per_address,
             handshakes_max: mqtt.handshakes_max,
         },
-        certificates_let_in: mqtt.tls_client_identity == ClientIdentity::CommonName,
+        certificates_let_in: mqtt.tls_client_ca.is_some()
+            && mqtt.tls_client_identity == ClientIdentity::CommonName,
         publish_rate: mqtt.publish_rate,
         publish_bytes_rate: mqtt.publish_bytes_rate.0,
         strict_receive_maximum: mqtt.strict_receive_maximum,
@@ -216,16 +223,17 @@ pub(super) fn terminal_tls(config: &Config) -> anyhow::Result<Option<TerminalTls
     }
     let own = mqtt.tls_cert.clone().zip(mqtt.tls_key.clone());
     let default = own.or_else(|| config.tls.cert.clone().zip(config.tls.key.clone()));
-    let clients = mqtt.tls_client_ca.clone().map(|ca| {
-        let required = mqtt.tls_client_auth == ClientAuth::Required;
-        Clients { ca, required, allow_v1: mqtt.tls_client_allow_v1 }
-    });
     let tls = TerminalTls {
         default: default.context("MQTT over TLS needs mqtt.tls_cert or tls.cert")?,
         by_name: mqtt.tls_certs_by_name.iter().map(|pair| (pair.cert.clone(), pair.key.clone())).collect(),
-        clients,
+        clients: clients(mqtt),
     };
     Ok(Some(tls))
+}
+
+fn clients(mqtt: &Mqtt) -> Option<Clients> {
+    let required = mqtt.tls_client_auth == ClientAuth::Required;
+    Some(Clients { ca: mqtt.tls_client_ca.clone()?, required, allow_v1: mqtt.tls_client_allow_v1 })
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use cluster_proto::{
     Level, NodeId,
     audit::{Act, Actor, Shelf},
-    settings::{NodeSettings, SharedChange},
+    settings::{CLIENT_AUTH, CLIENT_CA, NodeSettings, SharedChange},
 };
 use control::ControlHandle;
 use health::{Check, Kind};
@@ -62,7 +62,16 @@ async fn step(
         now_ms: group.now_ms(),
     };
     let stored = tables.setting_reports();
-    let (adopted, next) = adoption::adopt(&tables.shared_settings().adopted, &stored, reports, &nodes);
+    let shared = tables.shared_settings();
+    let (mut adopted, next) = adoption::adopt(&shared.adopted, &stored, reports, &nodes);
+    if shared.enforces_certificates() {
+        // No edit of the nodes' files ends a requirement that a command has made.
+        adopted.retain(|key, value| match key.as_str() {
+            CLIENT_CA => value.as_ref().is_some_and(|ca| !ca.is_empty()),
+            CLIENT_AUTH => value.as_deref() != Some("optional"),
+            _ => true,
+        });
+    }
     if !adopted.is_empty() || next != stored {
         let change = SharedChange { adopted, reports: Some(next), ..SharedChange::default() };
         let act = act(group.own().0, &change);

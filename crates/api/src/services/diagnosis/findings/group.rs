@@ -258,6 +258,7 @@ fn unready(report: &NodeReport, is_bootstrapped: bool, may_have_leader: bool, fo
                 continue;
             }
             "link" if has_check(Kind::Link) || !could_link(report, may_have_leader) => continue,
+            "guard" if has_check(Kind::Guard) => continue,
             "tables" if has_check(Kind::Digests) => continue,
             "drain" => {
                 let advice =
