@@ -266,6 +266,14 @@ kinds! {
         problem_s: 0,
         advice: "correct the node's configuration or upgrade the node, and restart it; or change the cluster's value with `carillon cluster settings`",
     }
+    /// A linked edge that is too old to follow the cluster's requirement of client certificates, named by its id.
+    OldEdge {
+        code: "old-edge",
+        subject: "edge {name}",
+        warning_s: 0,
+        problem_s: NEVER,
+        advice: "upgrade the edge; until then, set mqtt.tls_client_ca in its own configuration",
+    }
     /// An edge's link to the leader.
     Link {
         code: "link",

@@ -18,6 +18,7 @@ use std::{
 
 use anyhow::{Result, bail};
 use cluster_proto::{
+    Level,
     join::Enrolment,
     link::{EdgeControl, Fetch, Hello, LeaderControl, Payload},
 };
@@ -68,7 +69,9 @@ impl Link {
         let Some(EdgeControl::Hello(hello)) = control.from_edge.recv().await? else {
             bail!("the edge's first frame must be Hello")
         };
-        let Some(answer) = not_welcome(&self.handle, &self.peer, &hello) else { return Ok(Some(hello)) };
+        let Some(answer) = not_welcome(&self.handle, &self.peer, self.caller.level, &hello) else {
+            return Ok(Some(hello));
+        };
         control.to_edge.feed(answer).await?;
         control.to_edge.finish().await?;
         Ok(None)
@@ -126,7 +129,7 @@ impl Link {
         tokio::select! {
             biased;
             ended = tell_control => ended,
-            ended = until_unwelcome(self.handle.group(), &self.peer, &hello) => ended,
+            ended = until_unwelcome(self.handle.group(), &self.peer, self.caller.level, &hello) => ended,
             ended = hear_control => ended,
             ended = tell(queues.deliver, deliver, screened(&screen, Screen::deliver)) => ended,
             Some(ended) = tasks.join_next() => ended?,
@@ -173,7 +176,12 @@ async fn tell<T: Serialize + DeserializeOwned>(
 
 /// Who is not served here: edges whose certificate does not say so, and everybody where this node does not lead, or no
 /// majority answers it.
-fn not_welcome(handle: &ControlHandle, peer: &Identity, hello: &Hello) -> Option<LeaderControl> {
+fn not_welcome(
+    handle: &ControlHandle,
+    peer: &Identity,
+    level: Level,
+    hello: &Hello,
+) -> Option<LeaderControl> {
     if !peer.may_be(hello.edge) || !peer.roles.edge {
         let reason = format!(
             "the certificate of {peer} does not allow edge {}: it must name that node id and have the edge role",
@@ -188,11 +196,10 @@ fn not_welcome(handle: &ControlHandle, peer: &Identity, hello: &Hello) -> Option
     }
     let leadership = *handle.leadership().borrow();
     // Neither a restored copy nor a lagging follower knows whether the node was added again.
-    if leadership.is_leader && is_removed(handle.group(), peer) {
-        let reason = format!(
-            "edge {} was removed from the cluster: stop the edge, or let its machine join as a new node",
-            hello.edge
-        );
+    if leadership.is_leader
+        && let Some(why) = exclusion(handle.group(), peer, level)
+    {
+        let reason = format!("edge {} {why}", hello.edge);
         // Ending the recorded incarnation makes the edge disconnect its terminals. The next one is never recorded, so
         // it pauses between attempts.
         let incarnation_over = handle.group().tables().last_life(hello.edge) == Some(hello.incarnation);
@@ -206,15 +213,26 @@ fn not_welcome(handle: &ControlHandle, peer: &Identity, hello: &Hello) -> Option
     Some(LeaderControl::Redirect { leader: leader.map(|member| member.addresses.link.clone()) })
 }
 
-/// Fails once the edge is removed, or is to return to the old cluster, which was found running after this link began.
-async fn until_unwelcome(group: &ControlGroup, peer: &Identity, hello: &Hello) -> Result<()> {
+/// Fails once the edge is excluded, or is to return to the old cluster, which was found running after this link began.
+async fn until_unwelcome(group: &ControlGroup, peer: &Identity, level: Level, hello: &Hello) -> Result<()> {
     while !(group.displaces_old_voter() && may_be_of_old_cluster(group, hello)) {
-        if is_removed(group, peer) {
-            bail!("the edge was removed from the cluster");
+        if let Some(why) = exclusion(group, peer, level) {
+            bail!("the edge {why}");
         }
         tokio::time::sleep(CHECK_WELCOME_EVERY).await;
     }
     bail!("the old cluster is still running, and this edge may belong to it")
+}
+
+/// Returns why an edge with a link of this level must not serve terminals, as the end of a sentence about the edge.
+fn exclusion(group: &ControlGroup, peer: &Identity, level: Level) -> Option<&'static str> {
+    if is_removed(group, peer) {
+        return Some("was removed from the cluster: stop the edge, or let its machine join as a new node");
+    }
+    // Such an edge neither learns the requirement nor reports its own configuration.
+    (level < Level::V0_4 && group.tables().shared_settings().enforces_certificates()).then_some(
+        "is too old to require client certificates as `carillon cluster settings` has ordered: upgrade it to 0.4.0",
+    )
 }
 
 /// Whether the certificate belongs to a removed node that no operator has added again. Only a cluster that has had a

@@ -1,4 +1,4 @@
-//! Reports lost edges, an old backup, and nodes of another cluster at the addresses of members.
+//! Reports lost and outdated edges, an old backup, and nodes of another cluster at the addresses of members.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use cluster_proto::{
     Level, NodeId,
     monitoring::{LostEdge, MonitoringChange},
 };
-use control::raft::server::Refusal;
+use control::{EdgeInfo, raft::server::Refusal};
 use health::{Checks, Kind};
 use raft_store::CommandBody;
 use tonic::Status;
@@ -57,6 +57,16 @@ impl Services {
                 && members.iter().all(|member| member.id != lost.edge)
         });
         edges
+    }
+
+    pub(super) fn review_old_edges(&self, checks: &mut Checks, edges: &[EdgeInfo]) {
+        if !self.tables.shared_settings().requires_certificates() {
+            return;
+        }
+        for edge in edges.iter().filter(|edge| edge.linked && edge.level < Level::V0_4) {
+            let why = "the cluster requires client certificates, but this edge is too old to learn that";
+            checks.get(Kind::OldEdge, "", edge.node).failed(why);
+        }
     }
 
     /// Keeps the absence of a removed node's edge from being reported.

@@ -4,7 +4,7 @@
 //!
 //! - `outbound`: bridges, webhooks and push services.
 //! - `backlogs`: terminals and shares whose backlogs are full.
-//! - `cluster`: lost edges, the age of the last backup, and nodes of another cluster.
+//! - `cluster`: lost and outdated edges, the age of the last backup, and nodes of another cluster.
 //! - `tokens`: API tokens that expire soon. These have slower rounds of their own.
 
 mod backlogs;
@@ -68,6 +68,7 @@ impl Services {
     pub(super) async fn review_health(&self) {
         let leads = self.control.leadership().borrow().is_leader;
         let places = if leads { self.control.bridges().await } else { Vec::new() };
+        let edges = if leads { self.control.edge_infos().await } else { Vec::new() };
         let services = self.clone();
         let round = self.read_long(move |tables| {
             // Every report asks for a round, and those of many callers must not queue up without bound.
@@ -86,6 +87,7 @@ impl Services {
                 services.review_bridge_losses(checks, &apps);
                 services.review_members(checks);
                 services.review_edges(checks);
+                services.review_old_edges(checks, &edges);
                 services.review_backups(checks);
             }
             checks.sweep();
