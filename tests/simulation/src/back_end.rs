@@ -187,6 +187,7 @@ impl BackEnd {
                 command(CommandBody::Wake(WakeChange::RemoveService(APP, service)))
             }
             BackEndOp::Join => command(crate::joins::command(number / 3, cx.time.wall_ms())),
+            BackEndOp::Settings => command(crate::settings::command(number)),
             BackEndOp::RaiseLevel => command(raise(&cx.profile, Level::NEWEST)),
         };
         request.into_iter().for_each(|request| self.call(cx, request));

@@ -41,6 +41,8 @@ branches! {
     LostHint: "the hint of a push was lost",
     ColdReplica: "a replica restarted with cold caches",
     LevelRaised: "the level was raised during the run",
+    SettingsChanged: "a live edge received new settings",
+    SettingsBeforeWelcome: "settings preceded the Welcome of a new link",
     PayloadFetched: "an edge fetched a payload",
     MessageInPage: "a page of owed pushes brought a message",
     FellBehind: "a live terminal had to pull after a resume",

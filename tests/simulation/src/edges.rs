@@ -1,11 +1,15 @@
 //! The machines that run edges. Each task of the product's hub and shards runs as an event of its own, after a random
 //! delay, as threads would.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use cluster_proto::{
     EdgeMs, Level,
     link::{LeaderControl, UnbindReason},
+    settings::SharedSettings,
 };
 use control::machine::LinkId;
 use edge::stepped::{Action, Cause, Now, Options, SteppedEdge, Task};
@@ -20,6 +24,7 @@ use crate::{
     message::edge_id,
     plan::operation::EdgeFault,
     scheduler::{Clock, MS, Micros, SECOND},
+    settings,
     sockets::{Socket, Sockets},
 };
 
@@ -45,6 +50,8 @@ pub(crate) struct Edge {
 #[derive(Debug)]
 struct Process {
     edge: SteppedEdge<Socket>,
+    /// Present if the run changes settings.
+    node: Option<Arc<settings::Node>>,
     clock: Clock,
     /// How far its wall clock is behind.
     behind_ms: u64,
@@ -152,6 +159,13 @@ impl Edge {
             let is_resuming = process.edge.link_state() == EdgeState::Resuming;
             cx.reach(if is_resuming { Branch::TakeoverDuringResume } else { Branch::Takeover });
         }
+        if let ToEdge::Frame(FromLeader::Control(LeaderControl::Settings(_))) = frame {
+            match process.edge.link_state() {
+                EdgeState::Live => cx.reach(Branch::SettingsChanged),
+                EdgeState::Greeting => cx.reach(Branch::SettingsBeforeWelcome),
+                _ => {}
+            }
+        }
         cx.oracle.edge_received(cx.time.now(), &frame);
         match frame {
             ToEdge::Frame(frame) => process.edge.receive(frame),
@@ -167,12 +181,18 @@ impl Edge {
     }
 
     /// Returns why the edge is not yet idle, if it is not.
-    pub(crate) fn unsettled(&self, now: Micros) -> Option<String> {
-        let Some(Process { edge, .. }) = self.process.as_ref().filter(|_| self.paused_until <= now) else {
+    pub(crate) fn unsettled(&self, now: Micros, settings: &SharedSettings) -> Option<String> {
+        let Some(Process { edge, node, .. }) = self.process.as_ref().filter(|_| self.paused_until <= now)
+        else {
             return Some(format!("edge {} does not run", self.index));
         };
         if edge.link_state() != EdgeState::Live {
             return Some(format!("the link of edge {} is {:?}", self.index, edge.link_state()));
+        }
+        if let Some(applied) =
+            node.as_ref().map(|node| node.applied()).filter(|applied| **applied != *settings)
+        {
+            return Some(format!("edge {} has {applied:?} instead of {settings:?}", self.index));
         }
         // A member still receives its queued pushes after its share has ended and they have settled.
         let deliveries = ("deliveries", edge.most_pushes_held().iter().sum());
@@ -191,18 +211,20 @@ impl Edge {
             copy_per_subscription: cx.profile.has_copies,
             ..Default::default()
         };
+        let edge_limits = edge::Limits {
+            session,
+            payload_cache_bytes: limits.payload_cache_bytes,
+            drain_notice: std::time::Duration::from_millis(STOP_WITHIN_MS / 4),
+            ..Default::default()
+        };
+        let node = cx.profile.changes_settings.then(|| Arc::new(settings::Node::new(edge_limits.clone())));
         let options = Options {
             node: edge_id(index),
             control_seeds: (0..SEEDS).map(address).collect(),
             shards: cx.profile.shards,
             anonymous: true,
-            limits: edge::Limits {
-                session,
-                payload_cache_bytes: limits.payload_cache_bytes,
-                drain_notice: std::time::Duration::from_millis(STOP_WITHIN_MS / 4),
-                ..Default::default()
-            },
-            configuration: None,
+            limits: edge_limits,
+            configuration: node.clone().map(|node| node as _),
             inbox_max: limits.shard_inbox,
             seed: cx.time.below(u64::MAX, ("edge", index)),
         };
@@ -213,6 +235,7 @@ impl Edge {
         let scheduled = BTreeSet::new();
         self.process = Some(Process {
             edge,
+            node,
             clock,
             behind_ms,
             link: None,

@@ -29,6 +29,7 @@ mod scheduler;
 mod scratch;
 mod search;
 mod service;
+mod settings;
 mod shrink;
 mod sockets;
 mod terminal;

@@ -313,7 +313,7 @@ impl World {
     /// Returns something that has not settled, if there is anything.
     fn unsettled(&mut self) -> Option<String> {
         let now = self.cx.now();
-        let Some((leader, _)) = self.control.leader(now) else {
+        let Some((leader, tables)) = self.control.leader(now) else {
             return Some("there is no leader".to_owned());
         };
         if self.cx.profile.has_people && now < MORNING + REACHED_WITHIN {
@@ -332,7 +332,8 @@ impl World {
                 .is_none_or(|it| it.edge != edge || !it.live)
                 .then(|| format!("{name} is at edge {edge}, but bound as {bound:?}"))
         };
-        let why = (self.edges.iter().find_map(|edge| edge.unsettled(now)))
+        let settings = tables.shared_settings();
+        let why = (self.edges.iter().find_map(|edge| edge.unsettled(now, &settings)))
             .or_else(|| self.terminals.iter().find_map(Terminal::unsettled))
             .or_else(|| self.terminals.iter().enumerate().find_map(is_misplaced))
             .or_else(|| (!self.back_end.is_idle()).then(|| "a call has no result".to_owned()))

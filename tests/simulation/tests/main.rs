@@ -126,6 +126,14 @@ fn a_leader_that_serves_between_the_steps_of_a_resume_keeps_every_invariant() {
 }
 
 #[test]
+fn edges_end_with_the_clusters_settings_and_keep_every_invariant_while_those_change() {
+    assert_reached(
+        (12_000_000..).step_by(20).take(8).flat_map(|seed| [seed + 6, seed + 10]),
+        &[Branch::SettingsChanged, Branch::SettingsBeforeWelcome],
+    );
+}
+
+#[test]
 fn joining_machines_keep_their_ids_and_overuse_no_token() {
     let mut coverage = Coverage::default();
     for seed in [33, 73, 113] {

@@ -35,6 +35,9 @@ const MIXED_COLLAPSES_FROM: u64 = 11_000_000;
 /// From this seed on, one in eight has a copy for each Subscription Identifier.
 const COPIES_FROM: u64 = 11_000_000;
 
+/// From this seed on, one in ten changes the cluster's settings.
+const SETTINGS_FROM: u64 = 12_000_000;
+
 /// What a run does. The same plan gives the same run.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(bound(deserialize = "'de: 'static"))]
@@ -99,6 +102,12 @@ impl Plan {
             profile.level = cluster_proto::Level::NEWEST;
             for step in steps.iter_mut().filter(|step| step.at > SECOND && step.number.is_multiple_of(3)) {
                 step.operation = Operation::BackEnd(BackEndOp::Join);
+            }
+        }
+        profile.changes_settings = seed >= SETTINGS_FROM && matches!(seed % 20, 6 | 10);
+        if profile.changes_settings {
+            for step in steps.iter_mut().filter(|step| step.at > SECOND && step.number.is_multiple_of(7)) {
+                step.operation = Operation::BackEnd(BackEndOp::Settings);
             }
         }
         profile.mixes_collapses = seed >= MIXED_COLLAPSES_FROM

@@ -161,6 +161,8 @@ pub(crate) enum BackEndOp {
         deny: bool,
     },
     RaiseLevel,
+    /// Changes the cluster's settings, to values that the number of the step selects.
+    Settings,
     /// A command for join tokens or joined nodes, which the number of the step selects.
     Join,
     /// Sets or removes the app's account at a push service.

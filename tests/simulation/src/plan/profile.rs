@@ -32,6 +32,9 @@ pub(crate) struct Profile {
     /// Pushes with a collapse key also have plans, and pushes for people also have collapse keys.
     #[serde(default)]
     pub(crate) mixes_collapses: bool,
+    /// The cluster's settings change, and edges follow them.
+    #[serde(default)]
+    pub(crate) changes_settings: bool,
     /// A second app has broad pushes pending when the level rises.
     pub(crate) has_idle_app: bool,
     /// See [`Self::wait_when_full`].
@@ -163,6 +166,7 @@ impl Profile {
             has_people: false,
             changes_registry: false,
             mixes_collapses: false,
+            changes_settings: false,
             has_idle_app: false,
             waits_when_full: false,
             has_copies: false,
