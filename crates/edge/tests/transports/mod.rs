@@ -1,5 +1,6 @@
 //! Tests the transports of MQTT up to CONNACK, with real sockets, an in-memory leader, and clients that misbehave.
 
+mod client_rules;
 mod connection_limits;
 mod proxy;
 mod tls;
@@ -93,7 +94,7 @@ impl Fixture {
                 session,
                 ..Limits::default()
             },
-            configuration: None,
+            configuration: Some(Arc::new(client_rules::Node::new(Arc::clone(&tls)))),
             level: Default::default(),
             live_traces: Default::default(),
         };
