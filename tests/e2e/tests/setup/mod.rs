@@ -1,6 +1,7 @@
 //! `carillon setup` and `carillon join`, with the configuration that they write.
 
 mod bad_input;
+mod edge_settings;
 mod interruptions;
 mod issuers;
 mod members;

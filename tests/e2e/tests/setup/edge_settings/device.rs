@@ -1,0 +1,159 @@
+//! A terminal that speaks MQTT 5 over TLS, and a CA for its certificate.
+
+use std::{
+    fs,
+    io::{self, Read as _, Write as _},
+    net::TcpStream,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use harness::{
+    V5,
+    build::Connect,
+    cluster::{Node, READY_LIMIT},
+    packet::{self, Connack, Packet},
+};
+use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
+use tokio_rustls::rustls::{
+    ClientConfig, ClientConnection, HandshakeKind, RootCertStore, StreamOwned,
+    crypto::ring,
+    pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _},
+};
+
+use crate::setup::json;
+
+pub(super) struct Authority {
+    issuer: Issuer<'static, KeyPair>,
+    pub(super) file: PathBuf,
+}
+
+pub(super) struct Device {
+    pub(super) connect: Connect,
+    pub(super) token: String,
+    /// Keeps the device's session tickets.
+    tls: Arc<ClientConfig>,
+}
+
+pub(super) struct Connection {
+    stream: StreamOwned<ClientConnection, TcpStream>,
+    unread: Vec<u8>,
+}
+
+fn named(name: &str) -> (CertificateParams, KeyPair) {
+    let mut params = CertificateParams::default();
+    params.distinguished_name.push(DnType::CommonName, name);
+    (params, KeyPair::generate().unwrap())
+}
+
+impl Authority {
+    pub(super) fn new(dir: &Path, name: &str) -> Self {
+        let (mut params, key) = named(name);
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        let file = dir.join(format!("{name}.pem"));
+        fs::write(&file, params.self_signed(&key).unwrap().pem()).unwrap();
+        Self { issuer: Issuer::new(params, key), file }
+    }
+
+    /// Returns a certificate and its key as PEM.
+    pub(super) fn issue(&self, name: &str) -> [String; 2] {
+        let (params, key) = named(name);
+        [params.signed_by(&key, &self.issuer).unwrap().pem(), key.serialize_pem()]
+    }
+}
+
+impl Device {
+    /// Returns a device with a credential of the node's cluster, and a certificate if there is an authority.
+    pub(super) async fn new(node: &Node, id: &str, authority: Option<&Authority>) -> Self {
+        let credential = json(node, &format!("terminal credential {id}")).await;
+        let token = credential["token"].as_str().unwrap().to_owned();
+        let mut roots = RootCertStore::empty();
+        roots.add(CertificateDer::from_pem_file(node.dir().join("ca.pem")).unwrap()).unwrap();
+        let tls = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_root_certificates(roots);
+        let tls = match authority.map(|authority| authority.issue(id)) {
+            None => tls.with_no_client_auth(),
+            Some([certificate, key]) => {
+                let chain = vec![CertificateDer::from_pem_slice(certificate.as_bytes()).unwrap()];
+                tls.with_client_auth_cert(chain, PrivateKeyDer::from_pem_slice(key.as_bytes()).unwrap())
+                    .unwrap()
+            }
+        };
+        Self {
+            connect: Connect::new(V5, id).keep_alive(600).login("default", &token),
+            token,
+            tls: Arc::new(tls),
+        }
+    }
+
+    pub(super) fn handshake(&self, port: u16) -> io::Result<Connection> {
+        let tcp = TcpStream::connect(Node::address(port))?;
+        tcp.set_read_timeout(Some(READY_LIMIT))?;
+        let client = ClientConnection::new(Arc::clone(&self.tls), "localhost".try_into().unwrap()).unwrap();
+        let mut stream = StreamOwned::new(client, tcp);
+        while stream.conn.is_handshaking() {
+            stream.conn.complete_io(&mut stream.sock)?;
+        }
+        Ok(Connection { stream, unread: Vec::new() })
+    }
+
+    /// Fails if TLS refuses the device.
+    pub(super) fn ask(&self, node: &Node) -> io::Result<(Connection, Connack)> {
+        let mut connection = self.handshake(node.ports.mqtt)?;
+        let connack = connection.log_in(&self.connect)?;
+        Ok((connection, connack))
+    }
+
+    pub(super) fn open(&self, node: &Node) -> Connection {
+        let (connection, connack) = self.ask(node).unwrap();
+        assert_eq!(connack.reason, 0);
+        connection
+    }
+
+    pub(super) fn is_admitted(&self, node: &Node) -> bool {
+        self.ask(node).is_ok_and(|(_, connack)| connack.reason == 0)
+    }
+}
+
+impl Connection {
+    pub(super) fn is_resumed(&self) -> bool {
+        self.stream.conn.handshake_kind() == Some(HandshakeKind::Resumed)
+    }
+
+    pub(super) fn log_in(&mut self, connect: &Connect) -> io::Result<Connack> {
+        match self.exchange(&connect.bytes())? {
+            Packet::Connack(connack) => Ok(connack),
+            other => panic!("expected CONNACK, but received {other:?}"),
+        }
+    }
+
+    pub(super) fn exchange(&mut self, packet: &[u8]) -> io::Result<Packet> {
+        self.stream.write_all(packet)?;
+        self.receive()
+    }
+
+    pub(super) fn receive(&mut self) -> io::Result<Packet> {
+        loop {
+            if let Some((first, body, len)) = packet::split(&self.unread).unwrap() {
+                let packet = Packet::read(V5, first, body).unwrap();
+                self.unread.drain(..len);
+                return Ok(packet);
+            }
+            let mut byte = [0];
+            self.stream.read_exact(&mut byte)?;
+            self.unread.extend(byte);
+        }
+    }
+
+    /// Requests the inbox, and returns the status.
+    pub(super) fn fetch_inbox(mut self, token: &str) -> io::Result<String> {
+        let request =
+            format!("GET /inbox HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer {token}\r\n\r\n");
+        self.stream.write_all(request.as_bytes())?;
+        let mut head = [0; 12];
+        self.stream.read_exact(&mut head)?;
+        Ok(String::from_utf8_lossy(&head[9..]).into_owned())
+    }
+}

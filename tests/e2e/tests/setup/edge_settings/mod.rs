@@ -1,0 +1,257 @@
+//! Edges follow the cluster's settings, and never admit a terminal without the certificate that the cluster requires.
+
+mod device;
+
+use std::fs;
+
+use harness::{
+    V5,
+    build::{self, Connect, Publish},
+    cluster::{Node, READY_LIMIT, wait_until},
+    packet::{End, Packet},
+    property::{self, Properties as _, id},
+    released,
+};
+
+use self::device::{Authority, Connection, Device};
+use super::{Invitation, Site, json, start};
+
+const SERVER_UNAVAILABLE: u8 = 0x88;
+const SERVER_BUSY: u8 = 0x89;
+
+impl Site {
+    /// Returns an edge that has joined, and does not run yet.
+    async fn edge(&self, invitation: &Invitation) -> Node {
+        let mut edge = self.machine(2);
+        edge.control = false;
+        edge.install(&invitation.join()).await.unwrap();
+        edge
+    }
+
+    /// Starts a first node whose own file has the client CA, and waits until the cluster has adopted that.
+    async fn first_node_with(&self, authority: &Authority) -> (Node, Invitation) {
+        let mut first = self.machine(1);
+        let invitation = Invitation(first.install(&["setup"]).await.unwrap());
+        add_to_mqtt(&first, &format!("tls_client_ca = {:?}", authority.file));
+        start(&mut first).await;
+        let source = async || {
+            json(&first, "cluster settings").await["settings"]["mqtt.tls_client_ca"]["source"].clone()
+        };
+        until("the cluster adopts the CA", async || source().await == "adopted").await;
+        (first, invitation)
+    }
+}
+
+fn add_to_mqtt(node: &Node, line: &str) {
+    let path = node.dir().join("carillon.toml");
+    fs::write(&path, fs::read_to_string(&path).unwrap().replace("[mqtt]\n", &format!("[mqtt]\n{line}\n")))
+        .unwrap();
+}
+
+async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
+    wait_until(what, READY_LIMIT, async || Ok(holds().await.then_some(()))).await.unwrap();
+}
+
+/// Returns what a command prints, whatever its exit status.
+async fn output(node: &Node, line: &str) -> String {
+    let output = node.cli(&line.split_whitespace().collect::<Vec<_>>()).output().await.unwrap();
+    String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
+}
+
+async fn require_certificates(node: &Node, authority: &Authority) {
+    json(node, &format!("cluster settings --tls-client-ca {}", authority.file.display())).await;
+}
+
+fn assert_closed(connection: &mut Connection) {
+    let packet = connection.receive().unwrap();
+    assert!(matches!(packet, Packet::Disconnect(End { reason: SERVER_BUSY, .. })), "{packet:?}");
+}
+
+#[tokio::test]
+async fn a_joined_node_requires_the_certificate_that_the_first_nodes_file_requires() {
+    let site = Site::new();
+    let authority = Authority::new(site.0.path(), "devices");
+    let (first, invitation) = site.first_node_with(&authority).await;
+    let (mut edge, mut control) = (site.edge(&invitation).await, site.machine(3));
+    control.install(&invitation.join()).await.unwrap();
+    let (with, without) =
+        (Device::new(&first, "with", Some(&authority)).await, Device::new(&first, "without", None).await);
+    for node in [&mut edge, &mut control] {
+        node.start().unwrap();
+        let admits = async || {
+            assert!(!without.is_admitted(node), "node {} admits a terminal without a certificate", node.id);
+            with.is_admitted(node)
+        };
+        until("the node admits terminals", admits).await;
+        assert!(without.ask(node).is_err());
+        assert!(without.handshake(node.ports.ws).and_then(|it| it.fetch_inbox(&without.token)).is_err());
+    }
+}
+
+#[tokio::test]
+async fn a_handshake_from_before_the_link_admits_nobody() {
+    let site = Site::new();
+    let authority = Authority::new(site.0.path(), "devices");
+    let (mut first, invitation) = site.first_node_with(&authority).await;
+    let mut edge = site.edge(&invitation).await;
+    add_to_mqtt(&edge, "connect_timeout = \"5m\"");
+    let device = Device::new(&first, "tv", None).await;
+    first.pause().unwrap();
+    edge.start().unwrap();
+    until("the edge listens", async || device.handshake(edge.ports.ws).is_ok()).await;
+    assert_eq!(device.ask(&edge).unwrap().1.reason, SERVER_UNAVAILABLE);
+    let [mut mqtt, inbox] = [edge.ports.mqtt, edge.ports.ws].map(|port| device.handshake(port).unwrap());
+    assert!(mqtt.is_resumed(), "the device has session tickets");
+
+    first.resume().unwrap();
+    edge.wait_for("/readyz", READY_LIMIT).await.unwrap();
+    assert_eq!(mqtt.log_in(&device.connect).unwrap().reason, SERVER_UNAVAILABLE);
+    assert_eq!(inbox.fetch_inbox(&device.token).unwrap(), "503");
+    assert!(device.ask(&edge).is_err());
+}
+
+#[tokio::test]
+async fn a_new_requirement_closes_connections_voids_tickets_and_outlasts_sighup() {
+    let site = Site::new();
+    let (first, invitation) = site.first_node().await;
+    let mut edge = site.edge(&invitation).await;
+    start(&mut edge).await;
+    let [authority, strangers] = ["devices", "strangers"].map(|name| Authority::new(site.0.path(), name));
+    let without = Device::new(&first, "without", None).await;
+    let mut with = Device::new(&first, "with", Some(&authority)).await;
+    without.open(&edge);
+    let mut open = [without.open(&edge), with.open(&first)];
+    assert!(open[0].is_resumed(), "the device has session tickets");
+
+    require_certificates(&first, &authority).await;
+    open.iter_mut().for_each(assert_closed);
+    assert!(without.ask(&edge).is_err() && without.ask(&first).is_err());
+    edge.hang_up().unwrap();
+    let has_reloaded = |line: &str| line.contains("certificates read again") && line.contains("mqtt");
+    until("the edge reloads", async || edge.log().unwrap().lines().any(has_reloaded)).await;
+    assert!(without.ask(&edge).is_err() && with.is_admitted(&edge));
+
+    let stranger = site.0.path().join("stranger.pem");
+    fs::write(&stranger, &strangers.issue("tv")[0]).unwrap();
+    let tested = output(
+        &first,
+        &format!("login test --client-id tv --listener tls --certificate {}", stranger.display()),
+    )
+    .await;
+    assert!(tested.contains("no trusted CA has issued"), "{tested}");
+
+    with.connect = Connect::new(V5, "with").keep_alive(600);
+    assert!(!with.is_admitted(&edge));
+    json(&first, "cluster settings --tls-client-identity common-name").await;
+    until("a certificate alone logs in", async || with.is_admitted(&edge)).await;
+    let mut by_certificate = with.open(&edge);
+    json(&first, "cluster settings --reset tls-client-identity --reset tls-client-ca").await;
+    assert_closed(&mut by_certificate);
+    assert!(without.is_admitted(&edge));
+}
+
+#[tokio::test]
+async fn new_limits_reach_a_running_edge_and_open_connections_keep_what_their_connack_said() {
+    let site = Site::new();
+    let (first, invitation) = site.first_node().await;
+    let mut edge = site.edge(&invitation).await;
+    start(&mut edge).await;
+    let [early, mut late, third] = [
+        Device::new(&first, "early", None).await,
+        Device::new(&first, "late", None).await,
+        Device::new(&first, "third", None).await,
+    ];
+    let mut early = early.open(&edge);
+    late.connect = late
+        .connect
+        .with(property::four(id::SESSION_EXPIRY, 7_200))
+        .with(property::byte(id::REQUEST_RESPONSE, 1));
+
+    let limits = "--receive-max 7 --topic-alias-max 3 --packet-size-max 2KB --keep-alive-max 5m \
+                  --session-expiry-max 1h --response-information replies --connections-per-app 2";
+    json(&first, &format!("cluster settings {limits}")).await;
+    let is_told = async || late.ask(&edge).unwrap().1.properties.number(id::RECEIVE_MAXIMUM) == Some(7);
+    until("the edge has the limits", is_told).await;
+    let (mut late, connack) = late.ask(&edge).unwrap();
+    let told = [id::TOPIC_ALIAS_MAXIMUM, id::MAXIMUM_PACKET_SIZE, id::SERVER_KEEP_ALIVE, id::SESSION_EXPIRY];
+    assert_eq!(told.map(|id| connack.properties.number(id)), [3, 2_048, 300, 3_600].map(Some));
+    assert_eq!(connack.properties.text(id::RESPONSE_INFORMATION), Some("replies"));
+    assert!(!third.is_admitted(&edge));
+
+    let large = Publish::new("news", &"x".repeat(3_000)).bytes(V5);
+    let packet = early.exchange(&[&large[..], &build::PINGREQ].concat()).unwrap();
+    assert!(!matches!(packet, Packet::Disconnect(_)), "{packet:?}");
+    assert!(matches!(late.exchange(&large), Ok(Packet::Disconnect(End { reason: 0x95, .. }))));
+}
+
+#[tokio::test]
+async fn an_edge_whose_file_weakens_a_requirement_serves_tls_only_while_that_is_merely_adopted() {
+    let site = Site::new();
+    let authority = Authority::new(site.0.path(), "devices");
+    let (first, invitation) = site.first_node_with(&authority).await;
+    let mut edge = site.edge(&invitation).await;
+    add_to_mqtt(&edge, "tls_client_auth = \"optional\"");
+    start(&mut edge).await;
+    let (with, without) =
+        (Device::new(&first, "with", Some(&authority)).await, Device::new(&first, "without", None).await);
+    let address = Node::address(edge.ports.mqtt);
+    let is_advertised = async || output(&first, "terminal credential with --json").await.contains(&address);
+    assert!(is_advertised().await);
+    let mut open = [with.open(&edge), without.open(&edge)];
+
+    require_certificates(&first, &authority).await;
+    open.iter_mut().for_each(assert_closed);
+    until("the edge is not advertised", async || !is_advertised().await).await;
+    assert!([edge.ports.mqtt, edge.ports.ws].iter().all(|port| with.handshake(*port).is_err()));
+    let doctor = output(&first, "doctor").await;
+    assert!(doctor.contains("PROBLEM guard"), "{doctor}");
+    for text in [doctor, edge.page("/readyz").await.unwrap(), edge.log().unwrap()] {
+        assert!(text.contains("`mqtt.tls_client_auth` at") && text.contains("makes them optional"), "{text}");
+    }
+
+    json(&first, "cluster settings --tls-client-auth optional").await;
+    edge.wait_for("/readyz", READY_LIMIT).await.unwrap();
+    until("the edge is advertised", is_advertised).await;
+    assert!(without.is_admitted(&edge));
+}
+
+#[tokio::test]
+async fn editing_the_only_nodes_file_does_not_end_a_requirement_that_was_set() {
+    let site = Site::new();
+    let (mut first, _) = site.first_node().await;
+    require_certificates(&first, &Authority::new(site.0.path(), "devices")).await;
+    let device = Device::new(&first, "tv", None).await;
+    first.kill().await.unwrap();
+    add_to_mqtt(&first, "tls_client_auth = \"optional\"\nreceive_max = 7");
+    first.start().unwrap();
+    let is_listed = |line: &str| line.starts_with("receive-max") && line.contains("adopted");
+    until("the leader has the report", async || {
+        output(&first, "cluster settings").await.lines().any(is_listed)
+    })
+    .await;
+    assert_eq!(
+        json(&first, "cluster settings").await["settings"]["mqtt.tls_client_auth"]["value"],
+        "required"
+    );
+    until("the node says why", async || first.page("/readyz").await.unwrap().contains("guard: ")).await;
+    assert!(device.ask(&first).is_err());
+}
+
+#[tokio::test]
+async fn an_edge_of_the_last_release_is_reported_or_refused_while_certificates_are_required() {
+    let Some(program) = released::all().unwrap().into_iter().nth(2) else { return };
+    let site = Site::new();
+    let authority = Authority::new(site.0.path(), "devices");
+    let (first, invitation) = site.first_node_with(&authority).await;
+    let mut edge = site.edge(&invitation).await;
+    edge.set_binary(&program);
+    start(&mut edge).await;
+    let device = Device::new(&first, "tv", None).await;
+    let mut open = device.open(&edge);
+    until("doctor warns", async || output(&first, "doctor").await.contains("WARNING old-edge")).await;
+
+    require_certificates(&first, &authority).await;
+    assert_closed(&mut open);
+    until("the edge says why", async || edge.page("/readyz").await.unwrap().contains("is too old")).await;
+    assert!(!device.is_admitted(&edge));
+}
