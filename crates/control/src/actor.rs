@@ -30,7 +30,7 @@ use cluster_proto::{
     link::{EdgeControl, Hello},
 };
 use futures_util::{StreamExt, stream::FuturesUnordered};
-use net::{live_trace::LiveTraces, tokens::Keyring};
+use net::{Live, live_trace::LiveTraces, tokens::Keyring};
 use raft_store::{
     Command, CommandBody, ControlGroup, LED_WITHIN, Leadership, ProposeError,
     log_throttle::{LogAction, LogThrottle},
@@ -123,7 +123,7 @@ type Answers = Vec<(Token, Result<Applied, ProposeError>)>;
 pub(crate) struct Actor {
     me: NodeId,
     group: ControlGroup,
-    settings: Settings,
+    settings: Live<Settings>,
     effects: TurnQueue<Effect>,
     opened: mpsc::Receiver<Opened>,
     links: TurnQueue<Event>,
@@ -171,7 +171,7 @@ impl Actor {
         me: NodeId,
         group: ControlGroup,
         effects: mpsc::Receiver<Effect>,
-        settings: Settings,
+        settings: Live<Settings>,
         keyring: Keyring,
     ) -> (Self, ActorHandle) {
         let (opened_tx, opened) = mpsc::channel(CONTROL_MAX);

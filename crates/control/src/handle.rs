@@ -4,7 +4,7 @@ use cluster_proto::{
     AppId, NodeId, PushId, TerminalId, TerminalNo, TerminalSet, audit::Act, link::UnbindReason,
     sign_in::HandedPushes,
 };
-use net::{live_trace::LiveTraces, tokens::Keyring};
+use net::{Live, live_trace::LiveTraces, tokens::Keyring};
 use raft_store::{Command, CommandBody, ControlGroup, Leadership, ProposeError, Proposed};
 use tables::{Applied, Effect};
 use tokio::{
@@ -37,10 +37,10 @@ impl ControlHandle {
     pub fn new(
         group: ControlGroup,
         effects: mpsc::Receiver<Effect>,
-        settings: Settings,
+        settings: impl Into<Live<Settings>>,
         keyring: Keyring,
     ) -> (Self, impl Future<Output = ()> + Send) {
-        let (task, actor) = Actor::new(group.own().0, group.clone(), effects, settings, keyring);
+        let (task, actor) = Actor::new(group.own().0, group.clone(), effects, settings.into(), keyring);
         let leadership = leadership::follow(group.clone());
         let inboxes = Inboxes::new(group.clone(), actor.questions.clone());
         let (relay_thread, reported_settings) = (Handle::current(), ReportedSettings::default());

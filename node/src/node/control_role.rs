@@ -55,14 +55,8 @@ impl Control {
         // Health (2 tasks): waits for one event and cannot fail.
         background.push(tokio::spawn(fence_when_superseded(transport, group.clone())));
         background.push(tokio::spawn(cluster_settings::warn_of_ignored(group.clone(), config.clone())));
-        let settings = Settings {
-            ttl_max_ms: millis(config.push.ttl_max),
-            retention_ms: millis(config.push.retention),
-            publish_retention_ms: millis(config.push.publish_retention.unwrap_or(config.push.retention)),
-            receipts_retention_ms: millis(config.receipts.retention),
-            receipts_bytes_max: config.receipts.bytes_max.0,
-            timeouts: timeouts(),
-        };
+        let timeouts = timeouts();
+        let settings = node_settings.live(move |config| leader_settings(config, timeouts));
         let wake_peers = (!config.wake.leader_only).then(|| {
             Box::new(WakePeers {
                 caller: WakeCaller::new(endpoint.clone(), partition, group.clone()),
@@ -108,6 +102,17 @@ impl Control {
     pub(super) async fn stop(self) {
         self.handle.group().clone().shutdown().await;
         self.actor.abort();
+    }
+}
+
+fn leader_settings(config: &Config, timeouts: Timeouts) -> Settings {
+    Settings {
+        ttl_max_ms: millis(config.push.ttl_max),
+        retention_ms: millis(config.push.retention),
+        publish_retention_ms: millis(config.push.publish_retention.unwrap_or(config.push.retention)),
+        receipts_retention_ms: millis(config.receipts.retention),
+        receipts_bytes_max: config.receipts.bytes_max.0,
+        timeouts,
     }
 }
 

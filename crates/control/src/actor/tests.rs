@@ -101,7 +101,7 @@ async fn a_queued_sign_out_does_not_close_the_next_users_connection() {
     let dir = tempfile::tempdir().expect("directory");
     let group = leading_group(dir.path()).await;
     let (hints, effects) = mpsc::channel(2 * TURN_WEIGHT);
-    let (mut actor, _handle) = Actor::new(ME, group.clone(), effects, SETTINGS, Keyring::default());
+    let (mut actor, _handle) = Actor::new(ME, group.clone(), effects, SETTINGS.into(), Keyring::default());
     actor.follow_leadership();
     let mut edge = link_edge(&mut actor).await;
 

@@ -2,11 +2,12 @@
 //! timings.
 
 use cluster_proto::{NodeId, PushId};
+use net::Live;
 use tables::Tables;
 
 use super::{event::Now, output::Output, timeouts::Timeouts, timings::Timings};
 
-/// What the config says of the leader's work.
+/// The settings that the leader applies. All but the timeouts may change during a term.
 #[derive(Clone, Debug)]
 pub struct Settings {
     /// The longest time that a PUBLISH stays deliverable, milliseconds.
@@ -23,13 +24,14 @@ pub struct Settings {
     pub timeouts: Timeouts,
 }
 
-/// What stays the same for as long as a leader exists.
+/// The leader's term, and its settings.
 #[derive(Debug)]
 pub(super) struct Term {
     pub(super) leader: NodeId,
     pub(super) number: u64,
     /// The last push before this term. What is newer was handed out by this leader alone.
     pub(super) inherited: PushId,
+    /// As of the last [`Context::read_settings`].
     pub(super) settings: Settings,
 }
 
@@ -43,13 +45,34 @@ pub(super) struct Context {
     pub(super) timings: Timings,
     /// A restore or recovery has paused delivery: no terminal is sent anything, and none becomes live.
     pub(super) is_delivery_paused: bool,
+    live_settings: Live<Settings>,
 }
 
 impl Context {
-    pub(super) fn new(leader: NodeId, number: u64, tables: Tables, settings: Settings, now: Now) -> Self {
+    pub(super) fn new(
+        leader: NodeId,
+        number: u64,
+        tables: Tables,
+        live_settings: Live<Settings>,
+        now: Now,
+    ) -> Self {
+        let settings = live_settings.get();
         let term = Term { leader, number, inherited: tables.applied().last_push, settings };
         let is_delivery_paused = tables.is_delivery_paused();
-        Self { now, term, tables, out: Output::default(), timings: Timings::new(), is_delivery_paused }
+        Self {
+            now,
+            term,
+            tables,
+            out: Output::default(),
+            timings: Timings::new(),
+            is_delivery_paused,
+            live_settings,
+        }
+    }
+
+    /// Updates the settings to those that the tables hold now.
+    pub(super) fn read_settings(&mut self) {
+        self.term.settings = self.live_settings.get();
     }
 
     /// Returns whether a restore or recovery has paused delivery or outbound traffic, which includes wakes.

@@ -96,6 +96,7 @@ use cluster_proto::{
     link::{Receipt, SessionReply, SessionReplyBody},
 };
 use fabric_core::link::{Binding, Handed, Who};
+use net::Live;
 use tables::{Applied, Meter, Tables};
 
 pub use self::event::{Action, Answer, Caller, Event, LinkId, Now, Question, TICK_MS, Token};
@@ -174,8 +175,8 @@ pub struct Leader {
 
 impl Leader {
     /// A leader of `term` on node `me`, whose tables hold everything committed before.
-    pub fn new(me: NodeId, term: u64, tables: Tables, settings: Settings, now: Now) -> Self {
-        let cx = Context::new(me, term, tables, settings, now);
+    pub fn new(me: NodeId, term: u64, tables: Tables, settings: impl Into<Live<Settings>>, now: Now) -> Self {
+        let cx = Context::new(me, term, tables, settings.into(), now);
         Self {
             budget: TurnBudget::default(),
             roster: Roster::new(&cx),
@@ -246,6 +247,7 @@ impl Leader {
                 self.logins.attributes_changed(cx, nos, |no| self.roster.link_speaking(no, Level::V0_3));
             }
             Event::AgreementChanged => {
+                cx.read_settings();
                 self.cluster.follow_agreement(cx, edges, &mut self.quotas);
                 self.logins.follow(cx, edges.welcome_links());
                 self.follow_pause();
@@ -440,6 +442,7 @@ impl Leader {
     }
 
     fn tick(&mut self) {
+        self.cx.read_settings();
         let now = self.cx.now;
         for (edge, link) in self.roster.edges.silent(now) {
             tracing::info!(%edge, "the edge stopped sending heartbeats; closing its link");

@@ -104,6 +104,11 @@ impl PeriodicTask {
         })
     }
 
+    /// Returns whether the task deletes what is older than a retention.
+    pub(super) fn is_purge(self) -> bool {
+        matches!(self, Self::PurgePushes | Self::PurgePublishes | Self::PurgeReceipts | Self::PurgeEvents)
+    }
+
     fn bounds(self) -> Bounds {
         match self {
             Self::ExpirePushes => Bounds { least: 256, doubled: 512, most: 16_384 },

@@ -99,6 +99,10 @@ impl Leader {
     }
 
     fn step(&mut self, task: PeriodicTask) {
+        // Steps follow each other between ticks, and the hint of a longer retention may still be queued.
+        if task.is_purge() {
+            self.cx.read_settings();
+        }
         if let Some((push, body, waiting)) = self.costly_proposal(task) {
             self.periodic_tasks.under_way(self.cx.now, self.cx.tables.applied(), task);
             self.prepare_expiry(&waiting);

@@ -26,7 +26,7 @@ struct Bench {
 impl Bench {
     fn new() -> Self {
         let (log, tables) = Log::open(ClusterSettings::default());
-        let mut cx = Context::new(NodeId(9), 1, tables, SETTINGS, START);
+        let mut cx = Context::new(NodeId(9), 1, tables, SETTINGS.into(), START);
         let mut roster = Roster::new(&cx);
         roster.edges.greet(&mut cx, process(LINK, 1));
         roster.edges.welcome(&mut cx, EDGE, LINK);

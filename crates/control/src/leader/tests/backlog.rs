@@ -39,6 +39,52 @@ fn one_tick_purges_all_pushes_that_are_due() {
     assert!(!waits(&w, Queue::Settled(Sender::BackEnd)));
 }
 
+/// Returns a world whose leader takes its retention from the tables, as a node does.
+fn with_retention_in_tables() -> World {
+    let mut w = World::new();
+    w.apply(CommandBody::Raise { level: Level::V0_4, settings: Default::default() });
+    let tables = w.tables.clone();
+    let read = move || {
+        let stored = tables.shared_settings().get("retention").and_then(|ms| ms.parse().ok());
+        Settings { retention_ms: stored.unwrap_or(SETTINGS.retention_ms), ..SETTINGS }
+    };
+    let settings = Live::new(read, tokio::sync::watch::channel(()).1);
+    w.leader = Leader::new(NodeId(9), 1, w.tables.clone(), settings, w.now);
+    w
+}
+
+/// The leader gets no hint of this change.
+fn set_retention(w: &mut World, ms: u64) {
+    let set = [("retention".to_owned(), Some(ms.to_string()))].into();
+    let change = cluster_proto::settings::SharedChange { set, ..Default::default() };
+    w.commit_unseen(Command::own(CommandBody::ChangeShared(Box::new(change))));
+}
+
+#[test]
+fn a_leader_purges_with_the_retention_that_its_tables_hold() {
+    let mut w = with_retention_in_tables();
+    push_to_nobody(&mut w, 1);
+    set_retention(&mut w, 2 * SETTINGS.retention_ms);
+    w.pass(SETTINGS.retention_ms + 1);
+    assert!(waits(&w, Queue::Settled(Sender::BackEnd)));
+    set_retention(&mut w, 1_000);
+    w.pass(1);
+    assert!(!waits(&w, Queue::Settled(Sender::BackEnd)));
+}
+
+#[test]
+fn a_longer_retention_stops_a_purge_between_two_steps() {
+    let mut w = with_retention_in_tables();
+    push_to_nobody(&mut w, MANY);
+    w.commits = false;
+    w.pass(SETTINGS.retention_ms + 1);
+    let is_purge = |(_, it): &(Token, Command)| matches!(it.body, CommandBody::PurgePushes { .. });
+    w.held.retain(is_purge);
+    set_retention(&mut w, 2 * SETTINGS.retention_ms);
+    w.commit_held();
+    assert!(!w.held.iter().any(is_purge) && waits(&w, Queue::Settled(Sender::BackEnd)));
+}
+
 #[test]
 fn one_tick_publishes_all_wills_and_ends_all_sessions_that_are_due() {
     let mut w = World::new();
