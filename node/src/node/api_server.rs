@@ -34,7 +34,7 @@ pub(super) async fn start(
         Some(control) => Role::Control {
             control: control.handle.clone(),
             wake_peers: control.wake_peers.take(),
-            ttl_max: config.push.ttl_max,
+            ttl_max: base.settings.live(|config| config.push.ttl_max),
             webhooks: Box::new(webhooks(&config.webhook)),
             wakes: Box::new(config.wake.options()?),
             issuer: config.tls.identity_dir().map(|dir| Box::new((dir, config.tls.lifetime))),
@@ -44,8 +44,10 @@ pub(super) async fn start(
     let connections_max = open_files::callers_max(config);
     let health = base.health.clone();
     let history = base.metrics.history();
-    let crate::config::Health { backup_age_max, token_notice, lost_edge_retention, .. } = config.health;
-    let thresholds = api::HealthOptions { backup_age_max, token_notice, lost_edge_retention };
+    let thresholds = base.settings.live(|config| {
+        let crate::config::Health { backup_age_max, token_notice, lost_edge_retention, .. } = config.health;
+        api::HealthOptions { backup_age_max, token_notice, lost_edge_retention }
+    });
     let options = Options {
         thresholds,
         certificates,

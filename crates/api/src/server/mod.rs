@@ -9,6 +9,7 @@ use std::{sync::Arc, time::Duration};
 use control::ControlHandle;
 use futures_util::FutureExt as _;
 use net::{
+    Live,
     level::ToldLevel,
     tls::{Reload, TlsSlot, Validity},
     tokens::Keyring,
@@ -61,7 +62,7 @@ pub struct Options {
     /// What the node tells of itself.
     pub machine: Arc<dyn diagnosis::Machine>,
     /// The thresholds of health checks.
-    pub thresholds: crate::HealthOptions,
+    pub thresholds: Live<crate::HealthOptions>,
     /// Whether a node without a cluster responds `NODE_NOT_READY` rather than `CLUSTER_NOT_INITIALISED`.
     pub unavailable_until_added: bool,
     /// Whether concurrent `Push` calls of one token reach the leader as one `PushBatch`.
@@ -89,7 +90,7 @@ pub enum Role {
         /// The member.
         control: ControlHandle,
         /// The longest time to live of a push.
-        ttl_max: Duration,
+        ttl_max: Live<Duration>,
         /// How webhooks are posted to.
         webhooks: Box<WebhookOptions>,
         /// How push services are called.

@@ -39,6 +39,7 @@ use std::{sync::Arc, time::Duration};
 
 use cluster_proto::{AppId, Audience, TerminalSet, audit::Act};
 use control::{ControlHandle, EdgeInfo};
+use net::Live;
 use outbound::{wakes::Wakes, webhook::Webhooks};
 use raft_store::{Command, CommandBody, ControlGroup};
 use tables::{
@@ -62,7 +63,7 @@ pub(crate) struct Services {
     tables: Tables,
     authorizer: Authorizer,
     /// The longest time to live of a push.
-    ttl_max: Duration,
+    ttl_max: Live<Duration>,
     webhooks: Arc<Webhooks>,
     wakes: Arc<Wakes>,
     review: Arc<review::Review>,
@@ -100,7 +101,7 @@ impl Services {
     pub(crate) fn new(
         control: ControlHandle,
         authorizer: Authorizer,
-        ttl_max: Duration,
+        ttl_max: impl Into<Live<Duration>>,
         webhooks: Arc<Webhooks>,
         wakes: Arc<Wakes>,
     ) -> Self {
@@ -111,7 +112,7 @@ impl Services {
             control,
             tables,
             authorizer,
-            ttl_max,
+            ttl_max: ttl_max.into(),
             webhooks,
             wakes,
             review: Arc::default(),

@@ -70,6 +70,7 @@ fn it_asks_all_nodes_through_one_and_goes_on_while_they_freeze_and_die() {
 fn it_finds_what_is_wrong_with_machines_and_configs() {
     let mut site = Site::prepare(2, 1);
     let config = "[push]\nttl_max = \"20d\"\n";
+    site.node(1).add_config(&config.replace("20d", "10d")).expect("config");
     site.node(2).add_config(config).expect("config");
     let path = site.node(3).log_path().with_file_name("carillon.toml");
     let more_than_files = "[mqtt]\nconnections_max = 4000000000";

@@ -47,7 +47,7 @@ impl Services {
         let _changing = self.settings_change.lock().await;
         self.linearize().await?;
         let shared = has_shared.then(|| self.check_shared(&asked)).transpose()?;
-        let change = checked(&asked, shared.as_ref().map_or(self.ttl_max, |shared| shared.ttl_max))?;
+        let change = checked(&asked, shared.as_ref().map_or(self.ttl_max.get(), |shared| shared.ttl_max))?;
         if asked.validate_only {
             return Ok(self.described_settings());
         }

@@ -71,6 +71,7 @@ struct App {
     has_rate_quota: bool,
     has_quiet_hours: bool,
     ttl_default: Duration,
+    ttl_max: Duration,
 }
 
 impl<'a> Checker<'a> {
@@ -103,14 +104,16 @@ impl<'a> Checker<'a> {
         if let Some((_, app)) = self.app.as_ref().filter(|(previous, _)| previous == name) {
             return Ok(*app);
         }
-        let Services { tables, ttl_max, .. } = self.services;
+        let tables = &self.services.tables;
         let (id, _) = self.services.app_for(self.caller, name).await?;
-        let ttl_default = Duration::from_millis(tables.settings().ttl_default_ms).min(*ttl_max);
+        let ttl_max = self.services.ttl_max.get();
+        let ttl_default = Duration::from_millis(tables.settings().ttl_default_ms).min(ttl_max);
         let app = App {
             id,
             has_rate_quota: tables.quotas_of(id).pushes_per_s > 0,
             has_quiet_hours: tables.app_has_quiet_hours(id),
             ttl_default,
+            ttl_max,
         };
         self.app = Some((name.to_owned(), app));
         Ok(app)
@@ -122,13 +125,14 @@ impl<'a> Checker<'a> {
         qos_default: Qos,
     ) -> Result<Box<Checked>, Status> {
         let services = self.services;
-        let App { id: app, has_rate_quota, has_quiet_hours, ttl_default } = self.app(&request.app).await?;
+        let App { id: app, has_rate_quota, has_quiet_hours, ttl_default, ttl_max } =
+            self.app(&request.app).await?;
         let unknown_ids = unknown::requested(request.refuse_unknown, request.skip_unknown)?;
         let options = request::accept_options(request)?;
         let asked = Asked::of(request);
         let at_local = local_time::read(request.release.as_ref(), self.now_ms)?;
         let takes_publish_ttl = request.published && request.ttl_ms == 0 && !request.now_or_never;
-        let limits = PushLimits { ttl_default, ttl_max: services.ttl_max, qos_default };
+        let limits = PushLimits { ttl_default, ttl_max, qos_default };
         let accept = request::push(request, app, limits, self.now_ms)?;
         let expression = audience_request::text(request.audience.as_ref());
         let written = provenance::written(&accept.audience, expression);
@@ -141,7 +145,7 @@ impl<'a> Checker<'a> {
         });
         let Checked { accept, options, .. } = &mut *checked;
         if takes_publish_ttl {
-            accept.ttl_ms = services.publish_ttl_ms(accept.message.kind);
+            accept.ttl_ms = services.publish_ttl_ms(accept.message.kind, ttl_max);
         }
         services.reconcile(&asked, accept).await?;
         if let Some(local) = at_local {
@@ -201,8 +205,8 @@ impl Services {
     }
 
     /// The time to live of a push that passes on a PUBLISH without expiry.
-    fn publish_ttl_ms(&self, kind: PushKind) -> u64 {
-        let ttl_ms = publish_lifetime_ms(self.tables.publish_ttl_ms(), self.ttl_max.as_millis() as u64);
+    fn publish_ttl_ms(&self, kind: PushKind, ttl_max: Duration) -> u64 {
+        let ttl_ms = publish_lifetime_ms(self.tables.publish_ttl_ms(), ttl_max.as_millis() as u64);
         match kind {
             PushKind::Topic => ttl_ms,
             // It is owed to a terminal, and would outlive the session.

@@ -53,7 +53,7 @@ impl Services {
         let members = self.group().members();
         // A missing member has findings of its own.
         edges.retain(|lost| {
-            self.age_of_log_time(lost.at_ms) < self.review.options.lost_edge_retention
+            self.age_of_log_time(lost.at_ms) < self.review.options.get().lost_edge_retention
                 && members.iter().all(|member| member.id != lost.edge)
         });
         edges
@@ -81,7 +81,7 @@ impl Services {
     }
 
     pub(super) fn review_backups(&self, checks: &mut Checks) {
-        let age_max = self.review.options.backup_age_max;
+        let age_max = self.review.options.get().backup_age_max;
         if age_max.is_zero() || self.tables.level() < Level::V0_3 {
             return;
         }

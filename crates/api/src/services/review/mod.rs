@@ -15,6 +15,7 @@ mod tokens;
 use std::{sync::Arc, time::Duration};
 
 use health::{Check, Checks, Kind};
+use net::Live;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -37,15 +38,25 @@ pub struct HealthOptions {
     pub lost_edge_retention: Duration,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Review {
-    options: HealthOptions,
+    options: Live<HealthOptions>,
     checks: Mutex<Checks>,
     logged_backlogs: Mutex<backlogs::Logged>,
 }
 
+impl Default for Review {
+    fn default() -> Self {
+        Self {
+            options: HealthOptions::default().into(),
+            checks: Mutex::default(),
+            logged_backlogs: Mutex::default(),
+        }
+    }
+}
+
 impl Services {
-    pub(crate) fn with_health_options(self, options: HealthOptions) -> Self {
+    pub(crate) fn with_health_options(self, options: Live<HealthOptions>) -> Self {
         Self { review: Arc::new(Review { options, ..Review::default() }), ..self }
     }
 

@@ -20,9 +20,9 @@ impl Services {
     /// Never ends.
     pub(super) async fn keep_reviewing_tokens(&self) {
         let mut checks = Checks::default();
-        let notice_s = self.review.options.token_notice.as_secs();
         loop {
             sleep(PAUSE).await;
+            let notice_s = self.review.options.get().token_notice.as_secs();
             let leads = self.control.leadership().borrow().is_leader;
             if leads
                 && notice_s > 0
