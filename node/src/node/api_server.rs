@@ -35,7 +35,7 @@ pub(super) async fn start(
             control: control.handle.clone(),
             wake_peers: control.wake_peers.take(),
             ttl_max: base.settings.live(|config| config.push.ttl_max),
-            webhooks: Box::new(webhooks(&config.webhook)),
+            webhooks: base.settings.live(|config| webhooks(&config.webhook)),
             wakes: Box::new(config.wake.options()?),
             issuer: config.tls.identity_dir().map(|dir| Box::new((dir, config.tls.lifetime))),
         },

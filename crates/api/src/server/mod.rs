@@ -92,7 +92,7 @@ pub enum Role {
         /// The longest time to live of a push.
         ttl_max: Live<Duration>,
         /// How webhooks are posted to.
-        webhooks: Box<WebhookOptions>,
+        webhooks: Live<WebhookOptions>,
         /// How push services are called.
         wakes: Box<wake::Options>,
         /// `None` if the node shares no wakes with the other control nodes.
@@ -139,7 +139,7 @@ impl Server {
         };
         let (services, version_guard) = match options.role {
             Role::Control { control, ttl_max, webhooks, wakes, wake_peers, issuer } => {
-                let webhooks = Webhooks::new(*webhooks)?;
+                let webhooks = Webhooks::new(webhooks)?;
                 tasks.spawn(health::task("webhooks", webhooks.clone().run(control.clone())));
                 let wakes = Wakes::new(*wakes)?;
                 tasks.spawn(health::task(

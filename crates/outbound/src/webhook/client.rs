@@ -35,7 +35,7 @@ pub fn check_url(text: &str, allow_http: bool) -> Result<Uri, String> {
         Some("https") => Ok(uri),
         Some("http") if allow_http || net::is_loopback_host(host) => Ok(uri),
         Some("http") => {
-            Err("plain http is allowed only to loopback hosts: use https, or set webhook.allow_http in the configuration"
+            Err("plain http is allowed only to loopback hosts: use https, or ask the cluster's operator to set webhook.allow_http"
                 .to_owned())
         }
         _ => Err("must begin with https:// (or http://)".to_owned()),

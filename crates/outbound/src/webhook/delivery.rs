@@ -5,13 +5,12 @@ use std::{sync::Arc, time::Duration};
 use cluster_proto::Level;
 use control::ControlHandle;
 use fabric_core::link::backoff::Backoff;
-use http::Uri;
 use raft_store::{Command, CommandBody, MachineClock as _, Positions, SystemClock};
 use tables::receipts::{Feed, StreamCursor};
 use tokio::{sync::watch, time::Instant};
 
 use super::{
-    Hook, WebhookState, Webhooks,
+    Hook, WebhookOptions, WebhookState, Webhooks,
     batch::{Batch, Oversized, Post},
     client::Answer,
     sign::Signer,
@@ -32,7 +31,9 @@ pub(super) struct Delivery {
     webhooks: Arc<Webhooks>,
     hook: Hook,
     app_name: String,
-    url: Result<Uri, String>,
+    url: String,
+    /// As of the current attempt.
+    options: WebhookOptions,
     signer: Signer,
     source: Source,
     batch: Batch,
@@ -60,10 +61,9 @@ impl Delivery {
         let (_, app_name) = tables.apps().into_iter().find(|(of, _)| *of == app)?;
         let state = WebhookState::at(generation, record.place);
         let signer = Signer::of(&record);
-        let first_ms = webhooks.options.retry_min.as_millis() as u64;
-        let max_ms = webhooks.options.retry_max.as_millis() as u64;
+        let options = webhooks.options.get();
         Some(Self {
-            url: webhooks.check_url(&record.webhook.url),
+            url: record.webhook.url.clone(),
             signer,
             positions: control.group().positions(),
             committed: record.place,
@@ -75,7 +75,8 @@ impl Delivery {
             source: Source::new(tables, record),
             app_name,
             state,
-            backoff: Backoff::new(first_ms, max_ms, rand::random()),
+            backoff: backoff(&options),
+            options,
         })
     }
 
@@ -141,6 +142,7 @@ impl Delivery {
     /// removed meanwhile are posted coalesced.
     async fn deliver(&mut self, post: &Post) -> Result<(), Over> {
         loop {
+            self.follow_options();
             let answer = match self.send(post).await {
                 Answer::TooLarge(_) if self.batch.shrink() => return Ok(()),
                 Answer::TooLarge(why) => self.skip_if_oversized(post, why).await,
@@ -166,7 +168,7 @@ impl Delivery {
                 }
                 // What a receiver asks for never makes posts come faster than they would without it.
                 Answer::Later(why, pause) => {
-                    let pause = pause.max(self.webhooks.options.retry_min).max(self.next_pause());
+                    let pause = pause.max(self.options.retry_min).max(self.next_pause());
                     self.back_off(why, pause).await;
                 }
                 Answer::TooLarge(why) | Answer::Failed(why) => {
@@ -181,10 +183,17 @@ impl Delivery {
         }
     }
 
+    fn follow_options(&mut self) {
+        let options = self.webhooks.options.get();
+        if options != self.options {
+            (self.backoff, self.options) = (backoff(&options), options);
+        }
+    }
+
     /// Firewalls and error handlers refuse a large body with other statuses than 413. A large post that keeps failing while an
     /// empty one is accepted may be such a case.
     async fn may_be_too_large(&self, post: &Post) -> bool {
-        let is_suspect = self.webhooks.options.split_failing
+        let is_suspect = self.options.split_failing
             && self.state.failures >= RETRIES_UNCHANGED
             && post.body.len() > LEN_ACCEPTED_ANYWHERE;
         match self.batch.probe().filter(|_| is_suspect && self.batch.can_shrink()) {
@@ -236,9 +245,9 @@ impl Delivery {
 
     /// One attempt.
     async fn send(&self, post: &Post) -> Answer {
-        let answer = match &self.url {
-            Ok(url) => self.webhooks.client.post(url, &self.signer, post).await,
-            Err(why) => Answer::Failed(why.clone()),
+        let answer = match (self.options.check_url(&self.url), self.webhooks.client(&self.options)) {
+            (Ok(url), Ok(client)) => client.post(&url, &self.signer, post).await,
+            (Err(why), _) | (_, Err(why)) => Answer::Failed(why),
         };
         let outcome = match &answer {
             Answer::Taken => "taken",
@@ -266,7 +275,9 @@ impl Delivery {
         if self.state.place != self.committed {
             self.commit(false).await;
         }
-        tokio::time::sleep(pause).await;
+        // New options may have removed the cause, so they end the pause.
+        let mut options = self.webhooks.options.clone();
+        drop(tokio::time::timeout(pause, options.changed_from(&self.options)).await);
     }
 
     /// Returns the delay before the next retry. It doubles with each failure, and has jitter so that receivers are not
@@ -316,6 +327,10 @@ impl Delivery {
         };
         metrics::gauge!(name, "app" => self.hook.0.to_string())
     }
+}
+
+fn backoff(options: &WebhookOptions) -> Backoff {
+    Backoff::new(options.retry_min.as_millis() as u64, options.retry_max.as_millis() as u64, rand::random())
 }
 
 impl Drop for Delivery {

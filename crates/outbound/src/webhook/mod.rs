@@ -30,7 +30,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use cluster_proto::AppId;
 use control::ControlHandle;
 use http::Uri;
-use net::pem::CaSource;
+use net::{Live, pem::CaSource};
 use parking_lot::{Mutex, MutexGuard};
 use tables::receipts::{Feed, StreamCursor};
 use tokio::task::JoinHandle;
@@ -48,9 +48,9 @@ const FOLLOWER_LOOK_EVERY: Duration = Duration::from_secs(1);
 type Hook = (AppId, Feed);
 
 /// How webhooks are posted to.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WebhookOptions {
-    /// A file of CAs that are trusted in addition to the system's.
+    /// CAs that are trusted in addition to the system's.
     pub ca: Option<CaSource>,
     /// Other machines may be posted to without TLS.
     pub allow_http: bool,
@@ -64,6 +64,22 @@ pub struct WebhookOptions {
     pub retry_max: Duration,
     /// Whether a large post that keeps failing without a 413 is split.
     pub split_failing: bool,
+}
+
+impl WebhookOptions {
+    fn check_url(&self, text: &str) -> Result<Uri, String> {
+        let url = check_url(text, self.allow_http)?;
+        match hosts::is_allowed(&self.allow_hosts, &url) {
+            true => Ok(url),
+            false => {
+                Err("the host is not in webhook.allow_hosts: ask the cluster's operator to add it".to_owned())
+            }
+        }
+    }
+
+    fn client(&self) -> anyhow::Result<Client> {
+        Client::new(self.ca.as_ref(), self.timeout)
+    }
 }
 
 /// The progress of the delivery to one webhook.
@@ -91,16 +107,19 @@ impl WebhookState {
 /// The webhooks of all apps.
 #[derive(Debug)]
 pub struct Webhooks {
-    options: WebhookOptions,
-    client: Client,
+    options: Live<WebhookOptions>,
+    /// With the options for which it was made.
+    client: Mutex<(WebhookOptions, Client)>,
     /// Filled while this node leads.
     states: Mutex<BTreeMap<Hook, WebhookState>>,
 }
 
 impl Webhooks {
     /// Reads certificates.
-    pub fn new(options: WebhookOptions) -> anyhow::Result<Arc<Self>> {
-        let client = Client::new(options.ca.as_ref(), options.timeout)?;
+    pub fn new(options: impl Into<Live<WebhookOptions>>) -> anyhow::Result<Arc<Self>> {
+        let options: Live<WebhookOptions> = options.into();
+        let first = options.get();
+        let client = Mutex::new((first.clone(), first.client()?));
         Ok(Arc::new(Self { options, client, states: Mutex::default() }))
     }
 
@@ -127,13 +146,16 @@ impl Webhooks {
 
     /// Whether this may be posted to.
     pub fn check_url(&self, text: &str) -> Result<Uri, String> {
-        let url = check_url(text, self.options.allow_http)?;
-        match hosts::is_allowed(&self.options.allow_hosts, &url) {
-            true => Ok(url),
-            false => {
-                Err("the host is not in webhook.allow_hosts: ask the cluster's operator to add it".to_owned())
-            }
+        self.options.get().check_url(text)
+    }
+
+    /// Returns the client for these options. A new client uses no connection that was verified with other CAs.
+    fn client(&self, options: &WebhookOptions) -> Result<Client, String> {
+        let mut kept = self.client.lock();
+        if (&kept.0.ca, kept.0.timeout) != (&options.ca, options.timeout) {
+            *kept = (options.clone(), options.client().map_err(|error| format!("{error:#}"))?);
         }
+        Ok(kept.1.clone())
     }
 
     pub fn state_of(&self, hook: Hook) -> Option<WebhookState> {
