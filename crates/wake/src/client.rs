@@ -12,7 +12,7 @@ use crate::{
 };
 
 /// The `[wake]` section of a node's configuration.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Options {
     /// The networks that Web Push endpoints may lead to, besides the public internet.
     pub allow_networks: Vec<Network>,
@@ -24,6 +24,26 @@ pub struct Options {
     pub fcm_url: Option<String>,
     /// Replaces Apple's servers, for mocks. The sandbox is then at `{apns_url}/sandbox`.
     pub apns_url: Option<String>,
+}
+
+impl Options {
+    /// Returns an error if a URL is unusable.
+    pub fn check_urls(&self) -> anyhow::Result<()> {
+        self.urls().map(drop)
+    }
+
+    fn urls(&self) -> anyhow::Result<Urls> {
+        let url = |setting: &str, mock: &Option<String>, path: &str, real: &str| {
+            let mock = mock.as_ref().map(|base| format!("{}{path}", base.trim_end_matches('/')));
+            Endpoint::parse(mock.as_deref().unwrap_or(real)).map_err(|why| anyhow!("`wake.{setting}`: {why}"))
+        };
+        Ok(Urls {
+            fcm: url("fcm_url", &self.fcm_url, "", "https://fcm.googleapis.com")?,
+            oauth: url("fcm_url", &self.fcm_url, "", "https://oauth2.googleapis.com")?,
+            apns: url("apns_url", &self.apns_url, "", "https://api.push.apple.com")?,
+            apns_sandbox: url("apns_url", &self.apns_url, "/sandbox", "https://api.sandbox.push.apple.com")?,
+        })
+    }
 }
 
 /// Creates accounts. Cheap to clone.
@@ -45,21 +65,7 @@ impl Client {
 
     /// Like [`Self::new`], with another resolver than the system's.
     pub fn with_resolver(options: Options, resolver: Resolver) -> anyhow::Result<Self> {
-        let url = |setting: &str, mock: &Option<String>, path: &str, real: &str| {
-            let mock = mock.as_ref().map(|base| format!("{}{path}", base.trim_end_matches('/')));
-            Endpoint::parse(mock.as_deref().unwrap_or(real)).map_err(|why| anyhow!("wake.{setting}: {why}"))
-        };
-        let urls = Urls {
-            fcm: url("fcm_url", &options.fcm_url, "", "https://fcm.googleapis.com")?,
-            oauth: url("fcm_url", &options.fcm_url, "", "https://oauth2.googleapis.com")?,
-            apns: url("apns_url", &options.apns_url, "", "https://api.push.apple.com")?,
-            apns_sandbox: url(
-                "apns_url",
-                &options.apns_url,
-                "/sandbox",
-                "https://api.sandbox.push.apple.com",
-            )?,
-        };
+        let urls = options.urls()?;
         let ca = options.ca.as_ref().map(CaSource::read).transpose().context("wake.ca")?;
         let roots = ca.map_or_else(rustls::RootCertStore::empty, |ca| ca.roots);
         Ok(Self {
@@ -67,6 +73,11 @@ impl Client {
             connector: Arc::new(Connector::new(roots, options.allow_networks, resolver)),
             urls: Arc::new(urls),
         })
+    }
+
+    /// Returns a client with other options. It keeps this client's key, and ignores `options.key_file`.
+    pub fn with_options(&self, options: Options) -> anyhow::Result<Self> {
+        Ok(Self { at_rest: Arc::clone(&self.at_rest), ..Self::new(Options { key_file: None, ..options })? })
     }
 
     /// Checks credentials, and returns the row to store.

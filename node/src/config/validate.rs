@@ -105,7 +105,7 @@ impl Check {
     }
 
     fn wakes(&mut self, config: &Config) {
-        if let Err(error) = config.wake.options() {
+        if let Err(error) = config.wake.options().and_then(|options| options.check_urls()) {
             self.that(false, || error.to_string());
         }
     }

@@ -36,7 +36,7 @@ pub(super) async fn start(
             wake_peers: control.wake_peers.take(),
             ttl_max: base.settings.live(|config| config.push.ttl_max),
             webhooks: base.settings.live(|config| webhooks(&config.webhook)),
-            wakes: Box::new(config.wake.options()?),
+            wakes: base.settings.live(|config| config.wake.options().map_err(|error| error.to_string())),
             issuer: config.tls.identity_dir().map(|dir| Box::new((dir, config.tls.lifetime))),
         },
         None => Role::Edge { control_api: base.control_apis.clone(), level },

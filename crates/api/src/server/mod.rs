@@ -84,6 +84,7 @@ pub enum Console {
 
 /// What the node is to the API.
 #[derive(Debug)]
+#[allow(clippy::large_enum_variant, reason = "a node has one, which is used up at its start")]
 pub enum Role {
     /// A member of the control group. While it leads, it answers calls, posts to webhooks and sends wakes.
     Control {
@@ -93,8 +94,8 @@ pub enum Role {
         ttl_max: Live<Duration>,
         /// How webhooks are posted to.
         webhooks: Live<WebhookOptions>,
-        /// How push services are called.
-        wakes: Box<wake::Options>,
+        /// How push services are called, or why the settings are unusable.
+        wakes: Live<Result<wake::Options, String>>,
         /// `None` if the node shares no wakes with the other control nodes.
         wake_peers: Option<Box<WakePeers>>,
         /// The directory of the node's issuer, and the lifetime of the certificates that it signs for other nodes.
@@ -141,7 +142,7 @@ impl Server {
             Role::Control { control, ttl_max, webhooks, wakes, wake_peers, issuer } => {
                 let webhooks = Webhooks::new(webhooks)?;
                 tasks.spawn(health::task("webhooks", webhooks.clone().run(control.clone())));
-                let wakes = Wakes::new(*wakes)?;
+                let wakes = Wakes::new(wakes)?;
                 tasks.spawn(health::task(
                     "wakes",
                     wakes.clone().run(control.clone(), wake_peers.map(|peers| *peers)),

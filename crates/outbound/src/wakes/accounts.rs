@@ -6,6 +6,7 @@ use cluster_proto::{
     AppId,
     wake::{Service, ServiceRow, Unwakeable, WakeAppRow},
 };
+use net::Live;
 use parking_lot::Mutex;
 use tables::Tables;
 use wake::{Account, Client, Invalid, Response, Verdict};
@@ -25,23 +26,47 @@ pub struct ServiceHealth {
 /// What a node needs to send wakes.
 #[derive(Debug)]
 pub struct Wakes {
-    client: Client,
+    /// An error says why the settings are unusable.
+    options: Live<Result<wake::Options, String>>,
+    /// With the options for which it was made.
+    client: Mutex<(wake::Options, Client)>,
+    options_check: health::Check,
     /// With the version of each account.
     accounts: Mutex<BTreeMap<(AppId, Service), (u64, Account)>>,
     failing: Mutex<BTreeMap<(AppId, Service), ServiceHealth>>,
 }
 
 impl Wakes {
-    pub fn new(options: wake::Options) -> anyhow::Result<Arc<Self>> {
+    pub fn new(options: Live<Result<wake::Options, String>>) -> anyhow::Result<Arc<Self>> {
+        let first = options.get().map_err(anyhow::Error::msg)?;
         Ok(Arc::new(Self {
-            client: Client::new(options)?,
+            options,
+            client: Mutex::new((first.clone(), Client::new(first)?)),
+            options_check: health::Check::new(health::Kind::Maintenance, "wake_settings"),
             accounts: Mutex::default(),
             failing: Mutex::default(),
         }))
     }
 
-    pub fn client(&self) -> &Client {
-        &self.client
+    pub fn client(&self) -> Client {
+        self.client.lock().1.clone()
+    }
+
+    /// Applies the current options to all later attempts. Unusable options leave the previous ones in force.
+    pub fn follow_options(&self) {
+        self.options_check.record(&self.replace_client());
+    }
+
+    fn replace_client(&self) -> anyhow::Result<()> {
+        let options = self.options.get().map_err(anyhow::Error::msg)?;
+        // In the same order as `account`.
+        let (mut accounts, mut client) = (self.accounts.lock(), self.client.lock());
+        if client.0 != options {
+            *client = (options.clone(), client.1.with_options(options)?);
+            // Their connections were checked against the previous networks and CAs.
+            accounts.clear();
+        }
+        Ok(())
     }
 
     pub fn account(&self, app: AppId, row: &ServiceRow, version: u64) -> Result<Account, Invalid> {
@@ -50,7 +75,7 @@ impl Wakes {
         {
             return Ok(account.clone());
         }
-        let account = self.client.account(app, row)?;
+        let account = self.client().account(app, row)?;
         accounts.insert((app, row.service), (version, account.clone()));
         Ok(account)
     }

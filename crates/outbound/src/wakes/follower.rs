@@ -44,6 +44,7 @@ impl Follower {
             .map_err(|error| error.to_string())?;
         let WakeRequest { app, unix_ms, pushes, .. } = request;
         if !pushes.is_empty() {
+            wakes.follow_options();
             let settings = &group.tables().wake_settings(app);
             let all = pushes.into_iter().flat_map(|(content, assigned)| {
                 let content = Arc::new(Content::from(content));

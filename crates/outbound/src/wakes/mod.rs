@@ -67,6 +67,7 @@ impl Wakes {
             if !apps.is_empty() && (tables.is_outbound_paused() || tables.is_delivery_paused()) {
                 apps.clear();
             }
+            self.follow_options();
             self.forget_deleted(&tables);
             follower.follow(&control);
             senders.retain(term, &apps);

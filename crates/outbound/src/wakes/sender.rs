@@ -143,6 +143,7 @@ impl Sender {
     }
 
     fn send(&mut self, wakes: Vec<Wake>) {
+        self.wakes.follow_options();
         let group = self.control.group();
         let now_ms = group.now_ms();
         let attempts =

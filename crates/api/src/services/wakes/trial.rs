@@ -39,6 +39,7 @@ impl Services {
         let service = address.address.target.service();
         let settings = self.tables.wake_settings(app);
         let (row, version) = settings.service(service).ok_or_else(|| accounts::not_found(service))?;
+        self.wakes.follow_options();
         let account = self.wakes.account(app, row, *version);
         let account = account.map_err(|invalid| Reason::WakeKeysUnreadable.status(invalid.to_string()))?;
         self.record(act).await?;
