@@ -42,6 +42,19 @@ pub enum RaftCall {
     Disk,
     /// The leader has a member send wakes: [`crate::wake::WakeRequest`]. Needs [`Level::V0_4`].
     Wakes,
+    /// The leader asks a voter for its [`Fitness`], instead of [`Self::Disk`]. Needs [`Level::V0_4`].
+    Fitness,
+    /// A member reports its configuration to the leader: [`crate::settings::SettingsReport`]. Needs [`Level::V0_4`].
+    Settings,
+}
+
+/// What may make a voter a worse leader than the others.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Fitness {
+    /// The free space on its disk.
+    pub disk: DiskSpace,
+    /// How many stored keys of push services it cannot decrypt; `None` until it has counted them.
+    pub unreadable_keys: Option<u32>,
 }
 
 /// How much space is free on a member's disk.

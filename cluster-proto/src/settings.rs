@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::shared::{
     CLIENT_AUTH, CLIENT_CA, CLIENT_RULES, NodeSettings, SHARED_LEN_MAX, SettingChanges, SettingReports,
-    SettingValues, SharedChange, SharedSettings,
+    SettingValues, SettingsReport, SharedChange, SharedSettings,
 };
 use crate::limits::{OWED_PER_TERMINAL_MAX, PUSH_TTL_DEFAULT, PUSH_TTL_MAX, SESSION_MESSAGE_TTL};
 

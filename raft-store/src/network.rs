@@ -150,6 +150,8 @@ impl Peer {
                     | RaftCall::LogTrust
                     | RaftCall::Probe
                     | RaftCall::Disk
+                    | RaftCall::Fitness
+                    | RaftCall::Settings
                     | RaftCall::Wakes => RPCTypes::AppendEntries,
                     RaftCall::InstallSnapshot => RPCTypes::InstallSnapshot,
                     RaftCall::TransferLeader => RPCTypes::TransferLeader,

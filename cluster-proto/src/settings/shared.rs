@@ -81,6 +81,15 @@ pub struct NodeSettings {
     pub values: SettingValues,
 }
 
+/// The request of a [`crate::raft_rpc::RaftCall::Settings`]. The response is empty.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SettingsReport {
+    /// The term in which the called node leads. Otherwise that node refuses the report.
+    pub term: u64,
+    /// What the caller's own configuration sets.
+    pub settings: NodeSettings,
+}
+
 /// The last report of each node, which shows the leader when a configuration was edited.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SettingReports {

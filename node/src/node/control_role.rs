@@ -4,7 +4,7 @@ use std::{convert::Infallible, future::pending, sync::Arc};
 
 use control::{
     ControlHandle, Settings, Timeouts,
-    raft::{QuicTransport, RaftServer, WakeCaller},
+    raft::{QuicTransport, RaftServer, WakeCaller, report_settings},
 };
 use net::{Endpoint, quic::Alpn, tokens::Keyring};
 use outbound::wakes::WakePeers;
@@ -53,7 +53,7 @@ impl Control {
             group.clone().watch_old_cluster(Arc::new(prober), Arc::new(fencer.fencing())),
         )));
         // Health (2 tasks): waits for one event and cannot fail.
-        background.push(tokio::spawn(fence_when_superseded(transport, group.clone())));
+        background.push(tokio::spawn(fence_when_superseded(transport.clone(), group.clone())));
         background.push(tokio::spawn(cluster_settings::warn_of_ignored(group.clone(), config.clone())));
         let timeouts = timeouts();
         let settings = node_settings.live(move |config| leader_settings(config, timeouts));
@@ -65,6 +65,7 @@ impl Control {
         });
         let (handle, actor) = ControlHandle::new(group, effects, settings, keyring);
         let handle = handle.relaying_on(threads.relay.clone());
+        raft.accept_settings(handle.clone());
         background.extend([
             node_settings.adopt(handle.clone()),
             threads.network.spawn(health::task(
@@ -93,6 +94,8 @@ impl Control {
         if !config.node.roles.edge {
             let watch = drained::watch_tables(handle.group().tables(), config.node_id(), health.clone());
             background.push(tokio::spawn(health::task("drain_state", watch)));
+            let reporting = report_settings(handle.clone(), transport, node_settings.report());
+            background.push(tokio::spawn(health::task("report_settings", reporting)));
         }
         Ok(Self { handle, wake_peers, actor: threads.hub.spawn(health::task("leader", actor)) })
     }

@@ -2,6 +2,7 @@
 //!
 //! - [`transport`]: the client side, with one cached connection per target.
 //! - [`server`]: the server side, which also decides whose calls are accepted.
+//! - `settings`: the members' reports of their configurations to the leader.
 //! - `wakes`: the leader's calls that have other nodes send wakes.
 //!
 //! `docs/internals/decisions/0004-raft-over-quic.md` explains how the calls are divided among streams.
@@ -13,6 +14,7 @@ mod cluster_relation;
 mod group;
 mod lane;
 mod peer;
+mod settings;
 mod snapshot_io;
 mod wakes;
 
@@ -20,5 +22,6 @@ mod wakes;
 mod tests;
 
 pub use server::{RaftHandler, RaftServer, WakeCall};
+pub use settings::report_settings;
 pub use transport::QuicTransport;
 pub use wakes::WakeCaller;

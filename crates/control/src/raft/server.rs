@@ -18,7 +18,11 @@
 //! keeps replicating until the removal is committed, to followers that already omit it. A joining node knows no members
 //! at all. It is the certificate that keeps outsiders out.
 
-use std::{collections::BTreeSet, fmt, sync::Arc};
+use std::{
+    collections::BTreeSet,
+    fmt,
+    sync::{Arc, OnceLock},
+};
 
 use bytes::Bytes;
 use cluster_proto::{
@@ -39,7 +43,8 @@ use tokio::{
 };
 use tracing::{debug, info, warn};
 
-use super::{cluster_relation::ClusterRelation, snapshot_io};
+use super::{cluster_relation::ClusterRelation, settings, snapshot_io};
+use crate::ControlHandle;
 
 /// Calls of one stream being handled. When reached, no more are read and the caller's queue fills.
 const CALLS_MAX: usize = 256;
@@ -83,6 +88,7 @@ struct Inner {
     handler: Arc<dyn RaftHandler>,
     admission: Mutex<Admission>,
     wakes: Mutex<Option<mpsc::Sender<WakeCall>>>,
+    takes_settings: OnceLock<ControlHandle>,
 }
 
 /// A [`RaftCall::Wakes`] of another node.
@@ -161,6 +167,8 @@ impl Admission {
             | RaftCall::LogTrust
             | RaftCall::Probe
             | RaftCall::Disk
+            | RaftCall::Fitness
+            | RaftCall::Settings
             | RaftCall::Wakes => false,
         };
         let removed = !members.is_empty() && !members.contains(&from) && self.seen.contains(&from);
@@ -171,7 +179,12 @@ impl Admission {
 impl RaftServer {
     /// Serves with `handler`.
     pub fn new(handler: Arc<dyn RaftHandler>) -> Self {
-        Self(Arc::new(Inner { handler, admission: Mutex::default(), wakes: Mutex::default() }))
+        Self(Arc::new(Inner {
+            handler,
+            admission: Mutex::default(),
+            wakes: Mutex::default(),
+            takes_settings: OnceLock::new(),
+        }))
     }
 
     /// Returns the calls to send wakes, which are refused until now. When the queue is full, callers wait.
@@ -179,6 +192,11 @@ impl RaftServer {
         let (calls, received) = mpsc::channel(CALLS_MAX);
         *self.0.wakes.lock() = Some(calls);
         received
+    }
+
+    /// Passes the other members' reports of their settings to `control`. They are refused until now.
+    pub fn accept_settings(&self, control: ControlHandle) {
+        self.0.takes_settings.get_or_init(|| control);
     }
 
     /// Serves one connection until it ends. Dropping the future ends it, and what is being handled.
@@ -314,6 +332,10 @@ impl Inner {
                         .pass_on_wakes(from, frame.body)
                         .await
                         .unwrap_or_else(|| Err("the called node sends no wakes for the leader".to_owned())),
+                    RaftCall::Settings => match self.takes_settings.get() {
+                        Some(control) => settings::receive(control, from, &frame.body),
+                        None => Err("the called node is still starting".to_owned()),
+                    },
                     call => self.handler.call(from, level, call, frame.body).await,
                 };
                 answer.map_or_else(RaftResult::Err, RaftResult::Ok)
