@@ -119,6 +119,11 @@ pub enum MembershipError {
     /// The node's disk is full, so it would refuse every push and hand leadership back.
     #[error("node {0} has less free disk space than its storage.disk_reserve: it can lead when it has room")]
     DiskFull(NodeId),
+    /// The node cannot decrypt keys of push services that the leader can, so it would hand leadership back.
+    #[error(
+        "node {0} cannot read the stored keys of push services: it can lead when it has the leader's wake.key_file"
+    )]
+    LacksWakeKeys(NodeId),
     /// The group would be left without voters.
     #[error("the control group needs at least one voter")]
     LastVoter,

@@ -534,6 +534,7 @@ impl Actor {
                     leading.leader.frames_wait(now);
                 }
                 leading.leader.set_refusing(self.group.accepts_pushes().is_err());
+                leading.leader.set_yielding_for_keys(self.group.yields_for_keys());
                 leading.leader.set_cut_off(self.group.last_led().is_none_or(|(_, ago)| ago >= LED_WITHIN));
             }
             if let Event::LinkClosed(link) = event {

@@ -168,7 +168,7 @@ kinds! {
         subject: "the key for {name}",
         warning_s: 0,
         problem_s: 0,
-        advice: "give the node the wake.key_file with which the service was set, or run `carillon wake set` again",
+        advice: "copy the file with which the service was set to the node, name it in wake.key_file, and restart the node, which avoids leadership until then; only if that file is lost, give all control nodes a new one and run `carillon wake set` again",
     }
     /// The HTTP hook of a login step.
     LoginHook {

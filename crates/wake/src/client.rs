@@ -106,6 +106,11 @@ impl Client {
         Account::new(self.open(app, row)?, &self.connector, &self.urls)
     }
 
+    /// Returns whether this client can decrypt a stored row.
+    pub fn can_decrypt(&self, app: AppId, row: &ServiceRow) -> bool {
+        self.at_rest.open(app, row.service, &row.credentials.0).is_ok()
+    }
+
     fn open(&self, app: AppId, row: &ServiceRow) -> Result<Stored, Invalid> {
         serde_json::from_slice(&self.at_rest.open(app, row.service, &row.credentials.0)?).map_err(|_| {
             Invalid::new("credentials", "the stored keys cannot be read: set the service again, with its key")

@@ -1,19 +1,17 @@
 //! The free space on the data directory's file system.
 
-use std::{collections::BTreeMap, io, path::Path, sync::atomic::AtomicBool};
+use std::{io, path::Path, sync::atomic::AtomicBool};
 
-use cluster_proto::{NodeId, raft_rpc::DiskSpace};
-use parking_lot::Mutex;
+use cluster_proto::raft_rpc::DiskSpace;
 use tokio::sync::watch;
 
 /// The most bytes that a flush of all memtables can write.
 const FLUSH_LEN_MAX: u64 = 256 * 1024 * 1024;
 
-/// The disk space of this member and, while it leads, of the other voters.
+/// The disk space of this member and, while it leads, of the quorum.
 #[derive(Debug, Default)]
 pub(crate) struct Disks {
     pub(crate) own: watch::Sender<DiskSpace>,
-    pub(crate) others: Mutex<BTreeMap<NodeId, DiskSpace>>,
     /// Whether so many voters are [`DiskSpace::Exhausted`] that the rest do not form a quorum.
     pub(crate) lacks_majority: AtomicBool,
 }

@@ -39,6 +39,7 @@ impl ControlGroup {
             RaftCall::Report => self.report(from, &body).await,
             RaftCall::LogTrust => self.change_trust(from, &body).await,
             RaftCall::Disk => peers::answer(&self.inner.disks.own()),
+            RaftCall::Fitness => peers::answer(&self.own_fitness()),
             RaftCall::Probe => self.handle_probe(&body).await,
             _ => self.serve_raft(from, level, call, &body).await,
         };

@@ -5,11 +5,11 @@
 //! written on dedicated threads outside that runtime (`log-writer` and `apply`).
 
 mod calls;
-mod disks;
 mod drained;
 mod election_ticks;
 mod fast_failover;
 mod fence;
+mod fitness;
 mod heartbeat;
 mod housekeeping;
 #[cfg(test)]
@@ -100,6 +100,7 @@ struct Inner {
     failed: watch::Sender<Option<Failure>>,
     is_apply_stuck: watch::Sender<bool>,
     disks: Arc<Disks>,
+    voters: fitness::Voters,
     /// Whether this process bootstrapped the cluster.
     founded: Arc<AtomicBool>,
     replicas: Replicas,
@@ -319,6 +320,9 @@ impl ControlGroup {
         }
         if let Some(to) = to.filter(|to| self.is_known_full(*to) && !self.own_disk_full()) {
             return Err(MembershipError::DiskFull(to));
+        }
+        if let Some(to) = to.filter(|to| self.would_hand_back_for_keys(*to)) {
+            return Err(MembershipError::LacksWakeKeys(to));
         }
         let unfit = if to.is_some() { self.inner.replicas.unfit() } else { self.excluded_from_transfer() };
         self.transfer_when_idle(to, &unfit).await

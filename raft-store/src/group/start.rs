@@ -92,6 +92,7 @@ impl Inner {
             failed: watch::Sender::new(None),
             is_apply_stuck: watch::Sender::new(false),
             disks: Arc::default(),
+            voters: Default::default(),
             founded: Arc::default(),
             replicas,
             trust,

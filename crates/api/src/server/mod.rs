@@ -147,6 +147,10 @@ impl Server {
                     "wakes",
                     wakes.clone().run(control.clone(), wake_peers.map(|peers| *peers)),
                 ));
+                tasks.spawn(health::task(
+                    "wake_keys",
+                    wakes.clone().count_unreadable_keys(control.group().clone()),
+                ));
                 tasks.spawn(health::task("leader_address", follow(control.clone(), target)));
                 let version_guard = VersionGuard::Read(control.group().tables());
                 let services = Services::new(control, authorizer.clone(), ttl_max, webhooks, wakes)

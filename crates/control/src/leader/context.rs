@@ -45,6 +45,8 @@ pub(super) struct Context {
     pub(super) timings: Timings,
     /// A restore or recovery has paused delivery: no terminal is sent anything, and none becomes live.
     pub(super) is_delivery_paused: bool,
+    /// This leader cannot send wakes, and is about to yield to a node that can.
+    pub(super) yields_for_keys: bool,
     live_settings: Live<Settings>,
 }
 
@@ -66,6 +68,7 @@ impl Context {
             out: Output::default(),
             timings: Timings::new(),
             is_delivery_paused,
+            yields_for_keys: false,
             live_settings,
         }
     }

@@ -320,6 +320,11 @@ impl Leader {
         self.lanes.set_refusing(is_refusing);
     }
 
+    /// Sets [`raft_store::ControlGroup::yields_for_keys`], which holds fallbacks. Set with every tick.
+    pub fn set_yielding_for_keys(&mut self, yields: bool) {
+        self.cx.yields_for_keys = yields;
+    }
+
     /// No majority answers this leader, or one does again: asked for with every tick.
     pub fn set_cut_off(&mut self, cut_off: bool) {
         self.roster.edges.set_cut_off(cut_off);

@@ -178,6 +178,8 @@ impl Leader {
             PeriodicTask::PurgeReceipts => due::purge_receipts(cx, limit).map(awaited),
             PeriodicTask::PurgeEvents => due::purge_events(cx, limit).map(awaited),
             PeriodicTask::EndLostConnections => due::end_lost_connections(cx, limit).map(awaited),
+            // The next leader may still wake these terminals.
+            PeriodicTask::HandOver if cx.yields_for_keys => None,
             PeriodicTask::HandOver => due::hand_over(cx, &self.roster.edges, turns, limit).map(awaited),
             PeriodicTask::RemoveApps => due::remove_app(cx, &self.roster, turns, limit).map(awaited),
             PeriodicTask::ContinueDeferred if cx.tables.deferred_len() == 0 => {

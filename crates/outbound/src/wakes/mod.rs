@@ -5,10 +5,12 @@
 //! - `follower`: sends what the leader assigns to this node.
 //! - `attempts`: makes the requests of both.
 //! - `accounts`: keeps the connections, tokens and health of each account.
+//! - `keys`: counts the accounts whose keys this node cannot read.
 
 mod accounts;
 mod attempts;
 mod follower;
+mod keys;
 mod sender;
 
 use std::{collections::BTreeMap, num::NonZero, sync::Arc, time::Duration};
@@ -64,7 +66,9 @@ impl Wakes {
         loop {
             let raft_store::Leadership { term, is_leader, .. } = *leadership.borrow_and_update();
             let mut apps = if is_leader { tables.waking_apps() } else { Vec::new() };
-            if !apps.is_empty() && (tables.is_outbound_paused() || tables.is_delivery_paused()) {
+            let is_paused = || tables.is_outbound_paused() || tables.is_delivery_paused();
+            // The failures of a leader without the keys would become back-offs that its successor must continue.
+            if !apps.is_empty() && (is_paused() || control.group().yields_for_keys()) {
                 apps.clear();
             }
             self.follow_options();

@@ -44,6 +44,17 @@ fn a_receipt_that_an_edge_kept_during_a_failover_of_any_length_prevents_the_hand
 }
 
 #[test]
+fn a_leader_that_yields_for_the_wake_keys_hands_nobody_over() {
+    let (mut w, push, _) = world();
+    w.leader.set_yielding_for_keys(true);
+    (0..100).for_each(|_| w.pass(1_000));
+    assert!(w.tables.handed_over(push).is_empty());
+    w.leader.set_yielding_for_keys(false);
+    w.pass(200);
+    assert_eq!(w.tables.handed_over(push).len(), 2);
+}
+
+#[test]
 fn a_deadline_waits_for_a_silent_edge_until_it_is_declared_dead() {
     let (mut w, push, _) = world();
     (0..25).for_each(|_| w.pass(200));
