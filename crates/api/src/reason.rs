@@ -194,6 +194,8 @@ reasons! {
         UpgradeUnfinished = "UPGRADE_UNFINISHED" => "Finish the upgrade: see docs/operate/upgrade.md.",
         /// The leader cannot read the stored keys of a push service.
         WakeKeysUnreadable = "WAKE_KEYS_UNREADABLE" => "Correct `wake.key_file`, or set the service again.",
+        /// The cluster encrypts the keys of push services, but the leader has no `wake.key_file`.
+        WakeKeyFileMissing = "WAKE_KEY_FILE_MISSING" => "Set `wake.key_file` on every control node.",
         /// A restore or recovery has paused outbound traffic.
         OutboundPaused = "OUTBOUND_PAUSED" => "Run `carillon cluster resume`: see docs/operate/backup-restore.md.",
         /// A cluster that was restored with `--rehearsal` makes no outbound connections, and never fences the old

@@ -5,7 +5,10 @@
 use std::{fs::File, io::Read as _, path::Path};
 
 use anyhow::{Context as _, anyhow, ensure};
-use cluster_proto::{AppId, wake::Service};
+use cluster_proto::{
+    AppId,
+    wake::{Service, ServiceRow},
+};
 use ring::{
     aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce},
     hkdf::{HKDF_SHA256, Salt},
@@ -40,6 +43,10 @@ impl AtRest {
         Ok(Self(Some(LessSafeKey::new(key.into()))))
     }
 
+    pub(crate) fn has_key(&self) -> bool {
+        self.0.is_some()
+    }
+
     pub(crate) fn seal(&self, app: AppId, service: Service, mut text: Vec<u8>) -> Result<Vec<u8>, Invalid> {
         let Some(key) = &self.0 else { return Ok([&[PLAIN], &text[..]].concat()) };
         let nonce: [u8; NONCE_LEN] = rand::random();
@@ -66,6 +73,11 @@ impl AtRest {
         };
         opened.map_err(|why| Invalid::new("credentials", why))
     }
+}
+
+/// Returns whether the key of a service is stored encrypted.
+pub fn is_encrypted(row: &ServiceRow) -> bool {
+    row.credentials.0.first() == Some(&ENCRYPTED)
 }
 
 fn owner(app: AppId, service: Service) -> Aad<String> {

@@ -106,6 +106,11 @@ impl Client {
         Account::new(self.open(app, row)?, &self.connector, &self.urls)
     }
 
+    /// Returns whether [`Self::service_row`] encrypts.
+    pub fn encrypts(&self) -> bool {
+        self.at_rest.has_key()
+    }
+
     /// Returns whether this client can decrypt a stored row.
     pub fn can_decrypt(&self, app: AppId, row: &ServiceRow) -> bool {
         self.at_rest.open(app, row.service, &row.credentials.0).is_ok()

@@ -28,6 +28,7 @@ pub use net::Network;
 
 pub use self::{
     address::destination,
+    at_rest::is_encrypted,
     client::{Client, Options},
     content::Content,
     credentials::Credentials,

@@ -149,8 +149,11 @@ async fn test(id: String, client: &mut Client, out: &mut Out) -> Result<(), Fail
 }
 
 fn as_json(service: &admin::WakeService) -> Value {
-    let admin::WakeService { service, details, failures, last_error, .. } = service;
-    json!({ "service": service, "details": details, "failures": failures, "last_error": last_error })
+    let admin::WakeService { service, details, failures, last_error, encrypted, .. } = service;
+    json!({
+        "service": service, "details": details, "failures": failures, "last_error": last_error,
+        "encrypted": encrypted,
+    })
 }
 
 fn services_text(settings: &admin::WakeSettings) -> String {
@@ -161,13 +164,16 @@ fn services_text(settings: &admin::WakeSettings) -> String {
     if settings.paused {
         lines.push("wakes are paused since a restore: see `carillon cluster status`".to_owned());
     }
-    for admin::WakeService { service, details, failures, last_error, .. } in &settings.services {
+    for admin::WakeService { service, details, failures, last_error, encrypted, .. } in &settings.services {
         lines.push(match failures {
             0 => format!("{service}: no failures"),
             _ => format!("{service}: failing ({failures} in a row): {last_error}"),
         });
         lines.extend(
             BTreeMap::from_iter(details).into_iter().map(|(name, value)| format!("  {name}: {value}")),
+        );
+        lines.extend(
+            encrypted.map(|is| format!("  stored: {}", if is { "encrypted" } else { "unencrypted" })),
         );
     }
     lines.join("\n")

@@ -14,6 +14,8 @@ use crate::{
 };
 
 const ACCOUNT_LEN_MAX: usize = 64 * 1024;
+/// The cluster adopts this setting, without its value, from any control node that has it.
+const KEY_FILE: &str = "wake.key_file";
 
 pub(super) fn credentials(account: Option<Account>) -> Result<(Service, Credentials), Status> {
     let Some(account) = account else {
@@ -43,6 +45,33 @@ pub(super) fn not_found(service: Service) -> Status {
 }
 
 impl Services {
+    /// Returns an error if this node would store a key unencrypted, although the cluster encrypts keys.
+    pub(super) async fn refuse_unencrypted(&self) -> Result<(), Status> {
+        if self.wakes.client().encrypts() {
+            return Ok(());
+        }
+        let has_encrypted = self.read_long(|tables| {
+            let mut rows =
+                tables.waking_apps().into_iter().flat_map(|app| tables.wake_settings(app).services);
+            rows.any(|(row, _)| wake::is_encrypted(&row))
+        });
+        let (evidence, to_stop) = if has_encrypted.await? {
+            ("the cluster has encrypted keys", "remove the services whose keys are encrypted")
+        } else if self.tables.shared_settings().get(KEY_FILE).is_some_and(|value| !value.is_empty()) {
+            (
+                "other or former control nodes have one",
+                "remove the setting from all nodes, and run `carillon cluster settings --reset wake.key_file`",
+            )
+        } else {
+            return Ok(());
+        };
+        Err(Reason::WakeKeyFileMissing.status(format!(
+            "the leader, node {}, has no {KEY_FILE} and would store the key unencrypted, but {evidence}: set \
+             {KEY_FILE} on every control node; to stop encrypting instead, {to_stop}",
+            self.group().own().0
+        )))
+    }
+
     pub(super) fn describe_wake_settings(&self, app: AppId, name: &str) -> admin::WakeSettings {
         let settings = self.tables.wake_settings(app);
         let services = settings
@@ -70,6 +99,7 @@ impl Services {
         admin::WakeService {
             app: name.to_owned(),
             service: row.service.name().to_owned(),
+            encrypted: Some(wake::is_encrypted(&row)),
             details: row.details.into_iter().collect(),
             failures,
             last_error,

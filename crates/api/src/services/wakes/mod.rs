@@ -30,6 +30,7 @@ impl Wakes for Services {
         // Two first calls would otherwise each generate a Web Push key, and one would return a key that is gone.
         let _changing = self.wake_accounts_change.lock().await;
         self.linearize().await?;
+        self.refuse_unencrypted().await?;
         let settings = self.tables.wake_settings(app);
         let previous = settings.service(service).map(|(row, _)| row);
         let row = self.wakes.client().service_row(app, credentials, previous).map_err(|invalid| {
