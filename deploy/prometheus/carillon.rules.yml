@@ -186,7 +186,7 @@ groups:
 
       - alert: CarillonWakesFailing
         expr: >-
-          sum by (cluster, service) (rate(carillon_wake_attempts_total{result=~"retry|unknown|no-response|address-rejected|message-rejected"}[20m]))
+          sum by (cluster, service) (rate(carillon_wake_attempts_total{result=~"retry|unknown|no-response|address-rejected|address-forbidden|message-rejected"}[20m]))
           / sum by (cluster, service) (rate(carillon_wake_attempts_total[20m])) > 0.5
         for: 25m
         labels: {severity: warning}

@@ -142,6 +142,14 @@ tests:
 
   - interval: 1m
     input_series:
+      - {series: 'carillon_wake_attempts_total{service="webpush",result="accepted"}', values: 0+10x45}
+      - {series: 'carillon_wake_attempts_total{service="webpush",result="address-forbidden"}', values: 0x4 0+300x40}
+    promql_expr_test:
+      - {eval_time: 4m, expr: 'ALERTS{alertname="CarillonWakesFailing"}', exp_samples: []}
+      - {eval_time: 40m, expr: 'count(ALERTS{alertname="CarillonWakesFailing", alertstate="firing"})', exp_samples: [{value: 1}]}
+
+  - interval: 1m
+    input_series:
       - {series: 'carillon_wake_attempts_total{service="fcm",result="accepted"}', values: 0+10x45}
       - {series: 'carillon_wake_attempts_total{service="fcm",result="address-gone"}', values: 0+20x45}
       - {series: 'carillon_wake_attempts_total{service="fcm",result="retry"}', values: 0x4 0+300x40}

@@ -162,6 +162,14 @@ kinds! {
         problem_s: NEVER,
         advice: "check the account and outbound access, and try `carillon wake test --app {app} TERMINAL`",
     }
+    /// The recent wakes of such an account whose endpoints are in a network that is not allowed.
+    WakeForbidden {
+        code: "wake-forbidden",
+        subject: "the push service {name}",
+        warning_s: 0,
+        problem_s: NEVER,
+        advice: "if the push server is yours, add its address with `carillon cluster settings --wake-allow-networks LIST`; until then, its terminals are not woken and go to the fallback; this finding ends an hour after the last such wake",
+    }
     /// The stored key of such an account.
     WakeKey {
         code: "wake-key",

@@ -1,6 +1,6 @@
 //! Caches the accounts of all apps, so that the sender and `wake test` share tokens, and records their health.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use cluster_proto::{
     AppId,
@@ -9,10 +9,13 @@ use cluster_proto::{
 use net::Live;
 use parking_lot::Mutex;
 use tables::Tables;
+use tokio::time::Instant;
 use wake::{Account, Client, Invalid, Response, Verdict};
 
 /// Fewer rejections in a row point to single addresses or messages, not to the account.
 const REJECTIONS_MIN: u64 = 8;
+/// Forbidden addresses are reported for this long after the last one.
+const FORBIDDEN_REPORTED_FOR: Duration = Duration::from_secs(3_600);
 
 /// The recent failures of an account.
 #[derive(Clone, Debug, Default)]
@@ -34,6 +37,8 @@ pub struct Wakes {
     /// With the version of each account.
     accounts: Mutex<BTreeMap<(AppId, Service), (u64, Account)>>,
     failing: Mutex<BTreeMap<(AppId, Service), ServiceHealth>>,
+    /// How many wakes had a forbidden address, and when the last one had. Wakes to other hosts do not reset this.
+    forbidden: Mutex<BTreeMap<(AppId, Service), (u64, Instant)>>,
 }
 
 impl Wakes {
@@ -45,6 +50,7 @@ impl Wakes {
             options_check: health::Check::new(health::Kind::Maintenance, "wake_settings"),
             accounts: Mutex::default(),
             failing: Mutex::default(),
+            forbidden: Mutex::default(),
         }))
     }
 
@@ -62,6 +68,9 @@ impl Wakes {
         // In the same order as `account`.
         let (mut accounts, mut client) = (self.accounts.lock(), self.client.lock());
         if client.0 != options {
+            if client.0.allow_networks != options.allow_networks {
+                self.forbidden.lock().clear();
+            }
             *client = (options.clone(), client.1.with_options(options)?);
             // Their connections were checked against the previous networks and CAs.
             accounts.clear();
@@ -102,6 +111,12 @@ impl Wakes {
             .unwrap_or_default()
     }
 
+    /// Returns how many recent wakes were not sent because their addresses are in a network that is not allowed.
+    pub fn forbidden(&self, app: AppId, service: Service) -> u64 {
+        let last = self.forbidden.lock().get(&(app, service)).copied();
+        last.filter(|(_, at)| at.elapsed() < FORBIDDEN_REPORTED_FOR).map_or(0, |(count, _)| count)
+    }
+
     /// Updates health and metrics with the result of an attempt.
     pub fn observe(&self, app: AppId, service: Service, Response { verdict, text, .. }: Response) {
         let result = match verdict {
@@ -115,9 +130,12 @@ impl Wakes {
         let mut failing = self.failing.lock();
         match verdict {
             Verdict::Accepted => drop(failing.remove(&(app, service))),
+            Verdict::Failed(Unwakeable::AddressForbidden) => {
+                let count = self.forbidden(app, service) + 1;
+                self.forbidden.lock().insert((app, service), (count, Instant::now()));
+            }
             // These say nothing about the account.
-            Verdict::Failed(Unwakeable::AddressGone | Unwakeable::AddressForbidden)
-            | Verdict::RetryAddress(_) => {}
+            Verdict::Failed(Unwakeable::AddressGone) | Verdict::RetryAddress(_) => {}
             _ => {
                 let health = failing.entry((app, service)).or_default();
                 health.failures += 1;
@@ -155,5 +173,51 @@ impl Wakes {
     pub(super) fn forget_deleted(&self, tables: &Tables) {
         self.accounts.lock().retain(|(app, _), _| tables.has_app(*app));
         self.failing.lock().retain(|(app, _), _| tables.has_app(*app));
+        self.forbidden.lock().retain(|(app, _), _| tables.has_app(*app));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::sync::watch;
+
+    use super::*;
+
+    const APP: AppId = AppId::DEFAULT;
+
+    /// Returns wakes that follow the returned options.
+    fn wakes() -> (Arc<Wakes>, watch::Sender<wake::Options>) {
+        let (options, read) = watch::channel(wake::Options::default());
+        let live = Live::new(move || Ok(read.borrow().clone()), watch::channel(()).1);
+        (Wakes::new(live).expect("default options"), options)
+    }
+
+    fn observe(wakes: &Wakes, verdict: Verdict) {
+        wakes.observe(APP, Service::WebPush, verdict.because("a test"));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn forbidden_addresses_are_reported_for_an_hour_although_other_wakes_succeed() {
+        let (wakes, _) = wakes();
+        for verdict in [Verdict::Failed(Unwakeable::AddressForbidden), Verdict::Accepted].repeat(2) {
+            observe(&wakes, verdict);
+        }
+        assert_eq!(wakes.forbidden(APP, Service::WebPush), 2);
+        tokio::time::advance(FORBIDDEN_REPORTED_FOR).await;
+        assert_eq!(wakes.forbidden(APP, Service::WebPush), 0);
+    }
+
+    #[test]
+    fn unusable_options_are_reported_and_usable_ones_take_effect() {
+        let (wakes, options) = wakes();
+        observe(&wakes, Verdict::Failed(Unwakeable::AddressForbidden));
+        options.send_modify(|it| it.fcm_url = Some("no URL".to_owned()));
+        wakes.follow_options();
+        assert!(wakes.options_check.is_failing() && wakes.forbidden(APP, Service::WebPush) == 1);
+
+        let allow_networks = vec!["10.0.0.0/8".parse().expect("a network")];
+        options.send_replace(wake::Options { allow_networks, ..Default::default() });
+        wakes.follow_options();
+        assert!(!wakes.options_check.is_failing() && wakes.forbidden(APP, Service::WebPush) == 0);
     }
 }

@@ -149,10 +149,10 @@ async fn test(id: String, client: &mut Client, out: &mut Out) -> Result<(), Fail
 }
 
 fn as_json(service: &admin::WakeService) -> Value {
-    let admin::WakeService { service, details, failures, last_error, encrypted, .. } = service;
+    let admin::WakeService { service, details, failures, last_error, encrypted, forbidden, .. } = service;
     json!({
         "service": service, "details": details, "failures": failures, "last_error": last_error,
-        "encrypted": encrypted,
+        "encrypted": encrypted, "forbidden": forbidden,
     })
 }
 
@@ -164,11 +164,20 @@ fn services_text(settings: &admin::WakeSettings) -> String {
     if settings.paused {
         lines.push("wakes are paused since a restore: see `carillon cluster status`".to_owned());
     }
-    for admin::WakeService { service, details, failures, last_error, encrypted, .. } in &settings.services {
-        lines.push(match failures {
-            0 => format!("{service}: no failures"),
-            _ => format!("{service}: failing ({failures} in a row): {last_error}"),
-        });
+    for admin::WakeService { service, details, failures, last_error, encrypted, forbidden, .. } in
+        &settings.services
+    {
+        if *failures > 0 {
+            lines.push(format!("{service}: failing ({failures} in a row): {last_error}"));
+        }
+        if *forbidden > 0 {
+            lines.push(format!(
+                "{service}: address-forbidden ({forbidden} recently): if the push server is yours, add it to \
+                 wake.allow_networks"
+            ));
+        } else if *failures == 0 {
+            lines.push(format!("{service}: no failures"));
+        }
         lines.extend(
             BTreeMap::from_iter(details).into_iter().map(|(name, value)| format!("  {name}: {value}")),
         );

@@ -90,6 +90,12 @@ impl Services {
                         .get(Kind::WakeKey, name, service)
                         .failed(format_args!("cannot be read: {invalid}"));
                 } else if sends {
+                    if let count @ 1.. = self.wakes.forbidden(app, row.service) {
+                        let why = format!(
+                            "wakes to endpoints in private networks were not sent (address-forbidden): {count}"
+                        );
+                        checks.get(Kind::WakeForbidden, name, service).failed(why);
+                    }
                     let check = checks.get(Kind::WakeService, name, service);
                     let recent = self.wakes.health(app, row.service);
                     match recent.failures {

@@ -99,6 +99,7 @@ impl Services {
         admin::WakeService {
             app: name.to_owned(),
             service: row.service.name().to_owned(),
+            forbidden: self.wakes.forbidden(app, row.service),
             encrypted: Some(wake::is_encrypted(&row)),
             details: row.details.into_iter().collect(),
             failures,

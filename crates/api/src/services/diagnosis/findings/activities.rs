@@ -8,7 +8,7 @@ use health::Kind;
 use super::{Findings, PROBLEM, WARNING, group, reports, span};
 
 /// The leader reports these for the cluster, so their findings do not name it.
-const OF_CLUSTER: [Kind; 12] = [
+const OF_CLUSTER: &[Kind] = &[
     Kind::BacklogDrops,
     Kind::BacklogFull,
     Kind::Bridge,
@@ -17,6 +17,7 @@ const OF_CLUSTER: [Kind; 12] = [
     Kind::EventWebhook,
     Kind::FallbackWebhook,
     Kind::WakeService,
+    Kind::WakeForbidden,
     Kind::EdgeLost,
     Kind::TokenExpiry,
     Kind::BackupAge,
