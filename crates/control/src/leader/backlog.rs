@@ -8,6 +8,7 @@ use tables::Queue;
 use super::{
     context::Context,
     due::{RECEIPTS_LAG_MS, STREAM_SLACK},
+    event::Now,
     periodic_tasks::PeriodicTask,
     seen::Seen,
     settle::Settling,
@@ -90,15 +91,26 @@ fn stream(cx: &Context, feed: Feed) -> Option<Oldest> {
 /// How often the API removes tokens and keys that have expired.
 pub const ACCESS_UPKEEP_EVERY: Duration = Duration::from_secs(30);
 
-/// Remembers when undated items were first seen.
-#[derive(Debug, Default)]
+/// Remembers how long this leader has had each task's oldest item to do.
+#[derive(Debug)]
 pub(super) struct Backlog {
+    /// When the term began, in monotonic time.
+    began_ms: u64,
+    /// By task: the monotonic time before which the leader was not behind.
+    behind_since: BTreeMap<&'static str, u64>,
     /// By task: the item, and the monotonic time.
     first_seen: BTreeMap<&'static str, (u64, u64)>,
 }
 
 impl Backlog {
+    pub(super) fn new(now: Now) -> Self {
+        Self { began_ms: now.mono_ms, behind_since: BTreeMap::new(), first_seen: BTreeMap::new() }
+    }
+
     /// For every task, how long its oldest item is overdue. Undated items count from the first call that saw them.
+    ///
+    /// A delay grows no faster than time passes. So it does not include an outage, a pause, or the time by which a
+    /// retention was shortened: no leader could have done the work then.
     pub(super) fn overdue(
         &mut self,
         cx: &Context,
@@ -117,7 +129,11 @@ impl Backlog {
             ("move_schedules", schedules, 0),
         ]);
         let overdue = |(task, oldest, every_ms)| {
-            (task, Duration::from_millis(self.waited_ms(cx, task, oldest).saturating_sub(every_ms)))
+            let age_ms = self.waited_ms(cx, task, oldest);
+            let since_ms = self.behind_since.entry(task).or_insert(self.began_ms);
+            *since_ms = cx.now.mono_ms.saturating_sub(age_ms).max(*since_ms);
+            let behind_ms = cx.now.mono_ms.saturating_sub(*since_ms);
+            (task, Duration::from_millis(behind_ms.saturating_sub(every_ms)))
         };
         tasks.map(overdue).collect()
     }

@@ -201,7 +201,7 @@ impl Leader {
             withheld: Withheld::default(),
             periodic_tasks: PeriodicTasks::new(now),
             has_step_failed: false,
-            backlog: Backlog::default(),
+            backlog: Backlog::new(now),
             taking_back: take_back::TakingBack::default(),
             turns: BTreeMap::new(),
             settling: Settling::new(cx.term.inherited),

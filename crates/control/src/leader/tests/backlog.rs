@@ -214,6 +214,31 @@ fn the_oldest_overdue_item_of_each_task_is_reported_until_it_is_done() {
 }
 
 #[test]
+fn an_outage_does_not_count_as_overdue() {
+    let mut w = World::new();
+    w.register(&["tv"]);
+    w.push_to(&["tv"]);
+    w.now.wall_ms += 110 * 86_400_000;
+    w.commits = false;
+    w.change_leader();
+    assert_eq!(overdue(&mut w), []);
+    w.pass(700);
+    assert_eq!(overdue(&mut w), [("expire_pushes", 700)]);
+}
+
+#[test]
+fn a_shorter_retention_makes_pushes_overdue_only_from_then_on() {
+    let mut w = with_retention_in_tables();
+    push_to_nobody(&mut w, 1);
+    w.pass(50_000);
+    assert_eq!(overdue(&mut w), []);
+    set_retention(&mut w, 1_000);
+    w.commits = false;
+    w.pass(700);
+    assert_eq!(overdue(&mut w), [("purge_pushes", 700)]);
+}
+
+#[test]
 fn a_step_ends_fewer_sessions_if_their_wills_have_large_audiences() {
     const WATCHERS: u64 = 200;
     let mut w = World::new();
