@@ -14,11 +14,12 @@ const LIMIT: Duration = Duration::from_secs(90);
 const POLL: Duration = Duration::from_millis(500);
 /// Runs shift clocks by days and keep no backup schedule, and their push services fail on purpose. A bridge's loss is
 /// reported for a day, the receiver of fallbacks stops before this check, and one backlog was full until just now.
-const EXPECTED: [&str; 7] = [
+const EXPECTED: &[&str] = &[
     "backlog-full",
     "bridge-loss",
     "backup-age",
     "token-expiry",
+    "token-expired",
     "wake-service",
     "fallback-webhook",
     "issuer",

@@ -204,6 +204,13 @@ tests:
 
   - interval: 1m
     input_series:
+      - {series: 'carillon_health{code="token-expired",app="shop",name="shop",instance="4"}', values: _x5 2x15}
+    promql_expr_test:
+      - {eval_time: 4m, expr: 'ALERTS{alertname="CarillonHealthProblem"}', exp_samples: []}
+      - {eval_time: 7m, expr: 'count(ALERTS{alertname="CarillonHealthProblem", alertstate="firing"})', exp_samples: [{value: 1}]}
+
+  - interval: 1m
+    input_series:
       - {series: 'carillon_events_webhook_skipped_total{app="1"}', values: 0x4 1x15}
     promql_expr_test:
       - {eval_time: 4m, expr: 'ALERTS{alertname="CarillonWebhookSkipped"}', exp_samples: []}

@@ -11,7 +11,12 @@ mod rights;
 use std::{sync::Arc, time::Duration};
 
 use cluster_grpc::admin;
-use cluster_proto::{AppId, access::TokenRow, audit::Actor, credential::Scope};
+use cluster_proto::{
+    AppId,
+    access::TokenRow,
+    audit::Actor,
+    credential::{ApiClaims, Scope},
+};
 use futures_util::stream::{Stream, StreamExt as _};
 use http::{Extensions, HeaderMap, header::AUTHORIZATION};
 use net::{
@@ -30,6 +35,7 @@ use tonic::{
 use self::rights::Rights;
 use crate::{
     account::Account,
+    expired_tokens::ExpiredTokens,
     methods::{Certificate, Method, Need},
     origin::{Arrival, Origin},
     reason::Reason,
@@ -55,6 +61,7 @@ pub(crate) struct Authorizer {
     tokens: Arc<ApiTokenCache>,
     /// Noted where services are.
     token_usage: Arc<TokenUsage>,
+    expired_tokens: Arc<ExpiredTokens>,
     clock: Arc<dyn MachineClock>,
     /// Where services are.
     tables: Option<Tables>,
@@ -138,6 +145,7 @@ impl Authorizer {
             keyring,
             tokens,
             token_usage: Arc::default(),
+            expired_tokens: Arc::default(),
             clock,
             tables: None,
             unavailable_until_added: true,
@@ -175,6 +183,17 @@ impl Authorizer {
 
     pub(crate) fn token_usage(&self) -> &TokenUsage {
         &self.token_usage
+    }
+
+    pub(crate) fn expired_tokens(&self) -> &Arc<ExpiredTokens> {
+        &self.expired_tokens
+    }
+
+    /// Returns whether the call's token has expired, and it is time to tell the control nodes that it is still presented.
+    pub(crate) fn take_turn_to_tell_expiry(&self, headers: &HeaderMap) -> bool {
+        let Ok(token) = bearer(headers) else { return false };
+        let Ok(claims) = self.tokens.verify_api(&self.keyring, token, 0) else { return false };
+        self.expired_tokens.take_turn_to_tell(&row_of(token, claims), self.now_ms() / 1_000)
     }
 
     /// Whether the token of a call names a key that this node does not have.
@@ -299,8 +318,7 @@ impl Authorizer {
         let token = bearer(headers)?;
         let claims = self.tokens.verify_api(&self.keyring, token, self.now_ms() / 1_000);
         let claims = claims.map_err(|error| self.refusal(token, &error))?;
-        let id = tokens::api_id(token, claims.jti.clone());
-        Ok(TokenRow::new(id, tokens::key_id(token).unwrap_or_default(), claims))
+        Ok(row_of(token, claims))
     }
 
     /// Explains why a token does not verify.
@@ -309,7 +327,9 @@ impl Authorizer {
         if let AuthError::Expired(_) = error
             && let Ok(claims) = self.tokens.verify_api(&self.keyring, token, 0)
         {
-            return Reason::TokenExpired.status(expired::message(&claims));
+            let refusal = Reason::TokenExpired.status(expired::message(&claims));
+            self.expired_tokens.note(row_of(token, claims), self.now_ms() / 1_000);
+            return refusal;
         }
         status::auth(error)
     }
@@ -513,6 +533,14 @@ fn operator_until_s(headers: &HeaderMap, extensions: &Extensions) -> Option<u64>
         Peer::Node(_) => return None,
     };
     Some(Shown::of(certificate)?.until_s.min(told.unwrap_or(u64::MAX)))
+}
+
+fn row_of(token: &str, claims: ApiClaims) -> TokenRow {
+    TokenRow::new(
+        tokens::api_id(token, claims.jti.clone()),
+        tokens::key_id(token).unwrap_or_default(),
+        claims,
+    )
 }
 
 /// The id of the key that the token of a call names.

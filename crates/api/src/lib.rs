@@ -18,6 +18,7 @@
 mod account;
 mod auth;
 pub mod console;
+mod expired_tokens;
 mod forward;
 mod guard;
 mod intake;

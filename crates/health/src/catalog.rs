@@ -218,6 +218,14 @@ kinds! {
         problem_s: NEVER,
         advice: "give its holder a new token of the same name and app from `carillon token NAME --scope SCOPE`, or revoke an unneeded one with `carillon token revoke ID`",
     }
+    /// An expired API token that a caller still presents to this node.
+    TokenExpired {
+        code: "token-expired",
+        subject: "the API token {name}",
+        warning_s: 0,
+        problem_s: 0,
+        advice: "give its holder a new token from `carillon token NAME --scope SCOPE`, or run `carillon token revoke NAME` if no holder of that name should call; this finding ends at most 15 minutes after the last refusal",
+    }
     /// The age of the last completed backup.
     BackupAge {
         code: "backup-age",

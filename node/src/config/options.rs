@@ -133,7 +133,7 @@ settings! {
     Private(All) http.token_file: "A file of bearer tokens, one of which /metrics then requires, with or without http.tls_cert. Each line is a token of at least 16 characters; these are not API tokens. SIGHUP and tls.watch reload the file; unusable files leave the current tokens and certificate in use. If empty, /metrics needs no token.";
 
     Cluster(Control) health.backup_age_max: "The leader warns when the last completed backup is older than this. 0s disables the warning, as in `carillon dev`.";
-    Cluster(Control) health.token_notice: "The leader warns this long before an API token expires. A token that lives no longer than this is reported in its last quarter, or never if it lives less than a day. 0s disables the warning.";
+    Cluster(Control) health.token_notice: "The leader warns this long before an API token expires. A token that lives no longer than this is reported in its last quarter, or never if it lives less than a day. 0s disables the warning, and the problem about an expired token that is still presented.";
     Cluster(Control) health.lost_edge_retention: "How long the leader warns about an edge that died and has not returned. Shorten it if replaced edges get new ids. 0s disables the warning.";
     Alike(All) health.probes: "Test seeds, idle login hooks, key sets and the trace collector. If false, only their use reveals a failure.";
 

@@ -23,7 +23,7 @@ use tonic::{Code, Request, Status, metadata::MetadataMap};
 use super::{channels::Channels, target::ControlApis};
 use crate::{
     auth::{Authorizer, Caller, key_id},
-    reason::Reason,
+    reason::{self, Reason},
 };
 
 /// Who has not answered by then is not waited for.
@@ -93,8 +93,13 @@ impl TokenCheck {
             return Ok(());
         }
         let verify = || authorizer.caller(headers, extensions).map(drop);
-        if verify().is_ok() {
-            return Ok(());
+        let Err(refusal) = verify() else { return Ok(()) };
+        if reason::info(&refusal).reason == Reason::TokenExpired.name() {
+            // The call never reaches the leader, which lists such tokens. The verdict does not matter.
+            if authorizer.take_turn_to_tell_expiry(headers) {
+                self.ask(headers).await;
+            }
+            return Err(refusal);
         }
         if authorizer.lacks_key(headers) {
             let _place = strangers.try_acquire().map_err(|_| key_unconfirmed())?;

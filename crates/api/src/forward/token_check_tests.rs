@@ -83,6 +83,6 @@ async fn a_node_without_keys_passes_no_token_to_its_handlers() {
             Authorizer::new(Keyring::new(Vec::new()), Arc::new(SystemClock)).unavailable_until_added(is_on);
         let check = TokenCheck::new(authorizer, Channels::new(None), Peers::Listed(Vec::new().into()));
         let refused = check.confirm(&headers, &Extensions::new()).await.unwrap_err();
-        assert_eq!(crate::reason::info(&refused).reason, reason);
+        assert_eq!(reason::info(&refused).reason, reason);
     }
 }

@@ -129,6 +129,12 @@ impl Server {
             .unavailable_until_added(options.unavailable_until_added);
         let (target, mut watched) = watch::channel(Target::Nowhere);
         let mut tasks = JoinSet::new();
+        let reports_tokens = options.thresholds.map(|thresholds| !thresholds.token_notice.is_zero());
+        let expired = Arc::clone(authorizer.expired_tokens());
+        tasks.spawn(health::task(
+            "expired_tokens",
+            expired.keep_reporting(authorizer.keyring().clone(), reports_tokens),
+        ));
         let peers = match &options.role {
             Role::Control { control, .. } => Peers::Of(control.group().clone()),
             Role::Edge { control_api, .. } => Peers::Listed(control_api.clone()),

@@ -153,9 +153,10 @@ async fn list(
     client: &mut Client,
     out: &mut Out,
 ) -> Result<(), Failure> {
-    let mut tokens = Vec::new();
+    let (mut tokens, mut expired) = (Vec::new(), Vec::new());
     loop {
         let page = client.call(request.clone(), rpc!(access.list_tokens)).await?;
+        expired.extend(page.expired);
         tokens.extend(page.tokens);
         if page.next.is_empty() {
             break;
@@ -163,7 +164,13 @@ async fn list(
         request.after = page.next;
     }
     tokens.sort_by(|one, other| (&one.name, one.issued).cmp(&(&other.name, other.issued)));
-    out.result(&json!({ "tokens": tokens.iter().map(json).collect::<Vec<_>>() }), || shown(&tokens))
+    let all = |tokens: &[admin::Token]| tokens.iter().map(json).collect::<Vec<_>>();
+    out.result(&json!({ "tokens": all(&tokens), "expired": all(&expired) }), || match expired.is_empty() {
+        true => shown(&tokens),
+        false => {
+            format!("{}\n\nexpired, but presented within the last day:\n{}", shown(&tokens), shown(&expired))
+        }
+    })
 }
 
 async fn revoke(
@@ -185,8 +192,8 @@ async fn revoke(
             "the token has expired, and no token that it issued is valid".to_owned()
         }
         _ if revoked == 0 => format!(
-            "no token named {name:?} is listed; any token with exactly this name that was issued before the \
-             upgrade, or lost in a restore, is revoked"
+            "no token named {name:?} is listed as valid; any token with exactly this name that has expired, was issued \
+             before the upgrade, or was lost in a restore, is revoked"
         ),
         0 => shown(&tokens),
         more => format!("{}\nand {more} more", shown(&tokens)),

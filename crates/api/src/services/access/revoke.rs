@@ -211,7 +211,9 @@ impl Services {
         let within = self.issuing_app(app.as_ref())?;
         let is_meant = move |issuer: &Issuer| issuer.name == wanted && is_of(issuer, within);
         let issuers = self.read_long(move |tables| tables.issuers(is_meant)).await?;
-        if found.count == 0 && issuers.is_empty() && !some_are_unlisted {
+        // Revoking an expired token ends its finding.
+        let is_presented = self.expired_within(app.as_ref()).iter().any(|token| token.name == name);
+        if found.count == 0 && issuers.is_empty() && !some_are_unlisted && !is_presented {
             return Err(not_found());
         }
         // One issued in the second of the last revocation is dated after it.

@@ -45,14 +45,24 @@ impl Services {
         if !asked.issued_by.is_empty() && self.tables.level() < Level::V0_3 {
             return Err(status::upgrade_unfinished(Level::V0_3, ""));
         }
+        let mut expired = if asked.after.is_empty() { self.expired_within(app.as_ref()) } else { Vec::new() };
+        expired.truncate(PAGE_LEN_MAX);
         let (rows, next) = match &app {
             Some(app) => self.listed_in(app, asked.after, page_len(asked.limit)).await?,
             None => self.listed(asked.after, page_len(asked.limit)).await?,
         };
         let is_meant =
             |token: &admin::Token| asked.issued_by.is_empty() || token.issued_by == asked.issued_by;
-        let tokens = rows.into_iter().map(|token| self.described_token(token)).filter(is_meant).collect();
-        Ok(admin::ListTokensResponse { tokens, next })
+        let [tokens, expired] = [rows, expired]
+            .map(|rows| rows.into_iter().map(|token| self.described_token(token)).filter(is_meant).collect());
+        Ok(admin::ListTokensResponse { tokens, next, expired })
+    }
+
+    /// Returns the expired tokens that callers have presented recently.
+    pub(super) fn expired_within(&self, app: Option<&String>) -> Vec<TokenRow> {
+        let mut tokens = self.authorizer.expired_tokens().listed(self.authorizer.now_ms() / 1_000);
+        tokens.retain(|token| is_within(token, app) && self.has_its_app(token));
+        tokens
     }
 
     /// The next `len` tokens of one app, and where the list goes on. Neither depends on the tokens of other apps.

@@ -7,7 +7,7 @@ use health::Kind;
 
 use super::{Findings, PROBLEM, WARNING, group, reports, span};
 
-/// The leader reports these for the cluster, so their findings do not name it.
+/// These concern the cluster, so their findings do not name the node that reports them.
 const OF_CLUSTER: &[Kind] = &[
     Kind::BacklogDrops,
     Kind::BacklogFull,
@@ -20,6 +20,7 @@ const OF_CLUSTER: &[Kind] = &[
     Kind::WakeForbidden,
     Kind::EdgeLost,
     Kind::TokenExpiry,
+    Kind::TokenExpired,
     Kind::BackupAge,
     Kind::TwoClusters,
 ];
