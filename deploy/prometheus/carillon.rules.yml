@@ -70,6 +70,22 @@ groups:
           summary: "Control node {{ $labels.member }} does not respond to the leader"
           description: "One more failure may cost the quorum. Start or replace the node; `carillon cluster status` shows the leader's view."
 
+      - alert: CarillonVoterCount
+        expr: sum by (cluster) (carillon_member_voter) < 3 or sum by (cluster) (carillon_member_voter) % 2 == 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "The number of voters in cluster {{ $labels.cluster }} is {{ $value }}"
+          description: "With fewer than three voters, the loss of one stops the cluster, and an even number tolerates no more failures than one less. Grow to three or five; `carillon doctor` says how."
+
+      - alert: CarillonSettingDiffers
+        expr: max by (cluster, key) (carillon_setting_fingerprint) != min by (cluster, key) (carillon_setting_fingerprint)
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.key }} differs between the nodes of cluster {{ $labels.cluster }}"
+          description: "Behaviour depends on which node a client reaches, or which node is the leader. `carillon doctor` lists the values. If the nodes differ on purpose, silence this alert by the label key."
+
       - alert: CarillonMemberBehind
         expr: max by (cluster, member) (carillon_member_lag_entries) > 10000
         for: 5m
@@ -201,6 +217,14 @@ groups:
         annotations:
           summary: "A restore or recovery has paused {{ $labels.what }} traffic of cluster {{ $labels.cluster }}"
           description: "`carillon cluster status` gives the reason. If the cluster is meant for production, run `carillon cluster resume`."
+
+      - alert: CarillonReleasesHeld
+        expr: max by (cluster) (carillon_held_releases) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Scheduled pushes held by a restore or recovery of cluster {{ $labels.cluster }}: {{ $value }}"
+          description: "The old cluster may have sent or recalled them. `carillon doctor` lists them: run `carillon resume PUSH` or `carillon cancel PUSH` for each."
 
   # CarillonEdgeUnlinked, CarillonMemberUnreachable and CarillonReplicaDiffers cover the codes link, peer and digests.
   - name: carillon-health

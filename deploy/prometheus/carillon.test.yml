@@ -65,6 +65,34 @@ tests:
 
   - interval: 1m
     input_series:
+      - {series: 'carillon_member_voter{member="1"}', values: 1x40}
+      - {series: 'carillon_member_voter{member="2"}', values: 1x4 0x35}
+      - {series: 'carillon_member_voter{member="3"}', values: 1x4 stale}
+    promql_expr_test:
+      - {eval_time: 4m, expr: 'ALERTS{alertname="CarillonVoterCount"}', exp_samples: []}
+      - {eval_time: 36m, expr: 'count(ALERTS{alertname="CarillonVoterCount", alertstate="firing"})', exp_samples: [{value: 1}]}
+
+  - interval: 1m
+    input_series:
+      - {series: 'carillon_member_voter{member="1"}', values: 1x40}
+      - {series: 'carillon_member_voter{member="2"}', values: 1x40}
+      - {series: 'carillon_member_voter{member="3"}', values: 1x40}
+      - {series: 'carillon_member_voter{member="4"}', values: 0x4 1x35}
+    promql_expr_test:
+      - {eval_time: 4m, expr: 'ALERTS{alertname="CarillonVoterCount"}', exp_samples: []}
+      - {eval_time: 36m, expr: 'count(ALERTS{alertname="CarillonVoterCount", alertstate="firing"})', exp_samples: [{value: 1}]}
+
+  - interval: 1m
+    input_series:
+      - {series: 'carillon_setting_fingerprint{key="push.retention",instance="1"}', values: 7x40}
+      - {series: 'carillon_setting_fingerprint{key="push.retention",instance="2"}', values: 7x4 9x35}
+      - {series: 'carillon_setting_fingerprint{key="push.ttl_max",instance="1"}', values: 8x40}
+    promql_expr_test:
+      - {eval_time: 4m, expr: 'ALERTS{alertname="CarillonSettingDiffers"}', exp_samples: []}
+      - {eval_time: 36m, expr: 'count(ALERTS{alertname="CarillonSettingDiffers", alertstate="firing"})', exp_samples: [{value: 1}]}
+
+  - interval: 1m
+    input_series:
       - {series: 'carillon_member_lag_entries{member="2"}', values: 3x4 20000x15}
     promql_expr_test:
       - {eval_time: 4m, expr: 'ALERTS{alertname="CarillonMemberBehind"}', exp_samples: []}
@@ -178,6 +206,13 @@ tests:
     promql_expr_test:
       - {eval_time: 10m, expr: 'count(ALERTS{alertname="CarillonWebhookBehind", alertstate="firing"})', exp_samples: [{value: 1}]}
       - {eval_time: 10m, expr: 'count(ALERTS{alertname="CarillonWebhookSkipped", alertstate="firing"})', exp_samples: [{value: 1}]}
+
+  - interval: 1m
+    input_series:
+      - {series: 'carillon_held_releases', values: 0x4 2x15}
+    promql_expr_test:
+      - {eval_time: 4m, expr: 'ALERTS{alertname="CarillonReleasesHeld"}', exp_samples: []}
+      - {eval_time: 16m, expr: 'count(ALERTS{alertname="CarillonReleasesHeld", alertstate="firing"})', exp_samples: [{value: 1}]}
 
   - interval: 1m
     input_series:

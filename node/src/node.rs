@@ -229,6 +229,7 @@ impl Base {
             tls.push(egress.clone());
         }
         background.extend(monitoring::send_spans(&config)?);
+        background.push(settings.export_fingerprints());
         let control_apis = config.cluster.control_api.clone().into();
         Ok(Self {
             config,

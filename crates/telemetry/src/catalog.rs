@@ -95,6 +95,11 @@ const NODE: &[Metric] = &[
         "The health of a background activity or outbound connection: 0 is healthy, 1 a warning, 2 a problem. `code` is \
          that of the finding in `carillon doctor`.",
     ),
+    gauge(
+        "carillon_setting_fingerprint",
+        "`key`",
+        "A hash of the value in effect, for each setting that should be equal on all nodes that use it.",
+    ),
     gauge("carillon_level", "", "The cluster's level: the number that selects its formats and rules."),
     gauge(
         "carillon_certificate_expires_timestamp",
@@ -277,6 +282,11 @@ const CLUSTER: &[Metric] = &[
         "carillon_member_voter",
         "`member`",
         "Leader only. 1 if the control node is a voter, 0 if it is a learner.",
+    ),
+    gauge(
+        "carillon_held_releases",
+        "",
+        "Leader only. The pushes whose releases a restore or recovery holds until an operator decides.",
     ),
     gauge(
         "carillon_paused",

@@ -104,6 +104,8 @@ fn show_pauses(page: &mut Page, tables: &Tables) {
     let mut paused = page.gauge("carillon_paused");
     paused.with(&[("what", &"outbound")], u8::from(tables.is_outbound_paused()));
     paused.with(&[("what", &"delivery")], u8::from(tables.is_delivery_paused()));
+    let held = tables.restoration().map_or(0, |state| tables.still_held(&state.held).len());
+    page.gauge("carillon_held_releases").is(held);
 }
 
 fn show_members(page: &mut Page, group: &ControlGroup) {

@@ -1,6 +1,7 @@
 //! The configuration that is in effect on this node: its own, combined with the cluster's settings.
 
 mod adoption;
+mod fingerprints;
 mod keeper;
 
 use std::{
@@ -92,6 +93,11 @@ impl Settings {
                 poll.due(POLL_EVERY).await;
             }
         }))
+    }
+
+    /// Starts the task that keeps the metric `carillon_setting_fingerprint` up to date.
+    pub(super) fn export_fingerprints(&self) -> JoinHandle<()> {
+        tokio::spawn(health::task("setting_fingerprints", fingerprints::export(self.clone())))
     }
 
     /// Starts the task that adopts the nodes' settings while this node leads.

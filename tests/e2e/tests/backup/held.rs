@@ -115,4 +115,6 @@ fn a_release_that_comes_due_between_the_restore_and_the_first_start_is_held() {
     site.launch(1);
     site.wait_ready(1);
     assert_eq!(site.restored()["held_pushes"], json!([due]));
+    let held = || site.runtime.block_on(site.cluster.nodes[0].metric("carillon_held_releases")).unwrap();
+    eventually("the metric shows it", || held() == 1.0);
 }
