@@ -111,6 +111,7 @@ branches! {
     OtherDevice: "another device was enough",
     Joined: "a machine used a join token",
     OptedOut: "an opt-out dropped a push",
+    PurgedWithChangedRetention: "a leader purged with a retention that was changed during the run",
     Deferred: "a command's work was continued in a later entry",
     DeferredAcrossFailover: "a new leader inherited deferred work",
     DeferredInBackup: "a backup with deferred work was restored",

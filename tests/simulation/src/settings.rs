@@ -8,14 +8,24 @@ use raft_store::CommandBody;
 use tokio::sync::watch;
 
 const KEY: &str = "step";
+/// The keys of the leader's settings.
+pub(crate) const RETENTION: &str = "retention_ms";
+pub(crate) const TTL_MAX: &str = "ttl_max_ms";
+/// The oracle and the back-end need pushes for at least the shortest of these.
+const RETENTIONS_MS: [u64; 4] = [25_000, 30_000, 26_000, 3_600_000];
+/// The longest times that a PUBLISH stays deliverable, the default first. No run is as long.
+pub(crate) const TTLS_MAX_MS: [u64; 2] = [86_400_000, 43_200_000];
 
-/// Returns the command of the step with this number. One in five removes the cluster's only setting.
+/// Returns the command of the step with this number. One in five removes all settings.
 pub(crate) fn command(number: usize) -> CommandBody {
-    let value = (!number.is_multiple_of(5)).then(|| number.to_string());
-    CommandBody::ChangeShared(Box::new(SharedChange {
-        set: [(KEY.to_owned(), value)].into(),
-        ..Default::default()
-    }))
+    let values = [
+        (KEY, number as u64),
+        (RETENTION, RETENTIONS_MS[number % RETENTIONS_MS.len()]),
+        (TTL_MAX, TTLS_MAX_MS[number % TTLS_MAX_MS.len()]),
+    ];
+    let change =
+        |(key, value): (&str, u64)| (key.to_owned(), (!number.is_multiple_of(5)).then(|| value.to_string()));
+    CommandBody::ChangeShared(Box::new(SharedChange { set: values.map(change).into(), ..Default::default() }))
 }
 
 #[derive(Debug)]

@@ -134,6 +134,11 @@ fn edges_end_with_the_clusters_settings_and_keep_every_invariant_while_those_cha
 }
 
 #[test]
+fn no_leader_purges_with_an_older_retention_than_its_tables_hold() {
+    assert_reached((13_000_006..).step_by(20).take(30), &[Branch::PurgedWithChangedRetention]);
+}
+
+#[test]
 fn joining_machines_keep_their_ids_and_overuse_no_token() {
     let mut coverage = Coverage::default();
     for seed in [33, 73, 113] {

@@ -4,6 +4,7 @@
 mod fallback;
 mod inbox;
 mod relay;
+mod settings;
 mod wakes;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -15,12 +16,9 @@ use cluster_proto::{
     provenance::SentBy,
     receipts::StreamCursor,
 };
-use control::{
-    Settings,
-    machine::{
-        self, Action, Answer, Caller, InboxRates, Leader, LinkId, LinkRelay, Now, ReceiptWaits, TICK_MS,
-        Token, read_payload,
-    },
+use control::machine::{
+    self, Action, Answer, Caller, InboxRates, Leader, LinkId, LinkRelay, Now, ReceiptWaits, TICK_MS, Token,
+    read_payload,
 };
 use edge::stepped::ToLeader;
 use net::link::FromLeader;
@@ -37,8 +35,6 @@ use crate::{
     scheduler::{Clock, Fifo, MS, Micros},
 };
 
-/// The longest time that a PUBLISH stays deliverable.
-const TTL_MAX_MS: u64 = 86_400_000;
 /// The default of `raft.election_timeout_max`.
 const LEASE_MS: u64 = 400;
 
@@ -101,15 +97,7 @@ pub(crate) enum Proposer {
 
 impl Term {
     pub(super) fn begin(cx: &mut Context, number: u64, node: usize, tables: Tables) -> Self {
-        let retention_ms = cx.profile.limits.retention_ms;
-        let settings = Settings {
-            ttl_max_ms: TTL_MAX_MS,
-            retention_ms,
-            publish_retention_ms: retention_ms - 2_000,
-            receipts_retention_ms: retention_ms,
-            receipts_bytes_max: 1 << 20,
-            timeouts: control::Timeouts::PRODUCTION,
-        };
+        let settings = settings::live(cx, &tables);
         let clock = cx.clock(("node", node));
         let mut leader =
             Leader::new(NodeId(node as u64 + 1), number, tables.clone(), settings, now(cx, clock));
@@ -267,6 +255,7 @@ impl Term {
                     continue;
                 }
                 Action::Propose(token, command) => {
+                    self.check_purge(cx, &command.body);
                     commands.push(*command);
                     callers.push(Proposer::Leader(token));
                     continue;
