@@ -7,6 +7,7 @@ mod issuers;
 mod members;
 mod rehearsal;
 mod restore;
+mod retention;
 mod retirement;
 mod settings;
 mod three_machines;
