@@ -21,6 +21,7 @@
 //! - [`fallback`]: handing terminals that a push has not reached to a webhook.
 //! - [`enough`]: letting one device of a user settle a push for the others.
 //! - [`join`]: join tokens, and the nodes that joined with them.
+//! - [`acme`]: the public certificate, and the state of its orders.
 //! - [`audit`]: the audit log.
 //! - [`link`]: the protocol between an edge and the leader.
 //! - [`command`], [`settings`]: the commands of the Raft log, and the cluster settings.
@@ -40,6 +41,7 @@
 //! only once the connection or the cluster has reached its [`level`].
 
 pub mod access;
+pub mod acme;
 mod addresses;
 mod attributes;
 pub mod audience;

@@ -1,4 +1,4 @@
-//! Join tokens, and the records of the nodes that joined with them. All of it needs
+//! Join tokens, and the records of the nodes that joined with them. All of it needs at least
 //! [`Level::V0_3`](crate::Level::V0_3).
 
 use serde::{Deserialize, Serialize};
@@ -85,6 +85,15 @@ pub enum Enrolment {
     Manual,
     /// Removed by an operator.
     Removed,
+}
+
+/// The hosts that an operator has given to a node. Needs [`Level::V0_4`](crate::Level::V0_4).
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeHosts {
+    /// The cluster in which they were set. After a restore, the node's id may belong to another machine.
+    pub cluster: Option<crate::raft_rpc::ClusterId>,
+    /// DNS names in lower case, and IP addresses in their canonical form.
+    pub hosts: Vec<String>,
 }
 
 /// Why a token cannot be created or used.

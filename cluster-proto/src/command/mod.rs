@@ -558,6 +558,10 @@ pub enum CommandBody {
     PubRels(Vec<Inbound>),
     /// Changes the settings that nodes apply to their configuration.
     ChangeShared(Box<SharedChange>),
+    /// Changes the public certificate, or the state of its orders.
+    Acme(Box<crate::acme::AcmeChange>),
+    /// Sets the hosts that a node's certificate gets at its renewals.
+    SetNodeHosts(NodeId, Vec<String>),
 }
 
 impl CommandBody {

@@ -146,6 +146,8 @@ fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result
         CommandBody::Raise { level, settings } => raise::raise(txn, level, settings),
         CommandBody::ChangeSettings(change) => cluster::change_settings(txn, &change),
         CommandBody::ChangeShared(change) => cluster::shared_settings::change(txn, &change),
+        CommandBody::Acme(change) => cluster::certificates::change_acme(txn, *change),
+        CommandBody::SetNodeHosts(node, hosts) => cluster::certificates::set_hosts(txn, node, hosts),
         CommandBody::SetPublishTtl(ttl_ms) => cluster::publish_ttl::set(txn, ttl_ms),
         CommandBody::SetTime { ahead_ms, limit } => time::set(txn, ahead_ms, limit),
         CommandBody::Restoration(change) => restoration::change(txn, change),

@@ -191,7 +191,7 @@ pub fn weight(body: &CommandBody) -> u64 {
         Body::SetDeniedPublish { .. } | Body::SetPublishTtl(_) | Body::ChangeSettings(_) => SMALL,
         Body::ChangeShared(_) => SMALL + of_bytes(cluster_proto::settings::SHARED_LEN_MAX),
         Body::InstallKey(_) | Body::Revoke { .. } | Body::Access(_) | Body::Raise { .. } => SMALL,
-        Body::EdgeStarted { .. } | Body::EdgeEnded { .. } => SMALL,
+        Body::EdgeStarted { .. } | Body::EdgeEnded { .. } | Body::Acme(_) | Body::SetNodeHosts(..) => SMALL,
         Body::Monitoring(_) | Body::Restoration(_) => SMALL,
         Body::SetWhenFull { .. } | Body::Drain { .. } | Body::Undrain { .. } => SMALL,
         Body::Rebalance { .. } | Body::AbortRebalance | Body::Rebalanced { .. } => SMALL,

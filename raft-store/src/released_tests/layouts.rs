@@ -121,6 +121,7 @@ fn commands() -> String {
         .with::<Witnessed>()
         .with::<EventChange>()
         .with::<Pause>()
+        .with::<cluster_proto::acme::AcmeChange>()
         .with::<RestorationChange>()
         .with::<cluster_proto::monitoring::MonitoringChange>()
         .with::<wake::Registrant>()

@@ -5,6 +5,7 @@
 pub(super) mod access;
 pub(super) mod audit;
 mod audit_pages;
+pub(super) mod certificates;
 pub(super) mod drains;
 pub(super) mod edges;
 mod issuers;

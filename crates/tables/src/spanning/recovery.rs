@@ -126,6 +126,10 @@ pub(crate) fn apply(txn: &mut Txn<'_>, new: &Recovery) -> Result<Vec<PushId>, St
     let before = txn.read::<Restoration>(&keys::restoration())?;
     txn.put(keys::restoration(), &new.restoration(txn.head.at_ms, before.as_ref(), &held));
     separate_keys(txn, &new.plan, before.as_ref().is_some_and(Restoration::is_rehearsal))?;
+    if new.plan.is_rehearsal {
+        // With production's account and certificate, a rehearsal could pose as production.
+        txn.delete(keys::acme());
+    }
     audit::record(txn, new.act.clone())?;
     let linked = end_edges(txn)?;
     joins::skip_lost(txn, new.wall_ms)?;

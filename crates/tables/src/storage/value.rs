@@ -134,6 +134,8 @@ stored! {
     cluster_proto::settings::SharedSettings => "shared settings",
     cluster_proto::settings::SettingReports => "settings of the nodes",
     cluster_proto::settings::UnknownIds => "setting for unknown ids",
+    cluster_proto::acme::AcmeState => "state of ACME",
+    cluster_proto::join::NodeHosts => "hosts of a node",
     TimeRow => "time",
     TokenRow => "API token",
     RevocationsRow => "revocations of API tokens",

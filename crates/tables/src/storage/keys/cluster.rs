@@ -29,6 +29,16 @@ pub(crate) fn setting_reports() -> Key {
     Builder::new(tag::SHARED_SETTINGS).u8(1).done()
 }
 
+/// The public certificate, and the state of its orders.
+pub(crate) fn acme() -> Key {
+    Builder::new(tag::CERTIFICATES).u8(0).done()
+}
+
+/// The hosts that an operator has given to a node.
+pub(crate) fn node_hosts(node: NodeId) -> Key {
+    Builder::new(tag::CERTIFICATES).u8(1).u64(node.0).done()
+}
+
 /// The cluster id.
 pub(crate) fn cluster_id() -> Key {
     Builder::new(tag::CLUSTER_ID).done()

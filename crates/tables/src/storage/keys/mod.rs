@@ -234,6 +234,7 @@ mod tag {
 
     pub(super) const SETTINGS_REVISION: u8 = 0xf9;
     pub(super) const SHARED_SETTINGS: u8 = 0xfa;
+    pub(super) const CERTIFICATES: u8 = 0xfe;
     pub(super) const APP_AUDIT: u8 = 0xa0;
     pub(super) const APP_AUDIT_COUNT: u8 = 0xa1;
     pub(super) const AUDITED_DELETED_APPS: u8 = 0xa2;

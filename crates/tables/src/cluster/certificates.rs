@@ -1,0 +1,39 @@
+//! Stores the public certificate with the state of its orders, and the hosts that operators have given to nodes.
+
+use cluster_proto::{
+    NodeId,
+    acme::{AcmeChange, AcmeState},
+    join::NodeHosts,
+};
+
+use crate::{
+    Applied, Effect, Tables,
+    storage::{db::read, error::StoreError, keys, txn::Txn},
+};
+
+impl Tables {
+    /// Returns the state of ACME, if the cluster has ever used it.
+    pub fn acme(&self) -> Option<AcmeState> {
+        self.ask(|view| read(view, &keys::acme()))
+    }
+
+    /// Returns the hosts that the node's certificate must have, if an operator has set them.
+    pub fn node_hosts(&self, node: NodeId) -> Option<Vec<String>> {
+        let row = self.ask(|view| read::<NodeHosts>(view, &keys::node_hosts(node)))?;
+        (row.cluster == self.cluster_id()).then_some(row.hosts)
+    }
+}
+
+pub(crate) fn change_acme(txn: &mut Txn<'_>, change: AcmeChange) -> Result<Applied, StoreError> {
+    let mut state = txn.read::<AcmeState>(&keys::acme())?.unwrap_or_default();
+    state.change(change);
+    txn.put(keys::acme(), &state);
+    txn.effects.push(Effect::AgreementChanged);
+    Ok(Applied::Done)
+}
+
+pub(crate) fn set_hosts(txn: &mut Txn<'_>, node: NodeId, hosts: Vec<String>) -> Result<Applied, StoreError> {
+    let row = NodeHosts { cluster: txn.agreed.id, hosts };
+    txn.put(keys::node_hosts(node), &row);
+    Ok(Applied::Done)
+}
