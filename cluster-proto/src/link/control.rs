@@ -8,6 +8,7 @@ use crate::{
     AppId, Assignment, Epoch, Incarnation, LeaderMs, Level, NodeId, PushId, TerminalId, TerminalNo,
     TerminalSet,
     access::Revocation,
+    acme::{PublicTls, PublicTlsReport},
     bridge::{BridgeReport, BridgeSetup, BridgeState, Placed},
     credential::PublicKey,
     drain::{Intake, SendAway},
@@ -85,6 +86,9 @@ pub enum EdgeControl {
     /// Each listener, and whether the edge serves it. The first is that of [`NodeAddresses::mqtt`]. Sent before the
     /// resume unless all are served, and after every change. Needs [`Level::V0_4`].
     Served(Vec<(ListenerKind, bool)>),
+    /// The response to [`LeaderControl::PublicTls`]. Sent after every change, and repeated after `Welcome`. Needs
+    /// [`Level::V0_4`].
+    PublicTls(PublicTlsReport),
 }
 
 /// The pushes that a member of shares has just acknowledged, or that need no acknowledgement.
@@ -258,6 +262,9 @@ pub enum LeaderControl {
     /// The cluster's settings, sent after every change. On a new link the frame precedes [`Self::Welcome`], and is
     /// omitted if there are none. Needs [`Level::V0_4`].
     Settings(SharedSettings),
+    /// The public certificate and the CA's challenges. Sent on a new link and after every change, unless the cluster
+    /// never used ACME. Needs [`Level::V0_4`].
+    PublicTls(Box<PublicTls>),
 }
 
 /// The counters that `$SYS` shows: of one edge since it started, or of all linked edges together.

@@ -59,6 +59,8 @@ pub struct EdgeInfo {
     pub addresses: NodeAddresses,
     /// Where terminals reach each of its listeners, `host:port`. Edges of version 0.1.0 do not say.
     pub listeners: Vec<(ListenerKind, String)>,
+    /// What the edge serves for ACME.
+    pub public_tls: cluster_proto::acme::PublicTlsReport,
     /// What its link speaks.
     pub level: Level,
     /// As it said; those of the first version do not.

@@ -16,6 +16,7 @@
 //! - `auth`: authenticates by a credential of the cluster; `logins`: authenticates by login steps.
 //! - `connection_limiter`: rate limits new connections; `large_budget`: bounds the memory of large incoming messages.
 //! - `inbox`: the HTTP routes for woken terminals.
+//! - `acme`: serves the challenges of a CA, and passes the public certificate to the node.
 //! - `bridges`: connections to other brokers.
 //! - `metrics`: all metrics of an edge; `log_limiter`: rate limits log lines about enforced limits.
 //! - `timing`: measures the time from accepting a push to writing it.
@@ -25,6 +26,7 @@
 //!
 //! The protocol logic is in `fabric_core`: `mqtt::Session` for a terminal, and `link::EdgeLink` for the link.
 
+mod acme;
 mod auth;
 mod bridges;
 mod clock;
@@ -67,6 +69,12 @@ use tokio::{
 
 #[cfg(feature = "fuzzing")]
 pub use self::shard::fuzzing;
+pub use self::{
+    acme::{AcmeLink, ChallengeServer},
+    connection_limiter::ConnectionLimits,
+    listener::{Kind, ListenError, Listener, Listeners},
+    proxies::Proxies,
+};
 use self::{
     bridges::Bridges,
     hub::{
@@ -76,11 +84,6 @@ use self::{
     listener::Open,
     shard::{HandshakeThreads, ShardParts},
     shared::EdgeShared,
-};
-pub use self::{
-    connection_limiter::ConnectionLimits,
-    listener::{Kind, ListenError, Listener, Listeners},
-    proxies::Proxies,
 };
 
 /// Batches in a shard's inbox. When full, the hub gathers, and then stops taking deliveries from the leader; other
@@ -339,6 +342,11 @@ impl EdgeHandle {
     pub fn occupancy(&self) -> impl Fn() -> (usize, usize) + Send + Sync + use<> {
         let shared = Arc::clone(&self.shared);
         move || (shared.connections(), shared.connections_max)
+    }
+
+    /// Returns the channel on which the node learns what to serve for ACME, and reports what it serves.
+    pub fn acme(&self) -> AcmeLink {
+        AcmeLink { received: self.shared.public_tls.subscribe(), hub: self.orders.downgrade() }
     }
 
     /// Returns a function that replaces the link addresses of the control nodes. A call is dropped if the hub is busy

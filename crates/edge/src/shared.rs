@@ -50,6 +50,8 @@ pub(crate) struct EdgeShared {
     stats: Vec<ShardStats>,
     pub(crate) peers: Peers,
     pub(crate) proxies: Proxies,
+    /// What the leader last sent for ACME.
+    pub(crate) public_tls: tokio::sync::watch::Sender<cluster_proto::acme::PublicTls>,
     connections: AtomicUsize,
     bound: AtomicUsize,
     /// Whether so many publishes wait for their commits that further ones should be collected into larger bundles.
@@ -118,6 +120,7 @@ impl EdgeShared {
             live_traces: LiveTraces::default(),
             logins: Arc::default(),
             bridge_ids: ArcSwap::default(),
+            public_tls: Default::default(),
             link: Arc::default(),
             draining: AtomicBool::new(false),
             refusing: AtomicBool::new(false),

@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use cluster_proto::{
     LeaderMs, Level, NodeId,
+    acme::PublicTls,
     link::{LeaderControl, ListenerKind, Stats},
     settings::{SharedSettings, publish_lifetime_ms},
 };
@@ -27,6 +28,8 @@ pub(super) struct Cluster {
     agreed: (Level, u64),
     /// The settings as the tables had them last.
     settings: Arc<SharedSettings>,
+    /// What edges serve for ACME, if the cluster has ever used it.
+    public_tls: Option<PublicTls>,
     /// When this node certainly led, last.
     confirmed_ms: Option<u64>,
     /// Where each edge was told that its terminals may go.
@@ -42,6 +45,7 @@ impl Cluster {
         Self {
             agreed: (tables.level(), tables.publish_ttl_ms()),
             settings: tables.shared_settings(),
+            public_tls: public_tls(tables),
             confirmed_ms: None,
             peers: BTreeMap::new(),
             stats: BTreeMap::new(),
@@ -64,6 +68,7 @@ impl Cluster {
     ) {
         self.peers.remove(&node);
         self.tell_level(cx, edges, quotas, node);
+        self.send_public_tls(&mut cx.out, edges.get(node));
     }
 
     pub(super) fn edge_ended(&mut self, node: NodeId) {
@@ -83,6 +88,21 @@ impl Cluster {
             for (link, _) in edges.welcome_links().filter(|(_, level)| *level >= Level::V0_4) {
                 cx.out.control(link, LeaderControl::Settings(SharedSettings::clone(&self.settings)));
             }
+        }
+        let public_tls = public_tls(&cx.tables);
+        if public_tls != self.public_tls {
+            self.public_tls = public_tls;
+            self.send_public_tls(
+                &mut cx.out,
+                edges.iter().map(|(_, edge)| edge).filter(|edge| !edge.is_starting()),
+            );
+        }
+    }
+
+    fn send_public_tls<'a>(&self, out: &mut Output, edges: impl IntoIterator<Item = &'a Edge>) {
+        let Some(public_tls) = &self.public_tls else { return };
+        for link in edges.into_iter().filter(|edge| edge.speaks(Level::V0_4)).filter_map(|edge| edge.link) {
+            out.control(link, LeaderControl::PublicTls(Box::new(public_tls.clone())));
         }
     }
 
@@ -162,4 +182,8 @@ impl Cluster {
         self.sum.sessions = tables.sessions_len();
         self.sum.retained = tables.apps().iter().map(|(app, _)| tables.retained_len(*app)).sum();
     }
+}
+
+fn public_tls(tables: &Tables) -> Option<PublicTls> {
+    Some(tables.acme()?.for_edges())
 }

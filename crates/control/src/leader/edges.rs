@@ -19,6 +19,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use cluster_proto::{
     Incarnation, LeaderMs, Level, NodeId, PushId, PushKind, TerminalNo, TerminalSet,
+    acme::PublicTlsReport,
     drain::Intake,
     link::{
         BindingReport, EdgeControl, FilterDelta, HeldForShare, Lane, LeaderControl, ListenerKind,
@@ -58,6 +59,8 @@ pub(super) struct Edge {
     listeners: Option<Vec<(ListenerKind, String)>>,
     /// From [`EdgeControl::Served`] on the present link. Empty if all listeners are served.
     served: Vec<(ListenerKind, bool)>,
+    /// What the edge serves for ACME, as reported on the present link.
+    pub(super) public_tls: PublicTlsReport,
     /// As it said; older ones do not.
     pub(super) version: Option<String>,
     pub(super) link: Option<LinkId>,
@@ -116,6 +119,7 @@ impl Edge {
             addresses: NodeAddresses::default(),
             listeners: None,
             served: Vec::new(),
+            public_tls: PublicTlsReport::default(),
             version: None,
             link: None,
             caller: Caller { level: Level::V0_1, address: None },
@@ -203,7 +207,13 @@ impl Edge {
 
     /// Where terminals may be sent. Edges that do not say what is spoken there nearly always mean TCP.
     pub(super) fn reached(&self) -> Vec<(ListenerKind, String)> {
-        self.served_listeners().unwrap_or_else(|| vec![(ListenerKind::Tcp, self.addresses.mqtt.clone())])
+        self.public_listeners().unwrap_or_else(|| vec![(ListenerKind::Tcp, self.addresses.mqtt.clone())])
+    }
+
+    /// Returns the reported listeners, under the name of the public certificate where the edge advertises one.
+    pub(super) fn public_listeners(&self) -> Option<Vec<(ListenerKind, String)>> {
+        let listeners = self.served_listeners()?.into_iter();
+        Some(listeners.map(|(kind, address)| (kind, self.public_tls.public_address(&address))).collect())
     }
 
     /// Its link, once deliveries flow on it.
@@ -372,6 +382,7 @@ impl Edges {
             self.edges.entry(node).or_insert_with(|| Edge::new(hello.incarnation, cx.now, self.timeouts));
         edge.incarnation = hello.incarnation;
         (edge.addresses, edge.listeners, edge.served) = (hello.addresses, None, Vec::new());
+        edge.public_tls = PublicTlsReport::default();
         edge.link = Some(link);
         (edge.caller, edge.version) = (caller, version);
         edge.heard_ms = cx.now.mono_ms;
@@ -481,6 +492,7 @@ impl Edges {
             (EdgeControl::Version(version), _) => edge.version = Some(version),
             (EdgeControl::Listeners(listeners), _) => edge.listeners = Some(listeners),
             (EdgeControl::Served(served), _) => edge.served = served,
+            (EdgeControl::PublicTls(report), _) => edge.public_tls = report,
             (EdgeControl::Draining, _) => edge.draining = true,
             (EdgeControl::Intake(intake), _) => edge.intake = intake,
             (EdgeControl::Bindings(reports), Phase::Resuming(resume)) => {

@@ -32,6 +32,7 @@ impl Leader {
             | EdgeControl::AssignedInFlight(_) => edges.note(node, frame),
             EdgeControl::Listeners(_)
             | EdgeControl::Served(_)
+            | EdgeControl::PublicTls(_)
             | EdgeControl::Draining
             | EdgeControl::Intake(_) => {
                 edges.note(node, frame);

@@ -168,7 +168,8 @@ impl Roster {
             connected: self.presence.at(node),
             takes_terminals: edge.takes_terminals(),
             addresses: edge.served_addresses(),
-            listeners: edge.served_listeners().unwrap_or_default(),
+            listeners: edge.public_listeners().unwrap_or_default(),
+            public_tls: edge.public_tls.clone(),
             level: edge.caller.level,
             version: edge.version.clone(),
         };

@@ -2,6 +2,7 @@
 
 use cluster_proto::{
     Level,
+    acme::PublicTlsReport,
     bridge::{BridgeSetup, Placed},
     link::{Deliver, EdgeControl, Fetch, Publish, Receipts, SessionRequest, Transient},
 };
@@ -25,6 +26,8 @@ pub(crate) enum Event {
     Inbox(Forward),
     /// The link addresses of the control nodes have changed.
     Seeds(Vec<String>),
+    /// The node serves something else for ACME, which the leader must learn.
+    PublicTls(PublicTlsReport),
     /// Redirect the terminals within so many milliseconds, and then request [`Action::Left`].
     Leave(u64),
     /// Close all connections, wait for the commit of their receipts, and then request [`Action::Exit`].

@@ -51,6 +51,7 @@ use std::sync::Arc;
 
 use cluster_proto::{
     EdgeMs, Incarnation, Level, PushId,
+    acme::PublicTlsReport,
     bridge::{BridgeReport, BridgeState},
     link::{Deliver, EdgeControl, LeaderControl, NodeAddresses, Welcome},
 };
@@ -116,6 +117,8 @@ pub(crate) struct Hub {
     sys: Sys,
     /// Where terminals of other edges may be redirected to.
     reached: Vec<(Kind, String)>,
+    /// What the node serves for ACME, once it has served anything.
+    public_tls: Option<PublicTlsReport>,
     /// The wall-clock time of this turn, from which a new incarnation is taken.
     wall_ms: u64,
     report_at_ms: EdgeMs,
@@ -155,6 +158,7 @@ impl Hub {
             settings: Settings::new(configuration, listeners),
             sys: Sys::new(&cx),
             reached,
+            public_tls: None,
             wall_ms: now.wall_ms,
             report_at_ms: now.ms + REPORT_EVERY_MS,
             cx,
@@ -267,6 +271,10 @@ impl Hub {
             Event::Login(question) => self.linked.logins.ask(&mut self.linked.link, question),
             Event::Inbox(forward) => self.linked.inbox.forward(&mut self.linked.link, forward),
             Event::Seeds(seeds) => self.linked.link.machine.set_seeds(seeds),
+            Event::PublicTls(report) => {
+                self.public_tls = Some(report);
+                self.report_public_tls();
+            }
             Event::Leave(within_ms) => self.leaving.stop(cx, within_ms),
             Event::Drain => {
                 cx.shared.set_draining();
@@ -406,7 +414,17 @@ impl Hub {
         // Before Resume, so that a drained edge learns that before it is live.
         self.leaving.leader_changed();
         self.advance_leaving();
+        self.report_public_tls();
         self.linked.welcomed(&mut self.cx);
+    }
+
+    fn report_public_tls(&mut self) {
+        let link = &self.linked.link;
+        if let Some(report) =
+            self.public_tls.as_ref().filter(|_| link.is_welcome() && link.speaks(Level::V0_4))
+        {
+            link.send_control(&mut self.cx, EdgeControl::PublicTls(report.clone()));
+        }
     }
 
     fn went_live(&mut self) {
@@ -456,6 +474,7 @@ impl Hub {
                 cx.shared.set_peers(addresses.into_iter().map(|address| (Kind::Tcp, address)).collect());
             }
             LeaderControl::PeerListeners(peers) => cx.shared.set_peers(peers),
+            LeaderControl::PublicTls(public_tls) => drop(cx.shared.public_tls.send_replace(*public_tls)),
             LeaderControl::Level(level) => self.set_level(level),
             LeaderControl::Settings(shared) => {
                 self.settings.received(cx, &self.linked.link, shared);

@@ -38,6 +38,8 @@ pub(crate) enum Order {
     Drain(oneshot::Sender<()>),
     /// See [`Event::Seeds`].
     Seeds(Vec<String>),
+    /// See [`Event::PublicTls`].
+    PublicTls(cluster_proto::acme::PublicTlsReport),
     /// End now.
     Stop,
 }
@@ -132,6 +134,7 @@ impl Driver {
                 Some(Event::Drain)
             }
             Order::Seeds(seeds) => Some(Event::Seeds(seeds)),
+            Order::PublicTls(report) => Some(Event::PublicTls(report)),
             Order::Stop => None,
         }
     }

@@ -56,7 +56,7 @@ mod out_buffer;
 mod pings;
 mod poller;
 mod profiles;
-mod proxy;
+pub(crate) mod proxy;
 mod publishing;
 mod ready;
 mod recalls;

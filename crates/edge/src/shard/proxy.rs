@@ -21,7 +21,7 @@ const V2_LEN_MAX: usize = 4 * 1024;
 
 /// Why a header is refused.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum ProxyError {
+pub(crate) enum ProxyError {
     #[error("cannot read the PROXY header: {0}")]
     Read(#[from] io::Error),
     #[error("the connection does not begin with a PROXY header")]
@@ -35,7 +35,7 @@ pub(super) enum ProxyError {
 }
 
 /// Reads the header and not a byte more. `None`: the proxy speaks for itself (a health check), or does not know.
-pub(super) async fn read(stream: &mut (impl AsyncRead + Unpin)) -> Result<Option<SocketAddr>, ProxyError> {
+pub(crate) async fn read(stream: &mut (impl AsyncRead + Unpin)) -> Result<Option<SocketAddr>, ProxyError> {
     let mut header = vec![0; SIGNATURE.len()];
     stream.read_exact(&mut header).await?;
     if header == SIGNATURE {

@@ -65,8 +65,11 @@ impl Services {
         let mut edges = self.edges().await;
         edges.retain(|edge| edge.takes_terminals);
         let listeners = urls(&edges);
-        let edges =
-            edges.into_iter().map(|edge| edge.addresses.mqtt).filter(|mqtt| !mqtt.is_empty()).collect();
+        let edges = edges
+            .iter()
+            .map(|edge| edge.public_tls.public_address(&edge.addresses.mqtt))
+            .filter(|mqtt| !mqtt.is_empty())
+            .collect();
         Ok(Issuer { name: name.to_owned(), app, grant, key, edges, listeners })
     }
 

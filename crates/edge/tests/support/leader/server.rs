@@ -122,6 +122,7 @@ impl Server {
             EdgeControl::Hello(_)
             | EdgeControl::Version(_)
             | EdgeControl::InFlight(_)
+            | EdgeControl::PublicTls(_)
             | EdgeControl::Credits(_)
             | EdgeControl::LastPublish(_)
             | EdgeControl::AwaitReceipts(_)
