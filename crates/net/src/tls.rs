@@ -7,6 +7,7 @@ mod clients;
 mod failure;
 mod hello;
 mod hidden_name;
+mod public;
 mod version1;
 
 use std::{
@@ -22,8 +23,9 @@ use metrics::gauge;
 use parking_lot::Mutex;
 use rustls::{
     ServerConfig,
-    pki_types::{CertificateDer, UnixTime},
-    server::{ClientHello, ResolvesServerCert},
+    client::verify_server_name,
+    pki_types::{CertificateDer, ServerName, UnixTime},
+    server::{ClientHello, ParsedCertificate, ResolvesServerCert},
     sign::CertifiedKey,
 };
 use sha2::{Digest as _, Sha256};
@@ -35,6 +37,7 @@ pub use self::{
     clients::ClientCheck,
     failure::{Cause, Failure},
     hello::{Hello, HelloReader, NoHello},
+    public::{PUBLIC_FILE, PublicChain, PublicSlot},
 };
 use crate::{
     certs::CertsError,
@@ -64,6 +67,11 @@ pub trait Reload: fmt::Debug + Send + Sync {
     /// The authorities of the cluster that are trusted now, where they are this one's to read.
     fn authorities(&self) -> Vec<Validity> {
         Vec::new()
+    }
+
+    /// Returns what terminals are served, if this is their listener.
+    fn for_terminals(&self) -> Option<Arc<Terminals>> {
+        None
     }
 
     /// What a terminal's handshake with this chain would come to. `None`: terminals are not asked for certificates here.
@@ -151,7 +159,12 @@ impl Reload for TlsSlot {
     }
 
     fn in_use(&self) -> Vec<Validity> {
-        Vec::clone(&self.in_use.load())
+        let public = self.terminals().and_then(|terminals| terminals.public());
+        self.in_use.load().iter().chain(public.as_ref().map(|public| &public.validity)).cloned().collect()
+    }
+
+    fn for_terminals(&self) -> Option<Arc<Terminals>> {
+        self.terminals()
     }
 
     fn check_terminal(&self, chain: &[CertificateDer<'_>]) -> Option<Result<(), Failure>> {
@@ -206,6 +219,11 @@ pub struct Clients {
 impl TerminalTls {
     /// Reads all files.
     pub fn load(&self) -> anyhow::Result<Loaded> {
+        self.load_with(&PublicSlot::default())
+    }
+
+    /// Reads all files. The result also serves whatever certificate `public` holds at the time of a handshake.
+    pub fn load_with(&self, public: &PublicSlot) -> anyhow::Result<Loaded> {
         let mut certificates = Vec::new();
         let mut certified = |(cert, key): &(PathBuf, PathBuf)| -> Result<_, CertsError> {
             let Pair { certified, validity, .. } = Pair::read_any_version(cert, key)?;
@@ -213,7 +231,8 @@ impl TerminalTls {
             Ok(certified)
         };
         let default = certified(&self.default)?;
-        let mut resolver = ByName { default: Arc::clone(&default), names: HashMap::new() };
+        let mut resolver =
+            ByName { default: Arc::clone(&default), names: HashMap::new(), public: public.clone() };
         // Its own names stay its own; it may have none (an address alone).
         resolver.add(names(&self.default.0, &default.cert).unwrap_or_default(), &default);
         for pair in &self.by_name {
@@ -239,11 +258,12 @@ struct ByName {
     default: Arc<CertifiedKey>,
     /// In lower case; `*.example.org` stands for one label more.
     names: HashMap<String, Arc<CertifiedKey>>,
+    public: PublicSlot,
 }
 
 impl ResolvesServerCert for ByName {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        Some(Arc::clone(self.find(hello.server_name())))
+        Some(self.find(hello.server_name()))
     }
 }
 
@@ -255,14 +275,24 @@ impl ByName {
         }
     }
 
-    fn find(&self, name: Option<&str>) -> &Arc<CertifiedKey> {
+    fn find(&self, name: Option<&str>) -> Arc<CertifiedKey> {
         let named = || {
             let name = name?.to_ascii_lowercase();
             let wildcard = || Some(format!("*.{}", name.split_once('.')?.1));
-            self.names.get(&name).or_else(|| self.names.get(&wildcard()?))
+            let own = self.names.get(&name).or_else(|| self.names.get(&wildcard()?));
+            let own = own.filter(|own| !(self.public.precedes_default && Arc::ptr_eq(own, &self.default)));
+            own.cloned().or_else(|| self.public.find(&name))
         };
-        named().unwrap_or(&self.default)
+        named().unwrap_or_else(|| Arc::clone(&self.default))
     }
+}
+
+/// Returns whether a client that dials `host`, a DNS name or an IP address, finds it in the first certificate.
+pub fn is_valid_for(chain: &[CertificateDer<'_>], host: &str) -> bool {
+    let parsed = chain.first().and_then(|first| ParsedCertificate::try_from(first).ok());
+    parsed
+        .zip(ServerName::try_from(host).ok())
+        .is_some_and(|(parsed, name)| verify_server_name(&parsed, &name).is_ok())
 }
 
 /// The DNS names a certificate is for.

@@ -2,10 +2,14 @@
 
 use std::sync::Arc;
 
-use rustls::{Error, ServerConfig, ServerConnection, server::NoServerSessionStorage, sign::SingleCertAndKey};
+use rustls::{
+    Error, ServerConfig, ServerConnection,
+    server::{NoServerSessionStorage, ParsedCertificate},
+    sign::SingleCertAndKey,
+};
 
 use super::{
-    ByName,
+    ByName, PublicChain,
     clients::ClientCheck,
     hello::{Hello, HelloReader},
     hidden_name::{self, RestoringVerifier},
@@ -36,6 +40,19 @@ impl Terminals {
         ServerConnection::new(config)
     }
 
+    /// Returns the certificate from ACME, if one is served.
+    pub fn public(&self) -> Option<Arc<PublicChain>> {
+        self.names.public.get()
+    }
+
+    /// Returns whether the certificate that is served for `host` has that host. One of X.509 version 1 has no list of
+    /// hosts, and counts as valid.
+    pub fn is_valid_for(&self, host: &str) -> bool {
+        let chain = &self.names.find(Some(host)).cert;
+        chain.first().is_some_and(|first| ParsedCertificate::try_from(first).is_err())
+            || super::is_valid_for(chain, host)
+    }
+
     fn config_with_hidden_name(&self, host: &str) -> Result<ServerConfig, Error> {
         let builder = ServerConfig::builder_with_provider(hidden_name::provider())
             .with_safe_default_protocol_versions()?;
@@ -43,7 +60,7 @@ impl Terminals {
             None => builder.with_no_client_auth(),
             Some(check) => builder.with_client_cert_verifier(Arc::new(RestoringVerifier(check))),
         };
-        let certificate = SingleCertAndKey::from(Arc::clone(self.names.find(Some(host))));
+        let certificate = SingleCertAndKey::from(self.names.find(Some(host)));
         let mut config = builder.with_cert_resolver(Arc::new(certificate));
         // Resumption hashes a part of the ClientHello, in which the name could not be restored.
         config.session_storage = Arc::new(NoServerSessionStorage {});
