@@ -74,6 +74,22 @@ kinds! {
         problem_s: NEVER,
         advice: "sign the node's issuer.csr with `carillon certs issuer` (docs/security/tls.md); until then, joins and renewals depend on other control nodes",
     }
+    /// The leader's orders of the public certificate, and whether it reaches the CA.
+    Acme {
+        code: "acme",
+        subject: "the public certificate",
+        warning_s: 0,
+        problem_s: NEVER,
+        advice: "check that the leader reaches acme.directory, and that port 80 of each name in acme.domains leads to the edges; the last certificate stays in use, and `carillon cluster certificate --renew` retries at once",
+    }
+    /// An edge's listener for the challenges of the CA.
+    AcmePort {
+        code: "acme-port",
+        subject: "the listener for ACME challenges",
+        warning_s: 0,
+        problem_s: NEVER,
+        advice: "free the port, give the node CAP_NET_BIND_SERVICE, or forward port 80 to another acme.port; set acme.port = 0 on an edge that the CA never calls",
+    }
     /// An edge's updates of the addresses of the control nodes.
     ControlAddresses {
         code: "control-addresses",

@@ -10,11 +10,16 @@ const RETRY_AFTER_MAX: Duration = Duration::from_secs(3_600);
 
 /// How long the server asks to be left alone.
 pub fn of(headers: &HeaderMap) -> Option<Duration> {
-    retry_after(headers.get(RETRY_AFTER)?, Timestamp::now())
+    up_to(headers, RETRY_AFTER_MAX)
 }
 
-/// What `Retry-After` says, seconds or a date, at most [`RETRY_AFTER_MAX`]. One that says neither is as none.
-fn retry_after(value: &HeaderValue, now: Timestamp) -> Option<Duration> {
+/// Like [`of`], with another limit.
+pub fn up_to(headers: &HeaderMap, max: Duration) -> Option<Duration> {
+    retry_after(headers.get(RETRY_AFTER)?, Timestamp::now(), max)
+}
+
+/// What `Retry-After` says, seconds or a date, at most `max`. One that says neither is as none.
+fn retry_after(value: &HeaderValue, now: Timestamp, max: Duration) -> Option<Duration> {
     let text = value.to_str().ok()?.trim();
     let pause = if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) {
         Duration::from_secs(text.parse().unwrap_or(u64::MAX))
@@ -23,7 +28,7 @@ fn retry_after(value: &HeaderValue, now: Timestamp) -> Option<Duration> {
         // A date that is over: now.
         Duration::try_from(at.duration_since(now)).unwrap_or_default()
     };
-    Some(pause.min(RETRY_AFTER_MAX))
+    Some(pause.min(max))
 }
 
 #[cfg(test)]
@@ -34,7 +39,7 @@ mod tests {
     fn a_receiver_may_say_when_it_is_asked_again_in_seconds_or_as_a_date_within_a_limit() {
         let now: Timestamp = "1994-11-06T08:49:00Z".parse().expect("a time");
         let seconds = |text: &'static str| {
-            retry_after(&HeaderValue::from_static(text), now).map(|pause| pause.as_secs())
+            retry_after(&HeaderValue::from_static(text), now, RETRY_AFTER_MAX).map(|pause| pause.as_secs())
         };
         assert_eq!(seconds("120"), Some(120));
         assert_eq!(seconds("Sun, 06 Nov 1994 08:49:37 GMT"), Some(37));
