@@ -172,6 +172,8 @@ reasons! {
         JoinRefused = "JOIN_REFUSED" => "See the message.",
         /// The called node cannot sign certificates.
         NoIssuer = "NO_ISSUER" => "Call another control node, or issue the certificate with `carillon certs`.",
+        /// The cluster does not obtain a public certificate.
+        NoDomains = "NO_DOMAINS" => "Set `acme.domains`: see docs/security/tls.md.",
         /// No other node could take over the work of the node to be drained.
         LastNode = "LAST_NODE" => "Start or undrain another node.",
         /// A deleted app with this name is still being removed.

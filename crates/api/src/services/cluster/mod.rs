@@ -1,6 +1,7 @@
 //! The `Cluster` service: bootstraps the cluster, changes its membership, and reports its status.
 
 mod backup;
+mod certificates;
 mod clocks;
 mod drains;
 pub(crate) mod founding;
@@ -97,6 +98,31 @@ impl Cluster for Services {
         tracing::info!(node = %id, "removing a node");
         self.remove_any_node(act, id).await?;
         Ok(Response::new(self.cluster_status().await))
+    }
+
+    async fn set_node_hosts(
+        &self,
+        request: Request<admin::NodeHosts>,
+    ) -> Result<Response<admin::NodeHosts>, Status> {
+        let caller = self.authorizer.allow(&request)?;
+        self.set_hosts(&caller, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn get_public_certificate(
+        &self,
+        request: Request<admin::GetPublicCertificateRequest>,
+    ) -> Result<Response<admin::PublicCertificate>, Status> {
+        self.authorizer.allow(&request)?;
+        self.public_certificate().await.map(Response::new)
+    }
+
+    async fn renew_public_certificate(
+        &self,
+        request: Request<admin::RenewPublicCertificateRequest>,
+    ) -> Result<Response<admin::PublicCertificate>, Status> {
+        let caller = self.authorizer.allow(&request)?;
+        self.order_certificate(&caller, request.into_inner().new_account).await?;
+        self.public_certificate().await.map(Response::new).map_err(status::done_but)
     }
 
     async fn transfer_leader(

@@ -13,7 +13,7 @@ mod tokens;
 use cluster_grpc::admin::{self, joins_server::Joins};
 use tonic::{Request, Response, Status};
 
-pub(crate) use self::signer::Signer;
+pub(crate) use self::{request::check_hosts, signer::Signer};
 use crate::{
     forward::token_check,
     origin::{Arrival, Origin},
@@ -56,8 +56,8 @@ impl Joins for Services {
     ) -> Result<Response<admin::GetAuthorityResponse>, Status> {
         self.authorizer.allow_node(&request)?;
         let mut response = admin::GetAuthorityResponse::default();
-        let is_node = origin(&request).via.is_some();
-        if is_node {
+        if let Some(node) = origin(&request).via {
+            response.hosts = self.tables.node_hosts(node).unwrap_or_default();
             let members = self.group().members().into_iter();
             (response.control_links, response.control_apis) =
                 members.map(|member| (member.addresses.link, member.addresses.api)).unzip();

@@ -31,7 +31,8 @@ impl Services {
             })?;
             let is_same_root = issuer.shares_root_with(&asked.certificate, holder.until);
             services.check_renewal(&holder, &key.key_id(), is_same_root)?;
-            issuer.sign_node(&key, holder.identity, &holder.hosts, lifetime).map_err(unusable)
+            let hosts = services.tables.node_hosts(holder.identity.node).unwrap_or(holder.hosts);
+            issuer.sign_node(&key, holder.identity, &hosts, lifetime).map_err(unusable)
         });
         signed.await
     }

@@ -36,11 +36,7 @@ impl Joiner {
     pub(super) fn read(asked: &admin::JoinRequest) -> Result<Self, Status> {
         let token = asked.token.parse::<JoinToken>();
         let token = token.map_err(|error| Reason::JoinTokenInvalid.status(error.to_string()))?;
-        if !(1..=HOSTS_MAX).contains(&asked.hosts.len()) || !asked.hosts.iter().all(|host| is_host(host)) {
-            let why =
-                format!("expected 1 to {HOSTS_MAX} DNS names or IP addresses, without ports or wildcards");
-            return Err(wrong(Reason::FieldInvalid, "hosts", why));
-        }
+        check_hosts(&asked.hosts)?;
         let wants_issuer = !asked.edge && !asked.issuer_request.is_empty();
         Ok(Self {
             token,
@@ -124,6 +120,15 @@ impl Joiner {
         }
         Ok(())
     }
+}
+
+/// Checks the hosts for a node's certificate.
+pub(crate) fn check_hosts(hosts: &[String]) -> Result<(), Status> {
+    if !(1..=HOSTS_MAX).contains(&hosts.len()) || !hosts.iter().all(|host| is_host(host)) {
+        let why = format!("expected 1 to {HOSTS_MAX} DNS names or IP addresses, without ports or wildcards");
+        return Err(wrong(Reason::FieldInvalid, "hosts", why));
+    }
+    Ok(())
 }
 
 /// Reads a certificate request.

@@ -9,6 +9,7 @@ use super::{Findings, PROBLEM, WARNING, group, reports, span};
 
 /// These concern the cluster, so their findings do not name the node that reports them.
 const OF_CLUSTER: &[Kind] = &[
+    Kind::Acme,
     Kind::BacklogDrops,
     Kind::BacklogFull,
     Kind::Bridge,

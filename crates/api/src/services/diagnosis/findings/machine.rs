@@ -13,6 +13,7 @@ const MORE_FILES: &str =
 pub(super) fn judge(report: &NodeReport, found: &mut Findings) {
     report.certificates.iter().for_each(|one| certificate(report, one, found));
     report.disk.iter().for_each(|one| disk(report.id, one, found));
+    hosts(report, found);
     files(report, found);
     settings(report, found);
 }
@@ -28,6 +29,11 @@ fn certificate(report: &NodeReport, certificate: &CertificateInUse, found: &mut 
             "a CA certificate in",
             90 * DAY_S,
             "rotate the CA on all nodes (see \"Rotate the CA\" in docs/security/tls.md), or remove it if nothing uses it",
+        ),
+        false if file == net::tls::PUBLIC_FILE => (
+            "the public certificate from",
+            30 * DAY_S,
+            "the leader should have renewed this certificate: `carillon cluster certificate` gives the cause",
         ),
         false if renews(report) && file.rsplit('/').next() == Some("node.pem") => (
             "the certificate",
@@ -53,6 +59,24 @@ fn certificate(report: &NodeReport, certificate: &CertificateInUse, found: &mut 
         _ => return,
     };
     found.add(severity, "certificate", &[report.id], format!("{name} {file} {what}"), advice);
+}
+
+fn hosts(report: &NodeReport, found: &mut Findings) {
+    let NodeReport { id, unverifiable, .. } = report;
+    if unverifiable.is_empty() {
+        return;
+    }
+    let what = format!(
+        "the node advertises {}, but serves a certificate without that host",
+        unverifiable.join(", ")
+    );
+    let remedy = match renews(report) {
+        true => format!("list all hosts of the node with `carillon cluster hosts {id} HOST...`"),
+        false => "install a certificate with that host (`carillon certs node --host`)".to_owned(),
+    };
+    let advice =
+        format!("{remedy}, or correct cluster.advertise_*: until then, clients cannot verify the node");
+    found.add(WARNING, "advertised-host", &[*id], what, advice);
 }
 
 fn disk(id: u64, disk: &Disk, found: &mut Findings) {
