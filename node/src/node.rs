@@ -5,6 +5,7 @@
 //!  stop:   not ready ► edge drains ► API, webhooks ► leadership handed over, storage closed ► QUIC
 //! ```
 
+mod acme;
 mod api_server;
 mod auto_renew;
 mod certificates;
@@ -15,6 +16,7 @@ mod drained;
 mod edge_role;
 mod egress;
 mod full_disk;
+mod hosts;
 mod inbox_certificate;
 mod machine;
 mod membership;
@@ -31,7 +33,13 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use anyhow::Context as _;
 use edge::EdgeHandle;
-use net::{Certificates, Endpoint, Roles, level::ToldLevel, quic::Alpn, tls::Reload, tokens::Keyring};
+use net::{
+    Certificates, Endpoint, Roles,
+    level::ToldLevel,
+    quic::Alpn,
+    tls::{PublicSlot, Reload},
+    tokens::Keyring,
+};
 use raft_store::{Failure, OpenError, SharedRuntime};
 use rustix::{fs, process::umask};
 use telemetry::{Condition, Health, Metrics, http::Pages};
@@ -191,6 +199,10 @@ struct Base {
     control_apis: api::ControlApis,
     /// Certificates that SIGHUP reads again.
     tls: Vec<Arc<dyn Reload>>,
+    /// The certificate from ACME that the listeners for terminals serve.
+    public_tls: PublicSlot,
+    /// On an edge: the hosts that an operator has set for its certificate, as the leader last reported them.
+    set_hosts: watch::Sender<Vec<String>>,
     /// Tasks that end with the process.
     background: Vec<JoinHandle<()>>,
 }
@@ -231,6 +243,8 @@ impl Base {
         background.extend(monitoring::send_spans(&config)?);
         background.push(settings.export_fingerprints());
         let control_apis = config.cluster.control_api.clone().into();
+        let (public_tls, set_hosts) =
+            (PublicSlot::new(config.mqtt.tls_cert.is_none()), watch::Sender::default());
         Ok(Self {
             config,
             settings,
@@ -241,6 +255,8 @@ impl Base {
             endpoint,
             control_apis,
             tls,
+            public_tls,
+            set_hosts,
             background,
         })
     }
@@ -294,6 +310,7 @@ impl Node {
                 std::future::pending::<()>().await;
             }
         }));
+        base.background.extend(edge.as_ref().map(|edge| acme::serve(&base, edge)));
         base.background.extend(auto_renew::start(&base, handle));
         machine.started(base.tls.clone(), edge.as_ref());
         base.background.extend([
@@ -320,6 +337,10 @@ impl Node {
     }
 
     async fn run_until(mut self, mut stop: Stop) -> anyhow::Result<()> {
+        // Not earlier, because `carillon setup` would interrupt the order when it stops its node.
+        self.base
+            .background
+            .extend(self.control.as_ref().map(|control| acme::order(&self.base, &control.handle)));
         // Report readiness only now, because clients look for the token of `carillon dev` as soon as it is ready.
         self.base.health.met(Condition::Serving);
         tracing::info!(node = self.base.config.node_id().0, "started");

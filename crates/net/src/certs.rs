@@ -7,7 +7,7 @@
 use std::{
     fmt, fs,
     io::{self, Write},
-    net::{IpAddr, Ipv4Addr, Ipv6Addr},
+    net::IpAddr,
     path::{Path, PathBuf},
     time::{Duration, SystemTime},
 };
@@ -27,6 +27,8 @@ use crate::{
 
 /// The DNS name every node certificate carries and every dialling node verifies.
 pub const SERVER_NAME: &str = "carillon";
+/// The hosts that every node certificate has.
+pub(crate) const COMMON_HOSTS: [&str; 4] = [SERVER_NAME, "localhost", "127.0.0.1", "::1"];
 /// The CA's certificate, inside its directory.
 pub const AUTHORITY_FILE: &str = "ca.pem";
 /// The CA's private key: needed to sign, never on a node.
@@ -187,14 +189,8 @@ pub(crate) fn node_params(
     params.extended_key_usages =
         vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
     let name = Peer::Node(identity).to_string();
-    params.subject_alt_names = vec![
-        SanType::URI(ia5(&name)?),
-        SanType::DnsName(ia5(SERVER_NAME)?),
-        SanType::DnsName(ia5("localhost")?),
-        SanType::IpAddress(IpAddr::V4(Ipv4Addr::LOCALHOST)),
-        SanType::IpAddress(IpAddr::V6(Ipv6Addr::LOCALHOST)),
-    ];
-    for host in hosts {
+    params.subject_alt_names = vec![SanType::URI(ia5(&name)?)];
+    for host in COMMON_HOSTS.into_iter().chain(hosts.iter().map(String::as_str)) {
         let name = alt_name(host)?;
         if !params.subject_alt_names.contains(&name) {
             params.subject_alt_names.push(name);

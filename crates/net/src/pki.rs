@@ -63,6 +63,14 @@ pub fn check_host(host: &str) -> Result<(), CertsError> {
     certs::alt_name(host).map(drop)
 }
 
+/// Returns whether node certificates for two lists of hosts have the same names.
+pub fn are_same_hosts(one: &[String], other: &[String]) -> bool {
+    let has_all = |list: &[String], wanted: &[String]| {
+        wanted.iter().all(|host| list.contains(host) || certs::COMMON_HOSTS.contains(&host.as_str()))
+    };
+    has_all(one, other) && has_all(other, one)
+}
+
 /// Verifiers build chains by name, so every CA is named after its key.
 fn authority_name(kind: &str, key: &impl PublicKeyData) -> String {
     let id = Sha256::digest(key.der_bytes()).first_chunk().copied().map_or(0, u64::from_be_bytes);

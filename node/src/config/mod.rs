@@ -7,6 +7,7 @@
 //! [`Config::default`] holds all defaults, and the module `options` lists all settings. `make reference` generates
 //! `docs/carillon.example.toml` and `docs/reference/configuration.md` from both.
 
+mod acme;
 mod advertised;
 mod dev;
 mod egress;
@@ -33,6 +34,7 @@ use std::{
 use cluster_proto::{NodeId, link::NodeAddresses};
 
 pub use self::{
+    acme::Acme,
     dev::DevOptions,
     egress::Egress,
     env::variables,
@@ -82,6 +84,7 @@ pub struct Config {
     pub health: Health,
     pub traces: Traces,
     pub tls: Tls,
+    pub acme: Acme,
     pub raft: Raft,
     pub push: Push,
     pub receipts: Receipts,

@@ -148,6 +148,13 @@ settings! {
     Node tls.renew: "Renew this node's certificate automatically, and on an edge follow the addresses of the control nodes. `carillon setup` and `carillon join` turn this on. tls.ca, tls.cert and tls.key must be ca.pem, node.pem and node.key in one directory that the node can write.";
     Alike(All) tls.lifetime: "With tls.renew: the lifetime of the node certificates that this node issues, from 10s to 730d. A node renews its certificate after a third of its lifetime, or of this time if that is shorter.";
 
+    Cluster(Control) acme.domains: "The DNS names for which the cluster obtains and renews a public certificate, for MQTT, WebSocket and the inbox. Setting them accepts the CA's terms of service. Port 80 of each name must lead to the edges. Empty disables ACME.";
+    Cluster(Control) acme.directory: "The URL of the ACME directory of the CA.";
+    Cluster(Control) acme.contact: "An email address at which the CA may contact you.";
+    Cluster(Control) acme.ca: "CAs (PEM) to trust for acme.directory, in addition to those of the system.";
+    Cluster(Edges) acme.port: "The port on which edges serve the CA's challenges while acme.domains is set, on the IP address of their MQTT listener. A PROXY protocol header is optional. 0 disables the listener.";
+    Cluster(Control) acme.advertise: "Give terminals the first of acme.domains in credentials and redirects. If false, they are given the hosts of the edges, as terminals need that trust only the cluster's CA.";
+
     Alike(Control) raft.heartbeat: "The interval between the leader's heartbeats.";
     Alike(Control) raft.election_timeout_min: "The lower bound of the election timeout. A follower that hears no leader for a random time between the two bounds starts an election.";
     Alike(Control) raft.election_timeout_max: "The upper bound of the election timeout. A silent leader is replaced after about this time plus the random election timeout.";

@@ -36,6 +36,7 @@ pub(super) fn problems(config: &Config, purpose: Purpose) -> Vec<Problem> {
     check.mqtt(&config.mqtt);
     check.certificates(config);
     check.renewal(config);
+    check.0.extend(config.acme.problems().into_iter().map(Problem::new));
     check.monitoring(config);
     if purpose == Purpose::Run {
         check.node(config);
@@ -251,6 +252,7 @@ impl Check {
         let authorities = [
             ("webhook.ca", &config.webhook.ca),
             ("wake.ca", &config.wake.ca),
+            ("acme.ca", &config.acme.ca),
             ("mqtt.tls_client_ca", &config.mqtt.tls_client_ca),
         ];
         for (key, source) in authorities {

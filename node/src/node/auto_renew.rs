@@ -10,10 +10,11 @@ use api::ControlApis;
 use cluster_grpc::admin::RenewCertificateRequest;
 use control::ControlHandle;
 use health::{Check, Kind};
-use net::pki::{IdentityDir, Issuer};
+use net::pki::{IdentityDir, Issuer, are_same_hosts};
 use raft_store::ControlGroup;
 use tokio::{
     signal::unix::{SignalKind, signal},
+    sync::watch,
     task::{JoinHandle, block_in_place},
     time::sleep,
 };
@@ -31,6 +32,8 @@ struct Renewer {
     control: Option<(ControlGroup, Check)>,
     learned: ControlApis,
     configured: Vec<String>,
+    /// On an edge: the hosts that an operator has set, if any.
+    set_hosts: watch::Receiver<Vec<String>>,
 }
 
 /// Lets a control node that was off for long start with a valid certificate.
@@ -39,7 +42,7 @@ pub(super) fn before_start(config: &Config) {
         && let Ok(Some(issuer)) = dir.issuer()
     {
         // The task repeats a failed attempt, and reports the error.
-        let _ = dir.renew_with(&issuer, config.tls.lifetime);
+        let _ = dir.renew_with(&issuer, config.tls.lifetime, None);
     }
 }
 
@@ -50,6 +53,7 @@ pub(super) fn start(base: &Base, control: Option<&ControlHandle>) -> Option<Join
         control: control.map(|control| (control.group().clone(), Check::new(Kind::Issuer, ""))),
         learned: base.control_apis.clone(),
         configured: base.config.cluster.control_api.clone(),
+        set_hosts: base.set_hosts.subscribe(),
     };
     Some(tokio::spawn(health::task("certificate_renewal", renewer.run())))
 }
@@ -85,10 +89,13 @@ impl Renewer {
                 self.dir.path().display()
             );
         }
+        let hosts = self.set_hosts();
         if let Some(issuer) = self.issuer() {
-            return Ok(block_in_place(|| self.dir.renew_with(&issuer, self.lifetime))?);
+            return Ok(block_in_place(|| self.dir.renew_with(&issuer, self.lifetime, hosts.as_deref()))?);
         }
-        if !is_requested && !self.dir.holder()?.is_due(SystemTime::now(), self.lifetime) {
+        let holder = self.dir.holder()?;
+        let has_hosts = hosts.is_none_or(|hosts| are_same_hosts(&hosts, &holder.hosts));
+        if !is_requested && has_hosts && !holder.is_due(SystemTime::now(), self.lifetime) {
             return Ok(false);
         }
         let mut failures = vec!["no control node has issued a certificate".to_owned()];
@@ -99,6 +106,14 @@ impl Renewer {
             }
         }
         Err(anyhow!(failures.join("; ")))
+    }
+
+    /// Returns the hosts of `carillon cluster hosts`. A node that signs for another one reads them from its own tables.
+    fn set_hosts(&self) -> Option<Vec<String>> {
+        match &self.control {
+            Some((group, _)) => group.tables().node_hosts(group.own().0),
+            None => Some(self.set_hosts.borrow().clone()).filter(|hosts| !hosts.is_empty()),
+        }
     }
 
     /// Reads the issuer each time, so that a new `issuer.pem` needs no restart.

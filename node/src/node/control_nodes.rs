@@ -18,6 +18,7 @@ use net::{
 use raft_store::{ControlGroup, TablesPoll};
 use serde::{Deserialize, Serialize};
 use tokio::{
+    sync::watch,
     task::{JoinHandle, block_in_place},
     time::{sleep, timeout},
 };
@@ -109,7 +110,10 @@ pub(super) fn start(base: &Base, edge: &EdgeHandle) -> Option<JoinHandle<()>> {
     let stored = Addresses::read_or_warn(dir.path());
     apply(&stored);
     let configured = base.config.cluster.control_api.clone();
-    Some(tokio::spawn(health::task("control_nodes", follow(dir, configured, stored, apply))))
+    Some(tokio::spawn(health::task(
+        "control_nodes",
+        follow(dir, configured, stored, apply, base.set_hosts.clone()),
+    )))
 }
 
 /// Connects to the API of a control node of this cluster.
@@ -143,12 +147,13 @@ async fn follow(
     configured: Vec<String>,
     mut stored: Addresses,
     apply: impl Fn(&Addresses),
+    set_hosts: watch::Sender<Vec<String>>,
 ) {
     let check = Check::new(Kind::ControlAddresses, "");
     let mut leader: Option<String> = None;
     loop {
         let known = [leader.as_slice(), &stored.apis[..], &configured[..]].concat();
-        let found = find_leader(known, |api| ask(dir.clone(), api)).await;
+        let found = find_leader(known, |api| ask(dir.clone(), api, set_hosts.clone())).await;
         let updated = found.and_then(|(api, current)| {
             leader = Some(api);
             apply(&current);
@@ -187,10 +192,19 @@ where
     Err(anyhow!(failures.join("; ")))
 }
 
-async fn ask(dir: IdentityDir, api: String) -> anyhow::Result<GetAuthorityResponse> {
+/// The leader's response also has the hosts for this node's certificate, which go to `set_hosts`.
+async fn ask(
+    dir: IdentityDir,
+    api: String,
+    set_hosts: watch::Sender<Vec<String>>,
+) -> anyhow::Result<GetAuthorityResponse> {
     let own = Certificates::load(&dir.node())?;
     let mut client = dial(&dir, &api, Some(Identity::from_pem(own.cert_pem, own.key_pem))).await?;
-    response(client.get_authority(GetAuthorityRequest {})).await
+    let authority = response(client.get_authority(GetAuthorityRequest {})).await?;
+    if authority.leads {
+        set_hosts.send_replace(authority.hosts.clone());
+    }
+    Ok(authority)
 }
 
 #[cfg(test)]

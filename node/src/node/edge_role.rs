@@ -18,7 +18,7 @@ use net::{
     level::ToldLevel,
     link::Dialler,
     live_trace::LiveTraces,
-    tls::{Clients, Reload, TerminalTls, TlsSlot},
+    tls::{Clients, PublicSlot, Reload, TerminalTls, TlsSlot},
     tokens::Keyring,
 };
 use telemetry::{Condition, Health};
@@ -40,7 +40,7 @@ pub(super) async fn start(
     live_traces: LiveTraces,
 ) -> anyhow::Result<EdgeHandle> {
     let config = &base.config;
-    let tls = mqtt_tls(config)?;
+    let tls = mqtt_tls(config, base.public_tls.clone())?;
     base.tls.extend(tls.clone().map(|tls| tls as Arc<dyn Reload>));
     let advertised = config.advertised();
     let dialler = match control {
@@ -159,7 +159,7 @@ fn limits(config: &Config, connections_max: usize) -> Limits {
 /// of the first listener, and the others use its host with their own port. Behind a proxy or a mapped port, a
 /// listener's address is unknown unless it has its own `cluster.advertise_*`, and no address is better than a wrong
 /// one.
-fn reached(config: &Config, mqtt: &str) -> Vec<(Kind, String)> {
+pub(super) fn reached(config: &Config, mqtt: &str) -> Vec<(Kind, String)> {
     let listeners = listeners(config, None).listeners;
     let own = |listener: &Listener| config.advertised_for(listener.kind);
     let (Some(first), Some((host, port))) = (listeners.first(), mqtt.rsplit_once(':')) else {
@@ -211,8 +211,8 @@ fn listeners(config: &Config, tls: Option<Arc<TlsSlot>>) -> Listeners {
 }
 
 /// Loads the certificates of the TLS listeners: their own, or else the node's.
-fn mqtt_tls(config: &Config) -> anyhow::Result<Option<Arc<TlsSlot>>> {
-    terminal_tls(config)?.map(|tls| TlsSlot::new("mqtt", move || tls.load())).transpose()
+fn mqtt_tls(config: &Config, public: PublicSlot) -> anyhow::Result<Option<Arc<TlsSlot>>> {
+    terminal_tls(config)?.map(|tls| TlsSlot::new("mqtt", move || tls.load_with(&public))).transpose()
 }
 
 /// Returns the paths of those certificates, or `None` if no listener uses TLS.

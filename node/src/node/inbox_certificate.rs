@@ -25,5 +25,5 @@ fn is_of_a_node(file: &Path) -> bool {
     let is_node = |chain: Authorities| {
         chain.certificates.first().is_some_and(|own| Peer::from_certificate(own).is_ok())
     };
-    Authorities::read(file).is_ok_and(is_node)
+    file != Path::new(net::tls::PUBLIC_FILE) && Authorities::read(file).is_ok_and(is_node)
 }

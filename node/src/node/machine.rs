@@ -19,7 +19,7 @@ use raft_store::ClusterSettings;
 use rustix::process::{Resource, getrlimit};
 use rustls::pki_types::CertificateDer;
 
-use super::{certificates, cluster_settings, settings::Settings};
+use super::{certificates, cluster_settings, hosts, settings::Settings};
 use crate::{
     config::{self, Config, Mqtt},
     telemetry::logging,
@@ -116,6 +116,8 @@ impl Machine for ThisMachine {
         let is_set = occupancy.is_some() && config.mqtt.connections_max != Mqtt::default().connections_max;
         let ignored = cluster.iter().flat_map(|cluster| cluster_settings::ignored(config, cluster));
         let (effective, shared) = (self.settings.effective(), self.settings.shared());
+        let terminals =
+            self.started.get().and_then(|started| started.tls.iter().find_map(|slot| slot.for_terminals()));
         admin::NodeReport {
             control: config.node.roles.control,
             edge: config.node.roles.edge,
@@ -134,7 +136,7 @@ impl Machine for ThisMachine {
             advertised_api: config.advertised().api,
             ignored: ignored.map(|(key, _)| key.to_owned()).collect(),
             open_keys: certificates::readable_keys(config).map(|key| key.display().to_string()).collect(),
-            ..Default::default()
+            ..hosts::report(config, terminals.as_deref())
         }
     }
 

@@ -6,8 +6,8 @@ use std::{
 };
 
 use super::{
-    Holder, Issuer, LIFETIME_DEFAULT, Request, check_key, decode, holder, read_or_create_key, rejected,
-    request, verifier::verify_chain,
+    Holder, Issuer, LIFETIME_DEFAULT, Request, are_same_hosts, check_key, decode, holder, read_or_create_key,
+    rejected, request, verifier::verify_chain,
 };
 use crate::{
     Identity,
@@ -122,18 +122,26 @@ impl IdentityDir {
     }
 
     /// Renews the certificates that are due or come from another issuer. Returns whether the node's was renewed.
-    pub fn renew_with(&self, issuer: &Issuer, lifetime: Duration) -> Result<bool, CertsError> {
+    ///
+    /// With `hosts`, the node's certificate is also due if it has other hosts, and it gets these.
+    pub fn renew_with(
+        &self,
+        issuer: &Issuer,
+        lifetime: Duration,
+        hosts: Option<&[String]>,
+    ) -> Result<bool, CertsError> {
         if needs_renewal(&self.operator().cert, issuer, LIFETIME_DEFAULT) {
             self.write_operator(issuer)?;
         }
-        if !needs_renewal(&self.node().cert, issuer, lifetime) {
+        let Holder { identity, hosts: current, .. } = self.holder()?;
+        let hosts = hosts.unwrap_or(&current);
+        if are_same_hosts(hosts, &current) && !needs_renewal(&self.node().cert, issuer, lifetime) {
             return Ok(false);
         }
-        let Holder { identity, hosts, .. } = self.holder()?;
         self.replace(&issuer.sign_node(
             &Request::parse(&self.node_request()?)?,
             identity,
-            &hosts,
+            hosts,
             lifetime,
         )?)?;
         Ok(true)

@@ -27,7 +27,7 @@ fn an_expired_certificate_is_renewed_with_the_same_identity_and_hosts() {
     let before = first.holder().unwrap();
     expire(&first, &first);
     assert!(!is_accepted(&first.node()));
-    let renewed = [(); 2].map(|()| first.renew_with(&issuer_of(&first), DAY).unwrap());
+    let renewed = [(); 2].map(|()| first.renew_with(&issuer_of(&first), DAY, None).unwrap());
     assert_eq!(renewed, [true, false]);
     assert!(is_accepted(&first.node()));
     let after = first.holder().unwrap();
@@ -98,7 +98,7 @@ fn signing_an_issuer_with_the_root_shortens_the_chain_of_its_node() {
     let (cluster, first) = Cluster::new();
     let second = cluster.join(&first, 2, Roles::BOTH);
     let renewed_len = || {
-        assert!(second.renew_with(&issuer_of(&second), DAY).unwrap());
+        assert!(second.renew_with(&issuer_of(&second), DAY, None).unwrap());
         decode(&chain_of(&second)).unwrap().len()
     };
     assert_eq!(renewed_len(), 3);
