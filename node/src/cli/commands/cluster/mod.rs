@@ -1,6 +1,7 @@
 //! `carillon cluster`: bootstraps a cluster, prints its status and changes its members. Drains and cluster settings are
 //! in the submodules.
 
+mod certificates;
 mod drain;
 mod setting_options;
 mod settings;
@@ -23,6 +24,7 @@ use serde_json::json;
 use tonic::{Request, Response};
 
 use self::{
+    certificates::{CertificateArgs, HostsArgs},
     drain::{DrainArgs, RebalanceArgs},
     settings::SettingsArgs,
 };
@@ -91,6 +93,13 @@ pub(super) enum ClusterCommand {
         /// The id of the node
         id: u64,
     },
+    /// Show or replace the hosts in the certificate of a node from `setup` or `join`
+    ///
+    /// The command waits until the node has renewed its certificate, which needs no restart. It does not change the
+    /// addresses that the node advertises.
+    Hosts(HostsArgs),
+    /// Show the public certificate that the cluster obtains by ACME, or renew it
+    Certificate(CertificateArgs),
     /// Move all terminals and the leadership away from a node, and wait until it is empty
     ///
     /// The node first reports that it is not ready, and stays drained until `cluster undrain`. The command needs the
@@ -208,6 +217,8 @@ pub(super) async fn run(command: ClusterCommand, client: &mut Client, out: &mut 
             show(status, out)
         }
         ClusterCommand::Remove { id } => show(remove(id, client).await?, out),
+        ClusterCommand::Hosts(args) => certificates::hosts(args, client, out).await,
+        ClusterCommand::Certificate(args) => certificates::public(args, client, out).await,
         ClusterCommand::Drain(args) => drain::drain(args, client, out).await,
         ClusterCommand::Undrain { id } => drain::undrain(id, client, out).await,
         ClusterCommand::Rebalance(args) => drain::rebalance(args, client, out).await,
