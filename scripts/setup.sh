@@ -74,6 +74,7 @@ missing_packages() {
   fi
   if ! $demo; then
     command -v openssl >/dev/null || echo openssl
+    command -v pebble  >/dev/null || echo pebble
     command -v mosquitto_passwd >/dev/null || echo mosquitto
     PATH=$PATH:/usr/sbin command -v haproxy >/dev/null || echo haproxy
     [ -f /usr/include/bearssl.h ] || [ -f /usr/include/bearssl/bearssl.h ] || echo libbearssl-dev

@@ -71,6 +71,29 @@ impl fmt::Display for Host {
 }
 
 impl Host {
+    /// Returns the address from which this machine reaches `domain`. The domain itself would not do as a host, because
+    /// it may later lead to other machines too.
+    pub(super) fn facing(domain: &str) -> Result<Self> {
+        let domain: Self = domain.parse().map_err(anyhow::Error::msg)?;
+        // Connecting a UDP socket only chooses a route.
+        let source = |ip: IpAddr| {
+            let any: IpAddr =
+                if ip.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+            let socket = UdpSocket::bind((any, 0)).ok()?;
+            socket.connect((ip, API_PORT)).and_then(|()| socket.local_addr()).ok()
+        };
+        let mut ips = domain.resolve().unwrap_or_default();
+        ips.sort_by_key(IpAddr::is_ipv6);
+        match ips.into_iter().find_map(source).map(|address| address.ip()) {
+            Some(ip) if ip.is_loopback() => Ok(domain),
+            Some(ip) => Ok(Self(ip.to_string())),
+            None => Err(anyhow!(
+                "{domain} does not resolve to an address that this machine can reach: add the name to DNS, or give \
+                 this machine's own name or address with --host"
+            )),
+        }
+    }
+
     pub(super) fn is_loopback(&self) -> bool {
         net::is_loopback_host(&self.0)
     }

@@ -25,6 +25,7 @@ use super::{
     MachineArgs,
     addresses::Host,
     config_file::{self, Role},
+    domain::{self, AcmeValues, DomainArgs},
     installation::Installation,
     layout::Layout,
     service, shell_word,
@@ -50,9 +51,12 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 const PROGRAM_AGE_MAX_S: i64 = 50 * 365 * 86_400;
 
 #[derive(Debug, Args)]
+#[command(mut_arg("host", |host| host.required(false).required_unless_present("domain")))]
 pub(in crate::cli::commands) struct SetupArgs {
     #[command(flatten)]
     machine: MachineArgs,
+    #[command(flatten)]
+    acme: DomainArgs,
     /// Only write the certificates and the configuration, for a cluster that `carillon restore` then creates
     #[arg(long)]
     for_restore: bool,
@@ -72,24 +76,25 @@ struct Created {
 }
 
 pub(in crate::cli::commands) fn run(setup: &SetupArgs) -> Result<(), Failure> {
-    let args = &setup.machine;
+    let acme = setup.acme.values()?;
+    let args = &setup.machine()?;
     check_clock(Timestamp::now())?;
     let layout = Layout::new(args.dir.as_deref())?;
     let addresses = args.addresses()?;
-    let mut installation = Installation::begin(&layout, &setup.describe())?;
+    let mut installation = Installation::begin(&layout, &setup.describe(args))?;
     if installation.committed_id().is_some() && service::is_managed(&layout) {
         service::stop()?;
     }
     // The operator may have started the node of a run that was interrupted at its very end.
-    let ports_error = match addresses.check() {
+    let ports_error = match addresses.check().and_then(|()| setup.acme.check_port(&addresses)) {
         Err(error) if setup.for_restore || installation.committed_id().is_none() => return Err(error.into()),
         checked => checked.err(),
     };
-    if args.host.is_name_of_loopback()? {
+    if args.host().is_name_of_loopback()? {
         note(&format!(
             "warning: {} is a loopback address on this machine: the node listens on all interfaces, but other \
              machines must find that name in DNS or in their /etc/hosts",
-            args.host
+            args.host()
         ));
     }
 
@@ -98,7 +103,7 @@ pub(in crate::cli::commands) fn run(setup: &SetupArgs) -> Result<(), Failure> {
     if setup.ca_dir.is_none() {
         installation.track_dir(&layout.root_dir())?;
     }
-    create_certificates(&layout, &args.host, setup.ca_dir.as_deref())?;
+    create_certificates(&layout, &args.hosts(), setup.ca_dir.as_deref())?;
     let config = installation.draft(&config_file::text(FIRST_NODE, Role::Control, &addresses, &layout))?;
     let context = summary::operator_context(vec![addresses.own_api()], &layout)
         .context("the operator certificate is missing")?;
@@ -113,7 +118,7 @@ pub(in crate::cli::commands) fn run(setup: &SetupArgs) -> Result<(), Failure> {
     }
     progress.step("creating the cluster");
     let invitation = match ports_error {
-        None => layout.as_node(|| bootstrap(config, &context))?,
+        None => layout.as_node(|| bootstrap(config, &context, &acme))?,
         Some(error) => {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
             runtime.block_on(invite(&context)).map_err(|_| error)?
@@ -128,16 +133,26 @@ pub(in crate::cli::commands) fn run(setup: &SetupArgs) -> Result<(), Failure> {
     let summary =
         Summary::new(FIRST_NODE, summary::remember(context, Placement::Current), &addresses, &layout);
     let created = Created { summary, invitation, ca_key: layout.root_dir().join(AUTHORITY_KEY_FILE) };
-    Out::new(args.json).result(&created, || created.text())?;
+    Out::new(args.json).result(&created, || created.text(&domain::advice(&acme, &addresses)))?;
     Ok(installation.finish()?)
 }
 
 impl SetupArgs {
+    /// Returns the options for this machine, with a host even if only a domain was given.
+    fn machine(&self) -> anyhow::Result<MachineArgs> {
+        let mut machine = self.machine.clone();
+        if machine.host.is_empty() {
+            machine.host.push(Host::facing(self.acme.domain.first().context("--host is missing")?)?);
+        }
+        Ok(machine)
+    }
+
     /// Returns the command that a repetition must equal.
-    fn describe(&self) -> String {
+    fn describe(&self, machine: &MachineArgs) -> String {
+        let domains: String = self.acme.domain.iter().map(|domain| format!(" --domain {domain}")).collect();
         let restore = if self.for_restore { " --for-restore" } else { "" };
         let ca = self.ca_dir.as_ref().map(|dir| format!(" --ca-dir {}", dir.display())).unwrap_or_default();
-        format!("`carillon setup {}{restore}{ca}`", self.machine.fixed_options())
+        format!("`carillon setup {}{domains}{restore}{ca}`", machine.fixed_options())
     }
 }
 
@@ -163,7 +178,7 @@ fn check_clock(now: Timestamp) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn create_certificates(layout: &Layout, host: &Host, ca_dir: Option<&Path>) -> anyhow::Result<()> {
+fn create_certificates(layout: &Layout, hosts: &[String], ca_dir: Option<&Path>) -> anyhow::Result<()> {
     let dir = layout.identity();
     // The node's certificate is written last. After that, the root's key may already be offline.
     if dir.node().cert.exists() {
@@ -177,7 +192,7 @@ fn create_certificates(layout: &Layout, host: &Host, ca_dir: Option<&Path>) -> a
     let root = Issuer::root(ca_dir.unwrap_or(own.as_path()))?;
     let (node, issuer) = layout.as_node(|| Ok((dir.node_request()?, dir.issuer_request()?)))?;
     let identity = Identity { node: NodeId(FIRST_NODE), roles: Roles::BOTH };
-    let node = root.sign_node(&Request::parse(&node)?, identity, &[host.to_string()], LIFETIME_DEFAULT)?;
+    let node = root.sign_node(&Request::parse(&node)?, identity, hosts, LIFETIME_DEFAULT)?;
     let issuer = root.sign_issuer(&Request::parse(&issuer)?)?;
     ensure!(
         issuer.is_some(),
@@ -187,16 +202,17 @@ fn create_certificates(layout: &Layout, host: &Host, ca_dir: Option<&Path>) -> a
     layout.as_node(|| Ok(dir.install(ca, &node, issuer.as_deref())?))
 }
 
-fn bootstrap(config: Config, context: &Context) -> anyhow::Result<Invitation> {
-    let configured = async { configure(context).await.map_err(|failure| anyhow!("{failure}")) };
+fn bootstrap(config: Config, context: &Context, acme: &AcmeValues) -> anyhow::Result<Invitation> {
+    let configured = async { configure(context, acme).await.map_err(|failure| anyhow!("{failure}")) };
     node::block_on(true, |threads| Box::pin(node::bootstrap(config, threads, configured)))
         .context("cannot create the cluster")
 }
 
-/// Turns on the safer app settings, and creates the first join token.
-async fn configure(context: &Context) -> Result<Invitation, Failure> {
+/// Turns on the safer app settings and ACME, and creates the first join token.
+async fn configure(context: &Context, acme: &AcmeValues) -> Result<Invitation, Failure> {
     let mut client = Client::to(context, CALL_TIMEOUT)?;
-    let settings = admin::ClusterSettings { strict_apps: Some(true), ..Default::default() };
+    let settings =
+        admin::ClusterSettings { strict_apps: Some(true), values: acme.clone(), ..Default::default() };
     client.call(settings, rpc!(cluster.update_settings)).await?;
     let default_app = admin::UpdateAppRequest {
         name: "default".to_owned(),
@@ -215,11 +231,11 @@ async fn invite(context: &Context) -> Result<Invitation, Failure> {
 }
 
 impl Created {
-    fn text(&self) -> String {
+    fn text(&self, acme_advice: &str) -> String {
         format!(
             "This machine is node {FIRST_NODE} of a new cluster.\n\n{}\n\
              The CA's key is {}. No node needs that file: move it to offline storage.\n\
-             To log in to the console, issue a token: carillon token NAME --scope admin --all-apps\n\n{}{}",
+             To log in to the console, issue a token: carillon token NAME --scope admin --all-apps\n\n{acme_advice}{}{}",
             self.summary.details(),
             self.ca_key.display(),
             self.summary.start_advice(),

@@ -15,6 +15,7 @@ use super::{
     MachineArgs,
     addresses::{Addresses, ApiAddress},
     config_file::{self, Role},
+    domain,
     installation::Installation,
     layout::Layout,
     pinned_client::PinnedClient,
@@ -59,6 +60,7 @@ struct Join {
     token: JoinToken,
     is_edge: bool,
     addresses: Addresses,
+    hosts: Vec<String>,
     layout: Layout,
 }
 
@@ -129,7 +131,7 @@ impl Join {
             None => args.token.clone(),
         };
         let token = token.trim().parse::<JoinToken>().map_err(|why| Failure::Refused(format!("{why}")))?;
-        let MachineArgs { host, dir, .. } = &args.machine;
+        let (host, dir) = (args.machine.host(), &args.machine.dir);
         if host.is_loopback() && !address.host.is_local()? {
             return Err(Failure::Refused(format!(
                 "{address} could not reach this machine at the loopback address {host}: give --host an address on \
@@ -137,7 +139,14 @@ impl Join {
             )));
         }
         let layout = Layout::new(dir.as_deref())?;
-        Ok(Self { address, token, is_edge: args.edge, addresses: args.machine.addresses()?, layout })
+        Ok(Self {
+            address,
+            token,
+            is_edge: args.edge,
+            addresses: args.machine.addresses()?,
+            hosts: args.machine.hosts(),
+            layout,
+        })
     }
 
     /// A repetition may use another token or control node, but only of the same cluster.
@@ -182,7 +191,7 @@ impl Join {
             token: self.token.expose(),
             edge: self.is_edge,
             node: Some(self.addresses.to_proto(0)),
-            hosts: vec![self.addresses.host.to_string()],
+            hosts: self.hosts.clone(),
             node_request: dir.node_request()?,
             issuer_request: if self.is_edge { String::new() } else { dir.issuer_request()? },
             level: Level::NEWEST.number(),
@@ -202,7 +211,8 @@ impl Join {
         let role = if self.is_edge { Role::Edge { members: &joined.members } } else { Role::Control };
         let mut text = config_file::text(joined.id, role, &self.addresses, &self.layout);
         let own = Config::from_text(&text)?;
-        let settings = TakeOver::apply(&mut text, &own, joined);
+        let mut settings = TakeOver::apply(&mut text, &own, joined);
+        settings.acme_advice = domain::advice(&joined.settings, &self.addresses);
         installation.draft(&text)?;
         installation.commit()?;
         Ok(settings)

@@ -2,6 +2,7 @@
 //!
 //! - `first_node`, `join`, `tokens`: the commands.
 //! - `addresses`, `layout`, `config_file`: where the node listens, where its files are, and what it is configured with.
+//! - `domain`: the options for a public certificate.
 //! - `take_over`: copies and names the settings of the other nodes.
 //! - `installation`: makes the changes to a machine repeatable, and takes them back after a refusal.
 //! - `pinned_client`: calls a cluster that is known only by a join token.
@@ -9,6 +10,7 @@
 
 mod addresses;
 mod config_file;
+mod domain;
 pub(super) mod first_node;
 mod installation;
 pub(super) mod join;
@@ -26,11 +28,14 @@ use clap::Args;
 use self::addresses::{Addresses, BASE_PORT_MAX, Host};
 
 /// The options that `setup` and `join` share.
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub(super) struct MachineArgs {
     /// The name or IP address at which other nodes, back-ends and terminals reach this machine
-    #[arg(long, value_name = "HOST")]
-    host: Host,
+    ///
+    /// Repeat the option to add further names to the node's certificate, such as that of a load balancer. The node
+    /// advertises the first.
+    #[arg(long, value_name = "HOST", required = true)]
+    host: Vec<Host>,
     /// Accept a host that is forwarded to this machine, although the machine cannot reach itself there
     #[arg(long)]
     behind_nat: bool,
@@ -49,14 +54,24 @@ pub(super) struct MachineArgs {
 }
 
 impl MachineArgs {
+    /// Returns the host that the node advertises.
+    fn host(&self) -> &Host {
+        &self.host[0]
+    }
+
+    /// Returns the hosts for the node's certificate.
+    fn hosts(&self) -> Vec<String> {
+        self.host.iter().map(ToString::to_string).collect()
+    }
+
     fn addresses(&self) -> anyhow::Result<Addresses> {
-        Ok(Addresses { is_behind_nat: self.behind_nat, ..Addresses::new(&self.host, self.base_port)? })
+        Ok(Addresses { is_behind_nat: self.behind_nat, ..Addresses::new(self.host(), self.base_port)? })
     }
 
     /// Returns the options that must stay the same when an interrupted command is repeated.
     fn fixed_options(&self) -> String {
         let port = self.base_port.map(|port| format!(" --base-port {port}")).unwrap_or_default();
-        format!("--host {}{port}", self.host)
+        format!("--host {}{port}", self.hosts().join(" --host "))
     }
 }
 

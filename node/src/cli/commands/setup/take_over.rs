@@ -18,6 +18,9 @@ pub(super) struct TakeOver {
     missing: Vec<String>,
     /// The keys on which the other nodes disagree, and for which this node uses the default.
     disputed: Vec<String>,
+    /// What must reach this machine if the cluster has a public certificate.
+    #[serde(skip)]
+    pub acme_advice: String,
 }
 
 impl TakeOver {
@@ -56,7 +59,8 @@ impl TakeOver {
             ("The other nodes disagree on these settings, so this node has their defaults:", &self.disputed),
         ];
         let given = paragraphs.into_iter().filter(|(_, settings)| !settings.is_empty());
-        given.map(|(heading, settings)| format!("{heading}\n\n  {}\n\n", settings.join("\n  "))).collect()
+        let lists = given.map(|(heading, settings)| format!("{heading}\n\n  {}\n\n", settings.join("\n  ")));
+        lists.chain([self.acme_advice.clone()]).collect()
     }
 }
 
