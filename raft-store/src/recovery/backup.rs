@@ -10,7 +10,9 @@
 //!
 //! Numbers are big-endian. Format 1 is written below level 8. The level in the summary defines the meaning of the rows.
 //! A backup contains no RocksDB files, so any release that supports the level can restore it.
+//! A reader that does not know the level gets format 1 with an [`annex`].
 
+mod annex;
 mod pace;
 
 use std::{
@@ -27,7 +29,7 @@ use cluster_proto::{
     raft_rpc::ClusterId,
     restoration::{Authority, OldCluster},
 };
-use flate2::{Compression, bufread::GzDecoder, write::GzEncoder};
+use flate2::{Compression, GzBuilder, bufread::GzDecoder, write::GzEncoder};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tables::Tables;
 use xxhash_rust::xxh3::Xxh3;
@@ -39,8 +41,7 @@ use crate::type_config::StoredMembership;
 pub const MAGIC: &[u8; 16] = b"carillon backup\n";
 /// Raised when [`Summary`] or the framing changes. Every earlier format must remain readable.
 const FORMAT: u32 = 2;
-/// The format without CAs. It is written below [`Level::V0_3`], where an older command line may have to verify the
-/// backup.
+/// The format without CAs, which every released command line reads.
 const FIRST_FORMAT: u32 = 1;
 /// Rows are hashed and compressed in chunks of about this size, with pauses between the chunks.
 const PIECE_LEN: usize = 32 * 1024;
@@ -64,7 +65,7 @@ pub struct Summary {
     pub terminals: u64,
     /// The cluster's voters, ordered by id.
     pub voters: Vec<(NodeId, NodeAddresses)>,
-    /// The CAs that the leader trusted; empty in format 1.
+    /// The CAs that the leader trusted; empty below level 8.
     #[serde(skip)]
     pub authorities: Vec<Authority>,
 }
@@ -121,12 +122,13 @@ impl From<io::Error> for BackupError {
 /// Writes a backup of the tables as they are now.
 ///
 /// Blocks for as long as `out` does, but does not block apply. While entries are being applied, it pauses between
-/// chunks.
+/// chunks. `known_level` is the highest level that the reader of `out` knows.
 pub fn back_up(
     tables: &Tables,
     version: &str,
     wall_ms: u64,
     authorities: Vec<Authority>,
+    known_level: u32,
     out: impl Write,
 ) -> io::Result<Summary> {
     let partition = tables.partition();
@@ -143,7 +145,7 @@ pub fn back_up(
             voters: voters(&membership.transpose().map_err(io::Error::other)?.unwrap_or_default()),
             authorities: if export.level >= Level::V0_3.number() { authorities } else { Vec::new() },
         };
-        let mut writer = Writer::new(out, &summary)?;
+        let mut writer = Writer::new(out, &summary, known_level)?;
         let mut pace = Pace::new(export.head.index, Instant::now());
         export.rows(|key, value| {
             writer.row(key, value)?;
@@ -168,15 +170,19 @@ struct Writer<W: Write> {
 }
 
 impl<W: Write> Writer<W> {
-    fn new(mut out: W, summary: &Summary) -> io::Result<Self> {
+    fn new(mut out: W, summary: &Summary, known_level: u32) -> io::Result<Self> {
+        let (mut summary, mut gzip) = (summary.clone(), GzBuilder::new());
+        if summary.level > known_level.max(annex::STATED_LEVEL) {
+            gzip = gzip.extra(annex::split_off(&mut summary)?);
+        }
         out.write_all(MAGIC)?;
         let format = if summary.authorities.is_empty() { FIRST_FORMAT } else { FORMAT };
         out.write_all(&format.to_be_bytes())?;
-        let mut piece = with_length(summary)?;
+        let mut piece = with_length(&summary)?;
         if format > FIRST_FORMAT {
             piece.extend(with_length(&summary.authorities)?);
         }
-        Ok(Self { out: GzEncoder::new(out, Compression::fast()), piece, hash: Xxh3::new() })
+        Ok(Self { out: gzip.write(out, Compression::fast()), piece, hash: Xxh3::new() })
     }
 
     fn row(&mut self, key: &[u8], value: &[u8]) -> io::Result<()> {
@@ -224,6 +230,16 @@ struct Body<R> {
 impl<R: Read> Backup<R> {
     /// Reads the header, and checks the format and the level.
     pub fn open(input: R) -> Result<Self, BackupError> {
+        let backup = Self::open_any_level(input)?;
+        if backup.summary.level > Level::NEWEST.number() {
+            let Summary { level, version, .. } = backup.summary;
+            return Err(BackupError::NewerLevel { level, version });
+        }
+        Ok(backup)
+    }
+
+    /// Like [`Self::open`], for a caller that only copies and verifies the backup, and so need not know its level.
+    pub fn open_any_level(input: R) -> Result<Self, BackupError> {
         let mut input = BufReader::with_capacity(PIECE_LEN, input);
         let mut magic = Vec::new();
         input.by_ref().take(MAGIC.len() as u64).read_to_end(&mut magic)?;
@@ -242,8 +258,8 @@ impl<R: Read> Backup<R> {
         if format > FIRST_FORMAT {
             summary.authorities = body.value()?;
         }
-        if summary.level > Level::NEWEST.number() {
-            return Err(BackupError::NewerLevel { level: summary.level, version: summary.version });
+        if let Some(extra) = body.input.get_ref().header().and_then(|header| header.extra()) {
+            annex::merge(extra, &mut summary).map_err(|why| BackupError::Broken(why.to_owned()))?;
         }
         Ok(Self { summary, body })
     }
@@ -336,6 +352,10 @@ mod tests {
     use super::*;
 
     fn written(level: u32) -> Vec<u8> {
+        written_for(level, level)
+    }
+
+    fn written_for(known_level: u32, level: u32) -> Vec<u8> {
         let summary = Summary {
             level,
             version: "9.9.9".to_owned(),
@@ -348,7 +368,7 @@ mod tests {
             authorities: vec![Authority([3; 32])],
         };
         let mut bytes = Vec::new();
-        let mut writer = Writer::new(&mut bytes, &summary).expect("begin");
+        let mut writer = Writer::new(&mut bytes, &summary, known_level).expect("begin");
         writer.row(b"mark", b"").expect("row");
         writer.row(b"long", &[7; PIECE_LEN + 1]).expect("row");
         writer.finish().expect("finish");
@@ -390,6 +410,34 @@ mod tests {
         changed.write_all(&body).expect("gzip");
         let error = rows(&changed.finish().expect("gzip")).expect_err("changed");
         assert!(error.to_string().contains("its digest"), "{error}");
+    }
+
+    #[test]
+    fn a_backup_for_an_older_reader_has_the_first_format_and_loses_nothing() {
+        let (plain, annexed) = (written(9), written_for(0, 9));
+        assert_eq!([plain[MAGIC.len() + 3], annexed[MAGIC.len() + 3]], [2, 1]);
+        let summary = |bytes: &[u8]| Backup::open(bytes).expect("open").summary;
+        assert_eq!(summary(&annexed), summary(&plain));
+        assert_eq!(rows(&annexed).expect("read"), rows(&plain).expect("read"));
+    }
+
+    #[test]
+    fn a_change_anywhere_in_the_annex_is_found() {
+        const GZIP_HEADER_LEN: usize = 10;
+        let bytes = written_for(0, 9);
+        let begin = MAGIC.len() + 4 + GZIP_HEADER_LEN;
+        for at in begin..begin + 2 + usize::from(bytes[begin]) {
+            let mut changed = bytes.clone();
+            changed[at] ^= 1;
+            assert!(matches!(rows(&changed), Err(BackupError::Broken(_))), "{at}");
+        }
+    }
+
+    #[test]
+    fn a_backup_of_a_later_level_can_be_copied_but_not_restored() {
+        let bytes = written_for(Level::NEWEST.number(), Level::NEWEST.number() + 1);
+        Backup::open_any_level(&bytes[..]).and_then(Backup::verify).expect("verify");
+        assert!(matches!(rows(&bytes), Err(BackupError::NewerLevel { .. })));
     }
 
     #[test]

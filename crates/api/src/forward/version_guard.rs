@@ -42,6 +42,10 @@ impl VersionGuard {
         if path == INIT {
             return Ok(());
         }
+        // An older leader may ignore `known_level`, because the caller then knows the cluster's level anyway.
+        if path == "/carillon.v1.Cluster/Backup" {
+            return Ok(());
+        }
         let Some(known) = self.level().and_then(api_of) else { return Ok(()) };
         match framed.get(PREFIX_LEN..).and_then(|message| unknown(known, path, message)) {
             Some(field) => Err(status::field_too_new(&field)),

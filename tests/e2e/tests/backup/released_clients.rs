@@ -1,10 +1,12 @@
 //! The command lines and tokens of released versions, with a node that is upgraded to this version.
 
 use std::{
+    fs,
     path::{Path, PathBuf},
     process::{Command, Output},
 };
 
+use cluster_proto::Level;
 use harness::{cluster::find_binary, eventually, released};
 
 use crate::backup::{is_refused, json, printed, site::Site};
@@ -86,4 +88,39 @@ fn back_ends_of_the_third_release_keep_their_results_and_send_tokens() {
         assert_eq!((&retry["push"], &retry["repeated"]), (&first["push"], &true.into()));
     }
     is_refused(run_with(&old, &site, &with_token("events")), "SCOPE_MISSING");
+}
+
+#[test]
+fn older_command_lines_take_whole_backups_and_refuse_to_restore_them() {
+    // The first release had no backups.
+    for old in released::all().unwrap().into_iter().skip(1) {
+        let mut site = Site::start(1, 0);
+        site.ok("terminal register tv");
+        eventually("the level is raised", || site.run("cluster settings --retention 90d").status.success());
+        let push = site.push("all", "kept");
+        let taken = json(run_with(&old, &site, "backup --out b --recipient @backup.pub --json"));
+        printed(run_with(&old, &site, "backup verify --from b --identity backup.key"));
+        let verified = site.json("backup verify --from b --identity backup.key");
+        assert_eq!(
+            (&verified["digest"], &verified["level"]),
+            (&taken["digest"], &Level::NEWEST.number().into())
+        );
+
+        site.kill(&[1]);
+        site.empty(1);
+        is_refused(
+            run_with(&old, &site, "restore --from b --identity backup.key --data-dir node-1/data"),
+            "9",
+        );
+        let data = site.cluster.node(1).data_dir();
+        assert!(fs::read_dir(data).unwrap().all(|file| file.unwrap().file_name() == "LOCK"));
+
+        printed(site.restore("b", 1));
+        site.launch(1);
+        site.wait_ready(1);
+        assert_eq!(site.count(push, "pending"), 1);
+        assert!(site.ok("cluster settings").contains("90d"));
+        // A backup without the CA would pause outbound traffic.
+        assert!(!site.ok("cluster status").contains("paused"));
+    }
 }

@@ -48,7 +48,7 @@ const NICENESS: i32 = 10;
 
 impl Services {
     /// Has everything that was answered before it was called.
-    pub(super) async fn back_up(&self, mut caller: StreamCaller) -> Result<Parts, Status> {
+    pub(super) async fn back_up(&self, mut caller: StreamCaller, known_level: u32) -> Result<Parts, Status> {
         let Ok(Ok(turn)) = timeout(TURN_WITHIN, self.backups.clone().acquire_owned()).await else {
             return Err(
                 Reason::TooManyCalls.status("another backup is being taken: try again when it is done")
@@ -63,7 +63,7 @@ impl Services {
         // The runtime waits for it when the node stops, so the tables are closed before the process ends.
         let writing = tokio::task::spawn_blocking(move || {
             let _turn = turn;
-            write_politely(&tables, wall_ms, authorities, writer)
+            write_politely(&tables, wall_ms, authorities, known_level, writer)
         });
         let services = self.clone();
         // Health: the caller gets the outcome.
@@ -109,6 +109,7 @@ fn write_politely(
     tables: &Tables,
     wall_ms: u64,
     authorities: Vec<Authority>,
+    known_level: u32,
     parts: mpsc::Sender<BackupPart>,
 ) -> io::Result<Summary> {
     let write = || {
@@ -119,6 +120,7 @@ fn write_politely(
             net::version::full(),
             wall_ms,
             authorities,
+            known_level,
             BufWriter::with_capacity(PART_LEN, InParts(parts)),
         )
     };

@@ -194,8 +194,8 @@ impl Cluster for Services {
         &self,
         request: Request<admin::BackupRequest>,
     ) -> Result<Response<Self::BackupStream>, Status> {
-        let (caller, _) = self.authorizer.allow_stream(request)?;
-        self.back_up(caller).await.map(Response::new)
+        let (caller, asked) = self.authorizer.allow_stream(request)?;
+        self.back_up(caller, asked.known_level).await.map(Response::new)
     }
 
     async fn get_settings(

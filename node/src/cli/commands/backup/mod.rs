@@ -12,6 +12,7 @@ use std::{
 use age::Encryptor;
 use clap::{Args, Subcommand};
 use cluster_grpc::admin::{BackupPart, BackupRequest};
+use cluster_proto::Level;
 use raft_store::recovery::backup::{Backup, BackupError, MAGIC, Summary};
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
@@ -100,7 +101,8 @@ pub(super) async fn take(args: BackupArgs, client: &mut Client, out: &mut Out) -
     let progress = Progress::start("backing up");
     let encryptor = args.seal.encryptor()?;
     let file = path.as_deref().map(PrivateFile::create).transpose()?;
-    let parts = client.call(BackupRequest {}, rpc!(cluster.backup)).await?;
+    let request = BackupRequest { known_level: Level::NEWEST.number() };
+    let parts = client.call(request, rpc!(cluster.backup)).await?;
     let (sender, received) = mpsc::channel(PARTS_MAX);
     let writing = tokio::task::spawn_blocking(move || match file {
         Some(mut file) => write(received, encryptor, &mut file).and_then(|checked| {
@@ -157,7 +159,7 @@ fn write(
     let unwritten = |error| Failure::Refused(format!("cannot write the backup: {error}"));
     let out = BackupWriter::new(encryptor, out).map_err(unwritten)?;
     let mut copy = Copy { parts, part: io::Cursor::default(), out };
-    let checked = Backup::open(&mut copy).and_then(Checked::read).map_err(|error| match error {
+    let checked = Backup::open_any_level(&mut copy).and_then(Checked::read).map_err(|error| match error {
         BackupError::Io(error) => unwritten(error),
         BackupError::Broken(why) => {
             Failure::Refused(format!("the backup did not arrive complete ({why}): run the command again"))
