@@ -104,6 +104,8 @@ pub enum Scope {
     Read,
     /// Send and cancel pushes and read their status, but not their payloads.
     Send,
+    /// Take and list backups, and nothing else.
+    Backup,
 }
 
 impl Scope {
@@ -115,6 +117,7 @@ impl Scope {
             Self::Terminals => "terminals",
             Self::Read => "read",
             Self::Send => "send",
+            Self::Backup => "backup",
         }
     }
 
@@ -123,6 +126,7 @@ impl Scope {
         match self {
             Self::Admin | Self::Push | Self::Terminals | Self::Read => Level::V0_1,
             Self::Send => Level::V0_3,
+            Self::Backup => Level::V0_4,
         }
     }
 }

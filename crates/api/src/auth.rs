@@ -255,7 +255,10 @@ impl Authorizer {
     ) -> Result<Caller, Status> {
         let caller = self.caller(headers, extensions)?;
         self.check_app(&caller)?;
-        caller.may(Scope::Read).map(|()| caller)
+        caller
+            .may(Scope::Read)
+            .or_else(|lacking| caller.may(Scope::Backup).map_err(|_| lacking))
+            .map(|()| caller)
     }
 
     /// A name may be given again when its app is deleted; a number never is.
@@ -567,6 +570,8 @@ fn lacks(caller: &Caller, scope: Scope) -> Status {
     match scope {
         // Programs know this refusal with the scope `push`, which allows the call too.
         Scope::Send => scope_missing(Scope::Push, format!("{lacking} or \"push\": use another token")),
+        // The same holds for `admin`.
+        Scope::Backup => scope_missing(Scope::Admin, format!("{lacking} or \"admin\": use another token")),
         Scope::Push => scope_missing(scope, format!("{lacking}: {}", caller.rights.payload_advice())),
         _ => scope_missing(scope, format!("{lacking}: use another token")),
     }

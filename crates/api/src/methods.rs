@@ -153,6 +153,7 @@ fn need(policy: &MethodPolicy) -> Option<Need> {
         method_policy::Scope::Push => Scope::Push,
         method_policy::Scope::Terminals => Scope::Terminals,
         method_policy::Scope::Admin => Scope::Admin,
+        method_policy::Scope::Backup => Scope::Backup,
     };
     match (policy.all_apps, policy.or_control_node) {
         (false, false) => Some(Need::Scope(scope)),

@@ -25,10 +25,10 @@ impl Rights {
         Self { scopes: claims.scopes.iter().map(as_granted).collect(), is_from_first_version }
     }
 
-    /// `admin` includes every scope, `push` includes `send`, and every scope includes `read`.
+    /// `admin` includes every scope, `push` includes `send`, and every scope but `backup` includes `read`.
     pub(super) fn include(&self, scope: Scope) -> bool {
         match scope {
-            Scope::Read => !self.scopes.is_empty(),
+            Scope::Read => self.scopes.iter().any(|held| *held != Scope::Backup),
             Scope::Send => self.has(Scope::Send) || self.include(Scope::Push),
             scope => self.has(scope) || self.has(Scope::Admin),
         }
@@ -44,10 +44,11 @@ impl Rights {
             && (self.has(Scope::Read) || self.has(Scope::Terminals) && !self.has(Scope::Send))
     }
 
-    /// The names of all included scopes; `send` only where `push` does not cover it.
+    /// The names of all included scopes; `send` and `backup` only where `push` and `admin` do not cover them.
     pub(super) fn names(&self) -> Vec<String> {
         let pushing = if self.include(Scope::Push) { Scope::Push } else { Scope::Send };
-        let scopes = [Scope::Admin, pushing, Scope::Terminals, Scope::Read].into_iter();
+        let backup = (!self.has(Scope::Admin)).then_some(Scope::Backup);
+        let scopes = [Scope::Admin, pushing, Scope::Terminals, Scope::Read].into_iter().chain(backup);
         scopes.filter(|scope| self.include(*scope)).map(|scope| scope.name().to_owned()).collect()
     }
 

@@ -4,7 +4,7 @@
 use std::convert::Infallible;
 
 use bytes::Bytes;
-use cluster_proto::{Level, credential::Scope};
+use cluster_proto::Level;
 use http::{Extensions, HeaderMap, Request, Response};
 use http_body_util::BodyExt as _;
 use tonic::{Status, body::Body};
@@ -72,8 +72,8 @@ impl Forward {
         headers: &HeaderMap,
         extensions: &Extensions,
     ) -> Result<Intake, Status> {
-        // Health and reflection have no policy. They need no token, and every token includes `read`.
-        let need = method.map_or(Need::Scope(Scope::Read), |method| method.need);
+        // Health and reflection have no policy. They need no token, so any scope will do.
+        let need = method.map_or(Need::Open, |method| method.need);
         match need {
             Need::Nobody => return Err(status::no_policy()),
             Need::Certificate(certificate) => self.authorizer.require(certificate, headers, extensions)?,

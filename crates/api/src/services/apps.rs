@@ -362,8 +362,12 @@ fn claims(request: &admin::IssueTokenRequest, app: Option<AppId>, now_s: u64) ->
         }
     }
     if scopes.is_empty() {
-        let why = "scopes is empty: name admin, push, send, terminals or read";
+        let why = "scopes is empty: name admin, push, send, terminals, read or backup";
         return Err(invalid(Reason::FieldMissing, "scopes", why));
+    }
+    if app.is_some() && scopes.contains(&Scope::Backup) {
+        let why = "a backup contains all apps, so the scope backup needs a token for all apps (--all-apps)";
+        return Err(invalid(Reason::FieldsConflict, "scopes", why));
     }
     validate::token_name(&request.name)?;
     let ttl_s = validate::lifetime("ttl_s", request.ttl_s, API_TOKEN_TTL_DEFAULT_S, API_TOKEN_TTL_MAX_S, "")?;
@@ -386,8 +390,10 @@ fn scope(name: &str) -> Result<Scope, Status> {
         "send" => Ok(Scope::Send),
         "terminals" => Ok(Scope::Terminals),
         "read" => Ok(Scope::Read),
+        "backup" => Ok(Scope::Backup),
         other => {
-            let why = format!("there is no scope {other:?}: use admin, push, send, terminals or read");
+            let why =
+                format!("there is no scope {other:?}: use admin, push, send, terminals, read or backup");
             Err(invalid(Reason::FieldInvalid, "scopes", why))
         }
     }

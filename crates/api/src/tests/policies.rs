@@ -31,14 +31,15 @@ use crate::{
     services::Services,
 };
 
-const SCOPES: [Scope; 5] = [Scope::Read, Scope::Send, Scope::Push, Scope::Terminals, Scope::Admin];
+const SCOPES: [Scope; 6] =
+    [Scope::Read, Scope::Send, Scope::Push, Scope::Terminals, Scope::Backup, Scope::Admin];
 
 /// Returns the reason for which a token for all apps, with only `held`, must be refused.
 fn expected_refusal(need: Need, held: Scope) -> Option<&'static str> {
     let includes = |needed| {
         held == needed
             || held == Scope::Admin
-            || needed == Scope::Read
+            || (needed == Scope::Read && held != Scope::Backup)
             || (held, needed) == (Scope::Push, Scope::Send)
     };
     match need {

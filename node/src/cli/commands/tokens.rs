@@ -37,7 +37,7 @@ struct IssueArgs {
     #[arg(required = true)]
     name: Option<String>,
     /// A scope of the token; may be repeated. `send` can push and read status, and `push` can also read stored payloads
-    #[arg(long = "scope", value_name = "SCOPE", required = true, value_parser = ["admin", "push", "send", "terminals", "read"])]
+    #[arg(long = "scope", value_name = "SCOPE", required = true, value_parser = ["admin", "push", "send", "terminals", "read", "backup"])]
     scopes: Vec<String>,
     /// Make the token valid for all apps instead of only --app
     #[arg(long)]
