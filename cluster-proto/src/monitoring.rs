@@ -1,4 +1,5 @@
-//! The facts that health checks need across a change of leader. All need [`Level::V0_3`](crate::Level::V0_3).
+//! The facts that health checks need across a change of leader. They need [`Level::V0_3`](crate::Level::V0_3),
+//! and [`StoredBackup`] needs the next level.
 
 use serde::{Deserialize, Serialize};
 
@@ -23,6 +24,19 @@ pub enum MonitoringChange {
     EdgeRemoved(NodeId),
     /// Records that a backup was sent completely.
     BackupCompleted,
+    /// Like `BackupCompleted`, for a backup that the cluster has stored and verified itself.
+    BackupStored(StoredBackup),
+}
+
+/// The last backup that the cluster stored itself. The next leader continues the schedule from it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoredBackup {
+    /// A hash of the cluster's id, the location and the recipients. If any of them changes, a backup is due.
+    pub target: u64,
+    /// The log time at which the backup began.
+    pub began_ms: u64,
+    /// The size of the file in bytes.
+    pub len: u64,
 }
 
 /// An edge that was lost or removed, and has not started since.

@@ -68,6 +68,7 @@ impl CommandBody {
             Self::ChangeSettings(_) | Self::SetSubscriptionQuota { .. } => Level::V0_2,
             Self::Drain { .. } | Self::Undrain { .. } => Level::V0_2,
             Self::Rebalance { .. } | Self::AbortRebalance | Self::Rebalanced { .. } => Level::V0_2,
+            Self::Monitoring(crate::monitoring::MonitoringChange::BackupStored(_)) => Level::V0_4,
             Self::Monitoring(_) => Level::V0_3,
             Self::Access(change) => change.since(),
             Self::Login(change) => change.since(),

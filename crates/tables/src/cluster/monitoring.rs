@@ -1,8 +1,8 @@
-//! Stores the lost edges and the time of the last backup.
+//! Stores the lost edges and the records of the last backups.
 
 use cluster_proto::{
     NodeId,
-    monitoring::{LOST_EDGES_MAX, LostEdge, LostEdges, MonitoringChange},
+    monitoring::{LOST_EDGES_MAX, LostEdge, LostEdges, MonitoringChange, StoredBackup},
     rows::EdgeRow,
 };
 
@@ -28,6 +28,11 @@ impl Tables {
     pub fn last_backup_ms(&self) -> Option<u64> {
         self.ask(|view| read(view, &keys::last_backup()))
     }
+
+    /// Returns the last backup that the cluster stored itself.
+    pub fn stored_backup(&self) -> Option<StoredBackup> {
+        self.ask(|view| read(view, &keys::stored_backup()))
+    }
 }
 
 pub(crate) fn change(txn: &mut Txn<'_>, change: MonitoringChange) -> Result<Applied, StoreError> {
@@ -42,6 +47,10 @@ pub(crate) fn change(txn: &mut Txn<'_>, change: MonitoringChange) -> Result<Appl
             record(txn, LostEdge { edge, address: String::new(), at_ms, is_removed: true })?;
         }
         MonitoringChange::BackupCompleted => txn.put(keys::last_backup(), &at_ms),
+        MonitoringChange::BackupStored(stored) => {
+            txn.put(keys::last_backup(), &at_ms);
+            txn.put(keys::stored_backup(), &stored);
+        }
     }
     Ok(Applied::Done)
 }

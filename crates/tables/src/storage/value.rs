@@ -137,6 +137,7 @@ stored! {
     cluster_proto::acme::AcmeState => "state of ACME",
     cluster_proto::join::NodeHosts => "hosts of a node",
     TimeRow => "time",
+    cluster_proto::monitoring::StoredBackup => "stored backup",
     TokenRow => "API token",
     RevocationsRow => "revocations of API tokens",
     cluster_proto::access::IssuerRow => "issuer of an API token",

@@ -144,6 +144,11 @@ pub(crate) fn last_backup() -> Key {
     Builder::new(tag::MONITORING).u8(1).done()
 }
 
+/// The last backup that the cluster stored itself.
+pub(crate) fn stored_backup() -> Key {
+    Builder::new(tag::STORED_BACKUP).done()
+}
+
 /// kind of settings → the count of commands at its last change.
 pub(crate) fn settings_revision(settings: &str) -> Key {
     Builder::new(tag::SETTINGS_REVISION).tail(settings)

@@ -225,6 +225,7 @@ mod tag {
     pub(super) const EVENT_WEBHOOK_OLD_SECRETS: u8 = 0x98;
     pub(super) const RESTORATION: u8 = 0x99;
     pub(super) const GAPS: u8 = 0x9a;
+    pub(super) const STORED_BACKUP: u8 = 0xfd;
     pub(super) const MONITORING: u8 = 0xdb;
     pub(super) const UNKNOWN_IDS: u8 = 0x9b;
     pub(super) const WEBHOOK_SKIPPED: u8 = 0x9c;
