@@ -40,6 +40,7 @@ free() {
 
 only openraft raft-store
 only rocksdb  raft-store tables
+only object_store backups workspace-features
 only chaos-sys harness
 only wake-mocks wake chaos-tests e2e-tests
 ours cluster-proto
@@ -59,8 +60,9 @@ ours edge        login wake net fabric-core cluster-proto health
 ours control     tables wake net raft-store fabric-core cluster-proto health
 ours telemetry   control net raft-store tables cluster-grpc cluster-proto carillon-text health
 ours outbound    control wake net raft-store tables fabric-core cluster-grpc cluster-proto health
-ours api         outbound telemetry tables cluster-grpc control login wake net raft-store fabric-core cluster-proto carillon-text health
-ours carillon    outbound telemetry tables cluster-grpc api control edge import login wake net raft-store fabric-core cluster-proto carillon-allocator carillon-commit carillon-text health
+ours backups     net raft-store tables cluster-proto carillon-text health
+ours api         backups outbound telemetry tables cluster-grpc control login wake net raft-store fabric-core cluster-proto carillon-text health
+ours carillon    backups outbound telemetry tables cluster-grpc api control edge import login wake net raft-store fabric-core cluster-proto carillon-allocator carillon-commit carillon-text health
 ours chaos-sys
 ours harness     cluster-grpc cluster-proto chaos-sys
 ours recorded    cluster-proto

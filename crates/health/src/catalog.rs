@@ -248,7 +248,23 @@ kinds! {
         subject: "backups",
         warning_s: 0,
         problem_s: NEVER,
-        advice: "run `carillon backup` on a schedule, or change health.backup_age_max; see docs/operate/backup-restore.md",
+        advice: "set backup.url so that the cluster takes backups, or change health.backup_age_max; see docs/operate/backup-restore.md",
+    }
+    /// The directory or bucket of scheduled backups, as one control node reaches it.
+    BackupStore {
+        code: "backup-store",
+        subject: "scheduled backups",
+        warning_s: 0,
+        problem_s: 3_600,
+        advice: "check backup.url, and that every control node has the directory or the access key; earlier backups are kept, and `carillon backup now` retries at once",
+    }
+    /// The deletion of old backups and of unfinished uploads.
+    BackupPruning {
+        code: "backup-pruning",
+        subject: "the deletion of old backups",
+        warning_s: 0,
+        problem_s: NEVER,
+        advice: "new backups are still stored; allow the control nodes to delete files and to abort uploads at backup.url",
     }
     /// A node of another cluster at a member's address, named by the id that both have.
     TwoClusters {

@@ -288,6 +288,22 @@ const CLUSTER: &[Metric] = &[
         "",
         "Leader only. The pushes whose releases a restore or recovery holds until an operator decides.",
     ),
+    counter(
+        "carillon_backups_total",
+        "`result`: `stored`, `failed`",
+        "Attempts of this node to store a backup at `backup.url`.",
+    ),
+    gauge(
+        "carillon_backup_overdue_seconds",
+        "",
+        "How long the next scheduled backup has been due, including the time that it takes. 0 unless the node leads.",
+    ),
+    gauge(
+        "carillon_backup_last_timestamp_seconds",
+        "",
+        "Leader only. When the last backup was completed, whether scheduled or taken by `carillon backup`.",
+    ),
+    gauge("carillon_backup_size_bytes", "", "Leader only. The size of the last backup at `backup.url`."),
     gauge(
         "carillon_paused",
         "`what`: `outbound`, `delivery`",

@@ -65,6 +65,7 @@ async fn keep_telling(control: &ControlHandle, metrics: &Metrics, counted: watch
             if leads {
                 show_members(&mut page, &group);
                 show_pauses(&mut page, &group.tables());
+                show_backups(&mut page, &group.tables());
                 load.inspect(|load| show_load(&mut page, &apps, &group.tables(), load));
                 counted.inspect(|counted| show_owed(&mut page, &apps, counted));
             }
@@ -106,6 +107,15 @@ fn show_pauses(page: &mut Page, tables: &Tables) {
     paused.with(&[("what", &"delivery")], u8::from(tables.is_delivery_paused()));
     let held = tables.restoration().map_or(0, |state| tables.still_held(&state.held).len());
     page.gauge("carillon_held_releases").is(held);
+}
+
+fn show_backups(page: &mut Page, tables: &Tables) {
+    if let Some(at_ms) = tables.last_backup_ms() {
+        page.gauge("carillon_backup_last_timestamp_seconds").with(&[], tables.true_ms(at_ms) / 1_000);
+    }
+    if let Some(stored) = tables.stored_backup() {
+        page.gauge("carillon_backup_size_bytes").with(&[], stored.len);
+    }
 }
 
 fn show_members(page: &mut Page, group: &ControlGroup) {

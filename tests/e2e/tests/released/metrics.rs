@@ -30,6 +30,7 @@ fn every_released_metric_is_documented_and_shown_with_its_type_and_labels() {
         "../../crates/tables/src",
         "../../crates/telemetry/src",
         "../../crates/outbound/src",
+        "../../crates/backups/src",
         "../../raft-store/src",
     ]
     .iter()
