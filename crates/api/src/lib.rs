@@ -46,6 +46,7 @@ pub use self::{
         cluster::{
             founding::{found_alone, found_without_token},
             restored::restored_status,
+            stored_backups::listed_backups,
         },
         diagnosis,
         review::{HealthOptions, RELINK_EDGES},

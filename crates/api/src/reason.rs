@@ -198,6 +198,10 @@ reasons! {
         WakeKeysUnreadable = "WAKE_KEYS_UNREADABLE" => "Correct `wake.key_file`, or set the service again.",
         /// The cluster encrypts the keys of push services, but the leader has no `wake.key_file`.
         WakeKeyFileMissing = "WAKE_KEY_FILE_MISSING" => "Set `wake.key_file` on every control node.",
+        /// The cluster has no `backup.url`.
+        BackupUrlMissing = "BACKUP_URL_MISSING" => "Set the URL with `carillon cluster settings`.",
+        /// The leader cannot use the directory or bucket at `backup.url`.
+        BackupStoreFailed = "BACKUP_STORE_FAILED" => "Correct what the message names, and retry.",
         /// A restore or recovery has paused outbound traffic.
         OutboundPaused = "OUTBOUND_PAUSED" => "Run `carillon cluster resume`: see docs/operate/backup-restore.md.",
         /// A cluster that was restored with `--rehearsal` makes no outbound connections, and never fences the old

@@ -9,6 +9,7 @@
 
 mod acme;
 mod advertised;
+mod backup;
 mod dev;
 mod egress;
 mod env;
@@ -35,6 +36,7 @@ use cluster_proto::{NodeId, link::NodeAddresses};
 
 pub use self::{
     acme::Acme,
+    backup::Backup,
     dev::DevOptions,
     egress::Egress,
     env::variables,
@@ -92,6 +94,7 @@ pub struct Config {
     pub wake: Wake,
     pub egress: Egress,
     pub storage: Storage,
+    pub backup: Backup,
     pub log: Log,
     origins: Origins,
 }

@@ -135,7 +135,7 @@ settings! {
     Cluster(Control) health.backup_age_max: "The leader warns when the last completed backup is older than this. 0s disables the warning, as in `carillon dev`.";
     Cluster(Control) health.token_notice: "The leader warns this long before an API token expires. A token that lives no longer than this is reported in its last quarter, or never if it lives less than a day. 0s disables the warning, and the problem about an expired token that is still presented.";
     Cluster(Control) health.lost_edge_retention: "How long the leader warns about an edge that died and has not returned. Shorten it if replaced edges get new ids. 0s disables the warning.";
-    Alike(All) health.probes: "Test seeds, idle login hooks, key sets and the trace collector. If false, only their use reveals a failure.";
+    Alike(All) health.probes: "Test seeds, idle login hooks, key sets, the trace collector and backup.url. If false, only their use reveals a failure.";
 
     Private(All) traces.endpoint: "The URL of an OpenTelemetry collector that accepts OTLP over HTTP, like `http://collector:4318`. /v1/traces is appended unless the URL has a path. After 429, 502, 503 or 504 a post is retried five times, respecting Retry-After. Empty disables tracing.";
     Private(All) traces.ca: "CAs (PEM) to trust for the collector, in addition to those of the system.";
@@ -193,6 +193,16 @@ settings! {
 
     Node storage.disk_reserve: "The free space to keep on the disk of node.data_dir. With less, the node transfers leadership or, if it cannot, refuses new pushes.";
     Node storage.cache: "The memory for caching the terminal sets of recent pushes to large audiences.";
+
+    Cluster(Control) backup.url: "Where the leader stores backups: s3://BUCKET/PREFIX, or file:///DIRECTORY for a directory that exists on every control node. Empty disables scheduled backups.";
+    Cluster(Control) backup.recipients: "The public keys (age1…) to which scheduled backups are encrypted, as `carillon backup key` prints them. Required with backup.url.";
+    Cluster(Control) backup.every: "The interval between scheduled backups. With 0s, only `carillon backup now` stores one.";
+    Cluster(Control) backup.keep: "How many of this cluster's verified backups are kept at backup.url. 0 keeps all.";
+    Cluster(Control) backup.s3_endpoint: "The URL of the S3 server, without the bucket. If empty, the variable AWS_ENDPOINT_URL applies, or else AWS is called.";
+    Cluster(Control) backup.s3_region: "The region of the bucket. If empty, the variable AWS_REGION applies, or else us-east-1.";
+    Cluster(Control) backup.s3_ca: "CAs (PEM) to trust for the S3 server, in addition to those of the system.";
+    Private(Control) backup.s3_credentials_file: "A file with the lines AWS_ACCESS_KEY_ID=… and AWS_SECRET_ACCESS_KEY=…, or with the profile [default] as in ~/.aws/credentials. It is read for every backup. If empty, the variables of those names apply.";
+    Alike(Control) backup.s3_instance_credentials: "Without an access key, ask the metadata service of the cloud or the container platform for credentials.";
 
     Node log.level: "The log level: error, warn, info, debug, trace, or a filter like \"info,carillon::edge=debug\". At info, openraft logs only errors. `carillon log-level` changes the level temporarily.";
     Node log.format: "The format of log lines: text, or json for one object per line.";

@@ -38,6 +38,7 @@ pub(super) fn problems(config: &Config, purpose: Purpose) -> Vec<Problem> {
     check.renewal(config);
     check.0.extend(config.acme.problems().into_iter().map(Problem::new));
     check.monitoring(config);
+    check.0.extend(config.backups().problems().into_iter().map(Problem::new));
     if purpose == Purpose::Run {
         check.node(config);
         check.addresses(config);
@@ -238,6 +239,7 @@ impl Check {
             ("http.token_file", &config.http.token_file),
             ("traces.ca", &config.traces.ca),
             ("egress.credentials_file", &config.egress.credentials_file),
+            ("backup.s3_credentials_file", &config.backup.s3_credentials_file),
             ("wake.key_file", &config.wake.key_file),
             ("api.tls_cert", &config.api.tls_cert),
             ("api.tls_key", &config.api.tls_key),
@@ -251,6 +253,7 @@ impl Check {
         }
         let authorities = [
             ("webhook.ca", &config.webhook.ca),
+            ("backup.s3_ca", &config.backup.s3_ca),
             ("wake.ca", &config.wake.ca),
             ("acme.ca", &config.acme.ca),
             ("mqtt.tls_client_ca", &config.mqtt.tls_client_ca),

@@ -1,4 +1,4 @@
-//! Starts the node's API server, with its console, webhooks and wakes, from the configuration.
+//! Starts the node's API server, with its console, webhooks, wakes and backups, from the configuration.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use net::{level::ToldLevel, tokens::Keyring};
 use outbound::webhook::WebhookOptions;
 
 use super::{Base, Mode, certificates, control_role::Control, listen_tcp, open_files};
-use crate::config::Webhook;
+use crate::config::{Config, Webhook};
 
 /// `control` is present if the node has the control role. `level` is the cluster's level as the node's edge learns it.
 pub(super) async fn start(
@@ -30,6 +30,12 @@ pub(super) async fn start(
         Mode::Cluster => Some(CertificateFiles { node: certificates::paths(config)?, public }),
         Mode::Dev => None,
     };
+    let backups = control.as_ref().map(|control| {
+        let (group, settings) = (control.handle.group().clone(), base.settings.live(Config::backups));
+        let (backups, task) = backups::Backups::new(group, settings, config.health.probes);
+        base.background.push(tokio::spawn(health::task("backups", task)));
+        backups
+    });
     let role = match control {
         Some(control) => Role::Control {
             control: control.handle.clone(),
@@ -59,6 +65,7 @@ pub(super) async fn start(
         machine,
         unavailable_until_added: config.api.unavailable_until_added,
         merge_pushes: config.api.merge_pushes,
+        backups,
         role,
     };
     let server = Server::start(listener, options)?;

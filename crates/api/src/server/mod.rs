@@ -67,6 +67,8 @@ pub struct Options {
     pub unavailable_until_added: bool,
     /// Whether concurrent `Push` calls of one token reach the leader as one `PushBatch`.
     pub merge_pushes: bool,
+    /// The scheduled backups, if the node has the control role.
+    pub backups: Option<backups::Backups>,
     /// Who answers calls.
     pub role: Role,
 }
@@ -162,6 +164,7 @@ impl Server {
                 let services = Services::new(control, authorizer.clone(), ttl_max, webhooks, wakes)
                     .with_issuer(issuer.map(|issuer| *issuer), channels.clone());
                 let services = services.with_health_options(options.thresholds);
+                let services = services.with_scheduled_backups(options.backups);
                 tasks.spawn(health::task("review", services.clone().keep_reviewing()));
                 (Some(services.asking(Arc::clone(&options.machine), channels.clone())), version_guard)
             }

@@ -69,6 +69,8 @@ pub(crate) struct Services {
     review: Arc<review::Review>,
     /// One backup at a time.
     backups: Arc<Semaphore>,
+    /// Absent where no server runs.
+    scheduled_backups: Option<backups::Backups>,
     /// Held while an app is updated. That takes several commands, and a read must not see only the first of them.
     app_change: Arc<tokio::sync::Mutex<()>>,
     /// Held while the cluster settings are changed.
@@ -117,6 +119,7 @@ impl Services {
             wakes,
             review: Arc::default(),
             backups: Arc::new(Semaphore::new(1)),
+            scheduled_backups: None,
             app_change: Arc::default(),
             settings_change: Arc::default(),
             keys_change: Arc::default(),

@@ -13,6 +13,7 @@ mod removal;
 pub(crate) mod restored;
 mod settings;
 mod shared_settings;
+pub(crate) mod stored_backups;
 
 use cluster_grpc::admin::{self, cluster_server::Cluster};
 use cluster_proto::{NodeId, access::TTL_MAX_S, audit::Act, link::NodeAddresses};
@@ -196,6 +197,22 @@ impl Cluster for Services {
     ) -> Result<Response<Self::BackupStream>, Status> {
         let (caller, asked) = self.authorizer.allow_stream(request)?;
         self.back_up(caller, asked.known_level).await.map(Response::new)
+    }
+
+    async fn store_backup(
+        &self,
+        request: Request<admin::StoreBackupRequest>,
+    ) -> Result<Response<admin::StoredBackup>, Status> {
+        let caller = self.authorizer.allow(&request)?;
+        self.store_backup_now(&caller).await.map(Response::new)
+    }
+
+    async fn list_backups(
+        &self,
+        request: Request<admin::ListBackupsRequest>,
+    ) -> Result<Response<admin::ListBackupsResponse>, Status> {
+        self.authorizer.allow(&request)?;
+        self.stored_backups().await.map(Response::new)
     }
 
     async fn get_settings(
