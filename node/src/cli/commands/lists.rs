@@ -67,6 +67,7 @@ pub(super) fn csv_layout(mut typed: &ArgMatches) -> Result<Option<Layout>, &'sta
             "id name app scopes key issued_s=issued expires_s=expires last_used_s=last_used revoked issued_by",
         ),
         ["join-token", "list"] => ("tokens", "id role used uses expires_s=expires"),
+        ["backup", "list"] => ("backups", "url cluster taken_at_ms size verified"),
         ["key", "list"] => ("keys", "id state signs_from_ms signs_until_ms expires_at_ms"),
         ["login", "list"] => ("logins", "name app method listeners client_id_prefix terminal register"),
         ["login", "passwd", "list"] => ("", "name hash is_superuser rules"),

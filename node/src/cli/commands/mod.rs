@@ -354,7 +354,7 @@ enum Command {
         command: KeyCommand,
     },
     Audit(AuditArgs),
-    /// Write a backup of a running cluster to one encrypted file
+    /// Write a backup of a running cluster to one encrypted file, or list, verify and request scheduled backups
     ///
     /// The leader serves one backup at a time, on a low-priority thread that mostly rests while the cluster is in use.
     /// A backup holds a fingerprint of the CA.
@@ -400,6 +400,7 @@ impl Command {
             | Self::Token { shared, .. }
             | Self::JoinToken { shared, .. }
             | Self::Key { shared, .. }
+            | Self::Backup { shared, .. }
             | Self::Pushes(PushesArgs { shared, .. })
             | Self::Campaigns(campaigns::CampaignsArgs { shared, .. })
             | Self::Retained(topics::RetainedArgs { shared, .. })
@@ -425,13 +426,10 @@ pub(super) fn run(cli: Cli) -> Result<(), Failure> {
         Command::Config { json, command } => config::run(command, &mut Out::new(json)),
         Command::Context { json, command } => context::run(command, &mut Out::new(json)),
         Command::Certs { json, command } => certs::run(command, &mut Out::new(json)),
-        Command::Backup { args: BackupArgs { command: Some(command), .. }, shared } => {
-            backup::offline(command, &mut Out::new(shared.json))
-        }
         Command::Restore(args) => recovery::restore(args),
         Command::Recover(args) => recovery::recover(&args),
         Command::Describe(command) => describe::run(command),
-        Command::Backup { args, shared } => call(&shared, args, backup::take),
+        Command::Backup { args, shared } => backup::run(args, &shared),
         Command::Cluster { shared, command } => call(&shared, command, cluster::run),
         Command::Terminal { shared, command } => call(&shared, command, terminals::run),
         Command::Audience { shared, command } => call(&shared, command, audiences::run),

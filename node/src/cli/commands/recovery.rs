@@ -122,7 +122,7 @@ impl From<RecoveryError> for Failure {
 pub(super) fn restore(args: RestoreArgs) -> Result<(), Failure> {
     let (config, mut options) = load(args.config.as_deref(), args.data_dir)?;
     let progress = Progress::start("restoring");
-    let backup = args.source.open(&progress)?;
+    let backup = args.source.open(Some(&config), &progress)?;
     let summary = backup.summary().clone();
     if config.node.id == 0 {
         let unnamed = || {

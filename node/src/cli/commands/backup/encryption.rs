@@ -2,7 +2,6 @@
 //! them too. Also holds the arguments that choose the keys.
 
 use std::{
-    fs::File,
     io::{self, Read, Write},
     path::{Path, PathBuf},
 };
@@ -16,12 +15,17 @@ use age::{
 use clap::Args;
 use raft_store::recovery::backup::{Backup, BackupError};
 
+use super::stored::{Opened, S3Args};
 use crate::{
     cli::{
         Failure,
         input::files,
-        output::progress::{CountingReader, Progress, Unit},
+        output::{
+            note,
+            progress::{CountingReader, Progress, Unit},
+        },
     },
+    config::Config,
     private_file::write_secret,
 };
 
@@ -52,7 +56,9 @@ pub(super) struct EncryptionArgs {
 /// The backup to read, and the key or passphrase that decrypts it.
 #[derive(Debug, Args)]
 pub(in crate::cli) struct SourceArgs {
-    /// The backup file, or - for standard input
+    /// The backup: a file, - for standard input, or s3://BUCKET/KEY
+    ///
+    /// A directory or s3://BUCKET/PREFIX stands for the newest backup that a cluster has stored there.
     #[arg(long, value_name = "FILE")]
     from: PathBuf,
     /// A file with the secret key of one of the backup's recipients
@@ -64,6 +70,8 @@ pub(in crate::cli) struct SourceArgs {
     /// Refuse the backup unless it has this cluster id, as `carillon backup` prints it
     #[arg(long, value_name = "ID")]
     cluster: Option<u64>,
+    #[command(flatten)]
+    s3: S3Args,
 }
 
 /// Where a backup is written.
@@ -121,13 +129,22 @@ impl<W: Write> BackupWriter<W> {
 
 impl SourceArgs {
     /// Opens the backup, decrypts it if necessary and reads its summary.
-    pub(in crate::cli) fn open(&self, progress: &Progress) -> Result<Backup<Box<dyn Read>>, Failure> {
+    ///
+    /// `config` is that of the node to restore, if there is one.
+    pub(in crate::cli) fn open(
+        &self,
+        config: Option<&Config>,
+        progress: &Progress,
+    ) -> Result<Backup<Box<dyn Read>>, Failure> {
         let mut input: Box<dyn Read> = match self.from.as_os_str() == "-" {
             true => Box::new(CountingReader(io::stdin(), progress.counter(None, Unit::Bytes))),
             false => {
-                let file = File::open(&self.from).map_err(|error| files::named(&self.from, &error))?;
-                let len = file.metadata().ok().map(|found| found.len());
-                Box::new(CountingReader(file, progress.counter(len, Unit::Bytes)))
+                let Opened { content, len, chosen } =
+                    self.s3.open_backup(&self.from, self.cluster, config)?;
+                if let Some(url) = chosen {
+                    note(&format!("the newest backup is {url}"));
+                }
+                Box::new(CountingReader(content, progress.counter(len, Unit::Bytes)))
             }
         };
         let mut first = Vec::new();

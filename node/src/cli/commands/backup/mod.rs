@@ -1,7 +1,8 @@
 //! `carillon backup`: streams a backup from the leader into a file, and verifies it while writing. The subcommands
-//! `key` and `verify` need no cluster.
+//! `key`, `verify` and `list --from` need no cluster.
 
 pub(super) mod encryption;
+mod stored;
 
 use std::{
     fs::File,
@@ -22,7 +23,7 @@ use self::encryption::{BackupWriter, EncryptionArgs, SourceArgs};
 use crate::{
     cli::{
         Failure,
-        client::{self, Client, rpc},
+        client::{self, Client, args::ClientArgs, rpc},
         output::{
             Out, note,
             progress::{Counter, Progress, Unit},
@@ -39,7 +40,7 @@ const PARTS_MAX: usize = 16;
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
 pub(super) struct BackupArgs {
     #[command(subcommand)]
-    pub command: Option<BackupCommand>,
+    command: Option<BackupCommand>,
     /// The file to write (mode 0600), or - for standard output; the file appears only when it is complete
     #[arg(long, value_name = "FILE", required = true)]
     out: Option<PathBuf>,
@@ -48,7 +49,7 @@ pub(super) struct BackupArgs {
 }
 
 #[derive(Debug, Subcommand)]
-pub(super) enum BackupCommand {
+enum BackupCommand {
     /// Create a key pair for backups: write the secret key to a file, and print the public key
     Key {
         /// The file for the secret key (mode 0600); store it away from the cluster
@@ -56,7 +57,13 @@ pub(super) enum BackupCommand {
         out: PathBuf,
     },
     /// Read a whole backup, verify its digest, and print its cluster, time, log position and digest
-    Verify(SourceArgs),
+    Verify(Box<SourceArgs>),
+    /// List the backups at the cluster's backup.url, as the leader finds them
+    List(stored::ListArgs),
+    /// Make the cluster store a backup at backup.url now, and wait until it is verified
+    ///
+    /// The backup counts towards backup.keep, and continues if the command is interrupted.
+    Now,
 }
 
 /// A backup that was read to its end.
@@ -65,23 +72,30 @@ struct Checked {
     digest: u128,
 }
 
-/// Runs the subcommands that need no cluster.
-pub(super) fn offline(command: BackupCommand, out: &mut Out) -> Result<(), Failure> {
+pub(super) fn run(mut args: BackupArgs, shared: &ClientArgs) -> Result<(), Failure> {
+    let Some(command) = args.command.take() else { return super::call(shared, args, take) };
+    let mut out = shared.csv_layout.map_or_else(|| Out::new(shared.json), Out::csv);
     match command {
+        BackupCommand::Now => super::call(shared, (), stored::now),
+        BackupCommand::List(list) => match &list.from {
+            Some(from) => stored::list_directly(from, &list, &mut out).and_then(|()| out.finish()),
+            None => super::call(shared, (), stored::list),
+        },
         BackupCommand::Key { out: path } => {
             let public = encryption::make_key(&path)?;
             out.result(&json!({ "recipient": public }), || public.clone())
         }
         BackupCommand::Verify(source) => {
             let progress = Progress::start("verifying");
-            let checked = Checked::read(source.open(&progress)?).map_err(|error| source.failed(&error))?;
+            let checked =
+                Checked::read(source.open(None, &progress)?).map_err(|error| source.failed(&error))?;
             drop(progress);
             out.result(&checked.json(), || checked.words())
         }
     }
 }
 
-pub(super) async fn take(args: BackupArgs, client: &mut Client, out: &mut Out) -> Result<(), Failure> {
+async fn take(args: BackupArgs, client: &mut Client, out: &mut Out) -> Result<(), Failure> {
     let path = args.out.filter(|path| path.as_os_str() != "-");
     if path.is_none() && io::stdout().is_terminal() {
         return Err(Failure::Usage(
