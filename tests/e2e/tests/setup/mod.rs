@@ -1,7 +1,9 @@
 //! `carillon setup` and `carillon join`, with the configuration that they write.
 
+mod acme;
 mod bad_input;
 mod edge_settings;
+mod hosts;
 mod interruptions;
 mod issuers;
 mod members;
@@ -12,7 +14,7 @@ mod retirement;
 mod settings;
 mod three_machines;
 
-use harness::cluster::{Node, READY_LIMIT, find_binary};
+use harness::cluster::{Node, READY_LIMIT, find_binary, wait_until};
 use serde_json::Value;
 use tempfile::TempDir;
 use tokio::process::Command;
@@ -69,6 +71,18 @@ async fn start(node: &mut Node) {
 async fn json(node: &Node, line: &str) -> Value {
     let arguments: Vec<_> = line.split_whitespace().chain(["--json"]).collect();
     serde_json::from_str(&printed(node.cli(&arguments)).await).unwrap()
+}
+
+/// Returns the text of `doctor`'s finding with this code.
+async fn finding(node: &Node, code: &str) -> Option<String> {
+    let output = node.cli(&["doctor", "--json"]).output().await.unwrap();
+    let diagnosis: Value = serde_json::from_slice(&output.stdout).unwrap();
+    let found = diagnosis["findings"].as_array()?.iter().find(|finding| finding["code"] == code)?;
+    found["what"].as_str().map(str::to_owned)
+}
+
+async fn wait_for_finding(node: &Node, code: &str) -> String {
+    wait_until(code, READY_LIMIT, async || Ok(finding(node, code).await)).await.unwrap()
 }
 
 async fn printed(mut command: Command) -> String {
