@@ -19,7 +19,7 @@ use raft_store::ClusterSettings;
 use rustix::process::{Resource, getrlimit};
 use rustls::pki_types::CertificateDer;
 
-use super::{certificates, cluster_settings, hosts, settings::Settings};
+use super::{certificates, cluster_settings, hosts, inbox_certificate, settings::Settings};
 use crate::{
     config::{self, Config, Mqtt},
     telemetry::logging,
@@ -132,6 +132,11 @@ impl Machine for ThisMachine {
             overriding: config.overriding(&shared.set).into_iter().map(str::to_owned).collect(),
             missing: config.missing(&shared.adopted).iter().map(ToString::to_string).collect(),
             changed_settings: config::changed_without_texts(&effective).collect(),
+            inbox_certificate: self
+                .started
+                .get()
+                .map(|started| inbox_certificate::kind(config, &started.tls).to_owned())
+                .unwrap_or_default(),
             system: system(),
             advertised_api: config.advertised().api,
             ignored: ignored.map(|(key, _)| key.to_owned()).collect(),
