@@ -236,7 +236,7 @@ impl Base {
         }
         let settings = Settings::new(config.clone())?;
         tls.push(Arc::new(settings.clone()));
-        let egress = Egress::start(&config, &settings)?;
+        let egress = Egress::start(&config)?;
         if config.egress.credentials_file.is_some() {
             tls.push(egress.clone());
         }
@@ -287,6 +287,10 @@ impl Node {
             true => Some(Control::start(&mut base, api_keyring.clone()).await?),
             false => None,
         };
+        if roles.control {
+            base.background
+                .push(base.egress.clone().follow(base.settings.live(|config| config.egress.clone())));
+        }
         // Without a control role the API has no keys but those that the edge gets over its link.
         let edge_keyring = if roles.control { Keyring::default() } else { api_keyring.clone() };
         let live_traces = control.as_ref().map(|control| control.handle.live_traces()).unwrap_or_default();
@@ -301,15 +305,6 @@ impl Node {
         };
         base.background.extend(edge.as_ref().and_then(|edge| control_nodes::start(&base, edge)));
         base.background.extend(handle.and_then(|control| control_nodes::record(&base, control)));
-        let link = edge.as_ref().filter(|_| !roles.control).map(EdgeHandle::ready);
-        base.background.push(base.egress.clone().follow(async move {
-            // Without the tables, a node gets the cluster's settings over its link.
-            if let Some(mut link) = link
-                && link.wait_for(Result::is_ok).await.is_err()
-            {
-                std::future::pending::<()>().await;
-            }
-        }));
         base.background.extend(edge.as_ref().map(|edge| acme::serve(&base, edge)));
         base.background.extend(auto_renew::start(&base, handle));
         machine.started(base.tls.clone(), edge.as_ref());

@@ -25,7 +25,7 @@ use telemetry::{Condition, Health};
 use tokio::sync::watch;
 
 use self::configuration::EdgeConfiguration;
-use super::{Base, drained, millis, open_files, roles, seeds};
+use super::{Base, drained, egress::Egress, millis, open_files, roles, seeds};
 use crate::config::{ClientAuth, ClientIdentity, Config, Mqtt};
 
 /// The QoS 1 pushes in flight to a member of shares: enough for 20,000 a second with a round trip of 10 ms.
@@ -76,7 +76,8 @@ pub(super) async fn start(
     };
     // The edge's keys come over the link, with or without a control role beside it.
     let edge = edge::start(options, dialler, &base.threads.hub, Arc::new(keyring)).await?;
-    let watch = watch_edge(edge.ready(), edge.drained(), config.node_id(), base.health.clone());
+    let watch =
+        watch_edge(edge.ready(), edge.drained(), config.node_id(), base.health.clone(), base.egress.clone());
     base.background.push(tokio::spawn(health::task("edge_state", watch)));
     let seed_check = seeds::start(base, control);
     base.background.extend(seed_check);
@@ -88,6 +89,7 @@ async fn watch_edge(
     mut is_drained: watch::Receiver<bool>,
     node: NodeId,
     health: Health,
+    egress: Arc<Egress>,
 ) {
     let check = health::Check::new(health::Kind::Link, "");
     loop {
@@ -96,7 +98,10 @@ async fn watch_edge(
         drained::show(&health, node, *is_drained.borrow_and_update());
         check.record(&link);
         match link {
-            Ok(()) => health.met(Condition::Link),
+            Ok(()) => {
+                egress.linked();
+                health.met(Condition::Link);
+            }
             Err(why) => health.unmet(Condition::Link, why),
         }
         tokio::select! {

@@ -10,17 +10,16 @@ use net::{
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 
-use super::Settings;
 use crate::config::{self, Config};
 
+/// Takes the cluster's settings from the tables and from the edge's link. A node with both roles needs both, because its
+/// edge serves terminals while its tables still catch up.
 #[derive(Debug)]
-pub(super) struct Egress {
-    settings: Live<config::Egress>,
-    state: Mutex<State>,
-}
+pub(super) struct Egress(Mutex<State>);
 
 #[derive(Debug)]
 struct State {
+    settings: config::Egress,
     credentials: Option<Credentials>,
     /// The node's own configuration sets `egress.proxy`, or the node has the cluster's settings.
     is_known: bool,
@@ -28,42 +27,46 @@ struct State {
 
 impl Egress {
     /// Call it before anything connects. Until the node knows whether to use a proxy, it calls no other machine.
-    pub(super) fn start(own: &Config, settings: &Settings) -> anyhow::Result<Arc<Self>> {
-        let state = State {
+    pub(super) fn start(own: &Config) -> anyhow::Result<Arc<Self>> {
+        let this = Self(Mutex::new(State {
+            settings: own.egress.clone(),
             credentials: own.egress.credentials()?,
             is_known: own.origin_of("egress.proxy").is_some(),
-        };
-        let this = Self { settings: settings.live(|config| config.egress.clone()), state: Mutex::new(state) };
+        }));
         this.update(|_| {});
         Ok(Arc::new(this))
     }
 
-    /// Follows the settings, once `known` says that they include those of the cluster.
-    pub(super) fn follow(
-        self: Arc<Self>,
-        known: impl Future<Output = ()> + Send + 'static,
-    ) -> JoinHandle<()> {
+    /// Follows the settings of a control node.
+    pub(super) fn follow(self: Arc<Self>, mut settings: Live<config::Egress>) -> JoinHandle<()> {
+        let mut applied = settings.get();
+        self.apply(&applied);
         tokio::spawn(health::task("egress_route", async move {
-            known.await;
-            let mut settings = self.settings.clone();
             loop {
-                let applied = self.update(|state| state.is_known = true);
-                settings.changed_from(&applied).await;
+                applied = settings.changed_from(&applied).await;
+                self.apply(&applied);
             }
         }))
     }
 
-    /// Changes the state, sets the route, and returns the settings that it has used.
-    fn update(&self, change: impl FnOnce(&mut State)) -> config::Egress {
-        let mut state = self.state.lock();
+    /// Uses settings that include those of the cluster.
+    pub(super) fn apply(&self, settings: &config::Egress) {
+        self.update(|state| (state.settings, state.is_known) = (settings.clone(), true));
+    }
+
+    /// Records that the edge has linked. If the leader has sent no settings until then, the cluster has none.
+    pub(super) fn linked(&self) {
+        self.update(|state| state.is_known = true);
+    }
+
+    fn update(&self, change: impl FnOnce(&mut State)) {
+        let mut state = self.0.lock();
         change(&mut state);
-        let settings = self.settings.get();
         if state.is_known {
-            egress::set(settings.route(state.credentials.clone()));
+            egress::set(state.settings.route(state.credentials.clone()));
         } else {
             egress::hold();
         }
-        settings
     }
 }
 
@@ -73,7 +76,8 @@ impl Reload for Egress {
     }
 
     fn reload(&self) -> anyhow::Result<()> {
-        let credentials = self.settings.get().credentials()?;
+        let settings = self.0.lock().settings.clone();
+        let credentials = settings.credentials()?;
         self.update(|state| state.credentials = credentials);
         Ok(())
     }

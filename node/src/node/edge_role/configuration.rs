@@ -16,7 +16,7 @@ use tokio::sync::watch;
 use super::{clients, guard, limits};
 use crate::{
     config::Config,
-    node::{Base, settings::Settings},
+    node::{Base, egress::Egress, settings::Settings},
 };
 
 /// The rules for client certificates, or why the TLS listeners are not served.
@@ -26,6 +26,7 @@ type Rules = Result<Option<Clients>, String>;
 pub(super) struct EdgeConfiguration {
     own: Config,
     settings: Settings,
+    egress: Arc<Egress>,
     connections_max: usize,
     tls: Option<GuardedTls>,
 }
@@ -46,7 +47,13 @@ impl EdgeConfiguration {
             health: base.health.clone(),
             check: Check::new(Kind::Guard, ""),
         });
-        Self { own: base.config.clone(), settings: base.settings.clone(), connections_max, tls }
+        Self {
+            own: base.config.clone(),
+            settings: base.settings.clone(),
+            egress: base.egress.clone(),
+            connections_max,
+            tls,
+        }
     }
 }
 
@@ -54,6 +61,7 @@ impl Configuration for EdgeConfiguration {
     fn apply(&self, shared: Arc<SharedSettings>) -> Limits {
         let (config, problems) = self.own.with_shared(&shared);
         self.settings.received(Arc::clone(&shared));
+        self.egress.apply(&config.egress);
         if let Some(tls) = &self.tls {
             tls.follow(guard::check(&config, &problems, &shared).map(|()| clients(&config.mqtt)));
         }
