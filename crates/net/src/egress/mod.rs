@@ -29,6 +29,9 @@ use crate::is_loopback_host;
 /// How long a connection waits for the route. An edge gets the cluster's settings just after it has linked.
 const HOLD_MAX: Duration = Duration::from_secs(1);
 
+/// Begins the text of [`Error::Proxy`].
+const PROXY_FAILED: &str = "the egress proxy ";
+
 /// `None` while the route is unknown.
 static ROUTE: LazyLock<watch::Sender<Option<Arc<Route>>>> =
     LazyLock::new(|| watch::Sender::new(Some(Arc::default())));
@@ -55,11 +58,19 @@ pub enum Error {
     #[error("this node has not received the cluster's settings yet, which may name an egress proxy")]
     UnknownRoute,
     /// The proxy failed, refused, or did not reach the server.
-    #[error("the egress proxy {0}")]
+    #[error("{PROXY_FAILED}{0}")]
     Proxy(String),
     /// A direct connection failed.
     #[error(transparent)]
     Direct(io::Error),
+}
+
+/// Returns what to do about a failure, if its text contains an [`Error::Proxy`].
+pub fn advice(failure: &str) -> Option<&'static str> {
+    failure.contains(PROXY_FAILED).then_some(
+        "check the egress proxy and its log, and the settings egress.proxy, egress.no_proxy and \
+         egress.credentials_file (docs/operate/proxies.md)",
+    )
 }
 
 /// Sets the route. Clients stop using the connections that they have kept.

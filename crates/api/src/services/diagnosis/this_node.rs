@@ -154,7 +154,7 @@ fn failing(reading: &health::Reading) -> Option<admin::HealthCheck> {
         subject: reading.subject(),
         error: reading.why.clone(),
         failing_ms: reading.lasted.as_millis() as u64,
-        advice: reading.advice(),
+        advice: net::egress::advice(&reading.why).map_or_else(|| reading.advice(), str::to_owned),
     })
 }
 
