@@ -77,6 +77,8 @@ missing_packages() {
     command -v pebble  >/dev/null || echo pebble
     command -v mosquitto_passwd >/dev/null || echo mosquitto
     PATH=$PATH:/usr/sbin command -v haproxy >/dev/null || echo haproxy
+    PATH=$PATH:/usr/sbin command -v nginx >/dev/null || echo nginx
+    command -v tinyproxy >/dev/null || echo tinyproxy-bin
     [ -f /usr/include/bearssl.h ] || [ -f /usr/include/bearssl/bearssl.h ] || echo libbearssl-dev
     command -v python3 >/dev/null || echo python3
     command -v xz      >/dev/null || echo xz-utils
@@ -84,7 +86,6 @@ missing_packages() {
   fi
   if $guard; then command -v valgrind >/dev/null || echo valgrind; fi
   if $wire; then
-    PATH=$PATH:/usr/sbin command -v nginx >/dev/null || echo nginx
     [ -f /usr/lib/nginx/modules/ngx_nchan_module.so ] || echo libnginx-mod-nchan
     command -v prosody >/dev/null || echo prosody
   fi

@@ -17,6 +17,7 @@ mod full_backlogs;
 mod http_json;
 mod monitoring;
 mod people;
+mod proxies;
 mod push_options;
 mod push_search;
 mod push_status;

@@ -24,6 +24,8 @@ pub struct WebSocket {
     raw: Vec<u8>,
     /// Pongs that came.
     pub pongs: usize,
+    /// Pings that came, each of which got its pong.
+    pub pings: usize,
 }
 
 impl WebSocket {
@@ -44,7 +46,7 @@ impl WebSocket {
         }
         let head = String::from_utf8_lossy(&head).into_owned();
         let switched = head.starts_with("HTTP/1.1 101");
-        (head, switched.then(|| Self { stream, raw: Vec::new(), pongs: 0 }))
+        (head, switched.then(|| Self { stream, raw: Vec::new(), pongs: 0, pings: 0 }))
     }
 
     /// A connection on the path and with the subprotocol that the product has.
@@ -107,7 +109,10 @@ impl Stream for WebSocket {
                     }
                     8 => return Ok(0),
                     10 => self.pongs += 1,
-                    9 => self.frame(10, true, &payload)?,
+                    9 => {
+                        self.pings += 1;
+                        self.frame(10, true, &payload)?;
+                    }
                     other => panic!("a frame of type {other} from the server [MQTT-6.0.0-1]"),
                 }
             }
