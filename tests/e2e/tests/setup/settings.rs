@@ -20,7 +20,7 @@ use tonic::{
 
 use super::{Invitation, Site, json, printed, start};
 
-/// Each key with its value as TOML. `{ca}` is a file of CAs, and `{unused}` an address at which nothing listens.
+/// Each key with its value as TOML. `{ca}` is a file of CAs, `{dir}` a directory, and `{unused}` a closed port.
 const IN_0_3_0: &[(&str, &str)] = &[
     ("mqtt.tls_client_ca", r#""{ca}""#),
     ("mqtt.tls_client_auth", r#""optional""#),
@@ -73,6 +73,13 @@ const LATER: &[(&str, &str)] = &[
     ("acme.ca", r#""{ca}""#),
     ("acme.port", "0"),
     ("acme.advertise", "false"),
+    ("backup.url", r#""file://{dir}""#),
+    ("backup.recipients", r#"["age1vn9d6qukpmy6l2w546j6wj9g5l7k8wx7glx0ekm8zz5e7jlhg52smdsmgu"]"#),
+    ("backup.every", r#""0s""#),
+    ("backup.keep", "3"),
+    ("backup.s3_endpoint", r#""https://{unused}""#),
+    ("backup.s3_region", r#""eu-test-1""#),
+    ("backup.s3_ca", r#""{ca}""#),
     ("egress.proxy", r#""http://{unused}""#),
     ("egress.no_proxy", r#"["direct.invalid"]"#),
     ("egress.proxy_resolves", r#"["push.invalid"]"#),
