@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::app::Webhook;
-use crate::AppId;
+use crate::{AppId, Level, PushId, TerminalSet, receipts::StreamCursor};
 
 /// What a terminal must have done by the deadline to not be handed over.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,6 +25,15 @@ pub struct FallbackOptions {
     pub unless: Unless,
 }
 
+/// Limits the items that are posted to an app's fallback webhook.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FallbackBudget {
+    /// The most items in one period.
+    pub items: u64,
+    /// A period begins with the first item after the previous period has ended.
+    pub period_ms: u64,
+}
+
 /// The commands for fallbacks.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum FallbackChange {
@@ -42,4 +51,49 @@ pub enum FallbackChange {
         /// in a cluster without quiet hours.
         local_minutes: BTreeMap<String, u16>,
     },
+    /// Changes those of an app's settings that are given. An inner `None` restores the default.
+    Update {
+        /// The app.
+        app: AppId,
+        /// See [`crate::fallback::GateRow::budget`].
+        budget: Option<Option<FallbackBudget>>,
+        /// See [`crate::fallback::GateRow::outage_wait_ms`].
+        outage_wait_ms: Option<Option<u64>>,
+    },
+    /// Pauses or resumes an app's posts.
+    SetPaused(AppId, bool),
+    /// Charges the next items after this position to their app's budget, as far as it allows, so that they may be posted.
+    Admit(StreamCursor),
+    /// Discards waiting items.
+    Discard {
+        /// The position of the first one.
+        from: StreamCursor,
+        /// The first batch that stays.
+        end_batch: u64,
+        /// How many items the proposer counted.
+        items: u64,
+    },
+    /// Ends the hold on the fallbacks of those of these pushes that have one.
+    DecideHeld {
+        /// The app of the pushes.
+        app: AppId,
+        /// The pushes.
+        pushes: Vec<PushId>,
+        /// Whether their fallbacks continue. Otherwise they end.
+        sends: bool,
+    },
+    /// Records that the cluster was without service until now.
+    OutageEnded,
+    /// Records that these terminals have lost their connections with their edge.
+    EdgeLost(TerminalSet),
+}
+
+impl FallbackChange {
+    pub(super) fn since(&self) -> Level {
+        match self {
+            Self::SetWebhook(..) | Self::RemoveWebhook(_) | Self::HandOver { .. } => Level::V0_3,
+            Self::Update { .. } | Self::SetPaused(..) | Self::Admit(_) | Self::Discard { .. } => Level::V0_4,
+            Self::DecideHeld { .. } | Self::OutageEnded | Self::EdgeLost(_) => Level::V0_4,
+        }
+    }
 }

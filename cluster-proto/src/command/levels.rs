@@ -88,7 +88,8 @@ impl CommandBody {
             Self::IfUnchanged { body, .. } | Self::Behind(_, body) => level_of_wrapped(body, Level::V0_4),
             Self::SetWhenFull { .. } | Self::AcceptBundleWith(..) | Self::PubRels(_) => Level::V0_4,
             Self::SetUnknownIds(..) | Self::SkipWebhookItem { .. } | Self::Restoration(_) => Level::V0_3,
-            Self::Relay { .. } | Self::Mark | Self::RetainedLeft(_) | Self::Fallback(_) => Level::V0_3,
+            Self::Relay { .. } | Self::Mark | Self::RetainedLeft(_) => Level::V0_3,
+            Self::Fallback(change) => change.since(),
             Self::SetPublishTtl(_) | Self::SetDeniedPublish { .. } | Self::Wake(_) => Level::V0_3,
             Self::OpenSessionWithRules(..) | Self::RenewWill(_) | Self::PurgePublishes { .. } => Level::V0_3,
         }

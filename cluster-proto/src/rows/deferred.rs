@@ -35,6 +35,8 @@ pub enum QueueId {
     LostSessions(AppId),
     /// [`Work::IndexTimers`]. No other work waits for it.
     Timers,
+    /// [`Work::HoldFallbacks`]. Fallback deadlines and posts wait for it.
+    Fallbacks,
 }
 
 /// A queue of deferred work. The row exists while the queue has an item.
@@ -96,6 +98,10 @@ pub enum Work {
     EndLostSessions(DeadEdge, TerminalSet),
     /// Indexes the expiries, releases, delayed wills and deadlines from before level 9 by app.
     IndexTimers,
+    /// Holds the unfinished fallbacks of the pushes up to this one, because their receipts may be lost.
+    HoldFallbacks(PushId),
+    /// Returns the deadlines of a push whose fallback was held to their queue.
+    RequeueDeadlines(AppId, PushId),
 }
 
 /// An edge that was declared dead.

@@ -85,7 +85,11 @@ pub use self::{
     effect::Effect,
     events::stream::EventPage,
     export::{Export, Import},
-    fallback::stream::{HandOver, HandOverPage},
+    fallback::{
+        held::HeldFallback,
+        stream::{HandOver, HandOverPage},
+        waiting::{ItemPlace, WaitingItems},
+    },
     load::TablesOptions,
     machine::{Contents, Flusher, StateMachine, open, open_checkpoint},
     push::{

@@ -10,7 +10,7 @@ use cluster_proto::{
         AcceptOption, AcceptPush, AttributeChange, AudienceChange, BridgeChange, BundledPush, CommandBody,
         EventChange, ImportChange, NewTerminal, TerminalChange,
     },
-    fallback::FallbackChange,
+    fallback::{ADMITTED_MAX, FallbackChange},
     limits::SMALL_AUDIENCE_MAX,
     login::LoginChange,
     wake::{AttemptResult, WakeChange},
@@ -166,6 +166,10 @@ pub fn weight(body: &CommandBody) -> u64 {
         Body::Access(AccessChange::RevokeAll { revocations, .. }) => len(revocations) * SMALL,
         Body::Bridge(BridgeChange::Add(bridge, _)) => SESSION + len(&bridge.outward) * SMALL,
         Body::Fleet(_) => weight(&body.clone().into_current()),
+
+        Body::Fallback(FallbackChange::EdgeLost(terminals)) => SMALL + of_set(terminals),
+        Body::Fallback(FallbackChange::DecideHeld { pushes, .. }) => SMALL + len(pushes) * SMALL,
+        Body::Fallback(FallbackChange::Admit(_)) => ADMITTED_MAX as u64 * SMALL,
 
         Body::ContinueDeferred => STEP,
         Body::ExpireSessions { limit }

@@ -15,6 +15,7 @@ mod enough;
 mod eras;
 mod events;
 mod fallback;
+mod fallback_limits;
 mod full_backlogs;
 mod joins;
 mod late;

@@ -10,6 +10,7 @@ use cluster_proto::{
 use roaring::RoaringBitmap;
 
 use super::{
+    gate, held, outage,
     quiet::{self, LocalMinutes},
     selection::Selection,
     stream,
@@ -47,6 +48,9 @@ pub(super) fn step(
     limit: u64,
     local_minutes: &LocalMinutes,
 ) -> Result<Applied, StoreError> {
+    if gate::is_holding(txn)? {
+        return Ok(Applied::Done);
+    }
     for app in apps.iter().copied().map(Some).chain(apps.is_empty().then_some(None)) {
         let mut left = limit.div_ceil(apps.len().max(1) as u64);
         for key in earliest(txn, app, due_before_ms, left)? {
@@ -70,7 +74,7 @@ pub(crate) fn forget_app(txn: &mut Txn<'_>, app: AppId, limit: usize) -> Result<
         if Search::of_key(key).is_none()
             && let Some(deadline) = txn.read::<DeadlineRow>(key)?
         {
-            forget_list(txn, &deadline);
+            deadlines::forget(txn, &deadline);
         }
         txn.delete_timer(app, key.clone());
     }
@@ -106,7 +110,7 @@ fn process(
     let Some((push, mut row)) =
         PushSets::open_whole(txn, deadline.push)?.zip(deadlines::row(txn, deadline.push)?)
     else {
-        forget_list(txn, &deadline);
+        deadlines::forget(txn, &deadline);
         return Ok(0);
     };
     let restarted_ms = txn.read::<u64>(&keys::deadlines_restarted())?.unwrap_or(0);
@@ -124,7 +128,7 @@ fn process(
     }
     let selection = Selection { push: &push, row, selected_at: deadline.selected_at };
     if selection.has_ended(txn)? || txn.get(&keys::webhook(push.row.app, Feed::Fallback))?.is_none() {
-        close(txn, &push, &deadline, row);
+        close(txn, &push, &deadline, row)?;
         return Ok(0);
     }
 
@@ -132,14 +136,18 @@ fn process(
     let terminals: RoaringBitmap = rest.by_ref().take(limit as usize).collect();
     let candidates = &terminals - quiet::superseded(txn, &push, &terminals, local_minutes)?;
     let mut by_state = selection.choose(txn, &candidates, deadline.is_for_over_quota)?;
+    if !by_state.is_empty() && held::set_aside(txn, &push, &deadline)? {
+        return Ok(terminals.len());
+    }
     quiet::postpone(txn, &push, &deadline, &mut row, &mut by_state, local_minutes)?;
+    outage::postpone(txn, &push, (&deadline, due_ms), &mut row, &mut by_state)?;
     stream::append(txn, push.row.app, &deadline, &mut row, by_state)?;
     match rest.next() {
         Some(next) => {
             txn.put_timer(push.row.app, key_at(due_ms), &DeadlineRow { next: TerminalNo(next), ..deadline });
             txn.put(keys::fallback(push.id), &row);
         }
-        None => close(txn, &push, &deadline, row),
+        None => close(txn, &push, &deadline, row)?,
     }
     Ok(terminals.len())
 }
@@ -175,17 +183,18 @@ fn next_terminals(
     Ok(found)
 }
 
-fn close(txn: &mut Txn<'_>, push: &PushSets, deadline: &DeadlineRow, mut row: FallbackRow) {
-    forget_list(txn, deadline);
+fn close(
+    txn: &mut Txn<'_>,
+    push: &PushSets,
+    deadline: &DeadlineRow,
+    mut row: FallbackRow,
+) -> Result<(), StoreError> {
+    deadlines::forget(txn, deadline);
     row.open_deadlines = row.open_deadlines.saturating_sub(1);
     if row.open_deadlines == 0 {
         deadlines::unindex(txn, push);
+        held::end_if_released(txn, push)?;
     }
     txn.put(keys::fallback(push.id), &row);
-}
-
-fn forget_list(txn: &mut Txn<'_>, deadline: &DeadlineRow) {
-    if deadline.is_listed {
-        txn.delete(keys::deadline_terminals(deadline.push, deadline.ordinal));
-    }
+    Ok(())
 }

@@ -3,12 +3,20 @@
 //! - `selection`: decides who is handed over.
 //! - `due`: processes deadlines in bounded steps.
 //! - `quiet`: postpones terminals that are in their quiet hours.
+//! - `outage`: postpones terminals that have had no time to reconnect.
+//! - `held`: holds fallbacks whose receipts may be lost.
 //! - `stream`: keeps the results until the webhook has accepted them.
+//! - `gate`: stores each app's budget and pause.
+//! - `waiting`: describes what waits in the stream.
 
 pub(super) mod due;
+mod gate;
+pub(super) mod held;
+mod outage;
 mod quiet;
 mod selection;
 pub(super) mod stream;
+pub(super) mod waiting;
 
 use std::collections::BTreeSet;
 
@@ -27,6 +35,11 @@ use super::{
 use crate::{Applied, Queue, timers};
 
 impl Tables {
+    /// Returns whether any push has had a fallback.
+    pub fn has_fallbacks(&self) -> bool {
+        self.view().agreed.has_fallbacks
+    }
+
     /// Returns the fallback of a push, which must be named by its own id.
     pub fn fallback(&self, push: PushId) -> Option<FallbackRow> {
         self.ask(|view| if view.agreed.has_fallbacks { read(view, &keys::fallback(push)) } else { Ok(None) })
@@ -66,11 +79,28 @@ pub(super) fn change(
     apps: &[AppId],
     change: FallbackChange,
 ) -> Result<Applied, StoreError> {
+    let now_ms = txn.now_ms();
     match change {
         FallbackChange::SetWebhook(app, webhook) => webhooks::set(txn, (app, Feed::Fallback), webhook, None),
         FallbackChange::RemoveWebhook(app) => webhooks::remove(txn, app, Feed::Fallback),
         FallbackChange::HandOver { due_before_ms, limit, local_minutes } => {
             due::step(txn, apps, due_before_ms, limit.into(), &local_minutes)
         }
+        FallbackChange::Update { app, budget, outage_wait_ms } => gate::change(txn, app, |gate| {
+            // A longer period must not revive one that has ended.
+            gate.used = gate.used_at(now_ms);
+            gate.budget = budget.unwrap_or(gate.budget);
+            gate.outage_wait_ms = outage_wait_ms.unwrap_or(gate.outage_wait_ms);
+        }),
+        FallbackChange::SetPaused(app, is_paused) => gate::change(txn, app, |gate| {
+            gate.paused_at_ms = is_paused.then_some(gate.paused_at_ms.unwrap_or(now_ms));
+        }),
+        FallbackChange::Admit(from) => stream::admit(txn, from),
+        FallbackChange::Discard { from, end_batch, items } => {
+            gate::change(txn, from.app(), |gate| gate::discard(gate, from, end_batch, items))
+        }
+        FallbackChange::DecideHeld { app, pushes, sends } => held::decide(txn, app, &pushes, sends),
+        FallbackChange::OutageEnded => Ok(outage::record_end(txn)),
+        FallbackChange::EdgeLost(terminals) => outage::record_lost(txn, terminals),
     }
 }

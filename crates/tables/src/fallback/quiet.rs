@@ -13,8 +13,8 @@ use roaring::{MultiOps as _, RoaringBitmap};
 
 use super::stream;
 use crate::{
-    push::{sets::PushSets, wake_sets::WakeSet},
-    storage::{error::StoreError, keys, txn::Txn},
+    push::{deadlines, sets::PushSets, wake_sets::WakeSet},
+    storage::{error::StoreError, txn::Txn},
     terminal::quiet,
 };
 
@@ -57,16 +57,9 @@ pub(super) fn postpone(
     let chosen = stream::union(by_state).into_bitmap();
     let clock = |zone: &str| local_minutes.get(zone).copied();
     for (minutes, terminals) in quiet::by_minutes_left(txn, push.row.app, &chosen, wait as u16, clock)? {
-        let (terminals, ordinal) = (TerminalSet::from(terminals), row.deadlines);
+        let terminals = TerminalSet::from(terminals);
         let due_ms = txn.now_ms() + u64::from(minutes) * MINUTE_MS;
-        txn.put_timer(
-            push.row.app,
-            keys::deadline(due_ms, push.id, ordinal),
-            &DeadlineRow { ordinal, is_listed: true, ..*deadline },
-        );
-        txn.put(keys::deadline_terminals(push.id, ordinal), &terminals);
-        row.deadlines += 1;
-        row.open_deadlines += 1;
+        deadlines::postpone(txn, push, deadline, row, (&terminals, due_ms));
         by_state.iter_mut().for_each(|(_, set)| *set -= &terminals);
     }
     by_state.retain(|(_, set)| !set.is_empty());

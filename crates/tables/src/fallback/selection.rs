@@ -28,15 +28,13 @@ pub(super) struct Selection<'a> {
 
 impl Selection<'_> {
     /// Returns whether the push is recalled, is about to be because its rollout has halted, expired before its first wave,
-    /// or belongs to a deleted app.
+    /// or belongs to a deleted app, or whether its fallback was discarded.
     pub(super) fn has_ended(&self, tables: &impl Read) -> Result<bool, StoreError> {
         let is_stopped = self.push.row.release.is_some_and(|release| {
             matches!(release.phase, ReleasePhase::Halted(_))
                 || release.released == 0 && self.push.row.withdrawn.is_some() && !self.has_missed_zones()
         });
-        Ok(is_stopped
-            || recalls::is_recalled(tables, self.push)?
-            || app::find(tables, self.push.row.app)?.is_none())
+        Ok(is_stopped || is_called_off(tables, self.push)? || app::find(tables, self.push.row.app)?.is_none())
     }
 
     /// For a push without waves, whose only other deadline is that of the terminals over their quota.
@@ -97,7 +95,7 @@ impl Selection<'_> {
         Ok(found)
     }
 
-    fn reached_anywhere(
+    pub(super) fn reached_anywhere(
         &self,
         tables: &impl Read,
         terminals: &RoaringBitmap,
@@ -150,6 +148,11 @@ impl Selection<'_> {
         }
         Ok(found)
     }
+}
+
+/// Returns whether a push is recalled, or its fallback was discarded.
+pub(super) fn is_called_off(tables: &impl Read, push: &PushSets) -> Result<bool, StoreError> {
+    Ok(recalls::is_recalled(tables, push)? || tables.get(&keys::discarded_fallback(push.id))?.is_some())
 }
 
 /// Returns whether the user of a terminal in this state should still get the message.

@@ -3,19 +3,25 @@
 //! It stores only sets of numbers. Ids and aliases are looked up when it is read, which is also when receipts, recalls,
 //! opt-outs, logouts and deletions since the deadline take effect. A batch is purged with its push, and a push is
 //! kept until the webhook has accepted all its batches.
+//!
+//! With a budget, items are charged to it in the log before they may be read. So a new leader neither exceeds the budget nor
+//! charges a repeated item again.
 
 use cluster_proto::{
-    AppId, PushId, State, TerminalId, TerminalNo, TerminalSet,
-    fallback::{DeadlineRow, FallbackRow, HandOverRow},
+    AppId, Level, PushId, State, TerminalId, TerminalNo, TerminalSet,
+    fallback::{ADMITTED_MAX, DeadlineRow, FallbackRow, HandOverRow},
     receipts::{Feed, ReceiptKind, StreamCursor},
     rows::SkippedItems,
 };
 use roaring::RoaringBitmap;
 
-use super::selection::Selection;
+use super::{
+    gate,
+    selection::{Selection, is_called_off},
+};
 use crate::{
-    Tables,
-    push::{deadlines, recalls, sets::PushSets, wake_sets::WakeSet},
+    Applied, Tables,
+    push::{deadlines, sets::PushSets, wake_sets::WakeSet},
     storage::{
         db::{Read, read},
         error::StoreError,
@@ -25,7 +31,7 @@ use crate::{
     },
 };
 
-/// A batch keeps its push for at most this long, because the oldest push delays the reuse of temporary numbers in all
+/// A batch or a held deadline keeps its push for at most this long, because the oldest push delays the reuse of temporary numbers in all
 /// apps. Apply depends on this.
 const WAIT_MAX_MS: u64 = 30 * 86_400_000;
 
@@ -58,20 +64,73 @@ pub struct HandOverPage {
 }
 
 impl Tables {
-    /// Returns those of the next `limit` handed-over terminals that may still be contacted.
+    /// Returns those of the next `limit` handed-over terminals that may still be contacted. The page ends before an
+    /// item that waits because of a pause or a budget.
     pub fn hand_overs(&self, from: StreamCursor, limit: usize) -> HandOverPage {
-        let page = self.ask_snapshot(|tables| page(tables, from, limit).map(Some));
+        let page = self.ask_snapshot(|tables| open_page(tables, from, limit).map(Some));
         page.unwrap_or(HandOverPage { items: Vec::new(), next: from })
+    }
+
+    /// Returns the number that an app's next batch will have.
+    pub fn hand_overs_end(&self, app: AppId) -> u64 {
+        self.ask(|view| read(view, &keys::next_hand_over(app))).unwrap_or(0)
     }
 
     /// Returns when the next terminal was handed over, in log time.
     pub fn next_hand_over_ms(&self, from: StreamCursor) -> Option<u64> {
-        self.ask(|view| next_batch(view, from)).map(|(_, batch)| batch.at_ms)
+        let next = self.ask(|view| next_batch(view, gate::of(view, from.app())?.skip_discarded(from)));
+        next.map(|(_, batch)| batch.at_ms)
+    }
+
+    /// For a position at which [`Self::hand_overs`] does not advance: returns the room in the app's budget if an item
+    /// there waits for [`cluster_proto::fallback::FallbackChange::Admit`].
+    pub fn room_for_hand_overs(&self, from: StreamCursor, now_ms: u64) -> Option<u64> {
+        let gate = self.fallback_gate(from.app());
+        let is_open = gate.paused_at_ms.is_none() && !self.is_holding_fallbacks();
+        gate.room(now_ms).filter(|_| is_open && self.next_hand_over_ms(from).is_some())
     }
 }
 
+fn open_page(tables: &impl Read, from: StreamCursor, limit: usize) -> Result<HandOverPage, StoreError> {
+    let gate = gate::of(tables, from.app())?;
+    let from = gate.skip_discarded(from);
+    if gate.paused_at_ms.is_some() || gate::is_holding(tables)? {
+        return Ok(HandOverPage { items: Vec::new(), next: from });
+    }
+    let mut page = page(tables, from, limit)?;
+    if gate.budget.is_some() {
+        let admitted = gate::rank(gate::later(from, gate.admitted));
+        let len = page.items.partition_point(|item| gate::rank(item.end) <= admitted);
+        shorten(&mut page, from, len);
+    }
+    Ok(page)
+}
+
+fn shorten(page: &mut HandOverPage, from: StreamCursor, len: usize) {
+    if page.items.len() > len {
+        page.items.truncate(len);
+        page.next = page.items.last().map_or(from, |item| item.end);
+    }
+}
+
+/// Applies [`cluster_proto::fallback::FallbackChange::Admit`].
+pub(super) fn admit(txn: &mut Txn<'_>, from: StreamCursor) -> Result<Applied, StoreError> {
+    let (before, now_ms) = (gate::of(txn, from.app())?, txn.now_ms());
+    let Some(room) = before.room(now_ms).filter(|room| *room > 0) else { return Ok(Applied::Done) };
+    let from = gate::later(before.skip_discarded(from), before.admitted);
+    let mut page = page(txn, from, ADMITTED_MAX)?;
+    shorten(&mut page, from, room.min(ADMITTED_MAX as u64) as usize);
+    gate::change(txn, from.app(), |gate| {
+        if gate.period_ends_ms(now_ms).is_none() {
+            (gate.period_began_ms, gate.used) = (now_ms, 0);
+        }
+        gate.used += page.items.len() as u64;
+        gate.admitted = Some(page.next);
+    })
+}
+
 /// Returns the first batch from a position on, and the position in it.
-fn next_batch(
+pub(super) fn next_batch(
     tables: &impl Read,
     from: StreamCursor,
 ) -> Result<Option<(StreamCursor, HandOverRow)>, StoreError> {
@@ -107,15 +166,8 @@ fn read_batch(
 ) -> Result<usize, StoreError> {
     let batch_end = StreamCursor::fallback(place.app(), place.index() + 1);
     page.next = batch_end;
-    let Some((push, row)) =
-        PushSets::open_whole(tables, batch.push)?.zip(read(tables, &keys::fallback(batch.push))?)
-    else {
-        return Ok(0);
-    };
+    let Some((push, row)) = open(tables, batch.push)? else { return Ok(0) };
     let selection = Selection { push: &push, row, selected_at: batch.selected_at };
-    if selection.has_ended(tables)? {
-        return Ok(0);
-    }
     let all = union(&batch.by_state).into_bitmap();
     let after = |no: u32| if all.max() == Some(no) { batch_end } else { place.skipping(u64::from(no) + 1) };
     let terminals: RoaringBitmap = all.range(place.skip() as u32..).take(limit).collect();
@@ -140,6 +192,23 @@ fn read_batch(
     Ok(examined)
 }
 
+/// Returns a push and its fallback, unless that has [ended](Selection::has_ended).
+pub(super) fn open(tables: &impl Read, push: PushId) -> Result<Option<(PushSets, FallbackRow)>, StoreError> {
+    let Some((push, row)) = PushSets::open_whole(tables, push)?.zip(read(tables, &keys::fallback(push))?)
+    else {
+        return Ok(None);
+    };
+    let has_ended = Selection { push: &push, row, selected_at: 0 }.has_ended(tables)?;
+    Ok((!has_ended).then_some((push, row)))
+}
+
+/// Returns the terminals of a batch from a position in it on.
+pub(super) fn rest(batch: &HandOverRow, place: StreamCursor) -> RoaringBitmap {
+    let mut all = union(&batch.by_state).into_bitmap();
+    all.remove_range(..place.skip() as u32);
+    all
+}
+
 pub(super) fn union(by_state: &[(u8, TerminalSet)]) -> TerminalSet {
     by_state.iter().fold(TerminalSet::new(), |all, (_, set)| all | set)
 }
@@ -153,7 +222,7 @@ pub(super) fn append(
     by_state: Vec<(u8, TerminalSet)>,
 ) -> Result<(), StoreError> {
     let DeadlineRow { push, selected_at, .. } = *deadline;
-    let all = union(&by_state);
+    let mut all = union(&by_state);
     if all.is_empty() {
         return Ok(());
     }
@@ -164,17 +233,25 @@ pub(super) fn append(
         keys::hand_over(app, number),
         &HandOverRow { push, at_ms: txn.now_ms(), selected_at, by_state, previous },
     );
-    row.handed_over += all.len();
-    WakeSet::HandedOver.add(txn, push, &all.bitmap())?;
-    txn.note(app, push, ReceiptKind::HandedOver.code(), all);
+    // The terminals of a reopened deadline have the mark already.
+    if deadline.is_listed && txn.level() >= Level::V0_4 {
+        let marked = TerminalSet::from(WakeSet::HandedOver.among(txn, push, &all.bitmap())?);
+        all -= &marked;
+    }
+    if !all.is_empty() {
+        row.handed_over += all.len();
+        WakeSet::HandedOver.add(txn, push, &all.bitmap())?;
+        txn.note(app, push, ReceiptKind::HandedOver.code(), all);
+    }
     Ok(())
 }
 
-/// Returns whether a push that is not recalled has an open deadline, or a batch that still waits for the webhook.
+/// Returns whether a push whose fallback is not called off has an open deadline, or a batch that still waits for the webhook.
 pub(crate) fn needs(txn: &Txn<'_>, push: PushId) -> Result<bool, StoreError> {
     let Some(row) = deadlines::row(txn, push)? else { return Ok(false) };
     let Some(push) = PushSets::open_whole(txn, push)? else { return Ok(false) };
-    if recalls::is_recalled(txn, &push)? {
+    let held_at_ms = txn.read::<u64>(&keys::held_fallback(push.row.app, push.id))?;
+    if is_called_off(txn, &push)? || held_at_ms.is_some_and(|at_ms| at_ms + WAIT_MAX_MS <= txn.now_ms()) {
         return Ok(false);
     }
     let waits = |batch: HandOverRow| txn.now_ms() < batch.at_ms + WAIT_MAX_MS;
@@ -182,8 +259,12 @@ pub(crate) fn needs(txn: &Txn<'_>, push: PushId) -> Result<bool, StoreError> {
 }
 
 /// Returns a push's newest batch, if the webhook has yet to accept it.
-fn last_unposted(txn: &Txn<'_>, app: AppId, row: &FallbackRow) -> Result<Option<HandOverRow>, StoreError> {
-    match txn.read::<StreamCursor>(&keys::webhook_place(app, Feed::Fallback))?.zip(row.last_batch) {
+pub(super) fn last_unposted(
+    txn: &Txn<'_>,
+    app: AppId,
+    row: &FallbackRow,
+) -> Result<Option<HandOverRow>, StoreError> {
+    match gate::committed(txn, app)?.zip(row.last_batch) {
         Some((place, last)) if place.index() <= last => txn.read(&keys::hand_over(app, last)),
         _ => Ok(None),
     }
@@ -195,13 +276,24 @@ pub(crate) fn forget(txn: &mut Txn<'_>, push: &PushSets) -> Result<u64, StoreErr
     if row.open_deadlines > 0 {
         deadlines::unindex(txn, push);
     }
-    if last_unposted(txn, push.row.app, &row)?.is_some() && !recalls::is_recalled(txn, push)? {
+    let held = keys::held_fallback(push.row.app, push.id);
+    let is_held = row.open_deadlines > 0 && txn.get(&held)?.is_some();
+    if (is_held || last_unposted(txn, push.row.app, &row)?.is_some()) && !is_called_off(txn, push)? {
         let key = keys::webhook_skipped(push.row.app, Feed::Fallback);
         let count = txn.read::<SkippedItems>(&key)?.unwrap_or_default().count + 1;
         txn.put(key, &SkippedItems { count, last_at_ms: txn.now_ms(), last: format!("push {}", push.id) });
     }
     let mut all = txn.keys(&keys::wake_sets(push.id), usize::MAX)?;
     all.push(keys::fallback(push.id));
+    if txn.level() >= Level::V0_4 {
+        all.extend([held, keys::discarded_fallback(push.id)]);
+        for key in txn.keys(&keys::held_deadlines(push.id), usize::MAX)? {
+            if let Some(deadline) = txn.read::<DeadlineRow>(&key)? {
+                deadlines::forget(txn, &deadline);
+            }
+            all.push(key);
+        }
+    }
     let mut next = row.last_batch;
     while let Some(number) = next {
         let key = keys::hand_over(push.row.app, number);

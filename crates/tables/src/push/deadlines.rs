@@ -3,7 +3,7 @@
 //! Pushes with an open deadline are indexed by their collapse key, for [`super::supersede`].
 
 use cluster_proto::{
-    PushId, TerminalNo, TerminalSet,
+    Level, PushId, TerminalNo, TerminalSet,
     fallback::{DeadlineRow, FallbackOptions, FallbackRow},
     rows::{AudienceFilterRow, AudienceRow, Slice},
 };
@@ -16,6 +16,7 @@ use super::{
 };
 use crate::storage::{
     blocks::by_block,
+    db::Read as _,
     error::StoreError,
     keys::{self, Key},
     txn::Txn,
@@ -75,9 +76,30 @@ fn queue(
     list: Option<TerminalSet>,
     is_for_over_quota: bool,
 ) -> Result<(), StoreError> {
+    queue_selected(txn, push, (slice, list), is_for_over_quota, None)
+}
+
+/// Starts a further deadline for terminals that were handed over, but not posted.
+pub(crate) fn reopen(
+    txn: &mut Txn<'_>,
+    push: &PushSets,
+    terminals: TerminalSet,
+    is_for_over_quota: bool,
+    selected_at: u64,
+) -> Result<(), StoreError> {
+    queue_selected(txn, push, (Slice::All, Some(terminals)), is_for_over_quota, Some(selected_at))
+}
+
+fn queue_selected(
+    txn: &mut Txn<'_>,
+    push: &PushSets,
+    (slice, list): (Slice, Option<TerminalSet>),
+    is_for_over_quota: bool,
+    selected_at: Option<u64>,
+) -> Result<(), StoreError> {
     let Some(mut row) = row(txn, push.id)? else { return Ok(()) };
     let next = TerminalNo(if let Slice::Numbers { first, .. } = slice { first } else { 0 });
-    let selected_at = row.selected_at.unwrap_or(txn.head.commands);
+    let selected_at = selected_at.or(row.selected_at).unwrap_or(txn.head.commands);
     let deadline = DeadlineRow {
         push: push.id,
         ordinal: row.deadlines,
@@ -98,6 +120,42 @@ fn queue(
     row.deadlines += 1;
     row.open_deadlines += 1;
     txn.put(keys::fallback(push.id), &row);
+    Ok(())
+}
+
+/// Gives some terminals of a deadline a later one, and returns its ordinal. The caller writes `row`.
+pub(crate) fn postpone(
+    txn: &mut Txn<'_>,
+    push: &PushSets,
+    deadline: &DeadlineRow,
+    row: &mut FallbackRow,
+    (terminals, due_ms): (&TerminalSet, u64),
+) -> u32 {
+    let ordinal = row.deadlines;
+    let later = DeadlineRow { ordinal, is_listed: true, ..*deadline };
+    txn.put_timer(push.row.app, keys::deadline(due_ms, push.id, ordinal), &later);
+    txn.put(keys::deadline_terminals(push.id, ordinal), terminals);
+    row.deadlines += 1;
+    row.open_deadlines += 1;
+    ordinal
+}
+
+/// Removes the rows that accompany a deadline.
+pub(crate) fn forget(txn: &mut Txn<'_>, deadline: &DeadlineRow) {
+    if deadline.is_listed {
+        txn.delete(keys::deadline_terminals(deadline.push, deadline.ordinal));
+        if txn.level() >= Level::V0_4 {
+            txn.delete(keys::outage_waits(deadline.push, deadline.ordinal));
+        }
+    }
+}
+
+/// Holds a push's fallback, if it has one, until an operator decides on it.
+pub(crate) fn hold(txn: &mut Txn<'_>, push: &PushSets) -> Result<(), StoreError> {
+    let key = keys::held_fallback(push.row.app, push.id);
+    if txn.level() >= Level::V0_4 && row(txn, push.id)?.is_some() && txn.get(&key)?.is_none() {
+        txn.put(key, &txn.now_ms());
+    }
     Ok(())
 }
 

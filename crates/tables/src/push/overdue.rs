@@ -4,7 +4,7 @@
 
 use cluster_proto::{PushId, rows::ReleasePhase};
 
-use super::{local_time, release, sets::PushSets, zone_steps};
+use super::{deadlines, local_time, release, sets::PushSets, zone_steps};
 use crate::{
     Tables,
     storage::{db::Read, error::StoreError, txn::Txn},
@@ -84,6 +84,7 @@ pub(crate) fn hold(txn: &mut Txn<'_>) -> Result<Vec<PushId>, StoreError> {
             release::wait_until(txn, &mut sets, due_ms);
         } else {
             release::hold_back(txn, &mut sets)?;
+            deadlines::hold(txn, &sets)?;
             held.push(push);
         }
         sets.close(txn)?;

@@ -7,6 +7,7 @@ use fabric_core::era::Era;
 
 use crate::{
     cluster::{joins, restoration},
+    fallback::held,
     storage::{error::StoreError, position::EntryPosition, txn::Txn},
 };
 
@@ -29,8 +30,8 @@ pub struct LostPeriod {
     pub wall_ms: u64,
 }
 
-/// Called before each entry. The first one after `cluster accept-loss` advances the counters, restarts fallback
-/// deadlines, and records the gap for the readers of events and receipts.
+/// Called before each entry. The first one after `cluster accept-loss` advances the counters, holds fallbacks,
+/// restarts their deadlines, and records the gap for the readers of events and receipts.
 pub(crate) fn begin_entry(txn: &mut Txn<'_>, position: EntryPosition) -> Result<(), StoreError> {
     let era = Era::of(position.term);
     if era <= Era::of(txn.head.term) || txn.level() < Level::V0_3 {
@@ -40,6 +41,7 @@ pub(crate) fn begin_entry(txn: &mut Txn<'_>, position: EntryPosition) -> Result<
     skip_numbers(&mut txn.head, LostPeriod { from_ms, wall_ms: era.began_ms() });
     joins::skip_lost(txn, era.began_ms())?;
     restoration::request_deadline_restart(txn);
+    held::begin(txn)?;
     let event = txn.head.commands - 1;
     restoration::add_gap(
         txn,

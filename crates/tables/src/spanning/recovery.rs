@@ -23,10 +23,11 @@ use super::{
 use crate::{
     cluster::{access, audit, joins, monitoring, refusals, restoration, signing},
     events::connections,
+    fallback::held,
     push::{overdue, sets::written},
     receipts::deltas,
     session::lost_edge,
-    storage::{db::Read as _, error::StoreError, keys, position::EntryPosition, txn::Txn},
+    storage::{budget::Budget, db::Read as _, error::StoreError, keys, position::EntryPosition, txn::Txn},
     subscription::shares,
     terminal::connected,
 };
@@ -42,7 +43,7 @@ pub struct Plan {
     pub holds: bool,
     /// It does not pause outbound traffic, whatever it finds.
     pub never_pauses: bool,
-    /// Releases that have come due go out.
+    /// Releases that have come due go out, and fallbacks are not held.
     pub sends_overdue: bool,
     /// Reasons to pause outbound traffic.
     pub found: Vec<Pause>,
@@ -132,6 +133,7 @@ pub(crate) fn apply(txn: &mut Txn<'_>, new: &Recovery) -> Result<Vec<PushId>, St
     }
     audit::record(txn, new.act.clone())?;
     let linked = end_edges(txn)?;
+    hold_fallbacks(txn, new)?;
     joins::skip_lost(txn, new.wall_ms)?;
     // Drains and lost edges concern the nodes of the old cluster.
     txn.delete(keys::lost_edges());
@@ -163,6 +165,17 @@ fn separate_keys(txn: &mut Txn<'_>, plan: &Plan, was_rehearsal: bool) -> Result<
         }
     }
     Ok(())
+}
+
+/// Older releases would post what is held, so data with an unfinished fallback rises to level 9 at once.
+fn hold_fallbacks(txn: &mut Txn<'_>, new: &Recovery) -> Result<(), StoreError> {
+    if new.plan.sends_overdue || !held::is_needed(txn)? {
+        return Ok(());
+    }
+    super::raise::raise(txn, Level::V0_4, new.settings)?;
+    txn.budget = Budget::UNLIMITED;
+    held::begin(txn)?;
+    steps::run(txn).map(drop)
 }
 
 /// Records that every push so far may have been written to the connected terminals, because their edges will never

@@ -9,6 +9,7 @@ use cluster_proto::{
 use crate::{
     Applied,
     deferred::{self, Rest},
+    fallback::held,
     push::{cut_off, enough, index_by_app, sets::PushSets, stale_rows},
     session::{ending, lost_edge},
     storage::{
@@ -82,6 +83,8 @@ fn work(
     match (items.first().map(|item| &item.work), queue) {
         (Some(Work::IndexByApp), _) => index_by_app::step(txn, cursor),
         (Some(Work::IndexTimers), _) => timers::index_step(txn, cursor),
+        (Some(&Work::HoldFallbacks(upto)), _) => held::step(txn, upto, cursor),
+        (Some(&Work::RequeueDeadlines(app, push)), _) => held::requeue(txn, app, push),
         (Some(&Work::EndEdge(dead)), _) => lost_edge::divide(txn, dead, cursor),
         (Some(Work::EndLostSessions(dead, terminals)), _) => {
             lost_edge::end_sessions(txn, *dead, terminals, cursor)

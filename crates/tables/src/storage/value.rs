@@ -177,6 +177,8 @@ stored! {
     cluster_proto::fallback::FallbackRow => "fallback of a push",
     cluster_proto::fallback::DeadlineRow => "fallback deadline",
     cluster_proto::fallback::HandOverRow => "handed-over terminals",
+    cluster_proto::fallback::GateRow => "fallback settings",
+    cluster_proto::fallback::LostTerminalsRow => "terminals of a lost edge",
     cluster_proto::rows::DeferredRow => "deferred work",
     cluster_proto::rows::QueueRow => "queue of deferred work",
     cluster_proto::rows::WorkRow => "item of deferred work",

@@ -28,6 +28,7 @@ fn with_queue(key: Builder, queue: QueueId) -> Builder {
     let (app, kind) = match queue {
         QueueId::Cluster => (0, 0),
         QueueId::Timers => (0, 1),
+        QueueId::Fallbacks => (0, 2),
         QueueId::Endings(app) => (app.0, 1),
         QueueId::SignOuts(app) => (app.0, 2),
         QueueId::OptOuts(app) => (app.0, 3),

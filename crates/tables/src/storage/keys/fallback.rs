@@ -50,6 +50,11 @@ pub(crate) fn deadlines_restarted() -> Key {
     Builder::new(tag::DEADLINES_RESTARTED).done()
 }
 
+/// The prefix of all [`hand_over`] keys.
+pub(crate) fn hand_overs() -> Key {
+    Builder::new(tag::HAND_OVER).done()
+}
+
 /// (app, batch) → the terminals that were handed over.
 pub(crate) fn hand_over(app: AppId, batch: u64) -> Key {
     Builder::new(tag::HAND_OVER).u32(app.0).u64(batch).done()
@@ -81,6 +86,66 @@ pub(crate) fn user_left(no: TerminalNo) -> Key {
     Builder::new(tag::USER_LEFT).u32(no.0).done()
 }
 
+/// The prefix of all [`fallback_gate`] keys.
+pub(crate) fn fallback_gates() -> Key {
+    Builder::new(tag::FALLBACK_LIMITS).u8(0).done()
+}
+
+/// app → its fallback settings, budget and pause.
+pub(crate) fn fallback_gate(app: AppId) -> Key {
+    Builder(fallback_gates()).u32(app.0).done()
+}
+
+/// Returns the app in a [`fallback_gate`] or [`held_fallback`] key.
+pub(crate) fn fallback_app_of(key: &[u8]) -> Option<AppId> {
+    super::app_of(key.get(1..)?)
+}
+
+/// The prefix of all [`held_fallback`] keys.
+pub(crate) fn held_fallbacks() -> Key {
+    Builder::new(tag::FALLBACK_LIMITS).u8(1).done()
+}
+
+/// The prefix of an app's [`held_fallback`] keys.
+pub(crate) fn held_fallbacks_of(app: AppId) -> Key {
+    Builder(held_fallbacks()).u32(app.0).done()
+}
+
+/// (app, push) → when the push's fallback was held, in log time.
+pub(crate) fn held_fallback(app: AppId, push: PushId) -> Key {
+    Builder(held_fallbacks_of(app)).u64(push.0).done()
+}
+
+/// The prefix of a push's [`held_deadline`] keys.
+pub(crate) fn held_deadlines(push: PushId) -> Key {
+    Builder::new(tag::FALLBACK_LIMITS).u8(2).u64(push.0).done()
+}
+
+/// (push, ordinal) → a [`deadline`] that came due while its fallback was held.
+pub(crate) fn held_deadline(push: PushId, ordinal: u32) -> Key {
+    Builder(held_deadlines(push)).u32(ordinal).done()
+}
+
+/// Exists if the push's held fallback was discarded.
+pub(crate) fn discarded_fallback(push: PushId) -> Key {
+    Builder::new(tag::FALLBACK_LIMITS).u8(3).u64(push.0).done()
+}
+
+/// When the last outage ended, in log time.
+pub(crate) fn outage_ended() -> Key {
+    Builder::new(tag::FALLBACK_LIMITS).u8(4).done()
+}
+
+/// (block, interval of time) → the terminals that lost their edge then.
+pub(crate) fn lost_terminals(block: u16, interval: u64) -> Key {
+    Builder::new(tag::FALLBACK_LIMITS).u8(5).u16(block).u64(interval).done()
+}
+
+/// (push, ordinal) → how often outages have postponed the terminals of this [`deadline`].
+pub(crate) fn outage_waits(push: PushId, ordinal: u32) -> Key {
+    Builder::new(tag::FALLBACK_LIMITS).u8(6).u64(push.0).u32(ordinal).done()
+}
+
 /// Exists once any terminal or app has had quiet hours.
 pub(crate) fn has_quiet_hours() -> Key {
     Builder::new(tag::QUIET_HOURS).done()
@@ -91,7 +156,7 @@ pub(crate) fn app_has_quiet_hours(app: AppId) -> Key {
     Builder(has_quiet_hours()).u32(app.0).done()
 }
 
-/// (push, ordinal) → the terminals of a [`deadline`] that quiet hours have postponed, or whose local time was missed.
+/// (push, ordinal) → the terminals of a [`deadline`] that was postponed or reopened, or whose local time was missed.
 pub(crate) fn deadline_terminals(push: PushId, ordinal: u32) -> Key {
     Builder(has_quiet_hours()).u64(push.0).u32(ordinal).done()
 }

@@ -276,6 +276,7 @@ mod tag {
     pub(super) const FALLBACK_WEBHOOK_PLACE: u8 = 0xc8;
     pub(super) const FALLBACK_WEBHOOK_OLD_SECRETS: u8 = 0xc9;
     pub(super) const FALLBACK_WEBHOOK_SKIPPED: u8 = 0xca;
+    pub(super) const FALLBACK_LIMITS: u8 = 0xfc;
     pub(super) const USER_INDEX: u8 = 0xd2;
     pub(super) const DEPARTURE: u8 = 0xd3;
     pub(super) const PROFILE: u8 = 0xcb;

@@ -1,0 +1,240 @@
+//! Holds the unfinished fallbacks after a restore or a loss of data, until an operator decides on them.
+//!
+//! The lost entries may have had receipts, recalls and posts, and a terminal cannot repeat a receipt while it is offline or
+//! after the push has expired. So the deadlines of such a push still run, but one that would hand somebody over is set
+//! aside. Items that were not known to be posted leave the stream, and get a deadline again.
+
+use cluster_proto::{
+    AppId, DropReason, Level, PushId, State,
+    fallback::{DeadlineRow, HandOverRow},
+    receipts::StreamCursor,
+    rows::{QueueId, ReleasePhase, Work},
+};
+
+use super::{gate, stream};
+use crate::{
+    Applied, Tables,
+    deferred::{self, Rest},
+    push::{deadlines, sets::PushSets},
+    storage::{
+        db::Read,
+        error::StoreError,
+        keys::{self, Key},
+        txn::Txn,
+    },
+};
+
+/// The cost of examining a push or a batch, or of moving a deadline. Apply depends on this.
+const ROWS_PER_ITEM: usize = 8;
+/// A list passes over at most this many pushes whose fallbacks have ended since they were held.
+const SKIPPED_MAX: usize = 10_000;
+
+/// A push whose fallback is held.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct HeldFallback {
+    /// The push.
+    pub push: PushId,
+    /// When it was accepted, as a true time.
+    pub accepted_ms: u64,
+    /// When it expires, as a true time.
+    pub expires_ms: u64,
+    /// The terminals in its audience.
+    pub audience: u64,
+    /// How many of them are known to have the push.
+    pub delivered: u64,
+}
+
+impl Tables {
+    /// Returns an app's oldest held fallbacks that could still hand somebody over.
+    pub fn held_fallbacks(&self, app: AppId, limit: usize) -> Vec<HeldFallback> {
+        let pushes = self.pushes_with_held_fallback(app, limit.saturating_add(SKIPPED_MAX));
+        let describe = |push| {
+            let (push, row) = self.ask(|view| stream::open(view, push))?;
+            (row.open_deadlines > 0 || !is_released(&push)).then(|| HeldFallback {
+                push: push.id,
+                accepted_ms: self.true_ms(push.row.accepted_at_ms),
+                expires_ms: self.true_ms(push.row.expires_at_ms),
+                audience: push.row.audience_len,
+                delivered: push.count(State::Delivered),
+            })
+        };
+        pushes.into_iter().filter_map(describe).take(limit).collect()
+    }
+
+    /// Like [`Self::held_fallbacks`], but includes the fallbacks that have ended since they were held.
+    pub fn pushes_with_held_fallback(&self, app: AppId, limit: usize) -> Vec<PushId> {
+        let all = self.ask(|view| view.keys(&keys::held_fallbacks_of(app), limit));
+        all.iter().filter_map(|key| keys::push_of(key)).collect()
+    }
+
+    /// Returns the apps for which [`Self::held_fallbacks`] lists a push, with their names.
+    pub fn apps_with_held_fallbacks(&self) -> Vec<(AppId, String)> {
+        let is_any_held = self.ask(|view| Ok(!view.keys(&keys::held_fallbacks(), 1)?.is_empty()));
+        let apps = if is_any_held { self.apps() } else { Vec::new() };
+        apps.into_iter().filter(|(app, _)| !self.held_fallbacks(*app, 1).is_empty()).collect()
+    }
+
+    /// Returns whether a push's fallback is held. The push must be named by its own id.
+    pub fn is_fallback_held(&self, push: PushId) -> bool {
+        self.ask(|view| match stream::open(view, push)? {
+            Some((push, _)) => is_held(view, &push),
+            None => Ok(false),
+        })
+    }
+
+    /// Returns whether a push's fallback was held and then discarded.
+    pub fn is_fallback_discarded(&self, push: PushId) -> bool {
+        self.ask(|view| Ok(view.get(&keys::discarded_fallback(push))?.is_some()))
+    }
+}
+
+fn is_held(tables: &impl Read, push: &PushSets) -> Result<bool, StoreError> {
+    Ok(tables.get(&keys::held_fallback(push.row.app, push.id))?.is_some())
+}
+
+fn is_released(push: &PushSets) -> bool {
+    push.row.release.is_none_or(|release| release.phase == ReleasePhase::Done)
+}
+
+/// Returns whether [`begin`] would hold anything. Reads without a limit.
+pub(crate) fn is_needed(txn: &Txn<'_>) -> Result<bool, StoreError> {
+    for key in txn.keys(&keys::has_fallbacks(), usize::MAX)? {
+        if let Some(push) = keys::push_of(&key)
+            && unfinished(txn, push)?.is_some()
+        {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Starts holding the unfinished fallbacks of all pushes so far.
+pub(crate) fn begin(txn: &mut Txn<'_>) -> Result<(), StoreError> {
+    if txn.level() < Level::V0_4 || !txn.agreed.has_fallbacks {
+        return Ok(());
+    }
+    let upto = txn.push_id(txn.head.last_push);
+    deferred::append(txn, QueueId::Fallbacks, Work::HoldFallbacks(upto))
+}
+
+/// Continues [`Work::HoldFallbacks`]: first through the pushes, and then through the batches, whose keys follow.
+pub(crate) fn step(txn: &mut Txn<'_>, upto: PushId, cursor: &Key) -> Result<Rest, StoreError> {
+    let (pushes, rest) =
+        deferred::page(txn, &keys::has_fallbacks(), cursor, txn.budget.items(ROWS_PER_ITEM))?;
+    txn.budget.charge(pushes.len() * ROWS_PER_ITEM);
+    for push in pushes.iter().filter_map(|key| keys::push_of(key)).filter(|push| *push <= upto) {
+        if let Some(push) = unfinished(txn, push)? {
+            deadlines::hold(txn, &push)?;
+        }
+    }
+    if rest.is_some() {
+        return Ok(rest);
+    }
+    let (batches, rest) = deferred::page(txn, &keys::hand_overs(), cursor, txn.budget.items(ROWS_PER_ITEM))?;
+    for key in batches {
+        if txn.budget.is_spent() {
+            return Ok(Some(key));
+        }
+        txn.budget.charge(ROWS_PER_ITEM);
+        // Reopening the deadline of a small push may write a row for each terminal.
+        txn.charged(|txn| reopen(txn, key))?;
+    }
+    Ok(rest)
+}
+
+/// Returns a push if the lost entries may have decided its fallback. A release that is not yet due cannot have begun.
+fn unfinished(txn: &Txn<'_>, push: PushId) -> Result<Option<PushSets>, StoreError> {
+    let Some((push, row)) = stream::open(txn, push)? else { return Ok(None) };
+    let may_have_continued = push.row.release.is_some_and(|release| match release.phase {
+        ReleasePhase::Waiting => release.due_ms <= txn.now_ms(),
+        ReleasePhase::Held | ReleasePhase::HeldLow(_) => true,
+        ReleasePhase::Halted(_) | ReleasePhase::Done => false,
+    });
+    let is_unfinished = may_have_continued
+        || row.open_deadlines > 0
+        || stream::last_unposted(txn, push.row.app, &row)?.is_some();
+    Ok(is_unfinished.then_some(push))
+}
+
+/// Moves the unposted terminals of a batch to a new deadline. The batch stays, because it links its push's batches.
+fn reopen(txn: &mut Txn<'_>, key: Key) -> Result<(), StoreError> {
+    let (app, number) =
+        keys::app_of(&key).zip(keys::batch_of(&key)).ok_or_else(|| StoreError::damaged("batch key", &key))?;
+    let Some(posted) = gate::committed(txn, app)?.filter(|posted| posted.index() <= number) else {
+        return Ok(());
+    };
+    let Some(batch) = txn.read::<HandOverRow>(&key)? else { return Ok(()) };
+    let Some((push, _)) = stream::open(txn, batch.push)? else { return Ok(()) };
+    let rest = stream::rest(&batch, gate::later(StreamCursor::fallback(app, number), Some(posted)));
+    if !rest.is_empty() {
+        let over_quota = State::Dropped(DropReason::OverQuota).code();
+        let is_for_over_quota =
+            push.row.release.is_some() && batch.by_state.iter().any(|(code, _)| *code == over_quota);
+        deadlines::reopen(txn, &push, rest.into(), is_for_over_quota, batch.selected_at)?;
+        txn.put(key, &HandOverRow { by_state: Vec::new(), ..batch });
+    }
+    Ok(())
+}
+
+/// If a push's fallback is held, keeps a deadline that has left its queue, and returns `true`.
+pub(super) fn set_aside(
+    txn: &mut Txn<'_>,
+    push: &PushSets,
+    deadline: &DeadlineRow,
+) -> Result<bool, StoreError> {
+    let is_held = is_held(txn, push)?;
+    if is_held {
+        txn.put(keys::held_deadline(push.id, deadline.ordinal), deadline);
+    }
+    Ok(is_held)
+}
+
+/// Must be called when a push has no open deadline left. Unless more waves follow, nothing remains to decide.
+pub(super) fn end_if_released(txn: &mut Txn<'_>, push: &PushSets) -> Result<(), StoreError> {
+    if is_released(push) && is_held(txn, push)? {
+        txn.delete(keys::held_fallback(push.row.app, push.id));
+    }
+    Ok(())
+}
+
+/// Applies [`cluster_proto::fallback::FallbackChange::DecideHeld`].
+pub(super) fn decide(
+    txn: &mut Txn<'_>,
+    app: AppId,
+    pushes: &[PushId],
+    sends: bool,
+) -> Result<Applied, StoreError> {
+    let mut changed = 0;
+    for &push in pushes {
+        let key = keys::held_fallback(app, push);
+        if txn.get(&key)?.is_none() {
+            continue;
+        }
+        txn.delete(key);
+        changed += u64::from(stream::open(txn, push)?.is_some());
+        if !sends {
+            txn.put(keys::discarded_fallback(push), &());
+        }
+        if requeue(txn, app, push)?.is_some() {
+            deferred::append(txn, QueueId::Pushes(app), Work::RequeueDeadlines(app, push))?;
+        }
+    }
+    if !sends && changed > 0 {
+        gate::change(txn, app, |gate| gate.discarded_pushes += changed)?;
+    }
+    Ok(Applied::Changed { changed, full: 0, next: None })
+}
+
+/// Returns the deadlines that were set aside to their queue, as far as the budget allows.
+pub(crate) fn requeue(txn: &mut Txn<'_>, app: AppId, push: PushId) -> Result<Rest, StoreError> {
+    let (page, rest) =
+        deferred::page(txn, &keys::held_deadlines(push), &Key::new(), txn.budget.items(ROWS_PER_ITEM))?;
+    txn.budget.charge(page.len() * ROWS_PER_ITEM);
+    for key in page {
+        if let Some(deadline) = txn.read::<DeadlineRow>(&key)? {
+            txn.put_timer(app, keys::deadline(txn.now_ms(), push, deadline.ordinal), &deadline);
+        }
+        txn.delete(key);
+    }
+    Ok(rest)
+}
