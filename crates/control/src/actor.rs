@@ -7,6 +7,7 @@
 //! The task works in turns of bounded size. A turn takes some events from one queue, responds to the heartbeats, does one
 //! step of each kind of long work, and carries out the resulting actions.
 
+mod service_gaps;
 mod session_queue;
 #[cfg(test)]
 mod tests;
@@ -32,7 +33,7 @@ use cluster_proto::{
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use net::{Live, live_trace::LiveTraces, tokens::Keyring};
 use raft_store::{
-    Command, CommandBody, ControlGroup, LED_WITHIN, Leadership, ProposeError,
+    Command, CommandBody, ControlGroup, Leadership, ProposeError,
     log_throttle::{LogAction, LogThrottle},
 };
 use tables::{Applied, Effect};
@@ -42,6 +43,7 @@ use tokio::{
 };
 
 use self::{
+    service_gaps::ServiceGaps,
     session_queue::{SessionQueue, Write},
     ticks::Ticks,
     turn_meter::{Turn, TurnMeter},
@@ -149,6 +151,7 @@ pub(crate) struct Actor {
     asking: Option<JoinHandle<()>>,
     asked_at: Option<Instant>,
     slow: LogThrottle,
+    gaps: ServiceGaps,
     meter: TurnMeter,
 }
 
@@ -208,6 +211,7 @@ impl Actor {
             asking: None,
             asked_at: None,
             slow: LogThrottle::default(),
+            gaps: ServiceGaps::default(),
             meter: TurnMeter::new(),
         };
         let handle = ActorHandle {
@@ -535,7 +539,7 @@ impl Actor {
                 }
                 leading.leader.set_refusing(self.group.accepts_pushes().is_err());
                 leading.leader.set_yielding_for_keys(self.group.yields_for_keys());
-                leading.leader.set_cut_off(self.group.last_led().is_none_or(|(_, ago)| ago >= LED_WITHIN));
+                self.gaps.tick(&self.group, &mut leading.leader, now.mono_ms);
             }
             if let Event::LinkClosed(link) = event {
                 leading.links.remove(&link);

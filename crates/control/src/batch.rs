@@ -3,6 +3,7 @@
 use cluster_proto::{
     command::{EventChange, TerminalChange},
     event::Witnessed,
+    fallback::FallbackChange,
     limits::PROPOSAL_BATCH_LEN_MAX,
 };
 use raft_store::{Command, CommandBody};
@@ -66,7 +67,8 @@ fn size(body: &CommandBody) -> usize {
         CommandBody::OpenSessionWithRules(open, own_rules) => {
             256 + open.will.as_ref().map_or(0, |will| will.message.size()) + own_rules.size()
         }
-        CommandBody::ConnectionsLost { terminals, .. } => 64 + terminals.serialized_size(),
+        CommandBody::ConnectionsLost { terminals, .. }
+        | CommandBody::Fallback(FallbackChange::EdgeLost(terminals)) => 64 + terminals.serialized_size(),
         CommandBody::RecordConnected { connected, disconnected, .. } => {
             64 + connected.serialized_size() + disconnected.serialized_size()
         }

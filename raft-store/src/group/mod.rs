@@ -274,6 +274,11 @@ impl ControlGroup {
         self.inner.leader_contact.time_since(leader)
     }
 
+    /// The time since any other leader contacted this node; `None` if none has since the start.
+    pub fn heard_any_leader(&self) -> Option<Duration> {
+        self.inner.leader_contact.time_since_any()
+    }
+
     /// Watches changes of leadership.
     pub fn leadership(&self) -> watch::Receiver<Leadership> {
         self.inner.leadership.clone()

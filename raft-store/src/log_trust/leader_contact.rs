@@ -64,6 +64,11 @@ impl LeaderContact {
         self.last.lock().map_or(self.since, |(_, at)| at).elapsed()
     }
 
+    /// Like [`Self::silence`], but `None` if no leader has made contact since the start.
+    pub(crate) fn time_since_any(&self) -> Option<Duration> {
+        self.last.lock().map(|(_, at)| at.elapsed())
+    }
+
     /// The time since `leader` contacted this member; `None` unless it was the last leader to do so.
     pub(crate) fn time_since(&self, leader: NodeId) -> Option<Duration> {
         self.last.lock().filter(|(heard, _)| *heard == leader).map(|(_, at)| at.elapsed())

@@ -106,7 +106,8 @@ pub(super) fn hand_over(cx: &Context, edges: &Edges, turns: &mut Turns, limit: u
     };
     let due_before_ms = cx.now.wall_ms.saturating_sub(wait_ms);
     cx.tables.earliest(Queue::Fallback, due_before_ms)?;
-    if cx.is_anything_paused() {
+    // Outages and lost edges must be in the log first, because they postpone deadlines.
+    if cx.is_anything_paused() || !edges.losses.are_applied() || cx.tables.is_holding_fallbacks() {
         return None;
     }
     let true_ms = cx.tables.true_ms(cx.now.wall_ms);

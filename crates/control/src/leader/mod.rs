@@ -51,6 +51,7 @@ mod lookups;
 mod losses;
 mod missed_logouts;
 mod missed_registrations;
+mod outages;
 mod output;
 mod owners;
 mod pace;
@@ -168,6 +169,7 @@ pub struct Leader {
     /// Whether the last `ContinueDeferred` failed.
     has_step_failed: bool,
     backlog: Backlog,
+    outages: outages::Outages,
     settling: Settling,
     taking_back: take_back::TakingBack,
     turns: BTreeMap<PeriodicTask, turns::Turns>,
@@ -202,6 +204,7 @@ impl Leader {
             periodic_tasks: PeriodicTasks::new(now),
             has_step_failed: false,
             backlog: Backlog::new(now),
+            outages: outages::Outages::default(),
             taking_back: take_back::TakingBack::default(),
             turns: BTreeMap::new(),
             settling: Settling::new(cx.term.inherited),
@@ -328,6 +331,11 @@ impl Leader {
     /// No majority answers this leader, or one does again: asked for with every tick.
     pub fn set_cut_off(&mut self, cut_off: bool) {
         self.roster.edges.set_cut_off(cut_off);
+    }
+
+    /// Records that the cluster had no leader or no quorum for a while until now, so that fallback deadlines wait.
+    pub fn end_outage(&mut self) {
+        outages::record_end(&mut self.cx, &mut self.roster.edges);
     }
 
     /// Sets the monotonic time until which the quorum elects no other leader. After that time, every Bind needs a commit.
@@ -483,6 +491,7 @@ impl Leader {
         self.bridges.tick(cx, &roster.edges);
         self.dispatcher().continue_if_recorded();
         self.end_quiet_hours();
+        self.outages.tick(&mut self.cx, &mut self.roster.edges);
         self.begin_periodic_tasks();
         self.cluster.sum_stats(&self.roster.edges);
         if cfg!(debug_assertions) {

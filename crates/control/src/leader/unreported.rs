@@ -4,13 +4,14 @@
 //! Normally the edge's receipts are committed before the leader learns that a connection has ended.
 
 use cluster_proto::{
-    Level, NodeId, Outcome, PushId, TerminalNo, TerminalSet, limits::PROPOSAL_BATCH_LEN_MAX, link::Receipt,
+    Level, NodeId, Outcome, PushId, TerminalNo, TerminalSet, fallback::FallbackChange,
+    limits::PROPOSAL_BATCH_LEN_MAX, link::Receipt,
 };
 use fabric_core::link::{Binding, Handed};
 use raft_store::CommandBody;
 use tables::{ENTRY_WEIGHT_MAX, weight_of_set};
 
-use super::{context::Context, edges::Edge, roster::Roster, shares::Shares};
+use super::{context::Context, edges::Edge, outages, roster::Roster, shares::Shares};
 
 const RECEIPTS_PER_COMMAND: usize = 256;
 /// The most blocks of 65,536 terminals in one command.
@@ -32,8 +33,15 @@ impl Unreported<'_> {
     /// Records the connections of an incarnation that is about to end.
     pub(super) fn of_lost_edge(&mut self, node: NodeId) {
         self.of_unreachable_edge(node);
+        let bound = self.roster.by_edge().get(&node).filter(|_| outages::are_recorded(self.cx));
+        if let Some(bound) = bound.map(|edge| edge.bound.clone()) {
+            self.postpone_fallbacks(bound);
+        }
         if self.roster.edges.get(node).is_some_and(|edge| !edge.told) {
             let unreported = self.roster.take_unreported();
+            if outages::are_recorded(self.cx) {
+                self.postpone_fallbacks(unreported.clone());
+            }
             let is_lost = |share: &TerminalNo| {
                 self.cx.tables.share_members(*share).iter().any(|(member, _)| unreported.contains(*member))
             };
@@ -105,6 +113,14 @@ impl Unreported<'_> {
         }
         for terminals in split(terminals, BLOCKS_PER_COMMAND) {
             let body = CommandBody::ConnectionsLost { terminals, upto };
+            self.roster.edges.losses.propose(&mut self.cx.out, body);
+        }
+    }
+
+    /// Gives the terminals of a lost edge time to reconnect before they are handed over.
+    fn postpone_fallbacks(&mut self, terminals: TerminalSet) {
+        for terminals in split(terminals, BLOCKS_PER_COMMAND) {
+            let body = CommandBody::Fallback(FallbackChange::EdgeLost(terminals));
             self.roster.edges.losses.propose(&mut self.cx.out, body);
         }
     }

@@ -1,4 +1,4 @@
-//! Tests that a fallback deadline waits for the receipts that edges may still hold.
+//! Tests that a fallback deadline waits for the receipts that edges may still hold, and for reconnects.
 
 use cluster_proto::{
     Level,
@@ -10,8 +10,12 @@ use super::*;
 
 /// Returns a push to two terminals whose deadline is a second away, and an edge that has been linked for long.
 fn world() -> (World, PushId, Vec<TerminalNo>) {
+    world_at(Level::V0_3)
+}
+
+fn world_at(level: Level) -> (World, PushId, Vec<TerminalNo>) {
     let mut w = World::new();
-    w.apply(CommandBody::Raise { level: Level::V0_3, settings: ClusterSettings::default() });
+    w.apply(CommandBody::Raise { level, settings: ClusterSettings::default() });
     let webhook = Webhook { url: String::new(), secret: vec![1].into(), expand: false, kinds: Vec::new() };
     w.apply(CommandBody::Fallback(FallbackChange::SetWebhook(APP, webhook)));
     let nos = w.register(&["tv-1", "tv-2"]);
@@ -73,4 +77,49 @@ fn an_edge_that_keeps_losing_its_link_delays_a_deadline_by_a_minute_at_most() {
         }
         assert_eq!(w.tables.handed_over(push).len(), handed_over);
     }
+}
+
+/// Lets time pass, while the edge on this link stays alive.
+fn pass_linked(w: &mut World, link: LinkId, seconds: u64) {
+    for _ in 0..seconds * 2 {
+        w.event(Event::Control(link, EdgeControl::Intake(cluster_proto::drain::Intake::OPEN)));
+        w.pass(500);
+    }
+}
+
+#[test]
+fn only_the_terminals_of_a_lost_edge_get_time_to_reconnect() {
+    let (mut w, push, nos) = world_at(Level::V0_4);
+    let other = w.link_edge(2);
+    pass_linked(&mut w, other, 60);
+    assert_eq!(w.tables.handed_over(push), TerminalSet::one(nos[1]));
+    pass_linked(&mut w, other, 10);
+    assert_eq!(w.tables.handed_over(push).len(), 2);
+}
+
+#[test]
+fn a_failover_postpones_no_deadline_but_an_outage_does_even_for_the_next_leader() {
+    for (is_outage, handed_over) in [(false, 2), (true, 0)] {
+        let (mut w, push, _) = world_at(Level::V0_4);
+        w.change_leader();
+        if is_outage {
+            w.leader.end_outage();
+        }
+        w.pass(100);
+        w.change_leader();
+        let link = w.relink(1, Vec::new(), Vec::new());
+        pass_linked(&mut w, link, 7);
+        assert_eq!(w.tables.handed_over(push).len(), handed_over);
+        pass_linked(&mut w, link, 55);
+        assert_eq!(w.tables.handed_over(push).len(), 2);
+    }
+}
+
+#[test]
+fn deadlines_wait_while_no_edge_is_left_but_not_for_ever() {
+    let (mut w, push, _) = world_at(Level::V0_4);
+    (0..480).for_each(|_| w.pass(500));
+    assert!(w.tables.handed_over(push).is_empty());
+    (0..180).for_each(|_| w.pass(500));
+    assert_eq!(w.tables.handed_over(push).len(), 2);
 }
