@@ -15,7 +15,16 @@ export type WebhookPost =
   | Post<'carillon.events', { events: Item<{ id: number; kind: string; terminal: string }>[]; missed: boolean }>
   | Post<
       'carillon.fallback',
-      { items: Item<{ key: string; push: number; terminal: string; alias?: string; reason: string }>[] }
+      {
+        items: Item<{
+          key: string;
+          retry_key?: string;
+          push: number;
+          terminal: string;
+          alias?: string;
+          reason: string;
+        }>[];
+      }
     >;
 
 /** Checks the signature and age of a post, and parses it. `body` must be exactly what was received. */

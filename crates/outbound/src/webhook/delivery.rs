@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use cluster_proto::Level;
+use cluster_proto::{Level, fallback::FallbackChange};
 use control::ControlHandle;
 use fabric_core::link::backoff::Backoff;
 use raft_store::{Command, CommandBody, MachineClock as _, Positions, SystemClock};
@@ -21,6 +21,8 @@ use super::{
 const GATHER: Duration = Duration::from_millis(100);
 /// A place is committed at most this often.
 const COMMIT_EVERY: Duration = Duration::from_secs(1);
+/// While items wait for their budget, it is checked this often, because a period ends without a log entry.
+const BUDGET_CHECK_EVERY: Duration = Duration::from_secs(1);
 /// Retries of a post that fails without a 413, before its size is suspected.
 const RETRIES_UNCHANGED: u64 = 2;
 /// The lowest default limit that we know of, which is that of AWS WAF.
@@ -107,7 +109,10 @@ impl Delivery {
                 self.state = WebhookState::at(self.state.generation, self.source.place());
                 self.backoff.reset();
                 self.report();
-                self.wait().await?;
+                match self.room_in_budget() {
+                    Some(room) if room > 0 && self.admit().await => {}
+                    room => self.wait(room.map(|_| Instant::now() + BUDGET_CHECK_EVERY)).await?,
+                }
             }
         }
         self.report();
@@ -117,12 +122,23 @@ impl Delivery {
         Ok(())
     }
 
-    async fn wait(&mut self) -> Result<(), Over> {
-        let due = match self.state.place == self.committed {
-            true => None,
-            false => Some(self.committed_at + COMMIT_EVERY),
-        };
-        let commit = async {
+    /// Returns the room in the app's budget, if fallback items wait to be charged to it.
+    fn room_in_budget(&self) -> Option<u64> {
+        let (group, place) = (self.control.group(), self.state.place);
+        (self.hook.1 == Feed::Fallback).then(|| group.tables().room_for_hand_overs(place, group.now_ms()))?
+    }
+
+    /// Charges the next items to the budget, and returns whether that was committed.
+    async fn admit(&self) -> bool {
+        let body = CommandBody::Fallback(FallbackChange::Admit(self.state.place));
+        self.control.group().propose(Command::own(body)).await.is_ok()
+    }
+
+    /// Waits for a change of the tables, for the next commit of the place, or `until` that time.
+    async fn wait(&mut self, until: Option<Instant>) -> Result<(), Over> {
+        let commit_at = (self.state.place != self.committed).then(|| self.committed_at + COMMIT_EVERY);
+        let due = commit_at.into_iter().chain(until).min();
+        let timer = async {
             match due {
                 Some(due) => tokio::time::sleep_until(due).await,
                 None => std::future::pending().await,
@@ -133,7 +149,7 @@ impl Delivery {
                 moved.map_err(|_| Over)?;
                 tokio::time::sleep(GATHER).await;
             }
-            () = commit => {}
+            () = timer => {}
         }
         Ok(())
     }

@@ -29,9 +29,10 @@ pub(super) async fn read(tables: &Tables, place: &mut StreamCursor) -> Result<Ve
 fn page(tables: &Tables, from: StreamCursor) -> (Vec<Item>, StreamCursor) {
     let page = tables.hand_overs(from, ITEMS_MAX);
     let mut items = Vec::new();
+    let app = tables.app_name(from.app()).unwrap_or_default();
     for of_push in page.items.chunk_by(|one, other| one.push == other.push) {
         let common = describe_push(tables, of_push[0].push);
-        items.extend(of_push.iter().map(|hand_over| item(tables, hand_over, common.clone())));
+        items.extend(of_push.iter().map(|hand_over| item(tables, &app, hand_over, common.clone())));
     }
     (items, page.next)
 }
@@ -62,7 +63,13 @@ fn add_message(entry: &mut Value, message: &Message, expires_at_ms: u64) {
     }
 }
 
-fn item(tables: &Tables, hand_over: &HandOver, mut entry: Value) -> Item {
+/// Names a terminal's item without the push id, which a retry after a restore changes. The escapes keep different pairs of
+/// key and terminal apart, and an app's name has no colon.
+fn retry_key(app: &str, idempotency_key: &str, terminal: &str) -> String {
+    format!("{app}:{}/{terminal}", idempotency_key.replace('%', "%25").replace('/', "%2F"))
+}
+
+fn item(tables: &Tables, app: &str, hand_over: &HandOver, mut entry: Value) -> Item {
     let HandOver { push, no, terminal, alias, state, at_ms, end } = hand_over;
     let at_ms = tables.true_ms(*at_ms);
     let reason = match state {
@@ -71,6 +78,9 @@ fn item(tables: &Tables, hand_over: &HandOver, mut entry: Value) -> Item {
         other => other.name(),
     };
     entry["key"] = format!("{push}/{}", terminal.as_str()).into();
+    if let Some(key) = entry.get("idempotency_key").and_then(Value::as_str) {
+        entry["retry_key"] = retry_key(app, key, terminal.as_str()).into();
+    }
     entry["terminal"] = terminal.as_str().into();
     entry["reason"] = reason.into();
     entry["at_ms"] = at_ms.into();
@@ -97,4 +107,15 @@ fn item(tables: &Tables, hand_over: &HandOver, mut entry: Value) -> Item {
         entry["wake"] = reason.unwrap_or(name).into();
     }
     Item::new(Content::HandOver(entry), at_ms, (*end).into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn different_keys_and_terminals_have_different_retry_keys() {
+        let keys = [("a/b", "c"), ("a", "b/c"), ("a%2Fb", "c")].map(|(key, id)| retry_key("shop", key, id));
+        assert_eq!(keys, ["shop:a%2Fb/c", "shop:a/b/c", "shop:a%252Fb/c"]);
+    }
 }
