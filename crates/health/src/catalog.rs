@@ -170,6 +170,30 @@ kinds! {
         problem_s: 300,
         advice: "repair the receiver; `carillon webhook set --fallback --app {app} URL` then retries at once, and `carillon webhook remove --fallback --app {app}` gives up",
     }
+    /// An app's fallback items that wait because its budget is used up.
+    FallbackBudget {
+        code: "fallback-budget",
+        subject: "the fallback budget",
+        warning_s: 0,
+        problem_s: NEVER,
+        advice: "the items are posted in the next periods; raise the budget with `carillon fallback set --app {app}`, or drop them with `carillon fallback discard --app {app}`",
+    }
+    /// An app's fallback that an operator has paused.
+    FallbackPaused {
+        code: "fallback-paused",
+        subject: "the fallback",
+        warning_s: 0,
+        problem_s: NEVER,
+        advice: "`carillon fallback resume --app {app}` posts the items that are still needed; run `carillon fallback discard --app {app}` first to drop them",
+    }
+    /// An app's fallbacks that a restore or a loss of data has held.
+    FallbackHeld {
+        code: "fallback-held",
+        subject: "the fallback",
+        warning_s: 0,
+        problem_s: NEVER,
+        advice: "list them with `carillon fallback show --app {app}`, then run `carillon fallback send-held` or `carillon fallback discard-held`",
+    }
     /// An app's account at a push service.
     WakeService {
         code: "wake-service",

@@ -20,12 +20,12 @@ use cluster_proto::{
     Level, NodeId,
     audit::{Act, Actor, Shelf},
     raft_rpc::{ClusterId, LogTrust},
-    restoration::{OldCluster, Restoration},
+    restoration::{HELD_LISTED_MAX, OldCluster, Restoration},
     settings::SettingValues,
 };
 use openraft::Membership;
 use tables::{EntryPosition, LostPeriod, Recovery, StoreError};
-pub use tables::{Plan, Unfinished};
+pub use tables::{HeldFallback, Plan, Unfinished};
 
 pub use self::{
     live_members::find_running,
@@ -58,6 +58,8 @@ pub struct Outcome {
     pub held: Vec<Unfinished>,
     /// The releases that continue by themselves.
     pub scheduled: Vec<Unfinished>,
+    /// The pushes whose fallbacks are held, by the name of their app.
+    pub held_fallbacks: Vec<(String, Vec<HeldFallback>)>,
     /// The cluster's values of settings, or `None` if the data is from before they were stored.
     pub settings: Option<SettingValues>,
 }
@@ -198,8 +200,18 @@ fn create_successor(
     let held = tables.unfinished(&held);
     let scheduled = tables.unfinished(&tables.scheduled());
     let settings = (tables.level() >= Level::V0_4).then(|| tables.shared_settings().values());
+    let of_app = |(app, name)| (name, tables.held_fallbacks(app, HELD_LISTED_MAX));
+    let held_fallbacks = tables.apps_with_held_fallbacks().into_iter().map(of_app).collect();
     let edges = tables.missing_edges().iter().map(|lost| lost.edge).collect();
-    Ok(Outcome { state: tables.restoration(), was_rehearsal, edges, held, scheduled, settings })
+    Ok(Outcome {
+        state: tables.restoration(),
+        was_rehearsal,
+        edges,
+        held,
+        held_fallbacks,
+        scheduled,
+        settings,
+    })
 }
 
 /// Builds the audit record. It names the directory's owner, because this operation needs write access but no token.

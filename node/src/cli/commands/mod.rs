@@ -17,6 +17,7 @@ mod context;
 mod describe;
 mod doctor;
 mod events;
+mod fallbacks;
 mod funnel;
 mod health;
 mod import;
@@ -59,6 +60,7 @@ use self::{
     describe::Describe,
     doctor::DoctorArgs,
     events::EventsArgs,
+    fallbacks::FallbackCommand,
     health::HealthArgs,
     import::ImportArgs,
     keys::KeyCommand,
@@ -295,6 +297,15 @@ enum Command {
         #[command(subcommand)]
         command: WebhookCommand,
     },
+    /// Limit, pause and resume an app's fallback to SMS or mail, and decide on what a restore has held
+    ///
+    /// `carillon webhook set --fallback` sets the receiver.
+    Fallback {
+        #[command(flatten)]
+        shared: ClientArgs,
+        #[command(subcommand)]
+        command: FallbackCommand,
+    },
     /// Manage the push services (Web Push, FCM, APNs) through which an app wakes phones and browsers
     Wake {
         #[command(flatten)]
@@ -367,7 +378,7 @@ enum Command {
     /// Restore a backup into the empty data directory of the first node of a new cluster
     ///
     /// Run as root, the command acts as the owner of the directory, or of its parent. With --json, the result includes
-    /// held_releases and scheduled_releases.
+    /// held_releases, scheduled_releases and held_fallbacks.
     Restore(RestoreArgs),
     /// Recover from a lost quorum: turn the data of a stopped control node into a new single-node cluster
     Recover(RecoverArgs),
@@ -444,6 +455,7 @@ pub(super) fn run(cli: Cli) -> Result<(), Failure> {
         Command::Webhook { shared, events, fallback, command } => {
             call(&shared, (command, events, fallback), webhooks::run)
         }
+        Command::Fallback { shared, command } => call(&shared, command, fallbacks::run),
         Command::Token { args, shared } => call(&shared, args, tokens::run),
         Command::Wake { shared, command } => call(&shared, command, wakes::run),
         Command::Key { shared, command } => call(&shared, command, keys::run),

@@ -95,7 +95,7 @@ struct PlanArgs {
     /// Do not pause outbound traffic, even if the CA differs or the old cluster still runs
     #[arg(long, conflicts_with = "hold")]
     no_pause: bool,
-    /// Send scheduled, paced and staged pushes that became due since this data was written, instead of holding them
+    /// Send scheduled, paced and staged pushes that became due since this data was written, and let unfinished fallbacks continue, instead of holding them
     #[arg(long)]
     send_overdue: bool,
 }

@@ -75,9 +75,11 @@ impl From<admin::StatusResponse> for PushStatus {
                 unwakeable: wake.unwakeable,
                 unwakeable_by_reason: wake.unwakeable_by_reason.into_iter().collect(),
             }),
-            fallback: answer
-                .fallback
-                .map(|admin::FallbackStatus { handed_over, waiting }| Fallback { handed_over, waiting }),
+            fallback: answer.fallback.map(|admin::FallbackStatus { handed_over, waiting, held }| Fallback {
+                handed_over,
+                waiting,
+                held,
+            }),
             accepted_at_ms: answer.accepted_at_ms,
             expires_at_ms: answer.expires_at_ms,
             release: answer.release.map(Released::from),
@@ -182,8 +184,12 @@ impl PushStatus {
                 wake.unwakeable_by_reason.iter().map(|(why, n)| vec![format!("  {why}"), n.to_string()]),
             );
         }
-        if let Some(Fallback { handed_over, waiting }) = self.fallback {
-            let note = if waiting { " (a deadline is open)" } else { "" };
+        if let Some(Fallback { handed_over, waiting, held }) = self.fallback {
+            let note = match (held, waiting) {
+                (true, _) => " (held: see `carillon fallback show`)",
+                (false, true) => " (a deadline is open)",
+                (false, false) => "",
+            };
             rows.push(vec!["handed-over".to_owned(), format!("{handed_over}{note}")]);
         }
         table(&["STATE", "TERMINALS"], &rows)
@@ -203,6 +209,7 @@ struct WakeCounts {
 struct Fallback {
     handed_over: u64,
     waiting: bool,
+    held: bool,
 }
 
 /// How far a push is released.

@@ -4,7 +4,7 @@ use api::{RELINK_EDGES, diagnosis::restored_findings, restored_status};
 use cluster_grpc::admin::{Gap, Restored};
 use raft_store::{
     MachineClock as _, SystemClock,
-    recovery::{Outcome, Unfinished},
+    recovery::{HeldFallback, Outcome, Unfinished},
 };
 use serde_json::{Value, json};
 
@@ -32,6 +32,13 @@ pub(in crate::cli) fn lines(state: &Restored) -> Vec<String> {
             ids.join(", ")
         ));
     }
+    if !state.held_fallback_apps.is_empty() {
+        lines.push(format!(
+            "fallbacks are held in these apps, because receipts may have been lost: {}; list them with `carillon fallback \
+             show`, then run `carillon fallback send-held` or `carillon fallback discard-held` (all take --app)",
+            state.held_fallback_apps.join(", ")
+        ));
+    }
     lines
 }
 
@@ -43,12 +50,39 @@ pub(in crate::cli) fn to_json(state: &Restored) -> Value {
         "old_cluster_found": state.old_cluster_found,
         "held_pushes": state.held_pushes,
         "missing_edges": state.missing_edges,
+        "held_fallback_apps": state.held_fallback_apps,
     })
 }
 
 fn status(outcome: &Outcome) -> Restored {
     let held: Vec<_> = outcome.held.iter().map(|release| release.push).collect();
-    outcome.state.as_ref().map(|state| restored_status(state, &held, &outcome.edges)).unwrap_or_default()
+    let status =
+        outcome.state.as_ref().map(|state| restored_status(state, &held, &outcome.edges)).unwrap_or_default();
+    Restored {
+        held_fallback_apps: outcome.held_fallbacks.iter().map(|(app, _)| app.clone()).collect(),
+        ..status
+    }
+}
+
+fn held_fallbacks(outcome: &Outcome) -> impl Iterator<Item = (&String, &HeldFallback)> {
+    outcome.held_fallbacks.iter().flat_map(|(app, all)| all.iter().map(move |held| (app, held)))
+}
+
+fn fallback_words(outcome: &Outcome) -> String {
+    let row = |(app, held): (&String, &HeldFallback)| {
+        let delivered = format!("{} of {}", held.delivered, held.audience);
+        vec![app.clone(), held.push.to_string(), time(held.accepted_ms), delivered, expiry(held.expires_ms)]
+    };
+    let rows: Vec<_> = held_fallbacks(outcome).map(row).collect();
+    if rows.is_empty() {
+        return String::new();
+    }
+    let table = table(&["APP", "PUSH", "ACCEPTED", "DELIVERED TO", "EXPIRES"], &rows);
+    format!("\nThe fallbacks of these pushes were unfinished, and are held:\n{}\n", table.trim_end())
+}
+
+fn expiry(expires_ms: u64) -> String {
+    if expires_ms <= SystemClock.read().wall_ms { "expired".to_owned() } else { time(expires_ms) }
 }
 
 /// Paragraphs for the output of `restore` and `recover`, each after an empty line.
@@ -71,12 +105,12 @@ pub(in crate::cli) fn outcome_words(outcome: &Outcome) -> String {
             words += &format!("\n{heading}\n{}\n", table.trim_end());
         }
     }
+    words += &fallback_words(outcome);
     words + &lines(&status(outcome)).iter().map(|line| format!("\nNote: {line}.\n")).collect::<String>()
 }
 
 fn row(Unfinished { app, push, due_ms, expires_ms, released, audience }: &Unfinished) -> Vec<String> {
-    let expires =
-        if *expires_ms <= SystemClock.read().wall_ms { "expired".to_owned() } else { time(*expires_ms) };
+    let expires = expiry(*expires_ms);
     vec![app.clone(), push.to_string(), time(*due_ms), format!("{released} of {audience}"), expires]
 }
 
@@ -89,6 +123,13 @@ pub(in crate::cli) fn add_outcome(json: &mut Value, outcome: &Outcome) {
     };
     json["restored"] = to_json(&status(outcome));
     json["held_releases"] = outcome.held.iter().map(release).collect();
+    let fallback = |(app, held): (&String, &HeldFallback)| {
+        json!({
+            "app": app, "push": held.push.0, "accepted_at_ms": held.accepted_ms, "expires_at_ms": held.expires_ms,
+            "audience": held.audience, "delivered": held.delivered,
+        })
+    };
+    json["held_fallbacks"] = held_fallbacks(outcome).map(fallback).collect();
     json["scheduled_releases"] = outcome.scheduled.iter().map(release).collect();
 }
 

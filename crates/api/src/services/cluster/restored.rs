@@ -20,13 +20,19 @@ pub fn restored_status(state: &Restoration, held: &[PushId], missing: &[NodeId])
         old_cluster_found: state.has_found_old_cluster,
         held_pushes: held.iter().map(|push| push.0).collect(),
         missing_edges: missing.iter().map(|edge| edge.0).collect(),
+        held_fallback_apps: Vec::new(),
     }
 }
 
 impl Services {
     pub(super) fn restored(&self) -> Option<admin::Restored> {
-        let state = self.tables.restoration()?;
-        let status = restored_status(&state, &self.tables.still_held(&state.held), &self.missing_edges());
+        let describe = |state: Restoration| {
+            restored_status(&state, &self.tables.still_held(&state.held), &self.missing_edges())
+        };
+        // `cluster accept-loss` holds fallbacks too, but leaves no such state.
+        let mut status = self.tables.restoration().map(describe).unwrap_or_default();
+        status.held_fallback_apps =
+            self.tables.apps_with_held_fallbacks().into_iter().map(|(_, name)| name).collect();
         (status != admin::Restored::default()).then_some(status)
     }
 

@@ -6,7 +6,7 @@ use cluster_proto::{
     limits::OWED_PER_TERMINAL_MAX,
 };
 use control::Holding;
-use tables::{Edition, ReleasePhase, ReleaseRecord};
+use tables::{Edition, ItemPlace, ReleasePhase, ReleaseRecord};
 use tonic::Status;
 
 use super::marks;
@@ -94,7 +94,7 @@ impl Services {
         if let (Explanation::Replaced, Some(by)) = (explanation, record.replaced_by) {
             words += &format!("; the newest is push {by}");
         }
-        let handed_over = self.explain_fallback(push, no, &mut words);
+        let handed_over = self.explain_fallback(app, push, no, &mut words);
         let obstacles = self.obstacles(app, no, &holding);
         Ok(ExplainResponse {
             push: push.0,
@@ -165,18 +165,41 @@ impl Services {
     }
 
     /// Returns whether the terminal was handed over, and adds that to the text, if the push has a fallback.
-    fn explain_fallback(&self, push: PushId, no: TerminalNo, words: &mut String) -> bool {
+    fn explain_fallback(&self, app: AppId, push: PushId, no: TerminalNo, words: &mut String) -> bool {
         let whole = self.tables.whole_push(push).map_or(push, |(_, whole)| whole);
         let Some(fallback) = marks::fallback(&self.tables, whole) else { return false };
         let is_handed_over = self.tables.is_handed_over(whole, no);
         *words += match (is_handed_over, fallback.open_deadlines) {
-            (true, _) => {
-                "; handed over at its deadline, which does not prove that the fallback webhook received it"
-            }
+            (true, _) => self.item_words(app, whole, no),
             (false, 0) => "; not handed over to the fallback webhook",
             (false, _) => "; not handed over so far: the push has an open fallback deadline",
         };
+        if self.tables.is_fallback_held(whole) {
+            *words += "; the push's fallback is held, because receipts may have been lost: see `carillon fallback show`";
+        } else if self.tables.is_fallback_discarded(whole) {
+            *words += "; the push's fallback was held after a loss of data, and then discarded";
+        }
         is_handed_over
+    }
+
+    /// Describes the item of a terminal that was handed over.
+    fn item_words(&self, app: AppId, push: PushId, no: TerminalNo) -> &'static str {
+        let gate = self.tables.fallback_gate(app);
+        match self.fallback_place(app).and_then(|posted| self.tables.place_of_hand_over(posted, push, no)) {
+            Some(ItemPlace::Discarded) => {
+                "; handed over, but `carillon fallback discard` has discarded the item"
+            }
+            Some(ItemPlace::Needless) => "; handed over, but the item is no longer needed, and is left out",
+            Some(ItemPlace::Waiting) if gate.paused_at_ms.is_some() => {
+                "; handed over, and the item waits because the app's fallback is paused"
+            }
+            Some(ItemPlace::Waiting) if gate.room(self.group().now_ms()) == Some(0) => {
+                "; handed over, and the item waits because the app's fallback budget is used up"
+            }
+            Some(ItemPlace::Waiting) | None => {
+                "; handed over at its deadline, which does not prove that the fallback webhook received it"
+            }
+        }
     }
 
     fn obstacles(&self, app: AppId, no: TerminalNo, holding: &Holding) -> Obstacles {

@@ -13,12 +13,15 @@ use tables::Tables;
 pub(in crate::services) struct Counts {
     wake: WakePushRow,
     fallback: Option<FallbackRow>,
+    is_fallback_held: bool,
     enough: Option<Enough>,
 }
 
 impl Counts {
     pub(in crate::services) fn of(tables: &Tables, push: PushId) -> Self {
-        Self { wake: tables.wake_status(push), fallback: fallback(tables, push), enough: tables.enough(push) }
+        let fallback = fallback(tables, push);
+        let is_fallback_held = fallback.is_some() && tables.is_fallback_held(push);
+        Self { wake: tables.wake_status(push), fallback, is_fallback_held, enough: tables.enough(push) }
     }
 
     pub(in crate::services) fn add_to(&self, status: &mut admin::StatusResponse) {
@@ -30,14 +33,16 @@ impl Counts {
             let sums = status.fallback.get_or_insert_default();
             sums.handed_over += row.handed_over;
             sums.waiting |= row.open_deadlines > 0;
+            sums.held |= self.is_fallback_held;
         }
     }
 }
 
-/// Returns a push's fallback. The deadlines of a recalled push stay queued, but have no effect.
+/// Returns a push's fallback. The deadlines of a recalled push or a discarded fallback stay queued, but have no effect.
 pub(super) fn fallback(tables: &Tables, push: PushId) -> Option<FallbackRow> {
     let row = tables.fallback(push)?;
-    Some(if tables.is_recalled(push) { FallbackRow { open_deadlines: 0, ..row } } else { row })
+    let has_ended = tables.is_recalled(push) || tables.is_fallback_discarded(push);
+    Some(if has_ended { FallbackRow { open_deadlines: 0, ..row } } else { row })
 }
 
 fn count_wakes(status: &mut admin::StatusResponse, row: &WakePushRow) {

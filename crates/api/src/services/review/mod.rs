@@ -3,12 +3,14 @@
 //! Each round lists its subjects afresh, so a subject disappears when it is removed or this node stops leading.
 //!
 //! - `outbound`: bridges, webhooks and push services.
+//! - `fallbacks`: fallbacks that are paused, over their budget or held.
 //! - `backlogs`: terminals and shares whose backlogs are full.
 //! - `cluster`: lost and outdated edges, the age of the last backup, and nodes of another cluster.
 //! - `tokens`: API tokens that expire soon. These have slower rounds of their own.
 
 mod backlogs;
 mod cluster;
+mod fallbacks;
 mod outbound;
 mod tokens;
 
@@ -96,6 +98,7 @@ impl Services {
             }
             if leads {
                 services.review_bridge_losses(checks, &apps);
+                services.review_fallbacks(checks, &apps);
                 services.review_members(checks);
                 services.review_edges(checks);
                 services.review_old_edges(checks, &edges);
