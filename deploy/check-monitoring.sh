@@ -127,6 +127,7 @@ start_traffic() {
   carillon webhook set "http://$prometheus_at/nothing" >"$dir/webhook" 2>&1 || fail "$(cat "$dir/webhook")"
   carillon webhook set --events "http://$prometheus_at/nothing" >"$dir/webhook" 2>&1 || fail "$(cat "$dir/webhook")"
   carillon webhook set --fallback "http://$prometheus_at/nothing" >"$dir/webhook" 2>&1 || fail "$(cat "$dir/webhook")"
+  carillon fallback set --budget 1000 --per 1h >/dev/null
   for id in 1 4; do
     mosquitto_sub -L "mqtt://$(node $id mqtt)/news" -c -i "tv-$id" -q 1 >/dev/null 2>&1 &
     started+=($!)

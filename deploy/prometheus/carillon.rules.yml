@@ -193,12 +193,41 @@ groups:
           description: "The receiver refused an item as too large. `carillon webhook show` names the item and the cursor from which to read it."
 
       - alert: CarillonFallbackBehind
-        expr: max by (cluster, app) (carillon_fallback_webhook_lag_ms) / 1000 > 120
+        expr: >-
+          max by (cluster, app) (carillon_fallback_webhook_lag_ms) / 1000 > 120
+          unless on (cluster, app) (carillon_fallback_paused == 1 or carillon_fallback_budget_used >= carillon_fallback_budget_items)
         for: 3m
         labels: {severity: warning}
         annotations:
           summary: "The fallback webhook of app number {{ $labels.app }} is {{ $value | humanizeDuration }} behind"
           description: "Users whom a push has not reached get their SMS or mail late. Items wait for 30 days. Run `carillon webhook show --fallback`."
+
+      # Adapt both numbers to what your messages cost.
+      - alert: CarillonFallbackSurge
+        expr: >-
+          sum by (cluster, app) (increase(carillon_app_handed_over_total[10m])) > 1000
+          unless on (cluster, app) sum by (cluster, app) (rate(carillon_app_handed_over_total[10m]))
+          < 5 * sum by (cluster, app) (rate(carillon_app_handed_over_total[1d] offset 10m))
+        labels: {severity: warning}
+        annotations:
+          summary: "App {{ $labels.app }} has handed {{ $value | humanize }} terminals over to its fallback in 10 minutes"
+          description: "That is over five times the rate of the last day. `carillon fallback pause` stops the messages and keeps the items."
+
+      - alert: CarillonFallbackBudgetReached
+        expr: max by (cluster, app) (carillon_fallback_budget_used >= carillon_fallback_budget_items)
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "App number {{ $labels.app }} has used up its fallback budget"
+          description: "Further SMS or mail waits for the next period. `carillon fallback show` counts the waiting items, and `carillon fallback set` raises the budget."
+
+      - alert: CarillonFallbackPaused
+        expr: max by (cluster, app) (carillon_fallback_paused) == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The fallback of app number {{ $labels.app }} is paused"
+          description: "Users whom a push has not reached get no SMS or mail. Items wait for 30 days. Run `carillon fallback resume`, if necessary after `carillon fallback discard`."
 
       - alert: CarillonWakesFailing
         expr: >-
@@ -227,6 +256,7 @@ groups:
           description: "The old cluster may have sent or recalled them. `carillon doctor` lists them: run `carillon resume PUSH` or `carillon cancel PUSH` for each."
 
   # CarillonEdgeUnlinked, CarillonMemberUnreachable and CarillonReplicaDiffers cover the codes link, peer and digests.
+  # CarillonFallbackBudgetReached and CarillonFallbackPaused cover fallback-budget and fallback-paused.
   - name: carillon-health
     rules:
       - alert: CarillonHealthProblem
@@ -239,7 +269,7 @@ groups:
 
       - alert: CarillonHealthWarning
         expr: >-
-          max by (cluster, code, app, name) (carillon_health{code!~"link|peer|digests"}) >= 1
+          max by (cluster, code, app, name) (carillon_health{code!~"link|peer|digests|fallback-budget|fallback-paused"}) >= 1
           unless on (cluster, code, app, name) ALERTS{alertname="CarillonHealthProblem", alertstate="firing"}
         for: 5m
         labels: {severity: warning}

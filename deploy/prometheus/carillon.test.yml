@@ -194,6 +194,27 @@ tests:
 
   - interval: 1m
     input_series:
+      - {series: 'carillon_fallback_webhook_lag_ms{app="1"}', values: 0x4 200000x15}
+      - {series: 'carillon_fallback_paused{app="1"}', values: 0x4 1x15}
+      - {series: 'carillon_fallback_webhook_lag_ms{app="2"}', values: 0x4 200000x15}
+      - {series: 'carillon_fallback_budget_items{app="2"}', values: 100x20}
+      - {series: 'carillon_fallback_budget_used{app="2"}', values: 99x4 100x15}
+    promql_expr_test:
+      - {eval_time: 4m, expr: 'ALERTS{alertname=~"CarillonFallback.*"}', exp_samples: []}
+      - {eval_time: 16m, expr: 'count(ALERTS{alertname="CarillonFallbackPaused", alertstate="firing"})', exp_samples: [{value: 1}]}
+      - {eval_time: 16m, expr: 'count(ALERTS{alertname="CarillonFallbackBudgetReached", alertstate="firing"})', exp_samples: [{value: 1}]}
+      - {eval_time: 16m, expr: 'ALERTS{alertname="CarillonFallbackBehind"}', exp_samples: []}
+
+  - interval: 1m
+    input_series:
+      - {series: 'carillon_app_handed_over_total{app="steady"}', values: 0+200x1500}
+      - {series: 'carillon_app_handed_over_total{app="shop"}', values: 0+1x1489 5000x10}
+    promql_expr_test:
+      - {eval_time: 1480m, expr: 'ALERTS{alertname="CarillonFallbackSurge"}', exp_samples: []}
+      - {eval_time: 1492m, expr: 'count(ALERTS{alertname="CarillonFallbackSurge", alertstate="firing"})', exp_samples: [{value: 1}]}
+
+  - interval: 1m
+    input_series:
       - {series: 'carillon_webhook_lag_ms{app="1"}', values: 0x4 400000x15}
     promql_expr_test:
       - {eval_time: 4m, expr: 'ALERTS{alertname="CarillonWebhookBehind"}', exp_samples: []}

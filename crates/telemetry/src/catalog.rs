@@ -434,6 +434,28 @@ const WAKES: &[Metric] = &[
         "`app`; `outcome`: `taken`, `failed`, `gone`",
         "Requests to the fallback webhook. `taken` is a 2xx response, and `gone` is 410. `app` is the app's number.",
     ),
+    gauge(
+        "carillon_fallback_paused",
+        "`app`",
+        "1 while the app's fallback is paused. The leader reports this and the next four for the apps that have \
+         used `carillon fallback`. `app` is the app's number.",
+    ),
+    gauge(
+        "carillon_fallback_budget_items",
+        "`app`",
+        "The items that the fallback budget allows in one period.",
+    ),
+    gauge("carillon_fallback_budget_used", "`app`", "The items of the fallback budget's current period."),
+    gauge(
+        "carillon_fallback_waiting",
+        "`app`",
+        "Fallback items that wait to be posted. Only the oldest 2,000 pushes or waves are counted, divided among the apps.",
+    ),
+    counter(
+        "carillon_fallback_discarded_total",
+        "`app`",
+        "Items that `carillon fallback discard` has discarded.",
+    ),
     counter(
         "carillon_wake_attempts_total",
         "`service`, `result`",

@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant, SystemTime, UNIX_EPOCH},
 };
 
-use cluster_proto::AppId;
+use cluster_proto::{AppId, fallback::GateRow, receipts::Feed};
 use control::{ControlHandle, Load};
 use raft_store::ControlGroup;
 use tables::{OwedCount, PendingCount, Tables};
@@ -29,6 +29,8 @@ const PENDING_COUNT_PAUSE: Duration = Duration::from_secs(5);
 const PENDING_COUNT_PAGE: usize = 1_024;
 /// A count rests this many times as long as a step took: it takes a twentieth of a core at most.
 const PENDING_COUNT_REST_FACTOR: u32 = 19;
+/// The apps share this many batches when their waiting fallback items are counted.
+const FALLBACK_BATCHES_MAX: usize = 2_000;
 
 /// The pending deliveries of each app, and when counting them began.
 type Counted = (BTreeMap<AppId, OwedCount>, SystemTime);
@@ -66,6 +68,7 @@ async fn keep_telling(control: &ControlHandle, metrics: &Metrics, counted: watch
                 show_members(&mut page, &group);
                 show_pauses(&mut page, &group.tables());
                 show_backups(&mut page, &group.tables());
+                show_fallbacks(&mut page, &group.tables(), group.now_ms());
                 load.inspect(|load| show_load(&mut page, &apps, &group.tables(), load));
                 counted.inspect(|counted| show_owed(&mut page, &apps, counted));
             }
@@ -116,6 +119,26 @@ fn show_backups(page: &mut Page, tables: &Tables) {
     if let Some(stored) = tables.stored_backup() {
         page.gauge("carillon_backup_size_bytes").with(&[], stored.len);
     }
+}
+
+fn show_fallbacks(page: &mut Page, tables: &Tables, now_ms: u64) {
+    let gates = tables.fallback_gates();
+    let show = |page: &mut Page, name: &str, value: &dyn Fn(AppId, &GateRow) -> Option<u64>| {
+        let mut family = if name.ends_with("_total") { page.counter(name) } else { page.gauge(name) };
+        for (app, gate) in &gates {
+            if let Some(value) = value(*app, gate) {
+                family.with(&[("app", app)], value);
+            }
+        }
+    };
+    show(page, "carillon_fallback_paused", &|_, gate| Some(gate.paused_at_ms.is_some().into()));
+    show(page, "carillon_fallback_budget_items", &|_, gate| gate.budget.map(|budget| budget.items));
+    show(page, "carillon_fallback_budget_used", &|_, gate| gate.budget.map(|_| gate.used_at(now_ms)));
+    show(page, "carillon_fallback_discarded_total", &|_, gate| Some(gate.discarded_items));
+    show(page, "carillon_fallback_waiting", &|app, _| {
+        let place = tables.webhook(app, Feed::Fallback)?.place;
+        Some(tables.waiting_hand_overs(place, FALLBACK_BATCHES_MAX.div_ceil(gates.len())).items)
+    });
 }
 
 fn show_members(page: &mut Page, group: &ControlGroup) {
