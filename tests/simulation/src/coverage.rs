@@ -99,6 +99,8 @@ branches! {
     SecretVoided: "a void inbox secret was refused",
     HandedOver: "a terminal was handed over",
     PostRepeated: "a new leader posted a hand-over again",
+    FallbackBudgetUsedUp: "a hand-over waited for the budget",
+    FallbackPaused: "the posts of hand-overs were paused",
     MetadataInBundle: "a bundle brought its metadata",
     MetadataAhead: "metadata preceded a push or a page",
     MetadataLookedUp: "an edge looked metadata up",

@@ -101,6 +101,9 @@ impl Term {
         let clock = cx.clock(("node", node));
         let mut leader =
             Leader::new(NodeId(node as u64 + 1), number, tables.clone(), settings, now(cx, clock));
+        if cx.time.below(3, "outage") == 0 {
+            leader.end_outage();
+        }
         if cx.profile.resume_step.is_some() {
             leader.set_resume_step(1);
         }
