@@ -109,6 +109,8 @@ pub struct Run {
     pub(crate) crowd_backlog: Vec<u64>,
     /// When the current fault killed the leader or took its backup.
     pub(crate) moment: Option<Moment>,
+    /// What must happen between the backup and the loss of the cluster, if the next fault is a restore.
+    pub(crate) lost_period: Option<features::LostPeriod>,
 }
 
 impl Run {
@@ -154,6 +156,7 @@ impl Run {
             told: (0, 0),
             crowd_backlog: Vec::new(),
             moment: None,
+            lost_period: None,
         })
     }
 

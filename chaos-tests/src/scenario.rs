@@ -186,7 +186,7 @@ async fn endure(
         Box::pin(people.before(&run.cluster, step.fault)).await.context("people")?;
     }
     if let Some(sleepers) = &mut sleepers {
-        sleepers.before(&run.cluster, &run.api, step.fault).await.context("wakes")?;
+        run.lost_period = sleepers.before(&run.cluster, &run.api, step.fault).await.context("wakes")?;
     }
     if let Some(crowd) = &mut crowd {
         crowd.before(&run.api, step.fault).await.context("the crowd")?;

@@ -15,5 +15,6 @@ fn operations_lose_only_what_a_restore_or_recovery_may() {
     println!("{said}");
     assert!(output.status.success(), "it ended with {}", output.status);
     assert!(said.contains("`carillon join`"));
+    assert!(said.contains(" needless fallbacks"));
     STEPS.iter().for_each(|step| assert!(said.contains(&format!("{step} for")), "{step} did not happen"));
 }

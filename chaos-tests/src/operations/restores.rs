@@ -32,6 +32,9 @@ struct Outage {
 pub(super) async fn restore(run: &mut Run, lasts: Duration) -> Result<String> {
     let complete_at_ms = run.checkpoint().await?;
     let backup = Backup::take(&run.cluster).await?;
+    if let Some(lost_period) = run.lost_period.take() {
+        lost_period.play(&run.cluster).await.context("fallbacks after the backup")?;
+    }
     sleep(lasts).await;
     let outage = lose_control_nodes(run, None).await?;
     let seeds: Vec<u64> = run.cluster.spares.iter().filter(|node| node.is_seed).map(|node| node.id).collect();

@@ -5,18 +5,24 @@
 //! - a paced one wakes the phones;
 //! - the television acknowledges the second, so only the absent terminal may be handed over;
 //! - the third is recalled, so nobody may be handed over, and the television must be told.
+//!
+//! From level 9 the app has a small budget, every second fault finds its fallback paused, and a restore loses a receipt and a
+//! posted push.
 
 mod hand_overs;
+mod lost_period;
 mod phone;
 mod television;
 mod wakes;
 
 use anyhow::{Context as _, Result, ensure};
+use cluster_proto::Level;
 use harness::cluster::{Cluster, READY_LIMIT, wait_until};
 use serde_json::Value;
 use tokio::sync::watch;
 use wake_mocks::{Kind, Mock};
 
+pub(crate) use self::lost_period::LostPeriod;
 use self::{hand_overs::HandOvers, phone::Phone, television::Television};
 use super::{RETRY_LIMIT, webhooks::Receiver};
 use crate::{api::Api, faults::Fault, phones};
@@ -25,6 +31,16 @@ pub(crate) const APP: &str = "sleepers";
 const PHONES: usize = 6;
 /// It has no address, and never connects.
 const ABSENT: &str = "absent";
+/// The faults after which the television, which reconnects at once, must not be handed over.
+const OUTAGES: [Fault; 7] = [
+    Fault::KillLeader,
+    Fault::KillFollower,
+    Fault::KillEdge,
+    Fault::KillAll,
+    Fault::LoseAllPower,
+    Fault::Restore,
+    Fault::Recover,
+];
 
 #[derive(Debug)]
 pub(crate) struct Sleepers {
@@ -34,6 +50,9 @@ pub(crate) struct Sleepers {
     _webhook: Receiver,
     /// The pushes that wake, one for each fault.
     waking: Vec<u64>,
+    is_level_9: bool,
+    /// One for each restore.
+    lost_periods: Vec<LostPeriod>,
 }
 
 impl Sleepers {
@@ -56,7 +75,15 @@ impl Sleepers {
             command(cluster, &format!("terminal register {id}")).await?;
         }
         let television = Television::start(cluster);
-        let mut sleepers = Self { phones, television, hand_overs, _webhook: webhook, waking: Vec::new() };
+        let mut sleepers = Self {
+            phones,
+            television,
+            hand_overs,
+            _webhook: webhook,
+            waking: Vec::new(),
+            is_level_9: false,
+            lost_periods: Vec::new(),
+        };
         sleepers.sign_in(cluster).await?;
         Ok(sleepers)
     }
@@ -70,8 +97,14 @@ impl Sleepers {
         Ok(())
     }
 
-    /// Sends the pushes that this fault interrupts.
-    pub(crate) async fn before(&mut self, cluster: &Cluster, api: &Api, fault: Fault) -> Result<()> {
+    /// Sends the pushes that this fault interrupts. Returns what must happen after the backup of a restore.
+    pub(crate) async fn before(
+        &mut self,
+        cluster: &Cluster,
+        api: &Api,
+        fault: Fault,
+    ) -> Result<Option<LostPeriod>> {
+        let lost_period = self.limit_fallback(cluster, api, fault).await?;
         let options = format!("--to terminal:{ABSENT},{}", television::ID);
         let acknowledged = self.push(cluster, "acknowledged", &options).await?;
         let recalled = self.push(cluster, "recalled", &options).await?;
@@ -85,6 +118,8 @@ impl Sleepers {
         let term = api.cluster_status().await?.term;
         let waking = self.push(cluster, "waking", "--to all --wake --over 3s").await?;
         self.expect(waking, &[ABSENT], false);
+        let is_strict = self.is_level_9 && OUTAGES.contains(&fault);
+        self.hand_overs.send_modify(|it| it.note_reachable(waking, television::ID, is_strict));
         self.phones.iter_mut().for_each(|phone| phone.expect(waking, term, fault));
         self.waking.push(waking);
 
@@ -94,7 +129,68 @@ impl Sleepers {
             self.expect(recalled, &[], true);
         }
         // Retiring a key voids the addresses that were registered with it.
-        if fault == Fault::RotateKey { self.wait_woken().await } else { Ok(()) }
+        if fault == Fault::RotateKey {
+            self.wait_woken().await?;
+        }
+        Ok(lost_period)
+    }
+
+    async fn limit_fallback(
+        &mut self,
+        cluster: &Cluster,
+        api: &Api,
+        fault: Fault,
+    ) -> Result<Option<LostPeriod>> {
+        if !self.is_level_9 {
+            if api.cluster_status().await?.level < Level::V0_4.number() {
+                return Ok(None);
+            }
+            command(cluster, "fallback set --budget 5 --per 1s --outage-wait 10s").await?;
+            self.is_level_9 = true;
+        }
+        if fault != Fault::Restore {
+            if self.waking.len().is_multiple_of(2) {
+                command(cluster, "fallback pause").await?;
+            }
+            return Ok(None);
+        }
+        let (phone, key) = (&self.phones[1], format!("reported-{}", self.waking.len()));
+        let push = format!(
+            "push --to terminal:{} --title {key} --idempotency-key {key} --fallback-after 30s",
+            phone.id
+        );
+        let reported = command(cluster, &push).await?["push"].as_u64().context("the push has no id")?;
+        let lost =
+            LostPeriod { reported, inbox_secret: phone.secret.clone(), hand_overs: self.hand_overs.clone() };
+        self.lost_periods.push(lost.clone());
+        Ok(Some(lost))
+    }
+
+    /// Ends a pause, and sends the held fallbacks, except those whose receipts are known to be lost.
+    async fn release_fallback(&self, cluster: &Cluster, fault: Fault) -> Result<()> {
+        let state = command(cluster, "fallback resume").await?;
+        for held in state["held"].as_array().context("the fallback has no list of held pushes")? {
+            if self.lost_periods.iter().all(|lost| held["push"] != lost.reported) {
+                command(cluster, &format!("fallback send-held {}", held["push"])).await?;
+            }
+        }
+        if let Some(lost) = self.lost_periods.last().filter(|_| fault == Fault::Restore) {
+            lost.push(cluster).await?;
+        }
+        Ok(())
+    }
+
+    /// A fallback whose receipt was lost must be held. Otherwise its deadline passes, which the checks then find.
+    async fn discard_held(&self, cluster: &Cluster) -> Result<()> {
+        for LostPeriod { reported, .. } in &self.lost_periods {
+            wait_until("the fallback is held or past its deadline", RETRY_LIMIT, async || {
+                let fallback = command(cluster, &format!("status {reported}")).await?["fallback"].take();
+                Ok((fallback["held"] == true || fallback["waiting"] == false).then_some(()))
+            })
+            .await?;
+            command(cluster, &format!("fallback discard-held {reported}")).await?;
+        }
+        Ok(())
     }
 
     async fn push(&self, cluster: &Cluster, kind: &str, options: &str) -> Result<u64> {
@@ -111,6 +207,9 @@ impl Sleepers {
 
     /// After each fault, when all nodes are ready.
     pub(crate) async fn after(&mut self, cluster: &Cluster, api: &Api, fault: Fault) -> Result<()> {
+        if self.is_level_9 {
+            self.release_fallback(cluster, fault).await?;
+        }
         self.wait_phones_posted(cluster).await?;
         if fault == Fault::RotateKey {
             self.sign_in(cluster).await?;
@@ -141,6 +240,7 @@ impl Sleepers {
 
     /// Waits for everything that is owed, runs the checks, and returns the totals.
     pub(crate) async fn finish(mut self, cluster: &Cluster, api: &Api, mock: &Mock) -> Result<String> {
+        self.discard_held(cluster).await?;
         self.wait_woken().await?;
         self.use_inboxes(cluster, api).await?;
         wait_for_none(|| self.television.missing()).await?;
@@ -158,7 +258,7 @@ impl Sleepers {
         let hand_overs = self.hand_overs.borrow();
         let mut found = [mock.violations(), self.television.violations(), hand_overs.violations()].concat();
         found.extend(self.phones.iter().flat_map(Phone::violations));
-        ensure!(found.is_empty(), "{}", found.join("; "));
+        ensure!(found.is_empty(), "{}; in all, {}", found.join("; "), *hand_overs);
         let (recalls, wakes) = (self.waking.len(), self.waking.len() * PHONES);
         let repeated = self.phones.iter().flat_map(Phone::woken_by).count().saturating_sub(wakes);
         Ok(format!("{wakes} wakes and {repeated} repetitions; {}; {recalls} recall notices", *hand_overs))

@@ -13,11 +13,11 @@ use crate::{api::Api, faults::Fault, features::inbox, phones};
 
 #[derive(Debug)]
 pub(super) struct Phone {
-    id: String,
+    pub(super) id: String,
     device: Device,
     /// Its service takes every wake without responding, which provokes repetitions.
     loses_responses: bool,
-    secret: String,
+    pub(super) secret: String,
     wakes: Wakes,
 }
 
