@@ -16,6 +16,7 @@ fn start(control: u64, edges: u64, limit: usize) -> (Site, Receiver) {
     eventually("the cluster has its level", || {
         site.run(&format!("webhook set --fallback {}", receiver.url)).status.success()
     });
+    eventually("the cluster has level 9", || site.run("fallback show").status.success());
     site.ok("terminal register phone --alias user-1");
     (site, receiver)
 }
@@ -55,6 +56,7 @@ fn whoever_lacks_the_push_or_has_not_opened_it_is_posted_and_marked() {
     let expected = json!({
         "key": format!("{lacking}/phone"), "push": lacking, "terminal": "phone", "alias": "user-1",
         "reason": "pending", "wake": "no-address", "labels": { "order": "7" }, "idempotency_key": "k",
+        "retry_key": "default:k/phone",
         "topic": "notifications", "notification": { "title": "Shipped" },
         "at_ms": items[0]["at_ms"], "expires_at_ms": site.count(lacking, "expires_at_ms"),
     });
@@ -152,40 +154,153 @@ fn open_deadlines_and_unposted_items_survive_the_loss_of_the_leader() {
 }
 
 #[test]
-fn a_restore_repeats_the_keys_of_its_items_and_reuses_no_key_of_a_lost_push() {
+fn after_a_restore_an_item_repeats_its_key_and_a_retried_push_its_retry_key() {
     let (mut site, receiver) = start(1, 0, DOWN);
     site.ok("wake set webpush --subject mailto:ops@example.com");
+    site.ok("fallback set --outage-wait 0s");
     let kept = push(&site, "--fallback-after 1s");
     site.back_up("b");
     receiver.state().limit = UP;
-    let lost = push(&site, "--fallback-after 1s");
+    let lost = push(&site, "--fallback-after 1s --idempotency-key order-7");
     handed_over(&site, lost);
     assert_eq!(keys(&site, &receiver).len(), 2);
 
     restore(&mut site, "--hold", 0);
-    let new = push(&site, "--fallback-after 1s --wake");
+    let new = push(&site, "--fallback-after 1s --wake --idempotency-key order-7");
     for line in ["wake list", &format!("explain {new} phone")] {
         assert!(site.ok(line).contains("wakes are paused"), "{line}");
     }
     site.ok("cluster resume");
     handed_over(&site, new);
     assert_ne!(new, lost);
-    assert_eq!(keys(&site, &receiver), [kept, lost, kept, new].map(|push| format!("{push}/phone")));
+    assert_eq!(keys(&site, &receiver), [kept, lost, new].map(|push| format!("{push}/phone")));
+    let items = receiver.entries("items");
+    assert_eq!([&items[1]["retry_key"], &items[2]["retry_key"]], ["default:order-7/phone"; 2]);
+
+    assert_eq!(site.json("fallback send-held --all")["pushes"], 1);
+    handed_over(&site, kept);
+    assert_eq!(keys(&site, &receiver), [kept, lost, new, kept].map(|push| format!("{push}/phone")));
 }
 
 #[test]
-fn a_deadline_that_passed_since_the_backup_starts_again() {
+fn a_restore_holds_and_lists_the_fallback_of_a_push_whose_receipt_it_has_lost() {
     let (mut site, receiver) = start(1, 0, UP);
-    let overdue = push(&site, "--fallback-after 10m");
+    site.ok("fallback set --outage-wait 0s");
+    let login = site.login("tv");
+    let held =
+        site.json("push --to terminal:tv --title Shipped --ttl 10m --fallback-after 10m")["push"].take();
     site.back_up("b");
-    restore(&mut site, "", 3_600);
-    let new = push(&site, "--fallback-after 1s");
+    site.connect(1, &login).0.take();
+    let said = restore(&mut site, "", 3_600);
+    assert!(said.contains("0 of 1") && said.contains("carillon fallback send-held"), "{said}");
+
+    // The deadline starts again with the cluster, and passes while the node is stopped.
+    site.kill(&[1]);
+    site.cluster.node(1).shift_clock(7_200).unwrap();
+    site.launch(1);
+    site.wait_ready(1);
+    let new =
+        site.json("push --to terminal:phone --title Shipped --fallback-after 1s")["push"].as_u64().unwrap();
     handed_over(&site, new);
     assert_eq!(keys(&site, &receiver), [format!("{new}/phone")]);
-    assert_eq!(site.json(&format!("status {overdue}"))["fallback"]["waiting"], true);
+    assert_eq!(site.json("fallback show")["held"][0]["push"], held);
+    assert_eq!(site.restored()["held_fallback_apps"], json!(["default"]));
+    assert!(site.doctor().contains("fallback-held"));
+    assert!(site.ok(&format!("explain {held} tv")).contains("fallback is held"));
+
+    assert_eq!(site.json(&format!("fallback discard-held {held}"))["pushes"], 1);
+    let status = site.json(&format!("status {held}"))["fallback"].take();
+    assert_eq!(status, json!({ "handed_over": 0, "waiting": false, "held": false }));
+    assert!(site.ok("audit").contains("fallback.discard-held"));
+    assert!(!site.doctor().contains("fallback-held"));
 }
 
-fn restore(site: &mut Site, options: &str, later_s: i64) {
+#[test]
+fn after_an_outage_an_overdue_deadline_waits_for_reconnects() {
+    let (mut site, receiver) = start(1, 0, UP);
+    let login = site.login("tv");
+    let overdue = push(&site, "--fallback-after 10m");
+    site.kill(&[1]);
+    site.cluster.node(1).shift_clock(900).unwrap();
+    site.launch(1);
+    site.wait_ready(1);
+
+    // Another app shows when the deadlines are processed again.
+    site.ok("app create other");
+    site.ok(&format!("webhook set --fallback {} --app other", receiver.url));
+    site.ok("fallback set --outage-wait 0s --app other");
+    site.ok("terminal register phone --app other");
+    site.ok("push --to all --title T --fallback-after 1s --app other");
+    eventually("the other app's item is posted", || !receiver.entries("items").is_empty());
+    let (mut tv, _) = site.connect(1, &login);
+    tv.take();
+    eventually("the receipt is committed", || site.count(overdue, "delivered") == 1);
+    let status = site.json(&format!("status {overdue}"))["fallback"].take();
+    assert_eq!(status, json!({ "handed_over": 0, "waiting": true, "held": false }));
+}
+
+#[test]
+fn a_pause_and_a_budget_keep_their_items_until_they_are_posted_or_discarded() {
+    let (site, receiver) = start(1, 0, UP);
+    let login = site.login("tv");
+    for id in ["watch", "tablet"] {
+        site.ok(&format!("terminal register {id}"));
+    }
+    site.ok("fallback set --budget 1 --per 1d");
+    site.ok("fallback pause");
+    let push = push(&site, "--fallback-after 1s");
+    assert_eq!(handed_over(&site, push), 4);
+    let explain = |id: &str| site.ok(&format!("explain {push} {id}"));
+    assert!(site.doctor().contains("fallback-paused") && explain("tv").contains("is paused"));
+    let (mut tv, _) = site.connect(1, &login);
+    tv.take();
+    let waiting = || site.json("fallback show")["waiting"].take();
+    eventually("the television needs no item", || waiting() == 3);
+    assert!(receiver.entries("items").is_empty());
+
+    site.ok("fallback resume");
+    eventually("the budget is used up", || waiting() == 2);
+    assert!(site.doctor().contains("fallback-budget") && explain("watch").contains("budget is used up"));
+    site.ok("fallback set --budget 2 --per 1d");
+    eventually("the larger budget is used up", || waiting() == 1);
+    assert_eq!(site.json("fallback discard")["items"], 1);
+    assert!(explain("tablet").contains("discarded"));
+    assert_eq!(site.json("fallback set --no-budget")["discarded_items"], 1);
+    assert_eq!(keys(&site, &receiver), ["phone", "watch"].map(|id| format!("{push}/{id}")));
+    let audit = site.ok("audit");
+    for action in ["fallback.set", "fallback.pause", "fallback.resume", "fallback.discard"] {
+        assert!(audit.contains(action), "{action}");
+    }
+    for (line, cause) in [
+        ("fallback set --budget 0 --per 1h", "pause the fallback"),
+        ("fallback set --budget 1 --per 31d", "budget.period_ms"),
+        ("fallback set --outage-wait 1h", "15 minutes"),
+        ("fallback send-held 4711", "no push 4711"),
+    ] {
+        assert!(String::from_utf8_lossy(&site.run(line).stderr).contains(cause), "{line}");
+    }
+}
+
+#[test]
+fn a_budget_holds_across_a_failover_and_opens_again_by_itself() {
+    let (mut site, receiver) = start(3, 1, UP);
+    site.ok("terminal register watch");
+    site.ok("terminal register tablet");
+    site.ok("fallback set --budget 1 --per 1d");
+    let push = push(&site, "--fallback-after 1s");
+    eventually("the first item is posted", || !receiver.entries("items").is_empty());
+    let leader = site.json("cluster status")["leader"].as_u64().unwrap();
+    site.kill(&[leader]);
+    eventually("the new leader keeps the other items", || site.json("fallback show")["waiting"] == 2);
+    assert_eq!(site.json("fallback show")["budget_used"], 1);
+    assert!(receiver.entries("items").iter().all(|item| item["terminal"] == "phone"));
+    site.ok("fallback set --budget 1 --per 2s");
+    let expected = ["phone", "watch", "tablet"].map(|id| format!("{push}/{id}"));
+    assert_eq!(BTreeSet::from_iter(keys(&site, &receiver)), BTreeSet::from(expected));
+}
+
+/// Returns what the command printed.
+fn restore(site: &mut Site, options: &str, later_s: i64) -> String {
     site.kill(&[1]);
     site.empty(1);
     site.cluster.node(1).shift_clock(later_s).unwrap();
@@ -194,4 +309,5 @@ fn restore(site: &mut Site, options: &str, later_s: i64) {
     assert!(output.status.success(), "{output:?}");
     site.launch(1);
     site.wait_ready(1);
+    String::from_utf8_lossy(&output.stdout).into_owned()
 }
