@@ -102,11 +102,11 @@ fn waiting(store: &Store) -> u64 {
     store.tables.waiting_hand_overs(place(store), usize::MAX).items
 }
 
-fn restore(mut store: Store, sends_overdue: bool) -> Store {
+fn restore(mut store: Store, plan: Plan) -> Store {
     let lost = LostPeriod { from_ms: store.at_ms, wall_ms: store.at_ms + HOUR_MS };
     let [action, app, what] = [""; 3].map(String::from);
     let act = Act { actor: Actor::default(), action, app, what, shelf: Shelf::Administration };
-    let (known, plan) = (store.machine.applied_position(), Plan { sends_overdue, ..Plan::default() });
+    let known = store.machine.applied_position();
     let recovery = Recovery::new(known, lost, ClusterSettings::default(), act, Default::default(), plan);
     store.machine.recover(&recovery, Vec::new()).unwrap();
     store.at_ms = lost.wall_ms;
@@ -259,7 +259,7 @@ fn a_restore_holds_open_deadlines_and_unposted_items_until_they_are_sent() {
         let tomorrow = ReleasePlan { not_before_ms: store.at_ms + 24 * HOUR_MS, pace: Pace::AtOnce };
         send_with(&mut store, Some(tomorrow));
 
-        let mut store = restore(store, false);
+        let mut store = restore(store, Plan::default());
         assert_eq!((held(&store), store.tables.level()), (vec![unposted, open], Level::V0_4));
         let new = send(&mut store);
         store.receipt(new, Outcome::Delivered, set(2..=size));
@@ -279,19 +279,23 @@ fn a_restore_holds_open_deadlines_and_unposted_items_until_they_are_sent() {
 }
 
 #[test]
-fn a_restore_that_sends_what_is_overdue_holds_nothing_and_keeps_the_level() {
-    let mut store = prepare(Store::new(), Level::V0_3, 1);
-    send(&mut store);
-    let mut store = restore(store, true);
-    pass(&mut store, 0);
-    assert_eq!((post(&mut store), store.tables.level()), (vec![1], Level::V0_3));
+fn a_restore_that_sends_what_is_overdue_or_holds_the_level_holds_no_fallback_and_keeps_the_level() {
+    for plan in
+        [Plan { sends_overdue: true, ..Plan::default() }, Plan { holds_level: true, ..Plan::default() }]
+    {
+        let mut store = prepare(Store::new(), Level::V0_3, 1);
+        send(&mut store);
+        let mut store = restore(store, plan);
+        pass(&mut store, 0);
+        assert_eq!((post(&mut store), store.tables.level()), (vec![1], Level::V0_3));
+    }
 }
 
 #[test]
 fn a_hold_ends_by_itself_if_every_terminal_acknowledges_again() {
     let mut store = store(2);
     let push = send(&mut store);
-    let mut store = restore(store, false);
+    let mut store = restore(store, Plan::default());
     store.receipt(push, Outcome::Delivered, set([1, 2]));
     pass(&mut store, AFTER_MS);
     assert_eq!(store.tables.pushes_with_held_fallback(APP, 1), []);
@@ -316,7 +320,7 @@ fn a_fallback_that_stays_held_for_30_days_is_discarded_and_counted() {
     let mut store = store(2);
     let push = send(&mut store);
     pass(&mut store, AFTER_MS);
-    let mut store = restore(store, false);
+    let mut store = restore(store, Plan::default());
     store.apply(CommandBody::ExpirePushes { pushes: vec![(push, set([]))] });
     pass(&mut store, 29 * 24 * HOUR_MS);
     store.purge();

@@ -181,6 +181,7 @@ fn create_successor(
     known.term = known.term.max(log.load().map_err(storage)?.vote.map_or(0, |vote| vote.leader_id.term));
     let lost =
         LostPeriod { from_ms: tables.true_ms(tables.applied().at_ms), wall_ms: options.clock.read().wall_ms };
+    let plan = Plan { holds_level: options.holds_level, ..plan };
     let new = Recovery::new(known, lost, options.settings, act, old, plan);
     let node = options.node.0;
     let begin = log_id(new.position.term, new.position.index);

@@ -45,6 +45,8 @@ pub struct Plan {
     pub never_pauses: bool,
     /// Releases that have come due go out, and fallbacks are not held.
     pub sends_overdue: bool,
+    /// The operator holds the level, so the data must not rise to level 9.
+    pub holds_level: bool,
     /// Reasons to pause outbound traffic.
     pub found: Vec<Pause>,
     /// An unused key. It signs from now on if the new cluster is a rehearsal, or the old one was.
@@ -167,9 +169,11 @@ fn separate_keys(txn: &mut Txn<'_>, plan: &Plan, was_rehearsal: bool) -> Result<
     Ok(())
 }
 
-/// Older releases would post what is held, so data with an unfinished fallback rises to level 9 at once.
+/// Older releases would post what is held, so data with an unfinished fallback rises to level 9 at once, unless the
+/// operator holds the level.
 fn hold_fallbacks(txn: &mut Txn<'_>, new: &Recovery) -> Result<(), StoreError> {
-    if new.plan.sends_overdue || !held::is_needed(txn)? {
+    let stays_below = new.plan.holds_level && txn.level() < Level::V0_4;
+    if new.plan.sends_overdue || stays_below || !held::is_needed(txn)? {
         return Ok(());
     }
     super::raise::raise(txn, Level::V0_4, new.settings)?;
