@@ -5,7 +5,10 @@ use std::time::Duration;
 
 use clap::Args;
 use cluster_grpc::admin;
-use cluster_proto::Level;
+use cluster_proto::{
+    Level,
+    settings::{CLIENT_AUTH, CLIENT_CA, SharedSettings},
+};
 use serde_json::{Map, Value, json};
 
 use super::setting_options::{self, SharedArgs};
@@ -75,8 +78,17 @@ pub(super) async fn run(args: SettingsArgs, client: &mut Client, out: &mut Out) 
     } else {
         client.call(change, rpc!(cluster.update_settings)).await?
     };
-    for state in settings.settings.iter().filter(|state| changed.contains(&state.key)) {
-        if !state.overrides.is_empty() {
+    for state in &settings.settings {
+        if let Some(own) = weakening(state).filter(|_| enforces_certificates(&settings)) {
+            let nodes: Vec<_> = own.nodes.iter().map(u64::to_string).collect();
+            note(&format!(
+                "warning: TLS is not served on node {}, because the cluster requires client certificates and {} is {} \
+                 there: remove the key or its variable, and restart the node",
+                nodes.join(", "),
+                state.key,
+                or_none(&own.value)
+            ));
+        } else if changed.contains(&state.key) && !state.overrides.is_empty() {
             note(&format!(
                 "warning: the change has no effect on some nodes, because their own configuration sets {} ({}): remove \
                  the key or its variable there, and restart them",
@@ -86,6 +98,21 @@ pub(super) async fn run(args: SettingsArgs, client: &mut Client, out: &mut Out) 
         }
     }
     show(&settings, out)
+}
+
+/// Returns the nodes' own value that admits terminals without a certificate, if the setting has one.
+fn weakening(state: &admin::SettingState) -> Option<&admin::SettingOverride> {
+    let is_weak =
+        |value: &str| matches!((state.key.as_str(), value), (CLIENT_CA, "") | (CLIENT_AUTH, "optional"));
+    state.overrides.iter().find(|own| is_weak(&own.value))
+}
+
+fn enforces_certificates(settings: &admin::ClusterSettings) -> bool {
+    let of = |source: &str| {
+        let states = settings.settings.iter().filter(|state| state.source == source);
+        states.map(|state| (state.key.clone(), state.value.clone())).collect()
+    };
+    SharedSettings { set: of("set"), adopted: of("adopted") }.enforces_certificates()
 }
 
 impl SettingsArgs {

@@ -203,6 +203,8 @@ async fn an_edge_whose_file_weakens_a_requirement_serves_tls_only_while_that_is_
     open.iter_mut().for_each(assert_closed);
     until("the edge is not advertised", async || !is_advertised().await).await;
     assert!([edge.ports.mqtt, edge.ports.ws].iter().all(|port| with.handshake(*port).is_err()));
+    let warning = format!("TLS is not served on node {}", edge.id);
+    until("the command warns", async || output(&first, "cluster settings").await.contains(&warning)).await;
     let doctor = output(&first, "doctor").await;
     assert!(doctor.contains("PROBLEM guard"), "{doctor}");
     for text in [doctor, edge.page("/readyz").await.unwrap(), edge.log().unwrap()] {
