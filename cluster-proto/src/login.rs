@@ -385,6 +385,13 @@ pub enum LoginChange {
     ProveIds(AppId, Vec<TerminalId>),
     /// Replaces or removes the owner of a terminal.
     SetOwner(AppId, TerminalId, Option<Owner>),
+    /// Replaces all steps and the ACL rules of some apps together, so that no login meets a mixture of old and new.
+    Replace {
+        /// The steps in their order. A step keeps the id of the stored step with its name.
+        steps: Vec<(LoginStep, StepOptions)>,
+        /// The new rules of each app whose rules change.
+        rules: Vec<(AppId, Vec<TopicRule>)>,
+    },
 }
 
 impl LoginChange {
@@ -403,6 +410,7 @@ impl LoginChange {
             | Self::AddOwners(..)
             | Self::ProveIds(..)
             | Self::SetOwner(..) => Level::V0_3,
+            Self::Replace { .. } => Level::V0_4,
         }
     }
 }

@@ -562,6 +562,15 @@ pub enum CommandBody {
     Acme(Box<crate::acme::AcmeChange>),
     /// Sets the hosts that a node's certificate gets at its renewals.
     SetNodeHosts(NodeId, Vec<String>),
+    /// Like `CreateApp`, for an app that must never exist without its ACL rules. An existing app keeps its own.
+    CreateAppWithRules {
+        /// The app's name.
+        name: String,
+        /// Its quotas.
+        quotas: Quotas,
+        /// Its ACL rules.
+        rules: Vec<crate::login::TopicRule>,
+    },
 }
 
 impl CommandBody {

@@ -174,6 +174,9 @@ fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result
 
         // Apps.
         CommandBody::CreateApp { name, quotas } => app::create(txn, name, quotas),
+        CommandBody::CreateAppWithRules { name, quotas, rules } => {
+            login::create_app(txn, name, quotas, rules)
+        }
         CommandBody::DeleteApp { app } => app::delete(txn, app),
         CommandBody::RemoveApp { app, limit } => remove_app::step(txn, app, limit),
         CommandBody::SetQuotas { app, change } => quotas::set(txn, app, &change),

@@ -83,7 +83,7 @@ pub use self::{
     cluster::signing::KeyRecord,
     compaction::Compaction,
     effect::Effect,
-    events::stream::EventPage,
+    events::{choices::set_choice, stream::EventPage},
     export::{Export, Import},
     fallback::{
         held::HeldFallback,
@@ -91,6 +91,7 @@ pub use self::{
         waiting::{ItemPlace, WaitingItems},
     },
     load::TablesOptions,
+    login::logins_fit,
     machine::{Contents, Flusher, StateMachine, open, open_checkpoint},
     push::{
         campaigns::FoundCampaigns,
@@ -112,6 +113,7 @@ pub use self::{
     retained::pages::RetainedPage,
     session::SessionRecord,
     spanning::{
+        bridges::is_rival,
         lost_entries::LostPeriod,
         recovery::{Plan, Recovery},
     },

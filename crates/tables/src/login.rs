@@ -5,9 +5,10 @@
 
 use cluster_proto::{
     AppId, Level, TerminalId,
+    command::Quotas,
     login::{
         LOGINS_LEN_MAX, LoginApp, LoginChange, LoginCounts, LoginStep, Logins, OptionsByStep, STEPS_MAX,
-        StepOptions, User, UserRow, VOIDED_KEPT, VoidedUsers,
+        StepOptions, TopicRule, User, UserRow, VOIDED_KEPT, VoidedUsers,
     },
     owner::Login,
     sign_in::SignInRow,
@@ -151,11 +152,10 @@ pub(super) fn change(
             Ok(())
         }),
         LoginChange::SetRules(app, rules) => edit(txn, |logins, _| {
-            logins.rules.retain(|(other, _)| *other != app);
-            logins.rules.extend((!rules.is_empty()).then_some((app, rules)));
-            logins.rules.sort_by_key(|(app, _)| *app);
+            set_rules(logins, app, rules);
             Ok(())
         }),
+        LoginChange::Replace { steps, rules } => replace(txn, steps, rules),
         LoginChange::SetRevocationList(list) => edit(txn, |logins, _| {
             logins.revoked.retain(|other| !other.is_same_as(&list));
             logins.revoked.push(list);
@@ -222,13 +222,83 @@ fn edit(
     if let Err(refusal) = change(&mut logins, counts.changes) {
         return Ok(Applied::Refused(refusal));
     }
-    if logins.steps.len() > STEPS_MAX || logins.encode().len() > LOGINS_LEN_MAX {
-        return Ok(Applied::Refused(Refusal::LoginsFull));
+    Ok(store(txn, &logins, counts))
+}
+
+fn store(txn: &mut Txn<'_>, logins: &Logins, counts: LoginCounts) -> Applied {
+    if !logins_fit(logins) {
+        return Applied::Refused(Refusal::LoginsFull);
     }
-    txn.put(keys::logins(), &logins);
+    txn.put(keys::logins(), logins);
     txn.put(keys::login_counts(), &counts);
     txn.effects.push(Effect::LoginsChanged);
-    Ok(Applied::Done)
+    Applied::Done
+}
+
+/// Returns whether a login configuration is small enough to be stored.
+pub fn logins_fit(logins: &Logins) -> bool {
+    logins.steps.len() <= STEPS_MAX && logins.encode().len() <= LOGINS_LEN_MAX
+}
+
+fn set_rules(logins: &mut Logins, app: AppId, rules: Vec<TopicRule>) {
+    let at = logins.rules.partition_point(|(other, _)| *other < app);
+    let end = at + usize::from(logins.rules.get(at).is_some_and(|(other, _)| *other == app));
+    logins.rules.splice(at..end, (!rules.is_empty()).then_some((app, rules)));
+}
+
+fn replace(
+    txn: &mut Txn<'_>,
+    steps: Vec<(LoginStep, StepOptions)>,
+    rules: Vec<(AppId, Vec<TopicRule>)>,
+) -> Result<Applied, StoreError> {
+    let of_steps = steps.iter().filter_map(|(step, _)| match step.app {
+        LoginApp::Fixed(app) => Some(app),
+        LoginApp::Claim(_) => None,
+    });
+    for app in of_steps.chain(rules.iter().map(|(app, _)| *app)) {
+        if !app::exists(txn, app)? {
+            return Ok(Applied::Refused(Refusal::UnknownApp));
+        }
+    }
+    let mut logins = txn.read::<Logins>(&keys::logins())?.unwrap_or_default();
+    let mut counts = txn.read::<LoginCounts>(&keys::login_counts())?.unwrap_or_default();
+    let old = std::mem::take(&mut logins.steps);
+    let mut all_options = OptionsByStep::default();
+    for (step, options) in steps {
+        counts.changes += 1;
+        let id = place(&old, &step.name).map_or(counts.changes, |at| old[at].id);
+        logins.steps.push(LoginStep { id, ..step });
+        all_options.0.extend((options != StepOptions::default()).then_some((id, options)));
+    }
+    counts.changes += 1;
+    for (app, rules) in rules {
+        set_rules(&mut logins, app, rules);
+    }
+    let applied = store(txn, &logins, counts);
+    if applied == Applied::Done {
+        txn.put(keys::step_options(), &all_options);
+    }
+    Ok(applied)
+}
+
+/// Creates an app together with its ACL rules, or does neither.
+pub(super) fn create_app(
+    txn: &mut Txn<'_>,
+    name: String,
+    quotas: Quotas,
+    rules: Vec<TopicRule>,
+) -> Result<Applied, StoreError> {
+    if txn.read::<AppId>(&keys::app_name(&name))?.is_none() {
+        let app = AppId(txn.head.last_app + 1);
+        let applied = edit(txn, |logins, _| {
+            set_rules(logins, app, rules);
+            Ok(())
+        })?;
+        if applied != Applied::Done {
+            return Ok(applied);
+        }
+    }
+    app::create(txn, name, quotas)
 }
 
 /// Also forgets the options of steps that were removed.

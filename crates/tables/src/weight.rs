@@ -96,6 +96,7 @@ impl Tables {
 }
 
 /// Returns the weight of a command. The match has no wildcard, so a new command does not compile without one.
+#[expect(clippy::too_many_lines, reason = "one exhaustive table of all commands")]
 pub fn weight(body: &CommandBody) -> u64 {
     use CommandBody as Body;
     match body {
@@ -190,6 +191,7 @@ pub fn weight(body: &CommandBody) -> u64 {
 
         Body::Nothing | Body::Refuse(_) | Body::Mark | Body::PubRel(_) => 1,
         Body::PubRels(all) => len(all),
+        Body::CreateAppWithRules { .. } => SESSION,
         Body::CreateApp { .. } | Body::DeleteApp { .. } | Body::SetQuotas { .. } => SMALL,
         Body::SetSubscriptionQuota { .. } | Body::SetUnknownIds(..) | Body::SetStrictApps(_) => SMALL,
         Body::SetDeniedPublish { .. } | Body::SetPublishTtl(_) | Body::ChangeSettings(_) => SMALL,
@@ -298,6 +300,7 @@ fn of_login(change: &LoginChange) -> u64 {
         LoginChange::SetUserRules(_, users) => len(users) * SMALL,
         LoginChange::AddOwners(_, owners) => len(owners) * SMALL,
         LoginChange::ProveIds(_, ids) => len(ids) * SMALL,
+        LoginChange::Replace { steps, rules } => SESSION + len(steps) + len(rules),
         _ => SESSION,
     }
 }

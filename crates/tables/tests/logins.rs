@@ -3,7 +3,7 @@
 use cluster_proto::{
     AppId, Level, TerminalId,
     command::CommandBody,
-    login::{LOGINS_LEN_MAX, LoginChange, RevocationList, VOIDED_KEPT},
+    login::{LOGINS_LEN_MAX, LoginChange, RevocationList, StepOptions, VOIDED_KEPT},
     owner::{Registration, UNUSED_OWNER_KEPT_MS},
     settings::ClusterSettings,
 };
@@ -121,4 +121,51 @@ fn the_owner_of_an_unregistered_id_is_kept_for_an_hour_and_that_of_a_registered_
     let refused = Applied::Refused(Refusal::OtherOwner);
     assert_eq!(as_eve_after(UNUSED_OWNER_KEPT_MS / 2), [refused.clone(), refused.clone()]);
     assert_eq!(as_eve_after(UNUSED_OWNER_KEPT_MS), [Applied::Done, refused]);
+}
+
+fn newest() -> Store {
+    let mut store = Store::new();
+    store.apply(CommandBody::Raise { level: Level::V0_4, settings: ClusterSettings::default() });
+    store
+}
+
+#[test]
+fn a_replacement_changes_steps_and_rules_together_or_not_at_all() {
+    let mut store = newest();
+    set(&mut store, "gone", None);
+    let kept = set(&mut store, "kept", None)[1].1;
+    let options = StepOptions { user_prefix: "u".to_owned(), ..StepOptions::default() };
+    let replacement = |app, filter: &str| LoginChange::Replace {
+        steps: ["new", "kept", "newer"].map(|name| (*step(APP, name), options.clone())).into(),
+        rules: vec![(app, vec![rule(filter)])],
+    };
+
+    let before = store.tables.logins_with_options();
+    assert_eq!(change(&mut store, replacement(AppId(9), "a")), Applied::Refused(Refusal::UnknownApp));
+    let too_long = "a".repeat(LOGINS_LEN_MAX);
+    assert_eq!(change(&mut store, replacement(APP, &too_long)), Applied::Refused(Refusal::LoginsFull));
+    assert_eq!(store.tables.logins_with_options(), before);
+
+    assert_eq!(change(&mut store, replacement(APP, "a")), Applied::Done);
+    let (logins, stored) = store.tables.logins_with_options();
+    assert_eq!(logins.rules_of(APP), [rule("a")]);
+    assert!(logins.steps.iter().all(|step| stored.of(step.id) == Some(&options)));
+    let ids: Vec<_> = set(&mut store, "later", None).into_iter().map(|(_, id)| id).collect();
+    assert!(ids[1] == kept && kept < ids[0] && ids[0] < ids[2] && ids[2] < ids[3], "{ids:?}");
+}
+
+#[test]
+fn an_app_is_created_with_its_rules_or_not_at_all_and_an_existing_one_keeps_its_own() {
+    let mut store = newest();
+    let shop = |filter: &str| CommandBody::CreateAppWithRules {
+        name: "shop".to_owned(),
+        quotas: Default::default(),
+        rules: vec![rule(filter)],
+    };
+    assert_eq!(store.apply(shop(&"a".repeat(LOGINS_LEN_MAX))), Applied::Refused(Refusal::LoginsFull));
+    assert_eq!(store.tables.app_by_name("shop"), None);
+    for filter in ["first", "second"] {
+        assert_eq!(store.apply(shop(filter)), Applied::App(AppId(2)));
+        assert_eq!(store.tables.logins().rules_of(AppId(2)), [rule("first")]);
+    }
 }

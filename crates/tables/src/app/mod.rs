@@ -51,6 +51,12 @@ impl Tables {
         self.view().app(app).is_some()
     }
 
+    /// Returns whether a deleted app still holds this name.
+    pub fn is_app_being_removed(&self, name: &str) -> bool {
+        let view = self.view();
+        view.apps.values().any(|row| row.removal.is_some() && row.name == name)
+    }
+
     /// The apps that are deleted and not wholly removed.
     pub fn apps_being_removed(&self) -> Vec<AppId> {
         let view = self.view();

@@ -43,6 +43,15 @@ pub(crate) fn choose(txn: &mut Txn<'_>, app: AppId, choice: Choice) -> Result<Ap
         return Ok(Applied::Refused(Refusal::UnknownApp));
     }
     let mut choices = all(txn)?;
+    if !set_choice(&mut choices, app, choice, txn.level()) {
+        return Ok(Applied::Refused(Refusal::ChoicesFull));
+    }
+    store(txn, choices);
+    Ok(Applied::Done)
+}
+
+/// Replaces an app's choice, and returns whether the result may be stored.
+pub fn set_choice(choices: &mut Choices, app: AppId, choice: Choice, level: Level) -> bool {
     let before = choices.size();
     choices.by_app.retain(|(of, _)| *of != app);
     let of_others = choices.size();
@@ -52,11 +61,7 @@ pub(crate) fn choose(txn: &mut Txn<'_>, app: AppId, choice: Choice) -> Result<Ap
     }
     let after = choices.size();
     let is_own = after <= before || (after - of_others <= OWN_LEN && after <= WITH_OWN_LEN_MAX);
-    if after > CHOICES_LEN_MAX && !(is_own && txn.level() >= Level::V0_3) {
-        return Ok(Applied::Refused(Refusal::ChoicesFull));
-    }
-    store(txn, choices);
-    Ok(Applied::Done)
+    after <= CHOICES_LEN_MAX || (is_own && level >= Level::V0_3)
 }
 
 pub(crate) fn forget_app(txn: &mut Txn<'_>, app: AppId) -> Result<(), StoreError> {

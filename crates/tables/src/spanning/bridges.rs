@@ -63,7 +63,7 @@ pub(crate) fn add(txn: &mut Txn<'_>, bridge: Bridge, protocol: Protocol) -> Resu
 
 /// Returns whether two bridges would take over each other's connection at the remote broker, or forward a message
 /// twice.
-fn is_rival(one: &Bridge, other: &Bridge) -> bool {
+pub fn is_rival(one: &Bridge, other: &Bridge) -> bool {
     let filters = |bridge: &Bridge| [bridge.inward.clone(), bridge.outward.clone()].concat();
     let theirs = filters(other);
     let has_common = filters(one).iter().any(|ours| theirs.iter().any(|theirs| overlaps(ours, theirs)));

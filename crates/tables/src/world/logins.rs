@@ -56,6 +56,23 @@ pub(super) fn change(turn: u64) -> CommandBody {
     })
 }
 
+/// The commands that change steps, rules and apps together.
+pub(super) fn together(turn: u64) -> CommandBody {
+    let name = (turn % 3).to_string();
+    if turn.is_multiple_of(4) {
+        let rules = vec![rule(&name)];
+        return CommandBody::CreateAppWithRules {
+            name: "other".to_owned(),
+            quotas: Default::default(),
+            rules,
+        };
+    }
+    let options = StepOptions { user_prefix: name.clone(), ..StepOptions::default() };
+    let steps = vec![(*step(AppId::DEFAULT, &name), options)];
+    let rules = vec![(AppId(1 + (turn % 2) as u32), vec![rule(&name)])];
+    CommandBody::Login(LoginChange::Replace { steps, rules })
+}
+
 /// For a user that may exist, and one that does not.
 pub(super) fn user_rules(turn: u64) -> CommandBody {
     let users =

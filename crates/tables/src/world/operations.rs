@@ -82,6 +82,9 @@ impl Generator {
                 if self.index.is_multiple_of(4) {
                     batch.commands.extend(self.bundled_exchanges());
                 }
+                if self.index.is_multiple_of(22) {
+                    batch.commands.push(Command::own(super::logins::together(self.index / 22)));
+                }
                 if self.index.is_multiple_of(7) {
                     let life = self.incarnations.get(&1).copied().unwrap_or_default();
                     let behind = Predecessor { distance: 1, index: 0 };
