@@ -41,6 +41,7 @@ pub use self::{
     forward::{CONTROL_API, LOCAL_HEADER, answering::first_to_answer, target::ControlApis},
     guard::{read_batch, serve_json_batch},
     json::{from_json, fuzzing::translate_request},
+    revision::{CONDITION_HEADER, HEADER as REVISION_HEADER},
     server::{Console, Options, Role, Server},
     services::{
         cluster::{
@@ -48,8 +49,10 @@ pub use self::{
             restored::restored_status,
             stored_backups::listed_backups,
         },
+        configuration::bridges::needs_new_bridge,
         diagnosis,
         review::{HealthOptions, RELINK_EDGES},
+        secret_marks::{NEW_SECRET, STORED_SECRET},
         setting_rules::{CheckedSettings, SettingRules},
     },
     tls::{CertificateFiles, NODE_NAME},

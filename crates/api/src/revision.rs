@@ -15,9 +15,9 @@ use tonic::Status;
 use crate::reason::Reason;
 
 /// In the response to a read: the number of commands that had been applied before the read began.
-pub(crate) const HEADER: &str = "carillon-revision";
+pub const HEADER: &str = "carillon-revision";
 /// In a write: the revision after which the settings must not have changed.
-pub(crate) const CONDITION_HEADER: &str = "carillon-if-unchanged-since";
+pub const CONDITION_HEADER: &str = "carillon-if-unchanged-since";
 
 tokio::task_local! {
     static CONDITION: Cell<Option<u64>>;

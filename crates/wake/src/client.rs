@@ -95,10 +95,33 @@ impl Client {
         {
             *private_key = Some(key.into_bytes());
         }
+        if let Credentials::Apns { private_key, key_id, .. } = &mut credentials
+            && private_key.is_empty()
+            && let Some(previous) = previous
+            && let Stored::Apns { key, key_id: stored_id, .. } = self.open(app, previous)?
+        {
+            if *key_id != stored_id {
+                return Err(Invalid::new(
+                    "private_key",
+                    "the stored key has another id: provide the new key",
+                ));
+            }
+            *private_key = key.into_bytes();
+        }
         let stored = Stored::check(credentials)?;
         let service = stored.service();
         let sealed = self.at_rest.seal(app, service, serde_json::json!(stored).to_string().into_bytes())?;
         Ok(ServiceRow { service, details: stored.details()?, credentials: Secret(sealed) })
+    }
+
+    /// Returns whether two rows of an app can be read, and hold the same key or service account.
+    pub fn have_same_secret(&self, app: AppId, one: &ServiceRow, other: &ServiceRow) -> bool {
+        match (self.open(app, one), self.open(app, other)) {
+            (Ok(Stored::WebPush { key: one, .. }), Ok(Stored::WebPush { key: other, .. }))
+            | (Ok(Stored::Apns { key: one, .. }), Ok(Stored::Apns { key: other, .. })) => one == other,
+            (Ok(one), Ok(other)) => one == other,
+            _ => false,
+        }
     }
 
     /// Opens a stored row. The account connects when it first sends.

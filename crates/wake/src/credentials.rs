@@ -46,7 +46,7 @@ impl fmt::Debug for Credentials {
 }
 
 /// A stored format, as JSON: the names must not change.
-#[derive(Serialize, Deserialize)]
+#[derive(PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Stored {
     WebPush { subject: String, key: String },

@@ -25,6 +25,11 @@ impl SettingRules for Config {
         shared::shown(value)
     }
 
+    fn webhook_limits(&self, shared: &SharedSettings) -> (bool, Vec<String>) {
+        let webhook = self.with_shared(shared).0.webhook;
+        (webhook.allow_http, webhook.allow_hosts)
+    }
+
     fn check(
         &self,
         current: &SharedSettings,

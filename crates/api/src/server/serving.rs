@@ -6,9 +6,10 @@ use std::{future::Future, sync::Arc, time::Duration};
 use cluster_grpc::admin::{
     DESCRIPTORS, access_server::AccessServer, apps_server::AppsServer, archive_server::ArchiveServer,
     audiences_server::AudiencesServer, bridges_server::BridgesServer, cluster_server::ClusterServer,
-    events_server::EventsServer, fallbacks_server::FallbacksServer, joins_server::JoinsServer,
-    logins_server::LoginsServer, pushes_server::PushesServer, terminals_server::TerminalsServer,
-    topics_server::TopicsServer, wakes_server::WakesServer,
+    configurations_server::ConfigurationsServer, events_server::EventsServer,
+    fallbacks_server::FallbacksServer, joins_server::JoinsServer, logins_server::LoginsServer,
+    pushes_server::PushesServer, terminals_server::TerminalsServer, topics_server::TopicsServer,
+    wakes_server::WakesServer,
 };
 use futures_util::{FutureExt as _, future::try_join_all};
 use net::tls::TlsSlot;
@@ -118,6 +119,7 @@ pub(crate) fn add_services(routes: Routes, services: Services) -> Routes {
         .add_service(LoginsServer::new(services.clone()).max_decoding_message_size(REQUEST_LEN_MAX))
         .add_service(AudiencesServer::new(services.clone()))
         .add_service(BridgesServer::new(services.clone()))
+        .add_service(ConfigurationsServer::new(services.clone()).max_decoding_message_size(REQUEST_LEN_MAX))
         .add_service(TopicsServer::new(services.clone()))
         .add_service(EventsServer::new(services.clone()))
         .add_service(FallbacksServer::new(services.clone()))

@@ -17,7 +17,7 @@ use tonic::{Request, Response, Status};
 use super::{
     Services,
     access::issue::outlives,
-    audit, profile,
+    audit, logins, profile,
     validate::{self, invalid},
 };
 use crate::{reason::Reason, status};
@@ -42,17 +42,25 @@ impl Apps for Services {
             unknown_ids,
             denied_publish,
             when_full,
+            rules,
         } = request.into_inner();
         validate::new_app(&name)?;
+        let rules = logins::read_rules("rules", &rules)?;
         let defaults = profile::defaults(default_time_zone.as_deref(), quiet_hours.as_deref())?;
         let logs_out = self.read_alias_change(alias_change)?;
         let unknown_ids = read_unknown_ids(unknown_ids)?;
         let drops = self.read_denied_publish(denied_publish)?;
         let waits = self.read_when_full(when_full)?;
         let subscriptions = subscriptions(quotas)?.filter(|_| self.tables.app_by_name(&name).is_none());
-        let act = caller.act(APP_CREATE, &name, changes_in_words(quotas, unknown_ids, drops));
+        let mut what = changes_in_words(quotas, unknown_ids, drops);
         let quotas = Quotas::default().changed(&change(quotas));
-        let body = CommandBody::CreateApp { name: name.clone(), quotas };
+        let body = if rules.is_empty() {
+            CommandBody::CreateApp { name: name.clone(), quotas }
+        } else {
+            what = format!("{what} rules: {}", logins::texts(&rules).join("; "));
+            CommandBody::CreateAppWithRules { name: name.clone(), quotas, rules }
+        };
+        let act = caller.act(APP_CREATE, &name, what.trim_start());
         match self.propose_as(act, body).await? {
             Applied::App(app) => {
                 self.limit_subscriptions(app, subscriptions).await.map_err(status::done_but)?;
@@ -231,7 +239,7 @@ impl Services {
     }
 
     /// Whether the app is to drop denied publishes; `None`: no change.
-    fn read_denied_publish(&self, number: i32) -> Result<Option<bool>, Status> {
+    pub(super) fn read_denied_publish(&self, number: i32) -> Result<Option<bool>, Status> {
         match admin::DeniedPublish::try_from(number) {
             Ok(admin::DeniedPublish::Unspecified) => Ok(None),
             Ok(_) if self.tables.level() < Level::V0_3 => Err(status::upgrade_unfinished(Level::V0_3, "")),
@@ -250,6 +258,11 @@ impl Services {
 
     async fn describe_app(&self, app: AppId, name: String) -> Result<admin::App, Status> {
         let connections = self.control.connected_to(app).await;
+        Ok(admin::App { connections, ..self.stored_app(app, name)? })
+    }
+
+    /// Describes an app without its connections.
+    pub(super) fn stored_app(&self, app: AppId, name: String) -> Result<admin::App, Status> {
         let AppRecord { quotas, subscriptions_max, terminals, stored_bytes } =
             self.tables.app_record(app).ok_or_else(|| status::no_app(&name))?;
         let quotas = admin::Quotas {
@@ -280,7 +293,7 @@ impl Services {
             quotas,
             terminals,
             stored_bytes,
-            connections,
+            connections: 0,
             alias_change: self.alias_change(app).into(),
             when_full: self.when_full(app).into(),
             unknown_ids,
@@ -289,7 +302,7 @@ impl Services {
     }
 }
 
-fn subscriptions(quotas: Option<admin::Quotas>) -> Result<Option<u32>, Status> {
+pub(super) fn subscriptions(quotas: Option<admin::Quotas>) -> Result<Option<u32>, Status> {
     let most = subscriptions_per_session_max(Level::NEWEST);
     match quotas.and_then(|quotas| quotas.subscriptions) {
         Some(asked) if asked as usize > most => {
@@ -299,7 +312,7 @@ fn subscriptions(quotas: Option<admin::Quotas>) -> Result<Option<u32>, Status> {
     }
 }
 
-fn read_unknown_ids(number: i32) -> Result<Option<UnknownIds>, Status> {
+pub(super) fn read_unknown_ids(number: i32) -> Result<Option<UnknownIds>, Status> {
     match admin::UnknownIds::try_from(number) {
         Ok(admin::UnknownIds::Unspecified) => Ok(None),
         Ok(admin::UnknownIds::Skip) => Ok(Some(UnknownIds::Skip)),

@@ -34,33 +34,15 @@ impl Bridges for Services {
     async fn add(&self, request: Request<admin::Bridge>) -> Result<Response<admin::BridgesResponse>, Status> {
         let caller = self.allow_upgraded(&request).await?;
         let asked = request.into_inner();
-        check_len(&asked)?;
-        validate::name("name", "the name of a bridge", &asked.name)?;
         let (app, app_name) = self.app_for(&caller, &asked.app).await?;
-        if asked.inward.is_empty() && asked.outward.is_empty() {
-            return Err(wrong(
-                Reason::FieldMissing,
-                "inward",
-                "the bridge has no topic filter: give at least one in inward or outward",
-            ));
-        }
-        let protocol = protocol(&asked)?;
+        let (mut bridge, protocol) = read(&asked, app)?;
         if protocol != Protocol::V5 && self.tables.level() < Level::V0_3 {
             return Err(status::upgrade_unfinished(Level::V0_3, ""));
         }
-        let terminal =
-            TerminalId::new(format!("{TERMINAL_PREFIX}{}-{:032x}", asked.name, rand::random::<u128>()));
         let others = self.tables.bridges().unwrap_or_default();
-        let mark = others.into_iter().find(|other| other.app == app).map(|other| other.mark);
-        let bridge = Bridge {
-            name: asked.name.clone(),
-            app,
-            terminal: terminal.map_err(|error| wrong(Reason::FieldInvalid, "name", error))?,
-            mark: mark.unwrap_or_else(|| format!("{:016x}", rand::random::<u64>())),
-            remote: remote(&asked)?,
-            inward: filters("inward", &asked.inward)?,
-            outward: filters("outward", &asked.outward)?,
-        };
+        if let Some(other) = others.into_iter().find(|other| other.app == app) {
+            bridge.mark = other.mark;
+        }
         let what = format!(
             "{} to {}, in {:?}, out {:?}",
             bridge.name,
@@ -182,6 +164,32 @@ impl Services {
     }
 }
 
+/// Validates a new bridge.
+pub(super) fn read(asked: &admin::Bridge, app: AppId) -> Result<(Bridge, Protocol), Status> {
+    check_len(asked)?;
+    validate::name("name", "the name of a bridge", &asked.name)?;
+    if asked.inward.is_empty() && asked.outward.is_empty() {
+        return Err(wrong(
+            Reason::FieldMissing,
+            "inward",
+            "the bridge has no topic filter: give at least one in inward or outward",
+        ));
+    }
+    let protocol = protocol(asked)?;
+    let terminal =
+        TerminalId::new(format!("{TERMINAL_PREFIX}{}-{:032x}", asked.name, rand::random::<u128>()));
+    let bridge = Bridge {
+        name: asked.name.clone(),
+        app,
+        terminal: terminal.map_err(|error| wrong(Reason::FieldInvalid, "name", error))?,
+        mark: format!("{:016x}", rand::random::<u64>()),
+        remote: remote(asked)?,
+        inward: filters("inward", &asked.inward)?,
+        outward: filters("outward", &asked.outward)?,
+    };
+    Ok((bridge, protocol))
+}
+
 fn losses(bridge: &str, record: BridgeRecord) -> Vec<admin::BridgeLoss> {
     let shown = |(loss, Lost { count, last_at_ms }): (Loss, Lost)| admin::BridgeLoss {
         bridge: bridge.to_owned(),
@@ -233,7 +241,7 @@ fn standing(state: Option<BridgeState>, is_paused: bool) -> admin::BridgeStatus 
     }
 }
 
-fn to_proto(Bridge { name, remote, inward, outward, .. }: Bridge, app: String) -> admin::Bridge {
+pub(super) fn to_proto(Bridge { name, remote, inward, outward, .. }: Bridge, app: String) -> admin::Bridge {
     let url = url(&remote);
     let Remote { tls, client_id, user, .. } = remote;
     let trust = tls.map(|tls| tls.trust).unwrap_or_default();

@@ -146,7 +146,7 @@ impl Stream {
     }
 }
 
-fn check_filters(asked: &[String]) -> Result<(), Status> {
+pub(super) fn check_filters(asked: &[String]) -> Result<(), Status> {
     if asked.len() > FILTERS_MAX {
         return Err(validate::too_much("topics", asked.len(), FILTERS_MAX, "filters; use wildcards"));
     }

@@ -12,6 +12,9 @@ pub trait SettingRules {
     /// Returns a value as it is shown: a long one by its fingerprint.
     fn shown(&self, value: &str) -> String;
 
+    /// Returns `webhook.allow_http` and `webhook.allow_hosts` on this node, if the cluster had these settings.
+    fn webhook_limits(&self, shared: &SharedSettings) -> (bool, Vec<String>);
+
     /// Checks new values together with the others. `ttl_default` is the value of that setting after the change. The
     /// error has a key, and a message that names the key.
     fn check(

@@ -31,23 +31,7 @@ impl Services {
         let caller = self.authorizer.allow(&request)?;
         let request = request.into_inner();
         let (app, name) = self.app_for(&caller, &request.app).await?;
-        if feed != Feed::Receipts && (request.expand || !request.states.is_empty()) {
-            let field = if request.expand { "expand" } else { "states" };
-            return Err(wrong(
-                Reason::FieldInvalid,
-                field,
-                "this field applies only to the webhook for receipts: \
-                 leave it out",
-            ));
-        }
-        if feed == Feed::Fallback && !request.cursor.is_empty() {
-            let why = "the fallback webhook always continues where it stopped: leave the cursor out";
-            return Err(wrong(Reason::FieldInvalid, "cursor", why));
-        }
-        if request.new_secret && !request.secret.is_empty() {
-            let why = "a generated secret is requested, but secret is also given: leave one out";
-            return Err(wrong(Reason::FieldsConflict, "new_secret", why));
-        }
+        check_fields(&request, feed)?;
         self.webhooks.check_url(&request.url).map_err(|why| wrong(Reason::FieldInvalid, "url", why))?;
         let kinds = kinds(&request.states)?;
         self.linearize().await?;
@@ -111,9 +95,7 @@ impl Services {
         let place = state.as_ref().map_or(record.place, |state| state.place);
         let first_ms = oldest_ms(&self.tables, place).map(|at_ms| self.tables.true_ms(at_ms));
         let now_ms = self.authorizer.now_ms();
-        let mut states: Vec<_> =
-            record.webhook.kinds.iter().map(|code| ReceiptKind::from_code(*code).names().0).collect();
-        states.dedup();
+        let states = state_names(&record.webhook.kinds);
         Some(admin::Webhook {
             app: name.to_owned(),
             old_secret_until_ms: self.old_secret_until_ms(&record),
@@ -164,6 +146,34 @@ impl Services {
     }
 }
 
+/// Refuses the fields that a webhook of this feed cannot have.
+pub(super) fn check_fields(request: &admin::SetWebhookRequest, feed: Feed) -> Result<(), Status> {
+    if feed != Feed::Receipts && (request.expand || !request.states.is_empty()) {
+        let field = if request.expand { "expand" } else { "states" };
+        return Err(wrong(
+            Reason::FieldInvalid,
+            field,
+            "this field applies only to the webhook for receipts: \
+                 leave it out",
+        ));
+    }
+    if feed == Feed::Fallback && !request.cursor.is_empty() {
+        let why = "the fallback webhook always continues where it stopped: leave the cursor out";
+        return Err(wrong(Reason::FieldInvalid, "cursor", why));
+    }
+    if request.new_secret && !request.secret.is_empty() {
+        let why = "a generated secret is requested, but secret is also given: leave one out";
+        return Err(wrong(Reason::FieldsConflict, "new_secret", why));
+    }
+    Ok(())
+}
+
+pub(super) fn state_names(kinds: &[u8]) -> Vec<String> {
+    let mut states: Vec<_> = kinds.iter().map(|code| ReceiptKind::from_code(*code).names().0).collect();
+    states.dedup();
+    states
+}
+
 /// What tells the webhooks of an app apart in a sentence.
 fn of(feed: Feed) -> &'static str {
     match feed {
@@ -188,7 +198,7 @@ fn no_webhook(app: &str, feed: Feed) -> Status {
 }
 
 /// The codes of the states named.
-fn kinds(states: &[String]) -> Result<Vec<u8>, Status> {
+pub(super) fn kinds(states: &[String]) -> Result<Vec<u8>, Status> {
     let mut kinds = Vec::new();
     for name in states {
         let named = ReceiptKind::named(name);

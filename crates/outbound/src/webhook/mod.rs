@@ -68,17 +68,22 @@ pub struct WebhookOptions {
 
 impl WebhookOptions {
     fn check_url(&self, text: &str) -> Result<Uri, String> {
-        let url = check_url(text, self.allow_http)?;
-        match hosts::is_allowed(&self.allow_hosts, &url) {
-            true => Ok(url),
-            false => {
-                Err("the host is not in webhook.allow_hosts: ask the cluster's operator to add it".to_owned())
-            }
-        }
+        check_receiver(text, self.allow_http, &self.allow_hosts)
     }
 
     fn client(&self) -> anyhow::Result<Client> {
         Client::new(self.ca.as_ref(), self.timeout)
+    }
+}
+
+/// Parses the URL of a receiver, and checks it against these values of the [`WebhookOptions`].
+pub fn check_receiver(text: &str, allow_http: bool, allow_hosts: &[String]) -> Result<Uri, String> {
+    let url = check_url(text, allow_http)?;
+    match hosts::is_allowed(allow_hosts, &url) {
+        true => Ok(url),
+        false => {
+            Err("the host is not in webhook.allow_hosts: ask the cluster's operator to add it".to_owned())
+        }
     }
 }
 

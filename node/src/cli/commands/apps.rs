@@ -162,6 +162,7 @@ pub(super) async fn run(command: AppCommand, client: &mut Client, out: &mut Out)
                 alias_change: given.alias_change,
                 default_time_zone: given.default_time_zone,
                 quiet_hours: given.quiet_hours,
+                rules: Vec::new(),
             };
             let app = client.call(request, rpc!(apps.create)).await?;
             let app = confirm_setting(app, unknown_ids)?;

@@ -19,7 +19,7 @@ use crate::{
 };
 
 impl Services {
-    pub(super) async fn cluster_settings(&self) -> Result<admin::ClusterSettings, Status> {
+    pub(in crate::services) async fn cluster_settings(&self) -> Result<admin::ClusterSettings, Status> {
         self.linearize().await?;
         Ok(self.described_settings())
     }

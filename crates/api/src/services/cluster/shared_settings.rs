@@ -95,7 +95,7 @@ impl Services {
         keys.into_iter().filter(|key| shared.get(key).is_none()).cloned().collect()
     }
 
-    fn setting_rules(&self) -> Option<&(dyn SettingRules + Sync)> {
+    pub(in crate::services) fn setting_rules(&self) -> Option<&(dyn SettingRules + Sync)> {
         self.listeners.as_ref()?.here.setting_rules()
     }
 }

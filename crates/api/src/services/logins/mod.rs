@@ -9,6 +9,7 @@ mod secrets;
 mod steps;
 mod trial;
 mod users;
+pub(super) mod whole;
 
 use cluster_grpc::admin::{self, logins_server::Logins};
 use cluster_proto::login::{LoginChange, RULES_MAX, TopicRule};
@@ -50,6 +51,15 @@ impl Logins for Services {
         validate::name("name", "the name of a step", &name)?;
         let act = caller.act("login.remove", "", &name);
         self.commit_as(act, CommandBody::Login(LoginChange::RemoveStep(name))).await?;
+        Ok(Response::new(self.steps()))
+    }
+
+    async fn replace(
+        &self,
+        request: Request<admin::ReplaceLoginsRequest>,
+    ) -> Result<Response<admin::LoginsResponse>, Status> {
+        let caller = self.allow_upgraded(&request).await?;
+        self.replace_logins(&caller, request.into_inner()).await?;
         Ok(Response::new(self.steps()))
     }
 
@@ -140,7 +150,7 @@ impl Services {
     }
 }
 
-fn read_rules(field: &str, texts: &[String]) -> Result<Vec<TopicRule>, Status> {
+pub(super) fn read_rules(field: &str, texts: &[String]) -> Result<Vec<TopicRule>, Status> {
     if texts.len() > RULES_MAX {
         return Err(too_much(field, texts.len(), RULES_MAX, "rules"));
     }
@@ -151,6 +161,6 @@ fn read_rules(field: &str, texts: &[String]) -> Result<Vec<TopicRule>, Status> {
     texts.iter().enumerate().map(read).collect()
 }
 
-fn texts(all: &[TopicRule]) -> Vec<String> {
+pub(super) fn texts(all: &[TopicRule]) -> Vec<String> {
     all.iter().map(rules::text).collect()
 }

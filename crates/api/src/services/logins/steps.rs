@@ -32,7 +32,7 @@ const HOOK_TIMEOUT_MS: (u32, u32) = (3_000, 4_000);
 const HOOK_CALLS: (u32, u32) = (64, 1_024);
 const HOOK_CACHE_MS: (u32, u32) = (60_000, 24 * 3_600_000);
 /// RFC 7518, section 3.2.
-const SECRET_LEN_MIN: usize = 32;
+pub(super) const SECRET_LEN_MIN: usize = 32;
 const ANY_AUDIENCE: &str = "*";
 
 impl Services {
@@ -48,24 +48,12 @@ impl Services {
             let old = old.ok_or_else(|| status::refusal(&Refusal::UnknownLogin(asked.name.clone())))?;
             secrets::keep(old.method, asked.method.as_mut())?;
         }
-        let (app, app_name) = match (asked.app.as_str(), asked.app_claim.as_str()) {
-            (name, "") => {
-                (LoginApp::Fixed(self.app(validate::app_name(name)).await?), validate::app_name(name))
-            }
-            ("", claim) => (LoginApp::Claim(claim.to_owned()), ""),
-            _ => {
-                return Err(wrong(
-                    Reason::FieldsConflict,
-                    "login.app_claim",
-                    "give either login.app_claim or login.app, not both",
-                ));
-            }
+        let app_name = app_name(&asked)?;
+        let app = match app_name {
+            "" => LoginApp::Claim(asked.app_claim.clone()),
+            name => LoginApp::Fixed(self.app(name).await?),
         };
-        let step = step(&asked, app)?;
-        let options = options::read(&asked, &step, self.tables.level())?;
-        check_claims(&step, &options)?;
-        check_listeners(&step)?;
-        login::check(&step, &options).map_err(|why| wrong(Reason::FieldInvalid, "login", why))?;
+        let (step, options) = read(&asked, app, self.tables.level())?;
         if !request.replace && self.tables.logins().steps.iter().any(|other| other.name == step.name) {
             let why = format!(
                 "a login step {:?} already exists: choose another name, or replace it (--replace)",
@@ -105,8 +93,35 @@ impl Services {
     }
 }
 
+/// Returns the name of a step's app, which is empty if a claim names the app.
+pub(super) fn app_name(asked: &admin::Login) -> Result<&str, Status> {
+    match (asked.app.as_str(), asked.app_claim.as_str()) {
+        (name, "") => Ok(validate::app_name(name)),
+        ("", _) => Ok(""),
+        _ => Err(wrong(
+            Reason::FieldsConflict,
+            "login.app_claim",
+            "give either login.app_claim or login.app, not both",
+        )),
+    }
+}
+
+/// Validates a step. `level` is the cluster's.
+pub(super) fn read(
+    asked: &admin::Login,
+    app: LoginApp,
+    level: Level,
+) -> Result<(LoginStep, StepOptions), Status> {
+    let step = step(asked, app)?;
+    let options = options::read(asked, &step, level)?;
+    check_claims(&step, &options)?;
+    check_listeners(&step)?;
+    login::check(&step, &options).map_err(|why| wrong(Reason::FieldInvalid, "login", why))?;
+    Ok((step, options))
+}
+
 /// The name of a step, and the host that it calls. The rest of a URL may hold a secret.
-fn audited(step: &LoginStep) -> String {
+pub(super) fn audited(step: &LoginStep) -> String {
     let host = match &step.method {
         LoginMethod::Hook(LoginHook { url, .. }) | LoginMethod::Jwt { keys: JwtKeys::Url(url), .. } => {
             check_url(url, true).ok().and_then(|url| url.into_parts().authority)
@@ -306,7 +321,7 @@ fn url(field: &str, text: &str, allow_http: bool) -> Result<String, Status> {
     Err(wrong(Reason::FieldInvalid, field, why))
 }
 
-fn to_proto(step: LoginStep, options: StepOptions, app: String) -> admin::Login {
+pub(super) fn to_proto(step: LoginStep, options: StepOptions, app: String) -> admin::Login {
     let options = options::to_proto(options, &step.method);
     let is_clear = |url: &str| check_url(url, false).is_err();
     let method = match step.method {

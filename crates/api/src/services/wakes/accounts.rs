@@ -17,7 +17,7 @@ const ACCOUNT_LEN_MAX: usize = 64 * 1024;
 /// The cluster adopts this setting, without its value, from any control node that has it.
 const KEY_FILE: &str = "wake.key_file";
 
-pub(super) fn credentials(account: Option<Account>) -> Result<(Service, Credentials), Status> {
+pub(in crate::services) fn credentials(account: Option<Account>) -> Result<(Service, Credentials), Status> {
     let Some(account) = account else {
         return Err(validate::wrong(Reason::FieldMissing, "account", "give one of webpush, fcm and apns"));
     };
@@ -46,7 +46,7 @@ pub(super) fn not_found(service: Service) -> Status {
 
 impl Services {
     /// Returns an error if this node would store a key unencrypted, although the cluster encrypts keys.
-    pub(super) async fn refuse_unencrypted(&self) -> Result<(), Status> {
+    pub(in crate::services) async fn refuse_unencrypted(&self) -> Result<(), Status> {
         if self.wakes.client().encrypts() {
             return Ok(());
         }

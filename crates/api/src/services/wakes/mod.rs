@@ -1,8 +1,8 @@
 //! The `Wakes` service: manages an app's push services and inbox origins, and the wake addresses of terminals.
 
-mod accounts;
+pub(super) mod accounts;
 mod addresses;
-mod origins;
+pub(super) mod origins;
 mod trial;
 
 use cluster_grpc::admin::{self, wakes_server::Wakes};

@@ -12,7 +12,7 @@ use crate::{
 const ORIGINS_MAX: usize = 32;
 const ORIGIN_LEN_MAX: usize = 256;
 
-pub(super) fn read(given: &[String]) -> Result<Vec<String>, Status> {
+pub(in crate::services) fn read(given: &[String]) -> Result<Vec<String>, Status> {
     if given.len() > ORIGINS_MAX {
         return Err(too_much("origins", given.len(), ORIGINS_MAX, "origins"));
     }
