@@ -8,6 +8,7 @@ pub(super) mod args;
 pub(super) mod level;
 mod members;
 mod method;
+pub(super) mod revision;
 pub(super) mod target;
 
 use std::{
@@ -502,6 +503,7 @@ type Events = cluster_grpc::admin::events_client::EventsClient<Channel>;
 type Archive = cluster_grpc::admin::archive_client::ArchiveClient<Channel>;
 type Logins = cluster_grpc::admin::logins_client::LoginsClient<Channel>;
 type Cluster = cluster_grpc::admin::cluster_client::ClusterClient<Channel>;
+type Configurations = cluster_grpc::admin::configurations_client::ConfigurationsClient<Channel>;
 type Joins = cluster_grpc::admin::joins_client::JoinsClient<Channel>;
 
 clients! {
@@ -521,6 +523,7 @@ clients! {
     archive: Archive;
     audiences: Audiences;
     cluster: Cluster;
+    configurations: Configurations;
 }
 
 #[cfg(test)]

@@ -24,12 +24,13 @@ pub use self::client::args::CLIENT_OPTIONS_HEADING;
 use self::commands::Cli;
 
 /// The exit statuses and their meanings, for the help and the reference.
-pub const EXIT_STATUSES: [(u8, &str); 5] = [
+pub const EXIT_STATUSES: [(u8, &str); 6] = [
     (0, "success"),
     (1, "the request was refused or failed; nothing was changed, unless the error says otherwise"),
     (2, "invalid arguments"),
     (3, "the outcome is unknown: the request may have been applied"),
     (4, "the node is fenced, or was restored in place of a member of a running cluster; do not restart it"),
+    (5, "`carillon config diff` found differences"),
 ];
 
 /// Why a command failed. Each variant has its own exit status.
@@ -43,12 +44,18 @@ pub(crate) enum Failure {
     Unknown(String),
     /// The node is fenced, or was restored in place of a member of a running cluster. Restarting it does not help.
     Fenced(String),
+    /// A comparison has found differences.
+    Differs(String),
 }
 
 impl Failure {
     /// Adds what the command had done before it failed.
     pub(crate) fn after(mut self, done: &str) -> Self {
-        let (Self::Refused(why) | Self::Usage(why) | Self::Unknown(why) | Self::Fenced(why)) = &mut self;
+        let (Self::Refused(why)
+        | Self::Usage(why)
+        | Self::Unknown(why)
+        | Self::Fenced(why)
+        | Self::Differs(why)) = &mut self;
         *why = format!("{done}; then: {why}");
         self
     }
@@ -59,6 +66,7 @@ impl Failure {
             Self::Usage(_) => 2,
             Self::Unknown(_) => 3,
             Self::Fenced(_) => 4,
+            Self::Differs(_) => 5,
         }
     }
 }
@@ -66,9 +74,11 @@ impl Failure {
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Refused(why) | Self::Usage(why) | Self::Unknown(why) | Self::Fenced(why) => {
-                f.write_str(why)
-            }
+            Self::Refused(why)
+            | Self::Usage(why)
+            | Self::Unknown(why)
+            | Self::Fenced(why)
+            | Self::Differs(why) => f.write_str(why),
         }
     }
 }

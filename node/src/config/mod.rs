@@ -43,6 +43,7 @@ pub use self::{
     mqtt::Mqtt,
     options::{SettingInfo, settings},
     print::{changed_without_texts, example, print, value_of},
+    rules::normalised,
     scope::{Scope, Users},
     sections::{
         Api, Cluster, Console, Drain, Health, Http, Link, Log, Node, Push, Raft, Receipts, Storage, Tls,

@@ -61,7 +61,7 @@ impl SettingRules for Config {
 }
 
 /// Parses a value, and returns it in its usual spelling.
-fn normalised(key: &str, value: &str) -> Result<String, String> {
+pub fn normalised(key: &str, value: &str) -> Result<String, String> {
     let setting = options::find(key).filter(|setting| matches!(setting.scope, Scope::Cluster(_)));
     let setting = setting.ok_or_else(|| not_settable(key))?;
     let mut config = Config::default();

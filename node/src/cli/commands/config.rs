@@ -1,13 +1,19 @@
 //! `carillon config`: validates a node's configuration, prints its effective values, or prints an example.
+//! The subcommands for the cluster's configuration are in `config_file`.
 
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use serde_json::json;
 
+use super::{
+    call,
+    config_file::{self, ApplyArgs, DiffArgs},
+};
 use crate::{
     cli::{
         Failure,
+        client::args::ClientArgs,
         output::{Out, note},
     },
     config::{Config, ConfigError, Purpose, example, print, variables},
@@ -29,6 +35,30 @@ pub(super) enum ConfigCommand {
     Print(ConfigArgs),
     /// Print an example configuration with every setting, its description and its default
     Example,
+    /// Print the cluster's settings, apps, login steps, ACL rules, webhooks, bridges and wake services as one TOML file
+    ///
+    /// References to files stand for the secrets, which are never exported.
+    Export {
+        #[command(flatten)]
+        shared: ClientArgs,
+    },
+    /// Check a file, and show what `apply` would change; exits with status 5 if it would change anything
+    Diff {
+        #[command(flatten)]
+        args: DiffArgs,
+        #[command(flatten)]
+        shared: ClientArgs,
+    },
+    /// Make the cluster match a file in the format of `export`
+    ///
+    /// A file with any fault changes nothing. What the file does not mention is kept, unless --prune is given. After an
+    /// interruption, repeat the command.
+    Apply {
+        #[command(flatten)]
+        args: ApplyArgs,
+        #[command(flatten)]
+        shared: ClientArgs,
+    },
 }
 
 pub(super) fn run(command: ConfigCommand, out: &mut Out) -> Result<(), Failure> {
@@ -47,6 +77,9 @@ pub(super) fn run(command: ConfigCommand, out: &mut Out) -> Result<(), Failure> 
             out.text(&example());
             Ok(())
         }
+        ConfigCommand::Export { shared } => call(&shared, (), config_file::export),
+        ConfigCommand::Diff { args, shared } => call(&shared, args, config_file::diff),
+        ConfigCommand::Apply { args, shared } => call(&shared, args, config_file::apply),
     }
 }
 

@@ -13,6 +13,7 @@ mod campaigns;
 mod certs;
 mod cluster;
 mod config;
+pub(super) mod config_file;
 mod context;
 mod describe;
 mod doctor;
@@ -157,7 +158,7 @@ enum Command {
     Node(NodeArgs),
     /// Check whether the node on this machine is ready; exits with status 1 if it is not
     Health(HealthArgs),
-    /// Validate or print a node's configuration
+    /// Validate or print a node's configuration, or keep the cluster's configuration in a file
     Config {
         /// Print the result as JSON
         #[arg(long, global = true)]
@@ -487,6 +488,8 @@ fn call<A>(
         let mut client = Client::new(shared)?;
         let mut out = shared.csv_layout.map_or_else(|| Out::new(shared.json), Out::csv);
         tokio::select! {
+            // A command that listens for Ctrl-C itself can say how far it got.
+            biased;
             done = command(args, &mut client, &mut out) => done,
             _ = tokio::signal::ctrl_c() => Err(Failure::Refused("interrupted".to_owned())),
         }?;

@@ -4,7 +4,7 @@
 mod certificates;
 mod drain;
 mod setting_options;
-mod settings;
+pub(super) mod settings;
 
 use std::{
     collections::BTreeSet,

@@ -51,7 +51,7 @@ pub(in crate::cli) struct SettingsArgs {
 }
 
 /// Zero stands for `session`, as in the API.
-fn parse_publish_ttl(text: &str) -> Result<Duration, String> {
+pub(in crate::cli) fn parse_publish_ttl(text: &str) -> Result<Duration, String> {
     if text == "session" {
         return Ok(Duration::ZERO);
     }
@@ -177,7 +177,7 @@ fn state_row(state: &admin::SettingState) -> Vec<String> {
     vec![setting_options::name_of(&state.key), or_none(&state.value).to_owned(), source]
 }
 
-fn overrides(state: &admin::SettingState) -> String {
+pub(in crate::cli) fn overrides(state: &admin::SettingState) -> String {
     let each = state.overrides.iter().map(|own| {
         let nodes: Vec<_> = own.nodes.iter().map(u64::to_string).collect();
         format!("{} on node {}", or_none(&own.value), nodes.join(", "))

@@ -223,14 +223,7 @@ impl JwtArgs {
         let mut secret =
             self.secret_file.as_deref().map(read_line).transpose()?.unwrap_or_default().into_bytes();
         if self.base64 {
-            let text = String::from_utf8_lossy(&secret)
-                .trim()
-                .trim_end_matches('=')
-                .replace('-', "+")
-                .replace('_', "/");
-            secret = STANDARD_NO_PAD
-                .decode(text)
-                .map_err(|_| Failure::Refused("the secret is not base64".to_owned()))?;
+            secret = decode_secret(&secret)?;
         }
         Ok(admin::JwtLogin {
             jwks_url: self.jwks.unwrap_or_default(),
@@ -242,6 +235,13 @@ impl JwtArgs {
             allow_http: self.allow_http,
         })
     }
+}
+
+/// Decodes a shared secret from either alphabet of base64, with or without padding.
+pub(in crate::cli) fn decode_secret(encoded: &[u8]) -> Result<Vec<u8>, Failure> {
+    let text =
+        String::from_utf8_lossy(encoded).trim().trim_end_matches('=').replace('-', "+").replace('_', "/");
+    STANDARD_NO_PAD.decode(text).map_err(|_| Failure::Refused("the secret is not base64".to_owned()))
 }
 
 impl HookArgs {

@@ -1,7 +1,7 @@
 //! `carillon login`: manages the login steps that authenticate devices, and certificate revocation lists. Users, ACL
 //! rules and `login test` are in the submodules.
 
-mod add;
+pub(super) mod add;
 pub(super) mod passwd;
 mod rules;
 mod test_login;
