@@ -1,4 +1,4 @@
-//! Gives the fuzz targets access to the reader of user files.
+//! Gives the fuzz targets access to the readers of user files, and of the file for `carillon config apply`.
 
 use super::input::{format::Format, user_file, user_row::UserArgs};
 
@@ -22,4 +22,10 @@ pub fn read_users(data: &[u8]) -> Option<Vec<(String, String)>> {
         UserArgs { hash: hash.map(Into::into), salt: salt.map(Into::into), rounds, ..UserArgs::default() };
     let users = user_file::read(file, format, &args).ok()?;
     Some(users.into_iter().map(|user| (user.name, user.hash)).collect())
+}
+
+/// Reads the file for `carillon config apply` without following its references, and returns it as an export would have
+/// it. Returns `None` if the file is refused.
+pub fn rewrite_config_file(data: &[u8]) -> Option<String> {
+    super::commands::config_file::rewritten(&carillon_text::decode(data, 1 << 20).ok()?)
 }

@@ -8,6 +8,7 @@
 //! - `mosquitto_db`, `acl_file`, `erlang_terms`, `emqx_json`: imported rules are valid and never allow `$SYS`; QoS and
 //!   options are in range.
 //! - `password_file`: every user has a unique name and a valid hash.
+//! - `config_file`: exporting and reading again gives the same configuration.
 //! - `hook_response`: an error status lets nobody in; rules are bounded and never allow `$SYS`.
 //! - `key_set`: no key verifies a made-up signature.
 //! - `audience`: printing and parsing again gives the same audience.
@@ -22,6 +23,7 @@ mod audience;
 mod backup;
 mod bundle;
 mod client_hello;
+mod config_file;
 mod decode;
 mod imports;
 mod json_request;
@@ -36,12 +38,13 @@ mod websocket_stream;
 pub type Target = fn(&[u8]) -> bool;
 
 /// Every target, by name.
-pub const TARGETS: [(&str, Target); 17] = [
+pub const TARGETS: [(&str, Target); 18] = [
     ("acl_file", imports::acl_file),
     ("audience", audience::check),
     ("backup", backup::check),
     ("bundle", bundle::check),
     ("client_hello", client_hello::check),
+    ("config_file", config_file::check),
     ("decode_v3", decode::v3),
     ("decode_v5", decode::v5),
     ("emqx_json", imports::emqx_json),
