@@ -16,7 +16,8 @@ pub const APP_CREATE: &str = "app.create";
 pub const APP_DELETE: &str = "app.delete";
 
 /// The nouns of the actions that change settings. Apply depends on this.
-const SETTINGS: [&str; 8] = ["app", "audience", "bridge", "events", "login", "user", "wake", "webhook"];
+const SETTINGS: [&str; 9] =
+    ["app", "audience", "bridge", "events", "fallback", "login", "user", "wake", "webhook"];
 
 /// The identity and address of a caller.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -250,7 +250,7 @@ fn held_fallback(held: &HeldFallback) -> admin::HeldFallback {
 }
 
 /// Returns the command and its description for the audit log, unless the request changes nothing.
-fn read_update(
+pub(super) fn read_update(
     app: AppId,
     request: &admin::UpdateFallbackRequest,
 ) -> Result<Option<(FallbackChange, String)>, Status> {

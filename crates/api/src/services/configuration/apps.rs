@@ -16,7 +16,7 @@ use super::faults::Faults;
 use crate::{
     reason::Reason,
     services::{
-        Services, apps, events, logins, profile,
+        Services, apps, events, fallbacks, logins, profile,
         secret_marks::{STORED_SECRET, mark, none_stored},
         validate::{self, wrong},
         wakes::{accounts, origins},
@@ -48,7 +48,7 @@ pub(super) fn describe(
         let stored = services.tables.webhook(app, feed)?.webhook;
         Some(describe_webhook(stored.url, stored.expand, &stored.kinds, true))
     };
-    let wake = services.tables.wake_settings(app);
+    let (wake, gate) = (services.tables.wake_settings(app), services.tables.fallback_gate(app));
     let mut described = admin::AppConfiguration {
         name: stored.name,
         settings: Some(without_defaults(settings)),
@@ -58,6 +58,10 @@ pub(super) fn describe(
         events_webhook: webhook(Feed::Events),
         fallback_webhook: webhook(Feed::Fallback),
         wake_origins: wake.origins,
+        fallback_budget: gate
+            .budget
+            .map(|it| admin::FallbackBudget { items: it.items, period_ms: it.period_ms }),
+        fallback_outage_wait_ms: gate.outage_wait_ms,
         ..Default::default()
     };
     for (row, _) in &wake.services {
@@ -187,8 +191,15 @@ impl<'a> AppCheck<'a> {
             receipts_webhook: webhook(Feed::Receipts, "receipts", &asked.receipts_webhook),
             events_webhook: webhook(Feed::Events, "events", &asked.events_webhook),
             fallback_webhook: webhook(Feed::Fallback, "fallback", &asked.fallback_webhook),
+            fallback_budget: asked.fallback_budget,
+            fallback_outage_wait_ms: asked.fallback_outage_wait_ms,
             ..Default::default()
         };
+        for (budget, outage_wait_ms) in [(asked.fallback_budget, None), (None, asked.fallback_outage_wait_ms)]
+        {
+            let update = admin::UpdateFallbackRequest { budget, outage_wait_ms, ..Default::default() };
+            faults.take(&["apps", name, "fallback"], fallbacks::read_update(app, &update));
+        }
         checked.settings = Some(self.settings(&table, asked.settings.clone().unwrap_or_default(), faults));
         checked.rules = self.rules(app, asked, faults);
         checked.events = self.events(app, asked, faults);
