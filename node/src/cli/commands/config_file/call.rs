@@ -32,6 +32,7 @@ pub(super) enum AppCall {
     Delete,
     Events(admin::EventChoice),
     Origins(Vec<String>),
+    Fallback(admin::UpdateFallbackRequest),
     /// `None` removes the webhook.
     Webhook(Feed, Option<admin::SetWebhookRequest>),
     /// `None` removes the account.
@@ -188,6 +189,7 @@ impl AppCall {
             Self::Update(_) => format!("change {app}"),
             Self::Delete => format!("remove {app}"),
             Self::Events(_) => format!("set {app}.events"),
+            Self::Fallback(_) => format!("set {app}.fallback"),
             Self::Origins(_) => format!("set {app}.wake.origins"),
             Self::Webhook(feed, request) => format!("{} {app}.webhooks.{feed}", verb(request.is_some())),
             Self::Wake(service, account) => {
@@ -202,6 +204,10 @@ impl AppCall {
             Self::Update(_) => then.settings == now.settings,
             Self::Delete => then == now,
             Self::Events(_) => then.events == now.events,
+            Self::Fallback(_) => {
+                (then.fallback_budget, then.fallback_outage_wait_ms)
+                    == (now.fallback_budget, now.fallback_outage_wait_ms)
+            }
             Self::Origins(_) => then.wake_origins == now.wake_origins,
             Self::Webhook(feed, _) => webhook(then, *feed) == webhook(now, *feed),
             Self::Wake(service, _) => account(then, *service) == account(now, *service),
@@ -219,6 +225,9 @@ impl AppCall {
             Self::Update(request) => send!(apps.update, admin::UpdateAppRequest { name: app, ..request }),
             Self::Delete => send!(apps.delete, admin::DeleteAppRequest { name: app.clone(), confirm: app }),
             Self::Events(request) => send!(events.choose, admin::EventChoice { app, ..request }),
+            Self::Fallback(request) => {
+                send!(fallbacks.update, admin::UpdateFallbackRequest { app, ..request })
+            }
             Self::Origins(origins) => send!(wakes.set_origins, admin::SetWakeOriginsRequest { app, origins }),
             Self::Webhook(feed, Some(request)) => {
                 let request = admin::SetWebhookRequest { app, ..request };

@@ -69,7 +69,7 @@ impl Lines {
         for name in field.split('.').skip_while(is_implied) {
             key = key.child(name.strip_suffix("_ms").unwrap_or(name));
         }
-        if field.ends_with("_ms") {
+        if field.ends_with("_ms") && !["second", "minute"].iter().any(|unit| message.contains(unit)) {
             message += "; these numbers are milliseconds";
         }
         // The name of an app or bridge is that of its table.

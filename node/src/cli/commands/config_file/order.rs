@@ -6,7 +6,7 @@
 //! 3. Apps. A new app is created together with its ACL rules.
 //! 4. All login steps and ACL rules, in one atomic change.
 //! 5. The remaining cluster settings.
-//! 6. Webhooks, events, wake services and bridges.
+//! 6. Fallback settings, webhooks, events, wake services and bridges.
 
 use api::{NEW_SECRET, STORED_SECRET, needs_new_bridge};
 use cluster_grpc::admin::{self, AppConfiguration, Configuration, set_wake_service_request::Account};
@@ -178,9 +178,21 @@ fn set_or_reset<T: PartialEq + Default>(old: Option<T>, new: Option<T>) -> Optio
     changed(old, new).map(Option::unwrap_or_default)
 }
 
-/// A webhook moves before further events are recorded, so that its old receiver gets none of them.
+/// A budget is set before its webhook. A webhook moves before further events are recorded, so that its old receiver gets
+/// none of them.
 fn app_parts(old: &AppConfiguration, new: &AppConfiguration, wanted: &AppConfiguration) -> Vec<AppCall> {
     let mut calls = Vec::new();
+    let budget = changed(old.fallback_budget, new.fallback_budget);
+    let wait = changed(old.fallback_outage_wait_ms, new.fallback_outage_wait_ms);
+    if budget.is_some() || wait.is_some() {
+        calls.push(AppCall::Fallback(admin::UpdateFallbackRequest {
+            app: String::new(),
+            budget: budget.flatten(),
+            remove_budget: budget == Some(None),
+            outage_wait_ms: wait.flatten(),
+            reset_outage_wait: wait == Some(None),
+        }));
+    }
     for feed in FEEDS {
         if let Some(Some(request)) = changed(webhook(old, feed), webhook(new, feed)) {
             let mut request = request.clone();

@@ -201,9 +201,11 @@ impl Fields for admin::AppConfiguration {
             ("quotas.pushes_burst", Slot::Number(pushes_burst, Unit::Count)),
             ("quotas.stored_bytes", Slot::Number(stored_bytes, Unit::Bytes)),
             ("quotas.subscriptions", Slot::Number(subscriptions, Unit::Count)),
+            ("fallback.outage_wait", Slot::Number(&mut self.fallback_outage_wait_ms, Unit::Milliseconds)),
             ("wake.origins", Slot::List(&mut self.wake_origins)),
             ("rules", Slot::List(&mut self.rules)),
             ("events", Slot::Table(&mut self.events)),
+            ("fallback.budget", Slot::Table(&mut self.fallback_budget)),
             ("webhooks.receipts", Slot::Table(&mut self.receipts_webhook)),
             ("webhooks.events", Slot::Table(&mut self.events_webhook)),
             ("webhooks.fallback", Slot::Table(&mut self.fallback_webhook)),
@@ -218,6 +220,16 @@ impl Fields for admin::EventChoice {
     fn slots(&mut self) -> Vec<(&'static str, Slot<'_>)> {
         let Self { app: _, connections, topics } = self;
         vec![("connections", Slot::Flag(connections)), ("topics", Slot::List(topics))]
+    }
+}
+
+impl Fields for admin::FallbackBudget {
+    fn slots(&mut self) -> Vec<(&'static str, Slot<'_>)> {
+        let Self { items, period_ms } = self;
+        vec![
+            ("items", Slot::Number(items, Unit::Count)),
+            ("period", Slot::Number(period_ms, Unit::Milliseconds)),
+        ]
     }
 }
 
