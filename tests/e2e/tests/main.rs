@@ -8,6 +8,7 @@ mod apps;
 mod audiences;
 mod backup;
 mod compatibility;
+mod config_file;
 mod control_settings;
 mod diagnosis;
 mod drain;
