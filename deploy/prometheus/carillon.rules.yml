@@ -239,6 +239,14 @@ groups:
           summary: "{{ $value | humanizePercentage }} of the wakes through {{ $labels.service }} fail"
           description: "Sleeping terminals get their pushes late or not at all. Run `carillon doctor`, and `carillon wake test` for one terminal."
 
+      - alert: CarillonBackupOverdue
+        expr: max by (cluster) (carillon_backup_overdue_seconds) > 3600
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The scheduled backup of cluster {{ $labels.cluster }} is {{ $value | humanizeDuration }} late"
+          description: "A restore would lose more than planned. `carillon doctor` gives the cause, and `carillon backup now` retries."
+
       - alert: CarillonPaused
         expr: max by (cluster, what) (carillon_paused) == 1
         for: 10m

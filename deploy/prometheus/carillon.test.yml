@@ -237,6 +237,14 @@ tests:
 
   - interval: 1m
     input_series:
+      - {series: 'carillon_backup_overdue_seconds', values: 0+60x70 0x5}
+    promql_expr_test:
+      - {eval_time: 59m, expr: 'ALERTS{alertname="CarillonBackupOverdue"}', exp_samples: []}
+      - {eval_time: 65m, expr: 'count(ALERTS{alertname="CarillonBackupOverdue", alertstate="firing"})', exp_samples: [{value: 1}]}
+      - {eval_time: 73m, expr: 'ALERTS{alertname="CarillonBackupOverdue"}', exp_samples: []}
+
+  - interval: 1m
+    input_series:
       - {series: 'carillon_paused{what="delivery"}', values: 0x4 1x15}
       - {series: 'carillon_dispatch_position{position="accepted"}', values: 0+100x20}
       - {series: 'carillon_dispatch_position{position="dispatched"}', values: 0+100x4 400x15}
