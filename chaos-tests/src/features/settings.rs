@@ -3,7 +3,7 @@
 //! Half of the terminals' connections use TLS. The run's other checks fail on a node that has forgotten the settings for
 //! large messages or overlapping subscriptions.
 
-use std::net::SocketAddrV4;
+use std::{fs, net::SocketAddrV4};
 
 use anyhow::{Context, Result, ensure};
 use cluster_proto::Level;
@@ -46,6 +46,7 @@ impl Settings {
         let ca = self.devices.ca.to_string_lossy();
         let command = ["cluster", "settings", "--tls-client-ca", &ca];
         cluster.command(&command.into_iter().chain(OPTIONS.split(' ')).collect::<Vec<_>>()).await?;
+        schedule_backups(cluster).await?;
         for node in &cluster.nodes {
             let refuses = async || Ok((!self.stranger.gets_connack(listener(node)?).await?).then_some(()));
             wait_until(&format!("node {} has the settings", node.id), READY_LIMIT, refuses).await?;
@@ -77,6 +78,18 @@ impl Settings {
         }
         Ok(())
     }
+}
+
+/// Backups then coincide with the faults, and the run's last health check fails unless they succeed again.
+async fn schedule_backups(cluster: &Cluster) -> Result<()> {
+    let [dir, key] = ["backups", "scheduled.key"].map(|name| cluster.dir().join(name).display().to_string());
+    fs::create_dir_all(&dir)?;
+    let recipient = cluster.local_command(&["backup", "key", "--out", &key]).await?;
+    let command = ["cluster", "settings", "--backup-url", &dir, "--backup-recipients", recipient.trim()];
+    cluster
+        .command(&[&command[..], &["--backup-every", "10s", "--backup-keep", "2"]].concat())
+        .await
+        .map(drop)
 }
 
 fn listener(node: &Node) -> Result<SocketAddrV4> {
