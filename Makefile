@@ -83,7 +83,7 @@ cluster-down: ## stop the cluster of DIR; its data stays
 # The dev profile: it compiles faster, and its assertions are on while processes are killed.
 test: ## the quick tier's tests; CRATE=edge for those of one crate, and ONLY=text for some of those
 ifdef CRATE
-	@$(SETUP) $(if $(filter mqtt-tests wake,$(CRATE)),--interop)
+	@$(SETUP) $(if $(filter e2e-tests mqtt-tests wake,$(CRATE)),--interop)
 	@$(CACHED) scripts/test.sh $(CRATE) $(ONLY)
 else
 	$(if $(ONLY),$(error ONLY needs CRATE))

@@ -11,6 +11,7 @@ mod recover;
 mod rehearsal;
 mod released_clients;
 mod restore;
+mod scheduled;
 pub(crate) mod site;
 mod whole;
 

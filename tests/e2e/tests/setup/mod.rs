@@ -11,6 +11,7 @@ mod rehearsal;
 mod restore;
 mod retention;
 mod retirement;
+mod s3;
 mod settings;
 mod three_machines;
 
