@@ -14,7 +14,7 @@ const REMEDIES: [(&str, &str); 8] = [
     ("allow_clear (--allow-clear)", "allow_clear = true"),
     ("(--audience)", "in audiences"),
     ("login.app_claim or login.app", "app_claim or app"),
-    ("in the configuration", "in [settings]"),
+    ("ask the cluster's operator to set webhook.allow_http", "set webhook.allow_http = true in [settings]"),
     ("ask the cluster's operator to add it", "add it there"),
     ("is stored for this server: give the value", "is stored for this server: provide the value"),
 ];
@@ -29,10 +29,11 @@ pub(super) struct Fault {
 
 impl Fault {
     pub(super) fn key_text(&self) -> String {
-        let mut key = self.key.clone();
-        let index =
-            key.0.last_mut().and_then(|last| Some(last.split_off(last.rfind('[').filter(|at| *at > 0)?)));
-        format!("{key}{}", index.unwrap_or_default())
+        let names = self.key.0.iter().map(|name| {
+            let (name, index) = name.split_at(name.rfind('[').filter(|at| *at > 0).unwrap_or(name.len()));
+            format!("{}{index}", KeyPath::of(&[name]))
+        });
+        names.collect::<Vec<_>>().join(".")
     }
 
     pub(super) fn json(&self) -> Value {

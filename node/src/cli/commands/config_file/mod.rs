@@ -159,7 +159,9 @@ fn refuse(file: &Path, mut faults: Vec<Fault>, out: &mut Out) -> Failure {
 
 fn report(plan: &Plan) -> Value {
     let differences: Vec<_> = plan.differences.iter().map(Difference::json).collect();
-    json!({ "differences": differences, "kept": kept(plan) })
+    let mut not_compared: Vec<_> = plan.not_compared.iter().map(ToString::to_string).collect();
+    not_compared.sort();
+    json!({ "differences": differences, "kept": kept(plan), "not_compared": not_compared })
 }
 
 fn kept(plan: &Plan) -> Vec<String> {
@@ -174,6 +176,12 @@ fn show(plan: &Plan, json: Value, out: &mut Out) -> Result<(), Failure> {
         out.text(&plan.differences.iter().map(Difference::text).collect::<Vec<_>>().join("\n"));
     }
     list("not in the file, and kept without --prune", &kept(plan));
+    if !plan.not_compared.is_empty() {
+        let count = plan.not_compared.len();
+        note(&format!(
+            "secrets that stay as stored, because their file or variable is missing: {count}; --json lists them"
+        ));
+    }
     Ok(())
 }
 

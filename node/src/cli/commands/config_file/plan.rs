@@ -35,6 +35,8 @@ pub(super) struct Plan {
     pub calls: Vec<Call>,
     /// The tables and keys that are kept although the file lacks them.
     pub unmentioned: Vec<KeyPath>,
+    /// The secrets that stay as they are, because their file or variable is missing.
+    pub not_compared: Vec<KeyPath>,
     /// The bridges that must be removed and added again.
     replaced: Vec<String>,
     lines: Lines,
@@ -53,7 +55,7 @@ pub(super) async fn make(
     let (current, _) = fetch(client, "").await?;
     let base = if prune { without_optional(&current) } else { current.clone() };
     let around = Surroundings::Directory(file.parent().unwrap_or(Path::new("")));
-    let Contents { mut wanted, lines, hidden, mut faults } = document.read(base, around);
+    let Contents { mut wanted, lines, hidden, not_compared, mut faults } = document.read(base, around);
     if prune {
         wanted.apps.retain(|app| app.name == DEFAULT_APP || lines.has(&KeyPath::of(&["apps", &app.name])));
         let default = KeyPath::of(&["apps", DEFAULT_APP]);
@@ -99,7 +101,7 @@ pub(super) async fn make(
         difference.warnings = warnings(difference, &old_settings, &replaced);
     }
     let unmentioned = if prune { Vec::new() } else { unmentioned(&current, &lines) };
-    Ok(Ok(Plan { current, differences, calls, unmentioned, replaced, lines }))
+    Ok(Ok(Plan { current, differences, calls, unmentioned, not_compared, replaced, lines }))
 }
 
 /// Returns the tables around a key that describe their subject completely, and the key itself.

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
+use api::STORED_SECRET;
 use cluster_grpc::admin;
 use toml::{
     Spanned,
@@ -15,7 +16,10 @@ use super::{
     schema::{self, Fields, Reading, Settings, Slot},
     value,
 };
-use crate::config::{Scope, scope_of};
+use crate::{
+    cli::output::is_hidden,
+    config::{Scope, scope_of},
+};
 
 type Item<'a> = Spanned<DeValue<'a>>;
 
@@ -35,6 +39,8 @@ pub(super) struct Contents {
     pub lines: Lines,
     /// The URLs that references have provided, which are treated as secrets.
     pub hidden: HashSet<KeyPath>,
+    /// The secrets whose file or variable is missing, so that the stored ones stay.
+    pub not_compared: Vec<KeyPath>,
     pub faults: Vec<Fault>,
 }
 
@@ -50,11 +56,14 @@ impl<'a> Document<'a> {
                 .or_insert(error.message());
         }
         let fault = |(line, why): (usize, &str)| {
-            let key = key_in(text[document.line_starts[line - 1]..].lines().next().unwrap_or_default());
-            let remedy = if why.contains("duplicate") { "keep only one" } else { "correct the TOML syntax" };
-            Fault { line, key, message: format!("{}: {remedy}", why.trim()) }
+            let text = text[document.line_starts[line - 1]..].lines().next().unwrap_or_default();
+            Fault { line, key: key_in(text), message: format!("{}: {}", why.trim(), remedy(why, text)) }
         };
-        let faults: Vec<_> = by_line.into_iter().map(fault).collect();
+        let mut faults: Vec<_> = by_line.into_iter().map(fault).collect();
+        if faults.is_empty() && document.root.is_empty() {
+            let message = "the file is empty: create it with `carillon config export`".to_owned();
+            faults.push(Fault { line: 1, key: KeyPath::default(), message });
+        }
         if faults.is_empty() { Ok(document) } else { Err(faults) }
     }
 
@@ -96,6 +105,19 @@ impl<'a> Document<'a> {
             bridges: bridges.into_values().collect(),
         };
         Contents { wanted, ..reader.found }
+    }
+}
+
+/// Says what to do about a syntax error in `line`.
+fn remedy(error: &str, line: &str) -> String {
+    let is_lookalike =
+        |c: &char| !c.is_ascii() && (c.is_whitespace() || is_hidden(*c) || "“”„‘’".contains(*c));
+    match line.chars().find(is_lookalike) {
+        _ if error.contains("duplicate") => "keep only one".to_owned(),
+        Some(found) => {
+            format!("replace the character U+{:04X} with a plain space or quote", u32::from(found))
+        }
+        None => "correct the TOML syntax".to_owned(),
     }
 }
 
@@ -260,6 +282,18 @@ impl<'a> Reader<'a> {
             }
             Slot::Setting(setting, field) => **field = Some(value::setting(given, setting, around)?),
             Slot::Table(field) => self.table(path, item, field.renew()),
+        }
+        let not_compared = &mut self.found.not_compared;
+        match slot {
+            Slot::Secret(field, _) if field.as_str() == STORED_SECRET => not_compared.push(path.clone()),
+            Slot::BinarySecret(field) if field.as_slice() == STORED_SECRET.as_bytes() => {
+                not_compared.push(path.clone())
+            }
+            Slot::Secrets(field) => {
+                let stored = field.iter().filter(|(_, secret)| secret.as_str() == STORED_SECRET);
+                not_compared.extend(stored.map(|(name, _)| path.child(name)));
+            }
+            _ => {}
         }
         Ok(())
     }

@@ -143,6 +143,14 @@ fn each_line_with_a_syntax_error_is_named_without_its_value() {
 }
 
 #[test]
+fn an_empty_file_and_the_characters_of_a_word_processor_are_named() {
+    for (text, says) in [("# nothing\n", "is empty"), ("a =\u{a0}true", "U+00A0"), ("a = “b”", "U+201C")]
+    {
+        assert!(faults_in(text, Surroundings::Empty).concat().contains(says), "{text}");
+    }
+}
+
+#[test]
 fn a_fault_of_the_server_is_placed_at_its_key_or_else_at_its_table() {
     let text =
         "[apps.a]\nrules = [\n  'x',\n  'y',\n]\n[[logins]]\nname = 'h'\nmethod = 'hook'\ntimeout = '9s'\n";
