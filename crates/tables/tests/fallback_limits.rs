@@ -6,6 +6,7 @@ use cluster_proto::{
     command::{AcceptOption, AcceptPush, CommandBody, Pace, ReleasePlan},
     fallback::{FallbackBudget, FallbackChange, FallbackOptions, Unless},
     receipts::{Feed, StreamCursor},
+    restoration::RestorationChange,
     settings::ClusterSettings,
 };
 use fabric_core::era::Era;
@@ -292,6 +293,20 @@ fn a_restore_that_sends_what_is_overdue_or_holds_the_level_holds_no_fallback_and
 }
 
 #[test]
+fn the_end_of_the_pause_after_a_restore_counts_as_the_end_of_an_outage() {
+    let mut store = restore(store(1), Plan { holds: true, ..Plan::default() });
+    let fallback = AcceptOption::Fallback(FallbackOptions { after_ms: 1_000, unless: Unless::Delivered });
+    let push = accept(message(PushKind::Identity, "a", None), Audience::All);
+    store.apply(CommandBody::accept_push(push, vec![fallback]));
+    store.at_ms += HOUR_MS;
+    store.apply(CommandBody::Restoration(RestorationChange::Resume { replaces: false }));
+    for (passed_ms, posted) in [(MINUTE_MS - 1, 0), (1, 1)] {
+        pass(&mut store, passed_ms);
+        assert_eq!(post(&mut store).len(), posted);
+    }
+}
+
+#[test]
 fn a_hold_ends_by_itself_if_every_terminal_acknowledges_again() {
     let mut store = store(2);
     let push = send(&mut store);
@@ -311,7 +326,7 @@ fn a_discarded_fallback_hands_nobody_over_whether_or_not_its_deadline_had_come()
         decide(&mut store, push, false);
         pass(&mut store, HOUR_MS);
         assert_eq!((post(&mut store).len(), store.tables.fallback_gate(APP).discarded_pushes), (0, 1));
-        assert_eq!(rows_after_purge(&mut store, push), 1, "only the app's counts stay");
+        assert_eq!(rows_after_purge(&mut store, push), 2, "only the counts and the time of the loss stay");
     }
 }
 

@@ -2,6 +2,7 @@
 //! periods of data were lost.
 
 use cluster_proto::{
+    Level,
     login::{Logins, OptionsByStep},
     restoration::{GAPS_MAX, Gap, Gaps, Restoration, RestorationChange},
 };
@@ -81,6 +82,10 @@ pub(crate) fn restart_deadlines(txn: &mut Txn<'_>) {
     if txn.agreed.has_fallbacks {
         txn.agreed.must_restart_deadlines = false;
         txn.put(keys::deadlines_restarted(), &txn.now_ms());
+        // Terminals may have been refused until now, and a short deadline would end during their back-off.
+        if txn.level() >= Level::V0_4 {
+            txn.put(keys::outage_ended(), &txn.now_ms());
+        }
     }
 }
 
