@@ -324,14 +324,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.file }} on {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
-          description: "Renew the certificate, and send the node SIGHUP."
+          description: "Renew the certificate, and send the node SIGHUP. For the file acme, see `carillon cluster certificate`."
 
       - alert: CarillonCertificateExpires
         expr: carillon_certificate_expires_timestamp - time() < 2 * 86400
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.file }} on {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
-          description: "Renew the certificate now, and send the node SIGHUP."
+          description: "Renew the certificate now, and send the node SIGHUP. For the file acme, see `carillon cluster certificate`."
 
       - alert: CarillonSpansDropped
         expr: sum by (cluster, instance) (rate(carillon_trace_spans_total{outcome!="sent"}[5m])) > 0
