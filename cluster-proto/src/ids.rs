@@ -245,6 +245,16 @@ impl Assignment {
     }
 }
 
+/// Distinguishes the data of two clusters whose nodes have the same ids and CA. It is the millisecond in which the
+/// cluster reached [`Level::V0_2`](crate::Level::V0_2).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClusterId(pub u64);
+
+impl ClusterId {
+    /// The id of a cluster that has not reached [`Level::V0_2`](crate::Level::V0_2).
+    pub const UNNAMED: Self = Self(0);
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

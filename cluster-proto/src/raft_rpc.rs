@@ -6,6 +6,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+pub use crate::ids::ClusterId;
 use crate::{Level, NodeId, Partition};
 
 /// Returns the ALPN name of Raft traffic at a level.
@@ -67,16 +68,6 @@ pub enum DiskSpace {
     BelowReserve,
     /// So little that writes may soon fail.
     Exhausted,
-}
-
-/// Distinguishes the data of two clusters whose nodes have the same ids and CA. It is the millisecond in which the
-/// cluster reached [`Level::V0_2`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ClusterId(pub u64);
-
-impl ClusterId {
-    /// The id of a cluster that has not reached [`Level::V0_2`].
-    pub const UNNAMED: Self = Self(0);
 }
 
 /// A cluster's id, and the id of the cluster where its data originated.

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{NodeId, raft_rpc::ClusterId};
+use crate::{NodeId, ids::ClusterId};
 
 /// The maximum total length of the keys and values in one [`SettingValues`].
 pub const SHARED_LEN_MAX: usize = 384 * 1024;
