@@ -165,6 +165,7 @@ pub(super) fn restore(args: RestoreArgs) -> Result<(), Failure> {
     json["node"] = options.node.0.into();
     restored::add_outcome(&mut json, &outcome);
     let settings = RestoredSettings::new(&config, outcome.settings.as_ref());
+    let settings = if args.rehearsal { settings.for_rehearsal() } else { settings };
     json["settings"] = json!(settings);
     Out::new(args.json).result(&json, || restored_words(&summary, &options, &outcome, &settings))
 }

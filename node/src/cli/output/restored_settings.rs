@@ -28,12 +28,17 @@ impl RestoredSettings {
         Self { in_backup: stored.is_some(), missing, overriding, retention }
     }
 
+    /// Stops asking for the old nodes' files and addresses, which would lead a rehearsal to production.
+    pub(in crate::cli) fn for_rehearsal(self) -> Self {
+        Self { missing: Vec::new(), ..self }
+    }
+
     /// Returns paragraphs, each after an empty line.
     pub(in crate::cli) fn words(&self) -> String {
         let mut words = String::new();
         if !self.in_backup {
             words += "\nThis backup is too old to contain the nodes' settings. Before you start the node, copy them from \
-                      the old configuration.\n";
+                      the old configuration; a rehearsal needs only push.retention.\n";
         }
         if !self.missing.is_empty() {
             let list = self.missing.join("\n  ");
