@@ -18,6 +18,7 @@ mod mqtt;
 mod operations;
 mod profiles;
 pub mod reach;
+mod settings;
 pub mod sign_in;
 pub mod store;
 mod wakes;

@@ -82,6 +82,10 @@ impl Generator {
                 if self.index.is_multiple_of(4) {
                     batch.commands.extend(self.bundled_exchanges());
                 }
+                if self.index.is_multiple_of(10) {
+                    let changes = super::settings::changes(&self.tables, self.index / 10);
+                    batch.commands.extend(changes.into_iter().map(Command::own));
+                }
                 if self.index.is_multiple_of(22) {
                     batch.commands.push(Command::own(super::logins::together(self.index / 22)));
                 }
