@@ -343,6 +343,43 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/configuration": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** @description Returns the cluster settings, apps, login steps and bridges, without their secrets. */
+        get: operations["Configurations_Get"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/configuration:check": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * @description Checks whether the apps, login steps and bridges could become these, and compares their secrets with the stored
+         *     ones. It changes nothing. `Cluster/UpdateSettings` with `validate_only` checks the cluster settings.
+         */
+        post: operations["Configurations_Check"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/diagnosis": {
         parameters: {
             query?: never;
@@ -440,6 +477,58 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/fallback": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** @description Returns an app's fallback settings, and what waits because of its budget, a pause or a restore. */
+        get: operations["Fallbacks_Get"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        /** @description Changes the settings that the request names. They do not depend on the webhook. */
+        patch: operations["Fallbacks_Update"];
+        trace?: never;
+    };
+    "/v1/fallback/held:discard": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /** @description Ends such fallbacks. The pushes themselves are still delivered. */
+        post: operations["Fallbacks_DiscardHeld"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/fallback/held:send": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /** @description Lets the fallbacks that a restore or a loss of data has held continue. */
+        post: operations["Fallbacks_SendHeld"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/fallback/webhook": {
         parameters: {
             query?: never;
@@ -457,6 +546,57 @@ export interface paths {
          *     handing anybody over.
          */
         delete: operations["Fallbacks_RemoveWebhook"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/fallback:discard": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /** @description Discards the items that wait to be posted. A pause, open deadlines and held fallbacks stay. */
+        post: operations["Fallbacks_Discard"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/fallback:pause": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /** @description Stops the posts, and keeps the items. A post that is under way still arrives. */
+        post: operations["Fallbacks_Pause"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/fallback:resume": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /** @description Ends a pause. The kept items are posted, except those whose terminals were reached meanwhile. */
+        post: operations["Fallbacks_Resume"];
+        delete?: never;
         options?: never;
         head?: never;
         patch?: never;
@@ -621,6 +761,26 @@ export interface paths {
         post?: never;
         /** @description Removes a login step, and disconnects the terminals that it admitted. */
         delete: operations["Logins_Remove"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/logins:replace": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * @description Replaces all login steps, and the ACL rules of some apps, in one atomic change. The terminals that a removed step
+         *     admitted are disconnected. Returns all steps. Needs level 9.
+         */
+        post: operations["Logins_Replace"];
+        delete?: never;
         options?: never;
         head?: never;
         patch?: never;
@@ -1660,7 +1820,7 @@ export interface components {
         ApnsAccount: {
             /** @description The id of that key. */
             keyId?: string;
-            /** @description The text of the `.p8` key file. */
+            /** @description The text of the `.p8` key file. Empty keeps the current key, if that has the same `key_id`. */
             privateKey?: string;
             /** @description The id of the developer team. */
             teamId?: string;
@@ -1723,6 +1883,29 @@ export interface components {
              * @enum {string}
              */
             whenFull?: "WHEN_FULL_UNSPECIFIED" | "WHEN_FULL_DROP" | "WHEN_FULL_WAIT";
+        };
+        /** @description The configuration of one app. The field `app` of the nested messages is not used. */
+        AppConfiguration: {
+            apns?: components["schemas"]["ApnsAccount"];
+            events?: components["schemas"]["EventChoice"];
+            eventsWebhook?: components["schemas"]["SetWebhookRequest"];
+            fallbackBudget?: components["schemas"]["FallbackBudget"];
+            /**
+             * Format: uint64
+             * @description As in `UpdateFallbackRequest`. Absent for the default.
+             */
+            fallbackOutageWaitMs?: string;
+            fallbackWebhook?: components["schemas"]["SetWebhookRequest"];
+            fcm?: components["schemas"]["FcmAccount"];
+            name?: string;
+            receiptsWebhook?: components["schemas"]["SetWebhookRequest"];
+            /** @description As in `TopicRules`. */
+            rules?: string[];
+            /** @description The quotas and settings, without `name`. An absent field stands for its default. */
+            settings?: components["schemas"]["UpdateAppRequest"];
+            /** @description As in `SetWakeOriginsRequest`. */
+            wakeOrigins?: string[];
+            webpush?: components["schemas"]["WebPushAccount"];
         };
         /**
          * @description An expression that selects terminals. It is evaluated when the push is committed, and the result is then fixed. An
@@ -2027,7 +2210,7 @@ export interface components {
             name?: string;
             /**
              * @description All scopes that the token includes, directly or through another scope: `admin`, `push` (or else `send`),
-             *     `terminals`, `read`.
+             *     `terminals`, `read`, and `backup` unless `admin` is listed.
              */
             scopes?: string[];
             /** @description Empty for an operator certificate. */
@@ -2098,6 +2281,59 @@ export interface components {
             /** @description Some login step checks the users of this app. */
             hasStep?: boolean;
         };
+        /** @description The result of checking a configuration. */
+        CheckedConfiguration: {
+            /**
+             * @description What `Configurations/Get` would return after the change, with `(new)` for each secret that differs from the stored
+             *     one. It is incomplete if there are faults.
+             */
+            configuration?: components["schemas"]["Configuration"];
+            faults?: components["schemas"]["ConfigurationFault"][];
+        };
+        /** @description The settings that apply to the whole cluster. */
+        ClusterSettings: {
+            /**
+             * Format: uint64
+             * @description The maximum number of small pushes pending for one terminal. Further ones are dropped with the reason `over-quota`.
+             */
+            owedPerTerminalMax?: string;
+            /**
+             * Format: uint64
+             * @description The time to live of a PUBLISH or will without an expiry. 0 keeps the message as long as the session that it is
+             *     pending for. Until this is set, it equals `ttl_default_ms` if that was changed, and is otherwise 0.
+             */
+            publishTtlMs?: string;
+            /** @description Only in a request: the keys whose values the cluster forgets. Needs level 9. */
+            reset?: string[];
+            /**
+             * Format: uint64
+             * @description The maximum bytes of retained messages per app.
+             */
+            retainedBytesMax?: string;
+            /**
+             * Format: uint64
+             * @description The maximum number of retained messages per app.
+             */
+            retainedMax?: string;
+            /** @description Only in a response: every key that `values` may have. Empty from a leader of 0.3.0 or earlier. */
+            settings?: components["schemas"]["SettingState"][];
+            /** @description Whether new apps start with `alias_change` `LOGOUT` and `unknown_ids` `REFUSE`. `carillon setup` turns this on. */
+            strictApps?: boolean;
+            /**
+             * Format: uint64
+             * @description The time to live of a push that does not set one.
+             */
+            ttlDefaultMs?: string;
+            /** @description Only in a request: check the change, and do not make it. A leader of 0.3.0 or earlier ignores this field. */
+            validateOnly?: boolean;
+            /**
+             * @description The other cluster settings by their configuration keys, such as `push.retention`. A value is written as in an
+             *     environment variable, and CA certificates as PEM. A response has the values that were set or adopted. Needs level 9.
+             */
+            values?: {
+                [key: string]: string;
+            };
+        };
         /** @description The state of the cluster, as the responding node sees it. */
         ClusterStatusResponse: {
             /** @description The control nodes whose clocks are off, by how much, and what to do. Empty if none is known. */
@@ -2129,6 +2365,25 @@ export interface components {
             /** @description What an unfinished upgrade is waiting for. Empty if there is no such upgrade. */
             upgrade?: string;
         };
+        /** @description The configuration of a cluster. The text `(stored)` stands for a secret that the cluster has stored in that place. */
+        Configuration: {
+            /** @description Sorted by name. */
+            apps?: components["schemas"]["AppConfiguration"][];
+            /** @description Sorted by name. */
+            bridges?: components["schemas"]["Bridge"][];
+            /** @description In the order in which they run. */
+            logins?: components["schemas"]["Login"][];
+            settings?: components["schemas"]["ClusterSettings"];
+        };
+        /** @description A reason why a configuration cannot be applied. */
+        ConfigurationFault: {
+            /** @description The field of the table's message, if the fault lies in one. */
+            field?: string;
+            /** @description What is wrong, and what to do. */
+            message?: string;
+            /** @description The table in the file of `carillon config export`, such as `apps`, `shop`, `webhooks`, `receipts`. */
+            table?: string[];
+        };
         /** @description An app to create. */
         CreateAppRequest: {
             /**
@@ -2155,6 +2410,8 @@ export interface components {
             quietHours?: string;
             /** @description Ignored if the app already exists. */
             quotas?: components["schemas"]["Quotas"];
+            /** @description The ACL rules with which the app begins, as in `TopicRules`. Ignored if the app already exists. Needs level 9. */
+            rules?: string[];
             /**
              * @description If set, it is applied even if the app already exists.
              *     UNKNOWN_IDS_UNSPECIFIED: In a request: no change.
@@ -2213,6 +2470,13 @@ export interface components {
              * @description The push's id.
              */
             push?: string;
+        };
+        DiscardFallbackResponse: {
+            /**
+             * Format: uint64
+             * @description How many items were discarded.
+             */
+            items?: string;
         };
         /** @description The disk that holds a control node's data directory. */
         Disk: {
@@ -2289,7 +2553,7 @@ export interface components {
                 metadata: {
                     [key: string]: string;
                 };
-                /** @description The cause of the error, for programs. More reasons may be added to these: FIELD_MISSING, FIELD_INVALID, FIELD_TOO_LARGE, FIELDS_CONFLICT, TOPIC_INVALID, PAYLOAD_TOO_LARGE, WAKE_TOO_LARGE, TTL_TOO_LONG, TERMINAL_ID_INVALID, LABEL_INVALID, EXPRESSION_MALFORMED, AUDIENCE_INVALID, RELEASE_INVALID, CURSOR_INVALID, REQUEST_MALFORMED, TOKEN_MISSING, TOKEN_INVALID, TOKEN_EXPIRED, TOKEN_REVOKED, JOIN_TOKEN_INVALID, JOIN_TOKEN_EXPIRED, JOIN_TOKEN_USED_UP, SCOPE_MISSING, APP_NOT_ALLOWED, OPERATOR_NEEDED, APP_NOT_FOUND, PUSH_NOT_FOUND, TERMINAL_NOT_FOUND, RELEASE_NOT_FOUND, WEBHOOK_NOT_FOUND, WAKE_SERVICE_NOT_FOUND, WAKE_ADDRESS_NOT_FOUND, TOKEN_NOT_FOUND, JOIN_TOKEN_NOT_FOUND, LOGIN_NOT_FOUND, AUDIENCE_NOT_FOUND, BRIDGE_NOT_FOUND, KEY_NOT_FOUND, NODE_NOT_FOUND, PATH_NOT_FOUND, IDEMPOTENCY_KEY_REUSED, LOGIN_EXISTS, BRIDGE_EXISTS, CLUSTER_INITIALISED, CLUSTER_NOT_INITIALISED, MEMBERSHIP_REFUSED, JOIN_REFUSED, NO_ISSUER, LAST_NODE, APP_BEING_REMOVED, APP_PROTECTED, TOKEN_IN_USE, KEY_IN_USE, ALIAS_CHANGED, NOT_SIGNED_IN, SIGN_IN_OUTDATED, SETTINGS_CHANGED, UPGRADE_UNFINISHED, WAKE_KEYS_UNREADABLE, OUTBOUND_PAUSED, REHEARSAL, REQUEST_TOO_LARGE, QUOTA_EXCEEDED, BACKLOG_FULL, LOGINS_FULL, RATE_EXCEEDED, TOO_MANY_CALLS, TOO_MANY_TRACES, DISK_FULL, NO_LEADER, LEADER_CHANGED, PRESENCE_UNKNOWN, NODE_NOT_READY, OUTCOME_UNKNOWN, REQUEST_INCOMPLETE, METHOD_NOT_ALLOWED, INTERNAL. */
+                /** @description The cause of the error, for programs. More reasons may be added to these: FIELD_MISSING, FIELD_INVALID, FIELD_TOO_LARGE, FIELDS_CONFLICT, TOPIC_INVALID, PAYLOAD_TOO_LARGE, WAKE_TOO_LARGE, TTL_TOO_LONG, TERMINAL_ID_INVALID, LABEL_INVALID, EXPRESSION_MALFORMED, AUDIENCE_INVALID, RELEASE_INVALID, CURSOR_INVALID, REQUEST_MALFORMED, TOKEN_MISSING, TOKEN_INVALID, TOKEN_EXPIRED, TOKEN_REVOKED, JOIN_TOKEN_INVALID, JOIN_TOKEN_EXPIRED, JOIN_TOKEN_USED_UP, SCOPE_MISSING, APP_NOT_ALLOWED, OPERATOR_NEEDED, APP_NOT_FOUND, PUSH_NOT_FOUND, TERMINAL_NOT_FOUND, RELEASE_NOT_FOUND, WEBHOOK_NOT_FOUND, WAKE_SERVICE_NOT_FOUND, WAKE_ADDRESS_NOT_FOUND, TOKEN_NOT_FOUND, JOIN_TOKEN_NOT_FOUND, LOGIN_NOT_FOUND, AUDIENCE_NOT_FOUND, BRIDGE_NOT_FOUND, KEY_NOT_FOUND, NODE_NOT_FOUND, PATH_NOT_FOUND, IDEMPOTENCY_KEY_REUSED, LOGIN_EXISTS, BRIDGE_EXISTS, CLUSTER_INITIALISED, CLUSTER_NOT_INITIALISED, MEMBERSHIP_REFUSED, JOIN_REFUSED, NO_ISSUER, NO_DOMAINS, LAST_NODE, APP_BEING_REMOVED, APP_PROTECTED, TOKEN_IN_USE, KEY_IN_USE, ALIAS_CHANGED, NOT_SIGNED_IN, SIGN_IN_OUTDATED, SETTINGS_CHANGED, UPGRADE_UNFINISHED, WAKE_KEYS_UNREADABLE, WAKE_KEY_FILE_MISSING, BACKUP_URL_MISSING, BACKUP_STORE_FAILED, OUTBOUND_PAUSED, REHEARSAL, REQUEST_TOO_LARGE, QUOTA_EXCEEDED, BACKLOG_FULL, LOGINS_FULL, RATE_EXCEEDED, TOO_MANY_CALLS, TOO_MANY_TRACES, DISK_FULL, NO_LEADER, LEADER_CHANGED, PRESENCE_UNKNOWN, NODE_NOT_READY, OUTCOME_UNKNOWN, REQUEST_INCOMPLETE, METHOD_NOT_ALLOWED, INTERNAL. */
                 reason: string;
             };
         };
@@ -2504,6 +2768,19 @@ export interface components {
             /** @description The explanation as text, for people. */
             words?: string;
         };
+        /** @description Limits the items that are posted to an app's fallback webhook. Further items wait for the next period. */
+        FallbackBudget: {
+            /**
+             * Format: uint64
+             * @description The most items in one period.
+             */
+            items?: string;
+            /**
+             * Format: uint64
+             * @description From 1 second to 30 days. A period begins with the first item after the previous period has ended.
+             */
+            periodMs?: string;
+        };
         /** @description When a push hands terminals over. See docs/backend/fallback.md. */
         FallbackOptions: {
             /**
@@ -2514,6 +2791,55 @@ export interface components {
             /** @description Also hands over the terminals that have the push, but have not reported it as opened. */
             unlessOpened?: boolean;
         };
+        /** @description Whether the app had a webhook. */
+        FallbackRequest: {
+            /** @description The app's name. Empty means the app `default`. */
+            app?: string;
+        };
+        FallbackState: {
+            app?: string;
+            /** @description Absent if the app has no budget. */
+            budget?: components["schemas"]["FallbackBudget"];
+            /**
+             * Format: uint64
+             * @description The items of the budget's current period.
+             */
+            budgetUsed?: string;
+            /**
+             * Format: uint64
+             * @description The items that `Discard` has discarded so far.
+             */
+            discardedItems?: string;
+            /**
+             * Format: uint64
+             * @description The pushes whose fallbacks `DiscardHeld` has ended so far.
+             */
+            discardedPushes?: string;
+            /** @description The oldest 1,000 pushes whose fallbacks a restore or a loss of data has held. */
+            held?: components["schemas"]["HeldFallback"][];
+            /** @description More items wait than were counted. */
+            moreWaiting?: boolean;
+            /**
+             * Format: uint64
+             * @description As in `UpdateFallbackRequest`. Absent for the default.
+             */
+            outageWaitMs?: string;
+            /**
+             * Format: uint64
+             * @description When the posts were paused. 0 if they are not.
+             */
+            pausedAtMs?: string;
+            /**
+             * Format: uint64
+             * @description When that period ends, in milliseconds since the Unix epoch. 0 if no period has begun.
+             */
+            periodEndsAtMs?: string;
+            /**
+             * Format: uint64
+             * @description The items that wait to be posted. Some may yet be left out, for example after an opt-out.
+             */
+            waiting?: string;
+        };
         /** @description The progress of a fallback. It is independent of the delivery states. */
         FallbackStatus: {
             /**
@@ -2521,6 +2847,8 @@ export interface components {
              * @description Terminals that were handed over to the fallback webhook.
              */
             handedOver?: string;
+            /** @description A restore or a loss of data has held the fallback: see `Fallbacks/SendHeld`. */
+            held?: boolean;
             /** @description The deadline of a released wave is still to be processed. */
             waiting?: boolean;
         };
@@ -2661,6 +2989,40 @@ export interface components {
             severity?: string;
             /** @description The subject, for people. */
             subject?: string;
+        };
+        /** @description A push whose receipts may be lost, so that it hands nobody over until `SendHeld` is called. */
+        HeldFallback: {
+            /** Format: uint64 */
+            acceptedAtMs?: string;
+            /**
+             * Format: uint64
+             * @description The terminals in its audience.
+             */
+            audience?: string;
+            /**
+             * Format: uint64
+             * @description How many of them are known to have the push.
+             */
+            delivered?: string;
+            /** Format: uint64 */
+            expiresAtMs?: string;
+            /** Format: uint64 */
+            push?: string;
+        };
+        HeldFallbacksRequest: {
+            /** @description Selects all held fallbacks of the app, instead of `pushes`. */
+            all?: boolean;
+            /** @description The app's name. Empty means the app `default`. */
+            app?: string;
+            /** @description Up to 1,000 pushes of the app. Those whose fallbacks are not held are skipped. */
+            pushes?: string[];
+        };
+        HeldFallbacksResponse: {
+            /**
+             * Format: uint64
+             * @description How many of the pushes had a held fallback.
+             */
+            pushes?: string;
         };
         /** @description The activity of the cluster, a node or an app during one step. A figure that is unknown is absent. */
         HistoryFigures: {
@@ -2873,7 +3235,7 @@ export interface components {
             app?: string;
             /** @description The token's holder, for logs. */
             name?: string;
-            /** @description Any of `admin`, `push`, `send`, `terminals` and `read`. */
+            /** @description Any of `admin`, `push`, `send`, `terminals`, `read` and, in a token for all apps, `backup`. */
             scopes?: string[];
             /**
              * Format: uint64
@@ -3029,6 +3391,11 @@ export interface components {
         };
         /** @description One page of API tokens. */
         ListTokensResponse: {
+            /**
+             * @description On the first page: the expired tokens that were presented within the last day, as far as this leader knows.
+             *     `last_used` is the time of the last refusal. At most 1,000.
+             */
+            expired?: components["schemas"]["Token"][];
             /** @description Pass as `after` for the next page, even if this page is empty. Empty on the last page. */
             next?: string;
             tokens?: components["schemas"]["Token"][];
@@ -3319,6 +3686,8 @@ export interface components {
              * @description From a control node: the number of apps.
              */
             apps?: string;
+            /** @description From a control node: the names of up to ten apps that have a wake service. */
+            appsWithWakes?: string[];
             certificates?: components["schemas"]["CertificateInUse"][];
             /** @description The settings that differ from their defaults. Values other than numbers, durations, sizes and switches are `(set)`. */
             changedSettings?: {
@@ -3366,11 +3735,20 @@ export interface components {
             filesOpen?: string;
             /** @description The node's background activities and outbound connections that are failing, the most severe first. */
             health?: components["schemas"]["HealthCheck"][];
+            /** @description The hosts in the node's own certificate. */
+            hosts?: string[];
             /** Format: uint64 */
             id?: string;
             /** @description Configuration keys that are set but have no effect. */
             ignored?: string[];
+            /**
+             * @description Whose certificate terminals see at the inbox: `cluster` (only one of the cluster's CA), `other`, `proxy` (that of an
+             *     advertised TLS proxy) or `none`. Empty from a node before 0.4.0.
+             */
+            inboxCertificate?: string;
             log?: components["schemas"]["NodeLogLevel"];
+            /** @description The keys that the node's own configuration lacks, although the cluster's other or former nodes have them. */
+            missing?: string[];
             /** @description Why the node is not ready, as `/readyz` reports it. */
             notReady?: string[];
             /**
@@ -3380,6 +3758,8 @@ export interface components {
             nowMs?: string;
             /** @description Private key files that every user of the machine can read. */
             openKeys?: string[];
+            /** @description The keys whose value in the node's own configuration overrides one that was set with `UpdateSettings`. */
+            overriding?: string[];
             /** @description The program version. */
             release?: string;
             /** @description The settings that should be equal on all nodes that report them. */
@@ -3388,6 +3768,8 @@ export interface components {
             };
             /** @description The operating system, its release, the architecture and the number of CPUs. */
             system?: string;
+            /** @description The advertised addresses whose host is not in the certificate that the node serves there. */
+            unverifiable?: string[];
         };
         /** @description The state of one node. A field that the responding node does not know is empty, 0 or absent. */
         NodeStatus: {
@@ -3964,9 +4346,15 @@ export interface components {
         };
         /** @description The response of `Wakes/RemoveAddress`. It has no fields. */
         RemoveWakeAddressResponse: Record<string, never>;
-        /** @description Whether the app had a webhook. */
         RemoveWebhookResponse: {
             wasSet?: boolean;
+        };
+        /** @description The login steps and ACL rules that are to apply from now on. */
+        ReplaceLoginsRequest: {
+            /** @description All steps, in order. The secret `(stored)` keeps that of the step with the same name, as `keep_secrets` does. */
+            logins?: components["schemas"]["Login"][];
+            /** @description The apps that are not listed keep their rules. */
+            rules?: components["schemas"]["TopicRules"][];
         };
         /** @description Selects the terminals whose application reported a push as displayed or opened. */
         ReportedOf: {
@@ -3980,8 +4368,12 @@ export interface components {
         Restored: {
             /** @description Nothing is sent to terminals. */
             deliveryPaused?: boolean;
+            /** @description The apps that have held fallbacks, which `Fallbacks/Get` lists. */
+            heldFallbackApps?: string[];
             /** @description Of the last 1,000 releases that were held, those that still are. */
             heldPushes?: string[];
+            /** @description The edges that were linked to the old cluster, and have not linked to this one. */
+            missingEdges?: string[];
             /** @description The old cluster was found running, and is not fenced. */
             oldClusterFound?: boolean;
             /** @description Why bridges, webhooks, login hooks and key fetches are paused. Empty if they are not. */
@@ -4197,6 +4589,22 @@ export interface components {
             oldSecretUntilMs?: string;
             /** @description Set if a secret was generated. It is shown only this once. */
             secret?: string;
+        };
+        /** @description A value that some nodes set in their own configuration. */
+        SettingOverride: {
+            nodes?: string[];
+            value?: string;
+        };
+        /** @description The state of one cluster setting. */
+        SettingState: {
+            /** @description The configuration key. */
+            key?: string;
+            /** @description The nodes whose own file or variables give another value, which they use. */
+            overrides?: components["schemas"]["SettingOverride"][];
+            /** @description Where that value comes from: `set`, `adopted` or `default`. */
+            source?: string;
+            /** @description The value on the nodes that do not set the key themselves. A long value is given by its fingerprint. */
+            value?: string;
         };
         /** @description The result of a sign-in. */
         SignInResponse: {
@@ -4696,6 +5104,57 @@ export interface components {
             /** @description Pass as `after` for the next page. Empty on the last page; other pages may be short or empty. */
             next?: string;
         };
+        /** @description Changes to an app's quotas and settings. */
+        UpdateAppRequest: {
+            /**
+             * @description ALIAS_CHANGE_UNSPECIFIED: Leaves the setting as it is.
+             *     KEEP: The terminal keeps its pending pushes, credentials and session. This is the default.
+             *     LOGOUT: The previous user is signed out, as by `SignOut`.
+             * @enum {string}
+             */
+            aliasChange?: "ALIAS_CHANGE_UNSPECIFIED" | "KEEP" | "LOGOUT";
+            /** @description Sets the IANA time zone of terminals that have none. Empty returns to UTC. */
+            defaultTimeZone?: string;
+            /**
+             * @description DENIED_PUBLISH_UNSPECIFIED: In a request: no change.
+             *     DISCONNECT: The default: the connection is closed if MQTT has no way to refuse the message.
+             *     DROP: The connection stays open, and an MQTT 3 client gets its usual acknowledgement.
+             * @enum {string}
+             */
+            deniedPublish?: "DENIED_PUBLISH_UNSPECIFIED" | "DISCONNECT" | "DROP";
+            name?: string;
+            /** @description Sets the quiet hours of terminals that have none of their own, such as `22:00-07:00`. Empty or `off` removes them. */
+            quietHours?: string;
+            quotas?: components["schemas"]["Quotas"];
+            /**
+             * @description UNKNOWN_IDS_UNSPECIFIED: In a request: no change.
+             *     SKIP: The push goes to the registered terminals, and the others are returned in `unknown`.
+             *     REFUSE: The push is refused with `TERMINAL_NOT_FOUND`.
+             * @enum {string}
+             */
+            unknownIds?: "UNKNOWN_IDS_UNSPECIFIED" | "SKIP" | "REFUSE";
+            /**
+             * @description WHEN_FULL_UNSPECIFIED: In a request: no change.
+             *     WHEN_FULL_DROP: The default: further messages are acknowledged, and dropped for that subscriber as `over-quota`.
+             *     WHEN_FULL_WAIT: Further messages are stored and acknowledged late. At four times the limit they are refused.
+             * @enum {string}
+             */
+            whenFull?: "WHEN_FULL_UNSPECIFIED" | "WHEN_FULL_DROP" | "WHEN_FULL_WAIT";
+        };
+        UpdateFallbackRequest: {
+            /** @description The app's name. Empty means the app `default`. */
+            app?: string;
+            /** @description Sets the budget. The items of the current period still count. */
+            budget?: components["schemas"]["FallbackBudget"];
+            /**
+             * Format: uint64
+             * @description How long deadlines wait after an outage, or after the loss of a terminal's edge: up to 15 minutes.
+             */
+            outageWaitMs?: string;
+            removeBudget?: boolean;
+            /** @description Returns to the default wait, which is each push's `after_ms`, but from 1 to 5 minutes. */
+            resetOutageWait?: boolean;
+        };
         /** @description A change of the attributes of many terminals. */
         UpdateTerminalsRequest: {
             /** @description Values to add to tags, beside their existing values. */
@@ -4818,11 +5277,19 @@ export interface components {
             details?: {
                 [key: string]: string;
             };
+            /** @description Whether the account's key is stored encrypted with `wake.key_file`. Absent from older versions. */
+            encrypted?: boolean;
             /**
              * Format: uint64
              * @description The number of consecutive failures on the current leader.
              */
             failures?: string;
+            /**
+             * Format: uint64
+             * @description The number of recent wakes that were not sent because their endpoints are in networks that `wake.allow_networks`
+             *     does not list. They do not count as `failures`. It returns to 0 an hour after the last, and with a new list or leader.
+             */
+            forbidden?: string;
             /** @description The cause of the last failure. */
             lastError?: string;
             /** @description `webpush`, `fcm` or `apns`. */
@@ -5913,6 +6380,75 @@ export interface operations {
             };
         };
     };
+    Configurations_Get: {
+        parameters: {
+            query?: {
+                /** @description If set, the response has only this app, or nothing if the app does not exist. */
+                app?: string;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The response. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Configuration"];
+                };
+            };
+            /** @description The call failed. */
+            default: {
+                headers: {
+                    /** @description The seconds to wait before retrying the call. */
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Error"];
+                };
+            };
+        };
+    };
+    Configurations_Check: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: {
+            content: {
+                "application/json": components["schemas"]["Configuration"];
+            };
+        };
+        responses: {
+            /** @description The response. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["CheckedConfiguration"];
+                };
+            };
+            /** @description The call failed. */
+            default: {
+                headers: {
+                    /** @description The seconds to wait before retrying the call. */
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Error"];
+                };
+            };
+        };
+    };
     Diagnosis_Examine: {
         parameters: {
             query?: never;
@@ -6196,6 +6732,145 @@ export interface operations {
             };
         };
     };
+    Fallbacks_Get: {
+        parameters: {
+            query?: {
+                /** @description The app's name. Empty means the app `default`. */
+                app?: string;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The response. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["FallbackState"];
+                };
+            };
+            /** @description The call failed. */
+            default: {
+                headers: {
+                    /** @description The seconds to wait before retrying the call. */
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Error"];
+                };
+            };
+        };
+    };
+    Fallbacks_Update: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: {
+            content: {
+                "application/json": components["schemas"]["UpdateFallbackRequest"];
+            };
+        };
+        responses: {
+            /** @description The response. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["FallbackState"];
+                };
+            };
+            /** @description The call failed. */
+            default: {
+                headers: {
+                    /** @description The seconds to wait before retrying the call. */
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Error"];
+                };
+            };
+        };
+    };
+    Fallbacks_DiscardHeld: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: {
+            content: {
+                "application/json": components["schemas"]["HeldFallbacksRequest"];
+            };
+        };
+        responses: {
+            /** @description The response. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["HeldFallbacksResponse"];
+                };
+            };
+            /** @description The call failed. */
+            default: {
+                headers: {
+                    /** @description The seconds to wait before retrying the call. */
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Error"];
+                };
+            };
+        };
+    };
+    Fallbacks_SendHeld: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: {
+            content: {
+                "application/json": components["schemas"]["HeldFallbacksRequest"];
+            };
+        };
+        responses: {
+            /** @description The response. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["HeldFallbacksResponse"];
+                };
+            };
+            /** @description The call failed. */
+            default: {
+                headers: {
+                    /** @description The seconds to wait before retrying the call. */
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Error"];
+                };
+            };
+        };
+    };
     Fallbacks_GetWebhook: {
         parameters: {
             query?: {
@@ -6284,6 +6959,111 @@ export interface operations {
                 };
                 content: {
                     "application/json": components["schemas"]["RemoveWebhookResponse"];
+                };
+            };
+            /** @description The call failed. */
+            default: {
+                headers: {
+                    /** @description The seconds to wait before retrying the call. */
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Error"];
+                };
+            };
+        };
+    };
+    Fallbacks_Discard: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: {
+            content: {
+                "application/json": components["schemas"]["FallbackRequest"];
+            };
+        };
+        responses: {
+            /** @description The response. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["DiscardFallbackResponse"];
+                };
+            };
+            /** @description The call failed. */
+            default: {
+                headers: {
+                    /** @description The seconds to wait before retrying the call. */
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Error"];
+                };
+            };
+        };
+    };
+    Fallbacks_Pause: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: {
+            content: {
+                "application/json": components["schemas"]["FallbackRequest"];
+            };
+        };
+        responses: {
+            /** @description The response. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["FallbackState"];
+                };
+            };
+            /** @description The call failed. */
+            default: {
+                headers: {
+                    /** @description The seconds to wait before retrying the call. */
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Error"];
+                };
+            };
+        };
+    };
+    Fallbacks_Resume: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: {
+            content: {
+                "application/json": components["schemas"]["FallbackRequest"];
+            };
+        };
+        responses: {
+            /** @description The response. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["FallbackState"];
                 };
             };
             /** @description The call failed. */
@@ -6666,6 +7446,41 @@ export interface operations {
             cookie?: never;
         };
         requestBody?: never;
+        responses: {
+            /** @description The response. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["LoginsResponse"];
+                };
+            };
+            /** @description The call failed. */
+            default: {
+                headers: {
+                    /** @description The seconds to wait before retrying the call. */
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Error"];
+                };
+            };
+        };
+    };
+    Logins_Replace: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: {
+            content: {
+                "application/json": components["schemas"]["ReplaceLoginsRequest"];
+            };
+        };
         responses: {
             /** @description The response. */
             200: {

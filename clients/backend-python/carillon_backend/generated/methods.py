@@ -178,6 +178,22 @@ ROUTES: dict[str, dict[str, Any]] = {
         "retry": "idempotent",
         "response": "SavedAudience",
     },
+    "Configurations_Check": {
+        "verb": "POST",
+        "path": "/v1/configuration:check",
+        "body": True,
+        "app": False,
+        "retry": "safe",
+        "response": "CheckedConfiguration",
+    },
+    "Configurations_Get": {
+        "verb": "GET",
+        "path": "/v1/configuration",
+        "body": False,
+        "app": True,
+        "retry": "safe",
+        "response": "Configuration",
+    },
     "Events_Choose": {
         "verb": "PUT",
         "path": "/v1/events/choice",
@@ -226,6 +242,30 @@ ROUTES: dict[str, dict[str, Any]] = {
         "retry": "unsafe",
         "response": "SetWebhookResponse",
     },
+    "Fallbacks_Discard": {
+        "verb": "POST",
+        "path": "/v1/fallback:discard",
+        "body": True,
+        "app": True,
+        "retry": "unsafe",
+        "response": "DiscardFallbackResponse",
+    },
+    "Fallbacks_DiscardHeld": {
+        "verb": "POST",
+        "path": "/v1/fallback/held:discard",
+        "body": True,
+        "app": True,
+        "retry": "idempotent",
+        "response": "HeldFallbacksResponse",
+    },
+    "Fallbacks_Get": {
+        "verb": "GET",
+        "path": "/v1/fallback",
+        "body": False,
+        "app": True,
+        "retry": "safe",
+        "response": "FallbackState",
+    },
     "Fallbacks_GetWebhook": {
         "verb": "GET",
         "path": "/v1/fallback/webhook",
@@ -233,6 +273,14 @@ ROUTES: dict[str, dict[str, Any]] = {
         "app": True,
         "retry": "safe",
         "response": "Webhook",
+    },
+    "Fallbacks_Pause": {
+        "verb": "POST",
+        "path": "/v1/fallback:pause",
+        "body": True,
+        "app": True,
+        "retry": "idempotent",
+        "response": "FallbackState",
     },
     "Fallbacks_RemoveWebhook": {
         "verb": "DELETE",
@@ -242,6 +290,22 @@ ROUTES: dict[str, dict[str, Any]] = {
         "retry": "idempotent",
         "response": "RemoveWebhookResponse",
     },
+    "Fallbacks_Resume": {
+        "verb": "POST",
+        "path": "/v1/fallback:resume",
+        "body": True,
+        "app": True,
+        "retry": "idempotent",
+        "response": "FallbackState",
+    },
+    "Fallbacks_SendHeld": {
+        "verb": "POST",
+        "path": "/v1/fallback/held:send",
+        "body": True,
+        "app": True,
+        "retry": "idempotent",
+        "response": "HeldFallbacksResponse",
+    },
     "Fallbacks_SetWebhook": {
         "verb": "PUT",
         "path": "/v1/fallback/webhook",
@@ -249,6 +313,14 @@ ROUTES: dict[str, dict[str, Any]] = {
         "app": True,
         "retry": "unsafe",
         "response": "SetWebhookResponse",
+    },
+    "Fallbacks_Update": {
+        "verb": "PATCH",
+        "path": "/v1/fallback",
+        "body": True,
+        "app": True,
+        "retry": "idempotent",
+        "response": "FallbackState",
     },
     "Pushes_Cancel": {
         "verb": "POST",
@@ -550,13 +622,41 @@ ROUTES: dict[str, dict[str, Any]] = {
 
 MESSAGES: dict[str, dict[str, str]] = {
     "AliasesPage": {"aliases": "ListedAlias"},
+    "ApnsAccount": {},
     "App": {"connections": "int64", "quotas": "Quotas", "storedBytes": "int64", "terminals": "int64"},
+    "AppConfiguration": {
+        "apns": "ApnsAccount",
+        "events": "EventChoice",
+        "eventsWebhook": "SetWebhookRequest",
+        "fallbackBudget": "FallbackBudget",
+        "fallbackOutageWaitMs": "int64",
+        "fallbackWebhook": "SetWebhookRequest",
+        "fcm": "FcmAccount",
+        "receiptsWebhook": "SetWebhookRequest",
+        "settings": "UpdateAppRequest",
+        "webpush": "WebPushAccount",
+    },
     "BreakdownResponse": {"audience": "int64", "lacking": "int64", "tags": "TagStates"},
+    "Bridge": {},
     "CampaignStatus": {"pushes": "int64", "status": "StatusResponse", "unsettled": "int64"},
     "CampaignsPage": {"campaigns": "ListedCampaign", "next": "int64"},
+    "CertificateLogin": {},
+    "CheckedConfiguration": {"configuration": "Configuration", "faults": "ConfigurationFault"},
+    "ClusterSettings": {
+        "owedPerTerminalMax": "int64",
+        "publishTtlMs": "int64",
+        "retainedBytesMax": "int64",
+        "retainedMax": "int64",
+        "settings": "SettingState",
+        "ttlDefaultMs": "int64",
+        "values": "map:",
+    },
+    "Configuration": {"apps": "AppConfiguration", "bridges": "Bridge", "logins": "Login", "settings": "ClusterSettings"},
+    "ConfigurationFault": {},
     "Credential": {"expires": "int64"},
     "DeleteAppResponse": {},
     "DeleteTerminalsResponse": {"deleted": "int64"},
+    "DiscardFallbackResponse": {"items": "int64"},
     "DryRunResponse": {"audience": "int64", "optedOut": "int64"},
     "Event": {"atMs": "int64", "edge": "int64", "id": "int64", "payload": "bytes", "properties": "Properties"},
     "EventChoice": {},
@@ -573,8 +673,21 @@ MESSAGES: dict[str, dict[str, str]] = {
         "releaseAtMs": "int64",
         "wake": "WakeMark",
     },
+    "FallbackBudget": {"items": "int64", "periodMs": "int64"},
     "FallbackOptions": {"afterMs": "int64"},
+    "FallbackState": {
+        "budget": "FallbackBudget",
+        "budgetUsed": "int64",
+        "discardedItems": "int64",
+        "discardedPushes": "int64",
+        "held": "HeldFallback",
+        "outageWaitMs": "int64",
+        "pausedAtMs": "int64",
+        "periodEndsAtMs": "int64",
+        "waiting": "int64",
+    },
     "FallbackStatus": {"handedOver": "int64"},
+    "FcmAccount": {},
     "FunnelResponse": {"pushes": "int64", "rows": "FunnelRow", "total": "FunnelRow", "unknownAudiences": "int64"},
     "FunnelRow": {
         "audience": "int64",
@@ -589,9 +702,13 @@ MESSAGES: dict[str, dict[str, str]] = {
         "sent": "int64",
     },
     "Gap": {"fromMs": "int64", "untilMs": "int64"},
+    "HeldFallback": {"acceptedAtMs": "int64", "audience": "int64", "delivered": "int64", "expiresAtMs": "int64", "push": "int64"},
+    "HeldFallbacksResponse": {"pushes": "int64"},
+    "HookLogin": {"headers": "map:"},
     "ImportResponse": {"closedToUsers": "int64", "registered": "int64", "retained": "int64", "sessions": "int64"},
     "IssueCredentialsResponse": {"credentials": "Credential"},
     "IssueTokenResponse": {"expires": "int64"},
+    "JwtLogin": {"secret": "bytes"},
     "KickResponse": {},
     "LastConnection": {"connectedAtMs": "int64", "edge": "int64", "endedAtMs": "int64"},
     "LastRefusal": {"atMs": "int64", "edge": "int64"},
@@ -605,8 +722,17 @@ MESSAGES: dict[str, dict[str, str]] = {
     "ListedSubscriber": {},
     "ListenersResponse": {},
     "LogOutResponse": {"taken": "int64"},
+    "Login": {
+        "certificate": "CertificateLogin",
+        "hook": "HookLogin",
+        "jwt": "JwtLogin",
+        "passwd": "PasswdLogin",
+        "require": "map:",
+        "tags": "map:",
+    },
     "Notification": {"data": "map:"},
     "OptOutResponse": {"changed": "int64"},
+    "PasswdLogin": {},
     "Properties": {"correlationData": "bytes", "userProperties": "UserProperty"},
     "PushBatchResponse": {"results": "PushResult"},
     "PushContent": {"payload": "bytes", "properties": "Properties", "texts": "map:Text"},
@@ -636,7 +762,10 @@ MESSAGES: dict[str, dict[str, str]] = {
     "SendOptions": {"fallback": "FallbackOptions", "ttlMs": "int64", "wake": "WakeOptions"},
     "SetOwnerResponse": {},
     "SetWakeAddressResponse": {},
+    "SetWebhookRequest": {},
     "SetWebhookResponse": {"oldSecretUntilMs": "int64"},
+    "SettingOverride": {"nodes": "int64"},
+    "SettingState": {"overrides": "SettingOverride"},
     "SignInResponse": {"credential": "Credential", "taken": "int64"},
     "SignOutResponse": {"taken": "int64"},
     "Stage": {"waitMs": "int64"},
@@ -690,14 +819,16 @@ MESSAGES: dict[str, dict[str, str]] = {
     "TimelineResponse": {"points": "TimelinePoint"},
     "UnregisteredClient": {"edge": "int64"},
     "UnregisteredPage": {"clients": "UnregisteredClient"},
+    "UpdateAppRequest": {"quotas": "Quotas"},
     "UpdateTerminalsResponse": {"changed": "int64", "left": "int64"},
     "UserProperty": {},
     "WakeAddress": {"setAtMs": "int64"},
     "WakeMark": {},
     "WakeOptions": {"graceMs": "int64"},
-    "WakeService": {"details": "map:", "failures": "int64"},
+    "WakeService": {"details": "map:", "failures": "int64", "forbidden": "int64"},
     "WakeSettings": {"services": "WakeService"},
     "WakeStatus": {"unwakeable": "int64", "unwakeableByReason": "map:int64", "woken": "int64"},
+    "WebPushAccount": {},
     "Webhook": {
         "failures": "int64",
         "lagMs": "int64",
@@ -822,6 +953,15 @@ class Api:
         """Saves or replaces an audience, which expressions can then use as `saved:NAME`."""
         return cast(types.SavedAudience, self._call("Audiences_Save", request))
 
+    def configurations_check(self, **request: Unpack[types.ConfigurationsCheck]) -> types.CheckedConfiguration:
+        """Checks whether the apps, login steps and bridges could become these, and compares their secrets with the stored
+        ones. It changes nothing. `Cluster/UpdateSettings` with `validate_only` checks the cluster settings."""
+        return cast(types.CheckedConfiguration, self._call("Configurations_Check", request))
+
+    def configurations_get(self, **request: Unpack[types.ConfigurationsGet]) -> types.Configuration:
+        """Returns the cluster settings, apps, login steps and bridges, without their secrets."""
+        return cast(types.Configuration, self._call("Configurations_Get", request))
+
     def events_choose(self, **request: Unpack[types.EventsChoose]) -> types.EventChoice:
         """Sets which events are recorded for an app. By default none are."""
         return cast(types.EventChoice, self._call("Events_Choose", request))
@@ -848,18 +988,46 @@ class Api:
         `expand` nor `states`."""
         return cast(types.SetWebhookResponse, self._call("Events_SetWebhook", request))
 
+    def fallbacks_discard(self, **request: Unpack[types.FallbacksDiscard]) -> types.DiscardFallbackResponse:
+        """Discards the items that wait to be posted. A pause, open deadlines and held fallbacks stay."""
+        return cast(types.DiscardFallbackResponse, self._call("Fallbacks_Discard", request))
+
+    def fallbacks_discard_held(self, **request: Unpack[types.FallbacksDiscardHeld]) -> types.HeldFallbacksResponse:
+        """Ends such fallbacks. The pushes themselves are still delivered."""
+        return cast(types.HeldFallbacksResponse, self._call("Fallbacks_DiscardHeld", request))
+
+    def fallbacks_get(self, **request: Unpack[types.FallbacksGet]) -> types.FallbackState:
+        """Returns an app's fallback settings, and what waits because of its budget, a pause or a restore."""
+        return cast(types.FallbackState, self._call("Fallbacks_Get", request))
+
     def fallbacks_get_webhook(self, **request: Unpack[types.FallbacksGetWebhook]) -> types.Webhook:
         """Returns the settings and delivery state of the fallback webhook, without its secret."""
         return cast(types.Webhook, self._call("Fallbacks_GetWebhook", request))
+
+    def fallbacks_pause(self, **request: Unpack[types.FallbacksPause]) -> types.FallbackState:
+        """Stops the posts, and keeps the items. A post that is under way still arrives."""
+        return cast(types.FallbackState, self._call("Fallbacks_Pause", request))
 
     def fallbacks_remove_webhook(self, **request: Unpack[types.FallbacksRemoveWebhook]) -> types.RemoveWebhookResponse:
         """Removes the fallback webhook, and discards what it has not posted. Until one is set again, deadlines pass without
         handing anybody over."""
         return cast(types.RemoveWebhookResponse, self._call("Fallbacks_RemoveWebhook", request))
 
+    def fallbacks_resume(self, **request: Unpack[types.FallbacksResume]) -> types.FallbackState:
+        """Ends a pause. The kept items are posted, except those whose terminals were reached meanwhile."""
+        return cast(types.FallbackState, self._call("Fallbacks_Resume", request))
+
+    def fallbacks_send_held(self, **request: Unpack[types.FallbacksSendHeld]) -> types.HeldFallbacksResponse:
+        """Lets the fallbacks that a restore or a loss of data has held continue."""
+        return cast(types.HeldFallbacksResponse, self._call("Fallbacks_SendHeld", request))
+
     def fallbacks_set_webhook(self, **request: Unpack[types.FallbacksSetWebhook]) -> types.SetWebhookResponse:
         """Sets an app's fallback webhook. It works like the webhook for receipts, but takes no `expand`, `states` or `cursor`."""
         return cast(types.SetWebhookResponse, self._call("Fallbacks_SetWebhook", request))
+
+    def fallbacks_update(self, **request: Unpack[types.FallbacksUpdate]) -> types.FallbackState:
+        """Changes the settings that the request names. They do not depend on the webhook."""
+        return cast(types.FallbackState, self._call("Fallbacks_Update", request))
 
     def pushes_cancel(self, **request: Unpack[types.PushesCancel]) -> types.StatusResponse:
         """Recalls a push from every terminal that does not have it yet. Returns the number of terminals in each state;

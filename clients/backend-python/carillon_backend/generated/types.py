@@ -19,7 +19,7 @@ class ApnsAccount(TypedDict):
     key_id: NotRequired[str]
     """The id of that key."""
     private_key: NotRequired[str]
-    """The text of the `.p8` key file."""
+    """The text of the `.p8` key file. Empty keeps the current key, if that has the same `key_id`."""
     team_id: NotRequired[str]
     """The id of the developer team."""
     topic: NotRequired[str]
@@ -47,7 +47,7 @@ class AppsIssueToken(TypedDict):
     name: NotRequired[str]
     """The token's holder, for logs."""
     scopes: NotRequired[list[str]]
-    """Any of `admin`, `push`, `send`, `terminals` and `read`."""
+    """Any of `admin`, `push`, `send`, `terminals`, `read` and, in a token for all apps, `backup`."""
     ttl_s: NotRequired[int]
     """How long the token is valid. 0 means 90 days."""
 
@@ -235,6 +235,58 @@ class AudiencesRemove(TypedDict):
     name: str
 
 
+class Bridge(TypedDict):
+    """A connection to another MQTT broker."""
+
+    allow_clear: NotRequired[bool]
+    """Allows a `url` without TLS, even to another machine."""
+    app: NotRequired[str]
+    """The app's name. Empty means the app `default`."""
+    client_id: NotRequired[str]
+    """The client id at the other broker. If empty, one is generated."""
+    identity: NotRequired[str]
+    """A client certificate and its key, in PEM. It is never returned."""
+    inward: NotRequired[list[str]]
+    """The topic filters whose messages are brought in from the other broker. At most 64, of which no two overlap."""
+    name: NotRequired[str]
+    """1 to 64 characters from `a-z 0-9 - _ .`"""
+    outward: NotRequired[list[str]]
+    """The topic filters whose messages are sent to the other broker, with the same limits."""
+    password: NotRequired[str]
+    """The password at the other broker. It is never returned."""
+    protocol: NotRequired[str]
+    """`5`, `3.1.1` (with mosquitto's bridge bit) or `3.1.1-plain`. Empty means `5`."""
+    trust: NotRequired[str]
+    """For `mqtts`: the only CAs to trust, in PEM. Empty means the system's CAs."""
+    url: NotRequired[str]
+    """`mqtts://HOST[:PORT]` or `mqtt://HOST[:PORT]`."""
+    user: NotRequired[str]
+    """The user name at the other broker."""
+
+
+class CertificateLogin(TypedDict):
+    """
+    Authenticates by the client certificate of the TLS handshake. Its claims are `cn`, `o`, `ou`, `subject`, and the
+    first `dns`, `uri` and `email` among its alternative names.
+    """
+
+
+class ConfigurationFault(TypedDict):
+    """A reason why a configuration cannot be applied."""
+
+    field: str
+    """The field of the table's message, if the fault lies in one."""
+    message: str
+    """What is wrong, and what to do."""
+    table: list[str]
+    """The table in the file of `carillon config export`, such as `apps`, `shop`, `webhooks`, `receipts`."""
+
+
+class ConfigurationsGet(TypedDict):
+    app: NotRequired[str]
+    """If set, the response has only this app, or nothing if the app does not exist."""
+
+
 class Credential(TypedDict):
     """What a terminal needs to connect."""
 
@@ -269,6 +321,11 @@ class DeliveredOf(TypedDict):
     """The push's id."""
 
 
+class DiscardFallbackResponse(TypedDict):
+    items: int
+    """How many items were discarded."""
+
+
 class DryRunResponse(TypedDict):
     """The terminals that a push would go to."""
 
@@ -287,11 +344,11 @@ class DryRunResponse(TypedDict):
 class EventChoice(TypedDict):
     """Which events are recorded for an app."""
 
-    app: str
+    app: NotRequired[str]
     """The app's name. Empty means the app `default`."""
-    connections: bool
+    connections: NotRequired[bool]
     """Records connects and disconnects."""
-    topics: list[str]
+    topics: NotRequired[list[str]]
     """Records messages that terminals publish to topics matching these filters. At most 64 filters."""
 
 
@@ -358,6 +415,15 @@ class Expression(TypedDict):
     expression: str
 
 
+class FallbackBudget(TypedDict):
+    """Limits the items that are posted to an app's fallback webhook. Further items wait for the next period."""
+
+    items: NotRequired[int]
+    """The most items in one period."""
+    period_ms: NotRequired[int]
+    """From 1 second to 30 days. A period begins with the first item after the previous period has ended."""
+
+
 class FallbackOptions(TypedDict):
     """When a push hands terminals over. See docs/backend/fallback.md."""
 
@@ -372,8 +438,29 @@ class FallbackStatus(TypedDict):
 
     handed_over: int
     """Terminals that were handed over to the fallback webhook."""
+    held: bool
+    """A restore or a loss of data has held the fallback: see `Fallbacks/SendHeld`."""
     waiting: bool
     """The deadline of a released wave is still to be processed."""
+
+
+class FallbacksDiscard(TypedDict):
+    app: NotRequired[str]
+    """The app's name. Empty means the app `default`."""
+
+
+class FallbacksDiscardHeld(TypedDict):
+    all: NotRequired[bool]
+    """Selects all held fallbacks of the app, instead of `pushes`."""
+    app: NotRequired[str]
+    """The app's name. Empty means the app `default`."""
+    pushes: NotRequired[list[int]]
+    """Up to 1,000 pushes of the app. Those whose fallbacks are not held are skipped."""
+
+
+class FallbacksGet(TypedDict):
+    app: NotRequired[str]
+    """The app's name. Empty means the app `default`."""
 
 
 class FallbacksGetWebhook(TypedDict):
@@ -381,9 +468,28 @@ class FallbacksGetWebhook(TypedDict):
     """The app's name. Empty means the app `default`."""
 
 
+class FallbacksPause(TypedDict):
+    app: NotRequired[str]
+    """The app's name. Empty means the app `default`."""
+
+
 class FallbacksRemoveWebhook(TypedDict):
     app: NotRequired[str]
     """The app's name. Empty means the app `default`."""
+
+
+class FallbacksResume(TypedDict):
+    app: NotRequired[str]
+    """The app's name. Empty means the app `default`."""
+
+
+class FallbacksSendHeld(TypedDict):
+    all: NotRequired[bool]
+    """Selects all held fallbacks of the app, instead of `pushes`."""
+    app: NotRequired[str]
+    """The app's name. Empty means the app `default`."""
+    pushes: NotRequired[list[int]]
+    """Up to 1,000 pushes of the app. Those whose fallbacks are not held are skipped."""
 
 
 class FallbacksSetWebhook(TypedDict):
@@ -404,6 +510,18 @@ class FallbacksSetWebhook(TypedDict):
     """The states to post, named as in `ReceiptDelta`. Empty means all."""
     url: NotRequired[str]
     """An `https` URL, or an `http` URL where the configuration allows that."""
+
+
+class FallbacksUpdate(TypedDict):
+    app: NotRequired[str]
+    """The app's name. Empty means the app `default`."""
+    budget: NotRequired[FallbackBudget]
+    """Sets the budget. The items of the current period still count."""
+    outage_wait_ms: NotRequired[int]
+    """How long deadlines wait after an outage, or after the loss of a terminal's edge: up to 15 minutes."""
+    remove_budget: NotRequired[bool]
+    reset_outage_wait: NotRequired[bool]
+    """Returns to the default wait, which is each push's `after_ms`, but from 1 to 5 minutes."""
 
 
 class FcmAccount(TypedDict):
@@ -462,6 +580,39 @@ class Gap(TypedDict):
 
     from_ms: int
     until_ms: int
+
+
+class HeldFallback(TypedDict):
+    """A push whose receipts may be lost, so that it hands nobody over until `SendHeld` is called."""
+
+    accepted_at_ms: int
+    audience: int
+    """The terminals in its audience."""
+    delivered: int
+    """How many of them are known to have the push."""
+    expires_at_ms: int
+    push: int
+
+
+class HeldFallbacksResponse(TypedDict):
+    pushes: int
+    """How many of the pushes had a held fallback."""
+
+
+class HookLogin(TypedDict):
+    """Asks an HTTP server whether to admit a terminal."""
+
+    allow_http: NotRequired[bool]
+    """Allows a `url` without TLS, even to another machine."""
+    cache_ms: NotRequired[int]
+    """How long an approval is cached, at most a day. Absent means one minute."""
+    calls_max: NotRequired[int]
+    """The maximum number of concurrent calls per edge, at most 1,024. 0 means 64."""
+    headers: NotRequired[dict[str, str]]
+    """Sent with every call. Their values are never returned."""
+    timeout_ms: NotRequired[int]
+    """At most 4,000; 0 means 3,000."""
+    url: NotRequired[str]
 
 
 class ImportResponse(TypedDict):
@@ -529,6 +680,25 @@ class IssueTokenResponse(TypedDict):
     """The new token expires later than the token that this call was made with."""
     token: str
     """The token, to send as `authorization: Bearer TOKEN`."""
+
+
+class JwtLogin(TypedDict):
+    """Verifies the password as a JWT from another issuer. Set exactly one of `jwks_url`, `public_keys` and `secret`."""
+
+    allow_http: NotRequired[bool]
+    """Allows a `jwks_url` without TLS, even to another machine."""
+    allow_short_secret: NotRequired[bool]
+    """Allows a `secret` of fewer than 32 bytes."""
+    audiences: NotRequired[list[str]]
+    """The token's `aud` must be one of these. Empty or `*` accepts any. Required with `jwks_url`."""
+    issuer: NotRequired[str]
+    """The required `iss`. Empty accepts any issuer."""
+    jwks_url: NotRequired[str]
+    """The URL of the issuer's JWK set."""
+    public_keys: NotRequired[str]
+    """Keys or certificates in PEM, or a JWK set."""
+    secret: NotRequired[bytes]
+    """The shared secret for HS256, HS384 and HS512. It is never returned."""
 
 
 class KickResponse(TypedDict):
@@ -698,6 +868,13 @@ class OptOutResponse(TypedDict):
     """The number of entries that were added to or removed from the opt-out list."""
 
     changed: int
+
+
+class PasswdLogin(TypedDict):
+    """Checks the password against the app's password users."""
+
+    by_client_id: NotRequired[bool]
+    """Looks users up by client id instead of user name."""
 
 
 class PendingOf(TypedDict):
@@ -953,8 +1130,6 @@ class RemoveWakeAddressResponse(TypedDict):
 
 
 class RemoveWebhookResponse(TypedDict):
-    """Whether the app had a webhook."""
-
     was_set: bool
 
 
@@ -1018,6 +1193,28 @@ class SetWakeAddressResponse(TypedDict):
     """Authorises the terminal's inbox. It is returned only once; pass it to the terminal."""
 
 
+class SetWebhookRequest(TypedDict):
+    """A webhook to set. See docs/backend/webhooks.md."""
+
+    app: NotRequired[str]
+    """The app's name. Empty means the app `default`."""
+    cursor: NotRequired[str]
+    """Where to start in the stream. If empty, a new webhook starts now."""
+    expand: NotRequired[bool]
+    """Posts terminal ids instead of sets of terminal numbers."""
+    new_secret: NotRequired[bool]
+    """Generates a secret even if the webhook has one. Not allowed with `secret`."""
+    secret: NotRequired[str]
+    """
+    `whsec_` followed by 24 to 64 bytes in base64. If empty, an existing webhook keeps its secret, and a new webhook
+    gets a generated one.
+    """
+    states: NotRequired[list[str]]
+    """The states to post, named as in `ReceiptDelta`. Empty means all."""
+    url: NotRequired[str]
+    """An `https` URL, or an `http` URL where the configuration allows that."""
+
+
 class SetWebhookResponse(TypedDict):
     """The result of setting a webhook."""
 
@@ -1025,6 +1222,26 @@ class SetWebhookResponse(TypedDict):
     """As in `Webhook`."""
     secret: str
     """Set if a secret was generated. It is shown only this once."""
+
+
+class SettingOverride(TypedDict):
+    """A value that some nodes set in their own configuration."""
+
+    nodes: NotRequired[list[int]]
+    value: NotRequired[str]
+
+
+class SettingState(TypedDict):
+    """The state of one cluster setting."""
+
+    key: NotRequired[str]
+    """The configuration key."""
+    overrides: NotRequired[list[SettingOverride]]
+    """The nodes whose own file or variables give another value, which they use."""
+    source: NotRequired[str]
+    """Where that value comes from: `set`, `adopted` or `default`."""
+    value: NotRequired[str]
+    """The value on the nodes that do not set the key themselves. A long value is given by its fingerprint."""
 
 
 class SignInResponse(TypedDict):
@@ -1434,6 +1651,41 @@ class UnregisteredPage(TypedDict):
     """Pass as `after` for the next page. Empty on the last page; other pages may be short or empty."""
 
 
+class UpdateAppRequest(TypedDict):
+    """Changes to an app's quotas and settings."""
+
+    alias_change: NotRequired[Literal["ALIAS_CHANGE_UNSPECIFIED", "KEEP", "LOGOUT"]]
+    """
+    ALIAS_CHANGE_UNSPECIFIED: Leaves the setting as it is.
+    KEEP: The terminal keeps its pending pushes, credentials and session. This is the default.
+    LOGOUT: The previous user is signed out, as by `SignOut`.
+    """
+    default_time_zone: NotRequired[str]
+    """Sets the IANA time zone of terminals that have none. Empty returns to UTC."""
+    denied_publish: NotRequired[Literal["DENIED_PUBLISH_UNSPECIFIED", "DISCONNECT", "DROP"]]
+    """
+    DENIED_PUBLISH_UNSPECIFIED: In a request: no change.
+    DISCONNECT: The default: the connection is closed if MQTT has no way to refuse the message.
+    DROP: The connection stays open, and an MQTT 3 client gets its usual acknowledgement.
+    """
+    name: NotRequired[str]
+    quiet_hours: NotRequired[str]
+    """Sets the quiet hours of terminals that have none of their own, such as `22:00-07:00`. Empty or `off` removes them."""
+    quotas: NotRequired[Quotas]
+    unknown_ids: NotRequired[Literal["UNKNOWN_IDS_UNSPECIFIED", "SKIP", "REFUSE"]]
+    """
+    UNKNOWN_IDS_UNSPECIFIED: In a request: no change.
+    SKIP: The push goes to the registered terminals, and the others are returned in `unknown`.
+    REFUSE: The push is refused with `TERMINAL_NOT_FOUND`.
+    """
+    when_full: NotRequired[Literal["WHEN_FULL_UNSPECIFIED", "WHEN_FULL_DROP", "WHEN_FULL_WAIT"]]
+    """
+    WHEN_FULL_UNSPECIFIED: In a request: no change.
+    WHEN_FULL_DROP: The default: further messages are acknowledged, and dropped for that subscriber as `over-quota`.
+    WHEN_FULL_WAIT: Further messages are stored and acknowledged late. At four times the limit they are refused.
+    """
+
+
 class UpdateTerminalsResponse(TypedDict):
     """The result of an update."""
 
@@ -1509,8 +1761,15 @@ class WakeService(TypedDict):
     """The app's name."""
     details: dict[str, str]
     """What identifies the account. For Web Push, `public_key` is the `applicationServerKey` with which browsers subscribe."""
+    encrypted: NotRequired[bool]
+    """Whether the account's key is stored encrypted with `wake.key_file`. Absent from older versions."""
     failures: int
     """The number of consecutive failures on the current leader."""
+    forbidden: int
+    """
+    The number of recent wakes that were not sent because their endpoints are in networks that `wake.allow_networks`
+    does not list. They do not count as `failures`. It returns to 0 an hour after the last, and with a new list or leader.
+    """
     last_error: str
     """The cause of the last failure."""
     service: str
@@ -1706,6 +1965,28 @@ class App(TypedDict):
     """
 
 
+class AppConfiguration(TypedDict):
+    """The configuration of one app. The field `app` of the nested messages is not used."""
+
+    apns: NotRequired[ApnsAccount]
+    events: NotRequired[EventChoice]
+    events_webhook: NotRequired[SetWebhookRequest]
+    fallback_budget: NotRequired[FallbackBudget]
+    fallback_outage_wait_ms: NotRequired[int]
+    """As in `UpdateFallbackRequest`. Absent for the default."""
+    fallback_webhook: NotRequired[SetWebhookRequest]
+    fcm: NotRequired[FcmAccount]
+    name: NotRequired[str]
+    receipts_webhook: NotRequired[SetWebhookRequest]
+    rules: NotRequired[list[str]]
+    """As in `TopicRules`."""
+    settings: NotRequired[UpdateAppRequest]
+    """The quotas and settings, without `name`. An absent field stands for its default."""
+    wake_origins: NotRequired[list[str]]
+    """As in `SetWakeOriginsRequest`."""
+    webpush: NotRequired[WebPushAccount]
+
+
 class AppsCreate(TypedDict):
     alias_change: NotRequired[Literal["ALIAS_CHANGE_UNSPECIFIED", "KEEP", "LOGOUT"]]
     """
@@ -1729,6 +2010,8 @@ class AppsCreate(TypedDict):
     """Sets the quiet hours of terminals that have none of their own, such as `22:00-07:00`. Empty or `off` removes them."""
     quotas: NotRequired[Quotas]
     """Ignored if the app already exists."""
+    rules: NotRequired[list[str]]
+    """The ACL rules with which the app begins, as in `TopicRules`. Ignored if the app already exists. Needs level 9."""
     unknown_ids: NotRequired[Literal["UNKNOWN_IDS_UNSPECIFIED", "SKIP", "REFUSE"]]
     """
     If set, it is applied even if the app already exists.
@@ -1792,6 +2075,37 @@ class BreakdownResponse(TypedDict):
     """At most 32 tags: first those that stand out, the most significant first, then the most common ones."""
     words: str
     """A one-line summary, for people."""
+
+
+class ClusterSettings(TypedDict):
+    """The settings that apply to the whole cluster."""
+
+    owed_per_terminal_max: NotRequired[int]
+    """The maximum number of small pushes pending for one terminal. Further ones are dropped with the reason `over-quota`."""
+    publish_ttl_ms: NotRequired[int]
+    """
+    The time to live of a PUBLISH or will without an expiry. 0 keeps the message as long as the session that it is
+    pending for. Until this is set, it equals `ttl_default_ms` if that was changed, and is otherwise 0.
+    """
+    reset: NotRequired[list[str]]
+    """Only in a request: the keys whose values the cluster forgets. Needs level 9."""
+    retained_bytes_max: NotRequired[int]
+    """The maximum bytes of retained messages per app."""
+    retained_max: NotRequired[int]
+    """The maximum number of retained messages per app."""
+    settings: NotRequired[list[SettingState]]
+    """Only in a response: every key that `values` may have. Empty from a leader of 0.3.0 or earlier."""
+    strict_apps: NotRequired[bool]
+    """Whether new apps start with `alias_change` `LOGOUT` and `unknown_ids` `REFUSE`. `carillon setup` turns this on."""
+    ttl_default_ms: NotRequired[int]
+    """The time to live of a push that does not set one."""
+    validate_only: NotRequired[bool]
+    """Only in a request: check the change, and do not make it. A leader of 0.3.0 or earlier ignores this field."""
+    values: NotRequired[dict[str, str]]
+    """
+    The other cluster settings by their configuration keys, such as `push.retention`. A value is written as in an
+    environment variable, and CA certificates as PEM. A response has the values that were set or adopted. Needs level 9.
+    """
 
 
 class ExplainResponse(TypedDict):
@@ -1914,6 +2228,30 @@ class ExplainResponse(TypedDict):
     """The explanation as text, for people."""
 
 
+class FallbackState(TypedDict):
+    app: str
+    budget: NotRequired[FallbackBudget]
+    """Absent if the app has no budget."""
+    budget_used: int
+    """The items of the budget's current period."""
+    discarded_items: int
+    """The items that `Discard` has discarded so far."""
+    discarded_pushes: int
+    """The pushes whose fallbacks `DiscardHeld` has ended so far."""
+    held: list[HeldFallback]
+    """The oldest 1,000 pushes whose fallbacks a restore or a loss of data has held."""
+    more_waiting: bool
+    """More items wait than were counted."""
+    outage_wait_ms: NotRequired[int]
+    """As in `UpdateFallbackRequest`. Absent for the default."""
+    paused_at_ms: int
+    """When the posts were paused. 0 if they are not."""
+    period_ends_at_ms: int
+    """When that period ends, in milliseconds since the Unix epoch. 0 if no period has begun."""
+    waiting: int
+    """The items that wait to be posted. Some may yet be left out, for example after an opt-out."""
+
+
 class FunnelResponse(TypedDict):
     """How many were addressed, were reached, and opened."""
 
@@ -1945,6 +2283,64 @@ class ListAudiencesResponse(TypedDict):
     audiences: list[SavedAudience]
     next: str
     """Pass as `after` for the next page. Empty on the last page."""
+
+
+class Login(TypedDict):
+    """
+    A login step: one way for terminals to authenticate. Where a field names a claim, `mqtt:client-id` and `mqtt:user`
+    stand for the client id and user name of the CONNECT.
+    """
+
+    alias: NotRequired[str]
+    """With `register`: the claim that holds the terminal's alias."""
+    app: NotRequired[str]
+    """The app that the step admits terminals to. Empty means the app `default`."""
+    app_claim: NotRequired[str]
+    """Instead of `app`: the claim that names the app."""
+    certificate: NotRequired[CertificateLogin]
+    """One of the fields of `method`."""
+    client_id_prefix: NotRequired[str]
+    """The step applies only to client ids with this prefix."""
+    hook: NotRequired[HookLogin]
+    """One of the fields of `method`."""
+    jwt: NotRequired[JwtLogin]
+    """One of the fields of `method`."""
+    listeners: NotRequired[list[str]]
+    """The listeners that the step applies to: `tcp`, `tls`, `ws` or `wss`. Empty means all."""
+    name: NotRequired[str]
+    """1 to 64 characters from `a-z 0-9 - _ .`"""
+    passwd: NotRequired[PasswdLogin]
+    """One of the fields of `method`."""
+    register: NotRequired[bool]
+    """Registers a terminal at its first login."""
+    relabel: NotRequired[bool]
+    """With `register`: sets the alias and tags at every login."""
+    require: NotRequired[dict[str, str]]
+    """
+    Maps a claim to the value that it must have, or must contain if it is a list. In a value, `{mqtt:client-id}` and
+    `{mqtt:user}` stand for those of the CONNECT. At most 16 entries.
+    """
+    share_ids: NotRequired[str]
+    """
+    Whose terminals a user of this step may log in as. Empty: only their own. `step`: also those of the step's other
+    users. `app`: all terminals of the app.
+    """
+    tags: NotRequired[dict[str, str]]
+    """With `register`: maps a tag's key to the claim that holds its value."""
+    terminal: NotRequired[str]
+    """
+    The claim that holds the terminal's id. The default is `sub` for a token, `cn` for a certificate, and otherwise
+    `mqtt:client-id`.
+    """
+    trust: NotRequired[str]
+    """
+    CA certificates in PEM. For a hook or key set, they are trusted in addition to the system's CAs. For client
+    certificates, they are the only CAs that the step accepts.
+    """
+    user_claim: NotRequired[str]
+    """The claim that replaces `{user}` in ACL rules. Absent means `cn` for a certificate; empty means none."""
+    user_prefix: NotRequired[str]
+    """The step applies only to user names with this prefix."""
 
 
 class NewTerminal(TypedDict):
@@ -2274,6 +2670,28 @@ class CampaignStatus(TypedDict):
     """The pushes that are still pending for some terminal, or whose audience is not yet evaluated."""
 
 
+class Configuration(TypedDict):
+    """The configuration of a cluster. The text `(stored)` stands for a secret that the cluster has stored in that place."""
+
+    apps: list[AppConfiguration]
+    """Sorted by name."""
+    bridges: list[Bridge]
+    """Sorted by name."""
+    logins: list[Login]
+    """In the order in which they run."""
+    settings: NotRequired[ClusterSettings]
+
+
+class ConfigurationsCheck(TypedDict):
+    apps: NotRequired[list[AppConfiguration]]
+    """Sorted by name."""
+    bridges: NotRequired[list[Bridge]]
+    """Sorted by name."""
+    logins: NotRequired[list[Login]]
+    """In the order in which they run."""
+    settings: NotRequired[ClusterSettings]
+
+
 class Event(TypedDict):
     """A terminal's connect, disconnect or PUBLISH, or the removal of its dead wake address."""
 
@@ -2518,6 +2936,17 @@ class AppsImport(TypedDict):
     """
     retained: NotRequired[list[ImportedMessage]]
     terminals: NotRequired[list[ImportedTerminal]]
+
+
+class CheckedConfiguration(TypedDict):
+    """The result of checking a configuration."""
+
+    configuration: NotRequired[Configuration]
+    """
+    What `Configurations/Get` would return after the change, with `(new)` for each secret that differs from the stored
+    one. It is incomplete if there are faults.
+    """
+    faults: list[ConfigurationFault]
 
 
 class ListedCampaign(TypedDict):

@@ -30,15 +30,24 @@ export interface Methods {
   Audiences_OptOut: { request: Types['AudiencesOptOut']; response: Types['OptOutResponse'] };
   Audiences_Remove: { request: Types['AudiencesRemove']; response: Types['RemoveAudienceResponse'] };
   Audiences_Save: { request: Types['AudiencesSave']; response: Types['SavedAudience'] };
+  Configurations_Check: { request: Types['ConfigurationsCheck']; response: Types['CheckedConfiguration'] };
+  Configurations_Get: { request: Types['ConfigurationsGet']; response: Types['Configuration'] };
   Events_Choose: { request: Types['EventsChoose']; response: Types['EventChoice'] };
   Events_FollowPage: { request: Types['EventsFollowPage']; response: Types['EventsResponse'] };
   Events_GetChoice: { request: Types['EventsGetChoice']; response: Types['EventChoice'] };
   Events_GetWebhook: { request: Types['EventsGetWebhook']; response: Types['Webhook'] };
   Events_RemoveWebhook: { request: Types['EventsRemoveWebhook']; response: Types['RemoveWebhookResponse'] };
   Events_SetWebhook: { request: Types['EventsSetWebhook']; response: Types['SetWebhookResponse'] };
+  Fallbacks_Discard: { request: Types['FallbacksDiscard']; response: Types['DiscardFallbackResponse'] };
+  Fallbacks_DiscardHeld: { request: Types['FallbacksDiscardHeld']; response: Types['HeldFallbacksResponse'] };
+  Fallbacks_Get: { request: Types['FallbacksGet']; response: Types['FallbackState'] };
   Fallbacks_GetWebhook: { request: Types['FallbacksGetWebhook']; response: Types['Webhook'] };
+  Fallbacks_Pause: { request: Types['FallbacksPause']; response: Types['FallbackState'] };
   Fallbacks_RemoveWebhook: { request: Types['FallbacksRemoveWebhook']; response: Types['RemoveWebhookResponse'] };
+  Fallbacks_Resume: { request: Types['FallbacksResume']; response: Types['FallbackState'] };
+  Fallbacks_SendHeld: { request: Types['FallbacksSendHeld']; response: Types['HeldFallbacksResponse'] };
   Fallbacks_SetWebhook: { request: Types['FallbacksSetWebhook']; response: Types['SetWebhookResponse'] };
+  Fallbacks_Update: { request: Types['FallbacksUpdate']; response: Types['FallbackState'] };
   Pushes_Cancel: { request: Types['PushesCancel']; response: Types['StatusResponse'] };
   Pushes_DryRun: { request: Types['PushesDryRun']; response: Types['DryRunResponse'] };
   Pushes_Explain: { request: Types['PushesExplain']; response: Types['ExplainResponse'] };
@@ -240,6 +249,22 @@ export const ROUTES = {
     retry: 'idempotent',
     response: 'SavedAudience',
   },
+  Configurations_Check: {
+    verb: 'POST',
+    path: '/v1/configuration:check',
+    body: true,
+    app: false,
+    retry: 'safe',
+    response: 'CheckedConfiguration',
+  },
+  Configurations_Get: {
+    verb: 'GET',
+    path: '/v1/configuration',
+    body: false,
+    app: true,
+    retry: 'safe',
+    response: 'Configuration',
+  },
   Events_Choose: {
     verb: 'PUT',
     path: '/v1/events/choice',
@@ -288,6 +313,30 @@ export const ROUTES = {
     retry: 'unsafe',
     response: 'SetWebhookResponse',
   },
+  Fallbacks_Discard: {
+    verb: 'POST',
+    path: '/v1/fallback:discard',
+    body: true,
+    app: true,
+    retry: 'unsafe',
+    response: 'DiscardFallbackResponse',
+  },
+  Fallbacks_DiscardHeld: {
+    verb: 'POST',
+    path: '/v1/fallback/held:discard',
+    body: true,
+    app: true,
+    retry: 'idempotent',
+    response: 'HeldFallbacksResponse',
+  },
+  Fallbacks_Get: {
+    verb: 'GET',
+    path: '/v1/fallback',
+    body: false,
+    app: true,
+    retry: 'safe',
+    response: 'FallbackState',
+  },
   Fallbacks_GetWebhook: {
     verb: 'GET',
     path: '/v1/fallback/webhook',
@@ -295,6 +344,14 @@ export const ROUTES = {
     app: true,
     retry: 'safe',
     response: 'Webhook',
+  },
+  Fallbacks_Pause: {
+    verb: 'POST',
+    path: '/v1/fallback:pause',
+    body: true,
+    app: true,
+    retry: 'idempotent',
+    response: 'FallbackState',
   },
   Fallbacks_RemoveWebhook: {
     verb: 'DELETE',
@@ -304,6 +361,22 @@ export const ROUTES = {
     retry: 'idempotent',
     response: 'RemoveWebhookResponse',
   },
+  Fallbacks_Resume: {
+    verb: 'POST',
+    path: '/v1/fallback:resume',
+    body: true,
+    app: true,
+    retry: 'idempotent',
+    response: 'FallbackState',
+  },
+  Fallbacks_SendHeld: {
+    verb: 'POST',
+    path: '/v1/fallback/held:send',
+    body: true,
+    app: true,
+    retry: 'idempotent',
+    response: 'HeldFallbacksResponse',
+  },
   Fallbacks_SetWebhook: {
     verb: 'PUT',
     path: '/v1/fallback/webhook',
@@ -311,6 +384,14 @@ export const ROUTES = {
     app: true,
     retry: 'unsafe',
     response: 'SetWebhookResponse',
+  },
+  Fallbacks_Update: {
+    verb: 'PATCH',
+    path: '/v1/fallback',
+    body: true,
+    app: true,
+    retry: 'idempotent',
+    response: 'FallbackState',
   },
   Pushes_Cancel: {
     verb: 'POST',
@@ -612,13 +693,41 @@ export const ROUTES = {
 
 export const MESSAGES: Record<string, Record<string, string>> = {
   AliasesPage: { aliases: 'ListedAlias' },
+  ApnsAccount: {},
   App: { connections: 'int64', quotas: 'Quotas', storedBytes: 'int64', terminals: 'int64' },
+  AppConfiguration: {
+    apns: 'ApnsAccount',
+    events: 'EventChoice',
+    eventsWebhook: 'SetWebhookRequest',
+    fallbackBudget: 'FallbackBudget',
+    fallbackOutageWaitMs: 'int64',
+    fallbackWebhook: 'SetWebhookRequest',
+    fcm: 'FcmAccount',
+    receiptsWebhook: 'SetWebhookRequest',
+    settings: 'UpdateAppRequest',
+    webpush: 'WebPushAccount',
+  },
   BreakdownResponse: { audience: 'int64', lacking: 'int64', tags: 'TagStates' },
+  Bridge: {},
   CampaignStatus: { pushes: 'int64', status: 'StatusResponse', unsettled: 'int64' },
   CampaignsPage: { campaigns: 'ListedCampaign', next: 'int64' },
+  CertificateLogin: {},
+  CheckedConfiguration: { configuration: 'Configuration', faults: 'ConfigurationFault' },
+  ClusterSettings: {
+    owedPerTerminalMax: 'int64',
+    publishTtlMs: 'int64',
+    retainedBytesMax: 'int64',
+    retainedMax: 'int64',
+    settings: 'SettingState',
+    ttlDefaultMs: 'int64',
+    values: 'map:',
+  },
+  Configuration: { apps: 'AppConfiguration', bridges: 'Bridge', logins: 'Login', settings: 'ClusterSettings' },
+  ConfigurationFault: {},
   Credential: { expires: 'int64' },
   DeleteAppResponse: {},
   DeleteTerminalsResponse: { deleted: 'int64' },
+  DiscardFallbackResponse: { items: 'int64' },
   DryRunResponse: { audience: 'int64', optedOut: 'int64' },
   Event: { atMs: 'int64', edge: 'int64', id: 'int64', payload: 'bytes', properties: 'Properties' },
   EventChoice: {},
@@ -635,8 +744,21 @@ export const MESSAGES: Record<string, Record<string, string>> = {
     releaseAtMs: 'int64',
     wake: 'WakeMark',
   },
+  FallbackBudget: { items: 'int64', periodMs: 'int64' },
   FallbackOptions: { afterMs: 'int64' },
+  FallbackState: {
+    budget: 'FallbackBudget',
+    budgetUsed: 'int64',
+    discardedItems: 'int64',
+    discardedPushes: 'int64',
+    held: 'HeldFallback',
+    outageWaitMs: 'int64',
+    pausedAtMs: 'int64',
+    periodEndsAtMs: 'int64',
+    waiting: 'int64',
+  },
   FallbackStatus: { handedOver: 'int64' },
+  FcmAccount: {},
   FunnelResponse: { pushes: 'int64', rows: 'FunnelRow', total: 'FunnelRow', unknownAudiences: 'int64' },
   FunnelRow: {
     audience: 'int64',
@@ -651,9 +773,13 @@ export const MESSAGES: Record<string, Record<string, string>> = {
     sent: 'int64',
   },
   Gap: { fromMs: 'int64', untilMs: 'int64' },
+  HeldFallback: { acceptedAtMs: 'int64', audience: 'int64', delivered: 'int64', expiresAtMs: 'int64', push: 'int64' },
+  HeldFallbacksResponse: { pushes: 'int64' },
+  HookLogin: { headers: 'map:' },
   ImportResponse: { closedToUsers: 'int64', registered: 'int64', retained: 'int64', sessions: 'int64' },
   IssueCredentialsResponse: { credentials: 'Credential' },
   IssueTokenResponse: { expires: 'int64' },
+  JwtLogin: { secret: 'bytes' },
   KickResponse: {},
   LastConnection: { connectedAtMs: 'int64', edge: 'int64', endedAtMs: 'int64' },
   LastRefusal: { atMs: 'int64', edge: 'int64' },
@@ -667,8 +793,17 @@ export const MESSAGES: Record<string, Record<string, string>> = {
   ListedSubscriber: {},
   ListenersResponse: {},
   LogOutResponse: { taken: 'int64' },
+  Login: {
+    certificate: 'CertificateLogin',
+    hook: 'HookLogin',
+    jwt: 'JwtLogin',
+    passwd: 'PasswdLogin',
+    require: 'map:',
+    tags: 'map:',
+  },
   Notification: { data: 'map:' },
   OptOutResponse: { changed: 'int64' },
+  PasswdLogin: {},
   Properties: { correlationData: 'bytes', userProperties: 'UserProperty' },
   PushBatchResponse: { results: 'PushResult' },
   PushContent: { payload: 'bytes', properties: 'Properties', texts: 'map:Text' },
@@ -692,7 +827,10 @@ export const MESSAGES: Record<string, Record<string, string>> = {
   SendOptions: { fallback: 'FallbackOptions', ttlMs: 'int64', wake: 'WakeOptions' },
   SetOwnerResponse: {},
   SetWakeAddressResponse: {},
+  SetWebhookRequest: {},
   SetWebhookResponse: { oldSecretUntilMs: 'int64' },
+  SettingOverride: { nodes: 'int64' },
+  SettingState: { overrides: 'SettingOverride' },
   SignInResponse: { credential: 'Credential', taken: 'int64' },
   SignOutResponse: { taken: 'int64' },
   Stage: { waitMs: 'int64' },
@@ -746,14 +884,16 @@ export const MESSAGES: Record<string, Record<string, string>> = {
   TimelineResponse: { points: 'TimelinePoint' },
   UnregisteredClient: { edge: 'int64' },
   UnregisteredPage: { clients: 'UnregisteredClient' },
+  UpdateAppRequest: { quotas: 'Quotas' },
   UpdateTerminalsResponse: { changed: 'int64', left: 'int64' },
   UserProperty: {},
   WakeAddress: { setAtMs: 'int64' },
   WakeMark: {},
   WakeOptions: { graceMs: 'int64' },
-  WakeService: { details: 'map:', failures: 'int64' },
+  WakeService: { details: 'map:', failures: 'int64', forbidden: 'int64' },
   WakeSettings: { services: 'WakeService' },
   WakeStatus: { unwakeable: 'int64', unwakeableByReason: 'map:int64', woken: 'int64' },
+  WebPushAccount: {},
   Webhook: {
     failures: 'int64',
     lagMs: 'int64',

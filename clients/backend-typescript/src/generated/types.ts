@@ -26,7 +26,7 @@ export interface components {
     ApnsAccount: {
       /** @description The id of that key. */
       keyId?: string;
-      /** @description The text of the `.p8` key file. */
+      /** @description The text of the `.p8` key file. Empty keeps the current key, if that has the same `key_id`. */
       privateKey?: string;
       /** @description The id of the developer team. */
       teamId?: string;
@@ -78,6 +78,26 @@ export interface components {
        */
       whenFull: 'WHEN_FULL_UNSPECIFIED' | 'WHEN_FULL_DROP' | 'WHEN_FULL_WAIT';
     };
+    /** @description The configuration of one app. The field `app` of the nested messages is not used. */
+    AppConfiguration: {
+      apns?: components['schemas']['ApnsAccount'];
+      events?: components['schemas']['EventChoice'];
+      eventsWebhook?: components['schemas']['SetWebhookRequest'];
+      fallbackBudget?: components['schemas']['FallbackBudget'];
+      /** @description As in `UpdateFallbackRequest`. Absent for the default. */
+      fallbackOutageWaitMs?: number;
+      fallbackWebhook?: components['schemas']['SetWebhookRequest'];
+      fcm?: components['schemas']['FcmAccount'];
+      name?: string;
+      receiptsWebhook?: components['schemas']['SetWebhookRequest'];
+      /** @description As in `TopicRules`. */
+      rules?: string[];
+      /** @description The quotas and settings, without `name`. An absent field stands for its default. */
+      settings?: components['schemas']['UpdateAppRequest'];
+      /** @description As in `SetWakeOriginsRequest`. */
+      wakeOrigins?: string[];
+      webpush?: components['schemas']['WebPushAccount'];
+    };
     AppsCreate: {
       /**
        * @description If set, it is applied even if the app already exists.
@@ -103,6 +123,8 @@ export interface components {
       quietHours?: string;
       /** @description Ignored if the app already exists. */
       quotas?: components['schemas']['Quotas'];
+      /** @description The ACL rules with which the app begins, as in `TopicRules`. Ignored if the app already exists. Needs level 9. */
+      rules?: string[];
       /**
        * @description If set, it is applied even if the app already exists.
        *     UNKNOWN_IDS_UNSPECIFIED: In a request: no change.
@@ -152,7 +174,7 @@ export interface components {
       app?: string;
       /** @description The token's holder, for logs. */
       name?: string;
-      /** @description Any of `admin`, `push`, `send`, `terminals` and `read`. */
+      /** @description Any of `admin`, `push`, `send`, `terminals`, `read` and, in a token for all apps, `backup`. */
       scopes?: string[];
       /** @description How long the token is valid. 0 means 90 days. */
       ttlS?: number;
@@ -523,6 +545,33 @@ export interface components {
       /** @description A one-line summary, for people. */
       words: string;
     };
+    /** @description A connection to another MQTT broker. */
+    Bridge: {
+      /** @description Allows a `url` without TLS, even to another machine. */
+      allowClear?: boolean;
+      /** @description The app's name. Empty means the app `default`. */
+      app?: string;
+      /** @description The client id at the other broker. If empty, one is generated. */
+      clientId?: string;
+      /** @description A client certificate and its key, in PEM. It is never returned. */
+      identity?: string;
+      /** @description The topic filters whose messages are brought in from the other broker. At most 64, of which no two overlap. */
+      inward?: string[];
+      /** @description 1 to 64 characters from `a-z 0-9 - _ .` */
+      name?: string;
+      /** @description The topic filters whose messages are sent to the other broker, with the same limits. */
+      outward?: string[];
+      /** @description The password at the other broker. It is never returned. */
+      password?: string;
+      /** @description `5`, `3.1.1` (with mosquitto's bridge bit) or `3.1.1-plain`. Empty means `5`. */
+      protocol?: string;
+      /** @description For `mqtts`: the only CAs to trust, in PEM. Empty means the system's CAs. */
+      trust?: string;
+      /** @description `mqtts://HOST[:PORT]` or `mqtt://HOST[:PORT]`. */
+      url?: string;
+      /** @description The user name at the other broker. */
+      user?: string;
+    };
     /** @description The sums over the stored pushes of a campaign. A terminal counts once for each push whose audience includes it. */
     CampaignStatus: {
       /** @description The number of pushes. */
@@ -540,6 +589,83 @@ export interface components {
       campaigns: components['schemas']['ListedCampaign'][];
       /** @description The value of `before` for the next page, or 0 after the last page. */
       next: number;
+    };
+    /**
+     * @description Authenticates by the client certificate of the TLS handshake. Its claims are `cn`, `o`, `ou`, `subject`, and the
+     *     first `dns`, `uri` and `email` among its alternative names.
+     */
+    CertificateLogin: Record<string, never>;
+    /** @description The result of checking a configuration. */
+    CheckedConfiguration: {
+      /**
+       * @description What `Configurations/Get` would return after the change, with `(new)` for each secret that differs from the stored
+       *     one. It is incomplete if there are faults.
+       */
+      configuration?: components['schemas']['Configuration'];
+      faults: components['schemas']['ConfigurationFault'][];
+    };
+    /** @description The settings that apply to the whole cluster. */
+    ClusterSettings: {
+      /** @description The maximum number of small pushes pending for one terminal. Further ones are dropped with the reason `over-quota`. */
+      owedPerTerminalMax?: number;
+      /**
+       * @description The time to live of a PUBLISH or will without an expiry. 0 keeps the message as long as the session that it is
+       *     pending for. Until this is set, it equals `ttl_default_ms` if that was changed, and is otherwise 0.
+       */
+      publishTtlMs?: number;
+      /** @description Only in a request: the keys whose values the cluster forgets. Needs level 9. */
+      reset?: string[];
+      /** @description The maximum bytes of retained messages per app. */
+      retainedBytesMax?: number;
+      /** @description The maximum number of retained messages per app. */
+      retainedMax?: number;
+      /** @description Only in a response: every key that `values` may have. Empty from a leader of 0.3.0 or earlier. */
+      settings?: components['schemas']['SettingState'][];
+      /** @description Whether new apps start with `alias_change` `LOGOUT` and `unknown_ids` `REFUSE`. `carillon setup` turns this on. */
+      strictApps?: boolean;
+      /** @description The time to live of a push that does not set one. */
+      ttlDefaultMs?: number;
+      /** @description Only in a request: check the change, and do not make it. A leader of 0.3.0 or earlier ignores this field. */
+      validateOnly?: boolean;
+      /**
+       * @description The other cluster settings by their configuration keys, such as `push.retention`. A value is written as in an
+       *     environment variable, and CA certificates as PEM. A response has the values that were set or adopted. Needs level 9.
+       */
+      values?: {
+        [key: string]: string;
+      };
+    };
+    /** @description The configuration of a cluster. The text `(stored)` stands for a secret that the cluster has stored in that place. */
+    Configuration: {
+      /** @description Sorted by name. */
+      apps: components['schemas']['AppConfiguration'][];
+      /** @description Sorted by name. */
+      bridges: components['schemas']['Bridge'][];
+      /** @description In the order in which they run. */
+      logins: components['schemas']['Login'][];
+      settings?: components['schemas']['ClusterSettings'];
+    };
+    /** @description A reason why a configuration cannot be applied. */
+    ConfigurationFault: {
+      /** @description The field of the table's message, if the fault lies in one. */
+      field: string;
+      /** @description What is wrong, and what to do. */
+      message: string;
+      /** @description The table in the file of `carillon config export`, such as `apps`, `shop`, `webhooks`, `receipts`. */
+      table: string[];
+    };
+    ConfigurationsCheck: {
+      /** @description Sorted by name. */
+      apps?: components['schemas']['AppConfiguration'][];
+      /** @description Sorted by name. */
+      bridges?: components['schemas']['Bridge'][];
+      /** @description In the order in which they run. */
+      logins?: components['schemas']['Login'][];
+      settings?: components['schemas']['ClusterSettings'];
+    };
+    ConfigurationsGet: {
+      /** @description If set, the response has only this app, or nothing if the app does not exist. */
+      app?: string;
     };
     /** @description What a terminal needs to connect. */
     Credential: {
@@ -566,6 +692,10 @@ export interface components {
     DeliveredOf: {
       /** @description The push's id. */
       push?: number;
+    };
+    DiscardFallbackResponse: {
+      /** @description How many items were discarded. */
+      items: number;
     };
     /** @description The terminals that a push would go to. */
     DryRunResponse: {
@@ -622,11 +752,11 @@ export interface components {
     /** @description Which events are recorded for an app. */
     EventChoice: {
       /** @description The app's name. Empty means the app `default`. */
-      app: string;
+      app?: string;
       /** @description Records connects and disconnects. */
-      connections: boolean;
+      connections?: boolean;
       /** @description Records messages that terminals publish to topics matching these filters. At most 64 filters. */
-      topics: string[];
+      topics?: string[];
     };
     EventsChoose: {
       /** @description The app's name. Empty means the app `default`. */
@@ -816,6 +946,13 @@ export interface components {
     Expression: {
       expression: string;
     };
+    /** @description Limits the items that are posted to an app's fallback webhook. Further items wait for the next period. */
+    FallbackBudget: {
+      /** @description The most items in one period. */
+      items?: number;
+      /** @description From 1 second to 30 days. A period begins with the first item after the previous period has ended. */
+      periodMs?: number;
+    };
     /** @description When a push hands terminals over. See docs/backend/fallback.md. */
     FallbackOptions: {
       /** @description The time from the release to a terminal until its deadline: from 1 second to 30 days. */
@@ -823,20 +960,77 @@ export interface components {
       /** @description Also hands over the terminals that have the push, but have not reported it as opened. */
       unlessOpened?: boolean;
     };
+    FallbackState: {
+      app: string;
+      /** @description Absent if the app has no budget. */
+      budget?: components['schemas']['FallbackBudget'];
+      /** @description The items of the budget's current period. */
+      budgetUsed: number;
+      /** @description The items that `Discard` has discarded so far. */
+      discardedItems: number;
+      /** @description The pushes whose fallbacks `DiscardHeld` has ended so far. */
+      discardedPushes: number;
+      /** @description The oldest 1,000 pushes whose fallbacks a restore or a loss of data has held. */
+      held: components['schemas']['HeldFallback'][];
+      /** @description More items wait than were counted. */
+      moreWaiting: boolean;
+      /** @description As in `UpdateFallbackRequest`. Absent for the default. */
+      outageWaitMs?: number;
+      /** @description When the posts were paused. 0 if they are not. */
+      pausedAtMs: number;
+      /** @description When that period ends, in milliseconds since the Unix epoch. 0 if no period has begun. */
+      periodEndsAtMs: number;
+      /** @description The items that wait to be posted. Some may yet be left out, for example after an opt-out. */
+      waiting: number;
+    };
     /** @description The progress of a fallback. It is independent of the delivery states. */
     FallbackStatus: {
       /** @description Terminals that were handed over to the fallback webhook. */
       handedOver: number;
+      /** @description A restore or a loss of data has held the fallback: see `Fallbacks/SendHeld`. */
+      held: boolean;
       /** @description The deadline of a released wave is still to be processed. */
       waiting: boolean;
     };
+    FallbacksDiscard: {
+      /** @description The app's name. Empty means the app `default`. */
+      app?: string;
+    };
+    FallbacksDiscardHeld: {
+      /** @description Selects all held fallbacks of the app, instead of `pushes`. */
+      all?: boolean;
+      /** @description The app's name. Empty means the app `default`. */
+      app?: string;
+      /** @description Up to 1,000 pushes of the app. Those whose fallbacks are not held are skipped. */
+      pushes?: number[];
+    };
+    FallbacksGet: {
+      /** @description The app's name. Empty means the app `default`. */
+      app?: string;
+    };
     FallbacksGetWebhook: {
+      /** @description The app's name. Empty means the app `default`. */
+      app?: string;
+    };
+    FallbacksPause: {
       /** @description The app's name. Empty means the app `default`. */
       app?: string;
     };
     FallbacksRemoveWebhook: {
       /** @description The app's name. Empty means the app `default`. */
       app?: string;
+    };
+    FallbacksResume: {
+      /** @description The app's name. Empty means the app `default`. */
+      app?: string;
+    };
+    FallbacksSendHeld: {
+      /** @description Selects all held fallbacks of the app, instead of `pushes`. */
+      all?: boolean;
+      /** @description The app's name. Empty means the app `default`. */
+      app?: string;
+      /** @description Up to 1,000 pushes of the app. Those whose fallbacks are not held are skipped. */
+      pushes?: number[];
     };
     FallbacksSetWebhook: {
       /** @description The app's name. Empty means the app `default`. */
@@ -856,6 +1050,17 @@ export interface components {
       states?: string[];
       /** @description An `https` URL, or an `http` URL where the configuration allows that. */
       url?: string;
+    };
+    FallbacksUpdate: {
+      /** @description The app's name. Empty means the app `default`. */
+      app?: string;
+      /** @description Sets the budget. The items of the current period still count. */
+      budget?: components['schemas']['FallbackBudget'];
+      /** @description How long deadlines wait after an outage, or after the loss of a terminal's edge: up to 15 minutes. */
+      outageWaitMs?: number;
+      removeBudget?: boolean;
+      /** @description Returns to the default wait, which is each push's `after_ms`, but from 1 to 5 minutes. */
+      resetOutageWait?: boolean;
     };
     /** @description An account at Firebase Cloud Messaging. */
     FcmAccount: {
@@ -924,6 +1129,36 @@ export interface components {
       fromMs: number;
       untilMs: number;
     };
+    /** @description A push whose receipts may be lost, so that it hands nobody over until `SendHeld` is called. */
+    HeldFallback: {
+      acceptedAtMs: number;
+      /** @description The terminals in its audience. */
+      audience: number;
+      /** @description How many of them are known to have the push. */
+      delivered: number;
+      expiresAtMs: number;
+      push: number;
+    };
+    HeldFallbacksResponse: {
+      /** @description How many of the pushes had a held fallback. */
+      pushes: number;
+    };
+    /** @description Asks an HTTP server whether to admit a terminal. */
+    HookLogin: {
+      /** @description Allows a `url` without TLS, even to another machine. */
+      allowHttp?: boolean;
+      /** @description How long an approval is cached, at most a day. Absent means one minute. */
+      cacheMs?: number;
+      /** @description The maximum number of concurrent calls per edge, at most 1,024. 0 means 64. */
+      callsMax?: number;
+      /** @description Sent with every call. Their values are never returned. */
+      headers?: {
+        [key: string]: string;
+      };
+      /** @description At most 4,000; 0 means 3,000. */
+      timeoutMs?: number;
+      url?: string;
+    };
     /** @description The result of an import. */
     ImportResponse: {
       /**
@@ -989,6 +1224,25 @@ export interface components {
       outlivesIssuer: boolean;
       /** @description The token, to send as `authorization: Bearer TOKEN`. */
       token: string;
+    };
+    /** @description Verifies the password as a JWT from another issuer. Set exactly one of `jwks_url`, `public_keys` and `secret`. */
+    JwtLogin: {
+      /** @description Allows a `jwks_url` without TLS, even to another machine. */
+      allowHttp?: boolean;
+      /** @description Allows a `secret` of fewer than 32 bytes. */
+      allowShortSecret?: boolean;
+      /** @description The token's `aud` must be one of these. Empty or `*` accepts any. Required with `jwks_url`. */
+      audiences?: string[];
+      /** @description The required `iss`. Empty accepts any issuer. */
+      issuer?: string;
+      /** @description The URL of the issuer's JWK set. */
+      jwksUrl?: string;
+      /** @description Keys or certificates in PEM, or a JWK set. */
+      publicKeys?: string;
+      /**
+       * @description The shared secret for HS256, HS384 and HS512. It is never returned.
+       */
+      secret?: Uint8Array;
     };
     /** @description Whether the terminal was connected. */
     KickResponse: {
@@ -1144,6 +1398,66 @@ export interface components {
       /** @description The number of pushes that were dropped. */
       taken: number;
     };
+    /**
+     * @description A login step: one way for terminals to authenticate. Where a field names a claim, `mqtt:client-id` and `mqtt:user`
+     *     stand for the client id and user name of the CONNECT.
+     */
+    Login: {
+      /** @description With `register`: the claim that holds the terminal's alias. */
+      alias?: string;
+      /** @description The app that the step admits terminals to. Empty means the app `default`. */
+      app?: string;
+      /** @description Instead of `app`: the claim that names the app. */
+      appClaim?: string;
+      /** @description One of the fields of `method`. */
+      certificate?: components['schemas']['CertificateLogin'];
+      /** @description The step applies only to client ids with this prefix. */
+      clientIdPrefix?: string;
+      /** @description One of the fields of `method`. */
+      hook?: components['schemas']['HookLogin'];
+      /** @description One of the fields of `method`. */
+      jwt?: components['schemas']['JwtLogin'];
+      /** @description The listeners that the step applies to: `tcp`, `tls`, `ws` or `wss`. Empty means all. */
+      listeners?: string[];
+      /** @description 1 to 64 characters from `a-z 0-9 - _ .` */
+      name?: string;
+      /** @description One of the fields of `method`. */
+      passwd?: components['schemas']['PasswdLogin'];
+      /** @description Registers a terminal at its first login. */
+      register?: boolean;
+      /** @description With `register`: sets the alias and tags at every login. */
+      relabel?: boolean;
+      /**
+       * @description Maps a claim to the value that it must have, or must contain if it is a list. In a value, `{mqtt:client-id}` and
+       *     `{mqtt:user}` stand for those of the CONNECT. At most 16 entries.
+       */
+      require?: {
+        [key: string]: string;
+      };
+      /**
+       * @description Whose terminals a user of this step may log in as. Empty: only their own. `step`: also those of the step's other
+       *     users. `app`: all terminals of the app.
+       */
+      shareIds?: string;
+      /** @description With `register`: maps a tag's key to the claim that holds its value. */
+      tags?: {
+        [key: string]: string;
+      };
+      /**
+       * @description The claim that holds the terminal's id. The default is `sub` for a token, `cn` for a certificate, and otherwise
+       *     `mqtt:client-id`.
+       */
+      terminal?: string;
+      /**
+       * @description CA certificates in PEM. For a hook or key set, they are trusted in addition to the system's CAs. For client
+       *     certificates, they are the only CAs that the step accepts.
+       */
+      trust?: string;
+      /** @description The claim that replaces `{user}` in ACL rules. Absent means `cn` for a certificate; empty means none. */
+      userClaim?: string;
+      /** @description The step applies only to user names with this prefix. */
+      userPrefix?: string;
+    };
     /** @description Selects terminals by a mark that a push gave them. */
     MarkedOf: {
       /** @description The push's id. */
@@ -1236,6 +1550,11 @@ export interface components {
     /** @description The union of audiences. */
     Or: {
       members?: components['schemas']['Audience'][];
+    };
+    /** @description Checks the password against the app's password users. */
+    PasswdLogin: {
+      /** @description Looks users up by client id instead of user name. */
+      byClientId?: boolean;
     };
     /** @description Selects the terminals for which a push is pending. */
     PendingOf: {
@@ -1885,7 +2204,6 @@ export interface components {
     RemoveAudienceResponse: Record<string, never>;
     /** @description The response of `Wakes/RemoveAddress`. It has no fields. */
     RemoveWakeAddressResponse: Record<string, never>;
-    /** @description Whether the app had a webhook. */
     RemoveWebhookResponse: {
       wasSet: boolean;
     };
@@ -1957,12 +2275,48 @@ export interface components {
       /** @description Authorises the terminal's inbox. It is returned only once; pass it to the terminal. */
       inboxSecret: string;
     };
+    /** @description A webhook to set. See docs/backend/webhooks.md. */
+    SetWebhookRequest: {
+      /** @description The app's name. Empty means the app `default`. */
+      app?: string;
+      /** @description Where to start in the stream. If empty, a new webhook starts now. */
+      cursor?: string;
+      /** @description Posts terminal ids instead of sets of terminal numbers. */
+      expand?: boolean;
+      /** @description Generates a secret even if the webhook has one. Not allowed with `secret`. */
+      newSecret?: boolean;
+      /**
+       * @description `whsec_` followed by 24 to 64 bytes in base64. If empty, an existing webhook keeps its secret, and a new webhook
+       *     gets a generated one.
+       */
+      secret?: string;
+      /** @description The states to post, named as in `ReceiptDelta`. Empty means all. */
+      states?: string[];
+      /** @description An `https` URL, or an `http` URL where the configuration allows that. */
+      url?: string;
+    };
     /** @description The result of setting a webhook. */
     SetWebhookResponse: {
       /** @description As in `Webhook`. */
       oldSecretUntilMs: number;
       /** @description Set if a secret was generated. It is shown only this once. */
       secret: string;
+    };
+    /** @description A value that some nodes set in their own configuration. */
+    SettingOverride: {
+      nodes?: number[];
+      value?: string;
+    };
+    /** @description The state of one cluster setting. */
+    SettingState: {
+      /** @description The configuration key. */
+      key?: string;
+      /** @description The nodes whose own file or variables give another value, which they use. */
+      overrides?: components['schemas']['SettingOverride'][];
+      /** @description Where that value comes from: `set`, `adopted` or `default`. */
+      source?: string;
+      /** @description The value on the nodes that do not set the key themselves. A long value is given by its fingerprint. */
+      value?: string;
     };
     SignInOptions: {
       /** @description The app's name. Empty means the app `default`. */
@@ -2532,6 +2886,43 @@ export interface components {
       /** @description Pass as `after` for the next page. Empty on the last page; other pages may be short or empty. */
       next: string;
     };
+    /** @description Changes to an app's quotas and settings. */
+    UpdateAppRequest: {
+      /**
+       * @description ALIAS_CHANGE_UNSPECIFIED: Leaves the setting as it is.
+       *     KEEP: The terminal keeps its pending pushes, credentials and session. This is the default.
+       *     LOGOUT: The previous user is signed out, as by `SignOut`.
+       * @enum {string}
+       */
+      aliasChange?: 'ALIAS_CHANGE_UNSPECIFIED' | 'KEEP' | 'LOGOUT';
+      /** @description Sets the IANA time zone of terminals that have none. Empty returns to UTC. */
+      defaultTimeZone?: string;
+      /**
+       * @description DENIED_PUBLISH_UNSPECIFIED: In a request: no change.
+       *     DISCONNECT: The default: the connection is closed if MQTT has no way to refuse the message.
+       *     DROP: The connection stays open, and an MQTT 3 client gets its usual acknowledgement.
+       * @enum {string}
+       */
+      deniedPublish?: 'DENIED_PUBLISH_UNSPECIFIED' | 'DISCONNECT' | 'DROP';
+      name?: string;
+      /** @description Sets the quiet hours of terminals that have none of their own, such as `22:00-07:00`. Empty or `off` removes them. */
+      quietHours?: string;
+      quotas?: components['schemas']['Quotas'];
+      /**
+       * @description UNKNOWN_IDS_UNSPECIFIED: In a request: no change.
+       *     SKIP: The push goes to the registered terminals, and the others are returned in `unknown`.
+       *     REFUSE: The push is refused with `TERMINAL_NOT_FOUND`.
+       * @enum {string}
+       */
+      unknownIds?: 'UNKNOWN_IDS_UNSPECIFIED' | 'SKIP' | 'REFUSE';
+      /**
+       * @description WHEN_FULL_UNSPECIFIED: In a request: no change.
+       *     WHEN_FULL_DROP: The default: further messages are acknowledged, and dropped for that subscriber as `over-quota`.
+       *     WHEN_FULL_WAIT: Further messages are stored and acknowledged late. At four times the limit they are refused.
+       * @enum {string}
+       */
+      whenFull?: 'WHEN_FULL_UNSPECIFIED' | 'WHEN_FULL_DROP' | 'WHEN_FULL_WAIT';
+    };
     /** @description The result of an update. */
     UpdateTerminalsResponse: {
       /** @description The number of terminals that were changed. */
@@ -2599,8 +2990,15 @@ export interface components {
       details: {
         [key: string]: string;
       };
+      /** @description Whether the account's key is stored encrypted with `wake.key_file`. Absent from older versions. */
+      encrypted?: boolean;
       /** @description The number of consecutive failures on the current leader. */
       failures: number;
+      /**
+       * @description The number of recent wakes that were not sent because their endpoints are in networks that `wake.allow_networks`
+       *     does not list. They do not count as `failures`. It returns to 0 an hour after the last, and with a new list or leader.
+       */
+      forbidden: number;
       /** @description The cause of the last failure. */
       lastError: string;
       /** @description `webpush`, `fcm` or `apns`. */
