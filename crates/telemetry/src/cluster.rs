@@ -123,6 +123,9 @@ fn show_backups(page: &mut Page, tables: &Tables) {
 
 fn show_fallbacks(page: &mut Page, tables: &Tables, now_ms: u64) {
     let gates = tables.fallback_gates();
+    if gates.is_empty() {
+        return;
+    }
     let show = |page: &mut Page, name: &str, value: &dyn Fn(AppId, &GateRow) -> Option<u64>| {
         let mut family = if name.ends_with("_total") { page.counter(name) } else { page.gauge(name) };
         for (app, gate) in &gates {
