@@ -273,7 +273,8 @@ fn the_audit_log_says_who_changed_what_from_where() {
     let records: Vec<Value> = log.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     let mut actions: Vec<_> = records.iter().map(|record| record["action"].as_str().unwrap()).collect();
     // On a busy machine the level may be reached only after the bootstrap.
-    actions.retain(|action| *action != "cluster.init");
+    // The nodes' settings are adopted at any time after that.
+    actions.retain(|action| !["cluster.init", "cluster.adopt-settings"].contains(action));
     assert_eq!(
         actions.join(" "),
         "token.issue app.create app.update push.schedule webhook.set webhook.remove push.hold push.resume \
