@@ -177,6 +177,8 @@ fn create_successor(
 ) -> Result<Outcome, RecoveryError> {
     let Databases { log, machine, tables, .. } = databases;
     let was_rehearsal = tables.is_rehearsal();
+    // Read first, because holding fallbacks may raise the level.
+    let settings = (tables.level() >= Level::V0_4).then(|| tables.shared_settings().values());
     let mut known = machine.applied_position();
     known.term = known.term.max(log.load().map_err(storage)?.vote.map_or(0, |vote| vote.leader_id.term));
     let lost =
@@ -200,7 +202,6 @@ fn create_successor(
     open::write(&options.data_dir, UNCHECKED, begin.index)?;
     let held = tables.unfinished(&held);
     let scheduled = tables.unfinished(&tables.scheduled());
-    let settings = (tables.level() >= Level::V0_4).then(|| tables.shared_settings().values());
     let of_app = |(app, name)| (name, tables.held_fallbacks(app, HELD_LISTED_MAX));
     let held_fallbacks = tables.apps_with_held_fallbacks().into_iter().map(of_app).collect();
     let edges = tables.missing_edges().iter().map(|lost| lost.edge).collect();

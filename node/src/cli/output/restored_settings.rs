@@ -5,6 +5,8 @@ use serde::Serialize;
 
 use crate::config::{Config, print_duration};
 
+const RETENTION: &str = "push.retention";
+
 /// How a node's configuration compares with the settings in a backup.
 #[derive(Debug, Serialize)]
 pub(in crate::cli) struct RestoredSettings {
@@ -14,7 +16,7 @@ pub(in crate::cli) struct RestoredSettings {
     missing: Vec<String>,
     /// The keys whose value in the configuration overrides that in the backup.
     overriding: Vec<&'static str>,
-    /// The node's own `push.retention`, if the node will use that value instead of the old cluster's.
+    /// The node's own `push.retention`, unless the node is certain to use the old cluster's.
     retention: Option<String>,
 }
 
@@ -23,7 +25,8 @@ impl RestoredSettings {
         let missing =
             stored.iter().flat_map(|values| config.missing(values)).map(|it| it.to_string()).collect();
         let overriding = stored.map(|values| config.overriding(values)).unwrap_or_default();
-        let is_own = stored.is_none() || overriding.contains(&"push.retention");
+        let is_stored = stored.is_some_and(|values| values.contains_key(RETENTION));
+        let is_own = !is_stored || !config.cluster.share_settings || overriding.contains(&RETENTION);
         let retention = is_own.then(|| print_duration(config.push.retention));
         Self { in_backup: stored.is_some(), missing, overriding, retention }
     }
@@ -66,10 +69,13 @@ mod tests {
     #[test]
     fn the_operator_is_warned_whenever_the_old_retention_may_not_apply() {
         let stored = SettingValues::from([("push.retention".to_owned(), "90d".to_owned())]);
+        let empty = SettingValues::new();
         let words =
             |file: &str, stored| RestoredSettings::new(&Config::from_text(file).unwrap(), stored).words();
         assert_eq!(words("", Some(&stored)), "");
-        assert!(words("", None).contains("deletes all history older than 7d"));
+        for stored in [None, Some(&empty)] {
+            assert!(words("", stored).contains("deletes all history older than 7d"));
+        }
         assert!(words("push.retention = '1d'", Some(&stored)).contains("deletes all history older than 1d"));
     }
 }
