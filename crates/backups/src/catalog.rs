@@ -76,6 +76,13 @@ impl Catalog {
                 other.origin, newest.origin
             ));
         }
+        if let Some(later) = names.iter().rfind(|it| it.has_cluster_of(newest) && it.taken_s > newest.taken_s)
+        {
+            return Err(format!(
+                "holds backups whose times and log positions disagree: append the name of the right one, either {later} \
+                 if the cluster's data was rolled back, or {newest} if its clock was set back"
+            ));
+        }
         let overlaps = |name: &&Name| {
             name.cluster != newest.cluster && name.taken_s.saturating_mul(1_000) > newest.cluster
         };
@@ -150,10 +157,12 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_was_set_back_changes_neither_the_newest_backup_nor_the_expired_one() {
+    fn the_operator_must_choose_if_the_clock_or_the_log_has_gone_back() {
         let (early, late) = (name(1, 1, 900), name(1, 2, 300));
         let catalog = catalog(&[(early, VERIFIED), (late, VERIFIED)]);
-        assert_eq!((catalog.newest(None), catalog.expired(late, 1)), (Ok(late), vec![early]));
+        let why = catalog.newest(None).unwrap_err();
+        assert!(why.contains(&early.to_string()) && why.contains(&late.to_string()), "{why}");
+        assert_eq!(catalog.expired(late, 1), [early]);
     }
 
     #[test]

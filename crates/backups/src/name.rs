@@ -9,7 +9,7 @@ pub(crate) const PREFIX: &str = "carillon-";
 pub(crate) const EXTENSION: &str = ".backup";
 const TIME_FORMAT: &str = "%Y%m%dT%H%M%SZ";
 
-/// Identifies a backup. Within an origin, a later backup has a greater name even if a clock was wrong.
+/// Identifies a backup. Within an origin, a later backup has a greater name, unless the log was rolled back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Name {
     /// The id that the cluster keeps through restores.
