@@ -43,6 +43,8 @@ pub struct S3Options {
     pub credentials_file: Option<PathBuf>,
     /// Whether to ask the cloud's metadata service if there is no access key.
     pub instance_credentials: bool,
+    /// Whether uploads carry a checksum. Not every server accepts one.
+    pub checksums: bool,
 }
 
 impl Settings {

@@ -18,6 +18,7 @@ pub struct Backup {
     pub s3_endpoint: Option<String>,
     pub s3_region: Option<String>,
     pub s3_ca: Option<CaSource>,
+    pub s3_checksums: bool,
     pub s3_credentials_file: Option<PathBuf>,
     pub s3_instance_credentials: bool,
 }
@@ -32,6 +33,7 @@ impl Default for Backup {
             s3_endpoint: None,
             s3_region: None,
             s3_ca: None,
+            s3_checksums: false,
             s3_credentials_file: None,
             s3_instance_credentials: false,
         }
@@ -51,6 +53,7 @@ impl Config {
                 endpoint: backup.s3_endpoint,
                 region: backup.s3_region,
                 ca: backup.s3_ca,
+                checksums: backup.s3_checksums,
                 credentials_file: backup.s3_credentials_file,
                 instance_credentials: backup.s3_instance_credentials,
             },

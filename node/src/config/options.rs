@@ -201,6 +201,7 @@ settings! {
     Cluster(Control) backup.s3_endpoint: "The URL of the S3 server, without the bucket. If empty, the variable AWS_ENDPOINT_URL applies, or else AWS is called.";
     Cluster(Control) backup.s3_region: "The region of the bucket. If empty, the variable AWS_REGION applies, or else us-east-1.";
     Cluster(Control) backup.s3_ca: "CAs (PEM) to trust for the S3 server, in addition to those of the system.";
+    Cluster(Control) backup.s3_checksums: "Send a SHA-256 checksum with every upload, which a bucket with Object Lock requires. Some S3 servers refuse it.";
     Private(Control) backup.s3_credentials_file: "A file with the lines AWS_ACCESS_KEY_ID=… and AWS_SECRET_ACCESS_KEY=…, or with the profile [default] as in ~/.aws/credentials. It is read for every backup. If empty, the variables of those names apply.";
     Alike(Control) backup.s3_instance_credentials: "Without an access key, ask the metadata service of the cloud or the container platform for credentials.";
 

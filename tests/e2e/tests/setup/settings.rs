@@ -80,6 +80,7 @@ const LATER: &[(&str, &str)] = &[
     ("backup.s3_endpoint", r#""https://{unused}""#),
     ("backup.s3_region", r#""eu-test-1""#),
     ("backup.s3_ca", r#""{ca}""#),
+    ("backup.s3_checksums", "true"),
     ("egress.proxy", r#""http://{unused}""#),
     ("egress.no_proxy", r#"["direct.invalid"]"#),
     ("egress.proxy_resolves", r#"["push.invalid"]"#),

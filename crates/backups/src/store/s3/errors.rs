@@ -28,7 +28,8 @@ fn of_response(text: &str) -> String {
     let code = between("<Code>", '<');
     let hint = match code.unwrap_or_default() {
         "NoSuchBucket" => "; create the bucket, or correct its name",
-        "NoSuchKey" => "; `carillon backup list` shows the backups",
+        "NoSuchKey" => "; check the backup's name, and that the endpoint does not contain the bucket",
+        "InvalidRequest" => "; a bucket with Object Lock needs backup.s3_checksums",
         "InvalidAccessKeyId" | "SignatureDoesNotMatch" | "ExpiredToken" => "; check the access key",
         "AccessDenied" => "; the access key must be allowed to list, read, write and delete",
         "AuthorizationHeaderMalformed" => "; check the region",

@@ -56,8 +56,11 @@ impl Bucket {
     pub(super) fn open(bucket: &str, prefix: &str, options: &S3Options, stop: Stop) -> io::Result<Self> {
         let variable = |name: &str| std::env::var(name).ok();
         let backoff = BackoffConfig { init_backoff: Duration::from_millis(200), ..BackoffConfig::default() };
-        let s3 = access::builder(options, &variable)
-            .map_err(io::Error::other)?
+        let mut builder = access::builder(options, &variable).map_err(io::Error::other)?;
+        if options.checksums {
+            builder = builder.with_checksum_algorithm(object_store::aws::Checksum::SHA256);
+        }
+        let s3 = builder
             .with_bucket_name(bucket)
             .with_http_connector(Connector::new(options.ca.as_ref())?)
             .with_retry(RetryConfig { backoff, max_retries: RETRIES, retry_timeout: LARGE_WITHIN })

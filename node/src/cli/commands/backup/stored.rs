@@ -76,6 +76,7 @@ impl S3Args {
             region: self.s3_region.clone().or(set.region),
             ca: self.s3_ca.clone().map(CaSource::File).or(set.ca),
             credentials_file: self.s3_credentials_file.clone().or(set.credentials_file),
+            checksums: set.checksums,
             instance_credentials: self.s3_instance_credentials || set.instance_credentials,
         };
         backups::open(location, &options, Stop::default()).map_err(|error| failed(location, error))

@@ -175,7 +175,7 @@ async fn a_failing_bucket_is_a_finding_and_the_next_backup_removes_old_ones_and_
     let mut nodes = [node];
     Operator::new(&site, &s3).schedule(&mut nodes).await;
     let [node] = nodes;
-    json(&node, "cluster settings --backup-every 0s --backup-keep 1").await;
+    json(&node, "cluster settings --backup-every 0s --backup-keep 1 --backup-s3-checksums true").await;
     let good = json(&node, "backup now").await["url"].as_str().unwrap().to_owned();
     assert_eq!(urls(&node).await, [good.as_str()]);
 
