@@ -2,13 +2,15 @@
 
 use std::{path::PathBuf, time::Duration};
 
+use api::reason::{self, Reason};
 use clap::{Args, Subcommand};
 use cluster_grpc::admin;
 use serde_json::{Value, json};
+use tonic::{Code, Response};
 
 use crate::cli::{
     Failure,
-    client::{Client, level, rpc, target::split_addresses},
+    client::{self, Client, rpc, target::split_addresses},
     contexts::{Context, Contexts, Entry},
     output::{Out, note, table},
 };
@@ -118,13 +120,28 @@ async fn check(context: &Context, is_offline: bool) -> Result<Vec<String>, Failu
     let checked = match context.cert {
         // An operator may ask for the status, which a node has even before its cluster is bootstrapped.
         Some(_) => client.call(admin::ClusterStatusRequest {}, rpc!(cluster.status)).await.map(drop),
-        // Every valid caller may ask for the level.
-        None => level::has_level_8(&mut client).await.map(drop),
+        None => check_token(&mut client).await,
     };
     checked.map_err(|why| {
         Failure::Refused(format!("{why}; the context was not saved, but --no-check saves it anyway"))
     })?;
     Ok(client.members().await.unwrap_or_default())
+}
+
+/// A token that lacks the scope for the call, such as one for backups alone, is valid too.
+async fn check_token(client: &mut Client) -> Result<(), Failure> {
+    let ask = |channel, request| async move {
+        match client::access(channel).caller(request).await {
+            Err(status)
+                if status.code() == Code::Unimplemented
+                    || reason::info(&status).reason == Reason::ScopeMissing.name() =>
+            {
+                Ok(Response::new(Default::default()))
+            }
+            response => response,
+        }
+    };
+    client.call(admin::CallerRequest {}, rpc!(access.caller, ask)).await.map(drop)
 }
 
 fn choose(name: Option<String>, out: &mut Out) -> Result<(), Failure> {
