@@ -166,8 +166,9 @@ impl Entrance {
             let mut stream = Stream::new(Nonblocking(&tcp), tls);
             let read = read_request(&mut stream).await;
             let (request, answer) = read.map_err(|e| self.broken(Turned::WebSocket, *peer, &e))?;
-            if is_forwarded {
-                *peer = proxies.client(*peer, request.bytes());
+            // A head that is too long is refused below. Its last address may be one that the client has made up.
+            if let Some(head) = request.complete().filter(|_| is_forwarded) {
+                *peer = proxies.client(*peer, head);
                 place = match enter(*peer) {
                     Ok(place) => place,
                     Err(why) => {

@@ -46,6 +46,9 @@ fn limits_and_records_have_the_address_that_a_trusted_proxy_names() {
     for header in ["192.0.2.1", "127.0.0.1, 192.0.2.2", "127.0.0.9"] {
         assert_eq!(status(&ask(EDGE, header).0), "429", "{header}");
     }
+    // The proxy's own entry would follow the cookie, so the first one must not be charged.
+    let cookie = "c".repeat(11_000);
+    assert_eq!(status(&ask(EDGE, &format!("192.0.2.1\r\nCookie: {cookie}")).0), "431");
     let inbox = |from: &str| {
         let url = format!("http://{}/inbox", site.nodes.ws(EDGE));
         response(curl().args(["-H", &format!("X-Forwarded-For: {from}"), &url]))

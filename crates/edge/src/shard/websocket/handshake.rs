@@ -52,16 +52,15 @@ impl Refused {
 }
 
 impl Request {
-    /// Returns all bytes received.
-    pub(in crate::shard) fn bytes(&self) -> &[u8] {
-        &self.bytes
+    /// Returns all bytes received, if they hold a complete head.
+    pub(in crate::shard) fn complete(&self) -> Option<&[u8]> {
+        self.bytes.windows(END.len()).any(|four| four == END).then_some(&self.bytes)
     }
 
     /// Returns all bytes received, if they hold the complete head of a request for the inbox.
     pub(in crate::shard) fn for_inbox(&self) -> Option<&[u8]> {
         let target = self.bytes.split(|byte| *byte == b' ').nth(1)?;
-        let is_complete = self.bytes.windows(END.len()).any(|four| four == END);
-        (is_complete && target.starts_with(b"/inbox")).then_some(&self.bytes)
+        self.complete().filter(|_| target.starts_with(b"/inbox"))
     }
 
     /// Takes what came; answers once the request is complete.
