@@ -51,7 +51,8 @@ impl Front {
             .replace("/etc/nginx/push.key", &site.file("push.key", &own.signing_key.serialize_pem()))
             .replace("10.0.0.5:8083", &format!("127.0.0.1:{}", ports.ws))
             .replace("10.0.0.5:7400", &format!("127.0.0.1:{}", ports.api))
-            .replace("10.0.0.5:7480", &format!("127.0.0.1:{}", ports.http));
+            // These nodes have no `http.tls_cert`.
+            .replace("https://10.0.0.5:7480", &format!("http://127.0.0.1:{}", ports.http));
         let dir = site.dir.display();
         let paths = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"]
             .map(|it| format!("{it}_temp_path {dir}/{it};"));
