@@ -23,6 +23,8 @@ const POLLING: RetryPolicy = RetryPolicy::new().backoff(1.5).timeout(Duration::f
 /// Longer than the time after which a lost edge is declared dead.
 const EDGES_TIMEOUT: Duration = Duration::from_secs(10);
 const EDGES_POLL_EVERY: Duration = Duration::from_millis(50);
+/// The pauses between the attempts to download a certificate, unless the CA asks for longer ones.
+const DOWNLOAD_PAUSES_S: [u64; 6] = [1, 2, 5, 15, 30, 60];
 const TOKEN_LEN_MAX: usize = 256;
 /// The errors with which a CA refuses an account that it has forgotten or deactivated.
 const ACCOUNT_ERRORS: [&str; 2] =
@@ -40,7 +42,7 @@ pub(super) async fn run(
         let mut order = place(control, &account, &options.target.domains).await?;
         validate(control, &mut order, state).await?;
         let key = order.finalize().await.map_err(explain)?;
-        let chain = order.poll_certificate(&POLLING).await.map_err(explain)?;
+        let chain = download(&mut order, || http.retry_after()).await?;
         accept(options, chain, key).context("the CA's certificate cannot be used")
     });
     timeout(ORDER_TIMEOUT, steps).await.context("the CA did not complete the order")?
@@ -155,6 +157,23 @@ async fn request_validation(order: &mut Order) -> Result<()> {
     Err(polled.map_or_else(explain, |_| anyhow!("the CA has refused the order without a reason")))
 }
 
+/// Retries, because a new order would be another certificate, and CAs allow only a few for the same names.
+async fn download(order: &mut Order, retry_after: impl Fn() -> Option<Duration>) -> Result<String> {
+    let mut pauses = DOWNLOAD_PAUSES_S.into_iter().map(Duration::from_secs);
+    loop {
+        let error = match order.poll_certificate(&POLLING).await {
+            Ok(chain) => return Ok(chain),
+            Err(error) => error,
+        };
+        let has_failed = order.state().status == OrderStatus::Invalid || order.state().error.is_some();
+        let pause = pauses.next().map(|pause| pause.max(retry_after().unwrap_or_default()));
+        match pause.filter(|pause| !has_failed && *pause < ORDER_TIMEOUT) {
+            Some(pause) => sleep(pause).await,
+            None => return Err(explain(error)),
+        }
+    }
+}
+
 fn accept(options: &AcmeOptions, chain: String, key: String) -> Result<AcmeCertificate> {
     let names = options.target.domains.clone();
     let validity = PublicChain::parse(&chain, key.as_bytes(), &names)?.validity;
@@ -177,4 +196,60 @@ fn explain(error: Error) -> anyhow::Error {
 fn describe(problem: &Problem) -> String {
     let kind = problem.r#type.as_deref().and_then(|kind| kind.rsplit(':').next()).unwrap_or("unknown");
     format!("{} ({kind})", problem.detail.as_deref().unwrap_or("no details"))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{
+        pin::Pin,
+        sync::atomic::{AtomicU32, Ordering},
+    };
+
+    use bytes::Bytes;
+    use http::{Request, Response};
+    use instant_acme::{BodyWrapper, BytesResponse, HttpClient};
+
+    use super::*;
+
+    /// A CA with a valid order, which refuses so many downloads.
+    struct BusyCa(AtomicU32);
+
+    impl HttpClient for BusyCa {
+        fn request(
+            &self,
+            request: Request<BodyWrapper<Bytes>>,
+        ) -> Pin<Box<dyn Future<Output = Result<BytesResponse, Error>> + Send>> {
+            let is_busy =
+                || self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |n| n.checked_sub(1)).is_ok();
+            let (status, body) = match request.uri().path() {
+                "/directory" => {
+                    (200, r#"{"newNonce": "/nonce", "newAccount": "/account", "newOrder": "/new"}"#)
+                }
+                "/order" => (
+                    200,
+                    r#"{"status": "valid", "authorizations": [], "finalize": "/f", "certificate": "/c"}"#,
+                ),
+                "/c" if is_busy() => (503, r#"{"detail": "busy"}"#),
+                "/c" => (200, "chain"),
+                _ => (200, "{}"),
+            };
+            let head =
+                Response::builder().status(status).header("replay-nonce", "n").header("location", "/own");
+            let (parts, ()) = head.body(()).unwrap().into_parts();
+            Box::pin(async move { Ok(BytesResponse { parts, body: Box::new(Bytes::from(body)) }) })
+        }
+    }
+
+    async fn download_after(refusals: u32) -> Result<String> {
+        let builder = Account::builder_with_http(Box::new(BusyCa(refusals.into())));
+        let new = NewAccount { contact: &[], terms_of_service_agreed: true, only_return_existing: false };
+        let (account, _) = builder.create(&new, "/directory".to_owned(), None).await.unwrap();
+        download(&mut account.order("/order".to_owned()).await.unwrap(), || None).await
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_issued_certificate_is_given_up_only_if_the_ca_keeps_refusing_it() {
+        assert_eq!(download_after(3).await.unwrap(), "chain");
+        assert!(download_after(100).await.unwrap_err().to_string().contains("busy"));
+    }
 }
