@@ -24,6 +24,7 @@ pub(super) fn order(base: &Base, control: &ControlHandle) -> JoinHandle<()> {
         target: config.acme.target(),
         contact: config.acme.contact.clone(),
         ca: config.acme.ca.clone(),
+        port: config.acme.port,
         probes: config.health.probes,
     });
     tokio::spawn(health::task("acme_orders", outbound::acme::run(control.clone(), options)))

@@ -44,6 +44,8 @@ pub struct AcmeOptions {
     pub contact: Option<String>,
     /// CAs to trust for the CA's server, in addition to those of the system.
     pub ca: Option<CaSource>,
+    /// The port of the challenges. It only matters here because a change ends the delay after a failure.
+    pub port: u16,
     /// Whether the directory is fetched between orders.
     pub probes: bool,
 }
