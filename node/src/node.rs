@@ -305,7 +305,7 @@ impl Node {
         };
         base.background.extend(edge.as_ref().and_then(|edge| control_nodes::start(&base, edge)));
         base.background.extend(handle.and_then(|control| control_nodes::record(&base, control)));
-        base.background.extend(edge.as_ref().map(|edge| acme::serve(&base, edge)));
+        base.background.extend(edge.as_ref().map(|edge| acme::serve(&base, edge, handle)));
         base.background.extend(auto_renew::start(&base, handle));
         machine.started(base.tls.clone(), edge.as_ref());
         base.background.extend([

@@ -30,8 +30,9 @@ pub(super) fn order(base: &Base, control: &ControlHandle) -> JoinHandle<()> {
     tokio::spawn(health::task("acme_orders", outbound::acme::run(control.clone(), options)))
 }
 
-/// Starts the task that serves what the leader sends to this edge.
-pub(super) fn serve(base: &Base, edge: &EdgeHandle) -> JoinHandle<()> {
+/// Starts the task that serves what the leader sends to this edge. Until then, a control node serves the certificate in
+/// its own tables.
+pub(super) fn serve(base: &Base, edge: &EdgeHandle, control: Option<&ControlHandle>) -> JoinHandle<()> {
     let served = Served {
         link: edge.acme(),
         slot: base.public_tls.clone(),
@@ -39,6 +40,9 @@ pub(super) fn serve(base: &Base, edge: &EdgeHandle) -> JoinHandle<()> {
         server: None,
         check: Check::new(Kind::AcmePort, ""),
     };
+    if let Some(stored) = control.and_then(|control| control.group().tables().acme()) {
+        served.install(&stored.for_edges());
+    }
     let port = base.settings.live(|config| config.acme.port);
     tokio::spawn(health::task("acme_edge", served.follow(port)))
 }
@@ -54,10 +58,12 @@ struct Served {
 
 impl Served {
     async fn follow(mut self, mut ports: Live<u16>) {
-        let mut reported = PublicTlsReport::default();
+        let (mut reported, mut has_received) = (PublicTlsReport::default(), false);
         loop {
             let (wanted, port) = (self.link.received.borrow_and_update().clone(), ports.get());
-            self.install(&wanted);
+            if has_received || wanted != PublicTls::default() {
+                self.install(&wanted);
+            }
             self.listen(Some(port).filter(|port| wanted.listens && *port != 0)).await;
             let challenges = wanted.challenges.into_iter().filter(|_| self.server.is_some());
             let report = PublicTlsReport {
@@ -79,7 +85,7 @@ impl Served {
                 }
             };
             tokio::select! {
-                Ok(()) = self.link.received.changed() => {}
+                Ok(()) = self.link.received.changed() => has_received = true,
                 _ = ports.changed_from(&port) => {}
                 () = sleep(LISTEN_AGAIN_AFTER), if self.check.is_failing() => {}
                 never = accept => match never {},
