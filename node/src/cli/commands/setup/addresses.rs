@@ -160,6 +160,20 @@ impl Addresses {
         Ok(Self { host: host.clone(), is_behind_nat: false, api, link, mqtt, websocket, http })
     }
 
+    /// Makes the listeners of terminals accept IPv6 too, if one of the cluster's public names has such an address.
+    pub(super) fn for_domains<'a>(mut self, domains: impl IntoIterator<Item = &'a str>) -> Self {
+        let mut ips =
+            domains.into_iter().filter_map(|name| name.parse::<Host>().ok()?.resolve().ok()).flatten();
+        if self.mqtt.ip() == Ipv4Addr::UNSPECIFIED
+            && ips.any(|ip| ip.is_ipv6())
+            && UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 0)).is_ok()
+        {
+            self.mqtt.set_ip(Ipv6Addr::UNSPECIFIED.into());
+            self.websocket.set_ip(Ipv6Addr::UNSPECIFIED.into());
+        }
+        self
+    }
+
     /// Returns the `host:port` at which others reach one of the listeners.
     pub(super) fn advertised(&self, listener: SocketAddr) -> String {
         self.host.with_port(listener.port())

@@ -80,7 +80,7 @@ pub(in crate::cli::commands) fn run(setup: &SetupArgs) -> Result<(), Failure> {
     let args = &setup.machine()?;
     check_clock(Timestamp::now())?;
     let layout = Layout::new(args.dir.as_deref())?;
-    let addresses = args.addresses()?;
+    let addresses = args.addresses()?.for_domains(setup.acme.domain.iter().map(String::as_str));
     let mut installation = Installation::begin(&layout, &setup.describe(args))?;
     if installation.committed_id().is_some() && service::is_managed(&layout) {
         service::stop()?;

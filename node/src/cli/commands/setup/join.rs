@@ -209,7 +209,9 @@ impl Join {
         let issuer = Some(certificates.issuer.as_str()).filter(|chain| !chain.is_empty());
         self.layout.as_node(|| Ok(self.layout.identity().install(ca, &certificates.node, issuer)?))?;
         let role = if self.is_edge { Role::Edge { members: &joined.members } } else { Role::Control };
-        let mut text = config_file::text(joined.id, role, &self.addresses, &self.layout);
+        let domains = joined.settings.get("acme.domains").into_iter().flat_map(|names| names.split(','));
+        let addresses = self.addresses.clone().for_domains(domains);
+        let mut text = config_file::text(joined.id, role, &addresses, &self.layout);
         let own = Config::from_text(&text)?;
         let mut settings = TakeOver::apply(&mut text, &own, joined);
         settings.acme_advice = domain::advice(&joined.settings, &self.addresses);
