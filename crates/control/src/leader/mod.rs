@@ -491,7 +491,7 @@ impl Leader {
         self.bridges.tick(cx, &roster.edges);
         self.dispatcher().continue_if_recorded();
         self.end_quiet_hours();
-        self.outages.tick(&mut self.cx, &mut self.roster.edges);
+        self.outages.tick(&mut self.cx, &mut self.roster);
         self.begin_periodic_tasks();
         self.cluster.sum_stats(&self.roster.edges);
         if cfg!(debug_assertions) {

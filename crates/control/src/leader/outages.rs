@@ -1,32 +1,47 @@
 //! Logs the times without service, after which fallback deadlines wait for terminals to reconnect.
 //!
-//! The actor reports the times without a leader or a quorum. This module adds those without any edge.
+//! The actor reports the times without a leader or a quorum. This module adds those without any edge, and the terminals
+//! whose edge was lost, stopped or drained.
 
-use cluster_proto::{Level, fallback::FallbackChange};
+use cluster_proto::{Level, TerminalSet, fallback::FallbackChange};
 use raft_store::CommandBody;
 use tables::Queue;
 
-use super::{context::Context, edges::Edges};
+use super::{
+    context::Context,
+    edges::Edges,
+    roster::Roster,
+    unreported::{BLOCKS_PER_COMMAND, split},
+};
 
 /// While no edge is left, that is logged at most this often.
 const RECORD_EVERY_MS: u64 = 5_000;
+/// The same for terminals that were sent away. Deadlines are processed later than that, and wait for each record.
+const SENT_AWAY_EVERY_MS: u64 = 500;
 
 #[derive(Debug, Default)]
 pub(super) struct Outages {
-    /// Whether this leader has known any edge. A cluster that never had one is not interrupted.
-    had_edge: bool,
+    /// Whether the cluster has had an edge, once that was looked up. A cluster that never had one is not interrupted.
+    had_edge: Option<bool>,
+    /// When terminals that were sent away may be logged again, in monotonic time.
+    next_sent_away_ms: u64,
     /// Set from the end of the last edge until one is live: when the outage may be logged again, in monotonic time.
     next_record_ms: Option<u64>,
 }
 
 impl Outages {
-    pub(super) fn tick(&mut self, cx: &mut Context, edges: &mut Edges) {
+    pub(super) fn tick(&mut self, cx: &mut Context, roster: &mut Roster) {
+        let Roster { edges, sent_away, .. } = roster;
+        if !sent_away.is_empty() && self.next_sent_away_ms <= cx.now.mono_ms {
+            self.next_sent_away_ms = cx.now.mono_ms + SENT_AWAY_EVERY_MS;
+            record_lost(cx, edges, std::mem::take(sent_away));
+        }
         if edges.iter().next().is_some() {
-            self.had_edge = true;
+            self.had_edge = Some(true);
             if edges.iter().any(|(_, edge)| edge.is_live()) && self.next_record_ms.take().is_some() {
                 record_end(cx, edges);
             }
-        } else if self.had_edge {
+        } else if *self.had_edge.get_or_insert_with(|| cx.tables.has_had_edges()) {
             // The edges may never return, so deadlines are postponed as they come due, which apply limits.
             let next_ms = self.next_record_ms.get_or_insert(cx.now.mono_ms);
             if *next_ms <= cx.now.mono_ms
@@ -41,7 +56,7 @@ impl Outages {
 }
 
 /// Returns whether outages are logged. They concern only fallbacks.
-pub(super) fn are_recorded(cx: &Context) -> bool {
+fn are_recorded(cx: &Context) -> bool {
     cx.tables.level() >= Level::V0_4 && cx.tables.has_fallbacks()
 }
 
@@ -49,5 +64,14 @@ pub(super) fn are_recorded(cx: &Context) -> bool {
 pub(super) fn record_end(cx: &mut Context, edges: &mut Edges) {
     if are_recorded(cx) {
         edges.losses.propose(&mut cx.out, CommandBody::Fallback(FallbackChange::OutageEnded));
+    }
+}
+
+/// Gives terminals that have lost their edge time to reconnect before they are handed over.
+pub(super) fn record_lost(cx: &mut Context, edges: &mut Edges, terminals: TerminalSet) {
+    if are_recorded(cx) {
+        for terminals in split(terminals, BLOCKS_PER_COMMAND) {
+            edges.losses.propose(&mut cx.out, CommandBody::Fallback(FallbackChange::EdgeLost(terminals)));
+        }
     }
 }

@@ -52,6 +52,8 @@ pub(super) struct Roster {
     pub(super) missed_registrations: MissedRegistrations,
     pub(super) seen: Seen,
     pub(super) reconnects: Reconnects,
+    /// The terminals that a stopping or drained edge has disconnected, until that is logged.
+    pub(super) sent_away: TerminalSet,
     /// The deleted apps whose terminals are being disconnected.
     pub(super) revoked_apps: BTreeSet<AppId>,
     presence: Presence,
@@ -69,6 +71,7 @@ impl Roster {
             missed_registrations: MissedRegistrations::default(),
             seen,
             reconnects: Reconnects::default(),
+            sent_away: TerminalSet::new(),
             revoked_apps: BTreeSet::new(),
             presence: Presence::default(),
             by_edge: BTreeMap::new(),

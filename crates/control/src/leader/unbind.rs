@@ -34,6 +34,7 @@ impl Unbinder<'_> {
         let Unbind { app, terminal, epoch, bind_no, session_expiry_s, will, unacknowledged } = unbind;
         let Some((edge, state)) = self.roster.edges.on(link) else { return };
         let incarnation = state.incarnation;
+        let is_leaving = state.draining || state.intake.stops || state.intake.refuses;
         let follows_receipts = state.speaks(Level::V0_4) && self.cx.tables.level() >= Level::V0_4;
         self.roster.end_replaced(edge, app, &terminal);
         let tables = &self.cx.tables;
@@ -42,6 +43,9 @@ impl Unbinder<'_> {
             && binding.epoch == epoch
         {
             self.roster.note_departure(&terminal, binding);
+            if let Some(no) = no.filter(|_| is_leaving) {
+                self.roster.sent_away.insert(no);
+            }
             match self.roster.unbind(&who, binding) {
                 Some(no) if follows_receipts => self.shares.member_gone(no),
                 Some(no) => self.shares.member_disconnected(self.cx.now, no, edge, session_expiry_s == 0),

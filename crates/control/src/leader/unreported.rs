@@ -4,8 +4,7 @@
 //! Normally the edge's receipts are committed before the leader learns that a connection has ended.
 
 use cluster_proto::{
-    Level, NodeId, Outcome, PushId, TerminalNo, TerminalSet, fallback::FallbackChange,
-    limits::PROPOSAL_BATCH_LEN_MAX, link::Receipt,
+    Level, NodeId, Outcome, PushId, TerminalNo, TerminalSet, limits::PROPOSAL_BATCH_LEN_MAX, link::Receipt,
 };
 use fabric_core::link::{Binding, Handed};
 use raft_store::CommandBody;
@@ -15,7 +14,7 @@ use super::{context::Context, edges::Edge, outages, roster::Roster, shares::Shar
 
 const RECEIPTS_PER_COMMAND: usize = 256;
 /// The most blocks of 65,536 terminals in one command.
-const BLOCKS_PER_COMMAND: u32 = 32;
+pub(super) const BLOCKS_PER_COMMAND: u32 = 32;
 /// The same for one receipt, which then takes at most 64 KiB and about half the weight of an entry.
 const BLOCKS_PER_RECEIPT: u32 = 8;
 /// The most weight of the pushes that are recorded one by one for a lost edge. The rest shares one last push.
@@ -33,15 +32,11 @@ impl Unreported<'_> {
     /// Records the connections of an incarnation that is about to end.
     pub(super) fn of_lost_edge(&mut self, node: NodeId) {
         self.of_unreachable_edge(node);
-        let bound = self.roster.by_edge().get(&node).filter(|_| outages::are_recorded(self.cx));
-        if let Some(bound) = bound.map(|edge| edge.bound.clone()) {
-            self.postpone_fallbacks(bound);
-        }
+        let bound = self.roster.by_edge().get(&node).map(|edge| edge.bound.clone()).unwrap_or_default();
+        outages::record_lost(self.cx, &mut self.roster.edges, bound);
         if self.roster.edges.get(node).is_some_and(|edge| !edge.told) {
             let unreported = self.roster.take_unreported();
-            if outages::are_recorded(self.cx) {
-                self.postpone_fallbacks(unreported.clone());
-            }
+            outages::record_lost(self.cx, &mut self.roster.edges, unreported.clone());
             let is_lost = |share: &TerminalNo| {
                 self.cx.tables.share_members(*share).iter().any(|(member, _)| unreported.contains(*member))
             };
@@ -117,14 +112,6 @@ impl Unreported<'_> {
         }
     }
 
-    /// Gives the terminals of a lost edge time to reconnect before they are handed over.
-    fn postpone_fallbacks(&mut self, terminals: TerminalSet) {
-        for terminals in split(terminals, BLOCKS_PER_COMMAND) {
-            let body = CommandBody::Fallback(FallbackChange::EdgeLost(terminals));
-            self.roster.edges.losses.propose(&mut self.cx.out, body);
-        }
-    }
-
     fn in_flight_to(&self, terminals: &TerminalSet) -> impl Iterator<Item = (PushId, TerminalSet)> {
         let is_wanted = self.is_possible() && !terminals.is_empty();
         let all = self.handed.iter().take_while(move |_| is_wanted);
@@ -166,7 +153,7 @@ pub(super) fn receipts_by_command(receipts: impl IntoIterator<Item = Receipt>) -
 }
 
 /// Splits a set into parts that each span at most so many blocks. No part is empty.
-fn split(terminals: TerminalSet, blocks: u32) -> impl Iterator<Item = TerminalSet> {
+pub(super) fn split(terminals: TerminalSet, blocks: u32) -> impl Iterator<Item = TerminalSet> {
     let mut left = terminals.into_bitmap();
     std::iter::from_fn(move || {
         let last = (left.min()? | 0xffff).saturating_add((blocks - 1) << 16);

@@ -47,6 +47,11 @@ impl Tables {
         Some(self.ask(|view| read::<EdgeRow>(view, &keys::edge(edge)))?.incarnation)
     }
 
+    /// Returns whether any edge has ever linked to this cluster, or was linked when it was restored.
+    pub fn has_had_edges(&self) -> bool {
+        self.ask(|view| Ok(!view.keys(&keys::edges(), 1)?.is_empty())) || !self.lost_edges().is_empty()
+    }
+
     /// Returns which messages of a numbered command were refused, and why. A command that is no bundle has one message.
     pub fn refusals(&self, origin: &Origin) -> BundleResults {
         self.ask(|view| refusals::find(view, origin))

@@ -98,6 +98,23 @@ fn only_the_terminals_of_a_lost_edge_get_time_to_reconnect() {
 }
 
 #[test]
+fn a_terminal_that_a_stopping_edge_disconnects_gets_time_to_reconnect_and_one_that_leaves_does_not() {
+    for (stops, handed_over) in [(true, 0), (false, 1)] {
+        let (mut w, push, nos) = world_at(Level::V0_4);
+        let (other, leaving) = (w.link_edge(2), w.link_edge(3));
+        let bind = w.bind("tv-2");
+        let client = w.connect(leaving, bind);
+        let intake = cluster_proto::drain::Intake { stops, ..cluster_proto::drain::Intake::OPEN };
+        w.event(Event::Control(leaving, EdgeControl::Intake(intake)));
+        w.unbind(&client, 0);
+        pass_linked(&mut w, other, 30);
+        assert_eq!(w.tables.handed_over(push).len(), handed_over);
+        pass_linked(&mut w, other, 45);
+        assert!(w.tables.handed_over(push).contains(nos[1]));
+    }
+}
+
+#[test]
 fn a_failover_postpones_no_deadline_but_an_outage_does_even_for_the_next_leader() {
     for (is_outage, handed_over) in [(false, 2), (true, 0)] {
         let (mut w, push, _) = world_at(Level::V0_4);
@@ -118,7 +135,9 @@ fn a_failover_postpones_no_deadline_but_an_outage_does_even_for_the_next_leader(
 #[test]
 fn deadlines_wait_while_no_edge_is_left_but_not_for_ever() {
     let (mut w, push, _) = world_at(Level::V0_4);
-    (0..480).for_each(|_| w.pass(500));
+    (0..60).for_each(|_| w.pass(500));
+    w.change_leader();
+    (0..420).for_each(|_| w.pass(500));
     assert!(w.tables.handed_over(push).is_empty());
     (0..180).for_each(|_| w.pass(500));
     assert_eq!(w.tables.handed_over(push).len(), 2);
