@@ -144,6 +144,27 @@ pub fn scope_of(key: &str) -> Option<Scope> {
     options::find(key).map(|setting| setting.scope)
 }
 
+/// The settings that limit how much history the leader keeps.
+pub const HISTORY_KEYS: [&str; 4] =
+    ["push.retention", "push.publish_retention", "receipts.retention", "receipts.bytes_max"];
+
+/// Returns the milliseconds or bytes that one of the [`HISTORY_KEYS`] keeps with this value, or by default. Returns
+/// `None` if the value is invalid or defers to another setting.
+pub fn history_kept(key: &str, value: Option<&str>) -> Option<u64> {
+    let mut config = Config::default();
+    if let Some(value) = value {
+        (options::find(key)?.set_shared)(&mut config, value).ok()?;
+    }
+    let time = match key {
+        "push.retention" => config.push.retention,
+        "push.publish_retention" => config.push.publish_retention?,
+        "receipts.retention" => config.receipts.retention,
+        "receipts.bytes_max" => return Some(config.receipts.bytes_max.0),
+        _ => return None,
+    };
+    time.as_millis().try_into().ok()
+}
+
 /// Returns a value as it is shown and compared: a long value, such as a certificate, by its fingerprint.
 pub fn shown(value: &str) -> String {
     if value.len() > SHOWN_LEN_MAX { fingerprint(value) } else { value.to_owned() }

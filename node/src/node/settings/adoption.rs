@@ -2,6 +2,8 @@
 //!
 //! - A setting of control nodes is adopted from any of them, because each may lead. Any other setting is adopted only
 //!   if all nodes that use it set the same value, because edges may differ on purpose.
+//! - Adoption deletes no history: of the limits on it, the largest is adopted, and a default counts too.
+//! - If all edges have a client CA, one is adopted even if they differ, so that a new edge admits no strangers.
 //! - An adopted value outlives the nodes that set it, so a replaced or restored machine forgets nothing.
 //! - When the last node that sets an adopted value changes or removes it, the cluster follows that edit.
 
@@ -10,10 +12,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use cluster_proto::{
     NodeId,
     raft_rpc::ClusterId,
-    settings::{NodeSettings, SHARED_LEN_MAX, SettingChanges, SettingReports, SettingValues},
+    settings::{CLIENT_CA, NodeSettings, SHARED_LEN_MAX, SettingChanges, SettingReports, SettingValues},
 };
 
-use crate::config::{Scope, Users, is_fingerprint, scope_of, shown};
+use crate::config::{HISTORY_KEYS, Scope, Users, history_kept, is_fingerprint, scope_of, shown};
 
 /// How long an edge that is not running still counts, so that a restart does not make the other edges unanimous.
 const ABSENT_KEPT_MS: u64 = 3_600_000;
@@ -88,21 +90,29 @@ struct Key<'a> {
 impl<'a> Key<'a> {
     /// Returns the value to adopt, given the one that is adopted.
     fn next(&self, current: Option<&'a str>) -> Option<&'a str> {
-        if let Some(value) = self.unanimous() {
-            return Some(value);
+        let of_all = self.of_all().unwrap_or_default();
+        if let Some(first) = of_all.first().filter(|first| of_all.iter().all(|value| value == *first)) {
+            return Some(first);
         }
         let kept = current.and_then(|current| self.after_edits(current));
-        kept.or_else(|| self.most_common().filter(|_| self.users == Users::Control))
+        if HISTORY_KEYS.contains(&self.name) {
+            let default = (kept.is_none() && of_all.is_empty()).then_some(None);
+            let set = self.values().filter_map(|(_, value)| value).chain(kept).map(Some);
+            return set
+                .chain(default)
+                .max_by_key(|value| history_kept(self.name, *value).unwrap_or(u64::MAX))?;
+        }
+        let is_guard = self.name == CLIENT_CA && !of_all.is_empty() && !of_all.contains(&"");
+        kept.or_else(|| self.most_common().filter(|_| self.users == Users::Control || is_guard))
     }
 
-    fn unanimous(&self) -> Option<&'a str> {
+    /// Returns the values of the nodes that use the setting, if each has reported that it sets one.
+    fn of_all(&self) -> Option<Vec<&'a str>> {
         let Nodes { members, edges, .. } = self.nodes;
         let members = members.iter().filter(|_| self.users != Users::Edges);
         let mut expected = members.chain(edges.iter().filter(|_| self.users != Users::Control));
-        let mut values = self.values().map(|(_, value)| value);
-        let first = values.next()??;
-        (values.all(|value| value == Some(first)) && expected.all(|node| self.now.contains_key(node)))
-            .then_some(first)
+        let have_reported = expected.all(|node| self.now.contains_key(node));
+        self.values().map(|(_, value)| value).collect::<Option<_>>().filter(|_| have_reported)
     }
 
     fn after_edits(&self, current: &'a str) -> Option<&'a str> {
@@ -174,7 +184,7 @@ mod tests {
 
     use super::*;
 
-    const OF_CONTROL: &str = "push.retention";
+    const OF_CONTROL: &str = "webhook.timeout";
     const OF_EDGES: &str = "mqtt.tls_client_ca";
 
     #[derive(Default)]
@@ -269,6 +279,29 @@ mod tests {
     fn control_nodes_that_disagree_give_the_most_common_value() {
         let reports = [(1, Some("a")), (2, Some("b")), (3, Some("b")), (4, None)];
         assert_eq!(Cluster::default().report(OF_CONTROL, &reports), Some("b"));
+    }
+
+    #[test]
+    fn no_node_keeps_less_history_because_of_another_nodes_file() {
+        for (reports, adopted) in [
+            ([(1, None), (2, Some("2s")), (3, Some("2s"))], None),
+            ([(1, Some("30d")), (2, Some("90d")), (3, Some("30d"))], Some("90d")),
+            ([(1, Some("1d")), (2, Some("2d")), (3, Some("1d"))], Some("2d")),
+            ([(1, None), (2, None), (3, Some("90d"))], Some("90d")),
+        ] {
+            assert_eq!(Cluster::default().report("push.retention", &reports), adopted, "{reports:?}");
+        }
+        let mut cluster = Cluster::default();
+        cluster.report("push.retention", &[(1, Some("90d"))]);
+        assert_eq!(cluster.report("push.retention", &[(2, None), (3, Some("2s"))]), Some("90d"));
+        assert_eq!(cluster.report("push.retention", &[(1, Some("1d"))]), Some("1d"), "an edit counts");
+    }
+
+    #[test]
+    fn a_new_edge_gets_a_client_ca_if_all_others_have_one() {
+        for (other, adopted) in [(Some("b"), Some("a")), (Some(""), None), (None, None)] {
+            assert_eq!(Cluster::default().report(OF_EDGES, &[(10, Some("a")), (11, other)]), adopted);
+        }
     }
 
     #[test]
