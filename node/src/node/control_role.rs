@@ -3,7 +3,7 @@
 use std::{convert::Infallible, future::pending, sync::Arc};
 
 use control::{
-    ControlHandle, Settings, Timeouts,
+    ControlHandle, Timeouts,
     raft::{QuicTransport, RaftServer, WakeCaller, report_settings},
 };
 use net::{Endpoint, quic::Alpn, tokens::Keyring};
@@ -12,7 +12,7 @@ use raft_store::{Agreement, ControlGroup, Options};
 use telemetry::{Condition, Health, watch_cluster};
 use tokio::{sync::watch, task::JoinHandle};
 
-use super::{Base, cluster_settings, drained, full_disk, membership, millis, rehearsal};
+use super::{Base, cluster_settings, drained, full_disk, membership, rehearsal};
 use crate::config::Config;
 
 /// A running member of the control group.
@@ -55,8 +55,7 @@ impl Control {
         // Health (2 tasks): waits for one event and cannot fail.
         background.push(tokio::spawn(fence_when_superseded(transport.clone(), group.clone())));
         background.push(tokio::spawn(cluster_settings::warn_of_ignored(group.clone(), config.clone())));
-        let timeouts = timeouts();
-        let settings = node_settings.live(move |config| leader_settings(config, timeouts));
+        let settings = node_settings.of_leader(timeouts());
         let wake_peers = (!config.wake.leader_only).then(|| {
             Box::new(WakePeers {
                 caller: WakeCaller::new(endpoint.clone(), partition, group.clone()),
@@ -105,17 +104,6 @@ impl Control {
     pub(super) async fn stop(self) {
         self.handle.group().clone().shutdown().await;
         self.actor.abort();
-    }
-}
-
-fn leader_settings(config: &Config, timeouts: Timeouts) -> Settings {
-    Settings {
-        ttl_max_ms: millis(config.push.ttl_max),
-        retention_ms: millis(config.push.retention),
-        publish_retention_ms: millis(config.push.publish_retention.unwrap_or(config.push.retention)),
-        receipts_retention_ms: millis(config.receipts.retention),
-        receipts_bytes_max: config.receipts.bytes_max.0,
-        timeouts,
     }
 }
 

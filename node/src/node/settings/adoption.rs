@@ -53,6 +53,10 @@ pub(super) fn adopt(
         groups.flat_map(|(report, ids)| ids.iter().map(|id| (*id, report.clone()))).collect();
     let mut now = before.clone();
     now.extend(fresh.iter().map(|(node, report)| (*node, shortened(report))));
+    // An edge of an older version reports nothing, and must still count while it restarts for its upgrade.
+    for edge in nodes.edges.difference(&nodes.members) {
+        now.entry(*edge).or_insert_with(|| NodeSettings { is_edge: true, ..NodeSettings::default() });
+    }
     let absent = forget_absent(&mut now, stored, nodes);
 
     let keys: BTreeSet<&String> =
@@ -273,6 +277,15 @@ mod tests {
         assert_eq!(cluster.report(OF_EDGES, &[]), None);
         cluster.nodes.now_ms += ABSENT_KEPT_MS;
         assert_eq!(cluster.report(OF_EDGES, &[]), Some("a"));
+    }
+
+    #[test]
+    fn an_edge_that_has_never_reported_counts_while_it_restarts() {
+        let mut cluster = Cluster::default();
+        cluster.nodes.edges.insert(NodeId(11));
+        cluster.report(OF_EDGES, &[(1, Some("a"))]);
+        cluster.lose(11);
+        assert_eq!(cluster.report(OF_EDGES, &[]), None);
     }
 
     #[test]

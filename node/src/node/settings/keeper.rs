@@ -1,18 +1,22 @@
 //! The leader's task that stores the nodes' reports, and the settings that the cluster adopts from them.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use cluster_proto::{
     Level, NodeId,
     audit::{Act, Actor, Shelf},
-    settings::{CLIENT_AUTH, CLIENT_CA, NodeSettings, SharedChange},
+    settings::{CLIENT_AUTH, CLIENT_CA, NodeSettings, SettingReports, SettingValues, SharedChange},
 };
 use control::ControlHandle;
 use health::{Check, Kind};
 use raft_store::{Command, CommandBody, ControlGroup, ProposeError};
-use tokio::{sync::watch, time::sleep};
+use tokio::time::{Instant, sleep};
 
-use super::adoption::{self, Nodes};
+use super::{
+    Settings,
+    adoption::{self, Nodes},
+    history::Minimums,
+};
 use crate::config::shown;
 
 /// The pause after a step. The reports of many edges that link together thus need few log entries.
@@ -20,15 +24,20 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// How soon the task notices a new level, a reset setting or a node that has left.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-pub(super) async fn run(control: ControlHandle, own: watch::Receiver<NodeSettings>) {
+pub(super) async fn run(control: ControlHandle, settings: Settings) {
     let check = Check::new(Kind::Maintenance, "adopt_settings");
-    let group = control.group();
+    let (group, own) = (control.group(), settings.report());
     let mut leadership = group.leadership();
     // The reports of this term. An older one may describe a configuration that has been edited since.
-    let (mut term, mut reports) = (0, BTreeMap::new());
+    let (mut term, mut reports, mut leads_since) = (0, BTreeMap::new(), Instant::now());
+    // Stands in for the stored reports until the cluster has any, so that the first step knows of stopped edges.
+    let mut unstored = SettingReports::default();
     loop {
         let arrived = control.reported_settings().take();
         let now = *leadership.borrow_and_update();
+        if now.term != term || !now.is_leader {
+            leads_since = Instant::now();
+        }
         if now.term != term {
             (term, reports) = (now.term, BTreeMap::new());
         }
@@ -36,10 +45,20 @@ pub(super) async fn run(control: ControlHandle, own: watch::Receiver<NodeSetting
             reports.extend(arrived);
             reports.insert(group.own().0, own.borrow().clone());
         }
+        let (nodes, stored) = (nodes(group), group.tables().setting_reports());
+        if stored.cluster.is_none() {
+            unstored = adoption::adopt(&SettingValues::new(), &unstored, &reports, &nodes).1;
+        }
+        let known = if stored.cluster.is_none() { &unstored } else { &stored };
+        let voters: Vec<_> = group.members().iter().filter(|it| it.voter).map(|it| it.id).collect();
+        *settings.0.history.lock() = Arc::new(Minimums::of(known, &voters, leads_since.elapsed()));
         if now.is_leader && group.tables().level() >= Level::V0_4 {
-            check.record(&step(group, &mut reports).await);
+            check.record(&step(group, known, &reports, &nodes).await);
         } else {
             check.ok();
+        }
+        if now.is_leader {
+            reports.retain(|node, _| nodes.is_running(*node));
         }
         sleep(PAUSE).await;
         tokio::select! {
@@ -50,20 +69,25 @@ pub(super) async fn run(control: ControlHandle, own: watch::Receiver<NodeSetting
     }
 }
 
-async fn step(
-    group: &ControlGroup,
-    reports: &mut BTreeMap<NodeId, NodeSettings>,
-) -> Result<(), ProposeError> {
+fn nodes(group: &ControlGroup) -> Nodes {
     let tables = group.tables();
-    let nodes = Nodes {
+    Nodes {
         cluster: tables.cluster_id(),
         members: group.members().iter().map(|member| member.id).collect(),
         edges: tables.edges().into_iter().map(|(edge, _)| edge).collect(),
         now_ms: group.now_ms(),
-    };
-    let stored = tables.setting_reports();
+    }
+}
+
+async fn step(
+    group: &ControlGroup,
+    known: &SettingReports,
+    reports: &BTreeMap<NodeId, NodeSettings>,
+    nodes: &Nodes,
+) -> Result<(), ProposeError> {
+    let tables = group.tables();
     let shared = tables.shared_settings();
-    let (mut adopted, next) = adoption::adopt(&shared.adopted, &stored, reports, &nodes);
+    let (mut adopted, next) = adoption::adopt(&shared.adopted, known, reports, nodes);
     if shared.enforces_certificates() {
         // No edit of the nodes' files ends a requirement that a command has made.
         adopted.retain(|key, value| match key.as_str() {
@@ -72,12 +96,11 @@ async fn step(
             _ => true,
         });
     }
-    if !adopted.is_empty() || next != stored {
+    if !adopted.is_empty() || next != tables.setting_reports() {
         let change = SharedChange { adopted, reports: Some(next), ..SharedChange::default() };
         let act = act(group.own().0, &change);
         group.propose(Command::own(CommandBody::ChangeShared(Box::new(change)).audited(act))).await?;
     }
-    reports.retain(|node, _| nodes.is_running(*node));
     Ok(())
 }
 

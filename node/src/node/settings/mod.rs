@@ -2,6 +2,7 @@
 
 mod adoption;
 mod fingerprints;
+mod history;
 mod keeper;
 
 use std::{
@@ -11,13 +12,15 @@ use std::{
 };
 
 use cluster_proto::settings::{NodeSettings, SharedSettings};
-use control::ControlHandle;
+use control::{ControlHandle, Timeouts};
 use net::{Live, tls::Reload};
 use parking_lot::Mutex;
 use raft_store::{ControlGroup, TablesPoll};
 use tables::Tables;
 use tokio::{sync::watch, task::JoinHandle};
 
+use self::history::Minimums;
+use super::millis;
 use crate::config::Config;
 
 /// How soon a task that waits for a change on a control node notices it.
@@ -35,6 +38,7 @@ struct Inner {
     current: Mutex<(Arc<SharedSettings>, Arc<Config>)>,
     changes: watch::Sender<()>,
     report: watch::Sender<NodeSettings>,
+    history: Mutex<Arc<Minimums>>,
 }
 
 impl Settings {
@@ -47,6 +51,7 @@ impl Settings {
             current,
             changes: watch::Sender::new(()),
             report,
+            history: Mutex::new(Arc::new(Minimums::without_reports())),
         })))
     }
 
@@ -69,6 +74,36 @@ impl Settings {
     pub(super) fn live<T: 'static>(&self, derive: impl Fn(&Config) -> T + Send + Sync + 'static) -> Live<T> {
         let settings = self.clone();
         Live::new(move || derive(&settings.effective()), self.0.changes.subscribe())
+    }
+
+    /// Returns the settings that this node applies while it leads.
+    pub(super) fn of_leader(&self, timeouts: Timeouts) -> Live<control::Settings> {
+        let settings = self.clone();
+        let read = move || {
+            // Read first, because the minimums fall only after the cluster has adopted a value.
+            let minimums = settings.0.history.lock().clone();
+            settings.effective();
+            let (shared, config) = settings.0.current.lock().clone();
+            let kept = |key, amount: u64| {
+                let is_default = config.origin_of(key).is_none() && shared.get(key).is_none();
+                if is_default && config.cluster.share_settings {
+                    amount.max(minimums.get(key))
+                } else {
+                    amount
+                }
+            };
+            let retention_ms = kept("push.retention", millis(config.push.retention));
+            let publish_retention_ms = config.push.publish_retention.map_or(retention_ms, millis);
+            control::Settings {
+                ttl_max_ms: millis(config.push.ttl_max),
+                retention_ms,
+                publish_retention_ms: kept("push.publish_retention", publish_retention_ms),
+                receipts_retention_ms: kept("receipts.retention", millis(config.receipts.retention)),
+                receipts_bytes_max: kept("receipts.bytes_max", config.receipts.bytes_max.0),
+                timeouts,
+            }
+        };
+        Live::new(read, self.0.changes.subscribe())
     }
 
     /// Returns what this node's own configuration sets, for the leader. It changes when a file of CAs is reloaded.
@@ -102,7 +137,7 @@ impl Settings {
 
     /// Starts the task that adopts the nodes' settings while this node leads.
     pub(super) fn adopt(&self, control: ControlHandle) -> JoinHandle<()> {
-        tokio::spawn(health::task("adopt_settings", keeper::run(control, self.report())))
+        tokio::spawn(health::task("adopt_settings", keeper::run(control, self.clone())))
     }
 
     fn update(&self, current: &mut (Arc<SharedSettings>, Arc<Config>), shared: Arc<SharedSettings>) {
