@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use api::{CheckedSettings, SettingRules};
-use cluster_proto::settings::{SettingChanges, SharedChange, SharedSettings};
+use cluster_proto::settings::{SettingChanges, SettingReports, SharedChange, SharedSettings};
 
 use super::{
     Config, Problem, Purpose, Scope,
@@ -33,6 +33,7 @@ impl SettingRules for Config {
     fn check(
         &self,
         current: &SharedSettings,
+        reports: &SettingReports,
         changes: &SettingChanges,
         ttl_default: Duration,
     ) -> Result<CheckedSettings, (String, String)> {
@@ -45,7 +46,12 @@ impl SettingRules for Config {
                 if current.get(key).is_none() && shared::scope_of(key).and_then(Scope::users).is_none() {
                     return Err(refused(not_settable(key)));
                 }
-                change.adopted.insert(key.clone(), None);
+                // Otherwise the default would apply until the value is adopted again.
+                let is_in_a_file =
+                    |value: &String| reports.values_of(key).contains_key(&*shared::shown(value));
+                if !current.adopted.get(key).is_some_and(is_in_a_file) {
+                    change.adopted.insert(key.clone(), None);
+                }
             }
             change.set.insert(key.clone(), value);
         }
@@ -102,7 +108,12 @@ mod tests {
     ) -> Result<SharedSettings, (String, String)> {
         let changes =
             pairs.iter().map(|(key, value)| ((*key).to_owned(), value.map(str::to_owned))).collect();
-        let checked = Config::default().check(current, &changes, Duration::from_secs(3_600))?;
+        let checked = Config::default().check(
+            current,
+            &SettingReports::default(),
+            &changes,
+            Duration::from_secs(3_600),
+        )?;
         Ok(current.clone().changed(&checked.change))
     }
 
@@ -141,5 +152,17 @@ mod tests {
         shared.adopted.insert("webhook.retry_min".to_owned(), "2s".to_owned());
         assert!(check(&shared, &[("webhook.retry_max", None)]).is_err());
         assert_eq!(check(&shared, &pairs.map(|(key, _)| (key, None))), Ok(SharedSettings::default()));
+    }
+
+    #[test]
+    fn a_reset_returns_to_an_adopted_value_that_a_running_node_still_sets() {
+        let value = |value: &str| [("push.retention".to_owned(), value.to_owned())].into();
+        let shared = SharedSettings { set: value("120d"), adopted: value("90d") };
+        let report = cluster_proto::settings::NodeSettings { values: value("90d"), ..Default::default() };
+        let reports =
+            SettingReports { groups: vec![(report, vec![cluster_proto::NodeId(1)])], ..Default::default() };
+        let reset = [("push.retention".to_owned(), None)].into();
+        let checked = Config::default().check(&shared, &reports, &reset, Duration::from_secs(1)).unwrap();
+        assert_eq!(shared.changed(&checked.change).get("push.retention"), Some("90d"));
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use cluster_proto::settings::{SettingChanges, SharedChange, SharedSettings};
+use cluster_proto::settings::{SettingChanges, SettingReports, SharedChange, SharedSettings};
 
 /// What only the node's configuration knows about the cluster settings.
 pub trait SettingRules {
@@ -20,6 +20,7 @@ pub trait SettingRules {
     fn check(
         &self,
         current: &SharedSettings,
+        reports: &SettingReports,
         changes: &SettingChanges,
         ttl_default: Duration,
     ) -> Result<CheckedSettings, (String, String)>;

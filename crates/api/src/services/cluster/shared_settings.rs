@@ -40,7 +40,12 @@ impl Services {
         check_len(&asked.values)?;
         let current = self.tables.shared_settings();
         let ttl_default_ms = asked.ttl_default_ms.unwrap_or_else(|| self.tables.settings().ttl_default_ms);
-        let checked = rules.check(&current, &changes, Duration::from_millis(ttl_default_ms));
+        let checked = rules.check(
+            &current,
+            &self.tables.setting_reports(),
+            &changes,
+            Duration::from_millis(ttl_default_ms),
+        );
         let checked = checked.map_err(|(key, why)| validate::invalid(Reason::FieldInvalid, &key, why))?;
         check_len(&SharedSettings::clone(&current).changed(&checked.change).set)?;
         Ok(checked)
