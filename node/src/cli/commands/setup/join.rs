@@ -50,6 +50,9 @@ pub(in crate::cli::commands) struct JoinArgs {
     /// Do not start the service, so that you can first add files and settings
     #[arg(long)]
     no_start: bool,
+    /// Start the service even if other edges may require client certificates that this node does not
+    #[arg(long, conflicts_with = "no_start")]
+    start: bool,
     #[command(flatten)]
     machine: MachineArgs,
 }
@@ -78,7 +81,8 @@ pub(in crate::cli::commands) fn run(args: &JoinArgs) -> Result<(), Failure> {
     let api = vec![addresses.own_api(), join.address.to_string()];
     let context = summary::operator_context(api, layout);
     let mut is_voter = false;
-    if service::is_managed(layout) && !args.no_start {
+    let starts = args.start || !(args.no_start || settings.may_lack_guard());
+    if service::is_managed(layout) && starts {
         service::start(addresses, &progress)?;
         if let Some(context) = &context {
             progress.step("waiting for the leader's decision on voters");
@@ -99,7 +103,12 @@ pub(in crate::cli::commands) fn run(args: &JoinArgs) -> Result<(), Failure> {
     }
     let name = context.and_then(|context| summary::remember(context, placement));
     let mut summary = Summary::new(id, name, addresses, layout);
-    if args.no_start {
+    if !starts {
+        if !args.no_start {
+            note(
+                "warning: the node is not started, because it may lack the client CA of other edges: check mqtt.tls_client_ca first",
+            );
+        }
         summary.start_command = Some(service::start_command(layout));
     }
     let mut json = serde_json::to_value(&summary).map_err(anyhow::Error::from)?;

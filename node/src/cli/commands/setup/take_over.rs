@@ -1,7 +1,7 @@
 //! Copies the settings of the cluster's nodes into a new node's configuration, and names those that cannot be copied.
 
 use cluster_grpc::admin::JoinResponse;
-use cluster_proto::settings::SettingValues;
+use cluster_proto::settings::{CLIENT_CA, SettingValues};
 use serde::Serialize;
 
 use crate::config::{Config, Missing, Scope, scope_of};
@@ -18,6 +18,8 @@ pub(super) struct TakeOver {
     missing: Vec<String>,
     /// The keys on which the other nodes disagree, and for which this node uses the default.
     disputed: Vec<String>,
+    /// Whether the cluster could not say what its nodes set.
+    unknown: bool,
     /// What must reach this machine if the cluster has a public certificate.
     #[serde(skip)]
     pub acme_advice: String,
@@ -27,7 +29,7 @@ impl TakeOver {
     /// Adds what can be copied to `text`, a configuration that loads as `own`.
     pub(super) fn apply(text: &mut String, own: &Config, joined: &JoinResponse) -> Self {
         let values: SettingValues = joined.settings.clone().into_iter().collect();
-        let mut this = Self::default();
+        let mut this = Self { unknown: !joined.has_settings, ..Self::default() };
         for setting in own.missing(&values) {
             match &setting {
                 Missing { key, value: Some(value) } if !NEVER_COPIED.contains(key) => {
@@ -48,6 +50,11 @@ impl TakeOver {
         this
     }
 
+    /// Returns whether other edges may require client certificates that this node would not.
+    pub(super) fn may_lack_guard(&self) -> bool {
+        self.unknown || self.disputed.iter().any(|key| key == CLIENT_CA)
+    }
+
     /// Returns a paragraph for each list that is not empty.
     pub(super) fn words(&self) -> String {
         let paragraphs = [
@@ -60,7 +67,9 @@ impl TakeOver {
         ];
         let given = paragraphs.into_iter().filter(|(_, settings)| !settings.is_empty());
         let lists = given.map(|(heading, settings)| format!("{heading}\n\n  {}\n\n", settings.join("\n  ")));
-        lists.chain([self.acme_advice.clone()]).collect()
+        let unknown = "The cluster is below level 9, so no settings were taken over. Copy them from another node's \
+                       configuration,\nabove all mqtt.tls_client_ca and push.retention.\n\n";
+        lists.chain(self.unknown.then(|| unknown.to_owned())).chain([self.acme_advice.clone()]).collect()
     }
 }
 
@@ -107,5 +116,23 @@ mod tests {
         );
         assert_eq!(done.missing, ["mqtt.anonymous = true", "wake.key_file"]);
         assert_eq!(done.disputed, ["mqtt.tls_client_ca"]);
+    }
+
+    #[test]
+    fn a_guard_may_be_lacking_if_the_client_ca_is_disputed_or_unknown() {
+        for (has_settings, disputed, lacks) in
+            [(true, "mqtt.receive_max", false), (true, CLIENT_CA, true), (false, "", true)]
+        {
+            let joined = JoinResponse {
+                has_settings,
+                disputed_settings: vec![disputed.to_owned()],
+                ..Default::default()
+            };
+            let done = TakeOver::apply(&mut String::new(), &Config::default(), &joined);
+            assert_eq!(
+                (done.may_lack_guard(), done.words().contains("below level 9")),
+                (lacks, !has_settings)
+            );
+        }
     }
 }

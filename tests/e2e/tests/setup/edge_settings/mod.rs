@@ -245,6 +245,12 @@ async fn an_edge_of_the_last_release_is_reported_or_refused_while_certificates_a
     let site = Site::new();
     let authority = Authority::new(site.0.path(), "devices");
     let (first, invitation) = site.first_node_with(&authority).await;
+    let mut refused = site.machine(3);
+    refused.control = false;
+    refused.set_binary(&program);
+    let why = format!("{:#}", refused.install(&invitation.join()).await.unwrap_err());
+    assert!(why.contains("needs release 0.4.0"), "{why}");
+
     let mut edge = site.edge(&invitation).await;
     edge.set_binary(&program);
     start(&mut edge).await;

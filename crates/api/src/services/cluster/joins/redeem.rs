@@ -71,10 +71,15 @@ impl Services {
         });
         let certificates = Some(signed.await?);
         let members = self.group().members().into_iter().map(describe).collect();
-        let settings = self.tables.shared_settings().values().into_iter().collect();
-        let disputed_settings = self.disputed_settings();
-        let rehearsal = self.tables.is_rehearsal();
-        Ok(admin::JoinResponse { id: node.0, rehearsal, certificates, members, settings, disputed_settings })
+        Ok(admin::JoinResponse {
+            id: node.0,
+            rehearsal: self.tables.is_rehearsal(),
+            certificates,
+            members,
+            has_settings: self.tables.setting_reports().cluster.is_some(),
+            settings: self.tables.shared_settings().values().into_iter().collect(),
+            disputed_settings: self.disputed_settings(),
+        })
     }
 
     async fn record_at(
@@ -121,7 +126,8 @@ impl Services {
         let known = self.tables.joined_with(&redemption.key);
         // The token comes first, because the other refusals describe the cluster.
         joins.check(&redemption, known, self.group().now_ms()).map_err(status::join)?;
-        joiner.check_machine(self.authorizer.now_ms(), self.tables.level())?;
+        let has_guard = self.tables.shared_settings().requires_certificates();
+        joiner.check_machine(self.authorizer.now_ms(), self.tables.level(), has_guard)?;
         joiner.check_name().await?;
         // Held until the commit, so that the second of two simultaneous joins at one address sees the first.
         let _admission = if joiner.roles.control { Some(self.admission.lock().await) } else { None };

@@ -50,8 +50,8 @@ impl Joiner {
         })
     }
 
-    /// Checks the machine's clock and release against the cluster's.
-    pub(super) fn check_machine(&self, now_ms: u64, level: Level) -> Result<(), Status> {
+    /// Checks the machine's clock and release against the cluster's. An older edge would ignore a guard of the cluster.
+    pub(super) fn check_machine(&self, now_ms: u64, level: Level, has_guard: bool) -> Result<(), Status> {
         let skew_ms = self.now_ms.abs_diff(now_ms);
         if skew_ms > CLOCK_SKEW_MAX_MS {
             return Err(Reason::JoinRefused.status(format!(
@@ -60,7 +60,8 @@ impl Joiner {
                 skew_ms / 1_000
             )));
         }
-        if self.roles.control && self.level < level.number() {
+        let level = if self.roles.control { Some(level) } else { has_guard.then_some(Level::V0_4) };
+        if let Some(level) = level.filter(|level| self.level < level.number()) {
             return Err(Reason::JoinRefused.status(format!(
                 "the cluster needs release {} or a later one: install it on this machine, and repeat the command",
                 level.version()
