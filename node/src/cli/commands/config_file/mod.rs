@@ -161,7 +161,7 @@ fn report(plan: &Plan) -> Value {
     let differences: Vec<_> = plan.differences.iter().map(Difference::json).collect();
     let mut not_compared: Vec<_> = plan.not_compared.iter().map(ToString::to_string).collect();
     not_compared.sort();
-    json!({ "differences": differences, "kept": kept(plan), "not_compared": not_compared })
+    json!({ "differences": differences, "kept": kept(plan), "adopted": plan.adopted, "not_compared": not_compared })
 }
 
 fn kept(plan: &Plan) -> Vec<String> {
@@ -176,6 +176,7 @@ fn show(plan: &Plan, json: Value, out: &mut Out) -> Result<(), Failure> {
         out.text(&plan.differences.iter().map(Difference::text).collect::<Vec<_>>().join("\n"));
     }
     list("not in the file, and kept without --prune", &kept(plan));
+    list("adopted from the nodes' files, and stored by apply", &plan.adopted);
     if !plan.not_compared.is_empty() {
         let count = plan.not_compared.len();
         note(&format!(

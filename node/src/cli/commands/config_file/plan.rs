@@ -35,6 +35,8 @@ pub(super) struct Plan {
     pub calls: Vec<Call>,
     /// The tables and keys that are kept although the file lacks them.
     pub unmentioned: Vec<KeyPath>,
+    /// The settings of the file that the cluster has only adopted, and that the calls store.
+    pub adopted: Vec<String>,
     /// The secrets that stay as they are, because their file or variable is missing.
     pub not_compared: Vec<KeyPath>,
     /// The bridges that must be removed and added again.
@@ -79,7 +81,7 @@ pub(super) async fn make(
         return Ok(Err(faults));
     }
 
-    let Some(calls) = (Change { old: &current, new: &new, wanted: &wanted }).calls() else {
+    let Some(mut calls) = (Change { old: &current, new: &new, wanted: &wanted }).calls() else {
         let why = "this change admits some terminals and locks out others, so no order is safe together with a change of \
                    login steps or ACL rules: apply the two changes one after the other";
         return Ok(Err(vec![lines.fault(KeyPath::of(&["settings"]).dotted(settings::CLIENT_CA), why)]));
@@ -93,15 +95,23 @@ pub(super) async fn make(
             return Ok(Err(faults));
         }
     }
+    let is_named = |key: &str| lines.has(&KeyPath::of(&["settings"]).dotted(key));
+    let to_store = settings::to_store(&old_settings, &new_settings, is_named);
+    let mut adopted: Vec<_> = to_store.values.keys().cloned().collect();
+    adopted.sort();
+    calls.extend((!adopted.is_empty()).then_some(Call::Settings(to_store)));
     let mut differences = difference::between(&write::tables(&current), &write::tables(&new), &hidden);
     let is_replaced =
         |old: &&admin::Bridge| find_bridge(&new, &old.name).is_some_and(|new| needs_new_bridge(old, new));
     let replaced: Vec<_> = current.bridges.iter().filter(is_replaced).map(|old| old.name.clone()).collect();
     for difference in &mut differences {
         difference.warnings = warnings(difference, &old_settings, &replaced);
+        if difference.table.names() == ["settings"] {
+            difference.warnings.extend(settings::losses(&old_settings, &new_settings));
+        }
     }
     let unmentioned = if prune { Vec::new() } else { unmentioned(&current, &lines) };
-    Ok(Ok(Plan { current, differences, calls, unmentioned, not_compared, replaced, lines }))
+    Ok(Ok(Plan { current, differences, calls, unmentioned, adopted, not_compared, replaced, lines }))
 }
 
 /// Returns the tables around a key that describe their subject completely, and the key itself.

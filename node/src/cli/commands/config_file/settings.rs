@@ -4,6 +4,9 @@
 use std::collections::BTreeSet;
 
 use cluster_grpc::admin::{self, ClusterSettings, login::Method};
+use cluster_proto::settings::CLIENT_RULES;
+
+use crate::config::{HISTORY_KEYS, history_kept};
 
 pub(super) const CLIENT_CA: &str = "mqtt.tls_client_ca";
 const CLIENT_AUTH: &str = "mqtt.tls_client_auth";
@@ -33,6 +36,40 @@ pub(super) fn change(old: &ClusterSettings, new: &ClusterSettings) -> ClusterSet
         reset,
         ..Default::default()
     }
+}
+
+/// Returns the request that stores the adopted values which the file names and does not change. Otherwise they would
+/// be lost with their removal from the nodes' files.
+pub(super) fn to_store(
+    old: &ClusterSettings,
+    new: &ClusterSettings,
+    is_named: impl Fn(&str) -> bool,
+) -> ClusterSettings {
+    // A stored rule for certificates binds the nodes that make an exception to an adopted one.
+    let has_exception =
+        old.settings.iter().any(|it| it.key.starts_with(CLIENT_RULES) && !it.overrides.is_empty());
+    let keys = old.settings.iter().filter(|state| state.source == "adopted").map(|state| &state.key);
+    let values = keys
+        .filter(|key| is_named(key) && !(has_exception && key.starts_with(CLIENT_RULES)))
+        .filter(|key| old.values.get(*key) == new.values.get(*key))
+        .filter_map(|key| Some((key.clone(), new.values.get(key)?.clone())));
+    ClusterSettings { values: values.collect(), ..Default::default() }
+}
+
+/// Returns a warning for each setting whose change deletes history or admits more terminals.
+pub(super) fn losses(old: &ClusterSettings, new: &ClusterSettings) -> Vec<String> {
+    let kept = |of: &ClusterSettings, key: &str| history_kept(key, of.values.get(key).map(String::as_str));
+    let shrinks = |key: &&str| kept(old, key).zip(kept(new, key)).is_some_and(|(old, new)| new < old);
+    let mut warnings: Vec<_> = HISTORY_KEYS
+        .into_iter()
+        .filter(shrinks)
+        .map(|key| format!("deletes the history that exceeds the new {key}"))
+        .collect();
+    let has_ca = |of: &ClusterSettings| of.values.get(CLIENT_CA).is_some_and(|ca| !ca.is_empty());
+    warnings.extend(
+        (has_ca(old) && !has_ca(new)).then(|| "admits terminals without a client certificate".to_owned()),
+    );
+    warnings
 }
 
 /// What the TLS listeners of a configuration ask of terminals.

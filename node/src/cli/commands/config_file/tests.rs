@@ -370,3 +370,35 @@ fn a_call_is_refused_only_if_somebody_else_has_changed_its_own_subject() {
         assert_eq!(outdated, Vec::from_iter(refused), "{meanwhile}");
     }
 }
+
+#[test]
+fn an_adopted_value_that_the_file_names_is_stored_unless_that_would_end_an_exception() {
+    let stored = |source: &str, overrides: usize| {
+        let keys = ["push.retention", "webhook.timeout", settings::CLIENT_CA];
+        let state = |key: &str| admin::SettingState {
+            key: key.to_owned(),
+            source: source.to_owned(),
+            overrides: vec![admin::SettingOverride::default(); overrides],
+            ..Default::default()
+        };
+        let values = keys.map(|key| (key.to_owned(), "x".to_owned())).into();
+        let old = admin::ClusterSettings { values, settings: keys.map(state).into(), ..Default::default() };
+        let mut keys: Vec<_> =
+            settings::to_store(&old, &old, |key| key != "webhook.timeout").values.into_keys().collect();
+        keys.sort();
+        keys
+    };
+    assert_eq!(stored("adopted", 0), [settings::CLIENT_CA, "push.retention"]);
+    assert_eq!(stored("adopted", 1), ["push.retention"]);
+    assert!(stored("set", 0).is_empty());
+}
+
+#[test]
+fn a_shorter_retention_is_warned_of_also_if_it_is_the_default() {
+    let losses = |new: &str| {
+        let [old, new] = ["push.retention = '90d'", new]
+            .map(|line| read(&format!("[settings]\n{line}")).settings.unwrap());
+        settings::losses(&old, &new).len()
+    };
+    assert_eq!(["", "push.retention = '1d'", "push.retention = '91d'"].map(losses), [1, 1, 0]);
+}
