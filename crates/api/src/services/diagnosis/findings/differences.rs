@@ -17,8 +17,8 @@ pub(super) fn judge(nodes: &[ExaminedNode], found: &mut Findings) {
     }
     for key in reports(nodes).flat_map(|report| report.settings.keys()).collect::<BTreeSet<_>>() {
         if let Some(values) = differing(nodes, |report| report.settings.get(key)) {
-            let advice = "give the key the same value in all nodes' configurations, or remove it from all and use \
-                          `carillon cluster settings`; until then, behaviour depends on which node a client reaches, \
+            let advice = "give the key the same value in all nodes' configurations or, if `carillon cluster \
+                          settings` lists it, set it there and remove it from all; until then, behaviour depends on which node a client reaches, \
                           or which node is the leader";
             found.add(
                 WARNING,
