@@ -20,8 +20,7 @@
 //! - An intruder keeps trying these ids as another user, and with a token that lacks the required claim.
 //! - A third app uses wakes, inboxes, fallbacks, metadata and recall notices.
 //!
-//! A run that begins at level 9 also has recalls, overlapping subscriptions with a copy each, large messages,
-//! and terminals with client certificates.
+//! A run that begins at level 9 also has recalls, overlapping subscriptions with a copy each, and large messages.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -102,7 +101,7 @@ pub struct Run {
     seed: u64,
     features: Option<Features>,
     tenants: Option<Tenants>,
-    settings: Option<ClusterSettings>,
+    pub(crate) settings: Option<ClusterSettings>,
     /// How many receptions and probes there were after the last disturbance.
     told: (usize, usize),
     /// The pushes that were being settled in steps when the current fault began.
@@ -115,7 +114,7 @@ pub struct Run {
 
 impl Run {
     /// Connects so many terminals and begins to push. The nodes must let clients in without credentials, too.
-    /// With `settings`, the run first waits for level 9, and then checks everything that the level promises.
+    /// With `settings` for a new cluster, the run first waits for level 9, and then checks everything that the level promises.
     pub(crate) async fn start(
         mut cluster: Cluster,
         api: Api,
@@ -123,7 +122,7 @@ impl Run {
         seed: u64,
         mut settings: Option<ClusterSettings>,
     ) -> Result<Self> {
-        let is_level_9 = settings.is_some();
+        let is_level_9 = settings.as_ref().is_some_and(|settings| !settings.awaits_upgrade);
         let mut edges: Vec<_> = cluster.machines().map(|node| node.at(node.ports.mqtt)).collect();
         if let Some(settings) = &mut settings {
             edges.extend(settings.start(&mut cluster).await.context("the cluster's settings")?);
@@ -238,7 +237,7 @@ impl Run {
         for node in self.cluster.nodes.iter().filter(|_| self.features.is_some()) {
             features::check_guards(node, &self.world).await?;
         }
-        if let Some(settings) = &self.settings {
+        if let Some(settings) = self.settings.as_ref().filter(|settings| !settings.awaits_upgrade) {
             settings.check(&self.cluster).await?;
         }
         if let Some(tenants) = &mut self.tenants {

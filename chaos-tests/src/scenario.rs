@@ -72,7 +72,7 @@ pub async fn run(options: &Options, mut tell: impl FnMut(String)) -> Result<Repo
     }
     let (cluster, mock, settings) = start(options, &opening).await?;
     let api = Api::new(&cluster)?;
-    let mut run = Run::start(cluster, api, options.terminals, options.seed, settings).await?;
+    let mut run = Run::start(cluster, api, options.terminals, options.seed, Some(settings)).await?;
     let nodes = run.cluster.nodes.len();
     let now = jiff::Timestamp::now();
     let program = opening.binary.display();
@@ -141,7 +141,7 @@ fn next(schedule: &mut Schedule, put_off: &mut Option<Step>, is_early: bool) -> 
 }
 
 /// With what the faults need, and nothing else.
-async fn start(options: &Options, opening: &Opening) -> Result<(Cluster, Mock, Option<ClusterSettings>)> {
+async fn start(options: &Options, opening: &Opening) -> Result<(Cluster, Mock, ClusterSettings)> {
     let binary = &opening.binary;
     let needs = |kinds: &[Kind]| options.faults.iter().any(|fault| kinds.contains(&fault.kind()));
     let network = needs(&[Kind::Networks]).then(|| Network::new(options.seed)).transpose()?;
@@ -154,7 +154,7 @@ async fn start(options: &Options, opening: &Opening) -> Result<(Cluster, Mock, O
     for node in &mut cluster.nodes {
         node.unreleased_config = Some(mock.node_config() + UNRELEASED_SETTINGS);
     }
-    let settings = (!opening.is_released).then(|| ClusterSettings::prepare(&mut cluster)).transpose()?;
+    let settings = ClusterSettings::prepare(&mut cluster, opening.is_released)?;
     opening.begin(&mut cluster).await?;
     Ok((cluster, mock, settings))
 }
@@ -167,6 +167,13 @@ async fn open(run: &mut Run, opening: &Opening, tell: impl FnMut(String)) -> Res
     } else {
         opening.perform(run, tell).await?;
         run.start_features().await?;
+    }
+    if let Some(mut settings) = run.settings.take_if(|settings| settings.awaits_upgrade) {
+        // Requiring certificates closes the connections over TLS.
+        run.set_restless();
+        settings.after_upgrade(&run.cluster).await.context("the cluster's settings")?;
+        run.settings = Some(settings);
+        run.recover().await?;
     }
     run.start_tenants().await?;
     issue_send_token(run).await

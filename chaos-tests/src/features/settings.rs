@@ -13,8 +13,9 @@ use harness::{
 };
 use tokio::task::JoinSet;
 
-const OPTIONS: &str =
-    "--copy-per-subscription true --packet-size-max 16MB --retention 90d --receipts-retention 30d";
+const OPTIONS: &str = "--retention 90d --receipts-retention 30d";
+/// Only the terminals of a run that begins at level 9 expect these.
+const NEW_CLUSTER_OPTIONS: &str = "--copy-per-subscription true --packet-size-max 16MB";
 
 /// The certificates and tunnels of a run.
 #[derive(Debug)]
@@ -23,21 +24,40 @@ pub(crate) struct Settings {
     certified: TlsClient,
     stranger: TlsClient,
     tunnels: JoinSet<()>,
+    /// Whether the run begins with a released program, which must be upgraded before the settings are changed.
+    pub(crate) awaits_upgrade: bool,
 }
 
 impl Settings {
     /// Gives the nodes a TLS listener. Call it before they start.
-    pub(crate) fn prepare(cluster: &mut Cluster) -> Result<Self> {
+    pub(crate) fn prepare(cluster: &mut Cluster, awaits_upgrade: bool) -> Result<Self> {
         let devices = Devices::create(cluster.dir())?;
         let (certified, stranger) = (devices.client(&devices.ca, true)?, devices.client(&devices.ca, false)?);
-        let this = Self { devices, certified, stranger, tunnels: JoinSet::new() };
+        let this = Self { devices, certified, stranger, tunnels: JoinSet::new(), awaits_upgrade };
         this.add_listeners(cluster)?;
         Ok(this)
     }
 
-    /// Changes the settings, and returns an address for each machine that leads to its TLS listener.
+    /// Changes the settings if the cluster is new, and returns an address for each machine that leads to its TLS listener.
     pub(crate) async fn start(&mut self, cluster: &mut Cluster) -> Result<Vec<SocketAddrV4>> {
         self.add_listeners(cluster)?;
+        if !self.awaits_upgrade {
+            self.change(cluster, &format!("{OPTIONS} {NEW_CLUSTER_OPTIONS}")).await?;
+        }
+        let mut addresses = Vec::new();
+        for node in cluster.machines() {
+            addresses.push(self.certified.tunnel(listener(node)?, &mut self.tunnels).await?);
+        }
+        Ok(addresses)
+    }
+
+    /// Changes the settings of a cluster that has been upgraded.
+    pub(crate) async fn after_upgrade(&mut self, cluster: &Cluster) -> Result<()> {
+        self.awaits_upgrade = false;
+        self.change(cluster, OPTIONS).await
+    }
+
+    async fn change(&self, cluster: &Cluster, options: &str) -> Result<()> {
         let has_level = async || {
             let level = cluster.command(&["cluster", "status"]).await?["level"].as_u64();
             Ok((level >= Some(Level::V0_4.number().into())).then_some(()))
@@ -45,17 +65,13 @@ impl Settings {
         wait_until("the cluster has level 9", READY_LIMIT, has_level).await?;
         let ca = self.devices.ca.to_string_lossy();
         let command = ["cluster", "settings", "--tls-client-ca", &ca];
-        cluster.command(&command.into_iter().chain(OPTIONS.split(' ')).collect::<Vec<_>>()).await?;
+        cluster.command(&command.into_iter().chain(options.split(' ')).collect::<Vec<_>>()).await?;
         schedule_backups(cluster).await?;
         for node in &cluster.nodes {
             let refuses = async || Ok((!self.stranger.gets_connack(listener(node)?).await?).then_some(()));
             wait_until(&format!("node {} has the settings", node.id), READY_LIMIT, refuses).await?;
         }
-        let mut addresses = Vec::new();
-        for node in cluster.machines() {
-            addresses.push(self.certified.tunnel(listener(node)?, &mut self.tunnels).await?);
-        }
-        Ok(addresses)
+        Ok(())
     }
 
     /// Checks that every node, however new, serves clients with a certificate and no others.
