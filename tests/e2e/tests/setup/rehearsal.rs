@@ -60,3 +60,28 @@ async fn a_rehearsal_with_an_issuer_of_production_is_neither_restored_nor_starte
     assert!(!copy.wait_end(READY_LIMIT).await.unwrap().success());
     assert!(copy.log().unwrap().contains("needs its own CA"));
 }
+
+#[tokio::test]
+async fn doctor_does_not_ask_a_rehearsal_for_the_files_of_production() {
+    let site = Site::new();
+    let [mut operator, mut copy] = [1, 2].map(|number| site.machine(number));
+    operator.install(&["setup"]).await.unwrap();
+    let (key_file, backup) = (operator.dir().join("wake.key"), operator.dir().join("backup"));
+    std::fs::write(&key_file, "0123456789abcdef".repeat(4)).unwrap();
+    operator.add_config(&format!("[wake]\nkey_file = {key_file:?}")).unwrap();
+    start(&mut operator).await;
+    json(&operator, "wake set webpush --subject mailto:ops@shop.example").await;
+    json(&operator, &format!("backup --unencrypted --out {}", backup.display())).await;
+
+    let config = copy.install(&["setup", "--for-restore"]).await.unwrap()["config"].take();
+    json(
+        &copy,
+        &format!("restore --rehearsal --from {} --config {}", backup.display(), config.as_str().unwrap()),
+    )
+    .await;
+    start(&mut copy).await;
+    super::wait_for_finding(&copy, "rehearsal").await;
+    for code in ["setting-missing", "wake-key", "inbox-certificate"] {
+        assert_eq!(super::finding(&copy, code).await, None);
+    }
+}

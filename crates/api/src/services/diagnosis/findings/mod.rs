@@ -25,6 +25,9 @@ pub const WARNING: &str = "warning";
 /// Worth knowing.
 const NOTE: &str = "note";
 
+/// These ask for production's keys or a public certificate, which a rehearsal never uses.
+const NOT_FOR_REHEARSALS: [&str; 3] = ["setting-missing", "wake-key", "inbox-certificate"];
+
 /// Returns the findings, the most severe first. Equal findings of several nodes are merged into one.
 pub fn findings(nodes: &[ExaminedNode]) -> Vec<Finding> {
     let nodes: &[ExaminedNode] = &activities::without_foreign(nodes);
@@ -35,6 +38,9 @@ pub fn findings(nodes: &[ExaminedNode]) -> Vec<Finding> {
     inbox::judge(nodes, &mut found);
     reports(nodes).for_each(|report| machine::judge(report, &mut found));
     reports(nodes).for_each(|report| held_level::judge(report, &mut found));
+    if found.0.iter().any(|finding| finding.code == "rehearsal") {
+        found.0.retain(|finding| !NOT_FOR_REHEARSALS.contains(&finding.code.as_str()));
+    }
     found.0.sort_by_key(|finding| {
         [PROBLEM, WARNING, NOTE].iter().position(|severity| *severity == finding.severity)
     });
