@@ -387,16 +387,22 @@ fn next_steps(Options { node, addresses, data_dir, .. }: &Options, outcome: &Out
         }
     };
     let pending = restored::outcome_words(outcome);
+    if outcome.state.as_ref().is_some_and(|state| state.is_rehearsal()) {
+        return format!(
+            "{pending}\n{dir} now holds a rehearsal. Start node {node} (link {link}, api {api})."
+        );
+    }
     format!(
         "{pending}\n{dir} now holds a new cluster, whose only member is node {node} (link {link}, api {api}).
 {fenced} Next steps:
   1. Start node {node}. Tokens and credentials from before still work; to issue a new token with an operator certificate:
        carillon token admin --scope admin --all-apps --api {api} --ca FILE --cert FILE --key FILE
+     With the context from `carillon setup`, leave out the last four options.
   2. Revoke again, by name, the tokens that were revoked since; rotate and retire again a key that was retired since.
-  3. Start each other control node with an empty data directory (do not restore or recover there), and add it:
+  3. In a cluster from `carillon setup`, let new machines join with `carillon join-token create`. Otherwise start each
+     other control node with an empty data directory (do not restore or recover there), and add it:
        carillon cluster add --node id=N,link=ADDR,api=ADDR,mqtt=ADDR
        carillon cluster promote N
-     In a cluster from `carillon setup`, new machines join with `carillon join-token create` instead.
   4. Take a backup."
     )
 }
