@@ -280,7 +280,7 @@ kinds! {
         subject: "scheduled backups",
         warning_s: 0,
         problem_s: 3_600,
-        advice: "check backup.url, and that every control node has the directory or the access key; earlier backups are kept, so delete some if the location is full; `carillon backup now` retries at once",
+        advice: "check backup.url, backup.s3_endpoint and backup.s3_ca, and that every control node has the directory or the access key; earlier backups are kept, so delete some if the location is full; `carillon backup now` retries at once",
     }
     /// The deletion of old backups and of unfinished uploads.
     BackupPruning {

@@ -111,7 +111,7 @@ pub(in crate::cli) async fn require(
     match options.iter().find(|(_, is_used)| *is_used) {
         Some((option, _)) if !has(level, client).await? => Err(client::refused(&Reason::UpgradeUnfinished.status(format!(
             "the upgrade of the cluster is not finished: {option} needs release {} or a later one on every control \
-             node, and nothing was done",
+             node, and nothing was done; `carillon cluster status` names the nodes that are older or hold the level",
             level.version()
         )))),
         _ => Ok(()),
