@@ -2471,6 +2471,7 @@ export interface components {
              */
             push?: string;
         };
+        /** @description The result of `Fallbacks/Discard`. */
         DiscardFallbackResponse: {
             /**
              * Format: uint64
@@ -2791,11 +2792,12 @@ export interface components {
             /** @description Also hands over the terminals that have the push, but have not reported it as opened. */
             unlessOpened?: boolean;
         };
-        /** @description Whether the app had a webhook. */
+        /** @description Names the app whose fallback is meant. */
         FallbackRequest: {
             /** @description The app's name. Empty means the app `default`. */
             app?: string;
         };
+        /** @description An app's budget and pause, and the items and pushes that wait. */
         FallbackState: {
             app?: string;
             /** @description Absent if the app has no budget. */
@@ -3009,6 +3011,7 @@ export interface components {
             /** Format: uint64 */
             push?: string;
         };
+        /** @description Selects held fallbacks of an app. */
         HeldFallbacksRequest: {
             /** @description Selects all held fallbacks of the app, instead of `pushes`. */
             all?: boolean;
@@ -3017,6 +3020,7 @@ export interface components {
             /** @description Up to 1,000 pushes of the app. Those whose fallbacks are not held are skipped. */
             pushes?: string[];
         };
+        /** @description The result of a decision about held fallbacks. */
         HeldFallbacksResponse: {
             /**
              * Format: uint64
@@ -4346,6 +4350,7 @@ export interface components {
         };
         /** @description The response of `Wakes/RemoveAddress`. It has no fields. */
         RemoveWakeAddressResponse: Record<string, never>;
+        /** @description Whether the app had a webhook. */
         RemoveWebhookResponse: {
             wasSet?: boolean;
         };
@@ -5141,6 +5146,7 @@ export interface components {
              */
             whenFull?: "WHEN_FULL_UNSPECIFIED" | "WHEN_FULL_DROP" | "WHEN_FULL_WAIT";
         };
+        /** @description A change to an app's budget or wait. Absent fields keep their values. */
         UpdateFallbackRequest: {
             /** @description The app's name. Empty means the app `default`. */
             app?: string;

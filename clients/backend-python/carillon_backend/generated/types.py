@@ -322,6 +322,8 @@ class DeliveredOf(TypedDict):
 
 
 class DiscardFallbackResponse(TypedDict):
+    """The result of `Fallbacks/Discard`."""
+
     items: int
     """How many items were discarded."""
 
@@ -595,6 +597,8 @@ class HeldFallback(TypedDict):
 
 
 class HeldFallbacksResponse(TypedDict):
+    """The result of a decision about held fallbacks."""
+
     pushes: int
     """How many of the pushes had a held fallback."""
 
@@ -1130,6 +1134,8 @@ class RemoveWakeAddressResponse(TypedDict):
 
 
 class RemoveWebhookResponse(TypedDict):
+    """Whether the app had a webhook."""
+
     was_set: bool
 
 
@@ -2229,6 +2235,8 @@ class ExplainResponse(TypedDict):
 
 
 class FallbackState(TypedDict):
+    """An app's budget and pause, and the items and pushes that wait."""
+
     app: str
     budget: NotRequired[FallbackBudget]
     """Absent if the app has no budget."""

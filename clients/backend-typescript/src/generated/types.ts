@@ -693,6 +693,7 @@ export interface components {
       /** @description The push's id. */
       push?: number;
     };
+    /** @description The result of `Fallbacks/Discard`. */
     DiscardFallbackResponse: {
       /** @description How many items were discarded. */
       items: number;
@@ -960,6 +961,7 @@ export interface components {
       /** @description Also hands over the terminals that have the push, but have not reported it as opened. */
       unlessOpened?: boolean;
     };
+    /** @description An app's budget and pause, and the items and pushes that wait. */
     FallbackState: {
       app: string;
       /** @description Absent if the app has no budget. */
@@ -1139,6 +1141,7 @@ export interface components {
       expiresAtMs: number;
       push: number;
     };
+    /** @description The result of a decision about held fallbacks. */
     HeldFallbacksResponse: {
       /** @description How many of the pushes had a held fallback. */
       pushes: number;
@@ -2204,6 +2207,7 @@ export interface components {
     RemoveAudienceResponse: Record<string, never>;
     /** @description The response of `Wakes/RemoveAddress`. It has no fields. */
     RemoveWakeAddressResponse: Record<string, never>;
+    /** @description Whether the app had a webhook. */
     RemoveWebhookResponse: {
       wasSet: boolean;
     };
