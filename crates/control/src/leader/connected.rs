@@ -120,11 +120,22 @@ impl Connected {
         (has_changes || self.may_be_replaced != Some(false)) && !self.waits && tables.level() >= Level::V0_4
     }
 
-    /// `may_remove`: all that was written to the connections that have ended is logged.
-    pub(super) fn propose(&mut self, cx: &mut Context, may_remove: bool, may_be_replaced: bool) {
+    /// `may_remove`: all that was written to the connections that have ended is logged. The terminals in `staying` are
+    /// not removed yet.
+    pub(super) fn propose(
+        &mut self,
+        cx: &mut Context,
+        may_remove: bool,
+        staying: &TerminalSet,
+        may_be_replaced: bool,
+    ) {
         self.served_early.get_or_insert_with(|| self.to_add.clone());
         let added = take_some(&mut self.to_add);
-        let removed = if may_remove { take_some(&mut self.to_remove) } else { TerminalSet::new() };
+        let mut removed = if may_remove { take_some(&mut self.to_remove) } else { TerminalSet::new() };
+        if !staying.is_empty() {
+            self.to_remove |= &(&removed & staying);
+            removed -= staying;
+        }
         let is_news = !may_be_replaced && self.may_be_replaced != Some(false);
         if added.is_empty() && removed.is_empty() && !is_news {
             return;

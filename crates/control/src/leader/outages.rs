@@ -56,7 +56,7 @@ impl Outages {
 }
 
 /// Returns whether outages are logged. They concern only fallbacks.
-fn are_recorded(cx: &Context) -> bool {
+pub(super) fn are_recorded(cx: &Context) -> bool {
     cx.tables.level() >= Level::V0_4 && cx.tables.has_fallbacks()
 }
 

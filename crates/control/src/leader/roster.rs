@@ -312,7 +312,8 @@ impl Roster {
         }
         if self.connected.is_due(&cx.tables) {
             let may_remove = self.edges.are_writes_known();
-            self.connected.propose(cx, may_remove, self.may_be_replaced());
+            // If this leader stops with its own edge, the next one finds the terminals that were sent away in this set.
+            self.connected.propose(cx, may_remove, &self.sent_away, self.may_be_replaced());
         }
     }
 

@@ -11,7 +11,7 @@ use raft_store::{Command, CommandBody};
 use tables::{SessionRecord, effect::NewlyRegistered};
 
 use super::{
-    bind_queue::BindQueue, context::Context, event::LinkId, output::Waiting, owners, roster::Roster,
+    bind_queue::BindQueue, context::Context, event::LinkId, outages, output::Waiting, owners, roster::Roster,
     shares::Shares, unreported::Unreported,
 };
 
@@ -43,7 +43,7 @@ impl Unbinder<'_> {
             && binding.epoch == epoch
         {
             self.roster.note_departure(&terminal, binding);
-            if let Some(no) = no.filter(|_| is_leaving) {
+            if let Some(no) = no.filter(|_| is_leaving && outages::are_recorded(self.cx)) {
                 self.roster.sent_away.insert(no);
             }
             match self.roster.unbind(&who, binding) {

@@ -33,7 +33,8 @@ impl Unreported<'_> {
     pub(super) fn of_lost_edge(&mut self, node: NodeId) {
         self.of_unreachable_edge(node);
         let bound = self.roster.by_edge().get(&node).map(|edge| edge.bound.clone()).unwrap_or_default();
-        outages::record_lost(self.cx, &mut self.roster.edges, bound);
+        let sent_away = std::mem::take(&mut self.roster.sent_away);
+        outages::record_lost(self.cx, &mut self.roster.edges, bound | &sent_away);
         if self.roster.edges.get(node).is_some_and(|edge| !edge.told) {
             let unreported = self.roster.take_unreported();
             outages::record_lost(self.cx, &mut self.roster.edges, unreported.clone());

@@ -99,14 +99,18 @@ fn only_the_terminals_of_a_lost_edge_get_time_to_reconnect() {
 
 #[test]
 fn a_terminal_that_a_stopping_edge_disconnects_gets_time_to_reconnect_and_one_that_leaves_does_not() {
-    for (stops, handed_over) in [(true, 0), (false, 1)] {
+    for (stops, is_leader, handed_over) in [(true, false, 0), (true, true, 0), (false, false, 1)] {
         let (mut w, push, nos) = world_at(Level::V0_4);
-        let (other, leaving) = (w.link_edge(2), w.link_edge(3));
+        let (mut other, leaving) = (w.link_edge(2), w.link_edge(3));
         let bind = w.bind("tv-2");
         let client = w.connect(leaving, bind);
         let intake = cluster_proto::drain::Intake { stops, ..cluster_proto::drain::Intake::OPEN };
         w.event(Event::Control(leaving, EdgeControl::Intake(intake)));
         w.unbind(&client, 0);
+        if is_leader {
+            w.change_leader();
+            other = w.relink(2, Vec::new(), Vec::new());
+        }
         pass_linked(&mut w, other, 30);
         assert_eq!(w.tables.handed_over(push).len(), handed_over);
         pass_linked(&mut w, other, 45);
