@@ -76,8 +76,8 @@ impl Catalog {
                 other.origin, newest.origin
             ));
         }
-        if let Some(later) = names.iter().rfind(|it| it.has_cluster_of(newest) && it.taken_s > newest.taken_s)
-        {
+        let later = names.iter().filter(|it| it.has_cluster_of(newest) && it.taken_s > newest.taken_s);
+        if let Some(later) = later.max_by_key(|it| it.taken_s) {
             return Err(format!(
                 "holds backups whose times and log positions disagree: append the name of the right one, either {later} \
                  if the cluster's data was rolled back, or {newest} if its clock was set back"
@@ -109,7 +109,13 @@ impl Catalog {
         let (verified, only_checksums): (Vec<&Entry>, Vec<&Entry>) =
             self.own_up_to(current).filter(|entry| entry.has_checksum).partition(|entry| entry.is_verified());
         let surplus = verified.len().saturating_sub(keep);
-        verified[..surplus].iter().chain(&only_checksums).map(|entry| entry.name).collect()
+        // After a rollback of the log, the latest backups may have the lowest indexes.
+        let mut by_time: Vec<_> =
+            verified.iter().map(|it| it.name).filter(|it| it.taken_s <= current.taken_s).collect();
+        by_time.sort_by_key(|name| name.taken_s);
+        let latest = &by_time[by_time.len().saturating_sub(keep)..];
+        let expired = verified[..surplus].iter().filter(|entry| !latest.contains(&entry.name));
+        expired.chain(&only_checksums).map(|entry| entry.name).collect()
     }
 
     /// Leaves out later entries, which belong to a leader that has replaced this one.
@@ -163,6 +169,15 @@ mod tests {
         let why = catalog.newest(None).unwrap_err();
         assert!(why.contains(&early.to_string()) && why.contains(&late.to_string()), "{why}");
         assert_eq!(catalog.expired(late, 1), [early]);
+    }
+
+    #[test]
+    fn the_latest_backups_are_named_and_kept_after_rollbacks() {
+        let [abandoned, second, third, current] =
+            [(43, 10), (31, 20), (18, 30), (61, 40)].map(|(index, s)| name(1, index, s));
+        let all = [abandoned, second, third, current].map(|name| (name, VERIFIED));
+        assert!(catalog(&all[..3]).newest(None).unwrap_err().contains(&third.to_string()));
+        assert_eq!(catalog(&all).expired(current, 2), [second]);
     }
 
     #[test]
