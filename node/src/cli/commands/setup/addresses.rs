@@ -164,10 +164,7 @@ impl Addresses {
     pub(super) fn for_domains<'a>(mut self, domains: impl IntoIterator<Item = &'a str>) -> Self {
         let mut ips =
             domains.into_iter().filter_map(|name| name.parse::<Host>().ok()?.resolve().ok()).flatten();
-        if self.mqtt.ip() == Ipv4Addr::UNSPECIFIED
-            && ips.any(|ip| ip.is_ipv6())
-            && UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 0)).is_ok()
-        {
+        if self.mqtt.ip() == Ipv4Addr::UNSPECIFIED && ips.any(|ip| ip.is_ipv6()) && has_dual_stack() {
             self.mqtt.set_ip(Ipv6Addr::UNSPECIFIED.into());
             self.websocket.set_ip(Ipv6Addr::UNSPECIFIED.into());
         }
@@ -219,6 +216,12 @@ impl Addresses {
         thread::sleep(PROBE_DELAY);
         Ok(api.accept().is_ok())
     }
+}
+
+/// Returns whether a listener on `[::]` accepts IPv4 too. Connecting a UDP socket sends nothing.
+fn has_dual_stack() -> bool {
+    let ipv4 = (Ipv4Addr::LOCALHOST.to_ipv6_mapped(), API_PORT);
+    UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 0)).and_then(|socket| socket.connect(ipv4)).is_ok()
 }
 
 fn cannot_bind(protocol: &str, address: SocketAddr, error: &io::Error) -> anyhow::Error {
