@@ -49,7 +49,7 @@ pub use self::{
         Api, Cluster, Console, Drain, Health, Http, Link, Log, Node, Push, Raft, Receipts, Storage, Tls,
         Traces, Wake, Webhook,
     },
-    shared::{HISTORY_KEYS, Missing, history_kept, is_fingerprint, scope_of, shown},
+    shared::{HISTORY_KEYS, Missing, RETENTION, history_kept, is_fingerprint, scope_of, shown},
     validate::{Purpose, explain_bind},
     value::{
         ByteSize, CertificatePair, ClientAuth, ClientIdentity, ProxyProtocol, parse_duration, parse_size,

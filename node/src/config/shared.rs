@@ -144,6 +144,8 @@ pub fn scope_of(key: &str) -> Option<Scope> {
     options::find(key).map(|setting| setting.scope)
 }
 
+/// The key of the setting that limits the history of pushes.
+pub const RETENTION: &str = "push.retention";
 /// The settings that limit how much history the leader keeps.
 pub const HISTORY_KEYS: [&str; 4] =
     ["push.retention", "push.publish_retention", "receipts.retention", "receipts.bytes_max"];

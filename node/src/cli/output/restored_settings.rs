@@ -3,9 +3,7 @@
 use cluster_proto::settings::SettingValues;
 use serde::Serialize;
 
-use crate::config::{Config, print_duration};
-
-const RETENTION: &str = "push.retention";
+use crate::config::{Config, RETENTION, print_duration};
 
 /// How a node's configuration compares with the settings in a backup.
 #[derive(Debug, Serialize)]

@@ -15,7 +15,7 @@ use cluster_proto::{
     settings::{CLIENT_CA, NodeSettings, SHARED_LEN_MAX, SettingChanges, SettingReports, SettingValues},
 };
 
-use crate::config::{HISTORY_KEYS, Scope, Users, history_kept, is_fingerprint, scope_of, shown};
+use crate::config::{HISTORY_KEYS, RETENTION, Scope, Users, history_kept, is_fingerprint, scope_of, shown};
 
 /// How long an edge that is not running still counts, so that a restart does not make the other edges unanimous.
 const ABSENT_KEPT_MS: u64 = 3_600_000;
@@ -32,6 +32,8 @@ pub(super) struct Nodes {
     /// The edges that have not been declared dead.
     pub(super) edges: BTreeSet<NodeId>,
     pub(super) now_ms: u64,
+    /// The cluster's `push.retention`, which applies wherever `push.publish_retention` is empty.
+    pub(super) retention_ms: u64,
 }
 
 impl Nodes {
@@ -100,14 +102,23 @@ impl<'a> Key<'a> {
         }
         let kept = current.and_then(|current| self.after_edits(current));
         if HISTORY_KEYS.contains(&self.name) {
-            let default = (kept.is_none() && of_all.is_empty()).then_some(None);
-            let set = self.values().filter_map(|(_, value)| value).chain(kept).map(Some);
-            return set
-                .chain(default)
-                .max_by_key(|value| history_kept(self.name, *value).unwrap_or(u64::MAX))?;
+            // A value that no file has any more could not return once a larger one is removed again.
+            let is_orphan = kept.is_some() && self.values().all(|(_, value)| value != kept);
+            return if is_orphan { kept } else { self.largest(kept, kept.is_none() && of_all.is_empty()) };
         }
         let is_guard = self.name == CLIENT_CA && !of_all.is_empty() && !of_all.contains(&"");
         kept.or_else(|| self.most_common().filter(|_| self.users == Users::Control || is_guard))
+    }
+
+    /// Returns the value that keeps the most history, or `None` if that is the default.
+    fn largest(&self, kept: Option<&'a str>, counts_default: bool) -> Option<&'a str> {
+        let retentions = self.now.values().filter_map(|report| report.values.get(RETENTION));
+        let retention_ms = retentions
+            .filter_map(|value| history_kept(RETENTION, Some(value)))
+            .fold(self.nodes.retention_ms, u64::max);
+        let set = self.values().filter_map(|(_, value)| value).chain(kept).map(Some);
+        let candidates = set.chain(counts_default.then_some(None));
+        candidates.max_by_key(|value| history_kept(self.name, *value).unwrap_or(retention_ms))?
     }
 
     /// Returns the values of the nodes that use the setting, if each has reported that it sets one.
@@ -308,6 +319,24 @@ mod tests {
         cluster.report("push.retention", &[(1, Some("90d"))]);
         assert_eq!(cluster.report("push.retention", &[(2, None), (3, Some("2s"))]), Some("90d"));
         assert_eq!(cluster.report("push.retention", &[(1, Some("1d"))]), Some("1d"), "an edit counts");
+    }
+
+    #[test]
+    fn a_retention_of_publishes_is_adopted_if_it_exceeds_that_of_pushes() {
+        for (value, adopted) in [("90d", Some("90d")), ("1h", None)] {
+            let mut cluster = Cluster::default();
+            cluster.nodes.retention_ms = history_kept(RETENTION, None).unwrap();
+            assert_eq!(cluster.report("push.publish_retention", &[(1, Some(value)), (2, None)]), adopted);
+        }
+    }
+
+    #[test]
+    fn a_retention_that_no_file_has_any_more_survives_another_nodes_edits() {
+        let mut cluster = Cluster::default();
+        cluster.report(RETENTION, &[(1, Some("90d")), (2, None)]);
+        cluster.lose(1);
+        cluster.report(RETENTION, &[(3, Some("120d"))]);
+        assert_eq!(cluster.report(RETENTION, &[(3, None)]), Some("90d"));
     }
 
     #[test]

@@ -17,7 +17,7 @@ use super::{
     adoption::{self, Nodes},
     history::Minimums,
 };
-use crate::config::shown;
+use crate::config::{RETENTION, history_kept, shown};
 
 /// The pause after a step. The reports of many edges that link together thus need few log entries.
 const PAUSE: Duration = Duration::from_millis(50);
@@ -76,6 +76,7 @@ fn nodes(group: &ControlGroup) -> Nodes {
         members: group.members().iter().map(|member| member.id).collect(),
         edges: tables.edges().into_iter().map(|(edge, _)| edge).collect(),
         now_ms: group.now_ms(),
+        retention_ms: history_kept(RETENTION, tables.shared_settings().get(RETENTION)).unwrap_or(u64::MAX),
     }
 }
 

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use cluster_grpc::admin::{self, ClusterSettings, login::Method};
 use cluster_proto::settings::CLIENT_RULES;
 
-use crate::config::{HISTORY_KEYS, history_kept};
+use crate::config::{HISTORY_KEYS, RETENTION, history_kept};
 
 pub(super) const CLIENT_CA: &str = "mqtt.tls_client_ca";
 const CLIENT_AUTH: &str = "mqtt.tls_client_auth";
@@ -58,7 +58,8 @@ pub(super) fn to_store(
 
 /// Returns a warning for each setting whose change deletes history or admits more terminals.
 pub(super) fn losses(old: &ClusterSettings, new: &ClusterSettings) -> Vec<String> {
-    let kept = |of: &ClusterSettings, key: &str| history_kept(key, of.values.get(key).map(String::as_str));
+    let own = |of: &ClusterSettings, key: &str| history_kept(key, of.values.get(key).map(String::as_str));
+    let kept = |of: &ClusterSettings, key: &str| own(of, key).or_else(|| own(of, RETENTION));
     let shrinks = |key: &&str| kept(old, key).zip(kept(new, key)).is_some_and(|(old, new)| new < old);
     let mut warnings: Vec<_> = HISTORY_KEYS
         .into_iter()

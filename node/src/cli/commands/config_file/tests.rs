@@ -400,5 +400,7 @@ fn a_shorter_retention_is_warned_of_also_if_it_is_the_default() {
             .map(|line| read(&format!("[settings]\n{line}")).settings.unwrap());
         settings::losses(&old, &new).len()
     };
-    assert_eq!(["", "push.retention = '1d'", "push.retention = '91d'"].map(losses), [1, 1, 0]);
+    // Publishes are kept as long as pushes, unless they have their own retention.
+    assert_eq!(["", "push.retention = '1d'", "push.retention = '91d'"].map(losses), [2, 2, 0]);
+    assert_eq!(losses("push.retention = '90d'\npush.publish_retention = '1h'"), 1);
 }
