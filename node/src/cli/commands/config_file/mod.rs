@@ -161,7 +161,7 @@ fn report(plan: &Plan) -> Value {
     let differences: Vec<_> = plan.differences.iter().map(Difference::json).collect();
     let mut not_compared: Vec<_> = plan.not_compared.iter().map(ToString::to_string).collect();
     not_compared.sort();
-    json!({ "differences": differences, "kept": kept(plan), "adopted": plan.adopted, "not_compared": not_compared })
+    json!({ "differences": differences, "kept": kept(plan), "adopted": plan.adopted, "left_adopted": plan.left_adopted, "not_compared": not_compared })
 }
 
 fn kept(plan: &Plan) -> Vec<String> {
@@ -177,6 +177,11 @@ fn show(plan: &Plan, json: Value, out: &mut Out) -> Result<(), Failure> {
     }
     list("not in the file, and kept without --prune", &kept(plan));
     list("adopted from the nodes' files, and stored by apply", &plan.adopted);
+    for key in &plan.left_adopted {
+        note(&format!(
+            "warning: {key} stays adopted: keep it in the nodes' files, or store it for all edges with `carillon cluster settings`"
+        ));
+    }
     if !plan.not_compared.is_empty() {
         let count = plan.not_compared.len();
         note(&format!(

@@ -37,6 +37,8 @@ pub(super) struct Plan {
     pub unmentioned: Vec<KeyPath>,
     /// The settings of the file that the cluster has only adopted, and that the calls store.
     pub adopted: Vec<String>,
+    /// Those that stay adopted.
+    pub left_adopted: Vec<String>,
     /// The secrets that stay as they are, because their file or variable is missing.
     pub not_compared: Vec<KeyPath>,
     /// The bridges that must be removed and added again.
@@ -96,10 +98,12 @@ pub(super) async fn make(
         }
     }
     let is_named = |key: &str| lines.has(&KeyPath::of(&["settings"]).dotted(key));
-    let to_store = settings::to_store(&old_settings, &new_settings, is_named);
-    let mut adopted: Vec<_> = to_store.values.keys().cloned().collect();
-    adopted.sort();
-    calls.extend((!adopted.is_empty()).then_some(Call::Settings(to_store)));
+    let (adopted, left_adopted) = settings::only_adopted(&old_settings, &new_settings, is_named);
+    if !adopted.is_empty() {
+        let mut values = new_settings.values.clone();
+        values.retain(|key, _| adopted.contains(key));
+        calls.push(Call::Settings(admin::ClusterSettings { values, ..Default::default() }));
+    }
     let mut differences = difference::between(&write::tables(&current), &write::tables(&new), &hidden);
     let is_replaced =
         |old: &&admin::Bridge| find_bridge(&new, &old.name).is_some_and(|new| needs_new_bridge(old, new));
@@ -111,7 +115,17 @@ pub(super) async fn make(
         }
     }
     let unmentioned = if prune { Vec::new() } else { unmentioned(&current, &lines) };
-    Ok(Ok(Plan { current, differences, calls, unmentioned, adopted, not_compared, replaced, lines }))
+    Ok(Ok(Plan {
+        current,
+        differences,
+        calls,
+        unmentioned,
+        adopted,
+        left_adopted,
+        not_compared,
+        replaced,
+        lines,
+    }))
 }
 
 /// Returns the tables around a key that describe their subject completely, and the key itself.

@@ -38,22 +38,20 @@ pub(super) fn change(old: &ClusterSettings, new: &ClusterSettings) -> ClusterSet
     }
 }
 
-/// Returns the request that stores the adopted values which the file names and does not change. Otherwise they would
-/// be lost with their removal from the nodes' files.
-pub(super) fn to_store(
+/// Returns the keys that the file names with their adopted value. The cluster loses such a value with its removal from
+/// the nodes' files, unless it is stored.
+///
+/// The second list has the rules for certificates. Those are not stored unasked, because a stored rule also binds the
+/// edges to which an adopted one does not apply.
+pub(super) fn only_adopted(
     old: &ClusterSettings,
     new: &ClusterSettings,
     is_named: impl Fn(&str) -> bool,
-) -> ClusterSettings {
-    // A stored rule for certificates binds the nodes that make an exception to an adopted one.
-    let has_exception =
-        old.settings.iter().any(|it| it.key.starts_with(CLIENT_RULES) && !it.overrides.is_empty());
-    let keys = old.settings.iter().filter(|state| state.source == "adopted").map(|state| &state.key);
-    let values = keys
-        .filter(|key| is_named(key) && !(has_exception && key.starts_with(CLIENT_RULES)))
-        .filter(|key| old.values.get(*key) == new.values.get(*key))
-        .filter_map(|key| Some((key.clone(), new.values.get(key)?.clone())));
-    ClusterSettings { values: values.collect(), ..Default::default() }
+) -> (Vec<String>, Vec<String>) {
+    let adopted =
+        old.settings.iter().filter(|state| state.source == "adopted").map(|state| state.key.clone());
+    let unchanged = adopted.filter(|key| is_named(key) && old.values.get(key) == new.values.get(key));
+    unchanged.partition(|key| !key.starts_with(CLIENT_RULES))
 }
 
 /// Returns a warning for each setting whose change deletes history or admits more terminals.

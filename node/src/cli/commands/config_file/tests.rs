@@ -372,25 +372,21 @@ fn a_call_is_refused_only_if_somebody_else_has_changed_its_own_subject() {
 }
 
 #[test]
-fn an_adopted_value_that_the_file_names_is_stored_unless_that_would_end_an_exception() {
-    let stored = |source: &str, overrides: usize| {
+fn an_adopted_value_that_the_file_names_is_stored_unless_it_concerns_certificates() {
+    let found = |source: &str| {
         let keys = ["push.retention", "webhook.timeout", settings::CLIENT_CA];
         let state = |key: &str| admin::SettingState {
             key: key.to_owned(),
             source: source.to_owned(),
-            overrides: vec![admin::SettingOverride::default(); overrides],
             ..Default::default()
         };
         let values = keys.map(|key| (key.to_owned(), "x".to_owned())).into();
         let old = admin::ClusterSettings { values, settings: keys.map(state).into(), ..Default::default() };
-        let mut keys: Vec<_> =
-            settings::to_store(&old, &old, |key| key != "webhook.timeout").values.into_keys().collect();
-        keys.sort();
-        keys
+        let (stored, left) = settings::only_adopted(&old, &old, |key| key != "webhook.timeout");
+        [stored.join(","), left.join(",")]
     };
-    assert_eq!(stored("adopted", 0), [settings::CLIENT_CA, "push.retention"]);
-    assert_eq!(stored("adopted", 1), ["push.retention"]);
-    assert!(stored("set", 0).is_empty());
+    assert_eq!(found("adopted"), ["push.retention", settings::CLIENT_CA]);
+    assert_eq!(found("set"), ["", ""]);
 }
 
 #[test]
