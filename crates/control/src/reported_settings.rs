@@ -14,6 +14,9 @@ use tokio::sync::Notify;
 pub struct ReportedSettings(Arc<(Mutex<BTreeMap<NodeId, NodeSettings>>, Notify)>);
 
 impl ReportedSettings {
+    /// The only key in the report that stands for an edge of an older version, whose settings are unknown.
+    pub const UNKNOWN: &str = "unknown";
+
     /// Records a report of an authenticated node. An oversized report is logged and ignored.
     pub fn record(&self, node: NodeId, report: NodeSettings) {
         let len: usize = report.values.iter().map(|(key, value)| key.len() + value.len()).sum();

@@ -47,9 +47,17 @@ impl Tables {
         Some(self.ask(|view| read::<EdgeRow>(view, &keys::edge(edge)))?.incarnation)
     }
 
+    /// Returns up to `limit` of the edges that have ever linked, whether they are dead or not.
+    pub fn known_edges(&self, limit: usize) -> Vec<NodeId> {
+        self.ask(|view| view.keys(&keys::edges(), limit))
+            .iter()
+            .filter_map(|key| keys::edge_of(key))
+            .collect()
+    }
+
     /// Returns whether any edge has ever linked to this cluster, or was linked when it was restored.
     pub fn has_had_edges(&self) -> bool {
-        self.ask(|view| Ok(!view.keys(&keys::edges(), 1)?.is_empty())) || !self.lost_edges().is_empty()
+        !self.known_edges(1).is_empty() || !self.lost_edges().is_empty()
     }
 
     /// Returns which messages of a numbered command were refused, and why. A command that is no bundle has one message.

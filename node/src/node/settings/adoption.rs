@@ -20,12 +20,12 @@ use crate::config::{HISTORY_KEYS, RETENTION, Scope, Users, history_kept, is_fing
 /// How long an edge that is not running still counts, so that a restart does not make the other edges unanimous.
 const ABSENT_KEPT_MS: u64 = 3_600_000;
 /// The most absent edges that count. Edges that are replaced often get new ids.
-const ABSENT_MAX: usize = 1_024;
+pub(super) const ABSENT_MAX: usize = 1_024;
 
 type Reports = BTreeMap<NodeId, NodeSettings>;
 
 /// The nodes that belong to the cluster now.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Nodes {
     pub(super) cluster: Option<ClusterId>,
     pub(super) members: BTreeSet<NodeId>,

@@ -7,7 +7,7 @@ use cluster_proto::{
     audit::{Act, Actor, Shelf},
     settings::{CLIENT_AUTH, CLIENT_CA, NodeSettings, SettingReports, SettingValues, SharedChange},
 };
-use control::ControlHandle;
+use control::{ControlHandle, ReportedSettings};
 use health::{Check, Kind};
 use raft_store::{Command, CommandBody, ControlGroup, ProposeError};
 use tokio::time::{Instant, sleep};
@@ -45,13 +45,18 @@ pub(super) async fn run(control: ControlHandle, settings: Settings) {
             reports.extend(arrived);
             reports.insert(group.own().0, own.borrow().clone());
         }
+        if now.is_leader {
+            reports.extend(of_old_edges(&control).await);
+        }
         let (nodes, stored) = (nodes(group), group.tables().setting_reports());
-        if stored.cluster.is_none() {
-            unstored = adoption::adopt(&SettingValues::new(), &unstored, &reports, &nodes).1;
+        if stored.cluster.is_none() && !nodes.members.is_empty() {
+            unstored = next_unstored(group, unstored, &reports, &nodes);
         }
         let known = if stored.cluster.is_none() { &unstored } else { &stored };
         let voters: Vec<_> = group.members().iter().filter(|it| it.voter).map(|it| it.id).collect();
-        *settings.0.history.lock() = Arc::new(Minimums::of(known, &voters, leads_since.elapsed()));
+        if !voters.is_empty() {
+            *settings.0.history.lock() = Arc::new(Minimums::of(known, &voters, leads_since.elapsed()));
+        }
         if now.is_leader && group.tables().level() >= Level::V0_4 {
             check.record(&step(group, known, &reports, &nodes).await);
         } else {
@@ -67,6 +72,34 @@ pub(super) async fn run(control: ControlHandle, settings: Settings) {
             () = sleep(LOOK_EVERY) => {}
         }
     }
+}
+
+/// Returns a report for each linked edge that is too old to send one, and is no member.
+async fn of_old_edges(control: &ControlHandle) -> Vec<(NodeId, NodeSettings)> {
+    let values = [(ReportedSettings::UNKNOWN.to_owned(), String::new())].into();
+    let (report, members) =
+        (NodeSettings { is_control: false, is_edge: true, values }, control.group().members());
+    let old = control.edge_infos().await.into_iter().filter(|edge| edge.linked && edge.level < Level::V0_4);
+    old.filter(|edge| members.iter().all(|it| it.id != edge.node))
+        .map(|edge| (edge.node, report.clone()))
+        .collect()
+}
+
+/// Continues the reports of a cluster that stores none yet. At first, every earlier edge counts as just stopped, because
+/// it may be waiting for its upgrade.
+fn next_unstored(
+    group: &ControlGroup,
+    last: SettingReports,
+    reports: &BTreeMap<NodeId, NodeSettings>,
+    nodes: &Nodes,
+) -> SettingReports {
+    let mut nodes = nodes.clone();
+    if last.groups.is_empty() {
+        nodes.edges.extend(group.tables().known_edges(adoption::ABSENT_MAX));
+    }
+    // The cluster may have got its id meanwhile.
+    let last = SettingReports { cluster: nodes.cluster, ..last };
+    adoption::adopt(&SettingValues::new(), &last, reports, &nodes).1
 }
 
 fn nodes(group: &ControlGroup) -> Nodes {

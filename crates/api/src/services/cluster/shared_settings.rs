@@ -6,7 +6,8 @@ use std::{
 };
 
 use cluster_grpc::admin;
-use cluster_proto::settings::{SHARED_LEN_MAX, SettingChanges, SharedChange, SharedSettings};
+use cluster_proto::settings::{CLIENT_CA, SHARED_LEN_MAX, SettingChanges, SharedChange, SharedSettings};
+use control::ReportedSettings;
 use raft_store::CommandBody;
 use tonic::Status;
 
@@ -92,12 +93,13 @@ impl Services {
         (values.collect(), defaults.iter().map(state).collect())
     }
 
-    /// Returns the keys that some nodes set, and of which the cluster has no value.
+    /// Returns the keys that some nodes set, and of which the cluster has no value. An older edge may have a client CA.
     pub(super) fn disputed_settings(&self) -> Vec<String> {
         let (shared, reports) = (self.tables.shared_settings(), self.tables.setting_reports());
-        let keys: BTreeSet<&String> =
-            reports.groups.iter().flat_map(|(report, _)| report.values.keys()).collect();
-        keys.into_iter().filter(|key| shared.get(key).is_none()).cloned().collect()
+        let keys = reports.groups.iter().flat_map(|(report, _)| report.values.keys());
+        let keys: BTreeSet<&str> =
+            keys.map(|key| if key == ReportedSettings::UNKNOWN { CLIENT_CA } else { key }).collect();
+        keys.into_iter().filter(|key| shared.get(key).is_none()).map(str::to_owned).collect()
     }
 
     pub(in crate::services) fn setting_rules(&self) -> Option<&(dyn SettingRules + Sync)> {

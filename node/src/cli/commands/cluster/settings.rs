@@ -72,6 +72,7 @@ pub(super) async fn run(args: SettingsArgs, client: &mut Client, out: &mut Out) 
     let is_shared = !(change.values.is_empty() && change.reset.is_empty());
     level::require(Level::V0_4, &[("this setting", is_shared)], client).await?;
     let changed: Vec<String> = change.values.keys().chain(&change.reset).cloned().collect();
+    let reset = change.reset.clone();
     let settings = if change == admin::ClusterSettings::default() {
         let request = admin::GetSettingsRequest {};
         client.call(request, rpc!(cluster.get_settings)).await?
@@ -94,6 +95,11 @@ pub(super) async fn run(args: SettingsArgs, client: &mut Client, out: &mut Out) 
                  the key or its variable there, and restart them",
                 state.key,
                 overrides(state)
+            ));
+        } else if reset.contains(&state.key) && state.source == "adopted" {
+            note(&format!(
+                "warning: {} stays adopted, because a node's own configuration sets it",
+                state.key
             ));
         }
     }

@@ -263,3 +263,30 @@ async fn an_edge_of_the_last_release_is_reported_or_refused_while_certificates_a
     until("the edge says why", async || edge.page("/readyz").await.unwrap().contains("is too old")).await;
     assert!(!device.is_admitted(&edge));
 }
+
+#[tokio::test]
+async fn an_edge_that_is_stopped_for_the_whole_upgrade_stays_public() {
+    let Some(program) = released::all().unwrap().into_iter().nth(2) else { return };
+    let site = Site::new();
+    let [mut first, mut edge] = [1, 2].map(|number| site.machine(number));
+    edge.control = false;
+    [&mut first, &mut edge].into_iter().for_each(|node| node.set_binary(&program));
+    let invitation = Invitation(first.install(&["setup"]).await.unwrap());
+    add_to_mqtt(&first, &format!("tls_client_ca = {:?}", Authority::new(site.0.path(), "devices").file));
+    start(&mut first).await;
+    edge.install(&invitation.join()).await.unwrap();
+    start(&mut edge).await;
+    for node in [&mut edge, &mut first] {
+        node.stop().await.unwrap();
+        node.set_binary(&harness::cluster::find_binary().unwrap());
+    }
+    start(&mut first).await;
+    let has_report = async || {
+        json(&first, "cluster settings").await["settings"]["mqtt.tls_client_ca"]
+            .to_string()
+            .contains("sha256:")
+    };
+    until("the leader has stored its report", has_report).await;
+    start(&mut edge).await;
+    assert!(Device::new(&first, "tv", None).await.is_admitted(&edge));
+}
