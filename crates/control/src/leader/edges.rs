@@ -145,6 +145,11 @@ impl Edge {
         self.phase == Phase::Live
     }
 
+    /// Returns whether the edge disconnects its terminals, because it stops or is drained.
+    pub(super) fn is_leaving(&self) -> bool {
+        self.draining || self.intake.stops || self.intake.refuses
+    }
+
     pub(super) fn is_resuming(&self) -> bool {
         matches!(self.phase, Phase::Resuming(_))
     }

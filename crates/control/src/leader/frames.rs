@@ -8,6 +8,7 @@ use tokio::sync::oneshot;
 use super::{
     Leader, LinkId, admission,
     edges::Edge,
+    outages,
     pull::{self, Pull},
     resume::Restoring,
 };
@@ -38,6 +39,8 @@ impl Leader {
                 edges.note(node, frame);
                 self.drains.follow(cx, edges);
                 self.cluster.tell_peers(&mut cx.out, edges);
+                let just_left = self.roster.take_just_left(node);
+                outages::record_lost(cx, &mut self.roster.edges, just_left);
             }
             EdgeControl::Bridges(states) => self.bridges.reported(node, states),
             EdgeControl::BridgeReports(reports) => self.bridges.record(cx, reports),

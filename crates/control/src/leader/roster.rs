@@ -29,6 +29,8 @@ use crate::EdgeInfo;
 const OVERLAP_MS: u64 = 10_000;
 /// The overlaps that begin within this time share a set, and end with the first of them.
 const OVERLAPS_GROUPED_MS: u64 = 1_000;
+/// The Unbinds of an edge that stops may overtake its report of that, but not by so many ticks.
+const JUST_LEFT_TICKS: usize = 5;
 
 /// The numbered terminals of one edge.
 #[derive(Debug, Default)]
@@ -41,6 +43,8 @@ pub(super) struct Terminals {
     /// Those that were bound before all receipts of their last connection were in, by the time until which those are
     /// expected, in ascending order.
     overlapping: VecDeque<(u64, TerminalSet)>,
+    /// Those that have disconnected in each of the last ticks, newest first. Only a cluster with fallbacks notes them.
+    just_left: [TerminalSet; JUST_LEFT_TICKS],
     /// Whether their connections have been logged as lost since the edge last resumed.
     is_loss_logged: bool,
 }
@@ -324,6 +328,23 @@ impl Roster {
         }
     }
 
+    /// Notes that a terminal has disconnected from an edge, which may have sent it away.
+    pub(super) fn note_left(&mut self, node: NodeId, no: TerminalNo) {
+        if self.edges.get(node).is_some_and(Edge::is_leaving) {
+            self.sent_away.insert(no);
+        } else if let Some(terminals) = self.by_edge.get_mut(&node) {
+            terminals.just_left[0].insert(no);
+        }
+    }
+
+    /// Returns the terminals that disconnected from an edge just before it reported that it is leaving.
+    pub(super) fn take_just_left(&mut self, node: NodeId) -> TerminalSet {
+        let is_leaving = self.edges.get(node).is_some_and(Edge::is_leaving);
+        let terminals = self.by_edge.get_mut(&node).filter(|_| is_leaving);
+        let ticks = terminals.into_iter().flat_map(|terminals| std::mem::take(&mut terminals.just_left));
+        ticks.fold(TerminalSet::new(), |all, tick| all | &tick)
+    }
+
     /// Notes that receipts of the last connections of these terminals may still arrive.
     pub(super) fn note_overlaps(&mut self, now: Now, node: NodeId, nos: &TerminalSet) {
         let overlapping = &mut self.by_edge.entry(node).or_default().overlapping;
@@ -346,6 +367,8 @@ impl Roster {
         self.presence.sweep();
         for terminals in self.by_edge.values_mut() {
             terminals.overlapping.retain(|(until_ms, _)| now.mono_ms < *until_ms);
+            terminals.just_left.rotate_right(1);
+            terminals.just_left[0] = TerminalSet::new();
         }
     }
 

@@ -34,7 +34,6 @@ impl Unbinder<'_> {
         let Unbind { app, terminal, epoch, bind_no, session_expiry_s, will, unacknowledged } = unbind;
         let Some((edge, state)) = self.roster.edges.on(link) else { return };
         let incarnation = state.incarnation;
-        let is_leaving = state.draining || state.intake.stops || state.intake.refuses;
         let follows_receipts = state.speaks(Level::V0_4) && self.cx.tables.level() >= Level::V0_4;
         self.roster.end_replaced(edge, app, &terminal);
         let tables = &self.cx.tables;
@@ -43,8 +42,8 @@ impl Unbinder<'_> {
             && binding.epoch == epoch
         {
             self.roster.note_departure(&terminal, binding);
-            if let Some(no) = no.filter(|_| is_leaving && outages::are_recorded(self.cx)) {
-                self.roster.sent_away.insert(no);
+            if let Some(no) = no.filter(|_| outages::are_recorded(self.cx)) {
+                self.roster.note_left(edge, no);
             }
             match self.roster.unbind(&who, binding) {
                 Some(no) if follows_receipts => self.shares.member_gone(no),

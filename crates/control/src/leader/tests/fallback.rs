@@ -119,6 +119,18 @@ fn a_terminal_that_a_stopping_edge_disconnects_gets_time_to_reconnect_and_one_th
 }
 
 #[test]
+fn an_unbind_may_overtake_the_report_that_its_edge_stops() {
+    let (mut w, push, _) = world_at(Level::V0_4);
+    let (other, leaving) = (w.link_edge(2), w.link_edge(3));
+    let bind = w.bind("tv-2");
+    let client = w.connect(leaving, bind);
+    w.unbind(&client, 0);
+    w.event(Event::Control(leaving, EdgeControl::Draining));
+    pass_linked(&mut w, other, 30);
+    assert!(w.tables.handed_over(push).is_empty());
+}
+
+#[test]
 fn a_failover_postpones_no_deadline_but_an_outage_does_even_for_the_next_leader() {
     for (is_outage, handed_over) in [(false, 2), (true, 0)] {
         let (mut w, push, _) = world_at(Level::V0_4);
