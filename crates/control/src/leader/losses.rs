@@ -4,9 +4,13 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
+use cluster_proto::TerminalSet;
 use raft_store::{Command, CommandBody};
 
 use super::output::{LossNo, Output, Waiting};
+
+/// The most blocks of 65,536 terminals in one command.
+pub(super) const BLOCKS_PER_COMMAND: u32 = 32;
 
 #[derive(Debug, Default)]
 pub(super) struct Losses {
@@ -52,4 +56,16 @@ impl Losses {
     pub(super) fn are_applied(&self) -> bool {
         self.under_way.is_empty()
     }
+}
+
+/// Splits a set into parts that each span at most so many blocks. No part is empty.
+pub(super) fn split(terminals: TerminalSet, blocks: u32) -> impl Iterator<Item = TerminalSet> {
+    let mut left = terminals.into_bitmap();
+    std::iter::from_fn(move || {
+        let last = (left.min()? | 0xffff).saturating_add((blocks - 1) << 16);
+        let mut part = left.clone();
+        left.remove_range(..=last);
+        part -= &left;
+        Some(TerminalSet::from(part))
+    })
 }

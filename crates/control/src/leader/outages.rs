@@ -10,8 +10,8 @@ use tables::Queue;
 use super::{
     context::Context,
     edges::Edges,
+    losses::{BLOCKS_PER_COMMAND, split},
     roster::Roster,
-    unreported::{BLOCKS_PER_COMMAND, split},
 };
 
 /// While no edge is left, that is logged at most this often.

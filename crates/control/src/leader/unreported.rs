@@ -10,12 +10,17 @@ use fabric_core::link::{Binding, Handed};
 use raft_store::CommandBody;
 use tables::{ENTRY_WEIGHT_MAX, weight_of_set};
 
-use super::{context::Context, edges::Edge, outages, roster::Roster, shares::Shares};
+use super::{
+    context::Context,
+    edges::Edge,
+    losses::{BLOCKS_PER_COMMAND, split},
+    outages,
+    roster::Roster,
+    shares::Shares,
+};
 
 const RECEIPTS_PER_COMMAND: usize = 256;
-/// The most blocks of 65,536 terminals in one command.
-pub(super) const BLOCKS_PER_COMMAND: u32 = 32;
-/// The same for one receipt, which then takes at most 64 KiB and about half the weight of an entry.
+/// The most blocks of 65,536 terminals in one receipt, which then takes at most 64 KiB and about half the weight of an entry.
 const BLOCKS_PER_RECEIPT: u32 = 8;
 /// The most weight of the pushes that are recorded one by one for a lost edge. The rest shares one last push.
 const EXACT_WEIGHT_MAX: u64 = 16 * ENTRY_WEIGHT_MAX;
@@ -151,18 +156,6 @@ pub(super) fn receipts_by_command(receipts: impl IntoIterator<Item = Receipt>) -
         commands.push(items);
     }
     commands
-}
-
-/// Splits a set into parts that each span at most so many blocks. No part is empty.
-pub(super) fn split(terminals: TerminalSet, blocks: u32) -> impl Iterator<Item = TerminalSet> {
-    let mut left = terminals.into_bitmap();
-    std::iter::from_fn(move || {
-        let last = (left.min()? | 0xffff).saturating_add((blocks - 1) << 16);
-        let mut part = left.clone();
-        left.remove_range(..=last);
-        part -= &left;
-        Some(TerminalSet::from(part))
-    })
 }
 
 #[cfg(test)]
