@@ -85,6 +85,15 @@ const LATER: &[(&str, &str)] = &[
     ("egress.no_proxy", r#"["direct.invalid"]"#),
     ("egress.proxy_resolves", r#"["push.invalid"]"#),
 ];
+/// The settings that have a field of their own, each with its option and its value in the JSON output.
+const FIELDS: [(&str, &str, &str); 6] = [
+    ("--owed-per-terminal-max 905", "owed_per_terminal_max", "905"),
+    ("--ttl-default 2h", "ttl_default_ms", "7200000"),
+    ("--publish-ttl 3h", "publish_ttl_ms", "10800000"),
+    ("--retained-max 906", "retained_max", "906"),
+    ("--retained-bytes-max 7MB", "retained_bytes_max", "7340032"),
+    ("--strict-apps false", "strict_apps", "false"),
+];
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_setting_of_the_command_survives_joins_a_replacement_and_a_restore() {
@@ -92,6 +101,7 @@ async fn every_setting_of_the_command_survives_joins_a_replacement_and_a_restore
     let table = Table::new(&site, &[IN_0_3_0, LATER].concat());
     let (first, _) = site.first_node().await;
     wait_for_level_9(&first).await;
+    set_fields(&first).await;
     let defaults = json(&first, "cluster settings").await["settings"].take();
     let changed = json(&first, &format!("cluster settings {}", table.options())).await["settings"].take();
     for (key, default) in defaults.as_object().unwrap() {
@@ -110,6 +120,7 @@ async fn every_setting_in_a_file_of_0_3_0_survives_the_upgrade_and_the_loss_of_t
     first.install(&["setup"]).await.unwrap();
     table.add_to_file(&first);
     start(&mut first).await;
+    set_fields(&first).await;
     first.stop().await.unwrap();
     first.set_binary(&find_binary().unwrap());
     start(&mut first).await;
@@ -200,6 +211,10 @@ async fn join_replace_and_restore(site: &Site, mut first: Node, table: &Table) {
     checker.check(&restored, &restored).await;
 }
 
+async fn set_fields(node: &Node) {
+    json(node, &format!("cluster settings {}", FIELDS.map(|(option, ..)| option).join(" "))).await;
+}
+
 async fn wait_for_level_9(node: &Node) {
     let has_level =
         async || Ok((json(node, "cluster status").await["level"].as_u64() >= Some(9)).then_some(()));
@@ -268,6 +283,11 @@ impl Checker<'_> {
                 "node {}: {key} = {found}",
                 node.id
             );
+        }
+
+        let settings = json(operator, "cluster settings").await;
+        for (_, field, value) in FIELDS {
+            assert_eq!(settings[field].to_string(), value, "{field}");
         }
 
         // Only the certificate authenticates this client.
