@@ -23,7 +23,7 @@ NOT_LINKED = {"tests", "examples", "benches"}
 BUNDLED = {
     "librocksdb-sys": ("RocksDB", ["rocksdb/LICENSE.Apache", "rocksdb/LICENSE.leveldb"]),
     "lz4-sys": ("LZ4", ["liblz4/lib/LICENSE"]),
-    "libmimalloc-sys": ("mimalloc", ["c_src/mimalloc/v2/LICENSE"]),
+    "libmimalloc-sys": ("mimalloc", ["mimalloc/LICENSE"]),
     "ring": ("BoringSSL", ["LICENSE-BoringSSL", "third_party/fiat/LICENSE"]),
 }
 # Sources of RocksDB that come from other projects, and have their notices in their first comments.
@@ -33,7 +33,7 @@ ROCKSDB_PARTS = ["util/xxhash.h", "utilities/transactions/lock/range/range_tree/
 STANDARD_TEXT = {
     "Apache-2.0": "age age-core fluent-langneg intl_pluralrules io_tee librocksdb-sys openraft openraft-rt "
     "openraft-rt-tokio rumqttc rumqttd",
-    "MIT": "bech32 tonic-prost",
+    "MIT": "bech32 cookie-factory libmimalloc-sys mimalloc tonic-prost",
 }
 # Has types only, so nothing of it is in the bundle.
 NPM_NOT_BUNDLED = {"openapi-typescript-helpers"}

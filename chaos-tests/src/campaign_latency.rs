@@ -14,7 +14,7 @@ use harness::{
     cluster::Cluster,
 };
 use jiff::{SignedDuration, Timestamp};
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
 const LANGUAGES: [&str; 10] = ["ar", "de", "en", "es", "fr", "hi", "ja", "pt", "ru", "zh"];
 /// From west to east. No two have the same offset, in any season, so none share a release.

@@ -7,7 +7,7 @@ use cluster_grpc::admin::{
     Audience, Everyone, Online, PushRequest, Release, Stage, Stages, Subscribers, Tag, TerminalList,
     audience::Of, release::Pace,
 };
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use tokio::{sync::watch, task::JoinSet, time::sleep};
 
 use crate::{

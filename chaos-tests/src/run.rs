@@ -31,7 +31,7 @@ use std::{
 
 use anyhow::{Context, Error, Result, anyhow, ensure};
 use cluster_proto::Level;
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use tokio::{task::JoinSet, time::sleep};
 
 use crate::{

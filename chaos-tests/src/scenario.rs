@@ -8,7 +8,7 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use cluster_proto::Level;
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, rngs::StdRng};
 use tokio::time::sleep;
 use wake_mocks::{Mock, Settings};
 
@@ -55,7 +55,7 @@ pub struct Options {
 
 /// A seed nobody chose.
 pub fn random_seed() -> u64 {
-    StdRng::from_os_rng().random()
+    rand::make_rng::<StdRng>().random()
 }
 
 /// Runs it. An error is a failure too: something did not happen within its limit.

@@ -2,8 +2,10 @@
 //! [`LARGE_FRAME_LEN_MAX`] bytes. Older nodes accept only [`crate::limits::FRAME_LEN_MAX`], which senders exceed only for a
 //! large message.
 
+use std::convert::Infallible;
+
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use postcard::ser_flavors::Flavor;
+use postcard::{DecodeError, DeserializerError, SerializerError, UnexpectedEnd, ser_flavors::Flavor};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::limits::LARGE_FRAME_LEN_MAX;
@@ -22,12 +24,27 @@ pub enum CodecError {
 /// An error in encoding or decoding a value.
 #[derive(Debug, thiserror::Error)]
 pub enum ValueError {
-    /// The bytes are truncated, or belong to another type.
-    #[error(transparent)]
-    Malformed(#[from] postcard::Error),
+    /// The value has no encoding in postcard.
+    #[error("the value cannot be encoded ({0})")]
+    Unencodable(#[from] SerializerError<Infallible, Infallible>),
+    /// The bytes end before the value does.
+    #[error("the bytes end in the middle of a value")]
+    Truncated,
+    /// The bytes are damaged, or belong to another type.
+    #[error("the bytes are not a value of the expected type ({0})")]
+    Malformed(DeserializerError<UnexpectedEnd, Infallible>),
     /// This many bytes follow a complete value, which suggests that the writer has a newer version of the type.
     #[error("{0} bytes are left over after the value; a newer version may have written it")]
     LeftOver(usize),
+}
+
+impl From<DeserializerError<UnexpectedEnd, Infallible>> for ValueError {
+    fn from(error: DeserializerError<UnexpectedEnd, Infallible>) -> Self {
+        match error {
+            DeserializerError::Decode(DecodeError::Pop(_)) => Self::Truncated,
+            other => Self::Malformed(other),
+        }
+    }
 }
 
 /// Encodes a value as postcard; the inverse of [`decode_value`].
@@ -38,17 +55,16 @@ pub fn encode_value<T: Serialize>(value: &T) -> Result<Vec<u8>, ValueError> {
 }
 
 /// Appends a value to `bytes`, as postcard.
-pub fn append_value<T: Serialize + ?Sized>(value: &T, bytes: &mut Vec<u8>) -> Result<(), postcard::Error> {
-    postcard::serialize_with_flavor(value, Appender(bytes))
+pub fn append_value<T: Serialize + ?Sized>(value: &T, bytes: &mut Vec<u8>) -> Result<(), ValueError> {
+    Ok(postcard::serialize_with_flavor(value, Appender(bytes))?)
 }
 
 /// Returns the length of a value's encoding without allocating it, or 0 if the value cannot be encoded.
 pub fn encoded_len<T: Serialize>(value: &T) -> usize {
-    postcard::serialize_with_flavor(value, postcard::ser_flavors::Size::default()).unwrap_or(0)
+    postcard::serialized_size(value).unwrap_or(0)
 }
 
-/// Decodes a value that must use all of `bytes`. Postcard itself ignores trailing bytes, but replicas would diverge if
-/// one ignored a field that another applies.
+/// Decodes a value that must use all of `bytes`. Replicas would diverge if one ignored a field that another applies.
 pub fn decode_value<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, ValueError> {
     match postcard::take_from_bytes(bytes)? {
         (value, []) => Ok(value),
@@ -100,15 +116,17 @@ struct Appender<'a, B>(&'a mut B);
 
 impl<B: BufMut> Flavor for Appender<'_, B> {
     type Output = ();
+    type PushError = Infallible;
+    type FinalizeError = Infallible;
 
     #[inline]
-    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
+    fn try_push(&mut self, byte: u8) -> Result<(), Infallible> {
         self.0.put_u8(byte);
         Ok(())
     }
 
     #[inline]
-    fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
+    fn try_extend(&mut self, bytes: &[u8]) -> Result<(), Infallible> {
         match bytes {
             // Most integers and lengths are this short. A copy of a fixed size needs no call.
             [byte] => self.0.put_u8(*byte),
@@ -120,7 +138,7 @@ impl<B: BufMut> Flavor for Appender<'_, B> {
         Ok(())
     }
 
-    fn finalize(self) -> postcard::Result<()> {
+    fn finalize(self) -> Result<(), Infallible> {
         Ok(())
     }
 }
@@ -152,6 +170,12 @@ mod tests {
         encode(&(7u64, 8u8), &mut wire).expect("encode");
         let read = decode::<u64>(&mut wire);
         assert!(matches!(read, Err(CodecError::Malformed(ValueError::LeftOver(1)))), "{read:?}");
+    }
+
+    #[test]
+    fn truncated_bytes_are_told_from_those_of_another_type() {
+        assert!(matches!(decode_value::<u64>(&[0x80]), Err(ValueError::Truncated)));
+        assert!(matches!(decode_value::<bool>(&[2]), Err(ValueError::Malformed(_))));
     }
 
     #[test]

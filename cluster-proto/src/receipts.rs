@@ -201,7 +201,8 @@ impl StreamCursor {
 
 impl fmt::Display for StreamCursor {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let body = postcard::to_extend(self, vec![TEXT_VERSION]).map_err(|_| fmt::Error)?;
+        let mut body = vec![TEXT_VERSION];
+        postcard::to_extend(self, &mut body).map_err(|_| fmt::Error)?;
         let check = xxh3_64(&body).to_be_bytes();
         body.iter().chain(&check[..4]).try_for_each(|byte| write!(f, "{byte:02x}"))
     }

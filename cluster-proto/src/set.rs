@@ -358,7 +358,7 @@ mod tests {
     fn small_and_large_sets_survive_the_wire() {
         for n in [0, 1, 32, 33, 100_000] {
             let set: TerminalSet = (0..n).map(|i| TerminalNo(i * 3)).collect();
-            let bytes = postcard::to_allocvec(&set).expect("serialize");
+            let bytes = postcard::to_vec(&set).expect("serialize");
             assert_eq!(postcard::from_bytes::<TerminalSet>(&bytes).expect("deserialize"), set);
         }
     }
@@ -386,8 +386,8 @@ mod tests {
             assert_eq!(set.serialized_size(), bitmap.serialized_size());
             assert!(set.iter().eq(bitmap.iter().map(TerminalNo)));
             assert_eq!(set.only(), bitmap.min().filter(|_| bitmap.len() == 1).map(TerminalNo));
-            let list = postcard::to_allocvec(&Wire::List(Vec::from_iter(&bitmap)));
-            assert_eq!(postcard::to_allocvec(&set), list);
+            let list = postcard::to_vec(&Wire::List(Vec::from_iter(&bitmap)));
+            assert_eq!(postcard::to_vec(&set), list);
             let (mut set, mut bitmap) = (set, bitmap);
             assert_eq!(set.insert(TerminalNo(0)), bitmap.insert(0));
             assert_eq!(set.remove(TerminalNo(40_000)), bitmap.remove(40_000));
@@ -410,7 +410,7 @@ mod tests {
 
     #[test]
     fn damaged_bitmap_bytes_are_an_error() {
-        let bytes = postcard::to_allocvec(&Wire::<()>::Bitmap(vec![0xff; 40])).expect("serialize");
+        let bytes = postcard::to_vec(&Wire::<()>::Bitmap(vec![0xff; 40])).expect("serialize");
         assert!(postcard::from_bytes::<TerminalSet>(&bytes).is_err());
     }
 }

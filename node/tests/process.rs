@@ -80,7 +80,11 @@ fn free_ports<const N: usize>() -> [SocketAddr; N] {
 fn certificate_at(ca: &Path, address: SocketAddr) -> Option<CertificateDer<'static>> {
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_file(ca).expect("PEM")).expect("authority");
-    let config = ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
+    let config = ClientConfig::builder_with_provider(net::provider())
+        .with_safe_default_protocol_versions()
+        .expect("versions")
+        .with_root_certificates(roots)
+        .with_no_client_auth();
     let name = "localhost".try_into().expect("name");
     let mut tcp = TcpStream::connect(address).expect("connect");
     tcp.set_read_timeout(Some(PATIENCE)).expect("timeout");

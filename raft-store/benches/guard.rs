@@ -194,7 +194,7 @@ fn guard_settle(store: &mut Store, entries: &[Vec<u8>]) -> bool {
 fn file() {
     let (mut store, _) = bundled();
     let later = CommandBatch { at_ms: AT_MS + 3_000, commands: Vec::new() };
-    guard_file(&mut store, &postcard::to_stdvec(&later).expect("encode an entry"));
+    guard_file(&mut store, &postcard::to_vec(&later).expect("encode an entry"));
     assert_eq!(store.tables.rows_by_tag().expect("count rows")[&OWED_TAG], SMALL as usize);
 }
 
@@ -309,7 +309,7 @@ impl Store {
 // ------------------------------------------------------------ log entries
 
 fn entry(commands: Vec<Command>) -> Vec<u8> {
-    postcard::to_stdvec(&CommandBatch { at_ms: AT_MS, commands }).expect("encode an entry")
+    postcard::to_vec(&CommandBatch { at_ms: AT_MS, commands }).expect("encode an entry")
 }
 
 fn push(audience: Audience) -> Command {

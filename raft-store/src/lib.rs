@@ -38,6 +38,7 @@ mod reclaim;
 mod snapshot;
 mod state_machine;
 mod type_config;
+mod wire;
 
 #[cfg(test)]
 mod conformance_tests;

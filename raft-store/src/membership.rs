@@ -206,6 +206,9 @@ pub(crate) async fn initialize(
         RaftError::APIError(InitializeError::NotInMembers(not)) => {
             MembershipError::UnknownNode(NodeId(not.node_id))
         }
+        RaftError::APIError(InitializeError::InvalidMembership(error)) => {
+            MembershipError::Declined { node: NodeId(*raft.node_id()), reason: error.to_string() }
+        }
         RaftError::Fatal(_) => MembershipError::Stopped,
     })
 }

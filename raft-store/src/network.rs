@@ -21,8 +21,8 @@ use openraft::{
     errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable},
     network::{RPCOption, RPCTypes, stream_append_sequential},
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
-        TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+        AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
+        VoteRequest, VoteResponse,
     },
 };
 use parking_lot::Mutex;
@@ -37,6 +37,7 @@ use crate::{
     state_machine::Raft,
     transport::{SnapshotStream, Transport, TransportError},
     type_config::{TypeConfig, Vote},
+    wire::{self, AppendEntriesResponse},
 };
 
 /// The timeout of an AppendEntries with entries. It includes the follower's fsync, and a slow disk is no reason to
@@ -45,8 +46,8 @@ const APPEND_TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeouts grow with the request's size at this rate, so that a slow network causes no resends either. The connection
 /// itself detects a dead peer.
 const SLOWEST_BYTES_PER_S: usize = 32 * 1024;
-/// The timeout of an AppendEntries without entries, which carries the commit index and needs no fsync. It allows for
-/// distant nodes. For heartbeats, openraft applies its own timeout.
+/// The timeout of an AppendEntries without entries, which is a heartbeat or carries the commit index, and needs no
+/// fsync. It allows for distant nodes.
 const EMPTY_APPEND_TIMEOUT: Duration = Duration::from_secs(1);
 type RpcError = RPCError<TypeConfig>;
 
@@ -127,10 +128,11 @@ impl Peer {
     async fn ask_vote(
         &self,
         call: RaftCall,
-        request: &VoteRequest<TypeConfig>,
+        request: VoteRequest<TypeConfig>,
         limit: Duration,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
-        let answer: VoteResponse<TypeConfig> = self.call(call, request, limit).await?;
+        let answer: VoteResponse<TypeConfig> =
+            self.call(call, &wire::VoteRequest::from(request), limit).await?;
         let checked = self.network.high_water_marks.check(self.target, answer.last_log_id).await;
         checked.map_err(|error| RPCError::Unreachable(Unreachable::new(&error)))?;
         Ok(answer)
@@ -194,17 +196,20 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
         _option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RpcError> {
+    ) -> Result<AppendResult<TypeConfig>, RpcError> {
         let limit = if rpc.entries.is_empty() { EMPTY_APPEND_TIMEOUT } else { APPEND_TIMEOUT };
         let sent = self.network.acknowledged.sending(self.target, &rpc);
-        let answer: AppendEntriesResponse<TypeConfig> =
-            self.call(RaftCall::AppendEntries, &rpc, limit).await?;
+        let answer: AppendEntriesResponse = self.call(RaftCall::AppendEntries, &rpc, limit).await?;
         if !rpc.entries.is_empty() && matches!(answer, AppendEntriesResponse::Success) {
             // The peer no longer needs a snapshot.
             self.transfers.ok();
         }
         match self.network.acknowledged.record_response(self.target, sent, &answer) {
-            true => Ok(answer),
+            true => answer.into_result(rpc.prev_log_id, rpc.last_log_id()).ok_or_else(|| {
+                RPCError::Unreachable(Unreachable::new(&io::Error::other(
+                    "the peer reported a conflict at the start of the log",
+                )))
+            }),
             // Withhold the response: openraft still counts on entries that the member has lost.
             false => Err(RPCError::Unreachable(Unreachable::new(&io::Error::other(
                 "the peer lacks log entries that it had acknowledged",
@@ -216,7 +221,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         &'s mut self,
         appends: S,
         option: RPCOption,
-    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RpcError>>, RpcError>>
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<AppendResult<TypeConfig>, RpcError>>, RpcError>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
@@ -233,7 +238,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
-        self.ask_vote(RaftCall::Vote, &rpc, option.soft_ttl()).await
+        self.ask_vote(RaftCall::Vote, rpc, option.soft_ttl()).await
     }
 
     async fn pre_vote(
@@ -241,7 +246,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
-        self.ask_vote(RaftCall::PreVote, &rpc, option.soft_ttl()).await
+        self.ask_vote(RaftCall::PreVote, rpc, option.soft_ttl()).await
     }
 
     async fn full_snapshot(
@@ -271,8 +276,8 @@ impl RaftNetworkV2<TypeConfig> for Peer {
 }
 
 /// Measures the request before encoding it, because a growing vector would copy the entries several times.
-fn encode(request: &impl Serialize) -> postcard::Result<Vec<u8>> {
-    let len = postcard::serialize_with_flavor(request, postcard::ser_flavors::Size::default())?;
+fn encode(request: &impl Serialize) -> Result<Vec<u8>, cluster_proto::codec::ValueError> {
+    let len = postcard::serialized_size(request)?;
     let mut bytes = Vec::with_capacity(len);
     cluster_proto::codec::append_value(request, &mut bytes).map(|()| bytes)
 }

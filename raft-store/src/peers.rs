@@ -45,7 +45,7 @@ pub(crate) async fn ask<A: DeserializeOwned>(
     call: RaftCall,
     request: &impl Serialize,
 ) -> Result<A, CallError> {
-    let body = postcard::to_stdvec(request).map_err(|e| CallError::Unreadable(e.to_string()))?;
+    let body = postcard::to_vec(request).map_err(|e| CallError::Unreadable(e.to_string()))?;
     let limit = ASK_TIMEOUT + 2 * transport.round_trip(node).unwrap_or_default();
     let answer = transport.call(node, addresses, call, Bytes::from(body), limit).await?;
     decode_value(&answer).map_err(|e| CallError::Unreadable(e.to_string()))
@@ -60,5 +60,5 @@ pub(crate) fn reply<T: Serialize, E: std::fmt::Display>(result: Result<T, E>) ->
 }
 
 pub(crate) fn answer<T: Serialize>(answer: &T) -> Result<Bytes, String> {
-    postcard::to_stdvec(answer).map(Bytes::from).map_err(|e| e.to_string())
+    postcard::to_vec(answer).map(Bytes::from).map_err(|e| e.to_string())
 }

@@ -84,12 +84,6 @@ pub(crate) enum ProposalError {
     Length(usize),
 }
 
-impl From<postcard::Error> for ProposalError {
-    fn from(error: postcard::Error) -> Self {
-        Self::Malformed(error.into())
-    }
-}
-
 impl Proposal {
     /// Joins already encoded commands.
     pub(crate) fn join<'a>(at_ms: u64, parts: impl IntoIterator<Item = &'a Encoded> + Clone) -> Self {
@@ -118,7 +112,7 @@ impl Proposal {
         if level < Level::V0_3 {
             return Ok(decode_value(body)?);
         }
-        let (Header { at_ms, len }, mut parts) = take_from_bytes(body)?;
+        let (Header { at_ms, len }, mut parts) = take_from_bytes(body).map_err(ValueError::from)?;
         let (mut commands, mut buffer, mut left) = (Vec::new(), Vec::new(), len);
         while !parts.is_empty() {
             let mut rest = take::<Part<'_>>(&mut parts)?.decompress(&mut buffer)?;
@@ -173,7 +167,7 @@ fn put(bytes: &mut Vec<u8>, value: &impl Serialize) {
     append_value(value, bytes).expect("postcard encodes all integers");
 }
 
-fn take<'a, T: Deserialize<'a>>(bytes: &mut &'a [u8]) -> Result<T, postcard::Error> {
+fn take<'a, T: Deserialize<'a>>(bytes: &mut &'a [u8]) -> Result<T, ValueError> {
     let (value, rest) = take_from_bytes(bytes)?;
     *bytes = rest;
     Ok(value)
@@ -209,7 +203,7 @@ pub(crate) struct Encoded {
 }
 
 impl Encoded {
-    pub(crate) fn new(commands: &[Command]) -> Result<Self, postcard::Error> {
+    pub(crate) fn new(commands: &[Command]) -> Result<Self, ValueError> {
         let usual_len = |command: &Command| match &command.body {
             CommandBody::AcceptBundle(bundle)
             | CommandBody::AcceptBundleWith(bundle, _)
@@ -262,7 +256,7 @@ pub(crate) mod tests {
         bundle::OpenBundle,
         command::{AcceptBundle, BundledPush},
     };
-    use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+    use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
     use super::*;
 

@@ -23,10 +23,11 @@ openraft::declare_raft_types!(
 /// The leader id within a log id, which is only the term.
 pub(crate) type LeaderId = <leader_id_std::LeaderId<u64, u64> as RaftLeaderId>::Committed;
 pub(crate) type LogId = openraft::LogId<LeaderId>;
-pub(crate) type Entry = openraft::Entry<LeaderId, EntryPayload<Proposal, u64, NodeAddresses>>;
+pub(crate) type Membership = openraft::Membership<u64, NodeAddresses>;
+pub(crate) type Entry = openraft::Entry<LeaderId, EntryPayload<Proposal, Membership>>;
 pub(crate) type Vote = openraft::Vote<leader_id_std::LeaderId<u64, u64>>;
-pub(crate) type StoredMembership = openraft::StoredMembership<LeaderId, u64, NodeAddresses>;
-pub(crate) type SnapshotMeta = openraft::SnapshotMeta<LeaderId, u64, NodeAddresses>;
+pub(crate) type StoredMembership = openraft::StoredMembership<LeaderId, Membership>;
+pub(crate) type SnapshotMeta = openraft::SnapshotMeta<LeaderId, Membership>;
 /// The log id of `index` in `term`.
 pub(crate) fn log_id(term: u64, index: u64) -> LogId {
     LogId::new(LeaderId::new(term), index)

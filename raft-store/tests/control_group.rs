@@ -100,7 +100,7 @@ async fn the_late_word_of_a_former_leader_does_not_set_the_time_back() {
     let former = world.ids().into_iter().find(|id| *id != leader).expect("a follower");
     let before_ms = group.now_ms();
     let time = LeaderTime { log_ms: Some(before_ms - 60_000), ..LeaderTime::default() };
-    let late = postcard::to_stdvec(&ReportRequest { time, ..ReportRequest::default() }).expect("encoded");
+    let late = postcard::to_vec(&ReportRequest { time, ..ReportRequest::default() }).expect("encoded");
     group.handle_call(former, Level::NEWEST, RaftCall::Report, late.into()).await.expect("answered");
     assert!(group.now_ms() >= before_ms);
     drop(group);
@@ -112,7 +112,7 @@ async fn a_member_that_knows_no_leader_takes_the_time_from_nobody() {
     let world = World::start(1, patient).await;
     let group = world.start_node(NodeId(2)).await;
     let time = LeaderTime { log_ms: Some(1_000), ..LeaderTime::default() };
-    let late = postcard::to_stdvec(&ReportRequest { time, ..ReportRequest::default() }).expect("encoded");
+    let late = postcard::to_vec(&ReportRequest { time, ..ReportRequest::default() }).expect("encoded");
     group.handle_call(NodeId(3), Level::NEWEST, RaftCall::Report, late.into()).await.expect("answered");
     assert!(!group.knows_time());
     drop(group);

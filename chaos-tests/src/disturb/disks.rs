@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail, ensure};
-use rand::Rng;
+use rand::RngExt;
 use tokio::time::sleep;
 
 use super::{POLL, is_met, pick};

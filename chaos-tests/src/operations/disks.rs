@@ -7,7 +7,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use rand::Rng;
+use rand::RngExt;
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
 use tokio::time::sleep;
 

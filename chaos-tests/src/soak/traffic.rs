@@ -15,7 +15,7 @@ use harness::{
     back_end::{BackEnd, LIMIT},
     cluster::Cluster,
 };
-use rand::{RngCore as _, SeedableRng as _, rngs::StdRng};
+use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 use rumqttc::v5::{
     AsyncClient, Event, EventLoop, MqttOptions,
     mqttbytes::{
@@ -191,7 +191,7 @@ impl Traffic {
 
     async fn push(self: Arc<Self>, mut client: Client, back_end: u32) -> Result<()> {
         let len = if back_end < SINGLE_CALLERS { 1 } else { BATCH };
-        let mut random = StdRng::from_os_rng();
+        let mut random = rand::make_rng::<StdRng>();
         // The number only varies the text, so back-ends start far apart.
         let mut number = u64::from(back_end) << 32;
         loop {
@@ -244,7 +244,7 @@ impl Traffic {
             correlation_data: None,
             user_properties: Vec::new(),
         };
-        for visit in 0.. {
+        for visit in 0..=u32::MAX {
             self.sessions.admit(1).await;
             let id = format!("visitor-{visitor}-{visit}");
             let mut options = self.options(&id, visit);

@@ -11,7 +11,7 @@ use std::{
 };
 
 use anyhow::Result;
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use tokio::{sync::watch, task::JoinHandle, time::sleep};
 
 use self::connection::{Connection, Incoming, Login, Message, Receipt, is_denied};

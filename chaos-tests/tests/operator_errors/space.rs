@@ -7,7 +7,7 @@ use harness::{
     back_end::{BackEnd, Device, push_to, until},
     cluster::{Cluster, Listeners, Node},
 };
-use rand::{RngCore as _, SeedableRng as _, rngs::StdRng};
+use rand::{Rng as _, rngs::StdRng};
 use tonic::Code;
 
 use crate::operator_errors::{IS_LEADER, as_operator, directory, end, is_unready, operate};
@@ -32,7 +32,7 @@ async fn register(back_end: &BackEnd, id: &str) {
 /// A payload that does not compress.
 fn large(audience: &str, key: &str, len: usize) -> PushRequest {
     let mut payload = vec![0; len];
-    StdRng::from_os_rng().fill_bytes(&mut payload);
+    rand::make_rng::<StdRng>().fill_bytes(&mut payload);
     PushRequest { payload, ..push_to(audience, key) }
 }
 

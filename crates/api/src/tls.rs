@@ -78,7 +78,7 @@ pub(crate) struct TlsError(&'static str, String);
 
 /// Client certificates are optional: nodes and operators have one, back-ends have tokens.
 pub(crate) fn config(tls: &ServerTls) -> Result<ServerConfig, TlsError> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = net::provider();
     let mut roots = RootCertStore::empty();
     for ca in certificates("cluster CA", &tls.ca)? {
         roots.add(ca).map_err(|e| TlsError("cluster CA", e.to_string()))?;

@@ -6,6 +6,8 @@
 //! ```
 //! The node cannot decrypt a backup. So it checks the content before the encryption, and the stored bytes afterwards.
 
+#![expect(deprecated, reason = "the keys of backups are X25519 keys, which are not post-quantum")]
+
 use std::{
     io::{self, BufWriter, PipeReader, PipeWriter, Read, Write},
     thread,

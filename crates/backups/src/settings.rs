@@ -1,5 +1,7 @@
 //! The settings of scheduled backups, and their validation.
 
+#![expect(deprecated, reason = "the keys of backups are X25519 keys, which are not post-quantum")]
+
 use std::{path::PathBuf, time::Duration};
 
 use age::x25519::Recipient;

@@ -102,7 +102,7 @@ impl Written {
 
 impl Traced {
     fn take_span(&self) -> bool {
-        self.spans_left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_ok()
+        self.spans_left.try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_ok()
     }
 }
 

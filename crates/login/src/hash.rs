@@ -168,7 +168,7 @@ fn argon2_parts(text: &str) -> Option<(Argon2<'static>, Vec<u8>, Vec<u8>)> {
     let with_other_salt = format!("{head}$AAAAAAAAAAA${hash}");
     let parsed = PasswordHash::new(&with_other_salt).ok()?;
     let version = parsed.version.map_or(Ok(Version::default()), Version::try_from).ok()?;
-    let hasher = Argon2::new(parsed.algorithm.try_into().ok()?, version, (&parsed).try_into().ok()?);
+    let hasher = Argon2::new(parsed.algorithm.as_str().try_into().ok()?, version, (&parsed).try_into().ok()?);
     Some((hasher, bytes(salt).ok()?, parsed.hash?.as_bytes().to_vec()))
 }
 

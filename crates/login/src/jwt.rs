@@ -53,7 +53,7 @@ impl Jwt {
             JwtKeys::Public(text) => Keys::Fixed(
                 keys::read(text).map_err(|why| format!("cannot use the step's keys: {why}"))?.into(),
             ),
-            JwtKeys::Shared(secret) => Keys::Fixed([Key::shared(&secret.0)].into()),
+            JwtKeys::Shared(secret) => Keys::Fixed([Key::shared(&secret.0)?].into()),
         };
         Ok(Self { keys, issuer: issuer.to_owned(), audiences: audiences.to_vec() })
     }

@@ -40,8 +40,8 @@ struct Jwk {
 }
 
 impl Key {
-    pub(crate) fn shared(secret: &[u8]) -> Self {
-        Self::of(DecodingKey::from_secret(secret))
+    pub(crate) fn shared(secret: &[u8]) -> Result<Self, String> {
+        DecodingKey::from_secret(secret).map(Self::of).map_err(|_| "the shared secret is empty".to_owned())
     }
 
     fn of(material: DecodingKey) -> Self {

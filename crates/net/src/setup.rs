@@ -15,7 +15,7 @@ use quinn::{
     VarInt,
     crypto::rustls::{QuicClientConfig, QuicServerConfig},
 };
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, rngs::StdRng};
 use rustls::{
     RootCertStore,
     pki_types::UnixTime,
@@ -138,7 +138,7 @@ pub(crate) fn endpoint_config(certificates: &Certificates) -> quinn::EndpointCon
     let secret = ring::hmac::sign(&seed, b"carillon stateless reset");
     let reset_key = ring::hmac::Key::new(ring::hmac::HMAC_SHA256, secret.as_ref());
     let mut config = quinn::EndpointConfig::new(Arc::new(reset_key));
-    config.cid_generator(|| Box::new(RandomConnectionIds(StdRng::from_os_rng())));
+    config.cid_generator(|| Box::new(RandomConnectionIds(rand::make_rng::<StdRng>())));
     config.max_udp_payload_size(DATAGRAM_LEN_MAX).expect("the size is within QUIC's limits");
     config
 }

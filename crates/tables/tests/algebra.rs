@@ -8,7 +8,7 @@ use cluster_proto::{
     TerminalSet,
     command::{AcceptPush, CommandBody, NewTerminal},
 };
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
 use tables::{
     Applied, Refusal,
     world::{

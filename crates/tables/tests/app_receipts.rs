@@ -8,7 +8,7 @@ use cluster_proto::{
     command::{AcceptPush, CommandBody, IdempotencyKey, NewTerminal},
     link::{AppReceipts, PushName},
 };
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
 use tables::{
     Applied,
     receipts::{PageLimits, ReceiptKind},

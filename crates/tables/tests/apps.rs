@@ -32,7 +32,7 @@ fn a_deleted_app_leaves_nothing_whatever_was_in_it() {
         let (shadow_dir, dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let (shadow, mut shadow_machine) = tables::open(shadow_dir.path(), TablesOptions::default()).unwrap();
         let (tables, mut machine) = tables::open(dir.path(), TablesOptions::default()).unwrap();
-        let mut generator = Generator::new(seed, shadow.clone());
+        let mut generator = Generator::new(seed, shadow);
         let mut position = Default::default();
         for n in 0..400 {
             let entry = if n == 0 { generator.world() } else { generator.entry() };

@@ -310,7 +310,7 @@ fn an_older_connection_cannot_take_a_session_back() {
 /// Whatever was summed up by those who asked before: `runs.rs`.
 #[test]
 fn what_terminals_are_owed_of_many_broad_pushes_is_exact_while_they_acknowledge() {
-    use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+    use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
     let (mut store, mut rng) = (Store::new(), StdRng::seed_from_u64(19));
     store.register(200);

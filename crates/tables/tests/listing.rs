@@ -8,7 +8,7 @@ use cluster_proto::{
     receipts::ReceiptKind,
     settings::ClusterSettings,
 };
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use tables::{
     Applied, PushQuery, Refusal,
     world::{

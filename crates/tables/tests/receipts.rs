@@ -10,7 +10,7 @@ use cluster_proto::{
     receipts::Feed,
     settings::ClusterSettings,
 };
-use rand::Rng as _;
+use rand::RngExt as _;
 use roaring::RoaringBitmap;
 use tables::{
     Applied, EntryPosition, Refusal, Tables, TablesOptions, WebhookRecord,

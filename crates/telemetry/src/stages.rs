@@ -69,7 +69,7 @@ impl Stages {
     /// The histogram of this name, if it is a stage.
     pub(super) fn histogram(&self, name: &str) -> Option<Histogram> {
         let stage = STAGES.iter().position(|of_stage| *of_stage == name)?;
-        Some(Histogram::from_arc(Arc::clone(&self.0[stage])))
+        Some(Histogram::from(Arc::clone(&self.0[stage])))
     }
 }
 

@@ -12,7 +12,6 @@ use anyhow::Context as _;
 use mio::net::TcpStream;
 use rustls::{
     ClientConfig, ClientConnection, RootCertStore,
-    crypto::ring,
     pki_types::{CertificateDer, ServerName, pem::PemObject as _},
 };
 
@@ -34,7 +33,7 @@ impl TlsClient {
             roots.add(certificate).with_context(|| format!("trust a certificate in {path}"))?;
         }
         anyhow::ensure!(!roots.is_empty(), "{path} contains no certificate; expected the CA's PEM file");
-        let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        let config = ClientConfig::builder_with_provider(net::provider())
             .with_safe_default_protocol_versions()?
             .with_root_certificates(roots)
             .with_no_client_auth();

@@ -54,6 +54,7 @@ impl Server {
         for certificate in CertificateDer::pem_slice_iter(ca) {
             roots.add(certificate.context("read the CA certificate")?).context("trust the CA certificate")?;
         }
+        #[expect(deprecated, reason = "ring has no post-quantum key exchange, which only aws-lc-rs offers")]
         let tls = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
             .with_safe_default_protocol_versions()?
             .with_root_certificates(roots)

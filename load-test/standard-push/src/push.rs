@@ -2,7 +2,7 @@
 
 use std::{fmt::Write as _, time::Duration};
 
-use rand::Rng;
+use rand::RngExt;
 
 use crate::{
     text,
@@ -47,7 +47,7 @@ pub struct Push {
 
 impl Push {
     /// Without `ttl`, the push has the cluster's default time to live.
-    pub fn new(stamp: Stamp, ttl: Option<Duration>, random: &mut impl Rng) -> Self {
+    pub fn new(stamp: Stamp, ttl: Option<Duration>, random: &mut impl RngExt) -> Self {
         Self { stamp, key: random.random(), ttl }
     }
 

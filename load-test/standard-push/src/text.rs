@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
 /// Much longer than the window of a compressor, so that neighbouring payloads rarely share a passage.
 const TEXT_LEN: usize = 1024 * 1024;

@@ -1,39 +1,31 @@
 //! Replaces `malloc` with mimalloc, for Rust and for RocksDB (`docs/internals/decisions/0009-allocator.md`).
 
-use std::ffi::{c_int, c_long};
+use std::ffi::c_long;
 
-use mimalloc as _;
+use mimalloc::sys::{mi_option_purge_delay, mi_option_set_default};
 
-/// `mi_option_purge_delay`: how long free memory is kept before it is returned to the system.
-const PURGE_DELAY: c_int = 15;
-/// The default of 10 ms is less than the time between two large log entries, so each would fault its buffers in again.
-const PURGE_DELAY_MS: c_long = 100;
-
-unsafe extern "C" {
-    fn mi_option_set_default(option: c_int, value: c_long);
-}
+/// mimalloc returns free memory to the system after four times this delay. One second is longer than the time between
+/// two large log entries, so they do not fault their buffers in again.
+const PURGE_DELAY_MS: c_long = 250;
 
 /// Sets Carillon's defaults, which mimalloc's environment variables override. Call this before starting any thread.
 pub fn configure() {
     // SAFETY: the function checks the option's number, and stores an integer that no other thread reads yet.
-    unsafe { mi_option_set_default(PURGE_DELAY, PURGE_DELAY_MS) };
+    unsafe { mi_option_set_default(mi_option_purge_delay, PURGE_DELAY_MS) };
 }
 
 #[cfg(test)]
 mod tests {
+    use mimalloc::{option_get, sys};
+
     use super::*;
 
-    unsafe extern "C" {
-        safe fn mi_option_get(option: c_int) -> c_long;
-        safe fn mi_is_in_heap_region(address: *const u8) -> bool;
-    }
-
-    /// Fails if another version of mimalloc numbers its options differently.
     #[test]
-    fn mimalloc_allocates_and_takes_the_longer_delay() {
-        assert!(mi_is_in_heap_region(&*Box::new(0)));
-        assert_eq!(mi_option_get(PURGE_DELAY), 10);
+    fn mimalloc_allocates_and_returns_free_memory_after_a_second() {
+        let block = Box::new(0u8);
+        // SAFETY: the function only looks the address up.
+        assert!(unsafe { sys::mi_any_heap_contains((&raw const *block).cast()) });
         configure();
-        assert_eq!(mi_option_get(PURGE_DELAY), PURGE_DELAY_MS);
+        assert_eq!(option_get(mi_option_purge_delay) * option_get(sys::mi_option_arena_purge_mult), 1000);
     }
 }

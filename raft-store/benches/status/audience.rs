@@ -1,7 +1,7 @@
 //! Measures how long a broad push to an audience expression takes to be resolved and stored.
 
 use cluster_proto::{Audience, TerminalNo};
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
 use crate::{
     Result,

@@ -70,7 +70,7 @@ impl Log {
 
     pub(crate) fn apply(&mut self, commands: Vec<Command>) -> Result<Entry> {
         let batch = CommandBatch { at_ms: now_ms(), commands };
-        let bytes = postcard::to_stdvec(&batch)?;
+        let bytes = postcard::to_vec(&batch)?;
         let at = self.machine.applied_position();
         let position = EntryPosition { term: at.term.max(1), index: at.index + 1 };
         let (applied, cost) = Cost::of(|| -> Result<_> {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use cluster_proto::{Audience, PushId, TerminalNo, TerminalSet, limits::OWED_PER_PULL_MAX};
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use roaring::RoaringBitmap;
 
 use crate::{

@@ -12,13 +12,18 @@ use cluster_proto::{
 };
 use openraft::{
     async_runtime::watch::WatchReceiver as _,
-    raft::{AppendEntriesRequest, VoteRequest},
+    raft::{self, AppendEntriesRequest},
 };
 
 use super::ControlGroup;
 use crate::{
-    Failure, catch_up::CatchUp, log_trust::TrustError, membership, network, old_cluster, peers,
-    transport::SnapshotStream, type_config::TypeConfig,
+    Failure,
+    catch_up::CatchUp,
+    log_trust::TrustError,
+    membership, network, old_cluster, peers,
+    transport::SnapshotStream,
+    type_config::TypeConfig,
+    wire::{AppendEntriesResponse, VoteRequest},
 };
 
 /// A leader counts as alive for this long after its last contact.
@@ -108,13 +113,15 @@ impl ControlGroup {
         }
         self.inner.leader_contact.record_leader(from);
         if self.inner.trust.catch_up() == CatchUp::Done || is_deposed() {
-            return peers::reply(self.inner.raft.append_entries(append).await);
+            return peers::reply(
+                self.inner.raft.append_entries(append).await.map(AppendEntriesResponse::from),
+            );
         }
         self.advance_catch_up(|state| state.before_append(append.vote, append.leader_commit)).await?;
         let response = self.inner.raft.append_entries(append).await;
         // These entries may have completed the catch-up, which allows this member to campaign.
         self.inner.replicas.trust_changed();
-        peers::reply(response)
+        peers::reply(response.map(AppendEntriesResponse::from))
     }
 
     async fn advance_catch_up(&self, next: impl FnOnce(CatchUp) -> CatchUp) -> Result<(), TrustError> {
@@ -133,8 +140,8 @@ impl ControlGroup {
     async fn check_vote_request(
         &self,
         candidate: NodeId,
-        request: VoteRequest<TypeConfig>,
-    ) -> Result<VoteRequest<TypeConfig>, TrustError> {
+        request: VoteRequest,
+    ) -> Result<raft::VoteRequest<TypeConfig>, TrustError> {
         if self.inner.trust.floor().is_some_and(|floor| request.last_log_id < floor) {
             return Err(TrustError::CandidateBelowFloor);
         }
@@ -142,7 +149,7 @@ impl ControlGroup {
             return Err(TrustError::CandidateMayLackEntries);
         }
         self.inner.high_water_marks.check(candidate, request.last_log_id).await?;
-        Ok(request)
+        Ok(request.for_voter(&self.inner.raft).await)
     }
 
     async fn report(&self, from: NodeId, request: &Bytes) -> Result<Bytes, String> {
@@ -202,7 +209,7 @@ impl ControlGroup {
 fn leads_or_bootstraps(call: RaftCall, body: &Bytes) -> bool {
     match call {
         RaftCall::AppendEntries => true,
-        RaftCall::Vote | RaftCall::PreVote => peers::request::<VoteRequest<TypeConfig>>(body)
+        RaftCall::Vote | RaftCall::PreVote => peers::request::<VoteRequest>(body)
             .is_ok_and(|request| request.last_log_id.is_some_and(|last| last.index == 0)),
         _ => false,
     }

@@ -12,7 +12,6 @@ use cluster_proto::{
 };
 use fabric_core::era::Era;
 use futures_util::future::{join_all, try_join_all};
-use openraft::raft::VoteRequest;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::ControlGroup;
@@ -20,6 +19,7 @@ use crate::{
     log_trust::{self, TrustError},
     membership::{self, Member, MembershipError},
     type_config::Vote,
+    wire::VoteRequest,
 };
 
 const ASK_AGAIN_AFTER: Duration = Duration::from_millis(200);
@@ -151,7 +151,8 @@ impl ControlGroup {
         let era = Era::of(log.vote.map_or(0, |vote| vote.leader_id.term));
         let vote = Vote::new(era.next(self.inner.clock.read().wall_ms).first_term(), 0);
         let request = VoteRequest { vote, last_log_id: log.last, leadership_transfer: true };
-        self.inner.raft.vote(request).await.map(drop).map_err(|_| MembershipError::Stopped)
+        let raft = &self.inner.raft;
+        raft.vote(request.for_voter(raft).await).await.map(drop).map_err(|_| MembershipError::Stopped)
     }
 
     /// Whether a quorum of the remaining voters responds with usable logs. Without one, the removal of `id` could be

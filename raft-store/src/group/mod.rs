@@ -6,7 +6,6 @@
 
 mod calls;
 mod drained;
-mod election_ticks;
 mod fast_failover;
 mod fence;
 mod fitness;

@@ -18,7 +18,6 @@ use crate::{
     consistency::{DivergedMarker, Repairer, Replicas, Watcher},
     data_dir::open::OpenError,
     group::{
-        election_ticks,
         fast_failover::FastFailover,
         heartbeat,
         housekeeping::Housekeeping,
@@ -116,12 +115,6 @@ impl Inner {
         acknowledged: Acknowledged,
     ) {
         let Running { runtime, storage, .. } = running;
-        let ticks = election_ticks::pause_while_led(
-            self.raft.clone(),
-            self.leadership.clone(),
-            options.election_timeout.0,
-        );
-        runtime.spawn(health::task("election_ticks", ticks));
         runtime.spawn(health::task("housekeeping", self.housekeeping(options, storage).run()));
         runtime.spawn(health::task("reclaim_space", self.reclaimer(options, storage).run()));
         runtime.spawn(health::task("raise_level", self.raiser(options, proposer.clone()).run()));
@@ -259,6 +252,7 @@ fn config(options: &Options, may_lead: bool) -> Result<Config, OpenError> {
         cluster_name: "carillon".to_owned(),
         heartbeat_interval: millis(heartbeat::patience(options)),
         enable_heartbeat: false,
+        enable_tick: false,
         election_timeout_min: millis(options.election_timeout.0),
         election_timeout_max: millis(options.election_timeout.1),
         // With peers configured, campaigning also depends on the membership, so `Replicas` enables it later.
@@ -273,7 +267,7 @@ fn config(options: &Options, may_lead: bool) -> Result<Config, OpenError> {
         // Replication reads the entry from memory while the local fsync runs.
         broadcast_submitted_on_append: Some(true),
         // A node that returns is contacted again within about one election timeout.
-        backoff: "20ms 40ms 80ms ...200ms".to_owned(),
+        backoff: Some("20ms 40ms 80ms ...200ms".to_owned()),
         ..Config::default()
     };
     config.validate().map_err(|e| OpenError::Raft(e.to_string()))

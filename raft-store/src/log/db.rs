@@ -279,7 +279,7 @@ impl LogBatch<'_> {
     }
 
     fn put_meta(&mut self, key: &[u8], value: &impl Serialize) -> io::Result<()> {
-        let bytes = postcard::to_stdvec(value).map_err(io::Error::other)?;
+        let bytes = postcard::to_vec(value).map_err(io::Error::other)?;
         self.batch.put_cf(self.db.meta_family()?, key, bytes);
         Ok(())
     }

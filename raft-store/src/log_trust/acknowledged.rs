@@ -7,10 +7,13 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use cluster_proto::NodeId;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use openraft::raft::AppendEntriesRequest;
 use parking_lot::Mutex;
 
-use crate::type_config::{LogId, TypeConfig, Vote};
+use crate::{
+    type_config::{LogId, TypeConfig, Vote},
+    wire::AppendEntriesResponse,
+};
 
 /// The entries that each member has acknowledged to this leader. Clones share the state.
 #[derive(Clone, Debug, Default)]
@@ -43,18 +46,13 @@ impl Acknowledged {
     pub(crate) fn sending(&self, to: NodeId, append: &AppendEntriesRequest<TypeConfig>) -> Sent {
         let acknowledged =
             self.by.lock().get(&to).filter(|last| last.vote == Some(append.vote)).and_then(|last| last.upto);
-        let last = append.entries.last().map(|entry| entry.log_id).or(append.prev_log_id);
+        let last = append.last_log_id();
         Sent { vote: append.vote, previous: append.prev_log_id, last, acknowledged }
     }
 
     /// Records a response. Returns `false` if the member lacks an entry that it had acknowledged; the response must
     /// then not be passed to openraft.
-    pub(crate) fn record_response(
-        &self,
-        by: NodeId,
-        sent: Sent,
-        response: &AppendEntriesResponse<TypeConfig>,
-    ) -> bool {
+    pub(crate) fn record_response(&self, by: NodeId, sent: Sent, response: &AppendEntriesResponse) -> bool {
         let upto = match response {
             AppendEntriesResponse::Success => sent.last,
             AppendEntriesResponse::PartialSuccess(upto) => *upto,
@@ -110,7 +108,7 @@ mod tests {
     fn exchange(
         all: &Acknowledged,
         append: &AppendEntriesRequest<TypeConfig>,
-        response: AppendEntriesResponse<TypeConfig>,
+        response: AppendEntriesResponse,
     ) -> bool {
         let sent = all.sending(MEMBER, append);
         all.record_response(MEMBER, sent, &response)

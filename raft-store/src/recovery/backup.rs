@@ -208,7 +208,7 @@ impl<W: Write> Writer<W> {
 }
 
 fn with_length(value: &impl Serialize) -> io::Result<Vec<u8>> {
-    let bytes = postcard::to_stdvec(value).map_err(io::Error::other)?;
+    let bytes = postcard::to_vec(value).map_err(io::Error::other)?;
     Ok([&length(&bytes)?[..], &bytes].concat())
 }
 

@@ -189,7 +189,7 @@ fn create_successor(
     let begin = log_id(new.position.term, new.position.index);
     let alone = Membership::new(vec![[node].into()], BTreeMap::from([(node, options.addresses.clone())]));
     let membership = StoredMembership::new(Some(begin), alone.map_err(storage)?);
-    let held = machine.recover(&new, postcard::to_stdvec(&membership).map_err(storage)?)?;
+    let held = machine.recover(&new, postcard::to_vec(&membership).map_err(storage)?)?;
     machine.flush()?;
     let mut batch = log.batch();
     batch.purge(&begin).map_err(storage)?;

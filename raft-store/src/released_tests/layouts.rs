@@ -17,9 +17,7 @@ use cluster_proto::{
     compare::Relation,
     credential::Scope,
     event::{What, Witnessed},
-    link::{
-        CopyPlace, Lane, ListenerKind, NodeAddresses, OutboundStage, PushName, RefuseReason, Step, WillFate,
-    },
+    link::{CopyPlace, Lane, ListenerKind, OutboundStage, PushName, RefuseReason, Step, WillFate},
     login::{JwtKeys, LoginApp, LoginChange, LoginMethod, TopicAction},
     owner::{Claimant, IdSharing, Owner, Registration, Subject},
     raft_rpc::LogTrust,
@@ -31,10 +29,7 @@ use cluster_proto::{
 };
 use openraft::{
     EntryPayload,
-    raft::{
-        AppendEntriesRequest, AppendEntriesResponse, TransferLeaderError, TransferLeaderRequest, VoteRequest,
-        VoteResponse,
-    },
+    raft::{AppendEntriesRequest, TransferLeaderError, TransferLeaderRequest, VoteResponse},
 };
 use recorded::layout::{self, Layouts};
 
@@ -45,7 +40,8 @@ use crate::{
     log_trust::ProbeResponse,
     proposal::Proposal,
     snapshot::stream,
-    type_config::{Entry, LogId, SnapshotMeta, StoredMembership, TypeConfig, Vote},
+    type_config::{Entry, LogId, Membership, SnapshotMeta, StoredMembership, TypeConfig, Vote},
+    wire::{AppendEntriesResponse, VoteRequest},
 };
 
 /// The current layouts, each with the name of the file that records them.
@@ -173,15 +169,15 @@ fn raft() -> String {
         .with::<LogId>()
         .with::<ProbeResponse>()
         .with::<CatchUp>()
-        .with::<EntryPayload<Proposal, u64, NodeAddresses>>()
+        .with::<EntryPayload<Proposal, Membership>>()
         .with::<Entry>()
         .with::<StoredMembership>()
         .with::<SnapshotMeta>()
         .with::<stream::Header>()
         .with::<stream::Answer>()
         .with::<AppendEntriesRequest<TypeConfig>>()
-        .with::<AppendEntriesResponse<TypeConfig>>()
-        .with::<VoteRequest<TypeConfig>>()
+        .with::<AppendEntriesResponse>()
+        .with::<VoteRequest>()
         .with::<VoteResponse<TypeConfig>>()
         .with::<TransferLeaderRequest<TypeConfig>>()
         .with::<TransferLeaderError<TypeConfig>>()

@@ -22,7 +22,7 @@ fn keep_what_this_release_writes() {
     let random = random();
     assert_has_every_command(&random);
     let logs = [(RANDOM, random), (BOUNDS, bounds::log())];
-    let logs = logs.map(|(name, log)| (name, postcard::to_stdvec(&KeptLog::record(&log)).expect("encode")));
+    let logs = logs.map(|(name, log)| (name, postcard::to_vec(&KeptLog::record(&log)).expect("encode")));
     let folder = folder().join(&release);
     std::fs::create_dir(&folder).expect("a new folder: what a release wrote is kept as it is");
     for (name, log) in logs {
@@ -60,7 +60,7 @@ fn assert_has_every_command(log: &[Entry]) {
 /// Returns the variants that the layout of `CommandBody` lists and the log lacks.
 fn missing_commands(log: &[Entry]) -> Vec<String> {
     let commands = log.iter().filter_map(|(_, batch)| batch.as_ref()).flat_map(|batch| &batch.commands);
-    let number = |body| postcard::to_stdvec(body).expect("encode")[0];
+    let number = |body| postcard::to_vec(body).expect("encode")[0];
     let drawn: BTreeSet<_> = commands.map(|command| number(&command.body)).collect();
     let [(_, layouts), ..] = layouts::texts();
     let body =

@@ -17,14 +17,14 @@ use std::{
     },
 };
 
-use cluster_proto::{codec::decode_value, link::NodeAddresses};
+use cluster_proto::codec::decode_value;
 use parking_lot::Mutex;
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::type_config::{LeaderId, SnapshotMeta};
+use crate::type_config::{LeaderId, Membership, SnapshotMeta};
 
 /// openraft's snapshot type, with a directory as its data.
-pub(crate) type Snapshot = openraft::Snapshot<LeaderId, u64, NodeAddresses, SnapshotDir>;
+pub(crate) type Snapshot = openraft::Snapshot<LeaderId, Membership, SnapshotDir>;
 
 const COMPLETE: &str = "snapshot-";
 const META: &str = "META";
@@ -180,7 +180,7 @@ impl SnapshotStore {
 }
 
 fn write_meta(dir: &Path, meta: &SnapshotMeta) -> io::Result<()> {
-    let body = postcard::to_stdvec(meta).map_err(io::Error::other)?;
+    let body = postcard::to_vec(meta).map_err(io::Error::other)?;
     let mut file = File::create(dir.join(META))?;
     file.write_all(&[META_VERSION])?;
     file.write_all(&xxh3_64(&body).to_be_bytes())?;

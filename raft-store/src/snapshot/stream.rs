@@ -262,7 +262,7 @@ async fn receive_file(
 }
 
 async fn write_frame(writer: &mut (impl AsyncWrite + Unpin), frame: &impl Serialize) -> io::Result<()> {
-    let bytes = postcard::to_stdvec(frame).map_err(io::Error::other)?;
+    let bytes = postcard::to_vec(frame).map_err(io::Error::other)?;
     let len = u32::try_from(bytes.len()).map_err(io::Error::other)?;
     writer.write_all(&len.to_be_bytes()).await?;
     writer.write_all(&bytes).await

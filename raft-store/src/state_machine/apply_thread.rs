@@ -226,7 +226,7 @@ impl Thread {
             batches.push((position, batch));
         }
         let membership = membership.or_else(|| (founding > 0).then(StoredMembership::default));
-        let membership = membership.map(|m| postcard::to_stdvec(&m)).transpose().map_err(io::Error::other)?;
+        let membership = membership.map(|m| postcard::to_vec(&m)).transpose().map_err(io::Error::other)?;
         let begin = Instant::now();
         self.longest.begin();
         let answers =

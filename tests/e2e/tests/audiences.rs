@@ -19,7 +19,7 @@ use harness::{
     back_end::{BackEnd, Device, expression, pages, push_to, until},
     cluster::{Cluster, Listeners},
 };
-use rand::{Rng, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
+use rand::{RngExt, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
 use tonic::codegen::tokio_stream;
 
 type Ids = BTreeSet<String>;
@@ -254,7 +254,7 @@ impl World {
         let push = self.pushes[rng.random_range(0..3)].0;
         let some = |all: &[&str], rng: &mut StdRng| {
             let count = rng.random_range(1..=all.len());
-            all.choose_multiple(rng, count).map(|one| (*one).to_owned()).collect()
+            all.sample(rng, count).map(|one| (*one).to_owned()).collect()
         };
         of(match kind {
             0 => {

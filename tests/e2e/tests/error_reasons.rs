@@ -17,7 +17,6 @@ use tokio_rustls::{
     TlsConnector,
     rustls::{
         ClientConfig, RootCertStore,
-        crypto::ring,
         pki_types::{CertificateDer, ServerName, pem::PemObject as _},
     },
 };
@@ -158,7 +157,7 @@ impl World {
     async fn refused_over_http(&self, path: &str, body: Option<Value>) -> (u16, Value) {
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_slice(&self.cluster.ca).unwrap()).unwrap();
-        let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        let config = ClientConfig::builder_with_provider(harness::mutual_tls::provider())
             .with_safe_default_protocol_versions()
             .unwrap()
             .with_root_certificates(roots)

@@ -4,7 +4,7 @@
 use std::{fs, panic::catch_unwind, path::Path};
 
 use fuzz_parsers::{TARGETS, Target};
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
 
 const MUTATIONS_PER_TARGET: usize = 2_000;
 const SPECIAL_BYTES: &[u8] = b"\0\x01\x7f\x80\xff\n\r \"\\,:/#+$%{}[]()09";

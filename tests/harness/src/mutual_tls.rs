@@ -21,7 +21,7 @@ use tokio_rustls::{
     client::TlsStream,
     rustls::{
         ClientConfig, RootCertStore,
-        crypto::ring,
+        crypto::{CryptoProvider, ring},
         pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem::PemObject as _},
     },
 };
@@ -67,7 +67,7 @@ impl Devices {
     pub fn client(&self, trusted: &Path, is_certified: bool) -> Result<TlsClient> {
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_file(trusted)?)?;
-        let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        let builder = ClientConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()?
             .with_root_certificates(roots);
         let config = match is_certified {
@@ -120,4 +120,10 @@ impl TlsClient {
         stream.set_nodelay(true)?;
         Ok(TlsConnector::from(self.0.clone()).connect(ServerName::try_from(SERVER_NAME)?, stream).await?)
     }
+}
+
+/// Returns the cryptography of the tests' TLS clients.
+#[expect(deprecated, reason = "ring has no post-quantum key exchange, which only aws-lc-rs offers")]
+pub fn provider() -> Arc<CryptoProvider> {
+    Arc::new(ring::default_provider())
 }

@@ -54,7 +54,6 @@ pub fn mqtt() -> SocketAddr {
 }
 
 impl Drop for Server {
-    #[expect(clippy::print_stderr, reason = "the test harness shows it with the failure")]
     fn drop(&mut self) {
         if std::thread::panicking() {
             eprintln!("the server's log:\n{}", self.log());

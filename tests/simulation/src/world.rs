@@ -8,7 +8,7 @@ use std::{
 use cluster_proto::{Qos, credential::SigningKey};
 use control::machine::Question;
 use fabric_core::link::Who;
-use rand::{SeedableRng as _, rngs::StdRng};
+use rand::{SeedableRng as _, rngs::ChaCha12Rng};
 use tokio::sync::oneshot;
 
 use crate::{
@@ -126,7 +126,7 @@ impl World {
             stalled_until: 0.into(),
         };
         profile.to_string().lines().for_each(|line| cx.note(|| line.to_owned()));
-        let key = net::tokens::generate_key(&mut StdRng::seed_from_u64(plan.seed));
+        let key = net::tokens::generate_key(&mut ChaCha12Rng::seed_from_u64(plan.seed));
         let control = Control::bootstrap(&mut cx, back_end::setup(profile, key.clone()));
         (0..profile.edges).for_each(|edge| cx.time.after(MS, Event::Edge(edge, EdgeEvent::Start(0))));
         plan.steps.iter().for_each(|step| cx.time.at(step.at, Event::Step(step.clone())));

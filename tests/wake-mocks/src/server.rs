@@ -43,6 +43,7 @@ impl Port {
     pub(crate) const ALL: [Self; 4] = [Self::WebPush, Self::UnifiedPush, Self::Fcm, Self::Apns];
 
     pub(crate) fn tls(self, certificate: &rcgen::Certificate, key: &rcgen::KeyPair) -> TlsAcceptor {
+        #[expect(deprecated, reason = "ring has no post-quantum key exchange, which only aws-lc-rs offers")]
         let mut config =
             rustls::ServerConfig::builder_with_provider(rustls::crypto::ring::default_provider().into())
                 .with_safe_default_protocol_versions()

@@ -10,7 +10,7 @@ const HERE: c_int = -100;
 macro_rules! functions {
     ($next:ident; $(fn $name:ident($($argument:ident: $type:ty),*) -> $result:ty $body:block)*) => {$(
         #[cfg_attr(preload, unsafe(no_mangle))]
-        extern "C" fn $name($($argument: $type),*) -> $result {
+        unsafe extern "C" fn $name($($argument: $type),*) -> $result {
             static NEXT: Next = Next::new(concat!(stringify!($name), "\0"));
             // SAFETY: the C library's function of this name has this signature. Where C has a variable number of arguments,
             // they are passed alike, and what a caller left out is not looked at.
@@ -24,10 +24,17 @@ macro_rules! functions {
     )*};
 }
 
+/// `O_CREAT` and `O_TMPFILE`: the flags with which `open` takes a mode.
+const TAKES_MODE: c_int = 0o100 | 0o20_000_000;
+
+/// The standard library calls this function, so the compiler requires its exact signature.
+#[cfg_attr(preload, unsafe(no_mangle))]
+unsafe extern "C" fn open(path: *const c_char, flags: c_int, mut rest: ...) -> c_int {
+    // SAFETY: a caller passes a mode with these flags, and `open64` is the same function on 64-bit Linux.
+    unsafe { open64(path, flags, if flags & TAKES_MODE == 0 { 0 } else { rest.next_arg() }) }
+}
+
 functions! { next;
-    fn open(path: *const c_char, flags: c_int, mode: c_int) -> c_int {
-        disk::open_file(HERE, path, flags, || next(path, flags, mode))
-    }
     fn open64(path: *const c_char, flags: c_int, mode: c_int) -> c_int {
         disk::open_file(HERE, path, flags, || next(path, flags, mode))
     }

@@ -6,7 +6,7 @@ use http::{Method, Uri};
 use prost::Message as _;
 use prost_reflect::{DynamicMessage, FieldDescriptor, Kind, MessageDescriptor};
 use rand::{
-    Rng as _, SeedableRng as _,
+    RngExt as _, SeedableRng as _,
     rngs::StdRng,
     seq::{IndexedRandom as _, SliceRandom as _},
 };
@@ -112,7 +112,7 @@ impl Generator {
             _ if self.random.random_bool(0.05) => "null".to_owned(),
             Kind::Message(entry) if field.is_map() => {
                 let len = self.random.random_range(0..=self.entries_max);
-                let keys: Vec<_> = STRINGS.choose_multiple(&mut self.random, len).collect();
+                let keys: Vec<_> = STRINGS.sample(&mut self.random, len).collect();
                 let kind = entry.map_entry_value_field().kind();
                 let entries: Vec<_> =
                     keys.iter().map(|key| format!("\"{key}\":{}", self.value(&kind, depth))).collect();

@@ -211,7 +211,7 @@ mod tests {
     #[test]
     fn who_was_handed_a_push_and_acknowledges_counts_once_and_nobody_else() {
         let recorded = Arc::new(Recorded::default());
-        let acknowledged = metrics::Histogram::from_arc(Arc::clone(&recorded));
+        let acknowledged = metrics::Histogram::from(Arc::clone(&recorded));
         let mut timings = Timings { acknowledged, ..Timings::new() };
         hand(&mut timings, 1, set(0..100));
         timings.heard(1_250, &receipt(Outcome::Delivered, set(0..60)));

@@ -15,7 +15,7 @@ pub(super) fn part(
     from: &UnregisteredFrom,
     limit: usize,
 ) -> Option<UnregisteredPart> {
-    let presence = Some(roster.presence()).filter(|_| roster.edges.all_live())?;
+    let presence = roster.edges.all_live().then(|| roster.presence())?;
     let (named, first_temporary) = match from {
         UnregisteredFrom::Named(after) => {
             (presence.named_after(app, after.as_ref(), limit), TerminalNo::UNREGISTERED_FIRST)

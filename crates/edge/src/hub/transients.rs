@@ -57,10 +57,10 @@ impl Transients {
             return cx.count_dropped("hub-full");
         }
         let message = message.message();
-        let mut body = match postcard::to_extend(message, Vec::with_capacity(message.size())) {
-            Ok(body) => body,
-            Err(error) => return tracing::warn!("a QoS 0 message cannot be forwarded: {error}"),
-        };
+        let mut body = Vec::with_capacity(message.size());
+        if let Err(error) = codec::append_value(message, &mut body) {
+            return tracing::warn!("a QoS 0 message cannot be forwarded: {error}");
+        }
         if link.speaks(Level::V0_3) {
             Transient::append_order(&mut body, *order);
         }

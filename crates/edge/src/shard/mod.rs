@@ -87,7 +87,7 @@ use std::{
 use bytes::BytesMut;
 use cluster_proto::{EdgeMs, limits::MQTT_PACKET_LEN_DEFAULT, link::Stats};
 use fabric_core::mqtt::{Action, Grant, Moment, Session, SessionConfig};
-use rand::{Rng as _, rngs::StdRng};
+use rand::{RngExt as _, rngs::StdRng};
 
 pub(crate) use self::{
     accept::HandshakeThreads,

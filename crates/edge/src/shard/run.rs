@@ -10,7 +10,7 @@ use std::{
 };
 
 use mio::net::TcpStream;
-use rand::{SeedableRng as _, rngs::StdRng};
+use rand::rngs::StdRng;
 use tokio::sync::mpsc;
 use tokio_util::sync::PollSender;
 
@@ -77,7 +77,7 @@ pub(crate) fn spawn(parts: ShardParts) -> io::Result<thread::JoinHandle<()>> {
     let acceptor = Some(Acceptor::start(&shared, listeners, &poller, &handshakes, &inbox_server)?);
     // Health: reported as `Kind::Task`.
     thread::Builder::new().name(format!("edge-shard-{index}")).spawn(move || {
-        let shard = Shard::new(index, shared, StdRng::from_os_rng(), clock::now());
+        let shard = Shard::new(index, shared, rand::make_rng::<StdRng>(), clock::now());
         let hub = PollSender::new(hub);
         let (tick_at, collected_at) = (Instant::now(), None);
         Driver { shard, poller, acceptor, bridges, inbox, hub, inboxes, tick_at, collected_at }.run();

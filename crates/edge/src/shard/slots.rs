@@ -84,7 +84,7 @@ impl<T> IndexMut<usize> for Slots<T> {
 
 #[cfg(test)]
 mod tests {
-    use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+    use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
     use slab::Slab;
 
     use super::*;

@@ -75,7 +75,7 @@ async fn a_qos_0_message_for_members_reaches_them_alone() {
     plain.subscribe("news", 0).await;
     let to = |payload: &str, members: Option<Vec<TerminalNo>>| {
         let message = Message { qos: Qos::AtMostOnce, ..message("news", payload) };
-        let body = postcard::to_allocvec(&message).expect("encode").into();
+        let body = postcard::to_vec(&message).expect("encode").into();
         let (origin, app, topic) = (NodeId(3), AppId::DEFAULT, "news".to_owned());
         Transient { origin, app, topic, ttl_ms: Some(60_000), members, body }
     };

@@ -68,7 +68,7 @@ impl Client {
     pub(crate) async fn connect_tls(address: SocketAddr, ca_pem: &[u8], id: &str) -> Self {
         let mut roots = rustls::RootCertStore::empty();
         roots.add(CertificateDer::from_pem_slice(ca_pem).expect("PEM")).expect("authority");
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = net::provider();
         let config = rustls::ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .expect("versions")

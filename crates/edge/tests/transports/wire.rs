@@ -62,7 +62,7 @@ impl<'a> TlsClient<'a> {
     fn config(&self) -> ClientConfig {
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_file(self.ca).expect("PEM")).expect("authority");
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = net::provider();
         let builder = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(self.versions)
             .expect("versions")

@@ -33,7 +33,7 @@ const TERMINAL_LEN: usize = 10;
 const STEP_LEN: usize = 40;
 
 /// In the order they came: sorting them once costs less than finding the place of each in a set.
-type Terminals = SmallVec<[TerminalNo; 4]>;
+type Terminals = SmallVec<TerminalNo, 4>;
 
 /// Outcomes not yet committed (I9), as sets per (push, outcome), and the steps of QoS 2 exchanges in order. A step
 /// added after an outcome is committed with it or later, never before.
@@ -43,7 +43,7 @@ type Terminals = SmallVec<[TerminalNo; 4]>;
 #[derive(Clone, Debug)]
 pub struct Outbox {
     /// The outcomes of each push, in ascending order.
-    open: PushMap<SmallVec<[(Outcome, Terminals); 1]>>,
+    open: PushMap<SmallVec<(Outcome, Terminals), 1>>,
     open_steps: Vec<ExchangeStep>,
     open_len: usize,
     open_share_receipts: usize,

@@ -42,7 +42,7 @@ struct Entry {
     request: RequestNo,
     answer: Option<Reason>,
     /// Of a message that is being committed; otherwise empty. Most topics need no allocation of their own.
-    topic: SmallVec<[u8; 64]>,
+    topic: SmallVec<u8, 64>,
 }
 
 /// What a PUBLISH with a packet id is.
@@ -133,7 +133,7 @@ impl Inbound {
         if self.entries.is_empty() {
             self.entries = VecDeque::with_capacity(1);
         }
-        let topic = SmallVec::from_slice(topic.as_bytes());
+        let topic = SmallVec::from(topic.as_bytes());
         self.entries.push_back(Entry { packet_id, qos, request, answer: None, topic });
         self.used = self.used.saturating_add(u16::from(qos != Qos::AtMostOnce));
     }

@@ -2,7 +2,7 @@
 
 use cluster_proto::credential::{ApiClaims, PublicKey, SigningKey, TerminalClaims};
 use jsonwebtoken::{Algorithm, EncodingKey, Header};
-use rand::{CryptoRng, RngCore};
+use rand::{CryptoRng, Rng};
 use serde::Serialize;
 
 use super::provider;
@@ -16,7 +16,7 @@ pub struct IssueError {
 }
 
 /// A new Ed25519 key from `rng`; its id is random too, so that keys made by two leaders never share one.
-pub fn generate_key<R: RngCore + CryptoRng>(rng: &mut R) -> SigningKey {
+pub fn generate_key<R: Rng + CryptoRng>(rng: &mut R) -> SigningKey {
     let mut seed = [0; 32];
     rng.fill_bytes(&mut seed);
     let kid = format!("{:016x}", rng.next_u64());

@@ -69,7 +69,7 @@ pub async fn run(control: ControlHandle, mut options: Live<AcmeOptions>) {
 async fn lead(control: &ControlHandle, options: &mut Live<AcmeOptions>) -> Infallible {
     // A rehearsal has production's domains, and must neither call the CA nor send terminals there.
     if control.group().tables().is_rehearsal() {
-        return pending().await;
+        pending::<()>().await;
     }
     let check = Check::new(Kind::Acme, "");
     let (mut current, mut are_new) = (options.get(), false);
@@ -97,7 +97,7 @@ impl Keeper<'_> {
     async fn run(mut self) -> Infallible {
         loop {
             match self.step().await {
-                Ok(()) if self.options.target.domains.is_empty() => return pending().await,
+                Ok(()) if self.options.target.domains.is_empty() => pending().await,
                 Ok(()) => sleep(LOOK_EVERY).await,
                 Err(error) => {
                     self.check.warning(error);

@@ -220,7 +220,7 @@ mod tests {
             request: Request<BodyWrapper<Bytes>>,
         ) -> Pin<Box<dyn Future<Output = Result<BytesResponse, Error>> + Send>> {
             let is_busy =
-                || self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |n| n.checked_sub(1)).is_ok();
+                || self.0.try_update(Ordering::Relaxed, Ordering::Relaxed, |n| n.checked_sub(1)).is_ok();
             let (status, body) = match request.uri().path() {
                 "/directory" => {
                     (200, r#"{"newNonce": "/nonce", "newAccount": "/account", "newOrder": "/new"}"#)

@@ -7,7 +7,7 @@ use cluster_proto::{
     command::{Command, CommandBody},
     link::{After, Receipt},
 };
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
 use crate::{
     TablesOptions,

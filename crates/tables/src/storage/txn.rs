@@ -280,7 +280,7 @@ impl<'a> Txn<'a> {
 
     fn encode<T: Stored>(&mut self, value: &T) -> Value {
         self.work.scratch = value.encode_in(std::mem::take(&mut self.work.scratch));
-        Value::from_slice(&self.work.scratch)
+        Value::from(&self.work.scratch[..])
     }
 
     pub(crate) fn delete(&mut self, key: Key) {

@@ -28,7 +28,7 @@ use smallvec::SmallVec;
 use super::error::StoreError;
 
 /// The bytes of a value. Most values fit inline.
-pub(crate) type Value = SmallVec<[u8; 48]>;
+pub(crate) type Value = SmallVec<u8, 48>;
 
 /// A type that is stored as a value in the tables.
 pub(crate) trait Stored: Serialize + DeserializeOwned {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashSet};
 use cluster_proto::{
     Audience, PushId, PushKind, Sample, State, TerminalId, TerminalNo, limits::SEEN_DAYS_MAX,
 };
-use rand::{Rng as _, rngs::StdRng, seq::IndexedRandom as _};
+use rand::{RngExt as _, rngs::StdRng, seq::IndexedRandom as _};
 
 use crate::Refusal;
 

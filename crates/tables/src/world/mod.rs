@@ -34,7 +34,7 @@ use cluster_proto::{
     },
     link::{Lane, Origin, Receipt, Subscription, SubscriptionOptions, WillFate},
 };
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
 
 use crate::{EntryPosition, Tables};
 

@@ -6,7 +6,7 @@ use cluster_proto::{
     command::{Command, Holder},
     link::{CopyPlace, ExchangeStep, Inbound, Lane, PublishOptions, Step, Unacknowledged},
 };
-use rand::{Rng as _, seq::IndexedRandom as _};
+use rand::{RngExt as _, seq::IndexedRandom as _};
 
 use super::{Generator, TOPICS, message, store::edge_bundle};
 

@@ -17,7 +17,7 @@ use cluster_proto::{
     restoration::RestorationChange,
     settings::{ClusterSettings, SettingsChange, UnknownIds},
 };
-use rand::{Rng as _, seq::IndexedRandom as _};
+use rand::{RngExt as _, seq::IndexedRandom as _};
 
 use super::{Entry, Generator, TOPICS, id, message, store::accept};
 use crate::{ReleasePhase, receipts::StreamCursor};

@@ -28,7 +28,7 @@ pub fn change(turn: u64, at_ms: u64) -> CommandBody {
         0 => {
             let comparison =
                 Comparison { key: "fw".to_owned(), relation: Relation::Above, bound: "2".to_owned() };
-            let audience = Some(Audience::Compared(comparison)).filter(|_| round % 4 < 3);
+            let audience = (round % 4 < 3).then_some(Audience::Compared(comparison));
             CommandBody::Fleet(FleetChange::SaveAudience { app, name: "new".to_owned(), audience })
         }
         1 => CommandBody::Fleet(FleetChange::UpdateTagValues {

@@ -6,7 +6,7 @@ use cluster_proto::{
     link::{Inbound, Lane, PublishOptions},
     settings::ClusterSettings,
 };
-use rand::{Rng, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
+use rand::{RngExt, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
 use tables::{
     Applied, Effect, Refusal,
     world::{
@@ -99,11 +99,11 @@ fn bundles_have_the_results_of_a_command_for_each_message_and_pubrel() {
 }
 
 /// Now and then of a connection that does not hold the session.
-fn inbound(rng: &mut impl Rng, no: TerminalNo) -> Inbound {
+fn inbound(rng: &mut impl RngExt, no: TerminalNo) -> Inbound {
     Inbound { no, bind_no: 1 + u64::from(rng.random_ratio(1, 10)), packet_id: rng.random_range(1..6) }
 }
 
-fn published(rng: &mut impl Rng, no: TerminalNo) -> Published {
+fn published(rng: &mut impl RngExt, no: TerminalNo) -> Published {
     let retain: bool = rng.random();
     let exchange = rng.random_bool(0.6).then(|| inbound(rng, no));
     let previous = rng.random_bool(0.3).then(|| rng.random_range(1..6));

@@ -10,7 +10,7 @@ use cluster_proto::{
     rows::Sender,
     settings::ClusterSettings,
 };
-use rand::Rng as _;
+use rand::RngExt as _;
 use tables::{
     PendingCount, PushQuery, PushRecord, Queue, Tables, TablesOptions,
     receipts::PageLimits,

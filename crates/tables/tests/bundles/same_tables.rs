@@ -14,7 +14,7 @@ use cluster_proto::{
     settings::ClusterSettings,
     wake::{Form, WakeOptions},
 };
-use rand::{Rng, seq::IndexedRandom as _};
+use rand::{RngExt, seq::IndexedRandom as _};
 use tables::{
     Applied, Effect, StateMachine, TablesOptions,
     effect::AcceptedPush,
@@ -72,12 +72,12 @@ fn compare(level: Level) {
     }
 }
 
-fn user(rng: &mut impl Rng) -> String {
+fn user(rng: &mut impl RngExt) -> String {
     format!("user-{}", rng.random_range(0..USERS))
 }
 
 /// Gives a terminal another user, or opts a user or a terminal out or in.
-fn change_users(rng: &mut impl Rng) -> CommandBody {
+fn change_users(rng: &mut impl RngExt) -> CommandBody {
     let (app, terminal, is_out) =
         (AppId::DEFAULT, id(rng.random_range(0..REGISTERED)), rng.random_ratio(1, 3));
     let names =
@@ -93,7 +93,7 @@ fn change_users(rng: &mut impl Rng) -> CommandBody {
     }
 }
 
-fn options(rng: &mut impl Rng, kind: PushKind) -> Vec<AcceptOption> {
+fn options(rng: &mut impl RngExt, kind: PushKind) -> Vec<AcceptOption> {
     let label = PushLabel::new("campaign".to_owned(), "sale".to_owned()).unwrap();
     let wake = WakeOptions { form: Form::Sealed, grace_ms: 0, placeholder: String::new() };
     let all = [
@@ -108,7 +108,7 @@ fn options(rng: &mut impl Rng, kind: PushKind) -> Vec<AcceptOption> {
     chosen.map(|(_, option)| option).collect()
 }
 
-fn bundle(rng: &mut impl Rng) -> AcceptBundle {
+fn bundle(rng: &mut impl RngExt) -> AcceptBundle {
     let mut open = OpenBundle::default();
     for _ in 0..rng.random_range(1..8) {
         let audience = match rng.random_range(0..20) {

@@ -4,7 +4,7 @@ use cluster_proto::{
     command::{Command, Holder},
     rows::QueueId,
 };
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use tables::{
     PushQuery, Queue,
     world::store::{connection, open},

@@ -6,7 +6,7 @@ use cluster_proto::{
     link::Receipt,
     provenance::SentBy,
 };
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
 use tables::world::{
     rounds,
     store::{connection, open, set, subscribe, terminals},

@@ -20,7 +20,7 @@ use cluster_proto::{
     rows::Sender,
     settings::ClusterSettings,
 };
-use rand::Rng as _;
+use rand::RngExt as _;
 use tables::{
     Applied, EntryPosition, Refusal, TablesOptions,
     world::{DAY_MS, Generator, is_full_size, rounds},

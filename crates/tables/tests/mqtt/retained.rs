@@ -10,7 +10,7 @@ use cluster_proto::{
     settings::ClusterSettings,
 };
 use fabric_core::subscriptions::filter;
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
 use tables::{
     Applied, Queue, Refusal, RetainedPage,
     world::{

@@ -3,7 +3,7 @@
 use std::{cell::Cell, rc::Rc, time::Duration};
 
 use cluster_grpc::admin::{Audience, Everyone, PushRequest, TerminalList, audience::Of};
-use rand::{RngCore as _, SeedableRng as _, rngs::StdRng};
+use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 use standard_push::Stamp;
 use tokio::time::sleep;
 

@@ -8,7 +8,7 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, ensure};
-use rand::{SeedableRng as _, rngs::StdRng};
+use rand::rngs::StdRng;
 use standard_push::{Client, Push, Server, users};
 use tokio::task::JoinSet;
 
@@ -143,7 +143,7 @@ impl Caller {
             turns: Turns::of(number, count),
             batch: (args.call == Call::Batch).then_some(args.batch as usize),
             ttl: (args.to == To::Offline).then_some(OFFLINE_TTL),
-            random: StdRng::from_os_rng(),
+            random: rand::make_rng::<StdRng>(),
             refusals: 0,
         };
         (0..count).map(caller).collect()

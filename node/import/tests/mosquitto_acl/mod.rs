@@ -11,7 +11,7 @@ use fabric_core::{
     subscriptions::filter::matches,
 };
 use import::ImportData;
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
 
 use self::broker::Broker;
 

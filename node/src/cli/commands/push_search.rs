@@ -89,7 +89,7 @@ fn parse_time(text: &str, into_day_ms: u64) -> Result<u64, String> {
         return Ok(ms(time));
     }
     // `str::parse` would drop a time of day that has no offset.
-    if let Ok(day) = Date::strptime("%F", text).and_then(|date| date.to_zoned(TimeZone::UTC)) {
+    if let Ok(day) = Date::strptime("%F", text).and_then(|date| date.to_zoned_datetime(TimeZone::UTC)) {
         return Ok(ms(day.timestamp()) + into_day_ms);
     }
     let ago = parse_duration(text)

@@ -124,7 +124,7 @@ impl Event {
         let at = time(self.at_us / 1_000).replace(" UTC", &format!(".{:03} UTC", self.at_us / 1_000 % 1_000));
         let node = if self.node == 0 { String::new() } else { format!("node {}", self.node) };
         let other = match is_of_push {
-            true => Some(format!("{:?}", self.terminal)).filter(|_| !self.terminal.is_empty()),
+            true => (!self.terminal.is_empty()).then(|| format!("{:?}", self.terminal)),
             false => self.push.map(|push| format!("push {push}")),
         };
         let words: Vec<_> =

@@ -14,7 +14,7 @@ use cluster_proto::{
     raft_rpc::{LogTrust, LogTrustRequest},
 };
 use futures_util::future::join_all;
-use openraft::{async_runtime::watch::WatchReceiver as _, raft::VoteRequest};
+use openraft::async_runtime::watch::WatchReceiver as _;
 use tokio::{
     sync::watch,
     time::{Instant, sleep},
@@ -33,6 +33,7 @@ use crate::{
     state_machine::Raft,
     transport::Transport,
     type_config::Vote,
+    wire::VoteRequest,
 };
 
 const EVERY: Duration = Duration::from_secs(1);
@@ -181,7 +182,9 @@ impl VoterCheck {
         // Votes for different candidates in one term are not ordered, so either may be adopted.
         if let Some(latest) = votes.max_by(|a, b| a.partial_cmp(b).unwrap_or(Ordering::Equal)) {
             let vote = Vote { committed: false, ..latest };
-            let request = VoteRequest { vote, last_log_id: floor, leadership_transfer: true };
+            let request = VoteRequest { vote, last_log_id: floor, leadership_transfer: true }
+                .for_voter(&self.raft)
+                .await;
             let now = self.raft.vote(request).await.map_err(|e| Obstacle::Raft(e.to_string()))?.vote;
             if now.leader_id.term < latest.leader_id.term {
                 return Err(Obstacle::TermNotAdopted(latest.leader_id.term));

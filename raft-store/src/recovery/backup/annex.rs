@@ -22,7 +22,7 @@ const FIELD_ID: &[u8] = b"Ca";
 /// Removes from the summary what older readers refuse, and returns that as an annex.
 pub(super) fn split_off(summary: &mut Summary) -> io::Result<Vec<u8>> {
     let moved = (mem::replace(&mut summary.level, STATED_LEVEL), mem::take(&mut summary.authorities));
-    frame(&postcard::to_stdvec(&moved).map_err(io::Error::other)?).ok_or_else(|| {
+    frame(&postcard::to_vec(&moved).map_err(io::Error::other)?).ok_or_else(|| {
         io::Error::other("the node trusts too many CAs for this format: use a newer command line")
     })
 }

@@ -25,7 +25,6 @@ use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 use tokio_rustls::rustls::{
     ClientConfig, ClientConnection, RootCertStore, StreamOwned,
-    crypto::ring,
     pki_types::{CertificateDer, pem::PemObject as _},
 };
 
@@ -77,7 +76,7 @@ impl Site {
         runtime.block_on(cluster.begin(&binary)).unwrap();
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_slice(&cluster.ca).unwrap()).unwrap();
-        let tls = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        let tls = ClientConfig::builder_with_provider(harness::mutual_tls::provider())
             .with_safe_default_protocol_versions()
             .unwrap()
             .with_root_certificates(roots)

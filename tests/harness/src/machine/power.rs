@@ -15,7 +15,7 @@ use std::{
 };
 
 use anyhow::{Context, Result};
-use rand::{Rng, rngs::StdRng};
+use rand::{RngExt, rngs::StdRng};
 
 use super::journal::{Disk, Inode, walk};
 

@@ -13,7 +13,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 /// The longest that a device takes.
 const PACKET_LEN_MAX: usize = 65_535;

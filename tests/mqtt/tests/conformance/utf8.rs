@@ -52,7 +52,7 @@ fn an_ill_formed_string_in_connect_is_refused() {
             for connect in [
                 Connect { id: wrong.into(), ..plain.clone() },
                 plain.clone().will(will),
-                Connect { user_name, password: Some("x".into()), ..plain.clone() },
+                Connect { user_name, password: Some("x".into()), ..plain },
             ] {
                 let mut client = Client::dial(mqtt(), version);
                 client.send(&connect.bytes());

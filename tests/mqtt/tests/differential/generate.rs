@@ -1,7 +1,7 @@
 //! Generates the random script for a seed.
 
 use harness::{V5, V311};
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 use crate::differential::script::{Action, End, Filter, Login, Message, Profile, Request, Script, Step};
 

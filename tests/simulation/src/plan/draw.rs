@@ -8,7 +8,7 @@ use cluster_proto::{
     fallback::{FallbackOptions, Unless},
     wake::{Form, Service},
 };
-use rand::{Rng as _, rngs::StdRng, seq::IndexedRandom as _};
+use rand::{RngExt as _, rngs::ChaCha12Rng, seq::IndexedRandom as _};
 
 use super::{
     Step,
@@ -25,7 +25,7 @@ use crate::{
 
 /// What the kinds of operation draw from.
 struct Drawer<'a> {
-    random: &'a mut StdRng,
+    random: &'a mut ChaCha12Rng,
     profile: &'a Profile,
     /// The terminal of the last operation.
     terminal: usize,
@@ -98,7 +98,7 @@ const PHONE_KINDS: &[(u32, Kind)] = &[
 /// The kind that no run with phones lacks.
 const PHONE_PUSH: (u32, Kind) = (20, |d| Operation::BackEnd(BackEndOp::Push(d.phone_push())));
 
-pub(super) fn steps(random: &mut StdRng, profile: &Profile) -> Vec<Step> {
+pub(super) fn steps(random: &mut ChaCha12Rng, profile: &Profile) -> Vec<Step> {
     let mut kinds = some_of(random, KINDS);
     if profile.changes_registry {
         kinds.extend(REGISTRY_KINDS);
@@ -147,7 +147,7 @@ pub(super) fn steps(random: &mut StdRng, profile: &Profile) -> Vec<Step> {
 }
 
 /// Returns about two thirds of the options, and at least one.
-fn some_of<T: Copy>(random: &mut StdRng, options: &[T]) -> Vec<T> {
+fn some_of<T: Copy>(random: &mut ChaCha12Rng, options: &[T]) -> Vec<T> {
     let mut some: Vec<T> = options.iter().copied().filter(|_| random.random_ratio(2, 3)).collect();
     if some.is_empty() {
         some.push(one_of(random, options));
@@ -213,14 +213,15 @@ impl Drawer<'_> {
     }
 
     fn publish(&mut self) -> TerminalOp {
-        let topic = Some(self.topic().0).filter(|_| self.random.random_ratio(4, 5));
+        let topic = self.topic().0;
+        let topic = self.random.random_ratio(4, 5).then_some(topic);
         let (count, padding) = self.burst();
         TerminalOp::Publish { topic, qos: self.qos(), count, padding }
     }
 
     fn will(&mut self) -> TerminalOp {
         let will = Will { qos: self.qos(), delay_s: self.one_of(&[0, 0, 0, 2]) };
-        TerminalOp::Will(Some(will).filter(|_| self.random.random_ratio(2, 3)))
+        TerminalOp::Will(self.random.random_ratio(2, 3).then_some(will))
     }
 
     /// Returns a push that usually wakes and often has a fallback, without the options that the API refuses then.
@@ -285,7 +286,8 @@ impl Drawer<'_> {
             6 if plain.qos != Qos::AtMostOnce => Manner::Staged,
             _ => Manner::Plain,
         };
-        let ttl_ms = Some(self.duration_ms()).filter(|_| self.random.random_ratio(2, 5));
+        let ttl_ms = self.duration_ms();
+        let ttl_ms = self.random.random_ratio(2, 5).then_some(ttl_ms);
         Push { is_urgent: self.random.random_ratio(1, 3), ttl_ms, manner, ..plain }
     }
 }

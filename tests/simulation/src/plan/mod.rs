@@ -8,7 +8,7 @@ mod races;
 
 use std::fmt;
 
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+use rand::{RngExt as _, SeedableRng as _, rngs::ChaCha12Rng};
 use serde::{Deserialize, Serialize};
 
 use self::{
@@ -62,7 +62,7 @@ pub(crate) struct Step {
 impl Plan {
     /// Draws the plan of a seed.
     pub fn draw(seed: u64) -> Self {
-        let random = &mut StdRng::seed_from_u64(seed);
+        let random = &mut ChaCha12Rng::seed_from_u64(seed);
         let mut profile = Profile::draw(random);
         // Chosen by the seed itself, so that a test can name seeds of one kind.
         if seed % 20 == 10 {

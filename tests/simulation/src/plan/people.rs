@@ -1,7 +1,7 @@
 //! Draws the operations of a run with people: users who sign in, travel and opt out, and the pushes that adapt to them.
 
 use cluster_proto::{Qos, enough::Enough, profile::QuietHours};
-use rand::{Rng as _, rngs::StdRng};
+use rand::{RngExt as _, rngs::ChaCha12Rng};
 
 use super::{
     Step,
@@ -25,7 +25,7 @@ pub(crate) const MORNING: Micros = 2 * MINUTE;
 pub(crate) const TOPIC: &str = "people";
 
 /// Replaces the messages and calls of a plan, and keeps its connections and faults.
-pub(super) fn replace_workload(random: &mut StdRng, profile: &Profile, steps: &mut [Step]) {
+pub(super) fn replace_workload(random: &mut ChaCha12Rng, profile: &Profile, steps: &mut [Step]) {
     use TerminalOp::{Publish, Subscribe, Unsubscribe, Will};
     // The first minute ends halfway through the plan, so that quiet hours begin and end among the faults.
     let delay = steps.get(steps.len() / 2).map_or(0, |step| MINUTE.saturating_sub(step.at));
@@ -41,7 +41,7 @@ pub(super) fn replace_workload(random: &mut StdRng, profile: &Profile, steps: &m
     }
 }
 
-fn draw(random: &mut StdRng, profile: &Profile, number: usize) -> PeopleOp {
+fn draw(random: &mut ChaCha12Rng, profile: &Profile, number: usize) -> PeopleOp {
     let terminal = random.random_range(0..profile.active());
     // User 9 has no device at the start.
     let user = one_of(random, &[0, 0, 0, 1, 9]);

@@ -4,7 +4,7 @@ use std::fmt;
 
 use cluster_proto::Level;
 use harness::Version;
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
+use rand::{RngExt as _, SeedableRng as _, rngs::ChaCha12Rng, seq::IndexedRandom as _};
 use serde::{Deserialize, Serialize};
 
 use crate::scheduler::{MS, Micros};
@@ -111,12 +111,12 @@ enum StoredVersion {
 }
 
 /// Returns one of the options.
-pub(super) fn one_of<T: Copy>(random: &mut StdRng, options: &[T]) -> T {
+pub(super) fn one_of<T: Copy>(random: &mut ChaCha12Rng, options: &[T]) -> T {
     *options.choose(random).expect("at least one option")
 }
 
 impl Profile {
-    pub(super) fn draw(random: &mut StdRng) -> Self {
+    pub(super) fn draw(random: &mut ChaCha12Rng) -> Self {
         let count = random.random_range(2..=6);
         let mut terminals: Vec<_> = (0..count).map(|index| TerminalKind::draw(random, index == 0)).collect();
         let (version, window) = (Version::V5, u16::MAX);
@@ -157,8 +157,8 @@ impl Profile {
                 table_cache_bytes: one_of(random, &[0, 1 << 20]),
                 step_rows: tables::STEP_ROWS,
                 retention_ms: one_of(random, &[25_000, 3_600_000]),
-                // Drawn from a copy of the generator, so that the seeds in tests draw the same operations.
-                pushes_per_s: one_of(&mut StdRng::from_rng(&mut random.clone()), &[0, 0, 0, 0, 0, 0, 3, 20]),
+                // Drawn from a fork of the generator, so that the seeds in tests draw the same operations.
+                pushes_per_s: one_of(&mut fork(random), &[0, 0, 0, 0, 0, 0, 3, 20]),
             },
             terminals,
             is_share_only: false,
@@ -186,13 +186,13 @@ impl Profile {
     }
 
     /// Turns on wakes, inboxes and fallbacks.
-    pub(super) fn add_wakes(&mut self, random: &mut StdRng) {
+    pub(super) fn add_wakes(&mut self, random: &mut ChaCha12Rng) {
         (self.has_phones, self.level) = (true, Level::NEWEST);
         self.wake_failure_percent = one_of(random, &[0, 20, 50, 90]);
     }
 
     /// Turns on wakes and metadata, and adds two terminals that depend on wakes.
-    pub(super) fn add_phones(&mut self, random: &mut StdRng) {
+    pub(super) fn add_phones(&mut self, random: &mut ChaCha12Rng) {
         self.add_wakes(random);
         for _ in 0..2 {
             let sleeper = TerminalKind { is_sleeper: true, ..TerminalKind::draw(random, true) };
@@ -231,7 +231,7 @@ impl Profile {
 }
 
 impl TerminalKind {
-    fn draw(random: &mut StdRng, must_register: bool) -> Self {
+    fn draw(random: &mut ChaCha12Rng, must_register: bool) -> Self {
         Self {
             version: one_of(random, &[Version::V311, Version::V5]),
             is_registered: must_register || random.random_ratio(3, 4),
@@ -267,4 +267,12 @@ impl fmt::Display for Profile {
         let mut kinds = self.terminals.iter().take(self.active()).enumerate();
         kinds.try_for_each(|(index, kind)| writeln!(f, "terminal-{index}: {kind:?}"))
     }
+}
+
+/// Returns a generator that is seeded from `random`, without advancing `random`.
+fn fork(random: &mut ChaCha12Rng) -> ChaCha12Rng {
+    let position = random.get_word_pos();
+    let fork = ChaCha12Rng::from_rng(random);
+    random.set_word_pos(position);
+    fork
 }

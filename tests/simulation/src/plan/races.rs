@@ -1,7 +1,7 @@
 //! Adds short sequences of operations whose timing a random plan rarely meets.
 
 use cluster_proto::Qos;
-use rand::{Rng as _, rngs::StdRng};
+use rand::{RngExt as _, rngs::ChaCha12Rng};
 
 use super::{
     Step,
@@ -17,7 +17,7 @@ use crate::{
 const APART: Micros = 12 * SECOND;
 
 /// Appends the sequences to a plan.
-pub(super) fn append(random: &mut StdRng, profile: &Profile, steps: &mut Vec<Step>) {
+pub(super) fn append(random: &mut ChaCha12Rng, profile: &Profile, steps: &mut Vec<Step>) {
     for sequence in [unreported_disconnect, unanswered_refusals, logout_during_exchange] {
         let start = steps.last().map_or(0, |step| step.at) + APART;
         for (after, operation) in sequence(random, profile) {
@@ -27,7 +27,7 @@ pub(super) fn append(random: &mut StdRng, profile: &Profile, steps: &mut Vec<Ste
 }
 
 /// A terminal with a will says DISCONNECT to an edge that cannot report that, and connects to another.
-fn unreported_disconnect(random: &mut StdRng, profile: &Profile) -> Vec<(Micros, Operation)> {
+fn unreported_disconnect(random: &mut ChaCha12Rng, profile: &Profile) -> Vec<(Micros, Operation)> {
     let terminal = random.random_range(0..profile.active());
     let connect =
         |edge| Operation::Terminal(terminal, TerminalOp::Connect { edge, old: Farewell::Disconnect });
@@ -45,7 +45,7 @@ fn unreported_disconnect(random: &mut StdRng, profile: &Profile) -> Vec<(Micros,
 }
 
 /// A link is lost while the leader commits the refusals of a burst that exceeds the app's rate.
-fn unanswered_refusals(random: &mut StdRng, profile: &Profile) -> Vec<(Micros, Operation)> {
+fn unanswered_refusals(random: &mut ChaCha12Rng, profile: &Profile) -> Vec<(Micros, Operation)> {
     let terminal = random.random_range(0..profile.active());
     let qos = one_of(random, &[Qos::AtLeastOnce, Qos::ExactlyOnce]);
     let burst = TerminalOp::Publish { topic: Some(NEWS[0]), qos, count: 50, padding: 0 };
@@ -58,7 +58,7 @@ fn unanswered_refusals(random: &mut StdRng, profile: &Profile) -> Vec<(Micros, O
 }
 
 /// A user logs out while the terminal's session has begun a QoS 2 delivery, and the next user resumes that session.
-fn logout_during_exchange(_: &mut StdRng, profile: &Profile) -> Vec<(Micros, Operation)> {
+fn logout_during_exchange(_: &mut ChaCha12Rng, profile: &Profile) -> Vec<(Micros, Operation)> {
     let mut kinds = profile.terminals.iter().take(profile.active());
     let Some(terminal) = kinds.position(|kind| kind.is_durable && kind.is_registered) else {
         return Vec::new();

@@ -5,7 +5,7 @@
 
 use cluster_grpc::admin;
 use cluster_proto::command::{AcceptPush, Pace};
-use jiff::{SignedDuration, Timestamp, Zoned, fmt::temporal::Pieces};
+use jiff::{SignedDuration, Timestamp, ZonedDateTime, fmt::temporal::Pieces};
 use tonic::Status;
 
 use crate::{reason::Reason, services::validate::wrong};
@@ -56,7 +56,7 @@ impl Asked {
 /// A time with both an offset and a zone has the offset that the zone has then.
 fn check_zone(at: &str) -> Result<(), Status> {
     let has_zone = Pieces::parse(at).is_ok_and(|pieces| matches!(pieces.to_time_zone(), Ok(Some(_))));
-    if has_zone && at.parse::<Zoned>().is_err() && at.parse::<Timestamp>().is_ok() {
+    if has_zone && at.parse::<ZonedDateTime>().is_err() && at.parse::<Timestamp>().is_ok() {
         let why =
             format!("the zone of {at} has another offset at that time: leave out the offset or the zone");
         return Err(wrong(Reason::FieldsConflict, "release.at", why));

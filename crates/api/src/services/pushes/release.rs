@@ -6,7 +6,7 @@ use cluster_proto::{
     command::{OnLow, Pace, ReleasePlan, Stage},
     limits::{SCHEDULE_AHEAD_MAX, STAGES_MAX},
 };
-use jiff::{Timestamp, Zoned};
+use jiff::{Timestamp, ZonedDateTime};
 use tables::{ReleasePhase, ReleaseRecord, Tables};
 use tonic::Status;
 
@@ -52,7 +52,7 @@ pub(super) fn for_level(plan: &mut ReleasePlan, level: Level) {
 
 /// Milliseconds since the epoch; before it: 0.
 fn time(at: &str) -> Result<u64, Status> {
-    let time = match at.parse::<Zoned>() {
+    let time = match at.parse::<ZonedDateTime>() {
         Ok(zoned) => zoned.timestamp(),
         Err(_) => at.parse::<Timestamp>().map_err(|_| {
             let why = format!(

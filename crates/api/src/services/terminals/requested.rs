@@ -172,7 +172,7 @@ fn keep_last_of_each_key<V>(entries: &mut Vec<(&str, V)>) {
 mod tests {
     use cluster_grpc::admin;
     use prost::Message as _;
-    use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+    use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
     use super::*;
     use crate::reason;

@@ -296,13 +296,12 @@ impl WebSocket {
 /// Removes the mask, which is turned to where the next byte begins.
 fn unmask(bytes: &mut [u8], mask: &mut [u8; 4]) {
     let wide = u64::from_ne_bytes([mask[0], mask[1], mask[2], mask[3], mask[0], mask[1], mask[2], mask[3]]);
-    let mut chunks = bytes.chunks_exact_mut(8);
-    for chunk in &mut chunks {
+    let (chunks, rest) = bytes.as_chunks_mut::<8>();
+    for chunk in chunks {
         for (byte, mask) in chunk.iter_mut().zip(wide.to_ne_bytes()) {
             *byte ^= mask;
         }
     }
-    let rest = chunks.into_remainder();
     for (byte, mask) in rest.iter_mut().zip(mask.iter().cycle()) {
         *byte ^= mask;
     }

@@ -58,7 +58,7 @@ impl RowCache {
             std::mem::swap(&mut self.young, &mut self.old);
             self.young.clear();
         }
-        self.young.insert(key.clone(), value.map(Value::from_slice));
+        self.young.insert(key.clone(), value.map(Value::from));
     }
 }
 

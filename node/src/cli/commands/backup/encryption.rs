@@ -1,6 +1,8 @@
 //! Encrypts and decrypts backups in the age format (<https://age-encryption.org/v1>), so the `age` program can decrypt
 //! them too. Also holds the arguments that choose the keys.
 
+#![expect(deprecated, reason = "the keys of backups are X25519 keys, which are not post-quantum")]
+
 use std::{
     io::{self, Read, Write},
     path::{Path, PathBuf},

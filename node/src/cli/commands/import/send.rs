@@ -187,8 +187,8 @@ fn pushes(
             ..Default::default()
         };
         let number = message.stored_as.as_ref().map_or(&[][..], |number| number);
-        let digest =
-            format!("{:x}", Sha256::new_with_prefix(push.encode_to_vec()).chain_update(number).finalize());
+        let digest = Sha256::new_with_prefix(push.encode_to_vec()).chain_update(number).finalize();
+        let digest: String = digest.iter().map(|byte| format!("{byte:02x}")).collect();
         let times = said.entry(digest.clone()).and_modify(|times| *times += 1).or_default();
         let idempotency_key = format!("import-{digest}-{times}");
         admin::PushRequest {

@@ -135,7 +135,7 @@ impl From<admin::Terminal> for TerminalInfo {
             opted_out: terminal.opted_out,
             owner: Some(terminal.owner).filter(|owner| !owner.is_empty()),
             online: terminal.online,
-            edge: Some(terminal.edge).filter(|_| terminal.online),
+            edge: terminal.online.then_some(terminal.edge),
             session: terminal.session,
             owed: terminal.owed,
             registered_at_ms: terminal.registered_at_ms,

@@ -12,7 +12,6 @@ use tokio_rustls::{
     client::TlsStream,
     rustls::{
         ClientConfig, RootCertStore,
-        crypto::ring,
         pki_types::{CertificateDer, ServerName, pem::PemObject as _},
     },
 };
@@ -53,7 +52,7 @@ impl Dial {
 
     async fn connect(&self) -> std::io::Result<TlsStream<TcpStream>> {
         // A new configuration resumes no session, so the server presents its current certificate.
-        let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        let config = ClientConfig::builder_with_provider(harness::mutual_tls::provider())
             .with_safe_default_protocol_versions()
             .unwrap()
             .with_root_certificates(self.roots.clone())

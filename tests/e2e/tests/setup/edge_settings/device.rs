@@ -17,7 +17,6 @@ use harness::{
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use tokio_rustls::rustls::{
     ClientConfig, ClientConnection, HandshakeKind, RootCertStore, StreamOwned,
-    crypto::ring,
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _},
 };
 
@@ -69,7 +68,7 @@ impl Device {
         let token = credential["token"].as_str().unwrap().to_owned();
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_file(node.dir().join("ca.pem")).unwrap()).unwrap();
-        let tls = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        let tls = ClientConfig::builder_with_provider(harness::mutual_tls::provider())
             .with_safe_default_protocol_versions()
             .unwrap()
             .with_root_certificates(roots);

@@ -5,7 +5,7 @@ mod server;
 use std::{env, fs, path::Path};
 
 use harness::cluster::{Node, READY_LIMIT, find_binary, wait_until};
-use rand::RngCore as _;
+use rand::Rng as _;
 use tokio::process::Command;
 
 use self::server::{KEY_ID, S3, SECRET};

@@ -138,7 +138,7 @@ pub(super) fn key(field: &str, pem: &str) -> Result<pki::Request, Status> {
 }
 
 fn addresses(admin::Node { link, api, mqtt, .. }: admin::Node) -> Result<NodeAddresses, Status> {
-    let optional = Some(("node.mqtt", &mqtt)).filter(|_| !mqtt.is_empty());
+    let optional = (!mqtt.is_empty()).then_some(("node.mqtt", &mqtt));
     for (field, address) in [("node.link", &link), ("node.api", &api)].into_iter().chain(optional) {
         if !is_address(address) {
             return Err(wrong(Reason::FieldInvalid, field, "expected host:port"));

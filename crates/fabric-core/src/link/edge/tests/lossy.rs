@@ -1,6 +1,6 @@
 //! Runs the edge's side of the link against a leader over connections that are lost at random.
 
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 use super::*;
 
