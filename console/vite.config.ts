@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
 import type { Plugin } from 'vite';
 import { defineConfig } from 'vitest/config';
-import manifest from './package.json';
+import manifest from './package.json' with { type: 'json' };
 
 /** Ends the script with the licences of the libraries in it. */
 function licences(): Plugin {
@@ -28,7 +28,7 @@ export default defineConfig({
     assetsInlineLimit: 0,
     cssCodeSplit: false,
     // The binary embeds the files by these names.
-    rollupOptions: { output: { entryFileNames: 'console.js', assetFileNames: 'console[extname]' } },
+    rolldownOptions: { output: { entryFileNames: 'console.js', assetFileNames: 'console[extname]' } },
   },
   server: { proxy: { '/v1': { target: node, secure: false } } },
   test: { include: ['src/**/*.test.ts'], cache: false, pool: 'threads', isolate: false },

@@ -19,7 +19,7 @@ root=$(realpath "${2:-$(dirname "$0")/..}")
 typescript=$root/clients/backend-typescript
 python=$root/clients/backend-python
 shop=$root/examples/shop
-export PATH=${CARILLON_CACHE:-$HOME/.cache/carillon}/backends/bin:$root/clients/node_modules/.bin:$PATH
+export PATH=${CARILLON_CACHE:-$HOME/.cache/carillon}/backends/bin:$root/clients/node_modules/.bin:$root/console/node_modules/.bin:$PATH
 export PIP_DISABLE_PIP_VERSION_CHECK=1 npm_config_loglevel=error
 hang_limit_s=300
 

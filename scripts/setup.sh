@@ -184,12 +184,13 @@ ensure_rocksdb() {
 # ---- clients of other vendors ------------------------------------------------------------------------------------
 
 # One line each, and exactly these: what a run shows must not depend on the day of the installation.
-python_clients=(paho-mqtt==2.1.0 gmqtt==0.7.0 openapi-python-client==0.29.1)
+python_clients=(paho-mqtt==2.2.0 gmqtt==0.10.0 openapi-python-client==0.29.1)
 # These check the mocks of FCM and APNs.
 wake_clients=(firebase-admin==7.8.0 aioapns==4.0)
 ntfy_version=2.21.0
 seaweedfs_version=4.18
-node_clients=(mqtt@5.14.1 openapi-fetch@0.17.0 openapi-typescript@7.13.0 typescript@5.9.3)
+# openapi-typescript needs TypeScript 5.
+node_clients=(mqtt@5.18.1 openapi-fetch@0.17.0 openapi-typescript@7.13.0 typescript@5.9.3)
 
 # have_stamp FILE WANTED: whether FILE says that exactly WANTED was installed; the stamp is written last.
 have_stamp() { [ -f "$1" ] && [ "$(cat "$1")" = "$2" ]; }
@@ -208,7 +209,7 @@ install_python() {
 install_node_clients() {
   local dir=$1
   have_stamp "$dir/.installed" "${node_clients[*]}" && return
-  command -v node >/dev/null && command -v npm >/dev/null || fail "--interop needs node and npm (Node.js 18 or newer)"
+  command -v node >/dev/null && command -v npm >/dev/null || fail "--interop needs node and npm (Node.js 26 or newer)"
   say "installing ${node_clients[*]} into $dir"
   rm -rf "$dir"
   mkdir -p "$dir"
@@ -258,7 +259,7 @@ have_peer() { PATH=$PATH:/usr/sbin:$cache/peers/bin command -v "$1" >/dev/null; 
 # Whether this release of the distribution has the package.
 is_offered() { [ -n "$(apt-cache madison "$1" 2>/dev/null)" ]; }
 
-# Not --locked: the version of `metrics` that it names does not compile with Rust 1.95.
+# Not --locked: the version of `metrics` that it names does not compile with current Rust.
 install_rumqttd() {
   say "compiling rumqttd $rumqttd_version into $cache/peers, once on this machine: some minutes"
   CARGO_PROFILE_RELEASE_LTO=true CARGO_PROFILE_RELEASE_CODEGEN_UNITS=1 env -u CARGO_TARGET_DIR \
@@ -302,8 +303,8 @@ ensure_npm_packages() {
 
 # What clients/backend-python imports. mypy needs their types too.
 python_dependencies=(urllib3==2.8.1 standardwebhooks==1.4.2)
-ruff='ruff==0.16.9'
-backend_tools=("$ruff" datamodel-code-generator==0.118.0 flit_core==4.2.0 pytest==9.2.0)
+ruff='ruff==0.17.8'
+backend_tools=("$ruff" datamodel-code-generator==0.119.0 flit_core==4.2.0 pytest==9.2.0)
 kotlin_tools=(kotlin==2.3.20 ktlint==1.8.0 openjdk=21)
 
 # Debian 12 has no current Kotlin.
@@ -324,7 +325,7 @@ ensure_kotlin() {
 # ---- main --------------------------------------------------------------------------------------------------------
 
 [ "$(uname -s)" = Linux ] || fail "Carillon is built and tried on Linux only; this is $(uname -s)"
-! $compiles || command -v cargo >/dev/null || fail "no cargo: install a Rust toolchain (1.95 or newer) first, see https://rustup.rs"
+! $compiles || command -v cargo >/dev/null || fail "no cargo: install a Rust toolchain (1.100 or newer) first, see https://rustup.rs"
 
 mapfile -t wanted < <(missing_packages)
 if [ "${#wanted[@]}" -gt 0 ]; then install_packages "${wanted[@]}"; fi
@@ -333,8 +334,8 @@ mapfile -t wanted < <(missing_packages)
 if $compiles; then ensure_rocksdb; fi
 if $interop; then ensure_interop; fi
 if $console || $web; then
-  node -e 'const [major, minor] = process.versions.node.split(".").map(Number); process.exit(major * 100 + minor < 2019 ? 1 : 0)' \
-    || fail "the console and the client libraries are built with Node.js 20.19 or newer, and this is $(node -v): see https://nodejs.org"
+  node -e 'process.exit(parseInt(process.versions.node) < 26 ? 1 : 0)' \
+    || fail "the console and the client libraries are built with Node.js 26 or newer, and this is $(node -v): see https://nodejs.org"
 fi
 if $web; then ensure_npm_packages clients; fi
 if $kotlin; then ensure_kotlin "$cache/kotlin"; fi
@@ -342,10 +343,9 @@ if $backends; then install_python "$cache/backends" "${backend_tools[@]}" "${pyt
 if $bench; then ensure_bench; fi
 if $deny; then ensure_tool "$cache/deny" cargo-deny 0.19.0; fi
 if $docs; then ensure_tool "$cache/mdbook" mdbook 0.5.2; fi
-if $lint; then
-  install_python "$cache/lint" "$ruff" mypy==2.3.0 "${python_dependencies[@]}"
-  ensure_npm_packages console
-fi
+if $lint; then install_python "$cache/lint" "$ruff" mypy==2.5.0 "${python_dependencies[@]}"; fi
+# ESLint and openapi-typescript are among the console's packages.
+if $lint || $backends; then ensure_npm_packages console; fi
 # It brings the published schemas of Kubernetes.
 if $deploy; then install_python "$cache/deploy" kubernetes-validate==1.37.0; fi
 $quiet || say "everything is there (packages; RocksDB $(locked rocksdb) in $cache)"

@@ -12,7 +12,8 @@ export async function untilUndisturbed<T>(edit: () => Promise<T>): Promise<T> {
       return await edit();
     } catch (error) {
       if (!(error instanceof ApiError) || error.reason !== 'SETTINGS_CHANGED') throw error;
-      if (attempt === ATTEMPTS) throw new Error('Nothing was saved, because such settings keep changing. Try again.');
+      if (attempt === ATTEMPTS)
+        throw new Error('Nothing was saved, because such settings keep changing. Try again.', { cause: error });
     }
   }
 }

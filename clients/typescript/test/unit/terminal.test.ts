@@ -21,7 +21,7 @@ async function startEdge() {
       if (packet.cmd === 'connect') send({ cmd: 'connack', reasonCode: 0, sessionPresent: false });
       if (packet.cmd === 'disconnect') socket.end();
     });
-    socket.on('data', (data) => decoder.parse(data)).on('error', () => {});
+    socket.on('data', (data: Buffer) => decoder.parse(data)).on('error', () => {});
   });
   await once(server.listen(0, '127.0.0.1'), 'listening');
   onTestFinished(() => void server.close());
