@@ -398,13 +398,20 @@ impl World {
 
     /// Waits until every running member has applied what the leader has, and returns that position.
     pub(crate) async fn same_everywhere(&self) -> Position {
-        let (_, leader) = self.leader(&[]).await;
-        let position = leader.linearize().await.expect("linearize");
-        for group in self.groups() {
-            until(group.positions(), |at: &Positions| at.applied >= Some(position.index)).await;
-            assert_eq!(group.tables().applied(), position, "{group:?}");
+        'read: loop {
+            let (_, leader) = self.leader(&[]).await;
+            let position = leader.linearize().await.expect("linearize");
+            for group in self.groups() {
+                until(group.positions(), |at: &Positions| at.applied >= Some(position.index)).await;
+                let applied = group.tables().applied();
+                // The leader appends entries of its own, for example when it repairs a member.
+                if applied.index > position.index {
+                    continue 'read;
+                }
+                assert_eq!(applied, position, "{group:?}");
+            }
+            return position;
         }
-        position
     }
 }
 
