@@ -68,13 +68,25 @@ pub struct Certificates {
     peer: Peer,
 }
 
+/// Generates a key on P-256, which every TLS client supports. rcgen's default is P-384, whose handshakes cost more.
+pub(crate) fn generate_key() -> Result<KeyPair, rcgen::Error> {
+    KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
+}
+
+/// Returns a new private key as PEM, and a signing request for it and these names as DER.
+pub fn signing_request(names: Vec<String>) -> Result<(String, Vec<u8>), CertsError> {
+    let (key, mut params) = (generate_key()?, CertificateParams::new(names)?);
+    params.distinguished_name = rcgen::DistinguishedName::new();
+    Ok((key.serialize_pem(), params.serialize_request(&key)?.der().to_vec()))
+}
+
 /// Makes the cluster's CA in `dir`: [`AUTHORITY_FILE`] and [`AUTHORITY_KEY_FILE`]. Refuses to replace one.
 pub fn write_authority(dir: &Path) -> Result<(), CertsError> {
     let path = dir.join(AUTHORITY_KEY_FILE);
     if path.exists() {
         return Err(CertsError::AuthorityExists(path));
     }
-    let key = KeyPair::generate()?;
+    let key = generate_key()?;
     let certificate = authority_params("Carillon cluster authority", 0).self_signed(&key)?;
     write_private(&path, &key.serialize_pem())?;
     write_public(&dir.join(AUTHORITY_FILE), &certificate.pem())
@@ -205,7 +217,7 @@ fn sign(dir: &Path, name: &str, mut params: CertificateParams) -> Result<Certifi
     let issuer = Issuer::from_ca_cert_pem(&Authorities::read(&paths.ca)?.text, ca_key)
         .map_err(|_| CertsError::Pem { path: paths.ca.clone(), what: "CA certificate" })?;
     params.use_authority_key_identifier_extension = true;
-    let key = KeyPair::generate()?;
+    let key = generate_key()?;
     let certificate = params.signed_by(&key, &issuer)?;
     write_private(&paths.key, &key.serialize_pem())?;
     write_public(&paths.cert, &certificate.pem())?;
@@ -286,6 +298,17 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
 
     use super::*;
+
+    #[test]
+    fn generated_keys_are_on_p256() {
+        let dir = tempfile::tempdir().expect("directory");
+        write_authority(dir.path()).expect("authority");
+        let of_authority = fs::read_to_string(dir.path().join(AUTHORITY_KEY_FILE)).expect("key");
+        let (of_request, _) = signing_request(vec!["push.example".to_owned()]).expect("request");
+        for pem in [of_authority, of_request] {
+            assert_eq!(KeyPair::from_pem(&pem).expect("key").algorithm(), &rcgen::PKCS_ECDSA_P256_SHA256);
+        }
+    }
 
     #[test]
     fn a_node_certificate_reads_back_as_that_node_with_those_roles() {

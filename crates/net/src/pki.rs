@@ -85,7 +85,7 @@ fn read_or_create_key(path: &Path) -> Result<KeyPair, CertsError> {
         let created = fs::DirBuilder::new().recursive(true).mode(0o700).create(dir);
         created.map_err(|source| CertsError::File { path: dir.to_owned(), source })?;
     }
-    let key = KeyPair::generate()?;
+    let key = certs::generate_key()?;
     certs::write_private(path, &key.serialize_pem())?;
     Ok(key)
 }

@@ -38,7 +38,8 @@ impl Mock {
 
     /// Like [`Self::start`], with other settings.
     pub fn with(settings: Settings) -> Self {
-        let [ca_key, tls_key, apns_key] = [(); 3].map(|()| KeyPair::generate().expect("a key"));
+        let [ca_key, tls_key, apns_key] =
+            [(); 3].map(|()| KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key"));
         let mut ca = CertificateParams::default();
         ca.distinguished_name.push(DnType::CommonName, "wake mock CA");
         ca.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);

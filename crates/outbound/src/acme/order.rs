@@ -41,7 +41,8 @@ pub(super) async fn run(
         let account = account(control, options, state, http).await?;
         let mut order = place(control, &account, &options.target.domains).await?;
         validate(control, &mut order, state).await?;
-        let key = order.finalize().await.map_err(explain)?;
+        let (key, request) = net::certs::signing_request(options.target.domains.clone())?;
+        order.finalize_csr(&request).await.map_err(explain)?;
         let chain = download(&mut order, || http.retry_after()).await?;
         accept(options, chain, key).context("the CA's certificate cannot be used")
     });
