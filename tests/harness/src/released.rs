@@ -103,10 +103,13 @@ fn version(program: &Path) -> Result<Vec<u32>> {
 
 /// Of the build that this program is part of.
 fn target_directory() -> Result<PathBuf> {
+    let profile = profile_directory()?;
+    Ok(profile.parent().context("this program is not inside a Cargo target directory")?.to_owned())
+}
+
+/// Returns `TARGET/PROFILE`. Programs are in that directory, and Cargo puts tests several levels below it.
+pub(crate) fn profile_directory() -> Result<PathBuf> {
     let own = env::current_exe()?;
-    // TARGET/PROFILE/carillon-chaos, or TARGET/PROFILE/deps/upgrade-0123456789abcdef.
-    let profile = own.ancestors().skip(1).find(|dir| !dir.ends_with("deps"));
-    let target =
-        profile.and_then(Path::parent).context("this program is not inside a Cargo target directory")?;
-    Ok(target.to_owned())
+    let of_cargo = own.ancestors().find(|dir| dir.join(".cargo-lock").exists());
+    Ok(of_cargo.or(own.parent()).context("this program is in no directory")?.to_owned())
 }

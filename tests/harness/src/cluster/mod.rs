@@ -330,8 +330,6 @@ pub fn find_binary() -> Result<PathBuf> {
     if let Some(path) = env::var_os("CARILLON") {
         return Ok(path.into());
     }
-    let own = env::current_exe()?;
-    // target/PROFILE/carillon-chaos, or target/PROFILE/deps/smoke-0123456789abcdef.
-    let beside = own.ancestors().skip(1).take(2).map(|dir| dir.join("carillon")).find(|path| path.is_file());
+    let beside = Some(crate::released::profile_directory()?.join("carillon")).filter(|path| path.is_file());
     beside.context("no carillon binary beside this program: build it (`make build`), or set CARILLON to one")
 }
