@@ -54,7 +54,7 @@ test("the manual's terminal has 15 lines, and receives and reports pushes of eve
 });
 
 test("the manual's listings agree with the installed types", async () => {
-  const flags = '--noEmit --strict --allowJs --checkJs --skipLibCheck --module nodenext'.split(' ');
+  const flags = '--noEmit --strict --allowJs --checkJs --skipLibCheck --module nodenext --types node'.split(' ');
   const { stdout } = await run(`${ROOT}clients/node_modules/.bin/tsc`, [...flags, ...FILES], { cwd }).catch(
     (error) => error,
   );
