@@ -7,6 +7,8 @@ export default defineConfig({
     fileParallelism: false,
     isolate: false,
     maxConcurrency: 4,
+    // Otherwise each test that starts would clear the mocks of those that run beside it.
+    clearMocks: false,
     // Only a failing test waits this long.
     testTimeout: 240_000,
     hookTimeout: 240_000,
