@@ -6,7 +6,7 @@ use cluster_proto::{
 };
 
 use crate::{
-    Invalid, encryption,
+    Invalid,
     endpoint::{Endpoint, origin_of},
     keys,
 };
@@ -60,11 +60,14 @@ pub fn key(p256dh: &str, auth: &str) -> Result<TerminalKey, Invalid> {
     let auth = auth.ok_or_else(|| Invalid::new("auth", "the secret must be 16 bytes in base64url"));
     let no_point =
         || Invalid::new("p256dh", "the key must be an uncompressed P-256 point: 65 bytes in base64url");
-    let p256dh = keys::from_base64(p256dh).filter(|point| point.len() == 65).ok_or_else(no_point)?;
-    let key = TerminalKey { p256dh, auth: Secret(auth?) };
-    // ring checks that a point is on the curve only when it is used.
-    encryption::encrypt(&key, b"").map_err(|_| no_point())?;
-    Ok(key)
+    let p256dh = keys::from_base64(p256dh).filter(|point| is_on_curve(point)).ok_or_else(no_point)?;
+    Ok(TerminalKey { p256dh, auth: Secret(auth?) })
+}
+
+/// Checks an uncompressed point of P-256. ring checks a point only in a key agreement, which is too slow for an import,
+/// and does so again for every wake.
+fn is_on_curve(point: &[u8]) -> bool {
+    point.len() == 65 && point[0] == 4 && p256::PublicKey::from_sec1_bytes(point).is_ok()
 }
 
 /// Returns the unit of queueing: `fcm`, `apns`, `apns-sandbox`, or the endpoint's `host:port`.
@@ -77,5 +80,26 @@ pub fn destination(target: &Target) -> String {
         Target::FcmToken(_) | Target::FcmInstallation(_) => "fcm".to_owned(),
         Target::Apns(_) => "apns".to_owned(),
         Target::ApnsSandbox(_) => "apns-sandbox".to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ring::{agreement, rand::SystemRandom};
+
+    use super::*;
+
+    #[test]
+    fn a_point_is_on_the_curve_exactly_if_a_message_can_be_encrypted_for_it() {
+        for at in 0..65 {
+            let private =
+                agreement::EphemeralPrivateKey::generate(&agreement::ECDH_P256, &SystemRandom::new());
+            let mut point = private.unwrap().compute_public_key().unwrap().as_ref().to_vec();
+            assert!(is_on_curve(&point), "{point:02x?}");
+            point[at] ^= 1;
+            let key = TerminalKey { p256dh: point.clone(), auth: Secret(vec![0; 16]) };
+            assert_eq!(is_on_curve(&point), crate::encryption::encrypt(&key, b"").is_ok(), "{point:02x?}");
+        }
+        assert!(!is_on_curve(&[]) && !is_on_curve(&[4; 65]));
     }
 }
