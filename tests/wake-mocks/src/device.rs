@@ -43,6 +43,8 @@ pub enum Script {
     Error(u16, &'static str),
     /// Responds with a status and this value of `Retry-After`.
     RetryAfter(u16, &'static str),
+    /// Responds with 200 and this value of `X-WNS-Status`, as Microsoft's service does for a message that it drops.
+    WnsStatus(&'static str),
     /// Waits for [`Device::release`], and then accepts.
     Hang,
     /// Accepts, but breaks the stream instead of responding.
@@ -112,6 +114,17 @@ pub(crate) struct Record {
     pub(crate) condition: Condition,
     next: VecDeque<Script>,
     always: Script,
+}
+
+impl Received {
+    /// Returns what an app without a Carillon library reads: the decrypted JSON, FCM's `data`, or the body for APNs.
+    pub fn native(&self) -> &Value {
+        match self.request.get("message") {
+            Some(message) => &message["data"],
+            None if self.request.is_null() => &self.decrypted,
+            None => &self.request,
+        }
+    }
 }
 
 impl Device {

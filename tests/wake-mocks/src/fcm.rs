@@ -9,6 +9,10 @@ use crate::{
 };
 
 pub(crate) const EMAIL: &str = "sender@mock-project.example.com";
+pub(crate) const WORKLOAD_AUDIENCE: &str =
+    "//iam.googleapis.com/projects/1/locations/global/workloadIdentityPools/nodes/providers/mock";
+pub(crate) const WORKLOAD_TOKEN: &str = "eyJhbGciOiJub25lIn0.e30.bW9jaw";
+const FEDERATED_TOKEN: &str = "federated";
 const TTL_MAX_S: f64 = 28.0 * 24.0 * 3600.0;
 const MINUTE_MS: u64 = 60_000;
 
@@ -51,6 +55,39 @@ pub(crate) fn log_in(state: &State, request: &Request) -> Result<Valid, Refusal>
     let token = crypto::random_hex();
     google.expiry_by_token.insert(token.clone(), request.at_ms + 60 * MINUTE_MS);
     Ok(Valid::Other(json!({ "access_token": token, "expires_in": 3599, "token_type": "Bearer" })))
+}
+
+/// Exchanges a workload's token for a federated one, which can only impersonate the service account.
+pub(crate) fn exchange(request: &Request) -> Result<Valid, Refusal> {
+    let body: Value = serde_json::from_slice(&request.body).unwrap_or_default();
+    let urn = |name: &str, end: &str| body[name] == format!("urn:ietf:params:oauth:{end}");
+    require(urn("grantType", "grant-type:token-exchange"), 400, "unsupported_grant_type")?;
+    let has_types =
+        urn("subjectTokenType", "token-type:jwt") && urn("requestedTokenType", "token-type:access_token");
+    require(has_types && body["scope"].is_string(), 400, "invalid_request")?;
+    require(body["audience"] == WORKLOAD_AUDIENCE, 400, "invalid_target")?;
+    require(body["subjectToken"] == WORKLOAD_TOKEN, 400, "invalid_grant")?;
+    Ok(Valid::Other(json!({ "access_token": FEDERATED_TOKEN, "expires_in": 3599, "token_type": "Bearer" })))
+}
+
+pub(crate) fn impersonate(state: &State, request: &Request) -> Result<Valid, Refusal> {
+    state.counts.lock().logins += 1;
+    require(
+        request.header("authorization") == Some(&format!("Bearer {FEDERATED_TOKEN}")),
+        401,
+        "UNAUTHENTICATED",
+    )?;
+    let path = format!("/v1/projects/-/serviceAccounts/{EMAIL}:generateAccessToken");
+    require(request.path == path, 403, "PERMISSION_DENIED")?;
+    let body: Value = serde_json::from_slice(&request.body).unwrap_or_default();
+    require(
+        body["scope"][0] == "https://www.googleapis.com/auth/firebase.messaging",
+        400,
+        "INVALID_ARGUMENT",
+    )?;
+    let token = crypto::random_hex();
+    state.google.lock().expiry_by_token.insert(token.clone(), request.at_ms + 60 * MINUTE_MS);
+    Ok(Valid::Other(json!({ "accessToken": token })))
 }
 
 pub(crate) fn check(state: &State, request: &Request) -> Result<Valid, Refusal> {
@@ -100,7 +137,19 @@ fn check_fields(body: &Value) -> Result<(), Refusal> {
     for (field, object, known) in [
         ("", body, "message validate_only"),
         ("message", message, "token fid data notification android apns webpush fcm_options"),
-        ("message.android", android, "priority ttl collapse_key restricted_package_name direct_boot_ok"),
+        ("message.notification", &message["notification"], "title body image"),
+        (
+            "message.android",
+            android,
+            "priority ttl collapse_key notification restricted_package_name direct_boot_ok",
+        ),
+        (
+            "message.android.notification",
+            &android["notification"],
+            "title body icon color sound tag click_action channel_id notification_priority notification_count image",
+        ),
+        ("message.apns", &message["apns"], "headers payload fcm_options"),
+        ("message.webpush", &message["webpush"], "headers data notification fcm_options"),
     ] {
         if members(object).any(|(key, _)| !known.split(' ').any(|name| name == key)) {
             return Err(invalid(field));
@@ -111,6 +160,13 @@ fn check_fields(body: &Value) -> Result<(), Refusal> {
         None | Some(Some("high" | "normal" | "HIGH" | "NORMAL"))
     ) {
         return Err(invalid("message.android.priority"));
+    }
+    let mut headers = members(&message["apns"]["headers"]).chain(members(&message["webpush"]["headers"]));
+    if headers.any(|(_, value)| !value.is_string()) {
+        return Err(invalid("message.apns.headers"));
+    }
+    if message["webpush"]["fcm_options"]["link"].as_str().is_some_and(|link| !link.starts_with("https://")) {
+        return Err(invalid("message.webpush.fcm_options.link"));
     }
     let lengths = members(&message["data"]).map(|(key, value)| {
         let is_reserved =

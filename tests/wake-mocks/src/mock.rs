@@ -133,6 +133,24 @@ impl Mock {
         self.service_account.get_or_init(create).clone()
     }
 
+    /// Returns a configuration for workload identity federation, and the file of the workload's token that it names.
+    pub fn external_account_files(&self) -> [PathBuf; 2] {
+        let [account, token] =
+            ["external-account.json", "workload.jwt"].map(|name| self.dir.path().join(name));
+        let impersonation =
+            format!("https://iam.test/v1/projects/-/serviceAccounts/{}:generateAccessToken", fcm::EMAIL);
+        let json = json!({
+            "type": "external_account",
+            "project_id": FCM_PROJECT,
+            "audience": fcm::WORKLOAD_AUDIENCE,
+            "service_account_impersonation_url": impersonation,
+            "credential_source": { "file": token },
+        });
+        fs::write(&token, format!("{}\n", fcm::WORKLOAD_TOKEN)).expect("a writable directory");
+        fs::write(&account, format!("{json:#}")).expect("a writable directory");
+        [account, token]
+    }
+
     /// Creates a device that its service knows.
     pub fn device(&self, kind: Kind) -> Device {
         let port = if kind == Kind::UnifiedPush { Port::UnifiedPush } else { Port::WebPush };

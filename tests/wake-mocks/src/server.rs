@@ -139,6 +139,8 @@ impl Connection {
             Port::WebPush => web_push::check(state, login, request, Kind::WebPush),
             Port::UnifiedPush => web_push::check(state, login, request, Kind::UnifiedPush),
             Port::Fcm if request.path == "/token" => fcm::log_in(state, request),
+            Port::Fcm if request.path == "/v1/token" => fcm::exchange(request),
+            Port::Fcm if request.path.ends_with(":generateAccessToken") => fcm::impersonate(state, request),
             Port::Fcm => fcm::check(state, request),
             Port::Apns => apns::check(state, login, request),
         }
@@ -172,6 +174,7 @@ impl Connection {
             Script::Status(status) => refuse(status, ""),
             Script::Error(status, code) => refuse(status, code),
             Script::RetryAfter(status, wait) => with(refuse(status, ""), "retry-after", wait),
+            Script::WnsStatus(status) => with(response(200, String::new()), "x-wns-status", status),
             Script::AcceptAndFlood => accept().map(|_| vec![b' '; 1 << 20].into()),
             Script::AcceptAndBreak => {
                 accept();
@@ -190,7 +193,7 @@ impl Connection {
             ));
         }
         let body = match self.port {
-            Port::Fcm if request.path == "/token" => json!({ "error": refusal.code }),
+            Port::Fcm if request.path.ends_with("/token") => json!({ "error": refusal.code }),
             Port::Fcm => fcm::error(refusal),
             Port::Apns if refusal.status == 410 => {
                 json!({ "reason": refusal.code, "timestamp": request.at_ms })
