@@ -178,7 +178,7 @@ impl Api {
     /// Recalls a push, unless a rollback has lost it.
     pub(crate) async fn recall(&self, push: u64) -> Result<()> {
         let recalled = self.repeat("recall", |channel| {
-            let request = self.request(CancelRequest { push, app: String::new() });
+            let request = self.request(CancelRequest { push, ..Default::default() });
             async move { found(PushesClient::new(channel).cancel(request).await) }
         });
         recalled.await.map(drop)

@@ -64,6 +64,7 @@ pub(crate) async fn set_address(back_end: &BackEnd, app: &str, id: &str, device:
         sandbox,
         p256dh,
         auth,
+        ..Default::default()
     };
     let set = back_end.call(request, |channel, request| async move {
         WakesClient::new(channel).set_address(request).await

@@ -52,7 +52,8 @@ pub enum Audience {
     /// The complement of an audience.
     Not(Box<Self>),
     /// The terminals that connected or were registered within this many days, from 1 to
-    /// [`crate::limits::SEEN_DAYS_MAX`]. Days are UTC days: the current day counts, and this many days before it.
+    /// [`crate::limits::SEEN_DAYS_MAX`]. Days are UTC days: the current day counts, and this many days before it. A
+    /// terminal with a native address cannot connect, and always counts.
     Seen(u8),
     /// The registered terminals among these ids. Unknown ids are skipped.
     Known(Vec<TerminalId>),
@@ -78,6 +79,8 @@ pub enum Audience {
     Language(String),
     /// The terminals that have this canonical time zone.
     Zone(String),
+    /// The terminals that have a wake address of this kind.
+    Address(crate::wake::AddressKind),
 }
 
 /// An entry of an app's opt-out list.
@@ -109,7 +112,7 @@ pub enum AudienceTooLarge {
     /// The expression costs more than [`AUDIENCE_SCANS_MAX`] scans.
     #[error(
         "the expression needs {0} scans, the maximum is {AUDIENCE_SCANS_MAX}: sample, delivered, pending, displayed, \
-         opened, woken, unwakeable and handed-over each count as 1, seen, has and a comparison as {SEEN_SCANS}, \
+         opened, woken, unwakeable, handed-over and address each count as 1, seen, has and a comparison as {SEEN_SCANS}, \
          and a push label as {CAMPAIGN_SCANS}"
     )]
     Scans(usize),
@@ -231,6 +234,7 @@ impl Audience {
             }
             Self::Woken(_) | Self::Unwakeable(_) | Self::HandedOver(_) => Level::V0_3,
             Self::HasTag(_) | Self::Language(_) | Self::Zone(_) | Self::Users(_) => Level::V0_3,
+            Self::Address(_) => Level::V0_4,
         };
         self.members().iter().map(Self::since).fold(own, Level::max)
     }
@@ -255,7 +259,7 @@ impl Audience {
     fn scans(&self) -> usize {
         match self {
             Self::Sample(_) | Self::Delivered(_) | Self::Pending(_) | Self::Reported(..) => 1,
-            Self::Woken(_) | Self::Unwakeable(_) | Self::HandedOver(_) => 1,
+            Self::Woken(_) | Self::Unwakeable(_) | Self::HandedOver(_) | Self::Address(_) => 1,
             Self::Seen(_) | Self::Compared(_) | Self::HasTag(_) => SEEN_SCANS,
             Self::Campaign(..) => CAMPAIGN_SCANS,
             _ => self.members().iter().map(Self::scans).sum(),

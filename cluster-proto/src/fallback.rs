@@ -5,7 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 
-pub use crate::command::fallback::{FallbackBudget, FallbackChange, FallbackOptions, Unless};
+pub use crate::command::fallback::{FallbackBudget, FallbackChange, FallbackOptions, Proof, Reached, Unless};
 use crate::{PushId, TerminalNo, TerminalSet, receipts::StreamCursor, rows::Slice};
 
 /// The most terminals that one [`FallbackChange::Admit`] examines. Apply depends on this.

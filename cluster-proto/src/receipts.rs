@@ -7,7 +7,11 @@ use std::{fmt, str::FromStr};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::{AppId, PushId, State, codec::decode_value, wake::Mark};
+use crate::{
+    AppId, PushId, State,
+    codec::decode_value,
+    wake::{Click, Mark, Unwakeable},
+};
 
 /// What a delta reports about its terminals.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -31,6 +35,8 @@ pub enum ReceiptKind {
 const PURGED: u8 = 0xfe;
 /// The same for [`ReceiptKind::HandedOver`].
 const HANDED_OVER: u8 = 0xe0;
+/// The code of a click on the first button. The other buttons follow.
+const CLICKED: u8 = 0xf2;
 
 impl ReceiptKind {
     /// Returns the stored code: [`State::code`] for a state, and 0 for accepted.
@@ -58,6 +64,16 @@ impl ReceiptKind {
         }
     }
 
+    /// Returns the kind for the clicks on a button.
+    pub fn clicked(button: u8) -> Self {
+        Self::Reported(CLICKED + button)
+    }
+
+    /// Returns the button, if this is the kind for its clicks.
+    pub fn button(self) -> Option<u8> {
+        (0..Click::BUTTONS_MAX).find(|button| Self::clicked(*button) == self)
+    }
+
     /// Returns whether a delta of this kind has a set of terminals.
     pub fn has_set(self) -> bool {
         matches!(self, Self::State(_) | Self::Reported(_) | Self::Marked(_) | Self::HandedOver)
@@ -71,6 +87,7 @@ impl ReceiptKind {
             Self::State(state) => (state.name().to_owned(), None),
             Self::Reported(0xf0) => ("displayed".to_owned(), None),
             Self::Reported(0xf1) => ("opened".to_owned(), None),
+            Self::Reported(_) if self.button().is_some() => ("clicked".to_owned(), None),
             Self::Reported(code) => (format!("reported-{code}"), None),
             Self::Marked(mark) => (mark.names().0.to_owned(), mark.names().1),
             Self::HandedOver => ("handed-over".to_owned(), None),
@@ -84,7 +101,10 @@ impl ReceiptKind {
         let all = [Self::Accepted, Self::Reported(0xf0), Self::Reported(0xf1), Self::HandedOver]
             .into_iter()
             .chain(settled);
-        all.chain(Mark::all().map(Self::Marked)).filter(|kind| kind.names().0 == name).collect()
+        // Any reason stands for all of them, and version 0.3.0 could not name this one in a webhook's settings.
+        let marks = Mark::all().filter(|mark| *mark != Mark::Unwakeable(Unwakeable::OverQuota));
+        let clicks = (0..Click::BUTTONS_MAX).map(Self::clicked);
+        all.chain(marks.map(Self::Marked)).chain(clicks).filter(|kind| kind.names().0 == name).collect()
     }
 }
 

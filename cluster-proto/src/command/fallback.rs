@@ -14,6 +14,49 @@ pub enum Unless {
     Delivered,
     /// It reported the push as opened.
     Opened,
+    /// Any other rule. Needs [`Level::V0_4`].
+    Other(Reached),
+}
+
+/// When a terminal counts as reached.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Reached {
+    /// The least that a terminal must report.
+    pub proof: Proof,
+    /// Whether a service's acceptance is enough for a native address, which reports nothing.
+    pub counts_native: bool,
+}
+
+/// What a terminal can report about a push. Each implies the earlier ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Proof {
+    /// The terminal has the push.
+    Delivered,
+    /// The terminal has shown the push.
+    Displayed,
+    /// The user has opened the push.
+    Opened,
+}
+
+impl Unless {
+    /// Returns the rule, whatever its stored form.
+    pub fn reached(self) -> Reached {
+        match self {
+            Self::Delivered => Reached { proof: Proof::Delivered, counts_native: true },
+            Self::Opened => Reached { proof: Proof::Opened, counts_native: true },
+            Self::Other(reached) => reached,
+        }
+    }
+}
+
+/// Chooses the form with the lowest level.
+impl From<Reached> for Unless {
+    fn from(reached: Reached) -> Self {
+        [Self::Delivered, Self::Opened]
+            .into_iter()
+            .find(|it| it.reached() == reached)
+            .unwrap_or(Self::Other(reached))
+    }
 }
 
 /// The fallback options of a push.

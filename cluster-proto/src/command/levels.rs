@@ -1,7 +1,11 @@
 //! The level that each command needs.
 
-use super::{AcceptOption, CommandBody, NewTerminal};
-use crate::{Level, Outcome, link::Step, receipts::Feed};
+use super::{AcceptOption, AudienceChange, CommandBody, NewTerminal};
+use crate::{
+    Level, Outcome,
+    link::{PushName, Step},
+    receipts::Feed,
+};
 
 impl CommandBody {
     /// Returns the level that the cluster needs before this command may be logged, so that every member can apply it.
@@ -42,8 +46,11 @@ impl CommandBody {
             | Self::RemoveApp { .. }
             | Self::UpdateTerminals { .. }
             | Self::DeleteTerminals { .. }
-            | Self::RecordSeen { .. }
-            | Self::RecordAppReceipts(_) => Level::V0_1,
+            | Self::RecordSeen { .. } => Level::V0_1,
+            Self::RecordAppReceipts(receipts) => {
+                let has_click = receipts.pushes.iter().any(|name| matches!(name, PushName::Click(_)));
+                if has_click { Level::V0_4 } else { Level::V0_1 }
+            }
             Self::AdvanceWebhook { place, .. } => match place.feed() {
                 Feed::Receipts => Level::V0_1,
                 Feed::Events => Level::V0_2,
@@ -75,6 +82,9 @@ impl CommandBody {
             Self::AcceptPushWith(push, options) => {
                 options.iter().map(AcceptOption::since).fold(push.since().max(Level::V0_3), Level::max)
             }
+            Self::Audience(AudienceChange::Save { audience: Some(audience), .. }) => {
+                audience.since().max(Level::V0_3)
+            }
             Self::Terminal(_) | Self::Audience(_) | Self::Bridge(_) | Self::Import(_) => Level::V0_3,
             Self::Fleet(_) | Self::Events(_) => Level::V0_2,
             Self::AcceptPushNow(_) | Self::AcceptPushOn(..) | Self::AcceptLabelled(..) => Level::V0_2,
@@ -82,7 +92,7 @@ impl CommandBody {
             Self::SetStrictApps(_) => Level::V0_3,
             Self::Acme(_) | Self::SetNodeHosts(..) => Level::V0_4,
             Self::ChangeShared(_) => Level::V0_4,
-            Self::CreateAppWithRules { .. } => Level::V0_4,
+            Self::CreateAppWithRules { .. } | Self::ImportDevices(_) => Level::V0_4,
             Self::ContinueDeferred | Self::AcceptPart(..) | Self::Refuse(_) => Level::V0_4,
             Self::ConnectionsLost { .. } | Self::RecordConnected { .. } => Level::V0_4,
             Self::WithResolved(_, body) | Self::InTurns(_, body) => level_of_wrapped(body, Level::V0_4),
@@ -91,7 +101,8 @@ impl CommandBody {
             Self::SetUnknownIds(..) | Self::SkipWebhookItem { .. } | Self::Restoration(_) => Level::V0_3,
             Self::Relay { .. } | Self::Mark | Self::RetainedLeft(_) => Level::V0_3,
             Self::Fallback(change) => change.since(),
-            Self::SetPublishTtl(_) | Self::SetDeniedPublish { .. } | Self::Wake(_) => Level::V0_3,
+            Self::SetPublishTtl(_) | Self::SetDeniedPublish { .. } => Level::V0_3,
+            Self::Wake(change) => change.since(),
             Self::OpenSessionWithRules(..) | Self::RenewWill(_) | Self::PurgePublishes { .. } => Level::V0_3,
         }
     }

@@ -571,6 +571,8 @@ pub enum CommandBody {
         /// Its ACL rules.
         rules: Vec<crate::login::TopicRule>,
     },
+    /// Imports devices from another push service.
+    ImportDevices(Box<crate::wake::DeviceImport>),
 }
 
 impl CommandBody {

@@ -71,6 +71,8 @@ pub enum AcceptOption {
     WaitForDevice,
     /// The terminals that the audience selects, which apply then need not find.
     Resolved(Box<ResolvedAudience>),
+    /// Changes the requests of a push that wakes.
+    WakeOverrides(crate::wake::Overrides),
 }
 
 /// An audience that the leader has resolved on a snapshot of its tables, because that takes too long for apply.
@@ -124,7 +126,10 @@ impl AcceptOption {
 
     pub(super) fn since(&self) -> Level {
         match self {
-            Self::Resolved(_) => Level::V0_4,
+            Self::Resolved(_) | Self::WakeOverrides(_) => Level::V0_4,
+            Self::Fallback(options) if matches!(options.unless, super::fallback::Unless::Other(_)) => {
+                Level::V0_4
+            }
             Self::WaitForDevice => Level::V0_3,
             Self::Texts(_) | Self::AtLocal(_) => Level::V0_3,
             Self::SentBy(_) => Level::V0_3,

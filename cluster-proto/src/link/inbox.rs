@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::After;
 use crate::{
     AppId, Message, PushId, TerminalId, TerminalNo,
-    wake::{Address, InboxAccess, InboxReport, Service},
+    wake::{Address, Click, InboxAccess, InboxReport, Service},
 };
 
 /// The most push ids in one list of a request.
@@ -64,6 +64,8 @@ pub enum InboxCall {
     RemoveAddress,
     /// Changes the language or time zone. Returns [`InboxReply::Done`].
     SetProfile(crate::profile::ProfileChange),
+    /// Like [`Self::Report`], with the buttons by which pushes were opened. Needs [`crate::Level::V0_4`].
+    ReportClicks(InboxReport, Vec<Click>),
 }
 
 /// The leader's response to an [`InboxRequest`].

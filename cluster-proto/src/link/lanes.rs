@@ -309,10 +309,19 @@ pub struct AppReceipts {
 }
 
 impl AppReceipts {
+    /// Leaves out the buttons, which no push has below level 9.
+    pub fn forget_buttons(&mut self) {
+        for name in &mut self.pushes {
+            if let PushName::Click(click) = name {
+                *name = PushName::Id(click.push);
+            }
+        }
+    }
+
     /// Returns the approximate size in bytes.
     pub fn size(&self) -> usize {
         let key_len = |name: &PushName| match name {
-            PushName::Id(_) => 0,
+            PushName::Id(_) | PushName::Click(_) => 0,
             PushName::Key(key) => key.len(),
         };
         32 + self.pushes.iter().map(|name| 16 + key_len(name)).sum::<usize>()
@@ -326,6 +335,8 @@ pub enum PushName {
     Id(PushId),
     /// By the idempotency key, which the back-end chose and put into the payload.
     Key(String),
+    /// By the push id, with the button that opened the push. Needs [`crate::Level::V0_4`].
+    Click(crate::wake::Click),
 }
 
 /// Identifies an inbound QoS 2 exchange in a persistent session.

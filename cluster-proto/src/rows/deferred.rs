@@ -37,6 +37,8 @@ pub enum QueueId {
     Timers,
     /// [`Work::HoldFallbacks`]. Fallback deadlines and posts wait for it.
     Fallbacks,
+    /// [`Work::IndexAddresses`]. Audiences that select by address are refused until it is done.
+    Addresses,
 }
 
 /// A queue of deferred work. The row exists while the queue has an item.
@@ -102,6 +104,8 @@ pub enum Work {
     HoldFallbacks(PushId),
     /// Returns the deadlines of a push whose fallback was held to their queue.
     RequeueDeadlines(AppId, PushId),
+    /// Indexes the wake addresses from before level 9 by their kind.
+    IndexAddresses,
 }
 
 /// An edge that was declared dead.

@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{TerminalNo, login::Secret};
+use crate::{Level, TerminalNo, login::Secret};
 
 /// A kind of push service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -15,11 +15,13 @@ pub enum Service {
     Fcm,
     /// The Apple Push Notification service.
     Apns,
+    /// The operator's own receiver, which passes wakes on to other vendors. Needs [`Level::V0_4`].
+    Webhook,
 }
 
 impl Service {
     /// All services, in stored order.
-    pub const ALL: [Self; 3] = [Self::WebPush, Self::Fcm, Self::Apns];
+    pub const ALL: [Self; 4] = [Self::WebPush, Self::Fcm, Self::Apns, Self::Webhook];
 
     /// Returns the name used in the API, the CLI and metrics.
     pub fn name(self) -> &'static str {
@@ -27,7 +29,13 @@ impl Service {
             Self::WebPush => "webpush",
             Self::Fcm => "fcm",
             Self::Apns => "apns",
+            Self::Webhook => "webhook",
         }
+    }
+
+    /// Returns the level that introduced the service.
+    pub fn since(self) -> Level {
+        if self == Self::Webhook { Level::V0_4 } else { Level::V0_3 }
     }
 }
 
@@ -40,6 +48,19 @@ pub struct ServiceRow {
     pub details: Vec<(String, String)>,
     /// The keys, in the format of the crate `wake`. Apply does not read them.
     pub credentials: Secret,
+}
+
+impl ServiceRow {
+    /// Returns one of the details.
+    pub fn detail(&self, name: &str) -> Option<&str> {
+        self.details.iter().find(|(other, _)| other == name).map(|(_, value)| value.as_str())
+    }
+
+    /// Returns the channels of a webhook, each with the wakes that it takes in a second.
+    pub fn channels(&self) -> impl Iterator<Item = (&str, u32)> {
+        let all = self.detail("channels").unwrap_or_default().split(' ');
+        all.filter_map(|text| text.split_once('=').and_then(|(name, rate)| Some((name, rate.parse().ok()?))))
+    }
 }
 
 /// An app's wake settings. Once written, the row stays until the app is removed.
@@ -72,6 +93,13 @@ impl WakeAppRow {
         self.services.iter().find(|(row, _)| row.service == service)
     }
 
+    /// Returns the version of the account that can wake a target.
+    pub fn version_for(&self, target: &Target) -> Option<u64> {
+        let (row, version) = self.service(target.service())?;
+        let has_channel = |channel| row.channels().any(|(name, _)| name == channel);
+        target.channel().is_none_or(|(channel, _)| has_channel(channel)).then_some(*version)
+    }
+
     /// Returns the version of the account at a service.
     pub fn version(&self, service: Service) -> Option<u64> {
         self.service(service).map(|(_, version)| *version)
@@ -91,6 +119,58 @@ pub enum Target {
     Apns(String),
     /// Like [`Self::Apns`], in the development environment.
     ApnsSandbox(String),
+    /// One of the other names, of an app that has no Carillon library. Needs [`Level::V0_4`].
+    Native(NativeApp, Box<Self>),
+    /// A channel of the app's webhook, a colon, and the vendor's token. Needs [`Level::V0_4`].
+    Webhook(String),
+    /// One of the other names, of an app that has no permission to show notifications. Needs [`Level::V0_4`].
+    Muted(Box<Self>),
+}
+
+/// What shows the notifications of an app that has no Carillon library.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum NativeApp {
+    /// The operating system, Firebase's SDK, or the site's own service worker.
+    Platform,
+    /// OneSignal's SDK.
+    OneSignal,
+}
+
+/// A set of addresses that an audience can select.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum AddressKind {
+    /// All addresses.
+    Any,
+    /// The addresses of apps that have no Carillon library.
+    Native,
+    /// The addresses at one service.
+    At(Service),
+    /// The addresses of apps that have no permission to show notifications.
+    Muted,
+}
+
+impl AddressKind {
+    /// Returns all kinds.
+    pub fn all() -> impl Iterator<Item = Self> {
+        [Self::Any, Self::Native, Self::Muted].into_iter().chain(Service::ALL.map(Self::At))
+    }
+
+    /// Returns the name that follows `address:` in an audience.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Any => "any",
+            Self::Native => "native",
+            Self::Muted => "muted",
+            Self::At(service) => service.name(),
+        }
+    }
+
+    /// Returns the kind with this name, or a text that lists the names.
+    pub fn parse(name: &str) -> Result<Self, String> {
+        Self::all().find(|kind| kind.name() == name).ok_or_else(|| {
+            format!("expected one of {}", Self::all().map(Self::name).collect::<Vec<_>>().join(", "))
+        })
+    }
 }
 
 impl Target {
@@ -100,17 +180,43 @@ impl Target {
             Self::WebPush(_) => Service::WebPush,
             Self::FcmToken(_) | Self::FcmInstallation(_) => Service::Fcm,
             Self::Apns(_) | Self::ApnsSandbox(_) => Service::Apns,
+            Self::Webhook(_) => Service::Webhook,
+            Self::Native(_, target) | Self::Muted(target) => target.service(),
         }
     }
 
     /// Returns the URL or token.
     pub fn as_str(&self) -> &str {
-        let (Self::WebPush(text)
-        | Self::FcmToken(text)
-        | Self::FcmInstallation(text)
-        | Self::Apns(text)
-        | Self::ApnsSandbox(text)) = self;
-        text
+        match self {
+            Self::WebPush(text) | Self::FcmToken(text) | Self::FcmInstallation(text) => text,
+            Self::Apns(text) | Self::ApnsSandbox(text) | Self::Webhook(text) => text,
+            Self::Native(_, target) | Self::Muted(target) => target.as_str(),
+        }
+    }
+
+    /// Returns what shows the notifications, if the app has no Carillon library.
+    pub fn native(&self) -> Option<NativeApp> {
+        if let Self::Native(app, _) = self { Some(*app) } else { None }
+    }
+
+    /// Returns whether the app has no permission to show notifications.
+    pub fn is_muted(&self) -> bool {
+        matches!(self, Self::Muted(_))
+    }
+
+    /// Returns the name without the information that it is native or muted.
+    pub fn bare(&self) -> &Self {
+        if let Self::Native(_, target) | Self::Muted(target) = self { target } else { self }
+    }
+
+    /// Returns the channel and the token of a webhook's address.
+    pub fn channel(&self) -> Option<(&str, &str)> {
+        if let Self::Webhook(text) = self.bare() { text.split_once(':') } else { None }
+    }
+
+    /// Returns the level that the target needs.
+    pub fn since(&self) -> Level {
+        if matches!(self, Self::Native(..) | Self::Muted(_)) { Level::V0_4 } else { self.service().since() }
     }
 }
 
@@ -136,6 +242,28 @@ pub struct Address {
     pub target: Target,
     /// Always present for Web Push.
     pub key: Option<TerminalKey>,
+}
+
+impl Address {
+    /// Returns whether the app has no Carillon library.
+    pub fn is_native(&self) -> bool {
+        self.target.native().is_some()
+    }
+
+    /// Marks a parsed address as native, if `app` is given.
+    #[must_use]
+    pub fn of_native(self, app: Option<NativeApp>) -> Self {
+        match app {
+            Some(app) => Self { target: Target::Native(app, Box::new(self.target)), ..self },
+            None => self,
+        }
+    }
+
+    /// Marks a parsed address as muted.
+    #[must_use]
+    pub fn muted(self) -> Self {
+        Self { target: Target::Muted(Box::new(self.target)), ..self }
+    }
 }
 
 /// A terminal's stored address.

@@ -2,8 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{AddressRow, Response, WakeOptions};
-use crate::{AppId, Message, PushId};
+use super::{AddressRow, Overrides, Response, WakeOptions};
+use crate::{AppId, Message, PushId, TerminalNo};
 
 /// Assigns claimed wakes of one app to a node, and asks for the results so far. The leader makes one such call at a time
 /// for each app and node, and never repeats one.
@@ -42,6 +42,10 @@ pub struct WakeContent {
     pub message: Message,
     /// The push's wake options.
     pub options: WakeOptions,
+    /// The push's overrides.
+    pub overrides: Overrides,
+    /// The push's category.
+    pub category: Option<String>,
 }
 
 /// One attempt to make.
@@ -51,6 +55,8 @@ pub struct AssignedWake {
     pub number: u64,
     /// The version of the account to use. The node reads the account from its own tables.
     pub account: u64,
+    /// The terminal.
+    pub no: TerminalNo,
     /// Where to send.
     pub address: AddressRow,
 }

@@ -2,8 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Address, InboxAccess, Mark, Registrant, Service, ServiceRow, WakePause};
-use crate::{AppId, PushId, TerminalNo, TerminalSet};
+use super::{Address, InboxAccess, Mark, Registrant, Service, ServiceRow, Unwakeable, WakePause};
+use crate::{AppId, Level, PushId, TerminalNo, TerminalSet};
 
 /// A change to wake settings, addresses or results.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -50,6 +50,54 @@ pub enum WakeChange {
     SetPauses(AppId, Vec<WakePause>),
     /// Records the language or time zone that a terminal reports to its inbox.
     SetProfile(InboxAccess, crate::profile::ProfileChange),
+    /// Sets whether an app's notifications wake if their requests do not say. Only the API reads this.
+    SetDefault(AppId, bool),
+    /// Like [`Self::Report`], with the buttons by which pushes were opened.
+    ReportClicks(InboxAccess, InboxReport, Vec<Click>),
+    /// Records that the vendor behind a webhook's channel has delivered these wakes. Returns `Applied::Reported`.
+    Confirm(AppId, Vec<(PushId, TerminalNo)>),
+}
+
+impl WakeChange {
+    pub(crate) fn since(&self) -> Level {
+        let since = match self {
+            Self::SetAddress { address, .. } => address.as_ref().map(|it| it.target.since()),
+            Self::SetDefault(..) | Self::ReportClicks(..) | Self::Confirm(..) => Some(Level::V0_4),
+            Self::SetService(_, ServiceRow { service, .. }) | Self::RemoveService(_, service) => {
+                Some(service.since())
+            }
+            Self::SetPauses(_, pauses) => pauses.iter().map(|pause| pause.service.since()).max(),
+            Self::Record(_, results) => results.iter().map(AttemptResult::since).max(),
+            Self::SetOrigins(..) | Self::Claim { .. } | Self::Finish(..) => None,
+            Self::Fetch(..) | Self::Report(..) | Self::SetProfile(..) => None,
+        };
+        since.unwrap_or(Level::V0_3)
+    }
+}
+
+/// A push that was opened by one of its buttons.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Click {
+    /// The push.
+    pub push: PushId,
+    /// The button's position in the notification, from 0 and below [`Self::BUTTONS_MAX`].
+    pub button: u8,
+}
+
+impl Click {
+    /// The most buttons of a notification. Android shows three.
+    pub const BUTTONS_MAX: u8 = 3;
+
+    /// Splits the way in which terminals write a click, `PUSH/POSITION` with positions from 1. Returns the rest of the
+    /// text, and the button if there is one.
+    pub fn split(text: &str) -> (&str, Option<u8>) {
+        match text.as_bytes() {
+            [.., b'/', digit] if (b'1'..b'1' + Self::BUTTONS_MAX).contains(digit) => {
+                (&text[..text.len() - 2], Some(digit - b'1'))
+            }
+            _ => (text, None),
+        }
+    }
 }
 
 /// The versions that an attempt used.
@@ -78,6 +126,20 @@ pub enum AttemptResult {
     BackOff(Attempt, u64),
     /// Records which service accepted the wakes of these terminals.
     AcceptedBy(Service, TerminalSet),
+    /// Settles these terminals as sent, because a service accepted the wake for their native address.
+    SentNatively(TerminalSet),
+}
+
+impl AttemptResult {
+    fn since(&self) -> Level {
+        match self {
+            Self::SentNatively(_) | Self::Marked(Mark::Unwakeable(Unwakeable::OverQuota), _) => Level::V0_4,
+            Self::AcceptedBy(service, _) => service.since(),
+            Self::Marked(..) | Self::Unclaimed(_) | Self::Gone(_) | Self::Rejected(_) | Self::BackOff(..) => {
+                Level::V0_3
+            }
+        }
+    }
 }
 
 /// The pushes that a terminal reports on.

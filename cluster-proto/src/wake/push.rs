@@ -2,11 +2,13 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::Address;
+use super::{Address, Service};
 use crate::PushId;
 
 /// The content type of a payload that is a notification.
 pub const NOTIFICATION_TYPE: &str = "application/vnd.carillon.notification+json";
+/// The content type of a push that only makes a terminal ask for its recalls.
+pub const RECALL_TYPE: &str = "application/vnd.carillon.recall";
 
 /// What a wake contains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,6 +47,17 @@ pub struct WakeOptions {
     pub placeholder: String,
 }
 
+/// JSON objects that are merged into the requests to some services. Apply does not read them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Overrides(pub Vec<(Service, String)>);
+
+impl Overrides {
+    /// Returns the JSON for a service.
+    pub fn of(&self, service: Service) -> Option<&str> {
+        self.0.iter().find(|(other, _)| *other == service).map(|(_, json)| json.as_str())
+    }
+}
+
 /// Why a terminal was not woken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Unwakeable {
@@ -64,11 +77,13 @@ pub enum Unwakeable {
     NoResponse,
     /// The terminal opted out after the push was released.
     OptedOut,
+    /// The vendor behind a webhook's channel takes no more messages for now. Needs [`crate::Level::V0_4`].
+    OverQuota,
 }
 
 impl Unwakeable {
     /// All reasons, in stored order.
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
         Self::NoAddress,
         Self::NoService,
         Self::AddressGone,
@@ -77,6 +92,7 @@ impl Unwakeable {
         Self::MessageRejected,
         Self::NoResponse,
         Self::OptedOut,
+        Self::OverQuota,
     ];
 
     /// Returns the name used in the API, the CLI and metrics.
@@ -90,6 +106,7 @@ impl Unwakeable {
             Self::MessageRejected => "message-rejected",
             Self::NoResponse => "no-response",
             Self::OptedOut => "opted-out",
+            Self::OverQuota => "over-quota",
         }
     }
 }

@@ -6,6 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use super::Unwakeable;
 
+/// The longest that the failure of one wake delays other wakes, unless the service has asked for more.
+const SHARED_WAIT_MAX: Duration = Duration::from_secs(10);
+
 /// What a service said, or why it said nothing.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Response {
@@ -36,11 +39,32 @@ pub enum Verdict {
     RetryAddress(Duration),
     /// Certainly not accepted. This address waits, and the whole destination once several have failed.
     RetryService(Duration),
-    /// The service may have accepted the wake.
+    /// The service may have accepted the wake. Only this wake waits that long.
     Unknown(Duration),
+    /// Like [`Self::RetryService`], but only this wake waits that long.
+    RetryWake(Duration),
 }
 
 impl Verdict {
+    /// Returns the name used in the API and metrics.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Accepted => "accepted",
+            Self::Failed(reason) => reason.name(),
+            Self::RetryAddress(_) | Self::RetryService(_) | Self::RetryWake(_) => "retry",
+            Self::Unknown(_) => "unknown",
+        }
+    }
+
+    /// Returns how long the address's other wakes wait, and those of a destination that pauses.
+    pub fn shared_wait(self) -> Option<Duration> {
+        match self {
+            Self::Accepted | Self::Failed(_) => None,
+            Self::RetryAddress(wait) | Self::RetryService(wait) => Some(wait),
+            Self::Unknown(wait) | Self::RetryWake(wait) => Some(wait.min(SHARED_WAIT_MAX)),
+        }
+    }
+
     /// Returns whether the attempt failed because of the address, so that another address may succeed.
     pub fn blames_address(self) -> bool {
         matches!(

@@ -212,7 +212,7 @@ pub(crate) fn refusal(refusal: &Refusal) -> Status {
         Refusal::NoWebhook => Reason::WebhookNotFound,
         Refusal::UnknownLogin(_) => Reason::LoginNotFound,
         Refusal::UnknownLabel(_) => Reason::PushNotFound,
-        Refusal::UsersNotIndexed => Reason::UpgradeUnfinished,
+        Refusal::UsersNotIndexed | Refusal::AddressesNotIndexed => Reason::UpgradeUnfinished,
         Refusal::UnknownAudience(_) => Reason::AudienceNotFound,
         Refusal::AudiencesFull => return over_quota("audiences", SAVED_AUDIENCES_MAX as u64, refusal),
         Refusal::AudienceTooLarge(_)

@@ -25,6 +25,8 @@ fn leaf() -> impl Strategy<Value = Audience> {
         Just(Audience::All),
         key().prop_map(Audience::HasTag),
         Just(Audience::Topic),
+        proptest::sample::select(Vec::from_iter(cluster_proto::wake::AddressKind::all()))
+            .prop_map(Audience::Address),
         Just(Audience::Online),
         Just(Audience::Offline),
         any::<u64>().prop_map(|push| Audience::Delivered(PushId(push))),

@@ -3,12 +3,13 @@
 
 use std::collections::VecDeque;
 
-use cluster_proto::{State, TerminalNo, wake::Mark};
+use cluster_proto::{PushId, State, TerminalNo, wake::Mark};
 use roaring::RoaringBitmap;
 use tables::{
     Tables,
     receipts::{PageLimits, ReceiptDelta, ReceiptKind, ReceiptPage, ReceiptRow, StreamCursor},
 };
+use wake::notification::Notification;
 
 /// Names in one message.
 const IDS_MAX: usize = 1_000;
@@ -33,7 +34,8 @@ pub struct ReceiptBatch {
 pub struct BatchDelta {
     pub push: u64,
     pub state: String,
-    pub reason: &'static str,
+    /// For a click, the button's id.
+    pub reason: String,
     /// How many terminals.
     pub terminals: u64,
     pub set: Vec<u8>,
@@ -116,7 +118,7 @@ impl Reader {
         let deltas = row.deltas.into_iter().map(|delta| {
             let len = delta.len;
             let set = delta.set.clone();
-            BatchDelta { set, ..batch_delta(&delta, len) }
+            BatchDelta { set, ..batch_delta(&self.tables, &delta, len) }
         });
         ReceiptBatch {
             next: row.next,
@@ -143,7 +145,7 @@ impl Reader {
             }
             if !delta.kind.has_set() {
                 if naming.told >= skip {
-                    deltas.push(batch_delta(delta, delta.len));
+                    deltas.push(batch_delta(&self.tables, delta, delta.len));
                 }
                 naming.delta += 1;
                 continue;
@@ -166,7 +168,10 @@ impl Reader {
                 }
             }
             if !ids.is_empty() {
-                deltas.push(BatchDelta { ids: ids.clone(), ..batch_delta(delta, ids.len() as u64) });
+                deltas.push(BatchDelta {
+                    ids: ids.clone(),
+                    ..batch_delta(&self.tables, delta, ids.len() as u64)
+                });
             }
             if is_done {
                 (naming.delta, naming.rest) = (naming.delta + 1, None);
@@ -201,10 +206,17 @@ fn is_wanted(kinds: &[u8], delta: &ReceiptDelta) -> bool {
     kinds.is_empty() || delta.kind == ReceiptKind::Purged || kinds.iter().any(is_meant)
 }
 
-fn batch_delta(delta: &ReceiptDelta, terminals: u64) -> BatchDelta {
+fn batch_delta(tables: &Tables, delta: &ReceiptDelta, terminals: u64) -> BatchDelta {
     let (state, reason) = delta.kind.names();
-    let reason = reason.unwrap_or_default();
+    let button = delta.kind.button().and_then(|at| buttons(tables, delta.push).into_iter().nth(at.into()));
+    let reason = button.unwrap_or_else(|| reason.unwrap_or_default().to_owned());
     BatchDelta { push: delta.push.0, state, reason, terminals, set: Vec::new(), ids: Vec::new() }
+}
+
+/// Returns the ids of a stored push's buttons, which are the same in every language.
+pub fn buttons(tables: &Tables, push: PushId) -> Vec<String> {
+    let notification = tables.push(push).and_then(|record| Notification::of(&record.message));
+    notification.into_iter().flat_map(|it| it.actions).map(|action| action.id).collect()
 }
 
 /// A page of a stream, with true times. Takes time with its limits.

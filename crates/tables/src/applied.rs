@@ -119,11 +119,28 @@ pub enum Applied {
     Claimed(TerminalSet),
     /// The pushes that an inbox may return.
     Fetched(Vec<PushId>),
+    /// Devices were imported.
+    Imported(ImportCounts),
     /// Application receipts were recorded.
     Reported {
         /// How many of the named pushes exist and have this terminal in their audience.
         known: u64,
     },
+}
+
+/// What an import did. Each device is in one of the first four counts.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ImportCounts {
+    /// Terminals that were registered.
+    pub added: u64,
+    /// Registered terminals for which something differs from the previous import.
+    pub changed: u64,
+    /// Terminals for which nothing does.
+    pub unchanged: u64,
+    /// Devices whose app has a Carillon library.
+    pub have_library: u64,
+    /// Devices with an address that another terminal had.
+    pub duplicates: u64,
 }
 
 impl Applied {
@@ -343,6 +360,12 @@ pub enum Refusal {
          aliases are indexed: check `carillon cluster status`, and try again in a few minutes"
     )]
     UsersNotIndexed,
+    /// An audience selects by address before the addresses of an upgraded cluster are indexed.
+    #[error(
+        "`address:` can be used once the upgrade to 0.4.0 is finished and the addresses are indexed: check \
+         `carillon cluster status`, and try again in a few minutes"
+    )]
+    AddressesNotIndexed,
     /// A late audience has `users` and a pace, in a large app. Every wave would visit all of the app's terminals.
     #[error(
         "in an app with more than {PACED_USERS_TERMINALS_MAX} terminals, a late audience with users() cannot have a \

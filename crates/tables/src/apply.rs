@@ -29,8 +29,8 @@ use super::{
     retained, saved,
     session::{connect, ending, exchanges, imported, retained_left, subscribe, wills},
     spanning::{
-        accept_push, admit, bridge_losses, bridges, bundle_parts, edge_lives, import, log_out, lost_entries,
-        profiles, purge, raise, relay, remove_app, sign_in, steps, terminals, time,
+        accept_push, admit, bridge_losses, bridges, bundle_parts, edge_lives, import, import_devices,
+        log_out, lost_entries, profiles, purge, raise, relay, remove_app, sign_in, steps, terminals, time,
     },
     storage::{budget::Budget, error::StoreError, meter::Meter, position::EntryPosition, txn::Txn},
     terminal::{connected, last_connection, opt_out, profile, registry, seen, users},
@@ -222,6 +222,7 @@ fn body(txn: &mut Txn<'_>, origin: Option<&Origin>, body: CommandBody) -> Result
             purge::pushes(txn, Sender::Terminal, settled_before_ms, limit)
         }
         CommandBody::Wake(change) => wake::change(txn, change),
+        CommandBody::ImportDevices(import) => import_devices::import(txn, *import),
         CommandBody::Fallback(change) => fallback::change(txn, &[], change),
 
         // MQTT sessions and messages.

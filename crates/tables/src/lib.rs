@@ -78,7 +78,7 @@ pub use cluster_proto::rows::{ReleasePhase, Withdrawn};
 pub use self::storage::value::with_stored;
 pub use self::{
     app::quotas::AppRecord,
-    applied::{Applied, Refusal},
+    applied::{Applied, ImportCounts, Refusal},
     backlog::{PURGED_PER_STEP_MAX, Queue, ROWS_PER_STEP_MAX, StreamExtremes, rows_of_push},
     cluster::signing::KeyRecord,
     compaction::Compaction,
@@ -129,5 +129,5 @@ pub use self::{
     subscription::pages::{Subscriber, SubscriberCursor, SubscriberPage},
     terminal::{registry::TerminalRecord, revocations::Standing, users::aliases::AliasPage},
     timers::DueApps,
-    weight::{ENTRY_WEIGHT_MAX, weight, weight_of_set},
+    weight::{ENTRY_WEIGHT_MAX, weight, weight_of_device, weight_of_set},
 };

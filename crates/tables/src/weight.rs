@@ -13,7 +13,7 @@ use cluster_proto::{
     fallback::{ADMITTED_MAX, FallbackChange},
     limits::SMALL_AUDIENCE_MAX,
     login::LoginChange,
-    wake::{AttemptResult, WakeChange},
+    wake::{AttemptResult, Device, WakeChange},
 };
 
 use crate::{Tables, backlog::ROWS_PER_STEP_MAX, storage::budget::STEP_ROWS, terminal::connected};
@@ -161,6 +161,7 @@ pub fn weight(body: &CommandBody) -> u64 {
         Body::Audience(AudienceChange::SetOptOuts { names, .. })
         | Body::Audience(AudienceChange::SetCategoryOptOuts { names, .. }) => len(names) * SMALL,
         Body::Import(change) => of_import(change),
+        Body::ImportDevices(import) => SMALL + import.devices.iter().map(weight_of_device).sum::<u64>(),
         Body::Login(change) => of_login(change),
         Body::Wake(change) => of_wake(change),
         Body::Access(AccessChange::NoteTokens(tokens)) => len(tokens) * SMALL,
@@ -279,6 +280,12 @@ fn of_new(terminal: &NewTerminal) -> u64 {
     TERMINAL + terminal.tags.as_deref().map_or(0, len) + u64::from(terminal.alias.is_some()) * TERMINAL
 }
 
+/// Returns what a device adds to the [`weight`] of an import.
+pub fn weight_of_device(device: &Device) -> u64 {
+    let opt_outs = u64::from(device.is_opted_out) + len(&device.declined_categories);
+    2 * TERMINAL + of_new(&device.terminal) + (u64::from(device.address.is_some()) + opt_outs) * SMALL
+}
+
 fn of_update(terminals: &TerminalSet, change: &AttributeChange) -> u64 {
     terminals.len() * (TERMINAL + len(&change.set) + u64::from(change.alias.is_some()) * TERMINAL)
 }
@@ -310,6 +317,7 @@ fn of_wake(change: &WakeChange) -> u64 {
         AttemptResult::Marked(_, set) | AttemptResult::Unclaimed(set) | AttemptResult::AcceptedBy(_, set) => {
             SMALL + of_set(set)
         }
+        AttemptResult::SentNatively(set) => 2 * (SMALL + of_set(set)),
         AttemptResult::Gone(_) | AttemptResult::Rejected(_) | AttemptResult::BackOff(..) => SMALL,
     };
     match change {
@@ -319,6 +327,10 @@ fn of_wake(change: &WakeChange) -> u64 {
         WakeChange::Record(_, results) => results.iter().map(of_result).sum(),
         WakeChange::Finish(_, pushes) | WakeChange::Fetch(_, pushes) => len(pushes) * SMALL,
         WakeChange::Report(_, it) => (len(&it.delivered) + len(&it.displayed) + len(&it.opened)) * SMALL,
+        WakeChange::ReportClicks(_, it, clicks) => {
+            (len(&it.delivered) + len(&it.displayed) + len(&it.opened) + len(clicks)) * SMALL
+        }
+        WakeChange::Confirm(_, wakes) => len(wakes) * SMALL,
         _ => SESSION,
     }
 }

@@ -92,6 +92,7 @@ impl World {
         for name in &names {
             let named = |push: &PushId, expected: &Expected| match name {
                 PushName::Id(id) => id == push,
+                PushName::Click(click) => click.push == *push,
                 PushName::Key(key) => expected.key.as_ref() == Some(key),
             };
             let of_app = |(push, expected): (&PushId, &mut Expected)| {

@@ -20,15 +20,56 @@ pub fn web_push(subscription_json: &[u8]) -> Result<Address, Invalid> {
             Invalid::new("subscription", format!("{name} is missing: pass JSON.stringify(subscription)"))
         })
     };
-    let endpoint =
-        Endpoint::parse_untrusted(member("/endpoint")?).map_err(|why| Invalid::new("endpoint", why))?;
+    let target = endpoint("endpoint", member("/endpoint")?)?;
+    Ok(Address { target, key: Some(key(member("/keys/p256dh")?, member("/keys/auth")?)?) })
+}
+
+fn endpoint(field: &'static str, url: &str) -> Result<Target, Invalid> {
+    let endpoint = Endpoint::parse_untrusted(url).map_err(|why| Invalid::new(field, why))?;
     // Edge on Android hands out such endpoints.
     if endpoint.host.rsplit('.').next() == Some("invalid") {
         let why = "the host ends in .invalid, so this browser cannot receive Web Push: use another browser";
-        return Err(Invalid::new("endpoint", why));
+        return Err(Invalid::new(field, why));
     }
-    let key = key(member("/keys/p256dh")?, member("/keys/auth")?)?;
-    Ok(Address { target: Target::WebPush(endpoint.url()), key: Some(key) })
+    Ok(Target::WebPush(endpoint.url()))
+}
+
+/// Parses an address that is given by the name of its [`kind`]. Empty keys mean that it has none.
+pub fn of_kind(kind: &str, token: &str, p256dh: &str, auth: &str) -> Result<Address, Invalid> {
+    let target = target(kind, token)?;
+    let needs_key = matches!(target, Target::WebPush(_)) || !p256dh.is_empty() || !auth.is_empty();
+    Ok(Address { target, key: needs_key.then(|| key(p256dh, auth)).transpose()? })
+}
+
+/// Parses a token, installation id or endpoint that is given by the name of its [`kind`].
+pub fn target(kind: &str, token: &str) -> Result<Target, Invalid> {
+    match kind {
+        "webpush" => endpoint("token", token),
+        "fcm" | "fcm-installation" => Ok(fcm(token, kind != "fcm", None)?.target),
+        "apns" | "apns-sandbox" => Ok(apns(token, kind != "apns", None)?.target),
+        "webhook" => {
+            let missing =
+                || Invalid::new("token", "give the channel and the vendor's token as CHANNEL:TOKEN");
+            let (channel, token) = token.trim().split_once(':').ok_or_else(missing)?;
+            Ok(webhook(channel, token, None)?.target)
+        }
+        _ => {
+            Err(Invalid::new("kind", "must be webpush, fcm, fcm-installation, apns, apns-sandbox or webhook"))
+        }
+    }
+}
+
+/// Returns the name of a target's kind.
+pub fn kind(target: &Target) -> &'static str {
+    match target {
+        Target::WebPush(_) => "webpush",
+        Target::FcmToken(_) => "fcm",
+        Target::FcmInstallation(_) => "fcm-installation",
+        Target::Apns(_) => "apns",
+        Target::ApnsSandbox(_) => "apns-sandbox",
+        Target::Webhook(_) => "webhook",
+        Target::Native(_, target) | Target::Muted(target) => kind(target),
+    }
 }
 
 /// Parses an FCM registration token or a Firebase installation id.
@@ -54,6 +95,29 @@ pub fn apns(token: &str, is_sandbox: bool, key: Option<TerminalKey>) -> Result<A
     Ok(Address { target: if is_sandbox { Target::ApnsSandbox(token) } else { Target::Apns(token) }, key })
 }
 
+/// Parses a vendor's token for a channel of the app's webhook.
+pub fn webhook(channel: &str, token: &str, key: Option<TerminalKey>) -> Result<Address, Invalid> {
+    check_channel(channel).map_err(|why| Invalid::new("channel", why))?;
+    let token = token.trim();
+    if !(1..=2048).contains(&token.len()) || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
+        return Err(Invalid::new(
+            "token",
+            "a vendor's token has 1 to 2,048 ASCII characters, without spaces",
+        ));
+    }
+    Ok(Address { target: Target::Webhook(format!("{channel}:{token}")), key })
+}
+
+pub(crate) fn check_channel(name: &str) -> Result<(), &'static str> {
+    let is_valid = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"-_.".contains(&byte);
+    let why = "a channel's name has 1 to 32 characters from a-z, 0-9, '-', '_' and '.'";
+    ((1..=32).contains(&name.len()) && name.bytes().all(is_valid)).then_some(()).ok_or(why)
+}
+
+pub(crate) fn channel_destination(channel: &str) -> String {
+    format!("webhook/{channel}")
+}
+
 /// Parses a terminal's public key and authentication secret, in either alphabet of base64.
 pub fn key(p256dh: &str, auth: &str) -> Result<TerminalKey, Invalid> {
     let auth = keys::from_base64(auth).filter(|auth| auth.len() == 16);
@@ -70,7 +134,7 @@ fn is_on_curve(point: &[u8]) -> bool {
     point.len() == 65 && point[0] == 4 && p256::PublicKey::from_sec1_bytes(point).is_ok()
 }
 
-/// Returns the unit of queueing: `fcm`, `apns`, `apns-sandbox`, or the endpoint's `host:port`.
+/// Returns the unit of queueing: `fcm`, `apns`, `apns-sandbox`, `webhook/CHANNEL`, or the endpoint's `host:port`.
 pub fn destination(target: &Target) -> String {
     match target {
         Target::WebPush(url) => {
@@ -80,6 +144,8 @@ pub fn destination(target: &Target) -> String {
         Target::FcmToken(_) | Target::FcmInstallation(_) => "fcm".to_owned(),
         Target::Apns(_) => "apns".to_owned(),
         Target::ApnsSandbox(_) => "apns-sandbox".to_owned(),
+        Target::Webhook(_) => channel_destination(target.channel().unwrap_or_default().0),
+        Target::Native(_, target) | Target::Muted(target) => destination(target),
     }
 }
 

@@ -40,6 +40,8 @@ impl Options {
         Ok(Urls {
             fcm: url("fcm_url", &self.fcm_url, "", "https://fcm.googleapis.com")?,
             oauth: url("fcm_url", &self.fcm_url, "", "https://oauth2.googleapis.com")?,
+            sts: url("fcm_url", &self.fcm_url, "", "https://sts.googleapis.com")?,
+            iam: url("fcm_url", &self.fcm_url, "", "https://iamcredentials.googleapis.com")?,
             apns: url("apns_url", &self.apns_url, "", "https://api.push.apple.com")?,
             apns_sandbox: url("apns_url", &self.apns_url, "/sandbox", "https://api.sandbox.push.apple.com")?,
         })
@@ -82,31 +84,15 @@ impl Client {
 
     /// Checks credentials, and returns the row to store.
     ///
-    /// Web Push without a key keeps the key of `previous`, because a new one would void every subscription.
+    /// A secret that is left out is taken from `previous`.
     pub fn service_row(
         &self,
         app: AppId,
         mut credentials: Credentials,
         previous: Option<&ServiceRow>,
     ) -> Result<ServiceRow, Invalid> {
-        if let Credentials::WebPush { private_key: private_key @ None, .. } = &mut credentials
-            && let Some(previous) = previous
-            && let Stored::WebPush { key, .. } = self.open(app, previous)?
-        {
-            *private_key = Some(key.into_bytes());
-        }
-        if let Credentials::Apns { private_key, key_id, .. } = &mut credentials
-            && private_key.is_empty()
-            && let Some(previous) = previous
-            && let Stored::Apns { key, key_id: stored_id, .. } = self.open(app, previous)?
-        {
-            if *key_id != stored_id {
-                return Err(Invalid::new(
-                    "private_key",
-                    "the stored key has another id: provide the new key",
-                ));
-            }
-            *private_key = key.into_bytes();
+        if let Some(previous) = previous {
+            credentials.keep_secrets(|| self.open(app, previous))?;
         }
         let stored = Stored::check(credentials)?;
         let service = stored.service();
@@ -117,8 +103,13 @@ impl Client {
     /// Returns whether two rows of an app can be read, and hold the same key or service account.
     pub fn have_same_secret(&self, app: AppId, one: &ServiceRow, other: &ServiceRow) -> bool {
         match (self.open(app, one), self.open(app, other)) {
-            (Ok(Stored::WebPush { key: one, .. }), Ok(Stored::WebPush { key: other, .. }))
-            | (Ok(Stored::Apns { key: one, .. }), Ok(Stored::Apns { key: other, .. })) => one == other,
+            (Ok(Stored::WebPush { key: one, .. }), Ok(Stored::WebPush { key: other, .. })) => one == other,
+            (Ok(Stored::Apns { key, sandbox, .. }), Ok(Stored::Apns { key: other, sandbox: added, .. })) => {
+                key == other && (added.is_none() || added == sandbox)
+            }
+            (Ok(Stored::Webhook { secret: one, .. }), Ok(Stored::Webhook { secret: other, .. })) => {
+                one == other
+            }
             (Ok(one), Ok(other)) => one == other,
             _ => false,
         }

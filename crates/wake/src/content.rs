@@ -4,7 +4,7 @@ use std::sync::{Arc, OnceLock};
 
 use cluster_proto::{
     Message, MessageProperties,
-    wake::{Address, Form, NOTIFICATION_TYPE, WakeContent, WakeOptions},
+    wake::{Address, Form, NOTIFICATION_TYPE, NativeApp, Overrides, WakeContent, WakeOptions},
 };
 
 use crate::{Envelope, texts::Texts};
@@ -16,39 +16,75 @@ pub struct Content {
     pub envelope: Envelope,
     /// The push's options.
     pub options: WakeOptions,
-    with_message: OnceLock<Texts>,
-    with_signal: OnceLock<Texts>,
+    overrides: Overrides,
+    pub(crate) category: Option<String>,
+    /// With the message, with a signal, and for each [`NativeApp`].
+    texts: [OnceLock<Box<Texts>>; 4],
 }
 
 impl Content {
     /// Encodes nothing yet.
     pub fn new(envelope: Envelope, options: WakeOptions) -> Self {
-        Self { envelope, options, with_message: OnceLock::new(), with_signal: OnceLock::new() }
+        Self { envelope, options, overrides: Overrides::default(), category: None, texts: Default::default() }
+    }
+
+    /// Adds what few pushes have.
+    #[must_use]
+    pub fn with(self, overrides: Overrides, category: Option<String>) -> Self {
+        Self { overrides, category, ..self }
     }
 
     /// Returns whether the wake for an address contains the message, and not only a signal.
     pub fn has_message_for(&self, address: &Address) -> bool {
-        self.options.form.for_address(address) != Form::Signal
+        address.is_native() || self.options.form.for_address(address) != Form::Signal
+    }
+
+    /// Returns whether an address can be woken for this push. A native one can only show a notification, and must not get
+    /// the text of a signal.
+    pub fn is_fit_for(&self, address: &Address) -> bool {
+        !address.is_native() || self.texts(address).notification.is_some()
     }
 
     pub(crate) fn texts(&self, address: &Address) -> &Texts {
-        let cached = if self.has_message_for(address) { &self.with_message } else { &self.with_signal };
-        cached.get_or_init(|| self.envelope.texts(&self.options, self.options.form.for_address(address)))
+        let Self { envelope, options, overrides, .. } = self;
+        let native = address.target.native();
+        let at = match native {
+            None => usize::from(!self.has_message_for(address)),
+            Some(NativeApp::Platform) => 2,
+            Some(NativeApp::OneSignal) => 3,
+        };
+        self.texts[at].get_or_init(|| {
+            Box::new(match native {
+                None => envelope.texts(options, overrides, options.form.for_address(address)),
+                Some(app) => envelope.native_texts(options, overrides, app),
+            })
+        })
     }
 }
 
 impl From<WakeContent> for Content {
     fn from(content: WakeContent) -> Self {
-        let WakeContent { id, wave, time_ms, expires_at_ms, urgent, collapse_key, message, options } =
-            content;
+        let WakeContent {
+            id,
+            wave,
+            time_ms,
+            expires_at_ms,
+            urgent,
+            collapse_key,
+            message,
+            options,
+            overrides,
+            category,
+        } = content;
         let message = Arc::new(message);
-        Self::new(Envelope { id, wave, time_ms, expires_at_ms, urgent, collapse_key, message }, options)
+        let envelope = Envelope { id, wave, time_ms, expires_at_ms, urgent, collapse_key, message };
+        Self::new(envelope, options).with(overrides, category)
     }
 }
 
 /// Leaves out what no wake contains, so that the result is a few kilobytes at most.
 impl From<&Content> for WakeContent {
-    fn from(Content { envelope, options, .. }: &Content) -> Self {
+    fn from(Content { envelope, options, overrides, category, .. }: &Content) -> Self {
         let Envelope { id, wave, time_ms, expires_at_ms, urgent, collapse_key, message } = envelope.clone();
         let mut message = Message::clone(&message);
         let mut content_type = message.properties.content_type.take();
@@ -57,6 +93,7 @@ impl From<&Content> for WakeContent {
             content_type.take_if(|name| name != NOTIFICATION_TYPE);
         }
         message.properties = MessageProperties { content_type, ..Default::default() };
-        Self { id, wave, time_ms, expires_at_ms, urgent, collapse_key, message, options: options.clone() }
+        let (options, overrides, category) = (options.clone(), overrides.clone(), category.clone());
+        Self { id, wave, time_ms, expires_at_ms, urgent, collapse_key, message, options, overrides, category }
     }
 }

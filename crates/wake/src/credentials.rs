@@ -1,15 +1,23 @@
 //! Checks the credentials of a service, and defines how they are stored.
 
-use std::fmt;
+pub(crate) mod google;
+
+use std::{collections::BTreeMap, fmt};
 
 use cluster_proto::wake::Service;
 use serde::{Deserialize, Serialize};
 
+use self::google::ExternalAccount;
 use crate::{
     Invalid,
+    address::check_channel,
     endpoint::{Endpoint, is_host_name},
-    keys::{self, EcKey, RsaKey},
+    keys::EcKey,
 };
+
+/// The most channels of a webhook, and the highest rate of one.
+const CHANNELS_MAX: usize = 16;
+const RATE_MAX: u32 = 100_000;
 
 /// What an operator provides for a service. Bytes are the contents of files.
 #[derive(Clone)]
@@ -23,20 +31,91 @@ pub enum Credentials {
     },
     /// Firebase Cloud Messaging.
     Fcm {
-        /// The JSON key of a service account.
+        /// The JSON key of a service account, or the configuration of an external account.
         service_account: Vec<u8>,
     },
     /// The Apple Push Notification service.
     Apns {
-        /// The `.p8` file.
-        private_key: Vec<u8>,
-        /// The id of that key.
-        key_id: String,
+        /// The key for production, and for the sandbox unless that has its own.
+        key: ApnsKey,
+        /// The key for the sandbox.
+        sandbox: Option<ApnsKey>,
         /// The id of the developer team.
         team_id: String,
         /// The app's bundle id.
         topic: String,
     },
+    /// The operator's own receiver.
+    Webhook {
+        /// The caller has checked it.
+        url: String,
+        /// Empty keeps the stored secret.
+        secret: Vec<u8>,
+        /// Each as `NAME=RATE`.
+        channels: Vec<String>,
+    },
+}
+
+/// A signing key for APNs.
+#[derive(Clone)]
+pub struct ApnsKey {
+    /// The id that Apple has given the key.
+    pub id: String,
+    /// The `.p8` file. Empty keeps the stored key with this id.
+    pub file: Vec<u8>,
+}
+
+impl fmt::Debug for ApnsKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ApnsKey").field("id", &self.id).finish_non_exhaustive()
+    }
+}
+
+impl Credentials {
+    /// Returns whether these make nodes log in with a token from one of their files.
+    pub fn uses_node_identity(&self) -> bool {
+        matches!(self, Self::Fcm { service_account } if google::is_external(service_account))
+    }
+
+    /// Fills in the secrets that were left out. A new Web Push key would void every subscription.
+    pub(crate) fn keep_secrets(
+        &mut self,
+        open: impl FnOnce() -> Result<Stored, Invalid>,
+    ) -> Result<(), Invalid> {
+        match self {
+            Self::WebPush { private_key: kept @ None, .. } => {
+                if let Stored::WebPush { key, .. } = open()? {
+                    *kept = Some(key.into_bytes());
+                }
+            }
+            Self::Apns { key, sandbox, .. } => {
+                let given = [("private_key", Some(key)), ("sandbox_private_key", sandbox.as_mut())];
+                let missing: Vec<_> = given
+                    .into_iter()
+                    .filter_map(|(field, key)| Some((field, key.filter(|it| it.file.is_empty())?)))
+                    .collect();
+                if !missing.is_empty()
+                    && let Stored::Apns { key, key_id, sandbox, .. } = open()?
+                {
+                    let stored: Vec<_> = sandbox.into_iter().chain([StoredKey { key_id, key }]).collect();
+                    for (field, key) in missing {
+                        let same = stored.iter().find(|it| it.key_id == key.id);
+                        let same = same.ok_or_else(|| {
+                            Invalid::new(field, "the stored key has another id: provide the new key")
+                        })?;
+                        key.file = same.key.clone().into_bytes();
+                    }
+                }
+            }
+            Self::Webhook { secret: kept, .. } if kept.is_empty() => {
+                if let Stored::Webhook { secret, .. } = open()? {
+                    *kept = secret;
+                }
+            }
+            Self::WebPush { .. } | Self::Fcm { .. } | Self::Webhook { .. } => {}
+        }
+        Ok(())
+    }
 }
 
 impl fmt::Debug for Credentials {
@@ -49,9 +128,36 @@ impl fmt::Debug for Credentials {
 #[derive(PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Stored {
-    WebPush { subject: String, key: String },
-    Fcm { project: String, email: String, key_id: Option<String>, key: String },
-    Apns { key_id: String, team_id: String, topic: String, key: String },
+    WebPush {
+        subject: String,
+        key: String,
+    },
+    Fcm {
+        project: String,
+        email: String,
+        key_id: Option<String>,
+        key: String,
+    },
+    Apns {
+        key_id: String,
+        team_id: String,
+        topic: String,
+        key: String,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        sandbox: Option<StoredKey>,
+    },
+    Federated(ExternalAccount),
+    Webhook {
+        url: String,
+        secret: Vec<u8>,
+        channels: Vec<String>,
+    },
+}
+
+#[derive(PartialEq, Serialize, Deserialize)]
+pub(crate) struct StoredKey {
+    pub(crate) key_id: String,
+    pub(crate) key: String,
 }
 
 impl Stored {
@@ -63,19 +169,26 @@ impl Stored {
                 Ok(Self::WebPush { subject, key: key.map_err(invalid_key)?.private_base64() })
             }
             Credentials::Fcm { service_account } => {
-                read_service_account(&service_account).map_err(|why| Invalid::new("service_account", why))
+                google::read(&service_account).map_err(|why| Invalid::new("service_account", why))
             }
-            Credentials::Apns { private_key, key_id, team_id, topic } => {
-                let key = EcKey::read(&private_key).map_err(invalid_key)?.private_base64();
-                for (field, id) in [("key_id", &key_id), ("team_id", &team_id)] {
-                    if id.len() != 10 || !id.bytes().all(|c| c.is_ascii_uppercase() || c.is_ascii_digit()) {
-                        return Err(Invalid::new(field, "Apple's ids have 10 capital letters or digits"));
-                    }
-                }
+            Credentials::Apns { key, sandbox, team_id, topic } => {
+                let StoredKey { key_id, key } = check_apns_key(key, ["private_key", "key_id"])?;
+                let sandbox = sandbox
+                    .map(|key| check_apns_key(key, ["sandbox_private_key", "sandbox_key_id"]))
+                    .transpose()?;
+                check_apple_id("team_id", &team_id)?;
                 if !is_name(&topic, ".-") {
                     return Err(Invalid::new("topic", "pass the app's bundle id, such as com.example.app"));
                 }
-                Ok(Self::Apns { key_id, team_id, topic, key })
+                Ok(Self::Apns { key_id, team_id, topic, key, sandbox })
+            }
+            Credentials::Webhook { secret, .. } if secret.is_empty() => {
+                let why = "a new webhook needs a secret: provide whsec_ followed by the output of `openssl rand -base64 32`";
+                Err(Invalid::new("secret", why))
+            }
+            Credentials::Webhook { url, secret, channels } => {
+                let channels = check_channels(&channels).map_err(|why| Invalid::new("channels", why))?;
+                Ok(Self::Webhook { url, secret, channels })
             }
         }
     }
@@ -83,8 +196,9 @@ impl Stored {
     pub(crate) fn service(&self) -> Service {
         match self {
             Self::WebPush { .. } => Service::WebPush,
-            Self::Fcm { .. } => Service::Fcm,
+            Self::Fcm { .. } | Self::Federated(_) => Service::Fcm,
             Self::Apns { .. } => Service::Apns,
+            Self::Webhook { .. } => Service::Webhook,
         }
     }
 
@@ -99,8 +213,19 @@ impl Stored {
             Self::Fcm { project, email, .. } => {
                 vec![detail("project", project), detail("client_email", email)]
             }
-            Self::Apns { key_id, team_id, topic, .. } => {
-                vec![detail("team_id", team_id), detail("key_id", key_id), detail("topic", topic)]
+            Self::Federated(ExternalAccount { project, email, file, .. }) => {
+                vec![detail("project", project), detail("client_email", email), detail("token_file", file)]
+            }
+            Self::Apns { key_id, team_id, topic, sandbox, .. } => {
+                let own = [detail("team_id", team_id), detail("key_id", key_id), detail("topic", topic)];
+                own.into_iter()
+                    .chain(sandbox.as_ref().map(|it| detail("sandbox_key_id", &it.key_id)))
+                    .collect()
+            }
+            // The rest of the URL may be secret.
+            Self::Webhook { url, channels, .. } => {
+                let host = url.split(['/', '?', '#']).nth(2).unwrap_or_default();
+                vec![detail("host", host), detail("channels", &channels.join(" "))]
             }
         })
     }
@@ -126,28 +251,38 @@ fn check_subject(subject: &str) -> Result<(), Invalid> {
     Err(Invalid::new("subject", why))
 }
 
-/// Ignores `token_uri`, with which an app's admin could make the node call any URL.
-fn read_service_account(file: &[u8]) -> Result<Stored, String> {
-    const HINT: &str = "download a key in the Firebase console, under Project settings > Service accounts";
-    let json = keys::json(file).map_err(|why| format!("{why}; {HINT}"))?;
-    if json.get("project_info").is_some() {
-        return Err(format!("this is the app's google-services.json, not a service account: {HINT}"));
+fn check_apns_key(
+    ApnsKey { id, file }: ApnsKey,
+    [key_field, id_field]: [&'static str; 2],
+) -> Result<StoredKey, Invalid> {
+    let key = EcKey::read(&file).map_err(|why| Invalid::new(key_field, why))?.private_base64();
+    check_apple_id(id_field, &id)?;
+    Ok(StoredKey { key_id: id, key })
+}
+
+fn check_apple_id(field: &'static str, id: &str) -> Result<(), Invalid> {
+    let is_valid = id.len() == 10 && id.bytes().all(|c| c.is_ascii_uppercase() || c.is_ascii_digit());
+    is_valid.then_some(()).ok_or_else(|| Invalid::new(field, "Apple's ids have 10 capital letters or digits"))
+}
+
+/// Returns the channels in the order of their names.
+fn check_channels(given: &[String]) -> Result<Vec<String>, String> {
+    if !(1..=CHANNELS_MAX).contains(&given.len()) {
+        return Err(format!("give 1 to {CHANNELS_MAX} channels, such as huawei=6000"));
     }
-    if json["type"] != "service_account" {
-        return Err(format!("this is not the key of a service account: {HINT}"));
+    let mut rates = BTreeMap::new();
+    for text in given {
+        let (name, rate) = text.split_once('=').unwrap_or((text, ""));
+        check_channel(name)?;
+        let rate = rate.parse().ok().filter(|rate| (1..=RATE_MAX).contains(rate));
+        let rate = rate.ok_or_else(|| {
+            format!("give {name} a rate of 1 to {RATE_MAX} wakes a second, as in {name}=500")
+        })?;
+        if rates.insert(name, rate).is_some() {
+            return Err(format!("{name} is given twice: remove one"));
+        }
     }
-    let name = |member: &str, punctuation| {
-        let name = json[member].as_str().filter(|name| is_name(name, punctuation));
-        name.map(str::to_owned).ok_or_else(|| format!("{member} is missing or malformed: {HINT}"))
-    };
-    let key = json["private_key"].as_str().ok_or_else(|| format!("private_key is missing: {HINT}"))?;
-    RsaKey::read(key)?;
-    Ok(Stored::Fcm {
-        project: name("project_id", "-.:")?,
-        email: name("client_email", "@-._")?,
-        key_id: name("private_key_id", "-").ok(),
-        key: key.to_owned(),
-    })
+    Ok(rates.iter().map(|(name, rate)| format!("{name}={rate}")).collect())
 }
 
 fn is_name(text: &str, punctuation: &str) -> bool {

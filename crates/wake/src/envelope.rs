@@ -9,12 +9,12 @@ use base64::{Engine as _, prelude::BASE64_STANDARD};
 use cluster_proto::{
     AppId, Message, PushId,
     link::PushMetadata,
-    wake::{Form, NOTIFICATION_TYPE, WakeOptions},
+    wake::{Form, NOTIFICATION_TYPE, NativeApp, Overrides, WakeOptions},
 };
 use ring::digest::{SHA256, digest};
 use serde_json::{Value, json};
 
-use crate::{Invalid, texts::Texts};
+use crate::{Invalid, notification::Notification, texts::Texts};
 
 /// A message and its metadata. Times are in milliseconds since the Unix epoch.
 #[derive(Clone, Debug)]
@@ -73,7 +73,7 @@ impl Envelope {
     }
 
     /// Checks that the wake fits every service, whatever ids and times the push gets.
-    pub fn check_size(&self, options: &WakeOptions) -> Result<(), Invalid> {
+    pub fn check_size(&self, options: &WakeOptions, overrides: &Overrides) -> Result<(), Invalid> {
         let longest = Self {
             id: PushId(u64::MAX),
             wave: PushId(u64::MAX - 1),
@@ -81,10 +81,25 @@ impl Envelope {
             expires_at_ms: u64::MAX,
             ..self.clone()
         };
-        longest.texts(options, options.form).check_size()
+        longest.texts(options, overrides, options.form).check_size()?;
+        // Without overrides, native wakes are smaller than the others.
+        let has_native = !overrides.0.is_empty()
+            && options.form != Form::Signal
+            && Notification::of(&self.message).is_some();
+        let mut apps = [NativeApp::Platform, NativeApp::OneSignal].into_iter().filter(|_| has_native);
+        apps.try_for_each(|app| longest.native_texts(options, overrides, app).check_size())
     }
 
-    pub(crate) fn texts(&self, options: &WakeOptions, form: Form) -> Texts {
+    pub(crate) fn native_texts(&self, options: &WakeOptions, overrides: &Overrides, app: NativeApp) -> Texts {
+        // The time tells one test from the next.
+        let Tag(hash) = Tag::new(self.message.app, self.id, Some(&format!("/{}/{}", self.id, self.time_ms)));
+        let hex = format!("{hash:032x}");
+        let uuid =
+            format!("{}-{}-4{}-8{}-{}", &hex[..8], &hex[8..12], &hex[13..16], &hex[17..20], &hex[20..]);
+        Texts { native: Some((app, uuid)), ..self.texts(options, overrides, Form::Plain) }
+    }
+
+    pub(crate) fn texts(&self, options: &WakeOptions, overrides: &Overrides, form: Form) -> Texts {
         let tag = self.tag();
         let mut signal = json!({ "id": self.id.to_string(), "tag": tag, "placeholder": options.placeholder });
         if self.wave != self.id {
@@ -97,6 +112,10 @@ impl Envelope {
             signal,
             tag,
             placeholder: options.placeholder.clone(),
+            has_collapse_key: self.collapse_key.is_some(),
+            notification: (options.form != Form::Signal).then(|| Notification::of(&self.message)).flatten(),
+            native: None,
+            overrides: overrides.clone(),
             web_push: OnceLock::new(),
             is_visible: self.message.properties.content_type.as_deref() == Some(NOTIFICATION_TYPE),
         }

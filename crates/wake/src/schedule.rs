@@ -9,8 +9,8 @@
 //! Every queue holds bitmaps of terminal numbers, so a waiting wake takes about two bytes at most in a broad push.
 
 mod destination;
-mod fcm_quota;
 mod queue;
+mod quota;
 #[cfg(test)]
 mod tests;
 
@@ -28,8 +28,12 @@ use cluster_proto::{
 use roaring::RoaringBitmap;
 
 pub use self::queue::JobKey;
-use self::{destination::Destination, fcm_quota::DEVICE_PERIOD_MS, queue::Queue};
-use crate::Verdict;
+use self::{
+    destination::Destination,
+    queue::Queue,
+    quota::{DEVICE_PERIOD_MS, Quota},
+};
+use crate::{Verdict, address::channel_destination};
 
 /// The most attempts without a recorded result, and so the most that a new leader repeats.
 pub const IN_FLIGHT_MAX: u64 = 4_096;
@@ -85,6 +89,8 @@ pub struct Schedule {
     unrouted: Queue,
     delayed: BTreeMap<u64, Queue>,
     destinations: BTreeMap<Arc<str>, Destination>,
+    /// The rates of the webhook's channels, by destination.
+    rates: BTreeMap<String, u32>,
     swept_upto: Option<JobKey>,
 }
 
@@ -99,7 +105,7 @@ impl Schedule {
         Self { destinations: pauses.iter().map(paused).collect(), ..Self::default() }
     }
 
-    /// Returns the pauses to store: those of FCM and APNs, and the longest of Web Push.
+    /// Returns the pauses to store: the longest of Web Push, and all others.
     pub fn pauses(&self, now_ms: u64) -> Vec<WakePause> {
         let mut paused: Vec<_> =
             self.destinations.iter().filter(|(_, it)| it.paused_until_ms > now_ms).collect();
@@ -172,7 +178,11 @@ impl Schedule {
     pub fn route(&mut self, job: JobKey, no: TerminalNo, service: Service, destination: &str, now_ms: u64) {
         let has_room = self.destinations.len() < DESTINATIONS_MAX || service != Service::WebPush;
         if has_room && !self.destinations.contains_key(destination) {
-            self.destinations.insert(destination.into(), Destination::new(service, now_ms));
+            let mut new = Destination::new(service, now_ms);
+            if let Some(per_s) = self.rates.get(destination) {
+                new.quota = Some(Quota::fixed(f64::from(*per_s), now_ms));
+            }
+            self.destinations.insert(destination.into(), new);
         }
         match self.destinations.get_mut(destination) {
             Some(destination) => destination.queue.insert(job, no),
@@ -270,7 +280,9 @@ impl Schedule {
             Verdict::Failed(reason) => return self.mark(job, Mark::Unwakeable(reason)),
             Verdict::RetryAddress(after) => millis(after),
             // The others get a turn first, in case this address caused the failure.
-            Verdict::RetryService(after) => millis(after).max(pause_ms + RETRY_MIN_MS),
+            Verdict::RetryService(after) | Verdict::RetryWake(after) => {
+                millis(after).max(pause_ms + RETRY_MIN_MS)
+            }
             Verdict::Unknown(after) => {
                 if !self.jobs.get_mut(&job)?.unanswered.iter_mut().any(|set| set.insert(no.0)) {
                     return self.mark(job, Mark::Unwakeable(Unwakeable::NoResponse));
@@ -331,6 +343,21 @@ impl Schedule {
     /// Ends the pauses of a service, because the app's account has changed.
     pub fn resume(&mut self, service: Service) {
         self.destinations.values_mut().filter(|it| it.service == service).for_each(Destination::resume);
+    }
+
+    /// Ends the pause of one destination.
+    pub fn resume_destination(&mut self, name: &str) {
+        self.destinations.get_mut(name).into_iter().for_each(Destination::resume);
+    }
+
+    /// Sets the channels of the app's webhook, each with the wakes that it takes in a second.
+    pub fn set_channels<'a>(&mut self, channels: impl Iterator<Item = (&'a str, u32)>) {
+        self.rates = channels.map(|(name, per_s)| (channel_destination(name), per_s)).collect();
+        for (name, per_s) in &self.rates {
+            if let Some(destination) = self.destinations.get_mut(name.as_str()) {
+                destination.quota = Some(Quota::fixed(f64::from(*per_s), 0));
+            }
+        }
     }
 
     /// Evicts only jobs that wait entirely in one queue, and have no attempts to remember.

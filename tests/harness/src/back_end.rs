@@ -137,7 +137,7 @@ impl BackEnd {
 
     /// Recalls a push.
     pub async fn cancel(&self, push: u64) -> Result<StatusResponse, Status> {
-        self.call(CancelRequest { push, app: String::new() }, |channel, request| async move {
+        self.call(CancelRequest { push, ..Default::default() }, |channel, request| async move {
             PushesClient::new(channel).cancel(request).await
         })
         .await

@@ -110,7 +110,7 @@ pub(crate) fn setup(profile: &Profile, key: SigningKey) -> Vec<CommandBody> {
     }
     bodies.extend(profile.waits_when_full.then_some(CommandBody::SetWhenFull { app: APP, waits: true }));
     if profile.has_phones {
-        bodies.extend(Service::ALL.map(set_account));
+        bodies.extend(message::SERVICES.map(set_account));
         let (url, secret) = ("https://sms.example/".to_owned(), Bytes::from_static(b"secret"));
         let webhook = Webhook { url, secret, expand: false, kinds: Vec::new() };
         bodies.push(CommandBody::Fallback(FallbackChange::SetWebhook(APP, webhook)));

@@ -1,6 +1,7 @@
 //! The names and topics of the workload, and the payloads by which every message can be recognised.
 
 pub(crate) use chaos_tests::evidence::Key;
+use cluster_proto::wake::Service;
 use harness::{packet::Publish, property::Properties as _};
 use serde_json::Value;
 
@@ -23,6 +24,9 @@ pub(crate) const NEWS_FILTERS: [&str; 3] = ["news/0", "news/+", "news/#"];
 /// The key of the tag that is 0 or 1, and the name under which the terminals with 0 are saved as an audience.
 pub(crate) const TAG: &str = "parity";
 pub(crate) const SAVED: &str = "even";
+
+/// The push services of the phones.
+pub(crate) const SERVICES: [Service; 3] = [Service::WebPush, Service::Fcm, Service::Apns];
 
 /// The name of the back-end's token.
 pub(crate) const SENDER: &str = "shop";

@@ -30,13 +30,16 @@ pub(crate) fn outcome(cx: &Context, request: impl Hash + Copy) -> Outcome {
         2 => Verdict::Failed(Unwakeable::AddressForbidden),
         3 => Verdict::Failed(Unwakeable::MessageRejected),
         4..7 => Verdict::RetryAddress(wait),
-        7..10 => Verdict::RetryService(wait),
+        7..9 => Verdict::RetryService(wait),
+        9 => Verdict::RetryWake(wait),
         _ => Verdict::Unknown(wait),
     };
     let is_taken = match verdict {
         Verdict::Accepted => true,
         Verdict::Unknown(_) => below(2, "taken") == 0,
-        Verdict::Failed(_) | Verdict::RetryAddress(_) | Verdict::RetryService(_) => false,
+        Verdict::Failed(_) | Verdict::RetryAddress(_) | Verdict::RetryService(_) | Verdict::RetryWake(_) => {
+            false
+        }
     };
     // Not `Context::delay`: a slow service is no excuse for a late push over MQTT.
     let delay = |purpose| {

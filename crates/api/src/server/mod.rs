@@ -150,7 +150,7 @@ impl Server {
             Role::Control { control, ttl_max, webhooks, wakes, wake_peers, issuer } => {
                 let webhooks = Webhooks::new(webhooks)?;
                 tasks.spawn(health::task("webhooks", webhooks.clone().run(control.clone())));
-                let wakes = Wakes::new(wakes)?;
+                let wakes = Wakes::new(wakes, webhooks.clone())?;
                 tasks.spawn(health::task(
                     "wakes",
                     wakes.clone().run(control.clone(), wake_peers.map(|peers| *peers)),

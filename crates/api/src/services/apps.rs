@@ -42,6 +42,7 @@ impl Apps for Services {
             unknown_ids,
             denied_publish,
             when_full,
+            default_wake,
             rules,
         } = request.into_inner();
         validate::new_app(&name)?;
@@ -51,6 +52,7 @@ impl Apps for Services {
         let unknown_ids = read_unknown_ids(unknown_ids)?;
         let drops = self.read_denied_publish(denied_publish)?;
         let waits = self.read_when_full(when_full)?;
+        let wakes = self.read_default_wake(default_wake)?;
         let subscriptions = subscriptions(quotas)?.filter(|_| self.tables.app_by_name(&name).is_none());
         let mut what = changes_in_words(quotas, unknown_ids, drops);
         let quotas = Quotas::default().changed(&change(quotas));
@@ -69,6 +71,7 @@ impl Apps for Services {
                 self.set_profile_defaults(&caller, (app, &name), defaults).await.map_err(status::done_but)?;
                 self.set_denied_publish(app, drops).await.map_err(status::done_but)?;
                 self.set_when_full(&caller, (app, &name), waits).await.map_err(status::done_but)?;
+                self.set_default_wake(&caller, (app, &name), wakes).await.map_err(status::done_but)?;
                 self.describe_app(app, name).await.map(Response::new)
             }
             other => Err(status::unexpected(&other)),
@@ -100,6 +103,7 @@ impl Apps for Services {
             unknown_ids,
             denied_publish,
             when_full,
+            default_wake,
         } = request.into_inner();
         let name = validate::app_name(&name).to_owned();
         caller.in_app(&name)?;
@@ -115,6 +119,7 @@ impl Apps for Services {
         let unknown_ids = read_unknown_ids(unknown_ids)?;
         let drops = self.read_denied_publish(denied_publish)?;
         let waits = self.read_when_full(when_full)?;
+        let wakes = self.read_default_wake(default_wake)?;
         let logs_out = self.read_alias_change(alias_change)?;
         let defaults = profile::defaults(default_time_zone.as_deref(), quiet_hours.as_deref())?;
         let body = CommandBody::SetQuotas { app, change: change(quotas) };
@@ -127,6 +132,7 @@ impl Apps for Services {
         self.set_profile_defaults(&caller, (app, &name), defaults).await.map_err(status::done_but)?;
         self.set_denied_publish(app, drops).await.map_err(status::done_but)?;
         self.set_when_full(&caller, (app, &name), waits).await.map_err(status::done_but)?;
+        self.set_default_wake(&caller, (app, &name), wakes).await.map_err(status::done_but)?;
         self.describe_app(app, name).await.map(Response::new)
     }
 
@@ -296,6 +302,7 @@ impl Services {
             connections: 0,
             alias_change: self.alias_change(app).into(),
             when_full: self.when_full(app).into(),
+            default_wake: self.default_wake(app).into(),
             unknown_ids,
             denied_publish,
         })

@@ -8,6 +8,7 @@ use cluster_proto::{
     campaign::Who,
     compare::{Comparison, Relation},
     limits::{AUDIENCE_NODES_MAX, SEEN_DAYS_MAX, TERMINALS_PER_CALL_MAX},
+    wake::AddressKind,
 };
 use fabric_core::{
     audience::{ParseError, parse},
@@ -117,6 +118,9 @@ impl Reader {
             Of::TimeZone(name) => parse_time_zone(&name)
                 .map(Audience::Zone)
                 .map_err(|error| wrong(&format!("{path}.time_zone"), error)),
+            Of::Address(name) => AddressKind::parse(&name)
+                .map(Audience::Address)
+                .map_err(|error| wrong(&format!("{path}.address"), error)),
             Of::Expression(text) => self.expression(&format!("{path}.expression"), &text),
         }
     }

@@ -16,6 +16,7 @@ mod bridges;
 mod category;
 pub(crate) mod cluster;
 pub(crate) mod configuration;
+mod default_wake;
 mod deferred;
 pub mod diagnosis;
 mod events;

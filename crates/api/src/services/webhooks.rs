@@ -20,7 +20,7 @@ use crate::{
     status,
 };
 
-const STATES: &str = "accepted, delivered, sent, expired, cancelled, collapsed, dropped, displayed, opened, woken, unwakeable, handed-over";
+const STATES: &str = "accepted, delivered, sent, expired, cancelled, collapsed, dropped, displayed, opened, clicked, woken, unwakeable, handed-over";
 
 impl Services {
     pub(super) async fn put_webhook(
@@ -40,6 +40,9 @@ impl Services {
         };
         if self.tables.level() < Level::V0_3 && kinds.iter().any(is_mark) {
             return Err(status::upgrade_unfinished(Level::V0_3, ""));
+        }
+        if self.tables.level() < Level::V0_4 && request.states.iter().any(|state| state == "clicked") {
+            return Err(status::upgrade_unfinished(Level::V0_4, ""));
         }
         let from = match request.cursor.as_str() {
             "" => None,

@@ -236,7 +236,7 @@ fn admin<M>(member: &Member, message: M) -> Request<M> {
 
 /// The sender is not run.
 fn wakes() -> Arc<Wakes> {
-    Wakes::new(Ok(wake::Options::default()).into()).expect("default options")
+    Wakes::new(Ok(wake::Options::default()).into(), webhooks()).expect("default options")
 }
 
 /// They are not run: nothing is posted.

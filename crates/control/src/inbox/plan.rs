@@ -6,7 +6,7 @@ use cluster_proto::{
     AppId, Level, PushId, State, TerminalNo,
     limits::OWED_PER_PULL_MAX,
     link::{After, InboxCall, InboxCaller, InboxPage, InboxRefusal, InboxReply, InboxRequest},
-    wake::{Registrant, Service, WakeChange},
+    wake::{InboxReport, Registrant, Service, WakeChange},
 };
 use tables::{Applied, Refusal, Standing, Tables};
 
@@ -182,6 +182,10 @@ fn try_plan(
             let pending = PendingReply::Report(no, report.delivered.clone());
             InboxPlan::Commit(WakeChange::Report(access, report), pending)
         }
+        (InboxCall::ReportClicks(report, clicks), InboxCaller::Secret(access)) => {
+            let pending = PendingReply::Report(no, report.delivered.clone());
+            InboxPlan::Commit(WakeChange::ReportClicks(access, report, clicks), pending)
+        }
     })
 }
 
@@ -192,11 +196,13 @@ fn deduplicate(call: &mut InboxCall) -> usize {
         ids.dedup();
         ids.len()
     };
+    let of_report = |report: &mut InboxReport| {
+        distinct(&mut report.delivered) + distinct(&mut report.displayed) + distinct(&mut report.opened)
+    };
     match call {
         InboxCall::Fetch { shown, .. } => distinct(shown),
-        InboxCall::Report(report) => {
-            distinct(&mut report.delivered) + distinct(&mut report.displayed) + distinct(&mut report.opened)
-        }
+        InboxCall::Report(report) => of_report(report),
+        InboxCall::ReportClicks(report, clicks) => of_report(report) + clicks.len(),
         _ => 0,
     }
 }
@@ -218,9 +224,9 @@ fn authenticate(tables: &Tables, caller: &InboxCaller) -> Option<(AppId, Termina
 
 fn describe_address(tables: &Tables, app: AppId, no: TerminalNo) -> InboxReply {
     let settings = tables.wake_settings(app);
-    let mut details = settings.service(Service::WebPush).into_iter().flat_map(|(row, _)| &row.details);
+    let public_key = settings.service(Service::WebPush).and_then(|(row, _)| row.detail("public_key"));
     InboxReply::Address {
         service: tables.wake_addresses(app, [no]).first().map(|(_, row)| row.address.target.service()),
-        vapid_public_key: details.find(|(name, _)| name == "public_key").map(|(_, key)| key.clone()),
+        vapid_public_key: public_key.map(str::to_owned),
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use cluster_proto::{
     PushId, TerminalNo, TerminalSet,
-    wake::{AddressRow, Attempt, WakeChange},
+    wake::{AddressRow, Attempt, Mark, Unwakeable, WakeChange},
 };
 use roaring::RoaringBitmap;
 use tables::Applied;
@@ -55,15 +55,22 @@ impl WakeSender {
         if !quiet.is_empty() {
             self.schedule.postpone(&mut batch, quiet.into_bitmap(), 0);
         }
-        let mut with_message = TerminalSet::new();
+        let (mut with_message, mut unfit) = (TerminalSet::new(), RoaringBitmap::new());
         let mut newest_address = 0;
         for (no, row) in self.tables.wake_addresses(self.app, batch.terminals.iter().map(TerminalNo)) {
             newest_address = newest_address.max(row.version);
-            if let Some(until_ms) = self.waits_until(no, &row, collapse_key.as_ref()) {
+            if !content.is_fit_for(&row.address) {
+                unfit.insert(no.0);
+                self.results.mark(batch.job.id, no, Mark::Unwakeable(Unwakeable::MessageRejected));
+            } else if let Some(until_ms) = self.waits_until(no, &row, collapse_key.as_ref()) {
                 self.schedule.postpone(&mut batch, [no.0].into(), until_ms);
             } else if content.has_message_for(&row.address) {
                 with_message.insert(no);
             }
+        }
+        if !unfit.is_empty() {
+            self.schedule.release(&batch, RoaringBitmap::new(), &unfit);
+            batch.terminals -= unfit;
         }
         if !batch.terminals.is_empty() {
             self.claims.push(Claim { batch, content, collapse_key, with_message, newest_address });
@@ -95,6 +102,7 @@ impl WakeSender {
                 job: batch.job,
                 collapse_key: collapse_key.clone(),
                 is_repetition: self.schedule.is_repetition(batch.job, no),
+                is_native: row.address.is_native(),
             };
             wakes.push(Wake { ticket, address: row, content: Arc::clone(content) });
         }
@@ -122,6 +130,7 @@ impl WakeSender {
             collapse_key: push.options.collapse_key,
             message: push.message,
         };
-        Some(Content::new(envelope, self.tables.wake_status(id).options?))
+        let content = Content::new(envelope, self.tables.wake_status(id).options?);
+        Some(content.with(self.tables.wake_overrides(id), self.tables.category(id)))
     }
 }

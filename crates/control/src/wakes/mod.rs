@@ -59,6 +59,7 @@ pub struct Ticket {
     collapse_key: Option<Arc<str>>,
     /// An earlier attempt had no response.
     is_repetition: bool,
+    is_native: bool,
 }
 
 /// What has become of an attempt.
@@ -98,10 +99,12 @@ impl WakeSender {
     /// Continues where the tables say that the last leader stopped.
     pub fn new(tables: Tables, app: AppId) -> Self {
         let settings = tables.wake_settings(app);
+        let mut schedule = Schedule::with_pauses(&settings.pauses);
+        schedule.set_channels(settings.services.iter().flat_map(|(row, _)| row.channels()));
         Self {
             tables,
             app,
-            schedule: Schedule::with_pauses(&settings.pauses),
+            schedule,
             settings,
             held: Held::default(),
             now_ms: 0,
@@ -154,6 +157,11 @@ impl WakeSender {
             self.schedule.add(key, offline.into_bitmap(), connected.into_bitmap(), job.grace_until_ms);
             self.loaded_upto = job.id;
         }
+    }
+
+    /// Ends the pause of a destination that has accepted a test.
+    pub fn resume(&mut self, destination: &str) {
+        self.schedule.resume_destination(destination);
     }
 
     /// Takes the result of an attempt, for the next round.
@@ -214,7 +222,7 @@ impl WakeSender {
 
     fn collect(&mut self) {
         for (ticket, response) in std::mem::take(&mut self.responses) {
-            let Ticket { attempt, service, destination, job, collapse_key, .. } = ticket;
+            let Ticket { attempt, service, destination, job, collapse_key, is_native, .. } = ticket;
             let mut verdict = response.unwrap_or(LOST);
             if verdict.blames_address() && self.is_outdated(attempt) {
                 verdict = Verdict::RetryAddress(Duration::ZERO);
@@ -224,6 +232,9 @@ impl WakeSender {
             }
             if matches!(verdict, Verdict::Accepted) {
                 self.results.accepted_by(job.id, attempt.no, service);
+                if is_native {
+                    self.results.sent_natively(job.id, attempt.no);
+                }
             }
             self.results.add_verdict(job.id, attempt, verdict, self.now_ms);
             let mark = match response {
@@ -249,6 +260,7 @@ impl WakeSender {
         for service in Service::ALL {
             if previous.version(service) != self.settings.version(service) {
                 self.schedule.resume(service);
+                self.schedule.set_channels(self.settings.services.iter().flat_map(|(row, _)| row.channels()));
             }
         }
     }
@@ -277,7 +289,7 @@ impl WakeSender {
 
     /// Returns the version of the account that can wake an address.
     fn account_for(&self, row: &AddressRow) -> Result<u64, Unwakeable> {
-        let version = self.settings.version(row.address.target.service()).ok_or(Unwakeable::NoService)?;
+        let version = self.settings.version_for(&row.address.target).ok_or(Unwakeable::NoService)?;
         if row.suspended_for == Some(version) { Err(Unwakeable::AddressRejected) } else { Ok(version) }
     }
 

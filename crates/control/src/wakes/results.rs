@@ -15,6 +15,7 @@ pub(super) struct Results(BTreeMap<PushId, OfJob>);
 struct OfJob {
     marked: BTreeMap<Mark, TerminalSet>,
     accepted: BTreeMap<Service, TerminalSet>,
+    native: TerminalSet,
     unclaimed: TerminalSet,
     addresses: Vec<AttemptResult>,
 }
@@ -28,6 +29,10 @@ impl Results {
         self.0.entry(job).or_default().accepted.entry(service).or_default().insert(no);
     }
 
+    pub(super) fn sent_natively(&mut self, job: PushId, no: TerminalNo) {
+        self.0.entry(job).or_default().native.insert(no);
+    }
+
     pub(super) fn unclaim(&mut self, job: PushId, no: TerminalNo) {
         self.0.entry(job).or_default().unclaimed.insert(no);
     }
@@ -38,10 +43,9 @@ impl Results {
             Verdict::Accepted | Verdict::Failed(Unwakeable::NoResponse) => return,
             Verdict::Failed(Unwakeable::AddressGone) => Some(AttemptResult::Gone(attempt)),
             Verdict::Failed(Unwakeable::AddressRejected) => Some(AttemptResult::Rejected(attempt)),
-            Verdict::Failed(_) => None,
-            Verdict::RetryAddress(wait) | Verdict::RetryService(wait) | Verdict::Unknown(wait) => {
-                Some(AttemptResult::BackOff(attempt, now_ms + wait.as_millis() as u64))
-            }
+            other => other
+                .shared_wait()
+                .map(|wait| AttemptResult::BackOff(attempt, now_ms + wait.as_millis() as u64)),
         };
         if !matches!(verdict, Verdict::Unknown(_)) {
             self.unclaim(job, attempt.no);
@@ -50,13 +54,17 @@ impl Results {
     }
 
     pub(super) fn take(&mut self) -> Vec<WakeChange> {
-        let record = |(job, OfJob { marked, accepted, unclaimed, addresses })| {
+        let record = |(job, OfJob { marked, accepted, native, unclaimed, addresses })| {
             let marked = marked.into_iter().map(|(mark, terminals)| AttemptResult::Marked(mark, terminals));
             let accepted = accepted
                 .into_iter()
                 .map(|(service, terminals)| AttemptResult::AcceptedBy(service, terminals));
             let unclaimed = (!unclaimed.is_empty()).then_some(AttemptResult::Unclaimed(unclaimed));
-            WakeChange::Record(job, marked.chain(accepted).chain(unclaimed).chain(addresses).collect())
+            let native = (!native.is_empty()).then_some(AttemptResult::SentNatively(native));
+            WakeChange::Record(
+                job,
+                marked.chain(accepted).chain(native).chain(unclaimed).chain(addresses).collect(),
+            )
         };
         std::mem::take(&mut self.0).into_iter().map(record).collect()
     }

@@ -133,6 +133,9 @@ impl InboxServer {
             return Ok(None);
         };
         let caller = self.authenticate(request::bearer(&head.headers)?, peer)?;
+        if !self.shared.link.has_level_9() {
+            call = request::to_level_8(call)?;
+        }
         let mut secret = None;
         if let (InboxCall::SetAddress(_, secret_hash), InboxCaller::Credential { no, .. }) =
             (&mut call, &caller)

@@ -1,10 +1,10 @@
 //! Parses inbox requests. Errors never quote the request, which may hold a token or an endpoint URL.
 
 use cluster_proto::{
-    PushId,
+    Level, PushId,
     link::{After, INBOX_IDS_MAX, InboxCall, InboxRefusal},
     profile::ProfileChange,
-    wake::{Address, InboxReport},
+    wake::{Address, Click, InboxReport},
 };
 use hyper::{HeaderMap, Method, header::AUTHORIZATION};
 use serde::{Deserialize, de::DeserializeOwned};
@@ -42,12 +42,23 @@ enum AddressBody {
         #[serde(default)]
         installation: bool,
         keys: Option<Keys>,
+        #[serde(default)]
+        muted: bool,
     },
     Apns {
         token: String,
         #[serde(default)]
         sandbox: bool,
         keys: Option<Keys>,
+        #[serde(default)]
+        muted: bool,
+    },
+    Webhook {
+        channel: String,
+        token: String,
+        keys: Option<Keys>,
+        #[serde(default)]
+        muted: bool,
     },
 }
 
@@ -99,7 +110,7 @@ impl Route {
     pub(super) fn parse(self, query: &str, body: &[u8]) -> Result<Option<InboxCall>, Failure> {
         Ok(Some(match self {
             Self::Fetch => fetch(query)?,
-            Self::Report => InboxCall::Report(report(body)?),
+            Self::Report => report(body)?,
             Self::GetAddress => InboxCall::GetAddress,
             Self::SetAddress => InboxCall::SetAddress(address(body)?, None),
             Self::RemoveAddress => InboxCall::RemoveAddress,
@@ -109,6 +120,23 @@ impl Route {
             Self::Unknown => return Err(Failure::NotFound),
         }))
     }
+}
+
+/// Leaves out of a call what a cluster below level 9 cannot store, unless the call would then have no use.
+pub(super) fn to_level_8(call: InboxCall) -> Result<InboxCall, Failure> {
+    Ok(match call {
+        InboxCall::ReportClicks(mut report, clicks) => {
+            report.opened.extend(clicks.iter().map(|click| click.push));
+            InboxCall::Report(report)
+        }
+        InboxCall::SetAddress(Address { target, .. }, _) if target.service().since() > Level::V0_3 => {
+            return Err(InboxRefusal::NotEnabled.into());
+        }
+        InboxCall::SetAddress(Address { target, key }, secret_hash) => {
+            InboxCall::SetAddress(Address { target: target.bare().clone(), key }, secret_hash)
+        }
+        other => other,
+    })
 }
 
 pub(super) fn bearer(headers: &HeaderMap) -> Result<&str, InboxRefusal> {
@@ -151,16 +179,21 @@ fn ids(field: &str, texts: impl IntoIterator<Item: AsRef<str>>) -> Result<Vec<Pu
     })
 }
 
-fn report(body: &[u8]) -> Result<InboxReport, Failure> {
+fn report(body: &[u8]) -> Result<InboxCall, Failure> {
     let ReportBody { delivered, displayed, opened } = json(
         body,
         "an object with `delivered`, `displayed` or `opened`, each a list of push ids as strings",
     )?;
-    Ok(InboxReport {
-        delivered: ids("delivered", delivered)?,
-        displayed: ids("displayed", displayed)?,
-        opened: ids("opened", opened)?,
-    })
+    let (texts, buttons): (Vec<_>, Vec<_>) = opened.iter().map(|text| Click::split(text)).unzip();
+    let (delivered, displayed) = (ids("delivered", delivered)?, ids("displayed", displayed)?);
+    let (mut report, mut clicks) = (InboxReport { delivered, displayed, opened: Vec::new() }, Vec::new());
+    for (push, button) in ids("opened", texts)?.into_iter().zip(buttons) {
+        match button {
+            Some(button) => clicks.push(Click { push, button }),
+            None => report.opened.push(push),
+        }
+    }
+    Ok(if clicks.is_empty() { InboxCall::Report(report) } else { InboxCall::ReportClicks(report, clicks) })
 }
 
 fn profile(body: &[u8]) -> Result<ProfileChange, Failure> {
@@ -172,17 +205,25 @@ fn profile(body: &[u8]) -> Result<ProfileChange, Failure> {
 
 fn address(body: &[u8]) -> Result<Address, Failure> {
     let key = |keys: Option<Keys>| keys.map(|keys| wake::address::key(&keys.p256dh, &keys.auth)).transpose();
-    let expected = "an object with one of `webpush` (a subscription), `fcm` and `apns` (each with a `token`)";
-    let address = match json(body, expected)? {
-        AddressBody::WebPush(subscription) => wake::address::web_push(subscription.to_string().as_bytes()),
-        AddressBody::Fcm { token, installation, keys } => {
-            key(keys).and_then(|key| wake::address::fcm(&token, installation, key))
+    let expected =
+        "an object with one of `webpush` (a subscription), `fcm`, `apns` and `webhook` (each with a `token`)";
+    let (address, is_muted) = match json(body, expected)? {
+        AddressBody::WebPush(subscription) => {
+            (wake::address::web_push(subscription.to_string().as_bytes()), subscription["muted"] == true)
         }
-        AddressBody::Apns { token, sandbox, keys } => {
-            key(keys).and_then(|key| wake::address::apns(&token, sandbox, key))
+        AddressBody::Fcm { token, installation, keys, muted } => {
+            (key(keys).and_then(|key| wake::address::fcm(&token, installation, key)), muted)
+        }
+        AddressBody::Apns { token, sandbox, keys, muted } => {
+            (key(keys).and_then(|key| wake::address::apns(&token, sandbox, key)), muted)
+        }
+        AddressBody::Webhook { channel, token, keys, muted } => {
+            (key(keys).and_then(|key| wake::address::webhook(&channel, &token, key)), muted)
         }
     };
-    address.map_err(|invalid| Failure::Invalid(format!("{}: {}", invalid.field, invalid.why)))
+    let address =
+        address.map_err(|invalid| Failure::Invalid(format!("{}: {}", invalid.field, invalid.why)))?;
+    Ok(if is_muted { address.muted() } else { address })
 }
 
 fn json<T: DeserializeOwned>(body: &[u8], expected: &str) -> Result<T, Failure> {
@@ -222,13 +263,31 @@ mod tests {
 
     #[test]
     fn a_report_takes_only_its_three_lists_of_strings() {
-        assert_eq!(
-            report(br#"{"opened":["9007199254740993"]}"#).unwrap().opened,
-            [PushId(9_007_199_254_740_993)]
-        );
+        let opened = InboxReport { opened: vec![PushId(9_007_199_254_740_993)], ..InboxReport::default() };
+        assert_eq!(report(br#"{"opened":["9007199254740993"]}"#), Ok(InboxCall::Report(opened)));
         for body in [r#"{"opened":[1]}"#, r#"{"open":["1"]}"#, r#"{"opened":"1"}"#, ""] {
             assert!(report(body.as_bytes()).is_err(), "{body}");
         }
+    }
+
+    #[test]
+    fn a_button_and_a_missing_permission_are_left_out_below_level_9() {
+        let opened = |ids: &[u64]| InboxReport {
+            opened: ids.iter().copied().map(PushId).collect(),
+            ..Default::default()
+        };
+        let call = report(br#"{"opened":["7/2","8"]}"#).unwrap();
+        assert_eq!(call, InboxCall::ReportClicks(opened(&[8]), vec![Click { push: PushId(7), button: 1 }]));
+        assert_eq!(to_level_8(call), Ok(InboxCall::Report(opened(&[8, 7]))));
+        assert!(report(br#"{"opened":["7/4"]}"#).is_err() && report(br#"{"delivered":["7/1"]}"#).is_err());
+
+        let set = |body: &str| InboxCall::SetAddress(address(body.as_bytes()).unwrap(), None);
+        let token = "ab".repeat(32);
+        let [muted, plain] =
+            [true, false].map(|muted| set(&format!(r#"{{"apns":{{"token":"{token}","muted":{muted}}}}}"#)));
+        assert_ne!(muted, plain);
+        assert_eq!(to_level_8(muted), Ok(plain));
+        assert!(to_level_8(set(r#"{"webhook":{"channel":"huawei","token":"a"}}"#)).is_err());
     }
 
     #[test]

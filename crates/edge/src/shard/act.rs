@@ -219,9 +219,12 @@ impl<T: Transport> Shard<T> {
     /// Those with QoS 0 give way when too much waits for the hub, as other QoS 0 messages do.
     fn app_receipts(&mut self, slot: u32, request: Option<RequestNo>, receipts: Option<Box<AppReceipts>>) {
         let has_room = request.is_some() || self.to_hub.len() < GATHERED_TRANSIENT_MAX;
-        let Some(receipts) = receipts.filter(|_| has_room) else {
+        let Some(mut receipts) = receipts.filter(|_| has_room) else {
             return self.counters.app_receipts_ignored.increment(1);
         };
+        if !self.linked.shared.has_level_9() {
+            receipts.forget_buttons();
+        }
         if request.is_some() {
             self.await_commit(slot);
         }

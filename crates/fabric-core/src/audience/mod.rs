@@ -9,7 +9,7 @@
 //!         | "delivered:" push | "pending:" push | "sample:" percent "-" percent "%" | "seen:" days "d"
 //!         | "displayed:" push | "opened:" push | "saved:" value | "tag:" value ( "<" | "<=" | ">=" | ">" ) bound
 //!         | "woken:" push | "unwakeable:" push | "handed-over:" push
-//!         | "has:" value | "language:" values | "zone:" values
+//!         | "has:" value | "language:" values | "zone:" values | "address:" values
 //! values  = value { "," value }
 //! value   = characters without spaces, parentheses and commas | '"' any characters, \" and \\ '"'
 //! percent = digits [ "." digit [ digit ] ]

@@ -8,6 +8,7 @@ use cluster_proto::{
     campaign::{PushLabel, Who},
     compare::{Comparison, Relation},
     limits::{AUDIENCE_DEPTH_MAX, AUDIENCE_NODES_MAX, SEEN_DAYS_MAX, TERMINALS_PER_CALL_MAX},
+    wake::AddressKind,
 };
 
 use super::ends_value;
@@ -29,7 +30,7 @@ pub struct ParseError {
 
 /// Characters shown on each side of the place.
 const SHOWN_MAX: usize = 60;
-const LEAVES: [&str; 20] = [
+const LEAVES: [&str; 21] = [
     "terminal:",
     "alias:",
     "tag:",
@@ -50,6 +51,7 @@ const LEAVES: [&str; 20] = [
     "has:",
     "language:",
     "zone:",
+    "address:",
 ];
 
 /// Reads an audience expression.
@@ -189,6 +191,9 @@ impl<'a> Parser<'a> {
             }
             "zone" => {
                 self.alternatives(|it, _| it.checked(|name| parse_time_zone(&name).map(Audience::Zone)))
+            }
+            "address" => {
+                self.alternatives(|it, _| it.checked(|name| AddressKind::parse(&name).map(Audience::Address)))
             }
             "delivered" => self.of_pushes(Who::Delivered),
             "pending" => self.of_pushes(Who::Pending),

@@ -40,6 +40,7 @@ impl fmt::Display for Text<'_> {
             Audience::HasTag(key) => list(f, "has:", [key.as_str()].into_iter()),
             Audience::Language(language) => write!(f, "language:{language}"),
             Audience::Zone(zone) => write!(f, "zone:{zone}"),
+            Audience::Address(kind) => write!(f, "address:{}", kind.name()),
             Audience::Online => f.write_str("online"),
             Audience::Offline => f.write_str("offline"),
             Audience::Delivered(push) => write!(f, "delivered:{push}"),

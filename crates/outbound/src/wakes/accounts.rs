@@ -1,6 +1,10 @@
 //! Caches the accounts of all apps, so that the sender and `wake test` share tokens, and records their health.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use cluster_proto::{
     AppId,
@@ -11,6 +15,8 @@ use parking_lot::Mutex;
 use tables::Tables;
 use tokio::time::Instant;
 use wake::{Account, Client, Invalid, Response, Verdict};
+
+use crate::webhook::Webhooks;
 
 /// Fewer rejections in a row point to single addresses or messages, not to the account.
 const REJECTIONS_MIN: u64 = 8;
@@ -39,10 +45,17 @@ pub struct Wakes {
     failing: Mutex<BTreeMap<(AppId, Service), ServiceHealth>>,
     /// How many wakes had a forbidden address, and when the last one had. Wakes to other hosts do not reset this.
     forbidden: Mutex<BTreeMap<(AppId, Service), (u64, Instant)>>,
+    /// Posts the wakes for other vendors.
+    pub(super) webhooks: Arc<Webhooks>,
+    /// The paused destinations that have accepted a test, until their sender has resumed them.
+    pub(super) recovered: Mutex<BTreeSet<(AppId, String)>>,
 }
 
 impl Wakes {
-    pub fn new(options: Live<Result<wake::Options, String>>) -> anyhow::Result<Arc<Self>> {
+    pub fn new(
+        options: Live<Result<wake::Options, String>>,
+        webhooks: Arc<Webhooks>,
+    ) -> anyhow::Result<Arc<Self>> {
         let first = options.get().map_err(anyhow::Error::msg)?;
         Ok(Arc::new(Self {
             options,
@@ -51,6 +64,8 @@ impl Wakes {
             accounts: Mutex::default(),
             failing: Mutex::default(),
             forbidden: Mutex::default(),
+            webhooks,
+            recovered: Mutex::default(),
         }))
     }
 
@@ -119,12 +134,7 @@ impl Wakes {
 
     /// Updates health and metrics with the result of an attempt.
     pub fn observe(&self, app: AppId, service: Service, Response { verdict, text, .. }: Response) {
-        let result = match verdict {
-            Verdict::Accepted => "accepted",
-            Verdict::Failed(reason) => reason.name(),
-            Verdict::RetryAddress(_) | Verdict::RetryService(_) => "retry",
-            Verdict::Unknown(_) => "unknown",
-        };
+        let result = verdict.name();
         metrics::counter!("carillon_wake_attempts_total", "service" => service.name(), "result" => result)
             .increment(1);
         let mut failing = self.failing.lock();
@@ -135,7 +145,7 @@ impl Wakes {
                 self.forbidden.lock().insert((app, service), (count, Instant::now()));
             }
             // These say nothing about the account.
-            Verdict::Failed(Unwakeable::AddressGone) | Verdict::RetryAddress(_) => {}
+            Verdict::Failed(Unwakeable::AddressGone | Unwakeable::OverQuota) | Verdict::RetryAddress(_) => {}
             _ => {
                 let health = failing.entry((app, service)).or_default();
                 health.failures += 1;
@@ -174,6 +184,7 @@ impl Wakes {
         self.accounts.lock().retain(|(app, _), _| tables.has_app(*app));
         self.failing.lock().retain(|(app, _), _| tables.has_app(*app));
         self.forbidden.lock().retain(|(app, _), _| tables.has_app(*app));
+        self.recovered.lock().retain(|(app, _)| tables.has_app(*app));
     }
 }
 
@@ -189,7 +200,17 @@ mod tests {
     fn wakes() -> (Arc<Wakes>, watch::Sender<wake::Options>) {
         let (options, read) = watch::channel(wake::Options::default());
         let live = Live::new(move || Ok(read.borrow().clone()), watch::channel(()).1);
-        (Wakes::new(live).expect("default options"), options)
+        let second = Duration::from_secs(1);
+        let webhooks = Webhooks::new(crate::webhook::WebhookOptions {
+            ca: None,
+            allow_http: false,
+            allow_hosts: Vec::new(),
+            timeout: second,
+            retry_min: second,
+            retry_max: second,
+            split_failing: true,
+        });
+        (Wakes::new(live, webhooks.expect("a client")).expect("default options"), options)
     }
 
     fn observe(wakes: &Wakes, verdict: Verdict) {

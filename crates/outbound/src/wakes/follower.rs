@@ -14,7 +14,7 @@ use wake::Content;
 
 use super::{
     Wakes,
-    attempts::{Attempt, Attempts},
+    attempts::{Attempt, Attempts, Setting},
 };
 
 #[derive(Default)]
@@ -48,12 +48,14 @@ impl Follower {
             let settings = &group.tables().wake_settings(app);
             let all = pushes.into_iter().flat_map(|(content, assigned)| {
                 let content = Arc::new(Content::from(content));
-                assigned.into_iter().map(move |AssignedWake { number, account, address }| {
+                assigned.into_iter().map(move |AssignedWake { number, account, no, address }| {
                     let account = wakes.account_at(app, settings, address.address.target.service(), account);
-                    Attempt { key: number, account, address, content: Arc::clone(&content) }
+                    Attempt { key: number, account, no, address, content: Arc::clone(&content) }
                 })
             });
-            attempts.start(threads, all, unix_ms);
+            let setting =
+                Setting { tables: group.tables(), webhooks: Arc::clone(&wakes.webhooks), app, unix_ms };
+            attempts.start(threads, all, &setting);
         }
         Ok(reply.into())
     }

@@ -4,14 +4,18 @@
 //! - `sender`: connects an app's state machine to the log and to the services.
 //! - `follower`: sends what the leader assigns to this node.
 //! - `attempts`: makes the requests of both.
+//! - `channel`: posts the wakes for an app's webhook.
+//! - `trial`: sends a test.
 //! - `accounts`: keeps the connections, tokens and health of each account.
 //! - `keys`: counts the accounts whose keys this node cannot read.
 
 mod accounts;
 mod attempts;
+mod channel;
 mod follower;
 mod keys;
 mod sender;
+mod trial;
 
 use std::{collections::BTreeMap, num::NonZero, sync::Arc, time::Duration};
 

@@ -21,7 +21,7 @@ use tokio::{
 
 use super::{
     Wakes,
-    attempts::{Attempt, Attempts},
+    attempts::{Attempt, Attempts, Setting},
 };
 
 const BUSY_ROUND: Duration = Duration::from_millis(10);
@@ -83,6 +83,10 @@ impl Sender {
                 self.machine.load_jobs(online.as_ref());
             }
             self.collect();
+            self.wakes
+                .take_recovered(self.app)
+                .iter()
+                .for_each(|destination| self.machine.resume(destination));
             let commands = self.machine.next_round(self.control.group().now_ms());
             self.forget_replaced_accounts();
             if !commands.is_empty() {
@@ -154,9 +158,11 @@ impl Sender {
                     ticket.service,
                     ticket.attempt.account,
                 );
-                Attempt { key: ticket, account, address, content }
+                Attempt { no: ticket.attempt.no, key: ticket, account, address, content }
             });
-        self.own.start(&self.requests, attempts, group.tables().true_ms(now_ms));
+        let (tables, webhooks) = (group.tables(), Arc::clone(&self.wakes.webhooks));
+        let setting = Setting { unix_ms: tables.true_ms(now_ms), tables, webhooks, app: self.app };
+        self.own.start(&self.requests, attempts, &setting);
     }
 
     fn call_peers(&mut self) {

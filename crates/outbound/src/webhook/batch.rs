@@ -183,7 +183,7 @@ mod tests {
     }
 
     fn delta(terminals: u64, set: Vec<u8>, ids: Vec<String>) -> BatchDelta {
-        BatchDelta { push: 7, state: "dropped".to_owned(), reason: "offline", terminals, set, ids }
+        BatchDelta { push: 7, state: "dropped".to_owned(), reason: "offline".to_owned(), terminals, set, ids }
     }
 
     fn named(numbers: std::ops::Range<u64>) -> BatchDelta {

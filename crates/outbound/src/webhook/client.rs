@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use anyhow::Context as _;
+use bytes::Bytes;
 use http::{Method, Request, StatusCode, Uri, header};
 use http_body_util::{BodyExt as _, Full, Limited};
 use net::{https, pem::CaSource, retry_after};
@@ -79,6 +80,22 @@ impl Answer {
     }
 }
 
+/// What a receiver has responded.
+#[derive(Debug)]
+pub(crate) struct Reply {
+    pub(crate) status: StatusCode,
+    pub(crate) retry_after: Option<Duration>,
+    /// Empty if it was too long, or was cut off.
+    pub(crate) body: Bytes,
+}
+
+/// Why a request has no response.
+#[derive(Debug)]
+pub(crate) struct NoReply {
+    pub(crate) why: String,
+    pub(crate) may_have_arrived: bool,
+}
+
 /// The HTTP client for webhooks. Cheap to clone; connections are shared, and kept for a while.
 #[derive(Clone)]
 pub(super) struct Client {
@@ -102,31 +119,52 @@ impl Client {
 
     /// Makes one attempt.
     pub(super) async fn post(&self, url: &Uri, signer: &Signer, post: &Post) -> Answer {
-        let tried = tokio::time::timeout(self.timeout, self.send(url, signer, post));
-        match tried.await {
-            Ok(Ok(answer)) => answer,
-            Ok(Err(why)) => Answer::Failed(why),
-            Err(_) => Answer::Failed(format!("no response within {} ms", self.timeout.as_millis())),
+        match self.exchange(url, signer, &post.id, &post.body).await {
+            Ok(reply) => Answer::of(reply.status, reply.retry_after),
+            Err(NoReply { why, .. }) => Answer::Failed(why),
         }
     }
 
-    async fn send(&self, url: &Uri, signer: &Signer, post: &Post) -> Result<Answer, String> {
+    pub(super) async fn exchange(
+        &self,
+        url: &Uri,
+        signer: &Signer,
+        id: &str,
+        body: &Bytes,
+    ) -> Result<Reply, NoReply> {
+        let tried = tokio::time::timeout(self.timeout, self.send(url, signer, id, body));
+        tried.await.unwrap_or_else(|_| {
+            Err(NoReply {
+                why: format!("no response within {} ms", self.timeout.as_millis()),
+                may_have_arrived: true,
+            })
+        })
+    }
+
+    async fn send(&self, url: &Uri, signer: &Signer, id: &str, body: &Bytes) -> Result<Reply, NoReply> {
         let now = SystemClock.read().wall_ms / 1_000;
         let request = Request::builder()
             .method(Method::POST)
             .uri(url)
             .header(header::CONTENT_TYPE, "application/json")
             .header(header::USER_AGENT, concat!("carillon/", env!("CARGO_PKG_VERSION")))
-            .header("webhook-id", &post.id)
+            .header("webhook-id", id)
             .header("webhook-timestamp", now)
-            .header("webhook-signature", signer.sign(&post.id, now, &post.body))
-            .body(Full::new(post.body.clone()))
-            .map_err(|error| error.to_string())?;
-        let answer = self.inner.request(request).await.map_err(|error| net::error_chain(&error))?;
+            .header("webhook-signature", signer.sign(id, now, body))
+            .body(Full::new(body.clone()))
+            .map_err(|error| NoReply { why: error.to_string(), may_have_arrived: false })?;
+        let answer = self.inner.request(request).await;
+        let answer = answer.map_err(|error| NoReply {
+            why: net::error_chain(&error),
+            may_have_arrived: !error.is_connect(),
+        })?;
         let (head, body) = answer.into_parts();
-        // The body is read only so that the connection can be reused.
-        drop(Limited::new(body, ANSWER_LEN_MAX).collect().await);
-        Ok(Answer::of(head.status, retry_after::of(&head.headers)))
+        let body = Limited::new(body, ANSWER_LEN_MAX)
+            .collect()
+            .await
+            .map(|body| body.to_bytes())
+            .unwrap_or_default();
+        Ok(Reply { status: head.status, retry_after: retry_after::of(&head.headers), body })
     }
 }
 
@@ -236,7 +274,7 @@ mod tests {
                 // A client that does not trust it hangs up.
                 let Ok(stream) = acceptor.accept(stream).await else { continue };
                 let service = service_fn(|_| async {
-                    let answer = http::Response::builder().status(204).body(Empty::<bytes::Bytes>::new());
+                    let answer = http::Response::builder().status(204).body(Empty::<Bytes>::new());
                     Ok::<_, Infallible>(answer.expect("answer"))
                 });
                 tokio::spawn(http1::Builder::new().serve_connection(TokioIo::new(stream), service));

@@ -1,7 +1,7 @@
 //! Reads the terminals that pushes have handed over, as items for the fallback webhook.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use cluster_proto::{Message, PushId, State, wake::NOTIFICATION_TYPE};
+use cluster_proto::{Message, PushId, State, fallback::Proof, wake::NOTIFICATION_TYPE};
 use serde_json::{Value, json};
 use tables::{HandOver, Tables, receipts::StreamCursor};
 
@@ -73,7 +73,11 @@ fn item(tables: &Tables, app: &str, hand_over: &HandOver, mut entry: Value) -> I
     let HandOver { push, no, terminal, alias, state, at_ms, end } = hand_over;
     let at_ms = tables.true_ms(*at_ms);
     let reason = match state {
-        State::Delivered => "not-opened",
+        State::Delivered => match tables.fallback(*push).map(|row| row.options.unless.reached().proof) {
+            Some(Proof::Displayed) => "not-displayed",
+            _ => "not-opened",
+        },
+        State::Sent if tables.is_sent_natively(*push, *no) => "native",
         State::Dropped(reason) => reason.name(),
         other => other.name(),
     };

@@ -98,7 +98,7 @@ impl Item {
             "push": delta.push, "state": delta.state, "terminals": delta.terminals,
         });
         if !delta.reason.is_empty() {
-            json["reason"] = delta.reason.into();
+            json["reason"] = delta.reason.as_str().into();
         }
         if !delta.set.is_empty() {
             json["set"] = STANDARD.encode(&delta.set).into();
@@ -144,7 +144,14 @@ impl Item {
 }
 
 fn halves(delta: &BatchDelta) -> Option<[BatchDelta; 2]> {
-    let part = |terminals, set, ids| BatchDelta { state: delta.state.clone(), terminals, set, ids, ..*delta };
+    let part = |terminals, set, ids| BatchDelta {
+        state: delta.state.clone(),
+        reason: delta.reason.clone(),
+        terminals,
+        set,
+        ids,
+        ..*delta
+    };
     if delta.set.is_empty() {
         let (first, second) = delta.ids.split_at(delta.ids.len() / 2);
         return Some([first, second].map(|ids| part(ids.len() as u64, Vec::new(), ids.to_vec())));

@@ -27,6 +27,7 @@ mod source;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use bytes::Bytes;
 use cluster_proto::AppId;
 use control::ControlHandle;
 use http::Uri;
@@ -35,6 +36,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tables::receipts::{Feed, StreamCursor};
 use tokio::task::JoinHandle;
 
+pub(crate) use self::client::{NoReply, Reply};
 pub use self::hosts::check_allowed_host;
 use self::{client::Client, delivery::Delivery};
 pub use self::{client::check_url, sign::Secret, source::oldest_ms};
@@ -152,6 +154,20 @@ impl Webhooks {
     /// Whether this may be posted to.
     pub fn check_url(&self, text: &str) -> Result<Uri, String> {
         self.options.get().check_url(text)
+    }
+
+    /// Signs and posts one request, under the same rules as the app's other webhooks.
+    pub(crate) async fn post_once(
+        &self,
+        url: &str,
+        secret: Secret,
+        id: &str,
+        body: Bytes,
+    ) -> Result<Reply, NoReply> {
+        let options = self.options.get();
+        let unsent = |why| NoReply { why, may_have_arrived: false };
+        let (url, client) = (options.check_url(url).map_err(unsent)?, self.client(&options).map_err(unsent)?);
+        client.exchange(&url, &secret.into(), id, &body).await
     }
 
     /// Returns the client for these options. A new client uses no connection that was verified with other CAs.

@@ -12,7 +12,7 @@ use cluster_proto::{
     compare::{Comparison, Relation},
     limits::COMPARED_ROWS_MAX,
     rows::AudienceRow,
-    wake::{Mark, Unwakeable},
+    wake::{AddressKind, Mark, Unwakeable},
 };
 use roaring::{MultiOps as _, RoaringBitmap};
 
@@ -33,7 +33,7 @@ use crate::{
         keys::{self, Key},
         value,
     },
-    terminal::{attributes::aliased, profile, seen},
+    terminal::{attributes::aliased, profile, seen, wake_address},
 };
 
 pub(super) fn evaluate(
@@ -139,6 +139,7 @@ enum Plan {
     Users(BTreeMap<u16, RoaringBitmap>),
     Language(String),
     Zone(String),
+    Address(AddressKind),
 }
 
 impl Plan {
@@ -196,6 +197,8 @@ impl Plan {
             Audience::HasTag(key) => Self::with_value(tables, app, key, |_| true)?,
             Audience::Language(language) => Self::Language(language.clone()),
             Audience::Zone(zone) => Self::Zone(zone.clone()),
+            Audience::Address(kind) if wake_address::index::is_complete(tables)? => Self::Address(*kind),
+            Audience::Address(_) => return Err(Stop::Refused(Refusal::AddressesNotIndexed)),
             Audience::Saved(name) => return Err(Stop::Refused(Refusal::UnknownAudience(name.clone()))),
         })
     }
@@ -291,7 +294,7 @@ impl Plan {
             Self::Subscribers => Some(given.subscribers.keys().copied().collect()),
             Self::Online => Some(given.online.keys().copied().collect()),
             Self::Registered | Self::Sample(_) | Self::Not(_) | Self::Seen(_) => None,
-            Self::Language(_) | Self::Zone(_) => None,
+            Self::Language(_) | Self::Zone(_) | Self::Address(_) => None,
             Self::And(members) => {
                 let mut all = None::<BTreeSet<u16>>;
                 for member in members {
@@ -360,7 +363,11 @@ impl Plan {
                 any
             }
             Self::Not(member) => part - member.narrow(tables, given, block, part)?,
-            Self::Seen(days) => seen::within(tables, given.now_ms, *days, block, part)?,
+            Self::Address(kind) => part & wake_address::index::of_kind(tables, given.app, *kind, block)?,
+            Self::Seen(days) => {
+                let native = Self::Address(AddressKind::Native).narrow(tables, given, block, part)?;
+                seen::within(tables, given.now_ms, *days, block, &(part - &native))? | native
+            }
         })
     }
 }

@@ -2,7 +2,7 @@
 
 use cluster_proto::{
     AppReceipt, DropReason, State, TerminalNo, TerminalSet,
-    fallback::{FallbackRow, Unless},
+    fallback::{FallbackRow, Proof, Reached},
     rows::{AudienceRow, ReleasePhase, TerminalRow},
 };
 use roaring::RoaringBitmap;
@@ -110,9 +110,15 @@ impl Selection<'_> {
 
     fn reached(&self, tables: &impl Read, terminals: &RoaringBitmap) -> Result<RoaringBitmap, StoreError> {
         let mut reached = self.reported(tables, terminals, AppReceipt::Opened)?;
-        if self.row.options.unless == Unless::Delivered {
+        let Reached { proof, counts_native } = self.row.options.unless.reached();
+        if proof <= Proof::Displayed {
             reached |= self.reported(tables, terminals, AppReceipt::Displayed)?;
+        }
+        if proof == Proof::Delivered {
             reached |= self.in_state(tables, terminals, State::Delivered)?;
+        }
+        if counts_native {
+            reached |= WakeSet::Native.among(tables, self.push.id, terminals)?;
         }
         Ok(reached)
     }

@@ -29,8 +29,9 @@ pub(crate) fn of(tables: &impl Read, push: PushId, what: AppReceipt) -> Result<R
     Ok(tables.show(&key, |bytes| decode_set(&key, bytes))?.transpose()?.unwrap_or_default())
 }
 
-/// Removes the sets of a purged push.
+/// Removes the sets of a purged push that has reports, and its clicks.
 pub(crate) fn forget(txn: &mut Txn<'_>, push: PushId) -> Result<(), StoreError> {
+    txn.keys(&keys::clicks(push), usize::MAX)?.into_iter().for_each(|key| txn.delete(key));
     for what in AppReceipt::ALL {
         if !of(txn, push, what)?.is_empty() {
             txn.delete(keys::late_reports(push, what));

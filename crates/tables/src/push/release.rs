@@ -19,6 +19,7 @@ use super::{
     broad, deadlines, local_time, localized,
     sets::PushSets,
     spread, waiting,
+    wake_sets::WakeSet,
     wave_writer::WaveWriter,
     zone_steps::{Schedule, Step},
 };
@@ -433,7 +434,9 @@ fn advance(
         Pace::Stages { stages, on_low } | Pace::StagesOfReached { stages, on_low } => {
             let at = release.next as usize;
             let before = at.checked_sub(1).and_then(|before| stages.get(before));
-            if let Some(fraction) = before.zip(of).and_then(|(stage, of)| too_low(sets, stage, of)) {
+            // A native address cannot acknowledge, so its service's acceptance counts instead.
+            let acknowledged = sets.count(State::Delivered) + WakeSet::Native.all(txn, sets.id)?.len();
+            if let Some(fraction) = before.zip(of).and_then(|(stage, of)| too_low(acknowledged, stage, of)) {
                 match on_low {
                     OnLow::Hold => sets.set_phase(txn, ReleasePhase::HeldLow(fraction)),
                     OnLow::Halt => {
@@ -487,8 +490,8 @@ fn advance_by_zone(
 }
 
 /// The fraction of so many who have acknowledged, if it is below what the stage wants.
-fn too_low(sets: &PushSets, stage: &Stage, of: u64) -> Option<u16> {
-    let fraction = (sets.count(State::Delivered) * WHOLE).checked_div(of)?.min(WHOLE) as u16;
+fn too_low(acknowledged: u64, stage: &Stage, of: u64) -> Option<u16> {
+    let fraction = (acknowledged * WHOLE).checked_div(of)?.min(WHOLE) as u16;
     (fraction < stage.delivered_min).then_some(fraction)
 }
 

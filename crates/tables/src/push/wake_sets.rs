@@ -41,6 +41,10 @@ pub(crate) enum WakeSet {
     Dismissed,
     /// A connection has ended without acknowledging the push: see [`super::sets::written`].
     Written,
+    /// A service accepted the wake for the terminal's native address.
+    Native,
+    /// The terminal opened the push by this button. A push needs no wake row for this set.
+    Clicked(u8),
 }
 
 impl WakeSet {
@@ -56,6 +60,8 @@ impl WakeSet {
             Self::First => 3,
             Self::Dismissed => 4,
             Self::Written => 5,
+            Self::Native => 6,
+            Self::Clicked(button) => return keys::clicked(push, button),
             Self::HandedOver => ReceiptKind::HandedOver.code(),
         };
         keys::wake_set(push, kind)
@@ -167,6 +173,7 @@ pub(crate) fn forget(txn: &mut Txn<'_>, app: AppId, push: PushId) -> Result<usiz
     }
     let mut all = txn.keys(&keys::wake_sets(push), usize::MAX)?;
     all.extend([keys::wake_push(push), keys::wake_job(app, push)]);
+    all.extend(txn.show(&keys::wake_overrides(push), |_| keys::wake_overrides(push))?);
     let count = all.len();
     all.into_iter().for_each(|key| txn.delete(key));
     Ok(count)

@@ -1,19 +1,38 @@
 //! Records application receipts, with which the application on a terminal reports that a push was displayed or opened.
 
 use cluster_proto::{
-    AppId, Level, PushId,
+    AppId, AppReceipt, Level, PushId, TerminalNo,
     link::{AppReceipts, PushName},
+    receipts::ReceiptKind,
     rows::IdempotencyRow,
+    wake::Click,
 };
 use roaring::RoaringBitmap;
 
 use crate::{
-    Applied,
-    push::{late_reports, sets::PushSets},
+    Applied, Tables,
+    push::{late_reports, sets::PushSets, wake_sets::WakeSet},
     storage::{error::StoreError, keys, txn::Txn},
 };
 
+impl Tables {
+    /// Returns how many terminals opened a whole push by each button.
+    pub fn clicks(&self, push: PushId) -> Vec<u64> {
+        let count = |button| self.ask(|view| WakeSet::Clicked(button).all(view, push)).len();
+        (0..Click::BUTTONS_MAX).map(count).collect()
+    }
+
+    /// Returns the button by which a terminal first opened a whole push.
+    pub fn clicked_by(&self, push: PushId, no: TerminalNo) -> Option<u8> {
+        let has = |button: &u8| {
+            self.ask(|view| WakeSet::Clicked(*button).block(view, push, no.block())).contains(no.0)
+        };
+        (0..Click::BUTTONS_MAX).find(has)
+    }
+}
+
 /// Ignores a name that is no push of the app, and a push that is not for this terminal or not released to it.
+/// Only a terminal's first `opened` records a button.
 pub(crate) fn record(txn: &mut Txn<'_>, receipts: &AppReceipts) -> Result<Applied, StoreError> {
     let terminal = RoaringBitmap::from_iter([receipts.no.0]);
     let mut known = 0;
@@ -28,6 +47,13 @@ pub(crate) fn record(txn: &mut Txn<'_>, receipts: &AppReceipts) -> Result<Applie
         known += reported.known;
         if !reported.gained.is_empty() {
             late_reports::note(txn, &push, receipts.no, receipts.what)?;
+            if let PushName::Click(Click { button, .. }) = *name
+                && receipts.what == AppReceipt::Opened
+                && button < Click::BUTTONS_MAX
+            {
+                WakeSet::Clicked(button).add(txn, push.id, &terminal)?;
+                txn.note(receipts.app, push.id, ReceiptKind::clicked(button).code(), terminal.clone().into());
+            }
             push.close(txn)?;
         }
     }
@@ -36,7 +62,7 @@ pub(crate) fn record(txn: &mut Txn<'_>, receipts: &AppReceipts) -> Result<Applie
 
 fn named(txn: &Txn<'_>, app: AppId, name: &PushName) -> Result<Option<PushId>, StoreError> {
     match name {
-        PushName::Id(push) => Ok(Some(*push)),
+        PushName::Id(push) | PushName::Click(Click { push, .. }) => Ok(Some(*push)),
         PushName::Key(key) => {
             Ok(txn.read::<IdempotencyRow>(&keys::idempotency(app, key))?.map(|row| row.push))
         }

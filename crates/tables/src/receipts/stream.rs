@@ -203,6 +203,10 @@ fn standing(
     if tables.get(&keys::fallback(sets.id))?.is_some() {
         marks.push((ReceiptKind::HandedOver.code(), WakeSet::HandedOver));
     }
+    if sets.count_reported(AppReceipt::Opened) > 0 {
+        let buttons = 0..cluster_proto::wake::Click::BUTTONS_MAX;
+        marks.extend(buttons.map(|button| (ReceiptKind::clicked(button).code(), WakeSet::Clicked(button))));
+    }
     match &sets.row.audience {
         AudienceRow::Small(_) => {
             for state in settled() {

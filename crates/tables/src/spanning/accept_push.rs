@@ -73,7 +73,7 @@ pub(crate) fn accept_with(
     let mut waits_for_device = false;
     let mut push_labels = None;
     let mut sent_by = None;
-    let mut wake_options = None;
+    let (mut wake_options, mut overrides) = (None, None);
     let (mut texts, mut local_time) = (Vec::new(), None);
     let mut fallback = None;
     let mut category = None;
@@ -88,6 +88,7 @@ pub(crate) fn accept_with(
             AcceptOption::Labels(given) => push_labels = Some(given),
             AcceptOption::SentBy(given) => sent_by = Some(given),
             AcceptOption::Wake(given) => wake_options = Some(given),
+            AcceptOption::WakeOverrides(given) => overrides = Some(given),
             AcceptOption::Texts(given) => texts = given,
             AcceptOption::AtLocal(given) => local_time = Some(given),
             AcceptOption::Fallback(given) => fallback = Some(given),
@@ -127,6 +128,9 @@ pub(crate) fn accept_with(
     }
     if let (Applied::Accepted { push, repeated: false, .. }, Some(options)) = (&applied, wake_options) {
         wake::jobs::attach(txn, app, *push, options, ignores_opt_out)?;
+        if let Some(overrides) = overrides {
+            txn.put(keys::wake_overrides(*push), &overrides);
+        }
     }
     // Last, because waves depend on the other options.
     if let (Applied::Accepted { push, repeated: false, .. }, Some(_)) = (&applied, &localized) {

@@ -8,6 +8,7 @@ pub(super) mod bridges;
 pub(super) mod bundle_parts;
 pub(super) mod edge_lives;
 pub(super) mod import;
+pub(super) mod import_devices;
 pub(super) mod log_out;
 pub(super) mod lost_entries;
 pub(super) mod profiles;

@@ -6,7 +6,7 @@ use crate::{
     Applied, cluster,
     push::{index_by_app, scheduled, spans},
     storage::{budget::Budget, error::StoreError, txn::Txn},
-    terminal::{opt_out, users},
+    terminal::{opt_out, users, wake_address},
     timers,
 };
 
@@ -27,6 +27,7 @@ pub(crate) fn raise(
         spans::begin(txn);
         index_by_app::begin(txn)?;
         timers::begin_index(txn)?;
+        wake_address::index::begin(txn)?;
     }
     Ok(answer)
 }

@@ -225,6 +225,7 @@ fn finish(txn: &mut Txn<'_>, app: AppId, name: &str) -> Result<Applied, StoreErr
     }
     if txn.level() >= Level::V0_4 {
         txn.delete(keys::waits_when_full(app));
+        txn.delete(keys::wakes_by_default(app));
         txn.delete(keys::fallback_gate(app));
     }
     if txn.agreed.has_wakes {

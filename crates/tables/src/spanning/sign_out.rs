@@ -49,7 +49,7 @@ pub(super) fn cut_off_pushes(
     cut_off::record(txn, app, terminals, open, Cause::SignedOut { everything })
 }
 
-/// Revokes the credentials and the inbox secret, removes the wake address, and has the connection closed.
+/// Revokes the credentials and the inbox secret, removes a wake address that is not native, and has the connection closed.
 pub(super) fn end_access(txn: &mut Txn<'_>, no: TerminalNo) -> Result<(), StoreError> {
     let Some(TerminalRow { app, id, attributes, .. }) = txn.read(&keys::terminal(no))? else { return Ok(()) };
     let row = sign_ins::row(txn, no)?;
@@ -60,7 +60,7 @@ pub(super) fn end_access(txn: &mut Txn<'_>, no: TerminalNo) -> Result<(), StoreE
     txn.put(keys::has_sign_outs(app), &());
     let is_signed_out = attributes.alias.is_none();
     txn.put(keys::sign_in(no), &SignInRow { issued_at: None, is_signed_out, device_revoked_until, ..row });
-    wake_address::forget(txn, app, no)?;
+    wake_address::forget_user(txn, app, no)?;
     close_connection(txn.effects, (app, id));
     Ok(())
 }

@@ -170,6 +170,8 @@ stored! {
     cluster_proto::wake::WakeAppRow => "wake settings",
     cluster_proto::wake::AddressRow => "wake address",
     cluster_proto::wake::InboxRow => "inbox",
+    cluster_proto::wake::ImportedRow => "imported device",
+    cluster_proto::wake::Overrides => "overrides of a push",
     cluster_proto::wake::WakePushRow => "wakes of a push",
     cluster_proto::wake::JobRow => "wake job",
     cluster_proto::enough::Enough => "receipt that is enough",

@@ -106,9 +106,16 @@ pub(super) fn among(
 }
 
 /// Returns whether a category has a list, or may get one.
-pub(super) fn has_room(txn: &Txn<'_>, app: AppId, category: &str) -> Result<bool, StoreError> {
-    Ok(txn.get(&keys::category_list_len(app, category))?.is_some()
-        || txn.read::<u64>(&keys::categories(app))?.unwrap_or(0) < CATEGORIES_MAX as u64)
+pub(crate) fn has_room<'a>(
+    txn: &Txn<'_>,
+    app: AppId,
+    distinct: impl IntoIterator<Item = &'a str>,
+) -> Result<bool, StoreError> {
+    let mut new = 0;
+    for category in distinct {
+        new += u64::from(txn.get(&keys::category_list_len(app, category))?.is_none());
+    }
+    Ok(new == 0 || txn.read::<u64>(&keys::categories(app))?.unwrap_or(0) + new <= CATEGORIES_MAX as u64)
 }
 
 /// Adds a name to a list or removes it. If that changes the list, the caller must [`index`] the name's terminals.

@@ -236,7 +236,7 @@ pub(crate) fn set_for_category(
     if !app::exists(txn, app)? {
         return Ok(Applied::Refused(Refusal::UnknownApp));
     }
-    if is_out && !categories::has_room(txn, app, category)? {
+    if is_out && !categories::has_room(txn, app, [category])? {
         return Ok(Applied::Refused(Refusal::TooManyCategories));
     }
     let mut changed = 0;

@@ -1,9 +1,14 @@
 //! Stores the wake address and the inbox secret of a terminal. A logout, a revocation or a deletion removes both.
+//!
+//! A native address stays when its user leaves: an app without a library could not register it again, and has no key or
+//! secret that the user could take along.
+
+pub(crate) mod index;
 
 use cluster_proto::{
     AppId, Level, TerminalNo,
     rows::TerminalRow,
-    wake::{AddressRow, InboxAccess, InboxRow, WakeAppRow, WakeAuthority},
+    wake::{Address, AddressRow, InboxAccess, InboxRow, Target, WakeAppRow, WakeAuthority},
 };
 
 use super::{revocations, sign_ins};
@@ -43,6 +48,11 @@ impl Tables {
             found.retain(|(_, row)| validity.covers(&row.authority));
             Ok(found)
         })
+    }
+
+    /// Returns the terminal that has an address, even if that address is void.
+    pub fn terminal_with_address(&self, app: AppId, target: &Target) -> Option<TerminalNo> {
+        self.ask(|view| read(view, &keys::wake_target(app, target)))
     }
 
     /// Returns the latest date of a credential from before a terminal's last user left, in seconds since the Unix epoch.
@@ -117,6 +127,12 @@ pub(crate) fn inbox_app(tables: &impl Read, access: &InboxAccess) -> Result<Opti
     Ok(Validity::of(tables, terminal.app)?.covers(&authority).then_some(terminal.app))
 }
 
+/// Returns the row of an address that the current command registers.
+pub(crate) fn new_row(txn: &Txn<'_>, address: Address, authority: WakeAuthority) -> AddressRow {
+    let (version, set_at_ms) = (txn.head.commands, txn.true_ms());
+    AddressRow { address, version, set_at_ms, authority, suspended_for: None, back_off: None }
+}
+
 /// Stores an address. If another terminal had it, the device has changed its identity, and that terminal loses its inbox too.
 pub(crate) fn put(txn: &mut Txn<'_>, app: AppId, no: TerminalNo, row: &AddressRow) -> Result<(), StoreError> {
     remove(txn, app, no)?;
@@ -126,7 +142,10 @@ pub(crate) fn put(txn: &mut Txn<'_>, app: AppId, no: TerminalNo, row: &AddressRo
     }
     txn.put(target, &no);
     txn.put(keys::wake_address(no), row);
-    Ok(())
+    if row.address.is_native() {
+        txn.delete(keys::inbox(no));
+    }
+    index::follow(txn, app, no, row, true)
 }
 
 /// Removes the address, and keeps the inbox secret.
@@ -134,6 +153,7 @@ pub(crate) fn remove(txn: &mut Txn<'_>, app: AppId, no: TerminalNo) -> Result<()
     if let Some(row) = txn.read::<AddressRow>(&keys::wake_address(no))? {
         txn.delete(keys::wake_target(app, &row.address.target));
         txn.delete(keys::wake_address(no));
+        index::follow(txn, app, no, &row, false)?;
     }
     Ok(())
 }
@@ -147,7 +167,14 @@ pub(crate) fn forget(txn: &mut Txn<'_>, app: AppId, no: TerminalNo) -> Result<()
     Ok(())
 }
 
-/// Like [`forget`], and keeps the previous user's credentials from registering again.
+/// Like [`forget`], for a user who leaves the terminal.
+pub(crate) fn forget_user(txn: &mut Txn<'_>, app: AppId, no: TerminalNo) -> Result<(), StoreError> {
+    let is_native = txn.agreed.has_wakes
+        && txn.read::<AddressRow>(&keys::wake_address(no))?.is_some_and(|row| row.address.is_native());
+    if is_native { Ok(()) } else { forget(txn, app, no) }
+}
+
+/// Like [`forget_user`], and keeps the previous user's credentials from registering again.
 pub(crate) fn log_out(txn: &mut Txn<'_>, app: AppId, no: TerminalNo) -> Result<(), StoreError> {
     if txn.level() >= Level::V0_3
         && let Some(terminal) = txn.read::<TerminalRow>(&keys::terminal(no))?
@@ -159,5 +186,5 @@ pub(crate) fn log_out(txn: &mut Txn<'_>, app: AppId, no: TerminalNo) -> Result<(
         };
         txn.put(keys::logged_out_at(no), &issued_until);
     }
-    forget(txn, app, no)
+    forget_user(txn, app, no)
 }

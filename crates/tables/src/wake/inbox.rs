@@ -6,7 +6,7 @@ use cluster_proto::{
     AppReceipt, Level, PushId, PushKind, State, TerminalNo, TerminalSet,
     link::{AppReceipts, PushName},
     profile::ProfileChange,
-    wake::{InboxAccess, InboxReport, WakePushRow},
+    wake::{Click, InboxAccess, InboxReport, WakePushRow},
 };
 use roaring::RoaringBitmap;
 
@@ -63,6 +63,7 @@ pub(super) fn report(
     txn: &mut Txn<'_>,
     access: &InboxAccess,
     report: InboxReport,
+    clicks: Vec<Click>,
 ) -> Result<Applied, StoreError> {
     let Some(app) = inbox_app(txn, access)? else {
         return Ok(Applied::Refused(Refusal::TerminalAccessEnded));
@@ -84,8 +85,9 @@ pub(super) fn report(
     }
     // A resumed session would repeat a begun QoS 2 delivery, perhaps to the next user.
     exchanges::end_taken(txn, no, &taken)?;
-    for (what, ids) in [(AppReceipt::Displayed, report.displayed), (AppReceipt::Opened, report.opened)] {
-        let pushes = ids.into_iter().map(PushName::Id).collect();
+    let displayed: Vec<_> = report.displayed.into_iter().map(PushName::Id).collect();
+    let opened = clicks.into_iter().map(PushName::Click).chain(report.opened.into_iter().map(PushName::Id));
+    for (what, pushes) in [(AppReceipt::Displayed, displayed), (AppReceipt::Opened, opened.collect())] {
         if let Applied::Reported { known: more } =
             reported::record(txn, &AppReceipts { app, no, what, pushes })?
         {

@@ -1,10 +1,10 @@
 //! Records and reads the results of wakes.
 
 use cluster_proto::{
-    AppId, NodeId, PushId, TerminalNo, TerminalSet,
+    AppId, NodeId, PushId, State, TerminalNo, TerminalSet,
     event::What,
     rows::TerminalRow,
-    wake::{AddressRow, Attempt, AttemptResult, BackOff, Mark, WakePushRow},
+    wake::{AddressRow, Attempt, AttemptResult, BackOff, Mark, Overrides, WakePushRow},
 };
 use roaring::RoaringBitmap;
 
@@ -31,6 +31,11 @@ impl Tables {
             .unwrap_or_default()
     }
 
+    /// Returns the overrides of a push that wakes, which must be named by its own id.
+    pub fn wake_overrides(&self, push: PushId) -> Overrides {
+        self.ask(|view| read(view, &keys::wake_overrides(push))).unwrap_or_default()
+    }
+
     /// Returns the terminals that have a mark.
     pub fn wake_marked(&self, push: PushId, mark: Mark) -> TerminalSet {
         self.ask_snapshot(|tables| WakeSet::Marked(mark).all(tables, push)).into()
@@ -39,6 +44,11 @@ impl Tables {
     /// Returns those of `terminals` that a wake or their inbox may have given a push's message.
     pub fn sent_outside_mqtt(&self, push: PushId, terminals: &TerminalSet) -> TerminalSet {
         self.ask(|view| wake_sets::claimed_or_exposed(view, push, &terminals.bitmap())).into()
+    }
+
+    /// Returns whether a service accepted a push for a terminal's native address.
+    pub fn is_sent_natively(&self, push: PushId, no: TerminalNo) -> bool {
+        self.ask(|view| WakeSet::Native.block(view, push, no.block())).contains(no.0)
     }
 
     /// Returns a terminal's mark.
@@ -67,7 +77,8 @@ pub(super) fn record(
     job: PushId,
     results: Vec<AttemptResult>,
 ) -> Result<Applied, StoreError> {
-    let Some(push) = PushSets::open(txn, job)? else { return Ok(Applied::Done) };
+    let Some(mut push) = PushSets::open(txn, job)? else { return Ok(Applied::Done) };
+    let mut has_settled = false;
     for result in results {
         match result {
             AttemptResult::Marked(mark, terminals) => {
@@ -81,6 +92,13 @@ pub(super) fn record(
                     WakeSet::AcceptedBy(service).add(txn, push.id, &terminals.bitmap())?;
                 }
             }
+            AttemptResult::SentNatively(terminals) => {
+                if wake_sets::row(txn, push.id)?.is_some() {
+                    WakeSet::Native.add(txn, push.id, &terminals.bitmap())?;
+                    push.settle(txn, &terminals.bitmap(), State::Sent)?;
+                    has_settled = true;
+                }
+            }
             AttemptResult::Gone(attempt) => remove_address(txn, attempt)?,
             AttemptResult::Rejected(attempt) => {
                 update_address(txn, attempt, |row| row.suspended_for = Some(attempt.account))?
@@ -89,6 +107,9 @@ pub(super) fn record(
                 row.back_off = row.back_off.max(Some(BackOff { account: attempt.account, until_ms }));
             })?,
         }
+    }
+    if has_settled {
+        push.close(txn)?;
     }
     Ok(Applied::Done)
 }

@@ -3,10 +3,7 @@
 use cluster_proto::{
     AppId, TerminalNo,
     rows::TerminalRow,
-    wake::{
-        Address, AddressRow, InboxAccess, InboxRow, Registrant, Service, ServiceRow, WakeAppRow,
-        WakeAuthority,
-    },
+    wake::{Address, InboxAccess, InboxRow, Registrant, Service, ServiceRow, WakeAppRow, WakeAuthority},
 };
 
 use crate::{
@@ -26,6 +23,17 @@ impl Tables {
         self.ask(|view| read(view, &keys::wake_app(app))).unwrap_or_default()
     }
 
+    /// Returns whether an app has an account at any push service.
+    pub fn has_wake_service(&self, app: AppId) -> bool {
+        let has_wakes = self.view().agreed.has_wakes;
+        has_wakes && !self.wake_settings(app).services.is_empty()
+    }
+
+    /// Returns whether an app's notifications wake if their requests do not say.
+    pub fn wakes_by_default(&self, app: AppId) -> bool {
+        self.ask(|view| Ok(view.show(&keys::wakes_by_default(app), |_| ())?.is_some()))
+    }
+
     /// Returns the apps that have ever used wakes or inboxes, in ascending order.
     pub fn waking_apps(&self) -> Vec<AppId> {
         self.ask(|view| {
@@ -41,7 +49,7 @@ impl Tables {
 }
 
 /// Must precede every other wake row of an app.
-pub(super) fn enable(txn: &mut Txn<'_>, app: AppId) -> Result<(), StoreError> {
+pub(crate) fn enable(txn: &mut Txn<'_>, app: AppId) -> Result<(), StoreError> {
     if !std::mem::replace(&mut txn.agreed.has_wakes, true) {
         txn.put(keys::has_wakes(), &());
     }
@@ -63,6 +71,17 @@ pub(super) fn update(
     let mut row = txn.read(&keys::wake_app(app))?.unwrap_or_default();
     change(&mut row);
     txn.put(keys::wake_app(app), &row);
+    Ok(Applied::Done)
+}
+
+pub(super) fn set_default(txn: &mut Txn<'_>, app: AppId, wakes: bool) -> Result<Applied, StoreError> {
+    if !app::exists(txn, app)? {
+        return Ok(Applied::Refused(Refusal::UnknownApp));
+    }
+    match wakes {
+        true => txn.put(keys::wakes_by_default(app), &()),
+        false => txn.delete(keys::wakes_by_default(app)),
+    }
     Ok(Applied::Done)
 }
 
@@ -114,8 +133,7 @@ pub(super) fn set_address(
     };
     let Some(address) = address else { return wake_address::forget(txn, app, no).map(|()| Applied::Done) };
     enable(txn, app)?;
-    let (version, set_at_ms) = (txn.head.commands, txn.true_ms());
-    let row = AddressRow { address, version, set_at_ms, authority, suspended_for: None, back_off: None };
+    let row = wake_address::new_row(txn, address, authority);
     wake_address::put(txn, app, no, &row)?;
     if let Some(secret_hash) = secret_hash {
         txn.put(keys::inbox(no), &InboxRow { secret_hash, authority: row.authority });

@@ -148,6 +148,7 @@ fn set(audience: &Audience, facts: &impl Facts, universe: &HashSet<u32>) -> Resu
         | Audience::HasTag(_)
         | Audience::Language(_)
         | Audience::Zone(_)
+        | Audience::Address(_)
         | Audience::Campaign(..) => {
             unreachable!("the audiences of this world are those of the first release")
         }

@@ -77,7 +77,10 @@ impl Generator {
                 batch.commands.extend([CommandBody::ContinueDeferred, when_full].map(Command::own));
                 batch.commands.extend(self.resolved(batch.at_ms).into_iter().map(Command::own));
                 batch.commands.push(Command::own(self.in_turns(batch.at_ms)));
-                batch.commands.push(Command::own(edit(self.index / 2)));
+                batch.commands.extend(
+                    [edit(self.index / 2), super::wakes::native(&self.tables, self.index / 2)]
+                        .map(Command::own),
+                );
                 batch.commands.push(Command::own(self.ended_connections()));
                 if self.index.is_multiple_of(4) {
                     batch.commands.extend(self.bundled_exchanges());

@@ -2,11 +2,11 @@
 
 use cluster_proto::{
     AppId, Audience, PushId, PushKind, TerminalNo, TerminalSet,
-    command::{AcceptOption, AcceptPush, CommandBody, Pace, PushOptions, ReleasePlan},
+    command::{AcceptOption, AcceptPush, CommandBody, NewTerminal, Pace, PushOptions, ReleasePlan},
     login::Secret,
     wake::{
-        Address, Attempt, AttemptResult, Form, InboxAccess, InboxReport, Mark, Registrant, Service,
-        ServiceRow, Target, WakeChange, WakeOptions, WakePause,
+        Address, Attempt, AttemptResult, Click, Device, DeviceImport, Form, InboxAccess, InboxReport, Mark,
+        NativeApp, Registrant, Service, ServiceRow, Target, WakeChange, WakeOptions, WakePause,
     },
 };
 
@@ -77,6 +77,37 @@ pub(super) fn change(tables: &Tables, turn: u64) -> CommandBody {
             vec![WakePause { service: Service::Fcm, destination: "fcm".to_owned(), until_ms: turn }],
         ),
         _ => WakeChange::RemoveService(app, Service::Fcm),
+    })
+}
+
+/// The commands of level 9, for native addresses, buttons and webhooks.
+pub(super) fn native(tables: &Tables, turn: u64) -> CommandBody {
+    let (app, round) = (AppId::DEFAULT, turn / 5);
+    let push = tables.wake_jobs(app, PushId(0), 1_000).last().map_or(PushId(1), |job| job.id);
+    let no = TerminalNo(1 + round as u32 % 5);
+    CommandBody::Wake(match turn % 5 {
+        0 => {
+            let address = Address { target: Target::Webhook(format!("vendor:{}", round % 3)), key: None };
+            let device = Device {
+                terminal: NewTerminal { id: id(no.0 + 5), tags: None, alias: None },
+                profile: Default::default(),
+                address: Some(address.of_native(Some(NativeApp::Platform))),
+                is_opted_out: round % 7 == 6,
+                declined_categories: Vec::new(),
+            };
+            return CommandBody::ImportDevices(Box::new(DeviceImport {
+                app,
+                signed_by: None,
+                devices: vec![device],
+            }));
+        }
+        1 => WakeChange::Record(push, vec![AttemptResult::SentNatively(set([6, 8]))]),
+        2 => WakeChange::Confirm(app, (6..12).map(|no| (push, TerminalNo(no))).collect()),
+        3 => {
+            let access = InboxAccess { no, secret_hash: [7; 32] };
+            WakeChange::ReportClicks(access, InboxReport::default(), vec![Click { push, button: 1 }])
+        }
+        _ => WakeChange::SetDefault(app, round.is_multiple_of(2)),
     })
 }
 

@@ -4,10 +4,9 @@ use cluster_proto::{TerminalNo, wake::Service};
 use roaring::RoaringBitmap;
 
 use super::{
-    RETRY_MIN_MS,
-    fcm_quota::FcmQuota,
-    millis,
+    RETRY_MIN_MS, millis,
     queue::{Evicted, JobKey, Queue, count},
+    quota::Quota,
 };
 use crate::Verdict;
 
@@ -39,7 +38,7 @@ pub(super) struct Destination {
     reroute_at_ms: u64,
     /// The job and terminal number at which the last page ended, unless it reached the end of the queue.
     rerouted_upto: Option<(JobKey, u32)>,
-    pub(super) quota: Option<FcmQuota>,
+    pub(super) quota: Option<Quota>,
 }
 
 impl Destination {
@@ -56,7 +55,7 @@ impl Destination {
             paused_until_ms: 0,
             reroute_at_ms: now_ms + REROUTE_EVERY_MS,
             rerouted_upto: None,
-            quota: (service == Service::Fcm).then(|| FcmQuota::new(now_ms)),
+            quota: (service == Service::Fcm).then(|| Quota::of_fcm(now_ms)),
         }
     }
 
@@ -121,10 +120,9 @@ impl Destination {
                 self.window = (self.window / 2).max(WINDOW_MIN)
             }
             // An outage must not use up the attempts of all who are waiting.
-            Verdict::Unknown(after) => {
-                self.fail(no, now_ms, millis(after).min(RETRY_MIN_MS << DOUBLINGS_MAX))
+            Verdict::Unknown(_) | Verdict::RetryService(_) | Verdict::RetryWake(_) => {
+                self.fail(no, now_ms, verdict.shared_wait().map_or(0, millis))
             }
-            Verdict::RetryService(after) => self.fail(no, now_ms, millis(after)),
         }
         self.paused_until_ms.saturating_sub(now_ms)
     }

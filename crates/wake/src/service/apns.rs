@@ -1,6 +1,6 @@
 //! The Apple Push Notification service, with provider tokens.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use cluster_proto::wake::Unwakeable;
@@ -11,54 +11,60 @@ use serde_json::json;
 use super::{
     Server,
     attempt::Attempt,
-    replies::{self, LOGIN_RETRY, QUOTA_RETRY},
+    replies::{self, LOGIN_RETRY, QUOTA_RETRY, RECONNECT},
 };
 use crate::{Response, Verdict, keys::EcKey, transport::Reply};
 
 /// Apple refuses a new token within 20 minutes of the last, and one that is older than 60.
 const TOKEN_AGE_MIN_S: u64 = 20 * 60;
 const TOKEN_RENEWAL_S: u64 = 40 * 60;
-/// Apple asks for this wait after a 5xx.
+/// Apple asks for this wait before a message that got a 5xx is sent again.
 const OUTAGE_RETRY: Duration = Duration::from_secs(15 * 60);
-const RECONNECT: Duration = Duration::from_secs(1);
 
 pub(super) struct Apns {
-    pub(super) production: Server,
-    pub(super) sandbox: Server,
-    pub(super) key: EcKey,
-    pub(super) key_id: String,
-    pub(super) team_id: String,
+    pub(super) production: Environment,
+    pub(super) sandbox: Environment,
     pub(super) topic: String,
+}
+
+pub(super) struct Environment {
+    pub(super) server: Server,
+    /// Both environments may share one.
+    pub(super) signer: Arc<Signer>,
+}
+
+pub(super) struct Signer {
+    key: EcKey,
+    key_id: String,
+    team_id: String,
     /// When it was signed, and the header's value.
-    pub(super) token: Mutex<Option<(u64, String)>>,
+    token: Mutex<Option<(u64, String)>>,
 }
 
 impl Apns {
     pub(super) async fn send(
         &self,
-        server: &Server,
+        Environment { server, signer }: &Environment,
         device: &str,
         attempt: &Attempt<'_>,
     ) -> Result<Response, Response> {
         let now_s = attempt.now_ms / 1000;
-        let body = Bytes::from(attempt.texts.apns(attempt.sealed()?.as_deref()));
-        let (push_type, priority) =
-            if attempt.texts.is_visible { ("alert", "10") } else { ("background", "5") };
-        let expiration = if attempt.ttl_s() == 0 { 0 } else { now_s + attempt.ttl_s() };
+        let json = attempt.texts.apns(attempt.sealed()?.as_deref());
+        // An override may have added or removed the alert.
+        let is_alert = ["alert", "badge", "sound"].iter().any(|name| json["aps"].get(name).is_some());
+        let headers = &attempt.texts.apns_headers(is_alert, attempt.lifetime());
+        let body = Bytes::from(json.to_string());
         let post = |authorization: &str| {
             let authorization = authorization.to_owned();
             let request = move || {
-                Request::post(server.url.join(&format!("3/device/{device}")))
+                let request = Request::post(server.url.join(&format!("3/device/{device}")))
                     .header(header::AUTHORIZATION, &authorization)
-                    .header("apns-topic", &self.topic)
-                    .header("apns-push-type", push_type)
-                    .header("apns-priority", priority)
-                    .header("apns-expiration", expiration)
-                    .header("apns-collapse-id", &attempt.texts.tag)
+                    .header("apns-topic", &self.topic);
+                headers.iter().fold(request, |request, (name, value)| request.header(*name, value))
             };
             server.pool.send(request, body.clone())
         };
-        let authorization = self.authorization(now_s, TOKEN_RENEWAL_S)?;
+        let authorization = signer.authorization(now_s, TOKEN_RENEWAL_S)?;
         let mut reply = post(&authorization).await?;
         if reply.status == 503 && reply.json()["reason"] == "Shutdown" {
             // Only this connection's server is stopping.
@@ -68,12 +74,18 @@ impl Apns {
         if reply.status == 403 && reply.json()["reason"] == "ExpiredProviderToken" {
             // After a refusal, Apple may limit the connection to one stream.
             reply.retire_connection();
-            let renewed = self.authorization(now_s, TOKEN_AGE_MIN_S)?;
+            let renewed = signer.authorization(now_s, TOKEN_AGE_MIN_S)?;
             if renewed != authorization {
                 reply = post(&renewed).await?;
             }
         }
         Ok(interpret(&reply, attempt))
+    }
+}
+
+impl Signer {
+    pub(super) fn new(key: EcKey, key_id: String, team_id: String) -> Self {
+        Self { key, key_id, team_id, token: Mutex::default() }
     }
 
     /// Returns a token that was signed less than `age_max_s` ago.
@@ -109,7 +121,12 @@ fn interpret(reply: &Reply, attempt: &Attempt<'_>) -> Response {
             reply.retire_connection();
             (Verdict::RetryService(RECONNECT), "refused the connection, which is replaced")
         }
-        (403, "BadEnvironmentKeyInToken") => {
+        (400, "TopicDisallowed" | "BadTopic" | "MissingTopic") => (
+            Verdict::RetryService(LOGIN_RETRY),
+            "refused the topic: check it, and that the key may send to it",
+        ),
+        (403, "Forbidden") => (Verdict::Failed(Unwakeable::MessageRejected), "does not allow this message"),
+        (403, "BadEnvironmentKeyInToken" | "BadEnvironmentKeyIdInToken") => {
             (REJECTED, "says that the key is not for this address's environment (sandbox or production)")
         }
         (403, _) => {
@@ -125,7 +142,8 @@ fn interpret(reply: &Reply, attempt: &Attempt<'_>) -> Response {
         ),
         (503, _) => {
             reply.retire_connection();
-            replies::by_status(reply, attempt.now_ms, OUTAGE_RETRY)
+            let asked = reply.retry_after(attempt.now_ms);
+            (asked.map_or(Verdict::RetryWake(OUTAGE_RETRY), Verdict::RetryService), "is unavailable")
         }
         _ => replies::by_status(reply, attempt.now_ms, OUTAGE_RETRY),
     };

@@ -3,7 +3,10 @@
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use cluster_proto::wake::{AddressRow, Unwakeable};
 
-use crate::{Envelope, Response, Verdict, encryption, texts::Texts};
+use crate::{
+    Content, Envelope, Response, Verdict, encryption,
+    texts::{Lifetime, Texts},
+};
 
 /// FCM's limit, which is the shortest.
 const TTL_MAX_S: u64 = 28 * 24 * 3600;
@@ -15,7 +18,19 @@ pub(super) struct Attempt<'a> {
     pub(super) now_ms: u64,
 }
 
-impl Attempt<'_> {
+impl<'a> Attempt<'a> {
+    pub(super) fn new(to: &'a AddressRow, content: &'a Content, now_ms: u64) -> Result<Self, Response> {
+        if !content.is_fit_for(&to.address) {
+            return Err(Verdict::Failed(Unwakeable::MessageRejected)
+                .because("a native address gets only notifications"));
+        }
+        Ok(Self { to, envelope: &content.envelope, texts: content.texts(&to.address), now_ms })
+    }
+
+    pub(super) fn lifetime(&self) -> Lifetime {
+        Lifetime { ttl_s: self.ttl_s(), now_s: self.now_ms / 1000 }
+    }
+
     /// Returns the remaining time to live, rounded down so that a wake does not outlive its push.
     pub(super) fn ttl_s(&self) -> u64 {
         (self.envelope.expires_at_ms.saturating_sub(self.now_ms) / 1000).min(TTL_MAX_S)

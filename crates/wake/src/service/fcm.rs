@@ -1,7 +1,7 @@
 //! Firebase Cloud Messaging, by its HTTP v1 API.
 
 use bytes::Bytes;
-use cluster_proto::wake::{Form, Unwakeable};
+use cluster_proto::wake::Unwakeable;
 use http::{HeaderValue, Request, header};
 use serde_json::{Value, json};
 
@@ -31,11 +31,9 @@ impl Fcm {
         attempt: &Attempt<'_>,
     ) -> Result<Response, Response> {
         let authorization = self.oauth.authorization(attempt.now_ms, None).await?;
-        // With `notification`, Android could show the message without starting the app.
-        let data = attempt.texts.fcm(attempt.sealed()?.as_deref());
-        let body =
-            json!({ "message": { field: address, "data": data, "android": android(attempt) } }).to_string();
-        let body = Bytes::from(body);
+        let mut message = attempt.texts.fcm(attempt.sealed()?.as_deref(), attempt.lifetime());
+        message[field] = address.into();
+        let body = Bytes::from(json!({ "message": message }).to_string());
         let url = self.server.url.join(&format!("v1/projects/{}/messages:send", self.project));
         let post = |authorization: &HeaderValue| {
             let (url, authorization) = (&url, authorization.clone());
@@ -57,27 +55,16 @@ impl Fcm {
     }
 }
 
-fn android(attempt: &Attempt<'_>) -> Value {
-    let priority = if attempt.texts.is_visible { "high" } else { "normal" };
-    let mut android = json!({ "priority": priority, "ttl": format!("{}s", attempt.ttl_s()) });
-    // FCM keeps four keys for a device, and throttles messages that have one. Any signal fetches all that is owed.
-    if attempt.texts.form == Form::Signal {
-        android["collapse_key"] = format!("signal-{priority}").into();
-    } else if attempt.envelope.collapse_key.is_some() {
-        android["collapse_key"] = attempt.texts.tag.as_str().into();
-    }
-    android
-}
-
 fn interpret(reply: &Reply, now_ms: u64) -> Response {
     const REJECTED: Verdict = Verdict::Failed(Unwakeable::AddressRejected);
     let error = &reply.json()["error"];
     let meaning = match (reply.status, code(error)) {
         (400..=499, "UNREGISTERED") => replies::GONE,
         (400..=499, "SENDER_ID_MISMATCH") => (REJECTED, "says that the address belongs to another project"),
-        (400..=499, THIRD_PARTY) => {
-            (REJECTED, "cannot reach this device: register its APNs or Web Push address")
-        }
+        (400..=499, THIRD_PARTY) => (
+            REJECTED,
+            "cannot reach this device: check the APNs key or Web Push certificate in the Firebase project",
+        ),
         (400, _) if is_about_address(error) => (REJECTED, "says that the address is invalid"),
         (401 | 403 | 404, _) => (
             Verdict::RetryService(LOGIN_RETRY),

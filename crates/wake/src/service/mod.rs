@@ -3,15 +3,26 @@
 mod apns;
 mod attempt;
 mod fcm;
+mod federation;
+mod grant;
 mod oauth;
 mod replies;
 mod web_push;
+mod webhook;
 
 use std::{fmt, sync::Arc};
 
 use cluster_proto::wake::{AddressRow, Target, Unwakeable};
 
-use self::{apns::Apns, attempt::Attempt, fcm::Fcm, oauth::OAuth, web_push::WebPush};
+pub use self::webhook::Receiver;
+use self::{
+    apns::{Apns, Environment, Signer},
+    attempt::Attempt,
+    fcm::Fcm,
+    federation::Federation,
+    oauth::{Login, OAuth},
+    web_push::WebPush,
+};
 use crate::{
     Content, Invalid, Response, Verdict,
     credentials::{Stored, invalid_key},
@@ -23,6 +34,8 @@ use crate::{
 pub(crate) struct Urls {
     pub(crate) fcm: Endpoint,
     pub(crate) oauth: Endpoint,
+    pub(crate) sts: Endpoint,
+    pub(crate) iam: Endpoint,
     pub(crate) apns: Endpoint,
     pub(crate) apns_sandbox: Endpoint,
 }
@@ -36,6 +49,7 @@ enum Kind {
     WebPush(Arc<WebPush>),
     Fcm(Arc<Fcm>),
     Apns(Arc<Apns>),
+    Webhook(Arc<Receiver>),
 }
 
 /// A server of Google or Apple.
@@ -57,26 +71,44 @@ impl Account {
                 Kind::WebPush(Arc::new(WebPush::new(subject, ec_key(&key)?, connector.clone(), limits)))
             }
             Stored::Fcm { project, email, key_id, key } => {
-                let oauth =
-                    OAuth::new(server(&urls.oauth), email, key_id, RsaKey::read(&key).map_err(invalid_key)?);
+                let key = RsaKey::read(&key).map_err(invalid_key)?;
+                let oauth = OAuth::new(Login::Key { server: server(&urls.oauth), email, key_id, key });
                 Kind::Fcm(Arc::new(Fcm { server: server(&urls.fcm), project, oauth }))
             }
-            Stored::Apns { key_id, team_id, topic, key } => Kind::Apns(Arc::new(Apns {
-                production: server(&urls.apns),
-                sandbox: server(&urls.apns_sandbox),
-                key: ec_key(&key)?,
-                key_id,
-                team_id,
-                topic,
-                token: parking_lot::Mutex::default(),
-            })),
+            Stored::Federated(account) => {
+                let project = account.project.clone();
+                let login =
+                    Login::Federated(Federation { sts: server(&urls.sts), iam: server(&urls.iam), account });
+                Kind::Fcm(Arc::new(Fcm { server: server(&urls.fcm), project, oauth: OAuth::new(login) }))
+            }
+            Stored::Apns { key_id, team_id, topic, key, sandbox } => {
+                let signer =
+                    |key_id, key: &str| Ok(Arc::new(Signer::new(ec_key(key)?, key_id, team_id.clone())));
+                let main: Arc<Signer> = signer(key_id, &key)?;
+                let other = sandbox
+                    .map_or_else(|| Ok::<_, Invalid>(Arc::clone(&main)), |it| signer(it.key_id, &it.key))?;
+                Kind::Apns(Arc::new(Apns {
+                    production: Environment { server: server(&urls.apns), signer: main },
+                    sandbox: Environment { server: server(&urls.apns_sandbox), signer: other },
+                    topic,
+                }))
+            }
+            Stored::Webhook { url, secret, .. } => Kind::Webhook(Arc::new(Receiver { url, secret })),
         }))
     }
 
-    /// Makes one attempt. A request takes at most 20 seconds; with logins, an attempt makes up to four.
+    /// Returns the receiver, if this is an app's webhook. Such an account does not [send](Self::send).
+    pub fn receiver(&self) -> Option<&Arc<Receiver>> {
+        if let Kind::Webhook(receiver) = &self.0 { Some(receiver) } else { None }
+    }
+
+    /// Makes one attempt. A request takes at most 20 seconds; with logins, an attempt makes up to six.
     pub async fn send(&self, to: &AddressRow, content: &Content, now_ms: u64) -> Response {
-        let attempt = Attempt { to, envelope: &content.envelope, texts: content.texts(&to.address), now_ms };
-        let (Ok(response) | Err(response)) = match (&self.0, &to.address.target) {
+        let attempt = match Attempt::new(to, content, now_ms) {
+            Ok(attempt) => attempt,
+            Err(response) => return response,
+        };
+        let (Ok(response) | Err(response)) = match (&self.0, to.address.target.bare()) {
             (Kind::WebPush(web), Target::WebPush(url)) => web.send(url, &attempt).await,
             (Kind::Fcm(fcm), Target::FcmToken(token)) => fcm.send("token", token, &attempt).await,
             (Kind::Fcm(fcm), Target::FcmInstallation(id)) => fcm.send("fid", id, &attempt).await,

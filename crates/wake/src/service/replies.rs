@@ -11,6 +11,7 @@ use crate::{Response, Verdict, transport::Reply};
 pub(super) const LOGIN_RETRY: Duration = Duration::from_secs(60);
 pub(super) const QUOTA_RETRY: Duration = Duration::from_secs(60);
 pub(super) const OUTAGE_RETRY: Duration = Duration::from_secs(10);
+pub(super) const RECONNECT: Duration = Duration::from_secs(1);
 
 /// A verdict, and words that continue the service's name.
 pub(super) type Meaning = (Verdict, &'static str);

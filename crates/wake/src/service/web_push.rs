@@ -10,7 +10,7 @@ use serde_json::json;
 
 use super::{
     attempt::Attempt,
-    replies::{self, LOGIN_RETRY, Meaning, OUTAGE_RETRY, QUOTA_RETRY},
+    replies::{self, LOGIN_RETRY, Meaning, OUTAGE_RETRY, QUOTA_RETRY, RECONNECT},
 };
 use crate::{
     Response, Verdict,
@@ -28,6 +28,27 @@ const TOKEN_RENEWAL_S: u64 = 6 * 3600;
 const TTL: HeaderName = HeaderName::from_static("ttl");
 const URGENCY: HeaderName = HeaderName::from_static("urgency");
 const TOPIC: HeaderName = HeaderName::from_static("topic");
+
+/// The reasons that Apple documents. A terminal chose the server, so no other text of a response is shown.
+const REASONS: [&str; 17] = [
+    "BadAuthorizationHeader",
+    "BadJwtToken",
+    "BadPath",
+    "BadTtl",
+    "BadUrgency",
+    "BadVapidPublicKey",
+    "BadWebPushRequest",
+    "BadWebPushTopic",
+    "IdleTimeout",
+    "InternalServerError",
+    "MethodNotAllowed",
+    "PayloadTooLarge",
+    "ServiceUnavailable",
+    "Shutdown",
+    "TooManyRequests",
+    "Unregistered",
+    "VapidPkHashMismatch",
+];
 
 pub(super) struct WebPush {
     subject: String,
@@ -59,18 +80,24 @@ impl WebPush {
         // Android holds back messages of normal urgency while it dozes.
         let is_high = attempt.texts.is_visible || attempt.envelope.urgent;
         let request = || {
-            Request::post(url)
+            let request = Request::post(url)
                 .header(header::AUTHORIZATION, &authorization)
                 .header(header::CONTENT_ENCODING, HeaderValue::from_static("aes128gcm"))
                 .header(header::CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"))
                 // Microsoft's service refuses 0.
                 .header(TTL, attempt.ttl_s().max(1))
-                .header(URGENCY, HeaderValue::from_static(if is_high { "high" } else { "normal" }))
-                .header(TOPIC, &attempt.texts.tag)
+                .header(URGENCY, HeaderValue::from_static(if is_high { "high" } else { "normal" }));
+            // A service may throttle the messages that can replace each other.
+            if attempt.texts.has_collapse_key { request.header(TOPIC, &attempt.texts.tag) } else { request }
         };
         let reply = pool.send(request, body.into()).await?;
-        // A terminal chose this server, so only the status is shown.
-        Ok(replies::describe("the Web Push service", &reply, "", meaning(&reply, attempt.now_ms)))
+        let json = reply.json();
+        let reason = REASONS.into_iter().find(|known| json["reason"] == *known).unwrap_or_default();
+        // ntfy has a code for each of its limits, some of which are for one subscriber.
+        let is_for_one =
+            reason == "TooManyRequests" || json["code"].as_u64().is_some_and(|code| code / 100 == 429);
+        let meaning = meaning(&reply, reason, is_for_one, attempt.now_ms);
+        Ok(replies::describe("the Web Push service", &reply, reason, meaning))
     }
 
     fn origin(&self, name: &str, now_s: u64) -> Result<(Arc<Pool>, HeaderValue), Response> {
@@ -97,15 +124,26 @@ impl WebPush {
     }
 }
 
-fn meaning(reply: &Reply, now_ms: u64) -> Meaning {
+/// `is_for_one`: a limit in the reply may concern only this address.
+fn meaning(reply: &Reply, reason: &str, is_for_one: bool, now_ms: u64) -> Meaning {
     const REJECTED: Verdict = Verdict::Failed(Unwakeable::AddressRejected);
     const WRONG_KEY: Meaning =
         (REJECTED, "rejected the app's key: the terminal may have subscribed with another");
     let wait = |default| reply.retry_after(now_ms).unwrap_or(default);
+    let one_waits = (Verdict::RetryAddress(wait(QUOTA_RETRY)), "asks for fewer wakes to this device");
     match reply.status {
+        200..=299 if reply.has_header("x-wns-status", "dropped") => {
+            (Verdict::Failed(Unwakeable::MessageRejected), "has dropped the message")
+        }
+        200..=299 if reply.has_header("x-wns-status", "channelthrottled") => one_waits,
+        429 if is_for_one => one_waits,
+        400 if reason == "IdleTimeout" => {
+            reply.retire_connection();
+            (Verdict::RetryService(RECONNECT), "refused the connection, which is replaced")
+        }
         300..=399 => (REJECTED, "responded with a redirect, which is not followed"),
-        400 if reply.json()["reason"] == "VapidPkHashMismatch" => WRONG_KEY,
-        403 if reply.json()["reason"] == "BadJwtToken" => {
+        400 if reason == "VapidPkHashMismatch" => WRONG_KEY,
+        403 if reason == "BadJwtToken" => {
             (Verdict::RetryService(LOGIN_RETRY), "refused the login: check the subject and the node's clock")
         }
         401 | 403 => WRONG_KEY,

@@ -52,6 +52,10 @@ impl Reply {
         serde_json::from_slice(&self.body).unwrap_or_default()
     }
 
+    pub(crate) fn has_header(&self, name: &str, value: &str) -> bool {
+        self.headers.get(name).is_some_and(|it| it.as_bytes().eq_ignore_ascii_case(value.as_bytes()))
+    }
+
     /// Returns `Retry-After`, limited to between a second and a day.
     pub(crate) fn retry_after(&self, now_ms: u64) -> Option<Duration> {
         let text = self.headers.get(header::RETRY_AFTER)?.to_str().ok()?.trim();

@@ -4,10 +4,10 @@ use std::{fs, io, net::Ipv4Addr, sync::Arc};
 
 use cluster_proto::{
     AppId, Message, MessageProperties, PushId, PushKind, Qos,
-    wake::{AddressRow, Form, NOTIFICATION_TYPE, WakeOptions},
+    wake::{AddressRow, Form, NOTIFICATION_TYPE, NativeApp, Overrides, WakeOptions},
 };
 use serde_json::json;
-use wake::{Account, Client, Credentials, Envelope, Options, Response, Verdict, address};
+use wake::{Account, ApnsKey, Client, Credentials, Envelope, Options, Response, Verdict, address};
 use wake_mocks::{Device, Kind, Mock, Received, Settings};
 
 pub(crate) const APP: AppId = AppId(1);
@@ -20,6 +20,7 @@ pub(crate) struct Fixture {
     pub(crate) to: AddressRow,
     pub(crate) envelope: Envelope,
     pub(crate) options: WakeOptions,
+    pub(crate) overrides: Overrides,
     /// The sender's clock.
     pub(crate) now_ms: u64,
 }
@@ -43,11 +44,34 @@ impl Fixture {
             message: notification("a private text"),
         };
         let options = WakeOptions { form: Form::Sealed, grace_ms: 0, placeholder: "New message".into() };
-        Self { to: row(&device), mock, account, device, envelope, options, now_ms }
+        Self {
+            to: row(&device),
+            mock,
+            account,
+            device,
+            envelope,
+            options,
+            overrides: Overrides::default(),
+            now_ms,
+        }
+    }
+
+    /// Returns a device without a library, and a notification with every member.
+    pub(crate) fn native(kind: Kind, app: NativeApp) -> Self {
+        let mut f = Self::new(kind);
+        f.to.address = f.to.address.of_native(Some(app));
+        let notification = json!({
+            "title": "Shipped", "body": "Monday", "link": "https://shop.test/7", "image": "https://shop.test/7.png",
+            "data": { "order": "7" }, "badge": 3, "sound": "bell.caf", "channel": "orders", "thread": "parcels",
+            "interruption": "time-sensitive", "actions": [{ "id": "track", "title": "Track", "link": "shop://track" }],
+        });
+        f.envelope.message = message(NOTIFICATION_TYPE, notification.to_string());
+        f
     }
 
     pub(crate) async fn send_to(&self, to: &AddressRow) -> Response {
-        let content = wake::Content::new(self.envelope.clone(), self.options.clone());
+        let content = wake::Content::new(self.envelope.clone(), self.options.clone())
+            .with(self.overrides.clone(), None);
         let response = self.account.send(to, &content, self.now_ms).await;
         assert!(!response.text.contains(self.device.token()), "{response:?}");
         response
@@ -100,12 +124,16 @@ pub(crate) fn credentials(mock: &Mock, kind: Kind) -> Credentials {
             Credentials::Fcm { service_account: fs::read(mock.service_account_file()).unwrap() }
         }
         Kind::Apns | Kind::ApnsSandbox => Credentials::Apns {
-            private_key: fs::read(mock.apns_key_file()).unwrap(),
-            key_id: wake_mocks::APNS_KEY_ID.into(),
+            key: apns_key(mock),
+            sandbox: None,
             team_id: wake_mocks::APNS_TEAM_ID.into(),
             topic: wake_mocks::APNS_TOPIC.into(),
         },
     }
+}
+
+pub(crate) fn apns_key(mock: &Mock) -> ApnsKey {
+    ApnsKey { id: wake_mocks::APNS_KEY_ID.into(), file: fs::read(mock.apns_key_file()).unwrap() }
 }
 
 pub(crate) fn row(device: &Device) -> AddressRow {

@@ -9,7 +9,7 @@ use std::{
 };
 
 use base64::prelude::*;
-use cluster_proto::wake::Target;
+use cluster_proto::wake::{NativeApp, Target};
 use serde_json::{Value, json};
 use wake::Verdict;
 use wake_mocks::{Kind, Mock, Script};
@@ -54,6 +54,18 @@ fn firebase_admin_agrees_with_the_fcm_mock() {
     let android = json!({ "priority": "high", "ttl": "60s", "collapse_key": "k" });
     assert_eq!(token.received()[0].request["message"]["android"], android);
     assert_eq!(fid.received().iter().position(|wake| wake.is_throttled), Some(20));
+}
+
+#[tokio::test]
+async fn a_native_request_is_what_firebase_admin_builds_for_the_same_notification() {
+    let f = Fixture::native(Kind::Fcm, NativeApp::Platform);
+    let ours = f.deliver().await.request;
+    let arguments = json!({
+        "url": f.mock.fcm_url(), "account": f.mock.service_account_file(), "token": f.device.token(),
+        "tag": f.envelope.to_json()["tag"], "expiration": (f.now_ms / 1000 + 60).to_string(),
+    });
+    python("firebase_admin_notification.py", &f.mock, &arguments);
+    assert_eq!(ours, f.device.received()[1].request);
 }
 
 #[test]

@@ -1,12 +1,12 @@
 //! When tokens are renewed, and what happens if they are refused.
 
-use std::time::Duration;
+use std::{fs, time::Duration};
 
 use futures_util::future::join_all;
-use wake::Verdict;
+use wake::{Credentials, Verdict};
 use wake_mocks::{Kind, Mock, Script};
 
-use crate::fixture::{Fixture, account, client, credentials, options};
+use crate::fixture::{Fixture, account, apns_key, client, credentials, options};
 
 fn advance(f: &mut Fixture, minutes: u64) {
     f.mock.advance(Duration::from_secs(minutes * 60));
@@ -71,4 +71,37 @@ async fn a_wrong_key_pauses_the_service_and_its_token_uri_is_not_called() {
         assert!(f.mock.counts().logins <= 1);
     }
     assert_eq!(other.counts().connections, 0);
+}
+
+#[tokio::test]
+async fn each_environment_of_apns_uses_its_own_key() {
+    let other = Mock::start();
+    for (kind, is_accepted) in [(Kind::ApnsSandbox, true), (Kind::Apns, false)] {
+        let mut f = Fixture::new(kind);
+        let (team_id, topic) = (wake_mocks::APNS_TEAM_ID.into(), wake_mocks::APNS_TOPIC.into());
+        let keys =
+            Credentials::Apns { key: apns_key(&other), sandbox: Some(apns_key(&f.mock)), team_id, topic };
+        f.account = account(&client(options(&f.mock)), keys);
+        assert_eq!(f.send().await.verdict == Verdict::Accepted, is_accepted, "{kind:?}");
+    }
+}
+
+#[tokio::test]
+async fn federation_logs_in_with_the_nodes_token_and_sends_no_other_file() {
+    let mut f = Fixture::new(Kind::Fcm);
+    let [config, token] = f.mock.external_account_files();
+    let federated = || {
+        account(&client(options(&f.mock)), Credentials::Fcm { service_account: fs::read(&config).unwrap() })
+    };
+    let second;
+    (f.account, second) = (federated(), federated());
+    f.deliver().await;
+    f.deliver().await;
+    assert_eq!(f.mock.counts().logins, 1);
+
+    fs::write(token, "a password").unwrap();
+    f.account = second;
+    let response = f.send().await;
+    assert!(response.text.contains("holds no JWT"), "{response:?}");
+    assert_eq!(f.mock.violations(), [""; 0]);
 }

@@ -10,4 +10,5 @@ mod interop;
 mod logins;
 mod lookups;
 mod messages;
+mod native;
 mod replies;

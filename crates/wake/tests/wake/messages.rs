@@ -3,7 +3,7 @@
 use base64::prelude::*;
 use cluster_proto::{
     PushId,
-    wake::{Form, NOTIFICATION_TYPE},
+    wake::{Form, NOTIFICATION_TYPE, Service},
 };
 use ring::agreement::{ECDH_P256, EphemeralPrivateKey};
 use serde_json::json;
@@ -117,6 +117,9 @@ async fn the_services_collapse_and_expire_wakes_like_their_pushes() {
     for kind in SERVICES {
         let mut f = Fixture::new(kind);
         f.envelope.collapse_key = Some("score".into());
+        if kind == Kind::Fcm {
+            f.envelope.message = message("text/plain", "sync".into());
+        }
         for (id, expires_at_ms) in [(1, 0), (2, u64::MAX), (3, f.now_ms + 600_000)] {
             (f.envelope.id, f.envelope.expires_at_ms) = (PushId(id), expires_at_ms);
             f.deliver().await;
@@ -125,6 +128,36 @@ async fn the_services_collapse_and_expire_wakes_like_their_pushes() {
         assert_eq!(kept.iter().map(|wake| &wake.envelope["id"]).collect::<Vec<_>>(), ["3"]);
         assert!(f.device.kept_while_offline(f.mock.now_ms() + 600_000).is_empty());
     }
+}
+
+#[tokio::test]
+async fn no_visible_wake_is_throttled_as_collapsible() {
+    for form in [Form::Sealed, Form::Signal] {
+        let mut f = Fixture::new(Kind::Fcm);
+        (f.options.form, f.envelope.collapse_key) = (form, Some("score".into()));
+        for _ in 0..25 {
+            assert!(!f.deliver().await.is_throttled, "{form:?}");
+        }
+    }
+    assert_eq!(Fixture::new(Kind::WebPush).deliver().await.headers.get("topic"), None);
+}
+
+#[tokio::test]
+async fn an_iphone_with_an_fcm_token_gets_an_alert_for_its_extension() {
+    let apns = Fixture::new(Kind::Fcm).deliver().await.request["message"]["apns"].take();
+    let aps = json!({ "alert": { "title": "New message" }, "mutable-content": 1, "sound": "default" });
+    assert_eq!((&apns["payload"]["aps"], &apns["headers"]["apns-push-type"]), (&aps, &json!("alert")));
+}
+
+#[tokio::test]
+async fn an_override_changes_the_request_but_cannot_keep_a_library_from_starting() {
+    let mut f = Fixture::new(Kind::Fcm);
+    let patch = json!({ "android": { "priority": "high", "notification": { "tag": "a" } }, "notification": { "title": "A" } });
+    (f.overrides.0, f.envelope.message) =
+        (vec![(Service::Fcm, patch.to_string())], message("text/plain", "ring".into()));
+    let wake = f.deliver().await;
+    assert_eq!(wake.request["message"]["android"], json!({ "priority": "high", "ttl": "60s" }));
+    assert_eq!(wake.envelope, f.envelope.to_json());
 }
 
 #[tokio::test]
@@ -137,16 +170,16 @@ async fn the_largest_message_that_passes_the_size_check_fits_every_service() {
             f.options.form = form;
             let len = Vec::from_iter(1..5000).partition_point(|&len| {
                 f.envelope.message = notification(&letter.repeat(len));
-                f.envelope.check_size(&f.options).is_ok()
+                f.envelope.check_size(&f.options, &f.overrides).is_ok()
             });
             assert!(len >= at_least, "{form:?}: {len}");
             f.envelope.message = notification(&letter.repeat(len));
             f.deliver().await;
         }
         f.envelope.message = notification(&"x".repeat(5000));
-        assert!(f.envelope.check_size(&f.options).unwrap_err().why.contains("too large"));
+        assert!(f.envelope.check_size(&f.options, &f.overrides).unwrap_err().why.contains("too large"));
         f.options.form = Form::Signal;
-        f.envelope.check_size(&f.options).unwrap();
+        f.envelope.check_size(&f.options, &f.overrides).unwrap();
         f.deliver().await;
     }
 }

@@ -6,7 +6,7 @@ use cluster_proto::wake::{
     Target,
     Unwakeable::{AddressGone, AddressRejected, MessageRejected},
 };
-use wake::Verdict::{self, Accepted, Failed, RetryAddress, RetryService, Unknown};
+use wake::Verdict::{self, Accepted, Failed, RetryAddress, RetryService, RetryWake, Unknown};
 use wake_mocks::{
     Kind,
     Script::{self, Error, RetryAfter, Status},
@@ -53,6 +53,10 @@ async fn web_push_replies_have_the_documented_verdicts() {
         (RetryAfter(406, "7"), RetryService(7 * S)),
         (Status(406), RetryService(60 * S)),
         (Status(507), RetryAddress(60 * S)),
+        (Error(429, "TooManyRequests"), RetryAddress(60 * S)),
+        (Error(400, "IdleTimeout"), RetryService(S)),
+        (Script::WnsStatus("dropped"), Failed(MessageRejected)),
+        (Script::WnsStatus("channelthrottled"), RetryAddress(60 * S)),
     ];
     check(Kind::WebPush, &cases).await;
     check(Kind::UnifiedPush, &cases).await;
@@ -80,7 +84,10 @@ async fn apns_replies_have_the_documented_verdicts() {
         (Error(403, "ExpiredProviderToken"), RetryService(60 * S)),
         (Error(429, "TooManyRequests"), RetryAddress(60 * S)),
         (Status(500), Unknown(900 * S)),
-        (Status(503), RetryService(900 * S)),
+        (Status(503), RetryWake(900 * S)),
+        (Error(403, "BadEnvironmentKeyIdInToken"), Failed(AddressRejected)),
+        (Error(400, "TopicDisallowed"), RetryService(60 * S)),
+        (Error(403, "Forbidden"), Failed(MessageRejected)),
     ];
     check(Kind::Apns, &cases).await;
 }
@@ -126,6 +133,15 @@ async fn a_refused_token_names_what_to_check() {
 }
 
 #[tokio::test]
+async fn only_a_known_reason_of_a_web_push_service_is_shown() {
+    let f = Fixture::new(Kind::WebPush);
+    for (reason, is_shown) in [("BadWebPushTopic", true), ("SomethingPrivate", false)] {
+        f.device.script([Error(400, reason)]);
+        assert_eq!(f.send().await.text.contains(reason), is_shown);
+    }
+}
+
+#[tokio::test]
 async fn an_apns_shutdown_sends_the_wake_once_more_on_another_connection() {
     let f = Fixture::new(Kind::Apns);
     f.device.script([Error(503, "Shutdown")]);
@@ -139,7 +155,7 @@ async fn an_apns_shutdown_sends_the_wake_once_more_on_another_connection() {
 async fn another_503_of_apns_replaces_the_connection() {
     let f = Fixture::new(Kind::Apns);
     f.device.script([Error(503, "ServiceUnavailable")]);
-    assert_eq!(f.send().await.verdict, RetryService(900 * S));
+    assert_eq!(f.send().await.verdict, RetryWake(900 * S));
     f.deliver().await;
     assert_eq!(f.mock.counts().connections, 2);
 }

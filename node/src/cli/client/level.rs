@@ -17,7 +17,26 @@ pub(in crate::cli) async fn check_pushes(
     client: &mut Client,
 ) -> Result<(), Failure> {
     let pushes: Vec<_> = pushes.into_iter().collect();
-    let newest = [
+    let fallbacks = || pushes.iter().flat_map(|push| &push.fallback);
+    let notifications = || {
+        let translated =
+            pushes.iter().flat_map(|push| push.texts.values()).flat_map(|text| &text.notification);
+        pushes.iter().filter_map(|push| push.notification.as_deref()).chain(translated)
+    };
+    let of_level_9 = [
+        ("--no-wake", pushes.iter().any(|push| push.no_wake)),
+        ("--wake-override", pushes.iter().flat_map(|push| &push.wake).any(|wake| wake.overrides.is_some())),
+        ("--badge", notifications().any(|it| it.badge.is_some())),
+        ("--sound", notifications().any(|it| !it.sound.is_empty())),
+        ("--channel", notifications().any(|it| !it.channel.is_empty())),
+        ("--thread", notifications().any(|it| !it.thread.is_empty())),
+        ("--interruption", notifications().any(|it| it.interruption != 0)),
+        ("--action", notifications().any(|it| !it.actions.is_empty())),
+        ("--fallback-unless displayed", fallbacks().any(|fallback| fallback.unless_displayed)),
+        ("--fallback-native", fallbacks().any(|fallback| fallback.include_native)),
+    ];
+    require(Level::V0_4, &of_level_9, client).await?;
+    let of_level_8 = [
         ("--title", pushes.iter().any(|push| push.notification.is_some())),
         ("--wait-for-device", pushes.iter().any(|push| push.wait_for_device)),
         ("--enough", pushes.iter().any(|push| push.enough() != admin::Enough::Unspecified)),
@@ -27,7 +46,7 @@ pub(in crate::cli) async fn check_pushes(
         ("--wake", pushes.iter().any(|push| push.wake.is_some())),
         ("--fallback-after", pushes.iter().any(|push| push.fallback.is_some())),
     ];
-    require_level_8(&newest, client).await?;
+    require_level_8(&of_level_8, client).await?;
     match pushes.into_iter().find_map(newer_option) {
         Some(option) => require_level_7(option, client).await,
         None => Ok(()),

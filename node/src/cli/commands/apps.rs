@@ -66,6 +66,14 @@ pub(super) enum AliasChange {
     Logout,
 }
 
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub(super) enum DefaultWake {
+    /// Only a push with --wake wakes
+    Off,
+    /// Every notification that can wake does, unless it has --no-wake
+    On,
+}
+
 #[derive(Debug, Args)]
 pub(super) struct SettingsArgs {
     #[command(flatten)]
@@ -79,6 +87,9 @@ pub(super) struct SettingsArgs {
     /// What to do with a topic's messages when a subscriber's backlog is full
     #[arg(long, value_name = "drop|wait")]
     when_full: Option<WhenFull>,
+    /// Whether notifications wake locked phones and closed browsers if the push does not say
+    #[arg(long, value_name = "on|off")]
+    default_wake: Option<DefaultWake>,
     /// What to do when a terminal's alias is replaced or removed
     #[arg(long, value_name = "keep|logout")]
     alias_change: Option<AliasChange>,
@@ -108,6 +119,7 @@ impl SettingsArgs {
             unknown_ids: to_proto(self.unknown_ids),
             denied_publish: checked(self.denied_publish, client).await?,
             when_full: checked_when_full(self.when_full, client).await?,
+            default_wake: checked_default_wake(self.default_wake, client).await?,
             alias_change: checked_alias_change(self.alias_change, client).await?,
             default_time_zone: self.default_time_zone,
             quiet_hours: self.quiet_hours,
@@ -159,6 +171,7 @@ pub(super) async fn run(command: AppCommand, client: &mut Client, out: &mut Out)
                 unknown_ids,
                 denied_publish: given.denied_publish,
                 when_full: given.when_full,
+                default_wake: given.default_wake,
                 alias_change: given.alias_change,
                 default_time_zone: given.default_time_zone,
                 quiet_hours: given.quiet_hours,
@@ -253,6 +266,20 @@ async fn checked_when_full(setting: Option<WhenFull>, client: &mut Client) -> Re
     Ok(setting.into())
 }
 
+async fn checked_default_wake(setting: Option<DefaultWake>, client: &mut Client) -> Result<i32, Failure> {
+    level::require(Level::V0_4, &[("--default-wake", setting.is_some())], client).await?;
+    let setting = match setting {
+        None => admin::DefaultWake::Unspecified,
+        Some(DefaultWake::Off) => admin::DefaultWake::Off,
+        Some(DefaultWake::On) => admin::DefaultWake::On,
+    };
+    Ok(setting.into())
+}
+
+fn default_wake(app: &admin::App) -> &'static str {
+    if app.default_wake() == admin::DefaultWake::On { "on" } else { "off" }
+}
+
 fn when_full(app: &admin::App) -> &'static str {
     if app.when_full() == admin::WhenFull::Wait { "wait" } else { "drop" }
 }
@@ -296,6 +323,7 @@ fn json(app: &admin::App) -> serde_json::Value {
         "unknown_ids": unknown_ids(app),
         "denied_publish": denied_publish(app),
         "when_full": when_full(app),
+        "default_wake": default_wake(app),
         "alias_change": alias_change(app),
         "default_time_zone": app.default_time_zone,
         "quiet_hours": Some(&app.quiet_hours).filter(|hours| !hours.is_empty()),
@@ -345,6 +373,8 @@ fn show(app: &admin::App, out: &mut Out) -> Result<(), Failure> {
             + alias_change(app)
             + "\nwhen full: "
             + when_full(app)
+            + "\ndefault wake: "
+            + default_wake(app)
             + &defaults(app)
     })
 }

@@ -328,10 +328,10 @@ enum Command {
         #[command(subcommand)]
         command: LoginCommand,
     },
-    /// Import users, ACL rules, retained messages and sessions from mosquitto or EMQX
+    /// Import users, rules and sessions from mosquitto or EMQX, or devices from OneSignal, Firebase and others
     ///
-    /// The kind of each file is detected by its content. The command needs the scope admin. It needs that scope in all
-    /// apps to import ACL rules, and to import sessions if the app has a bridge.
+    /// The kind of each file is detected by its content. Devices need the scope terminals, and everything else the scope
+    /// admin. That scope is needed in all apps to import ACL rules, and to import sessions if the app has a bridge.
     ///
     /// An import of sessions waits until the app's bridges have forwarded all earlier messages, including scheduled
     /// pushes. It reports subscriptions outside the bridges' filters, and messages that a bridge has lost.

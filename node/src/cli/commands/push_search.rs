@@ -212,13 +212,15 @@ pub(super) fn sums_json(sums: &PushStatus) -> Value {
     status
 }
 
+/// Shows a campaign. With `recall_wakes`, which says whether to wake, recalls it first.
 pub(super) async fn campaign(
     label: &PushLabel,
-    cancels: bool,
+    recall_wakes: Option<bool>,
     client: &mut Client,
     out: &mut Out,
 ) -> Result<(), Failure> {
-    let request = admin::CampaignRequest { app: client.app.clone(), label: label.to_string() };
+    let (cancels, wake) = (recall_wakes.is_some(), recall_wakes == Some(true));
+    let request = admin::CampaignRequest { app: client.app.clone(), label: label.to_string(), wake };
     let admin::CampaignStatus { pushes, unsettled, status } = if cancels {
         client.call(request, rpc!(archive.cancel_campaign)).await?
     } else {

@@ -2,13 +2,13 @@
 
 use clap::{Args, ValueEnum};
 use cluster_grpc::admin;
-use cluster_proto::campaign::PushLabel;
+use cluster_proto::{Level, campaign::PushLabel};
 use serde::Serialize;
 
 use super::{funnel, push_search};
 use crate::cli::{
     Failure,
-    client::{Client, args::ClientArgs, refused, rpc},
+    client::{Client, args::ClientArgs, level, refused, rpc},
     output::{Out, push_status::PushStatus, time},
 };
 
@@ -73,6 +73,9 @@ pub(super) struct CancelArgs {
     /// most.
     #[arg(long)]
     pub wait: bool,
+    /// Also send a silent wake through FCM and APNs, so that sleeping phones remove the notification
+    #[arg(long)]
+    pub wake: bool,
     #[command(flatten)]
     pub shared: ClientArgs,
 }
@@ -103,7 +106,7 @@ pub(super) async fn status(args: StatusArgs, client: &mut Client, out: &mut Out)
         return funnel::show(args.push, args.label, by, client, out).await;
     }
     if let Some(label) = args.label {
-        return push_search::campaign(&label, false, client, out).await;
+        return push_search::campaign(&label, None, client, out).await;
     }
     let app = client.app.clone();
     let push = args.push.unwrap_or_default();
@@ -210,11 +213,12 @@ impl Explained {
 }
 
 pub(super) async fn cancel(args: CancelArgs, client: &mut Client, out: &mut Out) -> Result<(), Failure> {
+    level::require(Level::V0_4, &[("--wake", args.wake)], client).await?;
     if let Some(label) = args.label {
-        return push_search::campaign(&label, true, client, out).await;
+        return push_search::campaign(&label, Some(args.wake), client, out).await;
     }
     let push = args.push.unwrap_or_default();
-    let request = admin::CancelRequest { push, app: client.app.clone() };
+    let request = admin::CancelRequest { push, app: client.app.clone(), wake: args.wake };
     let answer = client.call(request, rpc!(pushes.cancel)).await?;
     if args.wait {
         return watch(admin::StatusRequest { push, app: client.app.clone() }, client, out).await;

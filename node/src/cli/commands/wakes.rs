@@ -7,14 +7,14 @@ use std::{
 
 use clap::Subcommand;
 use cluster_grpc::admin::{self, set_wake_service_request::Account};
-use cluster_proto::wake::Service;
+use cluster_proto::{Level, wake::Service};
 use serde_json::{Value, json};
 
 use crate::cli::{
     Failure,
-    client::{Client, rpc},
+    client::{Client, level, rpc},
     input::files,
-    output::Out,
+    output::{Out, time},
 };
 
 #[derive(Debug, Subcommand)]
@@ -36,6 +36,12 @@ pub(super) enum WakeCommand {
     Test {
         /// The id of a terminal that has a wake address
         id: String,
+    },
+    /// Mark terminals as delivered, because the vendor behind the app's webhook has confirmed their wakes
+    Confirm {
+        /// The keys that the webhook got, each as PUSH/TERMINAL
+        #[arg(value_name = "KEY", required = true)]
+        keys: Vec<String>,
     },
     /// Show or replace the web origins that may call the app's inboxes (CORS)
     Origins {
@@ -59,9 +65,9 @@ pub(super) enum SetCommand {
         #[arg(long, value_name = "FILE")]
         key_file: Option<PathBuf>,
     },
-    /// Firebase Cloud Messaging, for Android
+    /// Firebase Cloud Messaging
     Fcm {
-        /// The JSON key file of a service account
+        /// The JSON key file of a service account, or a file for workload identity federation
         #[arg(long, value_name = "FILE")]
         service_account: PathBuf,
     },
@@ -79,6 +85,24 @@ pub(super) enum SetCommand {
         /// The application's bundle id
         #[arg(long, value_name = "BUNDLE")]
         topic: String,
+        /// Another .p8 key file for the sandbox [default: --key-file serves both environments]
+        #[arg(long, value_name = "FILE", requires = "sandbox_key_id")]
+        sandbox_key_file: Option<PathBuf>,
+        /// The id of that key
+        #[arg(long, value_name = "ID", requires = "sandbox_key_file")]
+        sandbox_key_id: Option<String>,
+    },
+    /// Your own receiver, which passes wakes on to vendors such as Huawei and Xiaomi
+    Webhook {
+        /// Where to post wakes
+        #[arg(long, value_name = "URL")]
+        url: String,
+        /// A channel with the most wakes in a second, such as huawei=6000; may be repeated
+        #[arg(long = "channel", value_name = "NAME=RATE", required = true)]
+        channels: Vec<String>,
+        /// A file with the secret that signs the requests: whsec_ and 24 to 64 bytes in base64 [default: keep it]
+        #[arg(long, value_name = "FILE")]
+        secret_file: Option<PathBuf>,
     },
 }
 
@@ -87,6 +111,14 @@ pub(super) async fn run(command: WakeCommand, client: &mut Client, out: &mut Out
     let text = if matches!(command, WakeCommand::Origins { .. }) { origins_text } else { services_text };
     let settings = match command {
         WakeCommand::Set(set) => {
+            let is_webhook = matches!(set, SetCommand::Webhook { .. });
+            let has_two_keys = matches!(set, SetCommand::Apns { sandbox_key_id: Some(_), .. });
+            level::require(
+                Level::V0_4,
+                &[("webhook", is_webhook), ("--sandbox-key-id", has_two_keys)],
+                client,
+            )
+            .await?;
             let request = admin::SetWakeServiceRequest { app, account: Some(set.read()?) };
             client.call(request, rpc!(wakes.set_service)).await?
         }
@@ -100,6 +132,13 @@ pub(super) async fn run(command: WakeCommand, client: &mut Client, out: &mut Out
             client.call(admin::ListWakeServicesRequest { app }, rpc!(wakes.list)).await?
         }
         WakeCommand::Test { id } => return test(id, client, out).await,
+        WakeCommand::Confirm { keys } => {
+            let len = keys.len();
+            let known =
+                client.call(admin::ConfirmWakesRequest { app, keys }, rpc!(wakes.confirm)).await?.known;
+            return out
+                .result(&json!({ "known": known }), || format!("{known} of {len} wakes are confirmed"));
+        }
     };
     let services: Vec<_> = settings.services.iter().map(as_json).collect();
     out.result(
@@ -118,12 +157,24 @@ impl SetCommand {
             Self::Fcm { service_account } => {
                 Account::Fcm(admin::FcmAccount { service_account: read_key(&service_account)? })
             }
-            Self::Apns { key_file, key_id, team_id, topic } => Account::Apns(admin::ApnsAccount {
-                private_key: read_key(&key_file)?,
-                key_id,
-                team_id,
-                topic,
-            }),
+            Self::Apns { key_file, key_id, team_id, topic, sandbox_key_file, sandbox_key_id } => {
+                Account::Apns(admin::ApnsAccount {
+                    private_key: read_key(&key_file)?,
+                    key_id,
+                    team_id,
+                    topic,
+                    sandbox_key_id: sandbox_key_id.unwrap_or_default(),
+                    sandbox_private_key: sandbox_key_file
+                        .as_deref()
+                        .map(read_key)
+                        .transpose()?
+                        .unwrap_or_default(),
+                })
+            }
+            Self::Webhook { url, channels, secret_file } => {
+                let secret = secret_file.as_deref().map(read_key).transpose()?.unwrap_or_default();
+                Account::Webhook(admin::WebhookAccount { url, secret, channels })
+            }
         })
     }
 }
@@ -149,10 +200,13 @@ async fn test(id: String, client: &mut Client, out: &mut Out) -> Result<(), Fail
 }
 
 fn as_json(service: &admin::WakeService) -> Value {
-    let admin::WakeService { service, details, failures, last_error, encrypted, forbidden, .. } = service;
+    let admin::WakeService { service, details, failures, last_error, encrypted, forbidden, pauses, .. } =
+        service;
+    let pauses: Vec<_> =
+        pauses.iter().map(|it| json!({ "destination": it.destination, "until_ms": it.until_ms })).collect();
     json!({
         "service": service, "details": details, "failures": failures, "last_error": last_error,
-        "encrypted": encrypted, "forbidden": forbidden,
+        "encrypted": encrypted, "forbidden": forbidden, "pauses": pauses,
     })
 }
 
@@ -164,7 +218,7 @@ fn services_text(settings: &admin::WakeSettings) -> String {
     if settings.paused {
         lines.push("wakes are paused since a restore: see `carillon cluster status`".to_owned());
     }
-    for admin::WakeService { service, details, failures, last_error, encrypted, forbidden, .. } in
+    for admin::WakeService { service, details, failures, last_error, encrypted, forbidden, pauses, .. } in
         &settings.services
     {
         if *failures > 0 {
@@ -175,9 +229,15 @@ fn services_text(settings: &admin::WakeSettings) -> String {
                 "{service}: address-forbidden ({forbidden} recently): if the push server is yours, add it to \
                  wake.allow_networks"
             ));
-        } else if *failures == 0 {
+        } else if *failures == 0 && pauses.is_empty() {
             lines.push(format!("{service}: no failures"));
         }
+        lines.extend(pauses.iter().map(|admin::WakePause { destination, until_ms }| {
+            format!(
+                "{service}: {destination} is paused until {}; a successful `carillon wake test` ends that",
+                time(*until_ms)
+            )
+        }));
         lines.extend(
             BTreeMap::from_iter(details).into_iter().map(|(name, value)| format!("  {name}: {value}")),
         );

@@ -1,6 +1,7 @@
 //! Readers of the files and values that commands take as input.
 
 mod csv;
+pub(super) mod devices;
 pub(super) mod files;
 pub(super) mod format;
 pub(super) mod terminal_list;

@@ -377,7 +377,14 @@ fn checked(terminal: NewTerminal) -> Result<NewTerminal, String> {
     }
     let NewTerminal { language, time_zone, quiet_hours, .. } = &terminal;
     fabric_core::profile::parse_change(language.as_deref(), time_zone.as_deref(), quiet_hours.as_deref())
-        .map_err(|invalid| format!("{}: {invalid}", invalid.field()))?;
+        .map_err(|invalid| {
+            let given = [("language", language), ("time_zone", time_zone), ("quiet_hours", quiet_hours)];
+            let value = given
+                .into_iter()
+                .find(|(field, _)| *field == invalid.field())
+                .and_then(|(_, value)| value.as_deref());
+            format!("{}: {:?} is {invalid}", invalid.field(), excerpt(value.unwrap_or_default()))
+        })?;
     let alias = terminal.alias.as_deref().filter(|alias| !alias.is_empty());
     alias.map_or(Ok(()), check_alias).map_err(|error| error.to_string())?;
     Ok(terminal)

@@ -28,6 +28,11 @@ pub(in crate::cli) struct PushStatus {
     /// What applications reported. These counts overlap with the states.
     displayed: u64,
     opened: u64,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    clicked: BTreeMap<String, u64>,
+    /// The push that carries the silent wakes of a recall.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    recall_wake: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     wake: Option<WakeCounts>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -70,6 +75,8 @@ impl From<admin::StatusResponse> for PushStatus {
             dropped_by_reason: answer.dropped_by_reason.into_iter().collect(),
             displayed: answer.displayed,
             opened: answer.opened,
+            clicked: answer.clicked.into_iter().collect(),
+            recall_wake: Some(answer.recall_wake).filter(|push| *push > 0),
             wake: answer.wake.map(|wake| WakeCounts {
                 woken: wake.woken,
                 unwakeable: wake.unwakeable,
@@ -177,6 +184,7 @@ impl PushStatus {
         rows.extend(
             reported.into_iter().filter(|(_, n)| *n > 0).map(|(name, n)| vec![name.into(), n.to_string()]),
         );
+        rows.extend(self.clicked.iter().map(|(id, n)| vec![format!("  by button {id}"), n.to_string()]));
         if let Some(wake) = &self.wake {
             rows.push(vec!["woken".to_owned(), wake.woken.to_string()]);
             rows.push(vec!["unwakeable".to_owned(), wake.unwakeable.to_string()]);
@@ -192,7 +200,8 @@ impl PushStatus {
             };
             rows.push(vec!["handed-over".to_owned(), format!("{handed_over}{note}")]);
         }
-        table(&["STATE", "TERMINALS"], &rows)
+        let recall_wake = self.recall_wake.map(|push| format!("push {push} carries the silent wakes\n"));
+        recall_wake.unwrap_or_default() + &table(&["STATE", "TERMINALS"], &rows)
     }
 }
 

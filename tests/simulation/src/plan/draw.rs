@@ -6,7 +6,7 @@
 use cluster_proto::{
     Qos,
     fallback::{FallbackOptions, Unless},
-    wake::{Form, Service},
+    wake::Form,
 };
 use rand::{RngExt as _, rngs::ChaCha12Rng, seq::IndexedRandom as _};
 
@@ -19,7 +19,7 @@ use super::{
     profile::{Profile, one_of},
 };
 use crate::{
-    message::{BURST_MAX, JOBS, NEWS, NEWS_FILTERS, SECRET, SHARE, STATES, WILLS},
+    message::{BURST_MAX, JOBS, NEWS, NEWS_FILTERS, SECRET, SERVICES, SHARE, STATES, WILLS},
     scheduler::{MS, SECOND},
 };
 
@@ -91,7 +91,7 @@ const PHONE_KINDS: &[(u32, Kind)] = &[
     (3, |d| Operation::Phone(d.terminal(), PhoneOp::IgnoreWakes { for_ms: d.one_of(&[3_000, 600_000]) })),
     (4, |d| Operation::BackEnd(BackEndOp::Recall { back: d.one_of(&[0, 0, 1, 5]) })),
     (1, |d| {
-        let (service, is_set) = (d.one_of(&Service::ALL), d.random.random_ratio(2, 3));
+        let (service, is_set) = (d.one_of(&SERVICES), d.random.random_ratio(2, 3));
         Operation::BackEnd(BackEndOp::Account { service, is_set })
     }),
 ];

@@ -13,7 +13,8 @@ pub(super) mod preview;
 mod timeline;
 
 use cluster_grpc::admin::{self, archive_server::Archive};
-use cluster_proto::PushId;
+use cluster_proto::{Audience, PushId, campaign::Who};
+use fabric_core::audience::Text;
 use futures_util::stream::{BoxStream, StreamExt as _, try_unfold};
 use outbound::events::told_properties;
 use tables::{PushRecord, receipts::Feed};
@@ -130,9 +131,15 @@ impl Archive for Services {
         let asked = request.into_inner();
         let (app, name) = self.app_for(&caller, &asked.app).await?;
         let label = validate::push_label("label", &asked.label)?;
+        self.check_recall_wake(app, asked.wake)?;
         self.recorded(caller.routine("campaign.cancel", name, &label), self.recall_campaign(app, &label))
             .await?;
-        self.campaign_status(app, label).await.map(Response::new).map_err(status::done_but)
+        let holders = Text(&Audience::Campaign(Box::new(label.clone()), Who::Delivered)).to_string();
+        let mut answer = self.campaign_status(app, label).await.map_err(status::done_but)?;
+        if let Some(sums) = answer.status.as_mut().filter(|_| asked.wake) {
+            sums.recall_wake = self.wake_for_recall(&caller, name.to_owned(), &holders, sums.push).await?;
+        }
+        Ok(Response::new(answer))
     }
 
     async fn tags(

@@ -40,6 +40,7 @@ pub(super) fn describe(
         unknown_ids: stored.unknown_ids,
         denied_publish: stored.denied_publish,
         when_full: stored.when_full,
+        default_wake: stored.default_wake,
         alias_change: stored.alias_change,
         default_time_zone: Some(stored.default_time_zone),
         quiet_hours: Some(stored.quiet_hours),
@@ -65,7 +66,7 @@ pub(super) fn describe(
         ..Default::default()
     };
     for (row, _) in &wake.services {
-        put_account(&mut described, describe_account(row, true));
+        put_account(&mut described, describe_account(services, app, row, true));
     }
     Some(described)
 }
@@ -88,6 +89,7 @@ fn without_defaults(settings: admin::UpdateAppRequest) -> admin::UpdateAppReques
         unknown_ids: settings.unknown_ids,
         denied_publish: unless(settings.denied_publish, admin::DeniedPublish::Disconnect.into()),
         when_full: unless(settings.when_full, admin::WhenFull::Drop.into()),
+        default_wake: unless(settings.default_wake, admin::DefaultWake::Off.into()),
         alias_change: settings.alias_change,
         default_time_zone: settings
             .default_time_zone
@@ -110,14 +112,8 @@ fn describe_webhook(url: String, expand: bool, kinds: &[u8], is_stored: bool) ->
     admin::SetWebhookRequest { url, secret: mark(is_stored), expand, states, ..Default::default() }
 }
 
-fn describe_account(row: &ServiceRow, is_stored: bool) -> Account {
-    let detail = |name: &str| {
-        row.details
-            .iter()
-            .find(|(other, _)| other == name)
-            .map(|(_, value)| value.clone())
-            .unwrap_or_default()
-    };
+fn describe_account(services: &Services, app: AppId, row: &ServiceRow, is_stored: bool) -> Account {
+    let detail = |name| row.detail(name).unwrap_or_default().to_owned();
     let secret = mark(is_stored);
     match row.service {
         Service::WebPush => {
@@ -125,11 +121,25 @@ fn describe_account(row: &ServiceRow, is_stored: bool) -> Account {
         }
         Service::Fcm => Account::Fcm(admin::FcmAccount { service_account: secret }),
         Service::Apns => Account::Apns(admin::ApnsAccount {
+            sandbox_private_key: row.detail("sandbox_key_id").map(|_| secret.clone()).unwrap_or_default(),
+            sandbox_key_id: detail("sandbox_key_id"),
             private_key: secret,
             key_id: detail("key_id"),
             team_id: detail("team_id"),
             topic: detail("topic"),
         }),
+        Service::Webhook => {
+            let account = services.wakes.client().account(app, row).ok();
+            Account::Webhook(admin::WebhookAccount {
+                url: account
+                    .as_ref()
+                    .and_then(|it| it.receiver())
+                    .map(|it| it.url.clone())
+                    .unwrap_or_default(),
+                secret,
+                channels: detail("channels").split(' ').map(str::to_owned).collect(),
+            })
+        }
     }
 }
 
@@ -138,6 +148,7 @@ fn put_account(app: &mut admin::AppConfiguration, account: Account) {
         Account::Webpush(account) => app.webpush = Some(account),
         Account::Fcm(account) => app.fcm = Some(account),
         Account::Apns(account) => app.apns = Some(account),
+        Account::Webhook(account) => app.wake_webhook = Some(account),
     }
 }
 
@@ -209,6 +220,7 @@ impl<'a> AppCheck<'a> {
             (Service::WebPush, asked.webpush.clone().map(Account::Webpush)),
             (Service::Fcm, asked.fcm.clone().map(Account::Fcm)),
             (Service::Apns, asked.apns.clone().map(Account::Apns)),
+            (Service::Webhook, asked.wake_webhook.clone().map(Account::Webhook)),
         ];
         for (service, account) in accounts {
             let Some(account) = account else { continue };
@@ -230,6 +242,7 @@ impl<'a> AppCheck<'a> {
         faults.take(table, apps::read_unknown_ids(asked.unknown_ids));
         faults.take(table, self.services.read_denied_publish(asked.denied_publish));
         faults.take(table, self.services.read_when_full(asked.when_full));
+        faults.take(table, self.services.read_default_wake(asked.default_wake));
         faults.take(table, self.services.read_alias_change(asked.alias_change));
         let zone = faults.take(table, profile::defaults(asked.default_time_zone.as_deref(), None));
         let hours = faults.take(table, profile::defaults(None, asked.quiet_hours.as_deref()));
@@ -310,19 +323,32 @@ impl<'a> AppCheck<'a> {
     fn account(&self, app: AppId, service: Service, mut asked: Account) -> Result<Account, Status> {
         let settings = self.services.tables.wake_settings(app);
         let previous = settings.service(service).map(|(row, _)| row);
+        let describe_account =
+            |row: &ServiceRow, is_stored| describe_account(self.services, app, row, is_stored);
         if previous.is_some_and(|row| describe_account(row, true) == asked) {
             return Ok(asked);
         }
-        let (field, secret) = match &mut asked {
-            Account::Webpush(account) => ("private_key", &mut account.private_key),
-            Account::Fcm(account) => ("service_account", &mut account.service_account),
-            Account::Apns(account) => ("private_key", &mut account.private_key),
+        let secrets = match &mut asked {
+            Account::Webpush(account) => vec![("private_key", &mut account.private_key)],
+            Account::Fcm(account) => vec![("service_account", &mut account.service_account)],
+            Account::Apns(account) => {
+                let sandbox = ("sandbox_private_key", &mut account.sandbox_private_key);
+                let sandbox = (!account.sandbox_key_id.is_empty()).then_some(sandbox);
+                [("private_key", &mut account.private_key)].into_iter().chain(sandbox).collect()
+            }
+            Account::Webhook(account) => {
+                let (allow_http, allow_hosts) = &self.webhook_limits;
+                check_receiver(&account.url, *allow_http, allow_hosts)
+                    .map_err(|why| wrong(Reason::FieldInvalid, "url", why))?;
+                vec![("secret", &mut account.secret)]
+            }
         };
-        // Only a Web Push key can be generated.
-        let needs_stored = secret == STORED_SECRET || (secret.is_empty() && service != Service::WebPush);
-        if needs_stored {
-            previous.ok_or_else(|| none_stored(field))?;
-            secret.clear();
+        for (field, secret) in secrets {
+            // Only a Web Push key can be generated.
+            if secret == STORED_SECRET || (secret.is_empty() && service != Service::WebPush) {
+                previous.ok_or_else(|| none_stored(field))?;
+                secret.clear();
+            }
         }
         let (_, credentials) = accounts::credentials(Some(asked))?;
         let client = self.services.wakes.client();

@@ -103,7 +103,7 @@ impl<'a> Round<'a> {
 
     fn propose(&mut self, caller: &Caller, checked: Box<Checked>) -> Accepting {
         self.sets_len += checked.sets_len();
-        let Checked { accept, options, written, app_has_quiet_hours, trace } = *checked;
+        let Checked { accept, options, written, app_has_quiet_hours, wake_warning, trace } = *checked;
         let app = accept.message.app;
         let qos = accept.message.qos;
         let commit = trace.commit();
@@ -111,6 +111,7 @@ impl<'a> Round<'a> {
         let now_or_never = options.contains(&AcceptOption::NowOrNever);
         let mut warnings =
             spelling::of_push(&self.services.tables, app, &accept.audience, AcceptOption::labels(&options));
+        warnings.extend(wake_warning.map(str::to_owned));
         if app_has_quiet_hours {
             warnings.extend(self.services.quiet_hours_warning(&accept, &options));
         }

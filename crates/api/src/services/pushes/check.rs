@@ -17,7 +17,9 @@ use super::{
     local_time, provenance, release,
     request::{self, PushLimits},
     traced::{CallTrace, PushTrace},
-    unknown, zero_ttl,
+    unknown,
+    wake_options::Undecided,
+    zero_ttl,
 };
 use crate::{
     auth::Caller,
@@ -31,6 +33,7 @@ pub(super) struct Checked {
     pub(super) options: Vec<AcceptOption>,
     pub(super) written: Option<AudienceText>,
     pub(super) app_has_quiet_hours: bool,
+    pub(super) wake_warning: Option<&'static str>,
     pub(super) trace: PushTrace,
 }
 
@@ -70,6 +73,9 @@ struct App {
     id: AppId,
     has_rate_quota: bool,
     has_quiet_hours: bool,
+    /// `None` if the app has no push service.
+    wakes_by_default: Option<bool>,
+    has_native_addresses: bool,
     ttl_default: Duration,
     ttl_max: Duration,
 }
@@ -108,10 +114,13 @@ impl<'a> Checker<'a> {
         let (id, _) = self.services.app_for(self.caller, name).await?;
         let ttl_max = self.services.ttl_max.get();
         let ttl_default = Duration::from_millis(tables.settings().ttl_default_ms).min(ttl_max);
+        let has_wake_service = tables.has_wake_service(id);
         let app = App {
             id,
             has_rate_quota: tables.quotas_of(id).pushes_per_s > 0,
             has_quiet_hours: tables.app_has_quiet_hours(id),
+            wakes_by_default: has_wake_service.then(|| tables.wakes_by_default(id)),
+            has_native_addresses: has_wake_service && tables.may_have_native_addresses(id),
             ttl_default,
             ttl_max,
         };
@@ -125,10 +134,18 @@ impl<'a> Checker<'a> {
         qos_default: Qos,
     ) -> Result<Box<Checked>, Status> {
         let services = self.services;
-        let App { id: app, has_rate_quota, has_quiet_hours, ttl_default, ttl_max } =
-            self.app(&request.app).await?;
+        let App {
+            id: app,
+            has_rate_quota,
+            has_quiet_hours,
+            wakes_by_default,
+            has_native_addresses,
+            ttl_default,
+            ttl_max,
+        } = self.app(&request.app).await?;
         let unknown_ids = unknown::requested(request.refuse_unknown, request.skip_unknown)?;
         let options = request::accept_options(request)?;
+        let undecided = Undecided::of(request, wakes_by_default)?;
         let asked = Asked::of(request);
         let at_local = local_time::read(request.release.as_ref(), self.now_ms)?;
         let takes_publish_ttl = request.published && request.ttl_ms == 0 && !request.now_or_never;
@@ -141,9 +158,11 @@ impl<'a> Checker<'a> {
             options,
             written,
             app_has_quiet_hours: has_quiet_hours,
+            wake_warning: None,
             trace: PushTrace::default(),
         });
-        let Checked { accept, options, .. } = &mut *checked;
+        let Checked { accept, options, wake_warning, .. } = &mut *checked;
+        *wake_warning = undecided.and_then(|undecided| undecided.decide(accept, options));
         if takes_publish_ttl {
             accept.ttl_ms = services.publish_ttl_ms(accept.message.kind, ttl_max);
         }
@@ -157,7 +176,12 @@ impl<'a> Checker<'a> {
         for option in &*options {
             match option {
                 AcceptOption::WaitForDevice => super::waiting::check(accept, options)?,
-                AcceptOption::Wake(wake) => services.check_wake(accept, wake).await?,
+                AcceptOption::Wake(wake) => {
+                    services.check_wake(accept, wake, options).await?;
+                    if has_native_addresses && wake_warning.is_none() {
+                        *wake_warning = super::wake_options::native_warning(accept, wake);
+                    }
+                }
                 AcceptOption::Enough(enough) => super::enough::check(accept, *enough)?,
                 AcceptOption::Texts(texts) => super::wake_options::check_texts(accept, texts, options)?,
                 AcceptOption::Fallback(_) => services.check_fallback(accept).await?,

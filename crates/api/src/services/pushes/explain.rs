@@ -88,6 +88,7 @@ impl Services {
             edition.as_ref().map(|edition| self.explain_edition(edition, &mut words)).unwrap_or_default();
         let wake = self.explain_wake(push, no, explanation, &mut words);
         words += &reported_words(&reported);
+        words += &self.explain_reports(app, push, no, &reported).unwrap_or_default();
         if matches!(place, Place::Own(State::Delivered | State::Sent)) {
             words += removal_words(self.tables.is_recalled(push), is_dismissed);
         }
@@ -141,7 +142,7 @@ impl Services {
         explanation: Explanation,
         words: &mut String,
     ) -> Option<WakeMark> {
-        let (_, whole) = self.tables.whole_push(push)?;
+        let (app, whole) = self.tables.whole_push(push)?;
         if explanation == Explanation::WrittenUnanswered
             && self.tables.sent_outside_mqtt(whole, &TerminalSet::one(no)).contains(no)
         {
@@ -149,7 +150,16 @@ impl Services {
                       or expired before the terminal acknowledged it"
                 .to_owned();
         }
-        self.tables.wake_status(whole).options?;
+        if self.tables.is_sent_natively(whole, no) && explanation == Explanation::WrittenUnanswered {
+            *words = "the terminal has a native address, so its app reports nothing".to_owned();
+        }
+        if self.tables.wake_status(whole).options.is_none() {
+            let is_missed = matches!(explanation, Explanation::NotConnected | Explanation::TimeToLiveOver);
+            if is_missed && self.describe_address(app, no).is_some() {
+                *words += "; the terminal has a wake address, but the push was sent without waking";
+            }
+            return None;
+        }
         let mark = self.tables.wake_mark_of(whole, no);
         match mark {
             Some(mark) => *words += &format!("; {}", marks::words(mark)),
@@ -157,11 +167,53 @@ impl Services {
                 *words += "; wakes are paused since a restore: see `carillon cluster status`";
             }
             None if explanation == Explanation::NotConnected => {
-                *words += "; its wake is waiting: `carillon wake list` shows whether a service is failing";
+                *words += "; its wake is waiting";
+                *words += &self.explain_wait(app, no).unwrap_or_else(|| {
+                    ": `carillon wake list` shows whether a service is failing".to_owned()
+                });
             }
             None => {}
         }
         mark.map(marks::to_proto)
+    }
+
+    /// Says which pause or back-off holds up a terminal's wakes.
+    fn explain_wait(&self, app: AppId, no: TerminalNo) -> Option<String> {
+        let (_, row) = self.tables.wake_addresses(app, [no]).pop()?;
+        let (target, now_ms) = (&row.address.target, self.authorizer.now_ms());
+        let seconds = |until_ms: u64| until_ms.saturating_sub(now_ms).div_ceil(1_000);
+        let destination = wake::destination(target);
+        if let Some(pause) =
+            self.wake_pauses(app, target.service()).iter().find(|it| it.destination == destination)
+        {
+            return Some(format!(
+                ", because {destination} is paused for another {} s after failures",
+                seconds(pause.until_ms)
+            ));
+        }
+        let account = self.tables.wake_settings(app).version_for(target);
+        let back_off = row.back_off.filter(|it| Some(it.account) == account)?;
+        let left = seconds(self.tables.true_ms(back_off.until_ms));
+        (left > 0).then(|| format!(", because its address backs off for another {left} s after a failure"))
+    }
+
+    /// Names the button that opened the push, or says why the terminal has reported nothing.
+    fn explain_reports(
+        &self,
+        app: AppId,
+        push: PushId,
+        no: TerminalNo,
+        reported: &[AppReceipt],
+    ) -> Option<String> {
+        if reported.is_empty() {
+            let is_muted = self.describe_address(app, no)?.muted;
+            return is_muted
+                .then(|| "; the terminal's app has no permission to show notifications".to_owned());
+        }
+        let (_, whole) = self.tables.whole_push(push)?;
+        let button = self.tables.clicked_by(whole, no)?;
+        let id = outbound::receipts::buttons(&self.tables, whole).into_iter().nth(button.into())?;
+        Some(format!(", by the button {id}"))
     }
 
     /// Returns whether the terminal was handed over, and adds that to the text, if the push has a fallback.

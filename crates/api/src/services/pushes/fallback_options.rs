@@ -6,7 +6,7 @@ use cluster_grpc::admin;
 use cluster_proto::{
     Qos,
     command::AcceptPush,
-    fallback::{FallbackOptions, Unless},
+    fallback::{FallbackOptions, Proof, Reached},
     receipts::Feed,
 };
 use tonic::Status;
@@ -32,8 +32,27 @@ pub(super) fn read(
             "browsers do not report that a declarative notification was opened: choose another wake form";
         return Err(wrong(Reason::FieldsConflict, "fallback.unless_opened", why));
     }
-    let unless = if asked.unless_opened { Unless::Opened } else { Unless::Delivered };
+    let proof = match (asked.unless_displayed, asked.unless_opened) {
+        (false, false) => Proof::Delivered,
+        (true, false) => Proof::Displayed,
+        (false, true) => Proof::Opened,
+        (true, true) => {
+            let why = "unless_displayed and unless_opened are both set: give only one of them";
+            return Err(wrong(Reason::FieldsConflict, "fallback.unless_displayed", why));
+        }
+    };
+    let unless = Reached { proof, counts_native: !asked.include_native }.into();
     Ok(FallbackOptions { after_ms: asked.after_ms, unless })
+}
+
+pub(super) fn to_proto(options: FallbackOptions) -> admin::FallbackOptions {
+    let Reached { proof, counts_native } = options.unless.reached();
+    admin::FallbackOptions {
+        after_ms: options.after_ms,
+        unless_opened: proof == Proof::Opened,
+        unless_displayed: proof == Proof::Displayed,
+        include_native: !counts_native,
+    }
 }
 
 impl Services {

@@ -84,7 +84,10 @@ pub(super) fn words(mark: Mark) -> String {
         Unwakeable::AddressForbidden => {
             "its address leads to a network that wake.allow_networks does not list"
         }
-        Unwakeable::MessageRejected => "its push service rejected the message",
+        Unwakeable::MessageRejected => {
+            "its push service rejected the message, or its native address cannot show it"
+        }
+        Unwakeable::OverQuota => "the vendor's quota was used up",
         Unwakeable::NoResponse => "its push service confirmed none of several attempts",
         Unwakeable::OptedOut => "it opted out while the wake was waiting",
     };

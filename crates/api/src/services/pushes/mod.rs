@@ -15,6 +15,7 @@ pub(crate) mod notification;
 mod proposals;
 mod provenance;
 mod quiet_hours;
+pub(super) mod recall_wake;
 mod receipts;
 pub(super) mod release;
 pub(crate) mod request;
@@ -118,12 +119,22 @@ impl Pushes for Services {
         &self,
         request: Request<admin::CancelRequest>,
     ) -> Result<Response<admin::StatusResponse>, Status> {
+        let caller = self.authorizer.allow(&request)?;
+        let (name, wakes) = (request.get_ref().app.clone(), request.get_ref().wake);
         let (app, push, act) =
             self.push_to_change(request, "push.cancel", |asked| (asked.app, asked.push)).await?;
+        self.check_recall_wake(app, wakes)?;
         match self.control.cancel_push(app, push, self.kept(act)).await.map_err(status::propose)? {
-            Applied::Done => self.status_of(app, push).await.map(Response::new).map_err(status::done_but),
-            other => Err(status::unexpected(&other)),
+            Applied::Done => {}
+            other => return Err(status::unexpected(&other)),
         }
+        let mut answer = self.status_of(app, push).await.map_err(status::done_but)?;
+        if wakes {
+            let whole = if answer.wave_of == 0 { answer.push } else { answer.wave_of };
+            let holders = format!("delivered:{whole} or woken:{whole}");
+            answer.recall_wake = self.wake_for_recall(&caller, name, &holders, whole).await?;
+        }
+        Ok(Response::new(answer))
     }
 
     async fn hold(
@@ -346,6 +357,12 @@ pub(super) fn response(
         release.next_at_ms = tables.next_zone_time(push).unwrap_or(release.next_at_ms);
     }
     count(&mut answer, counts);
+    if answer.opened > 0 {
+        let own = whole.map_or(push, |(_, own)| own);
+        let buttons = outbound::receipts::buttons(tables, own);
+        let clicks = if buttons.is_empty() { Vec::new() } else { tables.clicks(own) };
+        answer.clicked = buttons.into_iter().zip(clicks).collect();
+    }
     provenance::describe(tables, whole.map_or(push, |(_, own)| own), record, &mut answer);
     marks::Counts::of(tables, whole.map_or(push, |(_, own)| own)).add_to(&mut answer);
     answer

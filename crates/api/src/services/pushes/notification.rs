@@ -1,12 +1,13 @@
 //! Validates the notification of a push, and turns it into the payload.
 
-use std::collections::BTreeMap;
-
 use cluster_grpc::admin;
-use cluster_proto::{limits::PAYLOAD_LEN_MAX, wake::NOTIFICATION_TYPE};
+use cluster_proto::{
+    limits::PAYLOAD_LEN_MAX,
+    wake::{Click, NOTIFICATION_TYPE},
+};
 use prost::Message as _;
-use serde::Serialize;
 use tonic::Status;
+use wake::notification::{Action, Interruption, Notification};
 
 use crate::{
     reason::Reason,
@@ -15,6 +16,10 @@ use crate::{
 
 pub(in crate::services) const TOPIC_DEFAULT: &str = "notifications";
 pub(crate) const DATA_MAX: usize = 64;
+const ACTIONS_MAX: usize = Click::BUTTONS_MAX as usize;
+const BADGE_MAX: u32 = 99_999;
+/// Of a sound, channel, thread, or a button's id.
+const NAME_LEN_MAX: usize = 64;
 
 /// Sets the payload, the content type, and the topic if there is none.
 pub(super) fn into_payload(
@@ -50,13 +55,59 @@ pub(super) fn check(field: &str, notification: &admin::Notification) -> Result<(
     if notification.encoded_len() > PAYLOAD_LEN_MAX {
         return Err(too_much(field, notification.encoded_len(), PAYLOAD_LEN_MAX, "bytes"));
     }
-    for (name, url) in [("link", &notification.link), ("image", &notification.image)] {
-        if !url.is_empty() && !is_absolute_url(url) {
-            let why = "give an absolute URL without spaces, such as https://example.com/a; javascript: is not allowed";
-            return Err(wrong(Reason::FieldInvalid, &format!("{field}.{name}"), why));
+    check_url(field, "link", &notification.link)?;
+    check_url(field, "image", &notification.image)?;
+    check_platform_fields(field, notification)?;
+    check_actions(field, &notification.actions)
+}
+
+fn check_platform_fields(field: &str, notification: &admin::Notification) -> Result<(), Status> {
+    let admin::Notification { badge, sound, channel, thread, interruption, .. } = notification;
+    if badge.is_some_and(|badge| badge > BADGE_MAX) {
+        return Err(wrong(Reason::FieldInvalid, &format!("{field}.badge"), "must be from 0 to 99,999"));
+    }
+    for (name, text) in [("sound", sound), ("channel", channel), ("thread", thread)] {
+        if text.len() > NAME_LEN_MAX {
+            return Err(too_much(&format!("{field}.{name}"), text.len(), NAME_LEN_MAX, "bytes"));
         }
     }
+    if admin::Interruption::try_from(*interruption).is_err() {
+        let why = "must be INTERRUPTION_PASSIVE, _ACTIVE, _TIME_SENSITIVE or _CRITICAL";
+        return Err(wrong(Reason::FieldInvalid, &format!("{field}.interruption"), why));
+    }
     Ok(())
+}
+
+fn check_actions(field: &str, actions: &[admin::NotificationAction]) -> Result<(), Status> {
+    if actions.len() > ACTIONS_MAX {
+        return Err(too_much(&format!("{field}.actions"), actions.len(), ACTIONS_MAX, "buttons"));
+    }
+    for (at, admin::NotificationAction { id, title, link }) in actions.iter().enumerate() {
+        let field = format!("{field}.actions[{at}]");
+        let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
+        if !(1..=NAME_LEN_MAX).contains(&id.len()) || !id.bytes().all(is_allowed) {
+            let why = "give 1 to 64 letters, digits, '-', '_' or '.'";
+            return Err(wrong(Reason::FieldInvalid, &format!("{field}.id"), why));
+        }
+        if actions[..at].iter().any(|earlier| earlier.id == *id) {
+            let why = "another button has this id: give each button its own";
+            return Err(wrong(Reason::FieldsConflict, &format!("{field}.id"), why));
+        }
+        if title.trim().is_empty() {
+            return Err(wrong(Reason::FieldMissing, &format!("{field}.title"), "give the button a title"));
+        }
+        check_url(&field, "link", link)?;
+    }
+    Ok(())
+}
+
+fn check_url(field: &str, name: &str, url: &str) -> Result<(), Status> {
+    if url.is_empty() || is_absolute_url(url) {
+        return Ok(());
+    }
+    let why =
+        "give an absolute URL without spaces, such as https://example.com/a; javascript: is not allowed";
+    Err(wrong(Reason::FieldInvalid, &format!("{field}.{name}"), why))
 }
 
 /// Accepts unknown schemes, because applications define their own for deep links.
@@ -79,33 +130,31 @@ fn is_absolute_url(url: &str) -> bool {
         && !rest.contains(|c: char| c.is_whitespace() || c.is_control())
 }
 
-/// The payload's members, in alphabetical order.
-#[derive(Serialize)]
-struct Payload {
-    #[serde(skip_serializing_if = "String::is_empty")]
-    body: String,
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    data: BTreeMap<String, String>,
-    #[serde(skip_serializing_if = "String::is_empty")]
-    image: String,
-    #[serde(skip_serializing_if = "String::is_empty")]
-    link: String,
-    #[serde(skip_serializing_if = "String::is_empty")]
-    title: String,
-}
-
 pub(in crate::services) fn encode(notification: admin::Notification) -> Vec<u8> {
     const NAMES_LEN: usize = 64;
     let mut json = Vec::with_capacity(notification.encoded_len() + NAMES_LEN);
-    let admin::Notification { title, body, link, image, data } = notification;
+    let interruption = match notification.interruption() {
+        admin::Interruption::Unspecified => None,
+        admin::Interruption::Passive => Some(Interruption::Passive),
+        admin::Interruption::Active => Some(Interruption::Active),
+        admin::Interruption::TimeSensitive => Some(Interruption::TimeSensitive),
+        admin::Interruption::Critical => Some(Interruption::Critical),
+    };
+    let admin::Notification {
+        title, body, link, image, data, badge, sound, channel, thread, actions, ..
+    } = notification;
+    let action = |admin::NotificationAction { id, title, link }| Action { id, link, title };
+    let actions = actions.into_iter().map(action).collect();
+    let payload =
+        Notification { actions, badge, body, channel, data, image, interruption, link, sound, thread, title };
     // Writing strings to a vector cannot fail.
-    drop(serde_json::to_writer(&mut json, &Payload { body, data, image, link, title }));
+    drop(serde_json::to_writer(&mut json, &payload));
     json
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{admin, encode, is_absolute_url};
+    use super::{admin, check, encode, is_absolute_url};
 
     #[test]
     fn a_payload_has_the_bytes_that_version_0_3_0_wrote() {
@@ -124,6 +173,56 @@ mod tests {
             text(all),
             r#"{"body":"\"é\"\\\n\u0001","data":{"a":"1","b":""},"image":"shop://b","link":"shop://a","title":"Sale"}"#
         );
+    }
+
+    fn with_buttons(buttons: &[[&str; 3]]) -> admin::Notification {
+        let action = |[id, title, link]: &[&str; 3]| admin::NotificationAction {
+            id: (*id).to_owned(),
+            title: (*title).to_owned(),
+            link: (*link).to_owned(),
+        };
+        admin::Notification {
+            title: "Ring".to_owned(),
+            actions: buttons.iter().map(action).collect(),
+            ..Default::default()
+        }
+    }
+
+    #[test]
+    fn platform_fields_are_members_of_the_payload_and_a_badge_of_zero_is_kept() {
+        let all = admin::Notification {
+            badge: Some(0),
+            sound: "bell.caf".to_owned(),
+            channel: "door".to_owned(),
+            thread: "front".to_owned(),
+            interruption: admin::Interruption::TimeSensitive.into(),
+            ..with_buttons(&[["open", "Open", "home://door"], ["later", "Later", ""]])
+        };
+        assert!(check("notification", &all).is_ok());
+        let expected = serde_json::json!({
+            "title": "Ring", "badge": 0, "sound": "bell.caf", "channel": "door", "thread": "front",
+            "interruption": "time-sensitive",
+            "actions": [{ "id": "open", "title": "Open", "link": "home://door" }, { "id": "later", "title": "Later" }],
+        });
+        assert_eq!(serde_json::from_slice::<serde_json::Value>(&encode(all)).unwrap(), expected);
+    }
+
+    #[test]
+    fn a_wrong_platform_field_is_refused_with_its_name() {
+        let plain = || with_buttons(&[]);
+        for (notification, start) in [
+            (admin::Notification { badge: Some(100_000), ..plain() }, "n.badge: "),
+            (admin::Notification { thread: "t".repeat(65), ..plain() }, "n.thread has 65"),
+            (admin::Notification { interruption: 5, ..plain() }, "n.interruption: "),
+            (with_buttons(&[["a", "A", ""]; 4]), "n.actions has 4"),
+            (with_buttons(&[["a", "A", ""]; 2]), "n.actions[1].id: "),
+            (with_buttons(&[["a b", "A", ""]]), "n.actions[0].id: "),
+            (with_buttons(&[["a", " ", ""]]), "n.actions[0].title: "),
+            (with_buttons(&[["a", "A", "javascript:a"]]), "n.actions[0].link: "),
+        ] {
+            let refusal = check("n", &notification).unwrap_err();
+            assert!(refusal.message().starts_with(start), "{}", refusal.message());
+        }
     }
 
     #[test]

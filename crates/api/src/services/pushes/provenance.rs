@@ -5,15 +5,14 @@ use cluster_proto::{
     Audience, PushId,
     audit::Act,
     command::{AcceptOption, AcceptPush, OnLow, Pace, ReleasePlan},
-    fallback::Unless,
     provenance::{AudienceText, Provenance, WRITTEN_LEN_MAX, WrittenAudience},
-    wake::{Form, WakeOptions},
+    wake::{Form, Overrides, WakeOptions},
 };
 use fabric_core::audience::Text;
 use jiff::Timestamp;
 use tables::{PushRecord, Tables};
 
-use super::local_time;
+use super::{fallback_options, local_time, wake_options};
 use crate::{auth::Caller, services::audit::bounded};
 
 /// Leaves room in an audit record for the push id, which apply adds.
@@ -109,11 +108,11 @@ pub(super) fn describe(
         ignore_opt_out: request.ignores_opt_out,
         wait_for_device: request.waits_for_device,
         late_audience: source.has_late_audience && status.plan.is_some(),
-        wake: tables.wake_status(push).options.map(wake_to_proto),
-        fallback: tables.fallback(push).map(|row| admin::FallbackOptions {
-            after_ms: row.options.after_ms,
-            unless_opened: row.options.unless == Unless::Opened,
-        }),
+        wake: tables
+            .wake_status(push)
+            .options
+            .map(|options| wake_to_proto(options, &tables.wake_overrides(push))),
+        fallback: tables.fallback(push).map(|row| fallback_options::to_proto(row.options)),
     });
 }
 
@@ -146,14 +145,22 @@ fn plan_to_proto(plan: &ReleasePlan) -> admin::Release {
     admin::Release { at: at.map(|at| at.to_string()).unwrap_or_default(), pace, ..Default::default() }
 }
 
-fn wake_to_proto(WakeOptions { form, grace_ms, placeholder }: WakeOptions) -> admin::WakeOptions {
+fn wake_to_proto(
+    WakeOptions { form, grace_ms, placeholder }: WakeOptions,
+    overrides: &Overrides,
+) -> admin::WakeOptions {
     let form = match form {
         Form::Sealed => admin::WakeForm::Sealed,
         Form::Signal => admin::WakeForm::Signal,
         Form::Plain => admin::WakeForm::Plain,
         Form::Declarative => admin::WakeForm::Declarative,
     };
-    admin::WakeOptions { form: form.into(), grace_ms: Some(grace_ms), placeholder }
+    admin::WakeOptions {
+        form: form.into(),
+        grace_ms: Some(grace_ms),
+        placeholder,
+        overrides: wake_options::overrides_to_proto(overrides),
+    }
 }
 
 #[cfg(test)]

@@ -108,7 +108,7 @@ fn response(told: ReceiptBatch) -> admin::ReceiptsResponse {
     let deltas = told.deltas.into_iter().map(|delta| admin::ReceiptDelta {
         push: delta.push,
         state: delta.state,
-        reason: delta.reason.to_owned(),
+        reason: delta.reason,
         terminals: delta.terminals,
         set: delta.set,
         ids: delta.ids,

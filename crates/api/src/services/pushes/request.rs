@@ -150,6 +150,7 @@ pub(crate) fn accept_options(request: &admin::PushRequest) -> Result<Vec<AcceptO
     }
     if let Some(asked) = &request.wake {
         options.push(AcceptOption::Wake(wake_options::read(asked, request)?));
+        options.extend(wake_options::read_overrides(asked)?.map(AcceptOption::WakeOverrides));
     }
     if let Some(asked) = &request.fallback {
         options.push(AcceptOption::Fallback(fallback_options::read(asked, request)?));

@@ -70,6 +70,11 @@ fn payload(field: &str, text: &admin::Text, request: &admin::PushRequest) -> Res
         (Some(default), Some(given), [], []) => {
             let whole = completed(given.clone(), default);
             notification::check(&format!("{field}.notification"), &whole)?;
+            if !whole.actions.iter().map(|it| &it.id).eq(default.actions.iter().map(|it| &it.id)) {
+                return conflict(
+                    "the buttons differ from the push's own: give the same ids in the same order",
+                );
+            }
             Ok(notification::encode(whole))
         }
         (Some(_), ..) => {
@@ -86,10 +91,23 @@ fn payload(field: &str, text: &admin::Text, request: &admin::PushRequest) -> Res
 
 /// The body is not inherited, because it would be in another language than the title.
 fn completed(mut given: admin::Notification, default: &admin::Notification) -> admin::Notification {
-    for (own, inherited) in [(&mut given.link, &default.link), (&mut given.image, &default.image)] {
+    for (own, inherited) in [
+        (&mut given.link, &default.link),
+        (&mut given.image, &default.image),
+        (&mut given.sound, &default.sound),
+        (&mut given.channel, &default.channel),
+        (&mut given.thread, &default.thread),
+    ] {
         if own.is_empty() {
             own.clone_from(inherited);
         }
+    }
+    given.badge = given.badge.or(default.badge);
+    if given.interruption == 0 {
+        given.interruption = default.interruption;
+    }
+    if given.actions.is_empty() {
+        given.actions.clone_from(&default.actions);
     }
     given.data = default.data.clone().into_iter().chain(given.data).collect();
     given

@@ -140,7 +140,7 @@ impl Services {
     }
 
     /// Proposes a command that may take the pushes of these terminals, and waits for what it defers to `queue`.
-    pub(super) async fn change_users(
+    pub(in crate::services) async fn change_users(
         &self,
         queue: QueueId,
         terminals: TerminalSet,
@@ -154,7 +154,12 @@ impl Services {
     }
 
     /// Returns the number of a terminal, unless it has this alias already.
-    pub(super) fn with_other_alias(&self, app: AppId, id: &TerminalId, alias: &str) -> Option<TerminalNo> {
+    pub(in crate::services) fn with_other_alias(
+        &self,
+        app: AppId,
+        id: &TerminalId,
+        alias: &str,
+    ) -> Option<TerminalNo> {
         let terminal = self.tables.terminal_by_id(app, id)?;
         (terminal.alias.unwrap_or_default() != alias).then_some(terminal.no)
     }

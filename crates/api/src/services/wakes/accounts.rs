@@ -2,15 +2,18 @@
 
 use cluster_grpc::admin::{self, set_wake_service_request::Account};
 use cluster_proto::{
-    AppId,
+    AppId, Level,
     wake::{Service, ServiceRow},
 };
+use outbound::webhook::Secret;
 use tonic::Status;
-use wake::Credentials;
+use wake::{ApnsKey, Credentials};
 
 use crate::{
+    auth::Caller,
     reason::Reason,
     services::{Services, validate},
+    status,
 };
 
 const ACCOUNT_LEN_MAX: usize = 64 * 1024;
@@ -19,7 +22,11 @@ const KEY_FILE: &str = "wake.key_file";
 
 pub(in crate::services) fn credentials(account: Option<Account>) -> Result<(Service, Credentials), Status> {
     let Some(account) = account else {
-        return Err(validate::wrong(Reason::FieldMissing, "account", "give one of webpush, fcm and apns"));
+        return Err(validate::wrong(
+            Reason::FieldMissing,
+            "account",
+            "give one of webpush, fcm, apns and webhook",
+        ));
     };
     if account.encoded_len() > ACCOUNT_LEN_MAX {
         return Err(validate::too_much("account", account.encoded_len(), ACCOUNT_LEN_MAX, "bytes"));
@@ -32,8 +39,27 @@ pub(in crate::services) fn credentials(account: Option<Account>) -> Result<(Serv
         Account::Fcm(account) => {
             (Service::Fcm, Credentials::Fcm { service_account: account.service_account.into() })
         }
-        Account::Apns(admin::ApnsAccount { private_key, key_id, team_id, topic }) => {
-            (Service::Apns, Credentials::Apns { private_key: private_key.into(), key_id, team_id, topic })
+        Account::Apns(account) => {
+            let admin::ApnsAccount {
+                private_key,
+                key_id,
+                team_id,
+                topic,
+                sandbox_key_id,
+                sandbox_private_key,
+            } = account;
+            let key = ApnsKey { id: key_id, file: private_key.into() };
+            let sandbox = Some(ApnsKey { id: sandbox_key_id, file: sandbox_private_key.into() });
+            let sandbox = sandbox.filter(|key| !key.id.is_empty() || !key.file.is_empty());
+            (Service::Apns, Credentials::Apns { key, sandbox, team_id, topic })
+        }
+        Account::Webhook(admin::WebhookAccount { url, secret, channels }) => {
+            let secret = (!secret.is_empty()).then(|| Secret::parse(&secret)).transpose();
+            let secret = secret.map_err(|why| validate::wrong(Reason::FieldInvalid, "secret", why))?;
+            (
+                Service::Webhook,
+                Credentials::Webhook { url, secret: secret.map(|it| it.0).unwrap_or_default(), channels },
+            )
         }
     })
 }
@@ -72,6 +98,35 @@ impl Services {
         )))
     }
 
+    /// Refuses credentials that this caller may not set, or that lead to a receiver that is not allowed.
+    pub(super) fn check_credentials(&self, caller: &Caller, credentials: &Credentials) -> Result<(), Status> {
+        if let Credentials::Webhook { url, .. } = credentials {
+            self.webhooks
+                .check_url(url)
+                .map_err(|why| validate::wrong(Reason::FieldInvalid, "webhook.url", why))?;
+        }
+        // The nodes' identity may give access to the Firebase projects of other apps.
+        if credentials.uses_node_identity() {
+            caller.everywhere()?;
+            if self.tables.level() < Level::V0_4 {
+                return Err(status::upgrade_unfinished(Level::V0_4, ""));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the pauses that have not ended, with their true times.
+    pub(in crate::services) fn wake_pauses(&self, app: AppId, service: Service) -> Vec<admin::WakePause> {
+        let pauses = self.tables.wake_settings(app).pauses.into_iter();
+        pauses
+            .filter(|pause| pause.service == service && pause.until_ms > self.group().now_ms())
+            .map(|pause| admin::WakePause {
+                destination: pause.destination,
+                until_ms: self.tables.true_ms(pause.until_ms),
+            })
+            .collect()
+    }
+
     pub(super) fn describe_wake_settings(&self, app: AppId, name: &str) -> admin::WakeSettings {
         let settings = self.tables.wake_settings(app);
         let services = settings
@@ -100,6 +155,7 @@ impl Services {
             app: name.to_owned(),
             service: row.service.name().to_owned(),
             forbidden: self.wakes.forbidden(app, row.service),
+            pauses: self.wake_pauses(app, row.service),
             encrypted: Some(wake::is_encrypted(&row)),
             details: row.details.into_iter().collect(),
             failures,

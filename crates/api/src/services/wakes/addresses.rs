@@ -3,7 +3,7 @@
 use cluster_grpc::admin::{self, set_wake_address_request::Address as Given};
 use cluster_proto::{
     AppId, TerminalId, TerminalNo,
-    wake::{Address, Target},
+    wake::{Address, NativeApp, Target},
 };
 use tonic::Status;
 use wake::address;
@@ -19,7 +19,7 @@ pub(super) fn read(request: &admin::SetWakeAddressRequest) -> Result<Address, St
         return Err(wrong(
             Reason::FieldMissing,
             "address",
-            "give one of webpush, fcm, fcm_installation and apns",
+            "give one of webpush, fcm, fcm_installation, apns and webhook",
         ));
     };
     if request.sandbox && !matches!(given, Given::Apns(_)) {
@@ -37,8 +37,31 @@ pub(super) fn read(request: &admin::SetWakeAddressRequest) -> Result<Address, St
         Given::Fcm(token) => ("fcm", address::fcm(token, false, key)),
         Given::FcmInstallation(id) => ("fcm_installation", address::fcm(id, true, key)),
         Given::Apns(token) => ("apns", address::apns(token, request.sandbox, key)),
+        Given::Webhook(text) => {
+            ("webhook", address::target("webhook", text).map(|target| Address { target, key }))
+        }
     };
-    address.map_err(|invalid| wrong(Reason::FieldInvalid, field, invalid))
+    let address = address.map_err(|invalid| wrong(Reason::FieldInvalid, field, invalid))?;
+    Ok(address.of_native(read_native("native", request.native)?))
+}
+
+pub(super) fn read_native(field: &str, number: i32) -> Result<Option<NativeApp>, Status> {
+    match admin::NativeApp::try_from(number) {
+        Ok(admin::NativeApp::Unspecified) => Ok(None),
+        Ok(admin::NativeApp::Platform) => Ok(Some(NativeApp::Platform)),
+        Ok(admin::NativeApp::Onesignal) => Ok(Some(NativeApp::OneSignal)),
+        Err(_) => {
+            Err(wrong(Reason::FieldInvalid, field, "must be NATIVE_APP_PLATFORM or NATIVE_APP_ONESIGNAL"))
+        }
+    }
+}
+
+pub(super) fn native_to_proto(target: &Target) -> i32 {
+    i32::from(match target.native() {
+        None => admin::NativeApp::Unspecified,
+        Some(NativeApp::Platform) => admin::NativeApp::Platform,
+        Some(NativeApp::OneSignal) => admin::NativeApp::Onesignal,
+    })
 }
 
 impl Services {
@@ -52,6 +75,26 @@ impl Services {
             .ok_or_else(|| status::no_terminal(id))
     }
 
+    pub(super) async fn terminal_with_address(
+        &self,
+        app: AppId,
+        request: &admin::FindWakeAddressRequest,
+    ) -> Result<admin::FindWakeAddressResponse, Status> {
+        let target = address::target(&request.kind, &request.token)
+            .map_err(|invalid| wrong(Reason::FieldInvalid, invalid.field, invalid.why))?;
+        self.linearize().await?;
+        let found = self.tables.terminal_with_address(app, &target).and_then(|no| {
+            let (terminal, address) = (self.tables.terminal_by_no(no)?, self.describe_address(app, no)?);
+            let alias = terminal.alias.unwrap_or_default();
+            Some(admin::FindWakeAddressResponse {
+                id: terminal.id.into(),
+                alias,
+                wake_address: Some(address),
+            })
+        });
+        found.ok_or_else(|| Reason::WakeAddressNotFound.status("no terminal of the app has this address"))
+    }
+
     pub(in crate::services) fn describe_address(
         &self,
         app: AppId,
@@ -59,16 +102,18 @@ impl Services {
     ) -> Option<admin::WakeAddress> {
         let (_, row) = self.tables.wake_addresses(app, [no]).pop()?;
         let service = row.address.target.service();
-        let state = match self.tables.wake_settings(app).service(service) {
+        let state = match self.tables.wake_settings(app).version_for(&row.address.target) {
             None => "no-service",
-            Some((_, version)) if row.suspended_for == Some(*version) => "suspended",
+            version if row.suspended_for == version => "suspended",
             Some(_) => "active",
         };
         Some(admin::WakeAddress {
             service: service.name().to_owned(),
             state: state.to_owned(),
             has_keys: row.address.key.is_some(),
-            sandbox: matches!(row.address.target, Target::ApnsSandbox(_)),
+            sandbox: matches!(row.address.target.bare(), Target::ApnsSandbox(_)),
+            native: native_to_proto(&row.address.target),
+            muted: row.address.target.is_muted(),
             set_at_ms: row.set_at_ms,
         })
     }

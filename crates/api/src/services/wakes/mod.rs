@@ -2,6 +2,8 @@
 
 pub(super) mod accounts;
 mod addresses;
+mod confirmations;
+mod devices;
 pub(super) mod origins;
 mod trial;
 
@@ -11,6 +13,7 @@ use cluster_proto::{
     audit::Act,
     wake::{Registrant, Service, WakeChange},
 };
+use futures_util::stream::BoxStream;
 use raft_store::CommandBody;
 use tonic::{Request, Response, Status};
 
@@ -27,6 +30,7 @@ impl Wakes for Services {
         let request = request.into_inner();
         let (app, name) = self.app_for(&caller, &request.app).await?;
         let (service, credentials) = accounts::credentials(request.account)?;
+        self.check_credentials(&caller, &credentials)?;
         // Two first calls would otherwise each generate a Web Push key, and one would return a key that is gone.
         let _changing = self.wake_accounts_change.lock().await;
         self.linearize().await?;
@@ -63,7 +67,11 @@ impl Wakes for Services {
         let request = request.into_inner();
         let (app, name) = self.app_for(&caller, &request.app).await?;
         let Some(service) = Service::ALL.into_iter().find(|service| service.name() == request.service) else {
-            return Err(validate::wrong(Reason::FieldInvalid, "service", "must be webpush, fcm or apns"));
+            return Err(validate::wrong(
+                Reason::FieldInvalid,
+                "service",
+                "must be webpush, fcm, apns or webhook",
+            ));
         };
         self.linearize().await?;
         if self.tables.wake_settings(app).service(service).is_none() {
@@ -102,17 +110,27 @@ impl Wakes for Services {
             name,
             format_args!("{id}: {}", address.target.service().name()),
         );
-        let (inbox_secret, hash) = wake::inbox_secret::generate(no);
+        let (inbox_secret, secret_hash) =
+            (!address.is_native()).then(|| wake::inbox_secret::generate(no)).unzip();
         let change = WakeChange::SetAddress {
             app,
             no,
             by: Registrant::BackEnd,
             signed_by,
             address: Some(address),
-            secret_hash: Some(hash),
+            secret_hash,
         };
         self.commit_as(act, CommandBody::Wake(change)).await?;
-        Ok(Response::new(admin::SetWakeAddressResponse { inbox_secret }))
+        Ok(Response::new(admin::SetWakeAddressResponse { inbox_secret: inbox_secret.unwrap_or_default() }))
+    }
+
+    async fn find_address(
+        &self,
+        request: Request<admin::FindWakeAddressRequest>,
+    ) -> Result<Response<admin::FindWakeAddressResponse>, Status> {
+        let caller = self.authorizer.allow(&request)?;
+        let (app, _) = self.app_for(&caller, &request.get_ref().app).await?;
+        self.terminal_with_address(app, request.get_ref()).await.map(Response::new)
     }
 
     async fn remove_address(
@@ -132,6 +150,46 @@ impl Wakes for Services {
         };
         self.commit_as(act, CommandBody::Wake(change)).await?;
         Ok(Response::new(admin::RemoveWakeAddressResponse {}))
+    }
+
+    async fn import_devices(
+        &self,
+        request: Request<admin::ImportDevicesRequest>,
+    ) -> Result<Response<admin::ImportDevicesResponse>, Status> {
+        let caller = self.authorizer.allow(&request)?;
+        let signed_by =
+            caller.token_id.as_ref().and_then(|_| crate::auth::key_id(request.metadata().as_ref()));
+        let admin::ImportDevicesRequest { app, devices } = request.into_inner();
+        let (app, name) = self.app_for(&caller, &app).await?;
+        let act = caller.routine("terminal.import", name, format_args!("{} devices", devices.len()));
+        self.import_all(act, app, signed_by, devices).await.map(Response::new)
+    }
+
+    type ExportDevicesStream = BoxStream<'static, Result<admin::ExportDevicesResponse, Status>>;
+
+    async fn export_devices(
+        &self,
+        request: Request<admin::ExportDevicesRequest>,
+    ) -> Result<Response<Self::ExportDevicesStream>, Status> {
+        let (caller, admin::ExportDevicesRequest { app, after }) = self.authorizer.allow_stream(request)?;
+        let (app, name) = self.app_for(caller.known(), &app).await?;
+        let after = validate::after(after)?;
+        let what = after
+            .as_ref()
+            .map_or_else(|| "all terminals".to_owned(), |id| format!("the terminals after {id}"));
+        self.linearize().await?;
+        self.record(caller.known().act("terminal.export", name, what)).await?;
+        Ok(Response::new(self.export_after(caller, app, after)))
+    }
+
+    async fn confirm(
+        &self,
+        request: Request<admin::ConfirmWakesRequest>,
+    ) -> Result<Response<admin::ConfirmWakesResponse>, Status> {
+        let caller = self.authorizer.allow(&request)?;
+        let admin::ConfirmWakesRequest { app, keys } = request.into_inner();
+        let (app, _) = self.app_for(&caller, &app).await?;
+        Ok(Response::new(admin::ConfirmWakesResponse { known: self.confirm_wakes(app, &keys).await? }))
     }
 
     async fn test(

@@ -9,7 +9,7 @@ use cluster_proto::{
     wake::{Form, NOTIFICATION_TYPE, WakeOptions},
 };
 use tonic::Status;
-use wake::{Envelope, Verdict};
+use wake::Envelope;
 
 use super::accounts;
 use crate::{
@@ -47,17 +47,10 @@ impl Services {
         let now_ms = self.authorizer.now_ms();
         let options = WakeOptions { form: Form::Sealed, grace_ms: 0, placeholder: TITLE.to_owned() };
         let content = wake::Content::new(envelope(app, now_ms), options);
-        let response = account.send(&address, &content, now_ms).await;
-        self.wakes.observe(app, service, response.clone());
-        let result = match response.verdict {
-            Verdict::Accepted => "accepted",
-            Verdict::Failed(reason) => reason.name(),
-            Verdict::RetryAddress(_) | Verdict::RetryService(_) => "retry",
-            Verdict::Unknown(_) => "unknown",
-        };
+        let response = self.wakes.test(&self.tables, (app, account), (no, address), content).await;
         Ok(admin::TestWakeResponse {
             service: service.name().to_owned(),
-            result: result.to_owned(),
+            result: response.verdict.name().to_owned(),
             words: response.text,
         })
     }

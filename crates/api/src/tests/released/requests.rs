@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// Together they have every field that a push can have.
-const REQUESTS: [&str; 18] = [
+const REQUESTS: [&str; 20] = [
     r#"{"audience":{"all":{}},"topic":"news","payload":"aGk="}"#,
     r#"{"audience":{"all":{}},"topic":"news","text":"hi"}"#,
     r#"{"app":"shop","audience":{"topic":{}},"topic":"news","qos":2,"ttlMs":"60000","priority":"URGENT","collapseKey":"score"}"#,
@@ -38,6 +38,8 @@ const REQUESTS: [&str; 18] = [
     r#"{"audience":{"handedOver":{"push":"1"}},"topic":"news","fallback":{"afterMs":"1000","unlessOpened":true}}"#,
     r#"{"audience":{"users":{"or":{"members":[{"hasTag":"plan"},{"language":"pt"},{"timeZone":"Europe/Berlin"}]}}},"topic":"news","qos":1,"text":"hi","texts":{"pt":{"text":"oi"},"es":{"text":"hola"}},"category":"marketing","enough":"ENOUGH_OPENED","release":{"atLocal":"1970-01-03T09:00","ifPast":"IF_PAST_SKIP"}}"#,
     r#"{"audience":{"aliases":{"names":["ana"]}},"topic":"news","qos":1,"waitForDevice":true}"#,
+    r#"{"audience":{"address":"native"},"notification":{"title":"t","badge":1,"sound":"s","channel":"c","thread":"h","interruption":"INTERRUPTION_PASSIVE","actions":[{"id":"a","title":"A","link":"app:a"}]},"noWake":true,"fallback":{"afterMs":"1000","unlessDisplayed":true,"includeNative":true}}"#,
+    r#"{"audience":{"all":{}},"notification":{"title":"t"},"wake":{"overrides":{"webpush":"{}","fcm":"{}","apns":"{}","webhook":"{}"}}}"#,
 ];
 
 #[test]

@@ -127,7 +127,7 @@ async fn send_tokens_and_push_tokens_of_the_first_version_push_but_read_no_paylo
         let push = pushes.push(by(&token, to_all(""))).await.expect("push").into_inner().push;
         let status = || by(&token, admin::StatusRequest { push, app: String::new() });
         pushes.status(status()).await.expect("status");
-        pushes.cancel(by(&token, admin::CancelRequest { push, app: String::new() })).await.expect("cancel");
+        pushes.cancel(by(&token, admin::CancelRequest { push, ..Default::default() })).await.expect("cancel");
         assert_eq!(why(archive.content(status()).await), reading);
         assert_eq!(why(events.follow(by(&token, admin::EventsRequest::default())).await), reading);
         assert_eq!(why(events.follow_page(by(&token, admin::EventsRequest::default())).await), reading);

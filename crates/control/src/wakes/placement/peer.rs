@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use cluster_proto::wake::{AssignedWake, WakeContent, WakeReply};
+use cluster_proto::wake::{AssignedWake, Attempt, WakeContent, WakeReply};
 use wake::Response;
 
 use crate::wakes::{Ticket, Wake};
@@ -66,7 +66,8 @@ impl Peer {
         for Wake { ticket, address, content } in
             self.queued.drain(..self.queued.len().min(WAKES_PER_CALL_MAX))
         {
-            let wake = AssignedWake { number: self.next_number, account: ticket.attempt.account, address };
+            let Attempt { no, account, .. } = ticket.attempt;
+            let wake = AssignedWake { number: self.next_number, account, no, address };
             match pushes.last_mut().filter(|_| last.as_ref().is_some_and(|last| Arc::ptr_eq(last, &content)))
             {
                 Some((_, wakes)) => wakes.push(wake),

@@ -1,12 +1,14 @@
 //! Handles application receipts: a PUBLISH to `$carillon/displayed` or `$carillon/opened` by which an application
 //! reports on pushes that it received.
 //!
-//! The payload names one push per line, either by its decimal id or by `key:` and its idempotency key.
+//! The payload names one push per line, either by its decimal id or by `key:` and its idempotency key. An id may
+//! be followed by the button that opened the push.
 
 use cluster_proto::{
     AppReceipt, PushId,
     limits::{APP_RECEIPTS_PER_PUBLISH_MAX, IDEMPOTENCY_KEY_LEN_MAX},
     link::PushName,
+    wake::Click,
 };
 
 use crate::subscriptions::filter;
@@ -36,9 +38,10 @@ fn name(line: &str) -> Option<PushName> {
         return (!key.is_empty() && key.len() <= IDEMPOTENCY_KEY_LEN_MAX)
             .then(|| PushName::Key(key.to_owned()));
     }
-    // Not what `parse` takes besides: a sign.
-    let is_decimal = line.bytes().all(|byte| byte.is_ascii_digit());
-    is_decimal.then(|| line.parse().ok()).flatten().map(|id| PushName::Id(PushId(id)))
+    let (id, button) = Click::split(line);
+    // `parse` would also accept a sign.
+    let push = PushId(id.parse().ok().filter(|_| id.bytes().all(|byte| byte.is_ascii_digit()))?);
+    Some(button.map_or(PushName::Id(push), |button| PushName::Click(Click { push, button })))
 }
 
 #[cfg(test)]
@@ -49,6 +52,8 @@ mod tests {
     fn a_payload_names_pushes_by_id_and_by_key() {
         let key = |key: &str| PushName::Key(key.to_owned());
         assert_eq!(names(b"7"), Some(vec![PushName::Id(PushId(7))]));
+        assert_eq!(names(b"7/3"), Some(vec![PushName::Click(Click { push: PushId(7), button: 2 })]));
+        assert!(["7/0", "7/4", "/1", "7/1/1"].iter().all(|line| names(line.as_bytes()).is_none()));
         let several = names(b"7\r\nkey:order 4711\n\nkey:key:x\n");
         assert_eq!(several, Some(vec![PushName::Id(PushId(7)), key("order 4711"), key("key:x")]));
         let most = "7\n".repeat(APP_RECEIPTS_PER_PUBLISH_MAX);

@@ -29,6 +29,7 @@ fn with_queue(key: Builder, queue: QueueId) -> Builder {
         QueueId::Cluster => (0, 0),
         QueueId::Timers => (0, 1),
         QueueId::Fallbacks => (0, 2),
+        QueueId::Addresses => (0, 3),
         QueueId::Endings(app) => (app.0, 1),
         QueueId::SignOuts(app) => (app.0, 2),
         QueueId::OptOuts(app) => (app.0, 3),

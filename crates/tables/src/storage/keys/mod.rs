@@ -261,6 +261,11 @@ mod tag {
     pub(super) const WAKE_PUSH: u8 = 0xb6;
     pub(super) const WAKE_SET: u8 = 0xb7;
     pub(super) const WAKE_JOB: u8 = 0xb8;
+    pub(super) const ADDRESS_INDEX: u8 = 0xdc;
+    pub(super) const IMPORTED: u8 = 0xdd;
+    pub(super) const WAKES_BY_DEFAULT: u8 = 0xde;
+    pub(super) const WAKE_OVERRIDES: u8 = 0xdf;
+    pub(super) const CLICKS: u8 = 0xe0;
     pub(super) const LOGGED_OUT_AT: u8 = 0xb9;
     pub(super) const RECALLED: u8 = 0xbe;
     pub(super) const RECALL: u8 = 0xbf;
@@ -421,6 +426,7 @@ pub(crate) fn is_read_again(key: &[u8]) -> bool {
                     | tag::WAKE_ADDRESS
                     | tag::WAKE_TARGET
                     | tag::WAKE_JOB
+                    | tag::IMPORTED
                     | tag::FALLBACK_DEADLINE
                     | tag::HAND_OVER
                     | tag::USER_LEFT

@@ -1,6 +1,9 @@
 //! Keys for wake settings, addresses, inboxes, and the wakes of pushes.
 
-use cluster_proto::{AppId, PushId, TerminalNo, wake::Target};
+use cluster_proto::{
+    AppId, PushId, TerminalNo,
+    wake::{AddressKind, Target, WakeAuthority},
+};
 
 use super::{Builder, Key, tag};
 
@@ -19,14 +22,56 @@ pub(crate) fn wake_app(app: AppId) -> Key {
     Builder(wake_apps()).u32(app.0).done()
 }
 
+/// Exists if an app's notifications wake by default.
+pub(crate) fn wakes_by_default(app: AppId) -> Key {
+    Builder::new(tag::WAKES_BY_DEFAULT).u32(app.0).done()
+}
+
+/// The prefix of all [`wake_address`] keys.
+pub(crate) fn wake_addresses() -> Key {
+    Builder::new(tag::WAKE_ADDRESS).done()
+}
+
 /// terminal → its address.
 pub(crate) fn wake_address(no: TerminalNo) -> Key {
-    Builder::new(tag::WAKE_ADDRESS).u32(no.0).done()
+    Builder(wake_addresses()).u32(no.0).done()
+}
+
+/// The prefix of the index of an app's addresses of one kind. A block follows. [`AddressKind::Any`] has no rows.
+pub(crate) fn address_index(app: AppId, kind: AddressKind) -> Key {
+    let code = match kind {
+        AddressKind::At(service) => service as u8,
+        AddressKind::Native => 0x80,
+        AddressKind::Muted => 0x81,
+        AddressKind::Any => 0xff,
+    };
+    Builder::new(tag::ADDRESS_INDEX).u32(app.0).u8(code).done()
+}
+
+/// (index, block, authority) → terminals.
+pub(crate) fn indexed_addresses(index: Key, block: u16, authority: &WakeAuthority) -> Key {
+    let key = Builder(index).u16(block).u64(authority.app_revoked_until);
+    match &authority.signed_by {
+        Some(id) => key.u8(1).tail(id),
+        None => key.done(),
+    }
+}
+
+/// Returns the authority in an [`indexed_addresses`] key that begins with this index and block.
+pub(crate) fn authority_of(prefix: &[u8], key: &[u8]) -> Option<WakeAuthority> {
+    let (revoked_until, rest) = key.strip_prefix(prefix)?.split_first_chunk()?;
+    let signed_by = rest.get(1..).map(str::from_utf8).transpose().ok()?.map(str::to_owned);
+    Some(WakeAuthority { app_revoked_until: u64::from_be_bytes(*revoked_until), signed_by })
 }
 
 /// (app, service, URL or token) → the terminal that has this address.
 pub(crate) fn wake_target(app: AppId, target: &Target) -> Key {
     Builder::new(tag::WAKE_TARGET).u32(app.0).u8(target.service() as u8).tail(target.as_str())
+}
+
+/// terminal → what was last imported for it.
+pub(crate) fn imported(no: TerminalNo) -> Key {
+    Builder::new(tag::IMPORTED).u32(no.0).done()
 }
 
 /// terminal → what authorises its inbox.
@@ -42,6 +87,21 @@ pub(crate) fn logged_out_at(no: TerminalNo) -> Key {
 /// push → its wake options and counts.
 pub(crate) fn wake_push(push: PushId) -> Key {
     Builder(has_wakes()).u64(push.0).done()
+}
+
+/// push → its overrides.
+pub(crate) fn wake_overrides(push: PushId) -> Key {
+    Builder::new(tag::WAKE_OVERRIDES).u64(push.0).done()
+}
+
+/// The prefix of a push's [`clicked`] keys.
+pub(crate) fn clicks(push: PushId) -> Key {
+    Builder::new(tag::CLICKS).u64(push.0).done()
+}
+
+/// (push, button, block) → terminals. Returns the prefix, without the block.
+pub(crate) fn clicked(push: PushId, button: u8) -> Key {
+    Builder(clicks(push)).u8(button).done()
 }
 
 /// The prefix of a push's [`wake_set`] keys.

@@ -61,6 +61,7 @@ pub(super) fn account(app: &AppConfiguration, service: Service) -> Option<Accoun
         Service::WebPush => app.webpush.clone().map(Account::Webpush),
         Service::Fcm => app.fcm.clone().map(Account::Fcm),
         Service::Apns => app.apns.clone().map(Account::Apns),
+        Service::Webhook => app.wake_webhook.clone().map(Account::Webhook),
     }
 }
 

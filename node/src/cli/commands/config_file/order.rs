@@ -134,6 +134,7 @@ fn app_settings(old: Option<&AppConfiguration>, app: &AppConfiguration) -> Optio
             denied_publish: new.denied_publish,
             alias_change: new.alias_change,
             when_full: new.when_full,
+            default_wake: new.default_wake,
             default_time_zone: new.default_time_zone,
             quiet_hours: new.quiet_hours,
             rules: app.rules.clone(),
@@ -163,6 +164,7 @@ fn app_settings(old: Option<&AppConfiguration>, app: &AppConfiguration) -> Optio
                 admin::DeniedPublish::Disconnect.into(),
             ),
             when_full: word(old.when_full, new.when_full, admin::WhenFull::Drop.into()),
+            default_wake: word(old.default_wake, new.default_wake, admin::DefaultWake::Off.into()),
             default_time_zone: set_or_reset(old.default_time_zone, new.default_time_zone),
             quiet_hours: set_or_reset(old.quiet_hours, new.quiet_hours),
         })
@@ -212,7 +214,14 @@ fn app_parts(old: &AppConfiguration, new: &AppConfiguration, wanted: &AppConfigu
                     unmark(&mut it.service_account, wanted.fcm.as_ref().map(|it| &it.service_account))
                 }
                 Account::Apns(it) => {
-                    unmark(&mut it.private_key, wanted.apns.as_ref().map(|it| &it.private_key))
+                    unmark(&mut it.private_key, wanted.apns.as_ref().map(|it| &it.private_key));
+                    unmark(
+                        &mut it.sandbox_private_key,
+                        wanted.apns.as_ref().map(|it| &it.sandbox_private_key),
+                    );
+                }
+                Account::Webhook(it) => {
+                    unmark(&mut it.secret, wanted.wake_webhook.as_ref().map(|it| &it.secret))
                 }
             }
             calls.push(AppCall::Wake(service, Some(request)));
@@ -223,5 +232,6 @@ fn app_parts(old: &AppConfiguration, new: &AppConfiguration, wanted: &AppConfigu
 
 /// Replaces a mark with the file's secret if that is new, and otherwise with nothing, which keeps the stored secret.
 fn unmark(mark: &mut String, wanted: Option<&String>) {
-    *mark = wanted.filter(|_| *mark == NEW_SECRET).cloned().unwrap_or_default();
+    *mark =
+        wanted.filter(|secret| *mark == NEW_SECRET && *secret != STORED_SECRET).cloned().unwrap_or_default();
 }

@@ -172,6 +172,8 @@ const DENIED_PUBLISH: &[(&str, i32)] =
     &[("disconnect", admin::DeniedPublish::Disconnect as i32), ("drop", admin::DeniedPublish::Drop as i32)];
 const WHEN_FULL: &[(&str, i32)] =
     &[("drop", admin::WhenFull::Drop as i32), ("wait", admin::WhenFull::Wait as i32)];
+const DEFAULT_WAKE: &[(&str, i32)] =
+    &[("off", admin::DefaultWake::Off as i32), ("on", admin::DefaultWake::On as i32)];
 
 // The patterns name every field, so that a new field does not compile without a decision about its key.
 impl Fields for admin::AppConfiguration {
@@ -182,6 +184,7 @@ impl Fields for admin::AppConfiguration {
             unknown_ids,
             denied_publish,
             when_full,
+            default_wake,
             alias_change,
             default_time_zone,
             quiet_hours,
@@ -193,6 +196,7 @@ impl Fields for admin::AppConfiguration {
             ("alias_change", Slot::Word(alias_change, ALIAS_CHANGE)),
             ("denied_publish", Slot::Word(denied_publish, DENIED_PUBLISH)),
             ("when_full", Slot::Word(when_full, WHEN_FULL)),
+            ("default_wake", Slot::Word(default_wake, DEFAULT_WAKE)),
             ("default_time_zone", Slot::OptionalText(default_time_zone)),
             ("quiet_hours", Slot::OptionalText(quiet_hours)),
             ("quotas.terminals", Slot::Number(terminals, Unit::Count)),
@@ -212,6 +216,7 @@ impl Fields for admin::AppConfiguration {
             ("wake.webpush", Slot::Table(&mut self.webpush)),
             ("wake.fcm", Slot::Table(&mut self.fcm)),
             ("wake.apns", Slot::Table(&mut self.apns)),
+            ("wake.webhook", Slot::Table(&mut self.wake_webhook)),
         ]
     }
 }
@@ -261,12 +266,25 @@ impl Fields for admin::FcmAccount {
 
 impl Fields for admin::ApnsAccount {
     fn slots(&mut self) -> Vec<(&'static str, Slot<'_>)> {
-        let Self { private_key, key_id, team_id, topic } = self;
+        let Self { private_key, key_id, team_id, topic, sandbox_key_id, sandbox_private_key } = self;
         vec![
             ("team_id", Slot::Text(team_id)),
             ("topic", Slot::Text(topic)),
             ("key_id", Slot::Text(key_id)),
             ("private_key", Slot::Secret(private_key, Reading::Trimmed)),
+            ("sandbox_key_id", Slot::Text(sandbox_key_id)),
+            ("sandbox_private_key", Slot::Secret(sandbox_private_key, Reading::Trimmed)),
+        ]
+    }
+}
+
+impl Fields for admin::WebhookAccount {
+    fn slots(&mut self) -> Vec<(&'static str, Slot<'_>)> {
+        let Self { url, secret, channels } = self;
+        vec![
+            ("url", Slot::Url(url)),
+            ("secret", Slot::Secret(secret, Reading::Trimmed)),
+            ("channels", Slot::List(channels)),
         ]
     }
 }

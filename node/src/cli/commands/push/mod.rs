@@ -2,6 +2,7 @@
 
 mod batch;
 mod options;
+mod platform;
 mod texts;
 
 use std::path::PathBuf;

@@ -16,7 +16,10 @@ use cluster_proto::{
 use fabric_core::audience;
 use serde::{Deserialize, Deserializer, de::Error as _};
 
-use super::texts::Texts;
+use super::{
+    platform::{self, Action, Interruption},
+    texts::Texts,
+};
 use crate::{
     cli::{
         Failure,
@@ -37,7 +40,7 @@ pub(super) struct PushOptions {
     /// `topic` (the subscribers of --topic), `all`, `online`, `offline`, `delivered:PUSH`, `pending:PUSH`, `displayed:PUSH`,
     /// `opened:PUSH`, `sample:A-B%`, `seen:DAYSd` and `saved:NAME`. A label KEY=VALUE may stand in place of PUSH.
     /// `woken:PUSH`, `unwakeable:PUSH` and `handed-over:PUSH` take only an id. There are also `tag:KEY=A,B`, `has:KEY`,
-    /// `language:TAG`, `zone:ZONE` and `users(AUDIENCE)`.
+    /// `language:TAG`, `zone:ZONE`, `address:KIND` and `users(AUDIENCE)`.
     ///
     /// Combine terms with `not`, `and`, `or` and parentheses.
     #[arg(long, value_name = "AUDIENCE", value_parser = parse_audience, required_unless_present = "batch")]
@@ -79,6 +82,25 @@ pub(super) struct PushOptions {
     #[arg(long, value_name = "KEY=VALUE", value_parser = key_value, requires = "title")]
     #[serde(default, deserialize_with = "read_data")]
     data: Vec<(String, String)>,
+    /// The number on the app's icon; 0 removes it
+    #[arg(long, value_name = "N", requires = "title")]
+    badge: Option<u32>,
+    /// The name of a sound file in the app, or none [default: the system's sound]
+    #[arg(long, value_name = "NAME", requires = "title")]
+    sound: Option<String>,
+    /// The id of an Android notification channel that the app has created
+    #[arg(long, value_name = "ID", requires = "title")]
+    channel: Option<String>,
+    /// Show the notifications with this thread as a group
+    #[arg(long, value_name = "NAME", requires = "title")]
+    thread: Option<String>,
+    /// How much the notification interrupts the user [default: active]
+    #[arg(long, value_name = "LEVEL", requires = "title")]
+    interruption: Option<Interruption>,
+    /// A button, as ID=TITLE or as JSON with id, title and link; up to three times
+    #[arg(long = "action", value_name = "ID=TITLE|JSON", value_parser = Action::parse, requires = "title")]
+    #[serde(default)]
+    actions: Vec<Action>,
     /// Translations by language, as JSON or in a file: `{"es": {"title": "Hola"}}`, or `{"es": "hola"}` for a payload
     ///
     /// A terminal gets the text for its language (`pt-BR`, then `pt`), or else the push's own title or payload.
@@ -88,6 +110,10 @@ pub(super) struct PushOptions {
     #[arg(long)]
     #[serde(default)]
     wake: bool,
+    /// Wake nobody, whatever the app's --default-wake is, and do not warn about that
+    #[arg(long, conflicts_with = "wake")]
+    #[serde(default, alias = "no_wake", alias = "noWake")]
+    no_wake: bool,
     /// What a wake contains [default: sealed]
     #[arg(long, value_name = "FORM", requires = "wake")]
     #[serde(alias = "wake_form", alias = "wakeForm")]
@@ -100,6 +126,17 @@ pub(super) struct PushOptions {
     #[arg(long, value_name = "TEXT", requires = "wake")]
     #[serde(alias = "wake_placeholder", alias = "wakePlaceholder")]
     wake_placeholder: Option<String>,
+    /// A JSON object to merge into the requests to webpush, fcm, apns or webhook; once for each service
+    ///
+    /// For example: `fcm={"android": {"priority": "high"}}`. The service can read it.
+    #[arg(long = "wake-override", value_name = "SERVICE=JSON", value_parser = key_value, requires = "wake")]
+    #[serde(
+        default,
+        alias = "wake_overrides",
+        alias = "wakeOverrides",
+        deserialize_with = "platform::read_overrides"
+    )]
+    wake_overrides: Vec<(String, String)>,
     /// Hand the terminals that lack the push this long after its release to the fallback webhook
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     #[serde(default, alias = "fallback_after", alias = "fallbackAfter", deserialize_with = "read_duration")]
@@ -108,6 +145,10 @@ pub(super) struct PushOptions {
     #[arg(long, value_name = "RECEIPT", requires = "fallback_after")]
     #[serde(alias = "fallback_unless", alias = "fallbackUnless")]
     fallback_unless: Option<FallbackUnless>,
+    /// Also hand over the native addresses whose push service has accepted the notification
+    #[arg(long, requires = "fallback_after")]
+    #[serde(default, alias = "fallback_native", alias = "fallbackNative")]
+    fallback_native: bool,
     /// Withdraw or dismiss the push on a user's other devices once one of them sends this receipt
     #[arg(long, value_name = "RECEIPT")]
     enough: Option<Enough>,
@@ -217,6 +258,8 @@ enum WakeForm {
 enum FallbackUnless {
     /// The terminal has the push
     Delivered,
+    /// The application has reported the push as displayed
+    Displayed,
     /// The application has reported the push as opened
     Opened,
 }
@@ -262,6 +305,7 @@ impl PushOptions {
             release: self.release().map_err(Failure::Usage)?,
             notification: self.notification().map_err(Failure::Usage)?.map(Box::new),
             wake: self.wake().map_err(Failure::Usage)?.map(Box::new),
+            no_wake: self.no_wake,
             fallback: self.fallback().map_err(Failure::Usage)?.map(Box::new),
             audience: self.to.clone(),
             topic: self.topic.unwrap_or_default(),
@@ -311,15 +355,25 @@ impl PushOptions {
     }
 
     fn notification(&self) -> Result<Option<admin::Notification>, String> {
-        let [title, body, link, image] =
-            [&self.title, &self.body, &self.link, &self.image].map(|text| text.clone().unwrap_or_default());
-        let notification =
-            admin::Notification { title, body, link, image, data: self.data.iter().cloned().collect() };
+        let text = |given: &Option<String>| given.clone().unwrap_or_default();
+        let notification = admin::Notification {
+            title: text(&self.title),
+            body: text(&self.body),
+            link: text(&self.link),
+            image: text(&self.image),
+            data: self.data.iter().cloned().collect(),
+            badge: self.badge,
+            sound: text(&self.sound),
+            channel: text(&self.channel),
+            thread: text(&self.thread),
+            interruption: self.interruption.map_or(0, i32::from),
+            actions: self.actions.iter().cloned().map(Into::into).collect(),
+        };
         if notification.data.len() < self.data.len() {
             return Err("a key of data is given twice: give one value for each key".to_owned());
         }
         if self.title.is_none() && notification != admin::Notification::default() {
-            return Err("body, link, image and data need title".to_owned());
+            return Err("body, link, image, data and the other parts of a notification need title".to_owned());
         }
         Ok(self.title.is_some().then_some(notification))
     }
@@ -330,6 +384,10 @@ impl PushOptions {
         {
             return Err("wake-form, wake-grace and wake-placeholder need wake".to_owned());
         }
+        if !self.wake && !self.wake_overrides.is_empty() {
+            return Err("wake-overrides needs wake".to_owned());
+        }
+        let overrides = platform::overrides(&self.wake_overrides)?;
         let form = match self.wake_form {
             None | Some(WakeForm::Sealed) => admin::WakeForm::Sealed,
             Some(WakeForm::Signal) => admin::WakeForm::Signal,
@@ -340,6 +398,7 @@ impl PushOptions {
             form: form.into(),
             grace_ms: self.wake_grace.map(millis),
             placeholder: self.wake_placeholder.clone().unwrap_or_default(),
+            overrides,
         }))
     }
 
@@ -347,9 +406,14 @@ impl PushOptions {
         if self.fallback_after.is_none() && self.fallback_unless.is_some() {
             return Err("fallback-unless needs fallback-after".to_owned());
         }
+        if self.fallback_after.is_none() && self.fallback_native {
+            return Err("fallback-native needs fallback-after".to_owned());
+        }
         Ok(self.fallback_after.map(|after| admin::FallbackOptions {
             after_ms: millis(after),
             unless_opened: self.fallback_unless == Some(FallbackUnless::Opened),
+            unless_displayed: self.fallback_unless == Some(FallbackUnless::Displayed),
+            include_native: self.fallback_native,
         }))
     }
 

@@ -9,6 +9,7 @@ use serde::{
 };
 use serde_json::Value;
 
+use super::platform::Action;
 use crate::cli::input::files;
 
 /// Translations by language. In JSON, each is a payload as a string, or a notification as an object.
@@ -23,6 +24,7 @@ struct Notification {
     link: String,
     image: String,
     data: BTreeMap<String, String>,
+    actions: Vec<Action>,
 }
 
 impl Texts {
@@ -65,9 +67,18 @@ fn text(given: Value) -> Result<admin::Text, serde_json::Error> {
     if let Value::String(text) = given {
         return Ok(admin::Text { text, ..Default::default() });
     }
-    let Notification { title, body, link, image, data } = serde_json::from_value(given)?;
+    let Notification { title, body, link, image, data, actions } = serde_json::from_value(given)?;
+    let actions = actions.into_iter().map(Into::into).collect();
     Ok(admin::Text {
-        notification: Some(admin::Notification { title, body, link, image, data }),
+        notification: Some(admin::Notification {
+            title,
+            body,
+            link,
+            image,
+            data,
+            actions,
+            ..Default::default()
+        }),
         ..Default::default()
     })
 }

@@ -3,6 +3,7 @@
 mod address;
 pub(super) mod connections;
 mod credentials;
+mod export;
 mod inspect;
 mod profile;
 mod registration;
@@ -212,6 +213,10 @@ pub(super) enum TerminalCommand {
     Owner(OwnerArgs),
     /// Set or remove the address at which a terminal is woken; setting it prints a new secret for its inbox
     Address(AddressArgs),
+    /// Print the id of the terminal that has a wake address
+    Find(address::FindArgs),
+    /// Write all terminals with their users, tags, addresses and opt-outs to a file; needs the scope admin, and is audited
+    Export(export::ExportArgs),
 }
 
 #[derive(Debug, clap::Args)]
@@ -302,6 +307,8 @@ pub(super) async fn run(command: TerminalCommand, client: &mut Client, out: &mut
         TerminalCommand::Revoke { id } => revoke(id, client, out).await,
         TerminalCommand::Readmit { id } => readmit(id, client, out).await,
         TerminalCommand::Address(args) => address::run(args, client, out).await,
+        TerminalCommand::Find(args) => address::find(args, client, out).await,
+        TerminalCommand::Export(args) => export::run(args, client, out).await,
         TerminalCommand::Owner(args) => set_owner(args, client, out).await,
         TerminalCommand::Credential { id: Some(id), ttl, may, out: None, .. } => {
             credential(id, &CredentialOptions { ttl, may }, client, out).await

@@ -3,6 +3,7 @@
 //! The file is read twice: once to validate it, and once while sending, so memory use does not grow with its size.
 
 use std::{
+    collections::BTreeMap,
     fs::File,
     path::{Path, PathBuf},
 };
@@ -15,7 +16,11 @@ use tonic::Request;
 use crate::cli::{
     Failure,
     client::{self, Client, level, rpc},
-    input::{format::Format, terminal_list::List},
+    input::{
+        devices::{Role, looks_like},
+        format::Format,
+        terminal_list::List,
+    },
     output::{
         Out,
         progress::{Progress, Unit},
@@ -25,6 +30,8 @@ use crate::cli::{
 
 /// The number of terminals in one message of the stream.
 const MESSAGE_LEN: usize = 1_000;
+/// The tags of this many terminals are checked for what they look like.
+const SAMPLE_LEN: usize = 1_000;
 
 /// How the terminals of a file are read and registered.
 #[derive(Clone, Copy, Default)]
@@ -52,6 +59,10 @@ pub(super) async fn register_all(
     // Report an invalid line before anything is registered.
     let (total, has_profiles) = check(file, options)
         .map_err(|why| Failure::Refused(format!("{}: {why}\nNothing is registered.", file.display())))?;
+    warn(&misplaced_columns(
+        options.open(file).into_iter().flatten().flatten(),
+        options.profile_columns && !has_profiles,
+    ));
     let newer =
         [("--merge-tags", options.merge_tags), ("a language, time zone or quiet hours", has_profiles)];
     level::require_level_8(&newer, client).await?;
@@ -116,6 +127,32 @@ fn check(path: &Path, options: FileOptions) -> Result<(usize, bool), String> {
         0 => Err("the file contains no terminal".to_owned()),
         total => Ok((total, has_profiles)),
     }
+}
+
+/// Returns a warning for each tag that is probably meant as an address, a language or a time zone.
+fn misplaced_columns(
+    terminals: impl Iterator<Item = admin::NewTerminal>,
+    lacks_profiles: bool,
+) -> Vec<String> {
+    let tags = terminals.take(SAMPLE_LEN).flat_map(|terminal| terminal.tags);
+    let roles: BTreeMap<_, _> =
+        tags.filter_map(|(key, value)| looks_like(&key, &value).map(|role| (key, role))).collect();
+    let warning = |(key, role)| match role {
+        Role::Language => format!(
+            "{key:?} becomes a tag, not the language: call the column language, and pass --profile-columns"
+        ),
+        Role::TimeZone => format!(
+            "{key:?} becomes a tag, not the time zone: call the column time_zone, and pass --profile-columns"
+        ),
+        _ => format!(
+            "{key:?} looks like a push token or key, but becomes a tag, which every reader sees and which wakes nobody: use \
+             `carillon import` for such a file"
+        ),
+    };
+    let unused = lacks_profiles.then(|| {
+        "--profile-columns has no effect: no language, time_zone or quiet_hours is given".to_owned()
+    });
+    roles.into_iter().map(warning).chain(unused).collect()
 }
 
 /// The messages of the stream. If the file has changed since it was validated, the stream ends before the first invalid

@@ -50,8 +50,10 @@ impl Wakes {
         if let Some(last) = self.attempts.iter().rfind(|it| it.term == attempt.term)
             && !is_outdated(last)
         {
-            let (Verdict::RetryAddress(wait) | Verdict::RetryService(wait) | Verdict::Unknown(wait)) =
-                last.verdict
+            let (Verdict::RetryAddress(wait)
+            | Verdict::RetryService(wait)
+            | Verdict::RetryWake(wait)
+            | Verdict::Unknown(wait)) = last.verdict
             else {
                 return Err("was repeated after a final response".to_owned());
             };

@@ -73,7 +73,7 @@ impl Term {
             let results = ended.map(|(_, number, response)| (number, response)).collect();
             for (content, wakes) in request.pushes {
                 let content = Content::from(content);
-                for AssignedWake { number, account, address } in wakes {
+                for AssignedWake { number, account, address, .. } in wakes {
                     let (delay, response) = self.send(cx, node, (&address, account), &content);
                     attempts.push((now + delay, number, response));
                 }

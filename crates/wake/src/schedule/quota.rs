@@ -1,4 +1,4 @@
-//! Keeps an app within FCM's quotas for the project and for each device.
+//! Keeps an app within FCM's quotas for the project and for each device, or within the rate of a webhook's channel.
 
 use std::collections::BTreeMap;
 
@@ -16,38 +16,55 @@ pub(super) const DEVICE_PERIOD_MS: u64 = 60_000;
 
 /// A token bucket whose rate rises while it is drained, and falls while it is full.
 #[derive(Debug)]
-pub(super) struct FcmQuota {
+pub(super) struct Quota {
     per_s: f64,
+    /// The lowest and the highest rate.
+    range: (f64, f64),
     credit: f64,
     at_ms: u64,
-    /// The messages to each terminal in this period. The project's quota bounds the size.
-    by_device: BTreeMap<u32, u8>,
+    /// For FCM, the messages to each terminal in this period. The project's quota bounds the size.
+    by_device: Option<BTreeMap<u32, u8>>,
 }
 
-impl FcmQuota {
-    pub(super) fn new(now_ms: u64) -> Self {
-        Self { per_s: PER_S_MIN, credit: PER_S_MIN * BURST_S, at_ms: now_ms, by_device: BTreeMap::new() }
+impl Quota {
+    pub(super) fn of_fcm(now_ms: u64) -> Self {
+        Self {
+            range: (PER_S_MIN, PER_S_MAX),
+            by_device: Some(BTreeMap::new()),
+            ..Self::fixed(PER_S_MIN, now_ms)
+        }
     }
 
-    /// Returns how many messages the project may send now.
+    pub(super) fn fixed(per_s: f64, now_ms: u64) -> Self {
+        Self {
+            per_s,
+            range: (per_s, per_s),
+            credit: (per_s * BURST_S).max(1.0),
+            at_ms: now_ms,
+            by_device: None,
+        }
+    }
+
+    /// Returns how many messages may be sent now.
     pub(super) fn available(&mut self, now_ms: u64) -> u64 {
         if now_ms / DEVICE_PERIOD_MS != self.at_ms / DEVICE_PERIOD_MS {
-            self.by_device.clear();
+            self.by_device.iter_mut().for_each(BTreeMap::clear);
         }
         let elapsed_s = now_ms.saturating_sub(self.at_ms) as f64 / 1_000.0;
         self.at_ms = now_ms;
         self.credit += self.per_s * elapsed_s;
         let ramp = if self.credit < self.per_s * BURST_S { RAMP_PER_S } else { -RAMP_PER_S };
-        self.per_s = (self.per_s + ramp * elapsed_s).clamp(PER_S_MIN, PER_S_MAX);
-        self.credit = self.credit.min(self.per_s * BURST_S);
+        self.per_s = (self.per_s + ramp * elapsed_s).clamp(self.range.0, self.range.1);
+        self.credit = self.credit.min((self.per_s * BURST_S).max(1.0));
         self.credit as u64
     }
 
     /// Counts a message to each terminal, and returns those that are now over their quota.
     pub(super) fn spend(&mut self, terminals: &RoaringBitmap) -> RoaringBitmap {
         self.credit -= terminals.len() as f64;
+        let Some(by_device) = &mut self.by_device else { return RoaringBitmap::new() };
         let is_over = |no: &u32| {
-            let sent = self.by_device.entry(*no).or_default();
+            let sent = by_device.entry(*no).or_default();
             *sent += 1;
             *sent > PER_DEVICE_MAX
         };
@@ -57,9 +74,10 @@ impl FcmQuota {
     /// Undoes [`Self::spend`] for messages that were not sent.
     pub(super) fn refund(&mut self, terminals: &RoaringBitmap) {
         self.credit += terminals.len() as f64;
+        let Some(by_device) = &mut self.by_device else { return };
         for no in terminals {
-            if let Some(sent @ 2..) = self.by_device.remove(&no) {
-                self.by_device.insert(no, sent - 1);
+            if let Some(sent @ 2..) = by_device.remove(&no) {
+                by_device.insert(no, sent - 1);
             }
         }
     }

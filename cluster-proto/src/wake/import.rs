@@ -1,0 +1,46 @@
+//! The devices that are imported from another push service. Needs [`crate::Level::V0_4`].
+
+use serde::{Deserialize, Serialize};
+
+use super::Address;
+use crate::{AppId, attributes::NewTerminal, profile::ProfileChange};
+
+/// Imports devices. Returns `Applied::Imported`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct DeviceImport {
+    /// The app to import into.
+    pub app: AppId,
+    /// The id of the key that signed the caller's token, if it has one.
+    pub signed_by: Option<String>,
+    /// The devices, with distinct ids.
+    pub devices: Vec<Device>,
+}
+
+/// One row of an import.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Device {
+    /// The id and alias, and the tags to merge.
+    pub terminal: NewTerminal,
+    /// The language, time zone and quiet hours.
+    pub profile: ProfileChange,
+    /// `None` keeps the terminal's address.
+    pub address: Option<Address>,
+    /// Whether the terminal is added to the general opt-out list.
+    pub is_opted_out: bool,
+    /// The categories to whose opt-out lists it is added, in lower case.
+    pub declined_categories: Vec<String>,
+}
+
+/// The hashes of the parts of a [`Device`] that were last imported for a terminal. A repeated import skips the parts that
+/// are the same, so that it undoes no sign-out or opt-in, and brings back no dead address.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ImportedRow {
+    /// Of the alias.
+    pub user: u64,
+    /// Of the tags and the profile.
+    pub attributes: u64,
+    /// Of the address.
+    pub address: u64,
+    /// Of the opt-outs.
+    pub opt_outs: u64,
+}

@@ -1,0 +1,215 @@
+//! `Wakes/ImportDevices` and `Wakes/ExportDevices`.
+
+use std::collections::{BTreeSet, HashMap};
+
+use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
+use cluster_grpc::admin;
+use cluster_proto::{
+    AppId, TerminalId, TerminalSet,
+    audience::check_alias,
+    audit::Act,
+    command::NewTerminal,
+    limits::CATEGORIES_MAX,
+    rows::QueueId,
+    wake::{Address, Device, DeviceImport},
+};
+use futures_util::stream::{BoxStream, StreamExt as _, try_unfold};
+use raft_store::CommandBody;
+use tables::{Applied, ENTRY_WEIGHT_MAX, Tables, TerminalRecord, weight_of_device};
+use tonic::Status;
+
+use super::addresses::{native_to_proto, read_native};
+use crate::{
+    auth::StreamCaller,
+    reason::Reason,
+    services::{
+        Services, category, profile,
+        validate::{self, too_much, wrong},
+    },
+    status,
+};
+
+/// The devices of one call.
+const DEVICES_MAX: usize = 1_000;
+/// The changes of user in one command, as in a registration.
+const USER_CHANGES_MAX: u64 = 64;
+/// The terminals in one message of an export. With the most tags, they are below gRPC's usual limit of 4 MiB.
+const PAGE_LEN: usize = 100;
+
+impl Services {
+    /// Checks all devices, and then imports them in commands that each fit into a log entry.
+    pub(super) async fn import_all(
+        &self,
+        act: Act,
+        app: AppId,
+        signed_by: Option<String>,
+        asked: Vec<admin::Device>,
+    ) -> Result<admin::ImportDevicesResponse, Status> {
+        let len = asked.len();
+        validate::some("devices", len)?;
+        if len > DEVICES_MAX {
+            return Err(too_much("devices", len, DEVICES_MAX, "devices"));
+        }
+        let mut rest = self.read_long(move |_| read_all(asked)).await??;
+        self.refuse_bridges(app, rest.iter().map(|device| &device.terminal.id))?;
+        let (mut act, mut sums) = (self.kept(act), admin::ImportDevicesResponse::default());
+        while !rest.is_empty() {
+            let done = len - rest.len();
+            let (devices, leaving) = self.next_import(app, &mut rest);
+            let import = DeviceImport { app, signed_by: signed_by.clone(), devices };
+            let body = CommandBody::ImportDevices(Box::new(import)).audited(act.take());
+            let applied = match self.group().disk_full() {
+                true => Err(status::disk_full()),
+                false => self.change_users(QueueId::SignOuts(app), leaving, body).await,
+            };
+            let failed = match applied {
+                Ok(Applied::Imported(counts)) => {
+                    sums.added += counts.added;
+                    sums.changed += counts.changed;
+                    sums.unchanged += counts.unchanged;
+                    sums.have_library += counts.have_library;
+                    sums.duplicates += counts.duplicates;
+                    continue;
+                }
+                Ok(other) => status::unexpected(&other),
+                Err(failed) => failed,
+            };
+            return Err(match done {
+                0 => failed,
+                _ => status::after(&format!("the first {done} of {len} devices are imported"), &failed),
+            });
+        }
+        Ok(sums)
+    }
+
+    /// Takes the devices of one command from the front. Also returns the terminals whose users it may sign out.
+    fn next_import(&self, app: AppId, rest: &mut Vec<Device>) -> (Vec<Device>, TerminalSet) {
+        let (mut len, mut weight, mut changed) = (0, 0, TerminalSet::new());
+        for device in &*rest {
+            weight += weight_of_device(device);
+            if len > 0 && (weight > ENTRY_WEIGHT_MAX || changed.len() == USER_CHANGES_MAX) {
+                break;
+            }
+            len += 1;
+            let NewTerminal { id, alias, .. } = &device.terminal;
+            if let Some(no) = alias.as_deref().and_then(|alias| self.with_other_alias(app, id, alias)) {
+                changed.insert(no);
+            }
+        }
+        let leaving = if self.tables.alias_change_logs_out(app) { changed } else { TerminalSet::new() };
+        (rest.drain(..len).collect(), leaving)
+    }
+
+    /// Streams the terminals after an id, as fast as the caller reads and while its token is valid.
+    pub(super) fn export_after(
+        &self,
+        caller: StreamCaller,
+        app: AppId,
+        after: Option<TerminalId>,
+    ) -> BoxStream<'static, Result<admin::ExportDevicesResponse, Status>> {
+        let next = move |(services, mut caller, after): (Self, StreamCaller, Option<TerminalId>)| async move {
+            caller.now()?;
+            let read = move |tables: &Tables| {
+                let page = tables.list_terminals(app, after.as_ref(), PAGE_LEN);
+                let last = page.last()?.id.clone();
+                Some((page.into_iter().map(|record| describe(tables, record)).collect(), last))
+            };
+            let page = services.read_long(read).await?;
+            Ok(page.map(|(devices, last)| {
+                (admin::ExportDevicesResponse { devices }, (services, caller, Some(last)))
+            }))
+        };
+        try_unfold((self.clone(), caller, after), next).boxed()
+    }
+}
+
+fn read_all(asked: Vec<admin::Device>) -> Result<Vec<Device>, Status> {
+    let mut ids = BTreeSet::new();
+    let read_one = |(at, asked)| {
+        let device = read(&format!("devices[{at}]"), asked)?;
+        if !ids.insert(device.terminal.id.clone()) {
+            let why = "an earlier device has this id: give each id once in a call";
+            return Err(wrong(Reason::FieldsConflict, &format!("devices[{at}].id"), why));
+        }
+        Ok(device)
+    };
+    asked.into_iter().enumerate().map(read_one).collect()
+}
+
+fn read(field: &str, asked: admin::Device) -> Result<Device, Status> {
+    let admin::Device {
+        id,
+        alias,
+        tags,
+        language,
+        time_zone,
+        quiet_hours,
+        address,
+        opted_out,
+        opted_out_categories,
+    } = asked;
+    let id = validate::id(&format!("{field}.id"), id)?;
+    if let Some(alias) = alias.as_deref().filter(|alias| !alias.is_empty()) {
+        check_alias(alias).map_err(|error| wrong(Reason::LabelInvalid, &format!("{field}.alias"), error))?;
+    }
+    let mut tags = validate::pairs(format_args!("{field}.tags"), tags)?;
+    tags.dedup();
+    let [language, time_zone, quiet_hours] = [&language, &time_zone, &quiet_hours].map(Option::as_deref);
+    if opted_out_categories.len() > CATEGORIES_MAX {
+        let field = format!("{field}.opted_out_categories");
+        return Err(too_much(&field, opted_out_categories.len(), CATEGORIES_MAX, "categories"));
+    }
+    let categories = opted_out_categories.iter().map(|name| {
+        let field = format!("{field}.opted_out_categories");
+        let why = "a category has 1 to 64 characters from a-z, 0-9, '-', '_' and '.'";
+        category::read(name).ok().flatten().ok_or_else(|| wrong(Reason::FieldInvalid, &field, why))
+    });
+    Ok(Device {
+        terminal: NewTerminal { id, tags: Some(tags).filter(|tags| !tags.is_empty()), alias },
+        profile: profile::change(format_args!("{field}."), language, time_zone, quiet_hours)?,
+        address: address.map(|address| read_address(field, &address)).transpose()?,
+        is_opted_out: opted_out,
+        declined_categories: categories.collect::<Result<BTreeSet<_>, _>>()?.into_iter().collect(),
+    })
+}
+
+fn read_address(field: &str, asked: &admin::DeviceAddress) -> Result<Address, Status> {
+    let address =
+        wake::address::of_kind(&asked.kind, &asked.token, &asked.p256dh, &asked.auth).map_err(|invalid| {
+            wrong(Reason::FieldInvalid, &format!("{field}.address.{}", invalid.field), invalid.why)
+        })?;
+    Ok(address.of_native(read_native(&format!("{field}.address.native"), asked.native)?))
+}
+
+fn describe(
+    tables: &Tables,
+    TerminalRecord { no, app, id, tags, alias, .. }: TerminalRecord,
+) -> admin::Device {
+    let mut lists = HashMap::<_, admin::TagValues>::new();
+    tags.into_iter().for_each(|(key, value)| lists.entry(key).or_default().values.push(value));
+    let profile = tables.profile(no);
+    admin::Device {
+        id: id.into(),
+        alias,
+        tags: lists,
+        language: profile.language,
+        time_zone: profile.time_zone,
+        quiet_hours: profile.quiet_hours.map(|hours| hours.to_string()),
+        address: tables.wake_addresses(app, [no]).pop().map(|(_, row)| describe_address(&row.address)),
+        opted_out: !tables.opted_out(app, &TerminalSet::one(no)).is_empty(),
+        opted_out_categories: tables.opted_out_categories(app, no).into_iter().collect(),
+    }
+}
+
+fn describe_address(Address { target, key }: &Address) -> admin::DeviceAddress {
+    let keys =
+        key.as_ref().map(|key| [&key.p256dh, &key.auth.0].map(|bytes| BASE64_URL_SAFE_NO_PAD.encode(bytes)));
+    let [p256dh, auth] = keys.unwrap_or_default();
+    admin::DeviceAddress {
+        kind: wake::address::kind(target).to_owned(),
+        token: target.as_str().to_owned(),
+        p256dh,
+        auth,
+        native: native_to_proto(target),
+    }
+}

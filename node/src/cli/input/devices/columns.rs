@@ -1,0 +1,219 @@
+//! Decides from its header whether a table holds devices, and what each column means.
+
+use csv_core::{Reader, ReaderBuilder};
+use fabric_core::profile::parse_time_zone;
+
+use super::{Options, Sdk};
+use crate::cli::input::csv;
+
+/// What a column holds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::cli) enum Role {
+    Id,
+    User,
+    /// An address whose kind is in the column [`Self::Kind`] or [`Self::DeviceType`], or else follows from its form.
+    Token,
+    /// An address of this kind.
+    Address(&'static str),
+    Kind,
+    /// OneSignal's name or number for the platform.
+    DeviceType,
+    P256dh,
+    Auth,
+    Sandbox,
+    /// OneSignal's kind of build, where 1 means development.
+    TestType,
+    Language,
+    TimeZone,
+    QuietHours,
+    OptedOut,
+    Subscribed,
+    /// OneSignal's state, which is positive if the device is subscribed.
+    NotificationTypes,
+    Categories,
+    /// A JSON object of tags.
+    Tags,
+    /// One tag, with the column's name as its key.
+    Tag,
+    Ignored,
+}
+
+/// The names of columns in a plain table, in lower case and without punctuation.
+const PLAIN: [(Role, &str); 19] = [
+    (Role::Id, "id terminal terminalid deviceid"),
+    (Role::User, "alias user userid uid externalid externaluserid"),
+    (Role::Token, "token devicetoken pushtoken"),
+    (Role::Address("fcm"), "fcm fcmtoken registrationtoken registrationid"),
+    (Role::Address("fcm-installation"), "fcminstallation fid"),
+    (Role::Address("apns"), "apns apnstoken"),
+    (Role::Address("webpush"), "webpush endpoint subscription"),
+    (Role::Address("webhook"), "webhook"),
+    (Role::Kind, "kind service"),
+    (Role::P256dh, "p256dh keysp256dh webp256"),
+    (Role::Auth, "auth keysauth webauth"),
+    (Role::Sandbox, "sandbox"),
+    (Role::Language, "language lang locale"),
+    (Role::TimeZone, "timezone timezoneid tz zone"),
+    (Role::QuietHours, "quiethours"),
+    (Role::OptedOut, "optedout optout isoptedout unsubscribed isunsubscribed disabled"),
+    (Role::Subscribed, "subscribed issubscribed optedin optin enabled active isactive"),
+    (Role::Categories, "optedoutcategories"),
+    (Role::Tags, "tags"),
+];
+/// The same in OneSignal's export. Its `timezone` is an offset, which says nothing about summer time.
+const ONE_SIGNAL: [(Role, &str); 12] = [
+    (Role::Id, "id"),
+    (Role::User, "externaluserid externalid"),
+    (Role::Token, "identifier"),
+    (Role::DeviceType, "devicetype"),
+    (Role::P256dh, "webp256"),
+    (Role::Auth, "webauth"),
+    (Role::TestType, "testtype"),
+    (Role::Language, "language"),
+    (Role::TimeZone, "timezoneid"),
+    (Role::OptedOut, "invalididentifier"),
+    (Role::NotificationTypes, "notificationtypes"),
+    (Role::Tags, "tags"),
+];
+
+pub(super) struct Columns {
+    pub(super) reader: Reader,
+    /// Each name as the header has it.
+    pub(super) all: Vec<(Role, String)>,
+    pub(super) sdk: Sdk,
+    is_one_signal: bool,
+}
+
+impl Columns {
+    /// Returns `None` if no column holds addresses, with any separator. A `named` separator is tried first.
+    pub(super) fn of_header(
+        line: &str,
+        named: Option<u8>,
+        options: &Options,
+    ) -> Result<Option<Self>, String> {
+        for separator in named.into_iter().chain(*b",;\t|") {
+            let mut reader = ReaderBuilder::new().delimiter(separator).build();
+            let mut names = csv::cells(&mut reader, line).unwrap_or_default();
+            while names.pop_if(|name| name.is_empty()).is_some() {}
+            let has = |wanted: &str| names.iter().any(|name| plain(name) == wanted);
+            let is_one_signal = has("identifier") && has("devicetype");
+            let (known, other) =
+                if is_one_signal { (&ONE_SIGNAL[..], Role::Ignored) } else { (&PLAIN[..], Role::Tag) };
+            let has_addresses =
+                names.iter().any(|name| matches!(role(known, name), Some(Role::Token | Role::Address(_))));
+            // A file of users may have any further columns.
+            if !has_addresses || names.iter().any(|name| plain(name).contains("password")) {
+                continue;
+            }
+            if let Some(name) = options.ignored.iter().find(|name| !has(&plain(name))) {
+                return Err(format!("--ignore-columns names {name:?}, but the header has no such column"));
+            }
+            let is_ignored = |name: &str| options.ignored.iter().any(|other| plain(other) == plain(name));
+            let with_role = |name: String| {
+                (if is_ignored(&name) { Role::Ignored } else { role(known, &name).unwrap_or(other) }, name)
+            };
+            let sdk = options.sdk.unwrap_or(if is_one_signal { Sdk::Onesignal } else { Sdk::Platform });
+            let columns =
+                Self { reader, all: names.into_iter().map(with_role).collect(), sdk, is_one_signal };
+            return columns.check().map(|()| Some(columns));
+        }
+        Ok(None)
+    }
+
+    fn check(&self) -> Result<(), String> {
+        for (at, (role, name)) in self.all.iter().enumerate().filter(|(_, (role, _))| *role != Role::Ignored)
+        {
+            let is_same = |(other, its_name): &&(Role, String)| match role {
+                Role::Tag => its_name == name,
+                Role::OptedOut | Role::Subscribed => false,
+                _ => other == role,
+            };
+            if name.is_empty() {
+                return Err(format!("column {} has no name: name or remove it", at + 1));
+            }
+            if let Some((_, earlier)) = self.all[..at].iter().find(is_same) {
+                return Err(format!(
+                    "the columns {earlier:?} and {name:?} mean the same: remove or rename one"
+                ));
+            }
+        }
+        if self.is_one_signal && self.find(Role::OptedOut).or(self.find(Role::NotificationTypes)).is_none() {
+            return Err(
+                "the export does not say who has unsubscribed: keep its column invalid_identifier".to_owned()
+            );
+        }
+        Ok(())
+    }
+
+    pub(super) fn find(&self, role: Role) -> Option<usize> {
+        self.all.iter().position(|(other, _)| *other == role)
+    }
+
+    pub(super) fn is_header(&self, cells: &[String]) -> bool {
+        cells.len() >= self.all.len() && cells.iter().zip(&self.all).all(|(cell, (_, name))| cell == name)
+    }
+
+    pub(super) fn notes(&self) -> Vec<String> {
+        let list = |wanted: &[Role], what: &str| {
+            let names: Vec<_> = self
+                .all
+                .iter()
+                .filter(|(role, _)| wanted.contains(role))
+                .map(|(_, name)| name.as_str())
+                .collect();
+            (!names.is_empty()).then(|| format!("These columns {what}: {}.", names.join(", ")))
+        };
+        let extra = [
+            (Role::User, "external_user_id"),
+            (Role::TimeZone, "timezone_id"),
+            (Role::NotificationTypes, "notification_types"),
+        ];
+        let missing: Vec<_> = extra
+            .iter()
+            .filter(|(role, _)| self.is_one_signal && self.find(*role).is_none())
+            .map(|(_, name)| *name)
+            .collect();
+        let opt_outs =
+            list(&[Role::OptedOut, Role::Subscribed, Role::NotificationTypes], "say who has opted out");
+        let notes = [
+            Some(opt_outs.unwrap_or_else(|| {
+                "No column says who has opted out, so all devices get pushes.".to_owned()
+            })),
+            list(&[Role::Tag], "become tags"),
+            list(&[Role::Ignored], "are not imported"),
+            (!missing.is_empty())
+                .then(|| format!("The export lacks {}: name them in its extra_fields.", missing.join(", "))),
+        ];
+        notes.into_iter().flatten().collect()
+    }
+}
+
+/// Returns what a tag probably is, if that is an address or its key, a language, or a time zone.
+pub(in crate::cli) fn looks_like(key: &str, value: &str) -> Option<Role> {
+    let is_token = |byte: u8| byte.is_ascii_alphanumeric() || b"-_:".contains(&byte);
+    let is_endpoint =
+        ["https://fcm.googleapis.com/", "https://updates.push.services.", "https://web.push.apple.com/"];
+    let is_long = value.len() >= 64 && value.bytes().all(is_token);
+    match role(&PLAIN, key) {
+        Some(Role::Token | Role::Address(_) | Role::P256dh | Role::Auth) if value.len() >= 20 => {
+            Some(Role::Token)
+        }
+        Some(Role::Language) => Some(Role::Language),
+        Some(Role::TimeZone) if plain(key) != "zone" => Some(Role::TimeZone),
+        _ if is_long && (value.len() > 100 || plain(key).contains("token") || plain(key) == "identifier") => {
+            Some(Role::Token)
+        }
+        _ if is_endpoint.iter().any(|start| value.starts_with(start)) => Some(Role::Token),
+        _ => (value.contains('/') && parse_time_zone(value).is_ok()).then_some(Role::TimeZone),
+    }
+}
+
+fn role(known: &[(Role, &str)], name: &str) -> Option<Role> {
+    let name = plain(name);
+    known.iter().find(|(_, names)| names.split(' ').any(|known| known == name)).map(|(role, _)| *role)
+}
+
+/// Makes `Time Zone`, `time_zone` and `timeZone` the same.
+fn plain(name: &str) -> String {
+    name.chars().filter(|c| !" _-.".contains(*c)).flat_map(char::to_lowercase).collect()
+}

@@ -1,0 +1,121 @@
+//! A device in JSON, as `carillon terminal export` writes it and `carillon import` reads it.
+
+use std::collections::BTreeMap;
+
+use cluster_grpc::admin::{Device, DeviceAddress};
+use cluster_proto::{TerminalId, audience::check_alias};
+use serde::{Deserialize, Serialize};
+
+use super::{Sdk, row};
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(in crate::cli) struct DeviceRecord {
+    id: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    alias: Option<String>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    tags: BTreeMap<String, Vec<String>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    language: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    time_zone: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    quiet_hours: Option<String>,
+    /// Always written, because it tells this format from others.
+    address: Option<AddressRecord>,
+    opted_out: bool,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    opted_out_categories: Vec<String>,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct AddressRecord {
+    kind: String,
+    token: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    p256dh: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    auth: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    native: Option<Sdk>,
+}
+
+impl DeviceRecord {
+    /// Returns whether a file with this first object holds devices.
+    pub(super) fn begins_file(json: &str) -> bool {
+        let object = serde_json::from_str::<serde_json::Value>(json).unwrap_or_default();
+        object.get("id").is_some() && object.get("address").is_some_and(|address| !address.is_string())
+    }
+
+    /// Validates the device as the cluster will.
+    pub(super) fn checked(self) -> Result<Device, String> {
+        let Self {
+            id,
+            alias,
+            tags,
+            language,
+            time_zone,
+            quiet_hours,
+            address,
+            opted_out,
+            opted_out_categories,
+        } = self;
+        TerminalId::new(&id).map_err(|error| format!("id: {error}"))?;
+        alias
+            .as_deref()
+            .filter(|alias| !alias.is_empty())
+            .map_or(Ok(()), check_alias)
+            .map_err(|error| format!("alias: {error}"))?;
+        fabric_core::profile::parse_change(language.as_deref(), time_zone.as_deref(), quiet_hours.as_deref())
+            .map_err(|invalid| format!("{}: {invalid}", invalid.field()))?;
+        opted_out_categories.iter().try_for_each(|name| row::check_category(name))?;
+        let address = address.map(|AddressRecord { kind, token, p256dh, auth, native }| {
+            wake::address::of_kind(&kind, &token, &p256dh, &auth)
+                .map_err(|it| format!("address.{}: {}", it.field, it.why))?;
+            Ok::<_, String>(DeviceAddress { kind, token, p256dh, auth, native: Sdk::to_proto(native) })
+        });
+        let address = address.transpose()?;
+        let mut device = Device {
+            id,
+            alias,
+            language,
+            time_zone,
+            quiet_hours,
+            address,
+            opted_out,
+            opted_out_categories,
+            ..Device::default()
+        };
+        for (key, values) in &tags {
+            values.iter().try_for_each(|value| row::add_tag(&mut device, key, value))?;
+        }
+        Ok(device)
+    }
+}
+
+impl From<Device> for DeviceRecord {
+    fn from(device: Device) -> Self {
+        let Device {
+            id,
+            alias,
+            tags,
+            language,
+            time_zone,
+            quiet_hours,
+            address,
+            opted_out,
+            opted_out_categories,
+        } = device;
+        let address = address.map(|DeviceAddress { kind, token, p256dh, auth, native }| AddressRecord {
+            kind,
+            token,
+            p256dh,
+            auth,
+            native: Sdk::of_proto(native),
+        });
+        let tags = tags.into_iter().map(|(key, list)| (key, list.values)).collect();
+        Self { id, alias, tags, language, time_zone, quiet_hours, address, opted_out, opted_out_categories }
+    }
+}

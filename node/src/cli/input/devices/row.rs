@@ -1,0 +1,290 @@
+//! Turns the cells of a table's row into a device.
+
+use cluster_grpc::admin::{Device, DeviceAddress};
+use cluster_proto::{
+    TerminalId,
+    audience::{check_alias, check_tag_key, check_tag_value},
+    limits::{CATEGORY_LEN_MAX, TAGS_MAX},
+};
+use fabric_core::profile::{self, Invalid};
+use serde_json::{Map, Value};
+use sha2::{Digest as _, Sha256};
+
+use super::{
+    Content, Fault, Row, Sdk,
+    columns::{Columns, Role, looks_like},
+};
+
+/// OneSignal's platforms by number and name, each with the kind of its address or the name of what is left out.
+const DEVICE_TYPES: [(&str, Result<&str, &str>); 9] = [
+    ("0 9 iospush macospush", Ok("apns")),
+    ("1 androidpush", Ok("fcm")),
+    ("5 8 12 17 chromepush firefoxpush safaripush", Ok("webpush")),
+    ("13 huaweipush", Ok("huawei")),
+    ("2 10 fireospush", Err("Amazon devices")),
+    ("3 6 windowspush", Err("Windows apps")),
+    ("4 chromeextensionpush", Err("Chrome extensions")),
+    ("7 safarilegacypush", Err("subscriptions of Safari before version 16")),
+    ("11 14 email sms", Err("mail addresses and phone numbers")),
+];
+
+struct Cells<'a> {
+    columns: &'a Columns,
+    cells: &'a [String],
+}
+
+pub(super) fn read(columns: &Columns, line: usize, cells: &[String]) -> Row {
+    let len = columns.all.len();
+    if cells.len() < len || cells[len..].iter().any(|cell| !cell.is_empty()) {
+        let why = format!(
+            "the row has {} cells, but the header has {len}: quote any cell that contains the separator",
+            cells.len()
+        );
+        return Row::unreadable(line, why);
+    }
+    let (cells, mut faults) = (Cells { columns, cells }, Vec::new());
+    let content = cells.device(&mut faults).unwrap_or_else(|fault| {
+        faults.push(fault);
+        Content::Unreadable
+    });
+    Row { line, content, faults }
+}
+
+impl<'a> Cells<'a> {
+    /// Adds the faults that cost only one value to `faults`.
+    fn device(&self, faults: &mut Vec<Fault>) -> Result<Content, Fault> {
+        let kind = match self.cell(Role::DeviceType) {
+            None => self.cell(Role::Kind).map(|(_, kind)| kind.to_ascii_lowercase()),
+            Some((at, name)) => {
+                let known = DEVICE_TYPES
+                    .iter()
+                    .find(|(names, _)| names.split(' ').any(|it| it.eq_ignore_ascii_case(name)));
+                match known.ok_or_else(|| self.fault(at, "not a device type of OneSignal"))?.1 {
+                    Ok(kind) => Some(kind.to_owned()),
+                    Err(what) => return Ok(Content::LeftOut(what)),
+                }
+            }
+        };
+        let (address, opted_out) = (self.address(kind.as_deref())?, self.is_opted_out()?);
+        let opted_out_categories = self.categories()?;
+        let id = match (self.columns.find(Role::Id), &address) {
+            // An opt-out must reach the terminal even if its row has lost the address since the last import.
+            (Some(at), _) if address.is_some() || opted_out => {
+                self.name(at, |id| TerminalId::new(id).map(drop).map_err(|error| error.to_string()))?
+            }
+            (None, Some(address)) => {
+                let hash = Sha256::digest(&address.token);
+                format!("imported-{:032x}", hash[..16].iter().fold(0, |id, byte| id << 8 | u128::from(*byte)))
+            }
+            _ => return Ok(Content::LeftOut("rows without an address")),
+        };
+        let alias = self.columns.find(Role::User).map(|at| {
+            self.name(at, |alias| {
+                if alias.is_empty() { Ok(()) } else { check_alias(alias).map_err(|error| error.to_string()) }
+            })
+        });
+        let mut device = Device {
+            id,
+            alias: alias.transpose()?,
+            address,
+            opted_out,
+            opted_out_categories,
+            ..Device::default()
+        };
+        for (at, (role, name)) in
+            self.columns.all.iter().enumerate().filter(|(at, _)| !self.cells[*at].is_empty())
+        {
+            if let Err(why) = add_value(&mut device, *role, name, &self.cells[at]) {
+                faults.push(self.fault(at, why));
+            }
+        }
+        Ok(Content::Device(Box::new(device)))
+    }
+
+    fn address(&self, named: Option<&str>) -> Result<Option<DeviceAddress>, Fault> {
+        let mut given = self.columns.all.iter().enumerate().filter(|(at, (role, _))| {
+            matches!(role, Role::Token | Role::Address(_)) && !self.cells[*at].is_empty()
+        });
+        let Some((at, (role, _))) = given.next() else { return Ok(None) };
+        if let Some((other, _)) = given.next() {
+            return Err(self.fault(other, "the row has two addresses, but a terminal has one: keep one"));
+        }
+        let text = |role| self.cell(role).map_or("", |(_, cell)| cell).to_owned();
+        let (mut token, mut p256dh, mut auth) =
+            (self.cells[at].clone(), text(Role::P256dh), text(Role::Auth));
+        if token.starts_with('{') {
+            let json: Value = serde_json::from_str(&token)
+                .map_err(|_| self.fault(at, "not the JSON of a push subscription"))?;
+            let member = |path| json.pointer(path).and_then(Value::as_str).unwrap_or_default().to_owned();
+            [token, p256dh, auth] = ["/endpoint", "/keys/p256dh", "/keys/auth"].map(member);
+        }
+        let unknown = "not an FCM token, an APNs token or a Web Push endpoint: if it is one, name the column fcm, apns or endpoint";
+        let kind =
+            if let Role::Address(kind) = role { Some(*kind) } else { named.or_else(|| kind_by_form(&token)) };
+        let kind = match kind.ok_or_else(|| self.fault(at, unknown))? {
+            "apns" if self.flag(Role::Sandbox)? == Some(true) || text(Role::TestType) == "1" => {
+                "apns-sandbox"
+            }
+            "huawei" => {
+                token.insert_str(0, "huawei:");
+                "webhook"
+            }
+            other => other,
+        };
+        if kind == "webpush" && p256dh.is_empty() && self.columns.find(Role::P256dh).is_none() {
+            let why = "a Web Push subscription needs its keys: add the columns p256dh and auth, or ask OneSignal's export for \
+                       the extra_fields web_p256 and web_auth";
+            return Err(self.fault(at, why));
+        }
+        wake::address::of_kind(kind, &token, &p256dh, &auth).map_err(|invalid| {
+            let roles = [("p256dh", Role::P256dh), ("auth", Role::Auth), ("kind", Role::Kind)];
+            let column = roles
+                .iter()
+                .find(|(field, _)| *field == invalid.field)
+                .and_then(|(_, role)| self.columns.find(*role));
+            self.fault(column.unwrap_or(at), invalid.why)
+        })?;
+        Ok(Some(DeviceAddress {
+            kind: kind.to_owned(),
+            token,
+            p256dh,
+            auth,
+            native: Sdk::to_proto(Some(self.columns.sdk)),
+        }))
+    }
+
+    /// Any column that says so opts the device out.
+    fn is_opted_out(&self) -> Result<bool, Fault> {
+        let mut is_opted_out = false;
+        for (at, (role, _)) in
+            self.columns.all.iter().enumerate().filter(|(at, _)| !self.cells[*at].is_empty())
+        {
+            is_opted_out |= match role {
+                Role::OptedOut => self.flag_at(at)?,
+                Role::Subscribed => !self.flag_at(at)?,
+                Role::NotificationTypes => {
+                    self.cells[at].parse::<i64>().map_err(|_| self.fault(at, "not a whole number"))? <= 0
+                }
+                _ => false,
+            };
+        }
+        Ok(is_opted_out)
+    }
+
+    fn categories(&self) -> Result<Vec<String>, Fault> {
+        let Some((at, cell)) = self.cell(Role::Categories) else { return Ok(Vec::new()) };
+        let names: Vec<_> = cell
+            .split([',', ';', ' '])
+            .filter(|name| !name.is_empty())
+            .map(str::to_ascii_lowercase)
+            .collect();
+        names.iter().try_for_each(|name| check_category(name)).map_err(|why| self.fault(at, why))?;
+        Ok(names)
+    }
+
+    /// Reads an id or a user.
+    fn name(&self, at: usize, check: impl Fn(&str) -> Result<(), String>) -> Result<String, Fault> {
+        let cell = &self.cells[at];
+        check(cell).and_then(|()| check_unrounded(cell)).map_err(|why| self.fault(at, why))?;
+        Ok(cell.clone())
+    }
+
+    fn flag(&self, role: Role) -> Result<Option<bool>, Fault> {
+        self.cell(role).map(|(at, _)| self.flag_at(at)).transpose()
+    }
+
+    fn flag_at(&self, at: usize) -> Result<bool, Fault> {
+        match self.cells[at].to_ascii_lowercase().as_str() {
+            "t" | "true" | "1" | "y" | "yes" => Ok(true),
+            "f" | "false" | "0" | "n" | "no" => Ok(false),
+            _ => Err(self.fault(at, "must be true or false")),
+        }
+    }
+
+    /// Returns a cell that is not empty, and its position.
+    fn cell(&self, role: Role) -> Option<(usize, &'a str)> {
+        self.columns.find(role).map(|at| (at, self.cells[at].as_str())).filter(|(_, cell)| !cell.is_empty())
+    }
+
+    fn fault(&self, at: usize, why: impl Into<String>) -> Fault {
+        Fault { column: Some((at + 1, self.columns.all[at].1.clone())), why: why.into() }
+    }
+}
+
+/// The forms do not overlap: only an FCM token has a colon, and only an APNs token is hexadecimal.
+fn kind_by_form(token: &str) -> Option<&'static str> {
+    if token.starts_with("https://") {
+        Some("webpush")
+    } else if token.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+        Some("apns")
+    } else {
+        (token.len() >= 100 && (token.contains(':') || token.starts_with("APA91"))).then_some("fcm")
+    }
+}
+
+/// Adds a cell that the device can do without.
+fn add_value(device: &mut Device, role: Role, name: &str, cell: &str) -> Result<(), String> {
+    let quoted = |invalid: Invalid| format!("{:?} is {invalid}", &cell[..cell.floor_char_boundary(40)]);
+    match role {
+        Role::Language => device.language = Some(profile::parse_language(cell).map_err(quoted)?),
+        Role::TimeZone => device.time_zone = Some(profile::parse_time_zone(cell).map_err(quoted)?),
+        Role::QuietHours => {
+            device.quiet_hours = Some(profile::parse_quiet_hours(cell).map_err(quoted)?.to_string())
+        }
+        Role::Tag if looks_like(name, cell) == Some(Role::Token) => {
+            return Err("this looks like an address or a key, and every reader sees tags: rename the column, or pass \
+                        --ignore-columns"
+                .to_owned());
+        }
+        Role::Tag => check_unrounded(cell).and_then(|()| add_tag(device, name, cell))?,
+        Role::Tags => {
+            let tags: Map<_, _> = serde_json::from_str(cell).map_err(|_| "must be a JSON object of tags")?;
+            // A faulty tag does not cost the others.
+            let results: Vec<_> = tags.iter().map(|(key, value)| add_json_tag(device, key, value)).collect();
+            results.into_iter().collect::<Result<(), _>>()?;
+        }
+        _ => {}
+    }
+    Ok(())
+}
+
+fn add_json_tag(device: &mut Device, key: &str, value: &Value) -> Result<(), String> {
+    match value {
+        Value::Null => Ok(()),
+        Value::String(text) if text.is_empty() => Ok(()),
+        Value::String(text) => add_tag(device, key, text),
+        Value::Bool(_) | Value::Number(_) => add_tag(device, key, &value.to_string()),
+        Value::Array(items) => items.iter().try_for_each(|item| add_json_tag(device, key, item)),
+        Value::Object(_) => Err(format!(
+            "the tag {:?} is an object: give it a text or a number",
+            &key[..key.floor_char_boundary(40)]
+        )),
+    }
+}
+
+pub(super) fn add_tag(device: &mut Device, key: &str, value: &str) -> Result<(), String> {
+    let checked = check_tag_key(key).and_then(|()| check_tag_value(value));
+    checked.map_err(|error| format!("the tag {:?}: {error}", &key[..key.floor_char_boundary(40)]))?;
+    if device.tags.values().map(|list| list.values.len()).sum::<usize>() == TAGS_MAX {
+        return Err(format!("a terminal has at most {TAGS_MAX} tags"));
+    }
+    device.tags.entry(key.to_owned()).or_default().values.push(value.to_owned());
+    Ok(())
+}
+
+pub(super) fn check_category(name: &str) -> Result<(), String> {
+    let is_valid = (1..=CATEGORY_LEN_MAX).contains(&name.len())
+        && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
+    is_valid.then_some(()).ok_or_else(|| {
+        format!("a category has 1 to {CATEGORY_LEN_MAX} characters from a-z, 0-9, '-', '_' and '.'")
+    })
+}
+
+fn check_unrounded(cell: &str) -> Result<(), String> {
+    match cell.contains("E+") && cell.replace(',', ".").parse::<f64>().is_ok() {
+        true => {
+            Err(format!("{cell} is a long number that a spreadsheet has rounded: format its column as text"))
+        }
+        false => Ok(()),
+    }
+}
