@@ -1,10 +1,12 @@
-//! `carillon import`: migrates users, ACL rules, retained messages and sessions from mosquitto or EMQX.
+//! `carillon import`: migrates users, ACL rules, retained messages and sessions from mosquitto or EMQX, or
+//! [`devices`] from another push service.
 //!
 //! The `import` crate parses the files. All of them are read into a [`plan`] before [`send`] changes anything in the
 //! cluster.
 
 mod access;
 mod bridges;
+mod devices;
 mod plan;
 mod send;
 
@@ -29,7 +31,8 @@ const COPIES_ADVICE: &str = "Set mqtt.copy_per_subscription = true on every edge
 
 #[derive(Debug, Args)]
 pub(super) struct ImportArgs {
-    /// mosquitto's password file, ACL file and mosquitto.db; EMQX's acl.conf, exports and saved API responses
+    /// mosquitto's password file, ACL file and mosquitto.db; EMQX's acl.conf, exports and saved API responses; or
+    /// OneSignal's export and tables of FCM, APNs or Web Push addresses
     #[arg(value_name = "FILE", required = true)]
     files: Vec<PathBuf>,
     /// Change nothing: report what would be imported, and what cannot be
@@ -51,6 +54,8 @@ pub(super) struct ImportArgs {
     sessions: SessionArgs,
     #[command(flatten)]
     hashes: UserArgs,
+    #[command(flatten)]
+    devices: devices::DeviceArgs,
 }
 
 #[derive(Clone, Copy, Debug, Default, Args)]
@@ -102,6 +107,9 @@ struct Report {
 }
 
 pub(super) async fn run(args: ImportArgs, client: &mut Client, out: &mut Out) -> Result<(), Failure> {
+    if has_devices(&args)? {
+        return devices::run(&args.files, &args.devices, args.dry_run, client, out).await;
+    }
     let is_wanted = |part| args.only.is_empty() || args.only.contains(&part);
     if args.meant.is_some() && !is_wanted(Part::Sessions) && !is_wanted(Part::Terminals) {
         return Err(Failure::Usage(
@@ -164,6 +172,27 @@ pub(super) async fn run(args: ImportArgs, client: &mut Client, out: &mut Out) ->
     }
     drop(progress);
     out.result(&report, || report.text())
+}
+
+/// Returns whether any file holds devices, and refuses the options that are for the other kind of file.
+fn has_devices(args: &ImportArgs) -> Result<bool, Failure> {
+    let mut has_devices = false;
+    for file in &args.files {
+        has_devices |= args.devices.open(file)?.is_some();
+    }
+    let SessionArgs { resubscribe, no_owners, unchecked_queues } = args.sessions;
+    let flags = [args.keep_rules, args.no_bridge_wait, resubscribe, no_owners, unchecked_queues];
+    let why = match has_devices {
+        true if flags.contains(&true) || !args.only.is_empty() || args.meant.is_some() => {
+            "the options for a broker's users, rules and sessions do not apply to devices: omit them"
+        }
+        false if args.devices != devices::DeviceArgs::default() => {
+            "--sdk, --ignore-columns and --skip-faults need a regular file whose header has a column of addresses, such \
+             as fcm, apns, endpoint or token"
+        }
+        _ => return Ok(has_devices),
+    };
+    Err(Failure::Usage(why.to_owned()))
 }
 
 impl Count {
