@@ -1713,6 +1713,43 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/wake/addresses:find": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /** @description Returns the terminal that has an address, so that an imported device can continue as that terminal. */
+        post: operations["Wakes_FindAddress"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/wake/devices:import": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * @description Registers devices of another push service, with their users, tags, profiles, addresses and opt-outs. A repeated
+         *     import applies only what differs from the previous one. See docs/migrate/push-services.md.
+         */
+        post: operations["Wakes_ImportDevices"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/wake/origins": {
         parameters: {
             query?: never;
@@ -1760,6 +1797,23 @@ export interface paths {
         post?: never;
         /** @description Removes an account and its keys. Addresses are kept, but Web Push subscriptions work again only with the same key. */
         delete: operations["Wakes_RemoveService"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/wake:confirm": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /** @description Marks terminals as delivered, because the vendor behind a channel of the app's webhook has confirmed their wakes. */
+        post: operations["Wakes_Confirm"];
+        delete?: never;
         options?: never;
         head?: never;
         patch?: never;
@@ -1822,6 +1876,10 @@ export interface components {
             keyId?: string;
             /** @description The text of the `.p8` key file. Empty keeps the current key, if that has the same `key_id`. */
             privateKey?: string;
+            /** @description The id of another key for the sandbox. Empty means that `private_key` serves both environments. */
+            sandboxKeyId?: string;
+            /** @description The text of that key's `.p8` file. Empty keeps the current key, if that has the same `sandbox_key_id`. */
+            sandboxPrivateKey?: string;
             /** @description The id of the developer team. */
             teamId?: string;
             /** @description The application's bundle id. */
@@ -1843,6 +1901,13 @@ export interface components {
             connections?: string;
             /** @description The time zone of terminals that have none. */
             defaultTimeZone?: string;
+            /**
+             * @description DEFAULT_WAKE_UNSPECIFIED: In a request: no change.
+             *     DEFAULT_WAKE_OFF: The default: only a push with `wake` wakes.
+             *     DEFAULT_WAKE_ON: Every notification that can wake does, unless it has `no_wake`.
+             * @enum {string}
+             */
+            defaultWake?: "DEFAULT_WAKE_UNSPECIFIED" | "DEFAULT_WAKE_OFF" | "DEFAULT_WAKE_ON";
             /**
              * @description DENIED_PUBLISH_UNSPECIFIED: In a request: no change.
              *     DISCONNECT: The default: the connection is closed if MQTT has no way to refuse the message.
@@ -1905,6 +1970,7 @@ export interface components {
             settings?: components["schemas"]["UpdateAppRequest"];
             /** @description As in `SetWakeOriginsRequest`. */
             wakeOrigins?: string[];
+            wakeWebhook?: components["schemas"]["WebhookAccount"];
             webpush?: components["schemas"]["WebPushAccount"];
         };
         /**
@@ -1913,6 +1979,11 @@ export interface components {
          *     docs/backend/audiences.md.
          */
         Audience: {
+            /**
+             * @description The terminals that have a wake address: `any`, `native`, `muted`, `webpush`, `fcm`, `apns` or `webhook`.
+             *     One of the fields of `of`.
+             */
+            address?: string;
             /**
              * @description The terminals that have one of these aliases.
              *     One of the fields of `of`.
@@ -2222,6 +2293,8 @@ export interface components {
             app?: string;
             /** @description The label, as `KEY=VALUE`. */
             label?: string;
+            /** @description For `CancelCampaign`: as in `CancelRequest`. */
+            wake?: boolean;
         };
         /** @description The sums over the stored pushes of a campaign. A terminal counts once for each push whose audience includes it. */
         CampaignStatus: {
@@ -2384,6 +2457,21 @@ export interface components {
             /** @description The table in the file of `carillon config export`, such as `apps`, `shop`, `webhooks`, `receipts`. */
             table?: string[];
         };
+        /** @description Wakes that a vendor has delivered. */
+        ConfirmWakesRequest: {
+            /** @description The app's name. Empty means the app `default`. */
+            app?: string;
+            /** @description At most 1,000 values of `key`, as the webhook got them. */
+            keys?: string[];
+        };
+        /** @description The result of confirming wakes. */
+        ConfirmWakesResponse: {
+            /**
+             * Format: uint64
+             * @description How many of the keys name a message that was posted to the webhook. The others are ignored.
+             */
+            known?: string;
+        };
         /** @description An app to create. */
         CreateAppRequest: {
             /**
@@ -2396,6 +2484,14 @@ export interface components {
             aliasChange?: "ALIAS_CHANGE_UNSPECIFIED" | "KEEP" | "LOGOUT";
             /** @description Sets the IANA time zone of terminals that have none. Empty returns to UTC. */
             defaultTimeZone?: string;
+            /**
+             * @description If set, it is applied even if the app already exists.
+             *     DEFAULT_WAKE_UNSPECIFIED: In a request: no change.
+             *     DEFAULT_WAKE_OFF: The default: only a push with `wake` wakes.
+             *     DEFAULT_WAKE_ON: Every notification that can wake does, unless it has `no_wake`.
+             * @enum {string}
+             */
+            defaultWake?: "DEFAULT_WAKE_UNSPECIFIED" | "DEFAULT_WAKE_OFF" | "DEFAULT_WAKE_ON";
             /**
              * @description If set, it is applied even if the app already exists.
              *     DENIED_PUBLISH_UNSPECIFIED: In a request: no change.
@@ -2470,6 +2566,48 @@ export interface components {
              * @description The push's id.
              */
             push?: string;
+        };
+        /** @description A terminal as it is imported and exported. */
+        Device: {
+            /** @description Absent keeps the terminal's address. */
+            address?: components["schemas"]["DeviceAddress"];
+            /** @description The terminal's user. Empty removes the alias; absent keeps it. */
+            alias?: string;
+            /** @description The terminal's id. */
+            id?: string;
+            /** @description As in `NewTerminal`. */
+            language?: string;
+            /** @description The terminal is on the opt-out list. An import never removes an opt-out. */
+            optedOut?: boolean;
+            /** @description The categories that the terminal has opted out of. */
+            optedOutCategories?: string[];
+            /** @description As in `NewTerminal`. */
+            quietHours?: string;
+            /** @description Replaces the tags with these keys, and keeps the others. */
+            tags?: {
+                [key: string]: components["schemas"]["TagValues"];
+            };
+            /** @description As in `NewTerminal`. */
+            timeZone?: string;
+        };
+        /** @description A wake address with its token. */
+        DeviceAddress: {
+            /** @description With `p256dh`: the terminal's authentication secret, in base64url. */
+            auth?: string;
+            /** @description `webpush`, `fcm`, `fcm-installation`, `apns`, `apns-sandbox` or `webhook`. */
+            kind?: string;
+            /**
+             * @description Set if the app has no Carillon library.
+             *     NATIVE_APP_UNSPECIFIED: The address is not native: the app has a Carillon library.
+             *     NATIVE_APP_PLATFORM: The operating system, Firebase's SDK, or the site's own service worker.
+             *     NATIVE_APP_ONESIGNAL: OneSignal's SDK.
+             * @enum {string}
+             */
+            native?: "NATIVE_APP_UNSPECIFIED" | "NATIVE_APP_PLATFORM" | "NATIVE_APP_ONESIGNAL";
+            /** @description The terminal's P-256 public key in base64url. Required for Web Push. */
+            p256dh?: string;
+            /** @description The token, the installation id, the URL of the Web Push endpoint, or a webhook's `CHANNEL:TOKEN`. */
+            token?: string;
         };
         /** @description The result of `Fallbacks/Discard`. */
         DiscardFallbackResponse: {
@@ -2789,6 +2927,13 @@ export interface components {
              * @description The time from the release to a terminal until its deadline: from 1 second to 30 days.
              */
             afterMs?: string;
+            /** @description Also hands over the terminals with a native address whose push service has accepted the notification. */
+            includeNative?: boolean;
+            /**
+             * @description Also hands over the terminals that have the push, but have not reported it as displayed or opened. Not allowed with
+             *     `unless_opened`.
+             */
+            unlessDisplayed?: boolean;
             /** @description Also hands over the terminals that have the push, but have not reported it as opened. */
             unlessOpened?: boolean;
         };
@@ -2856,12 +3001,29 @@ export interface components {
         };
         /** @description An account at Firebase Cloud Messaging. */
         FcmAccount: {
-            /** @description The text of the service account's JSON key file. */
+            /** @description The text of the service account's JSON key file, or of an `external_account` file for workload identity federation. */
             serviceAccount?: string;
         };
         /** @description A list of topic filters. */
         Filters: {
             filters?: string[];
+        };
+        /** @description An address to look up. */
+        FindWakeAddressRequest: {
+            /** @description The app's name. Empty means the app `default`. */
+            app?: string;
+            /** @description `webpush`, `fcm`, `fcm-installation`, `apns`, `apns-sandbox` or `webhook`. */
+            kind?: string;
+            /** @description The token, the installation id, the URL of the Web Push endpoint, or a webhook's `CHANNEL:TOKEN`. */
+            token?: string;
+        };
+        /** @description The terminal that has an address. */
+        FindWakeAddressResponse: {
+            /** @description Empty if the terminal has no alias. */
+            alias?: string;
+            /** @description The terminal's id. */
+            id?: string;
+            wakeAddress?: components["schemas"]["WakeAddress"];
         };
         /** @description A problem, warning or note about the cluster. */
         Finding: {
@@ -3136,6 +3298,41 @@ export interface components {
              */
             timeoutMs?: number;
             url?: string;
+        };
+        /** @description Devices to import. */
+        ImportDevicesRequest: {
+            /** @description The app's name. Empty means the app `default`. */
+            app?: string;
+            /** @description At most 1,000 devices, each id once. All are checked before any is imported. */
+            devices?: components["schemas"]["Device"][];
+        };
+        /** @description What an import did. `added`, `changed`, `unchanged` and `have_library` add up to the number of devices. */
+        ImportDevicesResponse: {
+            /**
+             * Format: uint64
+             * @description Terminals that were registered.
+             */
+            added?: string;
+            /**
+             * Format: uint64
+             * @description Registered terminals for which something differs from the previous import.
+             */
+            changed?: string;
+            /**
+             * Format: uint64
+             * @description Devices with an address that another terminal had. The later device gets it, unless that device has opted out.
+             */
+            duplicates?: string;
+            /**
+             * Format: uint64
+             * @description Devices whose app has a Carillon library by now. Only their new opt-outs were imported.
+             */
+            haveLibrary?: string;
+            /**
+             * Format: uint64
+             * @description Terminals for which nothing differs from the previous import.
+             */
+            unchanged?: string;
         };
         /** @description The result of an import. */
         ImportResponse: {
@@ -3826,17 +4023,49 @@ export interface components {
         };
         /** @description What a terminal shows to its user. See docs/backend/notifications.md. */
         Notification: {
+            /** @description Up to 3 buttons. */
+            actions?: components["schemas"]["NotificationAction"][];
+            /**
+             * Format: int64
+             * @description The number on the app's icon, at most 99,999. 0 removes the number, and absent keeps it.
+             */
+            badge?: number;
             /** @description The text below the title. */
             body?: string;
+            /** @description The id of an Android notification channel that the app has created. */
+            channel?: string;
             /** @description Up to 64 values for the application. */
             data?: {
                 [key: string]: string;
             };
             /** @description The absolute URL of an image. */
             image?: string;
+            /**
+             * @description How much the notification interrupts the user.
+             *     INTERRUPTION_UNSPECIFIED: The platform's default, which is `ACTIVE`.
+             *     INTERRUPTION_PASSIVE: Adds the notification to the list, without a sound or lighting the screen.
+             *     INTERRUPTION_ACTIVE: Shows the notification at once.
+             *     INTERRUPTION_TIME_SENSITIVE: Also breaks through a Focus. The app needs that capability.
+             *     INTERRUPTION_CRITICAL: Also overrides the mute switch. The app needs an entitlement from Apple.
+             * @enum {string}
+             */
+            interruption?: "INTERRUPTION_UNSPECIFIED" | "INTERRUPTION_PASSIVE" | "INTERRUPTION_ACTIVE" | "INTERRUPTION_TIME_SENSITIVE" | "INTERRUPTION_CRITICAL";
             /** @description The absolute URL to open when the user selects the notification. */
             link?: string;
+            /** @description The name of a sound file in the app, or `none`. Empty means the default sound. */
+            sound?: string;
+            /** @description Notifications with the same thread are shown as a group. */
+            thread?: string;
             /** @description The first line. Required. */
+            title?: string;
+        };
+        /** @description A button of a notification. */
+        NotificationAction: {
+            /** @description Names the button: 1 to 64 characters from `A-Z a-z 0-9 - _ .` */
+            id?: string;
+            /** @description The absolute URL to open. Empty means the notification's `link`. */
+            link?: string;
+            /** @description The button's label. Required. */
             title?: string;
         };
         /** @description Selects terminals by their state in the pushes with a label. */
@@ -3986,6 +4215,8 @@ export interface components {
              *     key.
              */
             lateAudience?: boolean;
+            /** @description Wakes nobody, whatever the app's `default_wake` is, and without the warning about that. Not allowed with `wake`. */
+            noWake?: boolean;
             /** @description A notification, which becomes the payload. Not allowed with `payload`, `text` or another content type. */
             notification?: components["schemas"]["Notification"];
             /**
@@ -4071,7 +4302,7 @@ export interface components {
             repeated?: boolean;
             /** @description All terminals that the audience names but skips, because they are not registered. */
             unknown?: string[];
-            /** @description For people: says if an alias, tag or label may exist in another Unicode spelling. */
+            /** @description For people: says, for example, that a notification wakes nobody, or that an alias has another Unicode spelling. */
             warnings?: string[];
         };
         /** @description The result of one push of a batch or stream. */
@@ -4188,14 +4419,14 @@ export interface components {
              * @description The push's id.
              */
             push?: string;
-            /** @description The reason, if `state` is `dropped` or `unwakeable`. */
+            /** @description The reason, if `state` is `dropped` or `unwakeable`. For `clicked`, the id of the button, while the push is stored. */
             reason?: string;
             /** @description Without `expand`: the terminal numbers, as a Roaring bitmap in its portable format. */
             set?: string;
             /**
              * @description One of `accepted` (which gives the number of terminals, but does not list them), `delivered`, `sent`, `expired`,
-             *     `cancelled`, `collapsed`, `dropped`, `displayed`, `opened`, `woken`, `unwakeable`, `handed-over` and `purged`.
-             *     More may be added.
+             *     `cancelled`, `collapsed`, `dropped`, `displayed`, `opened`, `clicked`, `woken`, `unwakeable`, `handed-over` and
+             *     `purged`. More may be added.
              *     `purged` has no terminals and ends the coalesced messages: pushes up to this id that those messages did not mention
              *     are removed, and their missed receipts are lost.
              */
@@ -4560,6 +4791,11 @@ export interface components {
              */
             fcm?: components["schemas"]["FcmAccount"];
             /**
+             * @description For the operator's own receiver, which passes wakes on to other vendors.
+             *     One of the fields of `account`.
+             */
+            webhook?: components["schemas"]["WebhookAccount"];
+            /**
              * @description For Web Push, which includes UnifiedPush.
              *     One of the fields of `account`.
              */
@@ -4691,6 +4927,10 @@ export interface components {
             cancelled?: string;
             /** @description Empty if the push has no category. */
             category?: string;
+            /** @description How many terminals opened the push by each of its buttons, by the button's id. */
+            clicked?: {
+                [key: string]: string;
+            };
             collapseKey?: string;
             /**
              * Format: uint64
@@ -4769,6 +5009,11 @@ export interface components {
              * @description The push's id.
              */
             push?: string;
+            /**
+             * Format: uint64
+             * @description Only in the response to a recall with `wake`: the id of the push that carries the silent wakes.
+             */
+            recallWake?: string;
             /** @description The push was recalled, before or after its delivery. */
             recalled?: boolean;
             /** @description Set if the push has a schedule, a pace or stages. */
@@ -4984,7 +5229,7 @@ export interface components {
         TestWakeResponse: {
             /** @description `accepted`, `retry`, `unknown`, or a reason for which a terminal is unwakeable. */
             result?: string;
-            /** @description `webpush`, `fcm` or `apns`. */
+            /** @description `webpush`, `fcm`, `apns` or `webhook`. */
             service?: string;
             /** @description The response as text, for people. */
             words?: string;
@@ -5121,6 +5366,13 @@ export interface components {
             /** @description Sets the IANA time zone of terminals that have none. Empty returns to UTC. */
             defaultTimeZone?: string;
             /**
+             * @description DEFAULT_WAKE_UNSPECIFIED: In a request: no change.
+             *     DEFAULT_WAKE_OFF: The default: only a push with `wake` wakes.
+             *     DEFAULT_WAKE_ON: Every notification that can wake does, unless it has `no_wake`.
+             * @enum {string}
+             */
+            defaultWake?: "DEFAULT_WAKE_UNSPECIFIED" | "DEFAULT_WAKE_OFF" | "DEFAULT_WAKE_ON";
+            /**
              * @description DENIED_PUBLISH_UNSPECIFIED: In a request: no change.
              *     DISCONNECT: The default: the connection is closed if MQTT has no way to refuse the message.
              *     DROP: The connection stays open, and an MQTT 3 client gets its usual acknowledgement.
@@ -5230,9 +5482,19 @@ export interface components {
         WakeAddress: {
             /** @description The address has keys, so messages can be encrypted for it. */
             hasKeys?: boolean;
+            /** @description The app has reported that it has no permission to show notifications. */
+            muted?: boolean;
+            /**
+             * @description Set if the app has no Carillon library.
+             *     NATIVE_APP_UNSPECIFIED: The address is not native: the app has a Carillon library.
+             *     NATIVE_APP_PLATFORM: The operating system, Firebase's SDK, or the site's own service worker.
+             *     NATIVE_APP_ONESIGNAL: OneSignal's SDK.
+             * @enum {string}
+             */
+            native?: "NATIVE_APP_UNSPECIFIED" | "NATIVE_APP_PLATFORM" | "NATIVE_APP_ONESIGNAL";
             /** @description The address belongs to the development environment of APNs. */
             sandbox?: boolean;
-            /** @description `webpush`, `fcm` or `apns`. */
+            /** @description `webpush`, `fcm`, `apns` or `webhook`. */
             service?: string;
             /**
              * Format: uint64
@@ -5269,11 +5531,31 @@ export interface components {
              *     `fallback.after_ms`. Absent means 5 seconds, or half of either if that is less.
              */
             graceMs?: string;
+            /** @description Changes to the requests, for what the notification cannot express. */
+            overrides?: components["schemas"]["WakeOverrides"];
             /**
              * @description The title to show if the message cannot be decrypted or fetched. The services can read it. At most 128 bytes; empty
              *     means `New notification`.
              */
             placeholder?: string;
+        };
+        /** @description JSON objects as text, of at most 1,024 bytes each, that are merged into a wake (RFC 7386). The services can read them. */
+        WakeOverrides: {
+            /** @description Is merged into the body for APNs. */
+            apns?: string;
+            /** @description Is merged into FCM's `message`. */
+            fcm?: string;
+            /** @description Is passed to the webhook as each wake's `options`. */
+            webhook?: string;
+            /** @description Is merged into the JSON that a native Web Push address gets. */
+            webpush?: string;
+        };
+        /** @description A time in which a service, a Web Push host or a webhook's channel gets no requests. */
+        WakePause: {
+            /** @description `fcm`, `apns`, `apns-sandbox`, a host and port, or `webhook/` and a channel. */
+            destination?: string;
+            /** Format: uint64 */
+            untilMs?: string;
         };
         /** @description An app's account at a push service, without its keys. */
         WakeService: {
@@ -5298,7 +5580,9 @@ export interface components {
             forbidden?: string;
             /** @description The cause of the last failure. */
             lastError?: string;
-            /** @description `webpush`, `fcm` or `apns`. */
+            /** @description The parts of the service that get no requests for now, because several wakes have failed. */
+            pauses?: components["schemas"]["WakePause"][];
+            /** @description `webpush`, `fcm`, `apns` or `webhook`. */
             service?: string;
         };
         /** @description An app's push services and inbox origins. */
@@ -5381,6 +5665,15 @@ export interface components {
             skipped?: string;
             /** @description As in `SetWebhookRequest`. */
             states?: string[];
+            url?: string;
+        };
+        /** @description A receiver of wakes for vendors such as Huawei and Xiaomi. See docs/operate/wake-webhook.md. */
+        WebhookAccount: {
+            /** @description 1 to 16 channels, each as `NAME=RATE`, with the most wakes in a second. */
+            channels?: string[];
+            /** @description `whsec_` and 24 to 64 bytes in base64. Empty keeps the current secret. */
+            secret?: string;
+            /** @description Where wakes are posted. The rules for other webhooks apply. */
             url?: string;
         };
     };
@@ -5643,6 +5936,13 @@ export interface operations {
                     aliasChange?: "ALIAS_CHANGE_UNSPECIFIED" | "KEEP" | "LOGOUT";
                     /** @description Sets the IANA time zone of terminals that have none. Empty returns to UTC. */
                     defaultTimeZone?: string;
+                    /**
+                     * @description DEFAULT_WAKE_UNSPECIFIED: In a request: no change.
+                     *     DEFAULT_WAKE_OFF: The default: only a push with `wake` wakes.
+                     *     DEFAULT_WAKE_ON: Every notification that can wake does, unless it has `no_wake`.
+                     * @enum {string}
+                     */
+                    defaultWake?: "DEFAULT_WAKE_UNSPECIFIED" | "DEFAULT_WAKE_OFF" | "DEFAULT_WAKE_ON";
                     /**
                      * @description DENIED_PUBLISH_UNSPECIFIED: In a request: no change.
                      *     DISCONNECT: The default: the connection is closed if MQTT has no way to refuse the message.
@@ -6039,6 +6339,8 @@ export interface operations {
                 app?: string;
                 /** @description The label, as `KEY=VALUE`. */
                 label?: string;
+                /** @description For `CancelCampaign`: as in `CancelRequest`. */
+                wake?: boolean;
             };
             header?: never;
             path?: never;
@@ -8069,6 +8371,8 @@ export interface operations {
                 "application/json": {
                     /** @description The app's name. Empty means the app `default`. */
                     app?: string;
+                    /** @description Also sends a silent wake through FCM and APNs, so that sleeping phones remove the notification. */
+                    wake?: boolean;
                 };
             };
         };
@@ -8763,10 +9067,24 @@ export interface operations {
                      *     One of the fields of `address`.
                      */
                     fcmInstallation?: string;
+                    /**
+                     * @description Set if the app has no Carillon library. It then gets the platform's own notification, which FCM and APNs can read,
+                     *     and no inbox secret.
+                     *     NATIVE_APP_UNSPECIFIED: The address is not native: the app has a Carillon library.
+                     *     NATIVE_APP_PLATFORM: The operating system, Firebase's SDK, or the site's own service worker.
+                     *     NATIVE_APP_ONESIGNAL: OneSignal's SDK.
+                     * @enum {string}
+                     */
+                    native?: "NATIVE_APP_UNSPECIFIED" | "NATIVE_APP_PLATFORM" | "NATIVE_APP_ONESIGNAL";
                     /** @description For FCM and APNs: the terminal's P-256 public key in base64url. Without it, sealed wakes contain no message. */
                     p256dh?: string;
                     /** @description With `apns`: the token belongs to the development environment. */
                     sandbox?: boolean;
+                    /**
+                     * @description A channel of the app's webhook and the vendor's token, as `CHANNEL:TOKEN`.
+                     *     One of the fields of `address`.
+                     */
+                    webhook?: string;
                     /**
                      * @description A push subscription as JSON text, with `endpoint` and `keys`.
                      *     One of the fields of `address`.
@@ -9823,6 +10141,76 @@ export interface operations {
             };
         };
     };
+    Wakes_FindAddress: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: {
+            content: {
+                "application/json": components["schemas"]["FindWakeAddressRequest"];
+            };
+        };
+        responses: {
+            /** @description The response. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["FindWakeAddressResponse"];
+                };
+            };
+            /** @description The call failed. */
+            default: {
+                headers: {
+                    /** @description The seconds to wait before retrying the call. */
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Error"];
+                };
+            };
+        };
+    };
+    Wakes_ImportDevices: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: {
+            content: {
+                "application/json": components["schemas"]["ImportDevicesRequest"];
+            };
+        };
+        responses: {
+            /** @description The response. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ImportDevicesResponse"];
+                };
+            };
+            /** @description The call failed. */
+            default: {
+                headers: {
+                    /** @description The seconds to wait before retrying the call. */
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Error"];
+                };
+            };
+        };
+    };
     Wakes_SetOrigins: {
         parameters: {
             query?: never;
@@ -9935,7 +10323,7 @@ export interface operations {
             };
             header?: never;
             path: {
-                /** @description `webpush`, `fcm` or `apns`. */
+                /** @description `webpush`, `fcm`, `apns` or `webhook`. */
                 service: string;
             };
             cookie?: never;
@@ -9949,6 +10337,41 @@ export interface operations {
                 };
                 content: {
                     "application/json": components["schemas"]["WakeSettings"];
+                };
+            };
+            /** @description The call failed. */
+            default: {
+                headers: {
+                    /** @description The seconds to wait before retrying the call. */
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Error"];
+                };
+            };
+        };
+    };
+    Wakes_Confirm: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: {
+            content: {
+                "application/json": components["schemas"]["ConfirmWakesRequest"];
+            };
+        };
+        responses: {
+            /** @description The response. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ConfirmWakesResponse"];
                 };
             };
             /** @description The call failed. */

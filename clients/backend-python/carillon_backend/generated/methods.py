@@ -562,6 +562,30 @@ ROUTES: dict[str, dict[str, Any]] = {
         "retry": "safe",
         "response": "SubscribersPage",
     },
+    "Wakes_Confirm": {
+        "verb": "POST",
+        "path": "/v1/wake:confirm",
+        "body": True,
+        "app": True,
+        "retry": "idempotent",
+        "response": "ConfirmWakesResponse",
+    },
+    "Wakes_FindAddress": {
+        "verb": "POST",
+        "path": "/v1/wake/addresses:find",
+        "body": True,
+        "app": True,
+        "retry": "safe",
+        "response": "FindWakeAddressResponse",
+    },
+    "Wakes_ImportDevices": {
+        "verb": "POST",
+        "path": "/v1/wake/devices:import",
+        "body": True,
+        "app": True,
+        "retry": "idempotent",
+        "response": "ImportDevicesResponse",
+    },
     "Wakes_List": {
         "verb": "GET",
         "path": "/v1/wake/services",
@@ -634,6 +658,7 @@ MESSAGES: dict[str, dict[str, str]] = {
         "fcm": "FcmAccount",
         "receiptsWebhook": "SetWebhookRequest",
         "settings": "UpdateAppRequest",
+        "wakeWebhook": "WebhookAccount",
         "webpush": "WebPushAccount",
     },
     "BreakdownResponse": {"audience": "int64", "lacking": "int64", "tags": "TagStates"},
@@ -653,6 +678,7 @@ MESSAGES: dict[str, dict[str, str]] = {
     },
     "Configuration": {"apps": "AppConfiguration", "bridges": "Bridge", "logins": "Login", "settings": "ClusterSettings"},
     "ConfigurationFault": {},
+    "ConfirmWakesResponse": {"known": "int64"},
     "Credential": {"expires": "int64"},
     "DeleteAppResponse": {},
     "DeleteTerminalsResponse": {"deleted": "int64"},
@@ -688,6 +714,7 @@ MESSAGES: dict[str, dict[str, str]] = {
     },
     "FallbackStatus": {"handedOver": "int64"},
     "FcmAccount": {},
+    "FindWakeAddressResponse": {"wakeAddress": "WakeAddress"},
     "FunnelResponse": {"pushes": "int64", "rows": "FunnelRow", "total": "FunnelRow", "unknownAudiences": "int64"},
     "FunnelRow": {
         "audience": "int64",
@@ -705,6 +732,13 @@ MESSAGES: dict[str, dict[str, str]] = {
     "HeldFallback": {"acceptedAtMs": "int64", "audience": "int64", "delivered": "int64", "expiresAtMs": "int64", "push": "int64"},
     "HeldFallbacksResponse": {"pushes": "int64"},
     "HookLogin": {"headers": "map:"},
+    "ImportDevicesResponse": {
+        "added": "int64",
+        "changed": "int64",
+        "duplicates": "int64",
+        "haveLibrary": "int64",
+        "unchanged": "int64",
+    },
     "ImportResponse": {"closedToUsers": "int64", "registered": "int64", "retained": "int64", "sessions": "int64"},
     "IssueCredentialsResponse": {"credentials": "Credential"},
     "IssueTokenResponse": {"expires": "int64"},
@@ -730,7 +764,8 @@ MESSAGES: dict[str, dict[str, str]] = {
         "require": "map:",
         "tags": "map:",
     },
-    "Notification": {"data": "map:"},
+    "Notification": {"actions": "NotificationAction", "data": "map:"},
+    "NotificationAction": {},
     "OptOutResponse": {"changed": "int64"},
     "PasswdLogin": {},
     "Properties": {"correlationData": "bytes", "userProperties": "UserProperty"},
@@ -774,6 +809,7 @@ MESSAGES: dict[str, dict[str, str]] = {
         "acceptedAtMs": "int64",
         "audience": "int64",
         "cancelled": "int64",
+        "clicked": "map:int64",
         "collapsed": "int64",
         "delivered": "int64",
         "displayed": "int64",
@@ -789,6 +825,7 @@ MESSAGES: dict[str, dict[str, str]] = {
         "pending": "int64",
         "plan": "Release",
         "push": "int64",
+        "recallWake": "int64",
         "release": "ReleaseStatus",
         "sent": "int64",
         "wake": "WakeStatus",
@@ -824,8 +861,10 @@ MESSAGES: dict[str, dict[str, str]] = {
     "UserProperty": {},
     "WakeAddress": {"setAtMs": "int64"},
     "WakeMark": {},
-    "WakeOptions": {"graceMs": "int64"},
-    "WakeService": {"details": "map:", "failures": "int64", "forbidden": "int64"},
+    "WakeOptions": {"graceMs": "int64", "overrides": "WakeOverrides"},
+    "WakeOverrides": {},
+    "WakePause": {"untilMs": "int64"},
+    "WakeService": {"details": "map:", "failures": "int64", "forbidden": "int64", "pauses": "WakePause"},
     "WakeSettings": {"services": "WakeService"},
     "WakeStatus": {"unwakeable": "int64", "unwakeableByReason": "map:int64", "woken": "int64"},
     "WebPushAccount": {},
@@ -838,6 +877,7 @@ MESSAGES: dict[str, dict[str, str]] = {
         "setAtMs": "int64",
         "skipped": "int64",
     },
+    "WebhookAccount": {},
 }
 
 
@@ -1161,6 +1201,19 @@ class Api:
         """Returns one page of the subscriptions that match a topic, shortest filter first. Unshared QoS 0 subscriptions of
         non-persistent sessions are known only to their edges, and are not listed."""
         return cast(types.SubscribersPage, self._call("Topics_ListSubscribers", request))
+
+    def wakes_confirm(self, **request: Unpack[types.WakesConfirm]) -> types.ConfirmWakesResponse:
+        """Marks terminals as delivered, because the vendor behind a channel of the app's webhook has confirmed their wakes."""
+        return cast(types.ConfirmWakesResponse, self._call("Wakes_Confirm", request))
+
+    def wakes_find_address(self, **request: Unpack[types.WakesFindAddress]) -> types.FindWakeAddressResponse:
+        """Returns the terminal that has an address, so that an imported device can continue as that terminal."""
+        return cast(types.FindWakeAddressResponse, self._call("Wakes_FindAddress", request))
+
+    def wakes_import_devices(self, **request: Unpack[types.WakesImportDevices]) -> types.ImportDevicesResponse:
+        """Registers devices of another push service, with their users, tags, profiles, addresses and opt-outs. A repeated
+        import applies only what differs from the previous one. See docs/migrate/push-services.md."""
+        return cast(types.ImportDevicesResponse, self._call("Wakes_ImportDevices", request))
 
     def wakes_list(self, **request: Unpack[types.WakesList]) -> types.WakeSettings:
         """Returns an app's push services with their health, and the origins that may call its inboxes."""

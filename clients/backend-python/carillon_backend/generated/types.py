@@ -20,6 +20,10 @@ class ApnsAccount(TypedDict):
     """The id of that key."""
     private_key: NotRequired[str]
     """The text of the `.p8` key file. Empty keeps the current key, if that has the same `key_id`."""
+    sandbox_key_id: NotRequired[str]
+    """The id of another key for the sandbox. Empty means that `private_key` serves both environments."""
+    sandbox_private_key: NotRequired[str]
+    """The text of that key's `.p8` file. Empty keeps the current key, if that has the same `sandbox_key_id`."""
     team_id: NotRequired[str]
     """The id of the developer team."""
     topic: NotRequired[str]
@@ -96,6 +100,8 @@ class ArchiveCampaign(TypedDict):
     """The app's name. Empty means the app `default`."""
     label: NotRequired[str]
     """The label, as `KEY=VALUE`."""
+    wake: NotRequired[bool]
+    """For `CancelCampaign`: as in `CancelRequest`."""
 
 
 class ArchiveCampaigns(TypedDict):
@@ -117,6 +123,8 @@ class ArchiveCancelCampaign(TypedDict):
     """The app's name. Empty means the app `default`."""
     label: NotRequired[str]
     """The label, as `KEY=VALUE`."""
+    wake: NotRequired[bool]
+    """For `CancelCampaign`: as in `CancelRequest`."""
 
 
 class ArchiveContent(TypedDict):
@@ -287,6 +295,13 @@ class ConfigurationsGet(TypedDict):
     """If set, the response has only this app, or nothing if the app does not exist."""
 
 
+class ConfirmWakesResponse(TypedDict):
+    """The result of confirming wakes."""
+
+    known: int
+    """How many of the keys name a message that was posted to the webhook. The others are ignored."""
+
+
 class Credential(TypedDict):
     """What a terminal needs to connect."""
 
@@ -319,6 +334,26 @@ class DeliveredOf(TypedDict):
 
     push: NotRequired[int]
     """The push's id."""
+
+
+class DeviceAddress(TypedDict):
+    """A wake address with its token."""
+
+    auth: NotRequired[str]
+    """With `p256dh`: the terminal's authentication secret, in base64url."""
+    kind: NotRequired[str]
+    """`webpush`, `fcm`, `fcm-installation`, `apns`, `apns-sandbox` or `webhook`."""
+    native: NotRequired[Literal["NATIVE_APP_UNSPECIFIED", "NATIVE_APP_PLATFORM", "NATIVE_APP_ONESIGNAL"]]
+    """
+    Set if the app has no Carillon library.
+    NATIVE_APP_UNSPECIFIED: The address is not native: the app has a Carillon library.
+    NATIVE_APP_PLATFORM: The operating system, Firebase's SDK, or the site's own service worker.
+    NATIVE_APP_ONESIGNAL: OneSignal's SDK.
+    """
+    p256dh: NotRequired[str]
+    """The terminal's P-256 public key in base64url. Required for Web Push."""
+    token: NotRequired[str]
+    """The token, the installation id, the URL of the Web Push endpoint, or a webhook's `CHANNEL:TOKEN`."""
 
 
 class DiscardFallbackResponse(TypedDict):
@@ -431,6 +466,13 @@ class FallbackOptions(TypedDict):
 
     after_ms: NotRequired[int]
     """The time from the release to a terminal until its deadline: from 1 second to 30 days."""
+    include_native: NotRequired[bool]
+    """Also hands over the terminals with a native address whose push service has accepted the notification."""
+    unless_displayed: NotRequired[bool]
+    """
+    Also hands over the terminals that have the push, but have not reported it as displayed or opened. Not allowed with
+    `unless_opened`.
+    """
     unless_opened: NotRequired[bool]
     """Also hands over the terminals that have the push, but have not reported it as opened."""
 
@@ -530,7 +572,7 @@ class FcmAccount(TypedDict):
     """An account at Firebase Cloud Messaging."""
 
     service_account: NotRequired[str]
-    """The text of the service account's JSON key file."""
+    """The text of the service account's JSON key file, or of an `external_account` file for workload identity federation."""
 
 
 class Filters(TypedDict):
@@ -617,6 +659,21 @@ class HookLogin(TypedDict):
     timeout_ms: NotRequired[int]
     """At most 4,000; 0 means 3,000."""
     url: NotRequired[str]
+
+
+class ImportDevicesResponse(TypedDict):
+    """What an import did. `added`, `changed`, `unchanged` and `have_library` add up to the number of devices."""
+
+    added: int
+    """Terminals that were registered."""
+    changed: int
+    """Registered terminals for which something differs from the previous import."""
+    duplicates: int
+    """Devices with an address that another terminal had. The later device gets it, unless that device has opted out."""
+    have_library: int
+    """Devices whose app has a Carillon library by now. Only their new opt-outs were imported."""
+    unchanged: int
+    """Terminals for which nothing differs from the previous import."""
 
 
 class ImportResponse(TypedDict):
@@ -806,19 +863,15 @@ class MarkedOf(TypedDict):
     """The push's id."""
 
 
-class Notification(TypedDict):
-    """What a terminal shows to its user. See docs/backend/notifications.md."""
+class NotificationAction(TypedDict):
+    """A button of a notification."""
 
-    body: NotRequired[str]
-    """The text below the title."""
-    data: NotRequired[dict[str, str]]
-    """Up to 64 values for the application."""
-    image: NotRequired[str]
-    """The absolute URL of an image."""
+    id: NotRequired[str]
+    """Names the button: 1 to 64 characters from `A-Z a-z 0-9 - _ .`"""
     link: NotRequired[str]
-    """The absolute URL to open when the user selects the notification."""
+    """The absolute URL to open. Empty means the notification's `link`."""
     title: NotRequired[str]
-    """The first line. Required."""
+    """The button's label. Required."""
 
 
 class OfCampaign(TypedDict):
@@ -902,7 +955,7 @@ class PushResponse(TypedDict):
     unknown: list[str]
     """All terminals that the audience names but skips, because they are not registered."""
     warnings: list[str]
-    """For people: says if an alias, tag or label may exist in another Unicode spelling."""
+    """For people: says, for example, that a notification wakes nobody, or that an alias has another Unicode spelling."""
 
 
 class PushResult(TypedDict):
@@ -929,6 +982,8 @@ class PushesCancel(TypedDict):
     """The app's name. Empty means the app `default`."""
     push: int
     """The push's id."""
+    wake: NotRequired[bool]
+    """Also sends a silent wake through FCM and APNs, so that sleeping phones remove the notification."""
 
 
 class PushesExplain(TypedDict):
@@ -1048,14 +1103,14 @@ class ReceiptDelta(TypedDict):
     push: int
     """The push's id."""
     reason: str
-    """The reason, if `state` is `dropped` or `unwakeable`."""
+    """The reason, if `state` is `dropped` or `unwakeable`. For `clicked`, the id of the button, while the push is stored."""
     set: bytes
     """Without `expand`: the terminal numbers, as a Roaring bitmap in its portable format."""
     state: str
     """
     One of `accepted` (which gives the number of terminals, but does not list them), `delivered`, `sent`, `expired`,
-    `cancelled`, `collapsed`, `dropped`, `displayed`, `opened`, `woken`, `unwakeable`, `handed-over` and `purged`.
-    More may be added.
+    `cancelled`, `collapsed`, `dropped`, `displayed`, `opened`, `clicked`, `woken`, `unwakeable`, `handed-over` and
+    `purged`. More may be added.
     `purged` has no terminals and ends the coalesced messages: pushes up to this id that those messages did not mention
     are removed, and their missed receipts are lost.
     """
@@ -1575,20 +1630,9 @@ class TestWakeResponse(TypedDict):
     result: str
     """`accepted`, `retry`, `unknown`, or a reason for which a terminal is unwakeable."""
     service: str
-    """`webpush`, `fcm` or `apns`."""
+    """`webpush`, `fcm`, `apns` or `webhook`."""
     words: str
     """The response as text, for people."""
-
-
-class Text(TypedDict):
-    """The content of a push in one language. Set `notification` if the push has one, and otherwise `payload` or `text`."""
-
-    notification: NotRequired[Notification]
-    """The translated notification. It takes the link, the image and the values of `data` that it lacks from the push's."""
-    payload: NotRequired[bytes]
-    """The translated payload."""
-    text: NotRequired[str]
-    """The payload as UTF-8 text, instead of `payload`."""
 
 
 class TimelinePoint(TypedDict):
@@ -1668,6 +1712,12 @@ class UpdateAppRequest(TypedDict):
     """
     default_time_zone: NotRequired[str]
     """Sets the IANA time zone of terminals that have none. Empty returns to UTC."""
+    default_wake: NotRequired[Literal["DEFAULT_WAKE_UNSPECIFIED", "DEFAULT_WAKE_OFF", "DEFAULT_WAKE_ON"]]
+    """
+    DEFAULT_WAKE_UNSPECIFIED: In a request: no change.
+    DEFAULT_WAKE_OFF: The default: only a push with `wake` wakes.
+    DEFAULT_WAKE_ON: Every notification that can wake does, unless it has `no_wake`.
+    """
     denied_publish: NotRequired[Literal["DENIED_PUBLISH_UNSPECIFIED", "DISCONNECT", "DROP"]]
     """
     DENIED_PUBLISH_UNSPECIFIED: In a request: no change.
@@ -1715,10 +1765,19 @@ class WakeAddress(TypedDict):
 
     has_keys: bool
     """The address has keys, so messages can be encrypted for it."""
+    muted: bool
+    """The app has reported that it has no permission to show notifications."""
+    native: Literal["NATIVE_APP_UNSPECIFIED", "NATIVE_APP_PLATFORM", "NATIVE_APP_ONESIGNAL"]
+    """
+    Set if the app has no Carillon library.
+    NATIVE_APP_UNSPECIFIED: The address is not native: the app has a Carillon library.
+    NATIVE_APP_PLATFORM: The operating system, Firebase's SDK, or the site's own service worker.
+    NATIVE_APP_ONESIGNAL: OneSignal's SDK.
+    """
     sandbox: bool
     """The address belongs to the development environment of APNs."""
     service: str
-    """`webpush`, `fcm` or `apns`."""
+    """`webpush`, `fcm`, `apns` or `webhook`."""
     set_at_ms: int
     """When the address was set."""
     state: str
@@ -1737,27 +1796,25 @@ class WakeMark(TypedDict):
     """Why the terminal is unwakeable."""
 
 
-class WakeOptions(TypedDict):
-    """How a push wakes terminals."""
+class WakeOverrides(TypedDict):
+    """JSON objects as text, of at most 1,024 bytes each, that are merged into a wake (RFC 7386). The services can read them."""
 
-    form: NotRequired[Literal["SEALED", "SIGNAL", "PLAIN", "DECLARATIVE"]]
-    """
-    What the wake contains.
-    SEALED: The message, encrypted for the terminal. An address without keys gets a signal instead.
-    SIGNAL: Only the push's id. The terminal fetches the message from its inbox.
-    PLAIN: The message, which FCM and APNs can read. Web Push is always encrypted.
-    DECLARATIVE: Like `SEALED`, but Safari shows a notification with a link by itself, and does not report that it was opened.
-    """
-    grace_ms: NotRequired[int]
-    """
-    How long a connected terminal has to acknowledge before it is woken. At most one hour, and less than `ttl_ms` and
-    `fallback.after_ms`. Absent means 5 seconds, or half of either if that is less.
-    """
-    placeholder: NotRequired[str]
-    """
-    The title to show if the message cannot be decrypted or fetched. The services can read it. At most 128 bytes; empty
-    means `New notification`.
-    """
+    apns: NotRequired[str]
+    """Is merged into the body for APNs."""
+    fcm: NotRequired[str]
+    """Is merged into FCM's `message`."""
+    webhook: NotRequired[str]
+    """Is passed to the webhook as each wake's `options`."""
+    webpush: NotRequired[str]
+    """Is merged into the JSON that a native Web Push address gets."""
+
+
+class WakePause(TypedDict):
+    """A time in which a service, a Web Push host or a webhook's channel gets no requests."""
+
+    destination: str
+    """`fcm`, `apns`, `apns-sandbox`, a host and port, or `webhook/` and a channel."""
+    until_ms: int
 
 
 class WakeService(TypedDict):
@@ -1778,8 +1835,10 @@ class WakeService(TypedDict):
     """
     last_error: str
     """The cause of the last failure."""
+    pauses: list[WakePause]
+    """The parts of the service that get no requests for now, because several wakes have failed."""
     service: str
-    """`webpush`, `fcm` or `apns`."""
+    """`webpush`, `fcm`, `apns` or `webhook`."""
 
 
 class WakeSettings(TypedDict):
@@ -1803,6 +1862,22 @@ class WakeStatus(TypedDict):
     """Terminals for which a push service accepted the wake."""
 
 
+class WakesConfirm(TypedDict):
+    app: NotRequired[str]
+    """The app's name. Empty means the app `default`."""
+    keys: NotRequired[list[str]]
+    """At most 1,000 values of `key`, as the webhook got them."""
+
+
+class WakesFindAddress(TypedDict):
+    app: NotRequired[str]
+    """The app's name. Empty means the app `default`."""
+    kind: NotRequired[str]
+    """`webpush`, `fcm`, `fcm-installation`, `apns`, `apns-sandbox` or `webhook`."""
+    token: NotRequired[str]
+    """The token, the installation id, the URL of the Web Push endpoint, or a webhook's `CHANNEL:TOKEN`."""
+
+
 class WakesList(TypedDict):
     app: NotRequired[str]
     """The app's name. Empty means the app `default`."""
@@ -1821,7 +1896,7 @@ class WakesRemoveService(TypedDict):
     app: NotRequired[str]
     """The app's name. Empty means the app `default`."""
     service: str
-    """`webpush`, `fcm` or `apns`."""
+    """`webpush`, `fcm`, `apns` or `webhook`."""
 
 
 class WakesSetAddress(TypedDict):
@@ -1846,10 +1921,23 @@ class WakesSetAddress(TypedDict):
     """
     id: str
     """The terminal's id."""
+    native: NotRequired[Literal["NATIVE_APP_UNSPECIFIED", "NATIVE_APP_PLATFORM", "NATIVE_APP_ONESIGNAL"]]
+    """
+    Set if the app has no Carillon library. It then gets the platform's own notification, which FCM and APNs can read,
+    and no inbox secret.
+    NATIVE_APP_UNSPECIFIED: The address is not native: the app has a Carillon library.
+    NATIVE_APP_PLATFORM: The operating system, Firebase's SDK, or the site's own service worker.
+    NATIVE_APP_ONESIGNAL: OneSignal's SDK.
+    """
     p256dh: NotRequired[str]
     """For FCM and APNs: the terminal's P-256 public key in base64url. Without it, sealed wakes contain no message."""
     sandbox: NotRequired[bool]
     """With `apns`: the token belongs to the development environment."""
+    webhook: NotRequired[str]
+    """
+    A channel of the app's webhook and the vendor's token, as `CHANNEL:TOKEN`.
+    One of the fields of `address`.
+    """
     webpush: NotRequired[str]
     """
     A push subscription as JSON text, with `endpoint` and `keys`.
@@ -1919,6 +2007,17 @@ class Webhook(TypedDict):
     url: str
 
 
+class WebhookAccount(TypedDict):
+    """A receiver of wakes for vendors such as Huawei and Xiaomi. See docs/operate/wake-webhook.md."""
+
+    channels: NotRequired[list[str]]
+    """1 to 16 channels, each as `NAME=RATE`, with the most wakes in a second."""
+    secret: NotRequired[str]
+    """`whsec_` and 24 to 64 bytes in base64. Empty keeps the current secret."""
+    url: NotRequired[str]
+    """Where wakes are posted. The rules for other webhooks apply."""
+
+
 class AliasesPage(TypedDict):
     """A page of users."""
 
@@ -1941,6 +2040,12 @@ class App(TypedDict):
     """The number of connections. After a leader change, it covers only the edges that have reported to the new leader."""
     default_time_zone: str
     """The time zone of terminals that have none."""
+    default_wake: Literal["DEFAULT_WAKE_UNSPECIFIED", "DEFAULT_WAKE_OFF", "DEFAULT_WAKE_ON"]
+    """
+    DEFAULT_WAKE_UNSPECIFIED: In a request: no change.
+    DEFAULT_WAKE_OFF: The default: only a push with `wake` wakes.
+    DEFAULT_WAKE_ON: Every notification that can wake does, unless it has `no_wake`.
+    """
     denied_publish: Literal["DENIED_PUBLISH_UNSPECIFIED", "DISCONNECT", "DROP"]
     """
     DENIED_PUBLISH_UNSPECIFIED: In a request: no change.
@@ -1990,6 +2095,7 @@ class AppConfiguration(TypedDict):
     """The quotas and settings, without `name`. An absent field stands for its default."""
     wake_origins: NotRequired[list[str]]
     """As in `SetWakeOriginsRequest`."""
+    wake_webhook: NotRequired[WebhookAccount]
     webpush: NotRequired[WebPushAccount]
 
 
@@ -2003,6 +2109,13 @@ class AppsCreate(TypedDict):
     """
     default_time_zone: NotRequired[str]
     """Sets the IANA time zone of terminals that have none. Empty returns to UTC."""
+    default_wake: NotRequired[Literal["DEFAULT_WAKE_UNSPECIFIED", "DEFAULT_WAKE_OFF", "DEFAULT_WAKE_ON"]]
+    """
+    If set, it is applied even if the app already exists.
+    DEFAULT_WAKE_UNSPECIFIED: In a request: no change.
+    DEFAULT_WAKE_OFF: The default: only a push with `wake` wakes.
+    DEFAULT_WAKE_ON: Every notification that can wake does, unless it has `no_wake`.
+    """
     denied_publish: NotRequired[Literal["DENIED_PUBLISH_UNSPECIFIED", "DISCONNECT", "DROP"]]
     """
     If set, it is applied even if the app already exists.
@@ -2043,6 +2156,12 @@ class AppsUpdate(TypedDict):
     """
     default_time_zone: NotRequired[str]
     """Sets the IANA time zone of terminals that have none. Empty returns to UTC."""
+    default_wake: NotRequired[Literal["DEFAULT_WAKE_UNSPECIFIED", "DEFAULT_WAKE_OFF", "DEFAULT_WAKE_ON"]]
+    """
+    DEFAULT_WAKE_UNSPECIFIED: In a request: no change.
+    DEFAULT_WAKE_OFF: The default: only a push with `wake` wakes.
+    DEFAULT_WAKE_ON: Every notification that can wake does, unless it has `no_wake`.
+    """
     denied_publish: NotRequired[Literal["DENIED_PUBLISH_UNSPECIFIED", "DISCONNECT", "DROP"]]
     """
     DENIED_PUBLISH_UNSPECIFIED: In a request: no change.
@@ -2112,6 +2231,29 @@ class ClusterSettings(TypedDict):
     The other cluster settings by their configuration keys, such as `push.retention`. A value is written as in an
     environment variable, and CA certificates as PEM. A response has the values that were set or adopted. Needs level 9.
     """
+
+
+class Device(TypedDict):
+    """A terminal as it is imported and exported."""
+
+    address: NotRequired[DeviceAddress]
+    """Absent keeps the terminal's address."""
+    alias: NotRequired[str]
+    """The terminal's user. Empty removes the alias; absent keeps it."""
+    id: NotRequired[str]
+    """The terminal's id."""
+    language: NotRequired[str]
+    """As in `NewTerminal`."""
+    opted_out: NotRequired[bool]
+    """The terminal is on the opt-out list. An import never removes an opt-out."""
+    opted_out_categories: NotRequired[list[str]]
+    """The categories that the terminal has opted out of."""
+    quiet_hours: NotRequired[str]
+    """As in `NewTerminal`."""
+    tags: NotRequired[dict[str, TagValues]]
+    """Replaces the tags with these keys, and keeps the others."""
+    time_zone: NotRequired[str]
+    """As in `NewTerminal`."""
 
 
 class ExplainResponse(TypedDict):
@@ -2260,6 +2402,16 @@ class FallbackState(TypedDict):
     """The items that wait to be posted. Some may yet be left out, for example after an opt-out."""
 
 
+class FindWakeAddressResponse(TypedDict):
+    """The terminal that has an address."""
+
+    alias: str
+    """Empty if the terminal has no alias."""
+    id: str
+    """The terminal's id."""
+    wake_address: NotRequired[WakeAddress]
+
+
 class FunnelResponse(TypedDict):
     """How many were addressed, were reached, and opened."""
 
@@ -2375,6 +2527,48 @@ class NewTerminal(TypedDict):
     """An IANA time zone such as `Europe/Berlin`. Empty returns to the app's default; absent keeps it."""
 
 
+class Notification(TypedDict):
+    """What a terminal shows to its user. See docs/backend/notifications.md."""
+
+    actions: NotRequired[list[NotificationAction]]
+    """Up to 3 buttons."""
+    badge: NotRequired[int]
+    """The number on the app's icon, at most 99,999. 0 removes the number, and absent keeps it."""
+    body: NotRequired[str]
+    """The text below the title."""
+    channel: NotRequired[str]
+    """The id of an Android notification channel that the app has created."""
+    data: NotRequired[dict[str, str]]
+    """Up to 64 values for the application."""
+    image: NotRequired[str]
+    """The absolute URL of an image."""
+    interruption: NotRequired[
+        Literal[
+            "INTERRUPTION_UNSPECIFIED",
+            "INTERRUPTION_PASSIVE",
+            "INTERRUPTION_ACTIVE",
+            "INTERRUPTION_TIME_SENSITIVE",
+            "INTERRUPTION_CRITICAL",
+        ]
+    ]
+    """
+    How much the notification interrupts the user.
+    INTERRUPTION_UNSPECIFIED: The platform's default, which is `ACTIVE`.
+    INTERRUPTION_PASSIVE: Adds the notification to the list, without a sound or lighting the screen.
+    INTERRUPTION_ACTIVE: Shows the notification at once.
+    INTERRUPTION_TIME_SENSITIVE: Also breaks through a Focus. The app needs that capability.
+    INTERRUPTION_CRITICAL: Also overrides the mute switch. The app needs an entitlement from Apple.
+    """
+    link: NotRequired[str]
+    """The absolute URL to open when the user selects the notification."""
+    sound: NotRequired[str]
+    """The name of a sound file in the app, or `none`. Empty means the default sound."""
+    thread: NotRequired[str]
+    """Notifications with the same thread are shown as a group."""
+    title: NotRequired[str]
+    """The first line. Required."""
+
+
 class Properties(TypedDict):
     """The MQTT 5 properties of a message."""
 
@@ -2397,17 +2591,6 @@ class PushBatchResponse(TypedDict):
     """The number of results with an error. Check it: the call succeeds even if every push is refused."""
     results: list[PushResult]
     """One result for each request, in the same order."""
-
-
-class PushContent(TypedDict):
-    """The message of a push."""
-
-    payload: bytes
-    properties: NotRequired[Properties]
-    qos: int
-    texts: dict[str, Text]
-    """The translations by language. Each has only `payload`, as terminals receive it."""
-    topic: str
 
 
 class ReceiptsPageResponse(TypedDict):
@@ -2464,20 +2647,6 @@ class Release(TypedDict):
     """
 
 
-class SendOptions(TypedDict):
-    """The options with which a push was sent. The fields mean the same as in `PushRequest`, with defaults filled in."""
-
-    fallback: NotRequired[FallbackOptions]
-    ignore_opt_out: bool
-    late_audience: bool
-    now_or_never: bool
-    qos: int
-    ttl_ms: int
-    """If the push was scheduled for the past, the time to live that was left."""
-    wait_for_device: bool
-    wake: NotRequired[WakeOptions]
-
-
 class SignInOptions(TypedDict):
     app: NotRequired[str]
     """The app's name. Empty means the app `default`."""
@@ -2502,89 +2671,6 @@ class SignInOptions(TypedDict):
     """A time zone, such as `Europe/Berlin`. Empty removes the zone; absent keeps it."""
     ttl_s: NotRequired[int]
     """How long the credential is valid. 0 means 24 hours."""
-
-
-class StatusResponse(TypedDict):
-    """
-    The number of terminals in each delivery state. At every moment, `audience` is the sum of `pending`, `delivered`,
-    `sent`, `expired`, `cancelled`, `collapsed` and `dropped`. See docs/backend/status-and-receipts.md.
-    """
-
-    accepted_at_ms: int
-    audience: int
-    """The number of terminals in the audience."""
-    audience_unknown: bool
-    """A late audience is not evaluated yet, so the counts do not include it."""
-    cancelled: int
-    """Terminals for which the push was recalled."""
-    category: str
-    """Empty if the push has no category."""
-    collapse_key: str
-    collapsed: int
-    """Terminals for which a newer push replaced this one."""
-    delivered: int
-    """Terminals that acknowledged the push."""
-    displayed: int
-    """Terminals whose application reported the push as displayed. This is independent of the states and of `opened`."""
-    dropped: int
-    """Terminals for which the push was dropped."""
-    dropped_by_reason: dict[str, int]
-    """`dropped`, split by reason."""
-    enough: Literal["ENOUGH_UNSPECIFIED", "ENOUGH_DELIVERED", "ENOUGH_OPENED"]
-    """
-    Set if one device of each user is enough.
-    ENOUGH_UNSPECIFIED: Every device gets the push.
-    ENOUGH_DELIVERED: The device acknowledges the push, or reports it as displayed or opened.
-    ENOUGH_OPENED: The device reports the push as opened.
-    """
-    expired: int
-    """Terminals for which the time to live ran out."""
-    expires_at_ms: int
-    fallback: NotRequired[FallbackStatus]
-    """Set if the push has a fallback."""
-    from_terminal: bool
-    """A terminal or a bridge published this message."""
-    idempotency_key: str
-    labels: dict[str, str]
-    log_index: int
-    """The log index that this response reflects."""
-    opened: int
-    """Terminals whose application reported the push as opened. This is independent of the states and of `displayed`."""
-    options: NotRequired[SendOptions]
-    """The other options that the sender gave. Absent if `to` is empty."""
-    pending: int
-    """Terminals that have still to receive the push."""
-    plan: NotRequired[Release]
-    """The schedule, pace or stages that the sender gave. `at` is in UTC."""
-    priority: Literal["NORMAL", "URGENT"]
-    """
-    NORMAL: The default.
-    URGENT: Overtakes the ordinary pushes that wait for the same terminal.
-    """
-    push: int
-    """The push's id."""
-    recalled: bool
-    """The push was recalled, before or after its delivery."""
-    release: NotRequired[ReleaseStatus]
-    """Set if the push has a schedule, a pace or stages."""
-    sender: str
-    """The name of the token that sent the push, or `operator`. Empty if `to` is."""
-    sent: int
-    """Terminals that were sent the push, but from which no acknowledgement is expected."""
-    to: str
-    """
-    The audience that the sender gave, as written, or else converted from a tree. Empty for a terminal's message, and
-    for a push from before the upgrade to 0.3.0.
-    """
-    to_cut: bool
-    """`to` is only the beginning of the expression: 4,096 bytes, or 256 in a list. Do not push to it."""
-    topic: str
-    waits_for_device: bool
-    """The push has no audience yet, because it waits for its user to get a terminal."""
-    wake: NotRequired[WakeStatus]
-    """Set if the push wakes terminals."""
-    wave_of: int
-    """If the request gave the id of a later wave, the id of the push that the wave belongs to."""
 
 
 class Terminal(TypedDict):
@@ -2644,6 +2730,49 @@ class TerminalsRegister(TypedDict):
     terminals: NotRequired[list[NewTerminal]]
 
 
+class Text(TypedDict):
+    """The content of a push in one language. Set `notification` if the push has one, and otherwise `payload` or `text`."""
+
+    notification: NotRequired[Notification]
+    """The translated notification. It takes the link, the image and the values of `data` that it lacks from the push's."""
+    payload: NotRequired[bytes]
+    """The translated payload."""
+    text: NotRequired[str]
+    """The payload as UTF-8 text, instead of `payload`."""
+
+
+class WakeOptions(TypedDict):
+    """How a push wakes terminals."""
+
+    form: NotRequired[Literal["SEALED", "SIGNAL", "PLAIN", "DECLARATIVE"]]
+    """
+    What the wake contains.
+    SEALED: The message, encrypted for the terminal. An address without keys gets a signal instead.
+    SIGNAL: Only the push's id. The terminal fetches the message from its inbox.
+    PLAIN: The message, which FCM and APNs can read. Web Push is always encrypted.
+    DECLARATIVE: Like `SEALED`, but Safari shows a notification with a link by itself, and does not report that it was opened.
+    """
+    grace_ms: NotRequired[int]
+    """
+    How long a connected terminal has to acknowledge before it is woken. At most one hour, and less than `ttl_ms` and
+    `fallback.after_ms`. Absent means 5 seconds, or half of either if that is less.
+    """
+    overrides: NotRequired[WakeOverrides]
+    """Changes to the requests, for what the notification cannot express."""
+    placeholder: NotRequired[str]
+    """
+    The title to show if the message cannot be decrypted or fetched. The services can read it. At most 128 bytes; empty
+    means `New notification`.
+    """
+
+
+class WakesImportDevices(TypedDict):
+    app: NotRequired[str]
+    """The app's name. Empty means the app `default`."""
+    devices: NotRequired[list[Device]]
+    """At most 1,000 devices, each id once. All are checked before any is imported."""
+
+
 class WakesSetService(TypedDict):
     apns: NotRequired[ApnsAccount]
     """
@@ -2657,25 +2786,16 @@ class WakesSetService(TypedDict):
     For Firebase Cloud Messaging.
     One of the fields of `account`.
     """
+    webhook: NotRequired[WebhookAccount]
+    """
+    For the operator's own receiver, which passes wakes on to other vendors.
+    One of the fields of `account`.
+    """
     webpush: NotRequired[WebPushAccount]
     """
     For Web Push, which includes UnifiedPush.
     One of the fields of `account`.
     """
-
-
-class CampaignStatus(TypedDict):
-    """The sums over the stored pushes of a campaign. A terminal counts once for each push whose audience includes it."""
-
-    pushes: int
-    """The number of pushes."""
-    status: NotRequired[StatusResponse]
-    """
-    The summed counts. `push` and `accepted_at_ms` are those of the newest push; topic, labels and release are not set.
-    `recalled` says that all of them were recalled.
-    """
-    unsettled: int
-    """The pushes that are still pending for some terminal, or whose audience is not yet evaluated."""
 
 
 class Configuration(TypedDict):
@@ -2768,47 +2888,6 @@ class ImportedMessage(TypedDict):
     """The remaining time to live. 0 means that the message never expires."""
 
 
-class ListedPush(TypedDict):
-    """A push that matches the filter."""
-
-    preview: str
-    """
-    The first 120 characters of a notification's title and body, or of a text payload, on one line. Empty for a binary
-    payload, and unless the caller has the scope `push`.
-    """
-    state: Literal[
-        "TARGET_STATE_UNSPECIFIED",
-        "PENDING",
-        "DELIVERED",
-        "SENT",
-        "EXPIRED",
-        "CANCELLED",
-        "COLLAPSED",
-        "DROPPED",
-        "DISPLAYED",
-        "OPENED",
-        "WOKEN",
-        "UNWAKEABLE",
-        "HANDED_OVER",
-    ]
-    """
-    The state of the request's `terminal`, if the request names one.
-    PENDING: The terminal has still to receive the push.
-    DELIVERED: The terminal acknowledged the push.
-    SENT: The terminal may have the push, and no acknowledgement is expected.
-    EXPIRED: The time to live ran out.
-    CANCELLED: The push was recalled.
-    COLLAPSED: A newer push with the same collapse key replaced the push.
-    DROPPED: The push was dropped.
-    DISPLAYED: Not a delivery state: the application reported the push as displayed.
-    OPENED: Not a delivery state: the application reported the push as opened.
-    WOKEN: Not a delivery state: a push service accepted the wake.
-    UNWAKEABLE: Not a delivery state: the terminal could not be woken.
-    HANDED_OVER: Not a delivery state: the terminal was handed over to the fallback webhook.
-    """
-    status: NotRequired[StatusResponse]
-
-
 class ListedRetained(TypedDict):
     """The retained message of a topic."""
 
@@ -2823,6 +2902,17 @@ class ListedRetained(TypedDict):
     qos: int
     size: int
     """The length of the payload, in bytes."""
+    topic: str
+
+
+class PushContent(TypedDict):
+    """The message of a push."""
+
+    payload: bytes
+    properties: NotRequired[Properties]
+    qos: int
+    texts: dict[str, Text]
+    """The translations by language. Each has only `payload`, as terminals receive it."""
     topic: str
 
 
@@ -2857,6 +2947,8 @@ class PushFields(TypedDict):
     audience no longer selects, with the reason `left-audience`. Not allowed with `online`, `offline` or a collapse
     key.
     """
+    no_wake: NotRequired[bool]
+    """Wakes nobody, whatever the app's `default_wake` is, and without the warning about that. Not allowed with `wake`."""
     now_or_never: NotRequired[bool]
     """
     Drops the push, with the reason `offline`, for terminals that are not connected now. Other push services call this
@@ -2910,16 +3002,6 @@ class PushFields(TypedDict):
     """
 
 
-class PushesPage(TypedDict):
-    """One page of pushes."""
-
-    looked_until_ms: int
-    """If `next` is set: the time back to which the search has examined pushes."""
-    next: int
-    """Pass as `before` for the next page, even if this page is empty. 0 on the last page."""
-    pushes: list[ListedPush]
-
-
 class RetainedPage(TypedDict):
     """One page of retained messages."""
 
@@ -2928,6 +3010,107 @@ class RetainedPage(TypedDict):
     """Pass as `after` for the next page. Empty on the last page."""
     total: int
     """The number of all retained messages of the app, whatever the filter."""
+
+
+class SendOptions(TypedDict):
+    """The options with which a push was sent. The fields mean the same as in `PushRequest`, with defaults filled in."""
+
+    fallback: NotRequired[FallbackOptions]
+    ignore_opt_out: bool
+    late_audience: bool
+    now_or_never: bool
+    qos: int
+    ttl_ms: int
+    """If the push was scheduled for the past, the time to live that was left."""
+    wait_for_device: bool
+    wake: NotRequired[WakeOptions]
+
+
+class StatusResponse(TypedDict):
+    """
+    The number of terminals in each delivery state. At every moment, `audience` is the sum of `pending`, `delivered`,
+    `sent`, `expired`, `cancelled`, `collapsed` and `dropped`. See docs/backend/status-and-receipts.md.
+    """
+
+    accepted_at_ms: int
+    audience: int
+    """The number of terminals in the audience."""
+    audience_unknown: bool
+    """A late audience is not evaluated yet, so the counts do not include it."""
+    cancelled: int
+    """Terminals for which the push was recalled."""
+    category: str
+    """Empty if the push has no category."""
+    clicked: dict[str, int]
+    """How many terminals opened the push by each of its buttons, by the button's id."""
+    collapse_key: str
+    collapsed: int
+    """Terminals for which a newer push replaced this one."""
+    delivered: int
+    """Terminals that acknowledged the push."""
+    displayed: int
+    """Terminals whose application reported the push as displayed. This is independent of the states and of `opened`."""
+    dropped: int
+    """Terminals for which the push was dropped."""
+    dropped_by_reason: dict[str, int]
+    """`dropped`, split by reason."""
+    enough: Literal["ENOUGH_UNSPECIFIED", "ENOUGH_DELIVERED", "ENOUGH_OPENED"]
+    """
+    Set if one device of each user is enough.
+    ENOUGH_UNSPECIFIED: Every device gets the push.
+    ENOUGH_DELIVERED: The device acknowledges the push, or reports it as displayed or opened.
+    ENOUGH_OPENED: The device reports the push as opened.
+    """
+    expired: int
+    """Terminals for which the time to live ran out."""
+    expires_at_ms: int
+    fallback: NotRequired[FallbackStatus]
+    """Set if the push has a fallback."""
+    from_terminal: bool
+    """A terminal or a bridge published this message."""
+    idempotency_key: str
+    labels: dict[str, str]
+    log_index: int
+    """The log index that this response reflects."""
+    opened: int
+    """Terminals whose application reported the push as opened. This is independent of the states and of `displayed`."""
+    options: NotRequired[SendOptions]
+    """The other options that the sender gave. Absent if `to` is empty."""
+    pending: int
+    """Terminals that have still to receive the push."""
+    plan: NotRequired[Release]
+    """The schedule, pace or stages that the sender gave. `at` is in UTC."""
+    priority: Literal["NORMAL", "URGENT"]
+    """
+    NORMAL: The default.
+    URGENT: Overtakes the ordinary pushes that wait for the same terminal.
+    """
+    push: int
+    """The push's id."""
+    recall_wake: int
+    """Only in the response to a recall with `wake`: the id of the push that carries the silent wakes."""
+    recalled: bool
+    """The push was recalled, before or after its delivery."""
+    release: NotRequired[ReleaseStatus]
+    """Set if the push has a schedule, a pace or stages."""
+    sender: str
+    """The name of the token that sent the push, or `operator`. Empty if `to` is."""
+    sent: int
+    """Terminals that were sent the push, but from which no acknowledgement is expected."""
+    to: str
+    """
+    The audience that the sender gave, as written, or else converted from a tree. Empty for a terminal's message, and
+    for a push from before the upgrade to 0.3.0.
+    """
+    to_cut: bool
+    """`to` is only the beginning of the expression: 4,096 bytes, or 256 in a list. Do not push to it."""
+    topic: str
+    waits_for_device: bool
+    """The push has no audience yet, because it waits for its user to get a terminal."""
+    wake: NotRequired[WakeStatus]
+    """Set if the push wakes terminals."""
+    wave_of: int
+    """If the request gave the id of a later wave, the id of the push that the wave belongs to."""
 
 
 class AppsImport(TypedDict):
@@ -2946,6 +3129,20 @@ class AppsImport(TypedDict):
     terminals: NotRequired[list[ImportedTerminal]]
 
 
+class CampaignStatus(TypedDict):
+    """The sums over the stored pushes of a campaign. A terminal counts once for each push whose audience includes it."""
+
+    pushes: int
+    """The number of pushes."""
+    status: NotRequired[StatusResponse]
+    """
+    The summed counts. `push` and `accepted_at_ms` are those of the newest push; topic, labels and release are not set.
+    `recalled` says that all of them were recalled.
+    """
+    unsettled: int
+    """The pushes that are still pending for some terminal, or whose audience is not yet evaluated."""
+
+
 class CheckedConfiguration(TypedDict):
     """The result of checking a configuration."""
 
@@ -2955,6 +3152,57 @@ class CheckedConfiguration(TypedDict):
     one. It is incomplete if there are faults.
     """
     faults: list[ConfigurationFault]
+
+
+class ListedPush(TypedDict):
+    """A push that matches the filter."""
+
+    preview: str
+    """
+    The first 120 characters of a notification's title and body, or of a text payload, on one line. Empty for a binary
+    payload, and unless the caller has the scope `push`.
+    """
+    state: Literal[
+        "TARGET_STATE_UNSPECIFIED",
+        "PENDING",
+        "DELIVERED",
+        "SENT",
+        "EXPIRED",
+        "CANCELLED",
+        "COLLAPSED",
+        "DROPPED",
+        "DISPLAYED",
+        "OPENED",
+        "WOKEN",
+        "UNWAKEABLE",
+        "HANDED_OVER",
+    ]
+    """
+    The state of the request's `terminal`, if the request names one.
+    PENDING: The terminal has still to receive the push.
+    DELIVERED: The terminal acknowledged the push.
+    SENT: The terminal may have the push, and no acknowledgement is expected.
+    EXPIRED: The time to live ran out.
+    CANCELLED: The push was recalled.
+    COLLAPSED: A newer push with the same collapse key replaced the push.
+    DROPPED: The push was dropped.
+    DISPLAYED: Not a delivery state: the application reported the push as displayed.
+    OPENED: Not a delivery state: the application reported the push as opened.
+    WOKEN: Not a delivery state: a push service accepted the wake.
+    UNWAKEABLE: Not a delivery state: the terminal could not be woken.
+    HANDED_OVER: Not a delivery state: the terminal was handed over to the fallback webhook.
+    """
+    status: NotRequired[StatusResponse]
+
+
+class PushesPage(TypedDict):
+    """One page of pushes."""
+
+    looked_until_ms: int
+    """If `next` is set: the time back to which the search has examined pushes."""
+    next: int
+    """Pass as `before` for the next page, even if this page is empty. 0 on the last page."""
+    pushes: list[ListedPush]
 
 
 class ListedCampaign(TypedDict):
@@ -2984,6 +3232,7 @@ class And(TypedDict):
 Audience = TypedDict(
     "Audience",
     {
+        "address": NotRequired[str],
         "aliases": NotRequired[AliasList],
         "all": NotRequired[Everyone],
         "and": NotRequired[And],
@@ -3079,6 +3328,8 @@ class PushRequest(TypedDict):
     audience no longer selects, with the reason `left-audience`. Not allowed with `online`, `offline` or a collapse
     key.
     """
+    no_wake: NotRequired[bool]
+    """Wakes nobody, whatever the app's `default_wake` is, and without the warning about that. Not allowed with `wake`."""
     notification: NotRequired[Notification]
     """A notification, which becomes the payload. Not allowed with `payload`, `text` or another content type."""
     now_or_never: NotRequired[bool]
@@ -3203,6 +3454,8 @@ class PushesPush(TypedDict):
     audience no longer selects, with the reason `left-audience`. Not allowed with `online`, `offline` or a collapse
     key.
     """
+    no_wake: NotRequired[bool]
+    """Wakes nobody, whatever the app's `default_wake` is, and without the warning about that. Not allowed with `wake`."""
     notification: NotRequired[Notification]
     """A notification, which becomes the payload. Not allowed with `payload`, `text` or another content type."""
     now_or_never: NotRequired[bool]

@@ -81,6 +81,9 @@ export interface Methods {
   Terminals_Update: { request: Types['TerminalsUpdate']; response: Types['UpdateTerminalsResponse'] };
   Topics_ListRetained: { request: Types['TopicsListRetained']; response: Types['RetainedPage'] };
   Topics_ListSubscribers: { request: Types['TopicsListSubscribers']; response: Types['SubscribersPage'] };
+  Wakes_Confirm: { request: Types['WakesConfirm']; response: Types['ConfirmWakesResponse'] };
+  Wakes_FindAddress: { request: Types['WakesFindAddress']; response: Types['FindWakeAddressResponse'] };
+  Wakes_ImportDevices: { request: Types['WakesImportDevices']; response: Types['ImportDevicesResponse'] };
   Wakes_List: { request: Types['WakesList']; response: Types['WakeSettings'] };
   Wakes_RemoveAddress: { request: Types['WakesRemoveAddress']; response: Types['RemoveWakeAddressResponse'] };
   Wakes_RemoveService: { request: Types['WakesRemoveService']; response: Types['WakeSettings'] };
@@ -633,6 +636,30 @@ export const ROUTES = {
     retry: 'safe',
     response: 'SubscribersPage',
   },
+  Wakes_Confirm: {
+    verb: 'POST',
+    path: '/v1/wake:confirm',
+    body: true,
+    app: true,
+    retry: 'idempotent',
+    response: 'ConfirmWakesResponse',
+  },
+  Wakes_FindAddress: {
+    verb: 'POST',
+    path: '/v1/wake/addresses:find',
+    body: true,
+    app: true,
+    retry: 'safe',
+    response: 'FindWakeAddressResponse',
+  },
+  Wakes_ImportDevices: {
+    verb: 'POST',
+    path: '/v1/wake/devices:import',
+    body: true,
+    app: true,
+    retry: 'idempotent',
+    response: 'ImportDevicesResponse',
+  },
   Wakes_List: {
     verb: 'GET',
     path: '/v1/wake/services',
@@ -705,6 +732,7 @@ export const MESSAGES: Record<string, Record<string, string>> = {
     fcm: 'FcmAccount',
     receiptsWebhook: 'SetWebhookRequest',
     settings: 'UpdateAppRequest',
+    wakeWebhook: 'WebhookAccount',
     webpush: 'WebPushAccount',
   },
   BreakdownResponse: { audience: 'int64', lacking: 'int64', tags: 'TagStates' },
@@ -724,6 +752,7 @@ export const MESSAGES: Record<string, Record<string, string>> = {
   },
   Configuration: { apps: 'AppConfiguration', bridges: 'Bridge', logins: 'Login', settings: 'ClusterSettings' },
   ConfigurationFault: {},
+  ConfirmWakesResponse: { known: 'int64' },
   Credential: { expires: 'int64' },
   DeleteAppResponse: {},
   DeleteTerminalsResponse: { deleted: 'int64' },
@@ -759,6 +788,7 @@ export const MESSAGES: Record<string, Record<string, string>> = {
   },
   FallbackStatus: { handedOver: 'int64' },
   FcmAccount: {},
+  FindWakeAddressResponse: { wakeAddress: 'WakeAddress' },
   FunnelResponse: { pushes: 'int64', rows: 'FunnelRow', total: 'FunnelRow', unknownAudiences: 'int64' },
   FunnelRow: {
     audience: 'int64',
@@ -776,6 +806,13 @@ export const MESSAGES: Record<string, Record<string, string>> = {
   HeldFallback: { acceptedAtMs: 'int64', audience: 'int64', delivered: 'int64', expiresAtMs: 'int64', push: 'int64' },
   HeldFallbacksResponse: { pushes: 'int64' },
   HookLogin: { headers: 'map:' },
+  ImportDevicesResponse: {
+    added: 'int64',
+    changed: 'int64',
+    duplicates: 'int64',
+    haveLibrary: 'int64',
+    unchanged: 'int64',
+  },
   ImportResponse: { closedToUsers: 'int64', registered: 'int64', retained: 'int64', sessions: 'int64' },
   IssueCredentialsResponse: { credentials: 'Credential' },
   IssueTokenResponse: { expires: 'int64' },
@@ -801,7 +838,8 @@ export const MESSAGES: Record<string, Record<string, string>> = {
     require: 'map:',
     tags: 'map:',
   },
-  Notification: { data: 'map:' },
+  Notification: { actions: 'NotificationAction', data: 'map:' },
+  NotificationAction: {},
   OptOutResponse: { changed: 'int64' },
   PasswdLogin: {},
   Properties: { correlationData: 'bytes', userProperties: 'UserProperty' },
@@ -839,6 +877,7 @@ export const MESSAGES: Record<string, Record<string, string>> = {
     acceptedAtMs: 'int64',
     audience: 'int64',
     cancelled: 'int64',
+    clicked: 'map:int64',
     collapsed: 'int64',
     delivered: 'int64',
     displayed: 'int64',
@@ -854,6 +893,7 @@ export const MESSAGES: Record<string, Record<string, string>> = {
     pending: 'int64',
     plan: 'Release',
     push: 'int64',
+    recallWake: 'int64',
     release: 'ReleaseStatus',
     sent: 'int64',
     wake: 'WakeStatus',
@@ -889,8 +929,10 @@ export const MESSAGES: Record<string, Record<string, string>> = {
   UserProperty: {},
   WakeAddress: { setAtMs: 'int64' },
   WakeMark: {},
-  WakeOptions: { graceMs: 'int64' },
-  WakeService: { details: 'map:', failures: 'int64', forbidden: 'int64' },
+  WakeOptions: { graceMs: 'int64', overrides: 'WakeOverrides' },
+  WakeOverrides: {},
+  WakePause: { untilMs: 'int64' },
+  WakeService: { details: 'map:', failures: 'int64', forbidden: 'int64', pauses: 'WakePause' },
   WakeSettings: { services: 'WakeService' },
   WakeStatus: { unwakeable: 'int64', unwakeableByReason: 'map:int64', woken: 'int64' },
   WebPushAccount: {},
@@ -903,4 +945,5 @@ export const MESSAGES: Record<string, Record<string, string>> = {
     setAtMs: 'int64',
     skipped: 'int64',
   },
+  WebhookAccount: {},
 };

@@ -28,6 +28,10 @@ export interface components {
       keyId?: string;
       /** @description The text of the `.p8` key file. Empty keeps the current key, if that has the same `key_id`. */
       privateKey?: string;
+      /** @description The id of another key for the sandbox. Empty means that `private_key` serves both environments. */
+      sandboxKeyId?: string;
+      /** @description The text of that key's `.p8` file. Empty keeps the current key, if that has the same `sandbox_key_id`. */
+      sandboxPrivateKey?: string;
       /** @description The id of the developer team. */
       teamId?: string;
       /** @description The application's bundle id. */
@@ -46,6 +50,13 @@ export interface components {
       connections: number;
       /** @description The time zone of terminals that have none. */
       defaultTimeZone: string;
+      /**
+       * @description DEFAULT_WAKE_UNSPECIFIED: In a request: no change.
+       *     DEFAULT_WAKE_OFF: The default: only a push with `wake` wakes.
+       *     DEFAULT_WAKE_ON: Every notification that can wake does, unless it has `no_wake`.
+       * @enum {string}
+       */
+      defaultWake: 'DEFAULT_WAKE_UNSPECIFIED' | 'DEFAULT_WAKE_OFF' | 'DEFAULT_WAKE_ON';
       /**
        * @description DENIED_PUBLISH_UNSPECIFIED: In a request: no change.
        *     DISCONNECT: The default: the connection is closed if MQTT has no way to refuse the message.
@@ -96,6 +107,7 @@ export interface components {
       settings?: components['schemas']['UpdateAppRequest'];
       /** @description As in `SetWakeOriginsRequest`. */
       wakeOrigins?: string[];
+      wakeWebhook?: components['schemas']['WebhookAccount'];
       webpush?: components['schemas']['WebPushAccount'];
     };
     AppsCreate: {
@@ -109,6 +121,14 @@ export interface components {
       aliasChange?: 'ALIAS_CHANGE_UNSPECIFIED' | 'KEEP' | 'LOGOUT';
       /** @description Sets the IANA time zone of terminals that have none. Empty returns to UTC. */
       defaultTimeZone?: string;
+      /**
+       * @description If set, it is applied even if the app already exists.
+       *     DEFAULT_WAKE_UNSPECIFIED: In a request: no change.
+       *     DEFAULT_WAKE_OFF: The default: only a push with `wake` wakes.
+       *     DEFAULT_WAKE_ON: Every notification that can wake does, unless it has `no_wake`.
+       * @enum {string}
+       */
+      defaultWake?: 'DEFAULT_WAKE_UNSPECIFIED' | 'DEFAULT_WAKE_OFF' | 'DEFAULT_WAKE_ON';
       /**
        * @description If set, it is applied even if the app already exists.
        *     DENIED_PUBLISH_UNSPECIFIED: In a request: no change.
@@ -219,6 +239,13 @@ export interface components {
       /** @description Sets the IANA time zone of terminals that have none. Empty returns to UTC. */
       defaultTimeZone?: string;
       /**
+       * @description DEFAULT_WAKE_UNSPECIFIED: In a request: no change.
+       *     DEFAULT_WAKE_OFF: The default: only a push with `wake` wakes.
+       *     DEFAULT_WAKE_ON: Every notification that can wake does, unless it has `no_wake`.
+       * @enum {string}
+       */
+      defaultWake?: 'DEFAULT_WAKE_UNSPECIFIED' | 'DEFAULT_WAKE_OFF' | 'DEFAULT_WAKE_ON';
+      /**
        * @description DENIED_PUBLISH_UNSPECIFIED: In a request: no change.
        *     DISCONNECT: The default: the connection is closed if MQTT has no way to refuse the message.
        *     DROP: The connection stays open, and an MQTT 3 client gets its usual acknowledgement.
@@ -255,6 +282,8 @@ export interface components {
       app?: string;
       /** @description The label, as `KEY=VALUE`. */
       label?: string;
+      /** @description For `CancelCampaign`: as in `CancelRequest`. */
+      wake?: boolean;
     };
     ArchiveCampaigns: {
       /** @description The app's name. Empty means the app `default`. */
@@ -274,6 +303,8 @@ export interface components {
       app?: string;
       /** @description The label, as `KEY=VALUE`. */
       label?: string;
+      /** @description For `CancelCampaign`: as in `CancelRequest`. */
+      wake?: boolean;
     };
     ArchiveContent: {
       /** @description The app's name. Empty means the app `default`. */
@@ -352,6 +383,11 @@ export interface components {
      *     docs/backend/audiences.md.
      */
     Audience: {
+      /**
+       * @description The terminals that have a wake address: `any`, `native`, `muted`, `webpush`, `fcm`, `apns` or `webhook`.
+       *     One of the fields of `of`.
+       */
+      address?: string;
       /**
        * @description The terminals that have one of these aliases.
        *     One of the fields of `of`.
@@ -667,6 +703,11 @@ export interface components {
       /** @description If set, the response has only this app, or nothing if the app does not exist. */
       app?: string;
     };
+    /** @description The result of confirming wakes. */
+    ConfirmWakesResponse: {
+      /** @description How many of the keys name a message that was posted to the webhook. The others are ignored. */
+      known: number;
+    };
     /** @description What a terminal needs to connect. */
     Credential: {
       /** @description The MQTT addresses to connect to. */
@@ -692,6 +733,48 @@ export interface components {
     DeliveredOf: {
       /** @description The push's id. */
       push?: number;
+    };
+    /** @description A terminal as it is imported and exported. */
+    Device: {
+      /** @description Absent keeps the terminal's address. */
+      address?: components['schemas']['DeviceAddress'];
+      /** @description The terminal's user. Empty removes the alias; absent keeps it. */
+      alias?: string;
+      /** @description The terminal's id. */
+      id?: string;
+      /** @description As in `NewTerminal`. */
+      language?: string;
+      /** @description The terminal is on the opt-out list. An import never removes an opt-out. */
+      optedOut?: boolean;
+      /** @description The categories that the terminal has opted out of. */
+      optedOutCategories?: string[];
+      /** @description As in `NewTerminal`. */
+      quietHours?: string;
+      /** @description Replaces the tags with these keys, and keeps the others. */
+      tags?: {
+        [key: string]: components['schemas']['TagValues'];
+      };
+      /** @description As in `NewTerminal`. */
+      timeZone?: string;
+    };
+    /** @description A wake address with its token. */
+    DeviceAddress: {
+      /** @description With `p256dh`: the terminal's authentication secret, in base64url. */
+      auth?: string;
+      /** @description `webpush`, `fcm`, `fcm-installation`, `apns`, `apns-sandbox` or `webhook`. */
+      kind?: string;
+      /**
+       * @description Set if the app has no Carillon library.
+       *     NATIVE_APP_UNSPECIFIED: The address is not native: the app has a Carillon library.
+       *     NATIVE_APP_PLATFORM: The operating system, Firebase's SDK, or the site's own service worker.
+       *     NATIVE_APP_ONESIGNAL: OneSignal's SDK.
+       * @enum {string}
+       */
+      native?: 'NATIVE_APP_UNSPECIFIED' | 'NATIVE_APP_PLATFORM' | 'NATIVE_APP_ONESIGNAL';
+      /** @description The terminal's P-256 public key in base64url. Required for Web Push. */
+      p256dh?: string;
+      /** @description The token, the installation id, the URL of the Web Push endpoint, or a webhook's `CHANNEL:TOKEN`. */
+      token?: string;
     };
     /** @description The result of `Fallbacks/Discard`. */
     DiscardFallbackResponse: {
@@ -958,6 +1041,13 @@ export interface components {
     FallbackOptions: {
       /** @description The time from the release to a terminal until its deadline: from 1 second to 30 days. */
       afterMs?: number;
+      /** @description Also hands over the terminals with a native address whose push service has accepted the notification. */
+      includeNative?: boolean;
+      /**
+       * @description Also hands over the terminals that have the push, but have not reported it as displayed or opened. Not allowed with
+       *     `unless_opened`.
+       */
+      unlessDisplayed?: boolean;
       /** @description Also hands over the terminals that have the push, but have not reported it as opened. */
       unlessOpened?: boolean;
     };
@@ -1066,12 +1156,20 @@ export interface components {
     };
     /** @description An account at Firebase Cloud Messaging. */
     FcmAccount: {
-      /** @description The text of the service account's JSON key file. */
+      /** @description The text of the service account's JSON key file, or of an `external_account` file for workload identity federation. */
       serviceAccount?: string;
     };
     /** @description A list of topic filters. */
     Filters: {
       filters?: string[];
+    };
+    /** @description The terminal that has an address. */
+    FindWakeAddressResponse: {
+      /** @description Empty if the terminal has no alias. */
+      alias: string;
+      /** @description The terminal's id. */
+      id: string;
+      wakeAddress?: components['schemas']['WakeAddress'];
     };
     /** @description How many were addressed, were reached, and opened. */
     FunnelResponse: {
@@ -1161,6 +1259,19 @@ export interface components {
       /** @description At most 4,000; 0 means 3,000. */
       timeoutMs?: number;
       url?: string;
+    };
+    /** @description What an import did. `added`, `changed`, `unchanged` and `have_library` add up to the number of devices. */
+    ImportDevicesResponse: {
+      /** @description Terminals that were registered. */
+      added: number;
+      /** @description Registered terminals for which something differs from the previous import. */
+      changed: number;
+      /** @description Devices with an address that another terminal had. The later device gets it, unless that device has opted out. */
+      duplicates: number;
+      /** @description Devices whose app has a Carillon library by now. Only their new opt-outs were imported. */
+      haveLibrary: number;
+      /** @description Terminals for which nothing differs from the previous import. */
+      unchanged: number;
     };
     /** @description The result of an import. */
     ImportResponse: {
@@ -1494,17 +1605,51 @@ export interface components {
     };
     /** @description What a terminal shows to its user. See docs/backend/notifications.md. */
     Notification: {
+      /** @description Up to 3 buttons. */
+      actions?: components['schemas']['NotificationAction'][];
+      /** @description The number on the app's icon, at most 99,999. 0 removes the number, and absent keeps it. */
+      badge?: number;
       /** @description The text below the title. */
       body?: string;
+      /** @description The id of an Android notification channel that the app has created. */
+      channel?: string;
       /** @description Up to 64 values for the application. */
       data?: {
         [key: string]: string;
       };
       /** @description The absolute URL of an image. */
       image?: string;
+      /**
+       * @description How much the notification interrupts the user.
+       *     INTERRUPTION_UNSPECIFIED: The platform's default, which is `ACTIVE`.
+       *     INTERRUPTION_PASSIVE: Adds the notification to the list, without a sound or lighting the screen.
+       *     INTERRUPTION_ACTIVE: Shows the notification at once.
+       *     INTERRUPTION_TIME_SENSITIVE: Also breaks through a Focus. The app needs that capability.
+       *     INTERRUPTION_CRITICAL: Also overrides the mute switch. The app needs an entitlement from Apple.
+       * @enum {string}
+       */
+      interruption?:
+        | 'INTERRUPTION_UNSPECIFIED'
+        | 'INTERRUPTION_PASSIVE'
+        | 'INTERRUPTION_ACTIVE'
+        | 'INTERRUPTION_TIME_SENSITIVE'
+        | 'INTERRUPTION_CRITICAL';
       /** @description The absolute URL to open when the user selects the notification. */
       link?: string;
+      /** @description The name of a sound file in the app, or `none`. Empty means the default sound. */
+      sound?: string;
+      /** @description Notifications with the same thread are shown as a group. */
+      thread?: string;
       /** @description The first line. Required. */
+      title?: string;
+    };
+    /** @description A button of a notification. */
+    NotificationAction: {
+      /** @description Names the button: 1 to 64 characters from `A-Z a-z 0-9 - _ .` */
+      id?: string;
+      /** @description The absolute URL to open. Empty means the notification's `link`. */
+      link?: string;
+      /** @description The button's label. Required. */
       title?: string;
     };
     /** @description Selects terminals by their state in the pushes with a label. */
@@ -1630,6 +1775,8 @@ export interface components {
        *     key.
        */
       lateAudience?: boolean;
+      /** @description Wakes nobody, whatever the app's `default_wake` is, and without the warning about that. Not allowed with `wake`. */
+      noWake?: boolean;
       /**
        * @description Drops the push, with the reason `offline`, for terminals that are not connected now. Other push services call this
        *     a time to live of 0. Connected terminals have `ttl_ms` to receive it, 10 seconds by default. Not allowed with
@@ -1736,6 +1883,8 @@ export interface components {
        *     key.
        */
       lateAudience?: boolean;
+      /** @description Wakes nobody, whatever the app's `default_wake` is, and without the warning about that. Not allowed with `wake`. */
+      noWake?: boolean;
       /** @description A notification, which becomes the payload. Not allowed with `payload`, `text` or another content type. */
       notification?: components['schemas']['Notification'];
       /**
@@ -1813,7 +1962,7 @@ export interface components {
       repeated: boolean;
       /** @description All terminals that the audience names but skips, because they are not registered. */
       unknown: string[];
-      /** @description For people: says if an alias, tag or label may exist in another Unicode spelling. */
+      /** @description For people: says, for example, that a notification wakes nobody, or that an alias has another Unicode spelling. */
       warnings: string[];
     };
     /** @description The result of one push of a batch or stream. */
@@ -1840,6 +1989,8 @@ export interface components {
       app?: string;
       /** @description The push's id. */
       push: number;
+      /** @description Also sends a silent wake through FCM and APNs, so that sleeping phones remove the notification. */
+      wake?: boolean;
     };
     PushesDryRun: {
       /** @description The app's name. Empty means the app `default`. */
@@ -1967,6 +2118,8 @@ export interface components {
        *     key.
        */
       lateAudience?: boolean;
+      /** @description Wakes nobody, whatever the app's `default_wake` is, and without the warning about that. Not allowed with `wake`. */
+      noWake?: boolean;
       /** @description A notification, which becomes the payload. Not allowed with `payload`, `text` or another content type. */
       notification?: components['schemas']['Notification'];
       /**
@@ -2085,7 +2238,7 @@ export interface components {
       ids: string[];
       /** @description The push's id. */
       push: number;
-      /** @description The reason, if `state` is `dropped` or `unwakeable`. */
+      /** @description The reason, if `state` is `dropped` or `unwakeable`. For `clicked`, the id of the button, while the push is stored. */
       reason: string;
       /**
        * @description Without `expand`: the terminal numbers, as a Roaring bitmap in its portable format.
@@ -2093,8 +2246,8 @@ export interface components {
       set: Uint8Array;
       /**
        * @description One of `accepted` (which gives the number of terminals, but does not list them), `delivered`, `sent`, `expired`,
-       *     `cancelled`, `collapsed`, `dropped`, `displayed`, `opened`, `woken`, `unwakeable`, `handed-over` and `purged`.
-       *     More may be added.
+       *     `cancelled`, `collapsed`, `dropped`, `displayed`, `opened`, `clicked`, `woken`, `unwakeable`, `handed-over` and
+       *     `purged`. More may be added.
        *     `purged` has no terminals and ends the coalesced messages: pushes up to this id that those messages did not mention
        *     are removed, and their missed receipts are lost.
        */
@@ -2409,6 +2562,10 @@ export interface components {
       cancelled: number;
       /** @description Empty if the push has no category. */
       category: string;
+      /** @description How many terminals opened the push by each of its buttons, by the button's id. */
+      clicked: {
+        [key: string]: number;
+      };
       collapseKey: string;
       /** @description Terminals for which a newer push replaced this one. */
       collapsed: number;
@@ -2459,6 +2616,8 @@ export interface components {
       priority: 'NORMAL' | 'URGENT';
       /** @description The push's id. */
       push: number;
+      /** @description Only in the response to a recall with `wake`: the id of the push that carries the silent wakes. */
+      recallWake: number;
       /** @description The push was recalled, before or after its delivery. */
       recalled: boolean;
       /** @description Set if the push has a schedule, a pace or stages. */
@@ -2816,7 +2975,7 @@ export interface components {
     TestWakeResponse: {
       /** @description `accepted`, `retry`, `unknown`, or a reason for which a terminal is unwakeable. */
       result: string;
-      /** @description `webpush`, `fcm` or `apns`. */
+      /** @description `webpush`, `fcm`, `apns` or `webhook`. */
       service: string;
       /** @description The response as text, for people. */
       words: string;
@@ -2902,6 +3061,13 @@ export interface components {
       /** @description Sets the IANA time zone of terminals that have none. Empty returns to UTC. */
       defaultTimeZone?: string;
       /**
+       * @description DEFAULT_WAKE_UNSPECIFIED: In a request: no change.
+       *     DEFAULT_WAKE_OFF: The default: only a push with `wake` wakes.
+       *     DEFAULT_WAKE_ON: Every notification that can wake does, unless it has `no_wake`.
+       * @enum {string}
+       */
+      defaultWake?: 'DEFAULT_WAKE_UNSPECIFIED' | 'DEFAULT_WAKE_OFF' | 'DEFAULT_WAKE_ON';
+      /**
        * @description DENIED_PUBLISH_UNSPECIFIED: In a request: no change.
        *     DISCONNECT: The default: the connection is closed if MQTT has no way to refuse the message.
        *     DROP: The connection stays open, and an MQTT 3 client gets its usual acknowledgement.
@@ -2945,9 +3111,19 @@ export interface components {
     WakeAddress: {
       /** @description The address has keys, so messages can be encrypted for it. */
       hasKeys: boolean;
+      /** @description The app has reported that it has no permission to show notifications. */
+      muted: boolean;
+      /**
+       * @description Set if the app has no Carillon library.
+       *     NATIVE_APP_UNSPECIFIED: The address is not native: the app has a Carillon library.
+       *     NATIVE_APP_PLATFORM: The operating system, Firebase's SDK, or the site's own service worker.
+       *     NATIVE_APP_ONESIGNAL: OneSignal's SDK.
+       * @enum {string}
+       */
+      native: 'NATIVE_APP_UNSPECIFIED' | 'NATIVE_APP_PLATFORM' | 'NATIVE_APP_ONESIGNAL';
       /** @description The address belongs to the development environment of APNs. */
       sandbox: boolean;
-      /** @description `webpush`, `fcm` or `apns`. */
+      /** @description `webpush`, `fcm`, `apns` or `webhook`. */
       service: string;
       /** @description When the address was set. */
       setAtMs: number;
@@ -2980,11 +3156,30 @@ export interface components {
        *     `fallback.after_ms`. Absent means 5 seconds, or half of either if that is less.
        */
       graceMs?: number;
+      /** @description Changes to the requests, for what the notification cannot express. */
+      overrides?: components['schemas']['WakeOverrides'];
       /**
        * @description The title to show if the message cannot be decrypted or fetched. The services can read it. At most 128 bytes; empty
        *     means `New notification`.
        */
       placeholder?: string;
+    };
+    /** @description JSON objects as text, of at most 1,024 bytes each, that are merged into a wake (RFC 7386). The services can read them. */
+    WakeOverrides: {
+      /** @description Is merged into the body for APNs. */
+      apns?: string;
+      /** @description Is merged into FCM's `message`. */
+      fcm?: string;
+      /** @description Is passed to the webhook as each wake's `options`. */
+      webhook?: string;
+      /** @description Is merged into the JSON that a native Web Push address gets. */
+      webpush?: string;
+    };
+    /** @description A time in which a service, a Web Push host or a webhook's channel gets no requests. */
+    WakePause: {
+      /** @description `fcm`, `apns`, `apns-sandbox`, a host and port, or `webhook/` and a channel. */
+      destination: string;
+      untilMs: number;
     };
     /** @description An app's account at a push service, without its keys. */
     WakeService: {
@@ -3005,7 +3200,9 @@ export interface components {
       forbidden: number;
       /** @description The cause of the last failure. */
       lastError: string;
-      /** @description `webpush`, `fcm` or `apns`. */
+      /** @description The parts of the service that get no requests for now, because several wakes have failed. */
+      pauses: components['schemas']['WakePause'][];
+      /** @description `webpush`, `fcm`, `apns` or `webhook`. */
       service: string;
     };
     /** @description An app's push services and inbox origins. */
@@ -3027,6 +3224,26 @@ export interface components {
       /** @description Terminals for which a push service accepted the wake. */
       woken: number;
     };
+    WakesConfirm: {
+      /** @description The app's name. Empty means the app `default`. */
+      app?: string;
+      /** @description At most 1,000 values of `key`, as the webhook got them. */
+      keys?: string[];
+    };
+    WakesFindAddress: {
+      /** @description The app's name. Empty means the app `default`. */
+      app?: string;
+      /** @description `webpush`, `fcm`, `fcm-installation`, `apns`, `apns-sandbox` or `webhook`. */
+      kind?: string;
+      /** @description The token, the installation id, the URL of the Web Push endpoint, or a webhook's `CHANNEL:TOKEN`. */
+      token?: string;
+    };
+    WakesImportDevices: {
+      /** @description The app's name. Empty means the app `default`. */
+      app?: string;
+      /** @description At most 1,000 devices, each id once. All are checked before any is imported. */
+      devices?: components['schemas']['Device'][];
+    };
     WakesList: {
       /** @description The app's name. Empty means the app `default`. */
       app?: string;
@@ -3042,7 +3259,7 @@ export interface components {
     WakesRemoveService: {
       /** @description The app's name. Empty means the app `default`. */
       app?: string;
-      /** @description `webpush`, `fcm` or `apns`. */
+      /** @description `webpush`, `fcm`, `apns` or `webhook`. */
       service: string;
     };
     WakesSetAddress: {
@@ -3067,10 +3284,24 @@ export interface components {
       fcmInstallation?: string;
       /** @description The terminal's id. */
       id: string;
+      /**
+       * @description Set if the app has no Carillon library. It then gets the platform's own notification, which FCM and APNs can read,
+       *     and no inbox secret.
+       *     NATIVE_APP_UNSPECIFIED: The address is not native: the app has a Carillon library.
+       *     NATIVE_APP_PLATFORM: The operating system, Firebase's SDK, or the site's own service worker.
+       *     NATIVE_APP_ONESIGNAL: OneSignal's SDK.
+       * @enum {string}
+       */
+      native?: 'NATIVE_APP_UNSPECIFIED' | 'NATIVE_APP_PLATFORM' | 'NATIVE_APP_ONESIGNAL';
       /** @description For FCM and APNs: the terminal's P-256 public key in base64url. Without it, sealed wakes contain no message. */
       p256dh?: string;
       /** @description With `apns`: the token belongs to the development environment. */
       sandbox?: boolean;
+      /**
+       * @description A channel of the app's webhook and the vendor's token, as `CHANNEL:TOKEN`.
+       *     One of the fields of `address`.
+       */
+      webhook?: string;
       /**
        * @description A push subscription as JSON text, with `endpoint` and `keys`.
        *     One of the fields of `address`.
@@ -3096,6 +3327,11 @@ export interface components {
        *     One of the fields of `account`.
        */
       fcm?: components['schemas']['FcmAccount'];
+      /**
+       * @description For the operator's own receiver, which passes wakes on to other vendors.
+       *     One of the fields of `account`.
+       */
+      webhook?: components['schemas']['WebhookAccount'];
       /**
        * @description For Web Push, which includes UnifiedPush.
        *     One of the fields of `account`.
@@ -3151,6 +3387,15 @@ export interface components {
       /** @description As in `SetWebhookRequest`. */
       states: string[];
       url: string;
+    };
+    /** @description A receiver of wakes for vendors such as Huawei and Xiaomi. See docs/operate/wake-webhook.md. */
+    WebhookAccount: {
+      /** @description 1 to 16 channels, each as `NAME=RATE`, with the most wakes in a second. */
+      channels?: string[];
+      /** @description `whsec_` and 24 to 64 bytes in base64. Empty keeps the current secret. */
+      secret?: string;
+      /** @description Where wakes are posted. The rules for other webhooks apply. */
+      url?: string;
     };
   };
   responses: never;
