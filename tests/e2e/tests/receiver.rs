@@ -7,9 +7,9 @@ use std::{
     thread,
 };
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
-/// Refuses a body over its limit, and answers 204 to any other.
+/// Refuses a body over its limit, and accepts any other. The result of a wake is its token, up to a dot.
 pub(crate) struct Receiver {
     pub(crate) url: String,
     state: Arc<Mutex<Received>>,
@@ -51,12 +51,21 @@ fn answer(tcp: TcpStream, state: &Mutex<Received>) -> Option<()> {
     let mut body = vec![0; head.iter().find_map(|line| line.strip_prefix("content-length: "))?.parse().ok()?];
     tcp.read_exact(&mut body).ok()?;
     let mut state = state.lock().unwrap();
-    let status = if body.len() > state.limit {
+    let (status, reply) = if body.len() > state.limit {
         state.refused += 1;
-        state.refusal
+        (state.refusal, String::new())
     } else {
-        state.accepted.push(serde_json::from_slice::<Value>(&body).unwrap()["data"].take());
-        204
+        let data = serde_json::from_slice::<Value>(&body).unwrap()["data"].take();
+        let reply = data["wakes"].as_array().map(|wakes| (200, results(wakes)));
+        state.accepted.push(data);
+        reply.unwrap_or((204, String::new()))
     };
-    write!(tcp.get_mut(), "HTTP/1.1 {status} X\r\nconnection: close\r\ncontent-length: 0\r\n\r\n").ok()
+    let len = reply.len();
+    write!(tcp.get_mut(), "HTTP/1.1 {status} X\r\nconnection: close\r\ncontent-length: {len}\r\n\r\n{reply}")
+        .ok()
+}
+
+fn results(wakes: &[Value]) -> String {
+    let result = |wake: &Value| json!({ "key": wake["key"], "result": wake["token"].as_str().unwrap().split('.').next() });
+    json!({ "results": wakes.iter().map(result).collect::<Value>() }).to_string()
 }

@@ -448,3 +448,30 @@ fn a_fetch_drops_a_push_whose_category_the_terminal_has_left_since() {
     eventually("the sale is dropped", || site.nodes.count(sale, "dropped") == 1);
     assert_eq!(site.nodes.count(order, "pending"), 1);
 }
+
+#[test]
+fn a_terminal_reports_its_button_and_that_it_may_not_notify() {
+    let site = Site::start();
+    let (_, secret) = site.enrol("phone");
+    let status = |push: u64| {
+        serde_json::from_str::<Value>(&site.nodes.command(&["status", &push.to_string(), "--json"])).unwrap()
+    };
+    let muted = address("phone").replace(r#""token""#, r#""muted":true,"token""#);
+    eventually("the edge has level 9", || {
+        site.call("PUT /inbox/address", &secret, &muted).ok();
+        site.nodes.command(&["terminal", "get", "phone"]).contains("without permission")
+    });
+    let push = site
+        .nodes
+        .push("address:muted", &["--title", "Ring", "--action", "later=Later", "--action", "open=Open"]);
+    for button in [2, 1] {
+        site.call(
+            "POST /inbox:report",
+            &secret,
+            &json!({ "opened": [format!("{push}/{button}")] }).to_string(),
+        )
+        .ok();
+    }
+    assert_eq!(status(push)["clicked"], json!({ "later": 0, "open": 1 }));
+    assert!(site.nodes.command(&["receipts", "--expand"]).contains("clicked"));
+}

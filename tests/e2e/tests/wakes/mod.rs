@@ -3,5 +3,6 @@
 mod fallback;
 mod inbox;
 mod metadata;
+mod moving_in;
 mod sending;
 mod surface;

@@ -1,0 +1,126 @@
+//! Tests the import of devices, and what their native addresses do.
+
+use cluster_proto::{
+    AppId, Audience, Level, PushKind, State, TerminalNo, TerminalSet,
+    audience::OptOut,
+    command::{AudienceChange, CommandBody, NewTerminal, TerminalChange},
+    wake::{
+        Address, AddressKind, Attempt, AttemptResult, Device, DeviceImport, NativeApp, Registrant, Service, Target,
+    },
+};
+use tables::{
+    Applied, ImportCounts,
+    world::{
+        id,
+        store::{Store, set},
+    },
+};
+
+const APP: AppId = AppId::DEFAULT;
+
+fn raise(store: &mut Store, level: Level) {
+    store.apply(CommandBody::Raise { level, settings: Default::default() });
+}
+
+fn store() -> Store {
+    let mut store = Store::new();
+    raise(&mut store, Level::V0_3);
+    raise(&mut store, Level::V0_4);
+    store
+}
+
+fn device(n: u32, token: &str) -> Device {
+    let address = Address { target: Target::FcmToken(token.to_owned()), key: None };
+    Device {
+        terminal: NewTerminal { id: id(n), tags: None, alias: Some(format!("user-{n}")) },
+        profile: Default::default(),
+        address: Some(address.of_native(Some(NativeApp::Platform))),
+        is_opted_out: false,
+        declined_categories: Vec::new(),
+    }
+}
+
+fn import(store: &mut Store, devices: Vec<Device>) -> ImportCounts {
+    match store.apply(CommandBody::ImportDevices(Box::new(DeviceImport { app: APP, signed_by: None, devices }))) {
+        Applied::Imported(counts) => counts,
+        other => panic!("{other:?}"),
+    }
+}
+
+fn no(store: &Store, n: u32) -> TerminalNo {
+    store.tables.terminal_no(APP, &id(n)).unwrap()
+}
+
+fn selected(store: &mut Store, audience: Audience) -> u64 {
+    let push = store.push(PushKind::Identity, audience);
+    store.count(push, State::Pending)
+}
+
+#[test]
+fn a_repeated_import_undoes_no_sign_out_or_opt_in_and_brings_back_no_dead_address() {
+    let mut store = store();
+    let devices = || vec![device(0, "a"), Device { is_opted_out: true, ..device(1, "b") }, device(2, "c")];
+    assert_eq!(import(&mut store, devices()), ImportCounts { added: 3, ..Default::default() });
+    let [signed_out, opted_in, dead] = [0, 1, 2].map(|n| no(&store, n));
+    assert_eq!(store.tables.opted_out(APP, &set(0..9)), TerminalSet::one(opted_in));
+
+    store.apply(CommandBody::Terminal(TerminalChange::ClearAlias { app: APP, no: signed_out, only: None }));
+    let names = vec![OptOut::Terminal(id(1))];
+    store.apply(CommandBody::Audience(AudienceChange::SetOptOuts { app: APP, names, is_out: false }));
+    let (push, address) = (store.waking_push(None), store.address_version(dead.0).unwrap());
+    store.record_wake(push, AttemptResult::Gone(Attempt { no: dead, address, account: 0 }));
+
+    assert_eq!(import(&mut store, devices()), ImportCounts { unchanged: 3, ..Default::default() });
+    assert_eq!(store.tables.terminal_by_no(signed_out).unwrap().alias, None);
+    assert!(store.tables.opted_out(APP, &set(0..9)).is_empty());
+    assert_eq!([signed_out, dead].map(|no| store.address_version(no.0).is_some()), [true, false]);
+}
+
+#[test]
+fn an_import_keeps_the_address_of_an_updated_app() {
+    let mut store = store();
+    import(&mut store, vec![device(0, "a")]);
+    let no = no(&store, 0);
+    store.set_address(no.0, "a", Registrant::BackEnd);
+    assert_eq!(import(&mut store, vec![device(0, "b")]), ImportCounts { have_library: 1, ..Default::default() });
+    assert_eq!(store.tables.wake_addresses(APP, [no])[0].1.address.target, Target::FcmToken("a".to_owned()));
+}
+
+#[test]
+fn an_unsubscribed_record_does_not_take_the_token_of_a_subscribed_one() {
+    let mut store = store();
+    let counts = import(&mut store, vec![device(0, "a"), Device { is_opted_out: true, ..device(1, "a") }]);
+    assert_eq!(counts.duplicates, 1);
+    assert_eq!([0, 1].map(|n| store.address_version(no(&store, n).0).is_some()), [true, false]);
+}
+
+#[test]
+fn acceptance_settles_a_native_address_as_sent() {
+    for size in [10, 200] {
+        let mut store = store();
+        import(&mut store, (0..size).map(|n| device(n, &n.to_string())).collect());
+        let push = store.waking_push(None);
+        store.claim(push, set([1, 2]));
+        store.record_wake(push, AttemptResult::SentNatively(set([1])));
+        assert_eq!(store.tables.targets(push, State::Sent), Some(set([1])));
+        assert_eq!(store.count(push, State::Pending), u64::from(size) - 1);
+    }
+}
+
+#[test]
+fn audiences_select_the_addresses_from_before_and_after_the_upgrade() {
+    let mut store = Store::with_steps_of(30);
+    raise(&mut store, Level::V0_3);
+    store.register(50);
+    for no in 1..=40 {
+        store.set_address(no, &no.to_string(), Registrant::BackEnd);
+    }
+    raise(&mut store, Level::V0_4);
+    import(&mut store, vec![device(60, "a"), device(61, "b")]);
+    store.finish_deferred();
+    let kinds = [AddressKind::Any, AddressKind::Native, AddressKind::At(Service::Apns)];
+    assert_eq!(kinds.map(|kind| selected(&mut store, Audience::Address(kind))), [42, 2, 0]);
+
+    store.apply(CommandBody::Revoke { app: APP, terminal: None, issued_until: 9 });
+    assert_eq!(selected(&mut store, Audience::Address(AddressKind::Any)), 0);
+}

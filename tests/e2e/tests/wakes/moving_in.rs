@@ -1,0 +1,268 @@
+//! An app moves in from another push service: imported devices, native addresses and the webhook's channels.
+
+use std::{collections::BTreeSet, fs};
+
+use chaos_tests::phones::{register, set_services};
+use cluster_grpc::admin::{Notification, PushRequest};
+use harness::{
+    back_end::{BackEnd, expression, until},
+    cluster::{Cluster, Listeners},
+};
+use serde_json::{Value, json};
+use tempfile::TempDir;
+use wake_mocks::{Device, Kind, Mock, Received, Script};
+
+use crate::receiver::Receiver;
+
+const HEADER: &str =
+    "id,identifier,language,device_type,tags,invalid_identifier,external_user_id,web_auth,web_p256";
+
+struct Site {
+    cluster: Cluster,
+    mock: Mock,
+    /// Receives fallbacks, and the wakes for other vendors.
+    receiver: Receiver,
+    dir: TempDir,
+}
+
+impl Site {
+    async fn start(nodes: u64) -> Self {
+        let (mock, dir) = (Mock::start(), TempDir::new().unwrap());
+        let settings = format!("{}[webhook]\nallow_http = true\n", mock.node_config());
+        let listeners = Listeners { anonymous: true, websocket: false };
+        let cluster = Cluster::start_tuned(dir.path(), nodes, 0, listeners, &settings).await.unwrap();
+        until("the cluster has level 9", async || cluster.command(&["fallback", "show"]).await.is_ok()).await;
+        set_services(&cluster, &mock, "default").await.unwrap();
+        Self { cluster, mock, receiver: Receiver::new(usize::MAX), dir }
+    }
+
+    async fn try_run(&self, line: &str) -> anyhow::Result<Value> {
+        self.cluster.command(&line.split(' ').collect::<Vec<_>>()).await
+    }
+
+    async fn run(&self, line: &str) -> Value {
+        self.try_run(line).await.unwrap()
+    }
+
+    fn write(&self, name: &str, text: &str) -> String {
+        let path = self.dir.path().join(name);
+        fs::write(&path, text).unwrap();
+        path.display().to_string()
+    }
+
+    async fn push(&self, options: &str) -> u64 {
+        self.run(&format!("push --title Hello {options}")).await["push"].as_u64().unwrap()
+    }
+
+    /// Returns the status once so many terminals are woken or unwakeable.
+    async fn marked(&self, push: u64, count: usize) -> Value {
+        let status = async || self.run(&format!("status {push}")).await;
+        let marks = |wake: &Value| wake["woken"].as_u64().unwrap() + wake["unwakeable"].as_u64().unwrap();
+        until("all terminals have a mark", async || marks(&status().await["wake"]) == count as u64).await;
+        assert_eq!(self.mock.violations(), [""; 0]);
+        status().await
+    }
+
+    /// Waits until the fallback has posted everything, and returns the terminals.
+    async fn handed_over(&self, push: u64) -> BTreeSet<String> {
+        let fallback = async || self.run(&format!("status {push}")).await["fallback"].take();
+        until("the deadline has passed", async || fallback().await["waiting"] == false).await;
+        let items =
+            || Vec::from_iter(self.receiver.entries("items").into_iter().filter(|it| it["push"] == push));
+        let count = fallback().await["handed_over"].take();
+        until("the items are posted", async || count == items().len()).await;
+        items().iter().map(|item| item["terminal"].as_str().unwrap().to_owned()).collect()
+    }
+}
+
+/// A row of OneSignal's export, and its device.
+struct Installed {
+    id: String,
+    device: Device,
+    title: &'static str,
+    is_subscribed: bool,
+    is_uninstalled: bool,
+    is_updated: bool,
+}
+
+impl Installed {
+    fn new(mock: &Mock, n: usize) -> Self {
+        let device = mock.device([Kind::Apns, Kind::Fcm, Kind::WebPush, Kind::Fcm][n % 4]);
+        let is_uninstalled = n % 50 == 7;
+        device.always(if is_uninstalled { Script::Gone } else { Script::Accept });
+        let title = if n.is_multiple_of(5) { "Hola" } else { "Hello" };
+        let is_updated = n.is_multiple_of(3) && !is_uninstalled;
+        Self {
+            id: format!("device-{n}"),
+            device,
+            title,
+            is_subscribed: n % 10 != 1,
+            is_uninstalled,
+            is_updated,
+        }
+    }
+
+    fn row(&self) -> String {
+        let Self { id, device, .. } = self;
+        let (identifier, device_type, keys) = match device.kind() {
+            Kind::Apns => (device.token().to_owned(), 0, ",".to_owned()),
+            Kind::Fcm => (device.token().to_owned(), 1, ",".to_owned()),
+            _ => (device.endpoint(), 5, format!("{},{}", device.auth(), device.p256dh())),
+        };
+        let language = if self.title == "Hola" { "es" } else { "en" };
+        let invalid = if self.is_subscribed { "f" } else { "t" };
+        format!(
+            r#"{id},{identifier},{language},{device_type},"{{""plan"":""gold""}}",{invalid},user-of-{id},{keys}"#
+        )
+    }
+}
+
+/// Returns the push and the title that a device shows for a wake, and whether a Carillon library shows it.
+fn shown(wake: &Received) -> Value {
+    let native = wake.native();
+    match native.get("carillon_id") {
+        Some(id) => json!([id, native.get("title").unwrap_or(&native["aps"]["alert"]["title"]), false]),
+        None => json!([wake.envelope["id"], wake.envelope["notification"]["title"], true]),
+    }
+}
+
+#[tokio::test]
+async fn a_thousand_imported_devices_show_each_push_once_while_a_third_of_them_is_updated() {
+    let site = Site::start(3).await;
+    site.run(&format!("webhook set --fallback {}", site.receiver.url)).await;
+    let all: Vec<_> = (0..1_000).map(|n| Installed::new(&site.mock, n)).collect();
+    let ids = |is_meant: fn(&Installed) -> bool| {
+        BTreeSet::from_iter(all.iter().filter(|it| it.is_subscribed && is_meant(it)).map(|it| it.id.clone()))
+    };
+    let (subscribed, uninstalled, updated) =
+        (ids(|_| true), ids(|it| it.is_uninstalled), ids(|it| it.is_updated));
+    let rows: Vec<_> = all.iter().map(Installed::row).collect();
+    let import = format!("import {}", site.write("export.csv", &format!("{HEADER}\n{}\n", rows.join("\n"))));
+    assert_eq!(site.run(&format!("{import} --dry-run")).await["opted_out"], all.len() - subscribed.len());
+    assert_eq!(site.run(&import).await["imported"]["added"], all.len());
+
+    let options = r#"--to tag:plan=gold --body Text --texts {"es":{"title":"Hola","body":"Texto"}} --wake --fallback-after 15s"#;
+    let first = site.push(options).await;
+    let status = site.marked(first, subscribed.len()).await;
+    assert_eq!([&status["sent"], &status["delivered"]], [subscribed.len() - uninstalled.len(), 0]);
+
+    let back_end = BackEnd::new(&site.cluster).unwrap();
+    for it in all.iter().filter(|it| it.is_updated) {
+        register(&back_end, "default", &it.id, &it.device).await.unwrap();
+    }
+    let again = site.run(&import).await["imported"].take();
+    let libraries = all.iter().filter(|it| it.is_updated).count();
+    assert_eq!([&again["have_library"], &again["unchanged"]], [libraries, all.len() - libraries]);
+
+    let second = site.push(options).await;
+    let status = site.marked(second, subscribed.len()).await;
+    // No library reports here, so the updated devices stay pending.
+    let unreached = &uninstalled | &updated;
+    assert_eq!([&status["sent"], &status["pending"]], [subscribed.len() - unreached.len(), unreached.len()]);
+    assert_eq!(site.handed_over(first).await, uninstalled);
+    assert_eq!(site.handed_over(second).await, unreached);
+    for it in &all {
+        let both = [
+            json!([first.to_string(), it.title, false]),
+            json!([second.to_string(), it.title, it.is_updated]),
+        ];
+        let expected = if it.is_subscribed && !it.is_uninstalled { &both[..] } else { &[] };
+        assert_eq!(it.device.received().iter().map(shown).collect::<Vec<_>>(), expected, "{}", it.id);
+    }
+}
+
+#[tokio::test]
+async fn a_faulty_file_imports_nothing_and_an_export_imports_the_same_devices() {
+    let site = Site::start(1).await;
+    let token = site.mock.device(Kind::Apns).token().to_owned();
+    let table = format!("id,apns,user,language,plan\nphone,{token},ann,de,gold\n");
+    let faulty = site.write("faulty.csv", &format!("{table}other,xyz,bob,de,gold\n"));
+    let error = site.try_run(&format!("import {faulty}")).await.unwrap_err().to_string();
+    assert!(error.contains("line 3, column 2 (apns)"), "{error}");
+    assert!(site.try_run("terminal get phone").await.is_err());
+
+    site.run(&format!("import {faulty} --skip-faults")).await;
+    assert_eq!(site.run(&format!("terminal find --apns {token}")).await["alias"], "ann");
+    let [first, second] = ["first", "second"].map(|name| site.dir.path().join(name).display().to_string());
+    site.run(&format!("terminal export --out {first}")).await;
+    site.run("app create copy").await;
+    site.run(&format!("import {first} --app copy")).await;
+    site.run(&format!("terminal export --out {second} --app copy")).await;
+    let [first, second] = [first, second].map(|path| fs::read_to_string(path).unwrap());
+    assert!(first == second && first.contains(&token), "{first}{second}");
+}
+
+#[tokio::test]
+async fn a_notification_that_could_wake_warns_until_the_app_wakes_by_default() {
+    let site = Site::start(1).await;
+    let device = site.mock.device(Kind::Fcm);
+    site.run("terminal register phone").await;
+    site.run(&format!("terminal address phone --fcm {} --native", device.token())).await;
+    let notification = Some(Box::new(Notification { title: "Hello".to_owned(), ..Default::default() }));
+    let request =
+        PushRequest { audience: Some(expression("all")), qos: 1, notification, ..Default::default() };
+    let silent = BackEnd::new(&site.cluster).unwrap().push(request).await.unwrap();
+    assert!(silent.warnings.concat().contains("--default-wake"), "{silent:?}");
+    assert!(site.run(&format!("explain {} phone", silent.push)).await.to_string().contains("without waking"));
+
+    site.run("app update default --default-wake on").await;
+    site.push("--to all --no-wake").await;
+    let push = site.push("--to all").await;
+    assert_eq!(site.marked(push, 1).await["sent"], 1);
+    let [wake] = &device.received()[..] else { panic!("the phone was not woken once") };
+    assert_eq!(wake.native()["carillon_id"], push.to_string());
+}
+
+#[tokio::test]
+async fn a_recall_wakes_only_the_phones_that_can_remove_the_notification() {
+    let site = Site::start(1).await;
+    let [phone, browser, native] = [Kind::Apns, Kind::WebPush, Kind::Fcm].map(|kind| site.mock.device(kind));
+    let back_end = BackEnd::new(&site.cluster).unwrap();
+    for (id, device) in [("phone", &phone), ("browser", &browser), ("native", &native)] {
+        register(&back_end, "default", id, device).await.unwrap();
+    }
+    site.run(&format!("terminal address native --fcm {} --native", native.token())).await;
+    let push = site.push("--to all --wake").await;
+    site.marked(push, 3).await;
+    let recall = site.run(&format!("recall {push} --wake")).await["recall_wake"].as_u64().unwrap();
+    assert_eq!(site.marked(recall, 1).await["audience"], 1);
+    assert_eq!(phone.received()[1].headers["apns-push-type"], "background");
+}
+
+#[tokio::test]
+async fn a_webhook_decides_each_wake_and_a_vendors_confirmation_delivers_it() {
+    let site = Site::start(1).await;
+    let secret = site.write("secret", &format!("whsec_{}", "a".repeat(32)));
+    site.run(&format!(
+        "wake set webhook --url {} --channel huawei=100 --secret-file {secret}",
+        site.receiver.url
+    ))
+    .await;
+    for (id, address) in [
+        ("taken", "huawei:accepted"),
+        ("full", "huawei:over-quota"),
+        ("gone", "huawei:address-gone"),
+        ("other", "vivo:a"),
+    ] {
+        site.run(&format!("terminal register {id}")).await;
+        site.run(&format!("terminal address {id} --webhook {address} --native")).await;
+    }
+    let push =
+        site.push(r#"--to all --category orders --wake --wake-override webhook={"template":"7"}"#).await;
+    let status = site.marked(push, 4).await;
+    assert_eq!(
+        status["wake"]["unwakeable_by_reason"],
+        json!({ "over-quota": 1, "address-gone": 1, "no-service": 1 })
+    );
+    assert_eq!(status["sent"], 1);
+    let wake = site.receiver.entries("wakes").into_iter().find(|wake| wake["terminal"] == "taken").unwrap();
+    let expected = json!({
+        "key": format!("{push}/taken"), "push": push, "terminal": "taken", "token": "accepted", "tag": wake["tag"],
+        "expires_at_ms": status["expires_at_ms"], "urgent": false, "visible": true, "category": "orders",
+        "notification": { "title": "Hello" }, "options": { "template": "7" },
+    });
+    assert_eq!(wake, expected);
+
+    assert_eq!(site.run(&format!("wake confirm {push}/taken {push}/other")).await["known"], 1);
+    assert_eq!(site.run(&format!("status {push}")).await["delivered"], 1);
+}
