@@ -38,7 +38,7 @@ pub(crate) use self::{
     logins::check_guards,
     people::{APP as PEOPLE_APP, People},
     settings::Settings as ClusterSettings,
-    sleepers::{APP as SLEEPERS_APP, LostPeriod, Sleepers},
+    sleepers::{APP as SLEEPERS_APP, LostPeriod, NATIVES_APP, Sleepers},
     tenants::Tenants,
 };
 use crate::{

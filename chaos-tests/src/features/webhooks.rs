@@ -7,7 +7,7 @@ use base64::{Engine, prelude::BASE64_STANDARD};
 use http_body_util::BodyExt;
 use hyper::{Request, Response, body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::TokioIo;
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::{net::TcpListener, task::JoinSet};
 
 use crate::{
@@ -32,7 +32,7 @@ impl Receiver {
         Ok(receiver)
     }
 
-    /// Passes the `data` of each post to `record`, and then confirms the post.
+    /// Passes the `data` of each post to `record`, and then confirms the post and accepts its wakes.
     pub(super) async fn listen(
         host: Ipv4Addr,
         record: impl Fn(&Value) + Send + Sync + 'static,
@@ -62,7 +62,10 @@ async fn serve(listener: TcpListener, record: Arc<impl Fn(&Value) + Send + Sync 
 async fn receive(request: Request<Incoming>, record: Arc<impl Fn(&Value)>) -> Result<Response<String>> {
     let post: Value = serde_json::from_slice(&request.into_body().collect().await?.to_bytes())?;
     record(&post["data"]);
-    Ok(Response::default())
+    let accept = |wake: &Value| json!({ "key": wake["key"], "result": "accepted" });
+    Ok(Response::new(
+        json!({ "results": items(&post["data"]["wakes"]).map(accept).collect::<Value>() }).to_string(),
+    ))
 }
 
 fn record(data: &Value, record: &mut Record) {

@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     evidence::now_ms,
-    features::{PEOPLE_APP, SLEEPERS_APP},
+    features::{NATIVES_APP, PEOPLE_APP, SLEEPERS_APP},
     long_log::APPLIED,
     run::{Run, pick},
 };
@@ -146,7 +146,7 @@ async fn resume(run: &Run) -> Result<String> {
         // The status does not name a push's app.
         let push = push.to_string();
         let mut resumed = run.cluster.command(&["resume", &push]).await;
-        for app in [SLEEPERS_APP, PEOPLE_APP] {
+        for app in [SLEEPERS_APP, NATIVES_APP, PEOPLE_APP] {
             if let Err(error) = resumed {
                 resumed = run.cluster.command(&["resume", &push, "--app", app]).await.context(error);
             }

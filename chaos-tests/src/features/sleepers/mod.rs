@@ -11,6 +11,7 @@
 
 mod hand_overs;
 mod lost_period;
+mod natives;
 mod phone;
 mod television;
 mod wakes;
@@ -22,8 +23,8 @@ use serde_json::Value;
 use tokio::sync::watch;
 use wake_mocks::{Kind, Mock};
 
-pub(crate) use self::lost_period::LostPeriod;
-use self::{hand_overs::HandOvers, phone::Phone, television::Television};
+use self::{hand_overs::HandOvers, natives::Natives, phone::Phone, television::Television};
+pub(crate) use self::{lost_period::LostPeriod, natives::APP as NATIVES_APP};
 use super::{RETRY_LIMIT, webhooks::Receiver};
 use crate::{api::Api, faults::Fault, phones};
 
@@ -45,6 +46,7 @@ const OUTAGES: [Fault; 7] = [
 #[derive(Debug)]
 pub(crate) struct Sleepers {
     phones: Vec<Phone>,
+    natives: Natives,
     television: Television,
     hand_overs: watch::Sender<HandOvers>,
     _webhook: Receiver,
@@ -77,6 +79,7 @@ impl Sleepers {
         let television = Television::start(cluster);
         let mut sleepers = Self {
             phones,
+            natives: Natives::prepare(cluster, mock).await?,
             television,
             hand_overs,
             _webhook: webhook,
@@ -128,8 +131,12 @@ impl Sleepers {
         if handed_over(&command(cluster, &format!("status {recalled}")).await?)? == 0 {
             self.expect(recalled, &[], true);
         }
+        if self.is_level_9 {
+            self.natives.push(cluster).await?;
+        }
         // Retiring a key voids the addresses that were registered with it.
         if fault == Fault::RotateKey {
+            self.natives.wait_sent(cluster).await?;
             self.wait_woken().await?;
         }
         Ok(lost_period)
@@ -241,6 +248,7 @@ impl Sleepers {
     /// Waits for everything that is owed, runs the checks, and returns the totals.
     pub(crate) async fn finish(mut self, cluster: &Cluster, api: &Api, mock: &Mock) -> Result<String> {
         self.discard_held(cluster).await?;
+        let native = self.natives.wait_sent(cluster).await?;
         self.wait_woken().await?;
         self.use_inboxes(cluster, api).await?;
         wait_for_none(|| self.television.missing()).await?;
@@ -261,7 +269,10 @@ impl Sleepers {
         ensure!(found.is_empty(), "{}; in all, {}", found.join("; "), *hand_overs);
         let (recalls, wakes) = (self.waking.len(), self.waking.len() * PHONES);
         let repeated = self.phones.iter().flat_map(Phone::woken_by).count().saturating_sub(wakes);
-        Ok(format!("{wakes} wakes and {repeated} repetitions; {}; {recalls} recall notices", *hand_overs))
+        Ok(format!(
+            "{wakes} wakes and {repeated} repetitions; {native} native wakes; {}; {recalls} recall notices",
+            *hand_overs
+        ))
     }
 }
 
