@@ -10,7 +10,7 @@
 //!
 //! Numbers are big-endian. Format 1 is written below level 8. The level in the summary defines the meaning of the rows.
 //! A backup contains no RocksDB files, so any release that supports the level can restore it.
-//! A reader that does not know the level gets format 1 with an [`annex`].
+//! A reader that does not know the level gets format 1 with an annex.
 
 mod annex;
 mod pace;
