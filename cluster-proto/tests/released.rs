@@ -97,6 +97,7 @@ fn raft() -> String {
         .with::<Qos>()
         .with::<PushKind>()
         .with::<wake::Form>()
+        .with::<wake::Service>()
         .with::<wake::NativeApp>()
         .with::<wake::Target>()
         .with::<wake::Unwakeable>()
