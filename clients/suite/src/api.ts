@@ -19,6 +19,10 @@ export class Api {
     return this.call('POST', path, JSON.stringify(body));
   }
 
+  put<T>(path: string, body: object): Promise<T> {
+    return this.call('PUT', path, JSON.stringify(body));
+  }
+
   private async call<T>(method: string, path: string, body?: string): Promise<T> {
     const { nodes } = this.cluster;
     const ca = this.cluster.read('certs/ca.pem');

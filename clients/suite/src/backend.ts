@@ -1,5 +1,6 @@
 import { randomUUID } from 'node:crypto';
 import type { Api } from './api';
+import type { Address } from './push-services';
 
 export interface Credential {
   expires: string;
@@ -12,11 +13,17 @@ export interface Status {
   opened: boolean;
 }
 
-/** What a backend does for one new terminal. */
-export class Backend {
-  readonly terminal: string = randomUUID();
+export interface WakeAddress {
+  service: string;
+  muted: boolean;
+}
 
-  constructor(private readonly api: Api) {}
+/** What a backend does for one terminal, which is new by default. */
+export class Backend {
+  constructor(
+    private readonly api: Api,
+    readonly terminal: string = randomUUID(),
+  ) {}
 
   async credential(ttlS = 3600): Promise<Credential> {
     const request = { ids: [this.terminal], ttlS };
@@ -44,13 +51,29 @@ export class Backend {
     return this.api.get(`/terminals/${this.terminal}`);
   }
 
-  async hasAddress(): Promise<boolean> {
-    const terminal = await this.api.get<{ wakeAddress?: { service: string } }>(`/terminals/${this.terminal}`);
-    return Boolean(terminal.wakeAddress?.service);
+  async clicks(push: string): Promise<Record<string, string>> {
+    return (await this.api.get<{ clicked: Record<string, string> }>(`/pushes/${push}`)).clicked;
   }
 
-  async recall(push: string): Promise<void> {
-    await this.api.post(`/pushes/${push}:cancel`);
+  async address(): Promise<WakeAddress | undefined> {
+    return (await this.api.get<{ wakeAddress?: WakeAddress }>(`/terminals/${this.terminal}`)).wakeAddress;
+  }
+
+  async hasAddress(): Promise<boolean> {
+    return Boolean((await this.address())?.service);
+  }
+
+  /** Gives the terminal an address without its library, as an import does. */
+  async setAddress({ service, token, keys }: Address, native?: 'PLATFORM' | 'ONESIGNAL'): Promise<void> {
+    await this.credential();
+    await this.api.put(`/terminals/${this.terminal}/address`, {
+      [service]: service === 'webpush' ? JSON.stringify({ endpoint: token, keys }) : token,
+      native: native && `NATIVE_APP_${native}`,
+    });
+  }
+
+  async recall(push: string, { wake = false } = {}): Promise<void> {
+    await this.api.post(`/pushes/${push}:cancel`, { wake });
   }
 
   async hold(push: string): Promise<void> {

@@ -1,6 +1,7 @@
-import { execFileSync, spawn } from 'node:child_process';
+import { execFile, execFileSync, spawn } from 'node:child_process';
 import { closeSync, openSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { promisify } from 'node:util';
 
 const SCRIPT = join(import.meta.dirname, '../../../scripts/cluster.sh');
 
@@ -32,6 +33,18 @@ export class Cluster {
 
   read(file: string): string {
     return readFileSync(join(this.directory, file), 'utf8');
+  }
+
+  /** Runs `carillon` as the administrator. */
+  async command<T>(...args: string[]): Promise<T> {
+    const env = {
+      CARILLON_API: this.nodes.map(({ api }) => api).join(),
+      CARILLON_CA: join(this.directory, 'certs/ca.pem'),
+      CARILLON_TOKEN: `@${join(this.directory, 'admin.token')}`,
+      PATH: process.env.PATH,
+    };
+    const { stdout } = await promisify(execFile)(process.env.CARILLON!, [...args, '--json'], { env, timeout: 120_000 });
+    return JSON.parse(stdout);
   }
 
   up(): void {

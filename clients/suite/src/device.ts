@@ -6,7 +6,7 @@ import type { Cluster } from './cluster';
 import { Driver } from './driver';
 import { eventually } from './eventually';
 import { Network } from './network';
-import { PushService } from './push-service';
+import type { Address, PushServices, Service } from './push-services';
 
 const HOUR_S = 3600;
 
@@ -26,7 +26,7 @@ export class Device {
   readonly states: string[] = [];
   readonly log: string[] = [];
   readonly network = new Network();
-  readonly service: PushService;
+  address: Address;
 
   /** Tests replace these callbacks to delay them or to make them fail. */
   onPush: (push: Push) => void | Promise<void> = () => {};
@@ -41,8 +41,9 @@ export class Device {
   constructor(
     private readonly cluster: Cluster,
     private readonly backend: Backend,
+    private readonly services: PushServices,
   ) {
-    this.service = new PushService(cluster, inject('capabilities').includes('decryption'));
+    this.address = this.subscribe('webpush');
   }
 
   /** The id of each call of the push handler. */
@@ -51,23 +52,27 @@ export class Device {
   }
 
   async open(): Promise<void> {
-    await Promise.all([this.driver.open(this.store), this.network.start(this.cluster.nodes), this.service.start()]);
+    await Promise.all([this.driver.open(this.store), this.network.start(this.cluster.nodes)]);
   }
 
   async close(): Promise<void> {
     await this.driver.kill();
     this.network.close();
-    this.service.close();
   }
 
   call<T>(method: string, params?: object): Promise<T> {
     return this.driver.call(method, params);
   }
 
+  /** Gets a new address, which the next `start` registers. */
+  subscribe(service: Service): Address {
+    return (this.address = this.services.subscribe(service, inject('capabilities').includes('decryption')));
+  }
+
   /** Connects, or registers the address. */
   async start(channel: Channel): Promise<void> {
     this.channel = channel;
-    if (channel === 'inbox') return eventually(() => this.call('register', this.service.subscription));
+    if (channel === 'inbox') return eventually(() => this.call('register', this.address.registration));
     await this.call('connect');
     await this.reaches('online');
   }
@@ -109,7 +114,7 @@ export class Device {
     // A node may repeat an earlier wake, and bodies are opaque, so each push gets a longer TTL to be recognised by.
     this.wakeTtlS += HOUR_S;
     const id = await this.backend.push({ wake: { graceMs: 0 }, ttlMs: this.wakeTtlS * 1000, ...fields });
-    return { id, body: await this.service.take(this.wakeTtlS - HOUR_S / 2) };
+    return { id, body: await this.address.take(this.wakeTtlS - HOUR_S / 2) };
   }
 
   wake(body: Buffer): Promise<{ placeholder?: string }> {

@@ -5,7 +5,7 @@ import { createInterface } from 'node:readline';
 
 const TIMEOUT_MS = 120_000;
 
-export type Capability = 'mqtt' | 'inbox' | 'wake' | 'decryption';
+export type Capability = 'mqtt' | 'inbox' | 'wake' | 'decryption' | 'fcm' | 'apns';
 
 type Callbacks = Record<string, (params: never) => unknown>;
 

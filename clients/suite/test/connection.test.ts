@@ -2,7 +2,7 @@ import { assert, describe, expect, vi } from 'vitest';
 import type { Credential } from '../src/backend';
 import { Device } from '../src/device';
 import { eventually } from '../src/eventually';
-import { can, cluster, test } from '../src/fixtures';
+import { can, cluster, services, test } from '../src/fixtures';
 
 function expiry(credential: Credential): Promise<void> {
   return eventually(() => assert.isAbove(Date.now() / 1000, Number(credential.expires) + 1));
@@ -62,7 +62,7 @@ describe.runIf(can('mqtt')).concurrent('the connection', () => {
   }) => {
     await device.start('mqtt');
     await device.receive();
-    const other = new Device(cluster, backend);
+    const other = new Device(cluster, backend, services);
     onTestFinished(() => other.close());
     await other.open();
     await other.start('mqtt');

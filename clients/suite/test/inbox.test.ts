@@ -54,6 +54,20 @@ describe.runIf(can('inbox')).concurrent('the inbox', () => {
     });
   });
 
+  test('5.8 a change of the permission is reported without a credential', async ({ device, backend }) => {
+    await eventually(() => device.call('register', { ...device.address.registration, muted: true }));
+    expect(await backend.address()).toMatchObject({ muted: true });
+    device.onCredential = vi.fn();
+    for (const muted of [false, true]) {
+      await eventually(() => device.call('permission', { muted }));
+      await eventually(async () => {
+        await device.call('fetch');
+        expect(await backend.address()).toMatchObject({ service: 'webpush', muted });
+      });
+    }
+    expect(device.onCredential).not.toHaveBeenCalled();
+  });
+
   test('5.6 a logout removes the address', async ({ device, backend }) => {
     await eventually(async () => {
       await device.start('inbox');

@@ -29,6 +29,23 @@ describe.concurrent.each(channels)('pushes over %s', (channel) => {
     expect(tag).toMatch(/^[0-9a-f]{32}$/);
   });
 
+  test('1.6 the handler gets the platform fields', async ({ device }) => {
+    await device.start(channel);
+    const notification = {
+      title: 'Ring',
+      badge: 0,
+      sound: 'bell.caf',
+      channel: 'calls',
+      thread: 'door',
+      actions: [
+        { id: 'later', title: 'Later' },
+        { id: 'open', title: 'Open', link: 'https://shop.example/door' },
+      ],
+    };
+    await device.receive({ notification: { ...notification, interruption: 'INTERRUPTION_TIME_SENSITIVE' } });
+    expect(device.pushes).toMatchObject([{ notification: { ...notification, interruption: 'time-sensitive' } }]);
+  });
+
   test('1.1 a push that is released in waves keeps its own id', async ({ device }) => {
     await device.start(channel);
     const id = await device.receive({ release: { perSecond: 1 }, lateAudience: true });

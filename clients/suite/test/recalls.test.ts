@@ -39,6 +39,14 @@ describe.concurrent.each(channels)('recalls over %s', (channel) => {
     expect(device.handled).toEqual([id, last]);
   });
 
+  test('3.4 a recall push is acknowledged, and never handled', async ({ device }) => {
+    await device.start(channel);
+    const properties = { contentType: 'application/vnd.carillon.recall' };
+    await device.receive({ notification: undefined, topic: 'notifications/recall', properties });
+    const last = await device.receive();
+    expect(device.handled).toEqual([last]);
+  });
+
   test('3.3 recalling a replaced push leaves its successor', async ({ device, backend }) => {
     await device.start(channel);
     const replaced = await device.receive({ collapseKey: 'score' });

@@ -12,6 +12,15 @@ describe.concurrent.each(channels)('reports over %s', (channel) => {
     await device.confirms(push, { opened: true });
   });
 
+  test('2.6 the button that opened a push is counted', async ({ device, backend }) => {
+    await device.start(channel);
+    const actions = ['later', 'open'].map((id) => ({ id, title: id }));
+    const push = await device.receive({ notification: { title: 'Ring', actions } });
+    await device.call('report', { kind: 'opened', push, button: 2 });
+    await device.confirms(push, { opened: true });
+    expect(await backend.clicks(push)).toEqual({ later: '0', open: '1' });
+  });
+
   test('2.2 2.3 over 100 reports that were made offline survive a kill', async ({ device, backend }) => {
     await device.start(channel);
     const ids = await Promise.all(Array.from({ length: 110 }, () => backend.push()));

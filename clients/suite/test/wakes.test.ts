@@ -87,7 +87,7 @@ describe.runIf(can('wake')).concurrent('wakes', () => {
   test('6.4 a test wake is handled every time', async ({ device, backend }) => {
     await device.start('inbox');
     await backend.act('testWake');
-    const body = await device.service.take();
+    const body = await device.address.take();
     await device.wake(body);
     await device.wake(body);
     expect(device.handled).toEqual(['0', '0']);
@@ -120,6 +120,15 @@ describe.runIf(can('wake')).concurrent('wakes', () => {
     await device.start('inbox');
     const { body } = await device.captureWake();
     await device.call('logout').catch(() => {});
+    await device.wake(body).catch(() => {});
+    expect(device.handled).toEqual([]);
+  });
+
+  test('5.6 6.7 a logout still silences the library after a restart', async ({ device }) => {
+    await device.start('inbox');
+    const { body } = await device.captureWake();
+    await device.call('logout').catch(() => {});
+    await device.restart();
     await device.wake(body).catch(() => {});
     expect(device.handled).toEqual([]);
   });
