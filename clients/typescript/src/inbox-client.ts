@@ -6,8 +6,8 @@ const REQUEST_TIMEOUT_MS = 8_000;
 /** A call starts no request after this, so that a woken worker has time left to show a placeholder. */
 const LAST_ATTEMPT_MS = 12_000;
 
-/** A subscription, as `PushSubscription.toJSON` returns it. */
-export type WakeAddress = { webpush: { endpoint?: string; keys?: Record<string, string> } };
+/** A subscription, as `PushSubscription.toJSON` returns it. It is `muted` while the app may not notify. */
+export type WakeAddress = { webpush: { endpoint?: string; keys?: Record<string, string>; muted?: boolean } };
 
 /** The secret or credential is no longer valid. */
 export class Unauthorized extends Error {}

@@ -1,7 +1,7 @@
 import { chooseListeners, type CredentialSource, fetchCredential } from './credentials.js';
 import { InboxClient, Refused, Unauthorized, type WakeAddress } from './inbox-client.js';
 import { type Profile, resolveProfile } from './profile.js';
-import { isId, NO_ID, parseEnvelope, parseWake, type Push, type Signal } from './push.js';
+import { isId, isRecallPush, NO_ID, parseEnvelope, parseWake, type Push, type Signal } from './push.js';
 import { type Handlers, Receiver, warn } from './receiver.js';
 import { flushReports, queueReport } from './reports.js';
 import { type InboxAccess, readState, updateState } from './state.js';
@@ -33,6 +33,12 @@ export class Inbox {
     return (await readState(this.store)).inbox !== undefined;
   }
 
+  /** Returns whether wakes are ignored, because the user has left. */
+  async isLoggedOut(): Promise<boolean> {
+    const { inbox, isNew } = await readState(this.store);
+    return !inbox && !isNew;
+  }
+
   /** Registers the wake address, and fetches what was missed. Call it at each start, because addresses change. */
   async register(credential: CredentialSource, address: AddressSource): Promise<void> {
     const { logouts } = await readState(this.store);
@@ -49,8 +55,20 @@ export class Inbox {
 
   /** Replaces the registered address, without a credential, and fetches what the old one has missed. */
   async changeAddress(address: AddressSource): Promise<void> {
-    await locked(this.store, 'address', async () => this.putAddress(await this.access(), address, false));
+    await locked(this.store, 'address', async () => {
+      const access = await this.access();
+      await this.replaceAddress(access, await this.askAddress(access, address, false));
+    });
     await this.fetch();
+  }
+
+  /** Tells the cluster whether the app lacks the permission to notify, if it has an address and that has changed. */
+  setMuted(muted: boolean): Promise<void> {
+    return locked(this.store, 'address', async () => {
+      const { inbox } = await readState(this.store);
+      if (!inbox?.address || Boolean(inbox.address.webpush.muted) === muted) return;
+      await this.replaceAddress(inbox, { webpush: { ...inbox.address.webpush, muted } });
+    });
   }
 
   /** Handles the pending pushes and recalls, and sends the queued reports. */
@@ -59,29 +77,34 @@ export class Inbox {
   }
 
   /**
-   * Handles a decrypted wake, then fetches, and returns whether the fetch succeeded.
+   * Handles a decrypted wake, then fetches, and returns whether the fetch succeeded. It needs no registration.
    * Calls `showPlaceholder` for a signal whose push could not be fetched. With `alone`, other pushes stay pending.
    */
   async wake(body: string, showPlaceholder?: (signal: Signal) => unknown, { alone = false } = {}): Promise<boolean> {
     const { signal, push } = parseWake(body);
-    if (!(await this.isRegistered())) return false;
+    if (await this.isLoggedOut()) return false;
     // The clock may be wrong, so the fetch decides about a push that seems to have expired.
     if (push && (push.id === NO_ID || (push.expires ?? Infinity) > Date.now())) {
       await this.deliver(push).catch((error) => warn(this.handlers, error));
     }
-    try {
-      await this.fetchPages(signal, alone);
-      return true;
-    } catch (error) {
-      warn(this.handlers, error);
-      if (!push && (await this.isRegistered())) await this.receiver.ifNew(signal, () => showPlaceholder?.(signal));
-      return false;
+    if (await this.isRegistered()) {
+      try {
+        await this.fetchPages(signal, alone);
+        return true;
+      } catch (error) {
+        warn(this.handlers, error);
+      }
     }
+    if (!push && !(await this.isLoggedOut())) await this.receiver.ifNew(signal, () => showPlaceholder?.(signal));
+    return false;
   }
 
-  /** Stores a report. A connected `Terminal` sends it, or else the next `flush`, `fetch` or `wake`. */
-  report(kind: 'displayed' | 'opened', id: string): Promise<void> {
-    return queueReport(this.store, kind, id);
+  /**
+   * Stores a report. A connected `Terminal` sends it, or else the next `flush`, `fetch` or `wake`.
+   * `button` is the position, from 1, of the button that opened the push.
+   */
+  report(kind: 'displayed' | 'opened', id: string, button?: number): Promise<void> {
+    return queueReport(this.store, kind, id, button);
   }
 
   /** Reports the language and time zone, and resolves once the cluster has stored them. A refused `'auto'` only warns. */
@@ -108,6 +131,7 @@ export class Inbox {
     const access = await updateState(this.store, (state) => {
       const { inbox, logouts = 0 } = state;
       delete state.inbox;
+      delete state.isNew;
       state.logouts = logouts + 1;
       return inbox;
     });
@@ -118,21 +142,25 @@ export class Inbox {
     await this.removeAddress(access);
   }
 
-  private registerOnce(source: CredentialSource, address: AddressSource, logouts?: number): Promise<void> {
+  private registerOnce(source: CredentialSource, addresses: AddressSource, logouts?: number): Promise<void> {
     const signedOut = new Error('cannot register a wake address: the user is signed out');
     return locked(this.store, 'address', async () => {
       const credential = await fetchCredential(source);
       if (!credential || (await readState(this.store)).logouts !== logouts) throw signedOut;
       await this.receiver.setOwner(credential);
       const urls = chooseListeners(credential, ['ws']).map((url) => new URL('/inbox', url.replace(/^ws/, 'http')).href);
+      const { inbox, isNew } = await readState(this.store);
       // Using the credential would void the secret, which a worker may be using right now.
-      const known = (await readState(this.store)).inbox?.token;
-      const { secret = known } = await this.putAddress({ urls, token: known ?? credential.token }, address, !known);
+      const login = { urls, token: inbox?.token ?? credential.token };
+      // An imported subscription is kept, because wakes that are on their way to it count as sent.
+      const address = await this.askAddress(login, addresses, !inbox && !isNew);
+      const { secret = inbox?.token } = await this.call(login, 'PUT', '/address', address);
       if (typeof secret !== 'string') throw new Error('the inbox returned no secret for the wake address');
 
-      const access = { urls, token: secret };
+      const access = { urls, token: secret, address };
       const stored = await updateState(this.store, (state) => {
         if (state.logouts === logouts) state.inbox = access;
+        delete state.isNew;
         return state.inbox === access;
       });
       if (stored) return;
@@ -147,14 +175,17 @@ export class Inbox {
     });
   }
 
-  private async putAddress(
-    access: InboxAccess,
-    address: AddressSource,
-    newKeys: boolean,
-  ): Promise<{ secret?: unknown }> {
+  private async askAddress(access: InboxAccess, source: AddressSource, newKeys: boolean): Promise<WakeAddress> {
     const { vapid_public_key: key } = await this.call(access, 'GET', '/address');
     const vapidKey = typeof key === 'string' ? key : undefined;
-    return this.call(access, 'PUT', '/address', await address({ vapidKey, newKeys }));
+    return source({ vapidKey, newKeys });
+  }
+
+  private async replaceAddress(access: InboxAccess, address: WakeAddress): Promise<void> {
+    await this.call(access, 'PUT', '/address', address);
+    await updateState(this.store, ({ inbox }) => {
+      if (inbox?.token === access.token) inbox.address = address;
+    });
   }
 
   private async fetchPages(wake?: Signal, alone = false): Promise<void> {
@@ -184,7 +215,9 @@ export class Inbox {
   }
 
   private async deliver(push: Push): Promise<void> {
-    if ((await this.receiver.receive(push)) !== 'obsolete') await queueReport(this.store, 'delivered', push.id);
+    // Every fetch asks for recalls, so a recall push needs only its acknowledgement.
+    if (!isRecallPush(push) && (await this.receiver.receive(push)) === 'obsolete') return;
+    await queueReport(this.store, 'delivered', push.id);
   }
 
   private sendReports(access: InboxAccess): Promise<void> {

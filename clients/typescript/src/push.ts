@@ -1,11 +1,22 @@
 // Pushes, and the formats in which they arrive.
 
 const NOTIFICATION_TYPE = 'application/vnd.carillon.notification+json';
+const RECALL_TYPE = 'application/vnd.carillon.recall';
+const INTERRUPTIONS = ['passive', 'active', 'time-sensitive', 'critical'] as const;
 
 /** The id of `carillon wake test`, and of other messages without a status. */
 export const NO_ID = '0';
 /** The most ids that a node accepts in one list. */
 export const IDS_MAX = 100;
+export const BUTTONS_MAX = 3;
+
+/** A button. */
+export interface Action {
+  id: string;
+  title: string;
+  /** Is opened instead of the notification's link. */
+  link?: string;
+}
 
 export interface Notification {
   title: string;
@@ -13,6 +24,14 @@ export interface Notification {
   link?: string;
   image?: string;
   data?: Record<string, string>;
+  /** The number on the app's icon. 0 removes it. */
+  badge?: number;
+  /** A sound file in the app, or `none`. */
+  sound?: string;
+  channel?: string;
+  thread?: string;
+  interruption?: (typeof INTERRUPTIONS)[number];
+  actions?: Action[];
 }
 
 export interface Push {
@@ -47,6 +66,11 @@ export function isId(value: unknown): value is string {
   return typeof value === 'string' && /^(0|[1-9]\d{0,19})$/.test(value) && BigInt(value) < 2n ** 64n;
 }
 
+/** Such a push has no content. It only makes the terminal ask which pushes were recalled. */
+export function isRecallPush({ contentType }: Push): boolean {
+  return contentType === RECALL_TYPE;
+}
+
 /** Returns no members for anything but an object. */
 export function members(value: unknown): Record<string, unknown> {
   return typeof value === 'object' && value !== null ? (value as Record<string, unknown>) : {};
@@ -75,7 +99,9 @@ export function parseEnvelope(value: unknown): Push {
 /** Parses the decrypted body of a Web Push message. */
 export function parseWake(body: string): { signal: Signal; push?: Push } {
   const outer = members(parseJson(body));
-  const json = outer.web_push === 8030 ? members(members(outer.notification).data) : outer;
+  let json = outer;
+  if ('carillon_id' in outer) json = nativeEnvelope(outer);
+  else if (outer.web_push === 8030) json = members(members(outer.notification).data);
   return { signal: parseSignal(json), push: 'topic' in json ? parseEnvelope(json) : undefined };
 }
 
@@ -95,6 +121,33 @@ export function parsePublish(
 /** Accepts the URL alphabet too. */
 export function fromBase64(encoded: string): Uint8Array<ArrayBuffer> {
   return Uint8Array.from(atob(encoded.replaceAll('-', '+').replaceAll('_', '/')), (byte) => byte.charCodeAt(0));
+}
+
+/** Converts a wake for an address without our library. It names no topic and no times. */
+function nativeEnvelope({ carillon_id: id, tag, ...json }: Record<string, unknown>): Record<string, unknown> {
+  if (typeof json.title !== 'string') throw new Error('malformed push: it has no title');
+  // The sender's data can also have the key `custom`, but only with a string.
+  const notification = typeof json.custom === 'object' ? fromOneSignal(json) : fromFlat(json);
+  return { id, tag: text(tag) || `carillon-${text(id)}`, topic: 'notifications', notification };
+}
+
+function fromOneSignal({ title, alert, image, custom, o }: Record<string, unknown>): object {
+  const { u: link, a: data } = members(custom);
+  const actions = objects(o).map(({ i, n, u }) => ({ id: i, title: n, link: u }));
+  return { title, body: alert || undefined, link, image, data, actions };
+}
+
+function fromFlat({ title, body, url, image, ...rest }: Record<string, unknown>): object {
+  const data = strings(rest);
+  return {
+    title,
+    body,
+    link: url,
+    image,
+    data: Object.keys(data).length > 0 ? data : undefined,
+    sound: rest.silent === true ? 'none' : undefined,
+    actions: objects(rest.actions).map(({ action, title, url }) => ({ id: action, title, link: url })),
+  };
 }
 
 function parseSignal({ id, wave, tag, placeholder }: Record<string, unknown>): Signal {
@@ -117,9 +170,28 @@ function build(json: Record<string, unknown>, payload: Uint8Array, contentType?:
 }
 
 function parseNotification(payload: Uint8Array): Notification | undefined {
-  const { title, body, link, image, data } = members(parseJson(new TextDecoder().decode(payload)));
+  const json = members(parseJson(new TextDecoder().decode(payload)));
+  const { title, body, link, image, sound, channel, thread, data, badge } = json;
   if (typeof title !== 'string') return undefined;
-  return { title, ...strings({ body, link, image }), ...(data ? { data: strings(members(data)) } : {}) };
+  const notification: Notification = { title, ...strings({ body, link, image, sound, channel, thread }) };
+  if (data) notification.data = strings(members(data));
+  if (typeof badge === 'number' && badge >= 0) notification.badge = badge;
+  const interruption = INTERRUPTIONS.find((level) => level === json.interruption);
+  if (interruption) notification.interruption = interruption;
+  const actions = objects(json.actions)
+    .slice(0, BUTTONS_MAX)
+    .map(({ id, title, link }): Partial<Action> => strings({ id, title, link }));
+  // A report names a button by its position, so none can be left out.
+  if (actions.length > 0 && actions.every(isAction)) notification.actions = actions;
+  return notification;
+}
+
+function isAction(action: Partial<Action>): action is Action {
+  return Boolean(action.id && action.title);
+}
+
+function objects(value: unknown): Record<string, unknown>[] {
+  return Array.isArray(value) ? value.map(members) : [];
 }
 
 function strings(json: Record<string, unknown>): Record<string, string> {

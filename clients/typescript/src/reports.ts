@@ -1,18 +1,26 @@
 // The durable queue of reports. Repeating a report is harmless, so senders need not exclude each other.
 
-import { IDS_MAX, isId, NO_ID } from './push.js';
+import { BUTTONS_MAX, IDS_MAX, isId, NO_ID } from './push.js';
 import { appendIds, readState, type ReportKind, updateState } from './state.js';
 import type { Store } from './store.js';
 import { broadcast } from './tabs.js';
 
 export type Batch = [kind: ReportKind, ids: string[]][];
 
-export async function queueReport(store: Store, kind: ReportKind, id: string): Promise<void> {
+export async function queueReport(store: Store, kind: ReportKind, id: string, button?: number): Promise<void> {
   // One malformed id would make the node refuse its batch forever.
   if (!isId(id)) throw new TypeError(`cannot report ${id} as ${kind}: a push id is a decimal string`);
+  if (
+    button !== undefined &&
+    !(kind === 'opened' && Number.isInteger(button) && button >= 1 && button <= BUTTONS_MAX)
+  ) {
+    throw new TypeError(
+      `cannot report the button ${button}: only opened takes one, as a position from 1 to ${BUTTONS_MAX}`,
+    );
+  }
   if (id === NO_ID) return;
   await updateState(store, ({ reports }) => {
-    reports[kind] = appendIds(reports[kind], [id]);
+    reports[kind] = appendIds(reports[kind], [button ? `${id}/${button}` : id]);
   });
   broadcast(store, 'report-queued');
 }

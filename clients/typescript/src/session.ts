@@ -7,7 +7,7 @@ import {
   renewalTime,
 } from './credentials.js';
 import { type Profile, resolveProfile } from './profile.js';
-import { members } from './push.js';
+import { isRecallPush, members } from './push.js';
 import { type Handlers, Receiver, warn } from './receiver.js';
 import { flushReports } from './reports.js';
 import type { Store } from './store.js';
@@ -140,11 +140,13 @@ export class Session {
         if (connection.hasMetadata) void this.keepReportingProfile(connection);
         void this.retry(connection, async () => {
           await earlierHandlers;
-          const shown = await this.receiver.shown();
-          if (connection.hasMetadata && shown.length > 0) await connection.publish('shown', shown);
+          await this.askForRecalls(connection);
         });
       },
-      onPush: (push) => this.receiver.receive(push),
+      onPush: async (push) => {
+        if (isRecallPush(push)) void this.retry(connection, () => this.askForRecalls(connection));
+        else await this.receiver.receive(push);
+      },
       onRecall: (ids) => this.receiver.recall(ids),
       onUnhandled: (error) => {
         warn(this.handlers, error);
@@ -161,6 +163,11 @@ export class Session {
     if (needsRedelivery) this.failures = 0;
     else if (performance.now() - openedAt >= STABLE_MS) this.failures = this.redeliveries = 0;
     return ending;
+  }
+
+  private async askForRecalls(connection: Connection): Promise<void> {
+    const shown = await this.receiver.shown();
+    if (connection.hasMetadata && shown.length > 0) await connection.publish('shown', shown);
   }
 
   private async keepRenewing(connection: Connection, { terminal, username }: Credential): Promise<void> {

@@ -1,5 +1,6 @@
 // What the library keeps in a store.
 
+import type { WakeAddress } from './inbox-client.js';
 import { members, parseJson, type Push } from './push.js';
 import { locked, type Store } from './store.js';
 
@@ -15,6 +16,8 @@ export interface Handled extends Pick<Push, 'id' | 'wave' | 'tag' | 'expires'> {
 export interface InboxAccess {
   urls: string[];
   token: string;
+  /** Kept to report a change of the permission. Stores of version 0.3 lack it. */
+  address?: WakeAddress;
 }
 
 /** Lists have their oldest element first. */
@@ -25,11 +28,17 @@ export interface State {
   handled: Handled[];
   /** Kept because a wake can arrive after its recall. */
   recalled: string[];
+  /** An entry of `opened` may end in its button, as in `42/2`. */
   reports: Record<ReportKind, string[]>;
   /** Present while a wake address is registered. */
   inbox?: InboxAccess;
   /** Lets a slow registration notice that a logout has overtaken it. */
   logouts?: number;
+  /**
+   * Set until the first registration, logout or change of owner: wakes may come to an imported address.
+   * A store of version 0.3 is never new: it looks the same before a registration as after a logout by the backend.
+   */
+  isNew?: true;
 }
 
 function emptyState(): State {
@@ -39,12 +48,13 @@ function emptyState(): State {
     recalled: [],
     reports: { delivered: [], displayed: [], opened: [] },
     inbox: undefined,
+    isNew: undefined,
   };
 }
 
 export async function readState(store: Store): Promise<State> {
   const content = await store.load();
-  if (content === undefined) return emptyState();
+  if (content === undefined) return { ...emptyState(), isNew: true };
   const state = parseJson(content);
   if (members(state).version !== VERSION) {
     throw new Error(`the store ${store.name} is damaged or from a newer library; upgrade, or delete the store`);

@@ -63,6 +63,7 @@ export class Terminal {
     // A frozen tab would keep the connection from the others without reading it.
     document.addEventListener('freeze', () => this.turn.abort(), { signal });
     document.addEventListener('resume', () => (this.running = this.takeTurn()), { signal });
+    if (serviceWorker) this.watchPermission().catch((error) => warn(options, error));
   }
 
   get state(): TerminalState {
@@ -74,9 +75,9 @@ export class Terminal {
     return this.inbox.report('displayed', id);
   }
 
-  /** Reports that the user opened the push. Resolves once the report is stored, also while offline. */
-  opened(id: string): Promise<void> {
-    return this.inbox.report('opened', id);
+  /** Reports that the user opened the push, perhaps with the button at this position from 1. Resolves like `displayed`. */
+  opened(id: string, button?: number): Promise<void> {
+    return this.inbox.report('opened', id, button);
   }
 
   /** Changes the options `language` and `timeZone` in all open tabs. They are reported once the terminal is online. */
@@ -120,6 +121,15 @@ export class Terminal {
       // A push whose handler ends later is still recorded, so that it is not handled twice.
     });
     await awaitUpdates(this.options.store).catch((error) => warn(this.options, error));
+  }
+
+  private async watchPermission(): Promise<void> {
+    const permission = await navigator.permissions?.query({ name: 'notifications' });
+    const onChange = (): void => {
+      this.isAddressCurrent = false;
+      if (this.current === 'online') this.track(this.refreshInbox());
+    };
+    permission?.addEventListener('change', onChange, { signal: this.lifetime.signal });
   }
 
   private changeProfile({ language = this.profile.language, timeZone = this.profile.timeZone }: Profile): void {
@@ -171,6 +181,7 @@ export class Terminal {
     const { serviceWorker } = this.options;
     const isCurrent = this.isAddressCurrent && (await this.inbox.isRegistered());
     if (!isCurrent && serviceWorker?.pushManager && mayNotify()) await this.registerAddress(serviceWorker);
+    if (serviceWorker && !mayNotify()) await this.inbox.setMuted(true);
     // MQTT cannot report the delivery of a push that came in a wake.
     if (await this.inbox.isRegistered()) await this.inbox.flush();
   }

@@ -2,7 +2,7 @@
 
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
-import { type Credential, type Handlers, Inbox, type Store, Terminal } from 'carillon-client';
+import { type Credential, type Handlers, Inbox, type Store, Terminal, type WakeAddress } from 'carillon-client';
 import { fileStore } from 'carillon-client/node';
 
 const requests = new Map<number, { resolve(result: unknown): void; reject(error: Error): void }>();
@@ -49,8 +49,10 @@ const methods = {
   connect(): void {
     terminal = new Terminal({ store, credential, ...handlers, onState: (state) => ask('state', { state }) });
   },
-  report: (params: { kind: 'displayed' | 'opened'; push: string }) => inbox.report(params.kind, params.push),
-  register: (webpush: PushSubscriptionJSON) => inbox.register(credential, () => ({ webpush })),
+  report: (params: { kind: 'displayed' | 'opened'; push: string; button?: number }) =>
+    inbox.report(params.kind, params.push, params.button),
+  register: (webpush: WakeAddress['webpush']) => inbox.register(credential, () => ({ webpush })),
+  permission: (params: { muted: boolean }) => inbox.setMuted(params.muted),
   profile: (params: { language?: string; time_zone?: string }) =>
     (terminal ?? inbox).setProfile({ language: params.language, timeZone: params.time_zone }),
   fetch: () => inbox.fetch(),

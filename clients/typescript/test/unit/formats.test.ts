@@ -4,17 +4,50 @@ import { parseEnvelope, parsePublish, parseWake } from '../../src/push.js';
 import { backoff } from '../../src/time.js';
 import { credentialFor, envelope } from '../support/fixtures.js';
 
-test.each(['', 'null', '[]', '{"id":7,"tag":"t"}', '{"id":"18446744073709551616","tag":"t"}', '{"web_push":8030}'])(
-  'the wake %j is malformed',
-  (body) => {
-    expect(() => parseWake(body)).toThrow('malformed push');
-  },
-);
+test.each([
+  '',
+  'null',
+  '[]',
+  '{"id":7,"tag":"t"}',
+  '{"id":"18446744073709551616","tag":"t"}',
+  '{"web_push":8030}',
+  '{"carillon_id":"7"}',
+  '{"carillon_id":7,"title":"T"}',
+])('the wake %j is malformed', (body) => {
+  expect(() => parseWake(body)).toThrow('malformed push');
+});
 
 test('a notification has only text, and one without a title is a payload', () => {
   const notification = { title: 'T', body: 1, data: { a: 'b', c: {} }, unknown: 'x' };
   expect(parseEnvelope(envelope('1', { notification })).notification).toEqual({ title: 'T', data: { a: 'b' } });
   expect(parseEnvelope(envelope('1', { notification: {} })).payload).toEqual(new TextEncoder().encode('{}'));
+});
+
+test.each([
+  { body: 'B', url: 'https://a/', order: '7', actions: [{ action: 'go', title: 'Go', url: 'https://b/' }] },
+  { alert: 'B', custom: { i: 'uuid', u: 'https://a/', a: { order: '7' } }, o: [{ i: 'go', n: 'Go', u: 'https://b/' }] },
+])('the native wake %j is a notification', (more) => {
+  const { push } = parseWake(JSON.stringify({ carillon_id: '9', title: 'T', tag: 'x', image: 'https://c/', ...more }));
+  expect(push).toMatchObject({ id: '9', tag: 'x' });
+  expect(push?.notification).toEqual({
+    title: 'T',
+    body: 'B',
+    link: 'https://a/',
+    image: 'https://c/',
+    data: { order: '7' },
+    actions: [{ id: 'go', title: 'Go', link: 'https://b/' }],
+  });
+});
+
+test("the sender's data in a native wake is not taken for an id, a topic or another format", () => {
+  const data = { id: '5', topic: 'other', custom: 'x', alert: 'y', web_push: '8030' };
+  const { push } = parseWake(JSON.stringify({ carillon_id: '9', title: 'T', tag: 'x', silent: true, ...data }));
+  expect(push).toMatchObject({ id: '9', topic: 'notifications', notification: { title: 'T', sound: 'none', data } });
+});
+
+test('a malformed button removes all, because reports name buttons by position', () => {
+  const notification = { title: 'T', badge: -1, actions: [null, { id: 'a', title: 'A' }] };
+  expect(parseEnvelope(envelope('1', { notification })).notification).toEqual({ title: 'T' });
 });
 
 test("a sender's properties cannot change a push's id", () => {

@@ -1,55 +1,12 @@
 // The service worker and the inbox, with a fake browser and a fake network.
 
 import { expect, onTestFinished, test, vi } from 'vitest';
-import { handleWakes, type WorkerOptions } from '../../src/browser/worker.js';
 import { Inbox } from '../../src/inbox.js';
-import { readState, updateState } from '../../src/state.js';
-import { credentialFor, envelope, memoryStore } from '../support/fixtures.js';
+import { updateState } from '../../src/state.js';
+import { credentialFor, envelope } from '../support/fixtures.js';
+import { SCOPE, setUp } from '../support/worker.js';
 
-const SCOPE = 'https://shop.example/';
 const SIGNAL = { id: '1', tag: 'tag-1', placeholder: 'New' };
-
-/** The worker starts offline. */
-async function setUp(options: WorkerOptions = {}) {
-  const store = memoryStore();
-  await updateState(
-    store,
-    (state) => (state.inbox = { urls: ['https://a.example', 'https://b.example'], token: 'secret' }),
-  );
-  const screen = new Map<string, { title: string; close(): void }>();
-  const showNotification = vi.fn((title, more) =>
-    screen.set(more.tag, { title, ...more, close: () => screen.delete(more.tag) }),
-  );
-  const listeners: Record<string, (event: object) => void> = {};
-  const openWindow = vi.fn();
-  const fetch = vi.fn<(url: string, init: RequestInit) => Promise<Response>>().mockRejectedValue(new Error('offline'));
-  vi.stubGlobal('fetch', fetch);
-  vi.stubGlobal('Notification', { permission: 'granted' });
-  vi.stubGlobal('self', {
-    registration: { scope: SCOPE, showNotification, getNotifications: () => [...screen.values()] },
-    clients: { matchAll: () => [], openWindow },
-    addEventListener: (type: string, listener: () => void) => (listeners[type] = listener),
-  });
-
-  async function fire(type: string, event: object): Promise<void> {
-    const work: unknown[] = [];
-    listeners[type]!({ ...event, waitUntil: (promise: unknown) => work.push(promise) });
-    await Promise.all(work);
-  }
-  return {
-    store,
-    screen,
-    showNotification,
-    openWindow,
-    fetch,
-    fire,
-    inbox: handleWakes({ store, onError: () => {}, ...options }),
-    wake: (body: object) => fire('push', { data: { text: () => JSON.stringify(body) } }),
-    respond: (body: object, init?: ResponseInit) => fetch.mockImplementation(async () => Response.json(body, init)),
-    titles: () => [...screen.values()].map(({ title }) => title),
-    reports: async () => (await readState(store)).reports,
-  };
-}
 
 test('a crash between showing and recording does not show the push again', async () => {
   const worker = await setUp();
@@ -223,4 +180,95 @@ test('nothing is sent before Retry-After', async () => {
   await expect(worker.inbox.fetch()).rejects.toThrow('429');
   await expect(worker.inbox.fetch()).rejects.toThrow('slow down');
   expect(worker.fetch).toHaveBeenCalledOnce();
+});
+
+const RING = {
+  title: 'Ring',
+  link: `${SCOPE}door`,
+  actions: [
+    { id: 'later', title: 'Later' },
+    { id: 'camera', title: 'Camera', link: `${SCOPE}camera` },
+  ],
+};
+
+test.each([
+  ['later', `${SCOPE}door`, '1/1'],
+  ['camera', `${SCOPE}camera`, '1/2'],
+  ['of-the-app', `${SCOPE}door`, '1'],
+])('the button %s opens %s, and is reported as %s', async (action, link, report) => {
+  const worker = await setUp();
+  await worker.wake(envelope('1', { notification: RING }));
+  const notification = worker.screen.get('tag-1');
+  expect(notification).toMatchObject({ actions: RING.actions.map(({ id, title }) => ({ action: id, title })) });
+  await worker.fire('notificationclick', { notification, action });
+  expect(worker.openWindow).toHaveBeenCalledExactlyOnceWith(link);
+  expect(await worker.reports()).toMatchObject({ opened: [report] });
+});
+
+test.each([0, 4, 1.5])('the button %d is not queued, because the node would refuse its batch', async (button) => {
+  const worker = await setUp();
+  await expect(worker.inbox.report('opened', '1', button)).rejects.toThrow('position');
+});
+
+test.each([{ sound: 'none' }, { interruption: 'passive' }])('%j is silent, even if the app vibrates', async (more) => {
+  const worker = await setUp({ notificationOptions: () => ({ vibrate: [100] }) as NotificationOptions });
+  await worker.wake(envelope('1', { notification: { title: 'T', ...more } }));
+  expect(worker.screen.get('tag-1')).toMatchObject({ silent: true, vibrate: undefined });
+});
+
+test("a badge is set only if the push has one, and the browser's refusal costs no push", async () => {
+  const worker = await setUp();
+  worker.setAppBadge.mockRejectedValue(new Error('not installed'));
+  await worker.wake(envelope('1', { notification: { title: 'T', badge: 0 } }));
+  await worker.wake(envelope('2'));
+  expect(worker.setAppBadge).toHaveBeenCalledExactlyOnceWith(0);
+  expect(await worker.reports()).toMatchObject({ delivered: ['1', '2'] });
+});
+
+test('a worker without permission says so once, and reports nothing as displayed', async () => {
+  const worker = await setUp();
+  worker.respond({ secret: 'next' });
+  await worker.register();
+  vi.stubGlobal('Notification', { permission: 'denied' });
+  worker.fetch.mockClear();
+  for (const id of ['1', '2']) await worker.wake(envelope(id));
+  expect(worker.sent()).toEqual([
+    { delivered: ['1'] },
+    { webpush: { endpoint: 'e', muted: true } },
+    { delivered: ['2'] },
+  ]);
+});
+
+test('a worker that was never registered shows wakes, and reports them after the first registration', async () => {
+  const onError = vi.fn();
+  const worker = await setUp({ onError }, { isRegistered: false });
+  for (const body of [envelope('2'), envelope('2'), SIGNAL]) await worker.wake(body);
+  expect(worker.showNotification.mock.calls.map(([title]) => title)).toEqual(['Title 2', 'New']);
+  await worker.fire('notificationclick', { notification: worker.screen.get('tag-2') });
+  expect(onError).not.toHaveBeenCalled();
+
+  worker.respond({ secret: 'first' });
+  expect(await worker.register()).toMatchObject({ newKeys: false });
+  expect(worker.sent()).toContainEqual({ delivered: ['2'], displayed: ['2'], opened: ['2'] });
+});
+
+test.each([
+  ['the page', { logouts: 1 }],
+  ['the backend', {}],
+])('a store of version 0.3 whose user was logged out by %s stays silent', async (_, more) => {
+  const worker = await setUp();
+  const reports = { delivered: [], displayed: [], opened: [] };
+  await worker.store.save(JSON.stringify({ version: 1, owner: 'a/b', handled: [], recalled: [], reports, ...more }));
+  for (const body of [envelope('2'), SIGNAL]) await worker.wake(body);
+  expect(worker.showNotification).not.toHaveBeenCalled();
+});
+
+test("a change of terminal silences the first one's imported subscription, and replaces it", async () => {
+  const worker = await setUp({}, { isRegistered: false });
+  await updateState(worker.store, (state) => (state.owner = 'default/other'));
+  await expect(worker.register()).rejects.toThrow('cannot reach');
+  await worker.wake(envelope('1'));
+  expect(worker.showNotification).not.toHaveBeenCalled();
+  worker.respond({ secret: 'first' });
+  expect(await worker.register()).toMatchObject({ newKeys: true });
 });
