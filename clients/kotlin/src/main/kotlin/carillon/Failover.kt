@@ -1,6 +1,7 @@
 package carillon
 
 import java.io.IOException
+import javax.net.ssl.SSLException
 import kotlin.random.Random
 
 private const val JITTER_MILLIS = 500L
@@ -29,6 +30,7 @@ internal class Failover(private val transport: Transport, private val timeoutMil
                     transport.send(url, request, timeout.toInt())
                 } catch (failure: IOException) {
                     problem = "$url: $failure"
+                    if (failure is SSLException) problem += "; check that devices trust the inbox's certificate"
                     continue
                 }
                 if (response.status == 200) {

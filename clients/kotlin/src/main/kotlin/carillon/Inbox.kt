@@ -33,7 +33,7 @@ internal class Inbox(private val failover: Failover, private val urls: List<Stri
 
     fun report(reports: List<Report>) {
         val body = JSONObject()
-        for ((kind, ids) in reports.groupBy(Report::kind, Report::id)) body.put(kind.name.lowercase(), JSONArray(ids))
+        for ((kind, ids) in reports.groupBy(Report::kind, Report::text)) body.put(kind.name.lowercase(), JSONArray(ids))
         call("POST", "/inbox:report", body) { it.getInt("known") }
     }
 

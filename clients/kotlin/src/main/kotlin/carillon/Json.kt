@@ -17,6 +17,8 @@ internal fun <T> parseOrNull(text: String, read: (JSONObject) -> T): T? = try {
 /** Unlike `optString`, this does not turn other values into text. */
 internal fun JSONObject.stringOrNull(name: String): String? = opt(name) as? String
 
+internal fun JSONObject.toStringMap(): Map<String, String> = names()?.strings().orEmpty().associateWith(::optString)
+
 internal fun JSONArray.strings(): List<String> = List(length()) { getString(it) }
 
 internal fun JSONArray.objects(): List<JSONObject> = List(length()) { getJSONObject(it) }

@@ -5,6 +5,7 @@ import java.util.Base64
 
 /** The id of the wakes of `carillon wake test`. */
 internal const val TEST_ID = "0"
+internal const val RECALL_TYPE = "application/vnd.carillon.recall"
 private const val NOTIFICATION_TYPE = "application/vnd.carillon.notification+json"
 
 /** A push, which has either a [notification] or a [payload]. Times are in milliseconds since the Unix epoch. */
@@ -22,18 +23,11 @@ public class Push(
     public val contentType: String? = null,
 )
 
-/** What to show. All of it is plain text. */
-public data class Notification(
-    val title: String,
-    val body: String? = null,
-    val link: String? = null,
-    val image: String? = null,
-    val data: Map<String, String> = emptyMap(),
-)
+internal fun isId(text: String): Boolean = text.all { it in '0'..'9' } && text.toLongOrNull() != null
 
 /** The inbox refuses a whole request for one invalid id, so none may enter the store. */
 internal fun checkedId(id: String): String {
-    require(id.all { it in '0'..'9' } && id.toLongOrNull() != null) { "a push id must be a decimal number" }
+    require(isId(id)) { "a push id must be a decimal number" }
     return id
 }
 
@@ -56,16 +50,4 @@ internal fun readMqttPush(metadata: JSONObject, topic: String, contentType: Stri
         metadata.put("payload", Base64.getEncoder().encodeToString(payload)).putOpt("content_type", contentType)
     }
     return readPush(metadata.put("topic", topic).putOpt("notification", notification))
-}
-
-/** A sender can give any object this content type, and that must not block the inbox. */
-private fun readNotification(json: JSONObject): Notification {
-    val data = json.optJSONObject("data") ?: JSONObject()
-    return Notification(
-        title = json.stringOrNull("title").orEmpty(),
-        body = json.stringOrNull("body"),
-        link = json.stringOrNull("link"),
-        image = json.stringOrNull("image"),
-        data = data.names()?.strings().orEmpty().associateWith { data.optString(it) },
-    )
 }

@@ -12,26 +12,41 @@ internal data class Handled(val id: String, val tag: String, val shown: Boolean)
 
 internal data class Placeholder(val id: String, val tag: String)
 
-internal data class Report(val kind: Kind, val id: String) {
+internal data class Report(val kind: Kind, val id: String, val button: Int? = null) {
+    init {
+        require(button == null || button in 1..BUTTONS_MAX) { "a button's position must be from 1 to $BUTTONS_MAX" }
+    }
+
+    val text: String get() = if (button == null) id else "$id/$button"
+
     enum class Kind { DELIVERED, DISPLAYED, OPENED }
 }
 
 /** All that a terminal remembers. The lists have their oldest entry first, and drop it when they are full. */
 internal data class State(
-    /** The app and terminal that the rest belongs to. */
+    /** The app and terminal that the rest belongs to: null at first, and empty if a logout came before any. */
     val owner: String? = null,
     val registration: Registration? = null,
     val handled: List<Handled> = emptyList(),
     val reports: List<Report> = emptyList(),
     val placeholders: List<Placeholder> = emptyList(),
+    /** What the cluster has. A store of 0.3.0 lacks it. */
+    val address: EncodedAddress? = null,
+    val muted: Boolean = false,
 ) {
+    /** Before its first registration, a terminal may have an imported address, and so handles wakes. */
+    val isLoggedOut: Boolean get() = owner != null && registration == null
+
+    fun loggedOut(): State = copy(owner = owner.orEmpty(), registration = null, address = null)
+
     fun hasHandled(id: String): Boolean = handled.any { it.id == id }
 
     /** The ids of one collapse key ascend in the order in which the pushes replace each other. */
     fun isOvertaken(id: String, tag: String): Boolean =
         id != TEST_ID && handled.any { it.tag == tag && it.id.toLong() > id.toLong() }
 
-    fun ownedBy(next: String): State = if (owner == null || owner == next) copy(owner = next) else State(next)
+    fun ownedBy(next: String): State =
+        if (owner == null || owner == next) copy(owner = next) else State(next, muted = muted)
 
     fun withoutShown(tag: String): State = copy(
         handled = handled.map { if (it.tag == tag) it.copy(shown = false) else it },

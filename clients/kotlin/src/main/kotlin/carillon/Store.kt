@@ -56,7 +56,11 @@ private fun State.toJson(): JSONObject = JSONObject()
     .putOpt("registration", registration?.toJson())
     .put("handled", JSONArray(handled.map { JSONObject().put("id", it.id).put("tag", it.tag).put("shown", it.shown) }))
     .put("placeholders", JSONArray(placeholders.map { JSONObject().put("id", it.id).put("tag", it.tag) }))
-    .put("reports", JSONArray(reports.map { JSONObject().put("kind", it.kind.name).put("id", it.id) }))
+    .put("reports", JSONArray(reports.map { it.toJson() }))
+    .putOpt("address", address?.run { JSONObject().put("service", service).put("fields", fields).put("muted", muted) })
+    .put("muted", muted)
+
+private fun Report.toJson(): JSONObject = JSONObject().put("kind", kind.name).put("id", id).putOpt("button", button)
 
 private fun Registration.toJson(): JSONObject = JSONObject()
     .put("urls", JSONArray(urls))
@@ -75,8 +79,12 @@ private fun readState(json: JSONObject): State = State(
         Placeholder(it.getString("id"), it.getString("tag"))
     },
     reports = json.getJSONArray("reports").objects().map {
-        Report(Report.Kind.valueOf(it.getString("kind")), checkedId(it.getString("id")))
+        Report(Report.Kind.valueOf(it.getString("kind")), checkedId(it.getString("id")), it.opt("button") as? Int)
     },
+    address = json.optJSONObject("address")?.run {
+        EncodedAddress(getString("service"), getString("fields"), getBoolean("muted"))
+    },
+    muted = json.optBoolean("muted"),
 )
 
 private fun readRegistration(json: JSONObject): Registration {

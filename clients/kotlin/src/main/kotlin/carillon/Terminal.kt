@@ -45,8 +45,9 @@ public class Terminal internal constructor(
         synchronized(registering) {
             val owner = "${credential.username}/${credential.terminal}"
             val keys = store.state.ownedBy(owner).registration?.keys ?: Keys.generate()
-            val secret = inbox(credential).register(address.toJson(keys.subscription))
-            store.update { it.ownedBy(owner).copy(registration = Registration(credential.inboxUrls, secret, keys)) }
+            val encoded = address.encode(keys.subscription, store.state.muted)
+            val registration = Registration(credential.inboxUrls, inbox(credential).register(encoded.toJson()), keys)
+            store.update { it.ownedBy(owner).copy(registration = registration, address = encoded) }
         }
         // No wake comes for what was pushed while the terminal had no address.
         fetch()
@@ -54,9 +55,24 @@ public class Terminal internal constructor(
 
     /** Replaces the address without a credential, and fetches. */
     @Throws(IOException::class)
-    public fun updateAddress(address: Address): Unit = withRegistration {
-        inbox(it).updateAddress(address.toJson(it.keys.subscription))
+    public fun updateAddress(address: Address) {
+        synchronized(registering) {
+            withRegistration { sendAddress(it, address.encode(it.keys.subscription, store.state.muted)) }
+        }
         fetch()
+    }
+
+    /** Returns whether this is the registered address. */
+    public fun hasAddress(address: Address): Boolean {
+        val state = store.state
+        val keys = state.registration?.keys ?: return false
+        return state.address?.let { it == address.encode(keys.subscription, it.muted) } ?: false
+    }
+
+    /** Stores whether the app lacks the permission to notify. The next [register] or [fetch] tells the cluster. */
+    @Throws(IOException::class)
+    public fun setMuted(muted: Boolean) {
+        store.update { it.copy(muted = muted) }
     }
 
     /**
@@ -93,13 +109,18 @@ public class Terminal internal constructor(
         // Reports go first, because a cluster whose delivery is paused refuses only the fetch.
         sendReports(inbox)
         val before = store.state
-        var page = inbox.firstPage(before.handled.filter { it.shown }.takeLast(IDS_MAX).map { it.id })
+        var page = inbox.firstPage(shownIds())
+        var isRecallLate = false
         while (true) {
             for (id in page.recalled) handle { recall(id) }
             for (push in page.pushes) handle { if (!isOvertakenSince(before, push)) deliver(push) }
             sendReports(inbox)
             page = inbox.nextPage(page.next ?: break)
+            if (page.pushes.any { it.contentType == RECALL_TYPE }) isRecallLate = true
         }
+        // Only a first page lists recalls, and this one may have come after it.
+        if (isRecallLate) for (id in inbox.firstPage(shownIds()).recalled) handle { recall(id) }
+        sendMuted()
         failures.rethrow()
         whileRegistered(registration) { before.placeholders.forEach(::removePlaceholder) }
     }
@@ -107,7 +128,7 @@ public class Terminal internal constructor(
     /** Handles the `data` of an FCM message, and fetches. Returns false if the message is not from Carillon. */
     @Throws(IOException::class)
     public fun onFcmMessage(data: Map<String, String>): Boolean {
-        if (Wake.FCM_KEY !in data) return false
+        if (!Wake.isOurs(data)) return false
         onWake { Wake.fromFcm(data, it) }
         return true
     }
@@ -116,7 +137,35 @@ public class Terminal internal constructor(
     @JvmOverloads
     @Throws(IOException::class)
     public fun onWebPush(body: ByteArray, decrypted: Boolean = false): Unit = onWake {
-        if (decrypted) Wake.parse(body.decodeToString()) else Wake.decrypt(body, it)
+        Wake.fromWebPush(body, decrypted, it)
+    }
+
+    /**
+     * Like [onFcmMessage], but neither uses the network nor waits for it. Call [fetch] soon, from a worker.
+     *
+     * @param placeholder whether to show the placeholder of a signal, until the fetch replaces it.
+     */
+    @JvmOverloads
+    @Throws(IOException::class)
+    public fun showFcmMessage(data: Map<String, String>, placeholder: Boolean = true): Boolean {
+        if (!Wake.isOurs(data)) return false
+        show(placeholder) { Wake.fromFcm(data, it) }
+        return true
+    }
+
+    /** Like [showFcmMessage], for a message to a native address whose text and [tag] are not in its [data]. */
+    @Throws(IOException::class)
+    public fun showFcmNotification(data: Map<String, String>, notification: Notification, tag: String?): Boolean {
+        val push = Native.fromFirebase(data, notification, tag) ?: return false
+        show(placeholder = false) { Wake.Content(push) }
+        return true
+    }
+
+    /** Like [onWebPush], but neither uses the network nor waits for it. Call [fetch] soon, from a worker. */
+    @JvmOverloads
+    @Throws(IOException::class)
+    public fun showWebPush(body: ByteArray, decrypted: Boolean = false): Unit = show(placeholder = true) {
+        Wake.fromWebPush(body, decrypted, it)
     }
 
     /**
@@ -131,6 +180,11 @@ public class Terminal internal constructor(
         synchronized(handling) {
             if (!isRegistered) throw NotRegisteredException("push ${push.id} was not handled: call register first")
             if (!store.state.isOvertaken(push.id, push.tag)) deliver(push)
+        }
+        try {
+            if (push.contentType == RECALL_TYPE) fetch()
+        } catch (_: IOException) {
+            // Every fetch asks for recalls, so this need not cost the connection.
         }
         return true
     }
@@ -147,11 +201,17 @@ public class Terminal internal constructor(
         store.update { it.withReport(Report(Report.Kind.OPENED, checkedId(id))) }
     }
 
+    /** Like [opened], for the [button] at this position of the notification's actions, from 1. */
+    @Throws(IOException::class)
+    public fun opened(id: String, button: Int) {
+        store.update { it.withReport(Report(Report.Kind.OPENED, checkedId(id), button)) }
+    }
+
     /** Forgets the secret and the keys, even if it then fails to remove the address from the cluster. */
     @Throws(IOException::class)
     public fun logout() {
         val registration = synchronized(handling) {
-            synchronized(registering) { store.state.registration?.also(::forget) }
+            synchronized(registering) { store.state.registration.also { store.update(State::loggedOut) } }
         }
         val inbox = inbox(registration ?: return)
         try {
@@ -165,8 +225,19 @@ public class Terminal internal constructor(
     /** Releases the directory. */
     override fun close(): Unit = store.close()
 
-    private fun onWake(read: (Keys) -> Wake?) {
-        val registration = store.state.registration ?: return
+    private fun show(placeholder: Boolean, read: (Keys?) -> Wake?) {
+        synchronized(handling) {
+            if (store.state.isLoggedOut) return
+            when (val wake = read(store.state.registration?.keys)) {
+                is Wake.Content -> if (!seemsObsolete(wake.push)) deliver(wake.push)
+                is Wake.Signal -> if (placeholder) showPlaceholder(wake)
+                null -> {}
+            }
+        }
+    }
+
+    private fun onWake(read: (Keys?) -> Wake?) {
+        val registration = store.state.registration ?: return show(placeholder = true, read)
         val wake = read(registration.keys)
         val failures = FirstFailure()
         if (wake is Wake.Content) {
@@ -192,9 +263,13 @@ public class Terminal internal constructor(
         store.state.isOvertaken(push.id, push.tag) && !before.isOvertaken(push.id, push.tag)
 
     private fun deliver(push: Push) {
+        val delivered = Report(Report.Kind.DELIVERED, push.id)
+        if (push.contentType == RECALL_TYPE) return store.update { it.withReport(delivered) }
         if (!store.state.hasHandled(push.id)) handler.onPush(push)
-        store.update { it.withHandled(push.id, push.tag).withReport(Report(Report.Kind.DELIVERED, push.id)) }
+        store.update { it.withHandled(push.id, push.tag).withReport(delivered) }
     }
+
+    private fun shownIds(): List<String> = store.state.handled.filter { it.shown }.takeLast(IDS_MAX).map { it.id }
 
     private fun recall(id: String) {
         val tag = store.state.handled.find { it.id == id && it.shown }?.tag ?: return
@@ -221,6 +296,17 @@ public class Terminal internal constructor(
         }
     }
 
+    private fun sendMuted() {
+        fun changed() = store.state.run { address?.takeIf { it.muted != muted }?.copy(muted = muted) }
+        if (changed() == null) return
+        synchronized(registering) { changed()?.let { address -> withRegistration { sendAddress(it, address) } } }
+    }
+
+    private fun sendAddress(registration: Registration, address: EncodedAddress) {
+        inbox(registration).updateAddress(address.toJson())
+        store.update { if (it.registration === registration) it.copy(address = address) else it }
+    }
+
     private fun inbox(credential: Credential): Inbox = Inbox(failover, credential.inboxUrls, credential.token)
 
     private fun inbox(registration: Registration): Inbox = Inbox(failover, registration.urls, registration.secret)
@@ -241,7 +327,7 @@ public class Terminal internal constructor(
     }
 
     private fun forget(registration: Registration) {
-        store.update { if (it.registration === registration) it.copy(registration = null) else it }
+        store.update { if (it.registration === registration) it.loggedOut() else it }
     }
 }
 

@@ -46,7 +46,9 @@ private class Driver : PushHandler {
     override fun onPush(push: Push) {
         val notification = push.notification?.run {
             JSONObject().put("title", title).putOpt("body", body).putOpt("link", link).putOpt("image", image)
-                .put("data", JSONObject(data))
+                .put("data", JSONObject(data)).putOpt("badge", badge).putOpt("sound", sound).putOpt("channel", channel)
+                .putOpt("thread", thread).putOpt("interruption", interruption?.text)
+                .put("actions", JSONArray(actions.map(::toJson)))
         }
         val json = JSONObject().put("id", push.id).put("topic", push.topic).put("tag", push.tag)
             .put("time", push.time).put("expires", push.expires).put("urgent", push.urgent)
@@ -67,30 +69,52 @@ private class Driver : PushHandler {
     private fun serve(method: String, params: JSONObject) {
         when (method) {
             "open" -> open(File(params.getString("store")))
-            "register" -> terminal.register(credential(), Address.WebPush(params.getString("endpoint")))
-            "report" -> report(params.getString("kind"), params.getString("push"))
+            "register" -> register(params)
+            "permission" -> terminal.setMuted(params.getBoolean("muted"))
+            "report" -> report(params)
             "profile" -> terminal.setProfile(params.optString("language", null), params.optString("time_zone", null))
             "fetch" -> terminal.fetch()
-            "wake" -> wake(Base64.getDecoder().decode(params.getString("body")))
+            "wake" -> wake(params)
             "logout" -> terminal.logout()
             else -> error("unknown method $method")
         }
     }
 
     private fun open(store: File) {
+        if (::terminal.isInitialized) terminal.close()
         terminal = Terminal(store, this, timeoutMillis = 30_000)
-        result.get().put("capabilities", JSONArray(listOf("inbox", "wake", "decryption")))
+        result.get().put("capabilities", JSONArray(listOf("inbox", "wake", "decryption", "fcm")))
     }
 
-    private fun report(kind: String, id: String) = if (kind == "opened") terminal.opened(id) else terminal.displayed(id)
+    private fun register(params: JSONObject) {
+        if (params.has("muted")) terminal.setMuted(params.getBoolean("muted"))
+        val address = params.stringOrNull("fcm")?.let(Address::Fcm) ?: Address.WebPush(params.getString("endpoint"))
+        terminal.register(credential(), address)
+    }
 
-    private fun wake(body: ByteArray) {
+    private fun report(params: JSONObject) {
+        val id = params.getString("push")
+        when {
+            params.has("button") -> terminal.opened(id, params.getInt("button"))
+            params.getString("kind") == "opened" -> terminal.opened(id)
+            else -> terminal.displayed(id)
+        }
+    }
+
+    private fun wake(params: JSONObject) {
         try {
-            terminal.onWebPush(body)
+            if (params.has("fcm")) {
+                terminal.onFcmMessage(params.getJSONObject("fcm").toStringMap())
+            } else {
+                terminal.onWebPush(Base64.getDecoder().decode(params.getString("body")))
+            }
         } catch (failure: IOException) {
             System.err.println("an app would now schedule a fetch: $failure")
         }
     }
+
+    private fun toJson(action: Notification.Action) =
+        JSONObject().put("id", action.id).put("title", action.title).putOpt("link", action.link)
 
     private fun credential() = Credential.parse(call("credential", JSONObject()).toString())
 

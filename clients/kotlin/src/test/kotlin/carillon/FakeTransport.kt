@@ -8,11 +8,13 @@ internal class FakeTransport : Transport {
     val urls = mutableListOf<String>()
     val requests = mutableListOf<Request>()
     var isSilent = false
+    var onSend: () -> Unit = {}
     private var now = 0L
 
     override fun send(url: String, request: Request, timeoutMillis: Int): Response {
         urls += url
         requests += request
+        onSend()
         if (isSilent) sleep(timeoutMillis.toLong())
         return responses.removeFirstOrNull() ?: throw IOException("offline")
     }

@@ -2,6 +2,7 @@ package carillon
 
 import org.junit.Assert.assertEquals
 import org.junit.Assert.assertThrows
+import org.junit.Assert.assertTrue
 import org.junit.Rule
 import org.junit.Test
 import org.junit.rules.TemporaryFolder
@@ -30,6 +31,20 @@ class StoreTest {
             assertThrows(IOException::class.java) { store.update { it.withHandled("1", "tag") } }
             assertEquals(State(), store.state)
         }
+    }
+
+    @Test
+    fun `buttons, the address and the permission survive a restart`() {
+        val address = Address.Fcm("token").encode(RFC_KEYS.subscription, muted = false)
+        val state = State(reports = listOf(Report(Report.Kind.OPENED, "7", 2)), address = address, muted = true)
+        Store(folder.root).use { store -> store.update { state } }
+        assertEquals(state, Store(folder.root).use { it.state })
+    }
+
+    @Test
+    fun `a store that an older library has logged out stays logged out`() {
+        folder.newFile("state.json").writeText("""{"owner":"shop/phone","handled":[],"placeholders":[],"reports":[]}""")
+        assertTrue(Store(folder.root).use { it.state }.isLoggedOut)
     }
 
     @Test

@@ -12,6 +12,9 @@ import org.junit.Rule
 import org.junit.Test
 import org.junit.rules.TemporaryFolder
 import java.io.IOException
+import java.util.concurrent.FutureTask
+import java.util.concurrent.TimeUnit
+import kotlin.concurrent.thread
 
 private const val CONFIRMED = """{"known":1}"""
 private const val SIGNAL = """{"id":"7","tag":"t7","placeholder":"News"}"""
@@ -207,6 +210,56 @@ class TerminalTest : PushHandler {
         terminal.register(Credential("tablet", "shop", "token", listOf("ws://localhost/mqtt")), Address.Fcm("token"))
         assertNotEquals(RFC_KEYS.subscription.auth, sentFcmAddress().getJSONObject("keys").getString("auth"))
         assertTrue(store.state.reports.isEmpty())
+    }
+
+    @Test
+    fun `a wake is shown while a fetch waits for the network`() {
+        transport.onSend = {
+            val wake = FutureTask { terminal.showFcmMessage(mapOf("carillon" to SIGNAL, "carillon_sealed" to SEALED)) }
+            thread(block = wake::run)
+            assertTrue(wake.get(30, TimeUnit.SECONDS))
+        }
+        assertThrows(IOException::class.java) { terminal.fetch() }
+        assertEquals(listOf("7 Goal"), shown)
+        assertEquals(1, transport.requests.size)
+    }
+
+    @Test
+    fun `showing a signal shows its placeholder unless the caller declines`() {
+        terminal.showFcmMessage(mapOf("carillon" to SIGNAL), placeholder = false)
+        assertTrue(shown.isEmpty())
+        terminal.showWebPush(SIGNAL.toByteArray(), decrypted = true)
+        assertEquals(listOf("News"), shown)
+        assertTrue(transport.requests.isEmpty())
+    }
+
+    @Test
+    fun `a recall push on a later page makes the fetch ask for recalls again`() {
+        val recall = metadata(9).put("topic", "notifications/recall").put("content_type", RECALL_TYPE)
+        respond("${JSONObject(page(envelope(7))).put("next", "0-7")}", CONFIRMED, page(recall), CONFIRMED)
+        respond("""{"pushes":[],"recalled":["7"]}""")
+        terminal.fetch()
+        assertEquals(listOf("7 Goal", "removed t7"), shown)
+        assertEquals("/inbox?shown=7", transport.requests.last().path)
+    }
+
+    @Test
+    fun `a change of the permission is sent once, also after a failure`() {
+        respond("{}", page(), page())
+        terminal.updateAddress(Address.Webhook("huawei", "token"))
+        terminal.setMuted(true)
+        assertThrows(IOException::class.java) { terminal.fetch() }
+        respond(page(), "{}", page())
+        repeat(2) { terminal.fetch() }
+        val sent = transport.requests.mapNotNull { it.body }.map { JSONObject(it).getJSONObject("webhook") }
+        assertEquals(listOf(null, true, true), sent.map { it.opt("muted") })
+        assertTrue(sent.all { it.getString("channel") == "huawei" && it.getString("token") == "token" })
+        assertTrue(terminal.hasAddress(Address.Webhook("huawei", "token")))
+    }
+
+    @Test
+    fun `a button that no notification can have is not queued`() {
+        for (button in listOf(0, 4)) assertThrows(IllegalArgumentException::class.java) { terminal.opened("7", button) }
     }
 
     @Test
