@@ -2,7 +2,7 @@
 # Prepares a machine to build and try Carillon: system packages, and RocksDB compiled once for all later builds.
 # Safe to run again: when nothing is missing it says so and ends in well under a second.
 #
-#   scripts/setup.sh [--quiet] [--demo] [--interop] [--bench] [--guard] [--wire] [--package] [--deploy] [--console] [--web] [--kotlin] [--clients] [--backends] [--deny] [--lint] [--docs]
+#   scripts/setup.sh [--quiet] [--demo] [--interop] [--bench] [--guard] [--wire] [--package] [--deploy] [--console] [--web] [--kotlin] [--swift] [--clients] [--backends] [--deny] [--lint] [--docs]
 #
 # --quiet: no word when there is nothing to do. --interop: also MQTT and push clients of other vendors, Node-RED, ntfy, SeaweedFS and OpenAPI generators, for tests.
 # --demo: only what `make demo` needs, with conda-forge's RocksDB if micromamba can install it.
@@ -11,7 +11,7 @@
 # --package: also what makes the package and the image. --deploy: that, and what tries them, the manifests and the boards.
 # --console: also Node.js, which builds the console, and Chromium and Prometheus, which its tests use.
 # --web: also Node.js and the npm packages of clients/. --kotlin: that, and Kotlin, ktlint and JUnit.
-# --clients: --kotlin, and Firefox and Chromium.
+# --clients: --kotlin, and Firefox and Chromium. --swift: --web, and Swift 6 unless it is on PATH (2.5 GB).
 # --backends: --web, and the tools that generate, build and test the Python library.
 # --deny: also cargo-deny, which checks the licences and sources of dependencies.
 # --lint: also the linters and type checkers of shell, Python and TypeScript. --docs: also mdBook, which builds the manual.
@@ -19,7 +19,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 cache=${CARILLON_CACHE:-$HOME/.cache/carillon}
-quiet=false demo=false interop=false bench=false guard=false wire=false package=false deploy=false console=false web=false kotlin=false clients=false backends=false deny=false lint=false docs=false
+quiet=false demo=false interop=false bench=false guard=false wire=false package=false deploy=false console=false web=false kotlin=false swift=false clients=false backends=false deny=false lint=false docs=false
 for argument in "$@"; do
   case $argument in
     --quiet) quiet=true ;;
@@ -33,12 +33,13 @@ for argument in "$@"; do
     --console) console=true ;;
     --web) web=true ;;
     --kotlin) web=true kotlin=true ;;
+    --swift) web=true swift=true ;;
     --clients) web=true kotlin=true clients=true ;;
     --backends) web=true backends=true ;;
     --deny) deny=true ;;
     --lint) lint=true ;;
     --docs) docs=true ;;
-    *) printf 'setup: unknown option %s (there are --quiet, --demo, --interop, --bench, --guard, --wire, --package, --deploy, --console, --web, --kotlin, --clients, --backends, --deny, --lint and --docs)\n' "$argument" >&2; exit 2 ;;
+    *) printf 'setup: unknown option %s (there are --quiet, --demo, --interop, --bench, --guard, --wire, --package, --deploy, --console, --web, --kotlin, --swift, --clients, --backends, --deny, --lint and --docs)\n' "$argument" >&2; exit 2 ;;
   esac
 done
 
@@ -62,6 +63,8 @@ have_libclang() {
   done
   return 1
 }
+
+have_swift() { [[ $(swift --version 2>/dev/null) =~ Swift\ version\ ([0-9]+) ]] && [ "${BASH_REMATCH[1]}" -ge 6 ]; }
 
 missing_packages() {
   command -v mosquitto_sub >/dev/null || echo mosquitto-clients
@@ -98,6 +101,7 @@ missing_packages() {
     [ -f /usr/share/java/com.android.json.jar ] || echo libandroid-json-java
     [ -f /usr/share/java/junit4.jar ] || echo junit4
   fi
+  if $swift && have_swift; then [ -f /usr/include/openssl/evp.h ] || echo libssl-dev; fi
   if $console || $web || $interop || $lint; then command -v npm >/dev/null || echo npm; fi
   if $deploy || $interop || $lint || $backends; then python3 -c 'import ensurepip' 2>/dev/null || echo python3-venv; fi
   if $package; then
@@ -322,6 +326,34 @@ ensure_kotlin() {
   printf '%s' "${kotlin_tools[*]}" > "$dir/.installed"
 }
 
+swift_release=trixie
+swift_packages=(swiftlang swiftlang-dev libc6-dev libstdc++-14-dev libssl-dev dash coreutils)
+
+# Debian 12 has no Swift, and Debian 13's needs a newer C library. So it is unpacked with all its dependencies, by an
+# apt with its own state, and scripts/swift.sh runs it. No package's scripts run.
+ensure_swift() {
+  local dir=$1 wanted="$swift_release ${swift_packages[*]}" keyring=/usr/share/keyrings/debian-archive-keyring.gpg mirror apt package
+  if have_swift; then rm -rf "$dir"; return; fi
+  have_stamp "$dir/.installed" "$wanted" && return
+  # shellcheck disable=SC2016
+  mirror=$(apt-get indextargets --no-release-info --format '$(RELEASE) $(REPO_URI)' 2>/dev/null \
+    | awk -v release="$(. /etc/os-release && echo "${VERSION_CODENAME:-}")" '$1 == release && !found++ { print $2 }') || true
+  [ -n "$mirror" ] && [ -f $keyring ] && grep -qx ID=debian /etc/os-release \
+    || fail "Swift is installed only on Debian. Elsewhere, put Swift 6 on PATH: see https://www.swift.org/install"
+  say "installing Swift from Debian $swift_release into $dir: a download of 600 MB"
+  rm -rf "$dir"
+  mkdir -p "$dir"/apt/{lists,archives}/partial
+  touch "$dir/apt/status"
+  echo "deb [signed-by=$keyring] $mirror $swift_release main" > "$dir/apt/sources.list"
+  apt=(apt-get -qq -o "Dir::State=$dir/apt" -o "Dir::State::status=$dir/apt/status" -o "Dir::Cache=$dir/apt"
+    -o "Dir::Etc::sourcelist=$dir/apt/sources.list" -o Dir::Etc::sourceparts=- -o "APT::Sandbox::User=$(id -un)")
+  "${apt[@]}" update && "${apt[@]}" install --download-only --no-install-recommends "${swift_packages[@]}" \
+    || fail "apt-get could not download ${swift_packages[*]}: is there a network?"
+  for package in "$dir"/apt/archives/*.deb; do dpkg-deb --extract "$package" "$dir"; done
+  rm -rf "$dir/apt"
+  printf '%s' "$wanted" > "$dir/.installed"
+}
+
 # ---- main --------------------------------------------------------------------------------------------------------
 
 [ "$(uname -s)" = Linux ] || fail "Carillon is built and tried on Linux only; this is $(uname -s)"
@@ -339,6 +371,7 @@ if $console || $web; then
 fi
 if $web; then ensure_npm_packages clients; fi
 if $kotlin; then ensure_kotlin "$cache/kotlin"; fi
+if $swift; then ensure_swift "$cache/swift"; fi
 if $backends; then install_python "$cache/backends" "${backend_tools[@]}" "${python_dependencies[@]}"; fi
 if $bench; then ensure_bench; fi
 if $deny; then ensure_tool "$cache/deny" cargo-deny 0.19.0; fi
