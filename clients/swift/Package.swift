@@ -6,10 +6,14 @@ let package = Package(
     name: "Carillon",
     platforms: [.iOS(.v16), .macOS(.v13)],
     products: [
-        .library(name: "CarillonCore", targets: ["CarillonCore"])
+        .library(name: "Carillon", targets: ["Carillon"]),
+        .library(name: "CarillonExtension", targets: ["CarillonExtension"]),
+        .library(name: "CarillonCore", targets: ["CarillonCore"]),
     ],
     targets: [
-        .target(name: "CarillonCore", dependencies: standIn("CryptoKit"))
+        .target(name: "Carillon", dependencies: ["CarillonCore", "CarillonExtension"] + standIn("UIKit")),
+        .target(name: "CarillonExtension", dependencies: ["CarillonCore"] + standIn("UserNotifications")),
+        .target(name: "CarillonCore", dependencies: standIn("CryptoKit")),
     ]
 )
 
@@ -19,7 +23,10 @@ let package = Package(
     package.targets += [
         .systemLibrary(name: "COpenSSL", path: "StandIns/COpenSSL"),
         .target(name: "CryptoKit", dependencies: ["COpenSSL"], path: "StandIns/CryptoKit"),
+        .target(name: "UIKit", path: "StandIns/UIKit"),
+        .target(name: "UserNotifications", path: "StandIns/UserNotifications"),
         .executableTarget(name: "Driver", dependencies: ["CarillonCore"], path: "Tests/Driver"),
+        .testTarget(name: "CarillonTests", dependencies: ["Carillon"]),
     ]
 #else
     func standIn(_ name: String) -> [Target.Dependency] { [] }

@@ -11,6 +11,8 @@ public actor Terminal {
         public internal(set) var placeholder: String?
         /// The first failure of the store, the handler or the fetch.
         public internal(set) var error: (any Error)?
+        /// Whether the store or the handler has failed for the push that the wake carries.
+        package var isUnhandled = false
     }
 
     private let store: Store
@@ -188,7 +190,7 @@ public actor Terminal {
             case nil: break
             }
         } catch {
-            result.error = error
+            (result.error, result.isUnhandled) = (error, true)
         }
         do {
             try await fetch(within: failover.limit(awaited == nil ? shortTimeout ?? timeout : timeout))
@@ -220,6 +222,10 @@ public actor Terminal {
     package func isWithdrawn(_ id: String) async throws -> Bool {
         let state = try await store.read()
         return state.isLoggedOut || state.handled.contains { $0.id == id && !$0.isShown }
+    }
+
+    package var shownTags: [String] {
+        get async throws { try await store.read().handled.filter(\.isShown).map(\.tag) }
     }
 
     /// Returns the notification that is shown under a tag, if it is one of the last.
