@@ -40,6 +40,8 @@ const FILES: Fields = {
 };
 
 let pushes: Sent[] = [];
+/** The terminals that were found by their subscriptions, for each browser. */
+const found = new Map<string, string>();
 
 async function api<T>(path: string, body?: object): Promise<T> {
   const response = await fetch(`${API_URL}/v1/${path}`, {
@@ -49,7 +51,7 @@ async function api<T>(path: string, body?: object): Promise<T> {
     signal: AbortSignal.timeout(30_000),
   });
   const result = await response.json();
-  if (!response.ok) throw new Error(result.error.message);
+  if (!response.ok) throw new Error(result.error.message, { cause: response.status });
   return result;
 }
 
@@ -73,18 +75,33 @@ async function updateStatus(sent: Sent): Promise<void> {
   sent.status = status;
 }
 
-const routes: Record<string, (fields: Fields, terminal: string) => Promise<unknown>> = {
+async function findTerminal(endpoint: string): Promise<string | undefined> {
+  try {
+    return (await api<{ id: string }>('wake/addresses:find', { kind: 'webpush', token: endpoint })).id;
+  } catch (error) {
+    if ((error as Error).cause === 404) return undefined;
+    throw error;
+  }
+}
+
+const terminalOf = (browser: string): string => found.get(browser) ?? `${TERMINAL_PREFIX}-${browser}`;
+
+const routes: Record<string, (fields: Fields, browser: string) => Promise<unknown>> = {
   '/push': push,
   '/recall': ({ id = '' }) => api(`pushes/${encodeURIComponent(id)}:cancel`, {}),
-  '/credential': async (_, terminal) => {
+  '/credential': async ({ endpoint }, browser) => {
+    const known = endpoint && (await findTerminal(endpoint));
+    if (known) found.set(browser, known);
     // A real backend first checks that the user is signed in, and owns this terminal.
-    const { credentials } = await api<{ credentials: object[] }>('terminals:issueCredentialsPage', { ids: [terminal] });
+    const { credentials } = await api<{ credentials: object[] }>('terminals:issueCredentialsPage', {
+      ids: [terminalOf(browser)],
+    });
     return credentials[0];
   },
-  '/status': async (_, terminal) => {
+  '/status': async (_, browser) => {
     // The terminal does not exist before its first credential.
-    const found = await api<{ wakeAddress?: object }>(`terminals/${terminal}`).catch(() => undefined);
-    return { wakeable: Boolean(found?.wakeAddress), pushes };
+    const terminal = await api<{ wakeAddress?: object }>(`terminals/${terminalOf(browser)}`).catch(() => undefined);
+    return { wakeable: Boolean(terminal?.wakeAddress), pushes };
   },
 };
 
@@ -102,7 +119,7 @@ async function serve(request: IncomingMessage, response: ServerResponse): Promis
   } else if (request.headers.origin !== ORIGIN) {
     response.writeHead(403, { 'Content-Type': 'text/plain' }).end(`Open this page as ${ORIGIN}.`);
   } else {
-    const result = await routes[path]((await json(request)) as Fields, `${TERMINAL_PREFIX}-${browser}`);
+    const result = await routes[path]((await json(request)) as Fields, browser);
     response.writeHead(200, { 'Content-Type': 'application/json' }).end(JSON.stringify(result));
   }
 }

@@ -39,10 +39,15 @@ async function refresh(): Promise<void> {
 
 async function main(): Promise<void> {
   await navigator.serviceWorker.register('/worker.js');
+  const serviceWorker = await navigator.serviceWorker.ready;
   const terminal = new Terminal({
     store: indexedDbStore(),
-    credential: () => post<Credential>('/credential'),
-    serviceWorker: await navigator.serviceWorker.ready,
+    async credential() {
+      // If the subscription was imported, the backend continues its terminal.
+      const subscription = await serviceWorker.pushManager?.getSubscription();
+      return post<Credential>('/credential', { endpoint: subscription?.endpoint });
+    },
+    serviceWorker,
     onPush: ({ id }) => {
       element('received').textContent = `This tab received push ${id}.`;
     },

@@ -1,6 +1,7 @@
 // Drives examples/web in real browsers, against a real node.
 
-import { mkdtemp, rm } from 'node:fs/promises';
+import { createECDH } from 'node:crypto';
+import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import type { Browser, Page } from 'puppeteer-core';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from 'vitest';
@@ -79,23 +80,27 @@ async function checkHandOver(): Promise<void> {
   await text(third, '#received').toBe('');
 }
 
-describe('Firefox', () => {
+function useFirefox(): void {
   useBrowser(() => launchFirefox(service.port));
   // Firefox never finishes a subscription that starts before it has greeted its service.
   beforeEach(() => expect.poll(() => service.browser !== undefined).toBe(true));
+}
 
-  /** Lists the titles on screen, from a page that does not load the library. */
-  async function notifications(dismiss = false): Promise<string[]> {
-    const tab = await open('/blank');
-    const titles = await tab.evaluate(async (dismiss) => {
-      const all = await (await navigator.serviceWorker.ready).getNotifications();
-      if (dismiss) all.forEach((notification) => notification.close());
-      return all.map(({ title }) => title).sort();
-    }, dismiss);
-    await tab.close();
-    return titles;
-  }
-  const dismissAll = () => expect.poll(() => notifications(true)).toEqual([]);
+/** Lists the titles on screen, from a page that does not load the library. */
+async function notifications(dismiss = false): Promise<string[]> {
+  const tab = await open('/blank');
+  const titles = await tab.evaluate(async (dismiss) => {
+    const all = await (await navigator.serviceWorker.ready).getNotifications();
+    if (dismiss) all.forEach((notification) => notification.close());
+    return all.map(({ title }) => title).sort();
+  }, dismiss);
+  await tab.close();
+  return titles;
+}
+const dismissAll = () => expect.poll(() => notifications(true)).toEqual([]);
+
+describe('Firefox', () => {
+  useFirefox();
 
   async function allow(): Promise<void> {
     const tab = await open();
@@ -217,6 +222,63 @@ describe('Firefox', () => {
       expect((await record()).wake_address).toBeFalsy();
       await expect.poll(() => notifications()).toEqual([]);
     });
+  });
+});
+
+describe('Firefox with a subscription that another sender has made', () => {
+  useFirefox();
+
+  /** Subscribes to the key of the previous sender, from a page that does not load the library. */
+  async function subscribe(key: string): Promise<PushSubscriptionJSON> {
+    const tab = await open('/blank');
+    const subscription = await tab.evaluate(async (applicationServerKey) => {
+      await navigator.serviceWorker.register('/worker.js');
+      const { pushManager } = await navigator.serviceWorker.ready;
+      return (await pushManager.subscribe({ userVisibleOnly: true, applicationServerKey })).toJSON();
+    }, key);
+    await tab.close();
+    return subscription;
+  }
+
+  async function show(title: string, counts: object): Promise<Wake & { id: string }> {
+    const id = await demo.push(terminal, title, '--body', 'Text', '--action', 'open=Open', '--wake');
+    await status(id).toMatchObject({ ...counts, wake: { woken: 1 } });
+    const wake = service.wakes.at(-1)!;
+    service.deliver(wake);
+    await expect.poll(() => notifications()).toEqual([title]);
+    return { id, ...wake };
+  }
+
+  test('imported wakes are shown before any page has registered, and the terminal continues after that', async () => {
+    const vapid = createECDH('prime256v1');
+    const { endpoint, keys } = await subscribe(vapid.generateKeys('base64url'));
+    await writeFile(`${directory}/vapid`, vapid.getPrivateKey('base64url'));
+    await demo.cli('wake', 'set', 'webpush', '--subject', 'mailto:ops@example.com', '--key-file', `${directory}/vapid`);
+
+    terminal = 'reader';
+    const table = `id,endpoint,p256dh,auth,user\n${terminal},${endpoint},${keys!.p256dh},${keys!.auth},ada\n`;
+    const file = `${directory}/readers.csv`;
+    await writeFile(file, table);
+    const native = [];
+    for (const sdk of ['platform', 'onesignal']) {
+      await demo.cli('import', file, '--sdk', sdk);
+      expect(await record()).toMatchObject({ wake_address: { native: sdk } });
+      native.push(await show(`For ${sdk}`, { sent: 1, delivered: 0 }));
+      await dismissAll();
+    }
+
+    await state(await open()).toBe('online');
+    for (const { id } of native) await status(id).toMatchObject({ displayed: 1 });
+    await expect.poll(async () => ((await record()).wake_address as { native?: string }).native).toBeFalsy();
+    await tabs.at(-1)!.evaluate(() => navigator.locks.request('carillon/carillon/address', () => {}));
+    await closeTabs();
+    expect(await record()).toMatchObject({ alias: 'ada' });
+
+    for (const wake of native) service.deliver(wake);
+    const sealed = await show('Sealed', { pending: 1 });
+    await status(sealed.id).toMatchObject({ delivered: 1, displayed: 1 });
+    expect(await notifications()).toEqual(['Sealed']);
+    expect(sealed.channelID).toBe(native[0]!.channelID);
   });
 });
 
