@@ -28,20 +28,8 @@ internal interface Transport {
 }
 
 internal object Http : Transport {
-    /** Uses a thread, because the connection's own timeouts cover neither DNS nor a response that trickles. */
-    override fun send(url: String, request: Request, timeoutMillis: Int): Response {
-        val task = FutureTask { exchange(url, request, timeoutMillis) }
-        thread(name = "carillon-inbox", isDaemon = true, block = task::run)
-        try {
-            return task.get(timeoutMillis.toLong(), TimeUnit.MILLISECONDS)
-        } catch (_: TimeoutException) {
-            throw SocketTimeoutException("no response within $timeoutMillis ms")
-        } catch (failure: ExecutionException) {
-            throw failure.cause ?: failure
-        } finally {
-            task.cancel(true)
-        }
-    }
+    override fun send(url: String, request: Request, timeoutMillis: Int): Response =
+        withTimeout(timeoutMillis) { exchange(url, request, timeoutMillis) }
 
     override fun nowMillis(): Long = TimeUnit.NANOSECONDS.toMillis(System.nanoTime())
 
@@ -61,22 +49,37 @@ internal object Http : Transport {
                     outputStream.use { it.write(request.body.toByteArray()) }
                 }
                 val stream = if (responseCode < HttpURLConnection.HTTP_BAD_REQUEST) inputStream else errorStream
-                val body = stream?.use(::readBounded).orEmpty()
+                val body = stream?.use { it.readAtMost(RESPONSE_SIZE_MAX) }?.decodeToString().orEmpty()
                 return Response(responseCode, body, getHeaderField("Retry-After")?.toIntOrNull())
             } finally {
                 disconnect()
             }
         }
     }
+}
 
-    private fun readBounded(stream: InputStream): String {
-        val body = ByteArrayOutputStream()
-        val buffer = ByteArray(DEFAULT_BUFFER_SIZE)
-        while (body.size() <= RESPONSE_SIZE_MAX && !Thread.interrupted()) {
-            val size = stream.read(buffer)
-            if (size < 0) return body.toString("UTF-8")
-            body.write(buffer, 0, size)
-        }
-        throw IOException("the response is too slow, or has more than $RESPONSE_SIZE_MAX bytes")
+/** Uses a thread, because a connection's own timeouts cover neither DNS nor a response that trickles. */
+internal fun <T> withTimeout(timeoutMillis: Int, action: () -> T): T {
+    val task = FutureTask(action)
+    thread(name = "carillon", isDaemon = true, block = task::run)
+    try {
+        return task.get(timeoutMillis.toLong(), TimeUnit.MILLISECONDS)
+    } catch (_: TimeoutException) {
+        throw SocketTimeoutException("no response within $timeoutMillis ms")
+    } catch (failure: ExecutionException) {
+        throw failure.cause ?: failure
+    } finally {
+        task.cancel(true)
     }
+}
+
+internal fun InputStream.readAtMost(sizeMax: Int): ByteArray {
+    val body = ByteArrayOutputStream()
+    val buffer = ByteArray(DEFAULT_BUFFER_SIZE)
+    while (body.size() <= sizeMax && !Thread.interrupted()) {
+        val size = read(buffer)
+        if (size < 0) return body.toByteArray()
+        body.write(buffer, 0, size)
+    }
+    throw IOException("the response is too slow, or has more than $sizeMax bytes")
 }

@@ -1,0 +1,5 @@
+package android.app;
+
+public final class NotificationChannelGroup {
+    public boolean isBlocked() { return true; }
+}

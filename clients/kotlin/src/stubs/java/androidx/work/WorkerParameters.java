@@ -1,0 +1,6 @@
+package androidx.work;
+
+public final class WorkerParameters {
+    public Data fakeInput;
+    public int fakeAttempts;
+}
