@@ -9,9 +9,11 @@ from .errors import AuthError, CarillonError, ConflictError, InvalidRequestError
 from .generated import types
 from .message import Message, days, hours, minutes
 from .streams import CursorStore, FileCursor, GapError, Receipt
-from .webhook import WebhookPost, WebhookVerificationError, verify_webhook
+from .wakes import AddressKind
+from .webhook import Wake, WakePost, WakeResult, WebhookPost, WebhookVerificationError, verify_wakes, verify_webhook
 
 __all__ = [
+    "AddressKind",
     "Audience",
     "AuthError",
     "BatchError",
@@ -28,6 +30,9 @@ __all__ = [
     "NotFoundError",
     "Receipt",
     "UnavailableError",
+    "Wake",
+    "WakePost",
+    "WakeResult",
     "WebhookPost",
     "WebhookVerificationError",
     "days",
@@ -35,5 +40,6 @@ __all__ = [
     "minutes",
     "to",
     "types",
+    "verify_wakes",
     "verify_webhook",
 ]

@@ -1,9 +1,9 @@
 """Sends any number of pushes in batches, and turns the refusals inside a successful response into an error."""
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from copy import copy
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, TypeVar
 
 from .codec import to_json
 from .errors import CarillonError, code_name, error_of
@@ -11,8 +11,10 @@ from .generated.types import PushResponse
 from .retry import is_transient, may_have_taken_effect
 from .transport import Transport
 
-_PUSHES_MAX = 1000
-# Below 1 MiB, the default limit of nginx, with room for the JSON around the pushes.
+_T = TypeVar("_T")
+
+_ITEMS_MAX = 1000
+# Below 1 MiB, the default limit of nginx, with room for the JSON around the items.
 _BYTES_MAX = 1_000_000
 
 
@@ -42,17 +44,19 @@ class _Item:
         self.error = error
 
 
-def _split(items: list[_Item]) -> list[list[_Item]]:
-    batches: list[list[_Item]] = []
-    room = 0
+def split(items: Iterable[_T], sent: Callable[[_T], Mapping[str, Any]] = lambda item: {"": item}) -> Iterator[list[_T]]:
+    """Groups items into requests, and reads only as far as the next request needs."""
+    batch: list[_T] = []
+    room = _BYTES_MAX
     for item in items:
-        size = len(to_json(item.request))
-        if size > room or len(batches[-1]) == _PUSHES_MAX:
-            batches.append([])
-            room = _BYTES_MAX
-        batches[-1].append(item)
+        size = len(to_json(sent(item)))
+        if len(batch) == _ITEMS_MAX or (batch and size > room):
+            yield batch
+            batch, room = [], _BYTES_MAX
+        batch.append(item)
         room -= size
-    return batches
+    if batch:
+        yield batch
 
 
 def _send(transport: Transport, items: list[_Item]) -> CarillonError | None:
@@ -82,7 +86,8 @@ def _send(transport: Transport, items: list[_Item]) -> CarillonError | None:
 def push_all(transport: Transport, requests: Iterable[dict[str, Any]]) -> list[PushResponse]:
     items = [_Item(transport.complete("Pushes_Push", request)) for request in requests]
     stopped_by = None
-    for batch in _split(items):
+    # A push that cannot be encoded must raise before any is sent.
+    for batch in list(split(items, lambda item: item.request)):
         if stopped_by is None:
             stopped_by = _send(transport, batch)
         else:

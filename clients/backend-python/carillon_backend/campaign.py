@@ -15,7 +15,8 @@ FunnelBy = Literal["terminal", "user", "language", "channel"]
 
 _ZONES_APART_MAX_MS = hours(26)
 _EASTERNMOST_ZONE = timezone(timedelta(hours=14))
-_INHERITED = ("app", "category", "topic", "ttl_ms", "wake", "enough")
+_INHERITED = ("app", "category", "topic", "ttl_ms", "enough")
+_WAKING = ("wake", "no_wake")
 
 
 class Campaign:
@@ -58,7 +59,10 @@ class Campaign:
         # A device that has changed hands must not remind its next user.
         unchanged = recipients & to.users_of(recipients)
         audience = unchanged - (reported if per == "terminal" else to.users_of(reported))
-        request = {name: self._request[name] for name in _INHERITED if name in self._request}
+        # The node refuses `wake` with `no_wake`, so a reminder's own choice replaces both.
+        chooses = message.get("wake") is not None or message.get("no_wake")
+        inherited = _INHERITED if chooses else _INHERITED + _WAKING
+        request = {name: self._request[name] for name in inherited if name in self._request}
         request |= push_request(audience, {**message, **self._schedule_after(after_ms), "late_audience": True})
         request["labels"] = self._request["labels"] | request.get("labels", {}) | {"campaign": self.name}
         request["idempotency_key"] = request.get("idempotency_key") or f"reminder:{push}:{after_ms}"
@@ -68,9 +72,12 @@ class Campaign:
         """Counts those whom the campaign and its reminders were for, reached, and were opened by."""
         return self._api.archive_funnel(app=self._request["app"], label=f"campaign={self.name}", by=by)
 
-    def recall(self) -> types.CampaignStatus:
-        """Recalls the campaign and its reminders."""
-        return self._api.archive_cancel_campaign(app=self._request["app"], label=f"campaign={self.name}")
+    def recall(self, *, wake: bool = False) -> types.CampaignStatus:
+        """Recalls the campaign and its reminders. With `wake`, sleeping phones remove them too."""
+        request: types.ArchiveCancelCampaign = {"app": self._request["app"], "label": f"campaign={self.name}"}
+        if wake:
+            request["wake"] = True
+        return self._api.archive_cancel_campaign(**request)
 
     def _postponed_days(self) -> int:
         """By how many days `next-day` has postponed the campaign in the easternmost zone."""

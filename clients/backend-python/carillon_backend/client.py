@@ -5,7 +5,7 @@ from os import environ
 from pathlib import Path
 from typing import Any, ParamSpec, Self, TypeVar, Unpack
 
-from . import batch, config, streams
+from . import batch, config, streams, wakes
 from .audience import Audience, checked
 from .campaign import Campaign, FunnelBy
 from .errors import CarillonError
@@ -113,9 +113,27 @@ class Carillon:
         """Says why a terminal has or lacks a push."""
         return self.api.pushes_explain(push=push, terminal=terminal)
 
-    def recall(self, push: int) -> types.StatusResponse:
-        """Recalls a push from every terminal that does not have it yet."""
-        return self.api.pushes_cancel(push=push)
+    def recall(self, push: int, *, wake: bool = False) -> types.StatusResponse:
+        """Recalls a push from every terminal that does not have it yet. With `wake`, sleeping phones remove it too."""
+        # A node of an earlier release refuses the field, even if it is false.
+        return self.api.pushes_cancel(push=push, wake=True) if wake else self.api.pushes_cancel(push=push)
+
+    def import_devices(self, devices: Iterable[types.Device]) -> types.ImportDevicesResponse:
+        """Imports any number of devices from another push service. After an error, it can simply be repeated."""
+        return wakes.import_devices(self.api, devices)
+
+    def find_terminal(self, kind: wakes.AddressKind, token: str) -> types.FindWakeAddressResponse | None:
+        """Returns the terminal that has a wake address, or None."""
+        try:
+            return self.api.wakes_find_address(kind=kind, token=token)
+        except CarillonError as error:
+            if error.reason == "WAKE_ADDRESS_NOT_FOUND":
+                return None
+            raise
+
+    def confirm_wakes(self, keys: Iterable[str]) -> int:
+        """Marks wakes that the webhook got as delivered, and returns how many of the keys were known."""
+        return wakes.confirm_wakes(self.api, keys)
 
     def terminals(self, audience: Audience) -> Iterator[types.Terminal]:
         """Lists the terminals of an audience."""

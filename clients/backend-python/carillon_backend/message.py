@@ -56,7 +56,19 @@ def push_request(audience: Audience, message: Mapping[str, Any]) -> dict[str, An
         if value is None:
             continue
         match name:
-            case "title" | "body" | "link" | "image" | "data":
+            case (
+                "title"
+                | "body"
+                | "link"
+                | "image"
+                | "data"
+                | "badge"
+                | "sound"
+                | "channel"
+                | "thread"
+                | "interruption"
+                | "actions"
+            ):
                 request.setdefault("notification", {})[name] = value
             case "key":
                 request["idempotency_key"] = value

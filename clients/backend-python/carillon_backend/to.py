@@ -62,6 +62,11 @@ def status(state: Literal["pending", "delivered", "displayed", "opened"], push: 
     return Audience(_bare(state, r"[a-z-]+", "a state") + ":" + _bare(push, r"\d+", "a push's id"))
 
 
+def address(kind: Literal["any", "native", "muted", "webpush", "fcm", "apns", "webhook"]) -> Audience:
+    """Selects terminals by their wake address."""
+    return Audience("address:" + _bare(kind, r"[a-z]+", "a kind of address"))
+
+
 def users_of(audience: Audience) -> Audience:
     """Selects all devices of the users of these terminals."""
     return Audience(f"users({checked(audience).expression})")

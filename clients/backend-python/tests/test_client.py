@@ -2,7 +2,19 @@ from datetime import UTC, datetime
 from uuid import UUID
 
 import pytest
-from carillon_backend import AuthError, FileCursor, GapError, WebhookVerificationError, config, days, hours, to, verify_webhook
+from carillon_backend import (
+    AuthError,
+    CarillonError,
+    FileCursor,
+    GapError,
+    WebhookVerificationError,
+    config,
+    days,
+    hours,
+    to,
+    verify_wakes,
+    verify_webhook,
+)
 from servers import refuse
 from standardwebhooks.webhooks import Webhook
 
@@ -28,6 +40,8 @@ def test_audiences_keep_their_grouping_and_chains_stay_flat():
         lambda carillon: carillon.push(ALL, at=datetime(2027, 1, 2)),
         lambda carillon: carillon.api.terminals_get(id=""),
         lambda carillon: carillon.sign_out("tv", ""),
+        lambda carillon: carillon.push(to.address("any or all")),
+        lambda carillon: carillon.confirm_wakes("42/tv"),
     ],
 )
 def test_ambiguous_calls_are_not_sent(mock, mistake):
@@ -128,6 +142,33 @@ def test_a_webhook_post_is_refused_if_it_is_changed_old_or_unsigned():
         return {"Webhook-Id": "m", "Webhook-Timestamp": str(int(at.timestamp())), "Webhook-Signature": f"v1,b2xk {signature}"}
 
     assert verify_webhook(secret, signed(now), b"{}") == {}
+    for headers, body in [(signed(now), b"{}"), ({}, b'{"type": "carillon.wakes"}')]:
+        with pytest.raises(WebhookVerificationError):
+            verify_wakes(secret, headers, body)
     for headers, body in [(signed(now), b"{ }"), (signed(datetime.fromtimestamp(1, UTC)), b"{}"), ({}, b"{}")]:
         with pytest.raises(WebhookVerificationError):
             verify_webhook(secret, headers, body)
+
+
+@pytest.mark.parametrize(
+    ("campaign", "reminder"),
+    [({"no_wake": True}, {}), ({"wake": {}}, {}), ({"no_wake": True}, {"wake": {}}), ({"wake": {}}, {"no_wake": True})],
+)
+def test_a_reminder_wakes_like_its_campaign_unless_it_makes_its_own_choice(mock, campaign, reminder):
+    node = mock({"push": "7", "acceptedAtMs": "0"})
+    node.carillon.campaign("sale", ALL, **campaign).remind(after_ms=1, **reminder)
+    assert {name: value for name, value in node.bodies[-1].items() if "wake" in name} == (reminder or campaign)
+
+
+def test_an_import_that_fails_says_how_many_devices_are_imported(mock):
+    node = mock({"added": "1000"}, refuse("INVALID_ARGUMENT", "FIELD_INVALID"))
+    with pytest.raises(CarillonError, match="first 1000 devices") as raised:
+        node.carillon.import_devices([{"id": "a"}] * 1001)
+    assert raised.value.metadata["imported"] == "1000"
+
+
+def test_only_an_unknown_address_is_found_as_none(mock):
+    carillon = mock(refuse("NOT_FOUND", "WAKE_ADDRESS_NOT_FOUND"), refuse("NOT_FOUND", "APP_NOT_FOUND")).carillon
+    assert carillon.find_terminal("fcm", "a") is None
+    with pytest.raises(CarillonError):
+        carillon.find_terminal("fcm", "a")

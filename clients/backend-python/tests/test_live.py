@@ -14,6 +14,7 @@ from carillon_backend import (
     UnavailableError,
     days,
     to,
+    verify_wakes,
     verify_webhook,
 )
 
@@ -83,6 +84,39 @@ def test_the_webhook_post_of_a_node_verifies(carillon, mock):
     carillon.push(TV, title="Hello")
     assert verify_webhook(secret, *receiver.posts.get())["type"] == "carillon.receipts"
     carillon.api.apps_remove_webhook()
+
+
+def test_an_imported_device_is_found_woken_through_the_webhook_confirmed_and_recalled(mock):
+    receiver = mock(lambda post: {"results": [{"key": wake["key"], "result": "accepted"} for wake in post["data"]["wakes"]]})
+    secret = "whsec_" + "a2tr" * 8
+    with Carillon(app="python-wakes") as carillon:
+        carillon.api.apps_create(name="python-wakes")
+        carillon.api.wakes_set_service(webhook={"url": f"http://{receiver.address}", "secret": secret, "channels": ["huawei=10"]})
+        address = {"kind": "webhook", "native": "NATIVE_APP_PLATFORM"}
+        assert carillon.import_devices({"id": id, "address": address | {"token": f"huawei:{id}"}} for id in IDS)["added"] == len(
+            IDS
+        )
+        assert carillon.find_terminal("webhook", "huawei:tv-0")["id"] == "tv-0"
+        assert carillon.find_terminal("webhook", "huawei:other") is None
+
+        shown = {
+            "title": "Ring",
+            "badge": 0,
+            "sound": "none",
+            "channel": "c",
+            "thread": "t",
+            "actions": [{"id": "a", "title": "A"}],
+        }
+        options = {"interruption": "INTERRUPTION_TIME_SENSITIVE", "wake": {"overrides": {"webhook": '{"template":"7"}'}}}
+        push = carillon.push(TV & to.address("native"), **shown, **options)["push"]
+        [wake] = verify_wakes(secret, *receiver.posts.get())["data"]["wakes"]
+        assert (wake["notification"], wake["options"]) == (shown | {"interruption": "time-sensitive"}, {"template": "7"})
+        assert carillon.confirm_wakes([wake["key"]]) == 1
+        status = carillon.recall(push, wake=True)
+        assert (status["delivered"], status["recall_wake"] > push) == (1, True)
+        quiet = carillon.campaign("quiet", TV, title="Hello", no_wake=True)
+        assert quiet.accepted["warnings"] == []
+        assert quiet.recall(wake=True)["status"]["recall_wake"]
 
 
 def test_a_user_leaves_nothing_to_the_next_and_cannot_renew(carillon):

@@ -75,6 +75,11 @@ export const to = {
     return new Audience(`${bare(state, /^[a-z-]+$/, 'a state')}:${bare(push, /^\d+$/, "a push's id")}`);
   },
 
+  /** Selects terminals by their wake address. */
+  address(kind: 'any' | 'native' | 'muted' | 'webpush' | 'fcm' | 'apns' | 'webhook'): Audience {
+    return new Audience(`address:${bare(kind, /^[a-z]+$/, 'a kind of address')}`);
+  },
+
   /** Selects all devices of the users of these terminals. */
   usersOf: (audience: Audience): Audience => new Audience(`users(${checked(audience).expression})`),
 

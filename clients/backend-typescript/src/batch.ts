@@ -6,8 +6,8 @@ import type { Types } from './generated/methods.js';
 import { isTransient, mayHaveTakenEffect } from './retry.js';
 import type { Transport } from './transport.js';
 
-const PUSHES_MAX = 1000;
-// Below 1 MiB, the default limit of nginx, with room for the JSON around the pushes.
+const ITEMS_MAX = 1000;
+// Below 1 MiB, the default limit of nginx, with room for the JSON around the items.
 const BYTES_MAX = 1_000_000;
 
 /** Some pushes failed. Both maps are keyed by the push's position in the input. */
@@ -39,19 +39,24 @@ function fail(item: Item, status: Status, outcomeUnknown: boolean): CarillonErro
   return error;
 }
 
-function split(items: Item[]): Item[][] {
-  const batches: Item[][] = [];
-  let room = 0;
-  for (const item of items) {
-    const bytes = Buffer.byteLength(toJson(item.request));
-    if (bytes > room || batches.at(-1)?.length === PUSHES_MAX) {
-      batches.push([]);
+/** Groups items into requests, and reads only as far as the next request needs. */
+export async function* split<T>(
+  items: Iterable<T> | AsyncIterable<T>,
+  sent: (item: T) => object = (item) => [item],
+): AsyncGenerator<T[]> {
+  let batch: T[] = [];
+  let room = BYTES_MAX;
+  for await (const item of items) {
+    const bytes = Buffer.byteLength(toJson(sent(item)));
+    if (batch.length === ITEMS_MAX || (batch.length > 0 && bytes > room)) {
+      yield batch;
+      batch = [];
       room = BYTES_MAX;
     }
-    batches.at(-1)!.push(item);
+    batch.push(item);
     room -= bytes;
   }
-  return batches;
+  if (batch.length > 0) yield batch;
 }
 
 /** Gives every item a response or an error. Returns the error if the call as a whole failed. */
@@ -85,7 +90,10 @@ export async function pushAll(
 ): Promise<Types['PushResponse'][]> {
   const items = requests.map((request): Item => ({ request: transport.complete('Pushes_Push', request) }));
   let stoppedBy: CarillonError | undefined;
-  for (const batch of split(items)) {
+  // A push that cannot be encoded must throw before any is sent.
+  const batches: Item[][] = [];
+  for await (const batch of split(items, (item) => item.request)) batches.push(batch);
+  for (const batch of batches) {
     if (stoppedBy) for (const item of batch) fail(item, stoppedBy, false);
     else stoppedBy = await send(transport, batch);
   }

@@ -52,7 +52,7 @@ export class Campaign {
     if (afterMs <= days(postponed))
       throw new RangeError(`\`afterMs\` must exceed days(${postponed}): some zones get the campaign that much later`);
     const { push } = this.accepted;
-    const { app, category, topic, ttlMs, wake, enough, labels } = this.#request;
+    const { app, category, topic, ttlMs, wake, noWake, enough, labels } = this.#request;
     const reported = to.status(unless, push);
     const recipients = this.#recipientsAfter(afterMs - days(postponed));
     // A device that has changed hands must not remind its next user.
@@ -63,7 +63,8 @@ export class Campaign {
       category,
       topic,
       ttlMs,
-      wake,
+      // The node refuses both together, so a reminder's own choice replaces both.
+      ...(!message.wake && !message.noWake && { wake, noWake }),
       ...message,
       ...(await this.#scheduleAfter(afterMs)),
       labels: { ...labels, ...message.labels, campaign: this.name },
@@ -79,9 +80,13 @@ export class Campaign {
     return this.#transport.call('Archive_Funnel', { app: this.#request.app, label: `campaign=${this.name}`, by });
   }
 
-  /** Recalls the campaign and its reminders. */
-  recall(): Promise<Types['CampaignStatus']> {
-    return this.#transport.call('Archive_CancelCampaign', { app: this.#request.app, label: `campaign=${this.name}` });
+  /** Recalls the campaign and its reminders. With `wake`, sleeping phones remove them too. */
+  recall({ wake }: { wake?: boolean } = {}): Promise<Types['CampaignStatus']> {
+    return this.#transport.call('Archive_CancelCampaign', {
+      app: this.#request.app,
+      label: `campaign=${this.name}`,
+      wake,
+    });
   }
 
   /** By how many days `next-day` has postponed the campaign in the easternmost zone. */

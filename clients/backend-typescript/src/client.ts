@@ -8,6 +8,7 @@ import { Merger } from './merge.js';
 import { type Message, pushRequest } from './message.js';
 import { events, type Receipt, receipts, type StreamOptions } from './streams.js';
 import { Transport } from './transport.js';
+import { type AddressKind, confirmWakes, importDevices } from './wakes.js';
 
 /** A client for one app. Create one, and share it. */
 export class Carillon {
@@ -97,9 +98,31 @@ export class Carillon {
     return this.call('Pushes_Explain', { push, terminal });
   }
 
-  /** Recalls a push from every terminal that does not have it yet. */
-  recall(push: number): Promise<Types['StatusResponse']> {
-    return this.call('Pushes_Cancel', { push });
+  /** Recalls a push from every terminal that does not have it yet. With `wake`, sleeping phones remove it too. */
+  recall(push: number, { wake }: { wake?: boolean } = {}): Promise<Types['StatusResponse']> {
+    return this.call('Pushes_Cancel', { push, wake });
+  }
+
+  /** Imports any number of devices from another push service. After an error, it can simply be repeated. */
+  importDevices(
+    devices: Iterable<Types['Device']> | AsyncIterable<Types['Device']>,
+  ): Promise<Types['ImportDevicesResponse']> {
+    return importDevices(this.#transport, devices);
+  }
+
+  /** Returns the terminal that has a wake address, or null. */
+  async findTerminal(kind: AddressKind, token: string): Promise<Types['FindWakeAddressResponse'] | null> {
+    try {
+      return await this.call('Wakes_FindAddress', { kind, token });
+    } catch (error) {
+      if (error instanceof CarillonError && error.reason === 'WAKE_ADDRESS_NOT_FOUND') return null;
+      throw error;
+    }
+  }
+
+  /** Marks wakes that the webhook got as delivered, and returns how many of the keys were known. */
+  confirmWakes(keys: readonly string[]): Promise<number> {
+    return confirmWakes(this.#transport, keys);
   }
 
   /** Lists the terminals of an audience. */

@@ -15,4 +15,14 @@ export {
 export type { Methods, Types } from './generated/methods.js';
 export { days, hours, type Message, minutes } from './message.js';
 export { type CursorStore, fileCursor, GapError, type Receipt, type StreamOptions } from './streams.js';
-export { verifyWebhook, type WebhookPost, WebhookVerificationError } from './webhook.js';
+export type { AddressKind } from './wakes.js';
+export {
+  verifyWakes,
+  verifyWebhook,
+  type Wake,
+  type WakeNotification,
+  type WakePost,
+  type WakeResult,
+  type WebhookPost,
+  WebhookVerificationError,
+} from './webhook.js';

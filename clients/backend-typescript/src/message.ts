@@ -41,14 +41,16 @@ function translation(content: Types['Notification'] | string | Uint8Array): Type
 }
 
 export function pushRequest(audience: Audience, message: Message): Types['PushRequest'] {
-  const { title, body, link, image, data, key, texts, at, atLocal, ifPast, enough, release, ...fields } = message;
+  const { title, body, link, image, data, badge, sound, channel, thread, interruption, actions, ...options } = message;
+  const { key, texts, at, atLocal, ifPast, enough, release, ...fields } = options;
+  const notification = { title, body, link, image, data, badge, sound, channel, thread, interruption, actions };
   const schedule = withoutUndefined<Types['Release']>({
     at: at?.toISOString(),
     atLocal,
     ifPast: enumValue('IF_PAST_', ifPast),
   });
   return {
-    notification: withoutUndefined({ title, body, link, image, data }),
+    notification: withoutUndefined(notification),
     idempotencyKey: key,
     texts: texts && mapValues(texts, translation),
     enough: enumValue('ENOUGH_', enough),

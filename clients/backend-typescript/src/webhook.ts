@@ -1,6 +1,6 @@
-import { Webhook } from 'standardwebhooks';
+import { Webhook, WebhookVerificationError } from 'standardwebhooks';
 
-export { WebhookVerificationError } from 'standardwebhooks';
+export { WebhookVerificationError };
 
 type Item<Fields> = Fields & { at_ms: number; [field: string]: unknown };
 type Post<Type, Data> = {
@@ -27,13 +27,79 @@ export type WebhookPost =
       }
     >;
 
-/** Checks the signature and age of a post, and parses it. `body` must be exactly what was received. */
-export function verifyWebhook(
-  secret: string,
-  headers: Headers | Record<string, string | string[] | undefined>,
-  body: string | Uint8Array,
-): WebhookPost {
+/** A notification as terminals get it. */
+export interface WakeNotification {
+  title: string;
+  body?: string;
+  link?: string;
+  image?: string;
+  data?: Record<string, string>;
+  badge?: number;
+  sound?: string;
+  channel?: string;
+  thread?: string;
+  interruption?: 'passive' | 'active' | 'time-sensitive' | 'critical';
+  actions?: { id: string; title: string; link?: string }[];
+}
+
+export interface Wake {
+  /** Names the wake in its result and in `confirmWakes`. A retry has the same key. */
+  key: string;
+  push: number;
+  terminal: string;
+  token: string;
+  expires_at_ms: number;
+  /** Notifications with one tag replace each other. */
+  tag: string;
+  urgent: boolean;
+  visible: boolean;
+  category?: string;
+  /** For a native address, or the form `PLAIN`. */
+  notification?: WakeNotification;
+  /** For a Carillon library, unless the address is native. */
+  data?: Record<string, string>;
+  /** The push's override for the webhook. */
+  options?: Record<string, unknown>;
+}
+
+/** The body of a request to the wake webhook. */
+export interface WakePost {
+  type: 'carillon.wakes';
+  timestamp: string;
+  data: { app: string; channel: string; wakes: Wake[] };
+}
+
+/** The wake webhook responds with `{ results }`, which has one of these for each wake. */
+export interface WakeResult {
+  key: string;
+  result:
+    | 'accepted'
+    | 'address-gone'
+    | 'address-rejected'
+    | 'message-rejected'
+    | 'over-quota'
+    | 'retry'
+    | 'retry-channel'
+    | 'unknown';
+  retry_after_s?: number;
+}
+
+type AnyHeaders = Headers | Record<string, string | string[] | undefined>;
+
+function verify(secret: string, headers: AnyHeaders, body: string | Uint8Array): unknown {
   const entries = Symbol.iterator in headers ? [...headers] : Object.entries(headers);
   const plain = Object.fromEntries(entries.map(([name, value]) => [name, [value].flat().join(' ')]));
-  return new Webhook(secret).verify(body, plain) as WebhookPost;
+  return new Webhook(secret).verify(body, plain);
+}
+
+/** Checks the signature and age of a post, and parses it. `body` must be exactly what was received. */
+export function verifyWebhook(secret: string, headers: AnyHeaders, body: string | Uint8Array): WebhookPost {
+  return verify(secret, headers, body) as WebhookPost;
+}
+
+/** Does the same for the wake webhook, and refuses other posts. */
+export function verifyWakes(secret: string, headers: AnyHeaders, body: string | Uint8Array): WakePost {
+  const post = verify(secret, headers, body) as WakePost | undefined;
+  if (post?.type !== 'carillon.wakes') throw new WebhookVerificationError('the post is not of the type carillon.wakes');
+  return post;
 }

@@ -2,13 +2,23 @@ import { inspect } from 'node:util';
 import { Webhook } from 'standardwebhooks';
 import { expect, test, vi } from 'vitest';
 import { resolve } from '../src/config.js';
-import { days, GapError, hours, to, verifyWebhook, WebhookVerificationError } from '../src/index.js';
+import {
+  days,
+  GapError,
+  hours,
+  type Message,
+  to,
+  verifyWakes,
+  verifyWebhook,
+  WebhookVerificationError,
+} from '../src/index.js';
 import { collect } from './collect.js';
 import { mock, refuse } from './mock.js';
 
 test('values cannot change the structure of an audience', () => {
   expect(to.user('x\\" or all').expression).toBe('alias:"x\\\\\\" or all"');
   expect(() => to.compare('fw', '<', '1 or all')).toThrow(TypeError);
+  expect(() => to.address('any or all' as 'any')).toThrow(TypeError);
   expect(() => to.user()).toThrow(TypeError);
 });
 
@@ -130,7 +140,35 @@ test('a webhook post is refused if it is changed, old or unsigned', () => {
       'Webhook-Signature': `v1,b2xk ${new Webhook(secret).sign('m', at, '{}')}`,
     });
   expect(verifyWebhook(secret, signed(new Date()), '{}')).toEqual({});
+  expect(() => verifyWakes(secret, signed(new Date()), '{}')).toThrow('carillon.wakes');
+  expect(() => verifyWakes(secret, {}, '{"type":"carillon.wakes"}')).toThrow(WebhookVerificationError);
   expect(() => verifyWebhook(secret, signed(new Date()), '{ }')).toThrow(WebhookVerificationError);
   expect(() => verifyWebhook(secret, signed(new Date(1000)), '{}')).toThrow(WebhookVerificationError);
   expect(() => verifyWebhook(secret, {}, '{}')).toThrow(WebhookVerificationError);
+});
+
+test('a reminder declines a wake like its campaign, unless it makes its own choice', async () => {
+  const { carillon, bodies } = await mock({ push: '7', acceptedAtMs: '0' });
+  const choices = async (message: Message, reminder: Message) => {
+    await (await carillon.campaign('sale', to.everyone(), message)).remind({ afterMs: 1, ...reminder });
+    const { wake, noWake } = bodies.at(-1)!;
+    return { wake, noWake };
+  };
+  expect(await choices({ noWake: true }, {})).toEqual({ noWake: true });
+  expect(await choices({ noWake: true }, { wake: {} })).toEqual({ wake: {} });
+  expect(await choices({ wake: {} }, { noWake: true })).toEqual({ noWake: true });
+});
+
+test('an import that fails says how many devices are imported', async () => {
+  const { carillon } = await mock({ added: '1000' }, refuse('INVALID_ARGUMENT', 'FIELD_INVALID'));
+  await expect(carillon.importDevices(Array(1001).fill({ id: 'a' }))).rejects.toMatchObject({
+    message: expect.stringContaining('first 1000 devices'),
+    metadata: { imported: '1000' },
+  });
+});
+
+test('only an unknown address is found as null', async () => {
+  const { carillon } = await mock(refuse('NOT_FOUND', 'WAKE_ADDRESS_NOT_FOUND'), refuse('NOT_FOUND', 'APP_NOT_FOUND'));
+  expect(await carillon.findTerminal('fcm', 'a')).toBeNull();
+  await expect(carillon.findTerminal('fcm', 'a')).rejects.toThrow();
 });

@@ -6,8 +6,17 @@ import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { buffer } from 'node:stream/consumers';
 import { test } from 'node:test';
-import type { Audience, Message } from 'carillon-backend';
-import { BatchError, Carillon, days, fileCursor, NotFoundError, to, verifyWebhook } from 'carillon-backend';
+import type { Audience, Message, WakeResult } from 'carillon-backend';
+import {
+  BatchError,
+  Carillon,
+  days,
+  fileCursor,
+  NotFoundError,
+  to,
+  verifyWakes,
+  verifyWebhook,
+} from 'carillon-backend';
 import { collect } from './collect.js';
 
 const carillon = new Carillon({ app: 'typescript' });
@@ -90,6 +99,47 @@ test("a node's webhook post verifies", async (t) => {
   const [request] = await posted;
   equal(verifyWebhook(secret, request.headers, await buffer(request)).type, 'carillon.receipts');
   await carillon.call('Apps_RemoveWebhook', {});
+});
+
+test('an imported device is found, woken through the webhook, confirmed and recalled', async (t) => {
+  const carillon = new Carillon({ app: 'typescript-wakes' });
+  await carillon.call('Apps_Create', { name: 'typescript-wakes' });
+  const server = createServer().listen(0, '127.0.0.1');
+  t.after(() => server.close().closeAllConnections());
+  await once(server, 'listening');
+  const posted = once(server, 'request');
+  const [url, secret] = [`http://127.0.0.1:${(server.address() as AddressInfo).port}`, `whsec_${btoa('k'.repeat(24))}`];
+  await carillon.call('Wakes_SetService', { webhook: { url, secret, channels: ['huawei=10'] } });
+
+  const native = 'NATIVE_APP_PLATFORM' as const;
+  const devices = ids.map((id) => ({ id, address: { kind: 'webhook', token: `huawei:${id}`, native } }));
+  equal((await carillon.importDevices(devices)).added, ids.length);
+  equal((await carillon.findTerminal('webhook', 'huawei:tv-0'))?.id, 'tv-0');
+  equal(await carillon.findTerminal('webhook', 'huawei:other'), null);
+
+  const shown = {
+    title: 'Ring',
+    badge: 0,
+    sound: 'none',
+    channel: 'c',
+    thread: 't',
+    actions: [{ id: 'a', title: 'A' }],
+  };
+  const { push } = await carillon.push(tv.intersect(to.address('native')), {
+    ...shown,
+    interruption: 'INTERRUPTION_TIME_SENSITIVE',
+    wake: { overrides: { webhook: '{"template":"7"}' } },
+  });
+  const [request, response] = await posted;
+  const { key, notification, options } = verifyWakes(secret, request.headers, await buffer(request)).data.wakes[0]!;
+  deepEqual([notification, options], [{ ...shown, interruption: 'time-sensitive' }, { template: '7' }]);
+  response.end(JSON.stringify({ results: [{ key, result: 'accepted' } satisfies WakeResult] }));
+  equal(await carillon.confirmWakes([key]), 1);
+  const { delivered, recallWake } = await carillon.recall(push, { wake: true });
+  deepEqual([delivered, recallWake > push], [1, true]);
+  const quiet = await carillon.campaign('quiet', tv, { title: 'Hello', noWake: true });
+  deepEqual(quiet.accepted.warnings, []);
+  ok((await quiet.recall({ wake: true })).status?.recallWake);
 });
 
 test('a user leaves nothing to the next, and cannot renew', async () => {
