@@ -12,7 +12,7 @@ export const leaveMarketing = (user: string) => carillon.optOut(user, 'marketing
 
 export function orderShipped(user: string, order: number) {
   const notice = { title: `Order ${order} has shipped`, key: `order-${order}`, category: 'orders', ttlMs: days(7) };
-  return carillon.push(to.user(user), { ...notice, waitForDevice: true, enough: 'opened' });
+  return carillon.push(to.user(user), { ...notice, waitForDevice: true, enough: 'opened', wake: {} });
 }
 
 /** Announces a sale at 9:00 local time on a day such as 2027-01-02, and reminds those who do not open it. */
@@ -23,6 +23,7 @@ export async function announceSale(day: string) {
     atLocal: `${day}T09:00`,
     category: 'marketing',
     ttlMs: days(2),
+    wake: {},
   });
   const texts = { es: { title: 'Últimos días' }, fr: { title: 'Derniers jours' } };
   return { sale, reminder: await sale.remind({ afterMs: days(2), title: 'Last days', texts }) };

@@ -24,6 +24,8 @@ const day = new Date(Date.now() + hours(14 - 9)).toISOString().slice(0, 10);
 const app = `shop-${randomUUID().slice(0, 8)}`;
 const admin = new Carillon({ app });
 await admin.call('Apps_Create', { name: app, aliasChange: 'LOGOUT' });
+// The shop's pushes wake, which needs a push service. No device here has an address, so none is called.
+await admin.call('Wakes_SetService', { webpush: { subject: 'mailto:ops@example.com' } });
 const { token } = await admin.call('Apps_IssueToken', { name: 'shop', scopes: ['send', 'terminals'] });
 // The back-end reads its environment when it is loaded.
 Object.assign(process.env, { CARILLON_APP: app, CARILLON_TOKEN: token });
@@ -60,6 +62,12 @@ test("an order notice waits for the user's first device, and is sent once", asyn
   await shop.orderShipped('u1', 1);
   equal((await shop.orderShipped('u1', 1)).repeated, true);
   await shows(await signIn('phone-1', 'u1'), 'Order 1 has shipped');
+});
+
+test('an order notice wakes a device that is not connected', async () => {
+  await shop.signIn('asleep', 'u12', 'basic');
+  const { push } = await shop.orderShipped('u12', 12);
+  await eventually(async () => (await admin.status(push)).wake?.unwakeableByReason, { 'no-address': 1 });
 });
 
 test('a notice that is opened on the phone leaves the television', async () => {
