@@ -1,16 +1,12 @@
 import { answer, api } from '../../api/client';
+import { readWakes } from '../../api/wakes';
 import { linesOf, type Values } from '../../lib/form';
 import { useSession } from '../../lib/session';
+import { SERVICES, type Service } from '../../lib/wakes';
 import { Action } from '../../ui/Action';
 import { CodeArea, Field } from '../../ui/Field';
 import { Notice } from '../../ui/Notice';
-
-export const SERVICES = { webpush: 'Web Push', fcm: 'Firebase (FCM)', apns: 'Apple (APNs)' };
-
-export type Service = keyof typeof SERVICES;
-
-export const readWakes = (app: string, signal?: AbortSignal) =>
-  answer(api.GET('/v1/wake/services', { params: { query: { app } }, signal }));
+import { UrlField } from '../../ui/serverFields';
 
 export function SetAccount({ service, details }: { service: Service; details?: Record<string, string> }) {
   const { app } = useSession();
@@ -20,8 +16,16 @@ export function SetAccount({ service, details }: { service: Service; details?: R
       fcm: { app, fcm: { serviceAccount: text('key') } },
       apns: {
         app,
-        apns: { privateKey: text('key'), keyId: text('keyId'), teamId: text('teamId'), topic: text('topic') },
+        apns: {
+          privateKey: text('key'),
+          keyId: text('keyId'),
+          teamId: text('teamId'),
+          topic: text('topic'),
+          sandboxKeyId: text('sandboxKeyId'),
+          sandboxPrivateKey: text('sandboxKey'),
+        },
       },
+      webhook: { app, webhook: { url: text('url'), secret: text('secret'), channels: linesOf(text('channels')) } },
     }[service];
     await api.POST('/v1/wake/services', { headers, body });
     return 'The account was saved.';
@@ -81,6 +85,55 @@ export function SetAccount({ service, details }: { service: Service; details?: R
             required
             hint="The text of the .p8 file. It is never shown again."
           />
+          <details class="more" open={!!details?.sandbox_key_id}>
+            <summary>Another key for the sandbox</summary>
+            <div class="stack">
+              <Field
+                label="Sandbox key id"
+                name="sandboxKeyId"
+                defaultValue={details?.sandbox_key_id}
+                hint="Leave empty if the key above serves development builds too."
+              />
+              <CodeArea
+                label="Sandbox private key"
+                name="sandboxKey"
+                rows={3}
+                hint={
+                  details?.sandbox_key_id ? 'Leave empty to keep the key with this id.' : 'The text of its .p8 file.'
+                }
+              />
+            </div>
+          </details>
+        </>
+      )}
+      {service === 'webhook' && (
+        <>
+          <UrlField
+            hint={
+              details
+                ? `Enter it again: only its host, ${details.host}, is shown.`
+                : 'Your receiver, which calls vendors such as Huawei and Xiaomi.'
+            }
+          />
+          <Field
+            label="Secret"
+            name="secret"
+            type="password"
+            required={!details}
+            hint={
+              details
+                ? 'Leave empty to keep the secret.'
+                : 'whsec_ and 24 to 64 random bytes in base64. It is never shown again.'
+            }
+          />
+          <CodeArea
+            label="Channels"
+            name="channels"
+            rows={4}
+            defaultValue={details?.channels?.replaceAll(' ', '\n')}
+            required
+            hint="One per line, with its most wakes in a second, such as huawei=6000."
+          />
         </>
       )}
     </Action>
@@ -106,6 +159,34 @@ export function RemoveAccount({ service }: { service: Service }) {
       {service === 'webpush' && (
         <Notice tone="warn">Unless you have a copy of the key, every browser must subscribe again.</Notice>
       )}
+    </Action>
+  );
+}
+
+export const wakesByDefault = async (name: string, signal?: AbortSignal) =>
+  (await answer(api.GET('/v1/apps/{name}', { params: { path: { name } }, signal }))).defaultWake === 'DEFAULT_WAKE_ON';
+
+export function SwitchDefaultWake({ isOn }: { isOn: boolean }) {
+  const { app } = useSession();
+  const word = isOn ? 'off' : 'on';
+  const body = { defaultWake: isOn ? 'DEFAULT_WAKE_OFF' : 'DEFAULT_WAKE_ON' } as const;
+  const run = (_: Values, headers: HeadersInit) =>
+    api
+      .PATCH('/v1/apps/{name}', { params: { path: { name: app } }, headers, body })
+      .then(() => `Waking by default is ${word}.`);
+  return (
+    <Action
+      label={`Turn ${word}`}
+      title={`Turn ${word} waking by default?`}
+      confirm={`Turn ${word}`}
+      replaces={{ shown: isOn, read: () => wakesByDefault(app) }}
+      run={run}
+    >
+      <p>
+        {isOn
+          ? 'Notifications will reach locked phones and closed browsers only if their sender asks for a wake.'
+          : 'Every notification that can wake will, unless its sender declines that.'}
+      </p>
     </Action>
   );
 }

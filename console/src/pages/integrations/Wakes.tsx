@@ -1,13 +1,16 @@
 import type { WakeService } from '../../api/types';
+import { readWakes } from '../../api/wakes';
 import { capitalised, plural } from '../../lib/format';
 import { usePoll } from '../../lib/poll';
 import { useSession } from '../../lib/session';
+import { visible } from '../../lib/text';
+import { pausesInWords, SERVICES, WAKE_CHOICES_LEVEL, type Service } from '../../lib/wakes';
 import { Card } from '../../ui/Card';
 import { Facts } from '../../ui/Facts';
 import { Badge, Literal, Literals } from '../../ui/marks';
 import { Empty, Loaded, Notice, Words } from '../../ui/Notice';
 import { Page } from '../../ui/Page';
-import { readWakes, RemoveAccount, SERVICES, SetAccount, SetOrigins, type Service } from './WakeActions';
+import { RemoveAccount, SetAccount, SetOrigins, SwitchDefaultWake, wakesByDefault } from './WakeActions';
 
 export function Wakes() {
   const { app, may } = useSession();
@@ -30,6 +33,7 @@ export function Wakes() {
                   account={services.find((account) => account.service === service)}
                 />
               ))}
+              <DefaultWake />
               <Card title="Web origins">
                 <p class="muted">The sites whose pages may call the app's inboxes.</p>
                 <Literals texts={origins} />
@@ -47,22 +51,55 @@ export function Wakes() {
   );
 }
 
+function DefaultWake() {
+  const { app, may, caller } = useSession();
+  const polled = usePoll((signal) => wakesByDefault(app, signal), [], 5000);
+  const isOn = polled.data;
+  return (
+    <Card
+      title="Waking by default"
+      aside={isOn !== undefined && <Badge tone={isOn ? 'good' : 'plain'}>{isOn ? 'On' : 'Off'}</Badge>}
+    >
+      <p class="muted">
+        Whether a notification from a back-end or the command line wakes sleeping devices if it does not say. Compose
+        has its own checkbox.
+      </p>
+      <Loaded from={polled}>
+        {(isOn) =>
+          may.administer &&
+          caller.level >= WAKE_CHOICES_LEVEL && (
+            <div class="row end foot">
+              <SwitchDefaultWake isOn={isOn} />
+            </div>
+          )
+        }
+      </Loaded>
+    </Card>
+  );
+}
+
 function Account({ service, account }: { service: Service; account?: WakeService }) {
   const { may } = useSession();
   const isFailing = !!account && account.failures !== '0';
+  const pauses = pausesInWords(account);
+  const trouble = pauses.length ? 'Paused' : isFailing && 'Failing';
   const details = Object.entries(account?.details ?? {})
     .sort()
-    .map(([name, value]) => [capitalised(name.replaceAll('_', ' ')), <Literal text={value} />]);
+    .map(([name, value]) => [
+      capitalised(name.replaceAll('_', ' ')),
+      name === 'channels' ? <Literals texts={value.split(' ')} /> : <Literal text={value} />,
+    ]);
   return (
     <Card
       title={SERVICES[service]}
-      aside={account && <Badge tone={isFailing ? 'bad' : 'plain'}>{isFailing ? 'Failing' : 'No known failure'}</Badge>}
+      aside={account && <Badge tone={trouble ? 'bad' : 'plain'}>{trouble || 'No known failure'}</Badge>}
     >
       {account ? (
         <Facts
           of={{
             ...Object.fromEntries(details),
             Failed: isFailing && `${plural(account.failures, 'time')} in a row`,
+            Pauses: visible(pauses.join(' ')),
             'Last error': account.lastError && <Words text={account.lastError} />,
           }}
         />

@@ -1,17 +1,19 @@
 import { answerOf, api } from '../../api/client';
 import type { Terminal as TerminalRecord } from '../../api/types';
+import { readWakes } from '../../api/wakes';
 import { quote } from '../../lib/audience';
 import { capitalised, dateTime, DAY, plural } from '../../lib/format';
 import { usePoll } from '../../lib/poll';
 import { href, setQuery, useRoute } from '../../lib/router';
 import { useSession } from '../../lib/session';
 import { visible } from '../../lib/text';
+import { addressInWords, pausesInWords } from '../../lib/wakes';
 import { Card } from '../../ui/Card';
 import { Facts } from '../../ui/Facts';
 import { Segments } from '../../ui/Field';
 import { Icon } from '../../ui/Icon';
 import { UserLink } from '../../ui/marks';
-import { Loaded } from '../../ui/Notice';
+import { Loaded, Notice } from '../../ui/Notice';
 import { Page } from '../../ui/Page';
 import { ExportPushes, PushList } from '../pushes/PushList';
 import { Connection, Refusal } from './Connection';
@@ -134,11 +136,20 @@ function Profile({ terminal }: { terminal: TerminalRecord }) {
           User: terminal.alias && <UserLink alias={terminal.alias} />,
           ...profileOf(terminal),
           Tags: <Tags terminal={terminal} />,
-          'Wake address': wakeAddress && `${wakeAddress.service}, ${wakeAddress.state}`,
+          ...(wakeAddress && addressInWords(wakeAddress)),
           Owner: capitalised(visible(terminal.owner)),
           Registered: `${dateTime(terminal.registeredAtMs)}, as number ${terminal.no}`,
         }}
       />
+      {wakeAddress && <Pauses service={wakeAddress.service} />}
     </Card>
   );
+}
+
+function Pauses({ service }: { service: string }) {
+  const { app } = useSession();
+  const { data } = usePoll((signal) => readWakes(app, signal), [], 5000);
+  const pauses = pausesInWords(data?.services.find((account) => account.service === service));
+  if (!pauses.length) return null;
+  return <Notice tone="warn">Its push service has a pause after failures: {visible(pauses.join(' '))}</Notice>;
 }
