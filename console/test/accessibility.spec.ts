@@ -34,6 +34,11 @@ test('every page fits 320 px, and meets WCAG 2.2 AA at 390 and 1440 px', async (
   await visit(page, 'compose?to=all&topic=t', 'Compose');
   await field(page, 'In stages').check();
   await field(page, 'Title').fill(MARKUP);
+  await page.getByText('Buttons, badge and sound').click();
+  await button(page, 'Add button').click();
+  await field(page, 'Button id').fill('open');
+  await field(page, 'Button label').fill(MARKUP);
+  await expectUsable(page);
   await field(page, 'Language tag').fill('es');
   await button(page, 'Add language').click();
   await field(page, 'Title').fill('Hola');

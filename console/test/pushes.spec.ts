@@ -159,7 +159,7 @@ test('the marks of a wake and a fallback are counted, listed and explained', asy
   await fleet.call('PUT', '/v1/fallback/webhook', { url: `${origin}/fallback` });
   await logIn(page, 'compose?to=terminal:old-20,old-21');
   await field(page, 'Title').fill('Order shipped');
-  await page.getByLabel('Wake sleeping devices').check();
+  await expect(page.getByLabel('Wake sleeping devices')).toBeChecked();
   await page.getByLabel('Fall back').check();
   await field(page, 'Hand over after').fill('1s');
   await button(page, 'Review and send').click();

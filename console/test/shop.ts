@@ -50,6 +50,10 @@ class Shop {
     return this.publish(id, '$carillon/opened', push);
   }
 
+  click(id: string, push: string, position: number): Promise<void> {
+    return this.publish(id, '$carillon/opened', `${push}/${position}`);
+  }
+
   async stop(): Promise<void> {
     await Promise.all([...this.clients.values()].map((client) => client.endAsync()));
   }

@@ -1,3 +1,4 @@
+import { createStore } from '../lib/store';
 import { answer, api } from './client';
 import { keyed } from './keyed';
 import { unlessZero } from './pages';
@@ -44,5 +45,11 @@ function reassure(error: unknown): never {
   );
 }
 
-export const sendPush = (request: PushRequest) =>
-  keyed(request, (body) => answer(api.POST('/v1/pushes', { body })).catch(reassure));
+/** Only the response has a push's warnings, so they are kept for its page. */
+export const lastSent = createStore({ push: '', warnings: [] as string[] });
+
+export async function sendPush(request: PushRequest) {
+  const sent = await keyed(request, (body) => answer(api.POST('/v1/pushes', { body })).catch(reassure));
+  lastSent.set(sent);
+  return sent;
+}

@@ -1,4 +1,4 @@
-import { OPERATORS, pair, quote, TERMS, type Context, type Suggestion } from '../lib/audience';
+import { ADDRESSES, OPERATORS, pair, quote, TERMS, type Context, type Suggestion } from '../lib/audience';
 import { plural } from '../lib/format';
 import { answer, api } from './client';
 import { terminalsByPrefix } from './terminals';
@@ -14,6 +14,8 @@ export async function suggest(app: string, context: Context, signal: AbortSignal
       return fitting(TERMS);
     case 'operator':
       return fitting(OPERATORS);
+    case 'address':
+      return fitting(ADDRESSES);
     case 'tagKey':
       return (await tags()).map((key) => ({ insert: `${quote(key)}=` }));
     case 'has':

@@ -14,6 +14,7 @@ type MayBeAbsent =
   | 'leader'
   | 'openRate'
   | 'options'
+  | 'overrides'
   | 'plan'
   | 'properties'
   | 'rebalance'
@@ -69,4 +70,5 @@ export type PushRequest = Schemas['PushRequest'];
 export type PushText = Schemas['Text'];
 export type Quotas = Schemas['Quotas'];
 export type Refusal = Schemas['Error'];
+export type WakeOverrides = Schemas['WakeOverrides'];
 export type WakeForm = NonNullable<Schemas['WakeOptions']['form']>;

@@ -11,8 +11,10 @@ export const unopened = (pushOrLabel: string) => `users(delivered:${pushOrLabel}
 export const dependsOnStatus = (text: string): boolean =>
   /(^|[\s(])(delivered|pending|displayed|opened|woken|unwakeable|handed-over):/.test(text);
 
+export const usesTopic = (text: string): boolean => text.match(TOKEN)?.includes('topic') ?? false;
+
 export type Wanted =
-  | { kind: 'term' | 'operator' | 'tagKey' | 'has' | 'alias' | 'saved' | 'terminal' | 'push' | 'nothing' }
+  | { kind: 'term' | 'operator' | 'tagKey' | 'has' | 'alias' | 'saved' | 'terminal' | 'address' | 'push' | 'nothing' }
   | { kind: 'tagValue'; key: string };
 
 /** What may be written at the caret. A completion replaces `from` up to `to`, and begins with `prefix`. */
@@ -54,6 +56,7 @@ export function contextAt(text: string, caret: number): Context {
   if (head === 'has:') return after(head, { kind: 'has' });
   if (head === 'alias:') return after(head, { kind: 'alias' });
   if (head === 'saved:') return after(head, { kind: 'saved' });
+  if (head === 'address:') return after(head, { kind: 'address' });
   if (head) return after(head, { kind: /^(delivered|pending|displayed|opened):/.test(head) ? 'push' : 'nothing' });
 
   const previous = tokens.findLast(({ to }) => to <= start)?.word;
@@ -75,6 +78,7 @@ export const TERMS: Suggestion[] = [
   { insert: 'has:', hint: 'with any value for a tag' },
   { insert: 'language:', hint: 'by language: es,pt' },
   { insert: 'zone:', hint: 'by time zone: Europe/Berlin' },
+  { insert: 'address:', hint: 'by wake address: native, fcm' },
   { insert: 'online ', hint: 'connected now' },
   { insert: 'offline ', hint: 'not connected now' },
   { insert: 'topic ', hint: 'subscribers of the topic' },
@@ -89,6 +93,16 @@ export const TERMS: Suggestion[] = [
   { insert: 'unwakeable:', hint: 'could not be woken for the push with this id' },
   { insert: 'handed-over:', hint: 'handed over by the fallback of the push with this id' },
   { insert: 'not ', hint: 'all terminals except' },
+];
+
+export const ADDRESSES: Suggestion[] = [
+  { insert: 'any ', hint: 'with a wake address' },
+  { insert: 'native ', hint: 'whose app has no Carillon library' },
+  { insert: 'muted ', hint: 'without permission to notify' },
+  { insert: 'webpush ', hint: 'at a Web Push service' },
+  { insert: 'fcm ', hint: 'at Firebase' },
+  { insert: 'apns ', hint: 'at Apple' },
+  { insert: 'webhook ', hint: "on a channel of the app's webhook" },
 ];
 
 export const OPERATORS: Suggestion[] = [

@@ -1,4 +1,4 @@
-import type { PushRequest } from '../api/types';
+import type { PushRequest, WakeOverrides } from '../api/types';
 import { formatDuration } from './format';
 import { IF_PAST, paceInWords, startInWords } from './plan';
 import { visible } from './text';
@@ -31,6 +31,17 @@ export function propertiesInWords(properties: PushRequest['properties'] = {}): s
   return visible(parts.filter(Boolean).join(', '));
 }
 
+export const overridesInWords = (overrides: WakeOverrides = {}): string =>
+  visible(
+    Object.entries(overrides)
+      .flatMap(([service, json]) => (json ? `${service}=${json}` : []))
+      .join(', '),
+  );
+
+/** What spares a terminal the fallback. */
+export const proofOf = ({ unlessOpened, unlessDisplayed }: NonNullable<PushRequest['fallback']>) =>
+  unlessOpened ? 'opened' : unlessDisplayed ? 'displayed' : 'reached';
+
 /** How a push is sent, in the same words for its review and for its page. */
 export function optionsInWords(push: PushRequest): Record<string, string | false | undefined> {
   const { release, wake, fallback, enough, ttlMs, qos } = push;
@@ -51,8 +62,10 @@ export function optionsInWords(push: PushRequest): Record<string, string | false
     Devices: enough !== 'ENOUGH_UNSPECIFIED' && nameOf(ENOUGH, enough),
     'Without a device': push.waitForDevice && "Waits for the user's next one",
     'Wakes with': nameOf(WAKE_FORMS, wake?.form),
+    Overrides: overridesInWords(wake?.overrides),
     Fallback:
       fallback &&
-      `After ${formatDuration(fallback.afterMs ?? 0)}, unless ${fallback.unlessOpened ? 'opened' : 'reached'}`,
+      `After ${formatDuration(fallback.afterMs ?? 0)}, unless ${proofOf(fallback)}` +
+        (fallback.includeNative ? '; also for native addresses' : ''),
   };
 }

@@ -18,7 +18,7 @@ export type Counts = Partial<Record<Outcome, string>>;
 
 export const MEANING: Record<Outcome, string> = {
   delivered: 'Acknowledged by the terminal.',
-  sent: 'The terminal may have the push, from its connection or a wake, and has not acknowledged it.',
+  sent: 'Handed to a connection or a push service, and not acknowledged. For a native address this is success, because its app reports nothing.',
   pending: 'Waiting for delivery, or in flight.',
   expired: 'The time to live ended before delivery.',
   cancelled: 'Recalled before delivery.',
@@ -26,7 +26,7 @@ export const MEANING: Record<Outcome, string> = {
   dropped: 'Delivery was abandoned.',
   displayed: 'The application reported the push as displayed.',
   opened: 'The application reported the push as opened.',
-  woken: 'A push service accepted the wake. The terminal stays pending until it reports.',
+  woken: 'A push service accepted the wake. A native address is then sent; others stay pending until they report.',
   unwakeable: 'The terminal could not be woken. It can still receive the push by connecting.',
   'handed-over': 'Not reached by the deadline, and handed over to the fallback webhook.',
 };
@@ -35,7 +35,7 @@ export const amount = (counts: Counts, outcome: Outcome) => Number(counts[outcom
 
 export type Tone = 'good' | 'busy' | 'warn' | 'bad' | 'plain';
 
-/** Counts the terminals that have a push. One that wakes expects an acknowledgement, so `sent` means that none came. */
+/** Counts the terminals that are known to have a push. If it wakes, `sent` can mean that an acknowledgement is missing. */
 export const reached = (status: Status): number =>
   amount(status, 'delivered') + (status.wake ? 0 : amount(status, 'sent'));
 

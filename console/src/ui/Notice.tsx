@@ -22,6 +22,16 @@ export function Words({ text }: { text: string }) {
   );
 }
 
+export const Warnings = ({ texts }: { texts: string[] }) => (
+  <>
+    {texts.map((text) => (
+      <Notice key={text} tone="warn">
+        <Words text={text} />
+      </Notice>
+    ))}
+  </>
+);
+
 export function Failure({ error, stale }: { error?: Error; stale?: boolean }) {
   if (!error) return null;
   return (

@@ -3,6 +3,7 @@ import { fromBase64, toHex } from '../lib/bytes';
 import { byLanguage, isEmptyText, type Translated } from '../lib/content';
 import { formatLabels } from '../lib/labels';
 import { languageName } from '../lib/language';
+import { levelName } from '../lib/notification';
 import { useSession } from '../lib/session';
 import { visible } from '../lib/text';
 import { Icon } from './Icon';
@@ -42,6 +43,11 @@ export function Preview({ text, base, caption }: Props) {
     Opens: notification.link || base?.link,
     Image: notification.image || base?.image,
     Data: formatLabels({ ...base?.data, ...notification.data }),
+    Badge: (notification.badge ?? base?.badge)?.toString(),
+    Sound: notification.sound || base?.sound,
+    Channel: notification.channel || base?.channel,
+    Thread: notification.thread || base?.thread,
+    Interruption: levelName(notification.interruption ?? base?.interruption),
   };
   return (
     <div class="notification">
@@ -51,6 +57,12 @@ export function Preview({ text, base, caption }: Props) {
       </small>
       <strong dir="auto">{notification.title || <span class="muted">No title yet</span>}</strong>
       {notification.body && <p dir="auto">{notification.body}</p>}
+      {notification.actions?.map(({ title, link }, index) => (
+        <small key={index}>
+          Button: <bdi>{title}</bdi>
+          {link && `, opens ${visible(link)}`}
+        </small>
+      ))}
       {Object.entries(details).map(
         ([name, value]) =>
           value && (

@@ -1,4 +1,4 @@
-import { ENOUGH, WAKE_FORMS } from '../../lib/options';
+import { ENOUGH, proofOf } from '../../lib/options';
 import { Card } from '../../ui/Card';
 import { Check, Field, Select } from '../../ui/Field';
 import { bindings, type Edit } from './draft';
@@ -7,6 +7,12 @@ const QOS = [
   ['1', '1: at least once'],
   ['2', '2: exactly once'],
   ['0', '0: only if online'],
+] as const;
+
+const PROOFS = [
+  ['reached', 'Delivered'],
+  ['displayed', 'Displayed'],
+  ['opened', 'Opened'],
 ] as const;
 
 export function Delivery({ draft, edit }: Edit) {
@@ -33,24 +39,6 @@ export function Delivery({ draft, edit }: Edit) {
           {...field('collapseKey')}
         />
       </div>
-      <Check label="Wake sleeping devices" hint="Through Web Push, FCM or APNs." {...flag('wake')} />
-      {draft.wake && (
-        <div class="fields inset">
-          <Select label="The wake contains" options={WAKE_FORMS} {...field('wakeForm')} />
-          <Field
-            label="Grace period"
-            placeholder="5s"
-            hint="How long a connected terminal has to acknowledge."
-            {...field('wakeGrace')}
-          />
-          <Field
-            label="Placeholder"
-            placeholder="New notification"
-            hint="Shown if the message cannot be decrypted or fetched."
-            {...field('wakePlaceholder')}
-          />
-        </div>
-      )}
       <Check
         label="Fall back"
         hint="Hands those not reached to the app's fallback webhook, for SMS or mail."
@@ -59,7 +47,13 @@ export function Delivery({ draft, edit }: Edit) {
       {draft.fallback && (
         <div class="fields inset">
           <Field label="Hand over after" required {...field('fallbackAfter')} />
-          <Check label="Also those who have not opened the push" {...flag('unlessOpened')} />
+          <Select
+            label="Unless the push was"
+            options={PROOFS}
+            value={proofOf(draft)}
+            onValue={(proof) => edit({ unlessDisplayed: proof === 'displayed', unlessOpened: proof === 'opened' })}
+          />
+          <Check label="Also native addresses" hint="Their apps never confirm a push." {...flag('includeNative')} />
         </div>
       )}
       <Check label="Urgent" hint="Ignores quiet hours, and overtakes other pushes." {...flag('urgent')} />

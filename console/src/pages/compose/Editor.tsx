@@ -1,11 +1,14 @@
 import { useLayoutEffect, useState } from 'preact/hooks';
 import { dryRun } from '../../api/pushes';
+import { readWakes } from '../../api/wakes';
 import { submitted } from '../../lib/form';
 import { plural } from '../../lib/format';
 import { useTask } from '../../lib/hooks';
 import { languageName } from '../../lib/language';
+import { usePoll } from '../../lib/poll';
 import { go } from '../../lib/router';
 import { useSession } from '../../lib/session';
+import { WAKE_CHOICES_LEVEL } from '../../lib/wakes';
 import { Card } from '../../ui/Card';
 import { Icon } from '../../ui/Icon';
 import { Failure, Notice } from '../../ui/Notice';
@@ -13,10 +16,10 @@ import { focusPage } from '../../ui/Page';
 import { Preview } from '../../ui/Preview';
 import { Addressing } from './Addressing';
 import { Delivery } from './Delivery';
-import { EMPTY, isBlank, type Draft } from './draft';
+import { couldWake, EMPTY, isBlank, type Draft, type WakeSupport } from './draft';
 import { Message } from './Message';
 import { Reach, useReach } from './Reach';
-import { requestOf, textOf, topicOf } from './request';
+import { messageOf, requestOf, textOf, topicOf } from './request';
 import { Review, type Reviewed } from './Review';
 import { Schedule } from './Schedule';
 import { saveDraft } from './storage';
@@ -24,13 +27,19 @@ import { Templates } from './Templates';
 import { Trial } from './Trial';
 
 export function Editor({ initial, displaced = EMPTY }: { initial: Draft; displaced?: Draft }) {
-  const { app } = useSession();
+  const { app, caller } = useSession();
   const [draft, setDraft] = useState(initial);
   const [previous, setPrevious] = useState(displaced);
   const [isStored, setStored] = useState(true);
   const [language, setLanguage] = useState('');
   const [reviewed, setReviewed] = useState<Reviewed>();
   const reach = useReach(draft.audience, topicOf(draft), draft.category);
+  const canDecline = caller.level >= WAKE_CHOICES_LEVEL;
+  const readSupport = async (signal?: AbortSignal): Promise<WakeSupport> => ({
+    hasService: (await readWakes(app, signal)).services.length > 0,
+    canDecline,
+  });
+  const known = usePoll(readSupport, [canDecline], 30_000).data;
   const task = useTask();
   const edit = (changes: Partial<Draft>) => setDraft((draft) => ({ ...draft, ...changes }));
   const text = draft.texts.find((text) => text.language === language) ?? draft.texts[0]!;
@@ -45,9 +54,11 @@ export function Editor({ initial, displaced = EMPTY }: { initial: Draft; displac
   }
 
   async function review(): Promise<void> {
-    const request = { ...requestOf(draft), app };
+    const support = known ?? (await readSupport());
+    const request = { ...requestOf(draft, support), app };
     const { audience, topic, category } = request;
-    setReviewed({ request, replaces: draft.replaces, reach: await dryRun({ app, audience, topic, category }) });
+    const reach = await dryRun({ app, audience, topic, category });
+    setReviewed({ request, replaces: draft.replaces, reach, couldWake: couldWake(draft, support) });
   }
 
   function onSent(push: string): void {
@@ -80,7 +91,7 @@ export function Editor({ initial, displaced = EMPTY }: { initial: Draft; displac
             {reach.data && <strong class="size">{plural(reach.data.audience, 'terminal')}</strong>}
             <Addressing draft={draft} edit={edit} />
           </div>
-          <Message draft={draft} edit={edit} text={text} onLanguage={setLanguage} />
+          <Message draft={draft} edit={edit} text={text} onLanguage={setLanguage} support={known} />
           <Schedule draft={draft} edit={edit} />
           <Delivery draft={draft} edit={edit} />
         </form>
@@ -103,7 +114,7 @@ export function Editor({ initial, displaced = EMPTY }: { initial: Draft; displac
             </button>
             {!isBlank(draft) && <button onClick={() => replace({ ...EMPTY })}>Discard</button>}
           </div>
-          <Trial draft={draft} />
+          <Trial message={async () => messageOf(draft, known ?? (await readSupport()))} />
           <Templates draft={draft} onUse={replace} />
         </div>
       </div>

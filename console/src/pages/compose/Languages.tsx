@@ -12,6 +12,14 @@ export interface TextEdit extends Edit {
   onLanguage: (language: string) => void;
 }
 
+export const editText = ({ draft, edit, text }: TextEdit, changes: Partial<TextDraft>) =>
+  edit({ texts: draft.texts.with(draft.texts.indexOf(text), { ...text, ...changes }) });
+
+export const bindText = (props: TextEdit, name: Exclude<keyof TextDraft, 'buttons'>) => ({
+  value: props.text[name],
+  onValue: (value: string) => editText(props, { [name]: value }),
+});
+
 export function Languages({ draft: { texts }, edit, text, onLanguage }: TextEdit) {
   const input = useRef<HTMLInputElement>(null);
   const task = useTask();

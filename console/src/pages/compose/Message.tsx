@@ -6,9 +6,11 @@ import { propertiesInWords } from '../../lib/options';
 import { Card } from '../../ui/Card';
 import { Field, Labelled, Segments, TextArea } from '../../ui/Field';
 import { Failure, Notice } from '../../ui/Notice';
-import { bindings, type Edit, type TextDraft } from './draft';
-import { Languages, type TextEdit } from './Languages';
+import { bindings, type Edit, type WakeSupport } from './draft';
+import { bindText, Languages, type TextEdit } from './Languages';
+import { Platform } from './Platform';
 import { jsonProblem } from './request';
+import { Waking } from './Waking';
 
 const FORMATS = [
   ['notification', 'Notification'],
@@ -20,7 +22,7 @@ const FORMATS = [
 /** No request is larger. The cluster checks the size of smaller files. */
 const FILE_BYTES_MAX = 4 * 1024 * 1024;
 
-export function Message(props: TextEdit) {
+export function Message(props: TextEdit & { support?: WakeSupport }) {
   const { draft, edit } = props;
   const { format, properties } = draft;
   const { field } = bindings(props);
@@ -36,6 +38,7 @@ export function Message(props: TextEdit) {
           {isNotification ? <NotificationFields {...props} /> : <TextPayload {...props} />}
         </>
       )}
+      <Waking {...props} />
       <div class="fields">
         <Field
           label="Topic"
@@ -51,6 +54,7 @@ export function Message(props: TextEdit) {
           />
         )}
       </div>
+      {isNotification && <Platform {...props} />}
       {properties && (
         <Notice tone="plain">
           Copied properties: {propertiesInWords(properties)}
@@ -62,11 +66,6 @@ export function Message(props: TextEdit) {
     </Card>
   );
 }
-
-const bindText = ({ draft, edit, text }: TextEdit, name: keyof TextDraft) => ({
-  value: text[name],
-  onValue: (value: string) => edit({ texts: draft.texts.with(draft.texts.indexOf(text), { ...text, [name]: value }) }),
-});
 
 function NotificationFields(props: TextEdit) {
   const { link, image } = props.draft.texts[0]!;

@@ -7,7 +7,7 @@ import { usePoll, type Polled } from '../../lib/poll';
 import { useSession } from '../../lib/session';
 import { visible } from '../../lib/text';
 import { TerminalLink } from '../../ui/marks';
-import { Notice, Words } from '../../ui/Notice';
+import { Notice, Warnings, Words } from '../../ui/Notice';
 
 const NAMED = 4;
 
@@ -65,11 +65,7 @@ export function ReachWarnings({
 }) {
   return (
     <>
-      {warnings.map((text) => (
-        <Notice key={text} tone="warn">
-          <Words text={text} />
-        </Notice>
-      ))}
+      <Warnings texts={warnings} />
       {optedOut !== '0' && !ignoreOptOut && (
         <Notice tone="plain">
           {plural(optedOut, 'terminal has', 'terminals have')} opted out and will not receive the push.

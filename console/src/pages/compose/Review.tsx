@@ -18,6 +18,7 @@ export interface Reviewed {
   request: PushRequest;
   replaces: string;
   reach: DryRun;
+  couldWake: boolean;
 }
 
 interface Props extends Reviewed {
@@ -25,7 +26,7 @@ interface Props extends Reviewed {
   onClose: () => void;
 }
 
-export function Review({ request, replaces, reach, onSent, onClose }: Props) {
+export function Review({ request, replaces, reach, couldWake, onSent, onClose }: Props) {
   const { app } = useSession();
 
   async function send(): Promise<string> {
@@ -51,7 +52,7 @@ export function Review({ request, replaces, reach, onSent, onClose }: Props) {
       onClose={onClose}
     >
       <div class="stack review" role="group" aria-label="Review" tabIndex={0}>
-        {warningsOf(request, reach.audience).map((warning) => (
+        {warningsOf(request, reach.audience, couldWake).map((warning) => (
           <Notice key={warning} tone="warn">
             {warning}
           </Notice>

@@ -1,24 +1,27 @@
 import { useState } from 'preact/hooks';
 import { sendPush } from '../../api/pushes';
+import type { PushRequest } from '../../api/types';
 import { submitted } from '../../lib/form';
 import { useTask } from '../../lib/hooks';
 import { useSession } from '../../lib/session';
 import { Card } from '../../ui/Card';
 import { Labelled } from '../../ui/Field';
-import { Failure } from '../../ui/Notice';
+import { Failure, Warnings } from '../../ui/Notice';
 import { Explanation } from '../pushes/Explanation';
-import type { Draft } from './draft';
-import { messageOf } from './request';
 
-export function Trial({ draft }: { draft: Draft }) {
+export function Trial({ message }: { message: () => Promise<PushRequest> }) {
   const { app } = useSession();
   const task = useTask();
-  const [sent, setSent] = useState<{ push: string; terminal: string }>();
+  const [sent, setSent] = useState<{ push: string; terminal: string; warnings: string[] }>();
 
   async function test(terminal: string) {
     setSent(undefined);
-    const { push } = await sendPush({ ...messageOf(draft), app, audience: { terminals: { ids: [terminal] } } });
-    setSent({ push, terminal });
+    const { push, warnings } = await sendPush({
+      ...(await message()),
+      app,
+      audience: { terminals: { ids: [terminal] } },
+    });
+    setSent({ push, terminal, warnings });
   }
 
   return (
@@ -41,6 +44,7 @@ export function Trial({ draft }: { draft: Draft }) {
         </Labelled>
       </form>
       <Failure error={task.error} />
+      {sent && <Warnings texts={sent.warnings} />}
       {sent && <Explanation {...sent} />}
     </Card>
   );

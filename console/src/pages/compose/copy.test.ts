@@ -3,7 +3,9 @@ import type { Plan, PushContent, Status } from '../../api/types';
 import { NOTIFICATION_TYPE } from '../../lib/notification';
 import { copyOf } from './copy';
 import type { Draft } from './draft';
-import { requestOf } from './request';
+import * as request from './request';
+
+const requestOf = (draft: Draft) => request.requestOf(draft, { hasService: true, canDecline: true });
 
 function copy(status: object, content: object = {}): Draft {
   const plain = { to: 'all', topic: 't', category: '', collapseKey: '', labels: {} };
@@ -29,8 +31,8 @@ test.each<Plan>([
     ignoreOptOut: true,
     lateAudience: true,
     waitForDevice: true,
-    wake: { form: 'SIGNAL', graceMs: '0', placeholder: 'News' },
-    fallback: { afterMs: '60000', unlessOpened: true },
+    wake: { form: 'SIGNAL', graceMs: '0', placeholder: 'News', overrides: { fcm: '{"a":1}' } },
+    fallback: { afterMs: '60000', unlessOpened: false, unlessDisplayed: true, includeNative: true },
   };
   const shared = {
     category: 'c',
@@ -60,3 +62,27 @@ test('a copied translation still follows the default link', () => {
     { language: 'es', link: '', data: '' },
   ]);
 });
+
+const stored = (notification: object) => ({ payload: btoa(JSON.stringify(notification)) });
+const properties = { contentType: NOTIFICATION_TYPE };
+
+test('a copy keeps the platform fields of each language', () => {
+  const shared = { title: 'a', badge: 0, sound: 'none', channel: 'door', thread: 'front' };
+  const actions = [{ id: 'open', title: 'Open', link: 'home://door' }];
+  const spanish = { sound: 'timbre.caf', actions: [{ ...actions[0], title: 'Abrir' }] };
+  const all = { ...shared, actions, interruption: 'time-sensitive' };
+  const { notification, texts } = requestOf(
+    copy({}, { ...stored(all), texts: { es: stored({ ...all, ...spanish }) }, properties }),
+  );
+  expect(notification).toMatchObject({ ...shared, actions, interruption: 'INTERRUPTION_TIME_SENSITIVE' });
+  expect(texts?.es?.notification).toMatchObject({ ...spanish, badge: undefined, interruption: undefined });
+});
+
+test('a copy of a notification that did not wake does not wake', () =>
+  expect(requestOf(copy({ options: { ttlMs: '1000' } }, { ...stored({ title: 'a' }), properties })).noWake).toBe(true));
+
+test('a copy keeps a fallback that waits for an opening', () =>
+  expect(
+    requestOf(copy({ options: { ttlMs: '1000', fallback: { afterMs: '1000', unlessOpened: true } } })).fallback
+      ?.unlessOpened,
+  ).toBe(true));

@@ -11,16 +11,30 @@ import { EMPTY, NO_TEXT, type Draft, type TextDraft } from './draft';
 /** A translation leaves out what it shares with `base`, so that it follows a change of the default link. */
 function textDraft(language: string, { notification, text = '' }: PushText, base?: PushNotification): TextDraft {
   if (!notification) return { ...NO_TEXT, language, payload: text };
-  const { title = '', body = '', link = '', image = '', data = {} } = notification;
-  const own = Object.entries(data).filter(([key, value]) => value !== base?.data?.[key]);
+  const { title = '', body = '', data = {}, actions = [] } = notification;
+  const unlessShared = (value: string | number = '', shared?: string | number) =>
+    value === shared ? '' : String(value);
+  const own = (name: 'link' | 'image' | 'badge' | 'sound' | 'channel' | 'thread' | 'interruption') =>
+    unlessShared(notification[name], base?.[name]);
+  const ownData = Object.entries(data).filter(([key, value]) => value !== base?.data?.[key]);
   return {
     ...NO_TEXT,
     language,
     title,
     body,
-    link: link === base?.link ? '' : link,
-    image: image === base?.image ? '' : image,
-    data: own.length ? JSON.stringify(Object.fromEntries(own)) : '',
+    link: own('link'),
+    image: own('image'),
+    data: ownData.length ? JSON.stringify(Object.fromEntries(ownData)) : '',
+    badge: own('badge'),
+    sound: own('sound'),
+    channel: own('channel'),
+    thread: own('thread'),
+    interruption: own('interruption'),
+    buttons: actions.map(({ id = '', title, link }, index) => ({
+      id,
+      title: unlessShared(title, base?.actions?.[index]?.title),
+      link: unlessShared(link, base?.actions?.[index]?.link),
+    })),
   };
 }
 
@@ -84,11 +98,12 @@ export function reminderOf({ topic, category, labels, enough, options }: Status)
     category,
     enough,
     labels: formatLabels(labels),
+    wake: options && !!wake,
     ...(wake && {
-      wake: true,
       wakeForm: wake.form,
       wakeGrace: formatDuration(wake.graceMs),
       wakePlaceholder: wake.placeholder,
+      wakeOverrides: wake.overrides,
     }),
   };
 }
@@ -110,6 +125,8 @@ export function copyOf(status: Status, content: PushContent): Draft {
       fallback: true,
       fallbackAfter: formatDuration(fallback.afterMs),
       unlessOpened: fallback.unlessOpened,
+      unlessDisplayed: fallback.unlessDisplayed,
+      includeNative: fallback.includeNative,
     }),
   };
 }

@@ -1,5 +1,5 @@
-import type { Plan, PushRequest, WakeForm } from '../../api/types';
-import { dependsOnStatus } from '../../lib/audience';
+import type { Plan, PushRequest, WakeForm, WakeOverrides } from '../../api/types';
+import { dependsOnStatus, usesTopic } from '../../lib/audience';
 
 export interface StageDraft {
   upto: string;
@@ -7,8 +7,12 @@ export interface StageDraft {
   deliveredMin: string;
 }
 
+export type ButtonDraft = Record<'id' | 'title' | 'link', string>;
+
+export const NO_BUTTON: ButtonDraft = { id: '', title: '', link: '' };
+
 /** The message in one language: the fields of a notification, or `payload` in the other formats. */
-export type TextDraft = Record<'language' | 'title' | 'body' | 'link' | 'image' | 'data' | 'payload', string>;
+export type TextDraft = typeof NO_TEXT;
 
 /** The form of Compose, as typed. */
 export interface Draft {
@@ -44,16 +48,35 @@ export interface Draft {
   stages: StageDraft[];
   halt: boolean;
   countOffline: boolean;
-  wake: boolean;
+  /** Undefined until the user chooses: see `wakes`. */
+  wake?: boolean;
   wakeForm: WakeForm;
   wakeGrace: string;
   wakePlaceholder: string;
+  /** Copied from another push. */
+  wakeOverrides?: WakeOverrides;
   fallback: boolean;
   fallbackAfter: string;
   unlessOpened: boolean;
+  unlessDisplayed: boolean;
+  includeNative: boolean;
 }
 
-export const NO_TEXT: TextDraft = { language: '', title: '', body: '', link: '', image: '', data: '', payload: '' };
+export const NO_TEXT = {
+  language: '',
+  title: '',
+  body: '',
+  link: '',
+  image: '',
+  data: '',
+  payload: '',
+  badge: '',
+  sound: '',
+  channel: '',
+  thread: '',
+  interruption: '',
+  buttons: [] as ButtonDraft[],
+};
 
 export const EMPTY: Draft = {
   replaces: '',
@@ -79,14 +102,21 @@ export const EMPTY: Draft = {
   stages: [{ upto: '5', wait: '10m', deliveredMin: '90' }],
   halt: false,
   countOffline: false,
-  wake: false,
   wakeForm: 'SEALED',
   wakeGrace: '',
   wakePlaceholder: '',
   fallback: false,
   fallbackAfter: '15m',
   unlessOpened: false,
+  unlessDisplayed: false,
+  includeNative: false,
 };
+
+/** Gives a stored draft the fields that were added since. */
+export function completed(stored: Partial<Draft>): Draft {
+  const draft = { ...EMPTY, ...stored };
+  return { ...draft, texts: draft.texts.map((text) => ({ ...NO_TEXT, ...text })) };
+}
 
 export type Edit = { draft: Draft; edit: (changes: Partial<Draft>) => void };
 
@@ -105,3 +135,16 @@ export const hasPlan = ({ start, pace }: Draft): boolean => start !== 'now' || p
 /** By default, a scheduled reminder is evaluated when it goes out, to spare those who open in the meantime. */
 export const isLate = (draft: Draft): boolean =>
   hasPlan(draft) && (draft.waitForDevice || (draft.late ?? (draft.start !== 'now' && dependsOnStatus(draft.audience))));
+
+/** What the app and its cluster can do. */
+export interface WakeSupport {
+  hasService: boolean;
+  /** Whether a request may have `noWake`. */
+  canDecline: boolean;
+}
+
+/** Whether the draft is a notification for which the cluster would accept a wake. */
+export const couldWake = ({ format, qos, ttl, audience }: Draft, { hasService }: WakeSupport): boolean =>
+  hasService && format === 'notification' && qos !== '0' && !/^[\s0]*0[a-z\s]*$/.test(ttl) && !usesTopic(audience);
+
+export const wakes = (draft: Draft, support: WakeSupport): boolean => draft.wake ?? couldWake(draft, support);

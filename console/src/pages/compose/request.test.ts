@@ -1,6 +1,9 @@
 import { expect, test } from 'vitest';
-import { EMPTY, NO_TEXT, type Draft } from './draft';
-import { messageOf, requestOf } from './request';
+import { completed, EMPTY, NO_TEXT, type Draft } from './draft';
+import * as request from './request';
+
+const SUPPORT = { hasService: true, canDecline: true };
+const requestOf = (draft: Draft, support = SUPPORT) => request.requestOf(draft, support);
 
 const draft = (changes: Partial<Draft>): Draft => ({
   ...EMPTY,
@@ -28,10 +31,11 @@ test('a time to live of 0 is now or never, and none is the default', () => {
 });
 
 test('a test neither joins the campaign, nor waits, nor replaces anything', () => {
-  const message = messageOf(
+  const message = request.messageOf(
     draft({ labels: 'a=b', collapseKey: 'k', pace: 'rate', fallback: true, start: 'at', at: '2030-01-01T00:00' }),
+    SUPPORT,
   );
-  expect(Object.keys(message)).toEqual(['topic', 'text', 'texts', 'properties', 'qos', 'priority']);
+  expect(Object.keys(message)).toEqual(['topic', 'text', 'texts', 'properties', 'qos', 'priority', 'noWake']);
 });
 
 test('mistakes are named', () => {
@@ -45,4 +49,47 @@ test('a scheduled reminder has a late audience, unless the sender says otherwise
   const late = (changes: Partial<Draft>) => requestOf(draft({ ...reminder, ...changes })).lateAudience;
   expect([late({}), late({ start: 'local' })]).toEqual([true, true]);
   expect([late({ late: false }), late({ start: 'now' }), late({ audience: 'all' })]).toEqual([false, false, false]);
+});
+
+const SALE = { ...NO_TEXT, title: 'Sale' };
+const notification = (changes: Partial<Draft> = {}): Draft =>
+  draft({ format: 'notification', texts: [SALE], ...changes });
+
+test('a notification wakes if the app has a push service', () => {
+  expect(requestOf(notification())).toHaveProperty('wake');
+  expect(requestOf(notification({ audience: 'tag:kind=topic', ttl: '10s' }))).toHaveProperty('wake');
+  expect(requestOf(notification(), { ...SUPPORT, hasService: false })).not.toHaveProperty('wake');
+});
+
+test.each<Partial<Draft>>([{ qos: '0' }, { ttl: '0s' }, { audience: 'online and (topic)' }, { format: 'text' }])(
+  'with %j, waking does not start on',
+  (changes) => expect(requestOf(notification(changes))).not.toHaveProperty('wake'),
+);
+
+test("unchecking the wake overrules the app's default, where the cluster has one", () => {
+  const quiet = notification({ wake: false });
+  expect(requestOf(quiet)).toHaveProperty('noWake', true);
+  expect(requestOf(quiet)).not.toHaveProperty('wake');
+  expect(requestOf(quiet, { ...SUPPORT, canDecline: false })).not.toHaveProperty('noWake');
+});
+
+test("a translation has the default text's buttons, with the labels that it gives them", () => {
+  const buttons = [
+    { id: 'buy', title: 'Buy', link: 'shop://cart' },
+    { id: 'later', title: 'Later', link: '' },
+  ];
+  const spanish = { ...SALE, language: 'es', buttons: [{ id: '', title: 'Comprar', link: '' }] };
+  const { texts } = requestOf(notification({ texts: [{ ...SALE, buttons }, spanish] }));
+  expect(texts?.es?.notification?.actions).toEqual([{ ...buttons[0], title: 'Comprar' }, buttons[1]]);
+});
+
+test('a wrong badge and an unfinished button are named', () => {
+  expect(() => requestOf(notification({ texts: [{ ...SALE, badge: '-1' }] }))).toThrow(/badge/);
+  const buttons = [{ id: '', title: 'Buy', link: '' }];
+  expect(() => requestOf(notification({ texts: [{ ...SALE, buttons }] }))).toThrow(/button/);
+});
+
+test('a template from before the platform fields can be sent', () => {
+  const stored = JSON.parse('{"texts":[{"language":"","title":"Sale","body":"","link":"","image":"","data":""}]}');
+  expect(requestOf(completed(stored)).notification?.title).toBe('Sale');
 });

@@ -1,12 +1,12 @@
 // Turns a draft into a request. Mistakes are thrown with the name of their field.
 
-import type { Plan, PushRequest, PushText } from '../../api/types';
+import type { Plan, PushNotification, PushRequest, PushText } from '../../api/types';
 import { withBareTags } from '../../lib/audience';
 import { parseDuration } from '../../lib/format';
 import { parseLabels } from '../../lib/labels';
 import { languageName } from '../../lib/language';
-import { isTextMap, NOTIFICATION_TOPIC } from '../../lib/notification';
-import { hasPlan, isLate, NO_TEXT, type Draft, type TextDraft } from './draft';
+import { INTERRUPTIONS, isTextMap, NOTIFICATION_TOPIC } from '../../lib/notification';
+import { hasPlan, isLate, NO_TEXT, wakes, type Draft, type TextDraft, type WakeSupport } from './draft';
 
 export function jsonProblem(text: string): string | undefined {
   try {
@@ -21,19 +21,43 @@ function parseData(text: string): Record<string, string> | undefined {
   return isTextMap(data) ? data : undefined;
 }
 
-/** Never throws, because the preview shows unfinished texts too. */
-export function textOf({ format, file }: Draft, { title, body, link, image, data, payload }: TextDraft): PushText {
-  if (format === 'file') return { payload: file?.base64 };
-  if (format !== 'notification') return { text: payload };
-  return { notification: { title, body, link: link.trim(), image: image.trim(), data: parseData(data) } };
+const parseBadge = (text: string): number | undefined => (/^\d{1,5}$/.test(text.trim()) ? Number(text) : undefined);
+
+function platformFieldsOf(text: TextDraft, base: TextDraft): PushNotification {
+  const actions = base.buttons.map(({ id, title, link }, index) => ({
+    id: id.trim(),
+    title: text.buttons[index]?.title || title,
+    link: (text.buttons[index]?.link || link).trim(),
+  }));
+  return {
+    badge: parseBadge(text.badge),
+    sound: text.sound.trim() || undefined,
+    channel: text.channel.trim() || undefined,
+    thread: text.thread.trim() || undefined,
+    interruption: INTERRUPTIONS.find(([level]) => level === text.interruption)?.[0],
+    actions: actions.length ? actions : undefined,
+  };
 }
 
-function problemOf({ format, file }: Draft, { title, data, payload }: TextDraft): string | undefined {
+/** Never throws, because the preview shows unfinished texts too. */
+export function textOf({ format, file, texts }: Draft, text: TextDraft): PushText {
+  const { title, body, link, image, data, payload } = text;
+  if (format === 'file') return { payload: file?.base64 };
+  if (format !== 'notification') return { text: payload };
+  const platform = platformFieldsOf(text, texts[0]!);
+  return { notification: { title, body, link: link.trim(), image: image.trim(), data: parseData(data), ...platform } };
+}
+
+function problemOf({ format, file }: Draft, text: TextDraft): string | undefined {
+  const { language, title, data, payload, badge, buttons } = text;
   if (format === 'file' && !file) return 'Choose a file.';
   if (format === 'json') return jsonProblem(payload);
   if (format !== 'notification') return undefined;
   if (!title.trim()) return 'The notification needs a title.';
   if (data.trim() && !parseData(data)) return 'Data must be a JSON object of strings, such as {"order": "7"}.';
+  if (badge.trim() && parseBadge(badge) === undefined) return 'The badge must be a number from 0 to 99999.';
+  if (!language && buttons.some(({ id, title }) => !id.trim() || !title.trim()))
+    return 'Each button needs an id and a label.';
 }
 
 function contentOf(draft: Draft): PushRequest {
@@ -92,14 +116,15 @@ function startOf({ start, at, ifPast, pace }: Draft): Plan {
   return { atLocal: at, ifPast };
 }
 
-const wakeOf = ({ wakeForm, wakeGrace, wakePlaceholder }: Draft): PushRequest['wake'] => ({
+const wakeOf = ({ wakeForm, wakeGrace, wakePlaceholder, wakeOverrides }: Draft): PushRequest['wake'] => ({
   form: wakeForm,
   graceMs: wakeGrace.trim() ? milliseconds(wakeGrace, 'Grace period') : undefined,
   placeholder: wakePlaceholder.trim(),
+  overrides: wakeOverrides,
 });
 
 /** What a terminal gets, without whom it is for and when. */
-export function messageOf(draft: Draft): PushRequest {
+export function messageOf(draft: Draft, support: WakeSupport): PushRequest {
   const ttlMs = draft.ttl.trim() ? parseDuration(draft.ttl, 'Time to live') : undefined;
   return {
     topic: topicOf(draft),
@@ -107,17 +132,18 @@ export function messageOf(draft: Draft): PushRequest {
     qos: Number(draft.qos),
     priority: draft.urgent ? 'URGENT' : 'NORMAL',
     ...(ttlMs === 0 ? { nowOrNever: true } : ttlMs && { ttlMs: String(ttlMs) }),
-    ...(draft.wake && { wake: wakeOf(draft) }),
+    // Without `noWake`, the app's default could wake after all.
+    ...(wakes(draft, support) ? { wake: wakeOf(draft) } : support.canDecline && { noWake: true }),
   };
 }
 
 export const topicOf = ({ topic, format }: Draft): string =>
   topic.trim() || (format === 'notification' ? NOTIFICATION_TOPIC : '');
 
-export function requestOf(draft: Draft): PushRequest {
-  const { ignoreOptOut, enough, waitForDevice, unlessOpened } = draft;
+export function requestOf(draft: Draft, support: WakeSupport): PushRequest {
+  const { ignoreOptOut, enough, waitForDevice, unlessOpened, unlessDisplayed, includeNative } = draft;
   return {
-    ...messageOf(draft),
+    ...messageOf(draft, support),
     audience: { expression: withBareTags(draft.audience.trim()) },
     lateAudience: isLate(draft),
     category: draft.category.trim(),
@@ -128,7 +154,12 @@ export function requestOf(draft: Draft): PushRequest {
     waitForDevice,
     ...(hasPlan(draft) && { release: { ...startOf(draft), ...paceOf(draft) } }),
     ...(draft.fallback && {
-      fallback: { afterMs: milliseconds(draft.fallbackAfter, 'Hand over after'), unlessOpened },
+      fallback: {
+        afterMs: milliseconds(draft.fallbackAfter, 'Hand over after'),
+        unlessOpened,
+        unlessDisplayed,
+        includeNative,
+      },
     }),
   };
 }

@@ -1,7 +1,7 @@
 // Drafts live in the tab and templates in the browser, both by app.
 
 import { login } from '../../api/token';
-import { EMPTY, isBlank, type Draft } from './draft';
+import { completed, isBlank, type Draft } from './draft';
 
 const DRAFT = 'carillon.draft.';
 const TEMPLATES = 'carillon.templates.';
@@ -39,7 +39,7 @@ function write(storage: Storage, key: string, json: string): boolean {
   }
 }
 
-export const loadDraft = (app: string): Draft => drafts.get(app) ?? { ...EMPTY, ...read(sessionStorage, DRAFT + app) };
+export const loadDraft = (app: string): Draft => drafts.get(app) ?? completed(read(sessionStorage, DRAFT + app));
 
 /** Returns whether the draft will survive a reload. */
 export function saveDraft(app: string, draft: Draft): boolean {
@@ -51,7 +51,7 @@ export function saveDraft(app: string, draft: Draft): boolean {
 }
 
 export const loadTemplates = (app: string): Map<string, Draft> =>
-  new Map(Object.entries(read(localStorage, TEMPLATES + app)).map(([name, draft]) => [name, { ...EMPTY, ...draft }]));
+  new Map(Object.entries(read(localStorage, TEMPLATES + app)).map(([name, draft]) => [name, completed(draft)]));
 
 /** Saves a template, or removes it if there is no draft. */
 export function setTemplate(app: string, name: string, draft?: Draft): void {

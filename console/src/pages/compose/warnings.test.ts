@@ -12,3 +12,10 @@ test.each<[PushRequest, RegExp]>([
 ])('the review of %j says %s', (request, expected) =>
   expect(warningsOf({ text: 'hi', ...request }, '5').join(' ')).toMatch(expected),
 );
+
+test('only a notification that could wake and does not is warned about', () => {
+  const notification = { title: 'Sale' };
+  expect(warningsOf({ notification, noWake: true }, '5', true).join()).toMatch(/wakes no locked phone/);
+  expect(warningsOf({ notification, wake: {} }, '5', true)).toEqual([]);
+  expect(warningsOf({ notification, noWake: true }, '5', false)).toEqual([]);
+});

@@ -6,7 +6,7 @@ import { languageName } from '../../lib/language';
 import { now } from '../../lib/now';
 
 /** What the sender should know before confirming a push to this many terminals. */
-export function warningsOf(request: PushRequest, audience: string): string[] {
+export function warningsOf(request: PushRequest, audience: string, couldWake = false): string[] {
   const { release, lateAudience } = request;
   const texts = byLanguage(request);
   const empty = texts.filter(([, text]) => isEmptyText(text)).map(([language]) => languageName(language));
@@ -15,6 +15,9 @@ export function warningsOf(request: PushRequest, audience: string): string[] {
     empty.length > 0 && (texts.length > 1 ? `The message is empty in: ${empty.join(', ')}.` : 'The message is empty.'),
     expression === 'all' && 'This push goes to every terminal of the app.',
     audience === '0' && !lateAudience && !request.waitForDevice && 'No terminal matches, so nobody will get the push.',
+    couldWake &&
+      !request.wake &&
+      'This notification wakes no locked phone or closed browser. Choose “Wake sleeping devices” to reach them.',
     isScheduled(release) &&
       !lateAudience &&
       dependsOnStatus(expression) &&

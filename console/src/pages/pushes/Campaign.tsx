@@ -11,7 +11,7 @@ import { Loaded } from '../../ui/Notice';
 import { Page } from '../../ui/Page';
 import { StateBar, StateCounts } from '../../ui/StateBar';
 import { Funnel } from './Funnel';
-import { RecallEffect } from './parts';
+import { RecallEffect, recallWake } from './parts';
 import { ExportPushes, PushList } from './PushList';
 
 export function Campaign({ label }: { label: string }) {
@@ -45,8 +45,10 @@ export function Campaign({ label }: { label: string }) {
           title={`Recall ${label}?`}
           confirm="Recall all"
           danger
-          run={() =>
-            api.POST('/v1/campaign:cancel', { body: { app, label } }).then(() => `The campaign ${label} was recalled.`)
+          run={(values) =>
+            api
+              .POST('/v1/campaign:cancel', { body: { app, label, ...recallWake(values) } })
+              .then(() => `The campaign ${label} was recalled.`)
           }
         >
           {data.unsettled !== '0' && (

@@ -26,6 +26,7 @@ const CHANNELS: Record<string, string> = {
   webpush: 'Web Push',
   fcm: 'FCM',
   apns: 'APNs',
+  webhook: 'Own webhook',
   none: 'Not reached',
 };
 
@@ -63,6 +64,11 @@ export function Funnel({ of }: { of: { push: string } | { label: string } }) {
           isKnown ? (
             <>
               <Steps total={total} unit={by === 'user' ? 'user' : 'terminal'} />
+              {total.sent !== '0' && (
+                <p class="muted">
+                  Sent without an acknowledgement: {count(total.sent)}. Native addresses and QoS 0 never give one.
+                </p>
+              )}
               {unknownAudiences !== '0' && (
                 <p class="muted">
                   Not counted: {plural(unknownAudiences, 'push', 'pushes')} whose audience is not known yet.

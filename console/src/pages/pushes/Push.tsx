@@ -1,14 +1,17 @@
 import { useEffect, useRef } from 'preact/hooks';
-import { pushStatus } from '../../api/pushes';
+import { lastSent, pushStatus } from '../../api/pushes';
 import type { Status } from '../../api/types';
-import { plural } from '../../lib/format';
+import { count, plural } from '../../lib/format';
 import { usePoll } from '../../lib/poll';
 import { href, setQuery, useRoute } from '../../lib/router';
 import { useSession } from '../../lib/session';
 import { amount, isUnreleased, OUTCOMES_AND_MARKS, type Outcome } from '../../lib/states';
+import { useStore } from '../../lib/store';
+import { visible } from '../../lib/text';
 import { Card } from '../../ui/Card';
+import { Facts } from '../../ui/Facts';
 import { Literal, Time } from '../../ui/marks';
-import { Loaded } from '../../ui/Notice';
+import { Loaded, Warnings } from '../../ui/Notice';
 import { Page } from '../../ui/Page';
 import { StateBar, StateCounts } from '../../ui/StateBar';
 import { Breakdown } from './Breakdown';
@@ -28,6 +31,7 @@ export function Push({ id }: { id: string }) {
   const { app, may } = useSession();
   const { query } = useRoute();
   const status = usePoll((signal) => pushStatus(app, id, signal), [], 1000);
+  const sent = useStore(lastSent);
   const waveOf = status.data?.waveOf ?? '0';
   const own = waveOf === '0' ? id : waveOf;
   const data = own === id ? status.data : undefined;
@@ -50,6 +54,7 @@ export function Push({ id }: { id: string }) {
       }
       actions={data && <PushActions status={data} />}
     >
+      {sent.push === id && <Warnings texts={sent.warnings} />}
       <Loaded from={{ ...status, data }}>
         {(status) => {
           const message = (
@@ -80,6 +85,7 @@ function Outcomes({ status }: { status: Status }) {
   const shown = useRef<Outcome>('pending');
   if (!amount(status, shown.current)) shown.current = BY_INTEREST.find((state) => amount(status, state)) ?? 'pending';
   const chosen = OUTCOMES_AND_MARKS.find((outcome) => outcome === query.state) ?? shown.current;
+  const clicks = Object.entries(status.clicked).sort();
 
   return (
     <>
@@ -96,6 +102,11 @@ function Outcomes({ status }: { status: Status }) {
         <Breakdown status={status} />
       </div>
       <Funnel of={{ push: status.push }} />
+      {clicks.length > 0 && (
+        <Card title="Clicks by button">
+          <Facts of={Object.fromEntries(clicks.map(([button, n]) => [visible(button), count(n)]))} />
+        </Card>
+      )}
       <Receipts status={status} />
     </>
   );

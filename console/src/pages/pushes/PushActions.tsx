@@ -6,7 +6,7 @@ import { href } from '../../lib/router';
 import { useSession } from '../../lib/session';
 import { isUnreleased } from '../../lib/states';
 import { Action } from '../../ui/Action';
-import { RecallEffect } from './parts';
+import { RecallEffect, recallWake } from './parts';
 
 export function PushActions({ status }: { status: Status }) {
   const { app, may } = useSession();
@@ -76,10 +76,12 @@ export function PushActions({ status }: { status: Status }) {
           title={`Recall push ${push}?`}
           confirm="Recall"
           danger
-          run={async () => {
-            const { cancelled } = await answer(api.POST('/v1/pushes/{push}:cancel', request));
-            if (status.audienceUnknown || cancelled === '0') return `Push ${push} was recalled.`;
-            return `Push ${push} was recalled: ${plural(cancelled, 'terminal')} will not receive it.`;
+          run={async (values) => {
+            const body = { app, ...recallWake(values) };
+            const after = await answer(api.POST('/v1/pushes/{push}:cancel', { ...request, body }));
+            const wakes = body.wake ? ` Push ${after.recallWake} carries the silent wakes.` : '';
+            if (status.audienceUnknown || after.cancelled === '0') return `Push ${push} was recalled.${wakes}`;
+            return `Push ${push} was recalled: ${plural(after.cancelled, 'terminal')} will not receive it.${wakes}`;
           }}
         >
           {status.audienceUnknown && <p>The push has not gone out yet, and nobody will receive it.</p>}

@@ -1,6 +1,6 @@
 import type { ReadPage } from '../../api/pages';
 import { findPushes, type PushFilter } from '../../api/pushes';
-import type { ListedPush } from '../../api/types';
+import type { ListedPush, Status } from '../../api/types';
 import { dateTime, percent } from '../../lib/format';
 import { NOTIFICATION_TOPIC } from '../../lib/notification';
 import { now } from '../../lib/now';
@@ -106,7 +106,7 @@ export function PushList({ filter, withinMs, size = 25, brief, empty }: Props) {
                 head: 'Reached',
                 class: brief ? 'number' : 'number wide',
                 cell: ({ status }) =>
-                  status.audience === '0' || isUnreleased(status) ? '–' : percent(reached(status), status.audience),
+                  status.audience === '0' || isUnreleased(status) ? '–' : <Reached status={status} />,
               },
               !brief && { head: 'Audience', class: 'number wide', cell: ({ status }) => sizeOf(status) },
               brief
@@ -124,6 +124,14 @@ export function PushList({ filter, withinMs, size = 25, brief, empty }: Props) {
     </>
   );
 }
+
+/** A waking push's `sent` mixes native addresses, which have it, with terminals that failed to acknowledge it. */
+const Reached = ({ status }: { status: Status }) => (
+  <span class="when-and-who">
+    {percent(reached(status), status.audience)}{' '}
+    {status.wake && status.sent !== '0' && <small>+{percent(status.sent, status.audience)} sent</small>}
+  </span>
+);
 
 function Summary({
   push: { status, preview },

@@ -1,10 +1,15 @@
 import type { Status } from '../../api/types';
+import { readWakes } from '../../api/wakes';
+import type { Values } from '../../lib/form';
 import { startInWords } from '../../lib/plan';
+import { usePoll } from '../../lib/poll';
 import { recallInWords } from '../../lib/recall';
 import { href } from '../../lib/router';
 import { useSession } from '../../lib/session';
 import { phaseOf } from '../../lib/states';
 import { visible } from '../../lib/text';
+import { WAKE_CHOICES_LEVEL } from '../../lib/wakes';
+import { Check } from '../../ui/Field';
 import { Badge, Chip, Time } from '../../ui/marks';
 
 export function Phase({ status }: { status: Status }) {
@@ -23,14 +28,28 @@ export const Labels = ({ labels }: { labels: Status['labels'] }) => (
 );
 
 export function RecallEffect({ delivered }: { delivered: string }) {
-  const { caller } = useSession();
+  const { app, caller } = useSession();
+  const services = usePoll((signal) => readWakes(app, signal), [], 0).data?.services ?? [];
+  const canWake = caller.level >= WAKE_CHOICES_LEVEL && services.some(({ service }) => /^(fcm|apns)$/.test(service));
   return (
-    <p class="muted">
-      {recallInWords(delivered, caller.level)} Messages already written to a connection may still arrive. A recall
-      cannot be undone.
-    </p>
+    <>
+      <p class="muted">
+        {recallInWords(delivered, caller.level)} Messages already written to a connection may still arrive. A recall
+        cannot be undone.
+      </p>
+      {canWake && (
+        <Check
+          label="Also wake sleeping phones"
+          name="wake"
+          hint="A silent wake through FCM and APNs lets them remove it sooner."
+        />
+      )}
+    </>
   );
 }
+
+/** The choice that was made in `RecallEffect`, for the request. */
+export const recallWake = (values: Values) => (values.text('wake') ? { wake: true } : {});
 
 export const senderOf = ({ sender, fromTerminal }: Status): string =>
   fromTerminal ? 'a terminal or bridge' : visible(sender);
