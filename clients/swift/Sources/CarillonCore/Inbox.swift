@@ -55,15 +55,17 @@ struct Inbox {
     }
 
     private func body(_ address: Address, _ keys: Keys, _ isMuted: Bool) throws -> Data {
-        var body: [String: Any] =
-            switch address {
-            case .apns(let token, let sandbox):
-                ["apns": ["token": token, "sandbox": sandbox, "keys": keys.subscription] as [String: Any]]
-            case .webPush(let endpoint):
-                ["webpush": ["endpoint": endpoint, "keys": keys.subscription] as [String: Any]]
-            }
-        if isMuted { body["muted"] = true }
-        return try JSONSerialization.data(withJSONObject: body)
+        var members: [String: Any] = ["keys": keys.subscription]
+        if isMuted { members["muted"] = true }
+        switch address {
+        case .apns(let token, let sandbox):
+            members["token"] = token
+            members["sandbox"] = sandbox
+            return try JSONSerialization.data(withJSONObject: ["apns": members])
+        case .webPush(let endpoint):
+            members["endpoint"] = endpoint
+            return try JSONSerialization.data(withJSONObject: ["webpush": members])
+        }
     }
 
     private func call<Value: Decodable>(_ method: String, _ path: String, _ body: Data? = nil) async throws -> Value {

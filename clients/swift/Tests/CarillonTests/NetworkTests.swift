@@ -97,6 +97,12 @@ struct HTTPTests {
         #expect((response.status, response.body, response.retryAfter) == (429, Data("no".utf8), 3))
     }
 
+    /// Foundation for Linux traps on a challenge without a parameter, which RFC 6750 does not allow.
+    @Test func aBearerChallengeIsAnOrdinaryResponse() async throws {
+        let head = "HTTP/1.1 401 No\r\nWWW-Authenticate: Bearer realm=\"carillon\"\r\nContent-Length: 0\r\n\r\n"
+        #expect(try await exchange(head).status == 401)
+    }
+
     @Test func aResponseThatIsTooLargeIsGivenUp() async {
         await #expect(
             performing: { try await exchange("HTTP/1.1 200 OK\r\nContent-Length: 11\r\n\r\n12345678901") },
