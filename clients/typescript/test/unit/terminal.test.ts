@@ -147,3 +147,35 @@ test('close waits for a write that nobody awaits', async () => {
   disk.open();
   expect((await stateAtClose).reports.opened).toEqual(['7']);
 });
+
+test('an open page reports that its permission was withdrawn, and granted again', async () => {
+  // The terminal then starts with the first listener.
+  vi.spyOn(Math, 'random').mockReturnValue(0);
+  const edge = await startEdge();
+  const [permission, notifications] = [new EventTarget(), { permission: 'granted' }];
+  const addresses: unknown[] = [];
+  vi.stubGlobal('document', new EventTarget());
+  vi.stubGlobal('window', new EventTarget());
+  vi.stubGlobal('navigator', { permissions: { query: () => permission } });
+  vi.stubGlobal('Notification', notifications);
+  vi.stubGlobal('fetch', (_: string, { method, body }: { method: string; body: string }) => {
+    if (method === 'PUT') addresses.push(JSON.parse(body).webpush);
+    return Response.json({ vapid_public_key: 'AAAA', secret: 'secret' });
+  });
+  const pushManager = { getSubscription: () => null, subscribe: () => ({ toJSON: () => ({ endpoint: 'e' }) }) };
+  start({
+    store: memoryStore(),
+    serviceWorker: { pushManager } as never,
+    credential: () => credentialFor([`mqtt://${edge.address}`, `ws://${edge.address}`]),
+    onPush: () => {},
+  });
+  for (const [count, next] of [
+    [1, 'denied'],
+    [2, 'granted'],
+  ] as const) {
+    await expect.poll(() => addresses).toHaveLength(count);
+    notifications.permission = next;
+    permission.dispatchEvent(new Event('change'));
+  }
+  await expect.poll(() => addresses).toEqual([{ endpoint: 'e' }, { endpoint: 'e', muted: true }, { endpoint: 'e' }]);
+});
