@@ -20,6 +20,8 @@ pub struct Options {
     pub ca: Option<CaSource>,
     /// The secret with which credentials are encrypted at rest.
     pub key_file: Option<PathBuf>,
+    /// Sends visible wakes as collapsible, although services throttle those.
+    pub collapse_visible: bool,
     /// Replaces Google's servers, for mocks. OAuth is then at `{fcm_url}/token`.
     pub fcm_url: Option<String>,
     /// Replaces Apple's servers, for mocks. The sandbox is then at `{apns_url}/sandbox`.
@@ -54,6 +56,7 @@ pub struct Client {
     connector: Arc<Connector>,
     at_rest: Arc<AtRest>,
     urls: Arc<Urls>,
+    collapse_visible: bool,
 }
 
 impl Client {
@@ -74,6 +77,7 @@ impl Client {
             at_rest: Arc::new(AtRest::read(options.key_file.as_deref())?),
             connector: Arc::new(Connector::new(roots, options.allow_networks, resolver)),
             urls: Arc::new(urls),
+            collapse_visible: options.collapse_visible,
         })
     }
 
@@ -117,7 +121,7 @@ impl Client {
 
     /// Opens a stored row. The account connects when it first sends.
     pub fn account(&self, app: AppId, row: &ServiceRow) -> Result<Account, Invalid> {
-        Account::new(self.open(app, row)?, &self.connector, &self.urls)
+        Account::new(self.open(app, row)?, &self.connector, &self.urls, self.collapse_visible)
     }
 
     /// Returns whether [`Self::service_row`] encrypts.

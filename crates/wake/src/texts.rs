@@ -112,16 +112,21 @@ impl Texts {
         let aps = self.aps();
         let fits_apns = data.to_string().len() + aps.to_string().len() + FCM_MEMBERS_LEN <= BODY_LEN_MAX;
         // FCM throttles messages that have a collapse key, so visible ones have none: the device replaces them by their
-        // tag. Any signal fetches all that is owed.
-        let collapse_key = match self.form {
-            _ if self.is_visible => None,
-            Form::Signal => Some("signal-normal"),
-            _ => self.has_collapse_key.then_some(self.tag.as_str()),
-        };
+        // tag.
+        let collapse_key = self.fcm_collapse_key().filter(|_| !self.is_visible);
         let apns = fits_apns.then(|| json!({ "payload": { "aps": aps } }));
         without_empty(
             json!({ "data": data, "android": without_empty(json!({ "collapse_key": collapse_key })), "apns": apns }),
         )
+    }
+
+    /// Returns the key under which FCM may keep only the last wake. Any signal fetches all that is owed.
+    pub(crate) fn fcm_collapse_key(&self) -> Option<&str> {
+        match self.form {
+            Form::Signal if self.is_visible => Some("signal-high"),
+            Form::Signal => Some("signal-normal"),
+            _ => self.has_collapse_key.then_some(self.tag.as_str()),
+        }
     }
 
     /// Returns what a library reads from FCM's `data`, which may hold only strings.

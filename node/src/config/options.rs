@@ -183,6 +183,7 @@ settings! {
     Cluster(Control) wake.ca: "CAs (PEM) to trust for push services, in addition to those of the system.";
     Private(Control) wake.key_file: "A file with the key that encrypts the keys of push services in the log, the tables and backups. All control nodes need the same. If empty, they are stored unencrypted.";
     Alike(Control) wake.leader_only: "Whether this node sends all wakes itself while it leads, and none otherwise. Set it on every control node to keep wakes on the leader.";
+    Alike(Control) wake.collapse_visible: "Give notifications a collapse key at FCM, and every Web Push wake a Topic, as 0.3.0 did. FCM throttles such messages.";
     Cluster(Control) wake.fcm_url: "For tests: the https URL of a server that stands in for FCM, with its OAuth endpoint at /token. If empty, Google is called.";
     Cluster(Control) wake.apns_url: "For tests: the https URL of a server that stands in for APNs. If empty, Apple is called.";
 

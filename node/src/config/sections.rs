@@ -294,6 +294,7 @@ pub struct Wake {
     pub ca: Option<CaSource>,
     pub key_file: Option<PathBuf>,
     pub leader_only: bool,
+    pub collapse_visible: bool,
     pub fcm_url: Option<String>,
     pub apns_url: Option<String>,
 }
@@ -301,13 +302,13 @@ pub struct Wake {
 impl Wake {
     /// Returns the options for calling push services, or an error if a network is malformed.
     pub fn options(&self) -> anyhow::Result<wake::Options> {
-        let Self { allow_networks, ca, key_file, fcm_url, apns_url, .. } = self.clone();
+        let Self { allow_networks, ca, key_file, collapse_visible, fcm_url, apns_url, .. } = self.clone();
         let network = |text: &String| {
             text.parse::<wake::Network>()
                 .map_err(|why| anyhow::anyhow!("`wake.allow_networks` has {text:?}: {why}"))
         };
         let allow_networks = allow_networks.iter().map(network).collect::<Result<_, _>>()?;
-        Ok(wake::Options { allow_networks, ca, key_file, fcm_url, apns_url })
+        Ok(wake::Options { allow_networks, ca, key_file, collapse_visible, fcm_url, apns_url })
     }
 }
 

@@ -16,6 +16,8 @@ pub(super) struct Attempt<'a> {
     pub(super) envelope: &'a Envelope,
     pub(super) texts: &'a Texts,
     pub(super) now_ms: u64,
+    /// See [`crate::Options::collapse_visible`].
+    pub(super) collapse_visible: bool,
 }
 
 impl<'a> Attempt<'a> {
@@ -24,7 +26,13 @@ impl<'a> Attempt<'a> {
             return Err(Verdict::Failed(Unwakeable::MessageRejected)
                 .because("a native address gets only notifications"));
         }
-        Ok(Self { to, envelope: &content.envelope, texts: content.texts(&to.address), now_ms })
+        Ok(Self {
+            to,
+            envelope: &content.envelope,
+            texts: content.texts(&to.address),
+            now_ms,
+            collapse_visible: false,
+        })
     }
 
     pub(super) fn lifetime(&self) -> Lifetime {

@@ -32,6 +32,12 @@ impl Fcm {
     ) -> Result<Response, Response> {
         let authorization = self.oauth.authorization(attempt.now_ms, None).await?;
         let mut message = attempt.texts.fcm(attempt.sealed()?.as_deref(), attempt.lifetime());
+        if attempt.collapse_visible
+            && message["android"].get("collapse_key").is_none()
+            && let Some(key) = attempt.texts.fcm_collapse_key()
+        {
+            message["android"]["collapse_key"] = key.into();
+        }
         message[field] = address.into();
         let body = Bytes::from(json!({ "message": message }).to_string());
         let url = self.server.url.join(&format!("v1/projects/{}/messages:send", self.project));

@@ -42,7 +42,10 @@ pub(crate) struct Urls {
 
 /// Sends wakes. Clones share tokens and connections, so keep one for as long as the credentials are unchanged.
 #[derive(Clone)]
-pub struct Account(Kind);
+pub struct Account {
+    kind: Kind,
+    collapse_visible: bool,
+}
 
 #[derive(Clone)]
 enum Kind {
@@ -59,14 +62,19 @@ struct Server {
 }
 
 impl Account {
-    pub(crate) fn new(stored: Stored, connector: &Arc<Connector>, urls: &Urls) -> Result<Self, Invalid> {
+    pub(crate) fn new(
+        stored: Stored,
+        connector: &Arc<Connector>,
+        urls: &Urls,
+        collapse_visible: bool,
+    ) -> Result<Self, Invalid> {
         let limits = Arc::new(AccountLimits::default());
         let server = |url: &Endpoint| Server {
             url: url.clone(),
             pool: Pool::new(connector, url, Peer::Configured, &limits),
         };
         let ec_key = |key: &str| EcKey::read(key.as_bytes()).map_err(invalid_key);
-        Ok(Self(match stored {
+        let kind = match stored {
             Stored::WebPush { subject, key } => {
                 Kind::WebPush(Arc::new(WebPush::new(subject, ec_key(&key)?, connector.clone(), limits)))
             }
@@ -94,21 +102,22 @@ impl Account {
                 }))
             }
             Stored::Webhook { url, secret, .. } => Kind::Webhook(Arc::new(Receiver { url, secret })),
-        }))
+        };
+        Ok(Self { kind, collapse_visible })
     }
 
     /// Returns the receiver, if this is an app's webhook. Such an account does not [send](Self::send).
     pub fn receiver(&self) -> Option<&Arc<Receiver>> {
-        if let Kind::Webhook(receiver) = &self.0 { Some(receiver) } else { None }
+        if let Kind::Webhook(receiver) = &self.kind { Some(receiver) } else { None }
     }
 
     /// Makes one attempt. A request takes at most 20 seconds; with logins, an attempt makes up to six.
     pub async fn send(&self, to: &AddressRow, content: &Content, now_ms: u64) -> Response {
         let attempt = match Attempt::new(to, content, now_ms) {
-            Ok(attempt) => attempt,
+            Ok(attempt) => Attempt { collapse_visible: self.collapse_visible, ..attempt },
             Err(response) => return response,
         };
-        let (Ok(response) | Err(response)) = match (&self.0, to.address.target.bare()) {
+        let (Ok(response) | Err(response)) = match (&self.kind, to.address.target.bare()) {
             (Kind::WebPush(web), Target::WebPush(url)) => web.send(url, &attempt).await,
             (Kind::Fcm(fcm), Target::FcmToken(token)) => fcm.send("token", token, &attempt).await,
             (Kind::Fcm(fcm), Target::FcmInstallation(id)) => fcm.send("fid", id, &attempt).await,

@@ -88,7 +88,8 @@ impl WebPush {
                 .header(TTL, attempt.ttl_s().max(1))
                 .header(URGENCY, HeaderValue::from_static(if is_high { "high" } else { "normal" }));
             // A service may throttle the messages that can replace each other.
-            if attempt.texts.has_collapse_key { request.header(TOPIC, &attempt.texts.tag) } else { request }
+            let has_topic = attempt.texts.has_collapse_key || attempt.collapse_visible;
+            if has_topic { request.header(TOPIC, &attempt.texts.tag) } else { request }
         };
         let reply = pool.send(request, body.into()).await?;
         let json = reply.json();

@@ -95,6 +95,7 @@ pub(crate) fn options(mock: &Mock) -> Options {
         allow_networks: vec![wake_mocks::NETWORK.parse().unwrap()],
         ca: Some(mock.ca_file().into()),
         key_file: None,
+        collapse_visible: false,
         fcm_url: Some(mock.fcm_url()),
         apns_url: Some(mock.apns_url()),
     }

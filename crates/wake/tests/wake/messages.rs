@@ -9,7 +9,7 @@ use ring::agreement::{ECDH_P256, EphemeralPrivateKey};
 use serde_json::json;
 use wake_mocks::{Condition, Kind};
 
-use crate::fixture::{Fixture, SERVICES, message, notification, rfc};
+use crate::fixture::{self, Fixture, SERVICES, message, notification, rfc};
 
 #[test]
 #[expect(deprecated, reason = "the example needs a fixed key")]
@@ -140,6 +140,24 @@ async fn no_visible_wake_is_throttled_as_collapsible() {
         }
     }
     assert_eq!(Fixture::new(Kind::WebPush).deliver().await.headers.get("topic"), None);
+}
+
+#[tokio::test]
+async fn a_setting_makes_visible_wakes_collapsible_as_in_the_last_release() {
+    let collapsing = |kind| {
+        let mut f = Fixture::new(kind);
+        let options = wake::Options { collapse_visible: true, ..fixture::options(&f.mock) };
+        f.account = fixture::account(&fixture::client(options), fixture::credentials(&f.mock, kind));
+        f
+    };
+    let key_of = async |f: &Fixture| f.deliver().await.request["message"]["android"]["collapse_key"].take();
+    let mut f = collapsing(Kind::Fcm);
+    assert_eq!(key_of(&f).await, json!(null));
+    f.envelope.collapse_key = Some("score".into());
+    assert_eq!(key_of(&f).await, f.envelope.to_json()["tag"]);
+    f.options.form = Form::Signal;
+    assert_eq!(key_of(&f).await, "signal-high");
+    assert!(collapsing(Kind::WebPush).deliver().await.headers.contains_key("topic"));
 }
 
 #[tokio::test]
