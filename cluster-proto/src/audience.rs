@@ -229,12 +229,12 @@ impl Audience {
             | Self::Pending(_)
             | Self::Sample(_)
             | Self::Seen(_) => Level::V0_1,
+            Self::Campaign(_, Who::Woken) | Self::Address(_) => Level::V0_4,
             Self::Known(_) | Self::Reported(..) | Self::Compared(_) | Self::Saved(_) | Self::Campaign(..) => {
                 Level::V0_2
             }
             Self::Woken(_) | Self::Unwakeable(_) | Self::HandedOver(_) => Level::V0_3,
             Self::HasTag(_) | Self::Language(_) | Self::Zone(_) | Self::Users(_) => Level::V0_3,
-            Self::Address(_) => Level::V0_4,
         };
         self.members().iter().map(Self::since).fold(own, Level::max)
     }

@@ -78,6 +78,8 @@ pub enum Who {
     Delivered,
     /// The terminals that sent this application receipt for at least one of the pushes.
     Reported(AppReceipt),
+    /// The terminals whose wake a service accepted for at least one of the pushes. Needs [`crate::Level::V0_4`].
+    Woken,
 }
 
 impl Who {
@@ -87,6 +89,7 @@ impl Who {
             Self::Pending => "pending",
             Self::Delivered => "delivered",
             Self::Reported(what) => what.name(),
+            Self::Woken => "woken",
         }
     }
 }

@@ -200,7 +200,7 @@ impl<'a> Parser<'a> {
             "sample" => self.sample().map(Audience::Sample),
             "displayed" => self.of_pushes(Who::Reported(AppReceipt::Displayed)),
             "opened" => self.of_pushes(Who::Reported(AppReceipt::Opened)),
-            "woken" => self.push().map(Audience::Woken),
+            "woken" => self.of_pushes(Who::Woken),
             "unwakeable" => self.push().map(Audience::Unwakeable),
             "handed-over" => self.push().map(Audience::HandedOver),
             "saved" => match self.value(&[])? {
@@ -346,6 +346,7 @@ impl<'a> Parser<'a> {
             Who::Pending => Audience::Pending(push),
             Who::Delivered => Audience::Delivered(push),
             Who::Reported(what) => Audience::Reported(push, what),
+            Who::Woken => Audience::Woken(push),
         })
     }
 

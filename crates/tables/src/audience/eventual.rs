@@ -26,7 +26,7 @@ fn bound(audience: &Audience, is_upper: bool) -> Audience {
         Audience::Reported(push, _) | Audience::HandedOver(push) if is_upper => {
             or(&[Audience::Pending(*push), Audience::Delivered(*push)])
         }
-        Audience::Campaign(label, Who::Delivered) if is_upper => {
+        Audience::Campaign(label, Who::Delivered | Who::Woken) if is_upper => {
             or(&[Audience::Campaign(label.clone(), Who::Pending)])
         }
         Audience::Campaign(label, Who::Reported(_)) if is_upper => {

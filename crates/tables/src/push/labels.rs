@@ -4,12 +4,14 @@ use cluster_proto::{
     AppId, PushId, State,
     campaign::{PUSHES_IN_AUDIENCE_MAX, PushLabel, PushLabels, Who},
     rows::AudienceRow,
+    wake::Mark,
 };
 use roaring::RoaringBitmap;
 
 use super::{
     broad,
     sets::{Counts, PushSets, sign_outs},
+    wake_sets::WakeSet,
 };
 use crate::{
     Refusal, Tables,
@@ -127,6 +129,7 @@ pub(crate) fn visit_audience(
             Who::Pending => sign_outs::without_taken(tables, &sets, sets.whole(tables, State::Pending)?)?,
             Who::Delivered => sets.whole(tables, State::Delivered)?,
             Who::Reported(what) => sets.reported(tables, what)?,
+            Who::Woken => WakeSet::Marked(Mark::Woken).all(tables, sets.id)?,
         };
         visit(&sets, terminals)?;
     }

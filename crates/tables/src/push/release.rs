@@ -435,7 +435,11 @@ fn advance(
             let at = release.next as usize;
             let before = at.checked_sub(1).and_then(|before| stages.get(before));
             // A native address cannot acknowledge, so its service's acceptance counts instead.
-            let acknowledged = sets.count(State::Delivered) + WakeSet::Native.all(txn, sets.id)?.len();
+            let mut native = WakeSet::Native.all(txn, sets.id)?;
+            if !native.is_empty() {
+                native -= sets.whole(txn, State::Delivered)?;
+            }
+            let acknowledged = sets.count(State::Delivered) + native.len();
             if let Some(fraction) = before.zip(of).and_then(|(stage, of)| too_low(acknowledged, stage, of)) {
                 match on_low {
                     OnLow::Hold => sets.set_phase(txn, ReleasePhase::HeldLow(fraction)),

@@ -51,6 +51,11 @@ impl Tables {
         self.ask(|view| WakeSet::Native.block(view, push, no.block())).contains(no.0)
     }
 
+    /// Returns the terminals for whose native address a service accepted a push.
+    pub fn sent_natively(&self, push: PushId) -> TerminalSet {
+        self.ask_snapshot(|tables| WakeSet::Native.all(tables, push)).into()
+    }
+
     /// Returns a terminal's mark.
     pub fn wake_mark_of(&self, push: PushId, no: TerminalNo) -> Option<Mark> {
         let has = |mark: &Mark| {

@@ -54,10 +54,15 @@ pub(super) fn of(
     let by_state = states(tables, push);
     let mut lacking = TerminalSet::new();
     let mut others = TerminalSet::new();
-    let wakes = tables.whole_push(push).is_some_and(|(_, whole)| tables.wake_status(whole).options.is_some());
+    let waking =
+        tables.whole_push(push).map(|(_, id)| id).filter(|id| tables.wake_status(*id).options.is_some());
     for (state, set) in &by_state {
-        *(if has_it(*state, wakes) { &mut others } else { &mut lacking }) |= set;
+        *(if has_it(*state, waking.is_some()) { &mut others } else { &mut lacking }) |= set;
     }
+    // A native address never acknowledges.
+    let native = waking.map(|id| tables.sent_natively(id)).unwrap_or_default();
+    others |= &native;
+    lacking -= &native;
     let whole = Split { lacking: lacking.len(), others: others.len() };
     let count = |(key, value): Tag| {
         let tag = Audience::Tag { key: key.clone(), value: value.clone() };

@@ -134,7 +134,9 @@ impl Archive for Services {
         self.check_recall_wake(app, asked.wake)?;
         self.recorded(caller.routine("campaign.cancel", name, &label), self.recall_campaign(app, &label))
             .await?;
-        let holders = Text(&Audience::Campaign(Box::new(label.clone()), Who::Delivered)).to_string();
+        let holders =
+            [Who::Delivered, Who::Woken].map(|who| Audience::Campaign(Box::new(label.clone()), who));
+        let holders = Text(&Audience::Or(holders.into())).to_string();
         let mut answer = self.campaign_status(app, label).await.map_err(status::done_but)?;
         if let Some(sums) = answer.status.as_mut().filter(|_| asked.wake) {
             sums.recall_wake = self.wake_for_recall(&caller, name.to_owned(), &holders, sums.push).await?;
