@@ -109,6 +109,11 @@ fn completed(mut given: admin::Notification, default: &admin::Notification) -> a
     if given.actions.is_empty() {
         given.actions.clone_from(&default.actions);
     }
+    for (own, inherited) in
+        given.actions.iter_mut().zip(&default.actions).filter(|(own, _)| own.link.is_empty())
+    {
+        own.link.clone_from(&inherited.link);
+    }
     given.data = default.data.clone().into_iter().chain(given.data).collect();
     given
 }
@@ -116,6 +121,17 @@ fn completed(mut given: admin::Notification, default: &admin::Notification) -> a
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_translated_button_inherits_its_link() {
+        let with_link = |link: &str| admin::Notification {
+            actions: vec![admin::NotificationAction { link: link.to_owned(), ..Default::default() }],
+            ..Default::default()
+        };
+        for (own, expected) in [("", "app:a"), ("app:b", "app:b")] {
+            assert_eq!(completed(with_link(own), &with_link("app:a")), with_link(expected));
+        }
+    }
 
     fn request(texts: &[(&str, &str)]) -> admin::PushRequest {
         let entry = |&(tag, text): &(&str, &str)| {
