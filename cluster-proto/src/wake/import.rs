@@ -12,6 +12,8 @@ pub struct DeviceImport {
     pub app: AppId,
     /// The id of the key that signed the caller's token, if it has one.
     pub signed_by: Option<String>,
+    /// Whether a device is registered again if its terminal was deleted after an import.
+    pub restores_deleted: bool,
     /// The devices, with distinct ids.
     pub devices: Vec<Device>,
 }
@@ -31,8 +33,8 @@ pub struct Device {
     pub declined_categories: Vec<String>,
 }
 
-/// The hashes of the parts of a [`Device`] that were last imported for a terminal. A repeated import skips the parts that
-/// are the same, so that it undoes no sign-out or opt-in, and brings back no dead address.
+/// The hashes of the parts of a [`Device`] that were last imported for an id. A repeated import skips the parts that
+/// are the same, so that it undoes no sign-out or opt-in, and brings back no dead address or deleted terminal.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ImportedRow {
     /// Of the alias.

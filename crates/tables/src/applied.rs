@@ -141,6 +141,8 @@ pub struct ImportCounts {
     pub have_library: u64,
     /// Devices with an address that another terminal had.
     pub duplicates: u64,
+    /// Devices that were imported before, and have no terminal now.
+    pub deleted: u64,
 }
 
 impl Applied {

@@ -41,7 +41,12 @@ fn device(n: u32, token: &str) -> Device {
 }
 
 fn import(store: &mut Store, devices: Vec<Device>) -> ImportCounts {
-    match store.apply(CommandBody::ImportDevices(Box::new(DeviceImport { app: APP, signed_by: None, devices }))) {
+    import_with(store, false, devices)
+}
+
+fn import_with(store: &mut Store, restores_deleted: bool, devices: Vec<Device>) -> ImportCounts {
+    let import = DeviceImport { app: APP, signed_by: None, restores_deleted, devices };
+    match store.apply(CommandBody::ImportDevices(Box::new(import))) {
         Applied::Imported(counts) => counts,
         other => panic!("{other:?}"),
     }
@@ -87,11 +92,52 @@ fn an_import_keeps_the_address_of_an_updated_app() {
 }
 
 #[test]
-fn an_unsubscribed_record_does_not_take_the_token_of_a_subscribed_one() {
+fn opt_outs_follow_an_address_whatever_the_order_of_its_ids() {
+    let declining = Device { is_opted_out: true, declined_categories: vec!["news".to_owned()], ..device(0, "a") };
+    let other = device(1, "a");
+    for files in [
+        vec![vec![declining.clone(), other.clone()]],
+        vec![vec![other.clone(), declining.clone()]],
+        vec![vec![declining.clone()], vec![other.clone()]],
+        vec![vec![device(0, "a"), other], vec![declining]],
+    ] {
+        let mut store = store();
+        for devices in files {
+            import(&mut store, devices);
+        }
+        let holder = store.tables.terminal_with_address(APP, &Target::FcmToken("a".to_owned())).unwrap();
+        assert_eq!(store.tables.opted_out(APP, &TerminalSet::one(holder)).len(), 1);
+        assert!(store.tables.opted_out_categories(APP, holder).contains("news"));
+    }
+}
+
+#[test]
+fn a_library_with_another_id_gets_the_opt_out_of_its_row_and_stays_signed_out() {
     let mut store = store();
-    let counts = import(&mut store, vec![device(0, "a"), Device { is_opted_out: true, ..device(1, "a") }]);
-    assert_eq!(counts.duplicates, 1);
-    assert_eq!([0, 1].map(|n| store.address_version(no(&store, n).0).is_some()), [true, false]);
+    store.register(1);
+    let (library, row) = (no(&store, 0), Device { is_opted_out: true, ..device(7, "a") });
+    store.set_address(library.0, "a", Registrant::BackEnd);
+    assert_eq!(import(&mut store, vec![row.clone()]).have_library, 1);
+    assert_eq!(store.tables.opted_out(APP, &set(0..9)), TerminalSet::one(library));
+
+    store.apply(CommandBody::Terminal(TerminalChange::ClearAlias { app: APP, no: library, only: None }));
+    import(&mut store, vec![row]);
+    assert_eq!(store.tables.terminal_no(APP, &id(7)), None);
+}
+
+#[test]
+fn a_deleted_terminal_comes_back_only_on_request_or_with_a_new_address() {
+    let mut store = store();
+    let devices = || vec![device(0, "a"), device(1, "b")];
+    import(&mut store, devices());
+    store.apply(CommandBody::DeleteTerminals { app: APP, terminals: set(0..9) });
+    assert_eq!(import(&mut store, devices()), ImportCounts { deleted: 2, ..Default::default() });
+    assert_eq!(import(&mut store, vec![device(0, "c")]).added, 1);
+    assert_eq!(import_with(&mut store, true, vec![device(1, "b")]).added, 1);
+    for n in [0, 1] {
+        assert!(store.tables.terminal_by_no(no(&store, n)).unwrap().alias.is_some());
+        assert!(store.address_version(no(&store, n).0).is_some());
+    }
 }
 
 #[test]

@@ -4,7 +4,8 @@ const EMPTY: &str = "the file is empty, or has only comments: leave it out. If i
     allowed nothing, \
                      so also run `carillon login rules set 'deny all #'`";
 const UNKNOWN: &str = "the file type is not recognised: give mosquitto's mosquitto.db, acl_file or password file, \
-                       or EMQX's acl.conf, export or saved REST responses";
+                       EMQX's acl.conf, export or saved REST responses, or a table of devices whose header has a \
+                       column fcm, apns, endpoint or token";
 
 /// The names that the column of users has in EMQX's own files, and in its SQL tables.
 pub const USER_COLUMNS: [&str; 2] = ["user_id", "username"];

@@ -249,9 +249,7 @@ mod tests {
             let is_shown =
                 ["Status", "Drain", "Undrain", "GetDrains", "Rebalance", "AbortRebalance", "Resume"]
                     .contains(&rpc.name());
-            // Like a backup, the export of all addresses is a file for an administrator.
-            let of_operators =
-                (name.starts_with("carillon.v1.Cluster.") && !is_shown) || rpc.name() == "ExportDevices";
+            let of_operators = name.starts_with("carillon.v1.Cluster.") && !is_shown;
             let is_for_joining = name.starts_with("carillon.v1.Joins.");
             let expected = !is_for_joining && !of_nodes && !of_operators && !rpc.is_client_streaming();
             let has = routes.iter().any(|route| route.rpc.full_name() == name);

@@ -187,12 +187,11 @@ fn remove_rest(txn: &mut Txn<'_>, app: AppId, limit: usize) -> Result<bool, Stor
         [keys::user(app, ""), keys::readmissions(app), keys::saved_audience(app, ""), keys::opt_outs(app)];
     let of_level_8 =
         [keys::owners(app), keys::owner_checks(app), keys::categories(app), keys::mixed_opt_outs(app)];
-    for all in of_terminals
-        .into_iter()
-        .chain(by_name)
-        .chain(of_level_8)
-        .chain([keys::recent_departures_of(app), keys::spans_of(app)])
-    {
+    for all in of_terminals.into_iter().chain(by_name).chain(of_level_8).chain([
+        keys::recent_departures_of(app),
+        keys::spans_of(app),
+        keys::imports(app),
+    ]) {
         let some = txn.keys(&all, left)?;
         left -= some.len();
         some.into_iter().for_each(|key| txn.delete(key));

@@ -4,7 +4,9 @@
 
 use std::collections::BTreeSet;
 
-use cluster_proto::{AppId, PushId, TerminalNo, TerminalSet, audience::OptOut, limits::CATEGORIES_MAX};
+use cluster_proto::{
+    AppId, PushId, TerminalId, TerminalNo, TerminalSet, audience::OptOut, limits::CATEGORIES_MAX,
+};
 use fabric_core::unicode;
 use roaring::RoaringBitmap;
 
@@ -77,6 +79,11 @@ pub(crate) fn of_push(tables: &impl Read, push: PushId) -> Result<Option<String>
         return Ok(Some(category.to_owned()));
     }
     read(tables, &keys::push_category(push))
+}
+
+/// Returns the categories whose lists have a terminal's id.
+pub(crate) fn of_id(tables: &impl Read, app: AppId, id: &TerminalId) -> Result<Categories, StoreError> {
+    load(tables, &keys::categories_of_name(app, &OptOut::Terminal(id.clone())))
 }
 
 /// Returns whether any category of an app has opt-outs.

@@ -294,9 +294,6 @@ pub(crate) fn remove(
             txn.delete(keys::sign_in(*no));
         }
         wake_address::forget(txn, app, *no)?;
-        if txn.agreed.has_wakes && txn.level() >= Level::V0_4 {
-            txn.delete(keys::imported(*no));
-        }
         if txn.agreed.has_fallbacks {
             txn.delete(keys::user_left(*no));
         }

@@ -98,6 +98,7 @@ pub(super) fn native(tables: &Tables, turn: u64) -> CommandBody {
             return CommandBody::ImportDevices(Box::new(DeviceImport {
                 app,
                 signed_by: None,
+                restores_deleted: round % 2 == 0,
                 devices: vec![device],
             }));
         }

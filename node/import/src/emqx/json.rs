@@ -12,7 +12,8 @@ use crate::ImportData;
 
 const UNKNOWN: &str = "the JSON is neither an export of EMQX 4 nor a REST response of EMQX 5 with rules, \
     clients, subscriptions \
-                       or retained messages: check whether the request failed";
+                       or retained messages: check whether the request failed. For devices, give a table whose \
+                       header has a column fcm, apns, endpoint or token";
 
 const DYNAMIC_SECURITY: &str = "the file belongs to mosquitto's dynamic security plugin, which is not supported: \
                                 write its clients as a password file, and its roles as an ACL file";

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, fs};
 
 use chaos_tests::phones::{register, set_services};
-use cluster_grpc::admin::{Notification, PushRequest};
+use cluster_grpc::admin::{ExportDevicesRequest, Notification, PushRequest, wakes_client::WakesClient};
 use harness::{
     back_end::{BackEnd, expression, until},
     cluster::{Cluster, Listeners},
@@ -190,6 +190,15 @@ async fn a_faulty_file_imports_nothing_and_an_export_imports_the_same_devices() 
     site.run(&format!("terminal export --out {second} --app copy")).await;
     let [first, second] = [first, second].map(|path| fs::read_to_string(path).unwrap());
     assert!(first == second && first.contains(&token), "{first}{second}");
+
+    let back_end = BackEnd::new(&site.cluster).unwrap();
+    for (after, len) in [("", 1), ("phone", 0)] {
+        let request = ExportDevicesRequest { after: after.to_owned(), ..Default::default() };
+        let page = back_end.call(request, |channel, request| async move {
+            WakesClient::new(channel).export_devices_page(request).await
+        });
+        assert_eq!(page.await.unwrap().devices.len(), len);
+    }
 }
 
 #[tokio::test]
@@ -227,6 +236,10 @@ async fn a_recall_wakes_only_the_phones_that_can_remove_the_notification() {
     let recall = site.run(&format!("recall {push} --wake")).await["recall_wake"].as_u64().unwrap();
     assert_eq!(site.marked(recall, 1).await["audience"], 1);
     assert_eq!(phone.received()[1].headers["apns-push-type"], "background");
+
+    site.marked(site.push("--to all --wake --label sale=1").await, 3).await;
+    site.run("recall --label sale=1 --wake").await;
+    phone.attempted(4).await;
 }
 
 #[tokio::test]

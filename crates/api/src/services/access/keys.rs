@@ -88,7 +88,7 @@ impl Services {
             let why = format!(
                 "retiring the key invalidates every API token ({listed} listed) and every terminal credential \
                  that key {id} signed, with the wake addresses and inbox secrets that they registered, and \
-                 disconnects those terminals: issue new ones first, then confirm it (--confirm)"
+                 disconnects those terminals: issue new ones and export native addresses first, then confirm it (--confirm)"
             );
             return Err(invalid(Reason::FieldMissing, "confirm", why));
         }

@@ -108,9 +108,11 @@ impl Services {
         // The nodes' identity may give access to the Firebase projects of other apps.
         if credentials.uses_node_identity() {
             caller.everywhere()?;
-            if self.tables.level() < Level::V0_4 {
-                return Err(status::upgrade_unfinished(Level::V0_4, ""));
-            }
+        }
+        let is_new = credentials.uses_node_identity()
+            || matches!(credentials, Credentials::Apns { sandbox: Some(_), .. });
+        if is_new && self.tables.level() < Level::V0_4 {
+            return Err(status::upgrade_unfinished(Level::V0_4, ""));
         }
         Ok(())
     }

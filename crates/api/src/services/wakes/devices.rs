@@ -20,7 +20,7 @@ use tonic::Status;
 
 use super::addresses::{native_to_proto, read_native};
 use crate::{
-    auth::StreamCaller,
+    auth::{Caller, StreamCaller},
     reason::Reason,
     services::{
         Services, category, profile,
@@ -29,12 +29,12 @@ use crate::{
     status,
 };
 
-/// The devices of one call.
+/// The devices of one call or page.
 const DEVICES_MAX: usize = 1_000;
 /// The changes of user in one command, as in a registration.
 const USER_CHANGES_MAX: u64 = 64;
-/// The terminals in one message of an export. With the most tags, they are below gRPC's usual limit of 4 MiB.
-const PAGE_LEN: usize = 100;
+/// The size at which a message of an export ends early. It stays well below gRPC's usual limit of 4 MiB.
+const PAGE_BYTES: usize = 1024 * 1024;
 
 impl Services {
     /// Checks all devices, and then imports them in commands that each fit into a log entry.
@@ -43,6 +43,7 @@ impl Services {
         act: Act,
         app: AppId,
         signed_by: Option<String>,
+        restores_deleted: bool,
         asked: Vec<admin::Device>,
     ) -> Result<admin::ImportDevicesResponse, Status> {
         let len = asked.len();
@@ -56,7 +57,7 @@ impl Services {
         while !rest.is_empty() {
             let done = len - rest.len();
             let (devices, leaving) = self.next_import(app, &mut rest);
-            let import = DeviceImport { app, signed_by: signed_by.clone(), devices };
+            let import = DeviceImport { app, signed_by: signed_by.clone(), restores_deleted, devices };
             let body = CommandBody::ImportDevices(Box::new(import)).audited(act.take());
             let applied = match self.group().disk_full() {
                 true => Err(status::disk_full()),
@@ -69,6 +70,7 @@ impl Services {
                     sums.unchanged += counts.unchanged;
                     sums.have_library += counts.have_library;
                     sums.duplicates += counts.duplicates;
+                    sums.deleted += counts.deleted;
                     continue;
                 }
                 Ok(other) => status::unexpected(&other),
@@ -100,6 +102,42 @@ impl Services {
         (rest.drain(..len).collect(), leaving)
     }
 
+    /// Checks a request, and records it in the audit log. Returns the app, and the id after which the export begins.
+    pub(super) async fn begin_export(
+        &self,
+        caller: &Caller,
+        admin::ExportDevicesRequest { app, after }: admin::ExportDevicesRequest,
+    ) -> Result<(AppId, Option<TerminalId>), Status> {
+        let (app, name) = self.app_for(caller, &app).await?;
+        let after = validate::after(after)?;
+        let what = after
+            .as_ref()
+            .map_or_else(|| "all terminals".to_owned(), |id| format!("the terminals after {id}"));
+        self.linearize().await?;
+        self.record(caller.act("terminal.export", name, what)).await?;
+        Ok((app, after))
+    }
+
+    /// Returns the next terminals after an id, and the id of the last, or `None` at the end.
+    pub(super) async fn export_page(
+        &self,
+        app: AppId,
+        after: Option<TerminalId>,
+    ) -> Result<Option<(Vec<admin::Device>, TerminalId)>, Status> {
+        let read = move |tables: &Tables| {
+            let (mut devices, mut bytes, mut last) = (Vec::new(), 0, None);
+            for record in tables.list_terminals(app, after.as_ref(), DEVICES_MAX) {
+                if bytes >= PAGE_BYTES {
+                    break;
+                }
+                last = Some(record.id.clone());
+                bytes += prost::Message::encoded_len(devices.push_mut(describe(tables, record)));
+            }
+            Some((devices, last?))
+        };
+        self.read_long(read).await
+    }
+
     /// Streams the terminals after an id, as fast as the caller reads and while its token is valid.
     pub(super) fn export_after(
         &self,
@@ -109,12 +147,7 @@ impl Services {
     ) -> BoxStream<'static, Result<admin::ExportDevicesResponse, Status>> {
         let next = move |(services, mut caller, after): (Self, StreamCaller, Option<TerminalId>)| async move {
             caller.now()?;
-            let read = move |tables: &Tables| {
-                let page = tables.list_terminals(app, after.as_ref(), PAGE_LEN);
-                let last = page.last()?.id.clone();
-                Some((page.into_iter().map(|record| describe(tables, record)).collect(), last))
-            };
-            let page = services.read_long(read).await?;
+            let page = services.export_page(app, after).await?;
             Ok(page.map(|(devices, last)| {
                 (admin::ExportDevicesResponse { devices }, (services, caller, Some(last)))
             }))

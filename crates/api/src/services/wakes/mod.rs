@@ -159,10 +159,10 @@ impl Wakes for Services {
         let caller = self.authorizer.allow(&request)?;
         let signed_by =
             caller.token_id.as_ref().and_then(|_| crate::auth::key_id(request.metadata().as_ref()));
-        let admin::ImportDevicesRequest { app, devices } = request.into_inner();
+        let admin::ImportDevicesRequest { app, devices, restore_deleted } = request.into_inner();
         let (app, name) = self.app_for(&caller, &app).await?;
         let act = caller.routine("terminal.import", name, format_args!("{} devices", devices.len()));
-        self.import_all(act, app, signed_by, devices).await.map(Response::new)
+        self.import_all(act, app, signed_by, restore_deleted, devices).await.map(Response::new)
     }
 
     type ExportDevicesStream = BoxStream<'static, Result<admin::ExportDevicesResponse, Status>>;
@@ -171,15 +171,19 @@ impl Wakes for Services {
         &self,
         request: Request<admin::ExportDevicesRequest>,
     ) -> Result<Response<Self::ExportDevicesStream>, Status> {
-        let (caller, admin::ExportDevicesRequest { app, after }) = self.authorizer.allow_stream(request)?;
-        let (app, name) = self.app_for(caller.known(), &app).await?;
-        let after = validate::after(after)?;
-        let what = after
-            .as_ref()
-            .map_or_else(|| "all terminals".to_owned(), |id| format!("the terminals after {id}"));
-        self.linearize().await?;
-        self.record(caller.known().act("terminal.export", name, what)).await?;
+        let (caller, asked) = self.authorizer.allow_stream(request)?;
+        let (app, after) = self.begin_export(caller.known(), asked).await?;
         Ok(Response::new(self.export_after(caller, app, after)))
+    }
+
+    async fn export_devices_page(
+        &self,
+        request: Request<admin::ExportDevicesRequest>,
+    ) -> Result<Response<admin::ExportDevicesResponse>, Status> {
+        let caller = self.authorizer.allow(&request)?;
+        let (app, after) = self.begin_export(&caller, request.into_inner()).await?;
+        let (devices, _) = self.export_page(app, after).await?.unzip();
+        Ok(Response::new(admin::ExportDevicesResponse { devices: devices.unwrap_or_default() }))
     }
 
     async fn confirm(

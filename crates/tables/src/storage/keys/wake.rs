@@ -1,7 +1,7 @@
 //! Keys for wake settings, addresses, inboxes, and the wakes of pushes.
 
 use cluster_proto::{
-    AppId, PushId, TerminalNo,
+    AppId, PushId, TerminalId, TerminalNo,
     wake::{AddressKind, Target, WakeAuthority},
 };
 
@@ -69,9 +69,14 @@ pub(crate) fn wake_target(app: AppId, target: &Target) -> Key {
     Builder::new(tag::WAKE_TARGET).u32(app.0).u8(target.service() as u8).tail(target.as_str())
 }
 
-/// terminal → what was last imported for it.
-pub(crate) fn imported(no: TerminalNo) -> Key {
-    Builder::new(tag::IMPORTED).u32(no.0).done()
+/// (app, terminal id) → what was last imported for it. The row outlives the terminal.
+pub(crate) fn imported(app: AppId, id: &TerminalId) -> Key {
+    Builder(imports(app)).tail(id.as_str())
+}
+
+/// The prefix of an app's [`imported`] keys.
+pub(crate) fn imports(app: AppId) -> Key {
+    Builder::new(tag::IMPORTED).u32(app.0).done()
 }
 
 /// terminal → what authorises its inbox.

@@ -187,7 +187,7 @@ fn has_devices(args: &ImportArgs) -> Result<bool, Failure> {
             "the options for a broker's users, rules and sessions do not apply to devices: omit them"
         }
         false if args.devices != devices::DeviceArgs::default() => {
-            "--sdk, --ignore-columns and --skip-faults need a regular file whose header has a column of addresses, such \
+            "the options for devices need a regular file whose header has a column of addresses, such \
              as fcm, apns, endpoint or token"
         }
         _ => return Ok(has_devices),

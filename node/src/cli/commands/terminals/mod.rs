@@ -163,7 +163,7 @@ pub(super) enum TerminalCommand {
     },
     /// Sign a user in and print a credential; registers the terminal if necessary, and signs out any other user
     SignIn(sign_in::SignInArgs),
-    /// Sign the user out: remove their alias, tags, pending pushes, credentials, session and wake address
+    /// Sign the user out: remove their alias, tags, pending pushes, credentials, session and wake address, unless that is native
     SignOut(sign_in::SignOutArgs),
     /// Print another credential for a user who is still signed in
     Renew(sign_in::UserCredentialArgs),

@@ -1,7 +1,7 @@
 //! Decides from its header whether a table holds devices, and what each column means.
 
 use csv_core::{Reader, ReaderBuilder};
-use fabric_core::profile::parse_time_zone;
+use fabric_core::profile::{parse_language, parse_time_zone};
 
 use super::{Options, Sdk};
 use crate::cli::input::csv;
@@ -27,6 +27,8 @@ pub(in crate::cli) enum Role {
     TimeZone,
     QuietHours,
     OptedOut,
+    /// Any value means that the device has opted out.
+    OptedOutAt,
     Subscribed,
     /// OneSignal's state, which is positive if the device is subscribed.
     NotificationTypes,
@@ -39,24 +41,28 @@ pub(in crate::cli) enum Role {
 }
 
 /// The names of columns in a plain table, in lower case and without punctuation.
-const PLAIN: [(Role, &str); 19] = [
+const PLAIN: [(Role, &str); 20] = [
     (Role::Id, "id terminal terminalid deviceid"),
     (Role::User, "alias user userid uid externalid externaluserid"),
-    (Role::Token, "token devicetoken pushtoken"),
-    (Role::Address("fcm"), "fcm fcmtoken registrationtoken registrationid"),
+    (Role::Token, "token devicetoken pushtoken registrationid"),
+    (Role::Address("fcm"), "fcm fcmtoken registrationtoken"),
     (Role::Address("fcm-installation"), "fcminstallation fid"),
     (Role::Address("apns"), "apns apnstoken"),
     (Role::Address("webpush"), "webpush endpoint subscription"),
     (Role::Address("webhook"), "webhook"),
     (Role::Kind, "kind service"),
-    (Role::P256dh, "p256dh keysp256dh webp256"),
-    (Role::Auth, "auth keysauth webauth"),
-    (Role::Sandbox, "sandbox"),
+    (Role::P256dh, "p256dh keysp256dh webp256 p256dhkey publickey"),
+    (Role::Auth, "auth keysauth webauth authkey authtoken"),
+    (Role::Sandbox, "sandbox issandbox environment apnsenvironment"),
     (Role::Language, "language lang locale"),
     (Role::TimeZone, "timezone timezoneid tz zone"),
     (Role::QuietHours, "quiethours"),
     (Role::OptedOut, "optedout optout isoptedout unsubscribed isunsubscribed disabled"),
-    (Role::Subscribed, "subscribed issubscribed optedin optin enabled active isactive"),
+    (Role::OptedOutAt, "optedoutat unsubscribedat disabledat deletedat revokedat"),
+    (
+        Role::Subscribed,
+        "subscribed issubscribed optedin optin enabled active isactive pushenabled notificationsenabled",
+    ),
     (Role::Categories, "optedoutcategories"),
     (Role::Tags, "tags"),
 ];
@@ -81,7 +87,7 @@ pub(super) struct Columns {
     /// Each name as the header has it.
     pub(super) all: Vec<(Role, String)>,
     pub(super) sdk: Sdk,
-    is_one_signal: bool,
+    pub(super) is_one_signal: bool,
 }
 
 impl Columns {
@@ -101,20 +107,31 @@ impl Columns {
                 if is_one_signal { (&ONE_SIGNAL[..], Role::Ignored) } else { (&PLAIN[..], Role::Tag) };
             let has_addresses =
                 names.iter().any(|name| matches!(role(known, name), Some(Role::Token | Role::Address(_))));
+            let is_ignored = |name: &str| options.ignored.iter().any(|other| plain(other) == plain(name));
             // A file of users may have any further columns.
-            if !has_addresses || names.iter().any(|name| plain(name).contains("password")) {
+            if !has_addresses
+                || names.iter().any(|name| plain(name).contains("password") && !is_ignored(name))
+            {
                 continue;
             }
             if let Some(name) = options.ignored.iter().find(|name| !has(&plain(name))) {
                 return Err(format!("--ignore-columns names {name:?}, but the header has no such column"));
             }
-            let is_ignored = |name: &str| options.ignored.iter().any(|other| plain(other) == plain(name));
-            let with_role = |name: String| {
-                (if is_ignored(&name) { Role::Ignored } else { role(known, &name).unwrap_or(other) }, name)
+            // Beside `id`, a `device_id` names the hardware. pandas writes its index first, without a name.
+            let has_id = has("id");
+            let with_role = |(at, name): (usize, String)| {
+                let is_unread = is_ignored(&name)
+                    || (has_id && plain(&name) == "deviceid")
+                    || (at == 0 && name.is_empty());
+                (if is_unread { Role::Ignored } else { role(known, &name).unwrap_or(other) }, name)
             };
             let sdk = options.sdk.unwrap_or(if is_one_signal { Sdk::Onesignal } else { Sdk::Platform });
-            let columns =
-                Self { reader, all: names.into_iter().map(with_role).collect(), sdk, is_one_signal };
+            let columns = Self {
+                reader,
+                all: names.into_iter().enumerate().map(with_role).collect(),
+                sdk,
+                is_one_signal,
+            };
             return columns.check().map(|()| Some(columns));
         }
         Ok(None)
@@ -125,7 +142,7 @@ impl Columns {
         {
             let is_same = |(other, its_name): &&(Role, String)| match role {
                 Role::Tag => its_name == name,
-                Role::OptedOut | Role::Subscribed => false,
+                Role::OptedOut | Role::OptedOutAt | Role::Subscribed => false,
                 _ => other == role,
             };
             if name.is_empty() {
@@ -133,7 +150,7 @@ impl Columns {
             }
             if let Some((_, earlier)) = self.all[..at].iter().find(is_same) {
                 return Err(format!(
-                    "the columns {earlier:?} and {name:?} mean the same: remove or rename one"
+                    "the columns {earlier:?} and {name:?} mean the same: name one in --ignore-columns"
                 ));
             }
         }
@@ -158,7 +175,7 @@ impl Columns {
             let names: Vec<_> = self
                 .all
                 .iter()
-                .filter(|(role, _)| wanted.contains(role))
+                .filter(|(role, name)| wanted.contains(role) && !name.is_empty())
                 .map(|(_, name)| name.as_str())
                 .collect();
             (!names.is_empty()).then(|| format!("These columns {what}: {}.", names.join(", ")))
@@ -173,8 +190,10 @@ impl Columns {
             .filter(|(role, _)| self.is_one_signal && self.find(*role).is_none())
             .map(|(_, name)| *name)
             .collect();
-        let opt_outs =
-            list(&[Role::OptedOut, Role::Subscribed, Role::NotificationTypes], "say who has opted out");
+        let opt_outs = list(
+            &[Role::OptedOut, Role::OptedOutAt, Role::Subscribed, Role::NotificationTypes],
+            "say who has opted out",
+        );
         let notes = [
             Some(opt_outs.unwrap_or_else(|| {
                 "No column says who has opted out, so all devices get pushes.".to_owned()
@@ -190,21 +209,31 @@ impl Columns {
 
 /// Returns what a tag probably is, if that is an address or its key, a language, or a time zone.
 pub(in crate::cli) fn looks_like(key: &str, value: &str) -> Option<Role> {
+    const IN_ADDRESSES: [&str; 6] = [
+        ":APA91",
+        "//fcm.googleapis.com/",
+        "//updates.push.services.",
+        "//web.push.apple.com/",
+        ".notify.windows.com/",
+        "\"p256dh\"",
+    ];
     let is_token = |byte: u8| byte.is_ascii_alphanumeric() || b"-_:".contains(&byte);
-    let is_endpoint =
-        ["https://fcm.googleapis.com/", "https://updates.push.services.", "https://web.push.apple.com/"];
     let is_long = value.len() >= 64 && value.bytes().all(is_token);
+    let name = plain(key);
+    let names = |words: &[&str]| words.iter().any(|word| name.contains(word));
     match role(&PLAIN, key) {
         Some(Role::Token | Role::Address(_) | Role::P256dh | Role::Auth) if value.len() >= 20 => {
             Some(Role::Token)
         }
-        Some(Role::Language) => Some(Role::Language),
-        Some(Role::TimeZone) if plain(key) != "zone" => Some(Role::TimeZone),
-        _ if is_long && (value.len() > 100 || plain(key).contains("token") || plain(key) == "identifier") => {
+        _ if is_long && (value.len() > 100 || names(&["token", "identifier", "push", "apns", "ios"])) => {
             Some(Role::Token)
         }
-        _ if is_endpoint.iter().any(|start| value.starts_with(start)) => Some(Role::Token),
-        _ => (value.contains('/') && parse_time_zone(value).is_ok()).then_some(Role::TimeZone),
+        _ if IN_ADDRESSES.iter().any(|part| value.contains(part)) => Some(Role::Token),
+        Some(Role::Language) => Some(Role::Language),
+        Some(Role::TimeZone) if name != "zone" => Some(Role::TimeZone),
+        _ if names(&["lang", "locale"]) && parse_language(value).is_ok() => Some(Role::Language),
+        _ => ((value.contains('/') || names(&["tz", "timezone"])) && parse_time_zone(value).is_ok())
+            .then_some(Role::TimeZone),
     }
 }
 

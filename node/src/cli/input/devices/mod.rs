@@ -28,6 +28,9 @@ const LINE_LEN_MAX: usize = 1024 * 1024;
 /// A quoted cell may contain line breaks, but a quote that is never closed must not swallow the file.
 const LINES_PER_ROW_MAX: usize = 32;
 
+/// The lines with one cell that may precede the header.
+const TITLES_MAX: usize = 4;
+
 /// What shows the notifications of an app that has no Carillon library.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
 #[serde(rename_all = "lowercase")]
@@ -76,7 +79,7 @@ pub(in crate::cli) enum Content {
     Device(Box<admin::Device>),
     /// The row is valid, but Carillon cannot reach such a device. The text names the kind, in the plural.
     LeftOut(&'static str),
-    /// The id, the address or the opt-out is faulty.
+    /// The id, the user, the address or the opt-out is faulty, and no opt-out can be saved.
     Unreadable,
 }
 
@@ -113,7 +116,7 @@ impl<'a> Devices<'a> {
         options: &Options,
     ) -> Result<Option<Self>, String> {
         let Ok(lines) = Lines::new(source, LINE_LEN_MAX) else { return Ok(None) };
-        let (mut records, mut separator) = (Records::new(lines), None);
+        let (mut records, mut separator, mut titles) = (Records::new(lines), None, 0);
         while let Some(Ok((line, record))) = records.next() {
             let text = match record {
                 Record::Object(json) => {
@@ -132,6 +135,14 @@ impl<'a> Devices<'a> {
             } else if !text.trim_matches([',', ';']).is_empty() {
                 let columns = Columns::of_header(&text, separator, options)
                     .map_err(|why| format!("line {line}: {why}"))?;
+                let is_title = !text.trim_end_matches([',', ';', '\t']).contains([',', ';', '\t', '|']);
+                if columns.as_ref().is_none_or(|it| titles > 0 && it.all.len() == 1) {
+                    titles += 1;
+                    if is_title && titles <= TITLES_MAX {
+                        continue;
+                    }
+                    break;
+                }
                 return Ok(columns.map(|columns| Self {
                     records,
                     columns: Some(Box::new(columns)),
@@ -180,7 +191,7 @@ impl Iterator for Devices<'_> {
                 Err(why) => return Some(Err(why)),
                 // Concatenated files repeat their header.
                 Ok((_, cells)) if cells.iter().all(String::is_empty) || columns.is_header(&cells) => {}
-                Ok((line, cells)) => return Some(Ok(row::read(columns, line, &cells))),
+                Ok((line, cells)) => return Some(Ok(row::read(columns, line, cells))),
             }
         }
     }

@@ -28,12 +28,19 @@ const DEVICE_TYPES: [(&str, Result<&str, &str>); 9] = [
     ("11 14 email sms", Err("mail addresses and phone numbers")),
 ];
 
+/// How SQL, pandas and programs write an empty cell. In a tag, only the first two mean that.
+const NULLS: [&str; 8] = ["NULL", "\\N", "null", "None", "NaN", "nan", "undefined", "<NA>"];
+/// The values of a column `status` that mean an opt-out.
+const OPTED_OUT: [&str; 5] = ["unsubscribed", "opted_out", "opted-out", "disabled", "deleted"];
+/// OneSignal subscribes Firefox with a key that all its customers share.
+const FIREFOX: &str = "https://updates.push.services.mozilla.com/wpush/v2/";
+
 struct Cells<'a> {
     columns: &'a Columns,
     cells: &'a [String],
 }
 
-pub(super) fn read(columns: &Columns, line: usize, cells: &[String]) -> Row {
+pub(super) fn read(columns: &Columns, line: usize, mut cells: Vec<String>) -> Row {
     let len = columns.all.len();
     if cells.len() < len || cells[len..].iter().any(|cell| !cell.is_empty()) {
         let why = format!(
@@ -42,10 +49,15 @@ pub(super) fn read(columns: &Columns, line: usize, cells: &[String]) -> Row {
         );
         return Row::unreadable(line, why);
     }
-    let (cells, mut faults) = (Cells { columns, cells }, Vec::new());
+    for (cell, (role, _)) in cells.iter_mut().zip(&columns.all) {
+        if NULLS[..if *role == Role::Tag { 2 } else { NULLS.len() }].contains(&cell.as_str()) {
+            cell.clear();
+        }
+    }
+    let (cells, mut faults) = (Cells { columns, cells: &cells }, Vec::new());
     let content = cells.device(&mut faults).unwrap_or_else(|fault| {
         faults.push(fault);
-        Content::Unreadable
+        cells.only_opt_outs().map_or(Content::Unreadable, |device| Content::Device(Box::new(device)))
     });
     Row { line, content, faults }
 }
@@ -53,30 +65,17 @@ pub(super) fn read(columns: &Columns, line: usize, cells: &[String]) -> Row {
 impl<'a> Cells<'a> {
     /// Adds the faults that cost only one value to `faults`.
     fn device(&self, faults: &mut Vec<Fault>) -> Result<Content, Fault> {
-        let kind = match self.cell(Role::DeviceType) {
-            None => self.cell(Role::Kind).map(|(_, kind)| kind.to_ascii_lowercase()),
-            Some((at, name)) => {
-                let known = DEVICE_TYPES
-                    .iter()
-                    .find(|(names, _)| names.split(' ').any(|it| it.eq_ignore_ascii_case(name)));
-                match known.ok_or_else(|| self.fault(at, "not a device type of OneSignal"))?.1 {
-                    Ok(kind) => Some(kind.to_owned()),
-                    Err(what) => return Ok(Content::LeftOut(what)),
-                }
-            }
+        let kind = match self.kind()? {
+            Ok(kind) => kind,
+            Err(what) => return Ok(Content::LeftOut(what)),
         };
-        let (address, opted_out) = (self.address(kind.as_deref())?, self.is_opted_out()?);
-        let opted_out_categories = self.categories()?;
-        let id = match (self.columns.find(Role::Id), &address) {
-            // An opt-out must reach the terminal even if its row has lost the address since the last import.
-            (Some(at), _) if address.is_some() || opted_out => {
-                self.name(at, |id| TerminalId::new(id).map(drop).map_err(|error| error.to_string()))?
-            }
-            (None, Some(address)) => {
-                let hash = Sha256::digest(&address.token);
-                format!("imported-{:032x}", hash[..16].iter().fold(0, |id, byte| id << 8 | u128::from(*byte)))
-            }
-            _ => return Ok(Content::LeftOut("rows without an address")),
+        let (opted_out, opted_out_categories) = (self.is_opted_out()?, self.categories()?);
+        let unusable = self.unusable(opted_out)?;
+        let address = if unusable.is_some() { None } else { self.address(kind.as_deref())? };
+        // An opt-out must reach the terminal even if its row has lost the address since the last import.
+        let is_needed = address.is_some() || opted_out || !opted_out_categories.is_empty();
+        let Some(id) = is_needed.then(|| self.id(address.as_ref())).transpose()?.flatten() else {
+            return Ok(Content::LeftOut(unusable.unwrap_or("rows without an address")));
         };
         let alias = self.columns.find(Role::User).map(|at| {
             self.name(at, |alias| {
@@ -101,6 +100,72 @@ impl<'a> Cells<'a> {
         Ok(Content::Device(Box::new(device)))
     }
 
+    /// Returns the opt-outs of a faulty row, if it has any and they can be read.
+    fn only_opt_outs(&self) -> Option<Device> {
+        let (opted_out, opted_out_categories) =
+            (self.is_opted_out().unwrap_or(false), self.categories().unwrap_or_default());
+        let address = self.address(self.kind().ok()?.ok()?.as_deref()).ok().flatten();
+        let id = self.id(address.as_ref()).ok()??;
+        // Without the address, a device that has only declined a category stays unreachable.
+        let address = address.filter(|_| opted_out);
+        (opted_out || !opted_out_categories.is_empty()).then(|| Device {
+            id,
+            address,
+            opted_out,
+            opted_out_categories,
+            ..Device::default()
+        })
+    }
+
+    /// Returns the kind of address that the row names, or as an inner error what is left out.
+    fn kind(&self) -> Result<Result<Option<String>, &'static str>, Fault> {
+        let Some((at, name)) = self.cell(Role::DeviceType) else {
+            // An iPhone may have a token of either service.
+            let kind = self.cell(Role::Kind).map(|(_, kind)| kind.to_ascii_lowercase());
+            return Ok(Ok(kind.filter(|kind| !["ios", "android", "web", "gcm"].contains(&kind.as_str()))));
+        };
+        let known =
+            DEVICE_TYPES.iter().find(|(names, _)| names.split(' ').any(|it| it.eq_ignore_ascii_case(name)));
+        let (_, kind) = known.ok_or_else(|| self.fault(at, "not a device type of OneSignal"))?;
+        Ok(kind.map(|kind| Some(kind.to_owned())))
+    }
+
+    /// Returns what a row of OneSignal's is, if its address is of no use.
+    fn unusable(&self, is_opted_out: bool) -> Result<Option<&'static str>, Fault> {
+        let is_firefox = self.cell(Role::Token).is_some_and(|(_, token)| token.starts_with(FIREFOX));
+        Ok(if !is_opted_out && self.lacks_permission()? {
+            Some("devices that are uninstalled or have no permission to notify")
+        } else {
+            (self.columns.is_one_signal && is_firefox)
+                .then_some("Firefox subscriptions with OneSignal's own key")
+        })
+    }
+
+    /// Returns whether OneSignal's state is a missing permission or an error, which may pass, and not the user's choice.
+    fn lacks_permission(&self) -> Result<bool, Fault> {
+        Ok(matches!(self.notification_types()?, Some(0 | -21..=-3 | -29..=-23 | -99)))
+    }
+
+    fn notification_types(&self) -> Result<Option<i64>, Fault> {
+        let parse = |(at, cell): (usize, &str)| {
+            cell.strip_suffix(".0").unwrap_or(cell).parse().map_err(|_| self.fault(at, "not a whole number"))
+        };
+        self.cell(Role::NotificationTypes).map(parse).transpose()
+    }
+
+    /// Without a column of ids, every spelling of an address gives the same id.
+    fn id(&self, address: Option<&DeviceAddress>) -> Result<Option<String>, Fault> {
+        if let Some(at) = self.columns.find(Role::Id) {
+            return self
+                .name(at, |id| TerminalId::new(id).map(drop).map_err(|error| error.to_string()))
+                .map(Some);
+        }
+        Ok(address.map(|address| {
+            let hash = Sha256::digest(&address.token);
+            format!("imported-{:032x}", hash[..16].iter().fold(0, |id, byte| id << 8 | u128::from(*byte)))
+        }))
+    }
+
     fn address(&self, named: Option<&str>) -> Result<Option<DeviceAddress>, Fault> {
         let mut given = self.columns.all.iter().enumerate().filter(|(at, (role, _))| {
             matches!(role, Role::Token | Role::Address(_)) && !self.cells[*at].is_empty()
@@ -122,9 +187,7 @@ impl<'a> Cells<'a> {
         let kind =
             if let Role::Address(kind) = role { Some(*kind) } else { named.or_else(|| kind_by_form(&token)) };
         let kind = match kind.ok_or_else(|| self.fault(at, unknown))? {
-            "apns" if self.flag(Role::Sandbox)? == Some(true) || text(Role::TestType) == "1" => {
-                "apns-sandbox"
-            }
+            "apns" if self.is_sandbox()? || text(Role::TestType) == "1" => "apns-sandbox",
             "huawei" => {
                 token.insert_str(0, "huawei:");
                 "webhook"
@@ -136,7 +199,15 @@ impl<'a> Cells<'a> {
                        the extra_fields web_p256 and web_auth";
             return Err(self.fault(at, why));
         }
-        wake::address::of_kind(kind, &token, &p256dh, &auth).map_err(|invalid| {
+        if kind == "fcm" && token.len() >= 64 && kind_by_form(&token) == Some("apns") {
+            return Err(
+                self.fault(at, "this is an APNs token, not one of FCM: name the column apns or token")
+            );
+        }
+        if kind == "fcm" && token.bytes().all(|byte| byte.is_ascii_alphabetic()) {
+            return Err(self.fault(at, "this is a word, not an FCM token: empty the cell"));
+        }
+        let parsed = wake::address::of_kind(kind, &token, &p256dh, &auth).map_err(|invalid| {
             let roles = [("p256dh", Role::P256dh), ("auth", Role::Auth), ("kind", Role::Kind)];
             let column = roles
                 .iter()
@@ -146,7 +217,7 @@ impl<'a> Cells<'a> {
         })?;
         Ok(Some(DeviceAddress {
             kind: kind.to_owned(),
-            token,
+            token: parsed.target.as_str().to_owned(),
             p256dh,
             auth,
             native: Sdk::to_proto(Some(self.columns.sdk)),
@@ -155,15 +226,18 @@ impl<'a> Cells<'a> {
 
     /// Any column that says so opts the device out.
     fn is_opted_out(&self) -> Result<bool, Fault> {
-        let mut is_opted_out = false;
-        for (at, (role, _)) in
-            self.columns.all.iter().enumerate().filter(|(at, _)| !self.cells[*at].is_empty())
-        {
+        if self.lacks_permission()? {
+            return Ok(false);
+        }
+        let mut is_opted_out = self.notification_types()?.is_some_and(|state| state <= 0);
+        for (at, (role, name)) in self.columns.all.iter().enumerate() {
+            let is_given = !self.cells[at].is_empty();
             is_opted_out |= match role {
-                Role::OptedOut => self.flag_at(at)?,
+                Role::OptedOut => is_given && self.flag_at(at)?,
+                Role::OptedOutAt => is_given,
                 Role::Subscribed => !self.flag_at(at)?,
-                Role::NotificationTypes => {
-                    self.cells[at].parse::<i64>().map_err(|_| self.fault(at, "not a whole number"))? <= 0
+                Role::Tag if name.eq_ignore_ascii_case("status") => {
+                    OPTED_OUT.iter().any(|word| word.eq_ignore_ascii_case(&self.cells[at]))
                 }
                 _ => false,
             };
@@ -186,11 +260,22 @@ impl<'a> Cells<'a> {
     fn name(&self, at: usize, check: impl Fn(&str) -> Result<(), String>) -> Result<String, Fault> {
         let cell = &self.cells[at];
         check(cell).and_then(|()| check_unrounded(cell)).map_err(|why| self.fault(at, why))?;
+        if cell.strip_suffix(".0").is_some_and(|digits| digits.parse::<u64>().is_ok()) {
+            return Err(self.fault(
+                at,
+                format!("{cell} is a whole number that was saved as a fraction: save it as text"),
+            ));
+        }
         Ok(cell.clone())
     }
 
-    fn flag(&self, role: Role) -> Result<Option<bool>, Fault> {
-        self.cell(role).map(|(at, _)| self.flag_at(at)).transpose()
+    fn is_sandbox(&self) -> Result<bool, Fault> {
+        let Some((at, cell)) = self.cell(Role::Sandbox) else { return Ok(false) };
+        match cell.to_ascii_lowercase().as_str() {
+            "sandbox" | "development" | "dev" => Ok(true),
+            "production" | "prod" => Ok(false),
+            _ => self.flag_at(at),
+        }
     }
 
     fn flag_at(&self, at: usize) -> Result<bool, Fault> {
@@ -281,7 +366,10 @@ pub(super) fn check_category(name: &str) -> Result<(), String> {
 }
 
 fn check_unrounded(cell: &str) -> Result<(), String> {
-    match cell.contains("E+") && cell.replace(',', ".").parse::<f64>().is_ok() {
+    match cell.contains('+')
+        && cell.replace(',', ".").parse::<f64>().is_ok_and(|number| number >= 1e10)
+        && cell.contains(['E', 'e'])
+    {
         true => {
             Err(format!("{cell} is a long number that a spreadsheet has rounded: format its column as text"))
         }

@@ -59,6 +59,56 @@ fn an_export_of_one_signal_gives_users_tags_profiles_addresses_and_opt_outs() {
 }
 
 #[test]
+fn only_a_users_choice_is_an_opt_out_of_one_signal() {
+    let row = |invalid, state| {
+        read(&format!("{ONE_SIGNAL}\np,{},en,0,0,,{invalid},,,{state},,", apns())).unwrap().remove(0)
+    };
+    for state in ["-2", "-22", "-31", "-2.0", "1", ""] {
+        assert_eq!(row("t", state)["opted_out"], true, "{state}");
+    }
+    for state in ["0", "-9", "-10", "-18", "-99"] {
+        assert!(row("t", state).as_str().is_some_and(|what| what.contains("no permission")), "{state}");
+    }
+    let firefox =
+        format!("p,https://updates.push.services.mozilla.com/wpush/v2/a,en,0,8,,f,,,1,{AUTH},{P256DH}");
+    assert_eq!(
+        read(&format!("{ONE_SIGNAL}\n{firefox}")).unwrap(),
+        ["Firefox subscriptions with OneSignal's own key"]
+    );
+}
+
+#[test]
+fn a_faulty_row_keeps_its_opt_outs() {
+    let apns = apns();
+    for row in ["a,bad,ann,true,", "a,bad,ann,false,news", &format!("a,{apns},1001.0,true,")] {
+        let text = format!("id,apns,user,opted_out,opted_out_categories\n{row}");
+        let row =
+            Devices::open(text.as_bytes(), &Options::default()).unwrap().unwrap().next().unwrap().unwrap();
+        let Content::Device(device) = row.content else { panic!("{text}") };
+        assert!(row.faults.len() == 1 && (device.opted_out || device.opted_out_categories == ["news"]));
+    }
+}
+
+#[test]
+fn the_tables_of_common_back_ends_are_read_as_they_are_meant() {
+    let (apns, upper) = (apns(), apns().to_uppercase());
+    let meant = json!({
+        "id": "1", "alias": "", "address": { "kind": "apns", "token": apns, "native": "platform" }, "opted_out": true,
+    });
+    for text in [
+        format!("id,device_id,registration_id,active,user_id,name\n1,x,{apns},False,NULL,\\N"),
+        format!(",id,token,service,push_enabled,user,language\n0,1,{upper},ios,no,None,nan"),
+        format!(
+            "Devices of May,,\nid,apns,unsubscribed_at,user,environment\n1,{apns},2026-05-01,,production"
+        ),
+    ] {
+        assert_eq!(read(&text).expect(&text), [meant.clone()], "{text}");
+    }
+    let ids = read(&format!("token\n{apns}\n{upper}")).unwrap();
+    assert_eq!(ids[0]["id"], ids[1]["id"]);
+}
+
+#[test]
 fn a_table_is_the_same_however_it_was_saved() {
     let fcm = fcm();
     let meant = read(&format!(
@@ -110,6 +160,13 @@ fn a_fault_names_its_line_and_column_but_no_address() {
             format!("id,apns,user\na,{apns},4.91701E+11"),
             "line 2, column 3 (user): 4.91701E+11 is a long number",
         ),
+        (
+            format!("fcm,user\n{fcm},1.2345678901234568e+17"),
+            "line 2, column 2 (user): 1.2345678901234568e+17 is a long",
+        ),
+        (format!("fcm\n{apns}"), "line 2, column 1 (fcm): this is an APNs token"),
+        ("fcm\nBLACKLISTED".to_owned(), "line 2, column 1 (fcm): this is a word"),
+        (format!("fcm,subscribed\n{fcm},"), "line 2, column 2 (subscribed): must be true or false"),
         (format!("id,apns\n,{apns}"), "line 2, column 1 (id): "),
         (
             format!("id,apns,old_token\na,{apns},{fcm}"),
@@ -156,6 +213,11 @@ fn a_tag_is_recognised_as_a_token_a_language_or_a_zone() {
         ("lang", "de", Some(Role::Language)),
         ("tz", "UTC", Some(Role::TimeZone)),
         ("place", "Europe/Berlin", Some(Role::TimeZone)),
+        ("push_id", &apns(), Some(Role::Token)),
+        ("old_tokens", &json!([fcm()]).to_string(), Some(Role::Token)),
+        ("url", "https://a.notify.windows.com/w/", Some(Role::Token)),
+        ("preferred_language", "de", Some(Role::Language)),
+        ("user_tz", "UTC", Some(Role::TimeZone)),
         ("zone", "a", None),
         ("subscription", "gold", None),
         ("firmware", &apns(), None),

@@ -13,7 +13,7 @@ use cluster_proto::Level;
 use serde::Serialize;
 use tokio::sync::mpsc;
 
-use self::survey::{Found, Repeated};
+use self::survey::{Found, Merger, Survey};
 use crate::cli::{
     Failure,
     client::{Client, level, rpc},
@@ -31,6 +31,8 @@ use crate::cli::{
 const CALL_DEVICES_MAX: usize = 1_000;
 /// Half of what a node takes in a request.
 const CALL_LEN_MAX: usize = 2 * 1024 * 1024;
+const NUMERIC_IDS: &str = "Some ids are numbers. If another table has the same numbers for other devices, its rows \
+                           would replace these: then pass --ignore-columns id.";
 
 #[derive(Debug, Default, PartialEq, Args)]
 #[command(next_help_heading = "Devices")]
@@ -44,6 +46,9 @@ pub(super) struct DeviceArgs {
     /// Import despite faults: leave out a faulty language, zone or tag, and a row with any other fault
     #[arg(long)]
     skip_faults: bool,
+    /// Also import the devices whose terminals were deleted after an earlier import
+    #[arg(long)]
+    restore_deleted: bool,
 }
 
 #[derive(Debug, Default, Serialize)]
@@ -63,10 +68,11 @@ struct Imported {
     unchanged: u64,
     have_library: u64,
     duplicates: u64,
+    deleted: u64,
 }
 
-/// The devices of one call, and the line of the first.
-type Call = (usize, Vec<admin::Device>);
+/// The devices of one call, and the file and line of the first.
+type Call = ((usize, usize), Vec<admin::Device>);
 
 impl DeviceArgs {
     /// Returns `None` if the file holds something else. A pipe is not opened, because that would consume its start.
@@ -95,14 +101,18 @@ pub(super) async fn run(
 ) -> Result<(), Failure> {
     let progress = Progress::start("importing");
     progress.step("checking the files");
-    let (mut report, mut repeated) = (Report { dry_run, ..Report::default() }, Vec::new());
+    let (mut advice, mut survey) = (Vec::new(), Survey::default());
     let counter = progress.counter(None, Unit::Items("rows"));
     for file in files {
         let rows = args.reopen(file)?;
-        report.advice.extend(rows.notes());
-        let surveyed = report.found.survey(&file.display().to_string(), rows.inspect(|_| counter.add(1)));
-        repeated.push(surveyed.map_err(|why| refused(file, &why))?);
+        advice.extend(rows.notes());
+        let surveyed = survey.add_file(file.display().to_string(), rows.inspect(|_| counter.add(1)));
+        surveyed.map_err(|why| refused(file, &why))?;
     }
+    advice.extend(survey.has_numeric_ids.then(|| NUMERIC_IDS.to_owned()));
+    let (found, superseded) =
+        survey.finish().map_err(|why| Failure::Refused(format!("{why}\nNothing is imported.")))?;
+    let mut report = Report { dry_run, found, imported: None, advice };
     let Found { faults, first_faults, devices, addresses, .. } = &report.found;
     if *faults > 0 && !args.skip_faults {
         return Err(Failure::Refused(format!(
@@ -127,24 +137,18 @@ pub(super) async fn run(
         progress.step("sending");
         let (counter, mut imported) =
             (progress.counter(Some(*devices), Unit::Items("devices")), Imported::default());
-        for (file, repeated) in files.iter().zip(repeated) {
-            let mut calls = read_calls(args.reopen(file)?, repeated);
-            while let Some(call) = calls.recv().await {
-                let (line, devices) =
-                    call.map_err(|why| Failure::Refused(format!("{}: {why}", file.display())))?;
-                let len = devices.len();
-                let request = admin::ImportDevicesRequest { app: client.app.clone(), devices };
-                imported.add(
-                    client
-                        .call(request, rpc!(wakes.import_devices))
-                        .await
-                        .map_err(|failure| stopped(file, line, failure))?,
-                );
-                counter.add(len);
-            }
+        let opened = files.iter().map(|file| Ok((file.clone(), args.reopen(file)?)));
+        let mut calls = read_calls(opened.collect::<Result<_, Failure>>()?, Merger::new(superseded));
+        while let Some(call) = calls.recv().await {
+            let ((file, line), devices) = call.map_err(Failure::Refused)?;
+            let (len, restore_deleted) = (devices.len(), args.restore_deleted);
+            let request = admin::ImportDevicesRequest { app: client.app.clone(), devices, restore_deleted };
+            let counts = client.call(request, rpc!(wakes.import_devices)).await;
+            imported.add(counts.map_err(|failure| stopped(&files[file], line, failure))?);
+            counter.add(len);
         }
-        let Imported { added, changed, unchanged, have_library, .. } = imported;
-        if added + changed + unchanged + have_library != *devices {
+        let Imported { added, changed, unchanged, have_library, deleted, .. } = imported;
+        if added + changed + unchanged + have_library + deleted != *devices {
             return Err(Failure::Refused(
                 "a file changed while it was being imported: run the command again".to_owned(),
             ));
@@ -156,24 +160,26 @@ pub(super) async fn run(
 }
 
 /// Reads on a thread of its own, so that the next call is ready when one returns.
-fn read_calls(rows: Devices<'static>, repeated: Repeated) -> mpsc::Receiver<Result<Call, String>> {
+fn read_calls(
+    files: Vec<(PathBuf, Devices<'static>)>,
+    mut merger: Merger,
+) -> mpsc::Receiver<Result<Call, String>> {
     let (calls, receiver) = mpsc::channel(1);
     // Health: the caller gets the outcome.
     tokio::task::spawn_blocking(move || {
         let (mut call, mut len) = (Call::default(), 0);
-        for row in rows {
-            let (line, mut device) = match row {
-                Ok(Row { line, content: Content::Device(device), .. })
-                    if !repeated.superseded.contains(&line) =>
-                {
-                    (line, *device)
-                }
+        let rows = files.into_iter().enumerate().flat_map(|(file, (path, rows))| {
+            rows.map(move |row| (file, row.map_err(|why| format!("{}: {why}", path.display()))))
+        });
+        for (file, row) in rows {
+            let (line, device) = match row {
+                Ok(Row { line, content: Content::Device(device), .. }) => (line, *device),
                 Ok(_) => continue,
                 Err(why) => return calls.blocking_send(Err(why)).ok(),
             };
-            device.opted_out |= repeated.opted_out.contains(&line);
+            let Some(device) = merger.merge((file as u8, line as u32), device) else { continue };
             if call.1.is_empty() {
-                (call.0, len) = (line, 0);
+                (call.0, len) = ((file, line), 0);
             }
             len += prost::Message::encoded_len(&device);
             call.1.push(device);
@@ -202,6 +208,7 @@ impl Imported {
         self.unchanged += counts.unchanged;
         self.have_library += counts.have_library;
         self.duplicates += counts.duplicates;
+        self.deleted += counts.deleted;
     }
 }
 
@@ -212,11 +219,13 @@ impl Report {
             vec![(if self.dry_run { "would be imported" } else { "imported" }.to_owned(), *devices)];
         counts.extend(addresses.iter().map(|(service, count)| (format!("  at {service}"), *count)));
         let mut more = vec![("  with a user", *with_user), ("  opted out", *opted_out)];
-        if let Some(Imported { added, changed, unchanged, have_library, duplicates }) = self.imported {
+        if let Some(Imported { added, changed, unchanged, have_library, duplicates, deleted }) = self.imported
+        {
             more.extend([("  new", added), ("  changed", changed), ("  unchanged", unchanged)]);
             more.extend([
                 ("  have a Carillon library by now", have_library),
                 ("  had another terminal's address", duplicates),
+                ("  stay deleted without --restore-deleted", deleted),
             ]);
         }
         counts.extend(
