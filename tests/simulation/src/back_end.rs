@@ -14,7 +14,7 @@ use cluster_proto::{
     link::UnbindReason,
     login::{LoginChange, Secret},
     sign_in::SignInChange,
-    wake::{Service, ServiceRow, WakeChange, WakeOptions},
+    wake::{NOTIFICATION_TYPE, Service, ServiceRow, WakeChange, WakeOptions},
 };
 use control::machine::{Answer, Question};
 use fabric_core::mqtt::rules;
@@ -25,7 +25,9 @@ use tokio::sync::oneshot;
 use crate::{
     context::Context,
     control::Control,
+    coverage::Branch,
     event::Event,
+    imports,
     links::Links,
     message::{self, INBOX, Key, SAVED, SECRET, TAG, alias},
     plan::{
@@ -111,6 +113,7 @@ pub(crate) fn setup(profile: &Profile, key: SigningKey) -> Vec<CommandBody> {
     bodies.extend(profile.waits_when_full.then_some(CommandBody::SetWhenFull { app: APP, waits: true }));
     if profile.has_phones {
         bodies.extend(message::SERVICES.map(set_account));
+        bodies.extend(profile.has_imports.then(|| set_account(Service::Webhook)));
         let (url, secret) = ("https://sms.example/".to_owned(), Bytes::from_static(b"secret"));
         let webhook = Webhook { url, secret, expand: false, kinds: Vec::new() };
         bodies.push(CommandBody::Fallback(FallbackChange::SetWebhook(APP, webhook)));
@@ -119,7 +122,9 @@ pub(crate) fn setup(profile: &Profile, key: SigningKey) -> Vec<CommandBody> {
 }
 
 fn set_account(service: Service) -> CommandBody {
-    let account = ServiceRow { service, details: Vec::new(), credentials: Secret(Vec::new()) };
+    let channels =
+        (service == Service::Webhook).then(|| ("channels".to_owned(), format!("{}=50", message::CHANNEL)));
+    let account = ServiceRow { service, details: Vec::from_iter(channels), credentials: Secret(Vec::new()) };
     CommandBody::Wake(WakeChange::SetService(APP, account))
 }
 
@@ -169,6 +174,9 @@ impl BackEnd {
             BackEndOp::Delete { terminal } => {
                 cx.oracle.number_of(terminal).map(|no| Request::Delete { terminal, no })
             }
+            BackEndOp::Import { terminal } => {
+                cx.oracle.number_of(terminal).and_then(|_| command(imports::command(terminal, number)))
+            }
             BackEndOp::Kick { terminal } => Some(Request::Kick(terminal)),
             BackEndOp::Revoke { terminal } => cx.oracle.number_of(terminal).and_then(|_| {
                 let issued_until = (cx.time.wall_ms() / 1_000).max(cx.oracle.revoked_until(terminal) + 1);
@@ -217,13 +225,17 @@ impl BackEnd {
             topic,
             options.release.as_ref().map(|plan| plan.not_before_ms),
         );
+        // A native address can show nothing else.
+        let is_notification = cx.profile.has_imports && !(key.0 / 10).is_multiple_of(11);
+        let payload = if is_notification { message::notification } else { message::payload };
+        let content_type = is_notification.then(|| NOTIFICATION_TYPE.to_owned());
         let message = Message {
             app: APP,
             kind: audience.kind(),
             topic: topic.to_owned(),
             qos: push.qos,
-            payload: Bytes::from(message::payload(key, push.padding)),
-            properties: MessageProperties::default(),
+            payload: Bytes::from(payload(key, push.padding)),
+            properties: MessageProperties { content_type, ..MessageProperties::default() },
             publisher: None,
             retain: false,
             tells_expiry: push.ttl_ms.is_some(),
@@ -243,6 +255,13 @@ impl BackEnd {
 
     pub(crate) fn propose(&mut self, cx: &mut Context, body: CommandBody) {
         self.call(cx, Request::Command(Box::new(body)));
+    }
+
+    pub(crate) fn confirm(&mut self, cx: &mut Context, terminal: usize, push: PushId) {
+        let Some(no) = cx.oracle.number_of(terminal) else { return };
+        cx.reach(Branch::WakeConfirmed);
+        cx.oracle.reporting(cx.time.now(), terminal, &[push]);
+        self.propose(cx, CommandBody::Wake(WakeChange::Confirm(APP, vec![(push, no)])));
     }
 
     /// Registers the clients that are deleted or anonymous when the faults have stopped, so that no resume corrects their

@@ -38,6 +38,8 @@ pub(crate) enum Event {
     ToSocket(Conn, Segment),
     Terminal(usize, TerminalEvent),
     Phone(usize, PhoneEvent),
+    /// The vendor behind the webhook reports that it has delivered a push to a terminal.
+    Confirmation(usize, PushId),
     /// A request to the inbox arrives at the leader.
     Inbox(PhoneCall, InboxRequest),
     Control(ControlEvent),

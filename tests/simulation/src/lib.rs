@@ -18,6 +18,7 @@ mod control;
 mod coverage;
 mod edges;
 mod event;
+mod imports;
 mod joins;
 mod links;
 mod message;

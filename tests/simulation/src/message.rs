@@ -7,6 +7,8 @@ use serde_json::Value;
 
 /// Fills a payload to its length.
 pub(crate) const PADDING: char = '~';
+const TITLE_START: &[u8] = br#"{"title":""#;
+const TITLE_END: &[u8] = br#""}"#;
 /// The topic of pushes that name their terminals.
 pub(crate) const INBOX: &str = "inbox";
 /// The topic of the shared subscription, and its filter.
@@ -27,6 +29,9 @@ pub(crate) const SAVED: &str = "even";
 
 /// The push services of the phones.
 pub(crate) const SERVICES: [Service; 3] = [Service::WebPush, Service::Fcm, Service::Apns];
+
+/// The channel of the webhook for wakes.
+pub(crate) const CHANNEL: &str = "vendor";
 
 /// The name of the back-end's token.
 pub(crate) const SENDER: &str = "shop";
@@ -62,7 +67,14 @@ pub(crate) fn payload(key: Key, padding: usize) -> Vec<u8> {
     payload
 }
 
+/// Returns a notification whose title is [`payload`].
+pub(crate) fn notification(key: Key, padding: usize) -> Vec<u8> {
+    [TITLE_START, &payload(key, padding), TITLE_END].concat()
+}
+
 pub(crate) fn key_of(payload: &[u8]) -> Option<Key> {
+    let title = payload.strip_prefix(TITLE_START).and_then(|rest| rest.strip_suffix(TITLE_END));
+    let payload = title.unwrap_or(payload);
     Key::from_payload(payload.split(|byte| *byte == PADDING as u8).next()?)
 }
 

@@ -161,6 +161,9 @@ impl Phone {
         let address = match cx.time.below(6, ("address", self.terminal)) {
             0 => Address { target: Target::WebPush(format!("https://push.example/{token}")), key },
             1 => Address { target: Target::Apns(token), key },
+            3 | 4 if cx.profile.has_imports => {
+                Address { target: Target::Webhook(format!("{}:{token}", message::CHANNEL)), key }
+            }
             2 => Address { target: Target::FcmToken(token), key: None },
             _ => Address { target: Target::FcmToken(token), key },
         };

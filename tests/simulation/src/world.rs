@@ -182,6 +182,7 @@ impl World {
                 self.terminal(index, |terminal, around| terminal.handle(around, event))
             }
             Event::Phone(index, event) => self.phones[index].handle(cx, event),
+            Event::Confirmation(terminal, push) => self.back_end.confirm(cx, terminal, push),
             Event::Inbox(call, request) => control.serve_inbox(cx, call, &request),
             Event::Control(event) => control.handle(cx, links, event),
             Event::Call(call) => self.back_end.attempt(cx, control, links, call),

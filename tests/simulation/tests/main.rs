@@ -50,6 +50,14 @@ fn seeds_with_phones_lose_no_wake_and_hand_over_exactly_who_lacks_a_push() {
 }
 
 #[test]
+fn native_addresses_and_the_webhook_lose_no_wake_and_cause_no_needless_fallback() {
+    assert_reached(
+        (27_000_003..).step_by(8).take(10),
+        &[Branch::SentNatively, Branch::AppUpdated, Branch::WakeConfirmed, Branch::HandedOver],
+    );
+}
+
+#[test]
 fn people_get_one_text_outside_their_quiet_hours_and_nothing_of_the_last_user() {
     use Branch::{
         HeldUntilMorning, KeptForNextUser, OptedOut, OtherDevice, QuietByClock, Translated, WaitedForDevice,

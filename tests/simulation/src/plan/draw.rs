@@ -5,8 +5,8 @@
 
 use cluster_proto::{
     Qos,
-    fallback::{FallbackOptions, Unless},
-    wake::Form,
+    fallback::{FallbackOptions, Proof, Reached, Unless},
+    wake::{Form, Service},
 };
 use rand::{RngExt as _, rngs::ChaCha12Rng, seq::IndexedRandom as _};
 
@@ -95,6 +95,16 @@ const PHONE_KINDS: &[(u32, Kind)] = &[
         Operation::BackEnd(BackEndOp::Account { service, is_set })
     }),
 ];
+/// The additional kinds of a run with imports.
+const IMPORT_KINDS: &[(u32, Kind)] = &[
+    (4, |d| Operation::BackEnd(BackEndOp::Import { terminal: d.terminal() })),
+    (1, |d| {
+        Operation::BackEnd(BackEndOp::Account {
+            service: Service::Webhook,
+            is_set: d.random.random_ratio(2, 3),
+        })
+    }),
+];
 /// The kind that no run with phones lacks.
 const PHONE_PUSH: (u32, Kind) = (20, |d| Operation::BackEnd(BackEndOp::Push(d.phone_push())));
 
@@ -106,6 +116,9 @@ pub(super) fn steps(random: &mut ChaCha12Rng, profile: &Profile) -> Vec<Step> {
     if profile.has_phones {
         kinds.extend(some_of(random, PHONE_KINDS));
         kinds.push(PHONE_PUSH);
+    }
+    if profile.has_imports {
+        kinds.extend(IMPORT_KINDS);
     }
     let qos = some_of(random, &[Qos::AtMostOnce, Qos::AtLeastOnce, Qos::AtLeastOnce, Qos::ExactlyOnce]);
     let news = NEWS_FILTERS.map(|filter| (NEWS[0], filter));
@@ -127,8 +140,11 @@ pub(super) fn steps(random: &mut ChaCha12Rng, profile: &Profile) -> Vec<Step> {
             let subscribe = TerminalOp::Subscribe { filter, qos: drawer.qos() };
             operations.push((SECOND, Operation::Terminal(terminal, subscribe)));
         }
-        operations
-            .extend(profile.has_phones.then_some((SECOND, Operation::Phone(terminal, PhoneOp::Register))));
+        let address = match profile.has_imports && terminal.is_multiple_of(2) {
+            true => Operation::BackEnd(BackEndOp::Import { terminal }),
+            false => Operation::Phone(terminal, PhoneOp::Register),
+        };
+        operations.extend(profile.has_phones.then_some((SECOND, address)));
     }
     let mut at = 2 * SECOND;
     for _ in 0..drawer.random.random_range(40..240) {
@@ -231,10 +247,14 @@ impl Drawer<'_> {
             form: self.one_of(&[Form::Sealed, Form::Sealed, Form::Signal, Form::Plain]),
             grace_ms: self.one_of(&[0, 300, 5_000]),
         };
-        let fallback = FallbackOptions {
+        let mut fallback = FallbackOptions {
             after_ms: self.one_of(&[1_000, 2_000, 6_000]),
             unless: self.one_of(&[Unless::Delivered, Unless::Delivered, Unless::Opened]),
         };
+        if self.profile.has_imports {
+            let proof = self.one_of(&[Proof::Delivered, Proof::Displayed, Proof::Opened]);
+            fallback.unless = Reached { proof, counts_native: self.random.random_ratio(3, 4) }.into();
+        }
         Push {
             to: if matches!(push.to, Target::Topic(_)) { Target::All } else { push.to },
             qos: push.qos.max(Qos::AtLeastOnce),

@@ -38,6 +38,9 @@ const COPIES_FROM: u64 = 11_000_000;
 /// From this seed on, one in ten changes the cluster's settings.
 const SETTINGS_FROM: u64 = 12_000_000;
 
+/// From this seed on, half of the runs with phones import native addresses and use the webhook.
+const IMPORTS_FROM: u64 = 27_000_000;
+
 /// What a run does. The same plan gives the same run.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(bound(deserialize = "'de: 'static"))]
@@ -69,6 +72,7 @@ impl Plan {
             profile.focus_on_share();
         } else if seed % 20 == 7 || (seed >= MORE_PHONES_FROM && seed % 4 == 3) {
             profile.add_phones(random);
+            profile.has_imports = seed >= IMPORTS_FROM && seed % 8 == 3;
         } else if seed % 40 == 2 || (seed >= MORE_PEOPLE_FROM && seed % 10 == 4) {
             profile.add_people();
             if seed >= REGISTRY_FROM && seed % 20 == 14 {

@@ -145,6 +145,10 @@ pub(crate) enum BackEndOp {
     Revoke {
         terminal: usize,
     },
+    /// Imports a native address for a registered terminal.
+    Import {
+        terminal: usize,
+    },
     /// Registers an anonymous terminal that is not durable.
     Register {
         terminal: usize,

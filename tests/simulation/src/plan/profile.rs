@@ -42,6 +42,9 @@ pub(crate) struct Profile {
     /// See [`Self::add_copies`].
     #[serde(default)]
     pub(crate) has_copies: bool,
+    /// Phones are imported with native addresses, some use the webhook, and pushes are notifications.
+    #[serde(default)]
+    pub(crate) has_imports: bool,
     /// How many wakes the services do not simply accept, until the faults stop.
     pub(crate) wake_failure_percent: u64,
     /// If set, the leader restores a resume item by item, with up to this much time between two steps.
@@ -170,6 +173,7 @@ impl Profile {
             has_idle_app: false,
             waits_when_full: false,
             has_copies: false,
+            has_imports: false,
             wake_failure_percent: 0,
             resume_step: None,
         }
@@ -263,6 +267,9 @@ impl fmt::Display for Profile {
         }
         if self.has_phones {
             writeln!(f, "with phones; {} % of the wakes fail", self.wake_failure_percent)?;
+        }
+        if self.has_imports {
+            writeln!(f, "with native addresses and a webhook")?;
         }
         let mut kinds = self.terminals.iter().take(self.active()).enumerate();
         kinds.try_for_each(|(index, kind)| writeln!(f, "terminal-{index}: {kind:?}"))

@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use cluster_proto::{
     AppId, NodeId, PushId,
-    wake::{AddressRow, Form},
+    wake::{AddressRow, Form, Service},
 };
 use control::machine::{self, Answer, Placement, Question, Wake, WakeOutcome, WakeSender};
 use raft_store::Command;
@@ -197,7 +197,8 @@ impl Term {
         *is_sent = true;
         // A follower has the content from the leader's request.
         cx.oracle.identify(content.envelope.id, content.envelope.wave);
-        let form = content.options.form.for_address(&address.address);
+        let is_native = address.address.is_native();
+        let form = if is_native { Form::Plain } else { content.options.form.for_address(&address.address) };
         let outcome = service::outcome(cx, (push.0, terminal));
         cx.trace.mix_frame(cx.time.now(), &(push, terminal, form));
         cx.note(|| {
@@ -214,7 +215,7 @@ impl Term {
             cx.time.now(),
             self.number,
             (terminal, push),
-            (address.version, account),
+            (address, account),
             (outcome.verdict, outcome.responds_after),
         );
         if let Some(delay) = outcome.arrives_after {
@@ -223,7 +224,14 @@ impl Term {
             if form != Form::Signal {
                 cx.oracle.exposed(terminal, push, &content.envelope.message);
             }
-            cx.time.after(delay, Event::Phone(terminal, event));
+            // An app without a library reports nothing.
+            if !is_native {
+                cx.time.after(delay, Event::Phone(terminal, event));
+            }
+            if address.address.target.service() == Service::Webhook && form != Form::Signal && delay % 2 == 0
+            {
+                cx.time.after(delay, Event::Confirmation(terminal, id));
+            }
         }
         (outcome.responds_after, outcome.verdict.because(""))
     }

@@ -4,17 +4,23 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_proto::{
     command::TerminalChange,
-    wake::{AttemptResult, Service, Target, Unwakeable, WakeChange},
+    wake::{AttemptResult, Device, Service, Target, Unwakeable, WakeChange},
 };
 use raft_store::CommandBody;
 use tables::Applied;
 
-use crate::{message, oracle::clients::Clients};
+use crate::{
+    coverage::{Branch, Coverage},
+    message,
+    oracle::clients::Clients,
+};
 
 #[derive(Debug, Default)]
 pub(super) struct Addresses {
     services: BTreeSet<Service>,
     by_terminal: BTreeMap<usize, Registration>,
+    /// The address of each terminal's last import.
+    imported: BTreeMap<usize, Target>,
 }
 
 #[derive(Debug)]
@@ -28,7 +34,13 @@ struct Registration {
 }
 
 impl Addresses {
-    pub(super) fn follow(&mut self, clients: &Clients, body: &CommandBody, result: &Applied) {
+    pub(super) fn follow(
+        &mut self,
+        clients: &Clients,
+        coverage: &mut Coverage,
+        body: &CommandBody,
+        result: &Applied,
+    ) {
         match body {
             _ if matches!(result, Applied::Refused(_)) => {}
             CommandBody::Wake(WakeChange::SetService(_, row)) => self.services.extend([row.service]),
@@ -39,17 +51,45 @@ impl Addresses {
                 let target = address.as_ref().map(|address| address.target.clone());
                 let new =
                     Registration { target, version: None, was_rejected: false, secret_hash: *secret_hash };
-                self.by_terminal.extend(clients.terminal_of(*no).map(|terminal| (terminal, new)));
+                let Some(terminal) = clients.terminal_of(*no) else { return };
+                if self.is_native(terminal) {
+                    coverage.reach(Branch::AppUpdated);
+                }
+                self.by_terminal.insert(terminal, new);
+            }
+            CommandBody::ImportDevices(import) => {
+                import.devices.iter().for_each(|device| self.import(device))
             }
             CommandBody::Wake(WakeChange::Record(_, results)) => {
                 results.iter().for_each(|result| self.record(result))
             }
             CommandBody::Terminal(TerminalChange::ClearAlias { no, .. }) => {
-                self.forget(clients.terminal_of(*no))
+                self.forget(clients.terminal_of(*no).filter(|terminal| !self.is_native(*terminal)))
             }
             CommandBody::Revoke { terminal: Some(id), .. } => self.forget(message::index_of(id)),
             _ => {}
         }
+    }
+
+    /// An import changes nothing if it is repeated, or if the terminal has a library.
+    fn import(&mut self, device: &Device) {
+        let (Some(terminal), Some(address)) = (message::index_of(&device.terminal.id), &device.address)
+        else {
+            return;
+        };
+        let is_repeated =
+            self.imported.insert(terminal, address.target.clone()).as_ref() == Some(&address.target);
+        if !is_repeated && self.by_terminal.get(&terminal).is_none_or(|it| it.secret_hash.is_none()) {
+            let target = Some(address.target.clone());
+            self.by_terminal.insert(
+                terminal,
+                Registration { target, version: None, was_rejected: false, secret_hash: None },
+            );
+        }
+    }
+
+    pub(super) fn is_native(&self, terminal: usize) -> bool {
+        self.by_terminal.get(&terminal).and_then(|it| it.target.as_ref()?.native()).is_some()
     }
 
     fn record(&mut self, result: &AttemptResult) {

@@ -27,6 +27,7 @@ pub(super) struct Delivery {
     pub(super) is_replaced: bool,
     /// It has stages, which may halt, or the terminal is in the audience of a newer push with its collapse key.
     pub(super) may_be_withdrawn: bool,
+    pub(super) is_sent_natively: bool,
     pub(super) is_displayed: bool,
     pub(super) is_opened: bool,
     pub(super) is_purged: bool,
@@ -46,6 +47,7 @@ impl Delivery {
             is_logged_out: false,
             is_replaced: false,
             may_be_withdrawn: false,
+            is_sent_natively: false,
             is_displayed: false,
             is_opened: false,
             is_purged: false,

@@ -2,7 +2,7 @@
 
 use cluster_proto::{
     DropReason, State,
-    fallback::{FallbackOptions, Unless},
+    fallback::{FallbackOptions, Proof, Reached},
 };
 
 use super::delivery::{Delivery, Judged, require};
@@ -66,14 +66,19 @@ impl Fallback {
     }
 
     fn is_wanted(&self, delivery: &Delivery) -> bool {
-        let has_arrived = delivery.state == State::Delivered || delivery.is_displayed;
-        let is_reached = delivery.is_opened || (has_arrived && self.options.unless == Unless::Delivered);
+        let Reached { proof, counts_native } = self.options.unless.reached();
+        let is_reached = delivery.is_opened
+            || (delivery.is_displayed && proof != Proof::Opened)
+            || (delivery.state == State::Delivered && proof == Proof::Delivered)
+            || (delivery.is_sent_natively && counts_native);
         !(is_reached || delivery.is_recalled || delivery.is_logged_out)
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use cluster_proto::fallback::Unless;
+
     use super::*;
 
     fn fallback(unless: Unless) -> Fallback {

@@ -4,7 +4,7 @@ use cluster_proto::{
     Level, PushId, Qos, State, TerminalNo,
     command::TerminalChange,
     fallback::FallbackChange,
-    wake::{Mark, Unwakeable, WakeChange},
+    wake::{AttemptResult, Form, Mark, Unwakeable, WakeChange},
 };
 use raft_store::CommandBody;
 use tables::{Applied, ReleasePhase, Tables, receipts::ReceiptKind};
@@ -36,7 +36,7 @@ impl Oracle {
         // must be needless after it.
         marks.iter().try_for_each(|mark| self.follow_mark(position.at_ms, *mark))?;
         for (body, result) in bodies.iter().zip(results) {
-            self.phones.addresses.follow(&self.clients, body, result);
+            self.phones.addresses.follow(&self.clients, &mut self.coverage, body, result);
             self.follow_phone_command(tables, body, result)?;
         }
         self.add_records(tables);
@@ -85,6 +85,15 @@ impl Oracle {
                     })?;
                 }
             }
+            (CommandBody::Wake(WakeChange::Record(job, results)), _) => {
+                for result in results {
+                    let AttemptResult::SentNatively(terminals) = result else { continue };
+                    self.coverage.reach(Branch::SentNatively);
+                    for no in terminals.iter().filter(|_| tables.whole_push(*job).is_some()) {
+                        self.phones.get(whole(job), terminal(no))?.delivery.is_sent_natively = true;
+                    }
+                }
+            }
             (CommandBody::Wake(WakeChange::Fetch(access, _)), Applied::Fetched(waves)) => {
                 for wave in waves.iter().filter(|wave| !self.people.has(whole(wave))) {
                     self.coverage.reach(Branch::Fetched);
@@ -131,7 +140,11 @@ impl Oracle {
                         may_be_withdrawn: push.manner == Manner::Staged,
                         ..Delivery::new(begins_at_ms, tables.push(id).map_or(0, |push| push.expires_at_ms))
                     },
-                    wakes: push.wake.map(|_| Wakes::default()),
+                    wakes: push.wake.map(|wake| {
+                        let is_notification =
+                            tables.push(id).is_some_and(|it| it.message.properties.content_type.is_some());
+                        Wakes::new(is_notification && wake.form != Form::Signal)
+                    }),
                     fallback: push.fallback.map(Fallback::new),
                 });
             }
@@ -190,7 +203,12 @@ impl Oracle {
             }
             if let Some(wakes) = &mut it.wakes {
                 wakes.note_obstacle(self.phones.addresses.obstacle(it.terminal));
+                let is_unfit = !wakes.suits_native && self.phones.addresses.is_native(it.terminal);
+                wakes.note_obstacle(is_unfit.then_some(Unwakeable::MessageRejected));
             }
+            it.judge("status", |it| {
+                it.wakes.as_ref().map_or(Ok(()), |wakes| wakes.check_native(&it.delivery))
+            })?;
             it.judge("status", |it| it.delivery.check_state())?;
         }
         Ok(())

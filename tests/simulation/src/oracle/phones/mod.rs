@@ -163,14 +163,16 @@ impl Oracle {
         now: Micros,
         term: u64,
         (terminal, push): (usize, PushId),
-        versions: (u64, u64),
+        (address, account): (&AddressRow, u64),
         (verdict, responds_after): (Verdict, Micros),
     ) {
         let (sent_at_ms, responded_at_ms) = (wall_ms(now), wall_ms(now + responds_after));
+        let (versions, is_native) = ((address.version, account), address.address.is_native());
         let mut last_term = None;
         self.judge("wakes", push, terminal, |it| {
+            require(!is_native || it.wakes()?.suits_native, "cannot be shown by a native address")?;
             last_term = it.wakes()?.attempts.last().map(|last| last.term);
-            it.wakes()?.attempt(Attempt { term, versions, sent_at_ms, verdict, responded_at_ms })
+            it.wakes()?.attempt(Attempt { term, versions, is_native, sent_at_ms, verdict, responded_at_ms })
         });
         if let Some(last) = last_term {
             self.coverage.reach(if last == term { Branch::WakeRetried } else { Branch::WakeInherited });
@@ -196,7 +198,14 @@ impl Oracle {
         }
         let (versions, now_ms) = ((used.address, used.account), wall_ms(now));
         let verdict = Verdict::Unknown(Duration::ZERO);
-        let lost = Attempt { term, versions, sent_at_ms: now_ms, verdict, responded_at_ms: now_ms };
+        let lost = Attempt {
+            term,
+            versions,
+            is_native: false,
+            sent_at_ms: now_ms,
+            verdict,
+            responded_at_ms: now_ms,
+        };
         self.judge("wakes", push, terminal, |it| {
             let wakes = it.wakes()?;
             match wakes.attempts.iter_mut().rfind(|last| is_sent && last.term == term) {

@@ -19,6 +19,7 @@ pub(super) struct Attempt {
     pub(super) term: u64,
     /// The versions of the address and of the account.
     pub(super) versions: (u64, u64),
+    pub(super) is_native: bool,
     pub(super) sent_at_ms: u64,
     pub(super) verdict: Verdict,
     pub(super) responded_at_ms: u64,
@@ -26,6 +27,8 @@ pub(super) struct Attempt {
 
 #[derive(Debug, Default)]
 pub(super) struct Wakes {
+    /// The push is a notification, and its form is not `signal`.
+    pub(super) suits_native: bool,
     pub(super) claims: usize,
     pub(super) attempts: Vec<Attempt>,
     /// Why the terminal could not be woken at some time since the push was accepted.
@@ -35,6 +38,10 @@ pub(super) struct Wakes {
 }
 
 impl Wakes {
+    pub(super) fn new(suits_native: bool) -> Self {
+        Self { suits_native, ..Self::default() }
+    }
+
     pub(super) fn note_obstacle(&mut self, obstacle: Option<Unwakeable>) {
         let new = obstacle.filter(|it| !self.obstacles.contains(it));
         self.obstacles.extend(new);
@@ -78,6 +85,19 @@ impl Wakes {
         require(has_cause, "has a mark without cause")
     }
 
+    /// Exactly a recorded acceptance for a native address settles the push.
+    pub(super) fn check_native(&self, delivery: &Delivery) -> Judged {
+        let accepted = |is_native| {
+            self.attempts.iter().any(|it| it.verdict == Verdict::Accepted && it.is_native == is_native)
+        };
+        if delivery.is_sent_natively {
+            require(accepted(true), "counts as sent to a native address, but no service accepted that")?;
+            return require(delivery.state != State::Pending, "is pending although it was sent natively");
+        }
+        let is_woken = matches!(self.mark, Some((Mark::Woken, _)));
+        require(!is_woken || accepted(false), "was accepted for a native address, but is not settled")
+    }
+
     pub(super) fn is_due(&self, delivery: &Delivery) -> bool {
         self.mark.is_none() && delivery.state == State::Pending && delivery.release.is_some()
     }
@@ -94,8 +114,14 @@ mod tests {
     use super::*;
 
     const UNKNOWN: Verdict = Verdict::Unknown(Duration::ZERO);
-    const ATTEMPT: Attempt =
-        Attempt { term: 1, versions: (1, 1), sent_at_ms: 0, verdict: Verdict::Accepted, responded_at_ms: 0 };
+    const ATTEMPT: Attempt = Attempt {
+        term: 1,
+        versions: (1, 1),
+        is_native: false,
+        sent_at_ms: 0,
+        verdict: Verdict::Accepted,
+        responded_at_ms: 0,
+    };
 
     /// Takes the term and the verdict of each attempt.
     fn after(attempts: &[(u64, Verdict)]) -> Result<Wakes, String> {
@@ -127,6 +153,18 @@ mod tests {
         let mut wakes = after(&[(1, Verdict::RetryAddress(Duration::from_secs(1)))]).unwrap();
         assert!(wakes.attempt(Attempt { sent_at_ms: 999, ..ATTEMPT }).is_err());
         assert!(wakes.attempt(Attempt { sent_at_ms: 1_000, ..ATTEMPT }).is_ok());
+    }
+
+    #[test]
+    fn a_native_wake_that_settles_nothing_and_a_settlement_without_one_are_found() {
+        let pending = Delivery::released();
+        let sent = Delivery { state: State::Sent, is_sent_natively: true, ..pending };
+        for is_native in [false, true] {
+            let mut wakes = after(&[]).unwrap();
+            wakes.attempt(Attempt { is_native, ..ATTEMPT }).unwrap();
+            wakes.mark(Mark::Woken, 1).unwrap();
+            assert_eq!([pending, sent].map(|it| wakes.check_native(&it).is_ok()), [!is_native, is_native]);
+        }
     }
 
     #[test]
