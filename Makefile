@@ -180,10 +180,10 @@ bench-growth: ## check that costs do not grow with the stored data: each long co
 	@sync
 	@target/release/carillon-chaos growth $(if $(ONLY),--only $(ONLY))
 
-bench-wakes: ## encrypted wakes per second against a mock service, and the CPU time of one node and of three: docs/reference/benchmarks.md; ADDRESSES=1000000 NODES=3
+bench-wakes: ## encrypted wakes per second against a mock service, and the CPU time of one node and of three: docs/reference/benchmarks.md; ADDRESSES=1000000 NODES=3; NATIVE=1 compares native with sealed wakes
 	@$(SETUP)
 	@$(RELEASE) carillon carillon-chaos
-	@target/release/carillon-chaos wakes $(if $(ADDRESSES),--addresses $(ADDRESSES)) $(if $(NODES),--nodes $(NODES))
+	@target/release/carillon-chaos wakes $(if $(ADDRESSES),--addresses $(ADDRESSES)) $(if $(NODES),--nodes $(NODES)) $(if $(NATIVE),--native)
 
 bench-people: ## a push in 10 languages and 30 zones, and its status by user: docs/reference/benchmarks.md; TERMINALS=10000000; CARILLON=PATH measures that program
 	@$(SETUP)
@@ -253,8 +253,8 @@ check-console: ## the console's types, tests and build, and a walk through it in
 	@$(DEBUG)
 	@$(WITH_PROGRAM) scripts/check-console.sh
 
-check-clients: ## the client libraries: types, lints, unit tests, the suite against three nodes, and browsers; ONLY=typescript or kotlin
-	@$(SETUP) --clients
+check-clients: ## the client libraries: types, lints, unit tests, the suite against three nodes, and browsers; ONLY=typescript, kotlin or swift
+	@$(SETUP) $(if $(filter swift,$(ONLY)),,--clients) $(if $(filter typescript kotlin,$(ONLY)),,--swift)
 	@$(DEBUG)
 	@$(WITH_PROGRAM) scripts/check-clients.sh $(ONLY)
 

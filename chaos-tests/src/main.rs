@@ -102,6 +102,9 @@ enum Command {
         /// Control nodes of the group. With 1, only the single node is measured.
         #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..=7))]
         nodes: u64,
+        /// Compare native with sealed wakes instead, on one node.
+        #[arg(long, conflicts_with = "nodes")]
+        native: bool,
     },
     /// Measures how long one node takes to accept a push in 10 languages and 30 zones, and to count it by user.
     People {
@@ -173,9 +176,12 @@ async fn work(command: Command) -> ExitCode {
                 distance::run(&dir, &round_trips, idle_only, |line| println!("{line}")).await?;
                 remove(&dir, temporary)
             }
-            Command::Wakes { addresses, nodes } => {
-                let (dir, temporary) = directory(None);
-                Box::pin(wake_rate::run(&dir, addresses, nodes, |line| println!("{line}"))).await?;
+            Command::Wakes { addresses, nodes, native } => {
+                let ((dir, temporary), tell) = (directory(None), |line| println!("{line}"));
+                match native {
+                    true => Box::pin(wake_rate::compare_native(&dir, addresses, tell)).await?,
+                    false => Box::pin(wake_rate::run(&dir, addresses, nodes, tell)).await?,
+                }
                 remove(&dir, temporary)
             }
             Command::People { terminals } => {

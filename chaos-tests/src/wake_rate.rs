@@ -1,11 +1,11 @@
-//! Measures how fast control nodes send encrypted wakes to a mock Web Push service in this process, and their CPU time.
+//! Measures how fast control nodes send wakes to mock services in this process, and their CPU time.
 
-use std::{fs, num::NonZero, path::Path, sync::Arc, thread, time::Duration};
+use std::{fs, num::NonZero, path::Path, thread, time::Duration};
 
 use anyhow::{Context as _, Result, ensure};
 use cluster_grpc::admin::{
-    NewTerminal, Notification, PushRequest, RegisterRequest, SetWakeAddressRequest,
-    set_wake_address_request::Address, terminals_client::TerminalsClient, wakes_client::WakesClient,
+    self, DeviceAddress, ImportDevicesRequest, NativeApp, Notification, PushRequest, TagValues,
+    wakes_client::WakesClient,
 };
 use harness::{
     back_end::{BackEnd, expression},
@@ -16,16 +16,13 @@ use ring::{
     error::Unspecified,
     rand::SystemRandom,
 };
-use tokio::{
-    task::JoinSet,
-    time::{Instant, sleep},
-};
+use tokio::time::{Instant, sleep};
 use wake_mocks::{Device, Kind, Mock, Settings};
 
 use crate::phones;
 
-const CALLERS: usize = 200;
 const ROUNDS: u64 = 2;
+const NATIVE_ROUNDS: u64 = 5;
 const AGREEMENTS_PER_CORE: usize = 20_000;
 const LIMIT: Duration = Duration::from_secs(1_800);
 
@@ -39,14 +36,51 @@ pub async fn run(dir: &Path, addresses: u64, nodes: u64, tell: impl Fn(String)) 
     Ok(())
 }
 
+/// Pushes in turn to sealed and to native addresses of one node, and compares the best rates. FCM is left out, because its
+/// quota limits both.
+pub async fn compare_native(dir: &Path, addresses: u64, tell: impl Fn(String)) -> Result<()> {
+    let mock = Mock::with(Settings { only_counts: true, ..Settings::default() });
+    let cluster = Cluster::start_tuned(dir, 1, 0, Listeners::default(), &mock.node_config()).await?;
+    let back_end = BackEnd::new(&cluster)?;
+    phones::set_services(&cluster, &mock, "default").await?;
+    for kind in [Kind::WebPush, Kind::Apns] {
+        let mut groups = Vec::new();
+        for native in [NativeApp::Unspecified, NativeApp::Platform] {
+            groups.push((import(&back_end, &mock.device(kind), native, addresses).await?, Duration::MAX));
+        }
+        for round in 0..NATIVE_ROUNDS {
+            for (audience, best) in &mut groups {
+                let (push, accepted) = (back_end.push(request(audience, round)).await?.push, Instant::now());
+                while woken(&back_end, push, accepted).await? < addresses {
+                    sleep(Duration::from_millis(20)).await;
+                }
+                *best = accepted.elapsed().min(*best);
+            }
+        }
+        let [sealed, native] = [0, 1].map(|at| addresses as f64 / groups[at].1.as_secs_f64());
+        tell(format!(
+            "{kind:?}: {native:.0} native and {sealed:.0} sealed wakes per second, a ratio of {:.2}",
+            native / sealed
+        ));
+    }
+    cluster.stop().await
+}
+
+/// Returns how many terminals are woken, or an error if not all will be.
+async fn woken(back_end: &BackEnd, push: u64, accepted: Instant) -> Result<u64> {
+    let wake = back_end.status(push).await?.wake.context("the push does not wake")?;
+    ensure!(wake.unwakeable == 0 && accepted.elapsed() < LIMIT, "not all were woken: {wake:?}");
+    Ok(wake.woken)
+}
+
 /// Pushes twice to all addresses: first without connections to the service, and then with them. Returns the CPU time of
 /// the busiest node for both.
 async fn measure(dir: &Path, addresses: u64, nodes: u64, tell: &impl Fn(String)) -> Result<Duration> {
     let mock = Mock::with(Settings { only_counts: true, ..Settings::default() });
     let mut cluster = Cluster::start_tuned(dir, nodes, 0, Listeners::default(), &mock.node_config()).await?;
-    let back_end = Arc::new(BackEnd::new(&cluster)?);
+    let back_end = BackEnd::new(&cluster)?;
     phones::set_services(&cluster, &mock, "default").await?;
-    register_all(&back_end, &mock.device(Kind::WebPush), addresses).await?;
+    let audience = import(&back_end, &mock.device(Kind::WebPush), NativeApp::Unspecified, addresses).await?;
     let leader = back_end.leader().await?;
     let leader = cluster.node(leader).data_dir();
     let cpu = || cluster.nodes.iter().map(Node::cpu).collect::<Result<Vec<_>>>();
@@ -56,18 +90,13 @@ async fn measure(dir: &Path, addresses: u64, nodes: u64, tell: &impl Fn(String))
     let mut total = vec![Duration::ZERO; cluster.nodes.len()];
     for round in 0..ROUNDS {
         let (cpu_before, resident_before) = (cpu()?, resident_mib(&leader)?);
-        let push = back_end.push(request(round)).await?.push;
+        let push = back_end.push(request(&audience, round)).await?.push;
         let accepted = Instant::now();
         while mock.counts().accepted == round * addresses && accepted.elapsed() < LIMIT {
             sleep(Duration::from_millis(1)).await;
         }
         let (first, mut resident) = (accepted.elapsed(), resident_before);
-        loop {
-            let wake = back_end.status(push).await?.wake.context("the push does not wake")?;
-            ensure!(wake.unwakeable == 0 && accepted.elapsed() < LIMIT, "not all were woken: {wake:?}");
-            if wake.woken == addresses {
-                break;
-            }
+        while woken(&back_end, push, accepted).await? < addresses {
             resident = resident.max(resident_mib(&leader)?);
             sleep(Duration::from_millis(100)).await;
         }
@@ -107,45 +136,42 @@ fn key_agreement_rate() -> f64 {
     (cores * AGREEMENTS_PER_CORE) as f64 / began.elapsed().as_secs_f64()
 }
 
-/// The addresses share one key, which saves the node nothing: each wake has its own key agreement.
-async fn register_all(back_end: &Arc<BackEnd>, device: &Device, addresses: u64) -> Result<()> {
-    let ids: Vec<_> = (0..addresses).map(|n| format!("browser-{n}")).collect();
-    let mut callers = JoinSet::new();
-    for ids in ids.chunks(ids.len().div_ceil(CALLERS).clamp(1, 10_000)) {
-        let terminals = ids.iter().map(|id| NewTerminal { id: id.clone(), ..Default::default() }).collect();
-        let request = RegisterRequest { app: "default".to_owned(), terminals };
+/// Imports addresses with the tag `group`. They share one key, which saves the node nothing: each wake has its own key
+/// agreement.
+async fn import(back_end: &BackEnd, device: &Device, native: NativeApp, addresses: u64) -> Result<String> {
+    let kind = if device.kind() == Kind::Apns { "apns" } else { "webpush" };
+    let group = format!("{kind}-{}", i32::from(native));
+    let nth = |n: u64| {
+        let token = match device.kind() {
+            Kind::Apns => format!("{:02x}{n:062x}", i32::from(native)),
+            _ => device.endpoint().replace("/push/", &format!("/push/{group}-{n}-")),
+        };
+        let (kind, p256dh, auth) = (kind.to_owned(), device.p256dh(), device.auth());
+        admin::Device {
+            id: format!("{group}-{n}"),
+            tags: [("group".to_owned(), TagValues { values: vec![group.clone()] })].into(),
+            address: Some(DeviceAddress { kind, token, p256dh, auth, native: native.into() }),
+            ..Default::default()
+        }
+    };
+    for first in (0..addresses).step_by(1_000) {
+        let devices = (first..addresses).take(1_000).map(nth).collect();
         back_end
             .call(
-                request,
-                |channel, request| async move { TerminalsClient::new(channel).register(request).await },
-            )
-            .await?;
-        callers.spawn(set_addresses(Arc::clone(back_end), device.clone(), ids.to_vec()));
-    }
-    callers.join_all().await.into_iter().collect()
-}
-
-async fn set_addresses(back_end: Arc<BackEnd>, device: Device, ids: Vec<String>) -> Result<()> {
-    let subscription = device.subscription();
-    for id in ids {
-        let address = Some(Address::Webpush(subscription.replace("/push/", &format!("/push/{id}-"))));
-        let request = SetWakeAddressRequest { app: "default".to_owned(), id, address, ..Default::default() };
-        back_end
-            .call(
-                request,
-                |channel, request| async move { WakesClient::new(channel).set_address(request).await },
+                ImportDevicesRequest { app: "default".to_owned(), devices, restore_deleted: false },
+                |channel, request| async move { WakesClient::new(channel).import_devices(request).await },
             )
             .await?;
     }
-    Ok(())
+    Ok(format!("tag:group={group}"))
 }
 
-fn request(round: u64) -> PushRequest {
+fn request(audience: &str, round: u64) -> PushRequest {
     let notification = Notification { title: "t".repeat(40), body: "b".repeat(160), ..Default::default() };
     PushRequest {
-        audience: Some(expression("all")),
+        audience: Some(expression(audience)),
         qos: 1,
-        idempotency_key: round.to_string(),
+        idempotency_key: format!("{audience} {round}"),
         notification: Some(Box::new(notification)),
         wake: Some(Box::default()),
         ..Default::default()

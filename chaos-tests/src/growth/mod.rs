@@ -1,6 +1,7 @@
 //! Checks that CPU cost grows with the work done, and not with the amount of idle stored data. Each case runs on a fresh
 //! node at one size and at ten times that size, while a client of another app must not be delayed.
 
+mod import;
 mod long_commands;
 mod site;
 
@@ -75,6 +76,8 @@ pub enum Case {
     Raise,
     /// Listing the two pushes of an app, and deleting it, while another app stores 50,000.
     QuietApp,
+    /// Importing OneSignal's export of 100,000 devices. The command may take two minutes and 200 MiB at either size.
+    Import,
 }
 
 impl Case {
@@ -144,6 +147,7 @@ impl Case {
             Self::Waiting => long_commands::release_waiting(site, 5_000 * times).await,
             Self::Raise => long_commands::raise(site, 2_000 * times).await,
             Self::QuietApp => long_commands::delete_quiet_app(site, 50_000 * times).await,
+            Self::Import => import::one_signal(site, 100_000 * times).await,
         }
     }
 }
@@ -181,6 +185,9 @@ pub async fn run(dir: &Path, only: &[Case], mut tell: impl FnMut(String)) -> Res
                 "{case:?}, {times} N: {:.2?} of CPU in {:.1?}, the longest entry {:.0?}; others waited at most {:.0?}",
                 cost.cpu, cost.took, cost.longest_entry, cost.waited
             ));
+            if let Some(mib) = cost.command_mib {
+                tell(format!("{case:?}, {times} N: the command used {mib} MiB"));
+            }
             costs.push(cost);
         }
         let ratio = costs[1].cpu.div_duration_f64(costs[0].cpu);

@@ -35,11 +35,13 @@ pub(super) struct Cost {
     pub(super) longest_entry: Duration,
     /// The longest time from a push of the other app to its terminal.
     pub(super) waited: Duration,
+    /// The largest resident memory of the command line, if the case measures that.
+    pub(super) command_mib: Option<u64>,
 }
 
 pub(super) struct Site {
     cluster: Cluster,
-    dir: PathBuf,
+    pub(super) dir: PathBuf,
 }
 
 impl Site {
@@ -73,12 +75,18 @@ impl Site {
 
     /// What `carillon` prints with these words.
     pub(super) async fn command(&self, line: &str) -> Result<String> {
+        let output = self.prepare(line)?.output().await?;
+        ensure!(output.status.success(), "carillon {line}: {}", String::from_utf8_lossy(&output.stderr));
+        Ok(String::from_utf8(output.stdout)?)
+    }
+
+    /// Returns `carillon` with these words, in [`Self::dir`].
+    pub(super) fn prepare(&self, line: &str) -> Result<Command> {
         let mut command = Command::new(find_binary()?);
         command.current_dir(&self.dir).kill_on_drop(true).args(line.split(' ')).env("CARILLON_APP", APP);
         command.args(["--api", &Node::address(self.node().ports.api), "--ca", "certs/ca.pem"]);
-        let output = command.env("CARILLON_TOKEN", &self.cluster.admin_token).output().await?;
-        ensure!(output.status.success(), "carillon {line}: {}", String::from_utf8_lossy(&output.stderr));
-        Ok(String::from_utf8(output.stdout)?)
+        command.env("CARILLON_TOKEN", &self.cluster.admin_token);
+        Ok(command)
     }
 
     pub(super) async fn json(&self, line: &str) -> Result<serde_json::Value> {
@@ -284,7 +292,7 @@ impl Site {
         let ((cpu, took), waited) = tokio::try_join!(Box::pin(work), Box::pin(waits))?;
         let longest_entry =
             Duration::from_secs_f64(self.node().metric("carillon_apply_longest_seconds").await?);
-        Ok(Cost { cpu, took, longest_entry, waited })
+        Ok(Cost { cpu, took, longest_entry, waited, command_mib: None })
     }
 
     /// The kernel's ticks of 10 ms would be too coarse for the smaller size.

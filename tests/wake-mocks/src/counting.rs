@@ -1,4 +1,4 @@
-//! A Web Push service for benchmarks, which counts requests and responds 201 to each.
+//! A push service for benchmarks, which counts requests and accepts each.
 //!
 //! It reads HTTP/2 frames (RFC 9113) and decodes no headers, because it shares its cores with the node under test.
 
@@ -25,9 +25,15 @@ const END_HEADERS: u8 = 4;
 const CONNECTION: [u8; 4] = [0; 4];
 const MAX_CONCURRENT_STREAMS: &[u8] = &[0, 3];
 /// `:status: 201` in HPACK.
-const CREATED: &[u8] = b"\x08\x03201";
+pub(crate) const CREATED: &[u8] = b"\x08\x03201";
+/// `:status: 200` in HPACK.
+pub(crate) const OK: &[u8] = b"\x88";
 
-pub(crate) async fn serve(mut tls: impl AsyncRead + AsyncWrite + Unpin, state: &State) -> io::Result<()> {
+pub(crate) async fn serve(
+    mut tls: impl AsyncRead + AsyncWrite + Unpin,
+    state: &State,
+    status: &[u8],
+) -> io::Result<()> {
     tls.read_exact(&mut [0; PREFACE_LEN]).await?;
     let (mut input, mut output) = (Vec::with_capacity(WINDOW as usize), Vec::new());
     let limit = [MAX_CONCURRENT_STREAMS, &state.settings.stream_limit.to_be_bytes()].concat();
@@ -41,7 +47,7 @@ pub(crate) async fn serve(mut tls: impl AsyncRead + AsyncWrite + Unpin, state: &
                 if read? == 0 {
                     return Ok(());
                 }
-                state.counts.lock().accepted += respond(&mut input, &mut output);
+                state.counts.lock().accepted += respond(&mut input, &mut output, status);
             }
             () = std::future::ready(()), if !output.is_empty() => {
                 tls.write_all(&output).await?;
@@ -53,7 +59,7 @@ pub(crate) async fn serve(mut tls: impl AsyncRead + AsyncWrite + Unpin, state: &
 }
 
 /// Consumes the complete frames, and returns how many requests they ended.
-fn respond(input: &mut Vec<u8>, output: &mut Vec<u8>) -> u64 {
+fn respond(input: &mut Vec<u8>, output: &mut Vec<u8>, status: &[u8]) -> u64 {
     let (mut rest, mut requests, mut data_len) = (&input[..], 0, 0);
     while let Some((&[high, middle, low, kind, flags, stream @ ..], after)) =
         rest.split_first_chunk::<HEAD_LEN>()
@@ -65,7 +71,7 @@ fn respond(input: &mut Vec<u8>, output: &mut Vec<u8>) -> u64 {
         match kind {
             DATA if flags & END_STREAM != 0 => {
                 requests += 1;
-                put_frame(output, HEADERS, END_HEADERS | END_STREAM, stream, CREATED);
+                put_frame(output, HEADERS, END_HEADERS | END_STREAM, stream, status);
             }
             SETTINGS if flags & ACK == 0 => put_frame(output, SETTINGS, ACK, CONNECTION, &[]),
             PING if flags & ACK == 0 => put_frame(output, PING, ACK, CONNECTION, payload),

@@ -87,8 +87,9 @@ impl Connection {
             let (near, far) = tokio::io::duplex(64 * 1024);
             tokio::spawn(self.clone().serve_http2(far));
             let _ = first_stream::relay(tls, near, &self.state, &self.login).await;
-        } else if self.port == Port::WebPush && self.state.settings.only_counts {
-            let _ = counting::serve(Box::new(tls), &self.state).await;
+        } else if matches!(self.port, Port::WebPush | Port::Apns) && self.state.settings.only_counts {
+            let status = if self.port == Port::Apns { counting::OK } else { counting::CREATED };
+            let _ = counting::serve(Box::new(tls), &self.state, status).await;
         } else if tls.get_ref().1.alpn_protocol() == Some(b"h2") {
             self.serve_http2(Box::new(tls)).await;
         } else {

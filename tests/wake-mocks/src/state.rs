@@ -22,7 +22,7 @@ pub struct Settings {
     pub stream_limit: u32,
     /// Ignores the times of JWTs and access tokens, for senders whose clocks jump.
     pub ignores_times: bool,
-    /// Accepts any Web Push request over HTTP/2, and only counts it. For benchmarks.
+    /// Accepts any Web Push or APNs request over HTTP/2, and only counts it. For benchmarks.
     pub only_counts: bool,
 }
 
