@@ -7,7 +7,10 @@ android {
     namespace = "carillon.android"
     compileSdk = 37
     defaultConfig.minSdk = 26
-    sourceSets.getByName("main").kotlin.directories += "../src/main/kotlin"
+    // In a library, `sourceSets.getByName` outside this block throws a ClassCastException.
+    sourceSets {
+        getByName("main") { kotlin.directories += "../src/main/kotlin" }
+    }
 }
 
 dependencies {
