@@ -108,7 +108,8 @@ internal class Phone :
 
     private fun start() {
         store = Store(File(root, "carillon"))
-        Carillon.started = Client(app, 1, this, Runnable::run) { _, handler ->
+        val pace = Pace({ manager.fakeMillis }, { manager.fakeMillis += it })
+        Carillon.started = Client(app, 1, this, Runnable::run, pace) { _, handler ->
             Terminal(store, handler, Failover(inbox, 10_000))
         }
     }

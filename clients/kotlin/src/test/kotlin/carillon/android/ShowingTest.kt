@@ -66,6 +66,21 @@ internal class ShowingTest {
     }
 
     @Test
+    fun `a burst of replacements ends with the last, and new notifications do not wait`() {
+        for ((weight, others) in listOf(0.3 to 0, 0.2 to 30)) {
+            phone.manager.fakeWeight = weight
+            val start = phone.manager.fakeMillis
+            repeat(others) { show("") }
+            assertEquals(start, phone.manager.fakeMillis)
+            repeat(30) {
+                phone.receive(pushJson(++lastId, tag = "score"))
+                assertEquals("Goal $lastId", phone.shown.getValue("score").fakeTitle)
+            }
+            assertTrue(phone.manager.fakeMillis - start < 10_000)
+        }
+    }
+
+    @Test
     fun `every test wake alerts`() {
         repeat(2) { phone.receive(pushJson(0)) }
         assertFalse(phone.shown.getValue("t0").fakeAlertsOnce)

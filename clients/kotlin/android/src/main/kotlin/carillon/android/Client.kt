@@ -29,9 +29,10 @@ internal class Client(
     private val delegate: Carillon.Delegate,
     private val background: Executor =
         ThreadPoolExecutor(0, 1, 10, TimeUnit.SECONDS, ArrayBlockingQueue(WAITING_TAPS_MAX)),
+    pace: Pace = Pace(),
     open: (File, PushHandler) -> Terminal = { directory, handler -> Terminal(directory, handler) },
 ) : PushHandler {
-    val notifier = Notifier(context, icon)
+    val notifier = Notifier(context, icon, pace)
     val terminal by lazy { open(File(context.noBackupFilesDir, "carillon"), this) }
 
     /** Exists from a logout until the next login. A logout by the backend only makes the library ask it again. */

@@ -21,7 +21,7 @@ private const val SHOWS = "carillon.shows"
 private const val PLACEHOLDER = "placeholder"
 private const val SUMMARY = "summary"
 
-internal class Notifier(private val context: Context, private val icon: Int) {
+internal class Notifier(private val context: Context, private val icon: Int, private val pace: Pace) {
     private val manager by lazy { checkNotNull(context.getSystemService(NotificationManager::class.java)) }
     private val channels by lazy { Channels(context, manager) }
 
@@ -35,6 +35,7 @@ internal class Notifier(private val context: Context, private val icon: Int) {
             removePlaceholder(tag)
             return false
         }
+        if (manager.activeNotifications.any { it.tag == tag }) pace.await()
         val before = active()
         val hasAlerted =
             id != null && id != TEST_ID && before.any { it.tag == tag && it.shows in setOf(id, PLACEHOLDER) }
@@ -57,7 +58,7 @@ internal class Notifier(private val context: Context, private val icon: Int) {
             ).setGroupAlertBehavior(Notification.GROUP_ALERT_SUMMARY)
         }
         makeRoom(before.filter { it.tag != tag }, content.thread)
-        manager.notify(tag, NUMBER, builder.build())
+        post(tag, builder)
         content.thread?.let { showSummary(it, channel.id) }
         return true
     }
@@ -67,10 +68,11 @@ internal class Notifier(private val context: Context, private val icon: Int) {
     /** Does nothing if the notification was dismissed, recalled or replaced during the download. */
     @Synchronized
     fun addImage(id: String, tag: String, image: Bitmap) {
+        pace.await()
         val shown = active().find { it.tag == tag && it.shows == id } ?: return
         val builder = Notification.Builder.recoverBuilder(context, shown.notification)
         builder.setStyle(Notification.BigPictureStyle().bigPicture(image)).setOnlyAlertOnce(true)
-        manager.notify(tag, NUMBER, builder.build())
+        post(tag, builder)
     }
 
     @Synchronized
@@ -88,6 +90,11 @@ internal class Notifier(private val context: Context, private val icon: Int) {
     @Synchronized
     fun removeAll() = manager.cancelAll()
 
+    private fun post(tag: String, builder: Notification.Builder) {
+        manager.notify(tag, NUMBER, builder.build())
+        pace.posted()
+    }
+
     private fun builder(channel: String, shows: String): Notification.Builder = Notification.Builder(context, channel)
         .setSmallIcon(icon)
         .setShowWhen(true)
@@ -100,7 +107,7 @@ internal class Notifier(private val context: Context, private val icon: Int) {
         val summary = builder(channel, SUMMARY).setGroup(thread).setGroupSummary(true)
             .setGroupAlertBehavior(Notification.GROUP_ALERT_CHILDREN)
             .setContentIntent(OpenActivity.intent(context, null, tag, Content(""), button = null))
-        manager.notify(tag, NUMBER, summary.build())
+        post(tag, summary)
     }
 
     /** Removes the oldest, leaving room for one more and its summary. */
