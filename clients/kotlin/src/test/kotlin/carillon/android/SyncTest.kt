@@ -179,6 +179,16 @@ internal class SyncTest {
     }
 
     @Test
+    fun `a logout removes the notifications before it waits for the network`() {
+        phone.register()
+        phone.receive(pushJson(7))
+        val shown = mutableListOf<Int>()
+        phone.inbox.onSend = { shown += phone.shown.size }
+        Carillon.logout()
+        assertEquals(listOf(0), shown)
+    }
+
+    @Test
     fun `a credential that was requested before a logout is not used`() {
         phone.answer = {
             Carillon.logout()

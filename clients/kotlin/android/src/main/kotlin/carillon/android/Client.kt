@@ -109,6 +109,8 @@ internal class Client(
 
     private fun endSession() {
         try {
+            // This removal does not wait for the network, and the second catches what was being shown.
+            logging("The notifications were not removed") { notifier.removeAll() }
             terminal.logout()
         } catch (failure: IOException) {
             if (terminal.isRegistered) throw failure
