@@ -41,6 +41,7 @@
         private var opened: Terminal?
         private var observer: (any NSObjectProtocol)?
         private var deviceToken: String?
+        private var isAddressDue = true
         private var lastRefresh: Task<Void, any Error>?
         private var waitingRefresh: Task<Void, any Error>?
 
@@ -146,12 +147,17 @@
             let placeholders = await Notifications.placeholders()
             let address = deviceToken.map { Address.apns(token: $0, sandbox: isSandbox) }
             do {
-                if let address { try await terminal.update(address) } else { try await terminal.fetch() }
+                if let address {
+                    try await terminal.update(address, force: isAddressDue)
+                } else {
+                    try await terminal.fetch()
+                }
             } catch CarillonError.notRegistered {
                 // Without a token, `didRegister` continues.
                 guard let address, let deviceToken else { return UIApplication.shared.registerForRemoteNotifications() }
                 try await terminal.register(address) { [credential] in try await credential(deviceToken) }
             }
+            if address != nil { isAddressDue = false }
             try await Notifications.remove(placeholders: placeholders, terminal: terminal)
         }
 
@@ -171,8 +177,8 @@
                     timeout: .seconds(10), transport: transport)
             opened = terminal
             let task = Task { try await work(terminal) }
-            let identifier = UIApplication.shared.beginBackgroundTask(withName: "Carillon") { task.cancel() }
-            defer { UIApplication.shared.endBackgroundTask(identifier) }
+            let background = BackgroundTask { task.cancel() }
+            defer { background.end() }
             try await task.value
         }
 
@@ -232,6 +238,25 @@
                 onOpen(push, zip(1..., push.notification?.actions ?? []).first { $0.0 == button }?.1)
             }
             if let id = push?.id ?? shown.wake?.subject?.id { try await terminal.opened(id, button: button) }
+        }
+    }
+
+    /// iOS kills an app whose background task outlasts its expiry, and the app's callbacks may ignore a cancellation.
+    @available(iOSApplicationExtension, unavailable)
+    @MainActor
+    private final class BackgroundTask {
+        private var identifier: UIBackgroundTaskIdentifier?
+
+        init(onExpiry: @escaping @Sendable () -> Void) {
+            identifier = UIApplication.shared.beginBackgroundTask(withName: "Carillon") { [self] in
+                onExpiry()
+                end()
+            }
+        }
+
+        func end() {
+            if let identifier { UIApplication.shared.endBackgroundTask(identifier) }
+            identifier = nil
         }
     }
 

@@ -70,8 +70,16 @@ public actor Terminal {
     }
 
     /// Replaces the address without a credential if it has changed, and fetches.
-    public func update(_ address: Address) async throws {
-        try await publish(address, within: failover.limit(timeout))
+    ///
+    /// Set `force` once for each launch, because the cluster may have removed or suspended an unchanged address.
+    public func update(_ address: Address, force: Bool = false) async throws {
+        do {
+            try await publish(address, force: force, within: failover.limit(timeout))
+        } catch CarillonError.refused(let status, let reason) {
+            // A refused address must not hold up the pushes and reports.
+            try await fetch()
+            throw CarillonError.refused(status: status, reason: reason)
+        }
         try await fetch()
     }
 
@@ -103,11 +111,11 @@ public actor Terminal {
         }
     }
 
-    private func publish(_ address: Address?, within limit: Failover.Limit) async throws {
+    private func publish(_ address: Address?, force: Bool = false, within limit: Failover.Limit) async throws {
         try await store.holding(.registering) {
             try await withRegistration { known in
                 let (address, isMuted) = (address ?? known.address, try await store.read().isMuted)
-                guard address != known.address || isMuted != known.isMuted else { return }
+                guard force || address != known.address || isMuted != known.isMuted else { return }
                 try await inbox(known, limit).update(address, keys: known.keys, isMuted: isMuted)
                 try await store.update {
                     $0.registration?.address = address

@@ -38,6 +38,22 @@ extension PhoneTests {
             #expect(phone.titles == ["Message 1"])
         }
 
+        @Test func aLaunchSendsAnUnchangedAddressOnce() async throws {
+            try await register(in: phone.directory)
+            phone.client.didRegister(deviceToken: Data([0xab]))
+            try await settle()
+            #expect(phone.tokens.isEmpty && addresses.count == 1)
+        }
+
+        @Test func aRefusedAddressHoldsUpNoPush() async throws {
+            try await register(in: phone.directory)
+            phone.cluster.add(push(1))
+            phone.cluster.intercept { $0.method == "PUT" ? response(403) : nil }
+            phone.client.didRegister(deviceToken: Data([0xab]))
+            for _ in 0..<2 { await #expect(throws: CarillonError.self) { try await phone.client.refresh() } }
+            #expect(phone.titles == ["Message 1"] && phone.cluster.reports["delivered"] == ["1"])
+        }
+
         @Test func aNewTokenNeedsNoCredentialButAVoidSecretDoes() async throws {
             try await launch()
             try await launch(token: 1)
@@ -127,8 +143,8 @@ extension PhoneTests {
             let refresh = Task { try await phone.client.refresh() }
             await asked.wait()
             for expire in UIApplication.shared.backgroundTasks.values { expire() }
-            await #expect(throws: CancellationError.self) { try await refresh.value }
             #expect(UIApplication.shared.backgroundTasks.isEmpty)
+            await #expect(throws: CancellationError.self) { try await refresh.value }
         }
 
         @Test func aLogoutRemovesOnlyOurNotificationsEvenOffline() async throws {

@@ -15,7 +15,7 @@ let exampleKeys = Keys(
     publicKey: bytes("BCVxsr7N_eNgVRqvHtD0zTZsEc6-VV-JvLexhqUzORcxaOzi6-AYWXvTBHm4bjyPjs7Vd8pZGH6SRpkNtoIAiw4"),
     auth: bytes("BTBZMqHH6r4Tts7J_aSIgg"))
 
-let address = Address.apns(token: "ab", sandbox: false)
+let address = Address.apns(token: "ab", sandbox: true)
 
 func credential(_ terminal: String = "phone") throws -> Credential {
     try Credential(terminal: terminal, username: "app", token: "credential", listeners: ["wss://a.test/mqtt"])
