@@ -136,7 +136,9 @@ fn unauthorized() -> Response<Full<Bytes>> {
     let why =
         "/metrics requires a token: send `authorization: Bearer TOKEN` with a token from http.token_file\n";
     let mut response = page(StatusCode::UNAUTHORIZED, why.to_owned());
-    response.headers_mut().insert(WWW_AUTHENTICATE, http::HeaderValue::from_static("Bearer"));
+    response
+        .headers_mut()
+        .insert(WWW_AUTHENTICATE, http::HeaderValue::from_static(r#"Bearer realm="carillon""#));
     response
 }
 

@@ -70,7 +70,9 @@ impl Refusal {
             response.headers_mut().insert(RETRY_AFTER, seconds.into());
         }
         if self.http == StatusCode::UNAUTHORIZED {
-            response.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
+            response
+                .headers_mut()
+                .insert(WWW_AUTHENTICATE, HeaderValue::from_static(r#"Bearer realm="carillon""#));
         }
         response
     }

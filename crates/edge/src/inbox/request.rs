@@ -205,8 +205,8 @@ fn profile(body: &[u8]) -> Result<ProfileChange, Failure> {
 
 fn address(body: &[u8]) -> Result<Address, Failure> {
     let key = |keys: Option<Keys>| keys.map(|keys| wake::address::key(&keys.p256dh, &keys.auth)).transpose();
-    let expected =
-        "an object with one of `webpush` (a subscription), `fcm`, `apns` and `webhook` (each with a `token`)";
+    let expected = "an object with one of `webpush` (a subscription), `fcm`, `apns` and `webhook` (each with a `token`), \
+         and any `muted` inside that";
     let (address, is_muted) = match json(body, expected)? {
         AddressBody::WebPush(subscription) => {
             (wake::address::web_push(subscription.to_string().as_bytes()), subscription["muted"] == true)

@@ -108,7 +108,9 @@ impl Failure {
         let retry_after = |seconds: u64| Some((header::RETRY_AFTER, seconds.into()));
         match *self {
             Self::WrongMethod(allowed) => Some(fixed(header::ALLOW, allowed)),
-            Self::Refused(InboxRefusal::Unauthorized) => Some(fixed(header::WWW_AUTHENTICATE, "Bearer")),
+            Self::Refused(InboxRefusal::Unauthorized) => {
+                Some(fixed(header::WWW_AUTHENTICATE, r#"Bearer realm="carillon""#))
+            }
             Self::Refused(InboxRefusal::TooOften { wait_ms }) => retry_after(wait_ms.div_ceil(1_000)),
             Self::Refused(InboxRefusal::Level | InboxRefusal::Paused) => retry_after(RETRY_LATER_S),
             Self::Refused(InboxRefusal::Unavailable) => retry_after(RETRY_SOON_S),
