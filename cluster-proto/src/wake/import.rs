@@ -33,16 +33,20 @@ pub struct Device {
     pub declined_categories: Vec<String>,
 }
 
-/// The hashes of the parts of a [`Device`] that were last imported for an id. A repeated import skips the parts that
-/// are the same, so that it undoes no sign-out or opt-in, and brings back no dead address or deleted terminal.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// What was last imported for an id. A repeated import skips the parts of a [`Device`] that are the same, so that it undoes
+/// no sign-out or opt-in, and brings back no dead address or deleted terminal.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ImportedRow {
-    /// Of the alias.
+    /// The hash of the alias.
     pub user: u64,
-    /// Of the tags and the profile.
+    /// The hash of the tags and the profile.
     pub attributes: u64,
-    /// Of the address.
+    /// The hash of the address, without its [`super::NativeApp`].
     pub address: u64,
-    /// Of the opt-outs.
-    pub opt_outs: u64,
+    /// As in [`Device`].
+    pub is_opted_out: bool,
+    /// As in [`Device`].
+    pub declined_categories: Vec<String>,
+    /// The app has had a Carillon library. A sign-out removes its address, but not the library.
+    pub has_library: bool,
 }

@@ -129,5 +129,5 @@ pub use self::{
     subscription::pages::{Subscriber, SubscriberCursor, SubscriberPage},
     terminal::{registry::TerminalRecord, revocations::Standing, users::aliases::AliasPage},
     timers::DueApps,
-    weight::{ENTRY_WEIGHT_MAX, weight, weight_of_device, weight_of_set},
+    weight::{ENTRY_WEIGHT_MAX, weight, weight_of_set},
 };

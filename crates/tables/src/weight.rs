@@ -281,9 +281,19 @@ fn of_new(terminal: &NewTerminal) -> u64 {
 }
 
 /// Returns what a device adds to the [`weight`] of an import.
-pub fn weight_of_device(device: &Device) -> u64 {
+fn weight_of_device(device: &Device) -> u64 {
     let opt_outs = u64::from(device.is_opted_out) + len(&device.declined_categories);
     2 * TERMINAL + of_new(&device.terminal) + (u64::from(device.address.is_some()) + opt_outs) * SMALL
+}
+
+impl Tables {
+    /// Returns the weight of importing a device, with the opt-outs that the device would take over with its address.
+    pub fn weight_of_import(&self, app: AppId, device: &Device) -> u64 {
+        let holder =
+            device.address.as_ref().and_then(|address| self.terminal_with_address(app, &address.target));
+        weight_of_device(device)
+            + holder.map_or(0, |no| self.opted_out_categories(app, no).len() as u64 * SMALL)
+    }
 }
 
 fn of_update(terminals: &TerminalSet, change: &AttributeChange) -> u64 {

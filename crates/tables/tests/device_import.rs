@@ -89,6 +89,43 @@ fn an_import_keeps_the_address_of_an_updated_app() {
     store.set_address(no.0, "a", Registrant::BackEnd);
     assert_eq!(import(&mut store, vec![device(0, "b")]), ImportCounts { have_library: 1, ..Default::default() });
     assert_eq!(store.tables.wake_addresses(APP, [no])[0].1.address.target, Target::FcmToken("a".to_owned()));
+
+    store.apply(CommandBody::Terminal(TerminalChange::ClearAlias { app: APP, no, only: None }));
+    assert_eq!(import(&mut store, vec![device(0, "c")]).have_library, 1);
+    assert_eq!(store.address_version(no.0), None);
+}
+
+#[test]
+fn a_library_from_before_the_import_or_from_an_export_never_becomes_native() {
+    let mut store = store();
+    store.register(1);
+    let first = no(&store, 0);
+    store.set_address(first.0, "a", Registrant::BackEnd);
+    let address = Some(Address { target: Target::FcmToken("b".to_owned()), key: None });
+    import(&mut store, vec![device(0, "a"), Device { address, ..device(1, "b") }]);
+    store.apply(CommandBody::Terminal(TerminalChange::ClearAlias { app: APP, no: first, only: None }));
+    assert_eq!(import(&mut store, vec![device(0, "c"), device(1, "b")]).have_library, 2);
+}
+
+#[test]
+fn another_sdk_or_category_brings_back_no_removed_address_or_opt_out() {
+    let mut store = store();
+    let mut devices = vec![Device { is_opted_out: true, ..device(0, "a") }, device(1, "b")];
+    import(&mut store, devices.clone());
+    let names = vec![OptOut::Terminal(id(0))];
+    store.apply(CommandBody::Audience(AudienceChange::SetOptOuts { app: APP, names, is_out: false }));
+    store.apply(CommandBody::Revoke { app: APP, terminal: Some(id(1)), issued_until: 9 });
+
+    for device in &mut devices {
+        let target = device.address.take().unwrap().target.bare().clone();
+        device.address = Some(Address { target, key: None }.of_native(Some(NativeApp::OneSignal)));
+        device.declined_categories.push("news".to_owned());
+    }
+    import(&mut store, devices);
+    let addresses = store.tables.wake_addresses(APP, [0, 1].map(|n| no(&store, n)));
+    let sdks: Vec<_> = addresses.iter().map(|(_, row)| row.address.target.native()).collect();
+    assert_eq!(sdks, [Some(NativeApp::OneSignal)]);
+    assert!(store.tables.opted_out(APP, &set(0..9)).is_empty());
 }
 
 #[test]
@@ -99,6 +136,7 @@ fn opt_outs_follow_an_address_whatever_the_order_of_its_ids() {
         vec![vec![declining.clone(), other.clone()]],
         vec![vec![other.clone(), declining.clone()]],
         vec![vec![declining.clone()], vec![other.clone()]],
+        vec![vec![device(0, "a")], vec![other.clone(), declining.clone()]],
         vec![vec![device(0, "a"), other], vec![declining]],
     ] {
         let mut store = store();

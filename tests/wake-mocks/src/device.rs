@@ -129,9 +129,10 @@ impl Received {
 
 impl Device {
     pub(crate) fn new(kind: Kind, port: u16) -> Self {
+        let start = if kind == Kind::Fcm { "app:APA91b" } else { "" };
         Self(Arc::new(Inner {
             kind,
-            token: crypto::random_hex(),
+            token: format!("{start}{}", crypto::random_hex()),
             port,
             key: DeviceKey::generate(),
             record: Mutex::default(),

@@ -10,7 +10,7 @@ use cluster_proto::{
     audience::OptOut,
     profile::{ProfileChange, Registration},
     rows::TerminalRow,
-    wake::{Address, AddressRow, Device, DeviceImport, ImportedRow, WakeAuthority},
+    wake::{Address, AddressRow, Device, DeviceImport, ImportedRow, Target, WakeAuthority},
 };
 use serde::Serialize;
 use xxhash_rust::xxh3::xxh3_64;
@@ -20,7 +20,7 @@ use crate::{
     Applied, ImportCounts, Refusal, app,
     storage::{db::Read as _, error::StoreError, keys, txn::Txn},
     terminal::{
-        categories, numbers, opt_out,
+        categories, numbers, opt_out, sign_ins,
         wake_address::{self, Validity},
     },
     wake::settings,
@@ -32,8 +32,8 @@ struct Change {
     no: Option<TerminalNo>,
     /// The device, without the parts that are not applied.
     device: Device,
-    /// The terminal that had the device's address before this command.
-    holder: Option<TerminalNo>,
+    /// The device's address, even if that is not applied.
+    target: Option<Target>,
     outcome: Outcome,
     /// `None` if the stored row stays.
     row: Option<ImportedRow>,
@@ -81,7 +81,8 @@ pub(crate) fn import(txn: &mut Txn<'_>, import: DeviceImport) -> Result<Applied,
     settings::enable(txn, app)?;
 
     let (mut counts, mut opt_outs) = (ImportCounts::default(), OptOuts::default());
-    for Change { no, device, holder, outcome, row } in changes {
+    let mut of_targets = Vec::new();
+    for Change { no, device, target, outcome, row } in changes {
         *match outcome {
             Outcome::Added => &mut counts.added,
             Outcome::Changed => &mut counts.changed,
@@ -99,16 +100,19 @@ pub(crate) fn import(txn: &mut Txn<'_>, import: DeviceImport) -> Result<Applied,
             .map(Some)
             .chain(device.is_opted_out.then_some(None))
             .collect();
-        if let Some(holder) = other_id(txn, holder, no)? {
-            opt_outs.add(&holder, lists.clone());
-        }
+        of_targets.extend(target.filter(|_| !lists.is_empty()).map(|target| (target, lists.clone())));
         opt_outs.add(id, lists);
         if let Some((address, no)) = device.address.zip(no) {
-            if let Some(previous) = other_id(txn, holder_of(txn, app, &address)?, Some(no))? {
+            if let Some(previous) = holder_id(txn, app, &address.target)?.filter(|holder| holder != id) {
                 counts.duplicates += 1;
                 opt_outs.add(id, opt_outs.of(txn, app, &previous)?);
             }
             wake_address::put(txn, app, no, &wake_address::new_row(txn, address, authority.clone()))?;
+        }
+    }
+    for (target, lists) in of_targets {
+        if let Some(holder) = holder_id(txn, app, &target)? {
+            opt_outs.add(&holder, lists);
         }
     }
     opt_outs.store(txn, app)?;
@@ -131,65 +135,73 @@ fn compare(
 ) -> Result<Change, StoreError> {
     let no = numbers::find(txn, app, &device.terminal.id)?.filter(|no| no.is_registered());
     let Device { terminal, profile, address, is_opted_out, declined_categories } = &device;
+    let last = txn.read::<ImportedRow>(&keys::imported(app, &terminal.id))?;
+    let target = address.as_ref().map(|address| address.target.clone());
+    let is_native = address.as_ref().is_some_and(Address::is_native);
+    let stored = no.map(|no| txn.read::<AddressRow>(&keys::wake_address(no))).transpose()?.flatten();
+    let is_updated =
+        no.is_some() && last.as_ref().is_some_and(|row| row.has_library) || uses_library(txn, no, is_native)?;
     // The updated app may have registered the address under another id.
-    let holder = address.as_ref().map(|address| holder_of(txn, app, address)).transpose()?.flatten();
-    let mut has_library = false;
-    for no in no.into_iter().chain(holder) {
-        has_library |= txn.get(&keys::inbox(no))?.is_some();
-    }
+    let holder =
+        target.as_ref().map(|target| txn.read(&keys::wake_target(app, target))).transpose()?.flatten();
+    let has_library = is_updated || (holder != no && uses_library(txn, holder, is_native)?);
+    let address_hash = address.as_ref().map(|address| hash(&(address.target.bare(), &address.key)));
     // A deleted terminal starts afresh if it has a new address.
-    let is_kept = |old: &ImportedRow| {
+    let before = last.filter(|old| {
         no.is_some()
             || has_library
-            || (!restores_deleted && address.as_ref().is_none_or(|it| hash(it) == old.address))
-    };
-    let before = txn.read::<ImportedRow>(&keys::imported(app, &terminal.id))?.filter(is_kept);
-    let old = before.unwrap_or_default();
+            || (!restores_deleted && address_hash.is_none_or(|new| new == old.address))
+    });
+    let old = before.clone().unwrap_or_default();
     // A file without a part must not make the next file's part look new.
     let has_attributes = terminal.tags.is_some() || !profile.is_empty();
     let row = ImportedRow {
         user: terminal.alias.as_ref().map_or(old.user, hash),
         attributes: if has_attributes { hash(&(&terminal.tags, profile)) } else { old.attributes },
-        address: address.as_ref().map_or(old.address, hash),
-        opt_outs: hash(&(is_opted_out, declined_categories)),
+        address: address_hash.unwrap_or(old.address),
+        is_opted_out: *is_opted_out,
+        declined_categories: declined_categories.clone(),
+        has_library: is_updated,
     };
-    // A revocation of the app or a retired key leaves void addresses, which an import restores.
-    let stored = holder.filter(|_| holder == no).map(|no| txn.read::<AddressRow>(&keys::wake_address(no)));
-    let is_void = stored.transpose()?.flatten().is_some_and(|stored| !validity.covers(&stored.authority));
-    let outcome = match (no, before) {
+    // The terminal still has the address, but for another SDK, or a revocation of the app or a retired key has voided it.
+    let is_stale = stored.filter(|_| holder == no).is_some_and(|stored| {
+        Some(&stored.address) != address.as_ref() || !validity.covers(&stored.authority)
+    });
+    let is_same = before.as_ref() == Some(&row);
+    let outcome = match (no, &before) {
         _ if has_library => Outcome::HasLibrary,
         (None, None) => Outcome::Added,
         (None, Some(_)) => Outcome::Deleted,
-        _ if before == Some(row) && !is_void => Outcome::Unchanged,
+        _ if is_same && !is_stale => Outcome::Unchanged,
         _ => Outcome::Changed,
     };
 
-    if row.user == old.user {
+    let is_signed_in =
+        no.map(|no| sign_ins::row(txn, no)).transpose()?.is_some_and(|row| row.issued_at.is_some());
+    if row.user == old.user || is_signed_in {
         device.terminal.alias = None;
     }
     if row.attributes == old.attributes {
         (device.terminal.tags, device.profile) = (None, ProfileChange::default());
     }
-    if !outcome.registers() || (row.address == old.address && !is_void) {
+    if !outcome.registers() || (row.address == old.address && !is_stale) {
         device.address = None;
     }
-    if row.opt_outs == old.opt_outs {
-        (device.is_opted_out, device.declined_categories) = (false, Vec::new());
-    }
-    Ok(Change { no, device, holder, outcome, row: (before != Some(row)).then_some(row) })
+    device.is_opted_out &= !old.is_opted_out;
+    device.declined_categories.retain(|category| !old.declined_categories.contains(category));
+    Ok(Change { no, device, target, outcome, row: (!is_same).then_some(row) })
 }
 
-fn holder_of(txn: &Txn<'_>, app: AppId, address: &Address) -> Result<Option<TerminalNo>, StoreError> {
-    txn.read(&keys::wake_target(app, &address.target))
+/// Returns whether a terminal has an inbox, or an address that must not be replaced by a native one.
+fn uses_library(txn: &Txn<'_>, no: Option<TerminalNo>, is_native: bool) -> Result<bool, StoreError> {
+    let Some(no) = no else { return Ok(false) };
+    Ok(txn.get(&keys::inbox(no))?.is_some()
+        || is_native
+            && txn.read::<AddressRow>(&keys::wake_address(no))?.is_some_and(|row| !row.address.is_native()))
 }
 
-/// Returns the id of `holder`, unless that is the terminal `own`.
-fn other_id(
-    txn: &Txn<'_>,
-    holder: Option<TerminalNo>,
-    own: Option<TerminalNo>,
-) -> Result<Option<TerminalId>, StoreError> {
-    let Some(no) = holder.filter(|_| holder != own) else { return Ok(None) };
+fn holder_id(txn: &Txn<'_>, app: AppId, target: &Target) -> Result<Option<TerminalId>, StoreError> {
+    let Some(no) = txn.read(&keys::wake_target(app, target))? else { return Ok(None) };
     Ok(txn.read::<TerminalRow>(&keys::terminal(no))?.map(|row| row.id))
 }
 

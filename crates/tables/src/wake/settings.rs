@@ -3,7 +3,10 @@
 use cluster_proto::{
     AppId, TerminalNo,
     rows::TerminalRow,
-    wake::{Address, InboxAccess, InboxRow, Registrant, Service, ServiceRow, WakeAppRow, WakeAuthority},
+    wake::{
+        Address, ImportedRow, InboxAccess, InboxRow, Registrant, Service, ServiceRow, WakeAppRow,
+        WakeAuthority,
+    },
 };
 
 use crate::{
@@ -133,6 +136,12 @@ pub(super) fn set_address(
     };
     let Some(address) = address else { return wake_address::forget(txn, app, no).map(|()| Applied::Done) };
     enable(txn, app)?;
+    let imported = keys::imported(app, &terminal.id);
+    if let Some(row) =
+        txn.read::<ImportedRow>(&imported)?.filter(|row| row.has_library == address.is_native())
+    {
+        txn.put(imported, &ImportedRow { has_library: !address.is_native(), ..row });
+    }
     let row = wake_address::new_row(txn, address, authority);
     wake_address::put(txn, app, no, &row)?;
     if let Some(secret_hash) = secret_hash {

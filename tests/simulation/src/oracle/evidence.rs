@@ -94,7 +94,7 @@ fn over_mqtt(ledger: &Ledger, phones: &Phones, logged: &Logged) -> Logged {
         let is_settled_outside = match member.state {
             Stored::Delivered => record.reported_at.is_some(),
             // A claimed push that the quota drops may have arrived.
-            Stored::Sent => record.is_claimed && ledger.may_be_over_quota(),
+            Stored::Sent => record.is_sent_natively() || (record.is_claimed && ledger.may_be_over_quota()),
             _ => false,
         };
         if is_settled_outside {

@@ -15,7 +15,7 @@ use cluster_proto::{
 };
 use futures_util::stream::{BoxStream, StreamExt as _, try_unfold};
 use raft_store::CommandBody;
-use tables::{Applied, ENTRY_WEIGHT_MAX, Tables, TerminalRecord, weight_of_device};
+use tables::{Applied, ENTRY_WEIGHT_MAX, Tables, TerminalRecord};
 use tonic::Status;
 
 use super::addresses::{native_to_proto, read_native};
@@ -88,7 +88,7 @@ impl Services {
     fn next_import(&self, app: AppId, rest: &mut Vec<Device>) -> (Vec<Device>, TerminalSet) {
         let (mut len, mut weight, mut changed) = (0, 0, TerminalSet::new());
         for device in &*rest {
-            weight += weight_of_device(device);
+            weight += self.tables.weight_of_import(app, device);
             if len > 0 && (weight > ENTRY_WEIGHT_MAX || changed.len() == USER_CHANGES_MAX) {
                 break;
             }

@@ -106,7 +106,8 @@ struct Report {
     advice: Vec<String>,
 }
 
-pub(super) async fn run(args: ImportArgs, client: &mut Client, out: &mut Out) -> Result<(), Failure> {
+pub(super) async fn run(mut args: ImportArgs, client: &mut Client, out: &mut Out) -> Result<(), Failure> {
+    args.devices.also_ignored.clone_from(&args.hashes.ignore_column);
     if has_devices(&args)? {
         return devices::run(&args.files, &args.devices, args.dry_run, client, out).await;
     }
@@ -186,7 +187,7 @@ fn has_devices(args: &ImportArgs) -> Result<bool, Failure> {
         true if flags.contains(&true) || !args.only.is_empty() || args.meant.is_some() => {
             "the options for a broker's users, rules and sessions do not apply to devices: omit them"
         }
-        false if args.devices != devices::DeviceArgs::default() => {
+        false if args.devices.is_given() => {
             "the options for devices need a regular file whose header has a column of addresses, such \
              as fcm, apns, endpoint or token"
         }

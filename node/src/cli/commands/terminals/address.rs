@@ -44,7 +44,8 @@ pub(in crate::cli) struct AddressArgs {
     /// The terminal's authentication secret (base64url)
     #[arg(long, value_name = "SECRET", requires = "p256dh", allow_hyphen_values = true)]
     auth: Option<String>,
-    /// The app has no Carillon library: send it the platform's own notification, which FCM and APNs can read
+    /// The app has no Carillon library: send it the platform's own notification, which FCM and APNs can read. Write
+    /// `--native=onesignal` for OneSignal's SDK
     #[arg(long, value_name = "SDK", num_args = 0..=1, require_equals = true, default_missing_value = "platform")]
     native: Option<Sdk>,
     /// Remove the address and the inbox secret

@@ -35,6 +35,11 @@ pub(super) async fn run(
     client: &mut Client,
     out: &mut Out,
 ) -> Result<(), Failure> {
+    if path.as_os_str() == "-" {
+        return Err(Failure::Usage(
+            "--out needs a file, because the export has the keys of all devices".to_owned(),
+        ));
+    }
     level::require(Level::V0_4, &[("terminal export", true)], client).await?;
     let mut file = PrivateFile::create(&path)?;
     let progress = Progress::start("exporting");

@@ -133,15 +133,16 @@ impl<'a> Devices<'a> {
             if let Some(named) = text.trim_end().strip_prefix("sep=").filter(|rest| rest.len() <= 1) {
                 separator = named.bytes().next();
             } else if !text.trim_matches([',', ';']).is_empty() {
+                // The comments of a broker's file may have any words.
+                if titles > 0 && text.starts_with(['#', '%']) {
+                    break;
+                }
                 let columns = Columns::of_header(&text, separator, options)
                     .map_err(|why| format!("line {line}: {why}"))?;
                 let is_title = !text.trim_end_matches([',', ';', '\t']).contains([',', ';', '\t', '|']);
-                if columns.as_ref().is_none_or(|it| titles > 0 && it.all.len() == 1) {
+                if columns.is_none() && is_title && titles < TITLES_MAX {
                     titles += 1;
-                    if is_title && titles <= TITLES_MAX {
-                        continue;
-                    }
-                    break;
+                    continue;
                 }
                 return Ok(columns.map(|columns| Self {
                     records,

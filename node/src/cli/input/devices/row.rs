@@ -53,6 +53,19 @@ pub(super) fn read(columns: &Columns, line: usize, mut cells: Vec<String>) -> Ro
         if NULLS[..if *role == Role::Tag { 2 } else { NULLS.len() }].contains(&cell.as_str()) {
             cell.clear();
         }
+        // pandas saves whole numbers as fractions if their column has an empty cell.
+        let is_code = matches!(
+            role,
+            Role::DeviceType
+                | Role::TestType
+                | Role::NotificationTypes
+                | Role::Sandbox
+                | Role::OptedOut
+                | Role::Subscribed
+        );
+        if is_code && cell.ends_with(".0") {
+            cell.truncate(cell.len() - 2);
+        }
     }
     let (cells, mut faults) = (Cells { columns, cells: &cells }, Vec::new());
     let content = cells.device(&mut faults).unwrap_or_else(|fault| {
@@ -102,12 +115,13 @@ impl<'a> Cells<'a> {
 
     /// Returns the opt-outs of a faulty row, if it has any and they can be read.
     fn only_opt_outs(&self) -> Option<Device> {
-        let (opted_out, opted_out_categories) =
-            (self.is_opted_out().unwrap_or(false), self.categories().unwrap_or_default());
-        let address = self.address(self.kind().ok()?.ok()?.as_deref()).ok().flatten();
+        let opted_out = !self.lacks_permission().unwrap_or(false)
+            && (0..self.columns.all.len()).any(|at| self.opts_out(at).unwrap_or(false));
+        let opted_out_categories: Vec<_> =
+            self.category_names().filter(|name| check_category(name).is_ok()).collect();
+        let kind = self.kind().ok().and_then(Result::ok);
+        let address = kind.and_then(|kind| self.address(kind.as_deref()).ok().flatten());
         let id = self.id(address.as_ref()).ok()??;
-        // Without the address, a device that has only declined a category stays unreachable.
-        let address = address.filter(|_| opted_out);
         (opted_out || !opted_out_categories.is_empty()).then(|| Device {
             id,
             address,
@@ -147,9 +161,8 @@ impl<'a> Cells<'a> {
     }
 
     fn notification_types(&self) -> Result<Option<i64>, Fault> {
-        let parse = |(at, cell): (usize, &str)| {
-            cell.strip_suffix(".0").unwrap_or(cell).parse().map_err(|_| self.fault(at, "not a whole number"))
-        };
+        let parse =
+            |(at, cell): (usize, &str)| cell.parse().map_err(|_| self.fault(at, "not a whole number"));
         self.cell(Role::NotificationTypes).map(parse).transpose()
     }
 
@@ -229,31 +242,35 @@ impl<'a> Cells<'a> {
         if self.lacks_permission()? {
             return Ok(false);
         }
-        let mut is_opted_out = self.notification_types()?.is_some_and(|state| state <= 0);
-        for (at, (role, name)) in self.columns.all.iter().enumerate() {
-            let is_given = !self.cells[at].is_empty();
-            is_opted_out |= match role {
-                Role::OptedOut => is_given && self.flag_at(at)?,
-                Role::OptedOutAt => is_given,
-                Role::Subscribed => !self.flag_at(at)?,
-                Role::Tag if name.eq_ignore_ascii_case("status") => {
-                    OPTED_OUT.iter().any(|word| word.eq_ignore_ascii_case(&self.cells[at]))
-                }
-                _ => false,
-            };
-        }
-        Ok(is_opted_out)
+        (0..self.columns.all.len()).try_fold(false, |any, at| Ok(self.opts_out(at)? || any))
+    }
+
+    fn opts_out(&self, at: usize) -> Result<bool, Fault> {
+        let ((role, name), cell) = (&self.columns.all[at], &self.cells[at]);
+        let is_one_of = |words: &[&str]| words.iter().any(|word| word.eq_ignore_ascii_case(cell));
+        Ok(match role {
+            Role::NotificationTypes => self.notification_types()?.is_some_and(|state| state <= 0),
+            Role::OptedOut => !cell.is_empty() && self.flag_at(at)?,
+            Role::Subscribed => !self.flag_at(at)?,
+            // Some databases write a missing time as zeros.
+            Role::OptedOutAt if cell.bytes().all(|byte| b"0-:. ".contains(&byte)) || is_one_of(&["NaT"]) => {
+                false
+            }
+            Role::OptedOutAt => cell.bytes().any(|byte| byte.is_ascii_digit()) || self.flag_at(at)?,
+            Role::Tag => name.eq_ignore_ascii_case("status") && is_one_of(&OPTED_OUT),
+            _ => false,
+        })
     }
 
     fn categories(&self) -> Result<Vec<String>, Fault> {
-        let Some((at, cell)) = self.cell(Role::Categories) else { return Ok(Vec::new()) };
-        let names: Vec<_> = cell
-            .split([',', ';', ' '])
-            .filter(|name| !name.is_empty())
-            .map(str::to_ascii_lowercase)
-            .collect();
-        names.iter().try_for_each(|name| check_category(name)).map_err(|why| self.fault(at, why))?;
-        Ok(names)
+        let Some((at, _)) = self.cell(Role::Categories) else { return Ok(Vec::new()) };
+        let checked = self.category_names().map(|name| check_category(&name).map(|()| name));
+        checked.collect::<Result<_, _>>().map_err(|why| self.fault(at, why))
+    }
+
+    fn category_names(&self) -> impl Iterator<Item = String> {
+        let names = self.cell(Role::Categories).into_iter().flat_map(|(_, cell)| cell.split([',', ';', ' ']));
+        names.filter(|name| !name.is_empty()).map(str::to_ascii_lowercase)
     }
 
     /// Reads an id or a user.

@@ -80,7 +80,13 @@ fn only_a_users_choice_is_an_opt_out_of_one_signal() {
 #[test]
 fn a_faulty_row_keeps_its_opt_outs() {
     let apns = apns();
-    for row in ["a,bad,ann,true,", "a,bad,ann,false,news", &format!("a,{apns},1001.0,true,")] {
+    for row in [
+        "a,bad,ann,true,",
+        "a,bad,ann,false,news",
+        "a,,ann,false,news b@d",
+        "a,,ann,maybe,news",
+        &format!("a,{apns},1001.0,true,"),
+    ] {
         let text = format!("id,apns,user,opted_out,opted_out_categories\n{row}");
         let row =
             Devices::open(text.as_bytes(), &Options::default()).unwrap().unwrap().next().unwrap().unwrap();
@@ -103,6 +109,12 @@ fn the_tables_of_common_back_ends_are_read_as_they_are_meant() {
         ),
     ] {
         assert_eq!(read(&text).expect(&text), [meant.clone()], "{text}");
+    }
+    for never in ["0", "0000-00-00 00:00:00", "NaT", "false"] {
+        assert_eq!(
+            read(&format!("Devices\napns,deleted_at\n{apns},{never}")).unwrap()[0]["opted_out"],
+            false
+        );
     }
     let ids = read(&format!("token\n{apns}\n{upper}")).unwrap();
     assert_eq!(ids[0]["id"], ids[1]["id"]);
@@ -196,6 +208,7 @@ fn a_file_that_cannot_be_understood_is_refused_and_other_files_are_not_claimed()
         ("id,fcm\na,\"b\nc", "line 2: a quote is not closed"),
         ("user_id,password,token", "no devices"),
         ("topic read a/#", "no devices"),
+        ("# ACL\n# clients: dashboard, webhook, sensors\nuser alice", "no devices"),
         (r#"{"user_id": "a", "password": "b"}"#, "no devices"),
         ("", "no devices"),
     ] {

@@ -21,6 +21,8 @@ pub(super) struct Addresses {
     by_terminal: BTreeMap<usize, Registration>,
     /// The address of each terminal's last import.
     imported: BTreeMap<usize, Target>,
+    /// The imported terminals that have had an address of their own.
+    updated: BTreeSet<usize>,
 }
 
 #[derive(Debug)]
@@ -55,6 +57,7 @@ impl Addresses {
                 if self.is_native(terminal) {
                     coverage.reach(Branch::AppUpdated);
                 }
+                self.updated.extend(self.imported.contains_key(&terminal).then_some(terminal));
                 self.by_terminal.insert(terminal, new);
             }
             CommandBody::ImportDevices(import) => {
@@ -79,7 +82,10 @@ impl Addresses {
         };
         let is_repeated =
             self.imported.insert(terminal, address.target.clone()).as_ref() == Some(&address.target);
-        if !is_repeated && self.by_terminal.get(&terminal).is_none_or(|it| it.secret_hash.is_none()) {
+        if self.by_terminal.get(&terminal).is_some_and(|it| it.secret_hash.is_some()) {
+            self.updated.insert(terminal);
+        }
+        if !is_repeated && !self.updated.contains(&terminal) {
             let target = Some(address.target.clone());
             self.by_terminal.insert(
                 terminal,

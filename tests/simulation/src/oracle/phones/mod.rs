@@ -66,6 +66,10 @@ pub(super) struct Record {
 }
 
 impl Record {
+    pub(super) fn is_sent_natively(&self) -> bool {
+        self.delivery.is_sent_natively
+    }
+
     fn judge(&mut self, check: &'static str, rule: impl FnOnce(&mut Self) -> Judged) -> Checked {
         rule(self).map_err(|what| Violation { check, text: self.describe(&what) })
     }

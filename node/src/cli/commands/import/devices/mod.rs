@@ -34,7 +34,7 @@ const CALL_LEN_MAX: usize = 2 * 1024 * 1024;
 const NUMERIC_IDS: &str = "Some ids are numbers. If another table has the same numbers for other devices, its rows \
                            would replace these: then pass --ignore-columns id.";
 
-#[derive(Debug, Default, PartialEq, Args)]
+#[derive(Debug, Args)]
 #[command(next_help_heading = "Devices")]
 pub(super) struct DeviceArgs {
     /// What shows notifications in the installed apps [default: onesignal for OneSignal's export, otherwise platform]
@@ -43,6 +43,9 @@ pub(super) struct DeviceArgs {
     /// Do not read these columns, separated by commas
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     ignore_columns: Vec<String>,
+    /// The names of `--ignore-column`, which is also for files of users.
+    #[arg(skip)]
+    pub(super) also_ignored: Vec<String>,
     /// Import despite faults: leave out a faulty language, zone or tag, and a row with any other fault
     #[arg(long)]
     skip_faults: bool,
@@ -75,12 +78,17 @@ struct Imported {
 type Call = ((usize, usize), Vec<admin::Device>);
 
 impl DeviceArgs {
+    pub(super) fn is_given(&self) -> bool {
+        self.sdk.is_some() || !self.ignore_columns.is_empty() || self.skip_faults || self.restore_deleted
+    }
+
     /// Returns `None` if the file holds something else. A pipe is not opened, because that would consume its start.
     pub(super) fn open(&self, path: &Path) -> Result<Option<Devices<'static>>, Failure> {
         if !path.is_file() {
             return Ok(None);
         }
-        let options = Options { sdk: self.sdk, ignored: self.ignore_columns.clone() };
+        let options =
+            Options { sdk: self.sdk, ignored: [&self.ignore_columns[..], &self.also_ignored].concat() };
         Devices::open(File::open(path).map_err(|error| named(path, &error))?, &options)
             .map_err(|why| refused(path, &why))
     }
@@ -198,7 +206,9 @@ fn refused(file: &Path, why: &str) -> Failure {
 
 fn stopped(file: &Path, line: usize, failure: Failure) -> Failure {
     let file = file.display();
-    failure.after(&format!("{file} is imported up to line {line}, and the same command continues there"))
+    failure.after(&format!(
+        "the import stopped in the rows from line {line} of {file} on, and the same command continues there"
+    ))
 }
 
 impl Imported {
