@@ -29,6 +29,8 @@ class Wake(TypedDict):
     urgent: bool
     visible: bool
     category: NotRequired[str]
+    sdk: NotRequired[str]
+    """For a native address, what shows its notifications: `platform` or `onesignal`."""
     notification: NotRequired[dict[str, Any]]
     """For a native address, or the form `PLAIN`."""
     data: NotRequired[dict[str, str]]

@@ -54,6 +54,8 @@ export interface Wake {
   urgent: boolean;
   visible: boolean;
   category?: string;
+  /** For a native address, what shows its notifications. */
+  sdk?: 'platform' | 'onesignal';
   /** For a native address, or the form `PLAIN`. */
   notification?: WakeNotification;
   /** For a Carillon library, unless the address is native. */

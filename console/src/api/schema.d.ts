@@ -1730,6 +1730,40 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/wake/devices:export": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /** @description Streams an app's terminals with their addresses, in the order of their ids. The call is recorded in the audit log. */
+        post: operations["Wakes_ExportDevices"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/wake/devices:exportPage": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /** @description Returns the next terminals of `ExportDevices`, and none at the end. Each call is recorded in the audit log. */
+        post: operations["Wakes_ExportDevicesPage"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/wake/devices:import": {
         parameters: {
             query?: never;
@@ -2907,6 +2941,17 @@ export interface components {
             /** @description The explanation as text, for people. */
             words?: string;
         };
+        /** @description Selects the terminals to export. */
+        ExportDevicesRequest: {
+            /** @description Continues after the terminal with this id. */
+            after?: string;
+            /** @description The app's name. Empty means the app `default`. */
+            app?: string;
+        };
+        /** @description Some exported terminals. */
+        ExportDevicesResponse: {
+            devices?: components["schemas"]["Device"][];
+        };
         /** @description Limits the items that are posted to an app's fallback webhook. Further items wait for the next period. */
         FallbackBudget: {
             /**
@@ -3305,8 +3350,10 @@ export interface components {
             app?: string;
             /** @description At most 1,000 devices, each id once. All are checked before any is imported. */
             devices?: components["schemas"]["Device"][];
+            /** @description Also registers the devices that would count as `deleted`. */
+            restoreDeleted?: boolean;
         };
-        /** @description What an import did. `added`, `changed`, `unchanged` and `have_library` add up to the number of devices. */
+        /** @description What an import did. `added`, `changed`, `unchanged`, `have_library` and `deleted` add up to the number of devices. */
         ImportDevicesResponse: {
             /**
              * Format: uint64
@@ -3320,7 +3367,12 @@ export interface components {
             changed?: string;
             /**
              * Format: uint64
-             * @description Devices with an address that another terminal had. The later device gets it, unless that device has opted out.
+             * @description Devices that were in an earlier import with the same address, and have no terminal now. They are not registered again.
+             */
+            deleted?: string;
+            /**
+             * Format: uint64
+             * @description Devices with an address that another terminal had. The later device gets it, with that terminal's opt-outs.
              */
             duplicates?: string;
             /**
@@ -10161,6 +10213,76 @@ export interface operations {
                 };
                 content: {
                     "application/json": components["schemas"]["FindWakeAddressResponse"];
+                };
+            };
+            /** @description The call failed. */
+            default: {
+                headers: {
+                    /** @description The seconds to wait before retrying the call. */
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Error"];
+                };
+            };
+        };
+    };
+    Wakes_ExportDevices: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: {
+            content: {
+                "application/json": components["schemas"]["ExportDevicesRequest"];
+            };
+        };
+        responses: {
+            /** @description A stream with one JSON object per line. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/x-ndjson": components["schemas"]["ExportDevicesResponse"];
+                };
+            };
+            /** @description The call failed. */
+            default: {
+                headers: {
+                    /** @description The seconds to wait before retrying the call. */
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Error"];
+                };
+            };
+        };
+    };
+    Wakes_ExportDevicesPage: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: {
+            content: {
+                "application/json": components["schemas"]["ExportDevicesRequest"];
+            };
+        };
+        responses: {
+            /** @description The response. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ExportDevicesResponse"];
                 };
             };
             /** @description The call failed. */

@@ -570,6 +570,14 @@ ROUTES: dict[str, dict[str, Any]] = {
         "retry": "idempotent",
         "response": "ConfirmWakesResponse",
     },
+    "Wakes_ExportDevicesPage": {
+        "verb": "POST",
+        "path": "/v1/wake/devices:exportPage",
+        "body": True,
+        "app": True,
+        "retry": "idempotent",
+        "response": "ExportDevicesResponse",
+    },
     "Wakes_FindAddress": {
         "verb": "POST",
         "path": "/v1/wake/addresses:find",
@@ -682,6 +690,8 @@ MESSAGES: dict[str, dict[str, str]] = {
     "Credential": {"expires": "int64"},
     "DeleteAppResponse": {},
     "DeleteTerminalsResponse": {"deleted": "int64"},
+    "Device": {"address": "DeviceAddress", "tags": "map:TagValues"},
+    "DeviceAddress": {},
     "DiscardFallbackResponse": {"items": "int64"},
     "DryRunResponse": {"audience": "int64", "optedOut": "int64"},
     "Event": {"atMs": "int64", "edge": "int64", "id": "int64", "payload": "bytes", "properties": "Properties"},
@@ -699,6 +709,7 @@ MESSAGES: dict[str, dict[str, str]] = {
         "releaseAtMs": "int64",
         "wake": "WakeMark",
     },
+    "ExportDevicesResponse": {"devices": "Device"},
     "FallbackBudget": {"items": "int64", "periodMs": "int64"},
     "FallbackOptions": {"afterMs": "int64"},
     "FallbackState": {
@@ -735,6 +746,7 @@ MESSAGES: dict[str, dict[str, str]] = {
     "ImportDevicesResponse": {
         "added": "int64",
         "changed": "int64",
+        "deleted": "int64",
         "duplicates": "int64",
         "haveLibrary": "int64",
         "unchanged": "int64",
@@ -1205,6 +1217,10 @@ class Api:
     def wakes_confirm(self, **request: Unpack[types.WakesConfirm]) -> types.ConfirmWakesResponse:
         """Marks terminals as delivered, because the vendor behind a channel of the app's webhook has confirmed their wakes."""
         return cast(types.ConfirmWakesResponse, self._call("Wakes_Confirm", request))
+
+    def wakes_export_devices_page(self, **request: Unpack[types.WakesExportDevicesPage]) -> types.ExportDevicesResponse:
+        """Returns the next terminals of `ExportDevices`, and none at the end. Each call is recorded in the audit log."""
+        return cast(types.ExportDevicesResponse, self._call("Wakes_ExportDevicesPage", request))
 
     def wakes_find_address(self, **request: Unpack[types.WakesFindAddress]) -> types.FindWakeAddressResponse:
         """Returns the terminal that has an address, so that an imported device can continue as that terminal."""

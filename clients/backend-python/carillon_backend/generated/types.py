@@ -662,14 +662,16 @@ class HookLogin(TypedDict):
 
 
 class ImportDevicesResponse(TypedDict):
-    """What an import did. `added`, `changed`, `unchanged` and `have_library` add up to the number of devices."""
+    """What an import did. `added`, `changed`, `unchanged`, `have_library` and `deleted` add up to the number of devices."""
 
     added: int
     """Terminals that were registered."""
     changed: int
     """Registered terminals for which something differs from the previous import."""
+    deleted: int
+    """Devices that were in an earlier import with the same address, and have no terminal now. They are not registered again."""
     duplicates: int
-    """Devices with an address that another terminal had. The later device gets it, unless that device has opted out."""
+    """Devices with an address that another terminal had. The later device gets it, with that terminal's opt-outs."""
     have_library: int
     """Devices whose app has a Carillon library by now. Only their new opt-outs were imported."""
     unchanged: int
@@ -1869,6 +1871,13 @@ class WakesConfirm(TypedDict):
     """At most 1,000 values of `key`, as the webhook got them."""
 
 
+class WakesExportDevicesPage(TypedDict):
+    after: NotRequired[str]
+    """Continues after the terminal with this id."""
+    app: NotRequired[str]
+    """The app's name. Empty means the app `default`."""
+
+
 class WakesFindAddress(TypedDict):
     app: NotRequired[str]
     """The app's name. Empty means the app `default`."""
@@ -2376,6 +2385,12 @@ class ExplainResponse(TypedDict):
     """The explanation as text, for people."""
 
 
+class ExportDevicesResponse(TypedDict):
+    """Some exported terminals."""
+
+    devices: list[Device]
+
+
 class FallbackState(TypedDict):
     """An app's budget and pause, and the items and pushes that wait."""
 
@@ -2771,6 +2786,8 @@ class WakesImportDevices(TypedDict):
     """The app's name. Empty means the app `default`."""
     devices: NotRequired[list[Device]]
     """At most 1,000 devices, each id once. All are checked before any is imported."""
+    restore_deleted: NotRequired[bool]
+    """Also registers the devices that would count as `deleted`."""
 
 
 class WakesSetService(TypedDict):

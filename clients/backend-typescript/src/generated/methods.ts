@@ -82,6 +82,7 @@ export interface Methods {
   Topics_ListRetained: { request: Types['TopicsListRetained']; response: Types['RetainedPage'] };
   Topics_ListSubscribers: { request: Types['TopicsListSubscribers']; response: Types['SubscribersPage'] };
   Wakes_Confirm: { request: Types['WakesConfirm']; response: Types['ConfirmWakesResponse'] };
+  Wakes_ExportDevicesPage: { request: Types['WakesExportDevicesPage']; response: Types['ExportDevicesResponse'] };
   Wakes_FindAddress: { request: Types['WakesFindAddress']; response: Types['FindWakeAddressResponse'] };
   Wakes_ImportDevices: { request: Types['WakesImportDevices']; response: Types['ImportDevicesResponse'] };
   Wakes_List: { request: Types['WakesList']; response: Types['WakeSettings'] };
@@ -644,6 +645,14 @@ export const ROUTES = {
     retry: 'idempotent',
     response: 'ConfirmWakesResponse',
   },
+  Wakes_ExportDevicesPage: {
+    verb: 'POST',
+    path: '/v1/wake/devices:exportPage',
+    body: true,
+    app: true,
+    retry: 'idempotent',
+    response: 'ExportDevicesResponse',
+  },
   Wakes_FindAddress: {
     verb: 'POST',
     path: '/v1/wake/addresses:find',
@@ -756,6 +765,8 @@ export const MESSAGES: Record<string, Record<string, string>> = {
   Credential: { expires: 'int64' },
   DeleteAppResponse: {},
   DeleteTerminalsResponse: { deleted: 'int64' },
+  Device: { address: 'DeviceAddress', tags: 'map:TagValues' },
+  DeviceAddress: {},
   DiscardFallbackResponse: { items: 'int64' },
   DryRunResponse: { audience: 'int64', optedOut: 'int64' },
   Event: { atMs: 'int64', edge: 'int64', id: 'int64', payload: 'bytes', properties: 'Properties' },
@@ -773,6 +784,7 @@ export const MESSAGES: Record<string, Record<string, string>> = {
     releaseAtMs: 'int64',
     wake: 'WakeMark',
   },
+  ExportDevicesResponse: { devices: 'Device' },
   FallbackBudget: { items: 'int64', periodMs: 'int64' },
   FallbackOptions: { afterMs: 'int64' },
   FallbackState: {
@@ -809,6 +821,7 @@ export const MESSAGES: Record<string, Record<string, string>> = {
   ImportDevicesResponse: {
     added: 'int64',
     changed: 'int64',
+    deleted: 'int64',
     duplicates: 'int64',
     haveLibrary: 'int64',
     unchanged: 'int64',

@@ -1027,6 +1027,10 @@ export interface components {
       /** @description The explanation as text, for people. */
       words: string;
     };
+    /** @description Some exported terminals. */
+    ExportDevicesResponse: {
+      devices: components['schemas']['Device'][];
+    };
     Expression: {
       expression: string;
     };
@@ -1260,13 +1264,15 @@ export interface components {
       timeoutMs?: number;
       url?: string;
     };
-    /** @description What an import did. `added`, `changed`, `unchanged` and `have_library` add up to the number of devices. */
+    /** @description What an import did. `added`, `changed`, `unchanged`, `have_library` and `deleted` add up to the number of devices. */
     ImportDevicesResponse: {
       /** @description Terminals that were registered. */
       added: number;
       /** @description Registered terminals for which something differs from the previous import. */
       changed: number;
-      /** @description Devices with an address that another terminal had. The later device gets it, unless that device has opted out. */
+      /** @description Devices that were in an earlier import with the same address, and have no terminal now. They are not registered again. */
+      deleted: number;
+      /** @description Devices with an address that another terminal had. The later device gets it, with that terminal's opt-outs. */
       duplicates: number;
       /** @description Devices whose app has a Carillon library by now. Only their new opt-outs were imported. */
       haveLibrary: number;
@@ -3230,6 +3236,12 @@ export interface components {
       /** @description At most 1,000 values of `key`, as the webhook got them. */
       keys?: string[];
     };
+    WakesExportDevicesPage: {
+      /** @description Continues after the terminal with this id. */
+      after?: string;
+      /** @description The app's name. Empty means the app `default`. */
+      app?: string;
+    };
     WakesFindAddress: {
       /** @description The app's name. Empty means the app `default`. */
       app?: string;
@@ -3243,6 +3255,8 @@ export interface components {
       app?: string;
       /** @description At most 1,000 devices, each id once. All are checked before any is imported. */
       devices?: components['schemas']['Device'][];
+      /** @description Also registers the devices that would count as `deleted`. */
+      restoreDeleted?: boolean;
     };
     WakesList: {
       /** @description The app's name. Empty means the app `default`. */

@@ -1,6 +1,10 @@
 //! Chooses the due releases for each step.
 
-use cluster_proto::{AppId, DropReason, Level, PushId, State, TerminalSet, quiet::CATCH_UP_MINUTES};
+use cluster_proto::{
+    AppId, Audience, DropReason, Level, PushId, State, TerminalSet,
+    quiet::CATCH_UP_MINUTES,
+    wake::{AddressKind, Mark, Unwakeable},
+};
 use raft_store::CommandBody;
 use tables::Queue;
 
@@ -79,6 +83,7 @@ fn reached(cx: &Context, flight: &InFlightPushes<'_>, push: PushId) -> u64 {
         sent |= &(&pending & &(flight.handed.of(wave) | &cx.tables.sent_outside_mqtt(push, &pending)));
         silent |= &(&pending & &online);
     }
+    sent |= &rejected_natively(cx, push);
     silent |= &sent;
     let Some((app, _)) = cx.tables.whole_push(push).filter(|_| cx.tables.obeys_quiet_hours(push)) else {
         return answered + silent.len();
@@ -88,4 +93,13 @@ fn reached(cx: &Context, flight: &InFlightPushes<'_>, push: PushId) -> u64 {
     let catching_up = (within(CATCH_UP_MINUTES) - &quiet).len();
     let reached: u64 = answered + silent.len() - (quiet - &sent).len();
     if catching_up * 100 > reached * CATCHING_UP_MAX_PERCENT { 0 } else { reached - catching_up }
+}
+
+/// Returns the pending native addresses whose service has rejected a push, which is the only failure that they can show.
+fn rejected_natively(cx: &Context, push: PushId) -> TerminalSet {
+    let rejected = cx.tables.wake_marked(push, Mark::Unwakeable(Unwakeable::MessageRejected));
+    let Some((app, _)) = cx.tables.whole_push(push).filter(|_| !rejected.is_empty()) else { return rejected };
+    let native =
+        cx.tables.resolve(&Audience::Address(AddressKind::Native), app, "", None, 0).unwrap_or_default();
+    &(&rejected & &native) & &cx.tables.targets(push, State::Pending).unwrap_or_default()
 }

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use cluster_proto::wake::{AddressRow, Form, Service};
+use cluster_proto::wake::{AddressRow, Form, NativeApp, Service};
 use serde_json::{Value, json};
 
 use super::attempt::Attempt;
@@ -37,6 +37,7 @@ impl Content {
             "visible": texts.is_visible,
             "category": self.category,
             "notification": texts.notification.as_ref().filter(|_| texts.form == Form::Plain),
+            "sdk": to.address.target.native().map(|app| if app == NativeApp::OneSignal { "onesignal" } else { "platform" }),
             "data": texts.native.is_none().then(|| texts.data(sealed.as_deref())),
             "options": texts.patched(Value::Null, Service::Webhook),
         })))

@@ -109,7 +109,7 @@ fn wrong_usage_ends_with_status_2() {
         "carillon push --to all --topic news --ttl 5",
         "carillon push --to all --topic news --payload a --payload-file b",
         "carillon push --to all --title T --payload a",
-        "carillon push --to all --title T --wake-form plain",
+        "carillon push --to all --title T --wake-form plain --no-wake",
         "carillon terminal address phone",
         "carillon push --to all --title T --fallback-unless opened",
         "carillon webhook show --events --fallback",

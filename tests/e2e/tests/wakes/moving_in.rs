@@ -210,7 +210,10 @@ async fn a_notification_that_could_wake_warns_until_the_app_wakes_by_default() {
     let notification = Some(Box::new(Notification { title: "Hello".to_owned(), ..Default::default() }));
     let request =
         PushRequest { audience: Some(expression("all")), qos: 1, notification, ..Default::default() };
-    let silent = BackEnd::new(&site.cluster).unwrap().push(request).await.unwrap();
+    let back_end = BackEnd::new(&site.cluster).unwrap();
+    let at_once = back_end.push(PushRequest { now_or_never: true, ..request.clone() }).await.unwrap();
+    assert!(at_once.warnings.concat().contains("no native address"), "{at_once:?}");
+    let silent = back_end.push(request).await.unwrap();
     assert!(silent.warnings.concat().contains("--default-wake"), "{silent:?}");
     assert!(site.run(&format!("explain {} phone", silent.push)).await.to_string().contains("without waking"));
 
@@ -220,6 +223,22 @@ async fn a_notification_that_could_wake_warns_until_the_app_wakes_by_default() {
     assert_eq!(site.marked(push, 1).await["sent"], 1);
     let [wake] = &device.received()[..] else { panic!("the phone was not woken once") };
     assert_eq!(wake.native()["carillon_id"], push.to_string());
+}
+
+#[tokio::test]
+async fn native_addresses_count_for_a_stage_and_a_breakdown_as_their_services_respond() {
+    let site = Site::start(1).await;
+    let device = site.mock.device(Kind::Apns);
+    site.run(&format!("import {}", site.write("table.csv", &format!("id,apns\nphone,{}", device.token()))))
+        .await;
+    let accepted = site.push("--to all --wake").await;
+    site.marked(accepted, 1).await;
+    assert_eq!(site.run(&format!("explain {accepted}")).await["lacking"], 0);
+
+    // A native address rejects a signal.
+    let rejected = site.push("--to all --wake-form signal --stages 99.99%/1s/90%,100%").await;
+    let is_held = async || site.run(&format!("status {rejected}")).await["release"]["phase"] == "held-low";
+    until("the push is held", is_held).await;
 }
 
 #[tokio::test]
@@ -272,7 +291,7 @@ async fn a_webhook_decides_each_wake_and_a_vendors_confirmation_delivers_it() {
     let expected = json!({
         "key": format!("{push}/taken"), "push": push, "terminal": "taken", "token": "accepted", "tag": wake["tag"],
         "expires_at_ms": status["expires_at_ms"], "urgent": false, "visible": true, "category": "orders",
-        "notification": { "title": "Hello" }, "options": { "template": "7" },
+        "notification": { "title": "Hello" }, "options": { "template": "7" }, "sdk": "platform",
     });
     assert_eq!(wake, expected);
 

@@ -146,6 +146,7 @@ impl<'a> Checker<'a> {
         let unknown_ids = unknown::requested(request.refuse_unknown, request.skip_unknown)?;
         let options = request::accept_options(request)?;
         let undecided = Undecided::of(request, wakes_by_default)?;
+        let is_for_native = has_native_addresses && request.notification.is_some() && !request.no_wake;
         let asked = Asked::of(request);
         let at_local = local_time::read(request.release.as_ref(), self.now_ms)?;
         let takes_publish_ttl = request.published && request.ttl_ms == 0 && !request.now_or_never;
@@ -163,6 +164,9 @@ impl<'a> Checker<'a> {
         });
         let Checked { accept, options, wake_warning, .. } = &mut *checked;
         *wake_warning = undecided.and_then(|undecided| undecided.decide(accept, options));
+        if is_for_native && wake_warning.is_none() {
+            *wake_warning = super::wake_options::unwakeable_warning(accept, options);
+        }
         if takes_publish_ttl {
             accept.ttl_ms = services.publish_ttl_ms(accept.message.kind, ttl_max);
         }

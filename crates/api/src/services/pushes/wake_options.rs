@@ -111,6 +111,14 @@ pub(super) fn native_warning(push: &AcceptPush, wake: &WakeOptions) -> Option<&'
     }
 }
 
+/// Warns of a notification that only connected terminals can get, in an app with native addresses.
+pub(super) fn unwakeable_warning(push: &AcceptPush, options: &[AcceptOption]) -> Option<&'static str> {
+    (push.message.qos == Qos::AtMostOnce || options.contains(&AcceptOption::NowOrNever)).then_some(
+        "with QoS 0 or now_or_never (--ttl 0s), this notification cannot wake, so it reaches no native address: give it a \
+         short time to live instead",
+    )
+}
+
 /// What a notification does whose request neither asks for a wake nor declines it.
 pub(super) enum Undecided {
     /// It wakes with these options, if it can.

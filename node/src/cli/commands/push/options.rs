@@ -39,7 +39,7 @@ pub(super) struct PushOptions {
     /// The terms are `terminal:ID[,ID...]`, `alias:NAME[,NAME...]`, `tag:KEY=VALUE`, `tag:KEY<2.3` (also `<=`, `>=`, `>`),
     /// `topic` (the subscribers of --topic), `all`, `online`, `offline`, `delivered:PUSH`, `pending:PUSH`, `displayed:PUSH`,
     /// `opened:PUSH`, `sample:A-B%`, `seen:DAYSd` and `saved:NAME`. A label KEY=VALUE may stand in place of PUSH.
-    /// `woken:PUSH`, `unwakeable:PUSH` and `handed-over:PUSH` take only an id. There are also `tag:KEY=A,B`, `has:KEY`,
+    /// So it may in `woken:PUSH`, but not in `unwakeable:PUSH` and `handed-over:PUSH`. There are also `tag:KEY=A,B`, `has:KEY`,
     /// `language:TAG`, `zone:ZONE`, `address:KIND` and `users(AUDIENCE)`.
     ///
     /// Combine terms with `not`, `and`, `or` and parentheses.
@@ -99,14 +99,14 @@ pub(super) struct PushOptions {
     interruption: Option<Interruption>,
     /// A button, as ID=TITLE or as JSON with id, title and link; up to three times
     #[arg(long = "action", value_name = "ID=TITLE|JSON", value_parser = Action::parse, requires = "title")]
-    #[serde(default)]
+    #[serde(default, alias = "action")]
     actions: Vec<Action>,
     /// Translations by language, as JSON or in a file: `{"es": {"title": "Hola"}}`, or `{"es": "hola"}` for a payload
     ///
     /// A terminal gets the text for its language (`pt-BR`, then `pt`), or else the push's own title or payload.
     #[arg(long, value_name = "JSON|FILE", value_parser = Texts::parse)]
     texts: Option<Texts>,
-    /// Wake the terminals that lack the push, through Web Push, FCM or APNs
+    /// Wake the terminals that lack the push, through Web Push, FCM or APNs; each --wake-… option implies this
     #[arg(long)]
     #[serde(default)]
     wake: bool,
@@ -115,23 +115,24 @@ pub(super) struct PushOptions {
     #[serde(default, alias = "no_wake", alias = "noWake")]
     no_wake: bool,
     /// What a wake contains [default: sealed]
-    #[arg(long, value_name = "FORM", requires = "wake")]
+    #[arg(long, value_name = "FORM", conflicts_with = "no_wake")]
     #[serde(alias = "wake_form", alias = "wakeForm")]
     wake_form: Option<WakeForm>,
     /// How long a connected terminal has to acknowledge before it is woken [default: 5s]
-    #[arg(long, value_name = "DURATION", value_parser = parse_duration, requires = "wake")]
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration, conflicts_with = "no_wake")]
     #[serde(default, alias = "wake_grace", alias = "wakeGrace", deserialize_with = "read_duration")]
     wake_grace: Option<Duration>,
     /// The title to show if the message cannot be decrypted or fetched; the services can read it [default: New notification]
-    #[arg(long, value_name = "TEXT", requires = "wake")]
+    #[arg(long, value_name = "TEXT", conflicts_with = "no_wake")]
     #[serde(alias = "wake_placeholder", alias = "wakePlaceholder")]
     wake_placeholder: Option<String>,
     /// A JSON object to merge into the requests to webpush, fcm, apns or webhook; once for each service
     ///
     /// For example: `fcm={"android": {"priority": "high"}}`. The service can read it.
-    #[arg(long = "wake-override", value_name = "SERVICE=JSON", value_parser = key_value, requires = "wake")]
+    #[arg(long = "wake-override", value_name = "SERVICE=JSON", value_parser = key_value, conflicts_with = "no_wake")]
     #[serde(
         default,
+        alias = "wake-override",
         alias = "wake_overrides",
         alias = "wakeOverrides",
         deserialize_with = "platform::read_overrides"
@@ -379,14 +380,11 @@ impl PushOptions {
     }
 
     fn wake(&self) -> Result<Option<admin::WakeOptions>, String> {
-        if !self.wake
-            && (self.wake_form.is_some() || self.wake_grace.is_some() || self.wake_placeholder.is_some())
-        {
-            return Err("wake-form, wake-grace and wake-placeholder need wake".to_owned());
-        }
-        if !self.wake && !self.wake_overrides.is_empty() {
-            return Err("wake-overrides needs wake".to_owned());
-        }
+        let wakes = self.wake
+            || self.wake_form.is_some()
+            || self.wake_grace.is_some()
+            || self.wake_placeholder.is_some()
+            || !self.wake_overrides.is_empty();
         let overrides = platform::overrides(&self.wake_overrides)?;
         let form = match self.wake_form {
             None | Some(WakeForm::Sealed) => admin::WakeForm::Sealed,
@@ -394,7 +392,7 @@ impl PushOptions {
             Some(WakeForm::Plain) => admin::WakeForm::Plain,
             Some(WakeForm::Declarative) => admin::WakeForm::Declarative,
         };
-        Ok(self.wake.then(|| admin::WakeOptions {
+        Ok(wakes.then(|| admin::WakeOptions {
             form: form.into(),
             grace_ms: self.wake_grace.map(millis),
             placeholder: self.wake_placeholder.clone().unwrap_or_default(),
