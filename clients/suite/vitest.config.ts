@@ -12,6 +12,8 @@ export default defineConfig({
     // Only a failing test waits this long.
     testTimeout: 240_000,
     hookTimeout: 240_000,
+    // A file has no tests for a driver that lacks its capabilities.
+    passWithNoTests: true,
     reporters: 'dot',
   },
 });
