@@ -108,7 +108,7 @@ fn the_tables_of_common_back_ends_are_read_as_they_are_meant() {
             "Devices of May,,\nid,apns,unsubscribed_at,user,environment\n1,{apns},2026-05-01,,production"
         ),
     ] {
-        assert_eq!(read(&text).expect(&text), [meant.clone()], "{text}");
+        assert_eq!(read(&text).expect(&text), std::slice::from_ref(&meant), "{text}");
     }
     for never in ["0", "0000-00-00 00:00:00", "NaT", "false"] {
         assert_eq!(
