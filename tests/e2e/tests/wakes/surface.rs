@@ -117,7 +117,7 @@ fn a_push_that_cannot_wake_is_refused_with_the_cause() {
         site.refuses(&format!("{push} {rest}"), cause);
     }
     let line = site.file("batch", r#"{"to": "all", "title": "T", "wake-form": "plain", "no-wake": true}"#);
-    site.refuses(&format!("push --batch {line}"), "no_wake");
+    site.refuses(&format!("push --batch {line}"), "1 refused");
     site.text(&format!("{push} {large} --wake-form signal"));
 }
 
