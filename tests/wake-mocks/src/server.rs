@@ -83,13 +83,13 @@ impl Connection {
     async fn serve(self: Arc<Self>, tcp: TcpStream, tls: TlsAcceptor) {
         let _ = tcp.set_nodelay(true);
         let Ok(tls) = tls.accept(tcp).await else { return };
-        if self.port == Port::Apns {
+        if matches!(self.port, Port::WebPush | Port::Apns) && self.state.settings.only_counts {
+            let status = if self.port == Port::Apns { counting::OK } else { counting::CREATED };
+            let _ = counting::serve(Box::new(tls), &self.state, status).await;
+        } else if self.port == Port::Apns {
             let (near, far) = tokio::io::duplex(64 * 1024);
             tokio::spawn(self.clone().serve_http2(far));
             let _ = first_stream::relay(tls, near, &self.state, &self.login).await;
-        } else if matches!(self.port, Port::WebPush | Port::Apns) && self.state.settings.only_counts {
-            let status = if self.port == Port::Apns { counting::OK } else { counting::CREATED };
-            let _ = counting::serve(Box::new(tls), &self.state, status).await;
         } else if tls.get_ref().1.alpn_protocol() == Some(b"h2") {
             self.serve_http2(Box::new(tls)).await;
         } else {
