@@ -26,3 +26,22 @@ pub fn is_composed(text: &str) -> bool {
 pub fn is_mixed(text: &str) -> bool {
     !is_composed(text) && !is_nfd(text)
 }
+
+/// Returns `false` if no other text has the same composed form. Three ASCII characters have an equivalent outside ASCII,
+/// such as the Kelvin sign.
+pub fn may_have_other_spellings(text: &str) -> bool {
+    !text.is_ascii() || text.contains(['K', ';', '`'])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn whatever_another_character_decomposes_to_may_have_other_spellings() {
+        for text in (char::MIN..=char::MAX).map(String::from).filter(|text| !is_nfd(text)) {
+            assert!(may_have_other_spellings(&decomposed(&text)), "{text:?}");
+        }
+        assert!(!may_have_other_spellings("user-7"));
+    }
+}

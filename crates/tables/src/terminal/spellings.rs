@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use cluster_proto::{AppId, Level, PushId, TerminalNo, audience::OptOut, campaign::PushLabel};
-use fabric_core::unicode::{composed, decomposed, is_mixed};
+use fabric_core::unicode::{composed, decomposed, is_mixed, may_have_other_spellings};
 use roaring::RoaringBitmap;
 
 use crate::{
@@ -66,7 +66,7 @@ pub(super) fn computed(txn: &Txn<'_>, alias: &str) -> Vec<String> {
 
 /// The terminals that have this alias in a mixed spelling.
 pub(super) fn mixed_terminals(txn: &Txn<'_>, app: AppId, alias: &str) -> Result<RoaringBitmap, StoreError> {
-    if !is_active(txn) {
+    if !is_active(txn) || !may_have_other_spellings(alias) {
         return Ok(RoaringBitmap::new());
     }
     let rows = txn.keys(&keys::mixed_aliases(app, &composed(alias)), usize::MAX)?;
@@ -80,7 +80,7 @@ pub(super) fn mixed_opt_outs(
     alias: &str,
     limit: usize,
 ) -> Result<Vec<String>, StoreError> {
-    if !is_active(txn) {
+    if !is_active(txn) || !may_have_other_spellings(alias) {
         return Ok(Vec::new());
     }
     let prefix = keys::mixed_opt_out(app, &composed(alias), "");
