@@ -103,15 +103,16 @@ pub(crate) fn import(txn: &mut Txn<'_>, import: DeviceImport) -> Result<Applied,
         of_targets.extend(target.filter(|_| !lists.is_empty()).map(|target| (target, lists.clone())));
         opt_outs.add(id, lists);
         if let Some((address, no)) = device.address.zip(no) {
-            if let Some(previous) = holder_id(txn, app, &address.target)?.filter(|holder| holder != id) {
+            let row = wake_address::new_row(txn, address, authority.clone());
+            let previous = wake_address::put(txn, app, no, &row)?;
+            if let Some(previous) = id_of(txn, previous)? {
                 counts.duplicates += 1;
                 opt_outs.add(id, opt_outs.of(txn, app, &previous)?);
             }
-            wake_address::put(txn, app, no, &wake_address::new_row(txn, address, authority.clone()))?;
         }
     }
     for (target, lists) in of_targets {
-        if let Some(holder) = holder_id(txn, app, &target)? {
+        if let Some(holder) = id_of(txn, txn.read(&keys::wake_target(app, &target))?)? {
             opt_outs.add(&holder, lists);
         }
     }
@@ -200,8 +201,8 @@ fn uses_library(txn: &Txn<'_>, no: Option<TerminalNo>, is_native: bool) -> Resul
             && txn.read::<AddressRow>(&keys::wake_address(no))?.is_some_and(|row| !row.address.is_native()))
 }
 
-fn holder_id(txn: &Txn<'_>, app: AppId, target: &Target) -> Result<Option<TerminalId>, StoreError> {
-    let Some(no) = txn.read(&keys::wake_target(app, target))? else { return Ok(None) };
+fn id_of(txn: &Txn<'_>, no: Option<TerminalNo>) -> Result<Option<TerminalId>, StoreError> {
+    let Some(no) = no else { return Ok(None) };
     Ok(txn.read::<TerminalRow>(&keys::terminal(no))?.map(|row| row.id))
 }
 

@@ -99,12 +99,12 @@ fn family_options(family: Family, cache: &Cache) -> Result<Options, StoreError> 
             options.add_compact_on_deletion_collector_factory(rows, deletions, 0.0);
             options.set_prefix_extractor(SliceTransform::create_fixed_prefix(OWED_PREFIX_LEN));
         }
-        Family::Terminals | Family::Sessions | Family::Pushes => {
-            // Every CONNECT and every idempotency key looks up rows that are not in the memtable.
+        Family::Terminals | Family::Sessions | Family::Pushes | Family::Receipts => {
+            // Every CONNECT, idempotency key and new address looks up rows that are not in the memtable.
             options.set_memtable_prefix_bloom_ratio(MEMTABLE_FILTER_RATIO);
             options.set_memtable_whole_key_filtering(true);
         }
-        Family::Meta | Family::Retained | Family::Receipts => {}
+        Family::Meta | Family::Retained => {}
     }
     Ok(options)
 }

@@ -133,11 +133,18 @@ pub(crate) fn new_row(txn: &Txn<'_>, address: Address, authority: WakeAuthority)
     AddressRow { address, version, set_at_ms, authority, suspended_for: None, back_off: None }
 }
 
-/// Stores an address. If another terminal had it, the device has changed its identity, and that terminal loses its inbox too.
-pub(crate) fn put(txn: &mut Txn<'_>, app: AppId, no: TerminalNo, row: &AddressRow) -> Result<(), StoreError> {
+/// Stores an address, and returns the other terminal that had it. That terminal loses its inbox too, because the device
+/// has changed its identity.
+pub(crate) fn put(
+    txn: &mut Txn<'_>,
+    app: AppId,
+    no: TerminalNo,
+    row: &AddressRow,
+) -> Result<Option<TerminalNo>, StoreError> {
     remove(txn, app, no)?;
     let target = keys::wake_target(app, &row.address.target);
-    if let Some(previous) = txn.read(&target)? {
+    let previous = txn.read(&target)?;
+    if let Some(previous) = previous {
         forget(txn, app, previous)?;
     }
     txn.put(target, &no);
@@ -145,7 +152,8 @@ pub(crate) fn put(txn: &mut Txn<'_>, app: AppId, no: TerminalNo, row: &AddressRo
     if row.address.is_native() {
         txn.delete(keys::inbox(no));
     }
-    index::follow(txn, app, no, row, true)
+    index::follow(txn, app, no, row, true)?;
+    Ok(previous)
 }
 
 /// Removes the address, and keeps the inbox secret.
