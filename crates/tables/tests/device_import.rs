@@ -164,6 +164,21 @@ fn a_library_with_another_id_gets_the_opt_out_of_its_row_and_stays_signed_out() 
 }
 
 #[test]
+fn a_library_that_takes_a_native_address_takes_its_opt_outs() {
+    let mut store = store();
+    store.register(2);
+    let declined_categories = vec!["news".to_owned()];
+    import(&mut store, vec![Device { is_opted_out: true, declined_categories, ..device(7, "a") }]);
+    let [library, next] = [0, 1].map(|n| no(&store, n));
+    store.set_address(library.0, "a", Registrant::BackEnd);
+    assert!(store.tables.opted_out_categories(APP, library).contains("news"));
+
+    // Between libraries, an address moves without them, as in 0.3.0.
+    store.set_address(next.0, "a", Registrant::BackEnd);
+    assert_eq!(store.tables.opted_out(APP, &set([library.0, next.0])), TerminalSet::one(library));
+}
+
+#[test]
 fn a_deleted_terminal_comes_back_only_on_request_or_with_a_new_address() {
     let mut store = store();
     let devices = || vec![device(0, "a"), device(1, "b")];

@@ -3,11 +3,10 @@
 //! Only the parts that differ from an id's [previous import](ImportedRow) are applied. Opt-outs follow the address,
 //! because one device can have several ids.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use cluster_proto::{
-    AppId, TerminalId, TerminalNo,
-    audience::OptOut,
+    AppId, TerminalNo,
     profile::{ProfileChange, Registration},
     rows::TerminalRow,
     wake::{Address, AddressRow, Device, DeviceImport, ImportedRow, Target, WakeAuthority},
@@ -20,7 +19,9 @@ use crate::{
     Applied, ImportCounts, Refusal, app,
     storage::{db::Read as _, error::StoreError, keys, txn::Txn},
     terminal::{
-        categories, numbers, opt_out, sign_ins,
+        categories,
+        new_opt_outs::NewOptOuts,
+        numbers, sign_ins,
         wake_address::{self, Validity},
     },
     wake::settings,
@@ -47,10 +48,6 @@ enum Outcome {
     HasLibrary,
     Deleted,
 }
-
-/// The opt-out lists that each terminal joins. `None` is the general list.
-#[derive(Default)]
-struct OptOuts(BTreeMap<TerminalId, BTreeSet<Option<String>>>);
 
 /// Imports all devices, or none.
 pub(crate) fn import(txn: &mut Txn<'_>, import: DeviceImport) -> Result<Applied, StoreError> {
@@ -80,7 +77,7 @@ pub(crate) fn import(txn: &mut Txn<'_>, import: DeviceImport) -> Result<Applied,
     };
     settings::enable(txn, app)?;
 
-    let (mut counts, mut opt_outs) = (ImportCounts::default(), OptOuts::default());
+    let (mut counts, mut opt_outs) = (ImportCounts::default(), NewOptOuts::default());
     let mut of_targets = Vec::new();
     for Change { no, device, target, outcome, row } in changes {
         *match outcome {
@@ -104,16 +101,17 @@ pub(crate) fn import(txn: &mut Txn<'_>, import: DeviceImport) -> Result<Applied,
         opt_outs.add(id, lists);
         if let Some((address, no)) = device.address.zip(no) {
             let row = wake_address::new_row(txn, address, authority.clone());
-            let previous = wake_address::put(txn, app, no, &row)?;
-            if let Some(previous) = id_of(txn, previous)? {
+            if let Some(previous) = wake_address::put(txn, app, no, &row)? {
                 counts.duplicates += 1;
-                opt_outs.add(id, opt_outs.of(txn, app, &previous)?);
+                opt_outs.copy(txn, previous.no, id)?;
             }
         }
     }
     for (target, lists) in of_targets {
-        if let Some(holder) = id_of(txn, txn.read(&keys::wake_target(app, &target))?)? {
-            opt_outs.add(&holder, lists);
+        if let Some(no) = txn.read(&keys::wake_target(app, &target))?
+            && let Some(holder) = txn.read::<TerminalRow>(&keys::terminal(no))?
+        {
+            opt_outs.add(&holder.id, lists);
         }
     }
     opt_outs.store(txn, app)?;
@@ -199,42 +197,6 @@ fn uses_library(txn: &Txn<'_>, no: Option<TerminalNo>, is_native: bool) -> Resul
     Ok(txn.get(&keys::inbox(no))?.is_some()
         || is_native
             && txn.read::<AddressRow>(&keys::wake_address(no))?.is_some_and(|row| !row.address.is_native()))
-}
-
-fn id_of(txn: &Txn<'_>, no: Option<TerminalNo>) -> Result<Option<TerminalId>, StoreError> {
-    let Some(no) = no else { return Ok(None) };
-    Ok(txn.read::<TerminalRow>(&keys::terminal(no))?.map(|row| row.id))
-}
-
-impl OptOuts {
-    fn add(&mut self, id: &TerminalId, lists: BTreeSet<Option<String>>) {
-        if !lists.is_empty() {
-            self.0.entry(id.clone()).or_default().extend(lists);
-        }
-    }
-
-    /// Returns the lists that have an id, or get it in this command.
-    fn of(&self, txn: &Txn<'_>, app: AppId, id: &TerminalId) -> Result<BTreeSet<Option<String>>, StoreError> {
-        let general = txn.get(&keys::opt_out(app, &OptOut::Terminal(id.clone())))?.map(|_| None);
-        let stored = categories::of_id(txn, app, id)?.into_iter().map(Some).chain(general);
-        Ok(stored.chain(self.0.get(id).into_iter().flatten().cloned()).collect())
-    }
-
-    fn store(self, txn: &mut Txn<'_>, app: AppId) -> Result<(), StoreError> {
-        let mut by_list = BTreeMap::<_, Vec<_>>::new();
-        for (id, lists) in self.0 {
-            for list in lists {
-                by_list.entry(list).or_default().push(OptOut::Terminal(id.clone()));
-            }
-        }
-        for (list, names) in by_list {
-            match list {
-                None => opt_out::set(txn, app, &names, true)?,
-                Some(category) => opt_out::set_for_category(txn, app, &category, &names, true)?,
-            };
-        }
-        Ok(())
-    }
 }
 
 fn hash(part: &impl Serialize) -> u64 {

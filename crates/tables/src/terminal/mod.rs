@@ -6,6 +6,7 @@ pub(crate) mod categories;
 pub(crate) mod connected;
 pub(super) mod departures;
 pub(crate) mod last_connection;
+pub(crate) mod new_opt_outs;
 pub(super) mod numbers;
 pub(crate) mod opt_out;
 pub(crate) mod owners;

@@ -133,6 +133,12 @@ pub(crate) fn new_row(txn: &Txn<'_>, address: Address, authority: WakeAuthority)
     AddressRow { address, version, set_at_ms, authority, suspended_for: None, back_off: None }
 }
 
+/// The terminal from which [`put`] has taken an address.
+pub(crate) struct PreviousHolder {
+    pub(crate) no: TerminalNo,
+    pub(crate) was_native: bool,
+}
+
 /// Stores an address, and returns the other terminal that had it. That terminal loses its inbox too, because the device
 /// has changed its identity.
 pub(crate) fn put(
@@ -140,12 +146,13 @@ pub(crate) fn put(
     app: AppId,
     no: TerminalNo,
     row: &AddressRow,
-) -> Result<Option<TerminalNo>, StoreError> {
+) -> Result<Option<PreviousHolder>, StoreError> {
     remove(txn, app, no)?;
     let target = keys::wake_target(app, &row.address.target);
-    let previous = txn.read(&target)?;
-    if let Some(previous) = previous {
-        forget(txn, app, previous)?;
+    let mut previous = None;
+    if let Some(holder) = txn.read(&target)? {
+        previous = Some(PreviousHolder { no: holder, was_native: is_native(txn, holder)? });
+        forget(txn, app, holder)?;
     }
     txn.put(target, &no);
     txn.put(keys::wake_address(no), row);
@@ -177,9 +184,12 @@ pub(crate) fn forget(txn: &mut Txn<'_>, app: AppId, no: TerminalNo) -> Result<()
 
 /// Like [`forget`], for a user who leaves the terminal.
 pub(crate) fn forget_user(txn: &mut Txn<'_>, app: AppId, no: TerminalNo) -> Result<(), StoreError> {
-    let is_native = txn.agreed.has_wakes
-        && txn.read::<AddressRow>(&keys::wake_address(no))?.is_some_and(|row| row.address.is_native());
-    if is_native { Ok(()) } else { forget(txn, app, no) }
+    if is_native(txn, no)? { Ok(()) } else { forget(txn, app, no) }
+}
+
+fn is_native(txn: &Txn<'_>, no: TerminalNo) -> Result<bool, StoreError> {
+    Ok(txn.agreed.has_wakes
+        && txn.read::<AddressRow>(&keys::wake_address(no))?.is_some_and(|row| row.address.is_native()))
 }
 
 /// Like [`forget_user`], and keeps the previous user's credentials from registering again.

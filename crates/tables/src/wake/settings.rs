@@ -17,7 +17,10 @@ use crate::{
         keys,
         txn::Txn,
     },
-    terminal::wake_address,
+    terminal::{
+        new_opt_outs::NewOptOuts,
+        wake_address::{self, PreviousHolder},
+    },
 };
 
 impl Tables {
@@ -143,7 +146,12 @@ pub(super) fn set_address(
         txn.put(imported, &ImportedRow { has_library: !address.is_native(), ..row });
     }
     let row = wake_address::new_row(txn, address, authority);
-    wake_address::put(txn, app, no, &row)?;
+    if let Some(PreviousHolder { no: from, was_native: true }) = wake_address::put(txn, app, no, &row)? {
+        // An updated app may register under another id than it was imported with.
+        let mut opt_outs = NewOptOuts::default();
+        opt_outs.copy(txn, from, &terminal.id)?;
+        opt_outs.store(txn, app)?;
+    }
     if let Some(secret_hash) = secret_hash {
         txn.put(keys::inbox(no), &InboxRow { secret_hash, authority: row.authority });
     }
