@@ -2,8 +2,13 @@
 
 use std::path::Path;
 
+use cluster_grpc::admin::{CancelRequest, Notification, PushRequest, pushes_client::PushesClient};
 use cluster_proto::Level;
-use harness::{cluster::find_binary, eventually, released};
+use harness::{
+    back_end::{BackEnd, expression},
+    cluster::find_binary,
+    eventually, released,
+};
 
 use crate::backup::site::Site;
 
@@ -59,6 +64,32 @@ fn all_nodes_return_to_a_released_version_while_one_holds_the_level() {
         (1..=3).for_each(|id| install(&mut site, id, &new));
         eventually("the level rises", || site.json("cluster status")["level"] == Level::NEWEST.number());
     }
+}
+
+#[test]
+fn the_api_refuses_a_badge_and_a_waking_recall_at_a_held_level_8() {
+    let Some(old) = released::all().unwrap().pop() else { return };
+    let mut site = Site::start_of(old, 1, 0);
+    eventually("the cluster has level 8", || site.json("cluster status")["level"] == Level::V0_3.number());
+    site.cluster.node(1).environment = HOLDING;
+    install(&mut site, 1, &find_binary().unwrap());
+    site.json("terminal register tv");
+    site.json("wake set webpush --subject mailto:ops@example.com");
+    let push = site.json("push --to all --title Hello")["push"].as_u64().unwrap();
+    site.runtime.block_on(async {
+        let back_end = BackEnd::new(&site.cluster).unwrap();
+        let badged = Notification { title: "Hello".to_owned(), badge: Some(1), ..Default::default() };
+        let (audience, notification) = (Some(expression("all")), Some(Box::new(badged)));
+        let pushed = back_end.push(PushRequest { audience, notification, ..Default::default() }).await;
+        let recall = CancelRequest { push, wake: true, ..Default::default() };
+        let recalled = back_end
+            .call(recall, |channel, request| async move { PushesClient::new(channel).cancel(request).await })
+            .await;
+        for refusal in [pushed.unwrap_err(), recalled.unwrap_err()] {
+            assert!(refusal.message().contains("upgrade"), "{refusal}");
+        }
+    });
+    assert_eq!(site.count(push, "pending"), 1);
 }
 
 #[test]

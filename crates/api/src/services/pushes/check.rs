@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use cluster_grpc::admin;
 use cluster_proto::{
-    AppId, Audience, PushKind, Qos, TerminalSet,
+    AppId, Audience, Level, PushKind, Qos, TerminalSet,
     command::{AcceptOption, AcceptPush},
     limits::SESSION_EXPIRY_MAX,
     provenance::AudienceText,
@@ -14,7 +14,7 @@ use tonic::Status;
 
 use super::{
     conflicts::Asked,
-    local_time, provenance, release,
+    local_time, notification, provenance, release,
     request::{self, PushLimits},
     traced::{CallTrace, PushTrace},
     unknown,
@@ -143,6 +143,9 @@ impl<'a> Checker<'a> {
             ttl_default,
             ttl_max,
         } = self.app(&request.app).await?;
+        if notification::has_platform_fields(request) && services.tables.level() < Level::V0_4 {
+            return Err(status::upgrade_unfinished(Level::V0_4, ""));
+        }
         let unknown_ids = unknown::requested(request.refuse_unknown, request.skip_unknown)?;
         let options = request::accept_options(request)?;
         let undecided = Undecided::of(request, wakes_by_default)?;

@@ -61,6 +61,17 @@ pub(super) fn check(field: &str, notification: &admin::Notification) -> Result<(
     check_actions(field, &notification.actions)
 }
 
+/// Returns whether any notification of a request has a member from level 9. Older nodes would ignore it.
+pub(super) fn has_platform_fields(request: &admin::PushRequest) -> bool {
+    let translations = request.texts.values().filter_map(|text| text.notification.as_ref());
+    request.notification.as_deref().into_iter().chain(translations).any(|it| {
+        it.badge.is_some()
+            || it.interruption != 0
+            || !it.actions.is_empty()
+            || [&it.sound, &it.channel, &it.thread].iter().any(|text| !text.is_empty())
+    })
+}
+
 fn check_platform_fields(field: &str, notification: &admin::Notification) -> Result<(), Status> {
     let admin::Notification { badge, sound, channel, thread, interruption, .. } = notification;
     if badge.is_some_and(|badge| badge > BADGE_MAX) {

@@ -4,6 +4,7 @@
 
 use cluster_grpc::admin;
 use cluster_proto::{AppId, Qos, wake::RECALL_TYPE};
+use tables::Refusal;
 use tonic::Status;
 
 use super::traced::CallTrace;
@@ -19,12 +20,15 @@ const TOPIC: &str = "notifications/recall";
 const TTL_MS: u64 = 24 * 3_600_000;
 
 impl Services {
-    /// Refuses a recall that is to wake, before it has any effect, if the app cannot wake.
+    /// Refuses a recall that is to wake, before it has any effect, if the app or the cluster cannot wake for it.
     pub(in crate::services) fn check_recall_wake(&self, app: AppId, wakes: bool) -> Result<(), Status> {
         if wakes && !self.tables.has_wake_service(app) {
             let why =
                 "the app has no push service: set one with `carillon wake set`, or recall without waking";
             return Err(wrong(Reason::WakeServiceNotFound, "wake", why));
+        }
+        if wakes && !self.tables.are_addresses_indexed() {
+            return Err(status::refusal(&Refusal::AddressesNotIndexed));
         }
         Ok(())
     }

@@ -27,6 +27,11 @@ use crate::{
 const ROWS_EACH: usize = 3;
 
 impl Tables {
+    /// Returns whether audiences can select terminals by their address.
+    pub fn are_addresses_indexed(&self) -> bool {
+        self.ask(is_complete)
+    }
+
     /// Returns `false` if no terminal of the app has a native address.
     pub fn may_have_native_addresses(&self, app: AppId) -> bool {
         self.ask(|view| {
