@@ -31,6 +31,8 @@ pub struct Device {
     pub is_opted_out: bool,
     /// The categories to whose opt-out lists it is added, in lower case.
     pub declined_categories: Vec<String>,
+    /// The device has only an id and opt-outs. It is not registered, and loses the native address of its last import.
+    pub is_unreachable: bool,
 }
 
 /// What was last imported for an id. A repeated import skips the parts of a [`Device`] that are the same, so that it undoes

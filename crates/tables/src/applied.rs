@@ -128,7 +128,7 @@ pub enum Applied {
     },
 }
 
-/// What an import did. Each device is in one of the first four counts.
+/// What an import did.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ImportCounts {
     /// Terminals that were registered.
@@ -143,6 +143,8 @@ pub struct ImportCounts {
     pub duplicates: u64,
     /// Devices that were imported before, and have no terminal now.
     pub deleted: u64,
+    /// Terminals that lost their address because their device is unreachable.
+    pub removed_addresses: u64,
 }
 
 impl Applied {

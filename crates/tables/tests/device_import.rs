@@ -37,6 +37,7 @@ fn device(n: u32, token: &str) -> Device {
         address: Some(address.of_native(Some(NativeApp::Platform))),
         is_opted_out: false,
         declined_categories: Vec::new(),
+        is_unreachable: false,
     }
 }
 
@@ -176,6 +177,32 @@ fn a_library_that_takes_a_native_address_takes_its_opt_outs() {
     // Between libraries, an address moves without them, as in 0.3.0.
     store.set_address(next.0, "a", Registrant::BackEnd);
     assert_eq!(store.tables.opted_out(APP, &set([library.0, next.0])), TerminalSet::one(library));
+}
+
+#[test]
+fn an_unreachable_device_is_not_registered_and_loses_only_an_imported_native_address() {
+    let mut store = store();
+    let devices = || vec![device(0, "a"), device(1, "b"), device(2, "c")];
+    import(&mut store, devices());
+    let [native, updated, deleted] = [0, 1, 2].map(|n| no(&store, n));
+    store.set_address(updated.0, "b", Registrant::BackEnd);
+    store.apply(CommandBody::DeleteTerminals { app: APP, terminals: TerminalSet::one(deleted) });
+    let unreachable = |n| Device {
+        terminal: NewTerminal { id: id(n), tags: None, alias: None },
+        address: None,
+        is_opted_out: n == 3,
+        is_unreachable: true,
+        ..device(n, "")
+    };
+    let counts = import(&mut store, (0..4).map(unreachable).collect());
+    assert_eq!(counts, ImportCounts { removed_addresses: 1, ..Default::default() });
+    assert_eq!([native, updated].map(|no| store.address_version(no.0).is_some()), [false, true]);
+    assert_eq!(store.tables.terminal_no(APP, &id(3)), None);
+
+    let counts = import(&mut store, [devices(), vec![device(3, "d")]].concat());
+    assert_eq!(counts, ImportCounts { added: 1, changed: 1, have_library: 1, deleted: 1, ..Default::default() });
+    assert!(store.address_version(native.0).is_some());
+    assert_eq!(store.tables.opted_out(APP, &set(0..9)), TerminalSet::one(no(&store, 3)));
 }
 
 #[test]

@@ -24,6 +24,7 @@ pub(crate) fn command(terminal: usize, operation: usize) -> CommandBody {
         address: Some(Address { target, key: None }.of_native(Some(NativeApp::Platform))),
         is_opted_out: false,
         declined_categories: Vec::new(),
+        is_unreachable: false,
     };
     CommandBody::ImportDevices(Box::new(DeviceImport {
         app: AppId::DEFAULT,

@@ -47,6 +47,7 @@ enum Outcome {
     Unchanged,
     HasLibrary,
     Deleted,
+    Unreachable { loses_address: bool },
 }
 
 /// Imports all devices, or none.
@@ -80,13 +81,19 @@ pub(crate) fn import(txn: &mut Txn<'_>, import: DeviceImport) -> Result<Applied,
     let (mut counts, mut opt_outs) = (ImportCounts::default(), NewOptOuts::default());
     let mut of_targets = Vec::new();
     for Change { no, device, target, outcome, row } in changes {
-        *match outcome {
-            Outcome::Added => &mut counts.added,
-            Outcome::Changed => &mut counts.changed,
-            Outcome::Unchanged => &mut counts.unchanged,
-            Outcome::HasLibrary => &mut counts.have_library,
-            Outcome::Deleted => &mut counts.deleted,
-        } += 1;
+        match outcome {
+            Outcome::Added => counts.added += 1,
+            Outcome::Changed => counts.changed += 1,
+            Outcome::Unchanged => counts.unchanged += 1,
+            Outcome::HasLibrary => counts.have_library += 1,
+            Outcome::Deleted => counts.deleted += 1,
+            Outcome::Unreachable { loses_address } => {
+                if let Some(no) = no.filter(|_| loses_address) {
+                    counts.removed_addresses += 1;
+                    wake_address::remove(txn, app, no)?;
+                }
+            }
+        }
         let (id, no) = (&device.terminal.id, if outcome.registers() { nos.next() } else { no });
         if let Some(row) = row {
             txn.put(keys::imported(app, id), &row);
@@ -133,7 +140,7 @@ fn compare(
     mut device: Device,
 ) -> Result<Change, StoreError> {
     let no = numbers::find(txn, app, &device.terminal.id)?.filter(|no| no.is_registered());
-    let Device { terminal, profile, address, is_opted_out, declined_categories } = &device;
+    let Device { terminal, profile, address, is_opted_out, declined_categories, is_unreachable } = &device;
     let last = txn.read::<ImportedRow>(&keys::imported(app, &terminal.id))?;
     let target = address.as_ref().map(|address| address.target.clone());
     let is_native = address.as_ref().is_some_and(Address::is_native);
@@ -144,7 +151,7 @@ fn compare(
     let holder =
         target.as_ref().map(|target| txn.read(&keys::wake_target(app, target))).transpose()?.flatten();
     let has_library = is_updated || (holder != no && uses_library(txn, holder, is_native)?);
-    let address_hash = address.as_ref().map(|address| hash(&(address.target.bare(), &address.key)));
+    let address_hash = address.as_ref().map(hash_address);
     // A deleted terminal starts afresh if it has a new address.
     let before = last.filter(|old| {
         no.is_some()
@@ -152,12 +159,17 @@ fn compare(
             || (!restores_deleted && address_hash.is_none_or(|new| new == old.address))
     });
     let old = before.clone().unwrap_or_default();
+    let loses_address = *is_unreachable
+        && stored
+            .as_ref()
+            .is_some_and(|it| it.address.is_native() && hash_address(&it.address) == old.address);
     // A file without a part must not make the next file's part look new.
     let has_attributes = terminal.tags.is_some() || !profile.is_empty();
     let row = ImportedRow {
         user: terminal.alias.as_ref().map_or(old.user, hash),
         attributes: if has_attributes { hash(&(&terminal.tags, profile)) } else { old.attributes },
-        address: address_hash.unwrap_or(old.address),
+        // A later import may add a removed address again.
+        address: if loses_address { 0 } else { address_hash.unwrap_or(old.address) },
         is_opted_out: *is_opted_out,
         declined_categories: declined_categories.clone(),
         has_library: is_updated,
@@ -166,8 +178,9 @@ fn compare(
     let is_stale = stored.filter(|_| holder == no).is_some_and(|stored| {
         Some(&stored.address) != address.as_ref() || !validity.covers(&stored.authority)
     });
-    let is_same = before.as_ref() == Some(&row);
+    let is_same = row == old && (before.is_some() || *is_unreachable);
     let outcome = match (no, &before) {
+        _ if *is_unreachable => Outcome::Unreachable { loses_address },
         _ if has_library => Outcome::HasLibrary,
         (None, None) => Outcome::Added,
         (None, Some(_)) => Outcome::Deleted,
@@ -197,6 +210,10 @@ fn uses_library(txn: &Txn<'_>, no: Option<TerminalNo>, is_native: bool) -> Resul
     Ok(txn.get(&keys::inbox(no))?.is_some()
         || is_native
             && txn.read::<AddressRow>(&keys::wake_address(no))?.is_some_and(|row| !row.address.is_native()))
+}
+
+fn hash_address(address: &Address) -> u64 {
+    hash(&(address.target.bare(), &address.key))
 }
 
 fn hash(part: &impl Serialize) -> u64 {

@@ -88,12 +88,14 @@ pub(super) fn native(tables: &Tables, turn: u64) -> CommandBody {
     CommandBody::Wake(match turn % 5 {
         0 => {
             let address = Address { target: Target::Webhook(format!("vendor:{}", round % 3)), key: None };
+            let is_unreachable = round % 4 == 3;
             let device = Device {
                 terminal: NewTerminal { id: id(no.0 + 5), tags: None, alias: None },
                 profile: Default::default(),
-                address: Some(address.of_native(Some(NativeApp::Platform))),
+                address: (!is_unreachable).then(|| address.of_native(Some(NativeApp::Platform))),
                 is_opted_out: round % 7 == 6,
                 declined_categories: Vec::new(),
+                is_unreachable,
             };
             return CommandBody::ImportDevices(Box::new(DeviceImport {
                 app,

@@ -202,6 +202,27 @@ async fn a_faulty_file_imports_nothing_and_an_export_imports_the_same_devices() 
 }
 
 #[tokio::test]
+async fn a_device_that_has_lost_its_permission_gets_the_fallback_and_a_repeated_token_causes_none() {
+    let site = Site::start(1).await;
+    site.run(&format!("webhook set --fallback {}", site.receiver.url)).await;
+    let [muted, shared] = [Kind::Apns; 2].map(|kind| site.mock.device(kind));
+    let import = async |state: &str| {
+        let (muted, shared) = (muted.token(), shared.token());
+        let text = format!(
+            "id,identifier,device_type,invalid_identifier,notification_types\n\
+             muted,{muted},0,{state}\nold,{shared},0,f,1\nnew,{shared},0,f,1\n"
+        );
+        site.run(&format!("import {}", site.write("export.csv", &text))).await["imported"].take()
+    };
+    assert_eq!(import("f,1").await["added"], 2);
+    assert_eq!(import("t,0").await["removed_addresses"], 1);
+    let push = site.push("--to all --wake --fallback-after 3s").await;
+    assert_eq!(site.marked(push, 2).await["sent"], 1);
+    assert_eq!(site.handed_over(push).await, BTreeSet::from(["muted".to_owned()]));
+    assert_eq!([muted, shared].map(|device| device.received().len()), [0, 1]);
+}
+
+#[tokio::test]
 async fn a_notification_that_could_wake_warns_until_the_app_wakes_by_default() {
     let site = Site::start(1).await;
     let device = site.mock.device(Kind::Fcm);

@@ -71,6 +71,7 @@ impl Services {
                     sums.have_library += counts.have_library;
                     sums.duplicates += counts.duplicates;
                     sums.deleted += counts.deleted;
+                    sums.removed_addresses += counts.removed_addresses;
                     continue;
                 }
                 Ok(other) => status::unexpected(&other),
@@ -180,7 +181,13 @@ fn read(field: &str, asked: admin::Device) -> Result<Device, Status> {
         address,
         opted_out,
         opted_out_categories,
+        unreachable,
     } = asked;
+    let has_text = [&alias, &language, &time_zone, &quiet_hours].iter().any(|text| text.is_some());
+    if unreachable && (has_text || address.is_some() || !tags.is_empty()) {
+        let why = "an unreachable device has only an id and opt-outs: leave out its other fields";
+        return Err(wrong(Reason::FieldsConflict, &format!("{field}.unreachable"), why));
+    }
     let id = validate::id(&format!("{field}.id"), id)?;
     if let Some(alias) = alias.as_deref().filter(|alias| !alias.is_empty()) {
         check_alias(alias).map_err(|error| wrong(Reason::LabelInvalid, &format!("{field}.alias"), error))?;
@@ -203,6 +210,7 @@ fn read(field: &str, asked: admin::Device) -> Result<Device, Status> {
         address: address.map(|address| read_address(field, &address)).transpose()?,
         is_opted_out: opted_out,
         declined_categories: categories.collect::<Result<BTreeSet<_>, _>>()?.into_iter().collect(),
+        is_unreachable: unreachable,
     })
 }
 
@@ -231,6 +239,7 @@ fn describe(
         address: tables.wake_addresses(app, [no]).pop().map(|(_, row)| describe_address(&row.address)),
         opted_out: !tables.opted_out(app, &TerminalSet::one(no)).is_empty(),
         opted_out_categories: tables.opted_out_categories(app, no).into_iter().collect(),
+        unreachable: false,
     }
 }
 

@@ -31,6 +31,9 @@ const LINES_PER_ROW_MAX: usize = 32;
 /// The lines with one cell that may precede the header.
 const TITLES_MAX: usize = 4;
 
+/// What the report calls the devices that are `unreachable`.
+pub(in crate::cli) const UNREACHABLE: &str = "devices that are uninstalled or have no permission to notify";
+
 /// What shows the notifications of an app that has no Carillon library.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
 #[serde(rename_all = "lowercase")]

@@ -107,6 +107,7 @@ impl From<Device> for DeviceRecord {
             address,
             opted_out,
             opted_out_categories,
+            unreachable: _,
         } = device;
         let address = address.map(|DeviceAddress { kind, token, p256dh, auth, native }| AddressRecord {
             kind,

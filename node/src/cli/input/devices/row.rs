@@ -11,7 +11,7 @@ use serde_json::{Map, Value};
 use sha2::{Digest as _, Sha256};
 
 use super::{
-    Content, Fault, Row, Sdk,
+    Content, Fault, Row, Sdk, UNREACHABLE,
     columns::{Columns, Role, looks_like},
 };
 
@@ -30,6 +30,11 @@ const DEVICE_TYPES: [(&str, Result<&str, &str>); 9] = [
 
 /// How SQL, pandas and programs write an empty cell. In a tag, only the first two mean that.
 const NULLS: [&str; 8] = ["NULL", "\\N", "null", "None", "NaN", "nan", "undefined", "<NA>"];
+/// A spreadsheet saves a boolean in its user's language.
+const FLAGS: [(bool, &str); 2] = [
+    (true, "t true 1 y yes wahr vrai verdadero verdadeiro vero waar prawda sant истина"),
+    (false, "f false 0 n no falsch faux falso onwaar fałsz falskt ложь"),
+];
 /// The values of a column `status` that mean an opt-out.
 const OPTED_OUT: [&str; 5] = ["unsubscribed", "opted_out", "opted-out", "disabled", "deleted"];
 /// OneSignal subscribes Firefox with a key that all its customers share.
@@ -47,7 +52,10 @@ pub(super) fn read(columns: &Columns, line: usize, mut cells: Vec<String>) -> Ro
             "the row has {} cells, but the header has {len}: quote any cell that contains the separator",
             cells.len()
         );
-        return Row::unreadable(line, why);
+        let at = cells.len().min(len);
+        let name = columns.all.get(at).map_or("not in the header", |(_, name)| name);
+        let faults = vec![Fault { column: Some((at + 1, name.to_owned())), why }];
+        return Row { line, content: Content::Unreadable, faults };
     }
     for (cell, (role, _)) in cells.iter_mut().zip(&columns.all) {
         if NULLS[..if *role == Role::Tag { 2 } else { NULLS.len() }].contains(&cell.as_str()) {
@@ -83,7 +91,12 @@ impl<'a> Cells<'a> {
             Err(what) => return Ok(Content::LeftOut(what)),
         };
         let (opted_out, opted_out_categories) = (self.is_opted_out()?, self.categories()?);
-        let unusable = self.unusable(opted_out)?;
+        if self.lacks_permission()? {
+            let id = self.id(self.address(kind.as_deref()).ok().flatten().as_ref())?;
+            let device = |id| Device { id, opted_out_categories, unreachable: true, ..Device::default() };
+            return Ok(id.map_or(Content::LeftOut(UNREACHABLE), |id| Content::Device(Box::new(device(id)))));
+        }
+        let unusable = self.unusable();
         let address = if unusable.is_some() { None } else { self.address(kind.as_deref())? };
         // An opt-out must reach the terminal even if its row has lost the address since the last import.
         let is_needed = address.is_some() || opted_out || !opted_out_categories.is_empty();
@@ -124,7 +137,8 @@ impl<'a> Cells<'a> {
         let id = self.id(address.as_ref()).ok()??;
         (opted_out || !opted_out_categories.is_empty()).then(|| Device {
             id,
-            address,
+            // The faulty cell may be an opt-out, so the row must not make its device reachable.
+            address: address.filter(|_| opted_out),
             opted_out,
             opted_out_categories,
             ..Device::default()
@@ -145,14 +159,9 @@ impl<'a> Cells<'a> {
     }
 
     /// Returns what a row of OneSignal's is, if its address is of no use.
-    fn unusable(&self, is_opted_out: bool) -> Result<Option<&'static str>, Fault> {
+    fn unusable(&self) -> Option<&'static str> {
         let is_firefox = self.cell(Role::Token).is_some_and(|(_, token)| token.starts_with(FIREFOX));
-        Ok(if !is_opted_out && self.lacks_permission()? {
-            Some("devices that are uninstalled or have no permission to notify")
-        } else {
-            (self.columns.is_one_signal && is_firefox)
-                .then_some("Firefox subscriptions with OneSignal's own key")
-        })
+        (self.columns.is_one_signal && is_firefox).then_some("Firefox subscriptions with OneSignal's own key")
     }
 
     /// Returns whether OneSignal's state is a missing permission or an error, which may pass, and not the user's choice.
@@ -296,11 +305,9 @@ impl<'a> Cells<'a> {
     }
 
     fn flag_at(&self, at: usize) -> Result<bool, Fault> {
-        match self.cells[at].to_ascii_lowercase().as_str() {
-            "t" | "true" | "1" | "y" | "yes" => Ok(true),
-            "f" | "false" | "0" | "n" | "no" => Ok(false),
-            _ => Err(self.fault(at, "must be true or false")),
-        }
+        let cell = self.cells[at].to_lowercase();
+        let value = FLAGS.iter().find(|(_, words)| words.split(' ').any(|word| word == cell));
+        value.map(|(value, _)| *value).ok_or_else(|| self.fault(at, "must be true or false"))
     }
 
     /// Returns a cell that is not empty, and its position.

@@ -25,6 +25,7 @@ fn read(text: &str) -> Result<Vec<Value>, String> {
         _ if !faults.is_empty() => {
             faults.iter().map(|fault| format!("line {line}{fault}")).collect::<Vec<_>>().join("; ").into()
         }
+        Content::Device(device) if device.unreachable => json!({ "unreachable": device.id }),
         Content::Device(device) => json!(DeviceRecord::from(*device)),
         Content::LeftOut(what) => what.into(),
         Content::Unreadable => panic!("a row without a fault is readable"),
@@ -67,7 +68,7 @@ fn only_a_users_choice_is_an_opt_out_of_one_signal() {
         assert_eq!(row("t", state)["opted_out"], true, "{state}");
     }
     for state in ["0", "-9", "-10", "-18", "-99"] {
-        assert!(row("t", state).as_str().is_some_and(|what| what.contains("no permission")), "{state}");
+        assert_eq!(row("t", state), json!({ "unreachable": "p" }), "{state}");
     }
     let firefox =
         format!("p,https://updates.push.services.mozilla.com/wpush/v2/a,en,0,8,,f,,,1,{AUTH},{P256DH}");
@@ -78,13 +79,13 @@ fn only_a_users_choice_is_an_opt_out_of_one_signal() {
 }
 
 #[test]
-fn a_faulty_row_keeps_its_opt_outs() {
+fn a_faulty_row_keeps_its_opt_outs_and_makes_no_device_reachable() {
     let apns = apns();
     for row in [
         "a,bad,ann,true,",
         "a,bad,ann,false,news",
         "a,,ann,false,news b@d",
-        "a,,ann,maybe,news",
+        &format!("a,{apns},ann,maybe,news"),
         &format!("a,{apns},1001.0,true,"),
     ] {
         let text = format!("id,apns,user,opted_out,opted_out_categories\n{row}");
@@ -92,6 +93,7 @@ fn a_faulty_row_keeps_its_opt_outs() {
             Devices::open(text.as_bytes(), &Options::default()).unwrap().unwrap().next().unwrap().unwrap();
         let Content::Device(device) = row.content else { panic!("{text}") };
         assert!(row.faults.len() == 1 && (device.opted_out || device.opted_out_categories == ["news"]));
+        assert!(device.opted_out || device.address.is_none(), "{text}");
     }
 }
 
@@ -135,6 +137,7 @@ fn a_table_is_the_same_however_it_was_saved() {
         format!(
             "room\ttoken\tid\ttz\tuser\topted_out\nroom\ttoken\tid\ttz\tuser\topted_out\nHall, east\t{fcm}\t a\tUTC\tAnn\t1"
         ),
+        format!("id;user;fcm;tz;subscribed;room\na;Ann;{fcm};UTC;FALSCH;Hall, east"),
         meant[0].to_string(),
         format!("[\n{:#}\n]", meant[0]),
     ] {
@@ -165,7 +168,7 @@ fn a_fault_names_its_line_and_column_but_no_address() {
         (format!("fcm,apns\n{fcm},{apns}"), "line 2, column 2 (apns): the row has two addresses"),
         (format!("id,apns,tz\na,{apns},3600"), "line 2, column 3 (tz): \"3600\" is not a known time zone"),
         (
-            format!("id,apns,unsubscribed\na,{apns},WAHR"),
+            format!("id,apns,unsubscribed\na,{apns},maybe"),
             "line 2, column 3 (unsubscribed): must be true or false",
         ),
         (
@@ -185,7 +188,8 @@ fn a_fault_names_its_line_and_column_but_no_address() {
             "line 2, column 3 (old_token): this looks like an address",
         ),
         (format!("id,apns,tags\na,{apns},os=ios"), "line 2, column 3 (tags): must be a JSON object"),
-        (format!("id,apns,room\na,{apns}"), "line 2: the row has 2 cells, but the header has 3"),
+        (format!("id,apns,room\na,{apns}"), "line 2, column 3 (room): the row has 2 cells, but"),
+        (format!("id,apns\na,{apns},b"), "line 2, column 3 (not in the header): the row has 3 cells"),
         (
             "endpoint\nhttps://push.example/a".to_owned(),
             "line 2, column 1 (endpoint): a Web Push subscription needs",

@@ -1,5 +1,6 @@
 //! Imports the devices of another push service. Each file is read twice: once to check it, and once while sending.
 
+mod merger;
 mod survey;
 
 use std::{
@@ -13,12 +14,15 @@ use cluster_proto::Level;
 use serde::Serialize;
 use tokio::sync::mpsc;
 
-use self::survey::{Found, Merger, Survey};
+use self::{
+    merger::Merger,
+    survey::{Found, Survey},
+};
 use crate::cli::{
     Failure,
     client::{Client, level, rpc},
     input::{
-        devices::{Content, Devices, Options, Row, Sdk},
+        devices::{Content, Devices, Options, Row, Sdk, UNREACHABLE},
         files::named,
     },
     output::{
@@ -72,6 +76,7 @@ struct Imported {
     have_library: u64,
     duplicates: u64,
     deleted: u64,
+    removed_addresses: u64,
 }
 
 /// The devices of one call, and the file and line of the first.
@@ -118,17 +123,17 @@ pub(super) async fn run(
         surveyed.map_err(|why| refused(file, &why))?;
     }
     advice.extend(survey.has_numeric_ids.then(|| NUMERIC_IDS.to_owned()));
-    let (found, superseded) =
+    let (found, merger) =
         survey.finish().map_err(|why| Failure::Refused(format!("{why}\nNothing is imported.")))?;
     let mut report = Report { dry_run, found, imported: None, advice };
-    let Found { faults, first_faults, devices, addresses, .. } = &report.found;
+    let Found { faults, first_faults, devices, addresses, left_out, .. } = &report.found;
     if *faults > 0 && !args.skip_faults {
         return Err(Failure::Refused(format!(
             "{}\nFaults in all: {faults}. Nothing is imported. Correct them, or pass --skip-faults.",
             first_faults.join("\n")
         )));
     }
-    if *devices == 0 {
+    if *devices == 0 && !left_out.contains_key(UNREACHABLE) {
         return Err(Failure::Refused("no row has a device that can be imported".to_owned()));
     }
     level::require(Level::V0_4, &[("an import of devices", true)], client).await?;
@@ -146,10 +151,11 @@ pub(super) async fn run(
         let (counter, mut imported) =
             (progress.counter(Some(*devices), Unit::Items("devices")), Imported::default());
         let opened = files.iter().map(|file| Ok((file.clone(), args.reopen(file)?)));
-        let mut calls = read_calls(opened.collect::<Result<_, Failure>>()?, Merger::new(superseded));
+        let mut calls = read_calls(opened.collect::<Result<_, Failure>>()?, merger);
         while let Some(call) = calls.recv().await {
             let ((file, line), devices) = call.map_err(Failure::Refused)?;
-            let (len, restore_deleted) = (devices.len(), args.restore_deleted);
+            let len = devices.iter().filter(|device| !device.unreachable).count();
+            let restore_deleted = args.restore_deleted;
             let request = admin::ImportDevicesRequest { app: client.app.clone(), devices, restore_deleted };
             let counts = client.call(request, rpc!(wakes.import_devices)).await;
             imported.add(counts.map_err(|failure| stopped(&files[file], line, failure))?);
@@ -185,14 +191,15 @@ fn read_calls(
                 Ok(_) => continue,
                 Err(why) => return calls.blocking_send(Err(why)).ok(),
             };
-            let Some(device) = merger.merge((file as u8, line as u32), device) else { continue };
-            if call.1.is_empty() {
-                (call.0, len) = ((file, line), 0);
-            }
-            len += prost::Message::encoded_len(&device);
-            call.1.push(device);
-            if call.1.len() == CALL_DEVICES_MAX || len >= CALL_LEN_MAX {
-                calls.blocking_send(Ok(std::mem::take(&mut call))).ok()?;
+            for device in merger.merge((file as u8, line as u32), device) {
+                if call.1.is_empty() {
+                    (call.0, len) = ((file, line), 0);
+                }
+                len += prost::Message::encoded_len(&device);
+                call.1.push(device);
+                if call.1.len() == CALL_DEVICES_MAX || len >= CALL_LEN_MAX {
+                    calls.blocking_send(Ok(std::mem::take(&mut call))).ok()?;
+                }
             }
         }
         if call.1.is_empty() { None } else { calls.blocking_send(Ok(call)).ok() }
@@ -219,6 +226,7 @@ impl Imported {
         self.have_library += counts.have_library;
         self.duplicates += counts.duplicates;
         self.deleted += counts.deleted;
+        self.removed_addresses += counts.removed_addresses;
     }
 }
 
@@ -229,13 +237,15 @@ impl Report {
             vec![(if self.dry_run { "would be imported" } else { "imported" }.to_owned(), *devices)];
         counts.extend(addresses.iter().map(|(service, count)| (format!("  at {service}"), *count)));
         let mut more = vec![("  with a user", *with_user), ("  opted out", *opted_out)];
-        if let Some(Imported { added, changed, unchanged, have_library, duplicates, deleted }) = self.imported
-        {
+        if let Some(imported) = &self.imported {
+            let Imported { added, changed, unchanged, have_library, duplicates, deleted, removed_addresses } =
+                *imported;
             more.extend([("  new", added), ("  changed", changed), ("  unchanged", unchanged)]);
             more.extend([
                 ("  have a Carillon library by now", have_library),
                 ("  had another terminal's address", duplicates),
                 ("  stay deleted without --restore-deleted", deleted),
+                ("addresses removed from devices that are left out", removed_addresses),
             ]);
         }
         counts.extend(

@@ -1,12 +1,16 @@
 //! Checks the files of devices before anything is imported, and counts what they hold.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, HashSet},
+};
 
 use cluster_grpc::admin::Device;
 use serde::Serialize;
 use sha2::{Digest as _, Sha256};
 
-use crate::cli::input::devices::{Content, Row};
+use super::merger::{Merger, Place};
+use crate::cli::input::devices::{Content, Row, UNREACHABLE};
 
 const FAULTS_SHOWN_MAX: usize = 20;
 
@@ -25,7 +29,7 @@ pub(super) struct Found {
     pub(super) first_faults: Vec<String>,
 }
 
-/// The rows of all files, by which repeated ids are found.
+/// The rows of all files, by which repeated ids and addresses are found.
 #[derive(Default)]
 pub(super) struct Survey {
     found: Found,
@@ -35,18 +39,15 @@ pub(super) struct Survey {
     pub(super) has_numeric_ids: bool,
 }
 
-/// A file's position among the arguments, and a line.
-pub(super) type Place = (u8, u32);
-
 /// Small, because there is one for each row.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Seen {
     id_hash: [u8; 12],
     place: Place,
-    address_hash: Option<[u8; 4]>,
+    address_hash: Option<[u8; 12]>,
     service: u8,
     has_user: bool,
     is_opted_out: bool,
+    is_unreachable: bool,
 }
 
 impl Survey {
@@ -89,15 +90,15 @@ impl Survey {
             service: at as u8,
             has_user: device.alias.as_ref().is_some_and(|alias| !alias.is_empty()),
             is_opted_out: device.opted_out,
+            is_unreachable: device.unreachable,
         });
     }
 
-    /// Also returns the rows whose id a later row has, or an error if two files give one id to different devices.
-    pub(super) fn finish(self) -> Result<(Found, HashSet<Place>), String> {
+    /// Returns an error if two files give one id to different devices.
+    pub(super) fn finish(self) -> Result<(Found, Merger), String> {
         let Self { mut found, files, services, mut seen, .. } = self;
         let name = |(file, line): Place| format!("{}: line {line}", files[usize::from(file)]);
-        let mut superseded = HashSet::new();
-        seen.sort_unstable();
+        seen.sort_unstable_by_key(|row| (row.id_hash, row.place));
         for rows in seen.chunk_by(|a, b| a.id_hash == b.id_hash) {
             let Some((last, earlier)) = rows.split_last() else { continue };
             let is_other_device = |row: &&Seen| {
@@ -112,19 +113,44 @@ impl Survey {
                     name(other.place)
                 ));
             }
-            superseded.extend(earlier.iter().map(|row| row.place));
+        }
+        let with_repeated_id = keep_last(&mut seen, |row| Some(row.id_hash));
+        let with_repeated_address = keep_last(&mut seen, |row| Some((row.service, row.address_hash?)));
+        let unreachable = seen.extract_if(.., |row| row.is_unreachable).count();
+        for row in seen {
             found.devices += 1;
-            found.with_user += u64::from(last.has_user);
-            found.opted_out += u64::from(rows.iter().any(|row| row.is_opted_out));
-            if let Some(service) = &services[usize::from(last.service)] {
+            found.with_user += u64::from(row.has_user);
+            found.opted_out += u64::from(row.is_opted_out);
+            if let Some(service) = &services[usize::from(row.service)] {
                 *found.addresses.entry(service.clone()).or_default() += 1;
             }
         }
-        if !superseded.is_empty() {
-            found.left_out.insert("rows whose id a later row has", superseded.len() as u64);
+        for (what, count) in [
+            ("rows whose id a later row has", with_repeated_id.len()),
+            ("rows whose address a later row has", with_repeated_address.len()),
+            (UNREACHABLE, unreachable),
+        ] {
+            if count > 0 {
+                *found.left_out.entry(what).or_default() += count as u64;
+            }
         }
-        Ok((found, superseded))
+        Ok((found, Merger::new(with_repeated_id, with_repeated_address)))
     }
+}
+
+/// Keeps the last of the rows with one key, which is opted out if any of them is. Returns the places of the others.
+fn keep_last<K: Ord>(rows: &mut Vec<Seen>, key: impl Fn(&Seen) -> Option<K>) -> HashSet<Place> {
+    let mut removed = HashSet::new();
+    rows.sort_unstable_by_key(|row| (key(row), Reverse(row.place)));
+    rows.dedup_by(|earlier, last| {
+        let is_repeated = key(earlier).is_some() && key(earlier) == key(last);
+        if is_repeated {
+            last.is_opted_out |= earlier.is_opted_out;
+            removed.insert(earlier.place);
+        }
+        is_repeated
+    });
+    removed
 }
 
 impl Found {
@@ -134,40 +160,9 @@ impl Found {
     }
 }
 
-fn hash<const LEN: usize>(text: &str) -> [u8; LEN] {
+fn hash(text: &str) -> [u8; 12] {
     let digest = Sha256::digest(text);
     std::array::from_fn(|at| digest[at])
-}
-
-/// Lets the last row of an id count, with the opt-outs of all its rows.
-#[derive(Debug, Default)]
-pub(super) struct Merger {
-    superseded: HashSet<Place>,
-    /// The general opt-out and the categories of the superseded rows so far, by id.
-    opt_outs: HashMap<String, (bool, BTreeSet<String>)>,
-}
-
-impl Merger {
-    pub(super) fn new(superseded: HashSet<Place>) -> Self {
-        Self { superseded, opt_outs: HashMap::new() }
-    }
-
-    /// Takes the rows in order, and returns those to import.
-    pub(super) fn merge(&mut self, place: Place, mut device: Device) -> Option<Device> {
-        if let Some((is_opted_out, mut categories)) = self.opt_outs.remove(&device.id) {
-            categories.extend(device.opted_out_categories);
-            device.opted_out |= is_opted_out;
-            device.opted_out_categories = categories.into_iter().collect();
-        }
-        if !self.superseded.contains(&place) {
-            return Some(device);
-        }
-        if device.opted_out || !device.opted_out_categories.is_empty() {
-            self.opt_outs
-                .insert(device.id, (device.opted_out, device.opted_out_categories.into_iter().collect()));
-        }
-        None
-    }
 }
 
 #[cfg(test)]
@@ -179,12 +174,22 @@ mod tests {
         Devices::open(text.as_bytes(), &Options::default()).unwrap().unwrap()
     }
 
-    fn survey(texts: &[&str]) -> Result<(Found, HashSet<Place>), String> {
+    fn survey(texts: &[&str]) -> Result<(Found, Merger), String> {
         let mut survey = Survey::default();
         for (at, text) in texts.iter().enumerate() {
             survey.add_file(format!("f{at}"), rows(text))?;
         }
         survey.finish()
+    }
+
+    /// Returns the id, the opt-outs and `unreachable` of each device that is sent.
+    fn sent(text: &str) -> Vec<(String, bool, Vec<String>, bool)> {
+        let (_, mut merger) = survey(&[text]).unwrap();
+        let merged = rows(text).flatten().flat_map(|row| match row.content {
+            Content::Device(device) => merger.merge((0, row.line as u32), *device),
+            _ => Vec::new(),
+        });
+        merged.map(|it| (it.id, it.opted_out, it.opted_out_categories, it.unreachable)).collect()
     }
 
     #[test]
@@ -193,17 +198,33 @@ mod tests {
         let text = format!(
             "id,apns,unsubscribed,opted_out_categories\na,{token},true,news\nb,x,false,\na,{token},false,\nc,,false,"
         );
-        let (found, superseded) = survey(&[&text]).unwrap();
+        let (found, _) = survey(&[&text]).unwrap();
         assert_eq!((found.devices, found.opted_out, found.faults, found.addresses["apns"]), (1, 1, 1, 1));
         assert_eq!(found.left_out.values().sum::<u64>(), 3);
 
-        let mut merger = Merger::new(superseded);
-        let merged = rows(&text).flatten().filter_map(|row| match row.content {
-            Content::Device(device) => merger.merge((0, row.line as u32), *device),
-            _ => None,
-        });
-        let opt_outs: Vec<_> = merged.map(|it| (it.opted_out, it.opted_out_categories)).collect();
-        assert_eq!(opt_outs, [(true, vec!["news".to_owned()])]);
+        assert_eq!(sent(&text), [("a".to_owned(), true, vec!["news".to_owned()], false)]);
+    }
+
+    #[test]
+    fn the_last_row_of_an_address_counts_and_keeps_the_earlier_opt_outs() {
+        let token = "ab".repeat(32);
+        let text =
+            format!("id,apns,opted_out,opted_out_categories\na,{token},t,news\nb,{token},f,\nc,{token},f,");
+        let (found, _) = survey(&[&text]).unwrap();
+        assert_eq!((found.devices, found.opted_out, found.left_out.values().sum::<u64>()), (1, 1, 2));
+        let opted_out = |id: &str, unreachable| (id.to_owned(), true, vec!["news".to_owned()], unreachable);
+        assert_eq!(sent(&text), [opted_out("c", false), opted_out("a", true)]);
+    }
+
+    #[test]
+    fn a_device_without_permission_is_sent_but_counts_as_left_out() {
+        let token = "ab".repeat(32);
+        let text = format!(
+            "id,identifier,device_type,invalid_identifier,notification_types\na,{token},0,f,1\na,{token},0,t,0"
+        );
+        let (found, _) = survey(&[&text]).unwrap();
+        assert_eq!((found.devices, found.left_out[UNREACHABLE]), (0, 1));
+        assert_eq!(sent(&text), [("a".to_owned(), false, vec![], true)]);
     }
 
     #[test]
