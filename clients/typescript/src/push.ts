@@ -101,6 +101,7 @@ export function parseWake(body: string): { signal: Signal; push?: Push } {
   const outer = members(parseJson(body));
   let json = outer;
   if ('carillon_id' in outer) json = nativeEnvelope(outer);
+  else if ('carillon_id' in members(outer.data)) json = nativeEnvelope(fromFirebase(outer));
   else if (outer.web_push === 8030) json = members(members(outer.notification).data);
   return { signal: parseSignal(json), push: 'topic' in json ? parseEnvelope(json) : undefined };
 }
@@ -129,6 +130,12 @@ function nativeEnvelope({ carillon_id: id, tag, ...json }: Record<string, unknow
   // The sender's data can also have the key `custom`, but only with a string.
   const notification = typeof json.custom === 'object' ? fromOneSignal(json) : fromFlat(json);
   return { id, tag: text(tag) || `carillon-${text(id)}`, topic: 'notifications', notification };
+}
+
+/** Flattens the message that FCM builds for a browser with an FCM token. */
+function fromFirebase({ data, notification }: Record<string, unknown>): Record<string, unknown> {
+  const { link: url, ...rest } = members(data);
+  return { ...rest, url, ...members(notification) };
 }
 
 function fromOneSignal({ title, alert, image, custom, o }: Record<string, unknown>): object {

@@ -39,6 +39,20 @@ test.each([
   });
 });
 
+test('a native wake that FCM has wrapped is a notification', () => {
+  const notification = { title: 'T', body: 'B', tag: 'x', actions: [{ action: 'go', title: 'Go' }] };
+  const data = { carillon_id: '9', link: 'https://a/', order: '7' };
+  const { push } = parseWake(JSON.stringify({ from: '1', fcmMessageId: 'm', notification, data }));
+  expect(push).toMatchObject({ id: '9', tag: 'x' });
+  expect(push?.notification).toEqual({
+    title: 'T',
+    body: 'B',
+    link: 'https://a/',
+    data: { order: '7' },
+    actions: [{ id: 'go', title: 'Go' }],
+  });
+});
+
 test("the sender's data in a native wake is not taken for an id, a topic or another format", () => {
   const data = { id: '5', topic: 'other', custom: 'x', alert: 'y', web_push: '8030' };
   const { push } = parseWake(JSON.stringify({ carillon_id: '9', title: 'T', tag: 'x', silent: true, ...data }));
