@@ -57,11 +57,11 @@ const PLAIN: [(Role, &str); 20] = [
     (Role::Language, "language lang locale"),
     (Role::TimeZone, "timezone timezoneid tz zone"),
     (Role::QuietHours, "quiethours"),
-    (Role::OptedOut, "optedout optout isoptedout unsubscribed isunsubscribed disabled"),
+    (Role::OptedOut, "optedout optout isoptedout unsubscribed isunsubscribed disabled isdisabled"),
     (Role::OptedOutAt, "optedoutat unsubscribedat disabledat deletedat revokedat"),
     (
         Role::Subscribed,
-        "subscribed issubscribed optedin optin enabled active isactive pushenabled notificationsenabled",
+        "subscribed issubscribed optedin optin enabled isenabled active isactive pushenabled notificationsenabled",
     ),
     (Role::Categories, "optedoutcategories"),
     (Role::Tags, "tags"),
@@ -171,11 +171,11 @@ impl Columns {
     }
 
     pub(super) fn notes(&self) -> Vec<String> {
-        let list = |wanted: &[Role], what: &str| {
+        let list = |is_wanted: fn(Role, &str) -> bool, what: &str| {
             let names: Vec<_> = self
                 .all
                 .iter()
-                .filter(|(role, name)| wanted.contains(role) && !name.is_empty())
+                .filter(|(role, name)| is_wanted(*role, name) && !name.is_empty())
                 .map(|(_, name)| name.as_str())
                 .collect();
             (!names.is_empty()).then(|| format!("These columns {what}: {}.", names.join(", ")))
@@ -190,16 +190,17 @@ impl Columns {
             .filter(|(role, _)| self.is_one_signal && self.find(*role).is_none())
             .map(|(_, name)| *name)
             .collect();
-        let opt_outs = list(
-            &[Role::OptedOut, Role::OptedOutAt, Role::Subscribed, Role::NotificationTypes],
-            "say who has opted out",
-        );
+        let has_opt_outs = |role, name: &str| match role {
+            Role::OptedOut | Role::OptedOutAt | Role::Subscribed | Role::NotificationTypes => true,
+            _ => role == Role::Tag && is_status(name),
+        };
+        let opt_outs = list(has_opt_outs, "say who has opted out");
         let notes = [
             Some(opt_outs.unwrap_or_else(|| {
                 "No column says who has opted out, so all devices get pushes.".to_owned()
             })),
-            list(&[Role::Tag], "become tags"),
-            list(&[Role::Ignored], "are not imported"),
+            list(|role, _| role == Role::Tag, "become tags"),
+            list(|role, _| role == Role::Ignored, "are not imported"),
             (!missing.is_empty())
                 .then(|| format!("The export lacks {}: name them in its extra_fields.", missing.join(", "))),
         ];
@@ -237,6 +238,11 @@ pub(in crate::cli) fn looks_like(key: &str, value: &str) -> Option<Role> {
     }
 }
 
+/// Some values of such a tag are an opt-out.
+pub(super) fn is_status(name: &str) -> bool {
+    plain(name) == "status"
+}
+
 fn role(known: &[(Role, &str)], name: &str) -> Option<Role> {
     let name = plain(name);
     known.iter().find(|(_, names)| names.split(' ').any(|known| known == name)).map(|(role, _)| *role)
@@ -244,5 +250,5 @@ fn role(known: &[(Role, &str)], name: &str) -> Option<Role> {
 
 /// Makes `Time Zone`, `time_zone` and `timeZone` the same.
 fn plain(name: &str) -> String {
-    name.chars().filter(|c| !" _-.".contains(*c)).flat_map(char::to_lowercase).collect()
+    name.chars().filter(|c| c.is_alphanumeric()).flat_map(char::to_lowercase).collect()
 }

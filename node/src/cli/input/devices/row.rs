@@ -12,7 +12,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::{
     Content, Fault, Row, Sdk, UNREACHABLE,
-    columns::{Columns, Role, looks_like},
+    columns::{Columns, Role, is_status, looks_like},
 };
 
 /// OneSignal's platforms by number and name, each with the kind of its address or the name of what is left out.
@@ -36,7 +36,7 @@ const FLAGS: [(bool, &str); 2] = [
     (false, "f false 0 n no falsch faux falso onwaar fałsz falskt ложь"),
 ];
 /// The values of a column `status` that mean an opt-out.
-const OPTED_OUT: [&str; 5] = ["unsubscribed", "opted_out", "opted-out", "disabled", "deleted"];
+const OPTED_OUT: [&str; 6] = ["unsubscribed", "opted_out", "opted-out", "disabled", "inactive", "deleted"];
 /// OneSignal subscribes Firefox with a key that all its customers share.
 const FIREFOX: &str = "https://updates.push.services.mozilla.com/wpush/v2/";
 
@@ -166,7 +166,7 @@ impl<'a> Cells<'a> {
 
     /// Returns whether OneSignal's state is a missing permission or an error, which may pass, and not the user's choice.
     fn lacks_permission(&self) -> Result<bool, Fault> {
-        Ok(matches!(self.notification_types()?, Some(0 | -21..=-3 | -29..=-23 | -99)))
+        Ok(matches!(self.notification_types()?, Some(0 | -21..=-3 | -29..=-23 | -34..=-32 | -99)))
     }
 
     fn notification_types(&self) -> Result<Option<i64>, Fault> {
@@ -210,6 +210,7 @@ impl<'a> Cells<'a> {
             if let Role::Address(kind) = role { Some(*kind) } else { named.or_else(|| kind_by_form(&token)) };
         let kind = match kind.ok_or_else(|| self.fault(at, unknown))? {
             "apns" if self.is_sandbox()? || text(Role::TestType) == "1" => "apns-sandbox",
+            "fcm" if is_installation_id(&token) => "fcm-installation",
             "huawei" => {
                 token.insert_str(0, "huawei:");
                 "webhook"
@@ -266,7 +267,7 @@ impl<'a> Cells<'a> {
                 false
             }
             Role::OptedOutAt => cell.bytes().any(|byte| byte.is_ascii_digit()) || self.flag_at(at)?,
-            Role::Tag => name.eq_ignore_ascii_case("status") && is_one_of(&OPTED_OUT),
+            Role::Tag => is_status(name) && is_one_of(&OPTED_OUT),
             _ => false,
         })
     }
@@ -320,10 +321,19 @@ impl<'a> Cells<'a> {
     }
 }
 
-/// The forms do not overlap: only an FCM token has a colon, and only an APNs token is hexadecimal.
+/// A Firebase installation id is 22 characters of base64url, and its first four bits are 0111.
+fn is_installation_id(token: &str) -> bool {
+    token.len() == 22
+        && token.starts_with(['c', 'd', 'e', 'f'])
+        && token.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
+}
+
+/// The forms do not overlap: only an FCM token has a colon, and only an APNs token is long and hexadecimal.
 fn kind_by_form(token: &str) -> Option<&'static str> {
     if token.starts_with("https://") {
         Some("webpush")
+    } else if is_installation_id(token) {
+        Some("fcm")
     } else if token.bytes().all(|byte| byte.is_ascii_hexdigit()) {
         Some("apns")
     } else {

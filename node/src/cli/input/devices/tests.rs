@@ -67,7 +67,7 @@ fn only_a_users_choice_is_an_opt_out_of_one_signal() {
     for state in ["-2", "-22", "-31", "-2.0", "1", ""] {
         assert_eq!(row("t", state)["opted_out"], true, "{state}");
     }
-    for state in ["0", "-9", "-10", "-18", "-99"] {
+    for state in ["0", "-9", "-10", "-18", "-34", "-99"] {
         assert_eq!(row("t", state), json!({ "unreachable": "p" }), "{state}");
     }
     let firefox =
@@ -105,6 +105,8 @@ fn the_tables_of_common_back_ends_are_read_as_they_are_meant() {
     });
     for text in [
         format!("id,device_id,registration_id,active,user_id,name\n1,x,{apns},False,NULL,\\N"),
+        format!("id,Token,Unsubscribed?,user\n1,{apns},yes,"),
+        format!("id,token,is_enabled,user\n1,{apns},false,"),
         format!(",id,token,service,push_enabled,user,language\n0,1,{upper},ios,no,None,nan"),
         format!(
             "Devices of May,,\nid,apns,unsubscribed_at,user,environment\n1,{apns},2026-05-01,,production"
@@ -157,6 +159,16 @@ fn a_table_of_tokens_needs_neither_ids_nor_kinds() {
         ["apns", "fcm", "webpush", "apns"]
     );
     assert!(rows[0]["id"] == rows[3]["id"] && rows[0]["id"] != rows[1]["id"]);
+}
+
+#[test]
+fn an_installation_id_may_stand_where_an_fcm_token_does() {
+    let id = "eKqWzTnBvYxLmPaRsDuHgC";
+    for text in
+        [format!("{ONE_SIGNAL}\np,{id},en,0,1,,f,,,1,,"), format!("fcm\n{id}"), format!("token\n{id}")]
+    {
+        assert_eq!(read(&text).unwrap()[0]["address"]["kind"], "fcm-installation", "{text}");
+    }
 }
 
 #[test]
