@@ -41,6 +41,11 @@ fn device(n: u32, token: &str) -> Device {
     }
 }
 
+fn unreachable(n: u32) -> Device {
+    let terminal = NewTerminal { id: id(n), tags: None, alias: None };
+    Device { terminal, address: None, is_unreachable: true, ..device(n, "") }
+}
+
 fn import(store: &mut Store, devices: Vec<Device>) -> ImportCounts {
     import_with(store, false, devices)
 }
@@ -137,6 +142,7 @@ fn opt_outs_follow_an_address_whatever_the_order_of_its_ids() {
         vec![vec![declining.clone(), other.clone()]],
         vec![vec![other.clone(), declining.clone()]],
         vec![vec![declining.clone()], vec![other.clone()]],
+        vec![vec![declining.clone()], vec![unreachable(0)], vec![other.clone()]],
         vec![vec![device(0, "a")], vec![other.clone(), declining.clone()]],
         vec![vec![device(0, "a"), other], vec![declining]],
     ] {
@@ -187,21 +193,17 @@ fn an_unreachable_device_is_not_registered_and_loses_only_an_imported_native_add
     let [native, updated, deleted] = [0, 1, 2].map(|n| no(&store, n));
     store.set_address(updated.0, "b", Registrant::BackEnd);
     store.apply(CommandBody::DeleteTerminals { app: APP, terminals: TerminalSet::one(deleted) });
-    let unreachable = |n| Device {
-        terminal: NewTerminal { id: id(n), tags: None, alias: None },
-        address: None,
-        is_opted_out: n == 3,
-        is_unreachable: true,
-        ..device(n, "")
-    };
+    let unreachable = |n| Device { is_opted_out: n == 3, ..unreachable(n) };
     let counts = import(&mut store, (0..4).map(unreachable).collect());
     assert_eq!(counts, ImportCounts { removed_addresses: 1, ..Default::default() });
-    assert_eq!([native, updated].map(|no| store.address_version(no.0).is_some()), [false, true]);
+    assert_eq!([native, updated].map(|no| store.tables.wake_addresses(APP, [no]).len()), [0, 1]);
+    assert_eq!(selected(&mut store, Audience::Address(AddressKind::Any)), 1);
+    assert_eq!(import(&mut store, vec![unreachable(0)]), ImportCounts::default());
     assert_eq!(store.tables.terminal_no(APP, &id(3)), None);
 
     let counts = import(&mut store, [devices(), vec![device(3, "d")]].concat());
     assert_eq!(counts, ImportCounts { added: 1, changed: 1, have_library: 1, deleted: 1, ..Default::default() });
-    assert!(store.address_version(native.0).is_some());
+    assert_eq!(store.tables.wake_addresses(APP, [native]).len(), 1);
     assert_eq!(store.tables.opted_out(APP, &set(0..9)), TerminalSet::one(no(&store, 3)));
 }
 

@@ -90,7 +90,7 @@ pub(crate) fn import(txn: &mut Txn<'_>, import: DeviceImport) -> Result<Applied,
             Outcome::Unreachable { loses_address } => {
                 if let Some(no) = no.filter(|_| loses_address) {
                     counts.removed_addresses += 1;
-                    wake_address::remove(txn, app, no)?;
+                    wake_address::void(txn, app, no)?;
                 }
             }
         }
@@ -160,21 +160,20 @@ fn compare(
     });
     let old = before.clone().unwrap_or_default();
     let loses_address = *is_unreachable
-        && stored
-            .as_ref()
-            .is_some_and(|it| it.address.is_native() && hash_address(&it.address) == old.address);
+        && stored.as_ref().is_some_and(|AddressRow { address, authority, .. }| {
+            address.is_native() && hash_address(address) == old.address && validity.covers(authority)
+        });
     // A file without a part must not make the next file's part look new.
     let has_attributes = terminal.tags.is_some() || !profile.is_empty();
     let row = ImportedRow {
         user: terminal.alias.as_ref().map_or(old.user, hash),
         attributes: if has_attributes { hash(&(&terminal.tags, profile)) } else { old.attributes },
-        // A later import may add a removed address again.
-        address: if loses_address { 0 } else { address_hash.unwrap_or(old.address) },
+        address: address_hash.unwrap_or(old.address),
         is_opted_out: *is_opted_out,
         declined_categories: declined_categories.clone(),
         has_library: is_updated,
     };
-    // The terminal still has the address, but for another SDK, or a revocation of the app or a retired key has voided it.
+    // The terminal still has the address, but it is void, or for another SDK.
     let is_stale = stored.filter(|_| holder == no).is_some_and(|stored| {
         Some(&stored.address) != address.as_ref() || !validity.covers(&stored.authority)
     });

@@ -27,6 +27,8 @@ use crate::{
 const SCAN_GAP_MAX: u32 = 8;
 /// Fewer rows do not repay the start of a scan.
 const SCAN_LEN_MIN: usize = 8;
+/// No app's [`Validity`] covers this.
+const NO_AUTHORITY: WakeAuthority = WakeAuthority { app_revoked_until: u64::MAX, signed_by: None };
 
 impl Tables {
     /// Returns the addresses of those of an app's terminals that have one.
@@ -161,6 +163,15 @@ pub(crate) fn put(
     }
     index::follow(txn, app, no, row, true)?;
     Ok(previous)
+}
+
+/// Makes an address unusable. The terminal still holds it, so that whoever takes it can be given the opt-outs.
+pub(crate) fn void(txn: &mut Txn<'_>, app: AppId, no: TerminalNo) -> Result<(), StoreError> {
+    if let Some(row) = txn.read::<AddressRow>(&keys::wake_address(no))? {
+        let row = new_row(txn, row.address, NO_AUTHORITY);
+        put(txn, app, no, &row)?;
+    }
+    Ok(())
 }
 
 /// Removes the address, and keeps the inbox secret.

@@ -13,7 +13,7 @@ pub(super) struct Merger {
     with_repeated_address: HashSet<Place>,
     /// The opt-outs of the replaced rows so far.
     by_id: HashMap<String, Device>,
-    by_token: HashMap<String, Vec<Device>>,
+    by_token: HashMap<String, Device>,
 }
 
 impl Merger {
@@ -22,30 +22,28 @@ impl Merger {
         Self { with_repeated_id, with_repeated_address, ..Self::default() }
     }
 
-    /// Takes the rows in order, and returns the devices to send.
-    ///
-    /// An earlier import may have registered the id of a row that loses its address, so that id gets the row's opt-outs
-    /// too. They follow the last row, which takes the address together with the opt-outs that the cluster has for it.
-    pub(super) fn merge(&mut self, place: Place, mut device: Device) -> Vec<Device> {
+    /// Takes the rows in order, and returns what to send for each.
+    pub(super) fn merge(&mut self, place: Place, mut device: Device) -> Option<Device> {
         if let Some(earlier) = self.by_id.remove(&device.id) {
             add_opt_outs(&mut device, &earlier);
         }
         if self.with_repeated_id.contains(&place) {
             self.by_id.extend(only_opt_outs(device).map(|it| (it.id.clone(), it)));
-            return Vec::new();
+            return None;
         }
         let Some(token) = device.address.as_ref().map(|address| address.token.clone()) else {
-            return vec![device];
+            return Some(device);
         };
         if self.with_repeated_address.contains(&place) {
-            if let Some(opt_outs) = only_opt_outs(device) {
-                self.by_token.entry(token).or_default().push(opt_outs);
-            }
-            return Vec::new();
+            let opt_outs = only_opt_outs(device)?;
+            add_opt_outs(self.by_token.entry(token).or_default(), &opt_outs);
+            // An earlier import may have registered this id, with another address.
+            return Some(opt_outs);
         }
-        let replaced = self.by_token.remove(&token).unwrap_or_default();
-        replaced.iter().for_each(|earlier| add_opt_outs(&mut device, earlier));
-        std::iter::once(device).chain(replaced).collect()
+        if let Some(earlier) = self.by_token.remove(&token) {
+            add_opt_outs(&mut device, &earlier);
+        }
+        Some(device)
     }
 }
 

@@ -191,15 +191,14 @@ fn read_calls(
                 Ok(_) => continue,
                 Err(why) => return calls.blocking_send(Err(why)).ok(),
             };
-            for device in merger.merge((file as u8, line as u32), device) {
-                if call.1.is_empty() {
-                    (call.0, len) = ((file, line), 0);
-                }
-                len += prost::Message::encoded_len(&device);
-                call.1.push(device);
-                if call.1.len() == CALL_DEVICES_MAX || len >= CALL_LEN_MAX {
-                    calls.blocking_send(Ok(std::mem::take(&mut call))).ok()?;
-                }
+            let Some(device) = merger.merge((file as u8, line as u32), device) else { continue };
+            if call.1.is_empty() {
+                (call.0, len) = ((file, line), 0);
+            }
+            len += prost::Message::encoded_len(&device);
+            call.1.push(device);
+            if call.1.len() == CALL_DEVICES_MAX || len >= CALL_LEN_MAX {
+                calls.blocking_send(Ok(std::mem::take(&mut call))).ok()?;
             }
         }
         if call.1.is_empty() { None } else { calls.blocking_send(Ok(call)).ok() }

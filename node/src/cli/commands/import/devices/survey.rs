@@ -185,9 +185,9 @@ mod tests {
     /// Returns the id, the opt-outs and `unreachable` of each device that is sent.
     fn sent(text: &str) -> Vec<(String, bool, Vec<String>, bool)> {
         let (_, mut merger) = survey(&[text]).unwrap();
-        let merged = rows(text).flatten().flat_map(|row| match row.content {
+        let merged = rows(text).flatten().filter_map(|row| match row.content {
             Content::Device(device) => merger.merge((0, row.line as u32), *device),
-            _ => Vec::new(),
+            _ => None,
         });
         merged.map(|it| (it.id, it.opted_out, it.opted_out_categories, it.unreachable)).collect()
     }
@@ -213,7 +213,7 @@ mod tests {
         let (found, _) = survey(&[&text]).unwrap();
         assert_eq!((found.devices, found.opted_out, found.left_out.values().sum::<u64>()), (1, 1, 2));
         let opted_out = |id: &str, unreachable| (id.to_owned(), true, vec!["news".to_owned()], unreachable);
-        assert_eq!(sent(&text), [opted_out("c", false), opted_out("a", true)]);
+        assert_eq!(sent(&text), [opted_out("a", true), opted_out("c", false)]);
     }
 
     #[test]
