@@ -33,6 +33,8 @@ pub struct Device {
     pub declined_categories: Vec<String>,
     /// The device has only an id and opt-outs. It is not registered, and loses the native address of its last import.
     pub is_unreachable: bool,
+    /// The sorted keys of the tags that leave with the user. Only a new terminal gets them.
+    pub user_tag_keys: Vec<String>,
 }
 
 /// What was last imported for an id. A repeated import skips the parts of a [`Device`] that are the same, so that it undoes

@@ -38,6 +38,7 @@ fn device(n: u32, token: &str) -> Device {
         is_opted_out: false,
         declined_categories: Vec::new(),
         is_unreachable: false,
+user_tag_keys: Vec::new(),
     }
 }
 

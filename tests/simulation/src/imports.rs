@@ -25,6 +25,7 @@ pub(crate) fn command(terminal: usize, operation: usize) -> CommandBody {
         is_opted_out: false,
         declined_categories: Vec::new(),
         is_unreachable: false,
+        user_tag_keys: Vec::new(),
     };
     CommandBody::ImportDevices(Box::new(DeviceImport {
         app: AppId::DEFAULT,

@@ -9,6 +9,7 @@ use cluster_proto::{
     AppId, TerminalNo,
     profile::{ProfileChange, Registration},
     rows::TerminalRow,
+    sign_in::SignInRow,
     wake::{Address, AddressRow, Device, DeviceImport, ImportedRow, Target, WakeAuthority},
 };
 use serde::Serialize;
@@ -98,6 +99,9 @@ pub(crate) fn import(txn: &mut Txn<'_>, import: DeviceImport) -> Result<Applied,
         if let Some(row) = row {
             txn.put(keys::imported(app, id), &row);
         }
+        if let Some(no) = no.filter(|_| outcome == Outcome::Added && !device.user_tag_keys.is_empty()) {
+            txn.put(keys::sign_in(no), &SignInRow { tag_keys: device.user_tag_keys, ..SignInRow::default() });
+        }
         let lists: BTreeSet<_> = device
             .declined_categories
             .into_iter()
@@ -140,7 +144,8 @@ fn compare(
     mut device: Device,
 ) -> Result<Change, StoreError> {
     let no = numbers::find(txn, app, &device.terminal.id)?.filter(|no| no.is_registered());
-    let Device { terminal, profile, address, is_opted_out, declined_categories, is_unreachable } = &device;
+    let Device { terminal, profile, address, is_opted_out, declined_categories, is_unreachable, .. } =
+        &device;
     let last = txn.read::<ImportedRow>(&keys::imported(app, &terminal.id))?;
     let target = address.as_ref().map(|address| address.target.clone());
     let is_native = address.as_ref().is_some_and(Address::is_native);

@@ -9,9 +9,17 @@ use cluster_proto::{
 
 use super::profile;
 use crate::{
+    Tables,
     app::alias_change,
-    storage::{error::StoreError, keys, txn::Txn},
+    storage::{db::read, error::StoreError, keys, txn::Txn},
 };
+
+impl Tables {
+    /// Returns the sorted keys of the tags that leave with a terminal's user.
+    pub fn user_tag_keys(&self, no: TerminalNo) -> Vec<String> {
+        self.ask(|view| Ok(read::<SignInRow>(view, &keys::sign_in(no))?.unwrap_or_default().tag_keys))
+    }
+}
 
 pub(crate) fn row(txn: &Txn<'_>, no: TerminalNo) -> Result<SignInRow, StoreError> {
     Ok(txn.read(&keys::sign_in(no))?.unwrap_or_default())

@@ -96,6 +96,7 @@ pub(super) fn native(tables: &Tables, turn: u64) -> CommandBody {
                 is_opted_out: round % 7 == 6,
                 declined_categories: Vec::new(),
                 is_unreachable,
+                user_tag_keys: Vec::new(),
             };
             return CommandBody::ImportDevices(Box::new(DeviceImport {
                 app,

@@ -183,6 +183,7 @@ async fn a_faulty_file_imports_nothing_and_an_export_imports_the_same_devices() 
 
     site.run(&format!("import {faulty} --skip-faults")).await;
     assert_eq!(site.run(&format!("terminal find --apns {token}")).await["alias"], "ann");
+    site.run("terminal sign-in phone --user ann --tag cart=wine").await;
     let [first, second] = ["first", "second"].map(|name| site.dir.path().join(name).display().to_string());
     site.run(&format!("terminal export --out {first}")).await;
     site.run("app create copy").await;
@@ -190,6 +191,9 @@ async fn a_faulty_file_imports_nothing_and_an_export_imports_the_same_devices() 
     site.run(&format!("terminal export --out {second} --app copy")).await;
     let [first, second] = [first, second].map(|path| fs::read_to_string(path).unwrap());
     assert!(first == second && first.contains(&token), "{first}{second}");
+    site.run("terminal sign-in phone --user bob --app copy").await;
+    let phone = site.run("terminal get phone --app copy").await.to_string();
+    assert!(phone.contains("gold") && !phone.contains("wine"), "{phone}");
 
     let back_end = BackEnd::new(&site.cluster).unwrap();
     for (after, len) in [("", 1), ("phone", 0)] {

@@ -182,6 +182,7 @@ fn read(field: &str, asked: admin::Device) -> Result<Device, Status> {
         opted_out,
         opted_out_categories,
         unreachable,
+        mut user_tag_keys,
     } = asked;
     let has_text = [&alias, &language, &time_zone, &quiet_hours].iter().any(|text| text.is_some());
     if unreachable && (has_text || address.is_some() || !tags.is_empty()) {
@@ -194,6 +195,12 @@ fn read(field: &str, asked: admin::Device) -> Result<Device, Status> {
     }
     let mut tags = validate::pairs(format_args!("{field}.tags"), tags)?;
     tags.dedup();
+    user_tag_keys.sort();
+    user_tag_keys.dedup();
+    if !user_tag_keys.iter().all(|key| tags.iter().any(|(other, _)| other == key)) {
+        let why = "name only keys that the device has in tags";
+        return Err(wrong(Reason::FieldInvalid, &format!("{field}.user_tag_keys"), why));
+    }
     let [language, time_zone, quiet_hours] = [&language, &time_zone, &quiet_hours].map(Option::as_deref);
     if opted_out_categories.len() > CATEGORIES_MAX {
         let field = format!("{field}.opted_out_categories");
@@ -211,6 +218,7 @@ fn read(field: &str, asked: admin::Device) -> Result<Device, Status> {
         is_opted_out: opted_out,
         declined_categories: categories.collect::<Result<BTreeSet<_>, _>>()?.into_iter().collect(),
         is_unreachable: unreachable,
+        user_tag_keys,
     })
 }
 
@@ -229,6 +237,8 @@ fn describe(
     let mut lists = HashMap::<_, admin::TagValues>::new();
     tags.into_iter().for_each(|(key, value)| lists.entry(key).or_default().values.push(value));
     let profile = tables.profile(no);
+    let mut user_tag_keys = tables.user_tag_keys(no);
+    user_tag_keys.retain(|key| lists.contains_key(key));
     admin::Device {
         id: id.into(),
         alias,
@@ -240,6 +250,7 @@ fn describe(
         opted_out: !tables.opted_out(app, &TerminalSet::one(no)).is_empty(),
         opted_out_categories: tables.opted_out_categories(app, no).into_iter().collect(),
         unreachable: false,
+        user_tag_keys,
     }
 }
 

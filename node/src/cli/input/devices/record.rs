@@ -16,6 +16,8 @@ pub(in crate::cli) struct DeviceRecord {
     alias: Option<String>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     tags: BTreeMap<String, Vec<String>>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    user_tag_keys: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     language: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -55,6 +57,7 @@ impl DeviceRecord {
             id,
             alias,
             tags,
+            user_tag_keys,
             language,
             time_zone,
             quiet_hours,
@@ -71,6 +74,9 @@ impl DeviceRecord {
         fabric_core::profile::parse_change(language.as_deref(), time_zone.as_deref(), quiet_hours.as_deref())
             .map_err(|invalid| format!("{}: {invalid}", invalid.field()))?;
         opted_out_categories.iter().try_for_each(|name| row::check_category(name))?;
+        if !user_tag_keys.iter().all(|key| tags.get(key).is_some_and(|values| !values.is_empty())) {
+            return Err("user_tag_keys: name only keys that the device has in tags".to_owned());
+        }
         let address = address.map(|AddressRecord { kind, token, p256dh, auth, native }| {
             wake::address::of_kind(&kind, &token, &p256dh, &auth)
                 .map_err(|it| format!("address.{}: {}", it.field, it.why))?;
@@ -80,6 +86,7 @@ impl DeviceRecord {
         let mut device = Device {
             id,
             alias,
+            user_tag_keys,
             language,
             time_zone,
             quiet_hours,
@@ -101,6 +108,7 @@ impl From<Device> for DeviceRecord {
             id,
             alias,
             tags,
+            user_tag_keys,
             language,
             time_zone,
             quiet_hours,
@@ -117,6 +125,17 @@ impl From<Device> for DeviceRecord {
             native: Sdk::of_proto(native),
         });
         let tags = tags.into_iter().map(|(key, list)| (key, list.values)).collect();
-        Self { id, alias, tags, language, time_zone, quiet_hours, address, opted_out, opted_out_categories }
+        Self {
+            id,
+            alias,
+            tags,
+            user_tag_keys,
+            language,
+            time_zone,
+            quiet_hours,
+            address,
+            opted_out,
+            opted_out_categories,
+        }
     }
 }
