@@ -2623,6 +2623,13 @@ export interface components {
             };
             /** @description As in `NewTerminal`. */
             timeZone?: string;
+            /**
+             * @description The device can get no notifications, and has only an id and opt-outs here. No terminal is registered for it, and an
+             *     existing one loses the native address of its last import.
+             */
+            unreachable?: boolean;
+            /** @description The keys of those `tags` that came with a sign-in, and leave with the user. An import applies them to a new terminal. */
+            userTagKeys?: string[];
         };
         /** @description A wake address with its token. */
         DeviceAddress: {
@@ -3353,7 +3360,10 @@ export interface components {
             /** @description Also registers the devices that would count as `deleted`. */
             restoreDeleted?: boolean;
         };
-        /** @description What an import did. `added`, `changed`, `unchanged`, `have_library` and `deleted` add up to the number of devices. */
+        /**
+         * @description What an import did. `added`, `changed`, `unchanged`, `have_library` and `deleted` add up to the number of devices that
+         *     are not `unreachable`.
+         */
         ImportDevicesResponse: {
             /**
              * Format: uint64
@@ -3380,6 +3390,11 @@ export interface components {
              * @description Devices whose app has a Carillon library by now. Only their new opt-outs were imported.
              */
             haveLibrary?: string;
+            /**
+             * Format: uint64
+             * @description Terminals that lost their address because their device is `unreachable`.
+             */
+            removedAddresses?: string;
             /**
              * Format: uint64
              * @description Terminals for which nothing differs from the previous import.

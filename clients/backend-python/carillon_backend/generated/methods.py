@@ -749,6 +749,7 @@ MESSAGES: dict[str, dict[str, str]] = {
         "deleted": "int64",
         "duplicates": "int64",
         "haveLibrary": "int64",
+        "removedAddresses": "int64",
         "unchanged": "int64",
     },
     "ImportResponse": {"closedToUsers": "int64", "registered": "int64", "retained": "int64", "sessions": "int64"},

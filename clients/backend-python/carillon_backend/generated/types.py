@@ -662,7 +662,10 @@ class HookLogin(TypedDict):
 
 
 class ImportDevicesResponse(TypedDict):
-    """What an import did. `added`, `changed`, `unchanged`, `have_library` and `deleted` add up to the number of devices."""
+    """
+    What an import did. `added`, `changed`, `unchanged`, `have_library` and `deleted` add up to the number of devices that
+    are not `unreachable`.
+    """
 
     added: int
     """Terminals that were registered."""
@@ -674,6 +677,8 @@ class ImportDevicesResponse(TypedDict):
     """Devices with an address that another terminal had. The later device gets it, with that terminal's opt-outs."""
     have_library: int
     """Devices whose app has a Carillon library by now. Only their new opt-outs were imported."""
+    removed_addresses: int
+    """Terminals that lost their address because their device is `unreachable`."""
     unchanged: int
     """Terminals for which nothing differs from the previous import."""
 
@@ -2263,6 +2268,13 @@ class Device(TypedDict):
     """Replaces the tags with these keys, and keeps the others."""
     time_zone: NotRequired[str]
     """As in `NewTerminal`."""
+    unreachable: NotRequired[bool]
+    """
+    The device can get no notifications, and has only an id and opt-outs here. No terminal is registered for it, and an
+    existing one loses the native address of its last import.
+    """
+    user_tag_keys: NotRequired[list[str]]
+    """The keys of those `tags` that came with a sign-in, and leave with the user. An import applies them to a new terminal."""
 
 
 class ExplainResponse(TypedDict):

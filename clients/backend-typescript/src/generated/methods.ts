@@ -824,6 +824,7 @@ export const MESSAGES: Record<string, Record<string, string>> = {
     deleted: 'int64',
     duplicates: 'int64',
     haveLibrary: 'int64',
+    removedAddresses: 'int64',
     unchanged: 'int64',
   },
   ImportResponse: { closedToUsers: 'int64', registered: 'int64', retained: 'int64', sessions: 'int64' },

@@ -756,6 +756,13 @@ export interface components {
       };
       /** @description As in `NewTerminal`. */
       timeZone?: string;
+      /**
+       * @description The device can get no notifications, and has only an id and opt-outs here. No terminal is registered for it, and an
+       *     existing one loses the native address of its last import.
+       */
+      unreachable?: boolean;
+      /** @description The keys of those `tags` that came with a sign-in, and leave with the user. An import applies them to a new terminal. */
+      userTagKeys?: string[];
     };
     /** @description A wake address with its token. */
     DeviceAddress: {
@@ -1264,7 +1271,10 @@ export interface components {
       timeoutMs?: number;
       url?: string;
     };
-    /** @description What an import did. `added`, `changed`, `unchanged`, `have_library` and `deleted` add up to the number of devices. */
+    /**
+     * @description What an import did. `added`, `changed`, `unchanged`, `have_library` and `deleted` add up to the number of devices that
+     *     are not `unreachable`.
+     */
     ImportDevicesResponse: {
       /** @description Terminals that were registered. */
       added: number;
@@ -1276,6 +1286,8 @@ export interface components {
       duplicates: number;
       /** @description Devices whose app has a Carillon library by now. Only their new opt-outs were imported. */
       haveLibrary: number;
+      /** @description Terminals that lost their address because their device is `unreachable`. */
+      removedAddresses: number;
       /** @description Terminals for which nothing differs from the previous import. */
       unchanged: number;
     };
