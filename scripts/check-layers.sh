@@ -91,6 +91,13 @@ while read -r file; do
 done < <(grep -rlPz '\b(trace|debug|info|warn|error)!\((?!\s*target:)' crates/{tables,telemetry,outbound}/src)
 
 mapfile -t crates < <(jq -r '.packages[].manifest_path | rtrimstr("/Cargo.toml")' <<<"$metadata")
+
+# A file that no `mod` declares is never compiled, and its tests never run.
+while read -r file; do
+  complain "$file is in no crate: declare its module"
+done < <(comm -23 <(find "${crates[@]}" -name target -prune -o -name '*.rs' -print0 | xargs -0 realpath | sort -u) \
+  <(cargo fmt --all -- --check --verbose | sed -n 's/^Formatting //p' | xargs -d '\n' realpath | sort -u))
+
 scripts/check-modules.py "${crates[@]}" || broken=1
 scripts/check-health.py || broken=1
 

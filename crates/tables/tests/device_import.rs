@@ -5,7 +5,8 @@ use cluster_proto::{
     audience::OptOut,
     command::{AudienceChange, CommandBody, NewTerminal, TerminalChange},
     wake::{
-        Address, AddressKind, Attempt, AttemptResult, Device, DeviceImport, NativeApp, Registrant, Service, Target,
+        Address, AddressKind, Attempt, AttemptResult, Device, DeviceImport, NativeApp, Registrant, Service,
+        Target,
     },
 };
 use tables::{
@@ -38,7 +39,7 @@ fn device(n: u32, token: &str) -> Device {
         is_opted_out: false,
         declined_categories: Vec::new(),
         is_unreachable: false,
-user_tag_keys: Vec::new(),
+        user_tag_keys: Vec::new(),
     }
 }
 
@@ -94,7 +95,10 @@ fn an_import_keeps_the_address_of_an_updated_app() {
     import(&mut store, vec![device(0, "a")]);
     let no = no(&store, 0);
     store.set_address(no.0, "a", Registrant::BackEnd);
-    assert_eq!(import(&mut store, vec![device(0, "b")]), ImportCounts { have_library: 1, ..Default::default() });
+    assert_eq!(
+        import(&mut store, vec![device(0, "b")]),
+        ImportCounts { have_library: 1, ..Default::default() }
+    );
     assert_eq!(store.tables.wake_addresses(APP, [no])[0].1.address.target, Target::FcmToken("a".to_owned()));
 
     store.apply(CommandBody::Terminal(TerminalChange::ClearAlias { app: APP, no, only: None }));
@@ -137,7 +141,8 @@ fn another_sdk_or_category_brings_back_no_removed_address_or_opt_out() {
 
 #[test]
 fn opt_outs_follow_an_address_whatever_the_order_of_its_ids() {
-    let declining = Device { is_opted_out: true, declined_categories: vec!["news".to_owned()], ..device(0, "a") };
+    let declining =
+        Device { is_opted_out: true, declined_categories: vec!["news".to_owned()], ..device(0, "a") };
     let other = device(1, "a");
     for files in [
         vec![vec![declining.clone(), other.clone()]],
@@ -203,9 +208,29 @@ fn an_unreachable_device_is_not_registered_and_loses_only_an_imported_native_add
     assert_eq!(store.tables.terminal_no(APP, &id(3)), None);
 
     let counts = import(&mut store, [devices(), vec![device(3, "d")]].concat());
-    assert_eq!(counts, ImportCounts { added: 1, changed: 1, have_library: 1, deleted: 1, ..Default::default() });
+    assert_eq!(
+        counts,
+        ImportCounts { added: 1, changed: 1, have_library: 1, deleted: 1, ..Default::default() }
+    );
     assert_eq!(store.tables.wake_addresses(APP, [native]).len(), 1);
     assert_eq!(store.tables.opted_out(APP, &set(0..9)), TerminalSet::one(no(&store, 3)));
+}
+
+#[test]
+fn an_address_returns_to_its_earlier_terminal_only_if_the_later_one_is_unreachable() {
+    for (files, holder) in [
+        (vec![vec![device(0, "a")]], 1),
+        (vec![vec![device(0, "a"), unreachable(1)]], 0),
+        (vec![vec![unreachable(1), device(0, "a")]], 0),
+        (vec![vec![unreachable(1)], vec![device(0, "a")]], 0),
+    ] {
+        let mut store = store();
+        for devices in [vec![device(0, "a")], vec![device(1, "a")]].into_iter().chain(files) {
+            import(&mut store, devices);
+        }
+        let addresses = store.tables.wake_addresses(APP, [0, 1].map(|n| no(&store, n)));
+        assert_eq!(addresses.iter().map(|(no, _)| *no).collect::<Vec<_>>(), [no(&store, holder)]);
+    }
 }
 
 #[test]

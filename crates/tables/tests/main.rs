@@ -11,6 +11,7 @@ mod bundles;
 mod categories;
 mod collapse;
 mod deferred;
+mod device_import;
 mod enough;
 mod eras;
 mod events;

@@ -61,7 +61,13 @@ pub(crate) fn import(txn: &mut Txn<'_>, import: DeviceImport) -> Result<Applied,
     if !validity.covers(&authority) {
         return Ok(Applied::Refused(Refusal::TerminalAccessEnded));
     }
-    let changes = devices.into_iter().map(|device| compare(txn, app, &validity, restores_deleted, device));
+    let mut unreachable = BTreeSet::new();
+    for device in devices.iter().filter(|device| device.is_unreachable) {
+        unreachable.extend(numbers::find(txn, app, &device.terminal.id)?);
+    }
+    let changes = devices
+        .into_iter()
+        .map(|device| compare(txn, app, &validity, restores_deleted, &unreachable, device));
     let changes = changes.collect::<Result<Vec<_>, _>>()?;
     let declined = changes.iter().flat_map(|it| &it.device.declined_categories).map(String::as_str);
     if !categories::has_room(txn, app, declined.collect::<BTreeSet<_>>())? {
@@ -135,12 +141,13 @@ impl Outcome {
     }
 }
 
-/// Compares a device with what was last imported for its id.
+/// Compares a device with what was last imported for its id. `unreachable` has the command's unreachable terminals.
 fn compare(
     txn: &Txn<'_>,
     app: AppId,
     validity: &Validity,
     restores_deleted: bool,
+    unreachable: &BTreeSet<TerminalNo>,
     mut device: Device,
 ) -> Result<Change, StoreError> {
     let no = numbers::find(txn, app, &device.terminal.id)?.filter(|no| no.is_registered());
@@ -178,10 +185,18 @@ fn compare(
         declined_categories: declined_categories.clone(),
         has_library: is_updated,
     };
-    // The terminal still has the address, but it is void, or for another SDK.
-    let is_stale = stored.filter(|_| holder == no).is_some_and(|stored| {
-        Some(&stored.address) != address.as_ref() || !validity.covers(&stored.authority)
-    });
+    let is_stale = match (stored, holder) {
+        // The terminal still has the address, but it is void, or for another SDK.
+        (Some(stored), _) if holder == no => {
+            Some(&stored.address) != address.as_ref() || !validity.covers(&stored.authority)
+        }
+        // Another terminal has taken the address, and has no use for it any more.
+        (None, Some(holder)) => {
+            let held = txn.read::<AddressRow>(&keys::wake_address(holder))?;
+            unreachable.contains(&holder) || held.is_some_and(|held| !validity.covers(&held.authority))
+        }
+        _ => false,
+    };
     let is_same = row == old && (before.is_some() || *is_unreachable);
     let outcome = match (no, &before) {
         _ if *is_unreachable => Outcome::Unreachable { loses_address },
