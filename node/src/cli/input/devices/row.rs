@@ -137,8 +137,8 @@ impl<'a> Cells<'a> {
         let id = self.id(address.as_ref()).ok()??;
         (opted_out || !opted_out_categories.is_empty()).then(|| Device {
             id,
-            // The faulty cell may be an opt-out, so the row must not make its device reachable.
-            address: address.filter(|_| opted_out),
+            // A cell that cannot be read may be an opt-out.
+            address: address.filter(|_| opted_out || self.is_opted_out().is_ok()),
             opted_out,
             opted_out_categories,
             ..Device::default()

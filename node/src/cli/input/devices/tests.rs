@@ -79,7 +79,7 @@ fn only_a_users_choice_is_an_opt_out_of_one_signal() {
 }
 
 #[test]
-fn a_faulty_row_keeps_its_opt_outs_and_makes_no_device_reachable() {
+fn a_faulty_row_keeps_its_opt_outs_and_an_unreadable_one_adds_no_address() {
     let apns = apns();
     for row in [
         "a,bad,ann,true,",

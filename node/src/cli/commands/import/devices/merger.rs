@@ -4,7 +4,7 @@ use std::collections::{HashMap, HashSet};
 
 use cluster_grpc::admin::Device;
 
-/// A file's position among the arguments, and a line.
+/// A file's position among the arguments, and a row's in the file. One line of JSON can have many rows.
 pub(super) type Place = (u8, u32);
 
 #[derive(Debug, Default)]
@@ -27,20 +27,21 @@ impl Merger {
         if let Some(earlier) = self.by_id.remove(&device.id) {
             add_opt_outs(&mut device, &earlier);
         }
-        if self.with_repeated_id.contains(&place) {
-            self.by_id.extend(only_opt_outs(device).map(|it| (it.id.clone(), it)));
-            return None;
-        }
-        let Some(token) = device.address.as_ref().map(|address| address.token.clone()) else {
-            return Some(device);
-        };
-        if self.with_repeated_address.contains(&place) {
+        let token = device.address.as_ref().map(|address| address.token.clone());
+        let has_repeated_id = self.with_repeated_id.contains(&place);
+        if has_repeated_id || self.with_repeated_address.contains(&place) {
             let opt_outs = only_opt_outs(device)?;
-            add_opt_outs(self.by_token.entry(token).or_default(), &opt_outs);
+            if let Some(token) = token {
+                add_opt_outs(self.by_token.entry(token).or_default(), &opt_outs);
+            }
+            if has_repeated_id {
+                self.by_id.insert(opt_outs.id.clone(), opt_outs);
+                return None;
+            }
             // An earlier import may have registered this id, with another address.
             return Some(opt_outs);
         }
-        if let Some(earlier) = self.by_token.remove(&token) {
+        if let Some(earlier) = token.and_then(|token| self.by_token.remove(&token)) {
             add_opt_outs(&mut device, &earlier);
         }
         Some(device)

@@ -183,15 +183,16 @@ fn read_calls(
     tokio::task::spawn_blocking(move || {
         let (mut call, mut len) = (Call::default(), 0);
         let rows = files.into_iter().enumerate().flat_map(|(file, (path, rows))| {
-            rows.map(move |row| (file, row.map_err(|why| format!("{}: {why}", path.display()))))
+            rows.enumerate()
+                .map(move |(at, row)| (file, at, row.map_err(|why| format!("{}: {why}", path.display()))))
         });
-        for (file, row) in rows {
+        for (file, at, row) in rows {
             let (line, device) = match row {
                 Ok(Row { line, content: Content::Device(device), .. }) => (line, *device),
                 Ok(_) => continue,
                 Err(why) => return calls.blocking_send(Err(why)).ok(),
             };
-            let Some(device) = merger.merge((file as u8, line as u32), device) else { continue };
+            let Some(device) = merger.merge((file as u8, at as u32), device) else { continue };
             if call.1.is_empty() {
                 (call.0, len) = ((file, line), 0);
             }

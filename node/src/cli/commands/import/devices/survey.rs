@@ -43,6 +43,7 @@ pub(super) struct Survey {
 struct Seen {
     id_hash: [u8; 12],
     place: Place,
+    line: u32,
     address_hash: Option<[u8; 12]>,
     service: u8,
     has_user: bool,
@@ -58,15 +59,16 @@ impl Survey {
     ) -> Result<(), String> {
         let file =
             self.files.len().try_into().map_err(|_| "there are too many files: import some at a time")?;
-        for row in rows {
+        for (at, row) in rows.enumerate() {
             let Row { line, content, faults } = row?;
             for fault in faults {
                 self.found.add_fault(|| format!("{name}: line {line}{fault}"));
             }
             match content {
                 Content::Device(device) => {
-                    let line = line.try_into().map_err(|_| "the file has too many lines: split it")?;
-                    self.add_device((file, line), &device);
+                    let numbers = u32::try_from(at).ok().zip(u32::try_from(line).ok());
+                    let (at, line) = numbers.ok_or("the file has too many rows: split it")?;
+                    self.add_device((file, at), line, &device);
                 }
                 Content::LeftOut(what) => *self.found.left_out.entry(what).or_default() += 1,
                 Content::Unreadable => *self.found.left_out.entry("faulty rows").or_default() += 1,
@@ -76,7 +78,7 @@ impl Survey {
         Ok(())
     }
 
-    fn add_device(&mut self, place: Place, device: &Device) {
+    fn add_device(&mut self, place: Place, line: u32, device: &Device) {
         let service = device.address.as_ref().and_then(|address| address.kind.split('-').next());
         let at = self.services.iter().position(|known| known.as_deref() == service).unwrap_or_else(|| {
             self.services.push(service.map(str::to_owned));
@@ -86,6 +88,7 @@ impl Survey {
         self.seen.push(Seen {
             id_hash: hash(&device.id),
             place,
+            line,
             address_hash: device.address.as_ref().map(|address| hash(&address.token)),
             service: at as u8,
             has_user: device.alias.as_ref().is_some_and(|alias| !alias.is_empty()),
@@ -97,7 +100,7 @@ impl Survey {
     /// Returns an error if two files give one id to different devices.
     pub(super) fn finish(self) -> Result<(Found, Merger), String> {
         let Self { mut found, files, services, mut seen, .. } = self;
-        let name = |(file, line): Place| format!("{}: line {line}", files[usize::from(file)]);
+        let name = |row: &Seen| format!("{}: line {}", files[usize::from(row.place.0)], row.line);
         seen.sort_unstable_by_key(|row| (row.id_hash, row.place));
         for rows in seen.chunk_by(|a, b| a.id_hash == b.id_hash) {
             let Some((last, earlier)) = rows.split_last() else { continue };
@@ -109,8 +112,8 @@ impl Survey {
                 return Err(format!(
                     "{} has the id of {}, but another address. If each file numbers its own rows, pass --ignore-columns \
                      id. If one file is newer, import them one after the other.",
-                    name(last.place),
-                    name(other.place)
+                    name(last),
+                    name(other)
                 ));
             }
         }
@@ -185,8 +188,8 @@ mod tests {
     /// Returns the id, the opt-outs and `unreachable` of each device that is sent.
     fn sent(text: &str) -> Vec<(String, bool, Vec<String>, bool)> {
         let (_, mut merger) = survey(&[text]).unwrap();
-        let merged = rows(text).flatten().filter_map(|row| match row.content {
-            Content::Device(device) => merger.merge((0, row.line as u32), *device),
+        let merged = rows(text).flatten().zip(0..).filter_map(|(row, at)| match row.content {
+            Content::Device(device) => merger.merge((0, at), *device),
             _ => None,
         });
         merged.map(|it| (it.id, it.opted_out, it.opted_out_categories, it.unreachable)).collect()
@@ -225,6 +228,26 @@ mod tests {
         let (found, _) = survey(&[&text]).unwrap();
         assert_eq!((found.devices, found.left_out[UNREACHABLE]), (0, 1));
         assert_eq!(sent(&text), [("a".to_owned(), false, vec![], true)]);
+    }
+
+    #[test]
+    fn an_opt_out_follows_its_address_even_if_a_later_row_has_its_id() {
+        let token = "ab".repeat(32);
+        let text = format!(
+            "id,identifier,device_type,notification_types\na,{token},0,-2\na,{token},0,0\nb,{token},0,1"
+        );
+        assert_eq!(
+            sent(&text),
+            [("a".to_owned(), true, vec![], true), ("b".to_owned(), true, vec![], false)]
+        );
+    }
+
+    #[test]
+    fn the_objects_of_one_line_are_rows_of_their_own() {
+        let objects = [("a", "t"), ("b", "t"), ("c", "u")]
+            .map(|(id, token)| serde_json::json!({ "id": id, "address": { "kind": "fcm", "token": token } }));
+        let ids: Vec<_> = sent(&serde_json::json!(objects).to_string()).into_iter().map(|it| it.0).collect();
+        assert_eq!(ids, ["b", "c"]);
     }
 
     #[test]
