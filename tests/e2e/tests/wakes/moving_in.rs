@@ -145,6 +145,8 @@ async fn a_thousand_imported_devices_show_each_push_once_while_a_third_of_them_i
     let first = site.push(options).await;
     let status = site.marked(first, subscribed.len()).await;
     assert_eq!([&status["sent"], &status["delivered"]], [subscribed.len() - uninstalled.len(), 0]);
+    let explained = site.run(&format!("explain {first} device-0")).await.to_string();
+    assert!(explained.contains("native address") && explained.contains("text: es"), "{explained}");
 
     let back_end = BackEnd::new(&site.cluster).unwrap();
     for it in all.iter().filter(|it| it.is_updated) {

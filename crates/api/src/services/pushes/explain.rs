@@ -83,6 +83,10 @@ impl Services {
             && self.tables.quiet_hours_of(app, no).is_some()
         {
             words += "; unless the push is urgent, quiet hours count as not connected";
+        } else if explanation == Explanation::WrittenUnanswered
+            && let Some(reason) = self.why_sent_outside_mqtt(push, no)
+        {
+            reason.clone_into(&mut words);
         }
         let (language, release_at_ms) =
             edition.as_ref().map(|edition| self.explain_edition(edition, &mut words)).unwrap_or_default();
@@ -134,6 +138,17 @@ impl Services {
         (edition.language.clone().unwrap_or_default(), release_at_ms)
     }
 
+    fn why_sent_outside_mqtt(&self, push: PushId, no: TerminalNo) -> Option<&'static str> {
+        let (_, whole) = self.tables.whole_push(push)?;
+        if self.tables.is_sent_natively(whole, no) {
+            return Some("the terminal has a native address, so its app reports nothing");
+        }
+        self.tables.sent_outside_mqtt(whole, &TerminalSet::one(no)).contains(no).then_some(
+            "the push may have reached the terminal by a wake, its inbox or its connection, and was withdrawn or \
+             expired before the terminal acknowledged it",
+        )
+    }
+
     /// Returns the terminal's mark, and adds it to the text, if the push wakes.
     fn explain_wake(
         &self,
@@ -143,16 +158,6 @@ impl Services {
         words: &mut String,
     ) -> Option<WakeMark> {
         let (app, whole) = self.tables.whole_push(push)?;
-        if explanation == Explanation::WrittenUnanswered
-            && self.tables.sent_outside_mqtt(whole, &TerminalSet::one(no)).contains(no)
-        {
-            *words = "the push may have reached the terminal by a wake, its inbox or its connection, and was withdrawn \
-                      or expired before the terminal acknowledged it"
-                .to_owned();
-        }
-        if self.tables.is_sent_natively(whole, no) && explanation == Explanation::WrittenUnanswered {
-            *words = "the terminal has a native address, so its app reports nothing".to_owned();
-        }
         if self.tables.wake_status(whole).options.is_none() {
             let is_missed = matches!(explanation, Explanation::NotConnected | Explanation::TimeToLiveOver);
             if is_missed && self.describe_address(app, no).is_some() {
