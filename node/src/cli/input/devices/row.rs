@@ -279,8 +279,8 @@ impl<'a> Cells<'a> {
     }
 
     fn category_names(&self) -> impl Iterator<Item = String> {
-        let names = self.cell(Role::Categories).into_iter().flat_map(|(_, cell)| cell.split([',', ';', ' ']));
-        names.filter(|name| !name.is_empty()).map(str::to_ascii_lowercase)
+        let names = self.cell(Role::Categories).into_iter().flat_map(|(_, cell)| cell.split([',', ';']));
+        names.map(str::trim).filter(|name| !name.is_empty()).map(str::to_ascii_lowercase)
     }
 
     /// Reads an id or a user.

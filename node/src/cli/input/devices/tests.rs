@@ -84,7 +84,7 @@ fn a_faulty_row_keeps_its_opt_outs_and_an_unreadable_one_adds_no_address() {
     for row in [
         "a,bad,ann,true,",
         "a,bad,ann,false,news",
-        "a,,ann,false,news b@d",
+        "a,,ann,false,news; Weekly News",
         &format!("a,{apns},ann,maybe,news"),
         &format!("a,{apns},1001.0,true,"),
     ] {
