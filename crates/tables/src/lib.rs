@@ -123,7 +123,7 @@ pub use self::{
         full_backlogs::{FullBacklog, Occurrences},
         handle::Tables,
         meter::Meter,
-        options::ROCKSDB_FILES,
+        options::{BYTES_PER_SYNC, ROCKSDB_FILES},
         position::{EntryPosition, Position},
     },
     subscription::pages::{Subscriber, SubscriberCursor, SubscriberPage},

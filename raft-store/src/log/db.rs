@@ -22,7 +22,7 @@ use rocksdb::{
     ErrorKind, IteratorMode, Options, ReadOptions, WriteBatch, WriteOptions,
 };
 use serde::{Serialize, de::DeserializeOwned};
-use tables::ROCKSDB_FILES;
+use tables::{BYTES_PER_SYNC, ROCKSDB_FILES};
 
 use crate::{
     catch_up::CatchUp,
@@ -315,6 +315,7 @@ fn db_options() -> Options {
     // Entries are written once, rarely read, and deleted in order. Few background jobs keep up with that, and leave the
     // cores to Raft.
     options.set_max_background_jobs(2);
+    options.set_bytes_per_sync(BYTES_PER_SYNC);
     // Both column families share the write-ahead files. Without a limit, the rarely flushed `meta` would keep them for
     // ever.
     options.set_max_total_wal_size(2 * WRITE_BUFFER_LEN as u64);

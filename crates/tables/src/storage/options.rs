@@ -12,6 +12,10 @@ use super::{error::StoreError, keys::Family, merge};
 /// read these files in snapshots and after a downgrade. Change it only together with a level.
 pub const ROCKSDB_FILES: i32 = 7;
 
+/// Flushes and compactions hand their files to the disk in pieces of this size. Otherwise the final fsync writes a whole
+/// file at once, and the Raft log's next fsync waits behind it.
+pub const BYTES_PER_SYNC: u64 = 1024 * 1024;
+
 /// The size limit for the memtables of all families. They are flushed together, so this bounds what a restart has to
 /// replay from the Raft log.
 const MEMTABLES_LEN_MAX: usize = 256 * 1024 * 1024;
@@ -47,6 +51,7 @@ pub(super) fn database() -> Options {
     options.set_atomic_flush(true);
     options.set_db_write_buffer_size(MEMTABLES_LEN_MAX);
     options.set_max_background_jobs(2);
+    options.set_bytes_per_sync(BYTES_PER_SYNC);
     options.set_max_open_files(open_files_max().min(OPEN_FILES_MAX));
     // The last reader of a flushed memtable would otherwise free it, in a log entry or a turn of the leader.
     options.set_avoid_unnecessary_blocking_io(true);
