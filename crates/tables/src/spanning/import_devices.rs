@@ -36,6 +36,8 @@ struct Change {
     device: Device,
     /// The device's address, even if that is not applied.
     target: Option<Target>,
+    /// The terminal that had this address before the command.
+    holder: Option<TerminalNo>,
     outcome: Outcome,
     /// `None` if the stored row stays.
     row: Option<ImportedRow>,
@@ -86,8 +88,8 @@ pub(crate) fn import(txn: &mut Txn<'_>, import: DeviceImport) -> Result<Applied,
     settings::enable(txn, app)?;
 
     let (mut counts, mut opt_outs) = (ImportCounts::default(), NewOptOuts::default());
-    let mut of_targets = Vec::new();
-    for Change { no, device, target, outcome, row } in changes {
+    let (mut of_targets, mut assigned) = (Vec::new(), BTreeSet::new());
+    for Change { no, device, target, holder, outcome, row } in changes {
         match outcome {
             Outcome::Added => counts.added += 1,
             Outcome::Changed => counts.changed += 1,
@@ -117,8 +119,11 @@ pub(crate) fn import(txn: &mut Txn<'_>, import: DeviceImport) -> Result<Applied,
         of_targets.extend(target.filter(|_| !lists.is_empty()).map(|target| (target, lists.clone())));
         opt_outs.add(id, lists);
         if let Some((address, no)) = device.address.zip(no) {
+            let is_free = assigned.insert(keys::wake_target(app, &address.target)) && holder.is_none();
             let row = wake_address::new_row(txn, address, authority.clone());
-            if let Some(previous) = wake_address::put(txn, app, no, &row)? {
+            if is_free && outcome == Outcome::Added {
+                wake_address::insert(txn, app, no, &row)?;
+            } else if let Some(previous) = wake_address::put(txn, app, no, &row)? {
                 counts.duplicates += 1;
                 opt_outs.copy(txn, previous.no, id)?;
             }
@@ -220,7 +225,7 @@ fn compare(
     }
     device.is_opted_out &= !old.is_opted_out;
     device.declined_categories.retain(|category| !old.declined_categories.contains(category));
-    Ok(Change { no, device, target, outcome, row: (!is_same).then_some(row) })
+    Ok(Change { no, device, target, holder, outcome, row: (!is_same).then_some(row) })
 }
 
 /// Returns whether a terminal has an inbox, or an address that must not be replaced by a native one.

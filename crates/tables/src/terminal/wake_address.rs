@@ -150,19 +150,28 @@ pub(crate) fn put(
     row: &AddressRow,
 ) -> Result<Option<PreviousHolder>, StoreError> {
     remove(txn, app, no)?;
-    let target = keys::wake_target(app, &row.address.target);
     let mut previous = None;
-    if let Some(holder) = txn.read(&target)? {
+    if let Some(holder) = txn.read(&keys::wake_target(app, &row.address.target))? {
         previous = Some(PreviousHolder { no: holder, was_native: is_native(txn, holder)? });
         forget(txn, app, holder)?;
     }
-    txn.put(target, &no);
-    txn.put(keys::wake_address(no), row);
     if row.address.is_native() {
         txn.delete(keys::inbox(no));
     }
-    index::follow(txn, app, no, row, true)?;
+    insert(txn, app, no, row)?;
     Ok(previous)
+}
+
+/// Like [`put`], for an address that no terminal has, and a terminal without an address or inbox.
+pub(crate) fn insert(
+    txn: &mut Txn<'_>,
+    app: AppId,
+    no: TerminalNo,
+    row: &AddressRow,
+) -> Result<(), StoreError> {
+    txn.put(keys::wake_target(app, &row.address.target), &no);
+    txn.put(keys::wake_address(no), row);
+    index::follow(txn, app, no, row, true)
 }
 
 /// Makes an address unusable. The terminal still holds it, so that whoever takes it can be given the opt-outs.
