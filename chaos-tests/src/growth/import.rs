@@ -63,7 +63,8 @@ fn write_export(file: File, rows: u32) -> Result<()> {
         let tags = format!(r#""{{""level"":""{}"",""city"":""c{}"",""news"":""yes""}}""#, n % 7, n % 500);
         writeln!(file, "{id:032x},{address},{place},{tags},{},user-{}", random.random_ratio(1, 10), n / 2)?;
     }
-    Ok(file.flush()?)
+    // Otherwise the node's commits would wait while this file is written to their disk.
+    Ok(file.into_inner()?.sync_all()?)
 }
 
 fn peak_mib(pid: u32) -> Option<u64> {

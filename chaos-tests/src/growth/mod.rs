@@ -83,7 +83,12 @@ pub enum Case {
 impl Case {
     /// How many times the CPU the larger size may take.
     fn ratio_max(self) -> f64 {
-        if matches!(self, Self::Idle | Self::QuietApp) { 2.0 } else { 15.0 }
+        match self {
+            Self::Idle | Self::QuietApp => 2.0,
+            // The smaller import almost fits into the memtables, so only the larger one pays for lookups in files.
+            Self::Import => 20.0,
+            _ => 15.0,
+        }
     }
 
     fn settings(self) -> &'static str {
