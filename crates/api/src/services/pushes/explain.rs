@@ -2,7 +2,7 @@
 
 use cluster_grpc::admin::{ExplainResponse, Explanation, TargetState, WakeMark};
 use cluster_proto::{
-    AppId, AppReceipt, DropReason, PushId, Qos, State, TerminalId, TerminalNo, TerminalSet,
+    AppId, AppReceipt, DropReason, Message, PushId, Qos, State, TerminalId, TerminalNo, TerminalSet,
     limits::OWED_PER_TERMINAL_MAX,
 };
 use control::Holding;
@@ -78,15 +78,8 @@ impl Services {
         if let Some(quiet) = &quiet {
             explanation = Explanation::QuietHours;
             words = quiet.explain(expires_at_ms);
-        } else if explanation == Explanation::WasOffline
-            && record.message.qos == Qos::AtMostOnce
-            && self.tables.quiet_hours_of(app, no).is_some()
-        {
-            words += "; unless the push is urgent, quiet hours count as not connected";
-        } else if explanation == Explanation::WrittenUnanswered
-            && let Some(reason) = self.why_sent_outside_mqtt(push, no)
-        {
-            reason.clone_into(&mut words);
+        } else {
+            self.explain_state(push, &record.message, no, explanation, &mut words);
         }
         let (language, release_at_ms) =
             edition.as_ref().map(|edition| self.explain_edition(edition, &mut words)).unwrap_or_default();
@@ -125,6 +118,32 @@ impl Services {
         })
     }
 
+    /// Corrects the text of a state for quiet hours and wakes.
+    fn explain_state(
+        &self,
+        push: PushId,
+        message: &Message,
+        no: TerminalNo,
+        explanation: Explanation,
+        words: &mut String,
+    ) {
+        if explanation == Explanation::WasOffline
+            && message.qos == Qos::AtMostOnce
+            && self.tables.quiet_hours_of(message.app, no).is_some()
+        {
+            *words += "; unless the push is urgent, quiet hours count as not connected";
+        }
+        let is_unanswered = explanation == Explanation::WrittenUnanswered;
+        let Some((_, whole)) = self.tables.whole_push(push).filter(|_| is_unanswered) else { return };
+        if self.tables.is_sent_natively(whole, no) {
+            *words = "the terminal has a native address, so its app reports nothing".to_owned();
+        } else if self.tables.sent_outside_mqtt(whole, &TerminalSet::one(no)).contains(no) {
+            *words = "the push may have reached the terminal by a wake, its inbox or its connection, and was withdrawn \
+                      or expired before the terminal acknowledged it"
+                .to_owned();
+        }
+    }
+
     /// Returns the terminal's language and release time, and adds them to the text, as far as the push has them.
     fn explain_edition(&self, edition: &Edition, words: &mut String) -> (String, u64) {
         let mut release_at_ms = 0;
@@ -136,17 +155,6 @@ impl Services {
             *words += &format!("; text: {language}");
         }
         (edition.language.clone().unwrap_or_default(), release_at_ms)
-    }
-
-    fn why_sent_outside_mqtt(&self, push: PushId, no: TerminalNo) -> Option<&'static str> {
-        let (_, whole) = self.tables.whole_push(push)?;
-        if self.tables.is_sent_natively(whole, no) {
-            return Some("the terminal has a native address, so its app reports nothing");
-        }
-        self.tables.sent_outside_mqtt(whole, &TerminalSet::one(no)).contains(no).then_some(
-            "the push may have reached the terminal by a wake, its inbox or its connection, and was withdrawn or \
-             expired before the terminal acknowledged it",
-        )
     }
 
     /// Returns the terminal's mark, and adds it to the text, if the push wakes.
