@@ -17,7 +17,7 @@ use crate::{
     storage::{db::Read as _, error::StoreError, keys, txn::Txn},
 };
 
-/// The weight of a CONNECT covers so many subscriptions and exchanges. Apply depends on this.
+/// The number of subscriptions and exchanges that the weight of a CONNECT covers. Apply depends on this.
 const ROWS_IN_WEIGHT: usize = 32;
 
 pub(crate) fn open(txn: &mut Txn<'_>, open: &OpenSession) -> Result<Applied, StoreError> {
@@ -46,7 +46,7 @@ pub(crate) fn open(txn: &mut Txn<'_>, open: &OpenSession) -> Result<Applied, Sto
             Ok(answer)
         }
         ExistingSession { no, row, .. } => {
-            // A session without expiry ends with its connection, which this one replaces.
+            // The old session is not resumed: the start is clean, or the session has expired or is not persistent.
             if let Some(no) = no.filter(|_| row.is_some()) {
                 ending::end(txn, &[no])?;
                 if txn.get(&keys::session(no))?.is_some() {
@@ -91,7 +91,7 @@ pub(crate) fn open_with_rules(
     Ok(applied)
 }
 
-/// The connection holds the session from now on: the same CONNECT again, or another one.
+/// Makes the connection the holder of an existing session. `is_own` means that this CONNECT was applied before.
 fn go_on(
     txn: &mut Txn<'_>,
     no: TerminalNo,
@@ -125,7 +125,7 @@ pub(crate) fn detach(
     will: WillFate,
     unacknowledged: Option<Vec<Unacknowledged>>,
 ) -> Result<Applied, StoreError> {
-    // A newer connection may hold the session by now: what the older one says of it is void.
+    // A newer connection may hold the session by now, and then the end of the older one is ignored.
     let Ok(ExistingSession { no: Some(no), row: Some(mut row), is_own: true }) = session::find(txn, holder)?
     else {
         return Ok(Applied::Done);

@@ -42,8 +42,8 @@ use crate::{
 };
 
 impl Tables {
-    /// Deliveries a session goes on with, as [`crate::Applied::Session`] orders them. Of a session with a connection,
-    /// QoS 1 deliveries are those it took over from the connection before.
+    /// Returns the deliveries that a session resumes, in the order of [`crate::Applied::Session`]. While the session is
+    /// connected, its QoS 1 deliveries are those that it took over from the previous connection.
     pub fn outbound(&self, no: TerminalNo) -> Vec<Outbound> {
         self.ask(|view| outbound(view, no))
     }
@@ -80,7 +80,7 @@ fn apply_step(txn: &mut Txn<'_>, session: &SessionRow, step: &ExchangeStep) -> R
             if let Some(row) = before.as_ref().filter(|_| is_sent && txn.agreed.has_quiet_hours) {
                 renumber_held(txn, step.no, row)?;
             }
-            // A logout may have overtaken this step. Once the push expires, `is_recalled` cannot tell that any more.
+            // A logout may have overtaken this step. Once the push expires, `is_recalled` cannot detect that.
             let is_taken = txn.level() >= Level::V0_3 && target == step.no && is_taken(txn, push, target)?;
             let stage = if is_taken { OutboundStage::Received } else { begun };
             if let Some(row) = &before {
@@ -138,8 +138,8 @@ fn is_taken(txn: &Txn<'_>, push: PushId, target: TerminalNo) -> Result<bool, Sto
     Ok(state == Some(State::Sent) || state == Some(State::Delivered) && txn.agreed.has_wakes)
 }
 
-/// A connection ended in order, or another one replaces it: what it had not got acknowledged takes the place of what an
-/// earlier one had not. `is_own`: the one that replaces it has the session already, and its steps since then stand.
+/// Replaces a session's stored QoS 1 deliveries with those left unacknowledged by a connection that closed or was taken
+/// over. With `is_own`, the new connection already holds the session, and the rows of its steps are kept.
 pub(super) fn hand_on(
     txn: &mut Txn<'_>,
     no: TerminalNo,
@@ -163,7 +163,7 @@ pub(super) fn hand_on(
         delete(txn, no, *packet_id, row)?;
     }
     for Unacknowledged { packet_id, push, target } in unacknowledged.iter().copied() {
-        // A push that a member has for its share goes to another member instead: nobody knows when this one comes back.
+        // A share's push goes to another member instead, because this member may not return soon.
         if target == no && !(is_own && row(txn, no, packet_id)?.is_some()) {
             put(txn, no, packet_id, push, target, OutboundStage::Sent)?;
         }
@@ -243,8 +243,8 @@ fn may_be_held(txn: &Txn<'_>, push: PushId, target: TerminalNo) -> Result<bool, 
     Ok(sets.obeys_quiet_hours(txn)? && sets.is_pending(txn, target)?)
 }
 
-/// Exchanges of pushes that were taken from the terminal end without them, as if PUBREC had come. From level 9, so do those
-/// of pushes that have settled before, which a logout does not list.
+/// Moves the exchanges of pushes that were taken from the terminal on to PUBREL, as if PUBREC had arrived. From level
+/// 9, this includes pushes that settled earlier, which a logout does not list.
 pub(crate) fn end_taken(
     txn: &mut Txn<'_>,
     no: TerminalNo,
@@ -349,7 +349,7 @@ fn rows(tables: &impl Read, no: TerminalNo) -> Result<Vec<(u16, OutboundRow)>, S
     Ok(rows)
 }
 
-/// Outbound deliveries a session goes on with, as [`crate::Applied::Session`] orders them.
+/// Returns the deliveries that a session resumes, in the order of [`crate::Applied::Session`].
 pub(super) fn outbound(tables: &impl Read, no: TerminalNo) -> Result<Vec<Outbound>, StoreError> {
     let mut received = Vec::new();
     let mut sent = Vec::new();
@@ -375,7 +375,7 @@ pub(super) fn outbound(tables: &impl Read, no: TerminalNo) -> Result<Vec<Outboun
         let push = PushSets::open(tables, row.push)?;
         let expires_at_ms = Some(LeaderMs(push.as_ref().map_or(0, PushSets::expires_at_ms)));
         let OutboundRow { push: id, target, stage, .. } = row;
-        // Recalled: its exchange ends without it, as if PUBREC had come.
+        // The exchange of a recalled push continues with PUBREL, as if PUBREC had arrived.
         let recalled = match &push {
             Some(push) if stage.is_begun() => {
                 is_recalled(tables, push, target)? || is_settled_unsent(tables, push, target)?
@@ -388,7 +388,7 @@ pub(super) fn outbound(tables: &impl Read, no: TerminalNo) -> Result<Vec<Outboun
             OutboundStage::Received => received.push(delivery),
             OutboundStage::Begun | OutboundStage::BegunCopy { .. } => begun.push(delivery),
             OutboundStage::Sent => {
-                // Settled meanwhile (its receipt, an expiry): there is nothing to send again.
+                // A push that has settled meanwhile, by a receipt or by expiry, is not resent.
                 if let Some(push) = push
                     && push.is_pending(tables, target)?
                 {
@@ -401,8 +401,8 @@ pub(super) fn outbound(tables: &impl Read, no: TerminalNo) -> Result<Vec<Outboun
     Ok(received)
 }
 
-/// From everyone, or from this target by a logout: only that settles one as sent while the push goes on for others.
-/// Its exchange may have been recorded after the logout.
+/// Returns whether the push was recalled, for everyone or by a logout of `target`. Only a logout settles a terminal as
+/// sent while the push continues for others. The exchange may have been recorded after the logout.
 fn is_recalled(tables: &impl Read, push: &PushSets, target: TerminalNo) -> Result<bool, StoreError> {
     Ok(match push.row.withdrawn {
         Some(withdrawn) => withdrawn == Withdrawn::Cancelled,
@@ -410,8 +410,8 @@ fn is_recalled(tables: &impl Read, push: &PushSets, target: TerminalNo) -> Resul
     })
 }
 
-/// Whether the status says that the target never gets the push. A closed connection's Begin may be committed after that.
-/// A share that has lost its last member does not count: the exchange is completed ([MQTT-4.8.2-4]).
+/// Returns whether the target settled without being sent the push. A closed connection's `Begin` may be committed after
+/// that. A share that has lost its last member does not count: the exchange is completed ([MQTT-4.8.2-4]).
 fn is_settled_unsent(tables: &impl Read, push: &PushSets, target: TerminalNo) -> Result<bool, StoreError> {
     Ok(match push.state_of(tables, target)? {
         Some(State::Dropped(DropReason::SessionGone) | State::Pending | State::Sent | State::Delivered)
@@ -420,7 +420,7 @@ fn is_settled_unsent(tables: &impl Read, push: &PushSets, target: TerminalNo) ->
     })
 }
 
-/// Each keeps its order. Between them push ids decide, which is the order of dispatch.
+/// Merges two lists by push id, which is the order of dispatch. Each list keeps its own order.
 fn merge(left: Vec<Outbound>, right: Vec<Outbound>) -> Vec<Outbound> {
     let mut left = left.into_iter().peekable();
     let mut right = right.into_iter().peekable();
@@ -438,7 +438,7 @@ fn merge(left: Vec<Outbound>, right: Vec<Outbound>) -> Vec<Outbound> {
     }
 }
 
-/// Inbound QoS 2 packet ids that wait for PUBREL, ascending.
+/// Returns the inbound QoS 2 packet ids that wait for PUBREL, in ascending order.
 pub(super) fn inbound(tables: &impl Read, no: TerminalNo) -> Result<Vec<u16>, StoreError> {
     tables.keys(&keys::inbounds(no), usize::MAX)?.iter().map(|key| packet_id_of(key)).collect()
 }

@@ -15,7 +15,7 @@ use crate::{
     terminal::numbers,
 };
 
-/// The number of a terminal, if it has a session.
+/// Returns the number of a terminal, if it has a session.
 pub(crate) fn holder(
     txn: &Txn<'_>,
     app: AppId,
@@ -29,13 +29,13 @@ pub(crate) fn holder(
 pub(super) const NOWHERE: NodeId = NodeId(0);
 
 impl session::SessionRecord {
-    /// Whether no connection has held it yet.
+    /// Returns whether the session was imported and has never had a connection.
     pub fn is_imported(&self) -> bool {
         self.edge == NOWHERE
     }
 }
 
-/// As if a connection had subscribed, and ended just now. A session that a real one has held stays as it is.
+/// Stores a detached session with the imported subscriptions. A session that a connection has held is left unchanged.
 pub(crate) fn put(
     txn: &mut Txn<'_>,
     app: AppId,
@@ -75,7 +75,7 @@ pub(crate) fn resubscribe(
     Ok(Applied::Done)
 }
 
-/// Whether the session was marked by [`resubscribe`]; removes the mark.
+/// Removes the mark of [`resubscribe`], and returns whether the session had it.
 pub(super) fn take_resubscribe(
     txn: &mut Txn<'_>,
     no: TerminalNo,

@@ -49,20 +49,20 @@ fn has_ended(txn: &Txn<'_>, no: TerminalNo) -> Result<bool, StoreError> {
     Ok(txn.read::<SessionRow>(&keys::session(no))?.is_none_or(|row| is_remnant(&row)))
 }
 
-/// A session.
+/// The stored state of an MQTT session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SessionRecord {
-    /// Its id.
+    /// The session id.
     pub session: SessionId,
     /// The edge that holds its connection, or held it last.
     pub edge: NodeId,
     /// The incarnation of that edge.
     pub incarnation: Incarnation,
-    /// The connection there.
+    /// That edge's number for the connection.
     pub bind_no: u64,
-    /// Seconds it outlives its connection.
+    /// The session expiry interval in seconds.
     pub expiry_s: u32,
-    /// When its connection ended; absent: it has one.
+    /// When the connection ended, in log time, or `None` while the session is connected.
     pub detached_at_ms: Option<u64>,
     /// Whether its connection has a will.
     pub has_will: bool,
@@ -90,13 +90,13 @@ impl From<SessionRow> for SessionRecord {
 }
 
 impl Tables {
-    /// The session of a terminal.
+    /// Returns the session of a terminal.
     pub fn session(&self, no: TerminalNo) -> Option<SessionRecord> {
         self.ask(|view| Ok(read::<SessionRow>(view, &keys::session(no))?.map(SessionRecord::from)))
     }
 
-    /// Returns the edge of an earlier connection that holds the terminal's will and has no logged end yet. Only that end
-    /// says whether the will is published.
+    /// Returns the edge of an earlier connection that holds the terminal's will and has no logged end yet. Only that
+    /// end decides whether the will is published.
     pub fn will_held_at(&self, no: TerminalNo, next: &Holder) -> Option<NodeId> {
         self.ask(|view| {
             let Some(row) = read::<SessionRow>(view, &keys::session(no))? else { return Ok(None) };
@@ -141,24 +141,24 @@ impl Tables {
         })
     }
 
-    /// How many sessions there are, with or without a connection.
+    /// Returns the number of sessions, with or without a connection.
     pub fn sessions_len(&self) -> u64 {
         self.view().head.sessions
     }
 }
 
-/// The session of a holder's terminal before a command.
+/// The session that a connection's terminal has before a command is applied.
 #[derive(Debug)]
 pub(crate) struct ExistingSession {
     /// The terminal's number, if it has one.
     pub(crate) no: Option<TerminalNo>,
-    /// Its session, if it has one.
+    /// The terminal's session, if it has one.
     pub(crate) row: Option<SessionRow>,
-    /// This very connection holds the session.
+    /// Whether the command's own connection holds the session.
     pub(crate) is_own: bool,
 }
 
-/// Finds it, unless the holder may not act any more.
+/// Finds the session of the holder's terminal. Refuses an unknown app, and a replaced connection or ended incarnation.
 pub(super) fn find(txn: &Txn<'_>, holder: &Holder) -> Result<Result<ExistingSession, Refusal>, StoreError> {
     if app::find(txn, holder.app)?.is_none() {
         return Ok(Err(Refusal::UnknownApp));
@@ -182,7 +182,7 @@ fn holds_earlier_will(tables: &impl Read, row: &SessionRow, next: &Holder) -> Re
     Ok(row.will == WillState::Held && is_earlier && !edges::is_over(tables, row.edge, row.incarnation)?)
 }
 
-/// The session of a number, if a connection of an edge holds it, or held it last.
+/// Returns the session of `no` if the connection `bind_no` of `origin` holds it, or held it last.
 pub(super) fn held(
     txn: &Txn<'_>,
     no: TerminalNo,
@@ -194,7 +194,7 @@ pub(super) fn held(
     Ok(row.filter(|row| (row.edge, row.incarnation, row.bind_no) == holder))
 }
 
-/// Makes a session for a terminal without one.
+/// Creates a session for a terminal that has none.
 fn create(txn: &mut Txn<'_>, holder: &Holder, expiry_s: u32) -> Result<(TerminalNo, SessionRow), StoreError> {
     let no = numbers::find_or_assign_temporary(txn, holder.app, &holder.terminal)?;
     txn.head.last_session += 1;
@@ -215,7 +215,7 @@ fn create(txn: &mut Txn<'_>, holder: &Holder, expiry_s: u32) -> Result<(Terminal
     Ok((no, row))
 }
 
-/// A connection takes over a session that was there before it.
+/// Transfers an existing session to a connection.
 fn resume(
     txn: &mut Txn<'_>,
     no: TerminalNo,
@@ -232,7 +232,7 @@ fn resume(
     Ok(())
 }
 
-/// Its connection ended; it ends later.
+/// Records that a session's connection has ended, and schedules the session's expiry.
 fn detach(txn: &mut Txn<'_>, no: TerminalNo, row: &mut SessionRow, expiry_s: u32) -> Result<(), StoreError> {
     detach_at(txn, no, row, expiry_s, txn.now_ms())
 }
@@ -254,7 +254,7 @@ fn detach_at(
     Ok(())
 }
 
-/// Removes a session from the indexes that depend on who holds it.
+/// Removes a session from the expiry queue if it is due to expire, and otherwise from its edge's index.
 fn unindex(txn: &mut Txn<'_>, no: TerminalNo, row: &SessionRow) -> Result<(), StoreError> {
     match row.ends_at_ms() {
         Some(ends_at_ms) => timers::delete_of_terminal(txn, no, keys::session_expiry(ends_at_ms, no))?,

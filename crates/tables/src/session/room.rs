@@ -12,13 +12,13 @@ use crate::storage::{
     txn::Txn,
 };
 
-/// Rows that one entry may touch for terminals that are removed, about.
+/// The approximate maximum number of rows that one entry may touch to remove terminals.
 const REMOVED_ROWS_MAX: usize = 10_000;
 
-/// How many of these terminals, from the first on, one entry has room to remove with all that is theirs. At least the
-/// first: a terminal goes as a whole.
+/// Returns how many of these terminals, from the first on, one entry can remove with all their rows. The first always
+/// counts, because a terminal is never removed in part.
 pub(crate) fn removable(txn: &Txn<'_>, nos: &[TerminalNo]) -> Result<usize, StoreError> {
-    // What many in a block are owed is looked at once for all of them, so the first one's costs nothing more.
+    // A block's owed rows are read once for all its terminals. The first terminal's block is read in any case.
     let mut blocks: BTreeSet<u16> = nos.first().map(|no| no.block()).into_iter().collect();
     with_room(txn, nos, |no| {
         let mut rows = vec![keys::subscriptions(no), keys::outbounds(no), keys::inbounds(no)];
@@ -41,8 +41,8 @@ pub(super) fn endable(txn: &Txn<'_>, nos: &[TerminalNo]) -> Result<usize, StoreE
     })
 }
 
-/// How many of `nos` have fewer than [`REMOVED_ROWS_MAX`] rows together; at least the first.
-/// `rows_of` returns the prefixes of a terminal's rows, and how many more count as rows.
+/// Returns how many of `nos` have fewer than [`REMOVED_ROWS_MAX`] rows together, counting at least the first. `rows_of`
+/// returns the prefixes of a terminal's rows, and a number of further rows to count.
 fn with_room<P: IntoIterator<Item = Key>>(
     txn: &Txn<'_>,
     nos: &[TerminalNo],

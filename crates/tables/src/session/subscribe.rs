@@ -86,7 +86,7 @@ fn is_foreign(found: &ExistingSession) -> bool {
     !found.is_own && found.row.as_ref().is_some_and(|row| row.expiry_s > 0)
 }
 
-/// How many subscriptions the session would have.
+/// Returns how many subscriptions the session would have after adding `wanted`.
 fn count_after(
     txn: &Txn<'_>,
     found: &ExistingSession,

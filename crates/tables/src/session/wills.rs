@@ -40,7 +40,7 @@ use crate::{
 /// The cost of a will apart from its audience. Apply depends on this.
 const ROWS_PER_WILL: usize = 8;
 
-/// The will of a new connection, in place of whatever there is. The caller writes the session's row.
+/// Stores the will of a new connection, and discards any earlier will. The caller writes the session's row.
 pub(super) fn set(
     txn: &mut Txn<'_>,
     no: TerminalNo,
@@ -60,7 +60,7 @@ pub(super) fn set(
     Ok(())
 }
 
-/// [MQTT-3.14.4-3]. The caller writes the session's row.
+/// Discards the will without publishing it ([MQTT-3.14.4-3]). The caller writes the session's row.
 pub(super) fn discard(txn: &mut Txn<'_>, no: TerminalNo, session: &mut SessionRow) -> Result<(), StoreError> {
     if let WillState::Due(at_ms) = session.will {
         timers::delete_of_terminal(txn, no, keys::will_due(at_ms, no))?;
@@ -73,7 +73,7 @@ pub(super) fn discard(txn: &mut Txn<'_>, no: TerminalNo, session: &mut SessionRo
     Ok(())
 }
 
-/// Has no effect unless the connection still holds the session, with a will.
+/// Updates a will's right to be published. Has no effect unless the connection still holds the session, with a will.
 pub(crate) fn renew(
     txn: &mut Txn<'_>,
     origin: Option<&Origin>,
@@ -152,7 +152,7 @@ pub(super) fn replaced(
     Ok(None)
 }
 
-/// Publishes wills whose delay is over, at most `limit`.
+/// Publishes up to `limit` wills whose delay has passed.
 pub(crate) fn publish_due(txn: &mut Txn<'_>, apps: &[AppId], limit: u32) -> Result<Applied, StoreError> {
     let due = timers::in_turns(txn, Queue::Will, apps, limit as usize)?;
     let mut rows = 0;

@@ -8,16 +8,16 @@ use fabric_core::subscriptions::filter::{is_wildcard, matches};
 
 use crate::storage::{cache::memory::Subscribers, db::Read, error::StoreError, keys, txn::Txn, value};
 
-/// What the index says of a subscriber besides that it subscribes.
+/// The flags that the index stores for each subscriber of a filter.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Marks {
-    /// It is granted QoS 0.
+    /// The subscriber is granted QoS 0.
     pub(crate) qos0: bool,
-    /// It does not want what it published itself.
+    /// The subscriber has set No Local, so it does not receive its own messages.
     pub(crate) no_local: bool,
 }
 
-/// Adds a subscriber, a session or a share, to the index of a plain filter, or changes its marks.
+/// Adds a subscriber (a session or a share) to the index of a plain filter, or updates its marks.
 pub(super) fn index(
     txn: &mut Txn<'_>,
     app: AppId,
@@ -52,7 +52,7 @@ pub(super) fn unindex(txn: &mut Txn<'_>, app: AppId, no: TerminalNo, filter: &st
     Ok(())
 }
 
-/// All that subscribe with a filter, by block.
+/// Returns the subscribers of a filter, using apply's cache.
 pub(crate) fn subscribers(txn: &mut Txn<'_>, app: AppId, filter: &str) -> Result<Subscribers, StoreError> {
     let prefix = keys::filter_blocks(app, filter);
     if let Some(known) = txn.memory.subscribers(&prefix) {
@@ -64,7 +64,7 @@ pub(crate) fn subscribers(txn: &mut Txn<'_>, app: AppId, filter: &str) -> Result
     Ok(found)
 }
 
-/// The same, from the tables, by [`keys::filter_blocks`].
+/// Reads the subscribers of a filter from the tables. `prefix` is the filter's [`keys::filter_blocks`].
 pub(crate) fn read_subscribers(tables: &impl Read, prefix: &[u8]) -> Result<Subscribers, StoreError> {
     let mut all = FilterChunk::default();
     tables.scan_prefix(prefix, &mut |key, bytes| {
@@ -77,8 +77,8 @@ pub(crate) fn read_subscribers(tables: &impl Read, prefix: &[u8]) -> Result<Subs
     Ok(Subscribers { any: all.any.into(), qos0: all.qos0.into(), no_local: all.no_local.into() })
 }
 
-/// The filters with wildcards that match a topic, from the tables: a walk along the sorted filters, level by level,
-/// that leaves out what no filter begins with.
+/// Reads the wildcard filters that match a topic from the tables. Walks the topic level by level, and skips every
+/// prefix with which no stored filter begins.
 pub(crate) fn read_wildcards(
     tables: &impl Read,
     app: AppId,
@@ -112,7 +112,7 @@ pub(crate) fn read_wildcards(
     Ok(matching)
 }
 
-/// The part of the index a terminal lies in, to change.
+/// Returns the chunk of a filter's index that covers `no`, for changing, and evicts the filter's cached subscribers.
 fn chunk_mut<'a>(
     txn: &'a mut Txn<'_>,
     app: AppId,
@@ -131,7 +131,7 @@ fn change(set: &mut roaring::RoaringBitmap, no: TerminalNo, is_member: bool) {
     }
 }
 
-/// Counts the subscribers of a wildcard filter; the row goes with the last.
+/// Adds `by` to a wildcard filter's count of subscribers, and returns the new count. At 0, the row is deleted.
 fn count_wildcard(txn: &mut Txn<'_>, app: AppId, filter: &str, by: i64) -> Result<u64, StoreError> {
     let key = keys::wildcard(app, filter);
     let count = txn.read::<u64>(&key)?.unwrap_or(0).saturating_add_signed(by);

@@ -17,7 +17,7 @@ use super::{
 };
 
 impl Tables {
-    /// Its subscriptions, by filter.
+    /// Returns a session's subscriptions, sorted by filter.
     pub fn subscriptions(&self, no: TerminalNo) -> Vec<Subscription> {
         self.ask(|view| list(view, no, None, usize::MAX))
     }
@@ -28,12 +28,12 @@ impl Tables {
     }
 }
 
-/// Edges refuse what is invalid; what slips through must do no harm.
+/// Returns whether a filter is valid. Edges refuse invalid filters, but one that reaches apply must do no harm.
 pub(super) fn is_valid(filter: &str) -> bool {
     validate_filter(filter).is_ok()
 }
 
-/// Adds or replaces a subscription; says whether its filter is new to the session.
+/// Adds or replaces a subscription, and returns whether its filter is new to the session.
 pub(super) fn insert(
     txn: &mut Txn<'_>,
     app: AppId,
@@ -57,18 +57,18 @@ pub(super) fn insert(
     Ok(before.is_none())
 }
 
-/// What [`remove`] did.
+/// The result of [`remove`].
 #[derive(Debug, Default)]
 pub(crate) struct Removed {
-    /// The session had the subscription.
+    /// Whether the session had the subscription.
     pub(crate) was_there: bool,
-    /// The share that lost its last member, which the caller retires.
+    /// The share that lost its last member. The caller must retire it.
     pub(crate) emptied: Option<TerminalNo>,
     /// The share that lost a member, and still has others.
     pub(crate) remaining: Option<TerminalNo>,
 }
 
-/// Removes a subscription.
+/// Removes a subscription, and its entry in the filter index or its membership of a share.
 pub(super) fn remove(
     txn: &mut Txn<'_>,
     app: AppId,
@@ -93,7 +93,7 @@ pub(super) fn remove(
     })
 }
 
-/// All subscriptions of a session, by filter.
+/// Returns up to `limit` of a session's subscriptions whose filters follow `after`, sorted by filter.
 pub(super) fn list(
     tables: &impl Read,
     no: TerminalNo,

@@ -30,41 +30,41 @@ use crate::{
     terminal::numbers,
 };
 
-/// How every filter of a shared subscription begins.
+/// The prefix of every shared subscription's filter.
 const SHARE: &str = "$share/";
 
 impl Tables {
-    /// Whether there is any share.
+    /// Returns whether any app has a share.
     pub fn has_shares(&self) -> bool {
         !self.view().shares.is_empty()
     }
 
-    /// Whether an app has any share.
+    /// Returns whether this app has a share.
     pub fn app_has_shares(&self, app: AppId) -> bool {
         self.view().shares.has_any_of(app)
     }
 
-    /// Whether a number is a share's.
+    /// Returns whether a number belongs to a share.
     pub fn is_share(&self, no: TerminalNo) -> bool {
         !no.is_registered() && self.view().shares.contains(no)
     }
 
-    /// The numbers of all shares.
+    /// Returns the numbers of all shares.
     pub fn share_numbers(&self) -> TerminalSet {
         self.view().shares.numbers()
     }
 
-    /// The shares whose filter matches a topic, by number.
+    /// Returns the shares whose filter matches a topic, sorted by number.
     pub fn shares_matching(&self, app: AppId, topic: &str) -> Vec<TerminalNo> {
         self.view().shares.matching(app, topic)
     }
 
-    /// The members of a share and what each is granted, by number.
+    /// Returns the members of a share with their granted QoS, sorted by number.
     pub fn share_members(&self, share: TerminalNo) -> Vec<(TerminalNo, Qos)> {
         self.ask(|view| members(view, share))
     }
 
-    /// The shares a session is a member of.
+    /// Returns the shares of which a session is a member.
     pub fn shares_of(&self, member: TerminalNo) -> Vec<TerminalNo> {
         self.ask(|view| {
             if view.shares.is_empty() {
@@ -77,7 +77,7 @@ impl Tables {
         })
     }
 
-    /// The shares a session is a member of, and what it is granted by each.
+    /// Returns the shares of which a session is a member, each with the session's granted QoS.
     pub fn memberships(&self, member: TerminalNo) -> Vec<(TerminalNo, Qos)> {
         let granted = |share: &TerminalNo| {
             let granted = self.ask(|view| read::<Qos>(view, &keys::share_member(*share, member)))?;
@@ -99,7 +99,7 @@ pub(crate) fn with_any_of(txn: &Txn<'_>, terminals: &TerminalSet) -> Result<Vec<
     Ok(shares)
 }
 
-/// Adds a member, or changes what it is granted.
+/// Adds a member or changes its granted QoS. The first member creates the share.
 pub(super) fn join(
     txn: &mut Txn<'_>,
     app: AppId,
@@ -141,13 +141,13 @@ fn create(txn: &mut Txn<'_>, app: AppId, name: &str, filter: &str) -> Result<Ter
     let row = ShareRow { app, name: name.to_owned(), filter: filter.to_owned() };
     txn.put(keys::share_no(app, name, filter), &share);
     txn.put(keys::share(share), &row);
-    // What its members are granted decides when they get it: for the share it is owed whatever they are granted.
+    // The share has no marks, so it is owed pushes whatever its members' QoS. That applies when a member is sent one.
     filters::index(txn, app, share, filter, Marks::default(), true)?;
     txn.share_changes.push(ShareChange::Added(share, row));
     Ok(share)
 }
 
-/// What status listings show. A filter may be longer than an id, and may have control characters.
+/// Returns the id that status listings show for a share, cut to length and with control characters replaced.
 fn shown_id(name: &str, filter: &str) -> Result<TerminalId, StoreError> {
     let mut id = String::with_capacity(TERMINAL_ID_LEN_MAX);
     for c in SHARE.chars().chain(name.chars()).chain(['/']).chain(filter.chars()) {
@@ -160,7 +160,7 @@ fn shown_id(name: &str, filter: &str) -> Result<TerminalId, StoreError> {
     TerminalId::new(id).map_err(|_| StoreError::damaged("shared subscription", filter.as_bytes()))
 }
 
-/// The members of a share and what each is granted, by number.
+/// Returns the members of a share with their granted QoS, sorted by number.
 fn members(tables: &impl Read, share: TerminalNo) -> Result<Vec<(TerminalNo, Qos)>, StoreError> {
     let mut members = Vec::new();
     tables.scan_prefix(&keys::share_members(share), &mut |key, bytes| {
@@ -171,7 +171,7 @@ fn members(tables: &impl Read, share: TerminalNo) -> Result<Vec<(TerminalNo, Qos
     Ok(members)
 }
 
-/// The shares a session is a member of, by its filters.
+/// Returns the shares of which a session is a member, found through its shared subscriptions.
 fn of_member(tables: &impl Read, app: AppId, member: TerminalNo) -> Result<Vec<TerminalNo>, StoreError> {
     let mut shares = Vec::new();
     tables.scan_prefix(&keys::subscription(member, SHARE), &mut |key, _| {
