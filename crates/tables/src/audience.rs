@@ -45,7 +45,7 @@ use super::{
 };
 use crate::Refusal;
 
-/// How many unknown terminals a refusal names.
+/// The maximum number of unknown terminals that a refusal names.
 const UNKNOWN_NAMED_MAX: usize = 8;
 
 impl Tables {
@@ -68,20 +68,20 @@ impl Tables {
     }
 }
 
-/// What an audience depends on besides the tables.
+/// The inputs of resolving an audience, apart from the tables.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct About<'a> {
     pub(crate) app: AppId,
-    /// [`Audience::kind`].
+    /// The result of [`Audience::kind`].
     pub(crate) kind: PushKind,
     pub(crate) topic: &'a str,
-    /// For No Local.
+    /// The terminal that published the message, which its own No Local subscriptions must not select.
     pub(crate) publisher: Option<TerminalNo>,
     /// The connected terminals, which may include those of other apps. `None` means nobody.
     pub(crate) online: Option<&'a TerminalSet>,
-    /// The true time, for who was seen since.
+    /// The true time, from which `seen` counts back.
     pub(crate) now_ms: u64,
-    /// The push whose late audience it is. It is no part of a campaign that it names.
+    /// The push whose late audience is being resolved. It is left out of any campaign that the audience names.
     pub(crate) own: Option<PushId>,
 }
 
@@ -92,15 +92,15 @@ impl<'a> About<'a> {
     }
 }
 
-/// Where audiences are resolved: apply's transaction, or the committed tables.
+/// The tables that an audience is resolved against: apply's transaction, or a snapshot.
 pub(crate) trait Source: Read {
-    /// The filters with wildcards that match a topic.
+    /// Returns the wildcard filters that match a topic.
     fn wildcards_matching(&self, app: AppId, topic: &str) -> Result<Vec<Arc<str>>, StoreError>;
 
-    /// All that subscribe with a filter.
+    /// Returns the subscribers of a filter.
     fn subscribers(&mut self, app: AppId, filter: &str) -> Result<Subscribers, StoreError>;
 
-    /// Whether an identity push marks the terminals that only their subscription chooses.
+    /// Returns whether an identity push marks the terminals that it selects only through their subscriptions.
     fn marks_subscribers(&self) -> bool {
         true
     }
@@ -157,8 +157,8 @@ fn only_alias(audience: &Audience) -> Option<&String> {
     aliases.first().filter(|_| aliases.len() == 1)
 }
 
-/// Returns the terminals that apply's caches have for each push that names one terminal or user. In a loop of their own,
-/// the lookups wait for memory side by side.
+/// Returns the cached terminals of each push that names one terminal or user. The lookups have their own loop, so that
+/// their memory accesses overlap.
 pub(super) fn cached(txn: &Txn<'_>, pushes: &Bundle<BundledPush>) -> Vec<Option<TerminalSet>> {
     let (numbers, devices) = (&txn.memory.numbers, txn.memory.devices.read());
     let cached = pushes.iter().map(|(push, message)| match only_id(&push.audience) {
@@ -235,7 +235,7 @@ fn resolve_any(
             named(source, about.app, ids).map(Resolved::of)
         }
         Audience::Known(ids) => match registered(source, about.app, ids)? {
-            // That is a mistake rather than a list with gaps.
+            // Unknown ids are skipped, but a list without any known id is probably a mistake.
             (set, unknown) if set.is_empty() => Err(Stop::Refused(Refusal::UnknownTerminals(unknown))),
             (set, _) => Ok(Resolved::of(set)),
         },
@@ -288,7 +288,7 @@ fn resolve_late(
     Ok(resolved.unwrap_or_default())
 }
 
-/// Refuses the uses of a label in which its campaign would be read again and again.
+/// Refuses an audience that uses a label in a way that would read the label's campaign repeatedly.
 pub(super) fn check_campaigns(
     txn: &mut Txn<'_>,
     app: AppId,
@@ -309,7 +309,7 @@ pub(super) fn check_campaigns(
     })
 }
 
-/// Everyone who subscribes to the topic.
+/// Returns the subscribers of the topic, and marks those that are granted only QoS 0.
 pub(super) fn subscribers(source: &mut impl Source, about: &About<'_>) -> Result<Resolved, StoreError> {
     // The terminals to which some filter grants QoS 0, and those to which some filter grants more.
     let (mut marked, mut granted) = (TerminalSet::new(), TerminalSet::new());

@@ -20,7 +20,7 @@ use super::{
 use crate::{Applied, Refusal};
 
 impl Tables {
-    /// Those whose names come after `after`, in that order.
+    /// Returns up to `limit` of an app's saved audiences whose names follow `after`, sorted by name.
     pub fn saved_audiences(&self, app: AppId, after: &str, limit: usize) -> Vec<(String, Audience)> {
         self.ask(|view| {
             let from = keys::after(keys::saved_audience(app, after));
@@ -59,7 +59,7 @@ pub(super) fn save(
     Ok(Applied::Done)
 }
 
-/// With what is saved in place of its names. One that names nothing stays.
+/// Returns the audience with each saved name replaced by its expression. An unknown name is left in place.
 pub(super) fn expanded<'a>(
     tables: &impl Read,
     app: AppId,

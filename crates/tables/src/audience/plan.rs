@@ -97,14 +97,14 @@ fn by_alias(
     Ok(&TerminalSet::from(named) & meant)
 }
 
-/// What was read once for the whole expression.
+/// The inputs that are read once for the whole expression.
 #[derive(Clone)]
 struct Given<'a> {
     app: AppId,
     /// If set, `users` needs to be right only for these terminals, because no others can be selected.
     scope: Option<RoaringBitmap>,
     users: &'a users::Cache,
-    /// Of the topic, where the expression mentions it.
+    /// The topic's subscribers by block. Empty unless the expression mentions the topic.
     subscribers: BTreeMap<u16, RoaringBitmap>,
     online: BTreeMap<u16, RoaringBitmap>,
     now_ms: u64,
@@ -116,15 +116,15 @@ fn blocks_of(set: &TerminalSet) -> BTreeMap<u16, RoaringBitmap> {
 
 /// An expression whose names have been looked up.
 enum Plan {
-    /// A set.
+    /// A set that is already loaded, by block.
     Set(BTreeMap<u16, RoaringBitmap>),
-    /// A row of an index for each block.
+    /// The key prefix of an index that has one row per block.
     Rows(Key),
     /// The terminals that a broad push was delivered to.
     Delivered(PushId),
     /// The terminals that a broad push is pending for.
     Pending(Box<PushSets>),
-    /// Who of a broad push reported this.
+    /// The terminals that sent this application receipt for a broad push.
     Reported(PushId, AppReceipt),
     Registered,
     Subscribers,
@@ -133,7 +133,7 @@ enum Plan {
     And(Vec<Self>),
     Or(Vec<Self>),
     Not(Box<Self>),
-    /// Within so many days.
+    /// The terminals that were seen within this many days.
     Seen(u8),
     /// The devices of some users.
     Users(BTreeMap<u16, RoaringBitmap>),
@@ -241,7 +241,7 @@ impl Plan {
         })
     }
 
-    /// `leaf` is `delivered` or `pending`.
+    /// Builds the plan of a `delivered` or `pending` leaf that names a broad push.
     fn of_broad(push: PushSets, leaf: &Audience) -> Self {
         match leaf {
             Audience::Pending(_) => Self::Pending(Box::new(push)),
@@ -404,7 +404,7 @@ fn with_status(tables: &impl Read, push: &PushSets, leaf: &Audience) -> Result<R
     }
 }
 
-/// Who of a push's audience is still there, by block.
+/// Returns `set` without the deleted terminals, by block.
 pub(super) fn not_deleted(
     tables: &impl Read,
     app: AppId,

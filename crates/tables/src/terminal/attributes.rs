@@ -18,7 +18,7 @@ use crate::{
 };
 
 impl Tables {
-    /// The keys of the tags of an app, or the values of one, that begin so: at most `limit`, the shortest first.
+    /// Returns up to `limit` of an app's tag keys, or values of `key`, that start with `beginning`, shortest first.
     pub fn tag_names(&self, app: AppId, key: Option<&str>, beginning: &str, limit: usize) -> Vec<String> {
         self.tag_names_after(app, key, beginning, None, limit)
     }
@@ -37,7 +37,7 @@ impl Tables {
     }
 }
 
-/// One search for each name, and two for each length at most: texts lie by their length first.
+/// Finds the names with one seek per name and at most two per length, because the keys are sorted by length first.
 fn names(
     tables: &impl Read,
     all: &Key,
@@ -95,21 +95,21 @@ pub(super) fn follow(
     Ok(())
 }
 
-/// The rows of the indexes that hold a terminal.
+/// Returns the keys of the tag and alias index rows that contain a terminal.
 fn rows(app: AppId, no: TerminalNo, attributes: &Attributes) -> Vec<Key> {
     let tagged = attributes.tags.iter().map(|(key, value)| keys::tagged_blocks(app, key, value));
     let aliased = attributes.alias.iter().map(|alias| keys::aliased_blocks(app, alias));
     tagged.chain(aliased).map(|blocks| keys::in_block(blocks, no.block())).collect()
 }
 
-/// The terminals of these aliases, by block.
+/// Returns the terminals that have any of these aliases, by block.
 pub(crate) fn aliased(
     tables: &impl Read,
     app: AppId,
     aliases: &[String],
 ) -> Result<BTreeMap<u16, RoaringBitmap>, StoreError> {
     let mut sets = BTreeMap::<u16, RoaringBitmap>::new();
-    // Whoever names one twice means it once: reading it again would hold apply up for nothing.
+    // Skip duplicates, because reading an alias again would only delay apply.
     for alias in aliases.iter().collect::<BTreeSet<_>>() {
         tables.scan_prefix(&keys::aliased_blocks(app, alias), &mut |key, bytes| {
             let block = keys::block_of(key).ok_or_else(|| StoreError::damaged("set", key))?;

@@ -35,12 +35,12 @@ impl Tables {
         self.ask(|view| holders(view, nos))
     }
 
-    /// Their ids alone.
+    /// Like `holders`, but returns only the ids.
     pub fn terminal_ids(&self, nos: &[TerminalNo]) -> Vec<Option<TerminalId>> {
         self.holders(nos).into_iter().map(|holder| holder.map(|(_, id)| id)).collect()
     }
 
-    /// The number that a terminal had when it was deleted.
+    /// Returns the number that a terminal had when it was deleted.
     pub fn former_no(&self, app: AppId, id: &TerminalId) -> Option<TerminalNo> {
         self.ask(|view| read(view, &keys::former_no(app, id)))
     }
@@ -51,7 +51,7 @@ pub(crate) fn find(txn: &Txn<'_>, app: AppId, id: &TerminalId) -> Result<Option<
     txn.read(&keys::terminal_id(app, id))
 }
 
-/// Gives the next registered number.
+/// Assigns the next permanent number to a terminal, and stores the terminal.
 pub(super) fn register(txn: &mut Txn<'_>, app: AppId, id: &TerminalId, attributes: Attributes) -> TerminalNo {
     txn.head.last_registered += 1;
     let no = TerminalNo(txn.head.last_registered);
@@ -91,7 +91,7 @@ pub(crate) fn assign_temporary(txn: &mut Txn<'_>) -> Result<TerminalNo, StoreErr
     })
 }
 
-/// What a number that is not a terminal's is shown as; no terminal is found by that id.
+/// Stores a terminal row for a share's number. `shown` is for display only: a lookup by that id finds nothing.
 pub(crate) fn insert_unnamed(txn: &mut Txn<'_>, app: AppId, shown: &TerminalId, no: TerminalNo) {
     put_row(txn, app, shown, no, Attributes::default());
 }
@@ -132,7 +132,7 @@ fn wait_for_purge(txn: &mut Txn<'_>, no: TerminalNo) -> Result<(), StoreError> {
     Ok(())
 }
 
-/// Gives back numbers whose pushes are purged, at most `limit`.
+/// Frees up to `limit` waiting temporary numbers whose pushes have all been purged.
 pub(crate) fn give_back_purged(txn: &mut Txn<'_>, limit: usize) -> Result<(), StoreError> {
     let oldest = txn.push_id(txn.head.oldest_push);
     let mut purged = Vec::new();
@@ -170,7 +170,7 @@ fn put_row(txn: &mut Txn<'_>, app: AppId, id: &TerminalId, no: TerminalNo, attri
     txn.put(keys::terminal(no), &row);
 }
 
-/// A number that waits to be given back is used again.
+/// Cancels the pending release of a temporary number, because its client is using it again.
 fn keep(txn: &mut Txn<'_>, no: TerminalNo) -> Result<(), StoreError> {
     let Some(mut row) = txn.read::<TerminalRow>(&keys::terminal(no))? else { return Ok(()) };
     if let Some(upto) = row.waits_for.take() {
@@ -182,7 +182,7 @@ fn keep(txn: &mut Txn<'_>, no: TerminalNo) -> Result<(), StoreError> {
 
 fn give_back(txn: &mut Txn<'_>, no: TerminalNo) -> Result<(), StoreError> {
     if let Some(row) = txn.read::<TerminalRow>(&keys::terminal(no))? {
-        // Unless it was registered in the meantime, under another number, or is a share's and never was its.
+        // The id may map to another number since the client was registered, and a share's id has no mapping.
         if find(txn, row.app, &row.id)? == Some(no) {
             txn.delete(keys::terminal_id(row.app, &row.id));
         }

@@ -54,7 +54,7 @@ impl Tables {
         })
     }
 
-    /// Those of a set that the list means.
+    /// Returns those of the terminals that the general list matches.
     pub fn opted_out(&self, app: AppId, terminals: &TerminalSet) -> TerminalSet {
         self.opted_out_of(app, None, terminals)
     }
@@ -169,7 +169,7 @@ pub(crate) fn may_apply(txn: &Txn<'_>, app: AppId) -> Result<bool, StoreError> {
     Ok((txn.agreed.has_categories && categories::is_used(txn, app)?) || is_used(txn, app)?)
 }
 
-/// Those of a set that the list means.
+/// Returns those of the terminals that the general list matches.
 pub(crate) fn among(
     tables: &impl Read,
     app: AppId,
@@ -216,7 +216,7 @@ pub(crate) fn set(
         notify_leader(txn, app, &concerned);
         add_to_index(txn, app, &std::mem::take(&mut concerned))?;
     }
-    // Each may be on the list by its other name too.
+    // After an opt-in, a terminal may still be on the list under its other name (its id or its alias).
     begin_indexing(txn, app, None, concerned)?;
     let before = read::<u64>(txn, &keys::opt_out_count(app))?.unwrap_or(0);
     match if is_out { before + changed } else { before.saturating_sub(changed) } {
@@ -335,7 +335,7 @@ fn entries(names: Names<'_>) -> Vec<OptOut> {
     alias.cloned().map(OptOut::Alias).into_iter().chain([OptOut::Terminal(id.clone())]).collect()
 }
 
-/// The names, and every other spelling of their aliases that may be on the list.
+/// Returns the names, and every other spelling of their aliases that may be on the list.
 fn with_spellings(txn: &Txn<'_>, app: AppId, names: &[OptOut]) -> Result<Vec<OptOut>, StoreError> {
     let mut all = Vec::new();
     let mut seen = BTreeSet::new();
@@ -354,7 +354,7 @@ fn with_spellings(txn: &Txn<'_>, app: AppId, names: &[OptOut]) -> Result<Vec<Opt
     Ok(all)
 }
 
-/// The terminals that have an alias, in any spelling.
+/// Returns the terminals that have an alias, in any spelling.
 fn aliased(txn: &Txn<'_>, app: AppId, alias: &str) -> Result<RoaringBitmap, StoreError> {
     let parts = attributes::aliased(txn, app, &spellings::computed(txn, alias))?;
     Ok(parts.into_values().fold(spellings::mixed_terminals(txn, app, alias)?, |all, part| all | part))
@@ -367,7 +367,7 @@ fn add_to_index(txn: &mut Txn<'_>, app: AppId, terminals: &RoaringBitmap) -> Res
     Ok(())
 }
 
-/// The cluster has reached level 8: the aliases that are on a list already get their other spellings.
+/// Indexes the other spellings of the aliases that are already on a list, when the cluster reaches level 8.
 pub(crate) fn index_spellings(txn: &mut Txn<'_>) -> Result<(), StoreError> {
     for app in txn.keys(&keys::apps(), usize::MAX)?.iter().filter_map(|key| keys::app_of(key)) {
         let mut aliases = Vec::new();
@@ -388,10 +388,10 @@ pub(crate) fn index_spellings(txn: &mut Txn<'_>) -> Result<(), StoreError> {
     Ok(())
 }
 
-/// The id and alias that a terminal has from now on; absent: it is deleted.
+/// A terminal's new id and alias, or `None` if the terminal is deleted.
 pub(super) type Names<'a> = Option<(&'a TerminalId, Option<&'a String>)>;
 
-/// A terminal is new, has another alias, or is deleted. Returns whether any list matches it now.
+/// Updates the indexes for a terminal that is new, has a new alias, or is deleted. Returns whether any list matches it.
 pub(super) fn follow(
     txn: &mut Txn<'_>,
     app: AppId,

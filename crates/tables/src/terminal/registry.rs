@@ -30,19 +30,19 @@ const ATTRIBUTES_PER_EFFECT_MAX: usize = 256;
 /// A terminal with a registered or temporary number.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TerminalRecord {
-    /// Its number.
+    /// The terminal's number.
     pub no: TerminalNo,
-    /// Its app.
+    /// The app that the terminal belongs to.
     pub app: AppId,
-    /// Its id.
+    /// The terminal's id.
     pub id: TerminalId,
-    /// `(key, value)` sorted.
+    /// The tags, as sorted `(key, value)` pairs.
     pub tags: Vec<(String, String)>,
-    /// Its alias.
+    /// The alias, if the terminal has one.
     pub alias: Option<String>,
-    /// Milliseconds since the epoch.
+    /// When the terminal was registered or got its temporary number, in log time.
     pub registered_at_ms: u64,
-    /// Its credentials issued up to this, seconds since the epoch, are void.
+    /// The terminal's credentials issued up to this time, in seconds since the epoch, are revoked.
     pub revoked_until: u64,
 }
 
@@ -55,12 +55,12 @@ impl Tables {
         })
     }
 
-    /// A terminal by its number.
+    /// Returns a terminal by its number.
     pub fn terminal_by_no(&self, no: TerminalNo) -> Option<TerminalRecord> {
         self.ask(|view| terminal(view, no))
     }
 
-    /// Registered terminals of an app, by id.
+    /// Returns up to `limit` of an app's registered terminals whose ids follow `after`, sorted by id.
     pub fn list_terminals(
         &self,
         app: AppId,
@@ -93,7 +93,7 @@ fn terminal(tables: &impl Read, no: TerminalNo) -> Result<Option<TerminalRecord>
     Ok(Some(TerminalRecord { no, app, id, tags, alias, registered_at_ms, revoked_until }))
 }
 
-/// All of them, or none: a command that would register too many changes nothing.
+/// Checks the terminal quota for a whole command, so that a command that would exceed it registers nothing.
 pub(crate) fn check_quota(
     txn: &Txn<'_>,
     app: AppId,
@@ -223,7 +223,7 @@ fn log_out(txn: &mut Txn<'_>, app: AppId, no: TerminalNo) -> Result<(), StoreErr
     wake_address::log_out(txn, app, no)
 }
 
-/// Changes tags and alias.
+/// Changes the tags and aliases of registered terminals.
 pub(crate) fn change_attributes(
     txn: &mut Txn<'_>,
     app: AppId,
@@ -233,7 +233,7 @@ pub(crate) fn change_attributes(
     change_values(txn, app, terminals, change, &ValueChange::default())
 }
 
-/// The same, and then single values.
+/// Like `change_attributes`, and then removes and adds individual tag values.
 pub(crate) fn change_values(
     txn: &mut Txn<'_>,
     app: AppId,
@@ -306,7 +306,7 @@ pub(crate) fn remove(
     Ok(removed)
 }
 
-/// Those of a set that are registered in the app, ascending.
+/// Returns those of the terminals that are registered in the app, in ascending order.
 pub(crate) fn registered_of(
     txn: &Txn<'_>,
     app: AppId,

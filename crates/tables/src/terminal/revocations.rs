@@ -18,9 +18,9 @@ use crate::{
 /// Whether a terminal may be connected.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Standing {
-    /// It may.
+    /// The terminal may be connected.
     Admitted,
-    /// Its credential is void.
+    /// The terminal's credential is revoked.
     Revoked,
     /// The app does not exist or is deleted. This is also the result if the tables cannot be read, so that nobody is
     /// admitted then.
@@ -29,7 +29,7 @@ pub enum Standing {
 }
 
 impl Tables {
-    /// Credentials of the terminal issued at or before this, seconds since the epoch, are void.
+    /// Returns the time, in seconds since the epoch, at or before which the terminal's issued credentials are revoked.
     pub fn revoked_until(&self, app: AppId, id: &TerminalId) -> u64 {
         self.ask(|view| revoked_until(view, app, id))
     }
@@ -48,7 +48,7 @@ impl Tables {
         })
     }
 
-    /// Whether a void credential belongs to a terminal that was deleted. `no` is the number in the credential, if any.
+    /// Returns whether a revoked credential belongs to a deleted terminal. `no` is the credential's number, if any.
     pub fn was_deleted(&self, app: AppId, id: &TerminalId, no: Option<TerminalNo>) -> bool {
         let registered = self.terminal_no(app, id).filter(|no| no.is_registered());
         match no.filter(|no| no.is_registered()) {
@@ -57,7 +57,7 @@ impl Tables {
         }
     }
 
-    /// Whether a terminal may be connected with a credential issued at this time, seconds since the epoch; 0: it has none.
+    /// Returns whether a terminal may be connected. The time is in seconds since the epoch, or 0 without a credential.
     pub fn standing(&self, app: AppId, id: &TerminalId, credential_issued_at: u64) -> Standing {
         self.ask(|view| {
             let Some(row) = view.app(app) else { return Ok(Standing::NoApp) };

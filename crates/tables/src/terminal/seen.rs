@@ -20,48 +20,48 @@ use crate::{
     },
 };
 
-/// Sets of days that are over removed at once.
+/// The maximum number of outdated sets that one command removes.
 const FORGOTTEN_AT_ONCE_MAX: usize = 256;
 
 const DAY_MS: u64 = 24 * 3_600 * 1_000;
 
 impl Tables {
-    /// The last day on which each of these terminals was connected, or registered: days since the epoch, UTC. Those who
-    /// were not within [`cluster_proto::limits::SEEN_DAYS_MAX`] days before `now_ms` are left out.
+    /// Returns the last day on which each of these terminals was connected or registered, in UTC days since the epoch.
+    /// Omits terminals not seen in the [`cluster_proto::limits::SEEN_DAYS_MAX`] days before `now_ms`.
     pub fn last_seen(&self, terminals: &TerminalSet, now_ms: u64) -> BTreeMap<TerminalNo, u32> {
         let now_ms = self.true_ms(now_ms);
         self.ask_snapshot(|tables| last(tables, now_ms, &terminals.bitmap()))
     }
 
-    /// Whether who was connected on some day is too old to be asked for at `now_ms`.
+    /// Returns whether any stored set is too old for `seen` to select at the log time `now_ms`.
     pub fn seen_old(&self, now_ms: u64) -> bool {
         self.ask(|view| has_old(view, view.agreed.time.true_ms(now_ms)))
     }
 
-    /// The day on which who is connected at `now_ms` is seen: days since the epoch, UTC.
+    /// Returns the day of the log time `now_ms`, in UTC days since the epoch.
     pub fn day(&self, now_ms: u64) -> u32 {
         day_of(self.true_ms(now_ms))
     }
 }
 
-/// The day of a time.
+/// Converts a true time to UTC days since the epoch.
 fn day_of(at_ms: u64) -> u32 {
     u32::try_from(at_ms / DAY_MS).unwrap_or(u32::MAX)
 }
 
-/// The first day that may be asked for.
+/// Returns the earliest day that `seen` can select at `at_ms`.
 fn first_day(at_ms: u64) -> u32 {
     day_of(at_ms).saturating_sub(u32::from(SEEN_DAYS_MAX))
 }
 
-/// Terminals of a block, all registered, are new, and count as seen now.
+/// Records newly registered terminals of one block as seen today.
 pub(super) fn registered(txn: &mut Txn<'_>, block: u16, nos: &RoaringBitmap) -> Result<(), StoreError> {
     *txn.set_mut(keys::seen(day_of(txn.true_ms()), block))? |= nos;
     Ok(())
 }
 
-/// Terminals were connected on a day. One that is too old to be asked for, or not yet begun, is passed over; a leader's
-/// clock may be a little before that of the entry.
+/// Records that terminals were connected on `day`, and removes some outdated sets. Ignores a day that is outdated or
+/// later than tomorrow. Tomorrow is accepted because the leader's clock may be slightly ahead of the entry's time.
 pub(crate) fn record(txn: &mut Txn<'_>, day: u32, terminals: &TerminalSet) -> Result<Applied, StoreError> {
     if (first_day(txn.true_ms())..=day_of(txn.true_ms()).saturating_add(1)).contains(&day) {
         for (block, nos) in by_block(&terminals.bitmap()) {
@@ -79,7 +79,7 @@ pub(crate) fn record(txn: &mut Txn<'_>, day: u32, terminals: &TerminalSet) -> Re
     Ok(Applied::Done)
 }
 
-/// Whether there are sets too old to be asked for.
+/// Returns whether any stored set is too old for `seen` to select.
 fn has_old(tables: &impl Read, true_ms: u64) -> Result<bool, StoreError> {
     let mut has_old = false;
     tables.scan(&keys::seen_all(), keys::seen_on(first_day(true_ms)), &mut |_, _| {
@@ -89,7 +89,7 @@ fn has_old(tables: &impl Read, true_ms: u64) -> Result<bool, StoreError> {
     Ok(has_old)
 }
 
-/// Those of a part of one block that were seen on the day of `now_ms` or on one of the `days` before it.
+/// Returns the terminals in `part` (of one block) that were seen on the day of `now_ms` or the `days` before it.
 pub(crate) fn within(
     tables: &impl Read,
     now_ms: u64,
@@ -108,7 +108,7 @@ pub(crate) fn within(
     Ok(part - left)
 }
 
-/// The last day each of these terminals was seen, of those that may be asked for.
+/// Returns the last day on which each of these terminals was seen, among the days that `seen` can select.
 fn last(
     tables: &impl Read,
     now_ms: u64,
