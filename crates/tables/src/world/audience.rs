@@ -12,10 +12,10 @@ use crate::Refusal;
 pub const TAGS: [(&str, &str); 4] = [("os", "tv"), ("os", "phone"), ("vip", "yes"), ("vip", "")];
 pub const ALIASES: [&str; 3] = ["u1", "u2", "u 3"];
 
-/// Tags and alias of a terminal.
+/// The tags and alias of a terminal.
 pub type Attributes = (Vec<(String, String)>, Option<String>);
 
-/// Random attributes, with each tag key at most once.
+/// Returns random attributes, with each tag key at most once.
 pub fn attributes(rng: &mut StdRng) -> Attributes {
     let tags: BTreeMap<&str, &str> = TAGS.iter().filter(|_| rng.random_ratio(1, 3)).copied().collect();
     let tags = tags.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
@@ -23,7 +23,7 @@ pub fn attributes(rng: &mut StdRng) -> Attributes {
     (tags, alias)
 }
 
-/// An expression over what `terminal` and `push` give.
+/// Returns a random expression, whose terminals and pushes are drawn by `terminal` and `push`.
 pub fn expression(
     rng: &mut StdRng,
     depth: usize,
@@ -69,22 +69,22 @@ fn leaf(
     }
 }
 
-/// What an audience depends on.
+/// The state that an audience is evaluated against.
 pub trait Facts {
     fn registered(&self) -> HashSet<u32>;
     fn registered_as(&self, id: &TerminalId) -> Option<u32>;
-    /// Of those that are registered, by number.
+    /// Returns the attributes of the registered terminals, by number.
     fn attributes(&self) -> &BTreeMap<u32, Attributes>;
-    /// Of the topic of the push, registered or not.
+    /// Returns the subscribers of the push's topic, registered or not.
     fn subscribers(&self) -> HashSet<u32>;
     fn online(&self) -> HashSet<u32>;
-    /// On the day it is, or on one of so many before it.
+    /// Returns the terminals that were seen today or on one of the `days` before.
     fn seen(&self, days: u8) -> HashSet<u32>;
-    /// Of a push that is kept.
+    /// Returns a push's terminals in `state`, or `None` if the push is not stored.
     fn in_state(&self, push: PushId, state: State) -> Option<HashSet<u32>>;
 }
 
-/// Everyone who is meant.
+/// Returns the terminals that an audience selects.
 pub fn meant(audience: &Audience, facts: &impl Facts) -> Result<HashSet<u32>, Refusal> {
     let universe = match audience.kind() {
         PushKind::Topic => facts.subscribers(),

@@ -28,14 +28,14 @@ pub fn rule(filter: &str) -> TopicRule {
     TopicRule { allows: true, action: TopicAction::All, filter: filter.to_owned() }
 }
 
-/// Without a hash, it is to be removed.
+/// Returns an entry for `SetUsers`. Without a hash, the entry removes the user.
 pub fn user(name: &str, hash: Option<u64>) -> (String, Option<User>) {
     let user =
         |hash: u64| User { hash: Secret(hash.to_string().into()), is_superuser: false, rules: Vec::new() };
     (name.to_owned(), hash.map(user))
 }
 
-/// Their kinds take turns.
+/// Returns a command about logins. Successive turns cycle through the kinds.
 pub(super) fn change(turn: u64) -> CommandBody {
     let (app, name) = (AppId(1 + (turn / 7 % 2) as u32), (turn % 3).to_string());
     CommandBody::Login(match turn % 7 {
@@ -56,7 +56,7 @@ pub(super) fn change(turn: u64) -> CommandBody {
     })
 }
 
-/// The commands that change steps, rules and apps together.
+/// Returns a command that changes ACL rules together with login steps or an app.
 pub(super) fn together(turn: u64) -> CommandBody {
     let name = (turn % 3).to_string();
     if turn.is_multiple_of(4) {
@@ -73,7 +73,7 @@ pub(super) fn together(turn: u64) -> CommandBody {
     CommandBody::Login(LoginChange::Replace { steps, rules })
 }
 
-/// For a user that may exist, and one that does not.
+/// Returns a command that sets the rules of a user that may exist, and of one that does not.
 pub(super) fn user_rules(turn: u64) -> CommandBody {
     let users =
         [(turn % 3).to_string(), "nobody".to_owned()].map(|name| (name, vec![rule(&turn.to_string())]));
@@ -100,7 +100,7 @@ pub fn login(app: AppId, id: &str, user: &str, registration: Registration) -> Lo
     LoginChange::Admit { login: Box::new(login) }
 }
 
-/// The commands about owners and options take turns.
+/// Returns a command about owners or step options. Successive turns cycle through the kinds.
 pub(super) fn owners(turn: u64) -> CommandBody {
     let (app, name) = (AppId(1 + (turn / 7 % 2) as u32), (turn % 3).to_string());
     let id = TerminalId::new(format!("t{name}")).unwrap();

@@ -58,7 +58,7 @@ pub fn rounds<T>(quick: usize, all: impl IntoIterator<Item = T>) -> impl Iterato
     all.into_iter().take(if is_full_size() { usize::MAX } else { quick })
 }
 
-/// Draws commands; looks at the tables so that most of them hit something.
+/// Generates random commands. It reads the tables, so that most commands refer to something that exists.
 pub struct Generator {
     pub rng: StdRng,
     tables: Tables,
@@ -66,7 +66,7 @@ pub struct Generator {
     index: u64,
     incarnations: BTreeMap<u64, u64>,
     seqs: BTreeMap<(u64, u64, Lane), u64>,
-    /// Who sends the command being drawn, if it is an edge.
+    /// The edge, incarnation and lane of the command being generated, if an edge sends it.
     from: Option<(u64, u64, Lane)>,
 }
 
@@ -78,7 +78,7 @@ impl Generator {
         Self { rng, tables, at_ms: 200 * DAY_MS + 1_000, index: 0, incarnations, seqs, from: None }
     }
 
-    /// The first entry: terminals and edges.
+    /// Returns the first entry, which registers the terminals and starts the edges.
     pub fn world(&mut self) -> Entry {
         let mut new = |n| {
             let (tags, alias) = audience::attributes(&mut self.rng);
@@ -100,7 +100,7 @@ impl Generator {
         self.wrap(commands)
     }
 
-    /// An entry that the test makes by itself takes the next place.
+    /// Skips one log index, for an entry that the test builds itself.
     pub fn skip_entry(&mut self) {
         self.index += 1;
     }
@@ -158,7 +158,7 @@ impl Generator {
             116 if self.tables.level() >= cluster_proto::Level::V0_3 => {
                 CommandBody::PurgePublishes { settled_before_ms: self.at_ms.saturating_sub(500), limit: 9 }
             }
-            // Draws nothing.
+            // Uses no random numbers.
             109 | 116 => CommandBody::PurgeReceipts {
                 before_ms: self.at_ms.saturating_sub(6_000),
                 bytes_max: 6_000,
@@ -176,13 +176,13 @@ impl Generator {
         self.numbered(body)
     }
 
-    /// With the next number, if it is from an edge.
+    /// Wraps a command, and gives it a sequence number if an edge sends it.
     fn numbered(&mut self, body: CommandBody) -> Command {
         let origin = self.from.map(|(edge, incarnation, lane)| self.number(edge, incarnation, lane));
         Command { origin, body }
     }
 
-    /// Mostly the next number of the lane; now and then one again, or with a gap.
+    /// Returns an origin that usually has the lane's next sequence number, and sometimes repeats or skips one.
     fn number(&mut self, edge: u64, incarnation: u64, lane: Lane) -> Origin {
         let last = self.seqs.entry((edge, incarnation, lane)).or_default();
         let seq = match self.rng.random_range(0..20) {
@@ -258,7 +258,7 @@ impl Generator {
         ReleasePlan { not_before_ms, pace }
     }
 
-    /// Over a small vocabulary, so that most of it means someone.
+    /// Returns a random audience over few terminals, tags and pushes, so that most of its terms select someone.
     pub fn expression(&mut self) -> Audience {
         let pushes: Vec<_> = (0..4).map(|_| self.push()).collect();
         let mut terminal = |rng: &mut StdRng| id(rng.random_range(0..REGISTERED + 2));
@@ -266,7 +266,7 @@ impl Generator {
         audience::expression(&mut self.rng, 3, &mut terminal, &mut push)
     }
 
-    /// As the leader might see it: of clients that are registered and of others.
+    /// Returns a random set of connected terminals, with both registered and temporary numbers.
     pub fn some_online(&mut self) -> TerminalSet {
         let registered = (1..=REGISTERED + ANONYMOUS).map(TerminalNo);
         let temporary = (0..ANONYMOUS).map(|n| TerminalNo(TerminalNo::UNREGISTERED_FIRST.0 + n));
@@ -287,7 +287,7 @@ impl Generator {
         };
         let mut items: Vec<_> = (0..self.rng.random_range(1..5)).map(|_| receipt(self)).collect();
         if self.rng.random_bool(0.7) {
-            // As edges send them.
+            // Edges send receipts sorted and without duplicates.
             items.sort_by_key(|receipt| (receipt.push, receipt.outcome));
             items.dedup_by_key(|receipt| (receipt.push, receipt.outcome));
         }
@@ -307,7 +307,7 @@ impl Generator {
         some
     }
 
-    /// As the leader goes about it, a few at a time; now and then with what it knew before.
+    /// Returns one step of a collapse, as the leader would propose it, sometimes with outdated information.
     fn collapse(&mut self) -> CommandBody {
         let marked = self.tables.collapses(9);
         let by = marked.choose(&mut self.rng).copied().unwrap_or_else(|| self.push());
@@ -363,7 +363,7 @@ impl Generator {
     }
 
     fn register(&mut self) -> CommandBody {
-        // Sometimes a client that was not registered so far.
+        // Sometimes registers a client that began as unregistered.
         let n = if self.rng.random_ratio(1, 3) {
             REGISTERED + self.rng.random_range(0..ANONYMOUS)
         } else {
@@ -371,7 +371,7 @@ impl Generator {
         };
         let (tags, alias) = audience::attributes(&mut self.rng);
         let tags = self.rng.random_bool(0.7).then_some(tags);
-        // An empty one removes it.
+        // An empty alias removes the alias.
         let alias = self.rng.random_bool(0.7).then(|| alias.unwrap_or_default());
         let terminals = vec![NewTerminal { id: id(n), tags, alias }];
         CommandBody::RegisterTerminals { app: AppId::DEFAULT, terminals }
@@ -386,7 +386,7 @@ impl Generator {
         CommandBody::UpdateTerminals { app: AppId::DEFAULT, terminals: self.some_terminals(9), change }
     }
 
-    /// Mostly none, for most of what is drawn would be refused for long.
+    /// Returns a change of quotas that usually lifts them, because a quota would refuse most commands for a long time.
     fn quotas(&mut self) -> CommandBody {
         let given = |this: &mut Self, most: u64| match this.rng.random_ratio(2, 3) {
             true => Some(0),
@@ -400,7 +400,7 @@ impl Generator {
         CommandBody::SetQuotas { app: AppId::DEFAULT, change }
     }
 
-    /// A random terminal number: registered, temporary or unassigned.
+    /// Returns up to `most` random terminal numbers, registered or temporary.
     fn some_terminals(&mut self, most: usize) -> TerminalSet {
         (0..self.rng.random_range(0..=most)).map(|_| self.no()).collect()
     }
@@ -420,7 +420,7 @@ impl Generator {
         CommandBody::EdgeStarted { edge: NodeId(edge), incarnation: Incarnation(*incarnation) }
     }
 
-    /// Mostly whoever holds the terminal's session.
+    /// Returns a connection of a random terminal, usually the one that holds its session.
     fn holder(&mut self) -> Holder {
         let terminal = self.terminal();
         let record = self.tables.terminal_by_id(AppId::DEFAULT, &terminal);
@@ -437,7 +437,7 @@ impl Generator {
         Holder { app: AppId::DEFAULT, terminal, edge, incarnation, bind_no }
     }
 
-    /// Mostly a recent one, or the oldest that waits for its last receipts.
+    /// Returns a random push id: usually a recent one, or the oldest withdrawn push that waits for receipts.
     fn push(&mut self) -> PushId {
         if self.rng.random_ratio(1, 4)
             && let Some(oldest) = self.tables.unsettled_withdrawn(PushId(0), 1).first()
@@ -449,7 +449,7 @@ impl Generator {
         PushId(self.rng.random_range(first..=last + 1))
     }
 
-    /// Half of the time one of a few, so that something happens to them one after the other.
+    /// Returns a random terminal id, half of the time one of a few, so that commands often follow up on each other.
     fn terminal(&mut self) -> TerminalId {
         if self.rng.random_bool(0.5) {
             return id(self.rng.random_range(REGISTERED - 3..REGISTERED + 4));

@@ -30,7 +30,7 @@ impl Generator {
         Will { message, delay_s, ttl_ms: self.retained_ttl_ms() }
     }
 
-    /// Of a session that outlives its connection, if one is found soon.
+    /// Returns a connection, and tries a few times to find one that has a persistent session.
     pub(super) fn session_holder(&mut self) -> Holder {
         let mut holder = self.holder();
         for _ in 0..5 {
@@ -43,7 +43,7 @@ impl Generator {
         holder
     }
 
-    /// From the edge that holds the session, in the publish lane.
+    /// Returns an inbound exchange, and sends the current command on the publish lane of the session's edge.
     pub(super) fn inbound(&mut self) -> Inbound {
         let holder = self.session_holder();
         self.from(&holder, Lane::Publish);
@@ -71,12 +71,12 @@ impl Generator {
             .map(|body| self.numbered(body))
     }
 
-    /// What the connection that holds a session reports from level 8 on.
+    /// Returns one of the commands that a session's connection sends from level 8 on.
     pub(super) fn of_holder(&mut self) -> cluster_proto::command::CommandBody {
         if self.rng.random() { self.retained_left() } else { self.renew_will() }
     }
 
-    /// Sometimes nothing is left.
+    /// Returns a report of the retained messages that a session has not been sent yet, which is sometimes empty.
     fn retained_left(&mut self) -> cluster_proto::command::CommandBody {
         use cluster_proto::link::{RetainedLeft, RetainedRest};
         let Inbound { no, bind_no, packet_id } = self.inbound();
@@ -96,7 +96,7 @@ impl Generator {
         cluster_proto::command::CommandBody::RenewWill(Box::new(WillRenewal { no, bind_no, right }))
     }
 
-    /// From the edge that holds the session, in the lane of receipts.
+    /// Returns steps of outbound exchanges, and sends the current command on the receipts lane of the session's edge.
     pub(super) fn steps(&mut self) -> Vec<ExchangeStep> {
         let holder = self.session_holder();
         self.from(&holder, Lane::Receipts);
@@ -115,7 +115,7 @@ impl Generator {
         (0..self.rng.random_range(1..4)).map(|_| step(self)).collect()
     }
 
-    /// Draws the same at every level.
+    /// Begins a delivery to the session itself. Uses the same random numbers at every level.
     fn begin_own(&mut self, target: TerminalNo) -> Step {
         let push = self.push();
         if self.tables.level() < Level::V0_4 || self.index.is_multiple_of(2) {
@@ -133,7 +133,7 @@ impl Generator {
         })
     }
 
-    /// Of what the terminal is owed.
+    /// Returns some of the terminal's owed pushes as unacknowledged deliveries, or sometimes `None`.
     pub(super) fn unacknowledged(&mut self, terminal: &TerminalId) -> Option<Vec<Unacknowledged>> {
         if self.rng.random_bool(0.3) {
             return None;

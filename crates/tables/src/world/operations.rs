@@ -22,7 +22,7 @@ use rand::{RngExt as _, seq::IndexedRandom as _};
 use super::{Entry, Generator, TOPICS, id, message, store::accept};
 use crate::{ReleasePhase, receipts::StreamCursor};
 
-/// The app that comes and goes has so many terminals at most, with ids that the default app has too.
+/// The number of terminal ids that the repeatedly created and deleted app draws from. The default app has them too.
 const OTHERS: u32 = 20;
 const DAY_MS: i64 = 24 * 3_600_000;
 
@@ -37,7 +37,7 @@ impl Generator {
         CommandBody::InTurns(self.tables.apps().into_iter().map(|(app, _)| app).collect(), Box::new(step))
     }
 
-    /// As [`Self::entry`], with commands of every kind.
+    /// Like [`Self::entry`], with commands of every kind.
     pub fn entry_of_every_kind(&mut self) -> Entry {
         let (position, mut batch) = self.entry();
         if let Some(batch) = &mut batch {
@@ -141,7 +141,7 @@ impl Generator {
         (position, batch)
     }
 
-    /// Now and then a push with a late audience that was resolved ahead, and a release of it. Draws nothing.
+    /// Sometimes returns a push whose late audience was resolved ahead, and releases of due pushes. Uses no randomness.
     fn resolved(&self, at_ms: u64) -> Vec<CommandBody> {
         let mut push =
             accept(message(PushKind::Identity, "a", None), Audience::Users(Box::new(Audience::All)));
@@ -156,7 +156,7 @@ impl Generator {
         releases.chain([CommandBody::accept_push(push, options)]).collect()
     }
 
-    /// An edge's bundle with an event, a message that apply refuses, and one that the leader has refused.
+    /// Returns an edge's bundle with an event, a message that apply refuses, and one that the leader has refused.
     fn bundle(&mut self) -> Command {
         let mut open = OpenBundle::default();
         for (nth, topic) in TOPICS.iter().enumerate() {
@@ -181,7 +181,7 @@ impl Generator {
         Command { origin, body }
     }
 
-    /// From level 9, a back-end's bundle whose pushes to a user have different options.
+    /// Returns, from level 9, a back-end's bundle whose pushes to a user have different options.
     fn call_bundle(&self) -> Option<CommandBody> {
         let level = Some(self.tables.level()).filter(|level| *level >= Level::V0_4)?;
         let push = super::sign_in::to_user("u1");
@@ -230,7 +230,7 @@ impl Generator {
         CommandBody::RecordReceipts { items: vec![receipt], steps: Vec::new() }
     }
 
-    /// Commands about drains, whose kinds take turns.
+    /// Returns a command about drains. Successive turns cycle through the kinds.
     fn order(&self, turn: u64) -> CommandBody {
         let [node, other] = [turn / 6, turn / 12].map(|n| cluster_proto::NodeId(n % 3 + 1));
         let (rate, terminals) = (turn as u32, 5);
@@ -280,10 +280,10 @@ impl Generator {
         }
     }
 
-    /// The first raises the level, soon after the start.
+    /// Returns a command that raises the level or, once it is raised, may change the time or the settings instead.
     fn agreement(&mut self) -> CommandBody {
         let (owed, retained) = (self.rng.random_range(10..30), self.rng.random_range(2..6));
-        // No leader proposes it before.
+        // No leader proposes `SetTime` below level 7.
         if self.tables.level() >= Level::V0_2 && self.rng.random_bool(0.3) {
             let ahead_ms = self.rng.random_range(-DAY_MS..DAY_MS);
             return CommandBody::SetTime { ahead_ms, limit: self.rng.random_range(1..4) };
@@ -301,7 +301,7 @@ impl Generator {
         CommandBody::Raise { level: Level::NEWEST, settings }
     }
 
-    /// A push that is being released, if one is found soon.
+    /// Holds or resumes a push, preferably one whose release is unfinished.
     fn hold_or_resume(&mut self) -> CommandBody {
         let pushes: Vec<_> = (0..30).map(|_| self.push()).collect();
         let phase = |push: &PushId| self.tables.push(*push)?.release.map(|release| release.phase);
@@ -313,14 +313,14 @@ impl Generator {
         }
     }
 
-    /// What an edge asked for was refused before it was proposed.
+    /// Returns the placeholder for an edge's command that was refused before it was proposed.
     fn nothing(&mut self) -> CommandBody {
         let holder = self.holder();
         self.from(&holder, Lane::Publish);
         CommandBody::Nothing
     }
 
-    /// Half of the time one that is there.
+    /// Installs one of a few keys, so that the key is often installed already.
     fn install_key(&mut self) -> CommandBody {
         let n = self.rng.random_range(0..8);
         CommandBody::InstallKey(SigningKey {
@@ -343,7 +343,7 @@ impl Generator {
         CommandBody::RecordAppReceipts(AppReceipts { app: AppId::DEFAULT, no, what, pushes })
     }
 
-    /// Set, moved on or removed; now and then by somebody who knows the one before.
+    /// Sets, advances or removes a webhook. Sometimes the command names an outdated generation.
     fn webhook(&mut self, app: AppId) -> CommandBody {
         let place = StreamCursor::deltas(app, self.rng.random_range(0..=self.index), 0);
         let known = self.tables.webhook(app, Feed::Receipts).filter(|_| self.rng.random_ratio(3, 4));
@@ -362,7 +362,7 @@ impl Generator {
             _ => {
                 let webhook = Webhook {
                     url: "https://back-end/receipts".to_owned(),
-                    // An empty one keeps that of the webhook before.
+                    // An empty secret keeps the previous webhook's secret.
                     secret: vec![7; *[0, 24].choose(&mut self.rng).unwrap()].into(),
                     expand: self.rng.random_bool(0.5),
                     kinds: if self.rng.random_bool(0.5) { Vec::new() } else { vec![1, 2, 0xf1] },
@@ -435,7 +435,7 @@ impl Generator {
     }
 }
 
-/// A change of settings that depends on a revision; every other one is outdated.
+/// Returns a change of settings that depends on a revision. Every other one is outdated.
 fn edit(turn: u64) -> CommandBody {
     let (action, app, what) = ("app.update".to_owned(), String::new(), turn.to_string());
     let act = Act { actor: Actor::default(), action, app, what, shelf: Shelf::Administration };
@@ -446,7 +446,7 @@ fn edit(turn: u64) -> CommandBody {
     }
 }
 
-/// Commands about tokens and keys, whose kinds take turns; every other one is audited.
+/// Returns a command about tokens or keys. Successive turns cycle through the kinds, and every other one is audited.
 fn access(turn: u64, now_s: u64) -> CommandBody {
     let (id, name, kid) = (turn.to_string(), "shop".to_owned(), format!("next-{}", turn / 5));
     let expires_s = now_s + turn % 3;

@@ -25,12 +25,12 @@ pub struct Store {
     pub tables: Tables,
     pub machine: StateMachine,
     pub at_ms: u64,
-    /// Everything that was applied.
+    /// All entries that were applied.
     pub log: Vec<Entry>,
-    /// Of the last entry.
+    /// The hints of the last entry.
     pub effects: Vec<Effect>,
     seqs: BTreeMap<(NodeId, Incarnation, Lane), u64>,
-    /// Last: a database whose files are gone before it is closed waits for a second.
+    /// Declared last so that it is dropped last: closing a database whose files are gone takes a second.
     directory: TempDir,
 }
 
@@ -65,7 +65,7 @@ impl Store {
         store
     }
 
-    /// Closed and opened again.
+    /// Flushes and closes the tables, and opens them again.
     pub fn reopened(self) -> Self {
         let Self { directory, tables, machine, at_ms, log, effects, seqs } = self;
         machine.flush().unwrap();
@@ -98,7 +98,7 @@ impl Store {
         self.machine.apply(vec![entry], None, &mut self.effects).unwrap();
     }
 
-    /// Several commands in one entry.
+    /// Applies several commands in one entry.
     pub fn entry(&mut self, commands: Vec<Command>) -> Vec<Applied> {
         let EntryPosition { term, index } = self.machine.applied_position();
         let position = EntryPosition { term: term.max(1), index: index + 1 };
@@ -108,7 +108,7 @@ impl Store {
         self.machine.apply(vec![entry], None, &mut self.effects).unwrap().pop().unwrap()
     }
 
-    /// The next command of a lane of the edge that a connection is on.
+    /// Applies a command as the next one on a lane of the holder's edge.
     pub fn lane(&mut self, holder: &Holder, lane: Lane, body: CommandBody) -> Applied {
         let command = self.numbered(holder, lane, body);
         self.entry(vec![command]).pop().unwrap()
@@ -134,7 +134,7 @@ impl Store {
         Opened::of(self.apply(CommandBody::OpenSession(open)))
     }
 
-    /// The connection is gone without DISCONNECT.
+    /// Ends a connection without DISCONNECT.
     pub fn lose(&mut self, holder: &Holder, expiry_s: u32) {
         self.detach(holder, expiry_s, WillFate::Publish, Vec::new());
     }
@@ -177,7 +177,7 @@ impl Store {
         self.push_to("a", kind, audience)
     }
 
-    /// A topic push.
+    /// Accepts a topic push.
     pub fn publish(&mut self, topic: &str) -> PushId {
         self.push_to(topic, PushKind::Topic, Audience::Topic)
     }
@@ -189,14 +189,14 @@ impl Store {
         }
     }
 
-    /// Steps of one connection's outbound exchanges.
+    /// Applies steps of one connection's outbound exchanges.
     pub fn steps(&mut self, holder: &Holder, steps: &[(u16, Step)]) -> Applied {
         let no = self.no(holder);
         let body = steps_of(no, holder, steps);
         self.lane(holder, Lane::Receipts, body)
     }
 
-    /// A QoS 2 PUBLISH.
+    /// Applies a QoS 2 PUBLISH.
     pub fn publish_exactly_once(&mut self, holder: &Holder, topic: &str, packet_id: u16) -> Applied {
         let exchange = Some(self.inbound(holder, packet_id));
         let accept =
@@ -263,12 +263,12 @@ impl Opened {
     }
 }
 
-/// A connection of terminal `n`.
+/// Returns a connection of terminal `n`.
 pub fn connection(n: u32, edge: u64, bind_no: u64) -> Holder {
     Holder { app: AppId::DEFAULT, terminal: id(n), edge: NodeId(edge), incarnation: Incarnation(1), bind_no }
 }
 
-/// CONNECT that resumes.
+/// Returns a CONNECT without Clean Start, which resumes an existing session.
 pub fn open(holder: &Holder, expiry_s: u32) -> OpenSession {
     let (holder, unacknowledged) = (holder.clone(), None);
     OpenSession { holder, clean_start: false, expiry_s, will: None, unacknowledged }
@@ -334,7 +334,7 @@ pub fn terminals(range: std::ops::Range<u32>) -> Vec<TerminalId> {
     range.map(id).collect()
 }
 
-/// The messages of a page, and when each expires.
+/// Returns the messages of a page, each with its expiry time.
 pub fn kept(page: RetainedPage) -> Vec<(cluster_proto::Message, Option<u64>)> {
     page.messages.into_iter().map(|kept| (kept.message, kept.expires_at_ms.map(|at| at.0))).collect()
 }
