@@ -135,7 +135,7 @@ pub struct ImportCounts {
     pub added: u64,
     /// Registered terminals for which something differs from the previous import.
     pub changed: u64,
-    /// Terminals for which nothing does.
+    /// Terminals for which nothing differs from the previous import.
     pub unchanged: u64,
     /// Devices whose app has a Carillon library.
     pub have_library: u64,

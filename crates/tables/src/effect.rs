@@ -17,7 +17,7 @@ use tokio::sync::mpsc;
 const EFFECTS_MAX: usize = 16 * 1024;
 /// Extra room for messages that are not stored: enough for the full publish lanes of four edges.
 const UNSTORED_BEYOND_MAX: usize = 256 * 1024;
-/// The most terminals of one push in [`Effect::Direct`].
+/// The maximum number of terminals of one push in [`Effect::Direct`].
 pub const DIRECT_TARGETS_MAX: usize = 8;
 
 /// Creates the queue from apply to the leader.
@@ -93,7 +93,7 @@ pub struct NewlyRegistered {
     pub id: TerminalId,
     /// The new number.
     pub no: TerminalNo,
-    /// Its temporary number, if a session has ended with that.
+    /// The terminal's temporary number, if a session under that number has ended.
     pub former: Option<TerminalNo>,
 }
 

@@ -75,7 +75,7 @@ impl<'a> Export<'a> {
     }
 }
 
-/// New tables that are being filled with the rows of an [`Export`].
+/// A new database that is being filled with the rows of an [`Export`].
 #[expect(missing_debug_implementations, reason = "the handles of RocksDB have none")]
 pub struct Import {
     db: Db,

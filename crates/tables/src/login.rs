@@ -27,7 +27,7 @@ use super::{
 };
 use crate::{Applied, Effect, Refusal};
 
-/// When a credential without a date counts as issued, unless its terminal was readmitted: before any revocation.
+/// The issue time assumed for an undated credential, unless its terminal was readmitted. Every revocation covers it.
 const UNDATED_S: u64 = 1;
 
 impl Tables {
@@ -38,7 +38,7 @@ impl Tables {
         logins
     }
 
-    /// The same with the options of the steps, both as of one moment.
+    /// Like `logins`, and also returns the options of the steps. Both are read at the same log position.
     pub fn logins_with_options(&self) -> (Logins, OptionsByStep) {
         let (logins, options) =
             self.ask(|view| Ok((read(view, &keys::logins())?, read(view, &keys::step_options())?)));
@@ -47,7 +47,7 @@ impl Tables {
         (logins, options.unwrap_or_default())
     }
 
-    /// Whether the first terminal is unknown while one of the others is known: registered, owned, or with a session.
+    /// Returns whether `here` is unknown while one of `others` is known: registered, owned, or with a session.
     pub fn is_known_elsewhere(&self, here: &(AppId, TerminalId), others: &[(AppId, TerminalId)]) -> bool {
         let is_known = |(app, id): &(AppId, TerminalId)| {
             self.terminal_no(*app, id).is_some() || self.owner(*app, id).is_some()
@@ -60,12 +60,12 @@ impl Tables {
         self.ask(|view| Ok(view.login_counts))
     }
 
-    /// One user.
+    /// Returns the user with this name.
     pub fn user(&self, app: AppId, name: &str) -> Option<UserRow> {
         self.ask(|view| read(view, &keys::user(app, name)))
     }
 
-    /// The users of an app whose names come after `after`, in that order.
+    /// Returns up to `limit` of an app's users whose names follow `after`, sorted by name.
     pub fn users(&self, app: AppId, after: &str, limit: usize) -> Vec<(String, User)> {
         self.ask(|view| {
             let from = keys::after(keys::user(app, after));
@@ -86,7 +86,7 @@ impl Tables {
         self.ask(|view| read(view, &keys::voided_users(ordinal)))
     }
 
-    /// When a credential counts as issued, unless it is void. `issued_at` is absent if it has no date.
+    /// Returns a credential's effective issue time, or `None` if it is not admitted. An undated one has no `issued_at`.
     pub fn admitted_since(&self, app: AppId, id: &TerminalId, issued_at: Option<u64>) -> Option<u64> {
         let issued_at = self.login_date(app, id, issued_at);
         (self.standing(app, id, issued_at) == Standing::Admitted).then_some(issued_at)
@@ -127,7 +127,7 @@ impl Tables {
     }
 }
 
-/// `admit` applies a login, which changes other domains too.
+/// Applies a login command. The caller supplies `admit`, because admitting a login changes other domains too.
 pub(super) fn change(
     txn: &mut Txn<'_>,
     change: LoginChange,
@@ -179,7 +179,7 @@ pub(super) fn change(
     }
 }
 
-/// Of an app that is being removed. Its users and readmissions go by their keys.
+/// Removes the login steps and ACL rules of a deleted app. The caller removes its users and readmissions by key prefix.
 pub(super) fn forget_app(txn: &mut Txn<'_>, app: AppId) -> Result<(), StoreError> {
     if let Some(mut logins) = txn.read::<Logins>(&keys::logins())? {
         keep_apps(&mut logins, |other| other != app);
@@ -211,7 +211,7 @@ fn app_of(change: &LoginChange) -> Option<AppId> {
     }
 }
 
-/// `change` is given a number that no other change has.
+/// Applies `change` to the login configuration and stores the result. `change` receives a unique change number.
 fn edit(
     txn: &mut Txn<'_>,
     change: impl FnOnce(&mut Logins, u64) -> Result<(), Refusal>,
@@ -301,7 +301,7 @@ pub(super) fn create_app(
     app::create(txn, name, quotas)
 }
 
-/// Also forgets the options of steps that were removed.
+/// Adds or replaces a login step with its options, and forgets the options of steps that were removed.
 fn set_step_with(
     txn: &mut Txn<'_>,
     step: LoginStep,

@@ -52,7 +52,7 @@ pub struct ReceiptPage {
 }
 
 impl ReceiptPage {
-    /// An empty page that continues at `next`.
+    /// Returns an empty page that continues at `next`.
     pub fn empty(next: StreamCursor) -> Self {
         Self { rows: Vec::new(), next, began_at: 0, is_end: true }
     }

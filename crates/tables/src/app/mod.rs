@@ -33,20 +33,20 @@ impl Tables {
         self.ask(|view| Ok(find(view, app)?.map(|row| row.name)))
     }
 
-    /// The app of a name.
+    /// Returns the app with this name, unless it is deleted.
     pub fn app_by_name(&self, name: &str) -> Option<AppId> {
         let view = self.view();
         view.app_names.get(name).copied().filter(|app| view.app(*app).is_some())
     }
 
-    /// All apps, by number.
+    /// Returns the number and name of every app that is not deleted, in ascending order of number.
     pub fn apps(&self) -> Vec<(AppId, String)> {
         let view = self.view();
         let live = view.apps.iter().filter(|(_, row)| row.removal.is_none());
         live.map(|(app, row)| (*app, row.name.clone())).collect()
     }
 
-    /// Whether there is an app of this number.
+    /// Returns whether the app exists and is not deleted.
     pub fn has_app(&self, app: AppId) -> bool {
         self.view().app(app).is_some()
     }
@@ -57,14 +57,14 @@ impl Tables {
         view.apps.values().any(|row| row.removal.is_some() && row.name == name)
     }
 
-    /// The apps that are deleted and not wholly removed.
+    /// Returns the deleted apps whose data is still being removed.
     pub fn apps_being_removed(&self) -> Vec<AppId> {
         let view = self.view();
         view.apps.iter().filter(|(_, row)| row.removal.is_some()).map(|(app, _)| *app).collect()
     }
 }
 
-/// An app, unless it is deleted.
+/// Returns an app's row, unless the app is deleted.
 pub(super) fn find(tables: &impl Read, app: AppId) -> Result<Option<AppRow>, StoreError> {
     Ok(read::<AppRow>(tables, &keys::app(app))?.filter(|row| row.removal.is_none()))
 }
@@ -73,7 +73,7 @@ pub(super) fn exists(txn: &Txn<'_>, app: AppId) -> Result<bool, StoreError> {
     Ok(find(txn, app)?.is_some())
 }
 
-/// All of them, deleted ones too that are not wholly removed.
+/// Returns all apps, including deleted ones that are still being removed.
 pub(super) fn all(tables: &impl Read) -> Result<Vec<(AppId, AppRow)>, StoreError> {
     let mut apps = Vec::new();
     tables.scan_prefix(&keys::apps(), &mut |key, bytes| {
@@ -84,7 +84,7 @@ pub(super) fn all(tables: &impl Read) -> Result<Vec<(AppId, AppRow)>, StoreError
     Ok(apps)
 }
 
-/// What is there before the first command: the app every cluster has.
+/// Writes the default app, which every cluster has before its first command, and returns the initial head.
 pub(super) fn create_default(put: &mut dyn FnMut(Key, Vec<u8>)) -> Head {
     let name = "default".to_owned();
     put(keys::app_name(&name), AppId::DEFAULT.encode());

@@ -26,9 +26,9 @@ pub struct AppRecord {
     pub quotas: Quotas,
     /// The maximum number of subscriptions per session, or 0 if the app sets none.
     pub subscriptions_max: u32,
-    /// Registered terminals.
+    /// The number of registered terminals.
     pub terminals: u64,
-    /// Bytes of messages: of pushes that are kept, and retained.
+    /// The size in bytes of the stored pushes and retained messages.
     pub stored_bytes: u64,
 }
 
@@ -50,19 +50,19 @@ impl Tables {
         })
     }
 
-    /// How much an app may have.
+    /// Returns an app's quotas.
     pub fn quotas_of(&self, app: AppId) -> Quotas {
         self.view().app(app).map(|row| row.quotas).unwrap_or_default()
     }
 
-    /// How much each app may have, of those that have a quota at all.
+    /// Returns the quotas of every app that has any.
     pub fn quotas(&self) -> BTreeMap<AppId, Quotas> {
         let view = self.view();
         let quotas = view.apps.iter().map(|(app, row)| (*app, row.quotas));
         quotas.filter(|(_, quotas)| *quotas != Quotas::default()).collect()
     }
 
-    /// How many subscriptions a session may have, of the apps that say.
+    /// Returns the maximum number of subscriptions per session, for each app that sets one.
     pub fn subscription_quotas(&self) -> Vec<(AppId, u32)> {
         self.ask(|view| {
             let mut quotas = Vec::new();
@@ -101,12 +101,12 @@ pub(crate) fn count(tables: &impl Read, app: AppId) -> Result<AppCount, StoreErr
     Ok(read(tables, &keys::app_count(app))?.unwrap_or_default())
 }
 
-/// It has more terminals, or fewer.
+/// Adds `by` to an app's count of registered terminals.
 pub(crate) fn count_terminals(txn: &mut Txn<'_>, app: AppId, by: i64) -> Result<(), StoreError> {
     change(txn, app, |count| count.terminals = count.terminals.saturating_add_signed(by), by)
 }
 
-/// It stores more bytes of pushes, or fewer.
+/// Adds `by` to an app's count of bytes in stored pushes.
 pub(crate) fn count_bytes(txn: &mut Txn<'_>, app: AppId, by: i64) -> Result<(), StoreError> {
     change(txn, app, |count| count.bytes = count.bytes.saturating_add_signed(by), by)
 }
@@ -123,7 +123,7 @@ fn change(
     let mut count = count(txn, app)?;
     change(&mut count);
     let key = keys::app_count(app);
-    // An app that is removed leaves nothing.
+    // An empty count has no row, so that a removed app leaves none behind.
     if count == AppCount::default() {
         txn.delete(key);
     } else {
@@ -132,7 +132,7 @@ fn change(
     Ok(())
 }
 
-/// Refuses terminals beyond what the app may have.
+/// Refuses `new` more terminals if they would exceed the app's quota.
 pub(crate) fn check_terminals(
     tables: &impl Read,
     app: AppId,
@@ -167,13 +167,13 @@ pub(crate) fn check_stored(
     Ok(if all <= most { Ok(()) } else { Err(Refusal::StoredQuota(most)) })
 }
 
-/// How much an app retains.
+/// Returns the number and size of an app's retained messages.
 pub(crate) fn retained_count(tables: &impl Read, app: AppId) -> Result<RetainedCount, StoreError> {
     Ok(read(tables, &keys::retained_count(app))?.unwrap_or_default())
 }
 
 pub(crate) fn put_retained_count(txn: &mut Txn<'_>, app: AppId, count: &RetainedCount) {
-    // An app that is removed leaves nothing.
+    // An empty count has no row, so that a removed app leaves none behind.
     if *count == RetainedCount::default() {
         txn.delete(keys::retained_count(app));
     } else {

@@ -20,12 +20,12 @@ use crate::{
 };
 
 impl Tables {
-    /// One API token.
+    /// Returns the API token with this id.
     pub fn token(&self, id: &str) -> Option<TokenRow> {
         self.ask(|view| read(view, &keys::token(id)))
     }
 
-    /// The API tokens whose ids come after `after`, in that order.
+    /// Returns up to `limit` API tokens whose ids follow `after`, sorted by id.
     pub fn tokens(&self, after: &str, limit: usize) -> Vec<TokenRow> {
         self.answered(self.scan_all(|tables| {
             let from = keys::after(keys::token(after));
@@ -39,7 +39,7 @@ impl Tables {
         }))
     }
 
-    /// Whether [`AccessChange::Expire`] has anything to do.
+    /// Returns whether [`AccessChange::Expire`] would remove a token, revocation or signing key.
     pub fn access_due(&self, now_ms: u64) -> bool {
         self.ask(|view| {
             Ok(!due(view, now_ms, 1)?.is_empty()
@@ -73,7 +73,7 @@ pub(crate) fn change(txn: &mut Txn<'_>, change: AccessChange) -> Result<Applied,
     Ok(Applied::Done)
 }
 
-/// Voids the addresses and inbox secrets that rest on a leaked key. A key that merely expires voids none.
+/// Invalidates the addresses and inbox secrets that depend on a leaked key. A key that merely expires invalidates none.
 fn void_wake_addresses(txn: &mut Txn<'_>, kid: &str) -> Result<(), StoreError> {
     for key in txn.keys(&keys::wake_apps(), usize::MAX)? {
         let mut row: WakeAppRow = txn.read(&key)?.unwrap_or_default();

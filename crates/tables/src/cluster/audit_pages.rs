@@ -25,8 +25,8 @@ use crate::{
 type Place = (Option<AppId>, Shelf);
 
 impl Tables {
-    /// The first records whose number is above `after` and whose time is not before `since_ms`, oldest first. With `app`,
-    /// only from the shelves of that app and of the cluster.
+    /// Returns the first `limit` records whose number is above `after` and whose time is not before `since_ms`, oldest
+    /// first. With `app`, reads only the shelves of that app and of the cluster.
     pub fn audit(&self, app: Option<AppId>, since_ms: u64, after: u64, limit: usize) -> Vec<AuditRow> {
         self.ask_snapshot(|tables| {
             let ordinals = |place| wanted(tables, place, |row| row.no > after && row.at_ms >= since_ms);
@@ -34,7 +34,7 @@ impl Tables {
         })
     }
 
-    /// The same for the last records whose number is below `before`, newest first.
+    /// Like `audit`, but returns the last records whose number is below `before`, newest first.
     pub fn audit_back(&self, app: Option<AppId>, since_ms: u64, before: u64, limit: usize) -> Vec<AuditRow> {
         self.ask_snapshot(|tables| {
             let ordinals = |place| {
@@ -45,8 +45,8 @@ impl Tables {
         })
     }
 
-    /// The lowest number that a record of this app can have: earlier ones with its name are of a deleted app. If the
-    /// record of a deletion may have been displaced, all records from before the oldest that is kept count as such.
+    /// Returns the lowest number that a record of this app can have; earlier records with its name belong to a deleted
+    /// app. If the record of a deletion may have been evicted, so do all records before the oldest one that is kept.
     pub fn audit_begin(&self, app: AppId, name: &str) -> u64 {
         if app == AppId::DEFAULT {
             return 0;
@@ -62,7 +62,7 @@ impl Tables {
                 if act.app == name && act.action == APP_DELETE {
                     (begin, is_deleted) = (Some(no + 1), true);
                 } else if act.app == name && act.action == APP_CREATE && is_deleted {
-                    // Only the first: repeating the call is recorded too.
+                    // Only the first creation counts, because a repeated call is recorded too.
                     (begin, is_deleted) = (Some(no), false);
                 }
                 Ok(true)
@@ -73,7 +73,7 @@ impl Tables {
     }
 }
 
-/// Up to `limit` of the records that have these ordinals on their shelves.
+/// Merges the records that `ordinals` selects on each shelf by record number, and returns up to `limit` of them.
 fn merged(
     tables: &impl Read,
     app: Option<AppId>,
@@ -81,7 +81,7 @@ fn merged(
     is_newest_first: bool,
     limit: usize,
 ) -> Result<Vec<AuditRow>, StoreError> {
-    // The next record of a shelf, by its number, and what follows it.
+    // Reads a shelf's next record, keyed by its number, and returns the remaining ordinals with it.
     let head = |place: Place, mut rest: Range<u64>| -> Result<_, StoreError> {
         let next = if is_newest_first { rest.next_back() } else { rest.next() };
         let Some(ordinal) = next else { return Ok(None) };
@@ -102,7 +102,7 @@ fn merged(
     Ok(rows)
 }
 
-/// The shelves of the cluster, and those of one app or of all.
+/// Returns the shelves of the cluster, and those of `app` or, for `None`, of all apps.
 fn places(tables: &impl Read, app: Option<AppId>) -> Result<Vec<Place>, StoreError> {
     let apps: BTreeSet<_> = match app {
         Some(app) => BTreeSet::from([app]),
@@ -116,13 +116,13 @@ fn places(tables: &impl Read, app: Option<AppId>) -> Result<Vec<Place>, StoreErr
     Ok(Shelf::OF_CLUSTER.into_iter().map(|shelf| (None, shelf)).chain(of_apps).collect())
 }
 
-/// The ordinals of the records on a shelf.
+/// Returns the ordinals of the records that a shelf still holds.
 fn kept(tables: &impl Read, (app, shelf): Place) -> Result<Range<u64>, StoreError> {
     let count: u64 = read(tables, &keys::audit_count(app, shelf))?.unwrap_or(0);
     Ok(count.saturating_sub(RECORDS_MAX)..count)
 }
 
-/// The ordinals from the first wanted record on, found by halving.
+/// Finds the first wanted record by binary search, and returns the ordinals from there to the end of the shelf.
 fn wanted(
     tables: &impl Read,
     place: Place,

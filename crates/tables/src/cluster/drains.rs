@@ -11,19 +11,19 @@ use crate::{
 };
 
 impl Tables {
-    /// The drains and the rebalance that are in force.
+    /// Returns the drains and the rebalance that are in force.
     pub fn orders(&self) -> Orders {
         self.ask(|view| read(view, &keys::orders())).unwrap_or_default()
     }
 
-    /// Whether an operator has drained this node.
+    /// Returns whether an operator has drained this node.
     pub fn is_drained(&self, node: NodeId) -> bool {
         self.orders().drains.contains_key(&node)
     }
 }
 
-/// Apply makes this check, not the proposer, so that of two drains that rely on each other's node only the first
-/// succeeds.
+/// Drains a node, unless all nodes that it relies on are drained. Apply makes this check, not the proposer, so that of
+/// two drains that rely on each other's node only the first succeeds.
 pub(crate) fn drain(
     txn: &mut Txn<'_>,
     node: NodeId,

@@ -33,7 +33,7 @@ use super::{
 use crate::{Applied, Effect};
 
 impl Tables {
-    /// Which of the control groups of the cluster keeps these tables.
+    /// Returns the partition (the control group) that these tables belong to.
     pub fn partition(&self) -> Partition {
         self.view().agreed.partition
     }

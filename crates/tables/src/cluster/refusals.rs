@@ -21,7 +21,7 @@ use crate::storage::{
     txn::Txn,
 };
 
-/// Remembers the refusal of a command that is no bundle.
+/// Remembers the refusal of a command that is not a bundle.
 pub(crate) fn remember(txn: &mut Txn<'_>, origin: &Origin, reason: RefuseReason) -> Result<(), StoreError> {
     let mut results = BundleResults::default();
     results.set(0, Err(reason));
@@ -64,7 +64,7 @@ fn append(txn: &mut Txn<'_>, origin: &Origin, results: BundleResults) -> Result<
         let oldest = txn.keys(&keys::refusals_of(origin.edge, place(origin.lane)), 2)?;
         oldest.into_iter().filter(|key| *key < needed).for_each(|key| txn.delete(key));
     }
-    // Apply admits a lane's numbers in order.
+    // The row stays sorted, because apply admits a lane's commands in sequence order.
     row.0.push((origin.seq, results));
     txn.put(key_of(origin.seq), &row);
     Ok(())

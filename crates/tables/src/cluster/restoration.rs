@@ -22,13 +22,13 @@ use crate::{
 pub(crate) const RESTART_REQUESTED: u64 = u64::MAX;
 
 impl Tables {
-    /// What the last restore or recovery left, if there was one.
+    /// Returns the state that the last restore or recovery left, if there was one.
     pub fn restoration(&self) -> Option<Restoration> {
         self.ask(|view| read(view, &keys::restoration()))
     }
 
-    /// Whether this cluster is a rehearsal. A rehearsal has production's settings, and must not use the buckets, CAs
-    /// and other services that those name.
+    /// Returns whether this cluster is a rehearsal. A rehearsal has production's settings, and must not use the
+    /// buckets, CAs and other services that those name.
     pub fn is_rehearsal(&self) -> bool {
         // Negated, so that a failed read, which returns `false`, counts as a rehearsal.
         !self.ask(|view| {
@@ -36,7 +36,7 @@ impl Tables {
         })
     }
 
-    /// Whether bridges, webhooks, login hooks and key fetches are paused. In a rehearsal, they always are.
+    /// Returns whether bridges, webhooks, login hooks and key fetches are paused. In a rehearsal, they always are.
     pub fn is_outbound_paused(&self) -> bool {
         // Negated, so that a failed read, which returns `false`, counts as paused.
         !self.ask(|view| {
@@ -44,18 +44,18 @@ impl Tables {
         })
     }
 
-    /// The logins to decide by: while outbound traffic is paused, steps that would call a server fail.
+    /// Returns the login configuration in force: while outbound traffic is paused, steps that would call a server fail.
     pub fn logins_in_force(&self) -> (Logins, OptionsByStep) {
         let (logins, options) = self.logins_with_options();
         (if self.is_outbound_paused() { logins.without_calls() } else { logins }, options)
     }
 
-    /// Whether terminals are sent nothing.
+    /// Returns whether delivery to terminals is paused.
     pub fn is_delivery_paused(&self) -> bool {
         self.restoration().is_some_and(|state| state.is_delivery_paused)
     }
 
-    /// The restores and recoveries after a log index, as one gap.
+    /// Returns the restores and recoveries after a log index, merged into one gap.
     pub fn gap_after(&self, index: u64) -> Option<Gap> {
         let later = self.ask(gaps).into_iter().filter(|gap| index < gap.index);
         later.reduce(|first, last| Gap { from_ms: first.from_ms, ..last })
@@ -77,7 +77,7 @@ pub(crate) fn change(txn: &mut Txn<'_>, change: RestorationChange) -> Result<App
     Ok(Applied::Done)
 }
 
-/// Gives terminals the whole time of each open fallback again: their receipts may be lost, or delivery was paused.
+/// Restarts the deadline of each open fallback, because receipts may have been lost, or delivery was paused.
 pub(crate) fn restart_deadlines(txn: &mut Txn<'_>) {
     if txn.agreed.has_fallbacks {
         txn.agreed.must_restart_deadlines = false;
@@ -98,7 +98,7 @@ pub(crate) fn request_deadline_restart(txn: &mut Txn<'_>) {
     }
 }
 
-/// Oldest first.
+/// Returns the gaps that restores and recoveries have left, oldest first.
 pub(crate) fn gaps(tables: &impl Read) -> Result<Vec<Gap>, StoreError> {
     Ok(read::<Gaps>(tables, &keys::gaps())?.unwrap_or_default().0)
 }

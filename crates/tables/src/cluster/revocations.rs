@@ -22,16 +22,16 @@ use crate::{
     },
 };
 
-/// Revocations, each with the time of the log at which it is forgotten.
+/// Revocations, each with the log time at which it is removed.
 type Standing = Vec<(Revocation, u64)>;
 
 impl Tables {
-    /// The API tokens that are void.
+    /// Returns the revocations of API tokens, of the cluster and of all apps.
     pub fn revocations(&self) -> Vec<Revocation> {
         self.ask(rooms).into_iter().flat_map(|(_, all)| all).map(|(revocation, _)| revocation).collect()
     }
 
-    /// Changes whenever [`Self::revocations`] does, and is cheap to ask for.
+    /// Returns a number that changes whenever [`Self::revocations`] does. Cheap to call.
     pub fn revocations_version(&self) -> u64 {
         self.ask(|view| read(view, &keys::revocations_version())).unwrap_or(0)
     }
@@ -62,7 +62,7 @@ pub(super) fn revoke_all(
     Ok(Applied::Done)
 }
 
-/// How many revocations an app may have now. One half of the apps' space is reserved for them in equal parts; they
+/// Returns how many revocations an app may have now. Half of the apps' space is reserved for them in equal parts; they
 /// share the other half.
 fn capacity(txn: &Txn<'_>, app: AppId) -> Result<usize, StoreError> {
     const HALF: usize = ALL_APP_REVOCATIONS_MAX / 2;
@@ -73,7 +73,7 @@ fn capacity(txn: &Txn<'_>, app: AppId) -> Result<usize, StoreError> {
     Ok(wanted.min(ALL_APP_REVOCATIONS_MAX.saturating_sub(of_others)))
 }
 
-/// The revocations of a room and the new ones, without those that the new ones make needless.
+/// Returns a room's revocations with the new ones added, and without the earlier ones that those cover.
 fn with_added(
     txn: &Txn<'_>,
     room: Option<AppId>,
@@ -113,7 +113,7 @@ pub(super) fn expire(txn: &mut Txn<'_>) -> Result<(), StoreError> {
     Ok(())
 }
 
-/// The tokens of a deleted app are void anyway.
+/// Removes the revocations of a deleted app, whose tokens are invalid anyway.
 pub(crate) fn forget_app(txn: &mut Txn<'_>, app: AppId) -> Result<(), StoreError> {
     if !standing(txn, Some(app))?.is_empty() {
         store(txn, Some(app), Vec::new());
@@ -121,7 +121,7 @@ pub(crate) fn forget_app(txn: &mut Txn<'_>, app: AppId) -> Result<(), StoreError
     Ok(())
 }
 
-/// The cluster's room, and those of the apps that have revocations.
+/// Returns the cluster's room, and those of the apps that have revocations.
 fn rooms(tables: &impl Read) -> Result<Vec<(Option<AppId>, Standing)>, StoreError> {
     let mut rooms = vec![(None, standing(tables, None)?)];
     tables.scan_prefix(&keys::revoked_tokens_of_apps(), &mut |key, bytes| {

@@ -20,27 +20,27 @@ use crate::{
     },
 };
 
-/// Keys and revocations are kept this much longer than tokens need them: the clock of some node may be behind.
+/// How long keys and revocations are kept after their tokens have expired, because a node's clock may be behind.
 pub(super) const CLOCKS_DIFFER_MS: u64 = 24 * 3_600_000;
 
-/// A key that is installed, without its secret. Times are the log's.
+/// An installed signing key, without its secret. All times are log times.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyRecord {
-    /// Its id.
+    /// The key id.
     pub kid: String,
-    /// When it signed.
+    /// The period in which the key signed.
     pub signed: KeyRow,
-    /// When it is removed; absent for the one that signs.
+    /// When the key is removed, or `None` for the key that currently signs.
     pub expires_at_ms: Option<u64>,
 }
 
 impl Tables {
-    /// The key that signs: the newest.
+    /// Returns the key that signs, which is the newest installed key.
     pub fn signing_key(&self) -> Option<SigningKey> {
         self.ask(installed).pop().map(|(_, key)| key)
     }
 
-    /// The keys that verify, oldest first.
+    /// Returns the keys that verify, oldest first: the installed keys, and then the announced one.
     pub fn public_keys(&self) -> Vec<PublicKey> {
         self.ask(|view| {
             let all = installed(view)?.into_iter().map(|(_, key)| key).chain(read(view, &keys::next_key())?);
@@ -48,12 +48,12 @@ impl Tables {
         })
     }
 
-    /// The keys that are installed, oldest first.
+    /// Returns the installed keys, oldest first.
     pub fn key_records(&self) -> Vec<KeyRecord> {
         self.ask(records)
     }
 
-    /// The id of the key that is announced and not installed.
+    /// Returns the id of the key that is announced but not installed yet.
     pub fn next_kid(&self) -> Option<String> {
         self.ask(|view| read::<SigningKey>(view, &keys::next_key())).map(|key| key.kid)
     }
@@ -92,7 +92,7 @@ pub(crate) fn of_rehearsals(tables: &impl Read) -> Result<Vec<String>, StoreErro
     Ok(all.map(|key| key.kid).filter(|kid| kid.starts_with(REHEARSAL_KEY_PREFIX)).collect())
 }
 
-/// The ids of those that nothing valid depends on.
+/// Returns the ids of the replaced keys whose tokens and credentials have all expired.
 pub(super) fn expired(tables: &impl Read, now_ms: u64) -> Result<Vec<String>, StoreError> {
     let is_over = |key: &KeyRecord| key.expires_at_ms.is_some_and(|at_ms| at_ms <= now_ms);
     Ok(records(tables)?.into_iter().filter(is_over).map(|key| key.kid).collect())
@@ -133,7 +133,7 @@ pub(super) fn retire(txn: &mut Txn<'_>, kid: &str) -> Result<(), StoreError> {
     withdraw(txn, kid)
 }
 
-/// It is not the next key any more.
+/// Removes the announced key if it has this id.
 fn withdraw(txn: &mut Txn<'_>, kid: &str) -> Result<(), StoreError> {
     if txn.read::<SigningKey>(&keys::next_key())?.is_some_and(|next| next.kid == kid) {
         txn.delete(keys::next_key());

@@ -17,18 +17,18 @@ use crate::{
     },
 };
 
-/// Bytes of filters that each app may choose whatever other apps have chosen, from level 8 on.
+/// The bytes of filters that each app may choose regardless of other apps' choices, from level 8 on.
 const OWN_LEN: usize = 2 * 1024;
-/// The bound of all choices with those bytes: enough for 2,048 apps, and less than a frame.
+/// The size limit of all choices, including those allowances: enough for 2,048 apps, and less than a frame.
 const WITH_OWN_LEN_MAX: usize = CHOICES_LEN_MAX + 2_048 * OWN_LEN;
 
 impl Tables {
-    /// Which events apps want.
+    /// Returns the kinds of events that each app has chosen to record.
     pub fn event_choices(&self) -> Choices {
         self.ask(all)
     }
 
-    /// [`Choices::changes`], without reading them.
+    /// Returns [`Choices::changes`] without reading the choices.
     pub fn event_choices_changed(&self) -> u64 {
         self.view().agreed.choices_changed
     }

@@ -23,47 +23,47 @@ use crate::{
     },
 };
 
-/// Bytes of events removed by one command: they are read for it.
+/// The maximum bytes of events that one command removes, because it has to read them.
 const PURGE_LEN_MAX: usize = 8 * 1024 * 1024;
 
-/// A page of a stream.
+/// A page of an app's event stream.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct EventPage {
-    /// In order, with their ids.
+    /// The events with their ids, oldest first.
     pub events: Vec<(u64, Event)>,
-    /// Some between the place and these were removed, or may have been lost.
+    /// Whether events between the cursor and this page were removed, or may have been lost.
     pub has_missed: bool,
-    /// The restores and recoveries between the place and these, as one gap.
+    /// The restores and recoveries between the cursor and this page, merged into one gap.
     pub lost: Option<Gap>,
-    /// The id to go on after.
+    /// The id after which the next page begins.
     pub upto: u64,
-    /// There are more already.
+    /// Whether more events or a gap follow this page.
     pub has_more: bool,
 }
 
 impl Tables {
-    /// Before the oldest event that an app keeps.
+    /// Returns the cursor before the oldest stored event of an app.
     pub fn events_begin(&self, app: AppId) -> StreamCursor {
         StreamCursor::events(app, self.ask(|view| begin(view, app)))
     }
 
-    /// After its newest.
+    /// Returns the cursor after the newest event of an app.
     pub fn events_end(&self, app: AppId) -> StreamCursor {
         StreamCursor::events(app, self.ask(|view| end(view, app)))
     }
 
-    /// The events after a place.
+    /// Returns the page of events that follows a cursor.
     pub fn events(&self, from: StreamCursor, limits: PageLimits) -> EventPage {
         let page = self.ask_snapshot(|tables| page(tables, from.app(), from.index(), limits).map(Some));
         page.unwrap_or_else(|| EventPage { upto: from.index(), ..EventPage::default() })
     }
 
-    /// Whether an app has events from before `before_ms`, or more than `bytes_max` bytes of them.
+    /// Returns whether any app has events from before `before_ms`, or more than `bytes_max` bytes of events.
     pub fn events_due(&self, before_ms: u64, bytes_max: u64) -> bool {
         self.ask(counts).iter().any(|(_, count)| is_due(count, before_ms, bytes_max))
     }
 
-    /// Bytes of the events of all apps.
+    /// Returns the size in bytes of the stored events of all apps.
     pub fn events_kept(&self) -> u64 {
         self.ask(counts).iter().map(|(_, count)| count.bytes).sum()
     }
@@ -73,18 +73,18 @@ pub(crate) fn count(tables: &impl Read, app: AppId) -> Result<EventCount, StoreE
     Ok(read(tables, &keys::event_count(app))?.unwrap_or_default())
 }
 
-/// The id to read after for all that is kept: behind the gaps that precede it.
+/// Returns the id to read after to get all stored events, skipping the gaps that precede them.
 fn begin(tables: &impl Read, app: AppId) -> Result<u64, StoreError> {
     let removed = count(tables, app)?.removed;
     Ok(gap_before_next(tables, app, removed)?.map_or(removed, |gap| gap.event))
 }
 
-/// The id to read after for what happens from now on: behind all gaps.
+/// Returns the id to read after to get only future events, skipping all gaps.
 pub(crate) fn end(tables: &impl Read, app: AppId) -> Result<u64, StoreError> {
     Ok(count(tables, app)?.last.max(gaps(tables)?.last().map_or(0, |gap| gap.event)))
 }
 
-/// The gaps between an id and the next event that is kept, as one.
+/// Returns the gaps between an id and the next stored event, merged into one.
 fn gap_before_next(tables: &impl Read, app: AppId, after: u64) -> Result<Option<Gap>, StoreError> {
     let mut later = gaps(tables)?;
     later.retain(|gap| gap.event > after);
@@ -141,7 +141,7 @@ fn page(tables: &impl Read, app: AppId, after: u64, limits: PageLimits) -> Resul
     Ok(page)
 }
 
-/// Nothing of an app that is deleted.
+/// Appends an event to an app's stream, unless the app is deleted.
 pub(crate) fn append(
     txn: &mut Txn<'_>,
     app: AppId,
@@ -157,7 +157,7 @@ pub(crate) fn append(
     if count.last == count.removed {
         count.first_at_ms = at_ms;
     }
-    // With the count of commands, which leaps in a cluster that is restored: no id ever means two events.
+    // Ids follow the count of commands, which jumps ahead in a restore, so no id is used for two events.
     count.last = txn.head.commands.max(count.last + 1);
     let key = keys::event(app, count.last);
     let bytes = Event { at_ms, terminal, edge, what }.encode();
@@ -167,7 +167,7 @@ pub(crate) fn append(
     Ok(())
 }
 
-/// Removes the oldest events of streams that are too old or too many.
+/// Removes the oldest events of each stream that has events from before `before_ms` or exceeds `bytes_max`.
 pub(crate) fn purge(
     txn: &mut Txn<'_>,
     before_ms: u64,
@@ -195,7 +195,7 @@ pub(crate) fn purge(
             },
         )?;
         if is_empty {
-            // Whatever was counted: the removal of its app may have taken rows.
+            // Reset the count even if it disagrees, because the removal of the app may have deleted rows.
             (count.removed, count.bytes) = (count.last, 0);
         }
         removed.into_iter().for_each(|key| txn.delete(key));

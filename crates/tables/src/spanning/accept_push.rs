@@ -33,7 +33,7 @@ use crate::{
 };
 
 impl Tables {
-    /// Whether a push that is kept has this idempotency key.
+    /// Returns whether a stored push of the app has this idempotency key.
     pub fn knows_key(&self, app: AppId, key: &str) -> bool {
         self.ask(|view| Ok(view.get(&keys::idempotency(app, key))?.is_some()))
     }
@@ -47,7 +47,7 @@ pub(crate) fn accept(
     accept_as(txn, origin, accept, Call::default())
 }
 
-/// A PUBLISH is an event as often as it is accepted: not when it is refused, nor when QoS 2 brings it again.
+/// Accepts a PUBLISH and records it as an event, unless it is refused or repeats an accepted QoS 2 PUBLISH.
 pub(crate) fn accept_as_event(
     txn: &mut Txn<'_>,
     origin: &Origin,
@@ -170,7 +170,7 @@ fn accept_as(
         return Ok(Applied::Refused(refusal));
     }
     let provenance = provenance::of_call(&call, &audience, ttl_ms);
-    // Whom a push is owed to follows from its audience, whoever wrote the message.
+    // The audience decides the kind of the push, whatever kind the proposer has put in the message.
     message.kind = audience.kind();
     let about = About { online: online.as_ref(), ..About::message(&message, txn.true_ms()) };
     let audience = match audience::resolve_or_confirm(txn, &audience, &about, call.resolved)? {
@@ -213,7 +213,7 @@ fn accept_as(
     Ok(Applied::Accepted { push, audience: len, repeated: false })
 }
 
-/// Now or never. A share has the push's time to live to find a member.
+/// Accepts a push and drops it for offline terminals. It stays pending for shares, which may find a member in time.
 fn accept_now(txn: &mut Txn<'_>, push: AcceptPush, call: Call<'_>) -> Result<Applied, StoreError> {
     let online = push.online.clone().unwrap_or_default();
     let answer = accept_as(txn, None, push, call)?;
@@ -256,8 +256,8 @@ pub(super) fn answered_before(
     }))
 }
 
-/// A QoS 2 PUBLISH is taken once ([MQTT-4.3.3-10]). One of a connection that does not hold the session any more is
-/// refused: its terminal sends it again over the connection that does, and may be past its PUBREL there already.
+/// Returns the result for a QoS 2 PUBLISH that must not be accepted: a duplicate ([MQTT-4.3.3-10]), or one from a
+/// connection that has lost the session. The terminal resends the latter, and may already have sent its PUBREL.
 pub(super) fn taken_before(
     txn: &Txn<'_>,
     origin: Option<&Origin>,

@@ -18,13 +18,13 @@ use crate::{
 };
 
 impl Tables {
-    /// Without those of apps that are deleted; absent: there never was one.
+    /// Returns the bridges, without those of deleted apps, or `None` if the cluster has never had a bridge.
     pub fn bridges(&self) -> Option<Vec<Bridge>> {
         let Bridges(all) = self.ask(|view| read(view, &keys::bridges()))?;
         Some(all.into_iter().filter(|bridge| self.has_app(bridge.app)).collect())
     }
 
-    /// The bridge that has this id in this app. Most ids are ruled out without a read.
+    /// Returns the app's bridge with this terminal id. Most ids are ruled out without a read.
     pub fn bridge_with(&self, app: AppId, id: &TerminalId) -> Option<Bridge> {
         let all = id.as_str().starts_with(TERMINAL_PREFIX).then(|| self.bridges())??;
         all.into_iter().find(|bridge| bridge.app == app && bridge.terminal == *id)
@@ -98,7 +98,7 @@ pub(crate) fn remove(txn: &mut Txn<'_>, name: String) -> Result<Applied, StoreEr
     Ok(Applied::Done)
 }
 
-/// Of an app that is being removed. Their sessions have gone with all others.
+/// Removes the bridges of a deleted app. Their sessions were removed with the app's other sessions.
 pub(super) fn forget_app(txn: &mut Txn<'_>, app: AppId) -> Result<(), StoreError> {
     if let Some(Bridges(mut all)) = txn.read(&keys::bridges())? {
         all.extract_if(.., |bridge| bridge.app == app).for_each(|bridge| forget_record(txn, &bridge));

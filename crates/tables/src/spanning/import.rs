@@ -16,7 +16,7 @@ use crate::{
 };
 
 impl Tables {
-    /// Whether a topic has a retained message.
+    /// Returns whether a topic has a retained message.
     pub fn retains(&self, app: AppId, topic: &str) -> bool {
         self.ask(|view| Ok(view.get(&keys::retained(app, topic))?.is_some()))
     }

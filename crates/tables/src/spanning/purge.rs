@@ -33,8 +33,8 @@ const DUE_SOON_MS: u64 = 10_000;
 const POSTPONED_MS: u64 = 3_600_000;
 /// The queue is read in pages of this many keys, because a key may stand for a whole bundle.
 const PAGE_LEN: usize = 128;
-/// So many rows of single pushes in a bundle, such as idempotency keys and labels, count as one item of a step. Apply
-/// depends on this.
+/// The number of per-push rows in a bundle, such as idempotency keys and labels, that count as one item of a step.
+/// Apply depends on this.
 const ROWS_PER_ITEM: usize = 16;
 
 /// Purges about `limit` of a sender's pushes, oldest first. The due pushes of a bundle go together.
@@ -98,7 +98,7 @@ pub(super) struct Step {
     pushes: usize,
     /// See [`PURGED_PER_STEP_MAX`].
     items: usize,
-    /// The rows that it has changed, apart from the few that every push has.
+    /// The rows that the step has changed, apart from the few that every push has.
     rows: u64,
 }
 
@@ -214,7 +214,7 @@ fn remove_alone(txn: &mut Txn<'_>, push: &PushSets) -> Result<u64, StoreError> {
     remove_indexes(txn, row.app, id, row.idempotency.as_deref())?;
     count_removed(txn, row.app, id, row.size)?;
     if push.keyed().is_some() {
-        // A mark that the leader did not come to: there is nobody left to replace anything for.
+        // The leader may not have finished the search for pushes to replace, and no terminal is left that needs it.
         txn.delete(keys::collapse(id));
     }
     let sender = sets::sender_of_row(txn, id)?;
@@ -246,7 +246,7 @@ fn count_removed(txn: &mut Txn<'_>, app: AppId, last: PushId, size: u64) -> Resu
     deltas::forget(txn, app, last)
 }
 
-/// Moves the counter over what is purged, so that nothing scans over it again.
+/// Advances `oldest_push` past the purged pushes, so that later scans skip them.
 pub(super) fn find_oldest(txn: &mut Txn<'_>) -> Result<(), StoreError> {
     txn.write_bundles();
     let last = txn.push_id(txn.head.last_push);

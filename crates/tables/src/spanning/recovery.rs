@@ -37,11 +37,11 @@ use crate::{
 pub struct Plan {
     /// The new cluster never calls out and never fences.
     pub is_rehearsal: bool,
-    /// It fences the old cluster even if that has a majority.
+    /// The new cluster fences the old one even if that has a majority.
     pub replaces: bool,
-    /// It delivers nothing until it is resumed.
+    /// The new cluster delivers nothing until it is resumed.
     pub holds: bool,
-    /// It does not pause outbound traffic, whatever it finds.
+    /// The new cluster does not pause outbound traffic, whatever the command has found.
     pub never_pauses: bool,
     /// Releases that have come due go out, and fallbacks are not held.
     pub sends_overdue: bool,
@@ -53,23 +53,23 @@ pub struct Plan {
     pub new_key: Option<SigningKey>,
 }
 
-/// How the new cluster begins.
+/// The starting state of the successor cluster.
 #[derive(Clone, Debug)]
 pub struct Recovery {
-    /// Where its log begins.
+    /// The position at which the successor's log begins.
     pub position: EntryPosition,
-    /// Milliseconds since the epoch.
+    /// The wall-clock time of the recovery, in milliseconds since the epoch.
     wall_ms: u64,
-    /// Unless the tables have their own.
+    /// The settings to use if the tables have none.
     settings: ClusterSettings,
-    /// For the audit log.
+    /// The action to record in the audit log.
     act: Act,
     old: OldCluster,
     plan: Plan,
 }
 
 impl Recovery {
-    /// `known`: the latest term and index of the old cluster that are known here.
+    /// Creates a recovery whose log begins beyond `known`, the latest known term and index of the old cluster.
     pub fn new(
         known: EntryPosition,
         lost: LostPeriod,
@@ -84,7 +84,7 @@ impl Recovery {
         Self { position, wall_ms, settings, act, old, plan }
     }
 
-    /// `before`: the state of the old cluster, if that was restored or recovered itself. Its pauses stay in force.
+    /// Builds the successor's restoration state. `before` is the old cluster's, if any, and its pauses stay in force.
     fn restoration(&self, at_ms: u64, before: Option<&Restoration>, held: &[PushId]) -> Restoration {
         let plan = &self.plan;
         let inherited = before.filter(|_| !plan.never_pauses);
@@ -116,7 +116,7 @@ impl Recovery {
     }
 }
 
-/// Returns the pushes whose release it held.
+/// Converts the tables, and returns the pushes whose release is now held.
 pub(crate) fn apply(txn: &mut Txn<'_>, new: &Recovery) -> Result<Vec<PushId>, StoreError> {
     let from_ms = txn.agreed.time.true_ms(txn.head.at_ms);
     txn.head.at_ms = txn.head.at_ms.max(txn.agreed.time.log_ms(new.wall_ms));

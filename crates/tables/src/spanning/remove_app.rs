@@ -43,7 +43,7 @@ pub(crate) fn step(txn: &mut Txn<'_>, app: AppId, limit: u32) -> Result<Applied,
     txn.budget.grant(txn.agreed.step_rows);
     let next = match removal {
         Removal::Pending(after) => settle_pushes(txn, app, after, limit)?,
-        // Each has some rows of its own, and may be owed thousands of pushes.
+        // A terminal has several rows of its own, and may be owed thousands of pushes.
         Removal::Terminals => {
             remove_terminals(txn, app, limit.div_ceil(8).min(txn.budget.items(ROWS_PER_TERMINAL)))?
         }
@@ -58,7 +58,7 @@ pub(crate) fn step(txn: &mut Txn<'_>, app: AppId, limit: u32) -> Result<Applied,
     Ok(Applied::Done)
 }
 
-/// Registered terminals, and the sessions of others.
+/// Removes up to `limit` of the app's registered terminals and sessions of unregistered clients.
 fn remove_terminals(txn: &mut Txn<'_>, app: AppId, limit: usize) -> Result<Removal, StoreError> {
     let mut ids = Vec::new();
     let mut nos = Vec::new();
@@ -80,7 +80,7 @@ fn remove_terminals(txn: &mut Txn<'_>, app: AppId, limit: usize) -> Result<Remov
     }
     registry::remove(txn, app, &registered)?;
     ending::end_in_silence(txn, &temporary)?;
-    // A client is not found by its id any more; its number waits. A remnant of its session is found again next time.
+    // Remove each client's id, while its number waits to be freed. A client with a remnant is retried in the next step.
     for (id, no) in ids.into_iter().zip(nos).filter(|(_, no)| !no.is_registered()) {
         match txn.get(&keys::session(no))? {
             Some(_) => is_last = false,
@@ -92,8 +92,8 @@ fn remove_terminals(txn: &mut Txn<'_>, app: AppId, limit: usize) -> Result<Remov
     Ok(if is_last { Removal::Pushes(PushId(0)) } else { Removal::Terminals })
 }
 
-/// Its pushes among the next ones of all apps, each with when it was settled; and the last that was looked at, unless there
-/// are no more.
+/// The app's pushes in one scan of all apps' pushes, each with the time at which it settled; and the last push that was
+/// scanned, or `None` if no more follow.
 type Next = (Vec<(PushId, Option<u64>)>, Option<PushId>);
 
 fn next_pushes(txn: &mut Txn<'_>, app: AppId, after: PushId, limit: usize) -> Result<Next, StoreError> {
@@ -112,7 +112,7 @@ fn next_pushes(txn: &mut Txn<'_>, app: AppId, after: PushId, limit: usize) -> Re
             if row.app == app {
                 found.push((last, row.settled_at_ms));
                 if txn.level() >= Level::V0_2 {
-                    // Rows of a small push, blocks of a broad one.
+                    // Approximates the rows of a small push, or the blocks of a broad one.
                     work += (row.audience_len.min(64) / 4 + row.audience_len / 4_096) as usize;
                 }
             }
@@ -126,7 +126,7 @@ fn settle_pushes(txn: &mut Txn<'_>, app: AppId, after: PushId, limit: usize) -> 
     let (found, last) = next_pushes(txn, app, after, limit)?;
     for (push, _) in found.into_iter().filter(|(_, settled_at_ms)| settled_at_ms.is_none()) {
         let Some(mut sets) = PushSets::open(txn, push)? else { continue };
-        // It may be waiting for its audience.
+        // The push may still be waiting for its late audience.
         audience_filter::forget(txn, &sets)?;
         let pending = sets.in_state(txn, State::Pending)?;
         sets.settle(txn, &pending, State::Dropped(DropReason::TerminalDeleted))?;
@@ -178,7 +178,7 @@ fn return_numbers(
     Ok(next)
 }
 
-/// Whether nothing is left.
+/// Removes up to `limit` of the app's remaining rows, and returns whether none are left.
 fn remove_rest(txn: &mut Txn<'_>, app: AppId, limit: usize) -> Result<bool, StoreError> {
     let mut left = limit - users::forget_app(txn, app, limit)?;
     let of_terminals =

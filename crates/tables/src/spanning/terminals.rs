@@ -65,14 +65,14 @@ pub(crate) fn register_new(
     }
 }
 
-/// Deletes terminals with all that is theirs. What remains is until when their credentials are void: an old one must
-/// not let anybody in who registers the id again. Those that one entry has no room for stay as they are.
+/// Deletes as many of the terminals as one entry has room for, with all their state. Their credentials stay revoked, so
+/// that an old credential is not valid for a terminal that registers the same id again.
 pub(crate) fn delete(txn: &mut Txn<'_>, app: AppId, terminals: &TerminalSet) -> Result<Applied, StoreError> {
     let Some(row) = app::find(txn, app)? else { return Ok(Applied::Refused(Refusal::UnknownApp)) };
     let nos = registry::registered_of(txn, app, terminals)?;
     let (now, later) = nos.split_at(clear(txn, app, &nos)?);
     let deleted = registry::remove(txn, app, now)?;
-    // The largest time any of them may have been issued at: one issued in the second of a revocation is dated after it.
+    // The latest possible issue time. A credential issued in the same second as a revocation is dated after it.
     let mut issued_until = (txn.true_ms() / 1_000).max(row.revoked_until.saturating_add(1));
     for (_, id) in &deleted {
         let before = txn.read::<u64>(&keys::revoked(app, id))?.unwrap_or(0);
@@ -109,7 +109,7 @@ pub(super) fn clear(txn: &mut Txn<'_>, app: AppId, nos: &[TerminalNo]) -> Result
 /// Like [`clear`] for all the terminals, below level 9.
 pub(super) fn clear_at_once(txn: &mut Txn<'_>, nos: &[TerminalNo]) -> Result<(), StoreError> {
     let set: RoaringBitmap = nos.iter().map(|no| no.0).collect();
-    // Before their sessions end, which would settle what they are owed for that reason.
+    // Settle first, because ending the sessions would drop the pending pushes with another reason.
     abandon::all(txn, &set, State::Dropped(DropReason::TerminalDeleted))?;
     ending::end_in_silence(txn, nos)
 }

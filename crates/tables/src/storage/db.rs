@@ -292,7 +292,7 @@ pub(super) fn prefix(key: &[u8]) -> Prefix {
 pub(crate) struct Snapshot<'a> {
     db: &'a Db,
     rocks: rocksdb::Snapshot<'a>,
-    /// Saves decoding a bundle once for each of its pushes.
+    /// The bundle that was read last, which saves decoding a bundle once for each of its pushes.
     last_read: Mutex<Option<Arc<Bundle>>>,
 }
 

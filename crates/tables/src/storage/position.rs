@@ -1,4 +1,4 @@
-//! Positions in the Raft log, which say how much of it the tables have applied.
+//! Positions in the Raft log, which record how much of it the tables have applied.
 
 use cluster_proto::PushId;
 

@@ -91,9 +91,9 @@ pub(crate) struct Txn<'a> {
     pub(crate) noted: Noted,
     /// The terminals whose previous users are signed out when the current command ends.
     pub(crate) users_left: Vec<(AppId, TerminalNo)>,
-    /// What the current command says of the pushes in flight to such terminals.
+    /// The pushes in flight to such terminals, as the current command reports them.
     pub(crate) handed: Option<Box<cluster_proto::sign_in::HandedPushes>>,
-    /// The late audience that the current command brings along.
+    /// The resolved late audience that the current command carries.
     pub(crate) resolved: Option<Box<cluster_proto::command::ResolvedLate>>,
     /// The pushes that waited for a user whom the current command has given a terminal.
     pub(crate) users_found: Vec<PushId>,

@@ -48,7 +48,7 @@ pub(crate) struct View {
     pub(crate) young: Young,
     /// The filed bundle that was read last since the commit, because queries often ask for consecutive pushes.
     pub(crate) last_read: Mutex<Option<Arc<Bundle>>>,
-    /// The large retained message that a page had last, because its subscribers tend to ask together.
+    /// The large retained message that was last read for a page, because its subscribers tend to ask together.
     pub(crate) large_retained: Mutex<Option<(PushId, Message)>>,
     /// All apps, kept in memory because every CONNECT looks one up.
     pub(crate) apps: BTreeMap<AppId, AppRow>,

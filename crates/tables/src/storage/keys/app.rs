@@ -4,7 +4,7 @@ use cluster_proto::AppId;
 
 use super::{Builder, Key, tag};
 
-/// app → its row.
+/// app → the app's name, quotas, revocation time and progress of removal.
 pub(crate) fn app(app: AppId) -> Key {
     Builder::new(tag::APP).u32(app.0).done()
 }
