@@ -19,18 +19,18 @@ use crate::storage::{
     value::Stored as _,
 };
 
-/// Settles everything that terminals are owed, in flight or not.
+/// Settles every push that `terminals` are owed, whether or not it is in flight.
 pub(crate) fn all(txn: &mut Txn<'_>, terminals: &RoaringBitmap, state: State) -> Result<(), StoreError> {
     settle(txn, terminals, |_| true, state)
 }
 
-/// Settles the topic pushes among that, which are owed to the session.
+/// Like `all`, but settles only topic pushes, which are owed to the session.
 pub(crate) fn topics(txn: &mut Txn<'_>, terminals: &RoaringBitmap, state: State) -> Result<(), StoreError> {
     settle(txn, terminals, |value| value.topic, state)
 }
 
-/// Settles a share's push whose QoS 2 exchange has ended with a member's session, unless another member has an exchange for
-/// it too. That happens if, below level 9, a member's Begin was committed after the push had gone to another.
+/// Settles a share's push whose QoS 2 exchange has ended with a member's session, unless another member also has an
+/// exchange for it. Below level 9, that happens if a `Begin` was committed after the push had gone to another member.
 pub(crate) fn begun_for_share(txn: &mut Txn<'_>, push: PushId, share: TerminalNo) -> Result<(), StoreError> {
     if handed_out::holder(txn, push, share)?.is_none()
         && let Some(mut push) = PushSets::open(txn, push)?

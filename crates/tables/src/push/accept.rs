@@ -30,13 +30,13 @@ use crate::{
     terminal::categories,
 };
 
-/// Whether a push is kept. One that a back-end asked for is, even if nobody is to get it, since its status may be asked
-/// for.
+/// Returns whether a push is stored. A back-end's push is stored even if its audience is empty, because the back-end
+/// may query its status.
 pub(crate) fn is_kept(kind: PushKind, audience: u64, by_back_end: bool) -> bool {
     audience > 0 || kind == PushKind::Identity || by_back_end
 }
 
-/// Where a push comes from, and what only a back-end says of it.
+/// The origin of a push, and the options that only a back-end can set.
 #[derive(Debug, Default)]
 pub(crate) struct Call<'a> {
     pub(crate) idempotency: Option<&'a IdempotencyKey>,
@@ -54,7 +54,7 @@ pub(crate) struct Call<'a> {
     pub(crate) is_online_only: bool,
 }
 
-/// The message of a new push, and what the push's row says about it.
+/// The message of a new push, and the properties of it that the push's row records.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Content<'a> {
     pub(crate) app: AppId,
@@ -63,7 +63,7 @@ pub(crate) struct Content<'a> {
     pub(crate) message: NewMessage<'a>,
 }
 
-/// A push that the leader has yet to hear of. The fields are those of [`AcceptedPush`].
+/// A new push of which the leader has not been notified yet. The fields are those of [`AcceptedPush`].
 #[derive(Debug)]
 pub(crate) struct NewPush {
     pub(crate) head: PushHead<LeaderMs>,
@@ -186,7 +186,7 @@ pub(crate) fn insert(
         if let Some(options) = fallback {
             deadlines::attach(txn, push, options, &filter);
         }
-        // A fallback can delay the purge, which needs a place of its own in the retention queue.
+        // A fallback can delay the purge, so such a push needs its own entry in the retention queue.
         let home = if is_plain(txn, &row) && fallback.is_none() && enough.is_none() {
             Home::Bundle { messages: push }
         } else {
@@ -239,7 +239,7 @@ fn update_fallbacks(
     deadlines::start(txn, sets, Slice::All)
 }
 
-/// Returns whether a bundle can hold all that may happen to a push.
+/// Returns whether a push is simple enough to be stored in a bundle.
 fn is_plain(txn: &Txn<'_>, row: &PushRow) -> bool {
     let PushOptions { urgent: _, collapse_key, release } = &row.options;
     txn.level() >= Level::V0_3
@@ -254,7 +254,7 @@ pub(super) fn remember(txn: &mut Txn<'_>, app: AppId, call: &IdempotencyKey, pus
     txn.insert(keys::idempotency(app, &call.key), &first);
 }
 
-/// Nobody subscribes to the topic: nothing will ever be asked about it, so nothing is written.
+/// Handles the newest push id when no push is stored under it, and returns an empty pending set.
 pub(crate) fn not_kept(txn: &mut Txn<'_>) -> TerminalSet {
     if txn.head.oldest_push == txn.head.last_push {
         txn.head.oldest_push += 1;

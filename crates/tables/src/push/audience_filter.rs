@@ -28,21 +28,21 @@ pub(crate) enum Matching {
     Eventually,
 }
 
-/// What the next wave of a push goes by.
+/// The filter for the next wave of a push.
 pub(super) struct AudienceFilter {
     ignores_opt_out: bool,
-    /// Whom a late audience means now.
+    /// The terminals that a late audience selects now. `None` if there is no need to check.
     meant: Option<TerminalSet>,
 }
 
 impl AudienceFilter {
-    /// For a push whose audience the current command has resolved.
+    /// Returns the filter of a push whose audience the current command has resolved.
     pub(super) fn of_new_push(txn: &Txn<'_>, sets: &PushSets) -> Result<Self, StoreError> {
         let filter = txn.read::<AudienceFilterRow>(&keys::audience_filter(sets.id))?.unwrap_or_default();
         Ok(Self { ignores_opt_out: filter.ignores_opt_out || sets.row.kind == PushKind::Topic, meant: None })
     }
 
-    /// A push that awaits its audience gets it here.
+    /// Returns the filter of a push. If the push still awaits its audience, resolves and stores that first.
     pub(super) fn new(txn: &mut Txn<'_>, sets: &mut PushSets, resolve: Resolve) -> Result<Self, StoreError> {
         let filter = txn.read::<AudienceFilterRow>(&keys::audience_filter(sets.id))?.unwrap_or_default();
         let ignores_opt_out = filter.ignores_opt_out || sets.row.kind == PushKind::Topic;
@@ -92,7 +92,7 @@ impl AudienceFilter {
     }
 }
 
-/// A terminal over its quota is dropped at once and never filtered, so a fallback would hand it over without a match.
+/// Removes unmatched terminals over their quota. They would be dropped before any filter, and so be handed over.
 fn without_unmatched_over_quota(
     txn: &mut Txn<'_>,
     app: AppId,
@@ -129,7 +129,7 @@ pub(super) fn drop_opted_out(
     Ok(())
 }
 
-/// Removes what is kept here, and who was named by alias.
+/// Deletes a push's audience filter, the record of when its audience was frozen, and its terminals named by alias.
 pub(crate) fn forget(txn: &mut Txn<'_>, sets: &PushSets) -> Result<(), StoreError> {
     let filter = sets.row.release.map(|_| [keys::audience_filter(sets.id), keys::frozen_at(sets.id)]);
     for key in filter.into_iter().flatten().chain([keys::personal(sets.id)]) {

@@ -45,25 +45,25 @@ fn is_sparse(audience: u64, pending: u64) -> bool {
     pending <= (audience / 8).clamp(ALWAYS_SPARSE, SPARSE_MAX)
 }
 
-/// What the owed rows of a push are found by.
+/// The properties of a broad push from which the keys of its owed rows are built.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Index {
     pub(crate) app: AppId,
     pub(crate) is_topic: bool,
     pub(crate) push: PushId,
     pub(crate) urgent: bool,
-    /// Released by a plan.
+    /// Whether the push is released by a plan.
     pub(crate) is_planned: bool,
 }
 
 impl Index {
-    /// The row of a block that is not sparse.
+    /// Returns the key of the owed row of a block that is not sparse.
     fn of_block(self, block: u16) -> Key {
         let key = if self.is_planned { keys::block_planned } else { keys::block_pending };
         key(self.urgent, block, self.push)
     }
 
-    /// The row by which the app finds [`Self::of_block`], from level 9 on.
+    /// Returns the key that indexes [`Self::of_block`] by app, from level 9 on.
     pub(super) fn by_app(self, block: u16) -> Key {
         keys::block_owed_by_app(self.app, block, self.is_topic, self.push)
     }
@@ -80,7 +80,7 @@ impl Index {
             && (txn.agreed.deferred.items == 0 || txn.get(&self.of_block(block))?.is_none()))
     }
 
-    /// Returns the waves of those of `terminals` that are in one.
+    /// Returns the wave of each released terminal in `terminals`.
     fn waves_of(
         self,
         tables: &impl Read,
@@ -93,7 +93,7 @@ impl Index {
         }
     }
 
-    /// The rows of those who are `pending` in a sparse block.
+    /// Returns the owed rows of the `pending` terminals of a sparse block.
     fn of_terminals(
         self,
         tables: &impl Read,
@@ -164,7 +164,7 @@ pub(super) fn settle(
     Ok(settled)
 }
 
-/// The owed rows of a block after some are not pending any more.
+/// Updates the owed rows of a block after the terminals in `gone` have settled.
 fn follow_owed(
     txn: &mut Txn<'_>,
     index: Index,
@@ -193,7 +193,7 @@ fn follow_owed(
     Ok(())
 }
 
-/// Does the deferred work of [`make_sparse`], unless a later receipt has.
+/// Does the deferred work of [`make_sparse`], unless a later receipt has already done it.
 pub(super) fn make_sparse_late(
     txn: &mut Txn<'_>,
     index: Index,
@@ -219,7 +219,7 @@ fn make_sparse(txn: &mut Txn<'_>, index: Index, block: u16, value: OwedValue) ->
     Ok(())
 }
 
-/// The owed rows of a block after a wave was released to `pending`, who may be in other blocks too.
+/// Updates the owed rows of a block after a wave was released to `pending`, which may span other blocks too.
 pub(super) fn follow_wave(
     txn: &mut Txn<'_>,
     index: Index,
@@ -230,7 +230,7 @@ pub(super) fn follow_wave(
     let sets = txn.block(index.push, block)?;
     if index.has_own_rows(txn, block, sets.audience.len(), sets.pending.len())? {
         let pending = &(&sets.audience & pending);
-        // They were held, under the push's own id.
+        // Until now, the rows were held under the push's own id.
         for no in pending {
             txn.delete(keys::owed_broad(index.urgent, TerminalNo(no), index.push));
         }
@@ -240,8 +240,8 @@ pub(super) fn follow_wave(
     Ok(())
 }
 
-/// Writes `value` where `pending`, who are pending in a block, are owed the push: in the row of the block for all of
-/// them, or in those of each.
+/// Writes `value` to the owed rows of `pending`, which must be pending terminals of `block`. Unless they have rows of
+/// their own, this changes the row that the whole block shares.
 pub(super) fn mark_owed(
     txn: &mut Txn<'_>,
     index: Index,
@@ -259,7 +259,7 @@ pub(super) fn mark_owed(
     Ok(())
 }
 
-/// Records what applications on terminals of one block report.
+/// Records an application receipt for terminals of one block.
 pub(super) fn report(
     txn: &mut Txn<'_>,
     push: PushId,
@@ -273,7 +273,7 @@ pub(super) fn report(
     Ok(reported)
 }
 
-/// The union over all blocks.
+/// Returns the union of the sets that `part` selects from each block of a push.
 pub(super) fn union(
     tables: &impl Read,
     push: PushId,
@@ -286,7 +286,7 @@ pub(super) fn union(
     Ok(all)
 }
 
-/// The blocks the audience lies in.
+/// Returns the blocks that contain terminals of a push's audience.
 pub(crate) fn blocks(tables: &impl Read, push: PushId) -> Result<Vec<u16>, StoreError> {
     let mut blocks = Vec::new();
     tables.scan_prefix(&keys::set_blocks(push), &mut |key, _| {
@@ -313,7 +313,7 @@ fn subtract(counts: &mut [(u8, u64)], state: State, by: u64) {
     }
 }
 
-/// Who of a broad push is pending in a slice.
+/// Returns the pending terminals of a broad push that are in `slice`.
 pub(super) fn pending_in_slice(
     tables: &impl Read,
     push: PushId,

@@ -1,8 +1,8 @@
 //! Applies collapse keys: a new push replaces the app's older, unsent pushes with the same key, for the terminals that
 //! have received the new push or may still receive it.
 //!
-//! From level 9, *older* means released earlier to the terminal, which the ids of waves tell. Below that level, it
-//! means accepted earlier, released or not.
+//! From level 9, *older* means released earlier to the terminal, as the ids of the waves show. Below that level, it
+//! means accepted earlier, whether released or not.
 //!
 //! An index maps (app, key, terminal) to the pending small pushes. A broad push has one index row, under the terminal
 //! number `ffffffff`. A new push that finds an older one in the index is marked. The leader, which knows what is in
@@ -39,40 +39,40 @@ use crate::{
     terminal::quiet,
 };
 
-/// Older pushes that a marked one replaces: one part of them.
+/// One part of the older pushes that a newer push replaces.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ToCollapse {
-    /// For whom each is replaced; the newer push's audience and those who still have to get the older one.
+    /// Each older push, with its pending terminals for which the newer push replaces it.
     pub replaced: Vec<(PushId, TerminalSet)>,
-    /// How many the newer push was released to when this was found.
+    /// The number of terminals to which the newer push had been released when it was last marked.
     pub released: u64,
-    /// Where the next part begins; `None`: this is the last.
+    /// The index position after which the next part begins, or `None` if this is the last part.
     pub next: Option<(TerminalNo, PushId)>,
 }
 
 impl Tables {
-    /// Pushes that have older ones to replace, in order.
+    /// Returns up to `limit` pushes that are marked as having older ones to replace, in id order.
     pub fn collapses(&self, limit: usize) -> Vec<PushId> {
         self.ask(|view| marked(view, limit))
     }
 
-    /// What such a push replaces, a part of at most `limit` pushes and terminals; `None`: nothing is left to do.
+    /// Returns the next part of the pushes that `by` replaces, from up to `limit` index rows, if `by` is marked.
     pub fn to_collapse(&self, by: PushId, limit: usize) -> Option<ToCollapse> {
         self.ask(|view| to_collapse(view, by, limit))
     }
 
-    /// Pushes after `after` that are replaced for somebody who has them in flight, in order.
+    /// Returns up to `limit` pushes after `after` that are replaced or taken back for a pending terminal, in id order.
     pub fn collapsing_after(&self, after: PushId, limit: usize) -> Vec<PushId> {
         self.ask(|view| collapsing(view, after, limit))
     }
 
-    /// For whom a push is replaced, and pending because it is in flight.
+    /// Returns the terminals for which a push is replaced, but still pending because it is in flight.
     pub fn collapsing(&self, push: PushId) -> TerminalSet {
         self.ask_push(push, |view, push| Ok(TerminalSet::from(push.replaced(view)?))).unwrap_or_default()
     }
 }
 
-/// `by` replaces older pushes with its collapse key; `pushes` with whom each is in flight to.
+/// Replaces older `pushes` with `by`. Each of them comes with the terminals that have it in flight.
 pub(crate) fn replace(
     txn: &mut Txn<'_>,
     by: PushId,
@@ -113,13 +113,13 @@ pub(super) fn may_be_held_instead(txn: &Txn<'_>, older: &PushSets, is_newer_urge
     txn.level() >= Level::V0_4 && txn.agreed.has_quiet_hours && older.row.options.urgent && !is_newer_urgent
 }
 
-/// Marked pushes, in order.
+/// Returns up to `limit` marked pushes, in id order.
 fn marked(tables: &impl Read, limit: usize) -> Result<Vec<PushId>, StoreError> {
     let found = tables.keys(&keys::collapses(), limit)?;
     Ok(found.iter().filter_map(|key| keys::push_of(key)).collect())
 }
 
-/// What a marked push replaces: a part of at most `limit` rows of the index. `None`: it is not marked.
+/// See `Tables::to_collapse`.
 fn to_collapse(tables: &View, by: PushId, limit: usize) -> Result<Option<ToCollapse>, StoreError> {
     let Some(CollapseRow { after, released }) = read(tables, &keys::collapse(by))? else { return Ok(None) };
     let Some(new) = PushSets::open(tables, by)? else {
@@ -134,7 +134,7 @@ fn to_collapse(tables: &View, by: PushId, limit: usize) -> Result<Option<ToColla
     let (mut looked_at, mut last) = (0, None);
     // Replacing a broad push changes its sets in every block, and the rows of up to one terminal in 64.
     let rows_per_broad = 1 + gets.len() as usize / 256;
-    // A small push looks at its own terminals, and at the broad pushes; a broad one at everything with the key.
+    // A small push scans the index rows of its own terminals and of broad pushes. A broad push scans all of the key.
     let prefixes: Vec<_> = match &new.row.audience {
         AudienceRow::Small(_) => {
             let nos = gets.iter().map(TerminalNo).chain([BROAD]);
@@ -165,7 +165,7 @@ fn to_collapse(tables: &View, by: PushId, limit: usize) -> Result<Option<ToColla
     }
     let mut replaced = Vec::new();
     for push in found {
-        // All of them, also those whose rows come in a later part: a push is collapsed as a whole.
+        // A push is collapsed as a whole, so this includes terminals whose index rows come in a later part.
         let old = PushSets::open(tables, push)?.filter(|old| old.row.withdrawn.is_none());
         let Some(old) = old else { continue };
         let nos = newer.replaces(tables, &old)?;
@@ -188,7 +188,7 @@ struct Newer<'a> {
     gets: RoaringBitmap,
     /// Whether pushes are ordered by their release, instead of their acceptance.
     follows_release: bool,
-    /// Its first and last place in that order.
+    /// The push's first and last id in that order.
     first: PushId,
     last: PushId,
 }
@@ -200,7 +200,7 @@ impl<'a> Newer<'a> {
         Ok(Self { push, gets: gets(tables, push)?, follows_release, first, last })
     }
 
-    /// No push is released before it is accepted, so its id alone can rule it out.
+    /// Returns `false` if the id alone rules out replacing `other`, since no push is released before it is accepted.
     fn may_replace(&self, other: PushId) -> bool {
         other < self.last && other != self.push.id
     }
@@ -231,18 +231,18 @@ impl<'a> Newer<'a> {
     }
 }
 
-/// Those who have the push or may still get it: whoever it was recalled from, or would not be kept for, keeps the older.
+/// Returns the terminals that have the push or may still get it. All others keep the older push.
 fn gets(tables: &impl Read, push: &PushSets) -> Result<RoaringBitmap, StoreError> {
     let mut gets = RoaringBitmap::new();
     // A user who got the newer push on another device has no use for the older one.
     for state in [State::Pending, State::Delivered, State::Sent, State::Dropped(DropReason::OtherDevice)] {
         gets |= push.whole(tables, state)?;
     }
-    // What is not released replaces nothing yet.
+    // A push replaces nothing for a terminal until it is released to that terminal.
     push.released(tables, &gets)
 }
 
-/// Pushes that are being collapsed somewhere, after `after`, in order.
+/// See `Tables::collapsing_after`.
 fn collapsing(tables: &impl Read, after: PushId, limit: usize) -> Result<Vec<PushId>, StoreError> {
     let mut pushes = Vec::new();
     if limit > 0 {

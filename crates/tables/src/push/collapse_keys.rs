@@ -11,10 +11,10 @@ use crate::storage::{
     value,
 };
 
-/// In the place of the terminal: a broad push.
+/// The terminal number under which the index lists broad pushes.
 pub(super) const BROAD: TerminalNo = TerminalNo(u32::MAX);
 
-/// What a push is indexed by.
+/// The app and collapse key under which a push is indexed.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Keyed<'a> {
     pub(crate) app: AppId,
@@ -31,7 +31,7 @@ impl Keyed<'_> {
     }
 }
 
-/// Marks a new push, whose index is not written yet, if there is something older for it to replace.
+/// Marks a new push if the index has older ones, and returns whether it did. Must precede indexing the new push.
 pub(super) fn mark(
     txn: &mut Txn<'_>,
     of: Keyed<'_>,
@@ -53,12 +53,12 @@ pub(super) fn mark(
     Ok(found)
 }
 
-/// More of a push is released: what it replaces is looked for from the start.
+/// Marks a push after a further wave, so that the search for older pushes restarts from the beginning.
 pub(super) fn mark_again(txn: &mut Txn<'_>, push: PushId, released: u64) {
     txn.put(keys::collapse(push), &CollapseRow { after: None, released });
 }
 
-/// For whom `push` is replaced, and who may have it in flight.
+/// Returns the pending terminals for which `push` is replaced or taken back. They may have it in flight.
 pub(super) fn replaced_for(tables: &impl Read, push: PushId) -> Result<RoaringBitmap, StoreError> {
     let key = keys::collapsing(push);
     let set = tables.get(&key)?.map(|bytes| value::decode_set(&key, &bytes)).transpose()?;

@@ -18,7 +18,7 @@ use crate::{
 };
 
 impl Tables {
-    /// What a push, or a wave of one, delivers.
+    /// Returns the message of a push or wave.
     pub fn message(&self, push: PushId) -> Option<Message> {
         self.message_within(push, usize::MAX)
     }
@@ -29,8 +29,8 @@ impl Tables {
         self.ask_push(push, |view, push| if fits(push) { push.message(view) } else { Ok(None) }).flatten()
     }
 
-    /// The next `limit` pushes and waves in `after+1..=upto`, without those that are pending nowhere or withdrawn: what a
-    /// dispatcher that missed effects has to do (I7); and up to where was looked.
+    /// Examines the next `limit` pushes and waves in `after+1..=upto`, for a dispatcher that has missed hints (I7).
+    /// Returns those that are neither settled nor withdrawn, and the id up to which the range was examined.
     pub fn accepted_after(
         &self,
         after: PushId,
@@ -48,8 +48,7 @@ impl Tables {
         found.unwrap_or((Vec::new(), upto))
     }
 
-    /// Of the next `limit` pushes and waves in `after+1..=upto`, those with QoS 0 that are pending somewhere and not
-    /// withdrawn; and up to where was looked.
+    /// Like `accepted_after`, but returns only the ids of the pushes and waves with QoS 0.
     pub fn pending_qos0(&self, after: PushId, upto: PushId, limit: usize) -> (Vec<PushId>, PushId) {
         self.ask(|view| {
             let (ids, looked_upto) = dispatched(view, after, upto, limit)?;
@@ -70,12 +69,12 @@ impl Tables {
         self.ask_push(push, |_, push| Ok(is_live(&push.row))).unwrap_or(false)
     }
 
-    /// Who must still get a push, by the ids under which it was handed out; without those it is not released to.
+    /// Returns a push's released, pending terminals, grouped by the id under which it is dispatched to them.
     pub fn pending_by_id(&self, push: PushId) -> Vec<(PushId, TerminalSet)> {
         self.ask_push(push, pending_by_id).unwrap_or_default()
     }
 
-    /// Like [`Self::pending_by_id`], but includes the waves in which nobody is pending.
+    /// Like [`Self::pending_by_id`], but includes the waves without pending terminals.
     pub fn pending_by_every_id(&self, push: PushId) -> Vec<(PushId, TerminalSet)> {
         self.ask_push(push, |view, push| {
             let parts = pending_by_id(view, push)?;
@@ -93,7 +92,7 @@ impl Tables {
         self.ask_push(push, |view, push| push.obeys_quiet_hours(view)).unwrap_or(false)
     }
 
-    /// The ids under which a push was handed out: its own, or those of its waves.
+    /// Returns the ids under which a push is dispatched: its own, or those of its waves.
     pub fn dispatched_as(&self, push: PushId) -> Vec<PushId> {
         self.ask_push(push, |view, push| match push.row.release {
             None => Ok(vec![push.id]),
@@ -102,7 +101,7 @@ impl Tables {
         .unwrap_or_default()
     }
 
-    /// The id under which a terminal of its audience is handed a push; absent: not released to it.
+    /// Returns the id under which a push is dispatched to a terminal of its audience, or `None` before its release.
     pub fn dispatched_to(&self, push: PushId, no: TerminalNo) -> Option<PushId> {
         self.ask_push(push, |view, push| match push.row.release {
             None => Ok(Some(push.id)),
@@ -112,8 +111,8 @@ impl Tables {
     }
 }
 
-/// The next `limit` pushes and waves in `after+1..=upto`: of them those that are pending somewhere and not withdrawn,
-/// ascending, and up to where was looked.
+/// Examines the next `limit` pushes and waves in `after+1..=upto`. Returns the ascending ids of those that are neither
+/// settled nor withdrawn, and the id up to which the range was examined.
 fn dispatched(
     view: &View,
     after: PushId,
@@ -153,7 +152,7 @@ fn is_live(row: &PushRow) -> bool {
 fn accepted_push(view: &View, id: PushId) -> Result<Option<Arc<AcceptedPush>>, StoreError> {
     let Some(push) = PushSets::open(view, id)? else { return Ok(None) };
     let Some(message) = push.message(view)? else { return Ok(None) };
-    // Of a push with a plan, the first wave is shown.
+    // For a push with a plan, best-effort subscribers receive only the first wave.
     let shown = push.row.shown
         && push.waves(view)?.iter().map(|(wave, _)| *wave).min().is_none_or(|first| first == id);
     Ok(Some(Arc::new(AcceptedPush {
@@ -161,7 +160,7 @@ fn accepted_push(view: &View, id: PushId) -> Result<Option<Arc<AcceptedPush>>, S
         of: push.id,
         accepted_at_ms: push.row.release.is_none().then_some(LeaderMs(push.row.accepted_at_ms)),
         message: Arc::new(message),
-        // Whoever is asked whether it has it is handed it no more.
+        // Terminals for which the push is replaced or taken back must not be handed it again.
         pending: TerminalSet::from(push.in_state(view, State::Pending)? - push.collapsing(view)?),
         is_whole_audience: false,
         shown,

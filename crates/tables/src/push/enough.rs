@@ -36,7 +36,7 @@ use crate::{
 
 // Apply depends on these constants.
 
-/// So many receipts for a push are acted on even if the entry's budget is spent.
+/// The number of receipts for a push that are acted on even if the entry's budget is spent.
 const FEW_RECEIPTS: usize = 16;
 /// The cost of finding the other devices of a terminal's user.
 const ROWS_PER_RECEIPT: usize = 6;

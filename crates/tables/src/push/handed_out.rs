@@ -39,7 +39,7 @@ pub(super) fn holder(
     Ok(keys.first().and_then(|key| keys::handed_out_no_of(key)))
 }
 
-/// The session of `no` goes on with a delivery for `target`: itself, or its share.
+/// Records that the session of `no` will resume a delivery for `target`, which is `no` itself or its share.
 pub(crate) fn insert(
     txn: &mut Txn<'_>,
     (push, is_broad): (PushId, bool),
@@ -74,7 +74,7 @@ pub(crate) fn remove(
     Ok(())
 }
 
-/// Returns the targets whose sessions resume a delivery of `push`: at least those among `terminals`.
+/// Returns the targets whose sessions resume a delivery of `push`. Covers `terminals`, and may include others.
 pub(crate) fn targets_around(
     tables: &impl Read,
     push: PushId,

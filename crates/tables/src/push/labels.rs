@@ -23,7 +23,7 @@ use crate::{
     },
 };
 
-/// Reading a block of a broad push takes as long as reading so many small ones.
+/// Reading one block of a broad push takes as long as reading this many small pushes.
 const PUSHES_LIKE_A_BLOCK: usize = 50;
 
 /// The status of one push of a campaign.
@@ -35,14 +35,14 @@ pub struct CampaignPush {
     pub accepted_at_ms: u64,
     /// When the push expires, in log time.
     pub expires_at_ms: u64,
-    /// Nobody must still get it, and nobody will.
+    /// Whether the push is settled, so that no terminal is or will be pending.
     pub is_settled: bool,
-    /// How many are in which state.
+    /// The number of terminals in each state.
     pub counts: Counts,
 }
 
 impl Tables {
-    /// The next pushes of a campaign, oldest first. Holds up no commit.
+    /// Returns up to `limit` pushes of a campaign after `after`, oldest first. Does not delay commits.
     pub fn campaign(&self, app: AppId, label: &PushLabel, after: PushId, limit: usize) -> Vec<CampaignPush> {
         self.answered(self.scan_all(|tables| {
             let mut pushes = Vec::new();
@@ -84,7 +84,7 @@ pub(super) fn of(tables: &impl Read, push: PushId) -> Result<PushLabels, StoreEr
     Ok(read(tables, &keys::push_labels(push))?.unwrap_or_default())
 }
 
-/// The next pushes of a campaign, oldest first.
+/// Returns the ids of up to `limit` pushes of a campaign after `after`, oldest first.
 pub(super) fn campaign(
     tables: &impl Read,
     app: AppId,

@@ -1,7 +1,7 @@
 //! Lists and searches an app's pushes, newest first.
 //!
-//! Only labels and scheduled pushes have indexes; other searches scan the rows around the app's pushes. Each call does a bounded
-//! amount of work, and returns where to continue.
+//! Only labels and scheduled pushes have indexes; other searches scan the rows around the app's pushes. Each call does
+//! a bounded amount of work, and returns where to continue.
 
 use cluster_proto::{
     AppId, AppReceipt, Level, Message, PushId, State, TerminalNo,
@@ -28,38 +28,38 @@ use crate::{
 
 /// The work limit of one call, in units of one scanned push row.
 const WORK_MAX: u64 = 100_000;
-/// A row that is looked up, not passed.
+/// The cost of looking up one row by its key.
 const WORK_OF_A_READ: u64 = 4;
-/// The sets of a block of a broad push.
+/// The cost of reading the sets of one block of a broad push.
 const WORK_OF_A_BLOCK: u64 = 200;
 const PAYLOAD_BYTES_PER_WORK: u64 = 1_024;
 
 /// The conditions that a push must all meet. Times are log times.
 #[derive(Clone, Debug, Default)]
 pub struct PushQuery {
-    /// Of this app.
+    /// The app that owns the push.
     pub app: AppId,
-    /// Accepted then or later.
+    /// The earliest time of acceptance, inclusive.
     pub since_ms: u64,
-    /// Accepted before that.
+    /// The latest time of acceptance, exclusive.
     pub until_ms: Option<u64>,
-    /// Only lower ids.
+    /// An exclusive upper bound on the push's id.
     pub before: Option<PushId>,
-    /// A valid filter.
+    /// A valid topic filter that the push's topic must match.
     pub topic: Option<String>,
-    /// It has them all.
+    /// Labels that the push must all have.
     pub labels: Vec<PushLabel>,
-    /// It is in the audience.
+    /// A terminal that must be in the audience.
     pub terminal: Option<TerminalNo>,
-    /// That terminal has reported this.
+    /// An application receipt that `terminal` must have reported.
     pub reported: Option<AppReceipt>,
-    /// One of these, ascending.
+    /// The only ids to consider, in ascending order.
     pub among: Option<Vec<PushId>>,
-    /// It is of this kind.
+    /// The kind of push.
     pub kind: Option<ListKind>,
-    /// Its audience is evaluated, so its counts mean something.
+    /// Whether to omit pushes whose audience is not resolved yet, and whose counts are therefore meaningless.
     pub needs_audience: bool,
-    /// Makes [`FoundPush::preview`], because a page cannot hold whole payloads.
+    /// The function that builds [`FoundPush::preview`], because a page cannot hold whole payloads.
     pub preview: Option<fn(&Message) -> String>,
 }
 
@@ -76,16 +76,16 @@ pub enum ListKind {
     Held,
 }
 
-/// A push that was asked for.
+/// A push that matches a query.
 #[derive(Clone, Debug)]
 pub struct FoundPush {
     /// The push's id.
     pub id: PushId,
-    /// Its message has no payload.
+    /// The push's record, with an empty payload.
     pub record: PushRecord,
-    /// How it stands.
+    /// The number of terminals in each state.
     pub counts: Counts,
-    /// That of [`PushQuery::terminal`].
+    /// The state of [`PushQuery::terminal`].
     pub state: Option<State>,
     /// The result of [`PushQuery::preview`], or empty.
     pub preview: String,
@@ -94,14 +94,15 @@ pub struct FoundPush {
 /// One page of results.
 #[derive(Clone, Debug, Default)]
 pub struct FoundPushes {
-    /// Newest first.
+    /// The pushes, newest first.
     pub pushes: Vec<FoundPush>,
-    /// Unless all were looked at: the last that was, and when it was accepted.
+    /// The id and acceptance time of the last push examined, or `None` if the search is complete.
     pub next: Option<(PushId, u64)>,
 }
 
 impl Tables {
-    /// At most `limit` pushes. `is_wanted` is asked about their counts, and the state of the terminal. Holds up no commit.
+    /// Returns up to `limit` pushes that match `query` and `is_wanted`, which receives a push's counts and the state of
+    /// the query's terminal. Does not delay commits.
     pub fn find_pushes(
         &self,
         query: &PushQuery,
@@ -120,7 +121,7 @@ impl Tables {
                 let is_early = |key: &[u8], bytes: &[u8]| {
                     Ok(StoredPush::decode(key, bytes)?.accepted_at_ms() < until_ms)
                 };
-                // Over all ids, because `end` may be inside a bundle.
+                // Search all ids, because `end` may be inside a bundle.
                 let late =
                     first_not_early(tables, (oldest.0, next.0), |id| keys::push(PushId(id)), is_early)?;
                 end = end.min(PushId(late));
@@ -140,7 +141,7 @@ impl Tables {
         }))
     }
 
-    /// The push that has this idempotency key.
+    /// Returns the app's push with this idempotency key.
     pub fn push_by_key(&self, app: AppId, key: &str) -> Option<PushId> {
         let row = self.ask(|view| read::<IdempotencyRow>(view, &keys::idempotency(app, key)));
         row.map(|row| row.push)
@@ -155,7 +156,7 @@ struct Search<'a, F> {
     found: FoundPushes,
     work: u64,
     last: Option<(PushId, u64)>,
-    /// The last answer of [`Self::sender`], which holds for the rest of its bundle.
+    /// The last result of [`Self::sender`], which holds for the rest of its bundle.
     last_sender: Option<(Home, Sender)>,
     level: Level,
 }
@@ -228,7 +229,7 @@ impl<F: Fn(&Counts, Option<State>) -> bool> Search<'_, F> {
         PushSets::open_whole(self.tables, id)?.map_or(Ok(true), |push| self.look_at(push))
     }
 
-    /// Whether to go on.
+    /// Adds a push to the page if it matches, and returns whether the search continues.
     fn look_at(&mut self, push: PushSets) -> Result<bool, StoreError> {
         let PushSets { id, ref row, .. } = push;
         if row.accepted_at_ms < self.query.since_ms {
@@ -246,9 +247,9 @@ impl<F: Fn(&Counts, Option<State>) -> bool> Search<'_, F> {
         Ok(true)
     }
 
-    /// The cheapest question first.
+    /// Returns the push if it matches the query. Checks the cheapest conditions first.
     fn examine(&mut self, sets: PushSets) -> Result<Option<FoundPush>, StoreError> {
-        // Any other push to nobody settles at once.
+        // An empty audience settles a push at once, unless the audience is still to be resolved.
         let awaits_audience = sets.row.audience_len == 0 && sets.row.settled_at_ms.is_none();
         if (self.query.needs_audience && awaits_audience) || !self.is_of_kind(&sets)? {
             return Ok(None);

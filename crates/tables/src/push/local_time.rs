@@ -1,4 +1,4 @@
-//! Tells when a push at a local time reaches its next zone, and expires it zone by zone.
+//! Computes when a push at a local time reaches its next zone, and expires it zone by zone.
 
 use std::collections::BTreeMap;
 

@@ -16,15 +16,15 @@ use crate::{
 };
 
 impl Tables {
-    /// What is pending for a terminal, released or not: all of it, or what names it by an alias.
+    /// Returns a terminal's pending pushes, released or not. Unless `everything`, only those that name it by an alias.
     pub fn pending_for(&self, no: TerminalNo, everything: bool) -> Vec<PushId> {
-        // Read first: what is filed meanwhile has rows in the snapshot.
+        // Read the young bundles first: a bundle that is filed in between has its owed rows in the snapshot.
         let young = self.view().young.owed_ids(no).collect();
         self.ask_snapshot(|tables| pending_for(tables, young, no, everything))
     }
 }
 
-/// `owed`: the pushes of young bundles that the terminal is owed.
+/// See `Tables::pending_for`. `owed` holds the pushes in young bundles that the terminal is owed.
 pub(crate) fn pending_for(
     tables: &impl Read,
     mut owed: BTreeSet<PushId>,
@@ -47,8 +47,8 @@ pub(crate) fn pending_for(
     Ok(pending)
 }
 
-/// Below level 9: takes the pushes that [`pending_for`] finds, and returns their number. An unreleased push to `all` stays, because it is
-/// meant for the next user just as much.
+/// Below level 9, settles the pushes that [`pending_for`] finds, and returns their number. An unreleased push to `all`
+/// stays pending, because it is meant for the next user too.
 pub(crate) fn take_pending(txn: &mut Txn<'_>, no: TerminalNo, everything: bool) -> Result<u64, StoreError> {
     let young = txn.young_owed(no).into_iter().map(|(push, _)| push).collect();
     let mut pushes = Vec::new();

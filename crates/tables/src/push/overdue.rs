@@ -28,7 +28,7 @@ pub struct Unfinished {
 }
 
 impl Tables {
-    /// The pushes whose release continues by itself, in the order in which they are due.
+    /// Returns the pushes whose release continues by itself, in the order in which they are due.
     pub fn scheduled(&self) -> Vec<PushId> {
         self.ask(waiting)
     }
@@ -52,7 +52,7 @@ impl Tables {
         })
     }
 
-    /// Those of these pushes whose release is held.
+    /// Returns those of `pushes` whose release is held.
     pub fn still_held(&self, pushes: &[PushId]) -> Vec<PushId> {
         self.ask(|view| {
             let mut held = Vec::new();

@@ -1,8 +1,8 @@
 //! Finds the pushes that a terminal is owed.
 //!
-//! A small push has one owed row per pending terminal, unless it is in a young bundle. A broad push has such rows too where few terminals of a block
-//! are pending ([`super::broad`]), and otherwise one row for the block. So the cost of a read depends on what is owed,
-//! and not on how many pushes are active.
+//! A small push has one owed row per pending terminal, unless it is in a young bundle. A broad push has such rows too
+//! where few terminals of a block are pending ([`super::broad`]), and otherwise one row for the block. So the cost of a
+//! read depends on what is owed, and not on how many pushes are active.
 //!
 //! The per-terminal quota counts only small pushes. Counting broad ones would mean checking every broad push of the
 //! block at every accept, and the count would depend on whether other terminals of the block have received them.
@@ -33,15 +33,15 @@ use crate::{
     },
 };
 
-/// Apply waits while these are read.
+/// The most pages that are read under one hold of the view's lock, during which apply waits.
 const PAGES_AT_ONCE: usize = 16;
 
-/// A push a terminal must still get.
+/// A push that a terminal is owed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OwedRow {
     /// The id, expiry and priority. For a push with a plan, the id is that of this terminal's wave.
     pub head: PushHead<LeaderMs>,
-    /// The push itself.
+    /// The id of the whole push.
     pub of: PushId,
     /// See [`cluster_proto::link::PushDelivery::targets_marked`].
     pub marked: bool,
@@ -61,8 +61,8 @@ impl OwedRow {
 }
 
 impl Tables {
-    /// Pushes pending for a terminal with ids in `after+1..=upto` that may still be handed out at `now_ms`,
-    /// ascending, whatever their priority.
+    /// Returns up to `limit` pushes with ids in `after+1..=upto` that are pending for a terminal and may still be
+    /// handed out at `now_ms`. They are in id order, regardless of priority.
     pub fn owed(
         &self,
         no: TerminalNo,
@@ -74,16 +74,16 @@ impl Tables {
         self.ask(|view| list(view, no, (after, upto), now_ms, limit))
     }
 
-    /// Who, of terminals in ascending order, may be owed something; found in one pass, as most are owed nothing.
+    /// Returns the terminals in `nos`, which must ascend, that may be owed a push. Reads the index in one pass.
     pub fn who_is_owed(&self, nos: &[TerminalNo]) -> TerminalSet {
         self.ask(|view| whom(view, nos))
     }
 
-    /// What a terminal is to be handed next: pushes as in [`Tables::owed`], urgent ones first, each priority from behind
-    /// its own last.
+    /// Returns a terminal's next pushes, like [`Tables::owed`] but urgent ones first. `after` has a position for each
+    /// priority.
     ///
-    /// `None`: too many broad pushes had to be read for one turn. The next `turn` (from 1) goes on from
-    /// what this one has found. Also `None` while the terminal [is cut off](Self::is_cut_off).
+    /// Returns `None` if there are too many broad pushes to read in one turn; the next `turn` (counted from 1) builds
+    /// on the work of this one. Also returns `None` while the terminal [is cut off](Self::is_cut_off).
     pub fn owed_page(
         &self,
         no: TerminalNo,
@@ -111,31 +111,30 @@ impl Tables {
         pages
     }
 
-    /// How many of those come before `push`, which is one of them, counted up to `limit`.
+    /// Counts, up to `limit`, the owed pushes that precede `push` in a terminal's delivery order.
     pub fn owed_before(&self, no: TerminalNo, push: PushId, urgent: bool, limit: usize) -> usize {
         self.count_in_turns(|view, patience| before(view, no, push, urgent, limit, patience))
     }
 
-    /// How many pushes are pending for a terminal, counted up to `limit`.
+    /// Counts the pushes that are pending for a terminal, up to `limit`.
     pub fn owed_len(&self, no: TerminalNo, limit: usize) -> usize {
         self.count_in_turns(|view, patience| len(view, no, limit, patience))
     }
 
-    /// The lowest id of a push that is pending for a terminal, released or not. Reads all that the terminal is owed.
+    /// Returns the lowest id among a terminal's pending pushes, released or not. Reads the terminal's whole backlog.
     pub fn oldest_owed(&self, no: TerminalNo) -> Option<PushId> {
         let mut turns = (1..).take_while(|_| self.failure().is_none());
         turns.find_map(|turn| self.ask(|view| oldest(view, no, search::patience(turn)))).flatten()
     }
 
-    /// Repeats a [`Search`] until its patience is enough. Apply goes on between the turns.
+    /// Repeats a [`Search`] until it completes. Apply can run between the turns.
     fn count_in_turns(&self, count: impl Fn(&View, usize) -> Result<Option<usize>, StoreError>) -> usize {
         let mut turns = (1..).take_while(|_| self.failure().is_none());
         turns.find_map(|turn| self.ask(|view| count(view, search::patience(turn)))).unwrap_or(0)
     }
 }
 
-/// Pushes pending for a terminal with ids in `after..=upto`, ascending whatever their priority, that may still be
-/// handed out at `now_ms`.
+/// See `Tables::owed`.
 fn list(
     view: &View,
     no: TerminalNo,
@@ -151,7 +150,7 @@ fn list(
     Ok(owed)
 }
 
-/// Who, of terminals in ascending order, has rows, or is of a block that has.
+/// Returns the terminals in `nos`, which must ascend, that are owed a young push or have owed rows, own or by block.
 fn whom(view: &View, nos: &[TerminalNo]) -> Result<TerminalSet, StoreError> {
     let (Some(first), Some(last)) = (nos.first(), nos.last()) else { return Ok(TerminalSet::new()) };
     let steps = |first: Key, last: Key| view.db.steps(&first, keys::prefix_end(&last));
@@ -169,8 +168,7 @@ fn whom(view: &View, nos: &[TerminalNo]) -> Result<TerminalSet, StoreError> {
     Ok(owed)
 }
 
-/// As [`list`], in the order in which a terminal gets them: urgent ones first, each priority from behind its own `after`.
-/// `None`: `patience` ([`Search`]) was not enough.
+/// See `Tables::owed_page`. Returns `None` if the [`Search`] uses up its `patience`.
 fn page<'a>(
     view: &'a View,
     no: TerminalNo,
@@ -208,7 +206,7 @@ fn some_pages(
     Ok(())
 }
 
-/// How many come before `push`. `None` as of [`page`].
+/// See `Tables::owed_before`. Returns `None` if the search uses up its `patience`.
 fn before(
     view: &View,
     no: TerminalNo,
@@ -227,7 +225,7 @@ fn before(
     Ok((!rows.of_block.has_given_up()).then_some(count))
 }
 
-/// What says that a terminal is owed something: rows of its own, and those of its block.
+/// A reader of the rows that list a terminal's owed pushes: its own rows, and those of its block.
 struct Rows<'a> {
     view: &'a View,
     no: TerminalNo,
@@ -237,12 +235,12 @@ struct Rows<'a> {
 }
 
 impl<'a> Rows<'a> {
-    /// From the database: those of a share change all the time, and few at once are asked for.
+    /// Bypasses the cache for the terminal's own rows: a share's rows change constantly, and few are read at a time.
     fn new(view: &'a View, no: TerminalNo, now_ms: u64, patience: usize) -> Result<Self, StoreError> {
         Ok(Self { view, no, now_ms, own: OwedRows::Queued(view), of_block: Search::new(view, no, patience)? })
     }
 
-    /// Urgent ones are asked for first.
+    /// Returns up to `limit` owed pushes of one priority, in id order. Callers must read the urgent ones first.
     fn of_priority(
         &mut self,
         urgent: bool,
@@ -263,7 +261,7 @@ impl<'a> Rows<'a> {
         Ok(owed)
     }
 
-    /// By rows of its own: up to `limit` small pushes, and as many broad ones.
+    /// Adds up to `limit` small pushes, and as many broad ones, from the terminal's own rows.
     fn add_own(
         &mut self,
         urgent: bool,
@@ -287,7 +285,7 @@ impl<'a> Rows<'a> {
                 Ok(owed.len() - before < limit)
             };
             let from = key(urgent, no, first);
-            // Only a scan from the start of the lot finds its first row for later scans.
+            // Only a scan from the start of the lot records the lot's first row, at which later scans can begin.
             let from = keys::queue_of(&from).filter(|_| first == PushId(1)).unwrap_or(&from);
             self.own.visit(from, &keys::after(key(urgent, no, upto)), visit)?;
         }
@@ -310,7 +308,7 @@ impl<'a> Rows<'a> {
         );
     }
 
-    /// By the rows of its block: up to `limit` pushes without a plan.
+    /// Adds up to `limit` pushes without a plan from the rows of the terminal's block.
     fn add_of_block(
         &mut self,
         urgent: bool,
@@ -322,7 +320,7 @@ impl<'a> Rows<'a> {
         let before = owed.len();
         let block = no.block();
         let end = keys::after(keys::block_pending(urgent, block, upto));
-        // From the begin of the lot, as those who count: both find the same runs.
+        // Start at the lot's prefix, as `Search::count` does, so that both use the same cached runs.
         let from = if first == PushId(1) {
             keys::block_pendings(urgent, block)
         } else {
@@ -341,7 +339,7 @@ impl<'a> Rows<'a> {
         })
     }
 
-    /// Of those with a plan all are looked at: they lie by their own ids, not by those of their waves.
+    /// Adds the block's pushes with a plan. Visits all their rows, which are ordered by push id and not by wave id.
     fn add_planned(
         &mut self,
         urgent: bool,
@@ -378,7 +376,7 @@ fn expires_at_ms(value: &OwedValue) -> u64 {
     value.wave.map_or(value.expires_at_ms, |wave| wave.slice.expires_at_ms(value.expires_at_ms))
 }
 
-/// Whether it is handed out to the terminal no more, because a newer push replaces it.
+/// Returns whether the push is replaced or taken back for the terminal, and so must not be handed out.
 fn is_replaced(
     tables: &impl Read,
     value: &OwedValue,
@@ -391,7 +389,7 @@ fn is_replaced(
     Ok(collapse_keys::replaced_for(tables, push)?.contains(no.0))
 }
 
-/// How many pushes are pending for a terminal, counted up to `limit`. `None` as of [`page`].
+/// See `Tables::owed_len`. Returns `None` if the search uses up its `patience`.
 fn len(view: &View, no: TerminalNo, limit: usize, patience: usize) -> Result<Option<usize>, StoreError> {
     let mut len = own_pushes(view, no, limit)?.len() + view.young.owed_ids(no).take(limit).count();
     let mut of_block = Search::new(view, no, patience)?;
@@ -402,7 +400,7 @@ fn len(view: &View, no: TerminalNo, limit: usize, patience: usize) -> Result<Opt
     Ok((!of_block.has_given_up()).then_some(len.min(limit)))
 }
 
-/// The lowest id of a push that is pending for a terminal, if any is. The outer `None` as of [`page`].
+/// See `Tables::oldest_owed`. The outer `None` means that the search has used up its `patience`.
 fn oldest(view: &View, no: TerminalNo, patience: usize) -> Result<Option<Option<PushId>>, StoreError> {
     let mut pushes = own_pushes(view, no, usize::MAX)?;
     pushes.extend(view.young.owed_ids(no).min());

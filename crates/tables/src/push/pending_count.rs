@@ -15,19 +15,19 @@ use crate::{
     },
 };
 
-/// What an app's terminals must still get.
+/// The backlog of an app's terminals.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct OwedCount {
-    /// Pushes that are released, and pending for somebody.
+    /// The number of pushes that are pending for at least one released terminal.
     pub pushes: u64,
-    /// The terminals for which they are, added up.
+    /// The number of released, pending terminals, summed over those pushes.
     pub deliveries: u64,
 }
 
-/// A count under way. Each page is of a position of its own.
+/// A count in progress. Each page is read from a new snapshot.
 #[derive(Debug, Default)]
 pub struct PendingCount {
-    /// So far.
+    /// The totals so far.
     pub by_app: BTreeMap<AppId, OwedCount>,
     after: Option<Key>,
     /// The counted bundles whose pushes expire at different times, so that their keys may move to a later page.

@@ -35,29 +35,29 @@ use crate::storage::{
     txn::Txn,
 };
 
-/// As many rows are looked up before reading the sets of a block costs less.
+/// The most terminals that are settled through their rows. For more, reading the block's sets is cheaper.
 const BY_ROWS_MAX: u64 = stale_rows::AT_ONCE_MAX;
 
-/// Rows that one command looks for at once, some 30 MiB. An edge whose terminals all connect again names about 100,000 in a
-/// batch of receipts.
+/// The most rows that one command takes, which need about 30 MiB. When all terminals of an edge reconnect, one batch of
+/// receipts names about 100,000.
 const TAKEN_ROWS_MAX: usize = 256 * 1024;
 
-/// Terminals of a block that go to a state: one command names them once.
+/// Identifies the terminals of one push and block that move to one state. Unique among a command's taken rows.
 type Settling = (PushId, u16, State);
 
-/// What was taken for the receipts of one command; by default, nothing.
+/// The rows that were taken for the receipts of one command. The default has none.
 #[derive(Debug, Default)]
 pub(crate) struct PrefetchedRows {
-    /// Who is still to be settled, and whether their rows were all there, and are taken.
+    /// The groups of terminals that are still to be settled, each with whether all its rows existed and were taken.
     taken: HashMap<Settling, bool, foldhash::fast::RandomState>,
-    /// The pushes that were read for it, in the places of their receipts.
+    /// For each receipt in order, the row of its push, if that was read and can be reused.
     pushes: vec::IntoIter<Option<PushRow>>,
 }
 
 impl PrefetchedRows {
     /// Takes rows for receipts. The caller settles each of them, in order, and calls [`Self::finish`].
     pub(crate) fn take(txn: &mut Txn<'_>, receipts: &[Receipt]) -> Result<Self, StoreError> {
-        // As edges send them: nobody is named twice for the same state.
+        // Edges send receipts in strictly ascending order, which ensures that no push and outcome occurs twice.
         if !receipts.is_sorted_by(|one, other| (one.push, one.outcome) < (other.push, other.outcome)) {
             return Ok(Self::default());
         }
@@ -70,7 +70,7 @@ impl PrefetchedRows {
                 continue;
             }
             for receipt in of_push {
-                // Of a push with two outcomes, the second is to see the row as the first leaves it.
+                // If a push has several receipts, each must see the previous one's changes, so none reuses the row.
                 pushes.push(wanted.add(txn, receipt)?.filter(|_| of_push.len() == 1));
             }
         }
@@ -78,13 +78,13 @@ impl PrefetchedRows {
         Ok(Self { taken: wanted.settling.into_iter().zip(are_taken).collect(), pushes: pushes.into_iter() })
     }
 
-    /// The push of the next receipt, if it need not be read again.
+    /// Returns the row of the next receipt's push, or `None` if the caller must read it.
     pub(crate) fn next_push(&mut self) -> Option<PushRow> {
         self.pushes.next().flatten()
     }
 
-    /// Settles terminals of one block by their rows, taken ahead or now. `false`: their sets must settle them; rows may be gone
-    /// already.
+    /// Settles terminals of one block through their rows, which are taken now unless they were prefetched. Returns
+    /// `false` if the caller must settle them through the sets instead; their rows may already be deleted.
     pub(super) fn settle(
         &mut self,
         txn: &mut Txn<'_>,
@@ -94,7 +94,7 @@ impl PrefetchedRows {
     ) -> Result<bool, StoreError> {
         let ahead = if self.taken.is_empty() { None } else { self.taken.remove(&(push, block, state)) };
         let by_rows = match ahead {
-            // One of them may have been settled since. Its row was missing then, so the sets were read.
+            // Another receipt may have settled one of them since. It then found the row missing, and read the sets.
             Some(are_taken) => are_taken && !txn.has_read(push, block),
             None => is_cheaper(txn, push, block, terminals)? && take_now(txn, push, urgent, terminals)?,
         };
@@ -106,13 +106,13 @@ impl PrefetchedRows {
         Ok(by_rows)
     }
 
-    /// All receipts are settled.
+    /// Asserts that all terminals whose rows were taken have been settled.
     pub(crate) fn finish(self) {
         debug_assert!(self.taken.is_empty(), "terminals whose owed rows were deleted were not settled");
     }
 }
 
-/// Whether the rows of these cost less than the sets of their block.
+/// Returns whether `terminals` can be settled through their rows, and more cheaply than through their block's sets.
 fn is_cheaper(
     txn: &Txn<'_>,
     push: PushId,
@@ -124,7 +124,7 @@ fn is_cheaper(
         && !stale_rows::has_any(txn, push, block)?)
 }
 
-/// Deletes the rows of terminals if all of them are there.
+/// Deletes the rows of `terminals` if all of them exist, and returns whether they did.
 fn take_now(
     txn: &mut Txn<'_>,
     push: PushId,
@@ -152,9 +152,9 @@ impl Wanted {
     /// Adds the rows for a receipt, and returns its push if that was read.
     fn add(&mut self, txn: &Txn<'_>, receipt: &Receipt) -> Result<Option<PushRow>, StoreError> {
         let &Receipt { push, outcome, ref terminals } = receipt;
-        // A push that one terminal acknowledges is most often its own, and has no such rows.
+        // A receipt from a single terminal is usually for a small push, which has no such rows.
         let Some(state) = outcome.state().filter(|_| terminals.len() > 1) else { return Ok(None) };
-        // One with a plan is not kept either: receipts of its other waves may change it first.
+        // The row of a push with a plan is not reused, because receipts for its other waves may change it first.
         let Some(StoredPush::Row(row)) = txn.find_push(push)? else { return Ok(None) };
         let row = Some(row).filter(|row| row.release.is_none());
         if let Some(PushRow { audience: AudienceRow::Broad(_), options, .. }) = &row {
@@ -191,13 +191,13 @@ impl Wanted {
     }
 }
 
-/// In the order of keys.
+/// An owed row to take. Rows sort in the order of their keys.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Row {
     no: u32,
     is_ordinary: bool,
     push: PushId,
-    /// The place of those it is settled with.
+    /// The index of the row's group in `Wanted::settling`.
     with: u32,
 }
 

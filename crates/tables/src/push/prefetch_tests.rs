@@ -17,12 +17,12 @@ use crate::{
     },
 };
 
-/// Enough for a broad push.
+/// The number of registered terminals, which is enough for a broad push.
 const REGISTERED: u32 = 70;
 /// How many terminals acknowledge late in each of two blocks: one of registered and one of temporary numbers.
 const SLOW: u32 = 10;
 
-/// How terminals of a block were settled.
+/// The path by which terminals of a block were settled.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Way {
     Sets,
@@ -63,7 +63,7 @@ fn an_empty_and_a_full_cache_take_different_ways_to_the_same_digests() {
     }
 }
 
-/// The digest after each slice and that of all rows at the end, and the ways that were taken.
+/// Replays the log. Returns the digest after each slice followed by that of all rows, and the paths taken.
 fn replay(store: &Store, slice: usize, cache_bytes: usize) -> (Vec<u128>, BTreeSet<Way>) {
     let directory = tempfile::tempdir().expect("temp");
     let options = TablesOptions { cache_bytes, ..TablesOptions::default() };
@@ -71,7 +71,7 @@ fn replay(store: &Store, slice: usize, cache_bytes: usize) -> (Vec<u128>, BTreeS
     let mut digests = Vec::new();
     WAYS.take();
     for entries in store.log.chunks(slice) {
-        // The rows of a terminal that has asked for them are in memory; those of the others are searched for.
+        // Pulling caches a terminal's rows. The rows of the other terminals must be read from the database.
         for no in (0..2 * SLOW).step_by(3).map(slow) {
             tables.owed_page(no, After::default(), PushId(u64::MAX), 0, 1, 1);
         }
@@ -82,7 +82,7 @@ fn replay(store: &Store, slice: usize, cache_bytes: usize) -> (Vec<u128>, BTreeS
     (digests, WAYS.take())
 }
 
-/// Broad pushes that most get at once, and receipts of the slow that repeat and contradict each other.
+/// Logs broad pushes that most terminals acknowledge at once, and repeated, conflicting receipts from slow ones.
 fn sequence(seed: u64) -> Store {
     let (mut store, mut rng) = (Store::new(), StdRng::seed_from_u64(seed));
     store.register(REGISTERED);
@@ -96,7 +96,7 @@ fn sequence(seed: u64) -> Store {
             store.apply(CommandBody::AcceptPush(push));
             store.tables.applied().last_push
         });
-        // The first stays pending for so many that they have no rows.
+        // The first push stays pending for too many terminals for them to get rows of their own.
         for push in &pushes[1..] {
             store.receipt(*push, Outcome::Delivered, set(SLOW + 1..=REGISTERED));
         }
@@ -125,7 +125,7 @@ fn command(rng: &mut StdRng, pushes: &[PushId]) -> CommandBody {
         }
     }
     if rng.random_ratio(1, 8) {
-        // As no edge sends them.
+        // Repeat the receipts, which no edge does.
         items.extend(items.clone());
     }
     CommandBody::RecordReceipts { items, steps: Vec::new() }

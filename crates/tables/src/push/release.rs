@@ -36,16 +36,16 @@ use crate::{
     timers,
 };
 
-/// A pace is kept from second to second, not within one.
+/// The granularity of a pace: releases are not spread within one second.
 const STEP_MS: u64 = 1_000;
 
-/// A stage that has reached nobody is looked at again after so long.
+/// The delay before a stage that has reached no terminal is checked again.
 const NOBODY_REACHED_MS: u64 = 10_000;
 
-/// Releasing a push that has waited for a device reads about so many rows. Apply depends on this.
+/// The estimated number of rows read to release a push that has waited for a device. Apply depends on this.
 const ROWS_READ_PER_WAITING: usize = 16;
 
-/// The whole, in hundredths of a percent.
+/// 100 %, in hundredths of a percent.
 const WHOLE: u64 = 10_000;
 
 impl Tables {
@@ -88,7 +88,7 @@ impl Tables {
         })
     }
 
-    /// Pushes whose roll-out went badly and that are not recalled yet, with their app, in id order.
+    /// Returns up to `limit` pushes whose release has halted and that await their recall, with their apps, in id order.
     pub fn halted(&self, limit: usize) -> Vec<(AppId, PushId)> {
         self.ask(|view| {
             let mut halted = Vec::new();
@@ -100,7 +100,7 @@ impl Tables {
         })
     }
 
-    /// Whether schedules are still being moved to what the true time was found to be.
+    /// Returns whether schedules are still being adjusted to a correction of the true time.
     pub fn schedules_follow(&self) -> bool {
         self.time().next.is_some()
     }
@@ -157,7 +157,7 @@ fn with_plan(txn: &Txn<'_>, app: AppId, push: PushId) -> Result<Result<PushSets,
     })
 }
 
-/// What a push with a plan begins with. `None`: there is nothing to wait for.
+/// Returns the initial release state of a push with a plan, or `None` if the plan releases it fully right now.
 pub(super) fn begin(txn: &Txn<'_>, plan: &ReleasePlan) -> Option<ReleaseRow> {
     let due_ms = begins_ms(txn, plan);
     if plan.pace == Pace::AtOnce && due_ms == txn.now_ms() {
@@ -193,7 +193,7 @@ pub(crate) fn release_if_immediate(
     sets.close(txn)
 }
 
-/// When the first wave is due: the plan says a true time.
+/// Returns when the first wave is due, in log time. The plan's start is a true time.
 fn begins_ms(txn: &Txn<'_>, plan: &ReleasePlan) -> u64 {
     match plan.not_before_ms {
         0 => txn.now_ms(),
@@ -234,7 +234,7 @@ pub(crate) fn follow_time(
         let Some(due_ms) = plan.map(|plan| begins_ms(txn, plan)) else { continue };
         let Some(release) = sets.row.release else { continue };
         let is_held = release.phase == ReleasePhase::Held;
-        // Its time to live is running by both clocks, and must not begin again.
+        // Its time to live is already running at both the old and the new start time, and must not restart.
         let is_held_past_start = is_held && release.due_ms.max(due_ms) <= txn.now_ms();
         if has_begun(&sets) || release.due_ms == due_ms || is_held_past_start {
             continue;
@@ -248,12 +248,12 @@ pub(crate) fn follow_time(
     Ok(next)
 }
 
-/// Somebody may have been released.
+/// Returns whether the push may already have been released to a terminal.
 fn has_begun(sets: &PushSets) -> bool {
     sets.row.release.is_none_or(|release| release.next > 0 || release.phase == ReleasePhase::Done)
 }
 
-/// Its first wave is due then; its time to live begins with it.
+/// Schedules the first wave for `due_ms`, and moves the start of the time to live with it.
 fn schedule(txn: &mut Txn<'_>, sets: &mut PushSets, due_ms: u64) -> Result<(), StoreError> {
     let before_ms = sets.row.release.map_or(due_ms, |release| release.due_ms);
     if due_ms != before_ms {
@@ -274,7 +274,7 @@ pub(super) fn due(
     due.iter().map(|key| keys::push_in(key)).collect()
 }
 
-/// Goes on with the releases that are due at the time of the entry.
+/// Advances up to `limit` releases that are due at the entry's time.
 pub(crate) fn advance_due(txn: &mut Txn<'_>, limit: u32, resolve: Resolve) -> Result<Applied, StoreError> {
     for push in due(txn, None, txn.now_ms(), limit as usize)? {
         advance_if_due(txn, push, None, resolve)?;
@@ -282,7 +282,8 @@ pub(crate) fn advance_due(txn: &mut Txn<'_>, limit: u32, resolve: Resolve) -> Re
     Ok(Applied::Done)
 }
 
-/// `reached`: how many could have got it so far. Where that is asked and not said, it stays due.
+/// Advances a release if it is due. `reached` is the number of terminals that could have received the push so far. If
+/// the next stage depends on that number and it is `None`, the release stays due.
 pub(crate) fn advance_if_due(
     txn: &mut Txn<'_>,
     push: PushId,
@@ -295,7 +296,7 @@ pub(crate) fn advance_if_due(
     let Some(release) = sets.row.release.filter(is_due) else { return Ok(()) };
     match reached {
         _ if !asks_who_could(&sets) => advance(txn, &mut sets, Some(release.released), resolve)?,
-        // Nothing is known of how it goes until one of them connects.
+        // The acknowledgement rate is unknown until a released terminal connects.
         Some(0) => wait_until(txn, &mut sets, txn.now_ms() + NOBODY_REACHED_MS),
         Some(reached) => advance(txn, &mut sets, Some(reached), resolve)?,
         None => return Ok(()),
@@ -335,7 +336,7 @@ fn has_last_step(tables: &impl Read, sets: &PushSets) -> Result<bool, StoreError
         && local_time::of(tables, sets)?.is_some())
 }
 
-/// Whether its next stage depends on how many could have got it.
+/// Returns whether the push's next stage depends on how many terminals could have received it.
 fn asks_who_could(sets: &PushSets) -> bool {
     let Some((plan, release)) = sets.row.options.release.as_ref().zip(sets.row.release) else { return false };
     let Pace::StagesOfReached { stages, .. } = &plan.pace else { return false };
@@ -343,7 +344,7 @@ fn asks_who_could(sets: &PushSets) -> bool {
     release.released > 0 && before.is_some_and(|stage| stage.delivered_min > 0)
 }
 
-/// Releases no more until [`resume`].
+/// Holds a waiting release until [`resume`].
 pub(super) fn hold_back(txn: &mut Txn<'_>, sets: &mut PushSets) -> Result<(), StoreError> {
     if let Some(release) = sets.row.release
         && release.phase == ReleasePhase::Waiting
@@ -357,7 +358,7 @@ pub(super) fn hold_back(txn: &mut Txn<'_>, sets: &mut PushSets) -> Result<(), St
     Ok(())
 }
 
-/// Goes on, whatever the fraction of those who have it.
+/// Continues a held release, regardless of its acknowledgement rate.
 fn go_on(txn: &mut Txn<'_>, sets: &mut PushSets, resolve: Resolve) -> Result<(), StoreError> {
     match sets.row.release.map(|release| release.phase) {
         Some(ReleasePhase::Held | ReleasePhase::HeldLow(_)) => {
@@ -371,7 +372,7 @@ fn go_on(txn: &mut Txn<'_>, sets: &mut PushSets, resolve: Resolve) -> Result<(),
     }
 }
 
-/// The rows of its waves, when the push is purged. Returns roughly how many there were.
+/// Deletes the rows of a purged push's waves, and returns roughly how many there were.
 pub(crate) fn remove_waves(txn: &mut Txn<'_>, sets: &PushSets) -> Result<u64, StoreError> {
     let mut waves = localized::forget(txn, sets)?;
     for (wave, slice) in sets.waves(txn)?.iter() {
@@ -478,7 +479,7 @@ fn advance_by_zone(
 ) -> Result<(), StoreError> {
     let Step { due, missed, next_ms } = schedule.step(txn, sets)?;
     if !missed.is_empty() {
-        // A late audience may not mean them, and then its fallback must not either.
+        // A late audience may not select these terminals, and then the fallback must not hand them over.
         let missed = writer.filter.pass(txn, sets, missed)?;
         deadlines::start_for_missed(txn, sets, &missed)?;
         sets.settle(txn, &missed, State::Expired)?;
@@ -493,14 +494,14 @@ fn advance_by_zone(
     Ok(())
 }
 
-/// The fraction of so many who have acknowledged, if it is below what the stage wants.
+/// Returns `acknowledged / of` in hundredths of a percent, if that is below the stage's minimum.
 fn too_low(acknowledged: u64, stage: &Stage, of: u64) -> Option<u16> {
     let fraction = (acknowledged * WHOLE).checked_div(of)?.min(WHOLE) as u16;
     (fraction < stage.delivered_min).then_some(fraction)
 }
 
-/// The next of the waves that spread the audience evenly over a period. A terminal's time follows from its place in the
-/// audience alone, so terminals that are settled early do not bring the others forward.
+/// Releases the next of the waves that spread the audience evenly over a period. A terminal's time depends only on its
+/// rank in the audience, so terminals that settle early do not bring the others forward.
 fn advance_over(
     txn: &mut Txn<'_>,
     sets: &mut PushSets,
@@ -520,7 +521,7 @@ fn advance_over(
     advance_to(txn, sets, writer, nth(&audience, release.next, size), interval_ms)
 }
 
-/// The next `size` pending terminals by number.
+/// Releases the next `size` pending terminals, in the order of their numbers.
 fn advance_by(
     txn: &mut Txn<'_>,
     sets: &mut PushSets,
@@ -533,8 +534,8 @@ fn advance_by(
     advance_to(txn, sets, writer, end, interval_ms)
 }
 
-/// Releases the terminals up to number `last`. Without a leader for a while the pace goes on as it was: what was missed is
-/// not made up for.
+/// Releases the terminals up to number `last`, and schedules the next wave. After a period without a leader, the
+/// release continues at its normal pace and does not catch up.
 fn advance_to(
     txn: &mut Txn<'_>,
     sets: &mut PushSets,
@@ -556,7 +557,7 @@ fn advance_to(
     Ok(())
 }
 
-/// The last of the next `size` pending terminals from number `from` on, and whether they are the last of all.
+/// Returns the last of the next `size` pending terminals from number `from` on, and whether no more follow.
 fn next_by_number(
     txn: &Txn<'_>,
     sets: &PushSets,
@@ -585,7 +586,7 @@ fn next_by_number(
     Ok((last, true))
 }
 
-/// The last of the next `size` numbers of a set from `from` on, and whether it is the last of the set.
+/// Returns the last of the next `size` members of `set` from `from` on, and whether no more follow.
 fn nth(set: &RoaringBitmap, from: u32, size: u64) -> (Option<u32>, bool) {
     let below = set.range_cardinality(..from);
     let upto = (below + size).min(set.len());

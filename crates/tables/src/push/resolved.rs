@@ -5,18 +5,18 @@ use cluster_proto::TerminalSet;
 /// A resolved audience.
 #[derive(Debug, Default)]
 pub(crate) struct Resolved {
-    /// Everyone.
+    /// All terminals of the audience.
     pub(crate) any: TerminalSet,
     /// See [`cluster_proto::link::PushDelivery::targets_marked`].
     pub(crate) marked: TerminalSet,
-    /// It is all subscribers of the topic, as the expression `topic` says.
+    /// Whether the audience is all subscribers of the topic, so that best-effort subscribers receive the push too.
     pub(crate) shown: bool,
-    /// Those who are named by their alias.
+    /// The terminals that the audience names by alias.
     pub(crate) personal: TerminalSet,
 }
 
 impl Resolved {
-    /// Of an identity push.
+    /// Returns an audience of these terminals, none of them marked or named by alias.
     pub(crate) fn of(any: TerminalSet) -> Self {
         Self { any, ..Self::default() }
     }

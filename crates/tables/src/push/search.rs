@@ -18,11 +18,11 @@ use crate::storage::{
     view::View,
 };
 
-/// Rows of a run. Few where assertions are on, so that tests have runs.
+/// The number of rows in a run. It is small in debug builds, so that tests produce runs.
 const RUN_LEN: usize = if cfg!(debug_assertions) { 3 } else { 63 };
 
-/// Of a [`Search`] in its first, second, ... turn. It grows so that a search ends although runs change under it; slowly, since
-/// a push of somebody else waits for a turn at each of its steps.
+/// Returns how many runs a [`Search`] may cache in a turn, counted from 1. The number grows so that a search finishes
+/// even if its runs keep changing, but slowly, because each step of another push may have to wait for a turn.
 pub(super) fn patience(turn: usize) -> usize {
     turn.div_ceil(32)
 }
@@ -30,12 +30,12 @@ pub(super) fn patience(turn: usize) -> usize {
 /// A callback that receives a row's key, value and sets, and returns whether the search continues.
 type RowVisitor<'a> = &'a mut dyn FnMut(&[u8], &[u8], &BlockSets) -> Result<bool, StoreError>;
 
-/// A search in the rows of a block for the pushes that one terminal is pending for.
+/// A search through a block's owed rows for the pushes that are pending for one terminal.
 pub(super) struct Search<'a> {
     view: &'a View,
     no: TerminalNo,
     rows: OwedRows<'a>,
-    /// So many more runs are summed up; then it gives up, and the next search gets further. Apply waits for every reader.
+    /// How many more runs the search may cache before it gives up, since apply waits for it. A retry gets further.
     patience: usize,
 }
 
@@ -44,17 +44,17 @@ impl<'a> Search<'a> {
         Ok(Self { view, no, rows: OwedRows::of_block(view, no.block())?, patience })
     }
 
-    /// Whether what was found is not all.
+    /// Returns whether the search has used up its patience, so that its results may be incomplete.
     pub(super) fn has_given_up(&self) -> bool {
         self.patience == 0
     }
 
-    /// Those of `from..end`, which lie in one lot, behind what was asked before.
+    /// Visits the terminal's pending pushes in `from..end`, which must lie in one lot and after all earlier ranges.
     pub(super) fn visit(&mut self, from: Key, end: &Key, found: RowVisitor<'_>) -> Result<(), StoreError> {
         self.search(from, end, Some(found)).map(drop)
     }
 
-    /// How many there are of a lot.
+    /// Counts the terminal's pending pushes in a lot.
     pub(super) fn count(&mut self, lot: Key) -> Result<usize, StoreError> {
         let end = keys::prefix_end(&lot);
         self.search(lot, &end, None)
@@ -100,7 +100,7 @@ impl<'a> Search<'a> {
             })?;
             all += count;
             let Some(next) = full_at.or(border).filter(|_| goes_on) else { break };
-            // Who has found pushes to hand out is about to change them.
+            // Do not cache a run with pushes that were found for delivery, because their sets are about to change.
             if (is_new || is_old) && (found.is_none() || count == 0) {
                 let run = Run::of(&read, next.clone());
                 view.runs.lock().insert(from, run);
@@ -112,18 +112,18 @@ impl<'a> Search<'a> {
     }
 }
 
-/// The rows of one prefix.
+/// The owed rows of one terminal or block.
 pub(super) enum OwedRows<'a> {
     Kept(KeptRows),
-    /// Those of a block, which a search visits in many short ranges.
+    /// The rows of a block, which a search visits in many short ranges.
     Stored(Steps<'a>),
-    /// Those of a terminal. Each visit has an iterator of its own, which stays within the range and starts at the lot's
+    /// The rows of a terminal. Each visit has its own iterator, which stays within the range and starts at the lot's
     /// [first row](crate::storage::scan_start), so it does not pass over the rows of pushes that settled earlier.
     Queued(&'a View),
 }
 
 impl<'a> OwedRows<'a> {
-    /// Every terminal that connects reads these, so they are cached even if there are none.
+    /// Opens a block's rows. Every connecting terminal reads them, so the result is cached even if it is empty.
     fn of_block(view: &'a View, block: u16) -> Result<Self, StoreError> {
         let all = keys::block_owed_all(block);
         let end = keys::prefix_end(&all);
@@ -133,7 +133,7 @@ impl<'a> OwedRows<'a> {
         })
     }
 
-    /// Calls for different terminals can share `cursor`, which is opened on demand.
+    /// Opens a terminal's rows. Calls for different terminals can share `cursor`, which is opened on demand.
     pub(super) fn of_terminal(
         view: &'a View,
         no: TerminalNo,
@@ -153,7 +153,7 @@ impl<'a> OwedRows<'a> {
         })
     }
 
-    /// As [`Steps::visit`].
+    /// Like [`Steps::visit`].
     pub(super) fn visit(&mut self, from: &[u8], end: &[u8], visit: Visit<'_>) -> Result<(), StoreError> {
         match self {
             Self::Kept(rows) => rows.visit(from, end, visit),
@@ -163,7 +163,7 @@ impl<'a> OwedRows<'a> {
     }
 }
 
-/// The caller holds the view, so nothing newer can be cached while `read` runs.
+/// Returns cached rows, or reads and caches them. The caller holds the view, so nothing newer is cached meanwhile.
 fn cached(
     view: &View,
     all: &Key,

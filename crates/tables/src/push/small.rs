@@ -1,5 +1,5 @@
-//! Stores the audience of a small push (up to 64 terminals): one state byte per terminal in the push's row and, unless the push
-//! is in a young bundle, one owed row per pending terminal.
+//! Stores the audience of a small push (up to 64 terminals): one state byte per terminal in the push's row and, unless
+//! the push is in a young bundle, one owed row per pending terminal.
 
 use cluster_proto::{
     AppId, AppReceipt, DropReason, PushId, State, TerminalNo, TerminalSet,
@@ -10,10 +10,10 @@ use roaring::RoaringBitmap;
 use super::{collapse_keys::Keyed, full, owed_count, resolved::Resolved, waves::Waves};
 use crate::storage::{blocks::Reported, error::StoreError, full_backlogs::Overflow, keys, txn::Txn};
 
-/// Settled at accept.
+/// The state of a terminal whose backlog is full when the push is accepted.
 pub(super) const OVER_QUOTA: State = State::Dropped(DropReason::OverQuota);
 
-/// What its rows are found by.
+/// The properties of a small push from which the keys of its index rows are built.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Of<'a> {
     pub(crate) push: PushId,
@@ -21,11 +21,11 @@ pub(crate) struct Of<'a> {
     /// The push is in a young bundle, so it has no owed rows.
     pub(crate) is_young: bool,
     pub(crate) keyed: Option<Keyed<'a>>,
-    /// Under which ids its terminals are owed it.
+    /// The waves, which determine the id under which each terminal is owed the push.
     pub(crate) waves: &'a Waves,
 }
 
-/// Makes the targets of a new push. Those who are owed too much already settle at once.
+/// Builds the targets of a new push and their index rows. Terminals over their quota settle at once.
 pub(super) fn accept(
     txn: &mut Txn<'_>,
     app: AppId,
@@ -61,7 +61,7 @@ pub(super) fn settle(
 ) -> Result<TerminalSet, StoreError> {
     let mut gained = TerminalSet::new();
     for target in targets.iter_mut().filter(|target| is_named(TerminalNo(target.no))) {
-        // A state of a newer version is final.
+        // An unknown state code comes from a newer version, and counts as final.
         let Some(before) = State::from_code(target.state).filter(|before| before.may_become(state)) else {
             continue;
         };
@@ -78,7 +78,7 @@ pub(super) fn settle(
     Ok(gained)
 }
 
-/// Adds those of `terminals` that are in the audience to who reported `what`.
+/// Records `what` for those of `terminals` that are in the audience.
 pub(super) fn report(targets: &mut [SmallTarget], terminals: &RoaringBitmap, what: AppReceipt) -> Reported {
     let mut reported = Reported::default();
     for target in targets.iter_mut().filter(|target| terminals.contains(target.no)) {

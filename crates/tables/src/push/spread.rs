@@ -8,11 +8,11 @@
 pub(super) struct Wave {
     /// How many terminals of the audience lie in this wave and in those before it.
     pub(super) upto: u64,
-    /// Until the next wave.
+    /// The time until the next wave.
     pub(super) interval_ms: u64,
 }
 
-/// The wave that follows the first `passed` of `len` terminals; `None` if none is left.
+/// Returns the wave that follows the first `passed` of `len` terminals, or `None` if none is left.
 pub(super) fn next_wave(len: u64, passed: u64, period_ms: u64, waves_max: u64) -> Option<Wave> {
     if passed >= len {
         return None;

@@ -20,8 +20,8 @@ use crate::{
     },
 };
 
-/// So many rows are always deleted at once, and free of charge. Another member may settle their terminals without
-/// reading the block, and must get the same result. Apply depends on this.
+/// The number of rows that are always deleted at once, outside the budget. Another member may settle their terminals
+/// without reading the block, and must get the same result. Apply depends on this.
 pub(super) const AT_ONCE_MAX: u64 = 32;
 
 /// The terminals of one block, by the id in the keys of their rows.

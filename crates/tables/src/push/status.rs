@@ -22,38 +22,38 @@ use crate::{
 /// A push and its status.
 #[derive(Clone, Debug, PartialEq)]
 pub struct PushRecord {
-    /// What is delivered.
+    /// The message that is delivered.
     pub message: Arc<Message>,
-    /// Milliseconds since the epoch.
+    /// When the push was accepted, in log time.
     pub accepted_at_ms: u64,
-    /// Milliseconds since the epoch.
+    /// When the push expires, in log time.
     pub expires_at_ms: u64,
-    /// How it is handed out.
+    /// The priority, collapse key and release plan.
     pub options: PushOptions,
-    /// How many terminals it is for.
+    /// The number of terminals in the audience.
     pub audience_len: u64,
-    /// It is no longer handed out, and why.
+    /// Why the push was withdrawn, if it was.
     pub withdrawn: Option<Withdrawn>,
-    /// The newest push that replaced it for somebody.
+    /// The newest push that has replaced this one for any terminal.
     pub replaced_by: Option<PushId>,
-    /// Since when nothing is pending.
+    /// When the push settled, in log time.
     pub settled_at_ms: Option<u64>,
-    /// How far it is released; absent: it was released as it was accepted.
+    /// The progress of the release, or `None` if the push was released when it was accepted.
     pub release: Option<ReleaseRecord>,
-    /// As its caller gave them.
+    /// The labels that the caller gave.
     pub labels: PushLabels,
-    /// As its caller gave it.
+    /// The idempotency key that the caller gave.
     pub idempotency_key: Option<String>,
 }
 
-/// How far a push is released.
+/// The progress of a push's release.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReleaseRecord {
-    /// What becomes of the rest.
+    /// The current phase.
     pub phase: ReleasePhase,
-    /// While it waits: when it goes on, milliseconds since the epoch.
+    /// In the phase `Waiting`, when the release continues, in log time.
     pub due_ms: u64,
-    /// How many terminals it was released to.
+    /// The number of terminals released so far.
     pub released: u64,
 }
 
@@ -74,57 +74,57 @@ impl Tables {
         self.ask_push(push, |_, push| Ok(push.row.options.urgent)).unwrap_or(false)
     }
 
-    /// The app of a push, and its own id, if it was asked for by that of a wave.
+    /// Returns the app and the own id of a push, which may be named by the id of one of its waves.
     pub fn whole_push(&self, push: PushId) -> Option<(AppId, PushId)> {
         self.ask_push(push, |_, push| Ok((push.row.app, push.id)))
     }
 
-    /// How many are in which state.
+    /// Returns the number of a push's terminals in each state.
     pub fn counts(&self, push: PushId) -> Option<Counts> {
         self.ask_push(push, |_, push| Ok(push.counts()))
     }
 
-    /// Who is in a state.
+    /// Returns a push's terminals in `state`. For the id of a wave, returns only that wave's.
     pub fn targets(&self, push: PushId, state: State) -> Option<TerminalSet> {
         self.set_of(push, |tables, push| push.in_state(tables, state))
     }
 
-    /// Who reported this.
+    /// Returns the terminals that reported `what` for a push.
     pub fn reported(&self, push: PushId, what: AppReceipt) -> Option<TerminalSet> {
         self.set_of(push, |tables, push| push.reported(tables, what))
     }
 
-    /// What the application on one terminal reported.
+    /// Returns the application receipts of one terminal for a push.
     pub fn reported_by(&self, push: PushId, no: TerminalNo) -> Vec<AppReceipt> {
         self.ask_push(push, |view, push| push.reported_by(view, no)).unwrap_or_default()
     }
 
-    /// The state of one terminal (or share); absent: not in the audience, or no such push.
+    /// Returns the state of a terminal or share, or `None` if the push is unknown or its audience lacks the terminal.
     pub fn state_of(&self, push: PushId, no: TerminalNo) -> Option<State> {
         self.ask_push(push, |view, push| push.state_of(view, no)).flatten()
     }
 
-    /// Everyone a push is for.
+    /// Returns the audience of a push.
     pub fn audience(&self, push: PushId) -> Option<TerminalSet> {
         self.set_of(push, |tables, push| push.audience(tables))
     }
 
-    /// Those of them whose subscription granted QoS 0 only.
+    /// Returns a push's marked terminals. In a topic push, these are the ones whose subscriptions grant only QoS 0.
     pub fn marked(&self, push: PushId) -> TerminalSet {
         self.ask_push(push, |view, push| Ok(TerminalSet::from(push.marked(view)?))).unwrap_or_default()
     }
 
-    /// Whether the terminal is one of [`Self::marked`].
+    /// Returns whether the terminal is one of [`Self::marked`].
     pub fn is_marked(&self, push: PushId, no: TerminalNo) -> bool {
         self.ask_push(push, |view, push| push.is_marked(view, no)).unwrap_or_default()
     }
 
-    /// Whether the terminal must still get the push.
+    /// Returns whether the push is pending for the terminal.
     pub fn is_pending(&self, push: PushId, no: TerminalNo) -> bool {
         self.ask_push(push, |view, push| push.is_pending(view, no)).unwrap_or_default()
     }
 
-    /// A set that takes every block of a push to read.
+    /// Reads a set that spans all blocks of a push. Uses a snapshot, so that commits do not wait.
     fn set_of(
         &self,
         push: PushId,
@@ -137,7 +137,7 @@ impl Tables {
 }
 
 pub(super) fn record(row: PushRow, message: Message, labels: PushLabels) -> PushRecord {
-    // The waves of a push that has them only for its texts are no release to report.
+    // A push that has waves only for its translations reports no release.
     let is_immediate = row.options.release == Some(ReleasePlan::IMMEDIATE);
     let release = row.release.filter(|release| !is_immediate || release.phase != ReleasePhase::Done);
     PushRecord {

@@ -20,7 +20,7 @@ use crate::storage::{
     value::Stored as _,
 };
 
-/// The waves of this many terminals are looked up one by one, because a paced push can have thousands.
+/// For up to this many terminals, waves are looked up one by one, because a paced push can have thousands of waves.
 const LOOKED_UP_MAX: u64 = 64;
 
 /// The waves of a push, in the order of their release.
@@ -48,7 +48,7 @@ impl Waves {
         self.all.iter()
     }
 
-    /// The id under which a terminal is owed a small push, and the wave, if it is one's.
+    /// Returns the id under which a terminal is owed a small push, and the wave's row if that is the id of a wave.
     pub(crate) fn of_terminal(&self, push: PushId, no: u32) -> (PushId, Option<WaveRow>) {
         let is_member = |id: &PushId| self.members.get(id).is_some_and(|members| members.contains(no));
         match self.iter().find(|(id, slice)| covers(*slice, no).unwrap_or_else(|| is_member(id))) {
@@ -62,7 +62,7 @@ fn is_stored(slice: Slice) -> bool {
     matches!(slice, Slice::Members { .. })
 }
 
-/// Returns whether a slice contains a terminal, or `None` if only its stored members can tell.
+/// Returns whether a slice contains a terminal, or `None` if that depends on the slice's stored members.
 fn covers(slice: Slice, no: u32) -> Option<bool> {
     match slice {
         Slice::All => Some(true),
@@ -79,7 +79,7 @@ pub(super) fn contains(tables: &impl Read, push: PushId, slice: Slice, no: u32) 
     }
 }
 
-/// Returns those of a set that are in a slice.
+/// Returns the terminals in `set` that belong to `slice`.
 pub(super) fn select(
     tables: &impl Read,
     push: PushId,
@@ -103,7 +103,7 @@ pub(super) fn select(
     })
 }
 
-/// Returns those of a set that are released.
+/// Returns the terminals in `set` to which the push is released.
 pub(super) fn released(
     tables: &impl Read,
     push: PushId,
@@ -143,7 +143,7 @@ fn is_localized(tables: &impl Read, push: PushId) -> Result<bool, StoreError> {
     Ok(tables.show(&keys::localized(push), |_| ())?.is_some())
 }
 
-/// The wave of an id, if it is one's.
+/// Returns the wave with this id, if there is one.
 pub(super) fn find(tables: &impl Read, id: PushId) -> Result<Option<WaveRow>, StoreError> {
     read(tables, &keys::wave(id))
 }
@@ -156,7 +156,7 @@ pub(super) fn with_terminal(
 ) -> Result<Option<(PushId, WaveRow)>, StoreError> {
     let mut found: Option<(PushId, WaveRow)> = None;
     let end = keys::prefix_end(&keys::waves_of(push));
-    // By number the first that is visited has it; others are as few as stages.
+    // With waves by number, the scan ends at the first row. With stages, it visits at most one row per stage.
     tables.scan(&keys::waves_from(push, no), end, &mut |key, bytes| {
         let wave = WaveRow::decode(key, bytes)?;
         if covers(wave.slice, no.0) != Some(false) {
@@ -171,7 +171,7 @@ pub(super) fn with_terminal(
     Ok(find(tables, id)?.map(|wave| (id, wave)))
 }
 
-/// Like [`with_terminal`] for each of a set, but reads stored members only once.
+/// Like [`with_terminal`] for each terminal in `set`, but reads stored members only once.
 pub(super) fn with_terminals(
     tables: &impl Read,
     push: PushId,
@@ -191,7 +191,7 @@ pub(super) fn with_terminals(
     Ok(found)
 }
 
-/// Waves with ids in `after+1..=upto`, in order.
+/// Returns up to `limit` waves with ids in `after+1..=upto`, in id order.
 pub(super) fn after(
     tables: &impl Read,
     after: PushId,

@@ -32,7 +32,7 @@ impl Tables {
         })
     }
 
-    /// Withdrawn pushes after `after` that are pending somewhere, in order: they were in flight, and no receipt came yet.
+    /// Returns up to `limit` withdrawn pushes after `after` that still await a receipt for a delivery, in id order.
     pub fn unsettled_withdrawn(&self, after: PushId, limit: usize) -> Vec<PushId> {
         self.ask(|view| {
             let mut pushes = Vec::new();

@@ -33,11 +33,11 @@ use crate::{
 const ROWS_PER_BLOCK: usize = 16;
 /// Reading a push, and recording its change.
 const ROWS_PER_PUSH: usize = 2;
-/// So many cut-offs are checked against a push for the cost of one row.
+/// The number of cut-offs that are checked against a push for the cost of one row.
 const CUTS_PER_ROW: usize = 16;
-/// What one of a terminal's own rows is expected to cost in all.
+/// The estimated total cost of settling one of a terminal's own rows.
 const ROWS_PER_OWED: usize = 5;
-/// So many young pushes are listed for the cost of one row.
+/// The number of young pushes that are listed for the cost of one row.
 const YOUNG_PER_ROW: usize = 4;
 /// The rows of blocks are read in pages of this many.
 const PAGE_LEN: usize = 64;
@@ -50,7 +50,7 @@ pub(super) struct Sweep<'a> {
     places: Vec<(u32, usize)>,
     /// Whether the app's deferred sign-outs take precedence. They do unless these cut-offs are the first of them.
     follows_sign_outs: bool,
-    /// The same for what its deferred endings count as sent.
+    /// Whether the app's deferred endings take precedence, for the terminals that they count as sent.
     follows_endings: bool,
     /// How many pushes each cut-off has taken.
     taken: Vec<u64>,

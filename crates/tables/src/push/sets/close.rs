@@ -58,7 +58,7 @@ impl PushSets {
         Ok(())
     }
 
-    /// Updates what follows from the states. A bundle keeps its own place in the expiry and retention queues.
+    /// Updates the data that is derived from the states. A bundle maintains its own expiry and retention entries.
     fn finish(&mut self, txn: &mut Txn<'_>) -> Result<(), StoreError> {
         debug_assert!(self.is_conserved(), "the states of push {} do not add up to its audience", self.id);
         if self.row.collapsing {
@@ -67,7 +67,7 @@ impl PushSets {
             self.row.collapsing = !still.is_empty();
             if still != before {
                 taken_sets::retain(txn, self.id, &still)?;
-                // Empty, the row goes.
+                // If the set is empty, its row is deleted.
                 *txn.set_mut(keys::collapsing(self.id))? = still;
             }
         }
@@ -92,7 +92,7 @@ impl PushSets {
         Ok(())
     }
 
-    /// Whether nobody is pending only because its audience is still to be made.
+    /// Returns whether the push has no pending terminals only because its audience is not resolved yet.
     pub(in crate::push) fn awaits_audience(&self, tables: &impl Read) -> Result<bool, StoreError> {
         if self.row.release.is_none() || self.row.audience_len > 0 || self.row.withdrawn.is_some() {
             return Ok(false);
@@ -107,7 +107,7 @@ impl PushSets {
     }
 }
 
-/// Returns who sent a push that has rows of its own.
+/// Returns the sender of a push that is not stored in a bundle.
 pub(crate) fn sender_of_row(txn: &Txn<'_>, id: PushId) -> Result<Sender, StoreError> {
     let is_published = txn.level() >= Level::V0_3 && txn.get(&keys::published(id))?.is_some();
     Ok(if is_published { Sender::Terminal } else { Sender::BackEnd })

@@ -5,26 +5,26 @@ use cluster_proto::{AppReceipt, State, rows::AudienceRow};
 use super::PushSets;
 use crate::push::small;
 
-/// How many terminals of a push are in which state.
+/// The number of a push's terminals in each state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Counts {
-    /// All of them: the sum of the others (I5).
+    /// The size of the audience, which is the sum of `by_state` (I5).
     pub audience: u64,
-    /// States that have any, in stored order; pending always.
+    /// The non-zero counts, in stored order. The count of pending terminals is included even if it is zero.
     pub by_state: Vec<(State, u64)>,
-    /// How many reported what, in the order of [`cluster_proto::AppReceipt::ALL`]: beside the states.
+    /// The counts of application receipts, in the order of [`cluster_proto::AppReceipt::ALL`]. They are not states.
     pub reported: [u64; 2],
 }
 
 impl Counts {
-    /// How many are in `state`.
+    /// Returns the number of terminals in `state`.
     pub fn of(&self, state: State) -> u64 {
         self.by_state.iter().find(|(of, _)| *of == state).map_or(0, |(_, count)| *count)
     }
 }
 
 impl PushSets {
-    /// How many reported `what`.
+    /// Returns the number of terminals that reported `what`.
     pub(crate) fn count_reported(&self, what: AppReceipt) -> u64 {
         match &self.row.audience {
             AudienceRow::Small(targets) => small::reported(targets, what).len(),

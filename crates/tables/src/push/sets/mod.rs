@@ -41,7 +41,7 @@ use crate::{
 pub(crate) struct PushSets {
     pub(crate) id: PushId,
     pub(crate) row: PushRow,
-    /// Found by the id of a wave: what is read of it is of that part only.
+    /// The wave's slice if the push was opened by a wave's id, or else `Slice::All`. Some reads cover only this part.
     pub(crate) part: Slice,
     pub(crate) home: Home,
 }
@@ -53,8 +53,8 @@ pub(crate) enum Home {
     Row,
     /// In a bundle.
     Bundle {
-        /// The id in the key of the row with its message: the bundle's last id, or its own once the messages are apart.
-        /// The last id grows while the bundle is open, so apply must not read messages then.
+        /// The id in the key of the message's row: the bundle's last id, or the push's own once the messages are stored
+        /// apart. The last id grows while the bundle is open, so apply must not read messages then.
         messages: PushId,
     },
 }
@@ -93,7 +93,7 @@ impl PushSets {
         Some(Self { id, row: bundle.push(id)?, part: Slice::All, home })
     }
 
-    /// Returns when the push expires for the part.
+    /// Returns when the push expires for the terminals of `part`.
     pub(crate) fn expires_at_ms(&self) -> u64 {
         self.part.expires_at_ms(self.row.expires_at_ms)
     }
@@ -107,7 +107,7 @@ impl PushSets {
         self.home != Home::Row && txn.is_young(self.id)
     }
 
-    /// What it is found by, if it has a collapse key.
+    /// Returns the push's app and collapse key, if it has one.
     pub(crate) fn keyed(&self) -> Option<Keyed<'_>> {
         self.row.options.collapse_key.as_deref().map(|key| Keyed { app: self.row.app, key })
     }

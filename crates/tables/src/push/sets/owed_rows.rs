@@ -21,7 +21,7 @@ use crate::{
 };
 
 impl PushSets {
-    /// A wave begins: `pending`, who were held, are owed it.
+    /// Moves the owed rows of `pending`, which were held until now, to the new wave `id`.
     pub(crate) fn owe_wave(
         &self,
         txn: &mut Txn<'_>,
@@ -48,7 +48,7 @@ impl PushSets {
         Ok(())
     }
 
-    /// Writes `value` where these, who are pending, are owed it.
+    /// Writes `value` to the owed rows of the `pending` terminals.
     pub(super) fn mark_owed(
         &self,
         txn: &mut Txn<'_>,
@@ -78,14 +78,14 @@ impl PushSets {
         broad::make_sparse_late(txn, self.index(), block, self.owed_value())
     }
 
-    /// What the owed rows of a broad audience are found by.
+    /// Returns the properties from which the keys of a broad push's owed rows are built.
     pub(crate) fn index(&self) -> Index {
         let is_planned = self.row.release.is_some();
         let is_topic = self.row.kind == PushKind::Topic;
         Index { app: self.row.app, is_topic, push: self.id, urgent: self.row.options.urgent, is_planned }
     }
 
-    /// What the owed indexes say of it.
+    /// Returns the value of the push's owed rows, with defaults for the fields that depend on the terminal.
     pub(crate) fn owed_value(&self) -> OwedValue {
         OwedValue {
             topic: self.row.kind == PushKind::Topic,

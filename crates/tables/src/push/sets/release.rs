@@ -16,7 +16,7 @@ use crate::{
 };
 
 impl PushSets {
-    /// None, unless it has a plan.
+    /// Returns the push's waves. A push without a plan has none.
     pub(crate) fn waves(&self, tables: &impl Read) -> Result<Waves, StoreError> {
         match self.row.release {
             Some(_) => Waves::load(tables, self.id, matches!(self.row.audience, AudienceRow::Small(_))),
@@ -24,7 +24,7 @@ impl PushSets {
         }
     }
 
-    /// Returns those of a set that the push is released to.
+    /// Returns the terminals in `set` to which the push is released.
     pub(crate) fn released(
         &self,
         tables: &impl Read,
@@ -55,7 +55,7 @@ impl PushSets {
         Ok(ids().min().zip(ids().max()).unwrap_or((self.id, self.id)))
     }
 
-    /// Returns those of a set that are in the part.
+    /// Returns the terminals in `set` that belong to `part`.
     pub(crate) fn in_part(
         &self,
         tables: &impl Read,
@@ -88,8 +88,8 @@ impl PushSets {
         Ok(self.row.release.is_none() || waves::with_terminal(tables, self.id, no)?.is_some())
     }
 
-    /// The push is withdrawn, or settled: nothing more is released. That it was halted stays known, and from level 9
-    /// it still awaits its recall.
+    /// Ends the release of a withdrawn or settled push. A halted push keeps that phase, and from level 9 it still
+    /// awaits its recall.
     pub(super) fn stop_release(&mut self, txn: &mut Txn<'_>) {
         let Some(release) = self.row.release else { return };
         if matches!(release.phase, ReleasePhase::Halted(_)) {
@@ -101,7 +101,7 @@ impl PushSets {
         }
     }
 
-    /// The push is recalled or purged, so it leaves the queue of halted pushes, if it was in it.
+    /// Removes a recalled or purged push from the queue of halted pushes, if it is there.
     pub(crate) fn forget_halt(&self, txn: &mut Txn<'_>) {
         let is_halted = self.row.release.is_some_and(|it| matches!(it.phase, ReleasePhase::Halted(_)));
         if is_halted && txn.level() >= Level::V0_4 {
@@ -109,7 +109,7 @@ impl PushSets {
         }
     }
 
-    /// Leaves the queue of releases, if it was in it.
+    /// Sets the phase of the release, and removes the push from the queue of its previous phase.
     pub(in crate::push) fn set_phase(&mut self, txn: &mut Txn<'_>, phase: ReleasePhase) {
         let Some(release) = &mut self.row.release else { return };
         if release.phase == ReleasePhase::Waiting {
@@ -134,7 +134,7 @@ impl PushSets {
         self.row.expires_at_ms = from_ms.saturating_add(ttl_ms);
         txn.put_timer(self.row.app, keys::expiry(self.row.expires_at_ms, self.id), &());
         if matches!(self.row.audience, AudienceRow::Small(_)) {
-            // Its wave writes the rows of its terminals anew.
+            // Each wave rewrites the owed rows of its terminals anyway.
             return Ok(());
         }
         let pending = self.whole(txn, State::Pending)?;

@@ -55,7 +55,7 @@ impl PushSets {
         }
     }
 
-    /// The same, of one of the receipts that `ahead` was taken for.
+    /// Like `settle`, for one of the receipts whose rows `ahead` has prefetched.
     pub(crate) fn settle_prefetched(
         &mut self,
         txn: &mut Txn<'_>,
@@ -133,7 +133,7 @@ impl PushSets {
         Ok(settled.from_pending | settled.from_sent)
     }
 
-    /// Adds those of `terminals` that are in the audience to who reported `what`; says who had not yet.
+    /// Records `what` for those of `terminals` that are in the audience. The result names those for which it is new.
     pub(crate) fn report(
         &mut self,
         txn: &mut Txn<'_>,
@@ -156,8 +156,8 @@ impl PushSets {
     }
 }
 
-/// Returns whether a state says that the terminal never gets the push, while a wake, an inbox, an earlier
-/// connection or a deferred cut-off may contradict it.
+/// Returns whether `state` claims that the terminal never received the push, while a wake, an inbox, an earlier
+/// connection or a deferred cut-off may contradict that.
 pub(crate) fn may_be_untrue(txn: &Txn<'_>, push: PushId, state: State) -> bool {
     says_unsent(state)
         && (txn.agreed.has_wakes || txn.agreed.deferred.items > 0 || written::may_have_any(txn, push))
@@ -167,7 +167,7 @@ fn says_unsent(state: State) -> bool {
     !matches!(state, State::Delivered | State::Sent)
 }
 
-/// What the rows of a push are found by, and its audience.
+/// Splits a row into the properties that locate a small push's index rows, and the mutable audience.
 fn parts<'a>(
     push: PushId,
     is_young: bool,

@@ -13,7 +13,7 @@ use crate::{
 };
 
 impl PushSets {
-    /// Those of `terminals` that must still get it.
+    /// Returns those of `terminals` that are pending.
     pub(crate) fn pending_of(
         &self,
         tables: &impl Read,
@@ -27,7 +27,7 @@ impl PushSets {
         }
     }
 
-    /// Who of the part is in a state.
+    /// Returns the terminals of `part` that are in `state`.
     pub(crate) fn in_state(&self, tables: &impl Read, state: State) -> Result<RoaringBitmap, StoreError> {
         match self.part {
             Slice::All => self.whole(tables, state),
@@ -36,7 +36,7 @@ impl PushSets {
         }
     }
 
-    /// Who is in a state, whatever the part.
+    /// Returns all terminals in `state`, regardless of `part`.
     pub(crate) fn whole(&self, tables: &impl Read, state: State) -> Result<RoaringBitmap, StoreError> {
         match &self.row.audience {
             AudienceRow::Small(targets) => Ok(small::in_state(targets, state).into_bitmap()),
@@ -44,7 +44,7 @@ impl PushSets {
         }
     }
 
-    /// Who reported `what`.
+    /// Returns the terminals that reported `what`.
     pub(crate) fn reported(&self, tables: &impl Read, what: AppReceipt) -> Result<RoaringBitmap, StoreError> {
         match &self.row.audience {
             AudienceRow::Small(targets) => Ok(small::reported(targets, what)),
@@ -52,7 +52,7 @@ impl PushSets {
         }
     }
 
-    /// What the application on a terminal reported.
+    /// Returns the application receipts of one terminal.
     pub(crate) fn reported_by(
         &self,
         tables: &impl Read,
@@ -102,7 +102,7 @@ impl PushSets {
         }
     }
 
-    /// Absent: not in the audience.
+    /// Returns a terminal's state, or `None` if it is not in the audience.
     pub(crate) fn state_of(&self, tables: &impl Read, no: TerminalNo) -> Result<Option<State>, StoreError> {
         match &self.row.audience {
             AudienceRow::Small(targets) => {

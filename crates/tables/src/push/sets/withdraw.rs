@@ -33,10 +33,10 @@ impl PushSets {
         txn.put(keys::withdrawn(self.id), &());
         let waves = self.waves(txn)?;
         let handed_out = self.handed_out(txn, &waves, &self.whole(txn, State::Pending)?)?;
-        // What is not released is in flight nowhere.
+        // The push cannot be in flight to a terminal to which it is not released.
         let in_flight = &self.released(txn, in_flight)?;
         self.settle(txn, &(handed_out - in_flight), State::Sent)?;
-        // Replaced before it was taken back.
+        // The first cause wins: terminals for which the push was already replaced settle as collapsed.
         self.settle(txn, &(self.replaced(txn)? - in_flight), State::Collapsed)?;
         let left = self.whole(txn, State::Pending)? - in_flight;
         self.settle(txn, &left, reason.state())?;
@@ -69,13 +69,13 @@ impl PushSets {
         in_flight: &RoaringBitmap,
     ) -> Result<(), StoreError> {
         let pending = self.pending_of(txn, terminals)? - self.taken_back(txn)?;
-        // Who is asked already because it was taken back keeps that reason.
+        // The first cause wins: an earlier take-back, recall or expiry keeps its effect.
         if pending.is_empty() || self.row.withdrawn.is_some() {
             return Ok(());
         }
         self.row.replaced_by = self.row.replaced_by.max(Some(by));
         let waves = self.waves(txn)?;
-        // What is not released is in flight nowhere.
+        // The push cannot be in flight to a terminal to which it is not released.
         let in_flight = &self.released(txn, in_flight)?;
         let held = &pending & in_flight;
         let free = &pending - in_flight;
@@ -96,7 +96,7 @@ impl PushSets {
         *txn.set_mut(keys::collapsing(self.id))? |= &held;
         self.row.collapsing = true;
         let owed = self.owed_value();
-        // A row of a small push is one terminal's.
+        // Each owed row of a small push belongs to one terminal, so the row itself can be marked as withdrawn.
         let is_small = matches!(self.row.audience, AudienceRow::Small(_));
         let waves = if is_small { self.waves(txn)? } else { Waves::default() };
         self.mark_owed(txn, &waves, &held, OwedValue { withdrawn: is_small, ..owed })
@@ -111,7 +111,7 @@ impl PushSets {
         if self.row.collapsing { taken_sets::all(tables, self.id) } else { Ok(RoaringBitmap::new()) }
     }
 
-    /// Returns the pending terminals that are no longer handed the push, because it is replaced or taken back.
+    /// Returns the pending terminals that must not be handed the push, because it is replaced or taken back.
     pub(crate) fn collapsing(&self, tables: &impl Read) -> Result<RoaringBitmap, StoreError> {
         if !self.row.collapsing {
             return Ok(RoaringBitmap::new());
