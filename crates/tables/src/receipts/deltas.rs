@@ -25,23 +25,23 @@ use crate::{
     },
 };
 
-/// First byte of a row.
+/// The first byte of a row.
 const ROW_VERSION: u8 = 1;
 
-/// A part is closed when it has so many bytes, and a set of more is split: no row is larger than twice this.
+/// The size at which a part is closed, and above which a set is split. So no row is much larger than twice this.
 const PART_LEN_MAX: usize = 256 * 1024;
 
-/// What a set is split into: so many blocks have at most [`PART_LEN_MAX`] bytes.
+/// The number of blocks in each piece of a split set. Their containers take at most [`PART_LEN_MAX`] bytes.
 pub(super) const BLOCKS_PER_DELTA: u32 = 32;
 
 /// The size of a set of four terminals in one block.
 const FEW_BODY_LEN_MAX: usize = 24;
 
-/// Bytes of deltas removed by one command: they are read for it.
+/// The limit on the bytes that one command purges, because it must read the rows that it deletes.
 const PURGE_LEN_MAX: u64 = 8 * 1024 * 1024;
 
 impl Tables {
-    /// Whether a receipt stream has deltas from before `before_ms`, or more than `bytes_max` bytes of them.
+    /// Returns whether any receipt stream has deltas from before `before_ms`, or more than `bytes_max` bytes.
     pub fn receipts_due(&self, before_ms: u64, bytes_max: u64) -> bool {
         self.ask(|view| {
             let mut due = false;
@@ -54,7 +54,7 @@ impl Tables {
         })
     }
 
-    /// Deltas of all receipt streams, and bytes of them.
+    /// Returns the number of rows in all receipt streams, and their size in bytes.
     pub fn receipts_kept(&self) -> (u64, u64) {
         self.ask(|view| {
             let mut kept = (0, 0);
@@ -68,7 +68,7 @@ impl Tables {
     }
 }
 
-/// Writes what was noted in the entry that ends.
+/// Writes the deltas that were collected during the current entry.
 pub(crate) fn write(txn: &mut Txn<'_>) -> Result<(), StoreError> {
     let mut part: Option<Part> = None;
     let mut buffer = [0; FEW_BODY_LEN_MAX];
@@ -167,12 +167,12 @@ fn encode_delta(bytes: &mut Vec<u8>, push: PushId, kind: u8, body: &[u8]) {
     bytes.extend_from_slice(body);
 }
 
-/// What a row counts against the bound of its app.
+/// Returns the bytes that a row counts towards the size limit of its app's stream.
 fn row_len(key: &[u8], bytes: &[u8]) -> u64 {
     (key.len() + bytes.len()) as u64
 }
 
-/// A set in parts of [`BLOCKS_PER_DELTA`] blocks.
+/// Splits a set into pieces that each span [`BLOCKS_PER_DELTA`] blocks.
 fn split(set: &RoaringBitmap) -> impl Iterator<Item = RoaringBitmap> + '_ {
     let width = BLOCKS_PER_DELTA << 16;
     let mut from = set.min();
@@ -187,7 +187,7 @@ fn split(set: &RoaringBitmap) -> impl Iterator<Item = RoaringBitmap> + '_ {
     })
 }
 
-/// The time of a row.
+/// Returns the log time of a row.
 pub(super) fn time_of(key: &[u8], bytes: &[u8]) -> Result<u64, StoreError> {
     let time = bytes.strip_prefix(&[ROW_VERSION]).and_then(|rest| rest.first_chunk());
     time.map(|bytes| u64::from_be_bytes(*bytes)).ok_or_else(|| StoreError::damaged("receipts", key))
@@ -197,7 +197,7 @@ pub(super) fn decode(key: &[u8], bytes: &[u8]) -> Result<(u64, Vec<ReceiptDelta>
     decode_of(key, bytes, None)
 }
 
-/// Of one push, or of all.
+/// Returns a row's time and deltas. If `only` is set, decodes only the deltas of that push.
 pub(super) fn decode_of(
     key: &[u8],
     bytes: &[u8],
@@ -243,7 +243,7 @@ pub(crate) fn forget(txn: &mut Txn<'_>, app: AppId, push: PushId) -> Result<(), 
     Ok(())
 }
 
-/// Removes the oldest deltas of streams that are too old or too many.
+/// Deletes up to `limit` of the oldest rows of streams that start before `before_ms` or exceed `bytes_max`.
 pub(crate) fn purge(
     txn: &mut Txn<'_>,
     before_ms: u64,
@@ -282,7 +282,7 @@ pub(crate) fn purge(
         })?;
         match first_at_ms {
             Some(first_at_ms) => count.first_at_ms = first_at_ms,
-            // Whatever was counted: nothing is left.
+            // The scan has reached the end, so the stream is empty, whatever the counters say.
             None => (count.first_at_ms, count.rows, count.bytes) = (0, 0, 0),
         }
         removed.into_iter().for_each(|key| txn.delete(key));
@@ -295,7 +295,7 @@ pub(crate) fn purge(
 mod tests {
     use super::*;
 
-    /// What is on disk must stay readable: a change here is a new version, not a new expectation.
+    /// Stored rows must stay readable. A format change needs a new row version, not new expected bytes.
     #[test]
     fn stored_receipts_stay_as_they_are() {
         let mut bytes = header(258);

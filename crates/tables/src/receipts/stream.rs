@@ -29,16 +29,16 @@ use crate::{
     },
 };
 
-/// Pushes looked at for one page of coalesced sets; those of other apps count too.
+/// The most pushes that are examined for one coalesced page, including those of other apps.
 const PUSHES_PER_PAGE: usize = 1_024;
 
 impl Tables {
-    /// Where the receipt stream of an app begins now.
+    /// Returns the cursor at the oldest stored row of an app's receipt stream.
     pub fn receipts_begin(&self, app: AppId) -> StreamCursor {
         self.ask(|tables| begin(tables, app).map(Some)).unwrap_or_else(|| StreamCursor::deltas(app, 0, 0))
     }
 
-    /// After everything that has happened.
+    /// Returns the cursor after the last applied entry.
     pub fn receipts_end(&self, app: AppId) -> StreamCursor {
         StreamCursor::deltas(app, self.applied().index + 1, 0)
     }
@@ -52,7 +52,7 @@ impl Tables {
     }
 }
 
-/// Where the stream of an app begins now.
+/// See `Tables::receipts_begin`.
 fn begin(tables: &impl Read, app: AppId) -> Result<StreamCursor, StoreError> {
     let (index, part) = deltas::count(tables, app)?.begin;
     Ok(StreamCursor::deltas(app, index, part))
@@ -130,7 +130,7 @@ fn coalesced(tables: &impl Read, from: StreamCursor, limits: PageLimits) -> Resu
     };
     let mut len = 0;
     for sets in pushes {
-        // The place of the cursor is in its push only.
+        // The cursor's block applies only to the cursor's push.
         if sets.id != push {
             block = 0;
         }
@@ -164,7 +164,7 @@ fn coalesced(tables: &impl Read, from: StreamCursor, limits: PageLimits) -> Resu
     Ok(page)
 }
 
-/// The pushes of an app among the next [`PUSHES_PER_PAGE`] of `first..=upto`, and where to go on.
+/// Returns the app's pushes among the next [`PUSHES_PER_PAGE`] in `first..=upto`, and the id at which to continue.
 fn next_pushes(
     tables: &impl Read,
     app: AppId,
@@ -189,7 +189,7 @@ fn next_pushes(
     Ok((pushes, next))
 }
 
-/// How a push stands in a range of blocks from `block`, and where the next range begins.
+/// Returns a push's current sets in a range of blocks from `block` on, as deltas, and the next range's first block.
 fn standing(
     tables: &impl Read,
     sets: &PushSets,

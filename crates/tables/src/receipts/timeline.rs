@@ -1,5 +1,5 @@
-//! Builds the timeline of one push: when how many terminals reached each state. It scans the app's receipt stream, a
-//! bounded part per call.
+//! Builds the timeline of one push: how many terminals reached each state, and when. Each call scans a bounded part of
+//! the app's receipt stream.
 
 use cluster_proto::{
     PushId, State,
@@ -19,27 +19,27 @@ use crate::{
     },
 };
 
-/// Of the stream, read in one turn; a row counts as some more bytes than it has.
+/// The bytes of the stream after which one call stops. Each row counts as `ROW_LEN_MORE` bytes more than its size.
 const READ_LEN_MAX: usize = 16 * 1024 * 1024;
 const ROW_LEN_MORE: usize = 128;
 
 /// One page of a timeline.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Timeline {
-    /// When, by the time of the log, how many went to what; oldest first.
+    /// The log time, kind and number of terminals of each delta, oldest first.
     pub gained: Vec<(u64, ReceiptKind, u64)>,
     /// Where to continue. Its `skip` is the number of receipts that were returned so far, without `sent`.
     pub next: StreamCursor,
-    /// There is more already.
+    /// Whether more of the stream can be read right away.
     pub has_more: bool,
-    /// The first receipts are removed.
+    /// Whether the push's first receipts may have been purged.
     pub has_missed: bool,
 }
 
 impl Tables {
-    /// From a place, or from the acceptance of the push. Holds up no commit.
+    /// Returns a page of a push's timeline, from `from` or else from the push's acceptance. Does not delay commits.
     pub fn timeline(&self, push: PushId, from: Option<StreamCursor>) -> Option<Timeline> {
-        // Taken first: the rows are of this position or a later one, which is read next time.
+        // Read before the snapshot is taken, so that it has every row below `end`. The next call reads later rows.
         let end = self.applied().index + 1;
         self.answered(self.scan_all(|tables| {
             PushSets::open(tables, push)?.map(|sets| turn(tables, &sets, from, end)).transpose()
@@ -106,7 +106,7 @@ fn turn(
     Ok(Timeline { gained, next, has_more: stopped_at.is_some(), has_missed })
 }
 
-/// Returns how many wake and fallback marks a push has given. Each is a receipt too.
+/// Returns the number of a push's wake and fallback marks. Each of them is also a receipt.
 fn count_marks(tables: &impl Read, push: PushId) -> Result<u64, StoreError> {
     let wakes = read::<WakePushRow>(tables, &keys::wake_push(push))?.unwrap_or_default().counts;
     let handed_over = read::<FallbackRow>(tables, &keys::fallback(push))?.map_or(0, |row| row.handed_over);

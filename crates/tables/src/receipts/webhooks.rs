@@ -22,33 +22,33 @@ use crate::{
     },
 };
 
-/// A secret that was replaced signs for so long besides: receivers get the new one meanwhile.
+/// How long posts are also signed with a replaced secret, so that receivers have time to switch to the new one.
 const OLD_SECRET_MS: u64 = 24 * 3_600 * 1_000;
 
-/// Each makes the signature of every post longer; of more, the oldest end at once.
+/// The most old secrets in use, since each lengthens every post's signature. Beyond this, the oldest are dropped.
 const OLD_SECRETS_MAX: usize = 3;
 
-/// Where a stream of an app is posted to.
+/// The webhook to which one of an app's streams is posted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WebhookRecord {
-    /// As it was set.
+    /// The webhook's settings.
     pub webhook: Webhook,
-    /// Another one whenever it is set.
+    /// A number that changes whenever the webhook is set.
     pub generation: u64,
-    /// Milliseconds since the epoch.
+    /// When the webhook was last set, in log time.
     pub set_at_ms: u64,
-    /// The receiver responded that it is permanently gone.
+    /// Whether the receiver has responded that it is permanently gone.
     pub is_gone: bool,
-    /// The receiver has accepted everything before this cursor.
+    /// The cursor before which the receiver has accepted everything.
     pub place: StreamCursor,
-    /// Secrets it had before, which sign as well; the newest first. Some may be over.
+    /// The replaced secrets with which posts are also signed, newest first. Some may have expired.
     pub old_secrets: Vec<OldSecret>,
-    /// Items that its receiver refused as too large.
+    /// The items that were skipped, for example because the receiver refused them as too large.
     pub skipped: SkippedItems,
 }
 
 impl Tables {
-    /// The webhook of an app.
+    /// Returns an app's webhook for `feed`.
     pub fn webhook(&self, app: AppId, feed: Feed) -> Option<WebhookRecord> {
         self.ask(|view| {
             let row = read::<WebhookRow>(view, &keys::webhook(app, feed))?;
@@ -67,12 +67,12 @@ impl Tables {
         })
     }
 
-    /// The apps with a webhook that is not gone, each with the generation of it.
+    /// Returns the app and generation of each webhook for `feed` that is not gone.
     pub fn webhooks(&self, feed: Feed) -> Vec<(AppId, u64)> {
         self.list_webhooks(feed, false)
     }
 
-    /// The same for the webhooks that are gone.
+    /// Like `webhooks`, but returns the webhooks that are gone.
     pub fn gone_webhooks(&self, feed: Feed) -> Vec<(AppId, u64)> {
         self.list_webhooks(feed, true)
     }
@@ -105,7 +105,7 @@ pub(crate) fn set(
         let Some(before) = &before else { return Ok(Applied::Refused(Refusal::NoWebhook)) };
         webhook.secret = before.webhook.secret.clone();
     }
-    // What this entry does itself is not of interest to a new one; `head.index` is still that of the entry before.
+    // A new webhook starts after the current entry. `head.index` is still the index of the previous entry.
     let now = match feed {
         Feed::Receipts => StreamCursor::deltas(app, txn.head.index + 2, 0),
         Feed::Events => StreamCursor::events(app, events::stream::end(txn, app)?),
@@ -138,7 +138,7 @@ pub(crate) fn remove(txn: &mut Txn<'_>, app: AppId, feed: Feed) -> Result<Applie
     Ok(Applied::Done)
 }
 
-/// Before [`Level::V0_2`] the old one is void at once.
+/// Adds a replaced secret to the old secrets. Below [`Level::V0_2`], a replaced secret is dropped at once.
 fn replace_secret(
     txn: &mut Txn<'_>,
     (app, feed): (AppId, Feed),
@@ -151,15 +151,15 @@ fn replace_secret(
     let now_ms = txn.now_ms();
     let mut secrets = vec![OldSecret { secret: old, until_ms: now_ms + OLD_SECRET_MS }];
     let older = txn.read::<OldSecrets>(&keys::webhook_old_secrets(app, feed))?.unwrap_or_default().secrets;
-    // One that is set again is not old any more.
+    // An old secret that becomes the current one again leaves the list.
     secrets.extend(older.into_iter().filter(|older| older.until_ms > now_ms && older.secret != *new));
     secrets.truncate(OLD_SECRETS_MAX);
     txn.put(keys::webhook_old_secrets(app, feed), &OldSecrets { secrets });
     Ok(())
 }
 
-/// Once all of them are over at this time. A row that is not there is not deleted: that would be a change, and below
-/// [`Level::V0_2`] there was none.
+/// Deletes the old secrets if all of them have expired by `at_ms`. Deletes only a row that exists, because any deletion
+/// changes the digest, and there was none below [`Level::V0_2`].
 pub(crate) fn forget_old_secrets(
     txn: &mut Txn<'_>,
     app: AppId,
@@ -206,7 +206,7 @@ pub(crate) fn skip(
     }
     let key = keys::webhook_skipped(app, place.feed());
     let before = txn.read::<SkippedItems>(&key)?.unwrap_or_default();
-    // A new leader meets the last skipped item again. The place moves with the count, past the earlier ones.
+    // A new leader skips the last skipped item again, but no earlier ones: the cursor is stored with the count.
     if before.last != item {
         let last_at_ms = txn.now_ms();
         txn.put(key, &SkippedItems { count: before.count + 1, last_at_ms, last: item });

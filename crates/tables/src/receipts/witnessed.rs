@@ -43,7 +43,7 @@ pub(crate) fn record(
             Some(row) => Some(PushSets::of_row(receipt.push, row)),
             None => PushSets::open(txn, receipt.push)?,
         };
-        // Purged: nobody asks any more.
+        // The push is purged, so its status cannot be queried any more.
         let Some(mut push) = push else { continue };
         match receipt.outcome.state() {
             Some(state) => push.settle_prefetched(txn, &mut ahead, &receipt.terminals, state)?,
@@ -60,8 +60,8 @@ pub(crate) fn record(
     Ok(Applied::Done)
 }
 
-/// Applies the usual receipt directly in its bundle: that of a few terminals, for a young push that is pending for them and
-/// not withdrawn. Returns `false`, and changes nothing, for any other receipt.
+/// Applies the usual receipt directly in its bundle: one from a few terminals, for a young push that is pending for
+/// them and not withdrawn. Returns `false`, and changes nothing, for any other receipt.
 fn settle_young(txn: &mut Txn<'_>, receipt: &Receipt) -> Result<bool, StoreError> {
     let Some(state) = receipt.outcome.state() else { return Ok(false) };
     if !(1..=DIRECT_TARGETS_MAX as u64).contains(&receipt.terminals.len())
@@ -75,8 +75,8 @@ fn settle_young(txn: &mut Txn<'_>, receipt: &Receipt) -> Result<bool, StoreError
     Ok(true)
 }
 
-/// *Not written* of a push that is neither withdrawn nor replaced for the terminal leaves it pending: then nothing
-/// changes.
+/// Applies a `NotWritten` receipt, which settles the terminals for which the push is withdrawn, replaced or taken back.
+/// The others stay pending. Returns `false`, and changes nothing, if there are only such others.
 fn not_written(txn: &mut Txn<'_>, push: &mut PushSets, receipt: &Receipt) -> Result<bool, StoreError> {
     let terminals = &*receipt.terminals.bitmap();
     let replaced = push.collapsing(txn)? & terminals;
@@ -84,7 +84,7 @@ fn not_written(txn: &mut Txn<'_>, push: &mut PushSets, receipt: &Receipt) -> Res
     if decided.is_empty() {
         return Ok(false);
     }
-    // Not on this connection, but on the one before it.
+    // This connection has not written the push, but an earlier one did.
     let handed_out = handed_out::targets_around(txn, receipt.push, push.is_broad(), &decided)? & &decided;
     push.settle(txn, &handed_out, State::Sent)?;
     push.settle_taken_back(txn, &replaced)?;
