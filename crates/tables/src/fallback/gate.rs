@@ -24,7 +24,7 @@ impl Tables {
         self.ask(|view| of(view, app))
     }
 
-    /// The same for every app that has changed them.
+    /// Returns the settings, budget and pause of every app that has changed them.
     pub fn fallback_gates(&self) -> Vec<(AppId, GateRow)> {
         self.ask(|view| {
             let mut all = Vec::new();

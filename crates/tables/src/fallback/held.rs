@@ -1,8 +1,8 @@
 //! Holds the unfinished fallbacks after a restore or a loss of data, until an operator decides on them.
 //!
-//! The lost entries may have had receipts, recalls and posts, and a terminal cannot repeat a receipt while it is offline or
-//! after the push has expired. So the deadlines of such a push still run, but one that would hand somebody over is set
-//! aside. Items that were not known to be posted leave the stream, and get a deadline again.
+//! The lost entries may have contained receipts, recalls and posts, and a terminal cannot repeat a receipt while it is
+//! offline or after the push has expired. So the deadlines of such a push still run, but one that would hand a terminal
+//! over is set aside. Items not known to be posted leave the stream, and get a new deadline.
 
 use cluster_proto::{
     AppId, DropReason, Level, PushId, State,
@@ -26,26 +26,26 @@ use crate::{
 
 /// The cost of examining a push or a batch, or of moving a deadline. Apply depends on this.
 const ROWS_PER_ITEM: usize = 8;
-/// A list passes over at most this many pushes whose fallbacks have ended since they were held.
+/// A listing skips at most this many pushes whose fallbacks have ended since they were held.
 const SKIPPED_MAX: usize = 10_000;
 
 /// A push whose fallback is held.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HeldFallback {
-    /// The push.
+    /// The push's id.
     pub push: PushId,
-    /// When it was accepted, as a true time.
+    /// When the push was accepted, in true time.
     pub accepted_ms: u64,
-    /// When it expires, as a true time.
+    /// When the push expires, in true time.
     pub expires_ms: u64,
-    /// The terminals in its audience.
+    /// The number of terminals in the audience.
     pub audience: u64,
-    /// How many of them are known to have the push.
+    /// The number of terminals that are known to have the push.
     pub delivered: u64,
 }
 
 impl Tables {
-    /// Returns an app's oldest held fallbacks that could still hand somebody over.
+    /// Returns an app's oldest held fallbacks that could still hand a terminal over.
     pub fn held_fallbacks(&self, app: AppId, limit: usize) -> Vec<HeldFallback> {
         let pushes = self.pushes_with_held_fallback(app, limit.saturating_add(SKIPPED_MAX));
         let describe = |push| {
@@ -176,7 +176,7 @@ fn reopen(txn: &mut Txn<'_>, key: Key) -> Result<(), StoreError> {
     Ok(())
 }
 
-/// If a push's fallback is held, keeps a deadline that has left its queue, and returns `true`.
+/// If the push's fallback is held, stores a deadline that has left its queue and returns `true`.
 pub(super) fn set_aside(
     txn: &mut Txn<'_>,
     push: &PushSets,
@@ -225,7 +225,7 @@ pub(super) fn decide(
     Ok(Applied::Changed { changed, full: 0, next: None })
 }
 
-/// Returns the deadlines that were set aside to their queue, as far as the budget allows.
+/// Moves the deadlines that were set aside back to their queue, as far as the budget allows.
 pub(crate) fn requeue(txn: &mut Txn<'_>, app: AppId, push: PushId) -> Result<Rest, StoreError> {
     let (page, rest) =
         deferred::page(txn, &keys::held_deadlines(push), &Key::new(), txn.budget.items(ROWS_PER_ITEM))?;

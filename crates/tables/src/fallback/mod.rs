@@ -45,8 +45,8 @@ impl Tables {
         self.ask(|view| if view.agreed.has_fallbacks { read(view, &keys::fallback(push)) } else { Ok(None) })
     }
 
-    /// Returns the time zones whose local time a [`FallbackChange::HandOver`] with these values needs, in which `apps` take
-    /// turns unless there are none.
+    /// Returns the time zones whose local time a [`FallbackChange::HandOver`] with these arguments needs. If `apps` is
+    /// empty, uses the apps with the earliest deadlines.
     pub fn zones_of_deadlines(&self, apps: &[AppId], due_before_ms: u64, limit: u32) -> BTreeSet<String> {
         if !self.has_quiet_hours() {
             return BTreeSet::new();

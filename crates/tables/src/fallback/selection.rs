@@ -37,7 +37,7 @@ impl Selection<'_> {
         Ok(is_stopped || is_called_off(tables, self.push)? || app::find(tables, self.push.row.app)?.is_none())
     }
 
-    /// For a push without waves, whose only other deadline is that of the terminals over their quota.
+    /// For a push with no wave yet, returns whether it has a deadline besides that of the terminals over their quota.
     fn has_missed_zones(&self) -> bool {
         self.row.deadlines > u32::from(self.push.count(State::Dropped(DropReason::OverQuota)) > 0)
     }

@@ -31,8 +31,8 @@ use crate::{
     },
 };
 
-/// A batch or a held deadline keeps its push for at most this long, because the oldest push delays the reuse of temporary numbers in all
-/// apps. Apply depends on this.
+/// The longest time for which a batch or a held deadline keeps its push from being purged. It is limited because the
+/// oldest push delays the reuse of temporary numbers in all apps. Apply depends on this.
 const WAIT_MAX_MS: u64 = 30 * 86_400_000;
 
 /// One terminal that a push has handed over.
@@ -57,7 +57,7 @@ pub struct HandOver {
 /// A page of the stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HandOverPage {
-    /// May be empty before the end of the stream.
+    /// The items. May be empty even before the end of the stream.
     pub items: Vec<HandOver>,
     /// Where the next page begins. At the end of the stream, this is where the page began.
     pub next: StreamCursor,
@@ -82,8 +82,8 @@ impl Tables {
         next.map(|(_, batch)| batch.at_ms)
     }
 
-    /// For a position at which [`Self::hand_overs`] does not advance: returns the room in the app's budget if an item
-    /// there waits for [`cluster_proto::fallback::FallbackChange::Admit`].
+    /// Returns the room in the app's budget if the item at `from` waits for
+    /// [`cluster_proto::fallback::FallbackChange::Admit`]. Call this only where [`Self::hand_overs`] does not advance.
     pub fn room_for_hand_overs(&self, from: StreamCursor, now_ms: u64) -> Option<u64> {
         let gate = self.fallback_gate(from.app());
         let is_open = gate.paused_at_ms.is_none() && !self.is_holding_fallbacks();
@@ -129,7 +129,7 @@ pub(super) fn admit(txn: &mut Txn<'_>, from: StreamCursor) -> Result<Applied, St
     })
 }
 
-/// Returns the first batch from a position on, and the position in it.
+/// Returns the first batch at or after `from`, and the position at which to start reading it.
 pub(super) fn next_batch(
     tables: &impl Read,
     from: StreamCursor,
@@ -156,7 +156,7 @@ fn page(tables: &impl Read, from: StreamCursor, limit: usize) -> Result<HandOver
     Ok(page)
 }
 
-/// Examines up to `limit` terminals for a page, and returns how many they were.
+/// Adds the items of up to `limit` terminals to `page`, and returns the number of terminals examined.
 fn read_batch(
     tables: &impl Read,
     place: StreamCursor,
@@ -202,7 +202,7 @@ pub(super) fn open(tables: &impl Read, push: PushId) -> Result<Option<(PushSets,
     Ok((!has_ended).then_some((push, row)))
 }
 
-/// Returns the terminals of a batch from a position in it on.
+/// Returns the terminals of a batch at or after `place`.
 pub(super) fn rest(batch: &HandOverRow, place: StreamCursor) -> RoaringBitmap {
     let mut all = union(&batch.by_state).into_bitmap();
     all.remove_range(..place.skip() as u32);
@@ -246,7 +246,7 @@ pub(super) fn append(
     Ok(())
 }
 
-/// Returns whether a push whose fallback is not called off has an open deadline, or a batch that still waits for the webhook.
+/// Returns whether a push has an open deadline or an unposted batch, and its fallback is not called off.
 pub(crate) fn needs(txn: &Txn<'_>, push: PushId) -> Result<bool, StoreError> {
     let Some(row) = deadlines::row(txn, push)? else { return Ok(false) };
     let Some(push) = PushSets::open_whole(txn, push)? else { return Ok(false) };

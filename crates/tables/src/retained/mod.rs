@@ -28,23 +28,23 @@ use super::{
 };
 use crate::{Applied, Queue, Refusal, timers};
 
-/// Who gets a message live that is kept now.
+/// The subscribers that receive a message as a live publication at the moment when it is retained.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Live {
-    /// The audience of its push: exactly the subscriptions before this command.
+    /// The audience of the message's push, which is exactly the subscriptions made before this command.
     Audience,
-    /// Whom edges show it to, beside the log: nobody knows exactly, so every page has it. A subscription of that moment
-    /// may get it twice, and is never without it.
+    /// The subscribers to which edges relay the message outside the log. They are not known exactly, so the message is
+    /// offered to every subscription. A concurrent subscription may receive it twice, but never misses it.
     Relay,
 }
 
 impl Tables {
-    /// The retained message of an id, while it is its topic's value or a session has to resend it.
+    /// Returns the retained message with this id, while it is its topic's value or a session has to resend it.
     pub fn retained_by_id(&self, id: PushId) -> Option<RetainedMessage> {
         self.ask(|view| by_id(view, id))
     }
 
-    /// How many messages an app retains.
+    /// Returns the number of an app's retained messages.
     pub fn retained_len(&self, app: AppId) -> u64 {
         self.ask(|view| Ok(quotas::retained_count(view, app)?.messages))
     }
@@ -64,8 +64,8 @@ pub(super) fn retain(
     })
 }
 
-/// Keeps a message as the retained one of its topic, or, without payload, removes that one ([MQTT-3.3.1-5] to
-/// [MQTT-3.3.1-7]). `with_push` are the bytes its push is to store. Refused, nothing changes.
+/// Stores a topic's retained message, or removes it if the payload is empty ([MQTT-3.3.1-5] to [MQTT-3.3.1-7]).
+/// `with_push` is the bytes that the message's push will store, for the quota check. A refusal changes nothing.
 pub(super) fn keep(
     txn: &mut Txn<'_>,
     message: &Message,
@@ -120,7 +120,7 @@ pub(super) fn keep(
     Ok(Ok(()))
 }
 
-/// Removes messages whose time to live is over, at most `limit`.
+/// Removes up to `limit` expired messages.
 pub(super) fn expire(txn: &mut Txn<'_>, apps: &[AppId], limit: u32) -> Result<Applied, StoreError> {
     for key in timers::in_turns(txn, Queue::Retained, apps, limit as usize)? {
         let damaged = || StoreError::damaged("retained expiry key", &key);

@@ -19,27 +19,27 @@ use crate::{
     },
 };
 
-/// Messages in a page; over it, the page ends and says where to go on.
+/// The most messages in one page.
 const PAGE_MESSAGES_MAX: usize = 256;
 
-/// Topics a page looks at; over it, the page ends and says where to go on.
+/// The most topics that are examined for one page.
 const PAGE_VISITED_MAX: usize = 4_096;
 
 /// A page of retained messages.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct RetainedPage {
-    /// By topic; expiry in milliseconds since the epoch.
+    /// The messages in topic order, with their expiry in log time.
     pub messages: Vec<RetainedMessage>,
-    /// There may be more after this topic. A page may be empty and yet not the last: it looks at a bounded number of
-    /// topics.
+    /// The topic after which to continue, or `None` on the last page. Any page may be empty, because only a bounded
+    /// number of topics is examined for it.
     pub next: Option<String>,
 }
 
 impl Tables {
-    /// Retained messages whose topic matches a plain filter, by topic, after `after`, that live at `now_ms` and were
-    /// kept at or before `upto`, the `index` of [`crate::Applied::Session`]. A page has at most
-    /// [`cluster_proto::limits::RETAINED_PAGE_LEN_MAX`] bytes (or one message) and 256 messages, and looks at no more
-    /// than 4,096 topics.
+    /// Returns the retained messages that match a plain filter, in topic order after `after`. Omits those that have
+    /// expired by `now_ms` or were stored after `upto`, the `index` of [`crate::Applied::Session`]. A page has at most
+    /// [`cluster_proto::limits::RETAINED_PAGE_LEN_MAX`] bytes (or one message) and 256 messages, and examines at most
+    /// 4,096 topics.
     pub fn retained(
         &self,
         app: AppId,
@@ -51,7 +51,7 @@ impl Tables {
         self.ask(|view| page(view, app, filter, upto, after, now_ms))
     }
 
-    /// The page that an edge asks for, and the last push of the tables from which it was read.
+    /// Returns the page that an edge requests, and the last push id of the tables from which it was read.
     pub fn retained_at(&self, ask: &RetainedAsk, now_ms: u64) -> (RetainedPage, PushId) {
         let RetainedAsk { app, filter, upto, after } = ask;
         self.ask(|view| {
@@ -59,14 +59,13 @@ impl Tables {
         })
     }
 
-    /// How many commands were applied: what `upto` of [`Tables::retained`] counts in.
+    /// Returns the number of applied commands, which is the unit of `upto` in [`Tables::retained`].
     pub fn command_index(&self) -> u64 {
         self.view().head.commands
     }
 }
 
-/// Messages whose topic matches a filter, by topic, after `after`: those kept at or before `upto` that live at
-/// `now_ms`.
+/// See `Tables::retained`.
 fn page(
     view: &View,
     app: AppId,
@@ -108,8 +107,8 @@ fn page(
     Ok(pager.page)
 }
 
-/// Reads the retained message of a topic. Pages share the payload of a large one, so that a wave of subscribers costs one
-/// read and one copy. Each value of a topic has an id of its own.
+/// Reads the retained message of a topic. The last large one is cached, so that a burst of subscribers costs one read
+/// and one copy. The cache is keyed by id, which differs for each value of a topic.
 fn read_message(view: &View, app: AppId, topic: &str, id: PushId) -> Result<Option<Message>, StoreError> {
     if let Some((_, message)) = view.large_retained.lock().as_ref().filter(|(last, _)| *last == id) {
         return Ok(Some(message.clone()));
@@ -121,7 +120,7 @@ fn read_message(view: &View, app: AppId, topic: &str, id: PushId) -> Result<Opti
     Ok(message)
 }
 
-/// The parts of the index where a filter's topics lie, in order.
+/// Returns the key ranges that contain all topics that a filter can match, in order.
 fn ranges(app: AppId, filter: &str) -> Vec<(Key, Key)> {
     let exactly = |topic: &str| (keys::retained(app, topic), keys::after(keys::retained(app, topic)));
     let Some(at) = filter.find(['+', '#']) else { return vec![exactly(filter)] };
@@ -129,13 +128,13 @@ fn ranges(app: AppId, filter: &str) -> Vec<(Key, Key)> {
     let below = keys::retained(app, literal);
     let below = (below.clone(), keys::prefix_end(&below));
     match literal.strip_suffix('/').filter(|_| filter[at..].starts_with('#')) {
-        // `a/#` is also `a`, which topics such as `a!` may lie behind.
+        // `a/#` also matches `a`, which needs its own range because topics such as `a!` sort between `a` and `a/`.
         Some(parent) => vec![exactly(parent), below],
         None => vec![below],
     }
 }
 
-/// A page as it fills.
+/// A page under construction.
 #[derive(Debug, Default)]
 struct Pager {
     page: RetainedPage,
@@ -145,7 +144,7 @@ struct Pager {
 }
 
 impl Pager {
-    /// Whether another topic may be looked at, with a message of a size to take; if not, the page ends after the last.
+    /// Returns whether there is room for another topic, and its message of `size` bytes if any. If not, ends the page.
     fn has_room(&mut self, size: Option<u64>) -> bool {
         let is_first = self.page.messages.is_empty();
         let fits = size.is_none_or(|size| is_first || self.size + size <= RETAINED_PAGE_LEN_MAX as u64);
