@@ -20,8 +20,8 @@ use crate::{
     leader::{Caller, Event},
 };
 
-/// Opens a link whenever it is called, served by tasks beside the caller. Payloads are read from disk on the runtime this
-/// is made in.
+/// Returns a function that opens a link and spawns its tasks on the current runtime. Payloads are read from disk on the
+/// runtime on which `local_links` itself was called.
 pub fn local_links(handle: ControlHandle, edge: Identity) -> impl Fn() -> LinkStreams {
     let reads = Handle::current();
     move || {
@@ -45,7 +45,7 @@ impl Local {
             Err(error) => format!("{error:#}"),
         };
         tracing::debug!(edge = %self.link.peer.node, "local link ended: {reason}");
-        // An edge that has hung up needs no telling.
+        // Fails only if the edge has already closed the link.
         let _ = self.hub.send(FromLeader::Closed(reason)).await;
     }
 
@@ -54,15 +54,15 @@ impl Local {
             let _ = timeout(FAREWELL, self.hub.closed()).await;
             bail!("this node redirected or refused the edge")
         };
-        // A queue loses nothing when it is closed.
+        // A closed channel still delivers its queued frames, so there is no need to wait for the edge.
         self.link.serve(hello, duties, ready(())).await
     }
 }
 
-/// Tells the leader that the link has ended, also where the edge's threads end and the link's tasks with them.
+/// Notifies the leader that the link has ended, even if the link's tasks are dropped with the edge's threads.
 impl Drop for Local {
     fn drop(&mut self) {
-        // Where the queue is full, the leader notices the silence.
+        // If the queue is full, the leader detects the loss by the missing heartbeats.
         let _ = self.link.handle.actor().links.try_send(Event::LinkClosed(self.link.id));
     }
 }

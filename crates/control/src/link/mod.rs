@@ -43,13 +43,13 @@ use crate::{
     queues::queues,
 };
 
-/// A refused or redirected edge has this long to take note.
+/// How long an edge has to read the last control frame, such as a refusal or redirect, before its link is closed.
 const FAREWELL: Duration = Duration::from_secs(2);
 const CHECK_WELCOME_EVERY: Duration = Duration::from_secs(1);
 
 /// The link of one edge.
 struct Link {
-    /// Never given twice.
+    /// An id that is unique within this process.
     id: LinkId,
     handle: ControlHandle,
     peer: Identity,
@@ -64,7 +64,7 @@ impl Link {
         Self { id: LinkId(NEXT.fetch_add(1, Ordering::Relaxed)), handle, peer, caller, reads }
     }
 
-    /// The Hello of an edge that is served here. Any other has been told why not.
+    /// Reads and returns the edge's `Hello`. Returns `None` after sending a refusal or redirect.
     async fn greet(&self, control: &mut Duty<EdgeControl, LeaderControl>) -> Result<Option<Hello>> {
         let Some(EdgeControl::Hello(hello)) = control.from_edge.recv().await? else {
             bail!("the edge's first frame must be Hello")
@@ -77,8 +77,8 @@ impl Link {
         Ok(None)
     }
 
-    /// Until any duty ends: without it the link is of no use. When the leader closes the link, all streams stay open until
-    /// `farewell` is over.
+    /// Serves the link until any of its streams ends, because the link needs them all. When the leader closes the link,
+    /// all streams stay open until `farewell` completes.
     async fn serve(&self, hello: Hello, duties: Duties, farewell: impl Future) -> Result<()> {
         let Duties { mut control, session, publish, receipts, mut payload, transient, deliver } = duties;
         let actor = self.handle.actor();
@@ -169,13 +169,13 @@ async fn tell<T: Serialize + DeserializeOwned>(
     screen: impl Fn(T) -> Option<T>,
 ) -> Result<()> {
     carry_some(Source::Queue(queue), &mut to_edge, screen).await?;
-    // The link is being closed. The edge takes the end of any stream for the end of the link, so this one stays open
-    // until the control stream has said its last word.
+    // The link is being closed. The edge treats the end of any stream as the end of the link, so this stream stays open
+    // until the control stream has sent its last frame.
     std::future::pending().await
 }
 
-/// Who is not served here: edges whose certificate does not say so, and everybody where this node does not lead, or no
-/// majority answers it.
+/// Returns the refusal or redirect for an edge that must not be served here: its certificate does not allow it, it is
+/// excluded or may belong to the old cluster, or this node is not a leader in contact with a quorum.
 fn not_welcome(
     handle: &ControlHandle,
     peer: &Identity,

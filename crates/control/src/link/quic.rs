@@ -30,12 +30,12 @@ pub async fn serve_link(handle: ControlHandle, Connection { peer, quic, level, .
         Ok(()) => (close::BUSY, b"resume"),
     };
     quic.close(code, why);
-    // Bounded queue: waits for the actor rather than losing the news. An error means the node is stopping.
+    // Waits for room in the bounded queue, so that the event is not lost. An error means that the node is stopping.
     let _ = link.handle.actor().links.send(Event::LinkClosed(link.id)).await;
 }
 
 async fn serve(link: &Link, quic: &quinn::Connection) -> Result<()> {
-    // Closing at once would discard what was just said; the edge hangs up when it has read it.
+    // Closing at once would discard the last frames. The edge closes the connection when it has read them.
     let farewell = async { drop(timeout(FAREWELL, quic.closed()).await) };
     let own_cluster = || link.handle.group().tables().cluster_id();
     let mut duties = tokio::select! {

@@ -1,7 +1,7 @@
 //! Exponential backoff with jitter for retries. The caller supplies the random seed.
 
-/// Delays that double from `first_ms` to `max_ms`, each drawn from the upper half of its range, so that edges that
-/// lost the same leader do not come back in step.
+/// Retry delays whose ceiling doubles from `first_ms` to `max_ms`. Each delay is random between half the ceiling and
+/// the ceiling, so that edges that lost the same leader do not reconnect at the same time.
 #[derive(Clone, Debug)]
 pub struct Backoff {
     first_ms: u64,
@@ -29,7 +29,7 @@ impl Backoff {
         self.attempt = 0;
     }
 
-    /// splitmix64: enough to spread delays.
+    /// Returns the next SplitMix64 value, which is random enough for jitter.
     fn next_random(&mut self) -> u64 {
         self.random = self.random.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.random;

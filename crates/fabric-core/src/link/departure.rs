@@ -9,25 +9,25 @@ use cluster_proto::{
     drain::{AT_ONCE, Intake},
 };
 
-/// How often an edge that is leaving looks at the time.
+/// The interval between rounds of disconnects on an edge that is shutting down or cut off.
 const TICK_MS: u64 = 100;
-/// Terminals a tick where no leader sets the pace.
+/// The minimum number of terminals to disconnect per tick when no leader sets the pace.
 const UNLED_PER_TICK: u64 = AT_ONCE;
-/// An edge that stops waits so long for a leader: without one, terminals find no other edge.
+/// How long a stopping edge waits for a leader before it uses the fixed pace. Without one, terminals cannot reconnect.
 const LEADER_AWAITED_MS: u64 = 3_000;
-/// An edge that is cut off has sent everybody away after so long.
+/// The time within which an edge that is cut off disconnects all its terminals.
 const CUT_OFF_WITHIN_MS: u64 = 30_000;
 
-/// What an edge has of a leader.
+/// Whether the edge has a leader that paces its disconnects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Guidance {
-    /// One that sets the pace.
+    /// The edge is linked to a leader that sets the pace.
     Led,
-    /// One of the first version.
+    /// The edge is linked to a leader that speaks only the protocol of version 0.1.0, and sets no pace.
     Unled,
-    /// None for now.
+    /// The edge is looking for a leader.
     Searching,
-    /// No control node for so long that terminals do better elsewhere.
+    /// The edge has reached no control node for so long that its terminals should move to another edge.
     CutOff,
 }
 
@@ -37,13 +37,13 @@ pub enum Guidance {
 pub struct Departure {
     intake: Intake,
     notice_ms: u64,
-    /// Load balancers may have taken it for ready.
+    /// Whether load balancers may have seen the edge as ready.
     has_served: bool,
-    /// Set while it is drained or stops.
+    /// When the edge starts to refuse CONNECT. Set while it is drained or shutting down.
     refuses_from_ms: Option<EdgeMs>,
-    /// When the last terminal must be gone.
+    /// When the last terminal must be disconnected. Set while the edge is shutting down.
     deadline_ms: Option<EdgeMs>,
-    /// No other edge would take its terminals.
+    /// Whether the edge is shutting down and no other edge remains to take its terminals.
     is_alone: bool,
     countdown: Option<Countdown>,
     is_cut_off: bool,
@@ -51,7 +51,7 @@ pub struct Departure {
     next_tick_ms: EdgeMs,
 }
 
-/// A straight line from so many terminals to none.
+/// A linear decrease in the number of terminals that may stay, from `terminals` at `from_ms` to 0 at `until_ms`.
 #[derive(Clone, Copy, Debug)]
 struct Countdown {
     terminals: u64,
@@ -68,7 +68,7 @@ impl Countdown {
 }
 
 impl Departure {
-    /// Of an edge with so many places, whose load balancers take so long to notice that it is not ready.
+    /// Creates the state of an edge for `places` connections, whose load balancers need `notice_ms` to see it unready.
     pub fn new(places: u64, notice_ms: u64) -> Self {
         Self {
             intake: Intake { places, ..Intake::OPEN },
@@ -84,17 +84,17 @@ impl Departure {
         }
     }
 
-    /// As of the last call of [`Self::poll`].
+    /// Returns whether the edge accepts terminals. Only [`Self::poll`] updates the field `refuses`.
     pub fn intake(&self) -> Intake {
         self.intake
     }
 
-    /// The link is live: unless it is drained, the edge is ready.
+    /// Records that the link is live, which makes the edge ready unless it is drained.
     pub fn went_live(&mut self) {
         self.has_served |= !self.intake.is_drained;
     }
 
-    /// The leader says so.
+    /// Records whether the leader has marked the edge as drained.
     pub fn set_drained(&mut self, now_ms: EdgeMs, is_drained: bool) {
         self.intake.is_drained = is_drained;
         if is_drained {
@@ -104,7 +104,7 @@ impl Departure {
         }
     }
 
-    /// The process is to end, and its terminals to be gone within this time.
+    /// Begins the shutdown. All terminals must be disconnected within `within_ms`.
     pub fn stop(&mut self, now_ms: EdgeMs, within_ms: u64) {
         self.intake.stops = true;
         self.deadline_ms = Some(now_ms.saturating_add(within_ms));
@@ -112,18 +112,18 @@ impl Departure {
         self.give_notice(now_ms, self.notice_ms.min(within_ms / 2));
     }
 
-    /// There is no other edge to spare.
+    /// Records that no other edge remains, so pacing would not help. Ignored unless the edge is shutting down.
     pub fn set_alone(&mut self) {
         self.is_alone = self.intake.stops;
     }
 
-    /// Whether an edge that stops should close what is left at once.
+    /// Returns whether the edge is shutting down and should close its remaining connections at once.
     pub fn is_over(&self, now_ms: EdgeMs, terminals: u64) -> bool {
         self.deadline_ms
             .is_some_and(|deadline_ms| now_ms >= deadline_ms || terminals <= AT_ONCE || self.is_alone)
     }
 
-    /// When to call [`Self::poll`] at the latest.
+    /// Returns the latest time at which to call [`Self::poll`].
     pub fn poll_timeout(&self) -> EdgeMs {
         match self.intake.stops || self.is_cut_off {
             true => self.next_tick_ms,
@@ -131,7 +131,7 @@ impl Departure {
         }
     }
 
-    /// Time passed. Answers how many of its terminals the edge sends away of its own accord.
+    /// Advances the time, and returns how many terminals the edge must disconnect now without an order from the leader.
     pub fn poll(&mut self, now_ms: EdgeMs, terminals: u64, guidance: Guidance) -> u64 {
         self.intake.refuses = self.refuses_from_ms.is_some_and(|from_ms| now_ms >= from_ms);
         self.is_cut_off = guidance == Guidance::CutOff;
@@ -182,7 +182,7 @@ mod tests {
         departure.intake().refuses
     }
 
-    /// When the first and the last left, and the most at once.
+    /// Returns the times of the first and the last disconnect, and the most terminals that were disconnected at once.
     fn run(departure: &mut Departure, mut terminals: u64, guidance: Guidance) -> (u64, u64, u64) {
         let (mut now_ms, mut first_ms, mut most) = (EdgeMs(0), u64::MAX, 0);
         loop {

@@ -35,46 +35,46 @@ use super::{
 };
 use crate::era::Era;
 
-/// A control node answers Hello from memory; one that does not is stopped or overloaded.
+/// A control node responds to `Hello` from memory, so one that takes longer is paused or overloaded.
 const GREETING_TIMEOUT_MS: u64 = 3_000;
-/// Resume of a full edge is some megabytes, and the leader may wait for a first commit of its term. While the leader
-/// responds to heartbeats, it is restoring this edge or others.
+/// A full edge's resume takes some megabytes, and the leader may wait for the first commit of its term. Each heartbeat
+/// response restarts this timeout, because the leader is then restoring this edge or others.
 const RESUMING_TIMEOUT_MS: u64 = 10_000;
-/// For so long after it last heard from a leader, the edge avoids leaders of earlier terms. They were deposed, and step down
-/// well within this time. After it, an earlier term is that of a cluster that has replaced the edge's.
+/// How long after its last contact with a leader the edge avoids leaders of earlier terms. A deposed leader steps down
+/// well within this time. Afterwards, an earlier term belongs to a cluster that has replaced the edge's.
 const DEPOSED_WITHIN_MS: u64 = 10_000;
-/// Heartbeats without an answer before the leader counts as lost.
+/// The number of unanswered heartbeats after which the leader counts as lost.
 const HEARTBEATS_MISSED_MAX: usize = 3;
 
 /// The longest time that session requests are collected for a batch.
 const COLLECT_REQUESTS_MS: u64 = 2;
 
-/// What the machine needs to know about its edge.
+/// The configuration of an edge's link.
 #[derive(Clone, Debug)]
 pub struct EdgeLinkOptions {
-    /// The edge.
+    /// The edge's node id.
     pub edge: NodeId,
     /// The edge's current incarnation.
     pub incarnation: Incarnation,
-    /// Where it is reached.
+    /// The addresses at which the edge can be reached.
     pub addresses: NodeAddresses,
-    /// Link addresses of control nodes, `host:port`. Not empty.
+    /// The link addresses of control nodes, as `host:port`. Must not be empty.
     pub seeds: Vec<String>,
-    /// For the jitter of delays, and where in `seeds` to begin.
+    /// The random seed for the backoff's jitter and for the choice of the first address in `seeds`.
     pub seed: u64,
-    /// PUBLISH packets kept while they wait for their commit; beyond, publishers are slowed down.
+    /// The most PUBLISH packets that may wait for their commit. At this limit, publishers are slowed down.
     pub publishes_max: usize,
-    /// Binds and subscription changes kept while they wait; beyond, they are refused.
+    /// The most binds and subscription changes that may wait for a reply. Further ones are refused.
     pub requests_max: usize,
 }
 
-/// The machine. Inputs are the `handle_*` methods and verbs; outputs come from [`EdgeLink::poll_output`], to be
-/// drained after every input. Owned by the hub of one edge. Every unanswered command is in exactly one of
-/// `publishes`, `outbox` and `requests`, and leaves it only by an answer (I9, I13).
+/// The link's state machine, owned by the edge's hub. The caller must drain [`EdgeLink::poll_output`] after every
+/// input. Every unanswered command is in exactly one of `publishes`, `outbox` and `requests`, and stays there until the
+/// leader responds (I9, I13).
 #[derive(Debug)]
 pub struct EdgeLink {
     options: EdgeLinkOptions,
-    /// That the leader knows of.
+    /// The highest incarnation that a leader has named in `LifeOver`, or else the process's first.
     last_life: Incarnation,
     state: EdgeState,
     draining: bool,
@@ -82,7 +82,7 @@ pub struct EdgeLink {
     next_seed: usize,
     redirect: Option<String>,
     redirects: u32,
-    /// When the present state gives up, or Searching dials.
+    /// When the current state times out or, in `Searching`, when to dial next.
     deadline_ms: EdgeMs,
     heartbeat_ms: u64,
     next_heartbeat_ms: EdgeMs,
@@ -94,17 +94,17 @@ pub struct EdgeLink {
     was_welcomed: bool,
     /// Whether this is the incarnation with which the process started.
     is_first_life: bool,
-    /// The address of this link, or attempt.
+    /// The address of the current link or connection attempt.
     dialled: String,
     /// The level of this link. An earlier leader may have numbered a share's assignments even if this one does not.
     level: Level,
     lease: Lease,
-    /// When Hello was sent: Welcome tells the leader's time.
+    /// When `Hello` was sent. With the time in `Welcome`, this gives the first estimate of the leader's clock.
     greeted_ms: EdgeMs,
     leader_clock: LeaderClock,
-    /// Told with every heartbeat.
+    /// The edge's statistics, which every heartbeat carries.
     stats: Stats,
-    /// As the leader last told.
+    /// The cluster's statistics from the last heartbeat response.
     cluster_stats: Stats,
     publishes: Lane<Publish>,
     outbox: Outbox,
@@ -115,7 +115,7 @@ pub struct EdgeLink {
 }
 
 impl EdgeLink {
-    /// A machine that dials at once.
+    /// Creates a link that dials at its first timeout, which is due at once.
     pub fn new(options: EdgeLinkOptions, now_ms: EdgeMs) -> Self {
         debug_assert!(!options.seeds.is_empty());
         Self {
@@ -150,12 +150,12 @@ impl EdgeLink {
         }
     }
 
-    /// The next thing to do.
+    /// Returns the next action for the driver.
     pub fn poll_output(&mut self) -> Option<EdgeOutput> {
         self.outputs.pop_front()
     }
 
-    /// When to call [`EdgeLink::handle_timeout`] and [`EdgeLink::flush`].
+    /// Returns when to call [`EdgeLink::handle_timeout`] and [`EdgeLink::flush`].
     pub fn poll_timeout(&self) -> EdgeMs {
         match self.state {
             EdgeState::Live | EdgeState::Draining => self
@@ -168,7 +168,7 @@ impl EdgeLink {
         }
     }
 
-    /// Where the link stands.
+    /// Returns the state of the link.
     pub fn state(&self) -> EdgeState {
         match self.state {
             EdgeState::Live if self.draining => EdgeState::Draining,
@@ -176,28 +176,28 @@ impl EdgeLink {
         }
     }
 
-    /// Whether requests are answered.
+    /// Returns whether the edge has resumed, so that the leader serves its requests.
     pub fn is_live(&self) -> bool {
         self.state == EdgeState::Live
     }
 
-    /// The edge may deliver and accept terminals before this time.
+    /// Returns when the lease ends. Until then, the edge may deliver pushes and accept terminals.
     pub fn lease_until_ms(&self) -> EdgeMs {
         self.lease.until_ms()
     }
 
-    /// Whether deliveries may be handed to terminals, and terminals be accepted.
+    /// Returns whether the edge may deliver pushes and accept terminals: the link is live and the lease is valid.
     pub fn may_act(&self, now_ms: EdgeMs) -> bool {
         self.is_live() && self.lease.is_valid(now_ms)
     }
 
-    /// What turns the times in frames into the edge's own.
+    /// Returns the estimate of the leader's clock, which converts the times in frames to the edge's clock.
     pub fn leader_clock(&self) -> &LeaderClock {
         &self.leader_clock
     }
 
-    /// When a control node last said something: any on another machine, and the one on this machine if it leads. Of itself it
-    /// knows no more than the edge whether they are cut off.
+    /// Returns when a control node last sent a control frame. A redirect or refusal from this edge's own node does not
+    /// count, because that node may be cut off together with the edge.
     pub fn last_contact_ms(&self) -> EdgeMs {
         self.last_contact_ms
     }
@@ -207,29 +207,29 @@ impl EdgeLink {
         self.term.1
     }
 
-    /// Of all edges together, as the leader last told.
+    /// Returns the statistics of all edges together, as the leader last reported them.
     pub fn cluster_stats(&self) -> Stats {
         self.cluster_stats
     }
 
-    /// What the next heartbeats tell of this edge.
+    /// Sets the statistics that the following heartbeats report.
     pub fn set_stats(&mut self, stats: Stats) {
         self.stats = stats;
     }
 
-    /// Whether every command and receipt is answered.
+    /// Returns whether no publish, receipt or kept request waits for a response.
     pub fn is_idle(&self) -> bool {
         self.publishes.is_empty() && self.outbox.is_empty() && self.requests.is_empty()
     }
 
-    /// Positions for gauges: publishes, receipt batches and requests that wait.
+    /// Returns the numbers of waiting publishes, receipt batches and requests, for gauges.
     pub fn waiting(&self) -> (usize, usize, usize) {
         (self.publishes.len(), self.outbox.len(), self.requests.len())
     }
 
-    // ------------------------------------------------------------ what the network and time did
+    // ------------------------------------------------------------ network and timer events
 
-    /// Time passed.
+    /// Dials, sends a heartbeat or gives up the link, if one of these is due.
     pub fn handle_timeout(&mut self, now_ms: EdgeMs) {
         match self.state {
             EdgeState::Searching if now_ms >= self.deadline_ms => self.dial(now_ms),
@@ -242,7 +242,7 @@ impl EdgeLink {
         }
     }
 
-    /// The QUIC connection asked for is there with this level, and its streams are open.
+    /// Handles a successful dial: the connection has negotiated `level`, and its streams are open.
     pub fn handle_connected(&mut self, now_ms: EdgeMs, level: Level) {
         if self.state != EdgeState::Dialing {
             return;
@@ -258,7 +258,7 @@ impl EdgeLink {
         })));
     }
 
-    /// The QUIC connection ended or could not be made.
+    /// Handles the end of the connection, or a failed dial.
     pub fn handle_disconnected(&mut self, now_ms: EdgeMs) {
         match self.state {
             EdgeState::Searching => {}
@@ -267,7 +267,7 @@ impl EdgeLink {
         }
     }
 
-    /// A frame on the control stream.
+    /// Handles a frame from the control stream.
     pub fn handle_control(&mut self, now_ms: EdgeMs, frame: LeaderControl) {
         let leads = !matches!(frame, LeaderControl::Redirect { .. } | LeaderControl::Refused { .. });
         if leads || self.dialled != self.options.addresses.link {
@@ -307,7 +307,7 @@ impl EdgeLink {
         }
     }
 
-    /// A frame on the publish stream.
+    /// Handles a frame from the publish stream.
     pub fn handle_published(&mut self, published: Published) {
         if self.publishes.answer(published.seq).is_some() {
             self.outputs.push_back(EdgeOutput::PublishAnswered {
@@ -318,17 +318,17 @@ impl EdgeLink {
         }
     }
 
-    /// A frame on the receipts stream.
+    /// Handles a frame from the receipts stream.
     pub fn handle_committed(&mut self, now_ms: EdgeMs, committed: Committed) {
         self.recorded(now_ms, committed.seq);
     }
 
-    /// A frame on the session stream.
+    /// Handles a frame from the session stream.
     pub fn handle_session_reply(&mut self, now_ms: EdgeMs, reply: SessionReply) {
         let body = match self.requests.whole(reply.body) {
             Ok(Some(body)) => body,
             Ok(None) => return,
-            // No session goes on with some of its subscriptions: its Bind is asked again on the next link.
+            // A session must not continue with only some of its subscriptions. The next link resends its `Bind`.
             Err(TooManyParts) => return self.restart(now_ms),
         };
         if matches!(body, SessionReplyBody::Refused(_))
@@ -342,10 +342,10 @@ impl EdgeLink {
         }
     }
 
-    // ------------------------------------------------------------ what the shell asks
+    // ------------------------------------------------------------ calls from the driver
 
-    /// The answer to [`EdgeOutput::Welcomed`]: everything the leader must know again. What waits in the outbox is
-    /// added to `in_flight` here (there a number may be that of a share).
+    /// Reports the edge's state to the leader, in response to [`EdgeOutput::Welcomed`]. Adds the pushes with
+    /// uncommitted receipts to `in_flight`, whose sets may therefore contain the numbers of shares.
     pub fn resume(
         &mut self,
         bindings: Vec<BindingReport>,
@@ -371,22 +371,22 @@ impl EdgeLink {
         self.outputs.extend(frames.into_iter().map(EdgeOutput::Control));
     }
 
-    /// Filters gained or lost subscribers. Before Live they are part of Resume.
+    /// Reports filters that gained or lost subscribers. Ignored unless the link is live; a resume reports all filters.
     pub fn filters_changed(&mut self, delta: FilterDelta) {
         if self.is_live() {
             report_frames::filters(delta).for_each(|part| self.control(EdgeControl::Filters(part)));
         }
     }
 
-    /// As [`Self::filters_changed`], on the session stream: no later request for retained messages overtakes it.
+    /// Like [`Self::filters_changed`], on the session stream, so no later request for retained messages overtakes it.
     pub fn filters_changed_in_order(&mut self, delta: FilterDelta) {
         for part in report_frames::filters(delta) {
             self.request(SessionRequestBody::Filters(part));
         }
     }
 
-    /// Answers [`LeaderControl::Unbind`]: the connection is closed and its receipts are in the outbox;
-    /// `unacknowledged` as in [`cluster_proto::link::Unbind::unacknowledged`].
+    /// Responds to [`LeaderControl::Unbind`], once the connection is closed and its receipts are in the outbox. For
+    /// `unacknowledged`, see [`cluster_proto::link::Unbind::unacknowledged`].
     pub fn unbound(&mut self, epoch: Epoch, unacknowledged: Option<Vec<Unacknowledged>>) {
         if self.is_live() {
             let receipts_seq = self.outbox.covering_seq();
@@ -395,27 +395,28 @@ impl EdgeLink {
         }
     }
 
-    /// A PUBLISH for the log, built with its sequence; `None` when the lane is full: stop reading from publishers.
+    /// Queues a PUBLISH for the log, and returns the sequence number that it passes to `build`. Returns `None` if the
+    /// lane is full; the caller must then stop reading from publishers.
     pub fn publish(&mut self, build: impl FnOnce(u64) -> Publish) -> Option<u64> {
         self.publishes.push(build).inspect(|_| self.send_publishes())
     }
 
-    /// The end of a QoS 2 exchange for the log. Never refused: whoever published has a bounded number of exchanges
-    /// under way, and neither version of MQTT can refuse PUBREL.
+    /// Queues the end of a QoS 2 exchange for the log, even if the lane is full. Neither version of MQTT can refuse
+    /// PUBREL, and each publisher has a bounded number of open exchanges.
     pub fn publish_anyway(&mut self, build: impl FnOnce(u64) -> Publish) -> u64 {
         let seq = self.publishes.push_anyway(build);
         self.send_publishes();
         seq
     }
 
-    /// An outcome of a terminal. Call [`EdgeLink::flush`] after a batch of these.
+    /// Adds a terminal's receipt to the outbox. Call [`EdgeLink::flush`] after a batch of receipts.
     pub fn receipt(&mut self, push: PushId, outcome: Outcome, no: TerminalNo) {
         if self.is_understood(outcome) {
             self.outbox.add(push, outcome, no);
         }
     }
 
-    /// The same of a share.
+    /// Adds a share's receipt to the outbox.
     pub fn share_receipt(&mut self, push: PushId, outcome: Outcome, share: TerminalNo) {
         let outcome = if self.level >= Level::V0_3 { outcome } else { outcome.without_assignment() };
         if self.is_understood(outcome) {
@@ -429,8 +430,8 @@ impl EdgeLink {
         outcome != Outcome::Unacknowledged || self.level >= Level::V0_4 || !is_linked
     }
 
-    /// A step of a QoS 2 exchange, behind the outcomes and steps before it. It is committed when
-    /// [`EdgeOutput::Recorded`] has come to the sequence answered. Flush as after outcomes.
+    /// Queues a step of a QoS 2 exchange behind all earlier receipts and steps. It is committed when
+    /// [`EdgeOutput::Recorded`] reaches the returned sequence number. Call `flush` afterwards.
     pub fn step(&mut self, step: ExchangeStep) -> u64 {
         self.outbox.add_step(step)
     }
@@ -447,7 +448,7 @@ impl EdgeLink {
         self.outbox.hurry();
     }
 
-    /// Hurries the receipts so far. They are committed when [`EdgeOutput::Recorded`] has come to the returned sequence.
+    /// Hurries the receipts so far. Returns the sequence number that [`EdgeOutput::Recorded`] reaches at their commit.
     pub fn await_receipts(&mut self) -> u64 {
         let seq = self.outbox.covering_seq();
         match self.outbox.is_empty() {
@@ -470,13 +471,13 @@ impl EdgeLink {
         }
     }
 
-    /// The sequence that covers every receipt so far: for `Bind::after_receipts`.
+    /// Returns the sequence number that covers every receipt so far, for `Bind::after_receipts`.
     pub fn receipts_seq(&self) -> u64 {
         self.outbox.covering_seq()
     }
 
-    /// Asks about a session; the sequence of Subscribe and Unsubscribe is filled in here. `None`: too much waits, or there
-    /// is no leader and it is nothing that waits for one (Pull, Retained, Login).
+    /// Queues a session request, fills in its `seq` if it has one, and returns its number. Returns `None` if too many
+    /// requests wait, or if the link is not live and the request is of a kind that is not kept, such as `Pull`.
     pub fn request(&mut self, body: SessionRequestBody) -> Option<u64> {
         if !is_kept(&body) {
             let request = self.is_live().then(|| self.requests.pass(body))?;
@@ -485,7 +486,7 @@ impl EdgeLink {
             return Some(number);
         }
         let is_held = follows_receipts(&body);
-        // Before a terminal is handed anything on its next connection, the leader must know what it acknowledged.
+        // The leader must know what a terminal has acknowledged before it hands pushes to its next connection.
         if is_held {
             self.outbox.hurry();
         } else if let Some(bind) = body.bind() {
@@ -501,13 +502,13 @@ impl EdgeLink {
         Some(request)
     }
 
-    /// The connection behind a Bind is gone, or will not wait any longer; says whether its answer may still come: on this
-    /// link, and a binding has to be given back then. Without an answer the next link is told that the connection ended.
+    /// Abandons a `Bind` whose connection has ended. Returns whether the reply may still arrive on this link; the
+    /// caller must then end the binding. If the `Bind` was sent and gets no reply, the next link sends an `Unbind`.
     pub fn give_up_bind(&mut self, request: u64) -> bool {
         self.requests.give_up_bind(request, self.state == EdgeState::Live)
     }
 
-    /// The edge will leave: tells the leader now and after every Welcome.
+    /// Announces that the edge is about to exit: now if the link is live, and after every later resume.
     pub fn drain(&mut self) {
         self.draining = true;
         if self.is_live() {
@@ -528,15 +529,15 @@ impl EdgeLink {
         self.lease.unanswered() > 0
     }
 
-    /// The shell sees that deliveries were lost on the way to terminals (the lease ran out while they waited):
-    /// begin again, so that the leader hands them out again.
+    /// Drops the link, so that the leader hands out the pushes again after the next resume. The driver calls this when
+    /// it has discarded deliveries, for example because the lease expired while they were queued.
     pub fn restart(&mut self, now_ms: EdgeMs) {
         if matches!(self.state, EdgeState::Resuming | EdgeState::Live) {
             self.lose(now_ms, true);
         }
     }
 
-    // ------------------------------------------------------------ being linked
+    // ------------------------------------------------------------ internals
 
     fn welcome(&mut self, now_ms: EdgeMs, welcome: Welcome) {
         // A deposed leader lacks the latest commits, so it would report payloads as purged and terminals as deleted.
@@ -632,9 +633,9 @@ impl EdgeLink {
     }
 
     fn check_leader(&mut self, now_ms: EdgeMs) {
-        // Counted, not timed: an edge that was kept from its work has not listened meanwhile.
+        // Counts heartbeats instead of time, because an edge that was paused has not read the responses yet.
         let is_silent = self.lease.unanswered() >= HEARTBEATS_MISSED_MAX && now_ms >= self.next_heartbeat_ms;
-        // A lease that was never granted on this link is a matter of the first rule.
+        // If this link has not renewed the lease yet, only missed heartbeats end the link.
         let over = self.lease.until_ms() > self.live_since_ms && !self.lease.is_valid(now_ms);
         if over || is_silent {
             return self.lose(now_ms, true);

@@ -98,7 +98,7 @@ impl<T> IndexMut<FilterUse> for PerUse<T> {
 }
 
 impl EdgeFilters {
-    /// Takes over a change an edge reported.
+    /// Applies a change of filters that `edge` has reported.
     pub fn update(&mut self, edge: NodeId, delta: FilterDelta) {
         // So edges that keep resuming cannot add filters faster than their old ones are swept.
         self.sweep(delta.added.len());
@@ -158,7 +158,7 @@ impl EdgeFilters {
         self.counts[used_for] > 0
     }
 
-    /// Whether any edge other than `edge` has a subscriber at all.
+    /// Returns whether any edge other than `edge` has a filter.
     pub fn any_beside(&self, edge: NodeId) -> bool {
         self.reports.keys().any(|other| *other != edge)
     }

@@ -4,15 +4,15 @@ use cluster_proto::link::{
     EdgeControl, LeaderControl, Publish, Receipts, RefuseReason, SessionReplyBody, SessionRequest, Welcome,
 };
 
-/// What the shell has to do, in order.
+/// An action for the link's driver. The driver must perform the actions in order.
 #[derive(Clone, Debug, PartialEq)]
 pub enum EdgeOutput {
-    /// Connect there; then call `handle_connected` or `handle_disconnected`.
+    /// Connect to a control node, then call `handle_connected` or `handle_disconnected`.
     Dial {
-        /// `host:port`.
+        /// The node's link address, as `host:port`.
         address: String,
     },
-    /// Drop the link or the attempt. No `handle_disconnected` for it is expected.
+    /// Close the link or abort the connection attempt, without calling `handle_disconnected`.
     Hangup,
     /// Write to the control stream.
     Control(EdgeControl),
@@ -22,51 +22,50 @@ pub enum EdgeOutput {
     Publish(Publish),
     /// Write to the receipts stream.
     Receipts(Receipts),
-    /// A leader answered: gather bindings, filters and what is in flight, and call `resume`.
+    /// A leader sent `Welcome`. Collect the bindings, filters and pushes in flight, and call `resume`.
     Welcomed(Welcome),
-    /// Deliveries may flow; terminals that are catching up pull.
+    /// The link is live. Deliveries may proceed, and terminals that are catching up must pull.
     Live,
-    /// The leader is lost: frames of its link still queued must be dropped, and what they held will come
-    /// again.
+    /// The link is lost. Drop its frames that are still queued; the next leader sends their contents again.
     Lost,
-    /// Declared dead while cut off: close every terminal and call `start_new_life`.
+    /// The incarnation has ended. Close every terminal's connection, then call `start_new_life`.
     StartNewLife {
-        /// For the log.
+        /// The reason, for logging.
         reason: String,
     },
-    /// A control node will not have this edge; it tries on.
+    /// A control node refused this edge. The link retries after a pause.
     Refused {
-        /// For the log.
+        /// The reason, for logging.
         reason: String,
     },
-    /// For the shell: keys, revocations, unbinds, transient forwarding, peers.
+    /// A control frame for the driver to handle, such as keys, revocations, unbinds or the list of peers.
     Leader(LeaderControl),
-    /// Receipts and steps are committed, up to this sequence.
+    /// The receipts and QoS 2 steps up to a sequence number are committed.
     Recorded {
-        /// As given by `step`.
+        /// The last committed sequence number, to compare with the result of `step` or `await_receipts`.
         seq: u64,
     },
-    /// A publish was answered.
+    /// The leader responded to a publish.
     PublishAnswered {
-        /// As given by `publish`.
+        /// The sequence number that `publish` returned.
         seq: u64,
-        /// `None`: committed before the leader changed; whether anybody subscribes is not known any more.
+        /// The result, or `None` if the publish was committed on an earlier link and its response was lost.
         result: Option<Result<cluster_proto::link::PublishOutcome, RefuseReason>>,
     },
-    /// A session request was answered.
+    /// The leader responded to a session request.
     SessionAnswered {
-        /// As given by `request`.
+        /// The number that `request` returned.
         request: u64,
-        /// The answer.
+        /// The response.
         answer: SessionAnswer,
     },
 }
 
-/// How a session request was answered.
+/// The response to a session request.
 #[derive(Clone, Debug, PartialEq)]
 pub enum SessionAnswer {
-    /// By the leader.
+    /// The leader's reply.
     Reply(SessionReplyBody),
-    /// A subscription change that was committed before the leader changed; its reply is lost.
+    /// The subscription change was committed on an earlier link, and its reply was lost.
     Covered,
 }

@@ -1,26 +1,26 @@
 //! Defines the states of the edge's side of the link.
 
-/// Where the link stands.
+/// The state of an edge's link to the leader.
 ///
 /// ```text
 ///               delay over          connected           Welcome            Resumed
 ///   Searching ─────────────► Dialing ─────────► Greeting ───────► Resuming ───────► Live ──► Draining
 ///       ▲                       │                  │ Redirect        │                │ (Draining sent)
 ///       └───────────────────────┴──────────────────┴─────────────────┴────────────────┘
-///            link lost, no answer in time, lease over; Refused: with a longer delay
+///            link lost, timeout, lease expired; Refused: with a longer delay
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EdgeState {
-    /// No link; waits for the next attempt.
+    /// The edge has no link and waits for its next attempt.
     Searching,
-    /// The shell is connecting.
+    /// The driver is connecting to a control node.
     Dialing,
-    /// Hello is sent.
+    /// The edge has sent `Hello` and waits for the response.
     Greeting,
-    /// Welcome was received; bindings, filters and what is in flight are being told.
+    /// The edge has received `Welcome` and reports its bindings, filters and pushes in flight.
     Resuming,
-    /// Requests, lanes and deliveries flow.
+    /// The link carries requests, commands and deliveries.
     Live,
-    /// Live, and the leader knows that the edge is about to exit.
+    /// Like `Live`, and the edge has announced that it is about to exit.
     Draining,
 }

@@ -8,14 +8,14 @@ use std::{
 
 use cluster_proto::{AppId, last_connection::Merge};
 
-/// How many records wait, and how many may be added.
+/// The limits on how many records may wait, and on how fast they may be added.
 #[derive(Clone, Copy, Debug)]
 pub struct Bounds {
-    /// Of all apps together. Beyond, only apps within their `reserve` add more.
+    /// The limit for all apps together. Once it is reached, only apps below their `reserve` may add records.
     pub total: usize,
-    /// What each app may have waiting, whatever other apps do.
+    /// The number of records that each app may have waiting, regardless of `total`.
     pub reserve: usize,
-    /// Terminals that one app may add between two calls of [`Gathered::renew`].
+    /// The number of terminals that one app may add between two calls of [`Gathered::renew`].
     pub rate: usize,
 }
 
@@ -44,12 +44,12 @@ struct OfApp<K, V> {
 }
 
 impl<K: Clone + Eq + Hash, V: Merge> Gathered<K, V> {
-    /// An empty one.
+    /// Creates an empty buffer.
     pub fn new(bounds: Bounds) -> Self {
         Self { bounds, apps: BTreeMap::new(), turns: VecDeque::new(), len: 0 }
     }
 
-    /// Returns `false` if the record is dropped. News for a record that waits always has room.
+    /// Adds a record, or returns `false` if a limit drops it. A record whose key is already waiting is always merged.
     #[must_use]
     pub fn add(&mut self, app: AppId, key: K, record: V) -> bool {
         let empty = || OfApp { records: HashMap::new(), order: VecDeque::new(), added: 0 };
@@ -72,7 +72,7 @@ impl<K: Clone + Eq + Hash, V: Merge> Gathered<K, V> {
         true
     }
 
-    /// The oldest record of the app whose turn it is.
+    /// Removes and returns the oldest record of the next app in turn.
     pub fn pop(&mut self) -> Option<(AppId, K, V)> {
         let app = self.turns.pop_front()?;
         let own = self.apps.get_mut(&app)?;
@@ -93,7 +93,7 @@ impl<K: Clone + Eq + Hash, V: Merge> Gathered<K, V> {
     }
 }
 
-/// Refusals that wait. Clients without a genuine credential cannot use up the bounds of those that have one.
+/// A buffer of refusals. Clients with and without a genuine credential have separate bounds.
 #[derive(Debug)]
 pub struct Refusals<K, V>([Gathered<K, V>; 2]);
 
@@ -104,18 +104,18 @@ impl<K: Clone + Eq + Hash, V: Merge> Default for Refusals<K, V> {
 }
 
 impl<K: Clone + Eq + Hash, V: Merge> Refusals<K, V> {
-    /// As [`Gathered::add`].
+    /// Like [`Gathered::add`].
     #[must_use]
     pub fn add(&mut self, is_proven: bool, app: AppId, key: K, record: V) -> bool {
         self.0[usize::from(!is_proven)].add(app, key, record)
     }
 
-    /// Those of proven clients come first.
+    /// Removes and returns the next refusal. Those of clients with a genuine credential come first.
     pub fn pop(&mut self) -> Option<(AppId, K, V)> {
         self.0.iter_mut().find_map(Gathered::pop)
     }
 
-    /// As [`Gathered::renew`].
+    /// Like [`Gathered::renew`].
     pub fn renew(&mut self) {
         self.0.iter_mut().for_each(Gathered::renew);
     }

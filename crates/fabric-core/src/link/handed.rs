@@ -8,16 +8,16 @@ use cluster_proto::{PushId, TerminalNo, TerminalSet};
 
 use super::push_map::PushMap;
 
-/// Terminals per push. Bounded by what is pending for terminals that were online.
+/// The terminals to which each push is in flight. Bounded by the pushes pending for terminals that were connected.
 #[derive(Debug, Default)]
 pub struct Handed {
     pushes: PushMap<TerminalSet>,
-    /// The sizes of all sets together.
+    /// The sum of the sizes of all sets.
     deliveries: u64,
 }
 
 impl Handed {
-    /// `terminals` were handed `push`.
+    /// Records that `push` was handed to `terminals`.
     pub fn add(&mut self, push: PushId, terminals: &TerminalSet) {
         if !terminals.is_empty() {
             let handed = self.pushes.get_or_insert_with(push, TerminalSet::new);
@@ -27,14 +27,14 @@ impl Handed {
         }
     }
 
-    /// `no` was handed `push`; says whether it had been before.
+    /// Records that `push` was handed to `no`, and returns whether it was already in flight to that terminal.
     pub fn add_one(&mut self, push: PushId, no: TerminalNo) -> bool {
         let is_new = self.pushes.get_or_insert_with(push, TerminalSet::new).insert(no);
         self.deliveries += u64::from(is_new);
         !is_new
     }
 
-    /// Receipts of `terminals` for `push` are committed.
+    /// Removes `terminals` from `push`, once their receipts are committed.
     pub fn settle(&mut self, push: PushId, terminals: &TerminalSet) {
         self.pushes.remove_if(push, |handed| {
             let before = handed.len();
@@ -44,22 +44,22 @@ impl Handed {
         });
     }
 
-    /// Nobody is owed `push` any more.
+    /// Removes `push`, once it is owed to no terminal.
     pub fn forget(&mut self, push: PushId) {
         self.deliveries -= self.pushes.remove_if(push, |_| true).map_or(0, |handed| handed.len());
     }
 
-    /// Who may hold `push`.
+    /// Returns the terminals that may hold `push`.
     pub fn of(&self, push: PushId) -> TerminalSet {
         self.pushes.get(push).cloned().unwrap_or_default()
     }
 
-    /// Whether `no` may hold `push`.
+    /// Returns whether `no` may hold `push`.
     pub fn holds(&self, push: PushId, no: TerminalNo) -> bool {
         self.pushes.get(push).is_some_and(|handed| handed.contains(no))
     }
 
-    /// All pushes in order, each with the terminals that may hold it.
+    /// Returns all pushes in order, each with the terminals that may hold it.
     pub fn iter(&self) -> impl Iterator<Item = (PushId, &TerminalSet)> {
         self.pushes.iter_from(PushId(0))
     }
@@ -69,22 +69,22 @@ impl Handed {
         self.pushes.iter_from(push).filter(move |(id, _)| *id > push)
     }
 
-    /// Up to `limit` pushes after `push`, in order.
+    /// Returns up to `limit` pushes after `push`, in order.
     pub fn after(&self, push: PushId, limit: usize) -> Vec<PushId> {
         self.iter_after(push).map(|(id, _)| id).take(limit).collect()
     }
 
-    /// How many pushes are in flight to anyone.
+    /// Returns the number of pushes in flight.
     pub fn len(&self) -> usize {
         self.pushes.len()
     }
 
-    /// To how many terminals, added up over the pushes.
+    /// Returns the number of deliveries in flight, counting each terminal once per push.
     pub fn deliveries(&self) -> u64 {
         self.deliveries
     }
 
-    /// Whether nothing is in flight.
+    /// Returns whether no push is in flight.
     pub fn is_empty(&self) -> bool {
         self.pushes.is_empty()
     }

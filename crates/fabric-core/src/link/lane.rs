@@ -10,11 +10,11 @@ pub const REFUSALS_REMEMBERED: usize = 1_024;
 /// among so many numbers of the `Session` lane. Apply depends on this.
 pub const SESSION_REQUESTS_MAX: usize = 256 * 1024;
 
-/// Commands numbered from 1 without gaps, kept until answered, sent in order, and all sent again on a new link.
+/// A queue of commands, numbered from 1 without gaps, sent in order, and resent on each new link until answered.
 ///
-/// `first <= sent + 1 <= first + kept.len()`: what is before `first` is answered, what is after `sent` was not sent
-/// on the present link. An answer may overtake an earlier one; its place stays empty until those before it are
-/// answered too.
+/// `first <= sent + 1 <= first + kept.len()`: the commands before `first` are answered, and those after `sent` have not
+/// been sent on the current link. Responses may arrive out of order. An answered command leaves an empty slot until all
+/// earlier ones are answered too.
 #[derive(Clone, Debug)]
 pub struct Lane<T> {
     kept: VecDeque<Option<T>>,
@@ -24,12 +24,12 @@ pub struct Lane<T> {
 }
 
 impl<T> Lane<T> {
-    /// An empty lane that keeps at most `kept_max` commands; a full one refuses more.
+    /// Creates an empty lane that keeps at most `kept_max` commands.
     pub fn new(kept_max: usize) -> Self {
         Self { kept: VecDeque::new(), first: 1, sent: 0, kept_max }
     }
 
-    /// Takes a command, built with the number it gets; `None` when full: the caller slows down or refuses.
+    /// Appends the command that `build` makes from the next number. Returns that number, or `None` if the lane is full.
     pub fn push(&mut self, build: impl FnOnce(u64) -> T) -> Option<u64> {
         if self.kept.len() >= self.kept_max {
             return None;
@@ -37,14 +37,14 @@ impl<T> Lane<T> {
         Some(self.push_anyway(build))
     }
 
-    /// As `push`, full or not: for commands that cannot be refused, and that something else bounds.
+    /// Like `push`, but ignores the limit. Only for commands that cannot be refused and are bounded elsewhere.
     pub fn push_anyway(&mut self, build: impl FnOnce(u64) -> T) -> u64 {
         let seq = self.last_seq() + 1;
         self.kept.push_back(Some(build(seq)));
         seq
     }
 
-    /// The next command to send on this link.
+    /// Returns the next command to send on this link, and marks it as sent.
     pub fn next_unsent(&mut self) -> Option<&T> {
         self.next_unsent_within(u64::MAX)
     }
@@ -62,7 +62,7 @@ impl<T> Lane<T> {
         None
     }
 
-    /// This command was answered; `None` if it was answered before or never existed.
+    /// Removes and returns command `seq`. Returns `None` if it was already answered or never existed.
     pub fn answer(&mut self, seq: u64) -> Option<T> {
         let at = usize::try_from(seq.checked_sub(self.first)?).ok()?;
         let item = self.kept.get_mut(at)?.take();
@@ -70,7 +70,7 @@ impl<T> Lane<T> {
         item
     }
 
-    /// Everything up to `seq` was answered: in order, what had not been answered before.
+    /// Marks all commands up to `seq` as answered, and returns those that were still unanswered, in order.
     pub fn answer_upto(&mut self, seq: u64) -> Vec<(u64, T)> {
         let mut answered = Vec::new();
         while self.first <= seq {
@@ -82,37 +82,37 @@ impl<T> Lane<T> {
         answered
     }
 
-    /// A new link: everything unanswered is to be sent again.
+    /// Marks all unanswered commands as unsent, for a new link.
     pub fn rewind(&mut self) {
         self.sent = self.first - 1;
     }
 
-    /// The number given last; 0 before the first.
+    /// Returns the number of the last command, or 0 if there has been none.
     pub fn last_seq(&self) -> u64 {
         self.first + self.kept.len() as u64 - 1
     }
 
-    /// How many wait for an answer and were sent on this link.
+    /// Returns how many numbers were sent on this link, counted from the oldest unanswered command.
     pub fn in_flight(&self) -> u64 {
         (self.sent + 1).saturating_sub(self.first)
     }
 
-    /// Whatever is not answered yet, oldest first.
+    /// Returns the unanswered commands, oldest first.
     pub fn iter(&self) -> impl Iterator<Item = &T> {
         self.kept.iter().flatten()
     }
 
-    /// As [`Self::iter`], to change them.
+    /// Like [`Self::iter`], with mutable references.
     pub fn iter_mut(&mut self) -> impl Iterator<Item = &mut T> {
         self.kept.iter_mut().flatten()
     }
 
-    /// How many places are taken.
+    /// Returns the number of slots in use, including the empty slots of commands that were answered out of order.
     pub fn len(&self) -> usize {
         self.kept.len()
     }
 
-    /// Whether everything is answered.
+    /// Returns whether all commands are answered.
     pub fn is_empty(&self) -> bool {
         self.kept.is_empty()
     }

@@ -4,29 +4,29 @@ use std::collections::VecDeque;
 
 use cluster_proto::{EdgeMs, LeaderMs, PushHead};
 
-/// Answers remembered: some seconds of heartbeats. Old ones go, so that a leader's clock that is set does not mislead
-/// for longer.
+/// The number of samples kept, which covers some seconds of heartbeats. After the leader's clock is set, the estimate
+/// is wrong for at most that long.
 const ANSWERS_MAX: usize = 8;
 
-/// The leader's clock, never behind what it really says: what expires by it is not handed out late (I3), also when the
-/// process was stopped while a frame waited in its socket.
+/// An estimate of the leader's clock that is never behind the real one. So no push is delivered after its expiry (I3),
+/// even if the process was paused while the frame waited in its socket.
 ///
-/// The leader read its clock somewhere between our question and its answer, so at the time of the question it said at
-/// most that much. Of the last answers the fastest is the closest; an answer that took long, because a process stood
-/// still, is only further ahead.
+/// The leader reads its clock between the edge's request and the response, so the reported time is an upper bound on
+/// its clock when the request was sent. The estimate uses the tightest of the recent bounds. A response that was
+/// delayed, for example by a process pause, only gives a looser one.
 #[derive(Clone, Debug, Default)]
 pub struct LeaderClock {
-    /// Leader's milliseconds minus ours, at most.
+    /// Upper bounds on how far the leader's clock is ahead of the edge's, oldest first.
     ahead_ms: VecDeque<i64>,
 }
 
 impl LeaderClock {
-    /// Another leader has another clock.
+    /// Discards all samples, because a new link may lead to another leader's clock.
     pub(super) fn forget(&mut self) {
         self.ahead_ms.clear();
     }
 
-    /// The leader answered with its time a question asked at `asked_ms` of ours.
+    /// Adds a sample: the leader reported `leader_ms` in response to a request that was sent at `asked_ms`.
     pub(super) fn answered(&mut self, asked_ms: EdgeMs, leader_ms: LeaderMs) {
         if self.ahead_ms.len() == ANSWERS_MAX {
             self.ahead_ms.pop_front();
@@ -34,13 +34,13 @@ impl LeaderClock {
         self.ahead_ms.push_back(leader_ms.0.wrapping_sub(asked_ms.0) as i64);
     }
 
-    /// When, by our clock, the leader's says `leader_ms`; never later than it really does. Before any answer: at once.
+    /// Converts `leader_ms` to the edge's clock, erring on the early side. Without a sample, returns `EdgeMs::PAST`.
     pub fn edge_ms(&self, leader_ms: LeaderMs) -> EdgeMs {
         let Some(ahead_ms) = self.ahead_ms.iter().min() else { return EdgeMs::PAST };
         u64::try_from(i128::from(leader_ms.0) - i128::from(*ahead_ms)).map_or(EdgeMs::PAST, EdgeMs)
     }
 
-    /// The same push, expiring by our clock.
+    /// Returns `head` with its expiry converted to the edge's clock.
     #[inline]
     pub fn edge_head(&self, head: PushHead<LeaderMs>) -> PushHead<EdgeMs> {
         head.with_expiry(self.edge_ms(head.expires_at_ms()))
@@ -56,12 +56,12 @@ mod tests {
     #[test]
     fn the_fastest_of_the_last_answers_counts() {
         let mut clock = LeaderClock::default();
-        // Its clock is 1,000,000 ahead; the first answer took 400 ms to read the clock, the second 10 ms.
+        // The leader is 1,000,000 ms ahead. It reads its clock 400 ms after the first request, 10 ms after the second.
         clock.answered(EdgeMs(100), LeaderMs(1_000_500));
         assert_eq!(clock.edge_ms(LeaderMs(1_002_000)), EdgeMs(1_600));
         clock.answered(EdgeMs(600), LeaderMs(1_000_610));
         assert_eq!(clock.edge_ms(LeaderMs(1_002_000)), EdgeMs(1_990));
-        // A process stood still for four seconds: the estimate does not follow.
+        // A process pause of four seconds does not change the estimate.
         clock.answered(EdgeMs(1_000), LeaderMs(1_005_000));
         assert_eq!(clock.edge_ms(LeaderMs(1_002_000)), EdgeMs(1_990));
     }

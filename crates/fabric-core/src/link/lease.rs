@@ -4,11 +4,11 @@ use std::collections::VecDeque;
 
 use cluster_proto::EdgeMs;
 
-/// Unanswered heartbeats remembered. More than these in one lease would mean a lease of a hundred heartbeats.
+/// The most unanswered heartbeats that are remembered. This is far more than are sent during one lease.
 const UNANSWERED_MAX: usize = 128;
 
-/// The lease: it runs from when the last *answered* heartbeat was *sent*, so that the leader, which counts from
-/// when it received it, always waits longer. Times are milliseconds of a clock that counts suspended time.
+/// A lease that starts when the last answered heartbeat was *sent*. The leader counts from when it *received* that
+/// heartbeat, so it always waits longer. Times come from a clock that keeps running while the machine is suspended.
 #[derive(Clone, Debug, Default)]
 pub struct Lease {
     lease_ms: u64,
@@ -18,13 +18,13 @@ pub struct Lease {
 }
 
 impl Lease {
-    /// A new link grants leases of `lease_ms`; heartbeats of the old link will not be answered any more.
+    /// Sets the lease duration of a new link, and forgets the unanswered heartbeats of the previous one.
     pub fn begin(&mut self, lease_ms: u64) {
         self.lease_ms = lease_ms;
         self.unanswered.clear();
     }
 
-    /// A heartbeat is being sent: its nonce.
+    /// Records that a heartbeat is sent, and returns its nonce.
     pub fn sent(&mut self, now_ms: EdgeMs) -> u64 {
         self.next_nonce += 1;
         if self.unanswered.len() == UNANSWERED_MAX {
@@ -34,7 +34,7 @@ impl Lease {
         self.next_nonce
     }
 
-    /// A heartbeat was answered; says when it had been sent, unless it is not one of this link.
+    /// Renews the lease, and returns when the answered heartbeat was sent. Returns `None` for an unknown nonce.
     pub fn answered(&mut self, nonce: u64) -> Option<EdgeMs> {
         while let Some(&(oldest, sent_at)) = self.unanswered.front() {
             if oldest > nonce {
@@ -49,17 +49,17 @@ impl Lease {
         None
     }
 
-    /// Heartbeats sent and not answered.
+    /// Returns the number of unanswered heartbeats.
     pub fn unanswered(&self) -> usize {
         self.unanswered.len()
     }
 
-    /// The edge may act before this.
+    /// Returns when the lease ends.
     pub fn until_ms(&self) -> EdgeMs {
         self.until_ms
     }
 
-    /// Whether the edge may act.
+    /// Returns whether the lease is valid at `now_ms`.
     pub fn is_valid(&self, now_ms: EdgeMs) -> bool {
         now_ms < self.until_ms
     }

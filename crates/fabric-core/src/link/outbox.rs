@@ -11,8 +11,8 @@ use smallvec::SmallVec;
 
 use super::{lane::Lane, push_map::PushMap};
 
-/// Batches under way at once. While they are, receipts gather in the open batch. Two, so that what somebody waits for
-/// ([`Outbox::hurry`]) need not wait for the batch before it, too.
+/// The most batches in flight. Meanwhile, receipts collect in the open batch. With two, an awaited batch
+/// ([`Outbox::hurry`]) need not wait for the commit of the previous one.
 const IN_FLIGHT_MAX: u64 = 2;
 /// After a batch that was not full, receipts are collected for this many times the duration of the last commit. A batch
 /// costs the leader, the log and every control node the same whatever its size. So an idle leader gets receipts at
@@ -25,21 +25,21 @@ const GATHER_MS_MAX: u64 = 250;
 const GATHER_MS_LIGHT: u64 = 30;
 /// A batch with this many receipts of shares is sent at once, because their pushes still fill the shares' backlogs.
 const SHARE_RECEIPTS_MAX: usize = 512;
-/// The open batch is closed at about this size: an eighth of the largest frame.
+/// The approximate size in bytes at which the open batch is closed: an eighth of the largest frame.
 const BATCH_LEN_MAX: usize = 1024 * 1024;
-/// What one more (push, outcome), one more terminal and one more step may add to a batch, at most, in bytes.
+/// The most bytes that a (push, outcome) pair, a terminal and a step each add to a batch.
 const ITEM_LEN: usize = 32;
 const TERMINAL_LEN: usize = 10;
 const STEP_LEN: usize = 40;
 
-/// In the order they came: sorting them once costs less than finding the place of each in a set.
+/// Terminal numbers in order of arrival. Sorting them once costs less than inserting each into a set.
 type Terminals = SmallVec<TerminalNo, 4>;
 
-/// Outcomes not yet committed (I9), as sets per (push, outcome), and the steps of QoS 2 exchanges in order. A step
-/// added after an outcome is committed with it or later, never before.
+/// The uncommitted receipts (I9), as a set of terminals per push and outcome, and the steps of QoS 2 exchanges in
+/// order. A step is never committed before a receipt that was added earlier.
 ///
-/// Not bounded by count: an outcome or step belongs to a delivery the leader handed out, and those are bounded by
-/// every terminal's window; without a leader nothing new is handed out.
+/// The outbox has no limit of its own. Each receipt or step belongs to a delivery that the leader handed out, and the
+/// terminals' windows bound those. Without a leader, no new deliveries arrive.
 #[derive(Clone, Debug)]
 pub struct Outbox {
     /// The outcomes of each push, in ascending order.
@@ -48,12 +48,12 @@ pub struct Outbox {
     open_len: usize,
     open_share_receipts: usize,
     closed: Lane<Receipts>,
-    /// A batch under way, when it was sent, and how long the leader may let it wait.
+    /// The batch whose commit is being timed: its number, when it was sent, and how long the leader may let it wait.
     timed: Option<(u64, EdgeMs, u64)>,
     gather_ms: u64,
-    /// Before this the open batch stays open, unless it is full.
+    /// When the open batch is due. It is closed earlier if it is full.
     due_ms: EdgeMs,
-    /// The last batch that somebody waits for.
+    /// The last batch whose commit is awaited.
     awaited: u64,
     /// The last result of [`Outbox::take_awaited`] on this link.
     announced: u64,
@@ -101,8 +101,8 @@ impl Outbox {
         }
     }
 
-    /// Keeps a step until it is committed: when everything up to the sequence answered is. The steps that begin the
-    /// copies of one push stay in one batch, because a resumed session could not tell a missing one from a finished one.
+    /// Adds a step, and returns the sequence number of its batch. The steps that begin the copies of one push stay in
+    /// one batch, because a resumed session could not distinguish a missing one from a finished one.
     pub fn add_step(&mut self, step: ExchangeStep) -> u64 {
         let is_copy = |last: &ExchangeStep| {
             let (last, step) = (last.without_identifier(), step.without_identifier());
@@ -114,12 +114,12 @@ impl Outbox {
         let seq = self.closed.last_seq() + 1;
         self.open_steps.push(step);
         self.open_len += STEP_LEN;
-        // The exchange does not go on before.
+        // The exchange cannot continue until the step is committed.
         self.hurry();
         seq
     }
 
-    /// Somebody waits for all receipts so far, so the open batch is sent as soon as there is room for it.
+    /// Marks all receipts so far as awaited, so that the open batch is sent as soon as there is room for it.
     pub fn hurry(&mut self) {
         self.hurry_upto(self.covering_seq());
     }
@@ -140,7 +140,7 @@ impl Outbox {
         Some(self.awaited)
     }
 
-    /// The next batch to send on this link.
+    /// Returns the next batch to send on this link, if one is due and there is room for it.
     pub fn next_unsent(&mut self, now_ms: EdgeMs) -> Option<Receipts> {
         if !self.has_room() {
             return None;
@@ -160,12 +160,12 @@ impl Outbox {
         Some(batch)
     }
 
-    /// When [`Outbox::next_unsent`], having answered `None`, has a batch again, if nothing else happens.
+    /// Returns when the open batch can be sent. Call this after [`Outbox::next_unsent`] has returned `None`.
     pub fn due_ms(&self) -> EdgeMs {
         if self.has_open() && self.has_room() { self.due_ms } else { EdgeMs::NEVER }
     }
 
-    /// Everything up to `seq` is committed.
+    /// Removes the batches up to `seq`, which are committed, and adapts the collection time to the commit's duration.
     pub fn committed(&mut self, now_ms: EdgeMs, seq: u64) {
         self.closed.answer_upto(seq);
         if let Some((_, sent_ms, wait_ms)) = self.timed.take_if(|(timed, ..)| *timed <= seq) {
@@ -177,10 +177,10 @@ impl Outbox {
         }
     }
 
-    /// A new link: everything uncommitted is to be sent again.
+    /// Marks all uncommitted batches as unsent, for a new link.
     pub fn rewind(&mut self) {
         self.closed.rewind();
-        // The time without a link says nothing of commits.
+        // The time without a link must not count as commit time.
         (self.timed, self.gather_ms) = (None, 0);
         self.announced = 0;
     }
@@ -201,27 +201,27 @@ impl Outbox {
         }
     }
 
-    /// The sequence that covers everything added so far.
+    /// Returns the sequence number that covers everything added so far.
     pub fn covering_seq(&self) -> u64 {
         self.closed.last_seq() + u64::from(self.has_open())
     }
 
-    /// The sequence up to which all is committed.
+    /// Returns the sequence number of the last committed batch.
     pub fn committed_seq(&self) -> u64 {
         self.closed.last_seq() - self.closed.len() as u64
     }
 
-    /// Whether everything is committed.
+    /// Returns whether everything is committed.
     pub fn is_empty(&self) -> bool {
         !self.has_open() && self.closed.is_empty()
     }
 
-    /// How many batches wait, the open one included.
+    /// Returns the number of uncommitted batches, including the open one.
     pub fn len(&self) -> usize {
         self.closed.len() + usize::from(self.has_open())
     }
 
-    /// Everything uncommitted as sets per push: the leader must treat it as in flight until it is committed. A
+    /// Returns the terminals with uncommitted receipts, per push. The leader must treat these pushes as in flight. A
     /// returned push is left out: the leader assigns it again, and then ignores the receipt by its number.
     pub fn uncommitted(&self) -> BTreeMap<PushId, TerminalSet> {
         let mut sets: BTreeMap<PushId, TerminalSet> = BTreeMap::new();

@@ -10,34 +10,34 @@ use std::collections::VecDeque;
 
 use cluster_proto::drain::AT_ONCE;
 
-/// How long a terminal should wait for an edge.
+/// The target for how long a reconnecting terminal waits for an edge.
 const WAIT_MS: u64 = 1_000;
-/// So many go first, and may always be on their way.
+/// The number of terminals that are disconnected first. This many may always be between edges.
 pub const FIRST: u64 = 100;
-/// Fewer arrivals in a round are the usual coming and going: the edges are not busy with those who were sent.
+/// The arrivals per round from which the edges count as busy with moved terminals. Fewer are ordinary reconnects.
 const BUSY_FROM: u64 = 20;
-/// Terminals that take longer to come back are not waited for.
+/// The longest reconnect pause that is measured. A longer one counts as 0.
 const PAUSE_MS_MAX: u64 = 10_000;
-/// An edge with at most so many percent more than its share is even.
+/// The percentage by which an edge may exceed its even share and still count as balanced.
 const EVEN_WITHIN_PERCENT: u64 = 5;
 
-/// One for all edges that send terminals away: they share those that take them.
+/// The pace of all drains and rebalances together, because they move terminals to the same edges.
 #[derive(Debug, Default)]
 pub struct Pace {
-    /// Sent away, and not seen again.
+    /// The terminals that were disconnected and have not arrived at another edge.
     away: Counts,
     arrived: Counts,
     pause: Pause,
-    /// Some were given up on: they did not come although the edges had time.
+    /// Whether some terminals were dropped from `away`, because they were overdue although the edges were not busy.
     has_given_up: bool,
 }
 
-/// How long terminals wait of their own accord.
+/// The estimate of how long terminals pause before they reconnect.
 #[derive(Debug, Default)]
 enum Pause {
     #[default]
     Unknown,
-    /// It is over when as many more have arrived: half of the first who left.
+    /// Started by the first disconnects. Ends when half of that many terminals have arrived; `awaited` counts down.
     Measuring {
         since_ms: u64,
         awaited: u64,
@@ -45,12 +45,12 @@ enum Pause {
     Known(u64),
 }
 
-/// Numbers of terminals with their times, oldest first; at most one for each tick.
+/// Counts of terminals as (time, count), oldest first, with at most one entry per tick.
 #[derive(Debug, Default)]
 struct Counts(VecDeque<(u64, u64)>);
 
 impl Pace {
-    /// How many may be sent away now.
+    /// Returns how many terminals may be disconnected now.
     pub fn allowance(&mut self, now_ms: u64) -> u64 {
         let round_ms = WAIT_MS + if let Pause::Known(ms) = self.pause { ms } else { 0 };
         self.arrived.forget(now_ms, round_ms);
@@ -59,18 +59,18 @@ impl Pace {
         if arrived >= BUSY_FROM {
             return arrived.max(FIRST).saturating_sub(away);
         }
-        // Some never come back, or not to another edge.
+        // Stops waiting for overdue terminals, because some never arrive at another edge.
         self.away.forget(now_ms, round_ms + WAIT_MS);
         self.has_given_up |= self.away() < away;
         if self.has_given_up { AT_ONCE } else { FIRST }.saturating_sub(self.away())
     }
 
-    /// How many are on their way.
+    /// Returns the number of terminals that are between edges.
     pub fn away(&self) -> u64 {
         self.away.sum()
     }
 
-    /// So many were sent away.
+    /// Records that `count` terminals were disconnected.
     pub fn sent(&mut self, now_ms: u64, count: u64) {
         self.away.add(now_ms, count);
         if count > 0 && matches!(self.pause, Pause::Unknown) {
@@ -78,7 +78,7 @@ impl Pace {
         }
     }
 
-    /// The edges that take terminals have so many more.
+    /// Records that the receiving edges have gained `count` terminals.
     pub fn arrived(&mut self, now_ms: u64, count: u64) {
         self.arrived.add(now_ms, count);
         self.away.remove_oldest(count);
@@ -118,23 +118,23 @@ impl Counts {
     }
 }
 
-/// How full an edge is.
+/// The occupancy of an edge.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Load {
-    /// Bound there.
+    /// The number of terminals that are bound to the edge.
     pub terminals: u64,
-    /// The most it holds.
+    /// The edge's maximum number of connections.
     pub places: u64,
 }
 
 impl Load {
-    /// How many more it holds.
+    /// Returns how many more terminals fit.
     pub fn room(self) -> u64 {
         self.places.saturating_sub(self.terminals)
     }
 }
 
-/// How many of `coming` terminals each edge should get, so that they end as even as their places allow.
+/// Returns how many of `coming` terminals each edge should get, so that the loads are as even as capacity allows.
 pub fn shares(loads: &[Load], coming: u64) -> Vec<u64> {
     let share = |load: &Load, level: u64| level.min(load.places).saturating_sub(load.terminals);
     let highest = loads.iter().map(|load| load.terminals).max().unwrap_or(0) + coming;
@@ -142,7 +142,7 @@ pub fn shares(loads: &[Load], coming: u64) -> Vec<u64> {
     loads.iter().map(|load| share(load, level)).collect()
 }
 
-/// How many terminals each edge has to give up for all to be even; none where it is nearly so.
+/// Returns how many terminals each edge must give up to even out the loads, or 0 for an edge that is nearly balanced.
 pub fn excess(loads: &[Load]) -> Vec<u64> {
     let all: u64 = loads.iter().map(|load| load.terminals).sum();
     let level = lowest(all, |level| loads.iter().map(|load| level.min(load.places)).sum::<u64>() >= all);
@@ -154,7 +154,7 @@ pub fn excess(loads: &[Load]) -> Vec<u64> {
         .collect()
 }
 
-/// The lowest level that is enough, or else `highest`.
+/// Returns the lowest level up to `highest` for which `is_enough` holds, or `highest` if there is none.
 fn lowest(mut highest: u64, is_enough: impl Fn(u64) -> bool) -> u64 {
     let mut level = 0;
     while level < highest {
@@ -173,8 +173,8 @@ mod tests {
 
     const TICK_MS: u64 = 200;
 
-    /// Drains terminals that pause so long, into edges that bind so many a second. Answers how long it took, and the longest
-    /// that any waited for an edge.
+    /// Simulates a drain of `left` terminals that reconnect after `pause_ms`, to edges that bind `binds_per_s`. Returns
+    /// the drain's duration and the longest time that a terminal waited for an edge.
     fn drain(mut left: u64, pause_ms: u64, binds_per_s: u64) -> (u64, u64) {
         let (mut pace, mut now_ms, mut longest_ms) = (Pace::default(), 0, 0);
         let mut knocking = VecDeque::<(u64, u64)>::new();

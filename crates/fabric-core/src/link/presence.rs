@@ -10,36 +10,36 @@ use std::collections::BTreeMap;
 
 use cluster_proto::{AppId, Epoch, NodeId, TerminalId, TerminalNo};
 
-/// "This terminal is on that edge".
+/// The record of which edge serves a terminal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Binding {
     /// The terminal's app.
     pub app: AppId,
     /// The edge that serves the terminal.
     pub edge: NodeId,
-    /// Fences it: the higher wins (I6).
+    /// The binding's version. The higher epoch wins (I6).
     pub epoch: Epoch,
-    /// Live Delivers reach it; otherwise it is catching up.
+    /// Whether the terminal receives pushes as they are dispatched. Otherwise it is catching up.
     pub live: bool,
 }
 
-/// Who a binding belongs to.
+/// The client to which a binding belongs.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Who {
     /// A terminal with a number.
     Numbered(TerminalNo),
-    /// A client without one.
+    /// A client without a number, identified by its app and id.
     Named(AppId, TerminalId),
 }
 
-/// Terminals of one page. Larger ones would cost a small cluster as much as a full one.
+/// The number of terminals per page. Larger pages would waste memory in a small cluster.
 const PAGE_LEN: usize = 1 << 12;
-/// By one call of [`Presence::temporary_from`] or [`Presence::of_app`].
+/// The most pages that one call of [`Presence::temporary_from`] or [`Presence::of_app`] reads.
 const PAGES_SEARCHED_MAX: usize = 32;
 
 /// The pages that one call of [`Presence::sweep`] reads.
 const PAGES_SWEPT_MAX: usize = 8;
-/// The same for clients without a number.
+/// The clients without a number that one call of [`Presence::sweep`] reads.
 const NAMED_SWEPT_MAX: usize = 8_192;
 
 type Name = (AppId, TerminalId);
@@ -62,19 +62,19 @@ struct Page {
 struct AtEdge {
     /// New bindings belong to this generation.
     generation: u64,
-    /// By generation and app.
+    /// The numbers of bindings, by generation and app.
     counts: BTreeMap<(u64, AppId), u64>,
 }
 
-/// All bindings.
+/// The bindings of all connected clients.
 #[derive(Debug, Default)]
 pub struct Presence {
     /// By the upper bits of the number; a page exists while it holds an entry.
     pages: BTreeMap<u32, Page>,
     named: BTreeMap<Name, Entry>,
-    /// How many there are of each app that has any.
+    /// The number of bindings of each app that has any.
     by_app: BTreeMap<AppId, u64>,
-    /// The edges that have any.
+    /// The edges that have bindings.
     by_edge: BTreeMap<NodeId, AtEdge>,
     last_generation: u64,
     /// The void generations, with the number of their entries that are still stored.
@@ -85,17 +85,17 @@ pub struct Presence {
 }
 
 impl Presence {
-    /// How many terminals are bound, of each app that has any.
+    /// Returns the number of bindings of each app that has any.
     pub fn by_app(&self) -> &BTreeMap<AppId, u64> {
         &self.by_app
     }
 
-    /// How many terminals of an app are bound.
+    /// Returns the number of bindings of an app.
     pub fn connected(&self, app: AppId) -> u64 {
         self.by_app.get(&app).copied().unwrap_or(0)
     }
 
-    /// How many terminals are bound to an edge, with a number or without.
+    /// Returns the number of bindings at an edge, including those of clients without a number.
     pub fn at(&self, edge: NodeId) -> u64 {
         self.by_edge.get(&edge).map_or(0, |at| at.counts.values().sum())
     }
@@ -115,7 +115,7 @@ impl Presence {
         named.chain(numbered).take(limit).collect()
     }
 
-    /// The clients of an app that have no number, in the order of their ids.
+    /// Returns up to `limit` of an app's clients that have no number, ordered by id, starting after `after`.
     pub fn named_after(
         &self,
         app: AppId,
@@ -131,7 +131,7 @@ impl Presence {
         app: AppId,
         from: Option<&TerminalId>,
     ) -> impl Iterator<Item = (&TerminalId, &Binding)> + use<'_> {
-        // Ids have no control characters, so a space is the first of all.
+        // Ids have no control characters, so a single space is the smallest id.
         let from = from.cloned().or_else(|| TerminalId::new(" ").ok());
         let all = from.into_iter().flat_map(move |from| self.named.range((app, from)..));
         let own = all.take_while(move |((of, _), _)| *of == app);
@@ -165,12 +165,12 @@ impl Presence {
         (found, None)
     }
 
-    /// The binding of `who`, if it is online.
+    /// Returns the binding of `who`, if it is connected.
     pub fn get(&self, who: &Who) -> Option<&Binding> {
         self.valid(self.entry(who)?)
     }
 
-    /// The binding of a numbered terminal.
+    /// Returns the binding of a terminal with a number.
     pub fn numbered(&self, no: TerminalNo) -> Option<&Binding> {
         self.valid(self.pages.get(&page_of(no))?.slots[slot(no)].as_ref()?)
     }
@@ -193,7 +193,7 @@ impl Presence {
         (!self.void.contains_key(&entry.generation)).then_some(&entry.binding)
     }
 
-    /// Binds `who`, unless it has a binding with a higher epoch; answers the binding that lost.
+    /// Binds `who`, and returns the replaced binding. If the existing one has a higher epoch, returns it as the error.
     pub fn bind(&mut self, who: Who, binding: Binding) -> Result<Option<Binding>, Binding> {
         let existing = self.get(&who).copied();
         if let Some(newer) = existing.filter(|b| b.epoch > binding.epoch) {
@@ -217,7 +217,7 @@ impl Presence {
         Some(binding)
     }
 
-    /// Marks a numbered terminal live or catching up; answers its edge if it is bound with this epoch.
+    /// Marks a terminal as live or catching up, and returns its edge. Returns `None` unless it is bound with `epoch`.
     pub fn set_live(&mut self, no: TerminalNo, epoch: Epoch, live: bool) -> Option<NodeId> {
         let Entry { binding, generation } = self.pages.get_mut(&page_of(no))?.slots[slot(no)].as_mut()?;
         (binding.epoch == epoch && !self.void.contains_key(generation)).then(|| {

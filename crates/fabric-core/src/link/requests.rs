@@ -11,7 +11,7 @@ use cluster_proto::{
     },
 };
 
-/// Subscriptions kept for a Bound that is still to come (I10). A leader sends fewer: the last part is in the Bound.
+/// The most subscriptions that are buffered ahead of a `Bound` (I10). A leader sends fewer: the `Bound` has the rest.
 pub(super) const SUBSCRIPTIONS_AHEAD_MAX: usize = subscriptions_per_session_max(Level::NEWEST);
 
 /// While this many requests are unanswered, further ones are collected and sent together. Each packet and each log entry
@@ -20,26 +20,26 @@ const BUSY_FROM: usize = 16;
 /// The most requests that are collected.
 const BATCH_MAX: u64 = 256;
 
-/// The parts of a reply hold more subscriptions than a session can have.
+/// The error for a reply whose parts hold more subscriptions than a session can have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TooManyParts;
 
-/// Requests kept until answered and sent again, in the order first asked, on a new link. Subscribe and Unsubscribe
-/// are numbered in lane Session besides. Those that only read, and Inbox, are not kept: their senders ask again.
+/// The unanswered session requests, which a new link resends in their original order. `Subscribe` and `Unsubscribe` are
+/// also numbered in the `Session` lane. Some requests, such as reads, are not kept: their senders retry.
 #[derive(Clone, Debug)]
 pub struct Requests {
     kept: BTreeMap<u64, SessionRequestBody>,
-    /// Retained, Login and Inbox, sent on this link: their answers are to be heard.
+    /// The requests on this link that are not kept, but whose replies are passed on to the caller.
     heard: BTreeSet<u64>,
-    /// Binds sent on this link and then given up: whoever hears the answer ends the binding.
+    /// The binds that were sent on this link and then abandoned. The caller ends the binding when the reply arrives.
     given_up: BTreeSet<u64>,
-    /// Of the Bound that comes next on this link; at most [`SUBSCRIPTIONS_AHEAD_MAX`].
+    /// The subscriptions received for the next `Bound` on this link, at most [`SUBSCRIPTIONS_AHEAD_MAX`].
     subscriptions: Vec<Subscription>,
-    /// Requests up to here were sent, on this link or an earlier one.
+    /// The last kept request that was sent on any link.
     sent_upto: u64,
-    /// The same, on this link.
+    /// The last kept request that was sent on this link.
     on_link_upto: u64,
-    /// Requests that are kept and not sent, in order, with the sequence of the receipts that are to be committed first.
+    /// The requests that are held back, in order, each with the batch of receipts that must be committed first.
     held: VecDeque<(u64, u64)>,
     next_request: u64,
     next_seq: u64,
@@ -47,7 +47,7 @@ pub struct Requests {
 }
 
 impl Requests {
-    /// Keeps at most `kept_max` binds and subscription changes; then it refuses more.
+    /// Creates an empty queue that keeps at most `kept_max` binds and subscription changes.
     pub fn new(kept_max: usize) -> Self {
         Self {
             kept: BTreeMap::new(),
@@ -63,8 +63,8 @@ impl Requests {
         }
     }
 
-    /// Takes a request that is kept, and numbers it; `None` when full. An Unbind is always taken: there is at most one for
-    /// each connection that was bound.
+    /// Keeps a request and returns its number, or `None` if the queue is full. An `Unbind` is always accepted, because
+    /// there is at most one for each connection that was bound.
     pub fn push(&mut self, mut body: SessionRequestBody) -> Option<u64> {
         debug_assert!(is_kept(&body));
         if !matches!(body, SessionRequestBody::Unbind(_)) && self.kept.len() >= self.kept_max {
@@ -79,7 +79,7 @@ impl Requests {
         Some(request)
     }
 
-    /// Numbers a request that is sent once, and at once.
+    /// Numbers a request that is not kept, for the caller to send at once.
     pub fn pass(&mut self, body: SessionRequestBody) -> SessionRequest {
         let request = self.number();
         if let SessionRequestBody::Retained(_)
@@ -97,7 +97,7 @@ impl Requests {
         self.next_request - 1
     }
 
-    /// Puts a reply together that comes in parts; `None`: more of it follows.
+    /// Assembles a reply that arrives in parts. Returns `None` if more parts follow.
     pub fn whole(&mut self, mut body: SessionReplyBody) -> Result<Option<SessionReplyBody>, TooManyParts> {
         match &mut body {
             SessionReplyBody::Subscriptions(part) => {
@@ -121,13 +121,13 @@ impl Requests {
         (bind.session_expiry_s > 0 || bind.will.is_some()).then(|| end_of(bind))
     }
 
-    /// Answered, or given up: whether it was waiting.
+    /// Removes a request whose reply has arrived, and returns whether that reply was expected.
     pub fn answer(&mut self, request: u64) -> bool {
         self.given_up.remove(&request);
         self.kept.remove(&request).is_some() || self.heard.remove(&request)
     }
 
-    /// The request that was just taken, and all that are kept behind it, wait until receipts are committed.
+    /// Holds back the newest request, and all later kept ones, until the receipts up to `receipts_seq` are committed.
     pub fn hold(&mut self, request: u64, receipts_seq: u64) {
         self.held.push_back((request, receipts_seq));
     }
@@ -139,7 +139,7 @@ impl Requests {
             && self.kept.range(..=self.on_link_upto).nth(BUSY_FROM - 1).is_some()
     }
 
-    /// The next of those that are kept, to be sent on this link; receipts are committed up to `receipts_seq`.
+    /// Returns the next kept request to send on this link, given that the receipts up to `receipts_seq` are committed.
     pub fn next_unsent(&mut self, receipts_seq: u64) -> Option<SessionRequest> {
         while self.held.pop_front_if(|(_, awaited)| *awaited <= receipts_seq).is_some() {}
         let (&request, body) = self.kept.range(self.on_link_upto + 1..).next()?;
@@ -151,8 +151,8 @@ impl Requests {
         Some(SessionRequest { request, body: body.clone() })
     }
 
-    /// Gives up a Bind whose connection is gone; says whether its answer may come on this link, if there is one. Numbered
-    /// requests cannot be given up: that would leave a gap.
+    /// Abandons a `Bind` whose connection has ended, and returns whether its reply may still arrive on this link.
+    /// Subscription changes cannot be abandoned, because that would leave a gap in their lane.
     pub fn give_up_bind(&mut self, request: u64, is_live: bool) -> bool {
         if request > self.sent_upto {
             self.kept.remove(&request);
@@ -164,7 +164,7 @@ impl Requests {
         false
     }
 
-    /// A new link: only what is kept is answered on it.
+    /// Prepares for a new link: marks the kept requests as unsent, and forgets all others.
     pub fn rewind(&mut self) {
         self.on_link_upto = 0;
         self.heard.clear();
@@ -174,8 +174,8 @@ impl Requests {
         }
     }
 
-    /// A Bind that was sent and given up is not sent again: it would take the terminal from a connection it may have
-    /// elsewhere by now. But the session may be with its connection: so its end is told, which is void in every other case.
+    /// Replaces an abandoned `Bind` that was sent with an `Unbind`. Resending it could take over a newer connection of
+    /// the terminal. But it may have attached the session to its own connection; if not, the `Unbind` has no effect.
     fn end_instead(&mut self, request: u64) {
         if let Some(body) = self.kept.get_mut(&request)
             && let Some(bind) = body.bind()
@@ -184,7 +184,7 @@ impl Requests {
         }
     }
 
-    /// Lane Session is applied up to `seq`: the requests this answers, in order.
+    /// Removes the requests that the `Session` lane has applied up to `seq`, and returns their numbers in order.
     pub fn answer_upto(&mut self, seq: u64) -> Vec<u64> {
         let covered = |body: &SessionRequestBody| matches!(seq_of(body), Some(s) if s <= seq);
         let requests: Vec<u64> =
@@ -195,18 +195,18 @@ impl Requests {
         requests
     }
 
-    /// Whether everything is answered.
+    /// Returns whether all kept requests are answered.
     pub fn is_empty(&self) -> bool {
         self.kept.is_empty()
     }
 
-    /// How many wait.
+    /// Returns the number of kept requests.
     pub fn len(&self) -> usize {
         self.kept.len()
     }
 }
 
-/// The end of a connection whose binding was never heard of: it has no epoch, and no will that was accepted
+/// Returns the `Unbind` for a connection that never received its `Bound`. It has no epoch, and no accepted will
 /// ([MQTT-3.1.2-7]).
 fn end_of(bind: &Bind) -> Unbind {
     Unbind {
@@ -220,7 +220,7 @@ fn end_of(bind: &Bind) -> Unbind {
     }
 }
 
-/// Whether it is sent again on a new link.
+/// Returns whether a request is kept until its reply arrives, and resent on a new link.
 pub(super) fn is_kept(body: &SessionRequestBody) -> bool {
     !matches!(
         body,
@@ -289,7 +289,7 @@ mod tests {
         })
     }
 
-    /// Number and sequence of what a new link is sent.
+    /// Returns the request number and lane sequence number of each request that a new link sends.
     fn sent_anew(requests: &mut Requests) -> Vec<(u64, Option<u64>)> {
         requests.rewind();
         std::iter::from_fn(|| requests.next_unsent(0))

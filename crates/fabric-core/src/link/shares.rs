@@ -2,7 +2,7 @@
 //! 4.8.2).
 //!
 //! ```text
-//!                    given to a member            answered
+//!                    given to a member            receipt
 //!   owed (tables) ──────────────────► held ──────────────────► settled (tables)
 //!        ▲                             │
 //!        │                             │ not written, or the member left
@@ -35,16 +35,16 @@ use cluster_proto::{
 pub use self::window::SHARED_WINDOW;
 use self::window::Window;
 
-/// All shares with a connected member, or with something held.
+/// The state of every share that has a connected member or a held push.
 #[derive(Debug, Default)]
 pub struct ShareTurns {
     shares: BTreeMap<TerminalNo, Share>,
     members: BTreeMap<TerminalNo, Member>,
-    /// The keys of `shares`: audiences are intersected with it.
+    /// The keys of `shares` as a set, for intersecting with audiences.
     numbers: TerminalSet,
-    /// Shares that may have something to give to somebody.
+    /// The shares that may have both a push to give and a member with room.
     ready: BTreeSet<TerminalNo>,
-    /// Members that could not take a push, and are left out until their next receipt or [`ShareTurns::unpause`].
+    /// Members that did not write a push, and are skipped until their next receipt or [`ShareTurns::unpause`].
     paused: BTreeSet<TerminalNo>,
     /// Members whose window may shrink, or that hold more than it allows.
     busy: BTreeSet<TerminalNo>,
@@ -55,18 +55,18 @@ pub struct ShareTurns {
 
 #[derive(Debug)]
 struct Share {
-    /// Connected members, and what each was granted.
+    /// The connected members, each with its granted QoS.
     members: BTreeMap<TerminalNo, Qos>,
-    /// Those of them that may be given a push.
+    /// The members that are live, have room and are not paused.
     open: BTreeSet<TerminalNo>,
-    /// Served last: the next in turn comes after it.
+    /// The member that was served last, after which the round-robin continues.
     last: TerminalNo,
     held: BTreeMap<PushId, Held>,
-    /// Were held, and must be given to somebody else first; whether they may have been written.
+    /// The pushes that came back from a member, which are given first, each with whether it may have been written.
     returned: BTreeMap<PushId, bool>,
-    /// The tables were read up to here.
+    /// The push up to which the share's owed pushes have been read from the tables.
     after: PushId,
-    /// There may be more in the tables.
+    /// Whether the tables may have more owed pushes after `after`.
     behind: bool,
 }
 
@@ -74,9 +74,9 @@ struct Share {
 struct Held {
     member: TerminalNo,
     granted: Qos,
-    /// Its QoS 2 exchange is committed.
+    /// Whether the start of the push's QoS 2 exchange is committed.
     begun: bool,
-    /// Another member may have got it before.
+    /// Whether a member may have received the push before.
     dup: bool,
     /// Only a receipt with this number returns the push. Any other that says "not written" is about an earlier assignment.
     assignment: Option<Assignment>,
@@ -95,9 +95,9 @@ enum Place {
 
 #[derive(Debug, Default)]
 struct Member {
-    /// Deliveries reach it.
+    /// Whether the member is live, so that pushes can be delivered to it.
     live: bool,
-    /// Its shares, while it is connected.
+    /// The member's shares. Empty while it is disconnected.
     shares: BTreeSet<TerminalNo>,
     held: BTreeSet<(PushId, TerminalNo)>,
     /// How many of `held` are [`Place::Freed`].
@@ -115,29 +115,29 @@ impl Member {
     }
 }
 
-/// A push was given to a member.
+/// The result of giving a push to a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Given {
-    /// Who gets it.
+    /// The member that gets the push.
     pub member: TerminalNo,
-    /// Granted to the member by this subscription.
+    /// The QoS that the member's subscription was granted.
     pub granted: Qos,
-    /// Another member may have got it before.
+    /// Whether a member may have received the push before.
     pub dup: bool,
 }
 
-/// What to read for a share that has room; see [`ShareTurns::wants`].
+/// The pushes that a share needs next; see [`ShareTurns::wants`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Want {
-    /// Nothing: nobody has room, or there is nothing more.
+    /// No member has room, or no push is waiting.
     Nothing,
-    /// This push is to be given again, if it is still owed: `give` or `drop_returned`.
+    /// A returned push. Call `give` if it is still owed, and `drop_returned` otherwise.
     Again(PushId),
-    /// What the share is owed after this push, at most so many: `give` each, then `has_read`.
+    /// A page of owed pushes from the tables. Call `give` for each, then `has_read`.
     Page {
-        /// Exclusive.
+        /// The push after which the page begins.
         after: PushId,
-        /// At least 1.
+        /// The most pushes to read, at least 1.
         max: usize,
     },
 }
@@ -148,34 +148,34 @@ impl ShareTurns {
         Self { unreported: inherited, ..Self::default() }
     }
 
-    // ------------------------------------------------------------ who is there
+    // ------------------------------------------------------------ membership
 
-    /// The numbers of all shares in here.
+    /// Returns the numbers of all shares that have a connected member or a held push.
     pub fn numbers(&self) -> &TerminalSet {
         &self.numbers
     }
 
-    /// Whether a member of `share` is connected.
+    /// Returns whether a member of `share` is connected.
     pub fn is_online(&self, share: TerminalNo) -> bool {
         self.shares.get(&share).is_some_and(|share| !share.members.is_empty())
     }
 
-    /// The shares of a connected member.
+    /// Returns the shares of a connected member.
     pub fn shares_of(&self, member: TerminalNo) -> Vec<TerminalNo> {
         self.members.get(&member).map(|m| m.shares.iter().copied().collect()).unwrap_or_default()
     }
 
-    /// Whether this is a member that is connected or holds something.
+    /// Returns whether `no` is a connected member of a share, or holds a push.
     pub fn is_member(&self, no: TerminalNo) -> bool {
         self.members.contains_key(&no)
     }
 
-    /// All connected members, and those that hold something.
+    /// Returns all members that are connected or hold a push.
     pub fn members(&self) -> impl Iterator<Item = TerminalNo> + '_ {
         self.members.keys().copied()
     }
 
-    /// Every edge has told what its members hold: from now on what is in the tables is given.
+    /// Records that every edge has reported what its members hold, so that inherited pushes may be given too.
     pub fn set_whole(&mut self) {
         if std::mem::take(&mut self.unreported) > PushId(0) {
             self.read_again_from(PushId(1));
@@ -192,8 +192,8 @@ impl ShareTurns {
         is_first
     }
 
-    /// A connected session is not a member of `share` any more. What it holds for it stays with it until it is
-    /// answered ([MQTT-3.10.4-3]); answers those pushes, which may be withdrawn if they are not written.
+    /// Removes a connected member from `share`, and returns the pushes that it holds for that share. It keeps them
+    /// until their receipts arrive ([MQTT-3.10.4-3]), and the caller may reclaim those that are not written yet.
     pub fn leave(&mut self, share: TerminalNo, member: TerminalNo) -> Vec<PushId> {
         if let Some(m) = self.members.get_mut(&member) {
             m.shares.remove(&share);
@@ -208,7 +208,7 @@ impl ShareTurns {
         held
     }
 
-    /// Deliveries reach this terminal now, or no longer. Nothing happens if it is no member.
+    /// Sets whether a member is live, and unpauses it. Does nothing if the terminal is not a member.
     pub fn set_live(&mut self, member: TerminalNo, live: bool) {
         if let Some(m) = self.members.get_mut(&member) {
             m.live = live;
@@ -217,8 +217,8 @@ impl ShareTurns {
         }
     }
 
-    /// Its connection is over: nothing is given to it. What it holds stays with it until [`ShareTurns::gone`], since
-    /// receipts may be on their way.
+    /// Stops giving pushes to a member whose connection has ended. It keeps its pushes until [`ShareTurns::gone`],
+    /// because receipts may still arrive.
     pub fn disconnect(&mut self, member: TerminalNo) {
         let Some(m) = self.members.get_mut(&member) else { return };
         (m.live, m.window) = (false, Window::default());
@@ -234,8 +234,8 @@ impl ShareTurns {
         self.forget_member_if_idle(member);
     }
 
-    /// Its connection is over and every receipt of it is in: what it holds goes back to its shares, except QoS 2
-    /// deliveries that have begun.
+    /// Gives a disconnected member's pushes back to their shares, except QoS 2 deliveries that have begun. Call this
+    /// once all receipts of the connection have arrived.
     pub fn gone(&mut self, member: TerminalNo) {
         self.disconnect(member);
         let Some(m) = self.members.get(&member) else { return };
@@ -244,8 +244,8 @@ impl ShareTurns {
         }
     }
 
-    /// Another connection of it is being bound: everything it held goes back, and what its session goes on with is
-    /// claimed after this.
+    /// Gives all of a member's pushes back, even begun ones, because its next connection is being bound. The caller
+    /// must then claim the pushes that the session resumes.
     pub fn take_back(&mut self, member: TerminalNo) {
         if let Some(m) = self.members.get(&member) {
             for (push, share) in &m.held {
@@ -257,7 +257,7 @@ impl ShareTurns {
         self.gone(member);
     }
 
-    /// It is connected still, but of what it held it has only what `has` says (push, share): the rest goes back.
+    /// Gives back each push of a connected member for which `has(push, share)` is false.
     pub fn has_only(&mut self, member: TerminalNo, has: impl Fn(PushId, TerminalNo) -> bool) {
         let Some(m) = self.members.get(&member) else { return };
         for (push, share) in m.held.clone() {
@@ -272,8 +272,8 @@ impl ShareTurns {
         self.members.get(&member).into_iter().flat_map(|m| m.held.iter().copied())
     }
 
-    /// What a member holds with QoS 2 granted and not begun, as (push, share). With a session that keeps nothing, what
-    /// is written of it has begun all the same.
+    /// Returns the pushes that a member holds with a QoS 2 grant and no committed exchange, as (push, share). If its
+    /// session records no exchanges, those that were written have begun nevertheless.
     pub fn held_with_qos_2(&self, member: TerminalNo) -> Vec<(PushId, TerminalNo)> {
         let Some(m) = self.members.get(&member) else { return Vec::new() };
         let is_meant = |(push, share): &&(PushId, TerminalNo)| {
@@ -290,8 +290,8 @@ impl ShareTurns {
         }
     }
 
-    /// Its session has ended: answers what it had begun, as (push, share), which nobody else may get
-    /// ([MQTT-4.8.2-5]).
+    /// Removes a member whose session has ended. Returns the QoS 2 deliveries that it had begun, as (push, share),
+    /// which no other member may receive ([MQTT-4.8.2-5]).
     pub fn session_ended(&mut self, member: TerminalNo) -> Vec<(PushId, TerminalNo)> {
         self.gone(member);
         let held: Vec<_> =
@@ -303,13 +303,13 @@ impl ShareTurns {
         held
     }
 
-    /// Members that are not connected, and what they have begun, as (push, share).
+    /// Returns the holders that are not connected members of any share, each with its pushes as (push, share).
     pub fn absent(&self) -> Vec<(TerminalNo, Vec<(PushId, TerminalNo)>)> {
         let absent = self.members.iter().filter(|(_, m)| m.shares.is_empty() && !m.held.is_empty());
         absent.map(|(no, m)| (*no, m.held.iter().copied().collect())).collect()
     }
 
-    /// The tables do not know this share any more.
+    /// Removes a share that has been deleted from the tables, with its held pushes.
     pub fn forget(&mut self, share: TerminalNo) {
         let Some(gone) = self.shares.remove(&share) else { return };
         self.numbers.remove(share);
@@ -327,9 +327,9 @@ impl ShareTurns {
         }
     }
 
-    // ------------------------------------------------------------ giving
+    // ------------------------------------------------------------ assignment
 
-    /// A push for `share` is dispatched. `None`: it comes when there is room, and after what is before it.
+    /// Gives a newly dispatched push to a member. Returns `None` if it must wait for room or for earlier pushes.
     pub fn arrived(&mut self, share: TerminalNo, push: PushId) -> Option<Given> {
         let s = self.shares.get_mut(&share)?;
         if s.behind || s.first_returned(self.unreported).is_some() || s.open.is_empty() {
@@ -340,17 +340,17 @@ impl ShareTurns {
         self.give(share, push)
     }
 
-    /// Shares that may have something to give to somebody.
+    /// Takes the set of shares that may have both a push to give and a member with room.
     pub fn take_ready(&mut self) -> BTreeSet<TerminalNo> {
         std::mem::take(&mut self.ready)
     }
 
-    /// More is to be done for this share than was done now.
+    /// Marks `share` as ready, so that the next `take_ready` returns it.
     pub fn set_ready(&mut self, share: TerminalNo) {
         self.ready.insert(share);
     }
 
-    /// What to read from the tables for `share`.
+    /// Returns what to read from the tables for `share`.
     pub fn wants(&self, share: TerminalNo) -> Want {
         let Some(s) = self.shares.get(&share) else { return Want::Nothing };
         let room = self.room(s);
@@ -367,7 +367,7 @@ impl ShareTurns {
         self.shares.get(&share).is_some_and(|share| !share.open.is_empty())
     }
 
-    /// Gives a push to the next member in turn; `None` if somebody holds it, or nobody has room.
+    /// Gives a push to the next member in turn. Returns `None` if the push is already held, or no member has room.
     pub fn give(&mut self, share: TerminalNo, push: PushId) -> Option<Given> {
         let s = self.shares.get_mut(&share).filter(|s| !s.held.contains_key(&push))?;
         let member = next_in_turn(&s.open, s.last)?;
@@ -390,7 +390,7 @@ impl ShareTurns {
         }
     }
 
-    /// A returned push is owed no more.
+    /// Forgets a returned push that is not owed any more.
     pub fn drop_returned(&mut self, share: TerminalNo, push: PushId) {
         if let Some(s) = self.shares.get_mut(&share) {
             s.returned.remove(&push);
@@ -398,7 +398,7 @@ impl ShareTurns {
         }
     }
 
-    /// A page was given, up to `upto`; `is_last`: there was nothing after it.
+    /// Records that the owed pushes up to `upto` have been read, and whether that page was the last.
     pub fn has_read(&mut self, share: TerminalNo, upto: PushId, is_last: bool) {
         if let Some(s) = self.shares.get_mut(&share) {
             s.after = s.after.max(upto);
@@ -406,7 +406,7 @@ impl ShareTurns {
         }
     }
 
-    /// `push` was left out, and may have to be given after all.
+    /// Makes all shares read the tables again from `push`, which they skipped and may still be owed.
     pub fn read_again_from(&mut self, push: PushId) {
         for (no, s) in &mut self.shares {
             s.after = s.after.min(PushId(push.0.saturating_sub(1)));
@@ -415,7 +415,7 @@ impl ShareTurns {
         }
     }
 
-    /// Whether a push up to `upto` may still wait for a connected member to have room.
+    /// Returns whether a push up to `upto` may still wait for a connected member to have room.
     pub fn has_backlog(&self, share: TerminalNo, upto: PushId) -> bool {
         let Some(s) = self.shares.get(&share).filter(|s| !s.members.is_empty()) else {
             return false;
@@ -434,9 +434,9 @@ impl ShareTurns {
         Some(member)
     }
 
-    // ------------------------------------------------------------ what becomes of it
+    // ------------------------------------------------------------ held pushes and their outcomes
 
-    /// Who holds `push` for `share`.
+    /// Returns the member that holds `push` for `share`.
     pub fn holder(&self, share: TerminalNo, push: PushId) -> Option<TerminalNo> {
         Some(self.shares.get(&share)?.held.get(&push)?.member)
     }
@@ -458,13 +458,13 @@ impl ShareTurns {
         outcome != Outcome::returned(self.assignment(share, push))
     }
 
-    /// Whether `push` waits for another member, and no member has written it.
+    /// Returns whether `push` waits for another member, and no member has written it.
     pub fn is_unwritten(&self, share: TerminalNo, push: PushId) -> bool {
         self.shares.get(&share).is_some_and(|s| s.returned.get(&push) == Some(&false))
     }
 
-    /// A member has `push` already: it said so in Resume, or its session goes on with it. Says whether it is the one
-    /// that holds it now; another may have been given it meanwhile.
+    /// Records that `member` already has `push`, because its edge reported that in a resume or its session resumes the
+    /// delivery. Returns `false` if another member was given the push meanwhile and holds it.
     pub fn claim(&mut self, share: TerminalNo, push: PushId, member: TerminalNo, begun: bool) -> bool {
         let s = self.share_mut(share);
         if let Some(held) = s.held.get_mut(&push) {
@@ -481,7 +481,7 @@ impl ShareTurns {
         true
     }
 
-    /// The QoS 2 exchange of `member` with `push` is committed: it stays with it.
+    /// Records that `member`'s QoS 2 exchange for `push` is committed, so that the push stays with that member.
     pub fn begun(&mut self, share: TerminalNo, push: PushId, member: TerminalNo) {
         let held = self.shares.get_mut(&share).and_then(|s| s.held.get_mut(&push));
         if let Some(held) = held.filter(|held| held.member == member) {
@@ -544,7 +544,7 @@ impl ShareTurns {
         }
     }
 
-    /// A final receipt for `share` is committed; answers who held the push, as far as known.
+    /// Removes a push whose final receipt for `share` is committed, and returns its holder, if known.
     pub fn settled(&mut self, share: TerminalNo, push: PushId) -> Option<TerminalNo> {
         self.shares.get_mut(&share)?.returned.remove(&push);
         let held = self.unhold(share, push);
@@ -552,7 +552,7 @@ impl ShareTurns {
         held.map(|held| held.member)
     }
 
-    /// `member` answered that it did not write `push`: another is tried, and this one paused.
+    /// Takes back a push that `member` reports as not written, and pauses that member so that another is tried.
     pub fn not_written(&mut self, share: TerminalNo, push: PushId, member: TerminalNo) {
         if self.holder(share, push) != Some(member) {
             return;
@@ -569,14 +569,14 @@ impl ShareTurns {
         self.forget_if_idle(share);
     }
 
-    /// Members that were paused may be given pushes again.
+    /// Lets all paused members be given pushes again.
     pub fn unpause(&mut self) {
         for member in std::mem::take(&mut self.paused) {
             self.update_open(member);
         }
     }
 
-    // ------------------------------------------------------------ inside
+    // ------------------------------------------------------------ internals
 
     fn share_mut(&mut self, share: TerminalNo) -> &mut Share {
         self.numbers.insert(share);
@@ -596,7 +596,7 @@ impl ShareTurns {
         }
     }
 
-    /// Frees the place in its holder's window. A receipt shows that a paused member takes pushes again.
+    /// Removes a push from its holder, which frees a place in the holder's window and unpauses it.
     fn unhold(&mut self, share: TerminalNo, push: PushId) -> Option<Held> {
         let held = self.shares.get_mut(&share)?.held.remove(&push)?;
         if let Some(m) = self.members.get_mut(&held.member) {
@@ -609,7 +609,7 @@ impl ShareTurns {
         Some(held)
     }
 
-    /// Returns a push that its holder may have written, unless it has begun.
+    /// Gives a held push back to its share as possibly written, unless its QoS 2 exchange has begun.
     pub fn give_back(&mut self, share: TerminalNo, push: PushId) {
         let Some(s) = self.shares.get_mut(&share) else { return };
         if s.held.get(&push).is_some_and(|held| !held.begun) {
@@ -620,7 +620,7 @@ impl ShareTurns {
         }
     }
 
-    /// Whether a member may be given pushes has perhaps changed.
+    /// Recomputes whether `member` may be given pushes, and marks its shares as ready if they have some waiting.
     fn update_open(&mut self, member: TerminalNo) {
         let Some(m) = self.members.get(&member) else { return };
         let is_open = m.live && m.room() > 0 && !self.paused.contains(&member);
@@ -637,7 +637,7 @@ impl ShareTurns {
         }
     }
 
-    /// How many pushes may be given now, counted up to a page.
+    /// Returns how many pushes the share's members can take now, up to one page.
     fn room(&self, s: &Share) -> usize {
         let mut room = 0;
         for member in &s.open {
@@ -671,7 +671,7 @@ impl ShareTurns {
 }
 
 impl Share {
-    /// Nothing is read yet.
+    /// Creates a share that has read nothing from the tables yet.
     fn new() -> Self {
         Self {
             members: BTreeMap::new(),

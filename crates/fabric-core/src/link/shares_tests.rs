@@ -6,7 +6,7 @@ const SHARE: TerminalNo = TerminalNo(900);
 const A: TerminalNo = TerminalNo(1);
 const B: TerminalNo = TerminalNo(2);
 
-/// A share with these members, live, whose tables were read.
+/// Returns a share with these live members, and no backlog in the tables.
 fn share_of(members: &[TerminalNo]) -> ShareTurns {
     let mut shared = ShareTurns::default();
     shared.set_whole();
@@ -24,7 +24,7 @@ fn arrive(shared: &mut ShareTurns, push: u64) -> Option<TerminalNo> {
     shared.arrived(SHARE, PushId(push)).map(|given| given.member)
 }
 
-/// Gives what was returned, as (push, member, dup).
+/// Gives the returned pushes again, and lists them as (push, member, dup).
 fn give_again(shared: &mut ShareTurns) -> Vec<(u64, TerminalNo, bool)> {
     let mut given = Vec::new();
     while let Want::Again(push) = shared.wants(SHARE) {

@@ -4,14 +4,14 @@ use cluster_proto::EdgeMs;
 
 use super::{EdgeLink, EdgeOutput, EdgeState};
 
-/// A QUIC connection that is not established after this long is given up.
+/// The time limit for establishing a QUIC connection.
 pub(super) const DIAL_TIMEOUT_MS: u64 = 1_000;
-/// First and longest delay before another attempt. Short, because terminals wait while no leader is known.
+/// The first and the longest delay between attempts. They are short, because terminals wait while no leader is known.
 pub(super) const BACKOFF_MS: (u64, u64) = (50, 1_000);
 /// The delay before a refused edge retries, because the process that has its node id may have ended. It is long, so
 /// that after a leader change that process links first.
 pub(super) const REFUSED_PAUSE_MS: u64 = 5_000;
-/// Redirects followed at once. More in a row means that control nodes disagree about who leads: wait instead.
+/// The most redirects in a row that are followed at once. More mean that control nodes disagree on the leader.
 pub(super) const REDIRECTS_MAX: u32 = 3;
 
 impl EdgeLink {

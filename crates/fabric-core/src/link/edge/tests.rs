@@ -30,7 +30,7 @@ fn options() -> EdgeLinkOptions {
     }
 }
 
-/// What the leader's clock says at time 0 of the edge's.
+/// The leader's time when the edge's clock reads 0.
 const LEADER_MS: LeaderMs = LeaderMs(1_000_000_000);
 
 fn welcome(applied: Vec<(LaneName, u64)>) -> LeaderControl {
@@ -113,7 +113,7 @@ fn dialled(outputs: &[EdgeOutput]) -> Option<&str> {
     })
 }
 
-/// A machine that reached Live at 0 ms; its outputs are drained.
+/// Returns a link that became live at 0 ms, with its outputs drained.
 fn live_link() -> EdgeLink {
     let mut link = EdgeLink::new(options(), EdgeMs(0));
     go_live(&mut link, EdgeMs(0), Vec::new());
@@ -131,7 +131,7 @@ fn go_live(link: &mut EdgeLink, now_ms: EdgeMs, applied: Vec<(LaneName, u64)>) {
     assert!(link.is_live());
 }
 
-/// Answers every heartbeat sent; keeps the other outputs.
+/// Responds to every heartbeat that was sent, and leaves the other outputs queued.
 fn answer_heartbeats(link: &mut EdgeLink, now_ms: EdgeMs) {
     let outputs = drain(link);
     for output in outputs {
@@ -155,7 +155,7 @@ fn an_expiry_means_the_same_time_however_late_its_frame_is_read() {
     link.handle_connected(EdgeMs(0), Level::NEWEST);
     link.handle_control(EdgeMs(0), welcome(Vec::new()));
     assert_eq!(link.leader_clock().edge_ms(LEADER_MS + 700), EdgeMs(700));
-    // The process stands still for two seconds; then it reads a heartbeat's answer that waited.
+    // The process pauses for two seconds, and then reads a heartbeat response that arrived meanwhile.
     link.handle_timeout(EdgeMs(500));
     answer_heartbeats(&mut link, EdgeMs(500));
     link.handle_timeout(EdgeMs(1_000));
@@ -492,7 +492,7 @@ fn a_refused_bind_is_followed_by_its_end_only_if_it_asks_for_a_session() {
     }
 }
 
-/// The session may be with its connection: whoever has it on the next link is told that it ended.
+/// The `Bind` may have attached the session to its connection, so the next leader must learn that the connection ended.
 #[test]
 fn of_a_bind_that_was_sent_and_given_up_the_end_is_told_on_the_next_link() {
     for lost_first in [true, false] {

@@ -97,7 +97,7 @@ fn a_leader_that_grants_no_lease_is_left_after_some_heartbeats_not_at_once() {
     assert!(!link.is_live());
 }
 
-/// On a machine with too few cores it is late itself, and the answers wait where it did not look.
+/// On an overloaded machine the edge itself runs late, and heartbeat responses may be waiting unread.
 #[test]
 fn an_edge_that_was_kept_from_its_work_listens_before_it_gives_up() {
     let mut link = live_link();

@@ -4,7 +4,7 @@ use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 use super::*;
 
-/// What apply keeps: the last sequence of every lane, and every command that took effect.
+/// A model of the tables: the last sequence number of every lane, and every command that took effect.
 #[derive(Default)]
 struct Leader {
     published: Vec<u64>,
@@ -72,7 +72,7 @@ fn take_next(applied: &mut Vec<u64>, seq: u64, value: u64) {
     }
 }
 
-/// The edge, the leader and the frames between them. Frames arrive in order; a lost link loses the rest.
+/// The edge, the leader and the frames between them. Frames arrive in order, and a lost link drops those in transit.
 struct World {
     link: EdgeLink,
     leader: Leader,
@@ -83,7 +83,7 @@ struct World {
     subscribes: Vec<u64>,
     delivered: BTreeMap<PushId, TerminalSet>,
     answered: Vec<u64>,
-    /// Sequence and packet id of every step asked for, and how many are recorded.
+    /// The sequence number and packet id of every queued step. The first `recorded` of them are committed.
     steps: Vec<(u64, u16)>,
     recorded: usize,
 }
@@ -201,7 +201,7 @@ impl World {
         }
     }
 
-    /// Without further faults everything is answered.
+    /// Runs without further faults until every command has its response.
     fn settle(&mut self) {
         self.link.flush(self.now_ms);
         for _ in 0..100_000 {
