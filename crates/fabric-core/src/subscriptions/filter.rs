@@ -3,48 +3,48 @@
 use cluster_proto::limits::{TOPIC_LEN_MAX, TOPIC_LEVELS_MAX};
 use thiserror::Error;
 
-/// Why a topic is refused.
+/// The reason why a topic is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum TopicError {
-    /// [MQTT-4.7.3-1]: at least one character.
+    /// The topic is empty ([MQTT-4.7.3-1]).
     #[error("topic is empty")]
     Empty,
-    /// Over [`TOPIC_LEN_MAX`].
+    /// The topic is longer than [`TOPIC_LEN_MAX`].
     #[error("topic has {0} bytes, the maximum is {TOPIC_LEN_MAX}")]
     TooLong(usize),
-    /// Over [`TOPIC_LEVELS_MAX`].
+    /// The topic has more levels than [`TOPIC_LEVELS_MAX`].
     #[error("topic has {0} levels, the maximum is {TOPIC_LEVELS_MAX}")]
     TooManyLevels(usize),
-    /// [MQTT-4.7.3-2]: no U+0000.
+    /// The topic contains U+0000 ([MQTT-4.7.3-2]).
     #[error("topic has the character U+0000 at byte {0}")]
     Nul(usize),
-    /// [MQTT-3.3.2-2]: a topic of a message has no wildcards.
+    /// The topic contains a wildcard ([MQTT-3.3.2-2]).
     #[error("topic has a wildcard at byte {0}; '+' and '#' are allowed only in filters")]
     Wildcard(usize),
 }
 
-/// Why a filter is refused.
+/// The reason why a filter is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum FilterError {
-    /// [MQTT-4.7.3-1]: at least one character.
+    /// The filter is empty ([MQTT-4.7.3-1]).
     #[error("filter is empty")]
     Empty,
-    /// Over [`TOPIC_LEN_MAX`].
+    /// The filter is longer than [`TOPIC_LEN_MAX`].
     #[error("filter has {0} bytes, the maximum is {TOPIC_LEN_MAX}")]
     TooLong(usize),
-    /// Over [`TOPIC_LEVELS_MAX`].
+    /// The filter has more levels than [`TOPIC_LEVELS_MAX`].
     #[error("filter has {0} levels, the maximum is {TOPIC_LEVELS_MAX}")]
     TooManyLevels(usize),
-    /// [MQTT-4.7.3-2]: no U+0000.
+    /// The filter contains U+0000 ([MQTT-4.7.3-2]).
     #[error("filter has the character U+0000 at byte {0}")]
     Nul(usize),
-    /// [MQTT-4.7.1-1]: `#` is a whole level, and the last.
+    /// A `#` is not the whole last level ([MQTT-4.7.1-1]).
     #[error("filter has '#' in the wrong place: it must be the whole last level")]
     MultiLevelWildcard,
-    /// [MQTT-4.7.1-2]: `+` is a whole level.
+    /// A `+` is not a whole level ([MQTT-4.7.1-2]).
     #[error("filter has '+' in the wrong place: it must be a whole level")]
     SingleLevelWildcard,
-    /// [MQTT-4.8.2-1] and [MQTT-4.8.2-2]: `$share/{name}/{filter}`, the name not empty and without wildcards.
+    /// A shared subscription lacks its name or filter, or has a wildcard in its name ([MQTT-4.8.2-1], [MQTT-4.8.2-2]).
     #[error("shared subscription must have the form $share/name/filter")]
     Share,
 }
@@ -54,16 +54,16 @@ pub enum FilterError {
 pub enum Filter<'a> {
     /// An ordinary subscription.
     Plain(&'a str),
-    /// `$share/{name}/{filter}`.
+    /// A shared subscription: `$share/{name}/{filter}`.
     Shared {
         /// The share's name.
         name: &'a str,
-        /// What it subscribes to.
+        /// The topic filter that follows the name.
         filter: &'a str,
     },
 }
 
-/// Refuses what no message may be published to.
+/// Checks that `topic` is a valid topic name for a message.
 pub fn validate_topic(topic: &str) -> Result<(), TopicError> {
     if topic.is_empty() {
         return Err(TopicError::Empty);
@@ -90,7 +90,7 @@ pub fn validate_topic(topic: &str) -> Result<(), TopicError> {
     Ok(())
 }
 
-/// Refuses what nobody may subscribe to, and recognises shared subscriptions.
+/// Checks that `filter` is a valid topic filter, and splits a shared subscription into its name and filter.
 pub fn validate_filter(filter: &str) -> Result<Filter<'_>, FilterError> {
     if filter.is_empty() {
         return Err(FilterError::Empty);
@@ -134,14 +134,14 @@ fn validate_levels(filter: &str) -> Result<(), FilterError> {
     Ok(())
 }
 
-/// Whether a valid filter has a wildcard. One without matches exactly the topic that reads the same.
+/// Returns whether a valid filter has a wildcard. A filter without one matches only the identical topic.
 pub fn is_wildcard(filter: &str) -> bool {
     filter.bytes().any(|byte| byte == b'+' || byte == b'#')
 }
 
-/// Whether some topic matches both of two valid, plain filters.
+/// Returns whether some topic matches both of two valid, plain filters.
 pub fn overlaps(one: &str, other: &str) -> bool {
-    // [MQTT-4.7.2-1]: no wildcard at the beginning matches a `$`.
+    // [MQTT-4.7.2-1]: a leading wildcard does not match a topic that begins with `$`.
     if one.starts_with('$') != other.starts_with('$') {
         return false;
     }
@@ -156,7 +156,7 @@ pub fn overlaps(one: &str, other: &str) -> bool {
     }
 }
 
-/// Whether a topic, or a plain filter, is one of those the servers themselves publish to.
+/// Returns whether a topic or plain filter is under `$SYS`, where only the server publishes.
 #[inline]
 pub fn is_sys_topic(topic: &str) -> bool {
     begins_with_level(topic, "$SYS")
@@ -165,25 +165,25 @@ pub fn is_sys_topic(topic: &str) -> bool {
 /// The first level of the topics that terminals report to, and of recall notices. Nobody can subscribe there.
 pub const OWN_LEVEL: &str = "$carillon";
 
-/// Whether a topic, or a plain filter, is one of those that terminals report to.
+/// Returns whether a topic or plain filter is under `$carillon`.
 #[inline]
 pub fn is_own_topic(topic: &str) -> bool {
     begins_with_level(topic, OWN_LEVEL)
 }
 
-/// Whether a topic begins like a shared subscription: no plain filter could ever be subscribed to for it.
+/// Returns whether a topic is under `$share`, where no plain filter can match it.
 #[inline]
 pub fn is_share_topic(topic: &str) -> bool {
     begins_with_level(topic, "$share")
 }
 
-/// Whether `level` is the first. Asked for every message: it does not look further than it must.
+/// Returns whether `level` is the first level of `topic`. This runs for every message, so it reads only the prefix.
 #[inline]
 fn begins_with_level(topic: &str, level: &str) -> bool {
     topic.strip_prefix(level).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
-/// Whether a valid topic matches a valid, plain filter. The definition: [`super::FilterTree`] is the fast way.
+/// Returns whether a valid topic matches a valid, plain filter. [`super::FilterTree`] is faster for many filters.
 pub fn matches(topic: &str, filter: &str) -> bool {
     if hidden_from_leading_wildcard(topic) && filter.starts_with(['+', '#']) {
         return false;
@@ -191,7 +191,7 @@ pub fn matches(topic: &str, filter: &str) -> bool {
     let mut topic = topic.split('/');
     for level in filter.split('/') {
         match (level, topic.next()) {
-            // `a/#` matches `a` too ([MQTT-4.7.1-2] text: the parent and any number of child levels).
+            // `#` includes the parent level, so `a/#` matches `a` too (MQTT 5, section 4.7.1.2).
             ("#", _) => return true,
             ("+", Some(_)) => {}
             (level, Some(name)) if level == name => {}
@@ -201,14 +201,14 @@ pub fn matches(topic: &str, filter: &str) -> bool {
     topic.next().is_none()
 }
 
-/// Whether one of these filters [matches](matches()) a topic.
+/// Returns whether a topic [matches](matches()) one of these filters.
 pub fn matches_any(topic: &str, filters: &[String]) -> bool {
     filters.iter().any(|filter| matches(topic, filter))
 }
 
-/// Whether every topic that matches `inner` matches `outer` too, so that a permission for `outer` permits
-/// subscribing to `inner`. Both valid and plain. Errs on the side of "no" for filters that are equal in
-/// meaning only (`#` and `+/#`).
+/// Returns whether every topic that matches `inner` also matches `outer`, so that a permission for `outer` allows
+/// subscribing to `inner`. Both must be valid and plain. May return `false` for filters that are equivalent but spelled
+/// differently, such as `+/#` and `#`.
 pub fn covers(outer: &str, inner: &str) -> bool {
     if hidden_from_leading_wildcard(inner) && outer.starts_with(['+', '#']) {
         return false;

@@ -6,9 +6,9 @@ use super::filter::{hidden_from_leading_wildcard, is_wildcard};
 
 /// A map from valid plain filters to values, searched by topic.
 ///
-/// Exact filters, the many, live in a hash map: one look-up whatever their number. Filters with wildcards live in a
-/// tree by level, whose depth is bounded by [`cluster_proto::limits::TOPIC_LEVELS_MAX`]. Agrees with
-/// [`super::filter::matches`] (tested against it).
+/// Most filters have no wildcard. They are in a hash map, so one lookup finds them however many there are. The others
+/// are in a tree with a node per level, whose depth is bounded by [`cluster_proto::limits::TOPIC_LEVELS_MAX`]. A
+/// property test checks the results against [`super::filter::matches`].
 #[derive(Clone, Debug)]
 pub struct FilterTree<V> {
     exact: HashMap<Box<str>, V>,
@@ -18,39 +18,39 @@ pub struct FilterTree<V> {
 
 #[derive(Clone, Debug)]
 struct Node<V> {
-    /// The filter that ends at this level.
+    /// The value of the filter that ends at this level.
     here: Option<V>,
-    /// The filter that ends with `#` below this level.
+    /// The value of the filter that continues with `#` after this level.
     rest: Option<V>,
-    /// Below `+`.
+    /// The child for the level `+`.
     plus: Option<Box<Node<V>>>,
-    /// Below a name.
+    /// The children for levels without a wildcard.
     named: Children<V>,
 }
 
-/// Most nodes have one child or none, a few have very many.
+/// A node's children by level name. Most nodes have at most one, and a few have very many.
 #[derive(Clone, Debug)]
 enum Children<V> {
     /// Sorted by name; at most [`FEW_MAX`], without spare capacity.
     Few(Vec<(Box<str>, Node<V>)>),
-    /// A sorted vector of a million children would be moved by half at every insert.
+    /// A tree, because each insert into a sorted vector of a million children would move half of them.
     Many(BTreeMap<Box<str>, Node<V>>),
 }
 
 const FEW_MAX: usize = 8;
 
 impl<V> FilterTree<V> {
-    /// Without filters.
+    /// Creates an empty tree.
     pub fn new() -> Self {
         Self { exact: HashMap::new(), root: Node::new(), wildcards: 0 }
     }
 
-    /// How many filters have a value.
+    /// Returns the number of filters.
     pub fn len(&self) -> usize {
         self.exact.len() + self.wildcards
     }
 
-    /// Whether no filter has a value.
+    /// Returns whether the tree has no filters.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -65,17 +65,17 @@ impl<V> FilterTree<V> {
         old
     }
 
-    /// The value of exactly this filter; nothing is matched.
+    /// Returns the value of exactly this filter, without wildcard matching.
     pub fn get(&self, filter: &str) -> Option<&V> {
         if is_wildcard(filter) { self.root.find(filter) } else { self.exact.get(filter) }
     }
 
-    /// The value of exactly this filter, to change.
+    /// Like `get`, with a mutable reference.
     pub fn get_mut(&mut self, filter: &str) -> Option<&mut V> {
         if is_wildcard(filter) { self.root.find_mut(filter) } else { self.exact.get_mut(filter) }
     }
 
-    /// The value of exactly this filter, made if there is none.
+    /// Returns the value of exactly this filter, first inserting the result of `make` if there is none.
     pub fn get_or_insert_with(&mut self, filter: &str, make: impl FnOnce() -> V) -> &mut V {
         if !is_wildcard(filter) {
             return self.exact.entry(filter.into()).or_insert_with(make);
@@ -110,7 +110,7 @@ impl<V> FilterTree<V> {
         }
     }
 
-    /// All filters, sorted. For reports: it visits everything.
+    /// Returns all filters, sorted. This visits the whole tree.
     pub fn filters(&self) -> Vec<String> {
         #[expect(clippy::disallowed_methods, reason = "sorted below")]
         let mut filters: Vec<String> = self.exact.keys().map(|filter| filter.to_string()).collect();
@@ -126,10 +126,10 @@ impl<V> Default for FilterTree<V> {
     }
 }
 
-/// The first level, and what follows it.
+/// Splits a filter or topic into its first level and the rest.
 #[inline]
 fn split_level(filter: &str) -> (&str, Option<&str>) {
-    // Levels are short: `split_once` takes longer to set up its search.
+    // Levels are short, so this is faster than setting up the search of `split_once`.
     match filter.bytes().position(|byte| byte == b'/') {
         Some(at) => (&filter[..at], Some(&filter[at + 1..])),
         None => (filter, None),
@@ -145,7 +145,7 @@ impl<V> Node<V> {
         self.here.is_none() && self.rest.is_none() && self.plus.is_none() && self.named.is_empty()
     }
 
-    /// Where the value of `filter` goes, with the nodes on the way.
+    /// Returns the slot for the value of `filter`, creating the nodes on the way.
     fn slot(&mut self, filter: &str) -> &mut Option<V> {
         let (level, below) = split_level(filter);
         let child = match level {
@@ -182,7 +182,7 @@ impl<V> Node<V> {
         }
     }
 
-    /// Takes the value of `filter` and prunes what is empty then.
+    /// Removes and returns the value of `filter`, and prunes the nodes that become empty.
     fn remove(&mut self, filter: &str) -> Option<V> {
         let (level, below) = split_level(filter);
         let child = match level {
@@ -223,7 +223,7 @@ impl<V> Node<V> {
     fn each_match_below<'a>(&'a self, topic: Option<&str>, each: &mut impl FnMut(&'a V)) {
         match topic {
             Some(topic) => self.each_match(topic, each),
-            // The topic ends here: so does the filter, or it goes on with `#`, which matches its parent too.
+            // The topic ends here. It matches the filter that ends here, and the one that continues with `#`.
             None => self.here.iter().chain(&self.rest).for_each(each),
         }
     }
